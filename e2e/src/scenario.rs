@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_diagnosed_before_anything_else_is_done_and_the_rest_is_skipped() {
+    fn a_failure_is_diagnosed_first_and_the_remaining_scenarios_are_skipped() {
         let names = ["install", "upgrade", "removal"];
         assert_eq!(
             run("", names, "upgrade"),
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_asked_for_is_left_out_but_not_what_the_others_stand_on() {
+    fn unselected_scenarios_are_skipped_unless_others_depend_on_them() {
         let names = ["install", "upgrade", "removal"];
         let (passed, seen) = run("upgr,x", names, "nothing");
         assert_eq!((passed, seen), (true, vec!["install".into(), "upgrade".into()]));

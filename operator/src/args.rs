@@ -230,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_readme_lines_are_understood() {
+    fn the_command_lines_in_the_readme_parse() {
         for line in [
             "mqtt-operator local up -f examples/quickstart/",
             "mqtt-operator local up -f examples/quickstart/ --client-address 192.168.1.20",
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_that_is_none_says_how_to_write_it() {
+    fn an_invalid_time_is_rejected_with_the_expected_format() {
         let line = ["mqtt-operator", "local", "status", "--wait", "soon"];
         let error = Args::try_parse_from(line).unwrap_err().to_string();
         assert!(error.contains("as in 365d, 1h30m or 60s"), "{error}");

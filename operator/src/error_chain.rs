@@ -33,7 +33,7 @@ mod tests {
     }
 
     #[test]
-    fn causes_follow_and_what_was_quoted_is_not_said_again() {
+    fn causes_are_appended_without_repeating_quoted_text() {
         let cause = told("refused", Some(told("no route", None)));
         assert_eq!(chain(&told("connect", Some(cause))), "connect: refused: no route");
         assert_eq!(

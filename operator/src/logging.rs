@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_of_the_api_server_are_not_told_by_the_library_unless_it_is_asked() {
+    fn the_client_library_logs_api_server_errors_only_on_request() {
         let tells = |filter: &str| {
             let subscriber = tracing_subscriber::registry().with(parse(filter).unwrap());
             tracing::subscriber::with_default(subscriber, || {

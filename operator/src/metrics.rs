@@ -303,7 +303,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_has_every_name_and_counts_what_was_counted() {
+    fn the_metrics_text_has_every_name_and_the_recorded_counts() {
         let metrics = Metrics::new().unwrap();
         metrics.records_sent(3, 0);
         metrics.records_sent(1, 2);
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_are_summed_over_all_who_count_each_time_they_are_printed() {
+    fn object_counts_are_summed_over_all_reporters_at_each_scrape() {
         let metrics = Metrics::new().unwrap();
         let users = Arc::new(Mutex::new(2));
         let counted = Arc::clone(&users);

@@ -16,7 +16,7 @@ fn candidate(server: &MockApi, name: &str) -> Election {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_candidate_holds_and_the_other_waits_for_the_whole_duration() {
+async fn one_candidate_holds_the_lease_and_the_other_waits_for_its_full_duration() {
     let server = MockApi::new();
     let (mut first, mut second) = (candidate(&server, "a"), candidate(&server, "b"));
     assert_eq!(first.attempt().await.unwrap(), Attempt::Held);
@@ -44,7 +44,7 @@ async fn a_released_lease_is_taken_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_holder_that_was_overtaken_stops() {
+async fn a_holder_whose_lease_was_taken_over_stops() {
     let server = MockApi::new();
     let mut first = candidate(&server, "a");
     first.acquire(|| ()).await;
@@ -101,7 +101,7 @@ async fn one_renewal_that_is_not_answered_loses_no_leadership() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_without_an_answer_stops_before_another_may_lead_and_blames_nobody() {
+async fn a_leader_without_responses_stops_before_another_may_lead_and_reports_no_takeover() {
     let (server, line) = (MockApi::new(), Line::default());
     let mut first = line.candidate(&server, "a");
     first.acquire(|| ()).await;
@@ -122,7 +122,7 @@ async fn a_leader_without_an_answer_stops_before_another_may_lead_and_blames_nob
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_candidate_without_an_answer_asks_again() {
+async fn a_candidate_retries_an_unanswered_request() {
     let (server, line) = (MockApi::new(), Line::default());
     line.hangs.store(true, Relaxed);
     let mut first = line.candidate(&server, "a");

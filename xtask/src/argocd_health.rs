@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn argo_cd_tells_the_health_of_every_kind() {
+    fn argo_cd_reports_the_health_of_every_kind() {
         let Some(lua) = test_kit::program("lua5.1") else { return };
         let patch: serde_json::Value = serde_yaml::from_str(&argo_cd()).unwrap();
         let mut cases = Vec::from(CASES.map(|(holding, at, health)| (status(holding, at), health)));

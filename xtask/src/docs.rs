@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_is_explained_where_it_stands_as_code() {
+    fn a_term_counts_as_documented_when_it_appears_as_inline_code() {
         let words = ["Expired", "NoLeader"].map(str::to_owned).into();
         let missing: Vec<_> = unexplained(&words, "| `NoLeader` | Expired |").collect();
         assert_eq!(missing, ["Expired"]);

@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_calls_itself_pure_and_the_simulation_know_no_clock() {
+    fn pure_modules_and_the_simulation_may_not_read_the_clock() {
         let breaches = |name: &str, text: &str| {
             let mut breaches = Vec::new();
             layers(name, text, &mut breaches);
@@ -247,14 +247,14 @@ mod tests {
     }
 
     #[test]
-    fn an_example_in_documentation_is_refused_and_a_picture_is_not() {
+    fn a_doc_code_example_is_refused_and_a_text_block_is_not() {
         let mut breaches = Vec::new();
         examples("a.rs", "//! ```text\n//! ```\n/// ```\n/// f();\n/// ```\n", &mut breaches);
         assert_eq!(breaches, ["a.rs:3: nothing runs this example: make it a test"]);
     }
 
     #[test]
-    fn code_ends_at_a_module_of_tests_and_not_where_a_file_of_tests_is_named() {
+    fn product_code_ends_at_an_inline_test_module_and_not_at_a_test_file_declaration() {
         let text = "#[cfg(test)]\nmod a_test;\n\nfn code() {}\n#[cfg(test)]\nmod tests {\n}\n";
         let text = format!("//! Code.\n{text}");
         let code = code_of(&text);

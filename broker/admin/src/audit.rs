@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cursor_meets_every_entry_once_and_counts_those_that_have_left() {
+    fn a_cursor_returns_every_entry_once_and_counts_evicted_entries() {
         let mut trail = Trail::default();
         let notes = vec![AuditNote::action(Actor::new(Via::File, "acl"), String::new()); 5_010];
         trail.apply(7_000, TrailChange { notes, ..TrailChange::default() });

@@ -330,7 +330,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_backup_that_was_not_written_to_its_end_ends_with_an_error() {
+    async fn an_incomplete_backup_ends_with_an_error() {
         let cases = [(Some(Ok(())), 1), (Some(Err(io::ErrorKind::TimedOut.into())), 2), (None, 2)];
         for (written, items) in cases {
             // The channel is full: reporting the error must need no capacity.

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_list_takes_a_renewal_and_lapsed_bans_make_room() {
+    fn a_full_ban_list_accepts_a_renewal_and_expired_bans_free_capacity() {
         let ban = |n: usize, until| {
             Ban::new(BanKind::ClientId, &n.to_string(), until, String::new(), 0).unwrap()
         };

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_whole_token_gives_its_role_and_only_until_it_expires() {
+    fn only_the_complete_token_grants_its_role_and_only_until_it_expires() {
         let summary =
             TokenSummary { name: "ci".into(), role: Viewer, created_at: 0, expires_at: 9 };
         let (token, text) = Token::new(summary, [255; 32]);

@@ -120,7 +120,7 @@ fn hosts(addresses: impl IntoIterator<Item = impl AsRef<str>>) -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn an_address_shows_neither_login_nor_path_nor_query() {
+    fn a_displayed_address_omits_credentials_path_and_query() {
         let all = ["https://me:secret@hooks.example:8443/secret", "wss://a?secret", "db:5432"];
         assert_eq!(super::hosts(all), "https://hooks.example:8443, wss://a, db:5432");
     }

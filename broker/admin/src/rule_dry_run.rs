@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trial_is_bounded_in_time_and_in_the_size_of_its_answer() {
+    fn a_dry_run_is_bounded_in_time_and_response_size() {
         let query = Query::parse("SELECT payload FROM \"#\"").unwrap();
         let rule = Rule { query, actions: Vec::new() };
         let payload_base64 = STANDARD.encode("x".repeat(600_000));
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_viewer_reads_no_names_out_of_the_kept_births() {
+    fn a_viewer_cannot_read_metric_names_from_stored_sparkplug_births() {
         #[derive(Debug)]
         struct Kept(Vec<u8>);
         impl sparkplug::Births for Kept {

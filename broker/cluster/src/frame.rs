@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_come_back_as_they_were_appended_whatever_the_cuts() {
+    fn frames_round_trip_however_the_input_is_split() {
         for version in [1, 2] {
             let mut bytes = Vec::new();
             append_frame(&mut bytes, version, 40, 7, b"abc");
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_of_version_1_is_as_it_always_was_and_a_later_one_says_its_version() {
+    fn a_version_1_frame_keeps_its_encoding_and_later_frames_carry_their_version() {
         let mut bytes = Vec::new();
         append_frame(&mut bytes, 1, 40, 7, b"a");
         assert_eq!(bytes, [10, 0, 0, 0, 40, 7, 0, 0, 0, 0, 0, 0, 0, b'a']);

@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hello_begins_as_older_brokers_read_it_and_theirs_is_read() {
+    fn a_hello_is_compatible_with_older_brokers_in_both_directions() {
         let body = hello().encode().unwrap();
         assert_eq!(Hello::decode(&frame(&body)), Some(hello()));
         // Format, versions 1 to 2, cluster, node id, name.
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_hello_is_not_read() {
+    fn an_invalid_hello_is_rejected() {
         let body = hello().encode().unwrap();
         assert_eq!(Hello::decode(&frame(&[])), None);
         assert_eq!(Hello::decode(&frame(&[&[2], &body[1..]].concat())), None);

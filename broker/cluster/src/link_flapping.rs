@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_is_unstable_from_its_tenth_closing_until_they_lie_five_minutes_back() {
+    fn a_link_is_unstable_from_its_tenth_close_until_the_closes_are_five_minutes_old() {
         let (mut closings, start) = (FlapDetector::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
         closings.note(at(0), "once");

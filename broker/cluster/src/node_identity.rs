@@ -362,7 +362,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_identity_is_drawn_once_and_kept() {
+    fn a_node_identity_is_generated_once_and_persisted() {
         let temporary = tempfile::tempdir().unwrap();
         let directory = DataDirectory::open(temporary.path()).unwrap();
         let first = Identity::open(&directory, "01K", "fleet-0").unwrap();
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_without_an_identity_gets_none() {
+    fn no_identity_is_generated_for_an_existing_log_without_one() {
         let temporary = tempfile::tempdir().unwrap();
         let directory = DataDirectory::open(temporary.path()).unwrap();
         fs::write(directory.log_path().join("0000000000000001.log"), b"x").unwrap();
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_stands_alone_keeps_its_own_cluster_and_takes_no_other() {
+    fn a_standalone_broker_keeps_its_cluster_id_and_rejects_another() {
         let temporary = tempfile::tempdir().unwrap();
         let directory = DataDirectory::open(temporary.path()).unwrap();
         let first = Identity::open_alone(&directory, "alone").unwrap();

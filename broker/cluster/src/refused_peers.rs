@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_says_something_else_each_time_fills_no_log() {
+    fn a_peer_with_varying_rejection_reasons_does_not_flood_the_log() {
         let (mut refusals, start) = (Refusals::default(), Instant::now());
         let logged = (0..1000).filter(|node| refusals.note(start, refusal(1, *node)).is_some());
         assert_eq!(logged.count(), LOGGED_MAX as usize);
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_are_counted_at_their_place() {
+    fn refusal_kinds_are_listed_in_discriminant_order() {
         for (place, kind) in RefusalKind::ALL.into_iter().enumerate() {
             assert_eq!(kind as usize, place);
         }

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_brokers_speak_the_newest_version_that_both_know_or_none() {
+    fn two_brokers_negotiate_the_newest_common_version_or_none() {
         let speaks =
             |from, to| SupportedVersions { wire: (from, to), ..SupportedVersions::default() };
         let cases = [

@@ -67,7 +67,7 @@ fn conversation() -> Vec<(&'static str, &'static str)> {
 }
 
 #[test]
-fn every_command_has_its_answer_and_kicks_and_only_a_success_changes_records() {
+fn every_command_has_its_response_and_disconnects_and_only_success_changes_records() {
     let mut cluster = Cluster::new();
     for (line, expected) in conversation() {
         let before = cluster.0.clone();
@@ -127,7 +127,7 @@ fn a_name_or_password_in_latin_1_is_refused() {
 }
 
 #[test]
-fn an_administrator_can_give_up_a_right_only_if_another_one_covers_it() {
+fn an_administrator_can_drop_a_permission_only_if_another_one_covers_it() {
     let mut cluster = Cluster::new();
     let leave = r#"removeClientRole "username":"admin","rolename":"admin""#;
     for line in [
@@ -149,7 +149,7 @@ fn an_administrator_can_give_up_a_right_only_if_another_one_covers_it() {
 }
 
 #[test]
-fn the_operators_records_can_be_read_and_used_and_a_change_names_their_object() {
+fn operator_owned_records_are_readable_and_usable_and_an_edit_names_their_owning_object() {
     let (mut cluster, mut edit) = (Cluster::new(), Edit::new(Owner::Operator));
     for (record, origin) in [
         (Record::Client(Client { username: "pump".into(), ..Client::default() }), "MqttUser iot/p"),
@@ -186,7 +186,7 @@ fn the_operators_records_can_be_read_and_used_and_a_change_names_their_object() 
 }
 
 #[test]
-fn the_operator_takes_the_settings_from_a_command_that_came_first() {
+fn the_operator_takes_over_settings_created_by_an_earlier_command() {
     let (mut cluster, command) = (Cluster::new(), r#"setDefaultACLAccess "acls":[]"#);
     assert_eq!(cluster.say(command), "ok");
     let change = cluster.0.change(vec![Record::Settings(Settings::default())], Vec::new()).unwrap();
@@ -197,7 +197,7 @@ fn the_operator_takes_the_settings_from_a_command_that_came_first() {
 }
 
 #[test]
-fn an_answer_stays_within_its_limit_and_says_how_to_ask_for_less() {
+fn a_response_stays_within_its_limit_and_explains_how_to_request_less() {
     let mut cluster = Cluster::new();
     cluster.say(&format!(r#"createRole "rolename":"r","textname":"{}""#, "x".repeat(60_000)));
     let (answer, _) = cluster.send(message(&[r#"getRole "rolename":"r""#; 1_000]));
@@ -254,7 +254,7 @@ proptest! {
 }
 
 #[test]
-fn a_run_of_acl_commands_gives_what_each_gives_alone() {
+fn a_batch_of_acl_commands_has_the_same_result_as_running_them_individually() {
     let acl = |verb: &str, role: &str, topic: &str, allow: bool| {
         format!(
             r#"{verb}RoleACL "rolename":"{role}","acltype":"publishClientSend","topic":"{topic}","allow":{allow},"priority":1"#

@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_has_one_spelling() {
+    fn an_address_is_normalized_to_one_form() {
         for (given, name) in [
             ("192.0.2.7", "address:192.0.2.7"),
             ("192.0.2.7/32", "address:192.0.2.7"),
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ban_that_can_not_be_meant_is_refused_with_the_field_to_change() {
+    fn an_invalid_ban_is_rejected_with_the_field_to_change() {
         let long = "x".repeat(1_001);
         for (kind, value, until, reason, field) in [
             (BanKind::Address, "192.0.2.7:1883", 200, "", "value"),

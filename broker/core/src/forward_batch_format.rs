@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_come_out_as_they_went_in() {
+    fn messages_round_trip_through_a_batch() {
         let batch = batch();
         let read: Vec<_> = read_batch(&batch).map(Result::unwrap).collect();
         let topics: Vec<_> = read.iter().map(|f| (f.publish.topic, f.expires_at)).collect();
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_knows_no_numbers_gets_the_same_messages_without() {
+    fn a_broker_without_message_number_support_gets_the_same_messages_unnumbered() {
         let plain = without_numbers(&batch());
         assert_eq!(plain[1] & NUMBER_BIT, 0, "what the first feature levels read");
         let numbered = batch();
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_for_a_group_says_which_and_can_be_given_another_position() {
+    fn a_group_message_names_its_group_and_its_position_can_be_changed() {
         let shared = shared_batch();
         assert!(is_shared_batch(&shared) && !is_shared_batch(&batch()) && !is_shared_batch(&[]));
         let read: Vec<_> = read_records(&shared).map(Result::unwrap).collect();
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_breaks_off_gives_what_came_before() {
+    fn a_truncated_batch_yields_the_messages_before_the_cut() {
         for batch in [batch(), shared_batch()] {
             check_every_cut(&batch);
         }

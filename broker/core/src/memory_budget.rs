@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn each_mark_is_passed_upwards_at_once_and_left_only_well_below_it() {
+    fn pressure_rises_at_each_threshold_immediately_and_falls_with_hysteresis() {
         let mut budget = MemoryBudget::new(1_000);
         let steps = [
             (0, Pressure::None),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_ends_when_there_is_nothing_left_to_wait_for() {
+    fn pressure_ends_after_a_quiet_period_with_no_buffered_messages() {
         let waiting = |resident| {
             let mut budget = MemoryBudget::new(1_000);
             budget.observe(used(600, 500));
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_presumed_to_be_free_and_is_not_makes_the_process_grow_and_counts_off() {
+    fn memory_wrongly_presumed_free_is_discounted_when_the_process_grows() {
         let mut budget = MemoryBudget::new(1_000);
         let mut at = |resident, held| budget.observe(used(resident, held));
         let looks = (0..=QUIET_LOOKS).map(|_| at(800, 0)).last();
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_freed_within_the_process_is_not_scarce_and_growth_beyond_it_is() {
+    fn memory_freed_within_the_process_relieves_pressure_and_growth_beyond_it_adds_pressure() {
         let mut budget = MemoryBudget::new(1_000);
         let mut at = |resident, held| budget.observe(used(resident, held));
         assert_eq!(at(600, 500), Pressure::None);

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn it_numbers_values_as_a_slab_does_and_never_moves_one() {
+    fn keys_are_assigned_as_in_a_slab_and_values_never_move() {
         let (mut slots, mut slab) = (Slots::default(), slab::Slab::new());
         assert_eq!(slots.insert(0), slab.insert(0));
         let first = slots.get(0).map(std::ptr::from_ref);

@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_pass_between_two_failures_proves_a_fault() {
+    fn only_a_success_between_two_failures_proves_a_poison_message() {
         let mut detector = PoisonDetector::default();
         for _ in 0..300 {
             detector.fail(9);

@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_behaves_as_a_map_and_a_clone_stays_as_it_was() {
+    fn the_list_behaves_as_a_map_and_a_clone_is_unaffected_by_changes() {
         let (mut sorted, mut map, mut clones) =
             (Sorted::<_>::default(), BTreeMap::new(), Vec::new());
         for key in (0..2_003).step_by(2) {

@@ -67,12 +67,13 @@ mod tests {
 
     /// The failure state is process-wide, and other tests share this process.
     #[test]
-    fn a_panic_in_a_vital_task_or_thread_is_reported_with_its_name() {
+    fn a_panic_in_a_critical_task_or_thread_is_reported_with_its_name() {
         if std::env::var_os(MAY_FAIL).is_some() {
             return fail_twice();
         }
         let (_, module) = module_path!().split_once("::").unwrap();
-        let name = format!("{module}::a_panic_in_a_vital_task_or_thread_is_reported_with_its_name");
+        let name =
+            format!("{module}::a_panic_in_a_critical_task_or_thread_is_reported_with_its_name");
         let mut itself = Command::new(std::env::current_exe().unwrap());
         let output = itself.args(["--exact", &name]).env(MAY_FAIL, "1").output().unwrap();
         let said = String::from_utf8_lossy(&output.stdout);

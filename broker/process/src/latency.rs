@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_counts_up_to_its_bound_and_above_and_beyond_all_bounds_only_in_the_count() {
+    fn histogram_buckets_are_cumulative_and_an_overflow_appears_only_in_the_total_count() {
         let latency = Latency::default();
         for micros in [0, 250, 251, 5_000_000, 5_000_001, 60_000_000] {
             latency.note(Duration::from_micros(micros));

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_receiver_is_woken_when_the_gathering_task_runs_or_ends_and_at_once_without_it() {
+    fn a_receiver_is_woken_when_the_batching_task_runs_or_ends_and_immediately_without_one() {
         let send = || {
             let (sender, receiver) = oneshot::channel();
             let mut receive = pin!(gathered(receiver));

@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn portions_of_a_second_add_up_to_the_pace() {
+    fn the_batches_within_one_second_add_up_to_the_configured_rate() {
         for pace in [1, 7, 20, 200, 1_001, u32::MAX] {
             let mut portions = Pacer::default();
             let total: usize = (0..20).map(|_| portions.next(pace)).sum();

@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn both_versions_name_the_client_and_leave_its_bytes() {
+    fn v1_and_v2_headers_give_the_client_address_and_consume_no_client_bytes() {
         let (found, rest) = read(b"PROXY TCP4 192.0.2.7 198.51.100.1 4711 8883\r\n\x10\x00");
         assert_eq!(found.unwrap(), Some("192.0.2.7:4711".parse().unwrap()));
         assert_eq!(rest, [0x10, 0x00]);
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proxys_own_connection_names_nobody() {
+    fn a_proxys_own_connection_has_no_client_address() {
         assert_eq!(read_as(&version_2(0, 0x00, &[]), true).0.unwrap(), None);
         // The proxy does not know the client's address.
         assert_eq!(read(&version_2(1, 0x00, &[])).0.unwrap(), None);
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_an_error_and_nothing_is_read_without_end() {
+    fn an_invalid_header_is_an_error_and_reads_are_bounded() {
         let message = |bytes: &[u8]| read(bytes).0.unwrap_err().to_string();
         assert!(message(b"\x10\x10\x00\x04MQTT\x05\x02\x00\x00\x00\x00").contains("no PROXY"));
         let endless = [b"PROXY ".as_slice(), &[b'x'; 200]].concat();

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_storm_makes_clients_wait_and_the_socket_is_watched_again_afterwards() {
+    async fn only_a_connection_storm_pauses_accepting_and_polling_resumes_afterwards() {
         let (mut acceptor, address) = listen();
         let lone = [(1, 0); STORM_CLIENTS as usize];
         for (together, pauses) in lone.into_iter().chain([(STORM_CLIENTS, CALM_LOOKS), (1, 0)]) {

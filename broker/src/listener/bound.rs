@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_port_that_is_kept_refuses_clients_while_it_is_closed_and_opens_again() {
+    async fn a_reserved_port_refuses_clients_while_closed_and_can_reopen() {
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let config = broker_config::Config::parse(&format!(
             "data_dir = '/d'\n[policy]\n[[listeners]]\nname = 'a'\naddress = '127.0.0.1'\n\

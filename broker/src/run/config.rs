@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn listeners_without_options_cost_nothing_and_one_with_them_gives_all_theirs() {
+    fn listener_options_are_allocated_for_all_listeners_only_if_one_has_any() {
         assert!(engine(&config("", "")).listeners.is_empty());
         let config = config("", "[listeners.mqtt]\nmount_point = 'm/'\nqos_max = 1");
         let all = broker_config::ListenerMqtt::ALL;
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn each_limit_of_what_is_kept_takes_what_is_configured_or_its_share_of_the_budget() {
+    fn each_storage_limit_uses_its_configured_value_or_its_share_of_the_budget() {
         let of = |sessions, budget| {
             let config = within(config(sessions, ""), Some(budget));
             let sessions = engine(&config).sessions;

@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_turn_leaves_out_pauses_and_its_cpu_time_leaves_out_waits() {
+    fn loop_latency_excludes_pauses_and_its_cpu_time_excludes_waits() {
         let (turns, start, millis) =
             (Arc::<LoopLatency>::default(), Instant::now(), Duration::from_millis);
         let mut meter = Meter::new(Arc::clone(&turns), start, millis(7));
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn work_in_slices_has_many_turns_although_the_thread_never_parks() {
+    fn sliced_work_counts_as_many_loop_iterations_although_the_thread_never_parks() {
         let turns = Arc::<LoopLatency>::default();
         measured_runtime(Arc::clone(&turns)).unwrap().block_on(async {
             let deadline = Instant::now() + test_kit::DEADLINE;

@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_system_says_what_there_is_and_what_is_used() {
+    fn the_system_reports_total_and_used_memory() {
         let (limit, used) = (system_limit().unwrap(), resident().unwrap());
         assert!(used > 0 && used < limit, "{used} of {limit}");
         assert_eq!(budget(0), Some(limit / 100 * BUDGET_PERCENT));
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_looked_at_before_half_of_the_budget_can_be_used() {
+    fn memory_is_polled_before_half_of_the_budget_can_be_used() {
         let (gigabyte, millis) = (1_000_000_000, Duration::from_millis);
         assert_eq!(pause(64 * gigabyte, gigabyte, 2), LOOK_INTERVAL_MAX);
         assert_eq!(pause(2 * gigabyte, 0, 1), millis(1000));

@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn there_are_never_more_connections_than_open_files_and_0_is_no_limit_of_the_rest() {
+    fn connections_are_capped_by_open_files_and_0_disables_the_other_limits() {
         let of = |limits, files| admission(&config(limits), files);
         assert_eq!(of("", Some(10_000)).connections, 10_000 - FILES_RESERVED);
         assert_eq!(

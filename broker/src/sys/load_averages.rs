@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_average_comes_to_the_rate_the_sooner_the_shorter_its_span_and_goes_back_to_nothing() {
+    fn a_shorter_load_average_converges_faster_and_decays_to_zero() {
         let mut load = Load::default();
         load.update(1_000, Duration::ZERO);
         assert_eq!(load.averages(), [0.0; 3], "what was before the first reading is no load");

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_finds_the_latest_values_once_each_in_whatever_portions() {
+    fn a_search_finds_each_latest_value_once_with_any_batch_size() {
         let retained = SysTree::new(Arc::new(RetainedStore::default()));
         retained.set(&[value("$SYS/broker/aa/state", "1"), value("other", "1")]);
         let tree = SysTree::new(Arc::new(retained));

@@ -228,7 +228,7 @@ mod tests {
     const INTERVAL: Duration = Duration::from_secs(10);
 
     #[test]
-    fn sessions_whose_clients_are_away_count_though_no_worker_has_them() {
+    fn offline_sessions_are_counted_although_no_worker_holds_them() {
         let engine = Counters {
             sessions: 3,
             clients_connected: 2,
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn the_load_of_connections_is_that_of_connects_accepted_or_not() {
+    fn connection_load_counts_accepted_and_rejected_connects() {
         let mut values = Values::new("1", INTERVAL);
         values.update(&Reading::default(), Duration::ZERO);
         let engine = Counters { connects_received: 60, ..Counters::default() };
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_tells_of_the_whole_cluster_and_a_broker_alone_does_not() {
+    fn a_cluster_member_publishes_cluster_wide_values_and_a_standalone_broker_does_not() {
         let told = Values::new("1", INTERVAL).update(&Reading::default(), Duration::ZERO);
         assert!(!told.iter().any(|value| value.topic.starts_with("$SYS/cluster/")));
         let sum = NodeTotals {
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_is_told_once_and_then_what_has_changed() {
+    fn all_values_are_published_once_and_then_only_changes() {
         let mut values = Values::new("1.2.3", INTERVAL);
         let engine = Counters {
             sessions: 5,

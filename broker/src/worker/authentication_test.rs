@@ -51,7 +51,7 @@ fn is_certified_as(decision: &Decision, wanted: &str) -> bool {
 }
 
 #[test]
-fn a_certificate_is_the_user_name_where_the_listener_says_so() {
+fn a_certificate_supplies_the_username_if_the_listener_is_configured_for_it() {
     let plain = request(None, None, Some("camera"));
     assert!(is_certified_as(&decide(BOTH, None, &plain), "camera"));
     assert!(is_certified_as(&decide(CERTIFICATE, None, &plain), "camera"));
@@ -86,7 +86,7 @@ fn a_password_counts_only_where_the_listener_takes_passwords() {
 }
 
 #[test]
-fn suspended_and_unknown_users_are_refused_whatever_they_show() {
+fn suspended_and_unknown_users_are_refused_with_any_credentials() {
     let refused = decide(BOTH, None, &request(None, None, Some("gone")));
     assert_eq!(refused, Decision::Refused(RefusalReason::Suspended));
     let refused = decide(BOTH, None, &request(Some("nobody"), Some(b"x"), None));
@@ -112,7 +112,7 @@ fn name_of(decision: &Decision) -> Option<Option<&str>> {
 }
 
 #[test]
-fn a_believed_client_keeps_its_name_and_one_that_is_not_asked_loses_it() {
+fn a_trusted_username_is_kept_and_a_listener_without_authentication_drops_it() {
     let named = open(request(Some("anybody"), Some(b"anything"), None));
     assert_eq!(name_of(&decide(WORD, None, &named)), Some(Some("anybody")));
     assert_eq!(name_of(&decide(NONE, None, &named)), Some(None));
@@ -155,7 +155,7 @@ fn a_client_is_a_user_of_the_realm_of_its_listener() {
 }
 
 #[test]
-fn a_listener_that_takes_no_anonymous_clients_refuses_them_whatever_the_policy_says() {
+fn a_listener_without_anonymous_access_refuses_anonymous_clients_regardless_of_the_policy() {
     let nameless = open(request(None, None, None));
     assert_eq!(name_of(&decide(PASSWORD, None, &nameless)), Some(None));
     for proofs in [PASSWORD, BOTH, WORD] {
@@ -174,13 +174,13 @@ fn an_empty_user_name_is_none() {
 }
 
 #[test]
-fn a_certificate_of_another_who_had_the_name_is_refused() {
+fn a_certificate_of_an_earlier_user_with_the_same_name_is_refused() {
     let refused = decide(BOTH, None, &request(None, None, Some("anew")));
     assert_eq!(refused, Decision::Refused(RefusalReason::CertificateTooOld));
 }
 
 #[test]
-fn only_in_mosquittos_place_a_certificate_overrules_another_name() {
+fn a_certificate_overrides_the_username_only_in_the_mosquitto_profile() {
     for (proofs, profile, is_in) in [
         (CERTIFICATE, Profile::Mosquitto, true),
         (CERTIFICATE, Profile::Dunlin, false),

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_client_is_told_as_mosquitto_tells_it() {
+    fn a_new_client_is_logged_in_mosquittos_format() {
         let mut request = AuthRequest {
             policy: Arc::new(Policy::from_records([]).unwrap()),
             client_id: "pump\n".into(),

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_finds_no_room_is_sent_later_in_order() {
+    fn overflow_is_sent_later_in_order() {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(async {
             let (sender, mut receiver) = mpsc::channel(1);

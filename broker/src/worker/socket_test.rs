@@ -34,7 +34,7 @@ fn a_close_behind_the_last_bytes_needs_no_further_event() {
 }
 
 #[test]
-fn the_end_of_a_layer_is_told_again_although_the_socket_stays_open() {
+fn a_websocket_close_is_reported_on_every_read_although_the_socket_stays_open() {
     let masked_close = [0x88, 0x80, 0, 0, 0, 0];
     let (socket, _client) = after(&masked_close, true);
     socket.note_input(Input::Bytes);

@@ -25,7 +25,7 @@ fn json(value: &impl serde::Serialize) -> String {
 }
 
 #[test]
-fn only_probes_and_metrics_are_open_to_who_shows_no_certificate() {
+fn only_probes_and_metrics_are_accessible_without_a_certificate() {
     let broker = Broker::start();
     let device = broker.pki.device();
     let ask = |method: &str, path: &str| {
@@ -59,7 +59,7 @@ fn only_probes_and_metrics_are_open_to_who_shows_no_certificate() {
 }
 
 #[test]
-fn connections_that_are_opened_and_left_keep_neither_probes_nor_the_operator_out() {
+fn idle_connections_block_neither_probes_nor_the_operator() {
     let broker = Broker::start();
     let idle: Vec<_> =
         (0..500).map(|_| std::net::TcpStream::connect(broker.process.admin).unwrap()).collect();
@@ -71,7 +71,7 @@ fn connections_that_are_opened_and_left_keep_neither_probes_nor_the_operator_out
 }
 
 #[test]
-fn a_certificate_of_a_device_opens_nothing() {
+fn a_device_certificate_grants_no_admin_access() {
     let broker = Broker::start();
     let device = broker.pki.device_named("pump");
     let asked = request(broker.process.admin, &device, "GET", path::STATUS, "");
@@ -80,7 +80,7 @@ fn a_certificate_of_a_device_opens_nothing() {
 }
 
 #[test]
-fn a_wrong_request_is_told_what_to_change() {
+fn an_invalid_request_is_refused_with_a_remedy() {
     let broker = Broker::start();
     let (code, body) = refusal(&broker, "POST", path::BOOTSTRAP, "{");
     assert_eq!((code, body.reason), (400, Reason::BadRequest));
@@ -125,7 +125,7 @@ fn a_wrong_request_is_told_what_to_change() {
 }
 
 #[test]
-fn steps_that_cannot_be_taken_are_refused_by_their_reason() {
+fn impossible_steps_are_refused_with_their_reason() {
     let broker = Broker::founded();
     let status = broker.status();
     let again = BootstrapRequest { cluster_id: status.cluster_id.clone(), node_id: status.node_id };
@@ -165,7 +165,7 @@ fn a_follower_names_the_leader() {
 }
 
 #[test]
-fn a_drain_moves_clients_away_lets_none_in_and_can_be_taken_back() {
+fn a_drain_disconnects_clients_rejects_new_ones_and_can_be_cancelled() {
     let broker = Broker::founded();
     let mut client = broker.plain("c");
     let drain = |enabled| json(&DrainRequest { enabled, ..DrainRequest::begin(100) });
@@ -203,7 +203,7 @@ fn a_broker_is_not_ready_before_its_listeners_are_open() {
 }
 
 #[test]
-fn a_move_takes_so_many_clients_from_a_broker_that_stays_ready_and_keeps_a_note() {
+fn a_move_disconnects_the_requested_number_of_clients_stays_ready_and_stores_its_note() {
     let broker = Broker::founded();
     let _clients: Vec<_> = (0..20).map(|n| broker.plain(&format!("c{n}"))).collect();
     let ask = |body: &str| broker.call("POST", path::CLIENTS_MOVE, body);
@@ -229,7 +229,7 @@ fn a_move_takes_so_many_clients_from_a_broker_that_stays_ready_and_keeps_a_note(
 }
 
 #[test]
-fn a_drain_names_another_server_and_tells_how_far_it_is() {
+fn a_drain_names_another_server_and_reports_its_progress() {
     let broker = Broker::founded();
     let mut clients: Vec<_> = (0..20).map(|n| broker.plain(&format!("c{n}"))).collect();
     let drain = DrainRequest {
@@ -256,7 +256,7 @@ fn a_drain_names_another_server_and_tells_how_far_it_is() {
 }
 
 #[test]
-fn the_view_of_a_cluster_shows_who_votes_and_who_is_behind() {
+fn the_cluster_view_shows_voters_and_lagging_members() {
     let brokers = Broker::cluster(3);
     let view = |broker: &Broker| -> ClusterView {
         let (code, answer) = broker.call("GET", path::CLUSTER, "");
@@ -282,7 +282,7 @@ fn the_view_of_a_cluster_shows_who_votes_and_who_is_behind() {
 }
 
 #[test]
-fn the_shards_of_durable_sessions_and_their_queues_are_told() {
+fn durable_session_shards_and_their_queues_are_reported() {
     let brokers = Broker::cluster(3);
     let broker = &brokers[0];
     let mut away = crate::support::client::Client::plain(broker.process.listener("plain"));

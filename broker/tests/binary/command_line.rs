@@ -27,7 +27,7 @@ fn help_says_how_to_start() {
 }
 
 #[test]
-fn check_accepts_a_good_file_and_names_what_is_wrong_in_a_bad_one() {
+fn check_accepts_a_valid_file_and_reports_the_errors_of_an_invalid_one() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(dir.path(), 1);
     let mut raw = config(&pki);
@@ -60,7 +60,7 @@ fn a_broker_that_cannot_start_says_why_and_exits_1() {
 }
 
 #[test]
-fn what_mosquitto_would_not_take_ends_with_mosquittos_code() {
+fn a_config_that_mosquitto_rejects_exits_with_mosquittos_exit_code() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("mosquitto.conf");
     let conf = path.to_str().unwrap();

@@ -21,7 +21,7 @@ fn anonymous_kilobytes(smaps: &str) -> u64 {
 }
 
 #[test]
-fn a_broker_without_clients_holds_no_tables_that_nobody_reads() {
+fn an_idle_broker_stays_below_its_anonymous_memory_limit() {
     let mut broker = Mosquitto::started("listener PORT 127.0.0.1\nallow_anonymous true\n");
     let smaps = std::fs::read_to_string(format!("/proc/{}/smaps", broker.id())).unwrap();
     let kilobytes = anonymous_kilobytes(&smaps);

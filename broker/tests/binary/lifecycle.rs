@@ -12,7 +12,7 @@ use crate::support::process::request;
 use crate::support::{DEADLINE, eventually};
 
 #[test]
-fn a_terminated_broker_exits_0_founded_or_not() {
+fn a_terminated_broker_exits_0_whether_bootstrapped_or_not() {
     let mut broker = Broker::start();
     assert_eq!(broker.process.stop().code(), Some(0));
     broker.process.log("stopped");
@@ -20,7 +20,7 @@ fn a_terminated_broker_exits_0_founded_or_not() {
 }
 
 #[test]
-fn a_founded_broker_serves_mqtt_and_tells_its_clients_when_it_stops() {
+fn a_bootstrapped_broker_serves_mqtt_and_notifies_its_clients_on_shutdown() {
     let mut broker = Broker::founded();
     let mut subscriber = broker.plain("subscriber");
     subscriber.subscribe("news/#", 0);
@@ -89,7 +89,7 @@ fn a_restarted_broker_has_its_policy_and_retained_messages() {
 }
 
 #[test]
-fn hang_up_reads_certificates_at_once_and_a_broken_one_is_reported() {
+fn sighup_reloads_certificates_and_a_broken_one_is_reported() {
     let broker = Broker::founded();
     let mut inside = broker.plain("inside");
     let before = broker.status().certificates.server.unwrap().fingerprint;
@@ -109,7 +109,7 @@ fn hang_up_reads_certificates_at_once_and_a_broken_one_is_reported() {
 }
 
 #[test]
-fn the_admin_api_refuses_who_shows_no_certificate_of_its_authority() {
+fn the_admin_api_refuses_clients_without_a_certificate_from_its_ca() {
     let broker = Broker::start();
     let nameless = broker.pki.device();
     let (code, _) = request(broker.process.admin, &nameless, "GET", path::STATUS, "").unwrap();

@@ -26,7 +26,7 @@ fn until(broker: &Mosquitto, name: &str, value: u64) {
 }
 
 #[test]
-fn a_broker_alone_tells_numbers_and_health_and_nothing_else() {
+fn a_standalone_broker_serves_only_metrics_and_health() {
     let mut broker = started("");
     let _client = broker.client("c", None, b"");
     until(&broker, "clients_connected", 1);
@@ -61,7 +61,7 @@ fn a_limit_that_is_applied_is_counted_under_its_own_name() {
 }
 
 #[test]
-fn a_mosquitto_conf_has_its_numbers_where_the_environment_says() {
+fn with_a_mosquitto_conf_the_environment_sets_the_metrics_address() {
     let mut broker = Mosquitto::new();
     broker.start(&["-p", "PORT"]);
     let _client = broker.client("c", None, b"");
@@ -93,7 +93,7 @@ fn each_message_that_a_client_waits_for_is_synced_to_the_disk_before_it_is_ackno
 }
 
 #[test]
-fn sys_topics_count_durable_sessions_whose_clients_are_away() {
+fn sys_topics_count_offline_durable_sessions() {
     let broker = started("[sys]\ninterval_seconds = 1");
     let mut away = Client::plain(broker.address);
     away.send(&connect("away", None, b"", false));

@@ -18,7 +18,7 @@ use crate::support::{DEADLINE, eventually};
 const OPEN: &str = "listener PORT 127.0.0.1\nallow_anonymous true\n";
 
 #[test]
-fn systemd_is_told_when_clients_can_connect_at_a_reload_and_at_the_end() {
+fn systemd_is_notified_of_readiness_reload_and_shutdown() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("notify");
     let name = format!("dunlin-test-{}", std::process::id());
@@ -51,7 +51,7 @@ fn systemd_is_told_when_clients_can_connect_at_a_reload_and_at_the_end() {
 }
 
 #[test]
-fn systemds_watchdog_hears_that_the_broker_is_alive() {
+fn the_systemd_watchdog_receives_keepalives() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
@@ -68,7 +68,7 @@ fn systemds_watchdog_hears_that_the_broker_is_alive() {
 }
 
 #[test]
-fn usr1_and_usr2_are_answered_in_the_log_and_end_nothing() {
+fn sigusr1_and_sigusr2_are_logged_and_do_not_stop_the_broker() {
     let mut broker = Mosquitto::new();
     broker.start(&["-p", "PORT"]);
     let mut client = broker.client("c", None, b"");
@@ -85,7 +85,7 @@ fn usr1_and_usr2_are_answered_in_the_log_and_end_nothing() {
 }
 
 #[test]
-fn a_daemon_lets_its_command_end_once_it_listens_or_has_failed() {
+fn in_daemon_mode_the_parent_exits_once_the_broker_listens_or_has_failed() {
     let broker = Mosquitto::new();
     broker.write("m.conf", &format!("pid_file pid\nlog_dest file m.log\n{OPEN}"));
     // The output closes on exit: the daemon does not hold it open.
@@ -106,7 +106,7 @@ fn a_daemon_lets_its_command_end_once_it_listens_or_has_failed() {
 }
 
 #[test]
-fn each_port_of_the_command_line_is_open_to_this_machine_by_ipv4_and_ipv6() {
+fn each_command_line_port_listens_on_ipv4_and_ipv6_loopback() {
     let mut broker = Mosquitto::new();
     let (second, port) = (free_port(), broker.address.port());
     broker.start(&["-p", "PORT", "-p", &second.to_string()]);
@@ -137,7 +137,7 @@ fn a_configuration_is_tested_without_a_start() {
 }
 
 #[test]
-fn what_a_process_just_ended_holds_is_waited_for_and_who_goes_on_holding_it_is_named() {
+fn startup_waits_for_a_lock_being_released_and_names_a_process_that_keeps_holding_it() {
     let mut broker =
         Mosquitto::started(&format!("persistence true\npersistence_location .\n{OPEN}"));
     assert_eq!(broker.stop().code(), Some(0));
@@ -190,7 +190,7 @@ fn shared_with_nobody(port: u16) -> Option<(Mosquitto, u32)> {
 }
 
 #[test]
-fn a_broker_that_root_starts_becomes_the_user_that_is_named_and_goes_on_as_before() {
+fn a_broker_started_as_root_drops_privileges_to_the_configured_user_and_keeps_working() {
     let mut privileged = (600..1_024).rev();
     let port = privileged.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
     let is_root = std::fs::metadata("/proc/self").unwrap().uid() == 0;
@@ -227,7 +227,7 @@ fn a_broker_that_root_starts_becomes_the_user_that_is_named_and_goes_on_as_befor
 }
 
 #[test]
-fn a_broker_that_root_starts_without_a_user_becomes_mosquitto_where_the_data_dir_is_that_users() {
+fn without_a_user_root_drops_to_mosquitto_if_that_user_owns_the_data_dir() {
     let is_root = std::fs::metadata("/proc/self").unwrap().uid() == 0;
     let Some(mosquitto) = id_of("mosquitto").filter(|_| is_root) else {
         return test_kit::left_out("running as root, with Debian's package mosquitto");

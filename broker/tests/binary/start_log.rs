@@ -12,7 +12,7 @@ use crate::support::mosquitto::Mosquitto;
 const OPEN: &str = "listener PORT 127.0.0.1\nallow_anonymous true\n";
 
 #[test]
-fn everything_is_logged_of_the_broker_and_of_a_library_what_is_asked_for_by_name() {
+fn verbose_logging_covers_the_broker_and_only_explicitly_named_libraries() {
     let mut broker = Mosquitto::new();
     broker.start(&["-v", "-p", "PORT"]);
     drop(broker.client("c", None, b""));
@@ -32,7 +32,7 @@ fn everything_is_logged_of_the_broker_and_of_a_library_what_is_asked_for_by_name
 }
 
 #[test]
-fn a_log_that_nobody_reads_stops_no_client_and_says_later_how_much_is_missing() {
+fn an_unread_log_blocks_no_client_and_later_reports_the_dropped_lines() {
     let broker = Mosquitto::new();
     let mut command = broker.command(&["-v", "-p", "PORT"]);
     let mut child = Process::spawn(command.stderr(Stdio::piped())).unwrap();
@@ -58,7 +58,7 @@ fn a_log_that_nobody_reads_stops_no_client_and_says_later_how_much_is_missing() 
 }
 
 #[test]
-fn the_log_file_is_written_and_opened_anew_at_hup_for_logrotate() {
+fn the_log_file_is_reopened_on_sighup_for_logrotate() {
     let mut broker = Mosquitto::new();
     let lines = "log_dest file m.log\nlog_timestamp_format T%Y:\n";
     broker.start_with(&format!("{lines}{OPEN}"));
@@ -78,7 +78,7 @@ fn the_log_file_is_written_and_opened_anew_at_hup_for_logrotate() {
 }
 
 #[test]
-fn a_start_that_fails_says_why_whatever_is_logged() {
+fn a_failed_start_prints_its_reason_regardless_of_log_settings() {
     let broker = Mosquitto::new();
     for (arguments, conf) in [
         (&["-q", "-c", "m.conf"][..], ""),

@@ -6,7 +6,7 @@ use crate::support::eventually;
 use crate::support::standalone::Standalone;
 
 #[test]
-fn aws_takes_a_signature_or_a_certificate_and_never_sees_a_breach_of_its_limits() {
+fn aws_accepts_a_signature_or_a_certificate_and_its_limits_are_never_exceeded() {
     let signed = "aws = {region = 'eu-west-1', access_key_id = 'AKID', secret_access_key = 'key', session_token = 'a/b='}";
     let certified = "protocol = '3.1.1'\ntls.certificate_file = 'FILES/peer-0.crt'\ntls.key_file = 'FILES/peer-0.key'";
     for (service, login) in [(Service::AwsSigned, signed), (Service::AwsCertified, certified)] {

@@ -127,7 +127,7 @@ fn a_restart_does_not_replace_a_queued_retained_value_by_the_far_sides_old_one()
 }
 
 #[test]
-fn a_connection_section_bridges_and_tells_both_sides_its_state() {
+fn a_connection_section_bridges_and_publishes_its_state_on_both_sides() {
     const STATE: &str = "$SYS/broker/connection/edge/state";
     let Some(far) = real_mosquitto("") else { return };
     let (link, mut near) = (Proxy::start(&far.address.to_string()), Mosquitto::new());

@@ -37,7 +37,7 @@ fn a_remote_broker_that_has_lost_everything_gets_the_state_and_the_retained_mess
 }
 
 #[test]
-fn a_clean_session_delivers_no_command_of_an_outage_but_its_retained_values() {
+fn a_clean_session_delivers_retained_values_but_no_commands_sent_during_an_outage() {
     let Some(far) = real_mosquitto("") else { return };
     let (near, link) = connected(far.address, "cleansession true\ntopic a/# out 1");
     let mut there = Watcher::new(far.address, "a/#");

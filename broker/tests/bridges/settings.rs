@@ -10,7 +10,7 @@ use crate::support::mosquitto::Mosquitto;
 use crate::support::standalone::Standalone;
 
 #[test]
-fn hup_adds_a_bridge_whose_queue_outlives_a_wrong_address() {
+fn sighup_adds_a_bridge_whose_queue_survives_a_wrong_address() {
     let Some(far) = real_mosquitto("") else { return };
     let (link, mut near) = (Proxy::start(&far.address.to_string()), Mosquitto::new());
     let start = "listener PORT 127.0.0.1\nallow_anonymous true\n";

@@ -55,7 +55,7 @@ fn any_node_resumes_any_session_after_the_death_of_any_one() {
 }
 
 #[test]
-fn a_delayed_will_of_a_session_whose_broker_is_killed_comes_once() {
+fn a_delayed_will_is_published_once_after_its_broker_is_killed() {
     let mut brokers = Broker::cluster(3);
     let (stop_watcher, stop) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
     let watcher = role("watcher", &brokers, [1, 2, 0], &stop_watcher);
@@ -77,7 +77,7 @@ fn a_delayed_will_of_a_session_whose_broker_is_killed_comes_once() {
 }
 
 #[test]
-fn a_durable_group_gives_each_message_to_one_member_over_the_death_of_a_broker() {
+fn a_durable_group_delivers_each_message_to_one_member_across_a_broker_crash() {
     let mut brokers = Broker::cluster(3);
     let (stop_members, stop) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
     let members = [("a", [0, 1, 2]), ("b", [1, 2, 0]), ("c", [2, 0, 1])].map(|(id, order)| {

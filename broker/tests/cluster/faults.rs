@@ -74,7 +74,7 @@ fn comes_in(broker: &Broker, username: &str) {
 }
 
 #[test]
-fn any_broker_may_be_killed_the_others_serve_and_take_changes_and_it_catches_up() {
+fn after_any_broker_is_killed_the_others_serve_and_accept_changes_and_it_catches_up() {
     let mut brokers = Broker::cluster(3);
     let mut users = vec!["pump"];
     for (victim, user) in ["valve", "tank", "meter"].into_iter().enumerate() {

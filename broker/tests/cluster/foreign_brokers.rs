@@ -40,7 +40,7 @@ fn impostor(cluster: &[Broker]) -> Broker {
 }
 
 #[test]
-fn peers_of_another_cluster_or_authority_are_named_in_the_log_and_the_cluster_goes_on() {
+fn peers_of_another_cluster_or_ca_are_logged_and_the_cluster_keeps_working() {
     let mut brokers = Broker::cluster(3);
     let (foreigner, impostor) = (foreigner(&brokers), impostor(&brokers));
     let peers = brokers[2].raw.peers.as_mut().unwrap();

@@ -17,7 +17,7 @@ fn readiness(broker: &Broker) -> (u16, String) {
 }
 
 #[test]
-fn a_broker_that_no_quorum_reaches_sends_its_clients_away_until_one_does() {
+fn a_broker_without_a_quorum_disconnects_its_clients_until_quorum_returns() {
     let brokers = Broker::cluster(3);
     let (alone, others) = brokers.split_first().unwrap();
     let mut client = alone.plain("c");
@@ -103,7 +103,7 @@ fn publish(client: &mut Client, topic: &str, retain: bool) -> u8 {
 }
 
 #[test]
-fn a_broker_told_to_serve_lets_clients_in_that_need_no_quorum_and_no_others() {
+fn a_broker_configured_to_serve_without_a_quorum_accepts_only_clients_that_need_none() {
     let brokers = serving_alone();
     let alone = &brokers[0];
     let (code, mut subscriber) = enter(alone, "subscriber", true);
@@ -131,7 +131,7 @@ fn a_broker_told_to_serve_lets_clients_in_that_need_no_quorum_and_no_others() {
 }
 
 #[test]
-fn the_will_of_a_client_that_went_while_there_was_no_quorum_comes_when_there_is_one() {
+fn a_will_triggered_without_a_quorum_is_published_when_quorum_returns() {
     let brokers = Broker::cluster_with(3, |raw| raw.partition_policy = PartitionPolicy::Serve);
     let (_, mut watcher) = enter(&brokers[0], "watcher", false);
     watcher.subscribe("wills", 1);
@@ -159,7 +159,7 @@ fn the_will_of_a_client_that_went_while_there_was_no_quorum_comes_when_there_is_
 }
 
 #[test]
-fn without_a_quorum_a_topic_of_durability_memory_is_acknowledged_and_another_one_is_not() {
+fn without_a_quorum_only_topics_with_memory_durability_are_acknowledged() {
     let brokers = Broker::cluster_with(3, |raw| {
         raw.partition_policy = PartitionPolicy::Serve;
         let (filter, durability) = ("telemetry/#".to_owned(), Durability::Memory);

@@ -172,7 +172,7 @@ fn upgrade_twice(held: Option<u16>) {
 }
 
 #[test]
-fn a_cluster_is_upgraded_taken_back_and_upgraded_again_and_nothing_acknowledged_is_lost() {
+fn a_cluster_is_upgraded_rolled_back_and_upgraded_again_without_losing_acknowledged_data() {
     upgrade_twice(None);
 }
 
@@ -229,7 +229,7 @@ fn a_stand_alone_broker_keeps_its_sessions_and_messages_and_can_edit_its_old_rec
 }
 
 #[test]
-fn the_stored_dirs_of_released_stand_alone_brokers_open() {
+fn data_directories_of_released_standalone_brokers_open() {
     for version in ["8f80ee7", "d37022e", "b0e0da6", "ad1a832", "49588a8"] {
         let broker = Mosquitto::new();
         test_kit::unpack(&format!("{version}-alone"), broker.directory.path());
@@ -238,7 +238,7 @@ fn the_stored_dirs_of_released_stand_alone_brokers_open() {
 }
 
 #[test]
-fn a_single_broker_with_second_copies_is_taken_back_and_keeps_its_users() {
+fn a_single_broker_with_second_copies_is_rolled_back_and_keeps_its_users() {
     let Some(previous) = test_kit::previous("mqtt-broker") else { return };
     let mut broker = Broker::start();
     broker.process.stop();

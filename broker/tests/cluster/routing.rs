@@ -70,7 +70,7 @@ fn a_policy_change_at_any_broker_is_enforced_on_all() {
 }
 
 #[test]
-fn the_others_go_on_when_the_leader_is_killed_and_it_comes_back() {
+fn the_others_keep_serving_when_the_leader_is_killed_and_it_rejoins() {
     let mut brokers = Broker::cluster(3);
     let lost = leader(&brokers);
     let mut subscriber = brokers[(lost + 1) % 3].plain("subscriber");
@@ -94,7 +94,7 @@ fn the_others_go_on_when_the_leader_is_killed_and_it_comes_back() {
 }
 
 #[test]
-fn a_leader_that_is_told_to_stop_hands_over_first() {
+fn a_stopping_leader_transfers_leadership_first() {
     let mut brokers = Broker::cluster(3);
     let old = leader(&brokers);
     assert_eq!(brokers[old].process.stop().code(), Some(0));
@@ -104,7 +104,7 @@ fn a_leader_that_is_told_to_stop_hands_over_first() {
 }
 
 #[test]
-fn every_broker_tells_of_the_whole_cluster() {
+fn every_broker_reports_cluster_wide_statistics() {
     let brokers = Broker::cluster_with(3, |raw| raw.sys.interval_seconds = 1);
     let mut clients: Vec<Client> =
         brokers.iter().enumerate().map(|(n, broker)| broker.plain(&format!("c{n}"))).collect();

@@ -51,7 +51,7 @@ fn assert_once_each(heard: &[Vec<u32>], messages: std::ops::Range<u32>) {
 }
 
 #[test]
-fn each_message_goes_to_one_member_on_whatever_broker_it_is_and_the_work_is_spread() {
+fn each_message_goes_to_one_member_on_any_broker_and_the_load_is_spread() {
     let brokers = Broker::cluster(3);
     let mut members = Vec::new();
     for number in 0..6 {
@@ -74,7 +74,7 @@ fn each_message_goes_to_one_member_on_whatever_broker_it_is_and_the_work_is_spre
 }
 
 #[test]
-fn the_others_of_a_group_go_on_when_members_leave_and_when_a_broker_is_lost() {
+fn remaining_group_members_continue_when_members_leave_or_a_broker_is_lost() {
     let mut brokers = Broker::cluster(3);
     let mut members = Vec::new();
     for (number, broker) in brokers.iter().enumerate() {

@@ -65,12 +65,12 @@ fn all_wills_come(durability: Durability, end: impl FnOnce(&mut Broker)) {
 }
 
 #[test]
-fn wills_come_when_the_leader_is_killed() {
+fn wills_are_published_when_the_leader_is_killed() {
     all_wills_come(Durability::Quorum, |broker| broker.process.kill());
 }
 
 #[test]
-fn wills_come_when_a_broker_with_sessions_in_memory_restarts_at_once() {
+fn wills_are_published_when_a_broker_with_in_memory_sessions_restarts_immediately() {
     all_wills_come(Durability::Memory, |broker| {
         broker.process.kill();
         broker.restart();
@@ -78,7 +78,7 @@ fn wills_come_when_a_broker_with_sessions_in_memory_restarts_at_once() {
 }
 
 #[test]
-fn wills_come_when_a_broker_is_stopped() {
+fn wills_are_published_when_a_broker_is_stopped() {
     all_wills_come(Durability::Quorum, |broker| broker.process.signal("TERM"));
 }
 
@@ -94,7 +94,7 @@ fn a_will_comes_before_the_message_of_the_connection_that_takes_over() {
 }
 
 #[test]
-fn a_frozen_broker_leaves_no_will_of_a_client_that_is_back_elsewhere() {
+fn a_frozen_broker_publishes_no_will_for_a_client_that_reconnected_elsewhere() {
     let (brokers, mut watcher) = watched(Durability::Quorum);
     let old = ["back", "gone"].map(|name| device(&brokers[1], name));
     brokers[1].process.signal("STOP");

@@ -219,7 +219,7 @@ fn the_console_and_control_edit_one_document_in_turns() {
 }
 
 #[test]
-fn definitions_and_trials_show_no_secret_and_reading_dead_letters_is_audited() {
+fn definitions_and_dry_runs_show_no_secret_and_reading_dead_letters_is_audited() {
     let nowhere = test_kit::free_address();
     let sql = "SELECT payload.t AS t, clientid FROM \"a/+\", \"$events/client_connected\" WHERE payload.t > 1";
     let lone = Lone::started(&format!(

@@ -74,7 +74,7 @@ fn the_page_is_confined_compressed_and_cached_under_any_sub_path() {
 }
 
 #[test]
-fn the_console_answers_to_its_own_names_alone() {
+fn the_console_accepts_only_its_own_host_names() {
     let (_broker, console) = alone("console_external_url https://mqtt.example.com/x");
     let ask = |host: &str| {
         let mut tcp = connect_tcp(console, DEADLINE).unwrap();
@@ -89,7 +89,7 @@ fn the_console_answers_to_its_own_names_alone() {
 }
 
 #[test]
-fn a_broker_that_keeps_nothing_names_its_socket_and_has_no_routes_of_a_cluster() {
+fn a_broker_without_persistence_names_its_socket_and_has_no_cluster_routes() {
     let (mut broker, console) = alone("");
     let line = broker.lines().into_iter().find(|line| line.contains("console-link")).unwrap();
     let socket = line.split("--socket ").nth(1).unwrap().split('"').next().unwrap().to_owned();
@@ -113,7 +113,7 @@ fn a_broker_that_keeps_nothing_names_its_socket_and_has_no_routes_of_a_cluster()
 }
 
 #[test]
-fn idle_connections_lose_their_places_to_new_ones() {
+fn idle_connections_are_evicted_for_new_ones() {
     let (_broker, console) = alone("");
     let mut idle: Vec<_> = (0..150).map(|_| connect_tcp(console, DEADLINE).unwrap()).collect();
     assert_eq!(get(console, "/").unwrap().0, 200);

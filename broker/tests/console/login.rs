@@ -114,7 +114,7 @@ fn audited(broker: &Broker, actor: &str, part: &str) -> String {
 }
 
 #[test]
-fn a_session_holds_on_all_brokers_until_its_proof_ends_and_needs_no_quorum() {
+fn a_session_is_valid_on_all_brokers_until_its_credential_expires_and_needs_no_quorum() {
     let mut brokers = Broker::cluster_with(3, |raw| raw.console.listen = Some(free_address()));
     brokers.iter().for_each(|broker| broker.until_feature_level(4));
     let all = [0, 1, 2].map(|number| console(&brokers[number]));
@@ -212,7 +212,7 @@ fn an_accounts_sessions_follow_its_role_and_end_with_its_password() {
 }
 
 #[test]
-fn a_viewers_logins_and_links_push_nothing_out_of_the_trail() {
+fn a_viewers_logins_and_links_evict_no_audit_entries() {
     let broker = Broker::cluster_with(1, |raw| raw.console.listen = Some(free_address())).remove(0);
     broker.until_feature_level(4);
     let at = console(&broker);
@@ -240,7 +240,7 @@ fn printed_link(command: &mut std::process::Command, at: SocketAddr) -> Value {
 }
 
 #[test]
-fn a_broker_alone_prints_a_link_and_takes_changes_only_from_its_own_page() {
+fn a_standalone_broker_prints_a_login_link_and_accepts_only_same_origin_changes() {
     let (at, beside) = (free_address(), free_address());
     let mut alone = Standalone::new(&format!("console.listen = '{at}'"));
     alone.start();

@@ -220,7 +220,7 @@ fn refusals(broker: &Broker) {
 }
 
 #[test]
-fn a_stand_alone_broker_explains_its_rules_and_feeds_them_what_an_operator_publishes() {
+fn a_standalone_broker_explains_its_rules_and_feeds_them_admin_publishes() {
     let single = Single::started(
         r#"[[rule]]
         name = "hot"

@@ -29,7 +29,7 @@ fn has(series: &[Option<f64>], value: f64) -> bool {
 }
 
 #[test]
-fn the_overview_goes_from_well_to_down_and_the_history_survives_a_kill() {
+fn the_overview_goes_from_healthy_to_down_and_the_history_survives_a_kill() {
     let mut brokers = Broker::cluster(3);
     let mut clients = [brokers[0].plain("a"), brokers[1].plain("b")];
     eventually("a message is retained", || {
@@ -75,7 +75,7 @@ fn the_overview_goes_from_well_to_down_and_the_history_survives_a_kill() {
 }
 
 #[test]
-fn a_stand_alone_broker_is_well_and_keeps_a_history_only_with_a_console() {
+fn a_standalone_broker_is_healthy_and_records_history_only_with_a_console() {
     let rule = "[[rule]]\nname = \"r\"\nsql = 'SELECT * FROM \"a\"'\n\
                 actions = [{republish = {topic = \"b\"}}]";
     let without = Lone::started(&format!("[policy]\n{rule}"));

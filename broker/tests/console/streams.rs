@@ -14,7 +14,7 @@ use crate::support::eventually;
 use crate::support::process::connection;
 
 #[test]
-fn pages_of_a_stream_meet_each_selected_message_once_and_lead_on_to_new_ones() {
+fn stream_pages_return_each_selected_message_once_and_continue_with_new_ones() {
     let broker = single(&table("plant", ROOMY));
     let read = |mut query: Value| {
         query["name"] = "plant".into();
@@ -42,7 +42,7 @@ fn pages_of_a_stream_meet_each_selected_message_once_and_lead_on_to_new_ones() {
 }
 
 #[test]
-fn a_search_meets_each_match_once_and_newest_first() {
+fn a_search_returns_each_match_once_newest_first() {
     let broker = single(&table("plant", ROOMY));
     let padding = "x".repeat(1_000);
     let payloads = Vec::from_iter((0..3_000).map(|n| format!("{n} Lot-{} {padding}", n % 7)));
@@ -77,7 +77,7 @@ fn a_search_meets_each_match_once_and_newest_first() {
 }
 
 #[test]
-fn a_series_sums_up_the_numbers_of_a_stream_and_a_bad_request_says_what_to_change() {
+fn a_series_aggregates_stream_values_and_a_bad_request_is_refused_with_a_remedy() {
     let broker = single(&table("plant", ROOMY));
     let series = |filter: &str, value: &str, limit: usize| {
         let query = json!({"name": "plant", "filter": filter, "value": value, "limit": limit});

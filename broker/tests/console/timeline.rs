@@ -69,7 +69,7 @@ fn cluster(size: usize) -> Vec<Broker> {
 }
 
 #[test]
-fn any_broker_tells_who_took_a_client_over_who_was_refused_and_who_flaps() {
+fn any_broker_reports_takeovers_refusals_and_flapping_clients() {
     let brokers = cluster(3);
     let mut first = enter(&brokers[0], "twin");
     let _second = enter(&brokers[1], "twin");
@@ -119,7 +119,7 @@ fn any_broker_tells_who_took_a_client_over_who_was_refused_and_who_flaps() {
 }
 
 #[test]
-fn every_broker_enforces_a_ban_when_it_is_answered_also_after_a_restart() {
+fn every_broker_enforces_a_ban_once_it_is_acknowledged_and_after_a_restart() {
     let mut brokers = cluster(3);
     let until = jiff::Timestamp::now().as_second() + 3_600;
     let ban =
@@ -157,7 +157,7 @@ fn every_broker_enforces_a_ban_when_it_is_answered_also_after_a_restart() {
 }
 
 #[test]
-fn a_cluster_that_older_brokers_may_join_takes_no_ban() {
+fn a_cluster_that_older_brokers_may_join_refuses_bans() {
     let brokers =
         Broker::cluster_with(1, |raw| raw.cluster.as_mut().unwrap().feature_level_max = Some(5));
     let broker = &brokers[0];

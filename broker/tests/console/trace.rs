@@ -31,7 +31,7 @@ fn events(broker: &Broker, request: &mut Value) -> Vec<TraceEvent> {
 }
 
 #[test]
-fn live_views_show_what_happens_on_another_broker_once_and_are_audited_once() {
+fn live_views_show_events_of_another_broker_once_and_are_audited_once() {
     let brokers = Broker::cluster(2);
     let (near, far) = (&brokers[0], &brokers[1]);
     brokers.iter().for_each(|broker| broker.until_feature_level(AdminRole::FEATURE_LEVEL.into()));
@@ -90,7 +90,7 @@ fn live_views_show_what_happens_on_another_broker_once_and_are_audited_once() {
 }
 
 #[test]
-fn a_viewer_gets_no_payload_and_a_wrong_request_is_told_what_to_change() {
+fn a_viewer_gets_no_payload_and_an_invalid_request_is_refused_with_a_remedy() {
     let broker = &Broker::cluster(1)[0];
     broker.until_feature_level(AdminRole::FEATURE_LEVEL.into());
     let token = broker.call("POST", path::TOKENS, r#"{"name": "v", "role": "viewer"}"#).1;

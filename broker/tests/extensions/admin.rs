@@ -47,7 +47,7 @@ fn module(hook: &str, steps: &[&str]) -> Vec<u8> {
 }
 
 #[test]
-fn the_routes_and_the_metrics_tell_what_each_extension_has_done() {
+fn routes_and_metrics_report_the_activity_of_each_extension() {
     let (refuses, fails) = (module("publish", &[LOG, MEASURE, REFUSE]), module("publish", &[FAIL]));
     let keys = "topics = ['r']\nallow = { log = true, metrics = true, http = ['h:1'] }\n\
                 settings = { key = 'hunter2' }";
@@ -88,7 +88,7 @@ fn the_routes_and_the_metrics_tell_what_each_extension_has_done() {
 }
 
 #[test]
-fn the_way_of_a_message_has_its_extensions_and_changes_nothing() {
+fn explaining_a_message_path_lists_its_extensions_and_has_no_side_effects() {
     let extensions = [
         ("mover", module("publish", &[LOG, MOVE, PASS]), "topics = ['t/#']\nallow.log = true"),
         ("guard", module("publish", &[REFUSE]), "topics = ['r']"),
@@ -155,7 +155,7 @@ fn audited(broker: &Broker, detail: &str, mut act: impl FnMut()) -> AuditLine {
 }
 
 #[test]
-fn a_cluster_gathers_the_log_for_operators_only_and_audits_what_an_extension_does() {
+fn a_cluster_collects_extension_logs_for_operators_only_and_audits_extension_actions() {
     let brokers = Broker::cluster(2);
     let module = module("publish", &[LOG, DISCONNECT, PASS]);
     let keys = "topics = ['kick']\nallow = { log = true, disconnect = true }";

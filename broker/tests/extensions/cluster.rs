@@ -43,7 +43,7 @@ fn assert_stamped(brokers: &[Broker], version: &str) {
 }
 
 #[test]
-fn a_module_of_several_pieces_reaches_all_brokers_and_a_broken_one_replaces_it_nowhere() {
+fn a_multi_chunk_module_reaches_all_brokers_and_a_broken_one_replaces_it_nowhere() {
     let mut brokers = Broker::cluster(3);
     brokers[0].until_feature_level(6);
     brokers[2].process.stop();
@@ -77,7 +77,7 @@ fn a_module_of_several_pieces_reaches_all_brokers_and_a_broken_one_replaces_it_n
 }
 
 #[test]
-fn no_message_slips_by_an_extension_after_a_restart_or_a_restore() {
+fn no_message_bypasses_an_extension_after_a_restart_or_a_restore() {
     let assert_first_message_is_changed = |broker: &Broker| {
         let mut reader = Peer::pump(broker, Options::new("reader")).subscribed("t");
         let mut pump = Peer::pump(broker, Options::new("pump"));

@@ -36,7 +36,7 @@ fn villain() -> Vec<u8> {
 }
 
 #[test]
-fn each_misdeed_is_confined_to_its_call_follows_on_failure_and_shows_in_the_status() {
+fn each_guest_fault_is_confined_to_its_call_follows_on_failure_and_shows_in_the_status() {
     let module = villain();
     let keys = |name, on_failure| {
         format!("topics = ['{name}']\non_failure = '{on_failure}'\nlimits.memory_bytes = 1048576")

@@ -150,7 +150,7 @@ fn log_in(rig: &Rig, name: &str, password: &str) -> (Peer, Reply) {
 }
 
 #[test]
-fn the_examples_in_go_c_and_assemblyscript_do_what_their_pages_say() {
+fn the_go_c_and_assemblyscript_examples_behave_as_documented() {
     let Some(assemblyscript) = toolchains() else { return };
     let service = login_service();
     let rig = start(&modules(&assemblyscript), &service);

@@ -148,7 +148,7 @@ fn connect_decides_before_the_connack_and_disconnect_learns_the_reason() {
 }
 
 #[test]
-fn subscribe_and_unsubscribe_are_asked_about_each_filter_and_may_change_it() {
+fn subscribe_and_unsubscribe_hooks_are_called_for_each_filter_and_may_change_it() {
     let refuse = "(call $write REASON 'no wildcards') (call $set_number CODE 0xa2L) REFUSE";
     let rename = "(call $write TOPIC 'new') (call $set_number QOS 1L) PASS";
     let subscribe =
@@ -180,7 +180,7 @@ fn subscribe_and_unsubscribe_are_asked_about_each_filter_and_may_change_it() {
 }
 
 #[test]
-fn clients_of_mqtt_3_meet_the_same_hooks_with_the_codes_that_they_know() {
+fn mqtt_3_clients_pass_the_same_hooks_and_get_mqtt_3_return_codes() {
     let publish = cases(
         "PAYLOAD",
         &[TOO_HOT, ("bug", "unreachable")],
@@ -206,7 +206,7 @@ fn clients_of_mqtt_3_meet_the_same_hooks_with_the_codes_that_they_know() {
 }
 
 #[test]
-fn start_prepares_each_instance_and_the_timer_comes_again_and_again() {
+fn start_prepares_each_instance_and_the_timer_fires_repeatedly() {
     let tick = "(if (i32.eqz (global.get $ready)) (then (return FAIL)))";
     let module = Module::new()
         .with("(global $ready (mut i32) 0)")
@@ -223,7 +223,7 @@ fn start_prepares_each_instance_and_the_timer_comes_again_and_again() {
 }
 
 #[test]
-fn an_event_reaches_its_hook_at_least_once_even_if_the_broker_dies_at_it() {
+fn an_event_reaches_its_hook_at_least_once_even_if_the_broker_crashes_on_it() {
     let service = Service::start();
     let module = hook("event", &format!("{} PASS", service.post("'{TOPIC} {PAYLOAD}'")));
     let keys = service.grant() + "events = ['$events/session_subscribed']";

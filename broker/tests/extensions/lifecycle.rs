@@ -81,7 +81,7 @@ fn mistakes() -> Vec<(Vec<u8>, String, &'static str)> {
 }
 
 #[test]
-fn a_bad_module_is_refused_in_words_by_a_reload_a_check_and_a_start() {
+fn a_bad_module_is_refused_with_a_reason_by_reload_check_and_start() {
     let old = version("old").bytes();
     let mut rig = Rig::started(&[("x", &old, &format!("sha256 = {:?}", digest(&old)))]);
     let (mut reader, mut pump) = (rig.reader("reader", "t"), rig.peer("pump"));
@@ -171,7 +171,7 @@ fn the_hooks_of_an_extension_that_has_never_loaded_follow_on_failure() {
 }
 
 #[test]
-fn an_extension_comes_and_goes_by_reload_and_its_store_outlives_a_version_but_no_restart() {
+fn reload_adds_and_removes_an_extension_and_its_store_survives_upgrades_but_not_restarts() {
     let counter = |name: &str| {
         let body = format!(
             "(call $store_add 'n' 1L 0) (call $read RESULT 0 8)

@@ -67,7 +67,7 @@ fn directory(service: &Service) -> Vec<u8> {
 }
 
 #[test]
-fn extensions_let_in_users_without_a_record_in_their_order_until_they_are_removed() {
+fn extensions_authenticate_users_without_a_record_in_order_until_they_are_removed() {
     let ((brokers, before), service) = (cluster(), Service::start());
     let keys = service.grant() + LOGINS;
     let before = install(&brokers, &before, "first", (&directory(&service), AUTHENTICATE), &keys);
@@ -161,7 +161,7 @@ fn say(peer: &mut Peer, code: u8, data: &str) -> Reply {
 }
 
 #[test]
-fn an_exchange_of_auth_packets_lets_a_client_in_and_renews_its_login() {
+fn an_auth_packet_exchange_authenticates_and_reauthenticates_a_client() {
     const GO_ON: u8 = 0x18;
     const AGAIN: u8 = 0x19;
     let (brokers, before) = cluster();
@@ -189,7 +189,7 @@ fn an_exchange_of_auth_packets_lets_a_client_in_and_renews_its_login() {
 }
 
 #[test]
-fn authorise_decides_what_no_rule_does_and_its_answers_are_kept_for_their_lifetime() {
+fn the_authorise_hook_decides_when_no_rule_does_and_its_results_are_cached_for_their_ttl() {
     let (brokers, before) = cluster();
     let topics = [
         ("kept", "(call $set_number LIFETIME 3600L) ALLOW"),

@@ -199,7 +199,7 @@ fn a_deliver_hook_covers_the_dead_letter_announcements_that_a_bridge_sends() {
 }
 
 #[test]
-fn events_show_rules_only_what_a_hook_has_passed() {
+fn events_expose_to_rules_only_data_that_passed_the_hook() {
     let numbers = "versions = [{ version = 1, json_schema.source = 'type: number' }]";
     let tables = schema("t", &format!("{numbers}\non_failure.action = 'flag'"))
         + "[[rule]]\nname = 'r'\nordered = true\n\
@@ -279,7 +279,7 @@ fn many_faulty_clients_do_not_switch_a_hook_off_for_another() {
 }
 
 #[test]
-fn the_retry_of_a_message_without_a_verdict_is_no_repeat() {
+fn a_retry_after_a_hook_failure_does_not_count_as_a_repeat() {
     let service = Service::start();
     let module = hook(
         "publish",

@@ -66,7 +66,7 @@ const CALLS: [(&str, &str, &str, &str); 12] = [
 ];
 
 #[test]
-fn each_service_works_with_its_grant_and_says_what_to_grant_without() {
+fn each_service_works_with_its_grant_and_otherwise_names_the_missing_grant() {
     let (mut rig, module) = (Rig::new(), caller(&CALLS.map(|(name, call, ..)| (name, call))));
     std::fs::write(rig.path("key"), "s3cret").unwrap();
     let grants = format!(
@@ -194,7 +194,7 @@ fn a_message_is_published_only_if_its_call_succeeds_and_is_committed_before_the_
 }
 
 #[test]
-fn a_publish_that_would_feed_itself_comes_to_an_end() {
+fn a_publish_loop_terminates() {
     let mut rig = Rig::new();
     let all = [("own", "own"), ("ping", "pong"), ("pong", "ping"), ("ring", "round")];
     let all = all.map(|(from, to)| (from, to, hook("publish", &(publishing(to, from) + "PASS"))));

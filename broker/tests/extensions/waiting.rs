@@ -16,7 +16,7 @@ fn asking(service: &Service) -> Vec<u8> {
 }
 
 #[test]
-fn a_publisher_that_waits_keeps_its_order_while_others_go_on() {
+fn a_waiting_publisher_keeps_its_order_while_others_proceed() {
     let service = Service::start();
     let rig = Rig::started(&[("ask", &asking(&service), &(service.grant() + "topics = ['t']"))]);
     let (mut reader, mut slow) = (rig.reader("reader", "#"), rig.peer("slow"));
@@ -44,7 +44,7 @@ fn a_publisher_that_waits_keeps_its_order_while_others_go_on() {
 }
 
 #[test]
-fn calls_wait_side_by_side_and_further_ones_wait_for_an_instance() {
+fn calls_wait_concurrently_and_further_ones_queue_for_an_instance() {
     let service = Service::start();
     let keys = service.grant() + "limits.concurrency = 2";
     let rig = Rig::started(&[("ask", &asking(&service), &keys)]);

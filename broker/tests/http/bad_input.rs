@@ -4,7 +4,7 @@ use super::{Raw, check, single, standalone};
 use crate::support::client::Client;
 
 #[test]
-fn a_wrong_request_is_told_what_to_change_and_publishes_nothing() {
+fn an_invalid_request_is_refused_with_a_remedy_and_publishes_nothing() {
     let keys = "mqtt.retain_available = false\nmqtt.payload_bytes_max = 4";
     let Some((broker, curl, _)) = single(keys) else { return };
     let mut device = broker.subscriber("#");
@@ -81,7 +81,7 @@ fn a_slow_head_or_body_is_refused() {
 }
 
 #[test]
-fn a_client_that_leaves_at_once_has_published_only_if_its_request_was_whole() {
+fn a_client_that_disconnects_immediately_publishes_only_if_its_request_was_complete() {
     let (broker, address) = standalone("");
     let mut device = broker.subscriber("a");
     for body in ["cut", "whole"] {

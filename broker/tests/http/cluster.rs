@@ -17,7 +17,7 @@ fn pump(broker: &Broker) -> Curl {
 }
 
 #[test]
-fn a_retry_at_any_broker_reaches_nobody_twice_also_at_once_and_after_the_leaders_death() {
+fn a_retry_on_any_broker_is_deduplicated_even_concurrently_and_after_a_leader_crash() {
     let Some(mut brokers) = brokers(3, |_| {}) else { return };
     let leads = |broker: &Broker| broker.status().raft.role == Role::Leader;
     let leader = eventually("a broker leads", || brokers.iter().position(leads));
@@ -71,7 +71,7 @@ fn a_qos_0_message_for_a_rule_gets_no_success_without_a_quorum() {
 }
 
 #[test]
-fn a_device_replies_from_another_broker_and_a_retry_waits_without_asking_again() {
+fn a_device_replies_from_another_broker_and_a_retry_waits_without_resending_the_request() {
     let Some(brokers) = brokers(3, |_| {}) else { return };
     let mut device = brokers[2].plain("device");
     device.subscribe("valve/+", 0);

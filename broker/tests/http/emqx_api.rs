@@ -8,7 +8,7 @@ const PUBLISH: &str = "/api/v5/publish";
 const BULK: &str = "/api/v5/publish/bulk";
 
 #[test]
-fn the_routes_need_the_switch() {
+fn the_emqx_routes_exist_only_when_enabled() {
     let Some((_broker, curl, _)) = single("") else { return };
     check(&curl.post(PUBLISH, r#"{"topic": "a", "payload": "x"}"#), 404, "");
 }

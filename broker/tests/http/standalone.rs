@@ -13,7 +13,7 @@ const NUMBERS: &str = "[[schema]]\nname = 'n'\ntopics = ['n']\n\
                        versions = [{ version = 1, json_schema.source = 'type: number' }]";
 
 #[test]
-fn topics_and_properties_arrive_as_they_were_meant() {
+fn topics_and_properties_arrive_intact() {
     let Some((broker, curl, _)) = single("mqtt.mount_point = 'site/'") else { return };
     check(&curl.post("/topics/a?qos=1", "x"), 202, "no matching subscribers");
     let mut device = broker.client("device");
@@ -49,7 +49,7 @@ fn topics_and_properties_arrive_as_they_were_meant() {
 }
 
 #[test]
-fn each_line_of_a_batch_has_its_result_and_a_repeat_publishes_only_what_is_missing() {
+fn each_batch_line_has_its_result_and_a_retry_publishes_only_the_missing_lines() {
     let Some((broker, curl, _)) = single(NUMBERS) else { return };
     let mut device = broker.subscriber("#");
     check(&curl.post("/topics/n", "true"), 422, "schema n");
@@ -76,7 +76,7 @@ fn each_line_of_a_batch_has_its_result_and_a_repeat_publishes_only_what_is_missi
 }
 
 #[test]
-fn an_answered_message_and_its_key_outlive_a_kill() {
+fn an_acknowledged_message_and_its_idempotency_key_survive_a_kill() {
     let Some((mut broker, curl, address)) = single("") else { return };
     for (id, filter) in [("device", "t"), ("member", "$share/g/t")] {
         broker.alone.resume(id).subscribe(filter, 1);
@@ -98,7 +98,7 @@ fn an_answered_message_and_its_key_outlive_a_kill() {
 }
 
 #[test]
-fn keys_work_where_sessions_live_in_memory() {
+fn idempotency_keys_work_with_in_memory_sessions() {
     let Some((table, address)) = listener("") else { return };
     let broker = Single::started(&format!("durability = 'memory'\n{table}"));
     let (mut device, curl) = (broker.subscriber("t"), Curl::plain(address));
@@ -109,7 +109,7 @@ fn keys_work_where_sessions_live_in_memory() {
 }
 
 #[test]
-fn a_retained_value_is_read_again_and_again_and_is_never_a_page() {
+fn a_retained_value_can_be_read_repeatedly_and_is_never_served_as_a_web_page() {
     let Some((_broker, curl, address)) = single("") else { return };
     let mut kept = Raw::to(address);
     check(&kept.ask("GET /retained/a/b", ""), 404, "no retained message");
@@ -166,7 +166,7 @@ fn a_new_connection_does_not_renew_a_quota() {
 }
 
 #[test]
-fn a_stream_keeps_a_keyed_message_once_and_one_that_it_refuses_reaches_nobody() {
+fn a_stream_stores_a_keyed_message_once_and_a_refused_one_is_not_delivered() {
     let table =
         "[[stream]]\nname = 's'\ntopics = ['t']\nretention.bytes = 65536\nwhen_full = 'refuse'";
     let Some((broker, curl, _)) = single(table) else { return };

@@ -18,7 +18,7 @@ const ADMINISTRATIVE_ACTION: u8 = 0x98;
 const NO_MATCHING_SUBSCRIBERS: u8 = 0x10;
 
 #[test]
-fn password_and_acl_files_decide_and_hang_up_reads_them_again() {
+fn password_and_acl_files_are_enforced_and_reloaded_on_sighup() {
     let mut broker = Mosquitto::new();
     broker.write("passwd", BOB);
     broker.write("acl", "topic open\nuser bob\ntopic a\npattern home/%u\n");
@@ -71,7 +71,7 @@ fn a_client_logs_in_with_a_bcrypt_hash_from_a_password_file() {
 }
 
 #[test]
-fn a_retained_message_does_not_outlive_the_right_of_its_publisher_also_over_a_restart() {
+fn a_retained_message_does_not_outlive_its_publishers_permission_even_across_a_restart() {
     let mut broker = Mosquitto::new();
     let conf = "listener PORT 127.0.0.1\nallow_anonymous true\nacl_file acl\npersistence true\n";
     let checked = "check_retain_source true";
@@ -92,7 +92,7 @@ fn a_retained_message_does_not_outlive_the_right_of_its_publisher_also_over_a_re
 }
 
 #[test]
-fn who_connects_after_a_hang_up_has_the_new_permissions_at_once() {
+fn a_client_that_connects_after_sighup_has_the_new_permissions_immediately() {
     let mut broker = Mosquitto::new();
     broker.write("acl", "topic 0\n");
     broker.start_with("listener PORT 127.0.0.1\nallow_anonymous true\nacl_file acl\n");
@@ -106,7 +106,7 @@ fn who_connects_after_a_hang_up_has_the_new_permissions_at_once() {
 }
 
 #[test]
-fn who_may_come_in_is_read_again_from_mosquitto_conf_too() {
+fn authentication_settings_in_mosquitto_conf_are_reloaded_too() {
     let broker = Mosquitto::started("listener PORT 127.0.0.1\nallow_anonymous true\n");
     let mut nobody = broker.client("nobody's", None, b"");
 
@@ -131,7 +131,7 @@ fn who_may_come_in_is_read_again_from_mosquitto_conf_too() {
 }
 
 #[test]
-fn without_a_file_this_machine_comes_in_by_any_name_and_nothing_is_left_behind() {
+fn without_a_config_file_local_clients_connect_with_any_name_and_no_files_are_left() {
     let mut broker = Mosquitto::new();
     broker.start(&["-v", "-p", "PORT"]);
     let mut client = Client::plain(broker.address);
@@ -151,7 +151,7 @@ fn without_a_file_this_machine_comes_in_by_any_name_and_nothing_is_left_behind()
 }
 
 #[test]
-fn a_configuration_that_can_not_be_honoured_ends_the_program_with_every_line_named() {
+fn an_unsupported_configuration_exits_and_reports_every_offending_line() {
     let broker = Mosquitto::new();
     let end = |arguments: &[&str]| {
         let output = broker.command(arguments).output().unwrap();
@@ -176,7 +176,7 @@ fn a_configuration_that_can_not_be_honoured_ends_the_program_with_every_line_nam
 }
 
 #[test]
-fn what_is_imported_is_the_configuration_that_runs_and_keeps_what_is_retained() {
+fn an_imported_configuration_runs_the_same_and_keeps_retained_messages() {
     let mut broker = Mosquitto::new();
     let conf = "listener PORT 127.0.0.1\nallow_anonymous true\npersistence true\n";
     broker.write("m.conf", conf);
@@ -233,7 +233,7 @@ fn a_certificate_names_its_client_and_its_permissions() {
 }
 
 #[test]
-fn a_client_without_the_certificate_that_names_it_is_told_so() {
+fn a_client_without_its_identifying_certificate_is_rejected_with_a_reason() {
     let mut broker = Mosquitto::new();
     let pki = Pki::new(broker.directory.path(), 0);
     let secure =
@@ -248,7 +248,7 @@ fn a_client_without_the_certificate_that_names_it_is_told_so() {
 }
 
 #[test]
-fn listeners_keep_their_own_rules_of_who_may_come_in() {
+fn listeners_have_independent_authentication_rules() {
     let mut broker = Mosquitto::new();
     let second = SocketAddr::from(([127, 0, 0, 1], free_port()));
     broker.write("passwd", BOB);

@@ -90,7 +90,7 @@ fn a_persistence_file_without_a_location_may_be_an_absolute_path() {
 }
 
 #[test]
-fn topic_lines_are_taken_as_written_and_a_deny_also_as_a_pattern() {
+fn topic_lines_are_literal_and_a_deny_also_applies_as_a_pattern() {
     let mut broker = Mosquitto::new();
     broker.write("rights", "topic deny a%cb/#\ntopic deny %c/x\ntopic +/x\ntopic caf%c3%a9\n");
     start(&mut broker, "acl_file rights\n");
@@ -143,7 +143,7 @@ fn an_unusable_acl_of_dynamic_security_is_named_with_a_warning_if_it_denies() {
 }
 
 #[test]
-fn dynamic_security_has_names_as_whole_levels_only() {
+fn dynamic_security_substitutes_placeholders_only_as_whole_levels() {
     let send = "publishClientSend";
     let mut broker = with_roles(&[(send, "%c/caf%c3%a9", false), (send, "#", true)]);
     start(&mut broker, PLUGIN);

@@ -23,7 +23,7 @@ fn with_mark(text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn comments_in_any_encoding_marks_and_line_ends_change_nothing() {
+fn comment_encodings_byte_order_marks_and_line_endings_change_nothing() {
     for save in [latin_1, with_mark] {
         let mut broker = Mosquitto::new();
         let port = broker.address.port();
@@ -49,7 +49,7 @@ fn comments_in_any_encoding_marks_and_line_ends_change_nothing() {
 }
 
 #[test]
-fn a_line_of_the_password_file_that_can_not_be_used_keeps_out_its_user_alone() {
+fn an_unusable_password_file_line_locks_out_only_its_user() {
     let mut broker = Mosquitto::new();
     let mac = BOB.replace("bob:", "aa:bb:cc:dd:ee:ff:");
     broker.write("passwd", &format!("guest\n{mac}{EMPTY}{BOB}carl:secret\n"));
@@ -71,7 +71,7 @@ fn a_line_of_the_password_file_that_can_not_be_used_keeps_out_its_user_alone() {
 }
 
 #[test]
-fn patterns_hold_names_within_a_level() {
+fn acl_patterns_substitute_placeholders_within_a_level() {
     let mut broker = Mosquitto::new();
     broker.write("acl", "pattern write dev-%c/%u.x/state\n");
     broker.start_with("listener PORT 127.0.0.1\nallow_anonymous true\nacl_file acl\n");
@@ -87,7 +87,7 @@ fn patterns_hold_names_within_a_level() {
 }
 
 #[test]
-fn a_queue_holds_what_is_written_and_says_once_that_messages_are_dropped() {
+fn a_queue_has_its_configured_limit_and_logs_dropped_messages_once() {
     for persistence in ["", "persistence true\n"] {
         let mut broker = Mosquitto::new();
         let conf = "listener PORT 127.0.0.1\nallow_anonymous true\nmax_queued_messages 1\n";
@@ -168,7 +168,7 @@ fn brokers_that_share_a_dir_keep_their_messages_apart() {
 }
 
 #[test]
-fn mosquitto_db_is_taken_over_at_the_first_start_unless_it_is_damaged() {
+fn mosquitto_db_is_imported_at_the_first_start_unless_it_is_damaged() {
     // It holds the session `c3` of the user `u`, with a subscription to `a/#`.
     let whole = include_bytes!("../../shared/mosquitto/tests/databases/2.0.11.db").as_slice();
     for (file, logged) in [(whole, "imported Mosquitto's data"), (&whole[..100], "truncated")] {

@@ -267,7 +267,7 @@ fn a_user_of_postgresql_may_have_many_thousands_of_topics() {
 }
 
 #[test]
-fn the_queries_of_postgresql_may_select_what_the_plugin_takes() {
+fn postgresql_queries_may_select_any_result_that_the_plugin_accepts() {
     let Some(postgres) = Postgres::start() else { return };
     let id = "0a1b2c3d-0000-4000-8000-00000000beef";
     postgres.sql(&format!(
@@ -320,7 +320,7 @@ fn mysql_gives_each_access_its_topics_or_all_without_an_acl_query() {
 }
 
 #[test]
-fn a_user_whom_redis_refuses_may_be_admitted_by_ldap() {
+fn a_user_refused_by_redis_may_be_admitted_by_ldap() {
     let (Some(redis), Some(ldap)) = (Redis::start(), Slapd::start()) else { return };
     redis.commands(&format!(
         "SELECT 1\nMSET ann {0} root {0} root:su true bob {1}\nSADD ann:wacls a\nSADD common:sacls b\n",
@@ -349,7 +349,7 @@ fn a_user_whom_redis_refuses_may_be_admitted_by_ldap() {
 }
 
 #[test]
-fn the_last_plus_of_a_right_covers_a_hash_and_each_message_is_checked() {
+fn the_last_plus_of_an_acl_covers_a_hash_and_each_message_is_checked() {
     let conf = "@backends files\n@files_password_path passwords\n@files_acl_path acl";
     let acl = "user mast\ntopic read masts/+/orders/+\ntopic write masts/#\n";
     let broker = start(conf, &[("passwords", &format!("mast:{}\n", hash())), ("acl", acl)]);

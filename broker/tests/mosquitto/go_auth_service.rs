@@ -83,7 +83,7 @@ impl Service {
 }
 
 #[test]
-fn the_service_is_asked_once_about_each_access_while_its_answer_is_cached() {
+fn the_service_is_queried_once_per_access_while_its_response_is_cached() {
     let service =
         Service::start("http", "@cache true\n@auth_cache_seconds 900\n@acl_cache_seconds 900", &[]);
     for _ in 0..2 {
@@ -120,7 +120,7 @@ fn the_service_decides_about_the_paths_of_the_http_api() {
 }
 
 #[test]
-fn the_users_of_the_password_file_ask_the_service_what_the_acl_file_does_not_allow() {
+fn password_file_users_fall_back_to_the_service_for_access_that_the_acl_file_does_not_allow() {
     let more = "@backends files,http\n@files_password_path pw\n@files_acl_path acl\n@http_params_mode form";
     let passwords = format!("ann:{}\n", hash());
     let service =
@@ -138,7 +138,7 @@ fn the_users_of_the_password_file_ask_the_service_what_the_acl_file_does_not_all
 }
 
 #[test]
-fn a_revoked_right_ends_with_its_cached_answer() {
+fn a_revoked_permission_ends_when_its_cached_response_expires() {
     let service = Service::start("http", "@cache true\n@acl_cache_seconds 1", &[]);
     let mut ann = log_in(&service.broker, "ann");
     assert_ne!(publish(&mut ann, "ann/a", false), NOT_AUTHORIZED);

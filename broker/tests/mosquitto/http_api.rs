@@ -38,7 +38,7 @@ fn json_of(http: SocketAddr, path: &str) -> Value {
 }
 
 #[test]
-fn the_http_api_tells_version_listeners_and_numbers_and_serves_its_dir_alone() {
+fn the_http_api_reports_version_listeners_and_stats_and_serves_only_its_dir() {
     let mut broker = Mosquitto::new();
     std::fs::create_dir_all(broker.path("www/sub")).unwrap();
     let long = "0123456789".repeat(20_000);
@@ -71,7 +71,7 @@ fn the_http_api_tells_version_listeners_and_numbers_and_serves_its_dir_alone() {
 }
 
 #[test]
-fn the_http_api_needs_a_password_and_the_right_to_read_its_path() {
+fn the_http_api_needs_a_password_and_read_permission_for_its_path() {
     let mut broker = Mosquitto::new();
     let hash = PasswordHash::pbkdf2_sha512(b"se:cret", &[1; 12], 101).unwrap();
     broker.write("passwords", &format!("ada:{}\n", hash.as_str()));

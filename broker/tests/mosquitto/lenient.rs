@@ -29,7 +29,7 @@ fn bridge(broker: &Mosquitto, name: &[u8], level: u8) -> Client {
 }
 
 #[test]
-fn a_bridge_gets_retain_as_published_and_nothing_back() {
+fn a_bridge_gets_retain_as_published_and_no_local() {
     let broker = started();
     let mut bridges = [bridge(&broker, b"MQTT", 0x84), bridge(&broker, b"MQIsdp", 0x83)];
     publish(&mut broker.client("p", None, b""), "state", true);
@@ -44,7 +44,7 @@ fn a_bridge_gets_retain_as_published_and_nothing_back() {
 }
 
 #[test]
-fn slips_that_mosquitto_lets_pass_are_no_reason_to_close() {
+fn protocol_deviations_that_mosquitto_tolerates_do_not_close_the_connection() {
     let broker = started();
     let mut client = bridge(&broker, b"MQTT", 4);
     for slip in [&b"\x38\x04\0\x01tx"[..], b"\x30\x84\x80\0\0\x01tx"] {
@@ -55,7 +55,7 @@ fn slips_that_mosquitto_lets_pass_are_no_reason_to_close() {
 
 /// With Mosquitto itself, where it is installed.
 #[test]
-fn what_is_retained_here_is_retained_at_the_other_end_of_mosquittos_bridge() {
+fn retained_messages_stay_retained_across_a_mosquitto_bridge() {
     let Some(program) = test_kit::program("mosquitto") else { return };
     let broker = started();
     let port = free_port();

@@ -110,7 +110,7 @@ fn mosquittos_clients_find_each_listeners_own_certificate_passwords_permissions_
 }
 
 #[test]
-fn hang_up_reads_the_files_of_each_listener_again_and_sessions_keep_to_their_own() {
+fn sighup_reloads_the_files_of_each_listener_and_sessions_keep_their_listeners_policy() {
     let two = Two::start("");
     let client = |port: u16, pki: &Pki, name: &str, user: &str| {
         let mut client = Client::secure(local(port), &pki.device());
@@ -156,7 +156,7 @@ fn hang_up_reads_the_files_of_each_listener_again_and_sessions_keep_to_their_own
 }
 
 #[test]
-fn a_listener_takes_what_its_lines_say_and_the_other_takes_all() {
+fn listener_restrictions_apply_only_to_that_listener() {
     let mut broker = Mosquitto::new();
     let strict = free_port();
     broker.start_with(&format!(
@@ -190,7 +190,7 @@ fn a_listener_takes_what_its_lines_say_and_the_other_takes_all() {
 }
 
 #[test]
-fn a_closed_connection_gives_its_place_back_at_once() {
+fn a_closed_connection_frees_its_slot_immediately() {
     let mut broker = Mosquitto::new();
     let lines = "listener PORT 127.0.0.1\nmax_connections 8\nallow_anonymous true\n";
     broker.start_with(lines);

@@ -81,7 +81,7 @@ fn certificates_of_version_1_serve_on_both_sides_and_name_their_users() {
 }
 
 #[test]
-fn who_trusts_the_root_alone_can_verify_a_broker_whose_certfile_has_the_leaf_alone() {
+fn a_client_trusting_only_the_root_verifies_a_broker_whose_certfile_has_only_the_leaf() {
     let Some((mut broker, openssl)) = with_certificates(
         "cp ca.crt root.crt
         issue between -extfile $(with basicConstraints=critical,CA:TRUE)
@@ -111,7 +111,7 @@ fn who_trusts_the_root_alone_can_verify_a_broker_whose_certfile_has_the_leaf_alo
 }
 
 #[test]
-fn clients_of_the_authorities_of_a_file_and_of_a_dir_are_let_in_but_those_that_are_revoked() {
+fn clients_of_cafile_and_capath_authorities_are_accepted_unless_revoked() {
     let Some((mut broker, openssl)) = with_certificates(
         "for name in one gone two three; do openssl ecparam -name prime256v1 -genkey -out $name.key; done
         issue server; issue one; issue gone; cp ca.crt first.crt
@@ -140,7 +140,7 @@ fn clients_of_the_authorities_of_a_file_and_of_a_dir_are_let_in_but_those_that_a
 }
 
 #[test]
-fn certificates_of_appliances_get_in_under_their_names() {
+fn appliance_certificates_authenticate_under_their_names() {
     let Some((mut broker, _)) = with_certificates(
         "for name in policy sha512 bmp; do openssl ecparam -name prime256v1 -genkey -out $name.key; done
         issue server; cp ca.crt trusted.crt

@@ -42,7 +42,7 @@ impl Bystander {
 }
 
 #[test]
-fn who_stops_reading_costs_a_queue_and_a_buffer_and_nobody_waits() {
+fn a_client_that_stops_reading_costs_one_queue_and_buffer_and_blocks_no_other() {
     let broker = Broker::founded_with(|raw| {
         raw.mqtt.output_bytes_max = 1024 * 1024;
         raw.sessions.queued_bytes_max = MIB;
@@ -102,7 +102,7 @@ fn half_finished(broker: &Broker, bystander: &mut Bystander) -> Vec<Client> {
 
 /// The memory is read under a long timeout, since a busy machine takes its time to open them all.
 #[test]
-fn ten_thousand_half_finished_connections_cost_some_kilobytes_each_and_end_in_time() {
+fn ten_thousand_half_finished_connections_cost_a_few_kilobytes_each_and_time_out() {
     if !crate::support::may_open_many_files() {
         return;
     }
@@ -130,7 +130,7 @@ fn ten_thousand_half_finished_connections_cost_some_kilobytes_each_and_end_in_ti
 }
 
 #[test]
-fn who_subscribes_to_a_hundred_thousand_filters_gets_a_thousand() {
+fn a_client_subscribing_to_a_hundred_thousand_filters_is_limited_to_a_thousand() {
     let broker = Broker::founded_with(|raw| raw.sessions.subscriptions_max = Some(1_000));
     let before = resident(&broker);
     let mut bystander = Bystander::of(&broker);
@@ -157,7 +157,7 @@ fn who_subscribes_to_a_hundred_thousand_filters_gets_a_thousand() {
 }
 
 #[test]
-fn who_sends_byte_by_byte_costs_what_was_sent_and_a_connect_is_not_waited_for() {
+fn a_byte_by_byte_sender_costs_only_the_bytes_sent_and_a_slow_connect_times_out() {
     const COUNT: usize = 200;
     let broker = Broker::founded_with(|raw| raw.mqtt.connect_timeout_seconds = 3);
     let before = resident(&broker);

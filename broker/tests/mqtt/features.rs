@@ -20,7 +20,7 @@ fn values_of(client: &mut Client, topics: &[&str]) -> HashMap<String, String> {
 }
 
 #[test]
-fn sys_topics_tell_at_once_what_the_broker_does_and_then_what_changes() {
+fn sys_topics_publish_current_values_immediately_and_then_changes() {
     let mut broker =
         Mosquitto::started("listener PORT 127.0.0.1\nallow_anonymous true\nsys_interval 1\n");
     let mut client = broker.client("watcher", None, b"");
@@ -67,7 +67,7 @@ fn scram_line(broker: &Mosquitto, username: &str, password: &str) -> String {
 }
 
 #[test]
-fn a_client_proves_its_password_without_sending_it_and_again_later() {
+fn a_client_authenticates_and_reauthenticates_with_scram() {
     let mut broker = Mosquitto::new();
     let lines = scram_line(&broker, "pump,1", "pencil") + &scram_line(&broker, "gate", "rubber");
     broker.write("passwd", &lines);
@@ -106,7 +106,7 @@ fn a_client_proves_its_password_without_sending_it_and_again_later() {
 }
 
 #[test]
-fn clients_are_told_another_server_at_the_end_and_at_the_door_where_the_configuration_says_so() {
+fn a_configured_server_reference_is_sent_in_disconnect_and_connack() {
     let mut broker = Mosquitto::new();
     broker.write("m.conf", "listener PORT 127.0.0.1\nallow_anonymous true\nsys_interval 0\n");
     let imported = broker.command(&["import-mosquitto", "m.conf"]).output().unwrap();
@@ -156,7 +156,7 @@ fn a_delayed_message_is_published_after_its_publisher_has_gone() {
 }
 
 #[test]
-fn topics_are_rewritten_and_every_client_has_its_subscription() {
+fn topics_are_rewritten_and_every_client_gets_its_auto_subscription() {
     let mut broker = Mosquitto::new();
     broker.write("m.conf", "listener PORT 127.0.0.1\nallow_anonymous true\nsys_interval 0\n");
     let imported = broker.command(&["import-mosquitto", "m.conf"]).output().unwrap();

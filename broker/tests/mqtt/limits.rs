@@ -23,7 +23,7 @@ fn node(admission: AdmissionLimits) -> Node {
 }
 
 #[test]
-fn who_is_one_too_many_in_all_is_told_so_and_comes_in_when_another_leaves() {
+fn a_connection_beyond_the_total_limit_is_refused_until_another_closes() {
     let node = node(AdmissionLimits { connections: 2, ..AdmissionLimits::NONE });
     let (first, mut second) = (enter(&node, "first"), enter(&node, "second"));
     assert_eq!((first.0, second.0), (0, 0));
@@ -37,7 +37,7 @@ fn who_is_one_too_many_in_all_is_told_so_and_comes_in_when_another_leaves() {
 }
 
 #[test]
-fn who_is_one_too_many_on_a_listener_is_told_so_over_tls_too_and_takes_no_place() {
+fn a_connection_beyond_the_listener_limit_is_refused_over_tls_too_and_uses_no_slot() {
     let node = Node::start(Options { limits: limits(2, 1_000), ..Options::default() });
     let (first, mut second) = (enter(&node, "first"), enter(&node, "second"));
     assert_eq!((first.0, second.0), (0, 0));
@@ -69,7 +69,7 @@ fn who_is_one_too_many_on_a_listener_is_told_so_over_tls_too_and_takes_no_place(
 }
 
 #[test]
-fn who_is_one_too_many_of_an_address_is_told_so() {
+fn a_connection_beyond_the_per_address_limit_is_refused() {
     let node = node(AdmissionLimits { per_address: 1, ..AdmissionLimits::NONE });
     let (code, _first) = enter(&node, "first");
     // The listener probes came from the same address.
@@ -96,7 +96,7 @@ fn with_quota(connections: u32) -> Policy {
 }
 
 #[test]
-fn a_user_has_as_many_connections_as_the_quota_says_and_may_take_its_own_over() {
+fn a_user_is_limited_to_its_connection_quota_and_may_take_over_its_own_connections() {
     let node = Node::start(Options { policy: with_quota(1), ..Options::default() });
     let (code, mut first) = enter(&node, "first");
     assert_eq!((code, enter(&node, "second").0), (0, QUOTA_EXCEEDED));
@@ -111,7 +111,7 @@ fn a_user_has_as_many_connections_as_the_quota_says_and_may_take_its_own_over() 
 }
 
 #[test]
-fn who_subscribes_to_a_hundred_thousand_filters_gets_a_thousand_and_the_others_are_served() {
+fn a_hundred_thousand_filters_are_capped_at_a_thousand_and_other_clients_are_served() {
     let mut options = Options::default();
     options.engine.sessions.subscriptions_max = Some(1_000);
     let node = Node::start(options);
@@ -144,7 +144,7 @@ fn who_subscribes_to_a_hundred_thousand_filters_gets_a_thousand_and_the_others_a
 }
 
 #[test]
-fn two_thousand_half_finished_connections_take_nobodys_place_and_end_in_time() {
+fn two_thousand_half_finished_connections_use_no_client_slots_and_time_out() {
     const COUNT: usize = 2_000;
     if !crate::support::may_open_many_files() {
         return;

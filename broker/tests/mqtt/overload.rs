@@ -65,7 +65,7 @@ fn publisher(broker: &Broker, number: usize) -> Option<std::thread::JoinHandle<C
 }
 
 #[test]
-fn scarce_memory_stops_the_heaviest_publishers_then_refuses_newcomers_and_passes() {
+fn memory_pressure_pauses_the_heaviest_publishers_then_refuses_new_clients_and_recovers() {
     let broker = broker();
     assert_eq!(broker.metric(r#"memory_bytes{of="budget"}"#), 192 * MIB);
     assert!(broker.metric("open_files_max") > 0);

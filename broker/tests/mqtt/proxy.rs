@@ -41,7 +41,7 @@ fn started(protocol: &str) -> Mosquitto {
 }
 
 #[test]
-fn the_client_that_a_proxy_names_is_counted_and_logged_whatever_the_header() {
+fn the_proxied_client_address_is_counted_and_logged_for_any_header_version() {
     let broker = started("mqtt");
     for (header, client) in headers() {
         let connects = |client_id: &str| {
@@ -83,7 +83,7 @@ fn with_tls(flags: u8, verdict: u8, name: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_proxy_that_ends_tls_names_the_user_only_by_a_verified_certificate() {
+fn a_tls_terminating_proxy_supplies_the_username_only_from_a_verified_certificate() {
     let mut broker = Mosquitto::new();
     broker.write("acl", "user pump\ntopic t\n");
     broker.start_with(

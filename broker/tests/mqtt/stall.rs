@@ -43,7 +43,7 @@ fn stuck(node: &Node, publisher: &mut Client) -> Client {
 }
 
 #[test]
-fn a_client_that_does_not_read_gives_its_place_back_when_its_connection_ends() {
+fn a_client_that_does_not_read_frees_its_slot_when_its_connection_closes() {
     let mut options = single();
     options.engine.mqtt.output_bytes_max = 64 * 1024;
     let node = Node::start(options);
@@ -113,7 +113,7 @@ impl RetainedSource for Broken {
 }
 
 #[test]
-fn a_worker_whose_task_panics_ends_and_says_which() {
+fn a_worker_whose_task_panics_exits_and_names_the_task() {
     let retained = Arc::new(Broken::default());
     let mut node = Node::start(Options { retained: retained.clone(), ..single() });
     let mut client = plain(&node, "client");
@@ -155,7 +155,7 @@ fn a_subscriber_that_reads_loses_nothing_when_many_full_sockets_are_read_after_a
 }
 
 #[test]
-fn a_storm_is_let_in_as_fast_as_the_broker_answers_and_silent_clients_keep_nobody_outside() {
+fn a_connection_storm_is_accepted_at_the_brokers_pace_and_silent_clients_block_no_others() {
     const STORM: usize = 600;
     let limits = limits(3 * STORM as u32, 1_000_000);
     let mut node = Node::start(Options { limits, hub_runs: false, ..Options::default() });

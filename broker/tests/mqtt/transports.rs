@@ -146,7 +146,7 @@ fn a_websocket_must_offer_mqtt() {
 }
 
 #[test]
-fn only_pages_that_are_named_may_connect_and_what_is_no_browser() {
+fn only_listed_origins_and_non_browser_clients_may_connect() {
     let pages = vec!["https://plant.example".to_owned(), "http://localhost:8080".to_owned()];
     let node = node(Protocol::Ws, |listener| listener.websocket_origins = pages);
     let from = |origin| {
@@ -165,14 +165,14 @@ fn only_pages_that_are_named_may_connect_and_what_is_no_browser() {
 }
 
 #[test]
-fn where_no_page_is_named_all_may_connect() {
+fn without_an_origin_list_any_origin_may_connect() {
     let node = node(Protocol::Ws, |_| {});
     let tcp = connect_tcp(address(&node.places[2])).unwrap();
     assert!(upgrade_from(tcp, Some("mqtt"), Some("https://anywhere.example")).is_ok());
 }
 
 #[test]
-fn a_packet_too_large_is_told_so_through_a_websocket_and_messages_may_be_larger_than_packets() {
+fn an_oversized_packet_is_reported_over_websocket_and_messages_may_exceed_the_packet_limit() {
     let node = node(Protocol::Ws, |_| {});
     let limit = broker_core::engine::EngineConfig::default().mqtt.packet_bytes_max as usize;
     let tcp = connect_tcp(address(&node.places[2])).unwrap();
@@ -222,7 +222,7 @@ fn mqtt_goes_through_a_unix_socket() {
 }
 
 #[test]
-fn a_proxy_says_first_where_the_client_is() {
+fn a_proxy_protocol_listener_requires_the_header_before_connect() {
     let node = node(Protocol::Mqtt, |listener| listener.proxy_protocol = true);
     let proxied = address(&node.places[2]);
     let mut client = Client::plain(proxied);

@@ -16,7 +16,7 @@ fn plain(node: &Node, client_id: &str) -> Client {
 }
 
 #[test]
-fn what_one_client_publishes_its_subscribers_receive() {
+fn subscribers_receive_a_published_message() {
     let node = Node::start(Options::default());
     let mut subscribers: Vec<_> =
         (0..6).map(|n| plain(&node, &format!("subscriber-{n}"))).collect();
@@ -68,7 +68,7 @@ fn wrong_passwords_are_refused_with_0x86() {
 }
 
 #[test]
-fn a_costly_password_is_verified_beside_the_worker_and_then_remembered() {
+fn a_costly_password_is_verified_off_the_worker_thread_and_then_cached() {
     use broker_policy::{Client as User, PasswordHash, Policy, Record};
     let hash = PasswordHash::pbkdf2_sha512(b"secret", &[7; 16], 10_000).unwrap();
     let user = User { username: "pump".to_owned(), password: Some(hash), ..User::default() };
@@ -151,7 +151,7 @@ fn a_new_certificate_is_shown_to_new_clients_and_ends_no_connection() {
 }
 
 #[test]
-fn a_slow_reader_holds_nobody_up_and_loses_only_qos_0() {
+fn a_slow_reader_blocks_no_other_client_and_loses_only_qos_0() {
     let mut options = Options { workers: 1, ..Options::default() };
     options.engine.mqtt.output_bytes_max = 256 * 1024;
     let node = Node::start(options);
@@ -203,7 +203,7 @@ fn a_newer_connection_takes_the_client_id_and_its_session() {
 }
 
 #[test]
-fn clients_are_told_when_the_node_stops() {
+fn clients_are_notified_when_the_node_stops() {
     let mut node = Node::start(Options::default());
     let mut clients =
         [plain(&node, "a"), Client::secure(node.secure, &node.pki.device()).log_in("b")];
@@ -215,7 +215,7 @@ fn clients_are_told_when_the_node_stops() {
 }
 
 #[test]
-fn a_closed_gate_refuses_newcomers_and_keeps_who_is_in() {
+fn closed_admission_refuses_new_clients_and_keeps_connected_ones() {
     let node = Node::start(Options::default());
     let mut inside = plain(&node, "inside");
     node.gate.set(GateState::Closed { reason: "no leader".to_owned() });
@@ -261,7 +261,7 @@ fn packets_may_come_in_any_pieces() {
 }
 
 #[test]
-fn a_client_that_says_nothing_is_closed() {
+fn a_silent_client_is_closed() {
     let mut options = Options::default();
     options.engine.mqtt.connect_timeout_seconds = 1;
     let node = Node::start(options);
@@ -272,7 +272,7 @@ fn a_client_that_says_nothing_is_closed() {
 }
 
 #[test]
-fn clients_that_dawdle_in_the_handshake_take_nobodys_place() {
+fn slow_handshakes_use_no_client_slots() {
     let node = Node::start(Options { workers: 1, ..Options::default() });
     let dawdlers: Vec<_> = (0..200)
         .map(|n| {
@@ -290,7 +290,7 @@ fn clients_that_dawdle_in_the_handshake_take_nobodys_place() {
 }
 
 #[test]
-fn rubbish_before_and_behind_the_handshake_ends_only_its_own_connection() {
+fn garbage_before_or_after_the_handshake_closes_only_its_own_connection() {
     let node = Node::start(Options { workers: 1, ..Options::default() });
     let mut bystander = Client::secure(node.secure, &node.pki.device()).log_in("bystander");
     let mut rubbish = Client::plain(node.secure);
@@ -330,7 +330,7 @@ fn random_bytes_at_any_stage_leave_the_others_alone() {
 }
 
 #[test]
-fn a_worker_reads_nothing_while_the_hub_does_not_take_and_loses_nothing() {
+fn a_worker_stops_reading_under_hub_backpressure_and_loses_nothing() {
     let options = Options { workers: 1, hub_queue: 2, hub_runs: false, ..Options::default() };
     let mut node = Node::start(options);
     let mut clients: Vec<_> = (0..30).map(|_| Client::plain(node.plain)).collect();
@@ -363,7 +363,7 @@ fn drain_at(clients_per_second: u32) -> ToWorker {
 }
 
 #[test]
-fn a_drain_moves_clients_away_at_its_pace_until_it_is_ended() {
+fn a_drain_disconnects_clients_at_its_rate_until_it_is_cancelled() {
     let node = Node::start(Options { workers: 1, ..Options::default() });
     let mut clients: Vec<_> = (0..20).map(|n| plain(&node, &format!("c{n}"))).collect();
     let gone = |node: &Node| 20 - node.plain_reading().connections;

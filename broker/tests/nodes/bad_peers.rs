@@ -96,7 +96,7 @@ impl Scene {
 }
 
 #[tokio::test]
-async fn a_hello_that_can_not_be_read_is_refused_and_the_certificate_named() {
+async fn an_unreadable_hello_is_refused_and_its_certificate_is_reported() {
     let scene = Scene::new().await;
     let mut stranger = scene.stranger("stranger").await;
     stranger.say_hello(&[9, 9, 9]).await;

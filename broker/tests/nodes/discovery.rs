@@ -113,7 +113,7 @@ fn slices_of(api: &FakeApi, port: u16) -> Discovery {
 }
 
 #[tokio::test]
-async fn a_role_that_may_list_but_not_watch_is_named_and_a_list_that_works_does_not_unsay_it() {
+async fn a_missing_watch_permission_is_reported_and_a_successful_list_does_not_clear_the_error() {
     let api = FakeApi::start().await;
     *api.list.lock().unwrap() = (
         200,
@@ -138,7 +138,7 @@ async fn a_role_that_may_list_but_not_watch_is_named_and_a_list_that_works_does_
 }
 
 #[tokio::test]
-async fn peers_are_found_by_the_endpoint_slices_of_a_service_and_stay_when_its_server_goes() {
+async fn peers_are_discovered_from_endpoint_slices_and_survive_a_kubernetes_api_outage() {
     let ca = PeerCa::new();
     let (a, b) = (peer(&ca, 1, "a").await, peer(&ca, 2, "b").await);
     let api = FakeApi::start().await;
@@ -235,7 +235,7 @@ pub(crate) fn registered(etcd: SocketAddr, end: &End) -> EtcdPeers {
 }
 
 #[tokio::test]
-async fn peers_register_in_etcd_find_each_other_and_stay_when_it_goes_and_comes_back_empty() {
+async fn peers_discover_each_other_in_etcd_and_survive_its_outage_and_data_loss() {
     let Some(program) = test_kit::program("etcd") else { return };
     let [address, peers] = [(); 2].map(|()| test_kit::free_address());
     let etcd = Etcd::start(&program, address, peers).await;
@@ -262,7 +262,7 @@ async fn peers_register_in_etcd_find_each_other_and_stay_when_it_goes_and_comes_
 }
 
 #[tokio::test]
-async fn who_asks_etcd_logs_in_and_a_wrong_password_is_named() {
+async fn etcd_discovery_authenticates_and_a_wrong_password_is_reported() {
     let Some(program) = test_kit::program("etcd") else { return };
     let [address, peers] = [(); 2].map(|()| test_kit::free_address());
     let etcd = Etcd::start(&program, address, peers).await;

@@ -17,7 +17,7 @@ fn file(dir: &Path, name: &str, content: &str) -> PathBuf {
 }
 
 #[tokio::test]
-async fn etcd_with_tls_is_asked_with_a_certificate_and_what_is_wrong_with_either_is_named() {
+async fn etcd_over_tls_uses_a_client_certificate_and_errors_on_either_side_are_reported() {
     let Some(program) = test_kit::program("etcd") else { return };
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();

@@ -41,7 +41,7 @@ fn is_leader(node: &Node) -> bool {
 }
 
 #[tokio::test]
-async fn what_was_acknowledged_is_neither_lost_nor_undone_while_nodes_are_killed() {
+async fn acknowledged_writes_are_neither_lost_nor_undone_while_nodes_are_killed() {
     // Frequent enough that snapshots, purges and restarts overlap.
     let timing = RaftTiming { snapshot_entries: 50, kept_entries: 10, ..RaftTiming::default() };
     let cluster = Cluster::with_timing(3, timing);

@@ -146,7 +146,7 @@ async fn pair() -> (End, End, watch::Sender<bool>) {
 }
 
 #[tokio::test]
-async fn requests_are_answered_each_with_its_own_answer() {
+async fn each_request_gets_its_own_response() {
     let (a, b, _passes) = pair().await;
     let asked: Vec<_> = (0..100u32)
         .map(|number| (number, a.links.request(NodeId(2), ECHO, &number.to_le_bytes())))
@@ -169,7 +169,7 @@ async fn requests_are_answered_each_with_its_own_answer() {
 
 /// The admin API starts after the links.
 #[tokio::test]
-async fn a_handler_that_comes_late_serves_the_links_that_stand() {
+async fn a_handler_registered_late_serves_existing_links() {
     let (a, b, _passes) = pair().await;
     a.links.request(NodeId(2), ECHO, b"").await.unwrap();
     b.links.serve(LATE..=LATE, Arc::new(Recorder::default()));
@@ -197,7 +197,7 @@ async fn one_way_frames_arrive_in_order_and_long_ones_are_refused() {
 }
 
 #[tokio::test]
-async fn a_silent_link_is_closed_its_calls_fail_and_a_new_one_takes_its_place() {
+async fn a_silent_link_is_closed_and_replaced_and_its_calls_fail() {
     let (a, b, passes) = pair().await;
     let waiting = a.links.request(NodeId(2), NEVER, b"");
     soon("request", || !b.recorder.held.lock().unwrap().is_empty()).await;
@@ -222,7 +222,7 @@ async fn a_silent_link_is_closed_its_calls_fail_and_a_new_one_takes_its_place() 
 }
 
 #[tokio::test]
-async fn a_handler_that_panics_costs_the_link_and_not_the_next_one() {
+async fn a_handler_panic_closes_only_the_current_link() {
     let (a, b, _passes) = pair().await;
     let error = a.links.request(NodeId(2), PANIC, b"").await.unwrap_err();
     assert_eq!(error, LinkError::Closed { node: NodeId(2) });
@@ -283,7 +283,7 @@ async fn peers_are_found_behind_a_dns_name() {
 }
 
 #[tokio::test]
-async fn a_node_leaves_itself_alone_and_links_a_peer_once_under_two_addresses() {
+async fn a_node_does_not_link_to_itself_and_links_a_peer_with_two_addresses_once() {
     let ca = PeerCa::new();
     let a = end(ca.tls(CLUSTER_ID, "a"), 1, "a", None).await;
     let b = end(ca.tls(CLUSTER_ID, "b"), 2, "b", None).await;

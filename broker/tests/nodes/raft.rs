@@ -136,7 +136,7 @@ async fn a_cluster_is_bootstrapped_on_one_node_and_grows_to_three() {
 }
 
 #[tokio::test]
-async fn changes_go_on_without_one_node_which_catches_up_from_its_disk() {
+async fn changes_commit_without_one_node_which_later_catches_up_from_its_disk() {
     let cluster = Cluster::new(3);
     let [a, b, c] = three(&cluster).await;
     add_user("before", &a, &[&a, &b, &c]).await;
@@ -153,7 +153,7 @@ async fn changes_go_on_without_one_node_which_catches_up_from_its_disk() {
 }
 
 #[tokio::test]
-async fn all_nodes_restart_and_remember() {
+async fn all_nodes_keep_their_state_across_a_restart() {
     let cluster = Cluster::new(3);
     let nodes = three(&cluster).await;
     let all: Vec<&Node> = nodes.iter().collect();
@@ -205,7 +205,7 @@ async fn leadership_is_never_transferred_to_a_voter_that_is_repairing_its_data()
 }
 
 #[tokio::test]
-async fn leadership_is_handed_over_on_request_and_on_shutdown() {
+async fn leadership_is_transferred_on_request_and_on_shutdown() {
     let cluster = Cluster::with_timing(3, steady());
     let [a, b, c] = three(&cluster).await;
     a.wait_linked(&[&b, &c]).await;
@@ -250,7 +250,7 @@ async fn a_removed_node_serves_no_more_also_after_a_restart() {
 }
 
 #[tokio::test]
-async fn without_a_quorum_nothing_is_committed_and_the_proposer_is_told() {
+async fn without_a_quorum_nothing_is_committed_and_the_proposal_fails() {
     let cluster = Cluster::new(3);
     let [a, b, c] = three(&cluster).await;
     let revision = add_user("pump", &a, &[&a, &b, &c]).await;
@@ -303,7 +303,7 @@ async fn a_step_planned_on_another_membership_is_refused() {
 }
 
 #[tokio::test]
-async fn a_learner_that_is_away_gets_no_vote_and_the_cluster_goes_on() {
+async fn an_offline_learner_is_not_promoted_and_the_cluster_keeps_working() {
     let cluster = Cluster::new(2);
     let (a, b) = (cluster.start(0).await, cluster.start(1).await);
     found(&a).await;
@@ -319,7 +319,7 @@ async fn a_learner_that_is_away_gets_no_vote_and_the_cluster_goes_on() {
 }
 
 #[tokio::test]
-async fn no_vote_is_given_while_too_few_voters_are_linked_to_confirm_it() {
+async fn no_learner_is_promoted_while_too_few_voters_are_linked_to_commit_the_change() {
     let cluster = Cluster::with_timing(3, steady());
     let nodes = [cluster.start(0).await, cluster.start(1).await, cluster.start(2).await];
     let [a, b, c] = nodes;

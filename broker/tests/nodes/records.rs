@@ -123,7 +123,7 @@ async fn the_operator_compares_and_replaces_only_its_own_records() {
 }
 
 #[tokio::test]
-async fn an_edit_that_no_command_holds_is_committed_in_steps() {
+async fn an_edit_too_large_for_one_command_is_committed_in_steps() {
     let cluster = Cluster::new(1);
     let node = cluster.start(0).await;
     found(&node).await;
@@ -166,7 +166,7 @@ async fn below_level_4_nothing_is_written_that_an_older_broker_cannot_read() {
 }
 
 #[tokio::test]
-async fn the_first_records_of_a_new_cluster_are_in_the_trail() {
+async fn the_first_records_of_a_new_cluster_are_in_the_audit_trail() {
     let feature_interval = std::time::Duration::from_secs(3_600);
     let cluster = Cluster::with_timing(1, RaftTiming { feature_interval, ..RaftTiming::default() });
     let node = cluster.start(0).await;
@@ -204,7 +204,7 @@ async fn below_level_8_no_writer_commits_a_rule_about_replay() {
 }
 
 #[tokio::test]
-async fn disk_pressure_limits_what_clients_add_but_not_removals_or_administrators() {
+async fn disk_pressure_limits_client_writes_but_not_removals_or_administrators() {
     let cluster = Cluster::new(1);
     let node = cluster.start(0).await;
     found(&node).await;

@@ -138,7 +138,7 @@ async fn a_new_node_gets_a_snapshot_in_parts_and_a_restarted_one_reads_its_own()
 }
 
 #[tokio::test]
-async fn a_follower_that_was_away_gets_more_log_than_fits_one_frame() {
+async fn a_follower_that_was_offline_catches_up_on_more_log_than_fits_one_frame() {
     let cluster = Cluster::new(3);
     let [a, b, c] = three(&cluster).await;
     c.kill().await;
@@ -153,7 +153,7 @@ async fn a_follower_that_was_away_gets_more_log_than_fits_one_frame() {
 }
 
 #[tokio::test]
-async fn expired_messages_give_their_room_back() {
+async fn expired_messages_free_their_space() {
     let timing = RaftTiming { expiry_interval: Duration::from_millis(20), ..RaftTiming::default() };
     let cluster = Cluster::with_timing(1, timing);
     let a = cluster.start(0).await;

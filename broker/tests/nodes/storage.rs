@@ -84,7 +84,7 @@ async fn a_torn_last_batch_is_cut_and_counted_wherever_it_was_torn() {
 }
 
 #[tokio::test]
-async fn whole_records_behind_a_hole_in_the_last_batch_are_counted_and_cut() {
+async fn complete_records_after_a_hole_in_the_last_batch_are_counted_and_truncated() {
     let directory = tempfile::tempdir().unwrap();
     let (writer, _, _) = open(directory.path());
     writer.append_durably(vec![entry(1)]).await.unwrap();
@@ -204,7 +204,7 @@ async fn segments_are_removed_once_purged_and_a_missing_one_is_noticed() {
 }
 
 #[tokio::test]
-async fn a_segment_that_was_being_made_is_removed() {
+async fn a_partially_created_segment_is_removed() {
     let directory = tempfile::tempdir().unwrap();
     write_batches(directory.path(), 2).await;
     fs::write(directory.path().join("0000000000000002.log"), vec![0; 4096]).unwrap();
@@ -235,7 +235,7 @@ async fn a_segment_with_records_is_not_removed_for_its_damaged_header() {
 }
 
 #[tokio::test]
-async fn a_closed_log_takes_nothing_and_says_so() {
+async fn a_closed_log_rejects_appends_with_an_error() {
     let directory = tempfile::tempdir().unwrap();
     let (writer, _, _) = open(directory.path());
     writer.close();
@@ -262,7 +262,7 @@ async fn child_writes_until_it_is_killed() {
 }
 
 #[test]
-fn what_was_acknowledged_survives_kill_9() {
+fn acknowledged_entries_survive_kill_9() {
     let directory = tempfile::tempdir().unwrap();
     let mut acknowledged = 0;
     for round in 0..5 {
@@ -296,7 +296,7 @@ fn what_was_acknowledged_survives_kill_9() {
 }
 
 #[tokio::test]
-async fn entries_are_read_where_they_lie_until_they_are_purged() {
+async fn entries_are_read_from_their_segments_until_they_are_purged() {
     let directory = tempfile::tempdir().unwrap();
     let (writer, _, _) = open(directory.path());
     let large = |index: u64| {

@@ -65,7 +65,7 @@ async fn a_peer_without_a_version_in_common_is_refused_and_both_are_named() {
 }
 
 #[tokio::test]
-async fn a_peer_that_does_not_know_the_clusters_feature_level_is_let_go_and_refused() {
+async fn a_peer_that_does_not_support_the_clusters_feature_level_is_disconnected_and_refused() {
     let ca = PeerCa::new();
     let b = end(ca.tls(CLUSTER_ID, "b"), 2, "b", None).await;
     let tls = ca.tls(CLUSTER_ID, "a");

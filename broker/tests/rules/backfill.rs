@@ -39,7 +39,7 @@ fn waiting(queued: u64, left: u64) -> impl Fn(&IntegrationStatus) -> bool {
 }
 
 #[test]
-fn a_new_table_gets_the_past_and_then_the_present_once_until_the_start_is_edited() {
+fn a_new_table_is_backfilled_and_then_gets_live_messages_once_until_the_start_is_edited() {
     let Some(postgres) = Postgres::start() else { return };
     let stream = table("plant", ROOMY);
     let mut broker = Single::started(&stream);
@@ -76,7 +76,7 @@ fn a_new_table_gets_the_past_and_then_the_present_once_until_the_start_is_edited
 }
 
 #[test]
-fn a_rule_that_retention_overtakes_counts_what_it_missed_of_the_past() {
+fn a_backfill_overtaken_by_retention_counts_the_missed_messages() {
     let Some(postgres) = Postgres::start() else { return };
     let stream = table("plant", "retention.bytes = 100000");
     let broker = Single::started(&(stream + &tables(&postgres, "first")));
@@ -90,7 +90,7 @@ fn a_rule_that_retention_overtakes_counts_what_it_missed_of_the_past() {
 }
 
 #[test]
-fn another_broker_goes_on_with_the_past_when_the_one_that_reads_it_dies() {
+fn another_broker_resumes_the_backfill_when_its_broker_dies() {
     let Some(postgres) = Postgres::start() else { return };
     let brokers = Broker::cluster(3);
     let policy = add_streams(&brokers, &table("plant", ROOMY));

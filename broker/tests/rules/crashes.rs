@@ -12,7 +12,7 @@ fn is_evaluating(broker: &Single, death: u8) -> bool {
 }
 
 #[test]
-fn a_message_that_the_broker_has_died_at_three_times_is_a_dead_letter() {
+fn a_message_that_crashed_the_broker_three_times_is_a_dead_letter() {
     let sql = r#"SELECT jq('last(range(.))', payload) AS v FROM "in""#;
     let mut broker = Single::started(&rule("r", sql, &[&republish("out", "${v}")]));
     broker.publish("in", &["1e18"]);

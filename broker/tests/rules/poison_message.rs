@@ -51,7 +51,7 @@ fn messages_that_all_fail_alike_wait_and_arrive_once() {
 }
 
 #[test]
-fn an_error_of_a_service_blames_a_message_only_if_it_stays_while_others_pass() {
+fn a_service_error_is_attributed_to_a_message_only_if_it_persists_while_others_pass() {
     let seen = Arc::new(Mutex::new(Vec::<String>::new()));
     let log = Arc::clone(&seen);
     let web = Web::start(move |request| {

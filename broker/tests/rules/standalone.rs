@@ -58,7 +58,7 @@ fn metric(broker: &Single, rule: &str, name: &str) -> u64 {
 }
 
 #[test]
-fn one_dead_letter_is_read_whole_and_replayed_or_discarded_without_the_others() {
+fn one_dead_letter_is_read_in_full_and_replayed_or_discarded_individually() {
     let hot = rule("hot", r#"SELECT payload.t AS t FROM "in""#, &[&republish("out", "${t}")]);
     let broker = Single::started(&hot);
     broker.publish("in", &["{a", &"{".repeat(5_000), "{c"]);
@@ -101,7 +101,7 @@ fn a_rule_that_republishes_acknowledgements_does_not_trigger_itself() {
 }
 
 #[test]
-fn a_rule_republishes_what_matches_and_keeps_what_is_not_json() {
+fn a_rule_republishes_matching_messages_and_dead_letters_invalid_json() {
     let sql = r#"SELECT payload.t AS t, clientid FROM "in" WHERE t > 50"#;
     let hot = rule("hot", sql, &[&republish("alerts/${clientid}", r#"{"t":${t}}"#)]);
     let broker = Single::started(&format!("durability = \"memory\"\n{hot}"));
@@ -153,7 +153,7 @@ fn a_rule_reads_events() {
 }
 
 #[test]
-fn a_broken_rule_is_refused_with_its_place_and_the_old_one_stays() {
+fn a_broken_rule_is_refused_with_its_position_and_the_old_one_stays() {
     let broker = Single::started(&rule("r", ALL, &[&republish("out", "old")]));
     let cases = [
         ("SELECT *\nFROM \"in\" WHERE", republish("out", "x"), "line 2, column"),
@@ -217,7 +217,7 @@ fn only_the_action_that_failed_is_repeated() {
 }
 
 #[test]
-fn a_full_queue_drops_as_told_and_the_rest_outlives_an_edit_and_a_restart() {
+fn a_full_queue_drops_as_configured_and_the_backlog_survives_an_edit_and_a_restart() {
     for (when_full, kept) in [("drop_oldest", ["3", "4"]), ("drop_newest", ["1", "2"])] {
         let service = Service::start(503);
         let queue = format!("queue = {{ messages_max = 2, when_full = {when_full:?} }}");
@@ -243,7 +243,7 @@ fn a_full_queue_drops_as_told_and_the_rest_outlives_an_edit_and_a_restart() {
 }
 
 #[test]
-fn a_replay_pushes_no_waiting_message_out() {
+fn a_replay_evicts_no_queued_message() {
     let service = Service::start(400);
     let broker = Single::started(&(service.tables(ALL, &[POST]) + "queue.messages_max = 2"));
     broker.publish("in", &["1", "2"]);
@@ -285,7 +285,7 @@ fn a_full_disk_refuses_publishers_and_the_queue_still_drains() {
 }
 
 #[test]
-fn the_action_bridge_waits_for_the_other_broker() {
+fn a_bridge_action_waits_for_the_remote_broker() {
     let mut far = Single::new("");
     let action = r#"{ bridge = { name = "far", topic = "plant/${clientid}", payload = "${payload}", retain = true } }"#;
     let bridge =
@@ -303,7 +303,7 @@ fn the_action_bridge_waits_for_the_other_broker() {
 }
 
 #[test]
-fn a_message_of_an_earlier_from_meets_the_new_sql_only_in_a_replay() {
+fn a_message_queued_under_an_old_from_clause_reaches_the_new_sql_only_by_replay() {
     let service = Service::start(503);
     let mut broker = Single::started(&service.tables(r#"SELECT * FROM "in", "old""#, &[POST]));
     broker.publish("old", &["1"]);

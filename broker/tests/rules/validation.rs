@@ -89,7 +89,7 @@ fn a_flagged_republish_and_a_flagged_durable_will_are_delivered_and_kept_for_rev
 }
 
 #[test]
-fn a_rule_that_republishes_failures_into_the_schema_comes_to_an_end() {
+fn a_rule_that_republishes_failures_into_the_schema_terminates() {
     let sql = r#"SELECT * FROM "$events/schema_validation_failed""#;
     let again = rule("again", sql, &[&republish("out/checked", "10")]);
     let broker = Single::started(&(again + schema(DIVERT).as_str()));
@@ -116,7 +116,7 @@ fn the_console_learns_why_its_message_is_refused_or_diverted() {
 }
 
 #[test]
-fn a_bridge_acknowledges_what_a_schema_refuses_and_keeps_it_as_a_dead_letter() {
+fn a_bridge_acknowledges_a_message_that_a_schema_refuses_and_stores_it_as_a_dead_letter() {
     let (far, mut near) = (Single::started(""), Single::new(&schema(REFUSE)));
     let remote = format!("address = 'mqtt://{}'", far.alone.address);
     start_with_bridge(&mut near.alone, "{direction = 'in', filter = 'out/#'}", &remote);
@@ -131,7 +131,7 @@ fn a_bridge_acknowledges_what_a_schema_refuses_and_keeps_it_as_a_dead_letter() {
 }
 
 #[test]
-fn the_will_of_a_durable_session_meets_a_schema_that_came_after_it_also_after_a_kill() {
+fn a_durable_will_is_validated_by_a_schema_added_later_even_after_a_kill() {
     let mut broker = Single::started("");
     let _device = with_will(&broker, "10");
     let mut reader = broker.alone.resume("reader");
@@ -148,7 +148,7 @@ fn the_will_of_a_durable_session_meets_a_schema_that_came_after_it_also_after_a_
 }
 
 #[test]
-fn a_delayed_message_of_the_state_is_evaluated_when_it_is_due() {
+fn a_replicated_delayed_message_is_validated_when_it_is_due() {
     let broker = Single::started(&schema(DIVERT));
     let mut watcher = watcher(&broker);
     broker.publish("$delayed/1/out/checked", &["10", "1"]);

@@ -131,7 +131,7 @@ fn a_diverted_message_outlives_the_broker_that_acknowledged_it() {
 }
 
 #[test]
-fn a_schema_does_not_run_at_a_feature_level_that_lets_durable_wills_by() {
+fn a_schema_stays_starting_at_a_feature_level_that_cannot_validate_durable_wills() {
     let brokers =
         Broker::cluster_with(1, |raw| raw.cluster.as_mut().unwrap().feature_level_max = Some(5));
     brokers[0].until_feature_level(5);
@@ -142,7 +142,7 @@ fn a_schema_does_not_run_at_a_feature_level_that_lets_durable_wills_by() {
 }
 
 #[test]
-fn the_first_client_of_a_broker_that_has_missed_a_schema_meets_it() {
+fn a_broker_that_missed_a_schema_while_down_enforces_it_on_its_first_client() {
     let mut brokers = Broker::cluster(3);
     brokers[0].until_feature_level(6);
     brokers[2].process.stop();
@@ -153,7 +153,7 @@ fn the_first_client_of_a_broker_that_has_missed_a_schema_meets_it() {
 }
 
 #[test]
-fn flagged_messages_are_exported_forgotten_and_discarded_under_the_eyes_of_the_audit() {
+fn exporting_erasing_and_discarding_flagged_messages_is_audited() {
     let brokers = Broker::cluster(1);
     set(&brokers, &policy(&["pump"]), vec![schema("flag", "flag")]);
     until_all(&brokers, 1, Running);
@@ -217,7 +217,7 @@ fn slow_schemas() -> impl Iterator<Item = Record> {
 }
 
 #[test]
-fn after_a_restore_the_first_client_meets_the_schemas_and_flagged_messages_are_kept() {
+fn after_a_restore_schemas_apply_to_the_first_client_and_flagged_messages_are_kept() {
     let before = Broker::cluster(1);
     let records = slow_schemas().chain([schema("flag", "flag"), schema("t", "refuse")]);
     set(&before, &policy(&["pump"]), records.collect());

@@ -34,7 +34,7 @@ fn sample(topic: &str, payload: &[u8]) -> Value {
 }
 
 #[test]
-fn a_trial_says_what_would_fail_and_what_would_break_and_enforces_nothing() {
+fn a_dry_run_reports_failures_and_incompatibilities_and_enforces_nothing() {
     let broker = started();
     let trial = |name: Option<&str>, format: &str, source: &str| -> SchemaTestResult {
         let definition = json!({"format": format, "source": source});

@@ -66,7 +66,7 @@ fn definitions_come_from_files_in_any_encoding_with_their_imports() {
 }
 
 #[test]
-fn a_broken_or_incompatible_edit_is_refused_in_words_and_the_schema_in_effect_stays() {
+fn a_broken_or_incompatible_edit_is_refused_with_a_reason_and_the_active_schema_stays() {
     let (first, narrower) =
         (json_schema(TEMPERATURE), json_schema(&TEMPERATURE.replace("200", "9")));
     let broker = Single::started(&table("t", "", &[&first]));
@@ -98,7 +98,7 @@ fn a_broken_or_incompatible_edit_is_refused_in_words_and_the_schema_in_effect_st
 }
 
 #[test]
-fn the_broker_answers_on_its_socket_while_a_reload_is_at_work() {
+fn the_broker_responds_on_its_socket_during_a_reload() {
     let broker = Single::started(&table("t", "", &[&json_schema(TEMPERATURE)]));
     let file = broker.path("broker.toml");
     let text = std::fs::read(&file).unwrap();

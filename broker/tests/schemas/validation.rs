@@ -10,7 +10,7 @@ use crate::rules::fixture::Single;
 use crate::support::client::{PINGRESP, PUBACK, publish, publish_qos1};
 
 #[test]
-fn the_way_of_a_message_has_the_verdict_of_its_schemas_and_follows_a_diversion() {
+fn explaining_a_message_path_shows_schema_results_and_follows_a_diversion() {
     let (version, divert) =
         (json_schema(TEMPERATURE), "on_failure = { action = 'divert', topic = 'bad/${topic}' }");
     let broker = Single::started(&(table("r", "", &[&version]) + &table("d", divert, &[&version])));
@@ -32,7 +32,7 @@ fn the_way_of_a_message_has_the_verdict_of_its_schemas_and_follows_a_diversion()
 }
 
 #[test]
-fn a_publisher_that_has_to_wait_for_its_turn_loses_nothing_when_it_leaves() {
+fn a_throttled_publisher_loses_nothing_when_it_disconnects() {
     let broker = Single::started(&table("t", "", &[&json_schema(TEMPERATURE)]));
     let (mut reader, mut pump) = (broker.subscriber("t"), broker.client("pump"));
     // Together they exceed the budget of two event-loop iterations.

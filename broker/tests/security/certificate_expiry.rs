@@ -30,7 +30,7 @@ fn end_of(broker: &Mosquitto, file: &str) -> Option<u64> {
 }
 
 #[test]
-fn each_file_has_a_metric_and_one_warning_and_both_follow_what_is_in_use() {
+fn each_file_has_a_metric_and_one_warning_that_track_the_certificate_in_use() {
     let mut broker = Mosquitto::new();
     let (server, ca) = (write(&broker, "server", 10), write(&broker, "ca", 20));
     broker.start_with(

@@ -147,7 +147,7 @@ fn a_resumed_session_is_closed_like_any_other_and_its_ticket_is_void() {
 }
 
 #[test]
-fn a_client_between_its_handshake_and_its_connect_does_not_get_in() {
+fn a_certificate_revoked_between_handshake_and_connect_is_refused() {
     let broker = &cluster(1)[0];
     let device = Device::new(&broker.pki);
     let mut waiting = Client::secure(broker.process.listener("secure"), &device.config);
@@ -157,7 +157,7 @@ fn a_client_between_its_handshake_and_its_connect_does_not_get_in() {
 }
 
 #[test]
-fn a_broker_that_was_down_or_is_restored_refuses_from_its_first_answer() {
+fn a_restarted_or_restored_broker_enforces_revocations_from_its_first_response() {
     let mut brokers = cluster(3);
     let device = Device::new(&brokers[0].pki);
     brokers[2].process.kill();
@@ -183,7 +183,7 @@ fn a_broker_that_was_down_or_is_restored_refuses_from_its_first_answer() {
 }
 
 #[test]
-fn a_declared_serial_number_holds_with_its_revision_and_until_it_is_taken_out() {
+fn a_declared_serial_number_is_revoked_once_its_revision_applies_and_until_it_is_removed() {
     let broker = &cluster(1)[0];
     let device = Device::new(&broker.pki);
     let client = device.enter(broker, "held");
@@ -240,7 +240,7 @@ fn a_cluster_below_the_feature_level_or_a_bad_entry_revokes_nothing() {
 }
 
 #[test]
-fn another_source_closes_a_connection_behind_many_slices_and_can_take_its_entry_back() {
+fn a_revocation_from_another_source_closes_one_of_many_connections_and_can_be_withdrawn() {
     if !crate::support::may_open_many_files() {
         return;
     }

@@ -166,7 +166,7 @@ fn a_token_can_plan_a_recovery_but_only_a_certificate_can_force_it() {
 }
 
 #[test]
-fn a_token_holds_on_all_brokers_until_it_is_revoked_and_needs_no_quorum() {
+fn a_token_is_valid_on_all_brokers_until_it_is_revoked_and_needs_no_quorum() {
     let mut brokers = with_roles(Broker::cluster(3));
     let (ci, night) = (token(&brokers[1], "ci", Viewer), token(&brokers[2], "night", Operator));
     for broker in &brokers {
@@ -186,7 +186,7 @@ fn a_token_holds_on_all_brokers_until_it_is_revoked_and_needs_no_quorum() {
 }
 
 #[test]
-fn the_audit_names_who_acted_and_who_was_refused_and_no_secret_is_kept() {
+fn the_audit_trail_records_actors_and_refused_callers_and_stores_no_secret() {
     let broker = &with_roles(Broker::cluster(1))[0];
     let ci = token(broker, "ci", Viewer);
     let line = audited(broker, "created", "operator");
@@ -221,7 +221,7 @@ fn a_binding_limits_a_connection_that_is_open_already() {
 }
 
 #[test]
-fn a_wrong_token_or_binding_is_told_what_to_change() {
+fn an_invalid_token_or_binding_is_refused_with_a_remedy() {
     let broker = &with_roles(Broker::cluster(1))[0];
     let lasting =
         |seconds: u64| json!({"name": "ci", "role": "viewer", "lifetime_seconds": seconds});
@@ -268,7 +268,7 @@ fn below_the_feature_level_certificates_have_roles_and_tokens_are_refused() {
 }
 
 #[test]
-fn viewers_keep_no_administrator_out_and_strangers_no_viewer() {
+fn viewers_cannot_crowd_out_administrators_nor_anonymous_callers_viewers() {
     let broker = &Broker::start();
     let crowd = |path: &str, connect: &dyn Fn() -> Caller| -> Vec<Caller> {
         let one = |_| {

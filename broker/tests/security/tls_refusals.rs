@@ -23,7 +23,7 @@ fn until_closed(mut client: &TcpStream) {
 }
 
 #[test]
-fn every_refused_client_has_a_line_that_says_why_and_what_to_do() {
+fn every_refused_client_is_logged_with_a_reason_and_a_remedy() {
     let Some((broker, openssl)) = start(
         "for name in server3 sha1 odd stranger; do cp server.key $name.key; done
         issue server3 -extfile $(with extendedKeyUsage=serverAuth)
@@ -77,7 +77,7 @@ fn every_refused_client_has_a_line_that_says_why_and_what_to_do() {
 }
 
 #[test]
-fn who_connects_and_leaves_has_no_line_and_who_speaks_without_tls_has_one() {
+fn an_empty_connection_is_not_logged_and_a_plaintext_client_is() {
     let Some((broker, _)) = start("", "") else { return };
     for _ in 0..3 {
         drop(TcpStream::connect(broker.address).unwrap());
@@ -90,7 +90,7 @@ fn who_connects_and_leaves_has_no_line_and_who_speaks_without_tls_has_one() {
 }
 
 #[test]
-fn of_many_refused_clients_a_few_have_a_line_and_the_others_are_counted() {
+fn only_a_few_of_many_refused_clients_are_logged_and_the_others_are_counted() {
     const CLIENTS: usize = 200;
     let Some((broker, _)) = start("", "") else { return };
     for _ in 0..CLIENTS {

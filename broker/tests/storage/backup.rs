@@ -80,7 +80,7 @@ fn has_all(broker: &Broker) {
 }
 
 #[test]
-fn a_cluster_is_bootstrapped_from_a_backup_with_all_it_had_and_keeps_it() {
+fn a_cluster_bootstrapped_from_a_backup_has_and_persists_all_its_data() {
     let before = full();
     let is_registered = |broker: &Broker, online: bool| {
         let query = format!(r#"{{"search": "sensor", "online": {online}}}"#);
@@ -157,7 +157,7 @@ fn packet_identifiers_from_before_a_restore_do_not_make_new_messages_duplicates(
 }
 
 #[test]
-fn a_backup_that_is_made_while_messages_come_ends_at_one_of_them_for_all_sessions() {
+fn a_backup_taken_during_publishing_is_consistent_across_all_sessions() {
     let sessions = ["away-0", "away-1", "away-2"];
     let shards = sessions.map(shard_of);
     assert!(shards[0] != shards[1] && shards[1] != shards[2], "they are in several shards");
@@ -214,7 +214,7 @@ fn last_of(broker: &Broker, client_id: &str) -> u64 {
 }
 
 #[test]
-fn a_backup_is_the_same_on_a_learner_and_founds_a_cluster_that_grows() {
+fn a_backup_from_a_learner_is_the_same_and_bootstraps_a_cluster_that_grows() {
     let brokers = Broker::cluster_with_voters(4, 3);
     brokers[0].plain("publisher").publish_acknowledged("news", b"x");
     let applied = |broker: &Broker| broker.status().raft.last_applied_index;
@@ -233,7 +233,7 @@ fn a_backup_is_the_same_on_a_learner_and_founds_a_cluster_that_grows() {
 }
 
 #[test]
-fn what_can_not_be_restored_is_refused_and_the_broker_stays_empty() {
+fn an_unrestorable_backup_is_refused_and_the_broker_stays_empty() {
     let whole = backup(&full());
     let empty = Broker::start();
     let cut = &whole[..whole.len() - 40];
@@ -266,7 +266,7 @@ fn what_can_not_be_restored_is_refused_and_the_broker_stays_empty() {
 }
 
 #[test]
-fn a_backup_of_another_cluster_is_restored_only_where_that_is_asked_for() {
+fn a_backup_of_another_cluster_is_restored_only_on_explicit_request() {
     let backup = backup(&full());
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(dir.path(), 1);
@@ -295,7 +295,7 @@ fn refused_get(broker: &Broker) -> ErrorBody {
 }
 
 #[test]
-fn questions_for_the_status_never_block_a_restore() {
+fn status_requests_never_block_a_restore() {
     let backup = backup(&full());
     // A request rarely coincides with the installation of the state.
     for _ in 0..60 {

@@ -18,7 +18,7 @@ fn connect(broker: &Standalone, client_id: &str) -> Client {
 }
 
 #[test]
-fn the_largest_packet_that_is_permitted_is_kept_over_a_kill() {
+fn the_largest_permitted_packet_survives_a_kill() {
     let packet = 40 << 20;
     let mut broker = Standalone::new(&format!(
         "[mqtt]\npacket_bytes_max = {packet}\noutput_bytes_max = {packet}\n"
@@ -50,7 +50,7 @@ fn the_largest_packet_that_is_permitted_is_kept_over_a_kill() {
 }
 
 #[test]
-fn a_delayed_message_that_is_acknowledged_comes_after_a_kill() {
+fn an_acknowledged_delayed_message_is_delivered_after_a_kill() {
     let mut broker = Standalone::new("");
     broker.start();
     let mut subscriber = connect(&broker, "s");

@@ -89,7 +89,7 @@ fn retain(client: &mut Client, payload: &[u8]) {
 }
 
 #[test]
-fn a_failed_fsync_ends_the_process_and_what_it_did_not_keep_is_not_acknowledged() {
+fn a_failed_fsync_ends_the_process_and_unsynced_messages_are_not_acknowledged() {
     let dir = tempfile::tempdir().unwrap();
     let switch = dir.path().join("fails");
     // Early: a process that another test starts meanwhile keeps the script busy until its exec.

@@ -10,7 +10,7 @@ use crate::support::metrics::number;
 use crate::support::standalone::Standalone;
 
 #[test]
-fn a_full_disk_refuses_what_must_be_kept_and_all_else_goes_on_until_there_is_room() {
+fn a_full_disk_refuses_only_durable_writes_until_space_is_freed() {
     let mut broker = Standalone::new("");
     let data = broker.path("data");
     let Some(disk) = SmallDisk::mount(&data) else { return };
@@ -69,7 +69,7 @@ fn leader(brokers: &[Broker]) -> Option<usize> {
 }
 
 #[test]
-fn a_leader_whose_disk_is_full_hands_over_and_the_others_go_on_acknowledging() {
+fn a_leader_with_a_full_disk_transfers_leadership_and_the_others_keep_acknowledging() {
     let mut brokers = Broker::cluster(3);
     let data = tempfile::tempdir().unwrap();
     let Some(disk) = SmallDisk::under(&mut brokers[0], data.path()) else { return };

@@ -48,7 +48,7 @@ fn a_broker_killed_a_hundred_times_under_load_loses_nothing_that_it_acknowledged
 }
 
 #[test]
-fn what_is_damaged_on_the_disk_is_set_aside_and_the_broker_serves() {
+fn damaged_files_are_quarantined_and_the_broker_serves() {
     let mut broker = Standalone::new("durability = \"local\"");
     broker.start();
     let stop = Arc::<AtomicBool>::default();
@@ -78,7 +78,7 @@ fn what_is_damaged_on_the_disk_is_set_aside_and_the_broker_serves() {
 }
 
 #[test]
-fn with_durability_memory_a_session_goes_with_the_process_and_the_log_stays_empty_of_it() {
+fn with_memory_durability_a_session_is_lost_on_restart_and_never_enters_the_log() {
     let mut broker = Standalone::new("durability = \"memory\"");
     broker.start();
     let stop = Arc::<AtomicBool>::default();
@@ -164,7 +164,7 @@ fn a_killed_broker_has_its_delayed_wills_its_retained_messages_and_its_expiring_
 }
 
 #[test]
-fn damaged_small_files_are_set_aside_and_nothing_else_is_lost() {
+fn damaged_small_files_are_quarantined_and_nothing_else_is_lost() {
     for (file, said) in [("identity.json", "restored from its copy"), ("starts", "start counter")] {
         for damage in [&b"\xFF\0{"[..], b""] {
             let mut broker = Standalone::new("durability = \"local\"");

@@ -265,7 +265,7 @@ fn the_only_voter_keeps_a_session_that_a_damaged_disconnect_entry_extended() {
 }
 
 #[test]
-fn the_only_voter_repairs_a_log_that_does_not_fit_twice_even_if_it_is_interrupted() {
+fn the_only_voter_repairs_a_log_without_space_for_a_second_copy_even_if_interrupted() {
     let (mut broker, data) = (Broker::founded(), tempfile::tempdir().unwrap());
     broker.until_feature_level(9);
     let Some(disk) = SmallDisk::under(&mut broker, data.path()) else { return };
@@ -336,7 +336,7 @@ fn copies_that_end_early_cost_no_intact_policy_change_and_hide_no_lost_one() {
 }
 
 #[test]
-fn the_only_voter_never_starts_with_an_older_policy_unless_told_to() {
+fn the_only_voter_never_starts_with_an_older_policy_unless_forced() {
     let (mut broker, wanted) = (Broker::founded(), policy(&["pump", "valve"]));
     broker.change_policy(&policy(&["pump"]), &wanted);
     damage_log(&mut broker, Damage::Missing);

@@ -55,7 +55,7 @@ fn cut(broker: &Broker) -> Value {
 }
 
 #[test]
-fn half_a_record_behind_the_last_is_cut_and_reported_and_the_broker_catches_up() {
+fn a_partial_trailing_record_is_truncated_and_reported_and_the_broker_catches_up() {
     let mut brokers = Broker::cluster(3);
     let torn = brokers.iter().position(|broker| broker.status().raft.role != Role::Leader).unwrap();
     kill(&mut brokers[torn]);
@@ -99,7 +99,7 @@ fn two_brokers_elect_a_leader_after_a_power_loss_that_tore_every_log() {
 }
 
 #[test]
-fn a_log_that_ends_in_the_middle_of_a_record_is_cut_before_it_and_serves() {
+fn a_log_that_ends_mid_record_is_truncated_and_the_broker_serves() {
     let mut broker = Broker::founded();
     // A change that may be lost, so that the one that made the user `pump` is not at the end.
     let (before, wanted) = (policy(&["pump"]), policy(&["pump", "valve"]));

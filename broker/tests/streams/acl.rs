@@ -20,7 +20,7 @@ fn started(lines: &str) -> Single {
 }
 
 #[test]
-fn without_the_right_to_replay_only_new_messages_can_be_read() {
+fn without_replay_permission_only_new_messages_can_be_read() {
     let broker = started("topic replay plant/open/#");
     publish(&broker, "plant/a", 0..1);
     let mut reader = Reader::connect(&broker, Options::new("reader"));
@@ -35,7 +35,7 @@ fn without_the_right_to_replay_only_new_messages_can_be_read() {
 }
 
 #[test]
-fn a_right_that_is_removed_during_a_replay_holds_for_the_rest_of_it() {
+fn a_permission_removed_during_a_replay_applies_to_the_remaining_messages() {
     let broker = started("topic replay #");
     publish(&broker, "plant/a", 0..5);
     publish(&broker, "plant/secret", 100..105);

@@ -22,7 +22,7 @@ fn metric(name: &str) -> String {
 }
 
 #[test]
-fn a_group_collects_without_members_and_hands_the_message_of_a_dead_broker_to_another() {
+fn a_group_collects_without_members_and_reassigns_the_message_of_a_dead_broker() {
     let mut brokers = cluster(3, &with_group("ack_timeout_seconds = 3600"));
     publish(&brokers[0], "plant/a", 0..50);
     eventually("the lag shows", || brokers[1].metric(&metric("lag_messages")) == 50);

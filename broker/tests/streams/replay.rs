@@ -50,7 +50,7 @@ fn a_filter_selects_among_messages_of_any_qos_and_wrap_makes_their_topics_match_
 }
 
 #[test]
-fn a_durable_session_goes_on_at_another_broker_when_its_own_is_killed() {
+fn a_durable_session_resumes_on_another_broker_when_its_own_is_killed() {
     let mut brokers = cluster(3, &table("plant", ROOMY));
     publish(&brokers[0], "plant/a", 0..600);
     let options = Options::new("archive").session(DURABLE);
@@ -93,7 +93,7 @@ fn a_refused_subscription_says_why_and_an_expired_orphan_disconnects_its_reader(
 }
 
 #[test]
-fn a_reader_that_retention_overtakes_is_told_how_many_messages_it_has_missed() {
+fn a_reader_overtaken_by_retention_gets_the_count_of_missed_messages() {
     const END: u64 = 3_000;
     let broker = single(&table("plant", "retention.bytes = 1048576"));
     publish(&broker, "plant/a", 0..1);
@@ -118,7 +118,7 @@ fn a_reader_that_retention_overtakes_is_told_how_many_messages_it_has_missed() {
 
 /// `mqtt-bench streams` measures the latency.
 #[test]
-fn readers_that_take_nothing_hold_up_nobody_and_lose_nothing() {
+fn stalled_readers_block_no_other_client_and_lose_nothing() {
     const END: u64 = 8_000;
     let broker = single(&table("plant", ROOMY));
     publish(&broker, "plant/a", 0..END);

@@ -148,7 +148,7 @@ fn a_join_finds_damage_and_gets_the_whole_stream() {
 }
 
 #[test]
-fn a_backup_of_a_damaged_broker_founds_a_cluster_with_the_whole_stream() {
+fn a_backup_of_a_damaged_broker_bootstraps_a_cluster_with_the_complete_stream() {
     let backup = repair_by_backup(&filled(2)[0]);
     let brokers = Broker::cluster_founded_by(2, |first| {
         assert_eq!(first.call_bytes("POST", path::RESTORE, &backup).0, 200);
@@ -158,7 +158,7 @@ fn a_backup_of_a_damaged_broker_founds_a_cluster_with_the_whole_stream() {
 }
 
 #[test]
-fn readers_wait_for_an_absent_peer_and_pass_over_what_no_broker_has() {
+fn readers_wait_for_an_offline_peer_and_skip_messages_that_no_broker_has() {
     let brokers = filled(3);
     damage(&brokers[2], 300);
     for broker in &brokers[..2] {
@@ -240,7 +240,7 @@ fn a_full_disk_refuses_and_every_acknowledged_message_outlives_it_and_a_kill() {
 }
 
 #[test]
-fn an_idle_broker_drops_what_is_past_the_age_and_frees_its_files() {
+fn an_idle_broker_drops_messages_past_the_maximum_age_and_frees_their_files() {
     let stream = table("plant", &format!("{ROOMY}\nretention.age_seconds = 1"));
     let broker = single(&format!("[sessions]\ndurable_cache_bytes = 1\n{stream}"));
     publish(&broker, "plant/a", 0..COUNT);

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reload_never_makes_things_worse() {
+    fn a_reload_never_replaces_a_chain_with_a_worse_one() {
         let good = || valid(-HOUR, 9 * HOUR);
         let flawed = || ChainValidity { flaw: Some("is not for servers".to_owned()), ..good() };
         let short = || ChainValidity { suits_some: true, ..flawed() };

@@ -36,7 +36,7 @@ fn load(paths: TlsPaths) -> Result<TlsStore, TlsError> {
 }
 
 #[test]
-fn what_mosquitto_reads_is_read() {
+fn files_that_mosquitto_accepts_are_accepted() {
     let Some(files) = Files::new(
         "issue server
         sed 's/$/\\r/' server.crt > windows.crt; sed 's/$/\\r/' server.key > windows.key
@@ -75,7 +75,7 @@ fn what_mosquitto_reads_is_read() {
 }
 
 #[test]
-fn a_file_that_cant_be_used_is_named_with_what_to_do() {
+fn an_unusable_file_is_reported_with_a_remedy() {
     let Some(files) = Files::new(
         "issue server; issue other
         openssl pkey -in server.key -aes256 -passout pass:x -out new-secret.key

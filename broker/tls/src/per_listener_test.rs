@@ -78,7 +78,7 @@ const NONE: ClientCertificates = ClientCertificates::None;
 const REQUIRED: ClientCertificates = ClientCertificates::Required;
 
 #[test]
-fn a_listener_shows_and_trusts_what_its_own_files_say_and_reads_them_again_by_itself() {
+fn a_listener_serves_trusts_and_automatically_reloads_its_own_files() {
     let dir = tempfile::tempdir().unwrap();
     let (base, own) = (Ca::new(dir.path(), "base"), Ca::new(dir.path(), "own"));
     let files = TlsFiles::new(Some(&base.paths(false)), None, "alone").unwrap();
@@ -125,7 +125,7 @@ fn listeners_with_files_of_their_own_need_no_others_and_a_missing_one_is_named()
 }
 
 #[test]
-fn a_certificate_that_a_list_names_is_refused_from_the_next_reading_on() {
+fn a_certificate_in_a_crl_is_refused_after_the_next_reload() {
     let dir = tempfile::tempdir().unwrap();
     let ca = Ca::new(dir.path(), "ca");
     ca.revoke(1, ALWAYS.1);

@@ -47,7 +47,7 @@ fn any(store: &TlsStore) -> std::sync::Arc<rustls::ServerConfig> {
 }
 
 #[test]
-fn the_status_names_what_is_served_and_trusted() {
+fn the_status_lists_served_and_trusted_certificates() {
     let dir = Directory::new();
     let status = dir.load().status();
     let pem = std::fs::read(dir.pki.path("tls.crt")).unwrap();
@@ -93,7 +93,7 @@ fn a_certificate_without_its_key_is_reported_and_the_old_pair_stays() {
 }
 
 #[test]
-fn broken_peer_files_do_not_keep_a_server_certificate_out() {
+fn broken_peer_files_do_not_block_a_server_certificate_reload() {
     let dir = Directory::new();
     let store = dir.load();
     let before = fingerprint(&store);
@@ -129,7 +129,7 @@ fn a_peer_certificate_without_its_key_is_refused_with_both_files_named() {
 }
 
 #[test]
-fn a_link_that_is_swapped_is_a_change() {
+fn a_swapped_symlink_counts_as_a_change() {
     let dir = Directory::new();
     // As Kubernetes mounts a Secret: tls.crt -> ..data/tls.crt, ..data -> ..2026_01.
     let (old, new) = (dir.pki.path("..old"), dir.pki.path("..new"));

@@ -75,7 +75,7 @@ fn changed(decision: &Decision) -> Publish<'_> {
 }
 
 #[test]
-fn each_version_counts_the_messages_of_all_gates_also_of_those_that_are_gone() {
+fn version_counts_include_all_validators_even_dropped_ones() {
     let mut spec = spec("s", FailureAction::Refuse);
     spec.versions = vec![version(3, 100), version(1, 10), version(2, 200)];
     let tallies = ValidationStats::default();
@@ -116,7 +116,7 @@ fn the_last_failures_are_few_and_short_and_the_newest_comes_first() {
 }
 
 #[test]
-fn a_trial_counts_nothing_and_a_delay_counts_only_a_refusal() {
+fn a_dry_run_counts_nothing_and_a_delay_counts_only_a_refusal() {
     for (action, failed) in [(FailureAction::Refuse, 1), (FailureAction::Flag, 0)] {
         let (spec, tallies) = (spec("s", action), ValidationStats::default());
         let mut gate = gate(&[&spec], &tallies);
@@ -149,7 +149,7 @@ fn the_failure_that_decides_comes_first_and_a_diverted_message_keeps_its_propert
 }
 
 #[test]
-fn a_device_cannot_forge_the_mark_of_a_failure() {
+fn a_device_cannot_forge_a_failure_marker() {
     let mut publish = publish(FINE);
     publish.properties.user_properties = UserProperties::from_pairs(&[("schema-failure", "x")]);
     let mut gate = gate(&[&spec("s", FailureAction::Flag)], &ValidationStats::default());
@@ -158,7 +158,7 @@ fn a_device_cannot_forge_the_mark_of_a_failure() {
 }
 
 #[test]
-fn a_transformation_reads_the_publisher_and_draws_other_numbers_each_time() {
+fn a_transformation_reads_the_publisher_and_draws_new_random_numbers_each_time() {
     let transform = Some("SELECT clientid, username, node, uuid_v4() AS draw".to_owned());
     let (spec, tallies) =
         (SchemaSpec { transform, ..spec("s", FailureAction::Refuse) }, ValidationStats::default());
@@ -174,7 +174,7 @@ fn a_transformation_reads_the_publisher_and_draws_other_numbers_each_time() {
 }
 
 #[test]
-fn only_marks_may_make_a_packet_larger_than_the_broker_takes() {
+fn only_failure_markers_may_grow_a_packet_beyond_the_maximum_size() {
     let (tallies, note) = (ValidationStats::default(), "x".repeat(150));
     let payload = format!(r#"{{"temperature":250,"note":"{note}"}}"#);
     let flagged =
@@ -195,7 +195,7 @@ fn only_marks_may_make_a_packet_larger_than_the_broker_takes() {
 }
 
 #[test]
-fn the_behaviour_of_a_connection_outlives_a_gate_and_is_evaluated_at_its_end() {
+fn connection_behaviour_state_outlives_a_validator_and_is_evaluated_on_disconnect() {
     let (mut spec, tallies) = (spec("s", FailureAction::Refuse), ValidationStats::default());
     (spec.behaviour.forbid_repeats, spec.behaviour.messages_min) = (true, Some(3));
     let mut memory = None;

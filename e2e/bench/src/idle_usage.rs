@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernels_texts_are_read_by_whole_names() {
+    fn proc_fields_are_matched_by_their_full_names() {
         let smaps = "55-7f ---p 0 00:00 0 [rollup]\nPrivate_Clean:   12 kB\nAnonymous:  3 kB\nAnonHugePages: 9 kB\n";
         assert_eq!(kibibytes(smaps, "Private_Clean"), Some(12));
         assert_eq!(kibibytes(smaps, "Anonymous"), Some(3));

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_of_one_to_a_thousand_microseconds_are_themselves() {
+    fn quantiles_from_one_to_a_thousand_microseconds_are_exact() {
         let mut tally = Tally::new().unwrap();
         for micros in 1..=1000 {
             tally.record(micros * 1000);
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn threads_are_added_up() {
+    fn per_thread_tallies_are_summed() {
         let (mut one, mut other) = (Tally::new().unwrap(), Tally::new().unwrap());
         one.record(1_000);
         other.record(9_000_000);

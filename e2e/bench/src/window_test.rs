@@ -37,7 +37,7 @@ fn a_message_is_done_when_all_its_receivers_have_it() {
 }
 
 #[test]
-fn sequence_numbers_go_on_when_the_window_is_used_again() {
+fn sequence_numbers_continue_when_the_window_is_reused() {
     let mut window = Window::new(3, 1, false);
     for sequence in 0..10 {
         assert_eq!(window.send(7), (sequence, 7));
@@ -47,7 +47,7 @@ fn sequence_numbers_go_on_when_the_window_is_used_again() {
 }
 
 #[test]
-fn what_a_later_message_overtook_is_lost_and_the_window_goes_on() {
+fn an_overtaken_message_counts_as_lost_and_the_window_advances() {
     let mut window = Window::new(4, 2, false);
     send(&mut window, 3);
     for sequence in 0..3 {
@@ -59,7 +59,7 @@ fn what_a_later_message_overtook_is_lost_and_the_window_goes_on() {
 }
 
 #[test]
-fn what_is_given_up_is_lost_once_and_may_still_arrive() {
+fn an_abandoned_message_counts_as_lost_once_and_may_still_arrive() {
     let mut window = Window::new(4, 2, false);
     send(&mut window, 2);
     window.received(0);
@@ -82,7 +82,7 @@ fn a_number_that_was_never_sent_changes_nothing() {
 }
 
 #[test]
-fn the_publisher_is_woken_when_there_is_room_and_only_then() {
+fn the_publisher_is_woken_only_when_the_window_has_capacity() {
     let count = Arc::new(Count(AtomicUsize::new(0)));
     let waker = Waker::from(Arc::clone(&count));
     let mut window = Window::new(1, 2, false);
@@ -109,7 +109,7 @@ fn a_publisher_waits_until_half_its_window_is_free() {
 }
 
 #[test]
-fn at_a_rate_only_what_is_due_is_sent_and_waiting_counts_as_latency() {
+fn at_a_fixed_rate_only_scheduled_messages_are_sent_and_waiting_counts_as_latency() {
     let mut window = Window::new(1, 1, true);
     assert_eq!(window.room(), 0);
     window.grant(5);
@@ -121,7 +121,7 @@ fn at_a_rate_only_what_is_due_is_sent_and_waiting_counts_as_latency() {
 }
 
 #[test]
-fn a_broker_that_does_not_keep_up_makes_messages_be_skipped_not_pile_up() {
+fn messages_are_skipped_instead_of_queued_when_the_broker_is_too_slow() {
     let mut window = Window::new(1, 1, true);
     for _ in 0..DUE_MAX + 3 {
         window.grant(1);

@@ -63,7 +63,7 @@ fn every_topology_delivers_in_both_versions_and_loses_nothing() {
 }
 
 #[test]
-fn a_rate_is_kept() {
+fn the_configured_rate_is_maintained() {
     let broker = Broker::start(Behaviour::Honest);
     let mut settings = settings(&broker, Topology::Pairs, 2, 2);
     settings.rate = Some(500.0);
@@ -75,7 +75,7 @@ fn a_rate_is_kept() {
 }
 
 #[test]
-fn a_broker_that_drops_messages_is_told_of_and_the_run_ends() {
+fn a_broker_that_drops_messages_is_reported_and_the_run_ends() {
     let broker = Broker::start(Behaviour::DropsNineOfTen);
     // With ten pairs the last message of some is sure to be among the dropped: no later one shows its loss.
     let report = load::run(&settings(&broker, Topology::Pairs, 10, 10)).unwrap();
@@ -147,7 +147,7 @@ fn every_filter_is_subscribed_to_once() {
 }
 
 #[test]
-fn devices_come_back_subscribe_again_and_get_what_has_waited() {
+fn devices_reconnect_resubscribe_and_receive_their_queued_messages() {
     let broker = Broker::start(Behaviour::KeepsForSubscribers);
     let mut fleet = reconnect::Fleet::new(reconnect::Settings {
         targets: vec![target(&broker, Version::V311)],

@@ -13,7 +13,7 @@ static ALLOCATOR: CountingAllocator = CountingAllocator;
 /// Runs the targets sequentially, because the panic hook is process-wide. Each gets its corpus and
 /// some mutations; `make fuzz` runs more.
 #[test]
-fn targets_hold_for_their_corpus_and_the_runner_finds_what_does_not_hold() {
+fn targets_hold_for_their_corpus_and_the_runner_detects_failures() {
     const EXECUTIONS: u64 = 300;
     let folder = tempfile::tempdir().unwrap();
     for target in TARGETS {

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_with_a_listener_is_passed_over() {
+    fn a_port_with_a_listener_is_skipped() {
         let mut claims = Claims::new();
         let taken = claims.take(1);
         let _listener = TcpListener::bind((Ipv4Addr::LOCALHOST, taken)).expect("a free port");

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wait_in_vain_names_what_was_awaited_and_the_last_reason() {
+    fn a_timed_out_wait_reports_its_condition_and_the_last_reason() {
         let wait = within(Duration::from_millis(1));
         let error = wait.until("it leads", || Err::<(), _>(anyhow!("it follows"))).unwrap_err();
         assert_eq!(format!("{error:#}"), "it leads: not within 1ms: it follows");

@@ -25,7 +25,7 @@ const CUTS: std::ops::Range<u64> = 2..40;
 const PART: Duration = Duration::from_millis(1500);
 
 #[test]
-fn a_discard_that_a_partition_held_up_does_not_end_the_session_that_was_begun_meanwhile() {
+fn a_discard_delayed_by_a_partition_does_not_end_a_newer_session() {
     SimRuntime::with_seed(1).block_on(async {
         let network = Network::new(Random::new(1, "network"), Tally::default());
         let history = History::new(Vec::new(), Tally::default());

@@ -51,7 +51,7 @@ fn command() -> Command {
 }
 
 #[test]
-fn what_was_proposed_before_another_was_given_up_does_not_take_effect_after_it() {
+fn a_proposal_queued_behind_an_abandoned_one_does_not_take_effect_later() {
     SimRuntime::with_seed(1).block_on(async {
         let (_cluster, nodes) = brokers(1).await;
         let meta = &nodes[0].meta;
@@ -66,7 +66,7 @@ fn what_was_proposed_before_another_was_given_up_does_not_take_effect_after_it()
 }
 
 #[test]
-fn a_change_of_voters_that_was_left_half_done_is_finished() {
+fn an_interrupted_voter_change_is_completed() {
     SimRuntime::with_seed(1).block_on(async {
         let (_cluster, nodes) = brokers(2).await;
         let (leader, other) = (&nodes[0], &nodes[1]);
@@ -108,7 +108,7 @@ fn a_change_of_voters_that_was_left_half_done_is_finished() {
 }
 
 #[test]
-fn a_leader_that_starts_again_at_once_leads_in_a_later_term() {
+fn a_leader_that_restarts_immediately_leads_in_a_later_term() {
     SimRuntime::with_seed(1).block_on(async {
         let (cluster, nodes) = brokers(2).await;
         found(&nodes[0]).await;
@@ -161,7 +161,7 @@ async fn applied_everywhere(cluster: &Cluster, nodes: &[Arc<Node>]) -> Duration 
 }
 
 #[test]
-fn a_suback_outlasts_the_copy_of_the_state_on_a_broker_that_is_cut_off() {
+fn a_suback_waits_until_a_partitioned_brokers_state_copy_is_stale() {
     SimRuntime::with_seed(1).block_on(async {
         let (cluster, nodes) = three_voters().await;
         for other in [0, 1] {
@@ -177,7 +177,7 @@ fn a_suback_outlasts_the_copy_of_the_state_on_a_broker_that_is_cut_off() {
 }
 
 #[test]
-fn a_suback_outlasts_the_copy_on_a_broker_that_only_the_leader_reaches() {
+fn a_suback_waits_for_the_state_copy_on_a_broker_that_only_the_leader_reaches() {
     SimRuntime::with_seed(1).block_on(async {
         let (cluster, nodes) = three_voters().await;
         let (leader, _) = membership::leader(&cluster).unwrap();
@@ -198,7 +198,7 @@ fn a_suback_outlasts_the_copy_on_a_broker_that_only_the_leader_reaches() {
 }
 
 #[test]
-fn a_broker_that_has_gone_holds_no_suback_up() {
+fn a_departed_broker_delays_no_suback() {
     SimRuntime::with_seed(1).block_on(async {
         let (cluster, nodes) = three_voters().await;
         crash(&cluster, 2, true, "the test ends it", TIME);
@@ -209,7 +209,7 @@ fn a_broker_that_has_gone_holds_no_suback_up() {
 }
 
 #[test]
-fn a_broker_has_a_snapshot_when_what_it_covers_is_on_its_disk() {
+fn a_broker_has_a_snapshot_only_once_the_entries_it_covers_are_on_its_disk() {
     SimRuntime::with_seed(1).block_on(async {
         let (cluster, nodes) = three_voters().await;
         let (leader, slow) = (&nodes[0], &nodes[2]);
@@ -233,7 +233,7 @@ fn a_broker_has_a_snapshot_when_what_it_covers_is_on_its_disk() {
 }
 
 #[test]
-fn a_broker_whose_leader_is_cut_off_with_it_serves_no_longer() {
+fn a_broker_partitioned_together_with_its_leader_stops_serving() {
     SimRuntime::with_seed(1).block_on(async {
         let (cluster, nodes) = brokers(4).await;
         found(&nodes[0]).await;
@@ -264,7 +264,7 @@ fn a_broker_whose_leader_is_cut_off_with_it_serves_no_longer() {
 const TICK: Duration = Duration::from_millis(5);
 
 #[test]
-fn a_busy_leader_puts_what_comes_within_its_tick_into_one_entry() {
+fn a_busy_leader_batches_the_proposals_of_one_tick_into_one_entry() {
     SimRuntime::with_seed(1).block_on(async {
         let (_cluster, nodes) = brokers(1).await;
         found(&nodes[0]).await;
@@ -292,7 +292,7 @@ fn a_busy_leader_puts_what_comes_within_its_tick_into_one_entry() {
 }
 
 #[test]
-fn what_nobody_waits_for_shares_the_log_entry_of_what_comes_next() {
+fn an_unawaited_proposal_shares_the_log_entry_of_the_next_one() {
     SimRuntime::with_seed(1).block_on(async {
         let (cluster, nodes) = brokers(1).await;
         found(&nodes[0]).await;

@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_repeats_its_numbers_and_purposes_differ() {
+    fn a_seed_is_reproducible_and_each_purpose_gets_different_numbers() {
         let numbers = |seed, purpose| {
             let mut random = Random::new(seed, purpose);
             [random.number(), random.number(), random.below(10)]

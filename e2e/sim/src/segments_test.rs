@@ -212,7 +212,7 @@ fn no_message_is_lost_by_a_crash_at_any_write_of_a_join() {
 }
 
 #[test]
-fn a_join_goes_on_where_it_stopped_and_fetches_no_byte_twice() {
+fn a_join_resumes_where_it_stopped_and_fetches_no_byte_twice() {
     let (peer, disk) = (finished(&disk(1)).snapshot().unwrap(), disk(2));
     let (mut node, mut came) = (Node::start(&disk).unwrap(), 0);
     assert!(node.segments.complete(peer.clone()).is_err(), "segments are missing");
@@ -259,7 +259,7 @@ fn copies(disk: &Disk, text: &str) -> usize {
 }
 
 #[test]
-fn segments_are_half_alive_and_a_queue_that_stands_still_is_not_written_again() {
+fn segments_are_at_least_half_live_and_an_unchanged_queue_is_not_rewritten() {
     let disk = disk(1);
     let mut node = finished(&disk);
     assert!(copies(&disk, "><0") / 4 < 2 * node.queue().unwrap().len());
@@ -272,7 +272,7 @@ fn segments_are_half_alive_and_a_queue_that_stands_still_is_not_written_again() 
 }
 
 #[test]
-fn after_an_erasure_the_segments_keep_only_what_waits() {
+fn after_an_erasure_the_segments_keep_only_queued_messages() {
     let disk = disk(1);
     let mut node = finished(&disk);
     let waiting = node.queue().unwrap().len();

@@ -32,7 +32,7 @@ fn nothing_is_wrong(seeds: &[u64]) -> Counts {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_down_to_each_frame_and_another_one_another() {
+fn the_same_seed_reproduces_every_frame_and_another_seed_differs() {
     let mut hashes = Vec::new();
     for seed in [2, 7] {
         let (first, second) = (run(seed), run_once(seed));
@@ -46,7 +46,7 @@ fn the_same_seed_gives_the_same_down_to_each_frame_and_another_one_another() {
 }
 
 #[test]
-fn nothing_is_wrong_under_the_first_seeds() {
+fn invariants_hold_under_the_first_seeds() {
     let counts = nothing_is_wrong(&SEEDS);
     for count in [
         Count::Killed,
@@ -77,7 +77,7 @@ fn nothing_is_wrong_under_the_first_seeds() {
 }
 
 #[test]
-fn nothing_is_wrong_under_further_seeds() {
+fn invariants_hold_under_further_seeds() {
     nothing_is_wrong(&[5, 7, 12, 21]);
 }
 

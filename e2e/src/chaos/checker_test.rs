@@ -72,7 +72,7 @@ fn sound_without(taken: &[Event]) -> Vec<Event> {
 }
 
 #[test]
-fn a_sound_history_has_nothing_wrong_and_counts_what_it_holds() {
+fn a_valid_history_has_no_violations_and_its_events_are_counted() {
     assert_eq!(check(&sound()), None);
     let mut checker = Checker::default();
     for event in sound() {
@@ -84,7 +84,7 @@ fn a_sound_history_has_nothing_wrong_and_counts_what_it_holds() {
 }
 
 #[test]
-fn an_acknowledged_message_that_a_session_or_a_group_has_not_got_is_found() {
+fn an_acknowledged_message_missing_from_a_session_or_group_is_detected() {
     assert_eq!(rule(&sound_without(&[received("s", 0, 1)])), "acknowledged_is_delivered");
     assert_eq!(rule(&sound_without(&[received("m2", 0, 1)])), "acknowledged_is_delivered");
     assert_eq!(rule(&sound_without(&[received("s", 1, 0)])), "qos2_once");
@@ -94,7 +94,7 @@ fn an_acknowledged_message_that_a_session_or_a_group_has_not_got_is_found() {
 }
 
 #[test]
-fn a_refused_message_may_come_or_not() {
+fn delivery_of_a_refused_message_is_optional() {
     let mut events = vec![subscribed("s", None), sent(0, 0, 1), refused(0, 0), Event::Ended];
     assert_eq!(check(&events), None);
     events.insert(3, received("s", 0, 0));
@@ -102,7 +102,7 @@ fn a_refused_message_may_come_or_not() {
 }
 
 #[test]
-fn what_was_acknowledged_before_a_session_subscribed_is_not_owed_to_it() {
+fn messages_acknowledged_before_a_subscription_need_not_be_delivered() {
     let events = [sent(0, 0, 1), subscribed("s", None), acknowledged(0, 0), Event::Ended];
     assert_eq!(check(&events), None);
     let events =
@@ -111,7 +111,7 @@ fn what_was_acknowledged_before_a_session_subscribed_is_not_owed_to_it() {
 }
 
 #[test]
-fn a_qos_2_message_that_comes_twice_is_found_also_when_two_members_get_it() {
+fn a_duplicate_qos_2_message_is_detected_even_across_two_group_members() {
     let mut events = sound();
     events.insert(15, received("s", 1, 0));
     assert_eq!(rule(&events), "qos2_once");
@@ -121,7 +121,7 @@ fn a_qos_2_message_that_comes_twice_is_found_also_when_two_members_get_it() {
 }
 
 #[test]
-fn a_message_that_comes_first_after_a_later_one_is_found_and_a_repetition_is_none() {
+fn an_out_of_order_first_delivery_is_detected_and_a_redelivery_is_allowed() {
     let early = [subscribed("s", None), sent(0, 0, 1), sent(0, 1, 1), received("s", 0, 1)];
     assert_eq!(rule(&[&early[..], &[received("s", 0, 0)]].concat()), "order");
     assert_eq!(check(&[&early[..], &[received("s", 0, 1)]].concat()), None);
@@ -131,14 +131,14 @@ fn a_message_that_comes_first_after_a_later_one_is_found_and_a_repetition_is_non
 }
 
 #[test]
-fn what_nobody_sent_or_nobody_subscribed_to_is_found() {
+fn an_unsent_or_unsubscribed_message_is_detected() {
     let events = [subscribed("s", None), sent(0, 0, 1), received("s", 0, 1)];
     assert_eq!(rule(&events), "sent_is_received");
     assert_eq!(rule(&[sent(0, 0, 1), received("s", 0, 0)]), "sent_is_received");
 }
 
 #[test]
-fn a_flow_of_which_nothing_is_acknowledged_when_all_faults_are_over_is_found() {
+fn a_flow_without_acknowledgements_after_all_faults_have_ended_is_detected() {
     let before = [subscribed("s", None), sent(0, 0, 1), acknowledged(0, 0), received("s", 0, 0)];
     let after = |answers: &[Event]| {
         let all = [&before[..], &[Event::Ready], answers, &[Event::Healed, Event::Ended]].concat();
@@ -156,14 +156,14 @@ fn a_flow_of_which_nothing_is_acknowledged_when_all_faults_are_over_is_found() {
 }
 
 #[test]
-fn a_session_that_is_not_there_again_is_found() {
+fn a_lost_session_is_detected() {
     let first = connected("s", 1, 0, false);
     assert_eq!(check(&[first.clone(), connected("s", 2, 1, true)]), None);
     assert_eq!(rule(&[first, connected("s", 2, 1, false)]), "durable_session_stays");
 }
 
 #[test]
-fn an_older_connection_that_still_answers_is_found_where_the_brokers_were_well() {
+fn a_superseded_connection_that_still_responds_is_detected_if_the_brokers_were_healthy() {
     let both = [connected("w", 1, 0, false), connected("w", 2, 1, true)];
     let with = |later: &[Event]| rule(&[&both[..], later].concat());
     assert_eq!(with(&[alive("w", 1, 30)]), "one_connection");

@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_gives_the_same_faults_as_many_as_were_asked_for_and_every_kind() {
+    fn a_seed_reproduces_the_requested_number_of_faults_and_covers_every_kind() {
         let kinds = Kind::value_variants();
         let rounds = plan(7, 300, kinds);
         assert_eq!(rounds, plan(7, 300, kinds));
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ci_runs_has_minorities_that_must_be_fenced_and_is_over_soon() {
+    fn the_ci_plan_includes_minorities_that_must_be_fenced_and_is_short() {
         let rounds = plan(1, 30, Kind::value_variants());
         let is_long = |round: &&Round| {
             let isolates = round.faults.iter().any(|fault| fault.kind == Kind::Isolate);

@@ -41,7 +41,7 @@ fn is_broken(events: &[(u64, Event)]) -> bool {
 }
 
 #[test]
-fn a_minority_acknowledges_nothing_that_is_sent_to_it_late() {
+fn a_minority_acknowledges_no_message_sent_after_the_fencing_deadline() {
     let with = |sent_at, node, acknowledged_at, by| {
         is_broken(&[
             (1, connected(1, ALONE)),
@@ -57,7 +57,7 @@ fn a_minority_acknowledges_nothing_that_is_sent_to_it_late() {
 }
 
 #[test]
-fn what_a_minority_acknowledges_when_it_is_none_any_more_is_right() {
+fn a_former_minority_may_acknowledge_after_the_partition_heals() {
     let late = [(10, parted()), (21, sent(0, ALONE)), (22, rejoining())];
     assert!(!is_broken(&[&late[..], &[(23, acknowledged(0, ALONE))]].concat()));
     let again = [(24, parted()), (25, acknowledged(0, ALONE))];
@@ -65,7 +65,7 @@ fn what_a_minority_acknowledges_when_it_is_none_any_more_is_right() {
 }
 
 #[test]
-fn a_minority_sends_its_clients_away_and_lets_none_in() {
+fn a_minority_disconnects_its_clients_and_rejects_new_ones() {
     let before = [(1, connected(1, ALONE)), (10, parted())];
     let with = |event| is_broken(&[&before[..], &[event]].concat());
     assert!(with((22, alive(1, 21))));

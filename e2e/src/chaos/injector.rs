@@ -284,7 +284,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_be_made_is_an_error_where_all_is_required() {
+    fn an_unavailable_fault_kind_is_an_error_when_all_are_required() {
         let full_disks = ["no full disks: not permitted".to_owned()];
         assert!(accept(&full_disks, false).is_ok());
         assert!(accept(&[], true).is_ok());

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_kinds_of_faults_come_unless_some_are_named() {
+    fn all_fault_kinds_are_injected_unless_some_are_selected() {
         let mut args = ChaosArgs {
             binaries: PathBuf::new(),
             faults: 30,

@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_will_must_come_exactly_once() {
+    fn a_will_must_be_published_exactly_once() {
         let passes = |times| {
             let (mut wills, came) =
                 (Wills::default(), vec![Event::WillArrived { device: 1 }; times]);

@@ -54,7 +54,7 @@ async fn edited_and_put_back(people: &Users, acl: &Path) -> Result<()> {
 }
 
 #[test]
-fn an_edited_rule_binds_live_connections_on_every_broker_and_so_does_putting_it_back() {
+fn an_edited_rule_and_its_rollback_apply_to_live_connections_on_every_broker() {
     let cluster = cluster();
     let running = cluster.lock().unwrap_or_else(PoisonError::into_inner);
     let people = Users::of(&running.up).expect("the quickstart's users");

@@ -177,7 +177,7 @@ async fn bad_buckets_say_what_to_do(site: &Site, up: &LocalUp, s3: &S3) -> Resul
 }
 
 #[test]
-fn manifests_and_a_bucket_bring_a_lost_cluster_back() -> Result<()> {
+fn manifests_and_a_bucket_restore_a_lost_cluster() -> Result<()> {
     let Some(minio) = Minio::start() else { return Ok(()) };
     at_a_site(async |site| {
         let s3 = S3::start(minio).await?;
@@ -269,7 +269,7 @@ async fn fill_volume(site: &Site, up: &LocalUp, volume: &Path) -> Result<Vec<Str
 }
 
 #[test]
-fn an_archive_on_a_volume_founds_a_second_cluster_beside_the_original() -> Result<()> {
+fn an_archive_on_a_volume_bootstraps_a_second_cluster_beside_the_original() -> Result<()> {
     at_a_site(async |site| {
         let ((up, people), volume) = (site.original().await?, site.path("first/volumes/b"));
         let kept = fill_volume(site, &up, &volume).await?;
@@ -307,7 +307,7 @@ fn an_archive_on_a_volume_founds_a_second_cluster_beside_the_original() -> Resul
 }
 
 #[test]
-fn a_file_brings_the_credentials_into_a_cluster_that_has_issued_its_own() -> Result<()> {
+fn a_backup_file_restores_credentials_into_a_cluster_that_has_issued_its_own() -> Result<()> {
     at_a_site(async |site| {
         let (up, people) = site.original().await?;
         let [file, cut] =

@@ -116,11 +116,11 @@ fn commands_work(earlier: &Path) -> Result<()> {
 }
 
 #[test]
-fn the_commands_of_the_runbook_back_a_cluster_up_and_found_another_from_it() -> Result<()> {
+fn the_runbook_commands_back_up_a_cluster_and_bootstrap_another_from_it() -> Result<()> {
     commands_work(&binaries().join("mqtt-operator"))
 }
 
 #[test]
-fn a_backup_of_the_previous_version_founds_a_cluster() -> Result<()> {
+fn a_backup_of_the_previous_version_bootstraps_a_cluster() -> Result<()> {
     test_kit::previous("mqtt-operator").map_or(Ok(()), |previous| commands_work(&previous))
 }

@@ -133,11 +133,11 @@ fn check(steps: impl AsyncFn(&Running, &Path) -> Result<()>) {
 }
 
 #[test]
-fn a_deleted_user_that_is_silent_is_told_why_before_its_connection_ends() {
+fn an_idle_deleted_user_gets_the_reason_before_its_connection_closes() {
     check(async |running, file| is_told(running, file, false).await);
 }
 
 #[test]
-fn a_deleted_user_that_goes_on_publishing_is_told_why_before_its_connection_ends() {
+fn a_publishing_deleted_user_gets_the_reason_before_its_connection_closes() {
     check(async |running, file| is_told(running, file, true).await);
 }

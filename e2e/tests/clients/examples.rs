@@ -71,7 +71,7 @@ fn the_schemas_refuse_bad_messages_turn_protobuf_into_json_and_refuse_a_breaking
 }
 
 #[test]
-fn the_stream_takes_http_replays_and_rewinds_its_group() {
+fn the_stream_example_accepts_http_publishes_replays_and_rewinds_its_group() {
     let all = "line/1/temp 21.5\nline/1/count 7\nline/2/temp 63.5\n";
     let replay = "line/1/temp 21.5\nline/2/temp 63.5\n";
     let texts = ["63.5: 200", replay, "error: ", all, "#\nline/2/count 8\n", "lag of 4", all];
@@ -79,7 +79,7 @@ fn the_stream_takes_http_replays_and_rewinds_its_group() {
 }
 
 #[test]
-fn the_stream_of_the_stand_alone_broker_replays_what_came_by_http() -> Result<()> {
+fn the_standalone_stream_example_replays_http_publishes() -> Result<()> {
     if !test_kit::has(&["mosquitto_sub"]) {
         return Ok(());
     }
@@ -119,7 +119,7 @@ fn the_extension_turns_frames_into_json_refuses_a_damaged_one_and_takes_a_new_se
 }
 
 #[test]
-fn the_fleet_connects_gives_the_console_something_to_show_and_stops() -> Result<()> {
+fn the_fleet_example_connects_appears_in_the_console_and_stops() -> Result<()> {
     let _turn = turn();
     let (dir, log) = (tempfile::tempdir()?, tempfile::NamedTempFile::new()?);
     let mut command = Command::new(root().join("examples/fleet/run.sh"));

@@ -110,7 +110,7 @@ async fn a_broken_source_shows_until_it_is_removed(up: &LocalUp, port: u16) -> R
 }
 
 #[test]
-fn an_outside_group_has_its_permissions_and_administers_clients_beside_the_operator() -> Result<()>
+fn an_external_group_has_its_permissions_and_administers_clients_beside_the_operator() -> Result<()>
 {
     let dir = tempfile::tempdir()?;
     let files = dir.path().join("manifests");

@@ -164,7 +164,7 @@ fn devices_move_from_mosquitto_into_a_cluster_and_back() -> Result<()> {
 }
 
 #[test]
-fn sources_of_identity_and_bridges_reach_the_imported_files() -> Result<()> {
+fn identity_providers_and_bridges_reach_the_imported_files() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let conf = "listener 1883\nplugin go-auth.so\nauth_opt_backends redis\n\
                 connection up\naddress far.example\ntopic # both 1\n";

@@ -37,7 +37,7 @@ async fn is_another(up: &LocalUp, users: &std::path::Path) -> Result<()> {
 }
 
 #[test]
-fn the_certificate_of_a_deleted_user_is_refused_when_there_is_one_of_its_name_again() {
+fn the_certificate_of_a_deleted_user_is_refused_after_the_user_is_recreated() {
     let dir = tempfile::tempdir().expect("folder");
     let manifests = quickstart(dir.path()).expect("manifests");
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");

@@ -70,7 +70,7 @@ fn messages_and_credentials_outlive_a_restart_of_the_local_platform() -> Result<
 }
 
 #[test]
-fn messages_and_credentials_of_the_previous_version_are_taken_up() -> Result<()> {
+fn messages_and_credentials_of_the_previous_version_are_loaded() -> Result<()> {
     test_kit::previous("mqtt-operator")
         .map_or(Ok(()), |previous| goes_on_with_the_state_of(&previous, [&[], &[]]))
 }

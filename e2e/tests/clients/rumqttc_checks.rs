@@ -111,7 +111,7 @@ fn rumqttc_every_qos_reaches_a_subscriber_on_another_broker_once_and_in_order() 
 }
 
 #[test]
-fn rumqttc_a_retained_message_is_given_by_every_broker_until_it_is_cleared() {
+fn rumqttc_a_retained_message_is_delivered_by_every_broker_until_it_is_cleared() {
     check(async |people, version| {
         let (kept, marker) = (telemetry("rumqttc-kept"), telemetry("rumqttc-marker"));
         let mut pump = people.pump(version, 1).await?;
@@ -133,7 +133,7 @@ fn rumqttc_a_retained_message_is_given_by_every_broker_until_it_is_cleared() {
 }
 
 #[test]
-fn rumqttc_a_will_is_published_to_another_broker_unless_the_client_said_goodbye() {
+fn rumqttc_a_will_is_published_to_another_broker_unless_the_client_sent_disconnect() {
     check(async |people, version| {
         let topic = telemetry("rumqttc-will");
         let mut control = people.control_room(version, 0).await?;
@@ -152,7 +152,7 @@ fn rumqttc_a_will_is_published_to_another_broker_unless_the_client_said_goodbye(
 }
 
 #[test]
-fn rumqttc_a_session_goes_along_to_another_broker_with_what_came_meanwhile() {
+fn rumqttc_a_session_moves_to_another_broker_with_its_queued_messages() {
     check(async |people, version| {
         let topic = telemetry("rumqttc-session");
         let id = format!("rumqttc-session-{version:?}");
@@ -196,7 +196,7 @@ fn rumqttc_a_denied_publish_is_refused_in_5_and_dropped_in_311_and_the_connectio
 }
 
 #[test]
-fn rumqttc_a_certificate_alone_logs_in_and_nothing_at_all_does_not() {
+fn rumqttc_a_certificate_alone_logs_in_and_a_client_without_credentials_does_not() {
     check(async |people, version| {
         let mut control = people.control_room(version, 2).await?;
         ensure!(control.publish("fleet/pump-17/commands/stop", "now", 1, false).await?);

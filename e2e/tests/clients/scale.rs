@@ -76,7 +76,7 @@ async fn messages_arrive_once(up: &LocalUp) -> Result<()> {
 }
 
 #[test]
-fn brokers_are_taken_away_and_added_and_each_message_of_qos_2_arrives_once() {
+fn brokers_are_removed_and_added_and_each_qos_2_message_arrives_once() {
     let dir = tempfile::tempdir().expect("folder");
     let manifests = quickstart(dir.path()).expect("manifests");
     let cluster = manifests.join("cluster.yaml");

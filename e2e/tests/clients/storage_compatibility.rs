@@ -132,32 +132,32 @@ fn give_free_ports(ports: &mut Value) {
 }
 
 #[test]
-fn what_was_stored_at_feature_level_1_opens() -> Result<()> {
+fn data_stored_at_feature_level_1_opens() -> Result<()> {
     stored_opens("8f80ee7-level-1", false)
 }
 
 #[test]
-fn what_was_stored_at_feature_level_2_opens() -> Result<()> {
+fn data_stored_at_feature_level_2_opens() -> Result<()> {
     stored_opens("8f80ee7", false)
 }
 
 #[test]
-fn what_was_stored_at_feature_level_3_opens() -> Result<()> {
+fn data_stored_at_feature_level_3_opens() -> Result<()> {
     stored_opens("d37022e", true)
 }
 
 #[test]
-fn what_was_stored_at_feature_level_4_opens() -> Result<()> {
+fn data_stored_at_feature_level_4_opens() -> Result<()> {
     stored_opens("b0e0da6", true)
 }
 
 #[test]
-fn what_was_stored_at_feature_level_5_opens() -> Result<()> {
+fn data_stored_at_feature_level_5_opens() -> Result<()> {
     stored_opens("ad1a832", true)
 }
 
 #[test]
-fn what_was_stored_at_feature_level_9_opens() -> Result<()> {
+fn data_stored_at_feature_level_9_opens() -> Result<()> {
     stored_opens("49588a8", true)
 }
 

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_know_decimal_and_binary_units() {
+    fn byte_sizes_accept_decimal_and_binary_units() {
         assert_eq!(bytes("64Ki"), Some(65536));
         assert_eq!(bytes("10M"), Some(10_000_000));
         assert_eq!(bytes("7"), Some(7));

@@ -53,7 +53,7 @@ fn with_api_version(manifest: &Value) -> Value {
 }
 
 #[test]
-fn local_admission_admits_what_is_right() {
+fn local_admission_accepts_valid_manifests() {
     for manifest in serde_yaml::from_str::<Vec<Value>>(ADMITTED).unwrap() {
         let manifest = with_api_version(&manifest);
         let admitted = admit(&manifest, None).unwrap_or_else(|why| panic!("{manifest}\n{why}"));
@@ -62,7 +62,7 @@ fn local_admission_admits_what_is_right() {
 }
 
 #[test]
-fn a_volume_size_can_be_taken_back() {
+fn a_volume_size_increase_can_be_reverted() {
     let sized = |size: &str| {
         serde_json::json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": "MqttCluster",
             "metadata": {"name": "a"}, "spec": {"version": "0.1.0", "storage": {"size": size}}})
@@ -72,7 +72,7 @@ fn a_volume_size_can_be_taken_back() {
 }
 
 #[test]
-fn local_admission_refuses_what_is_wrong_with_a_sentence() {
+fn local_admission_rejects_invalid_manifests_with_an_explanation() {
     for refused in serde_yaml::from_str::<Vec<Refused>>(REFUSED).unwrap() {
         let old = refused.replaces.map(|old| admit(&with_api_version(&old), None).unwrap());
         let why = admit(&with_api_version(&refused.manifest), old.as_ref())
@@ -88,7 +88,7 @@ fn local_admission_admits_the_example_with_durability_by_topic() {
 }
 
 #[test]
-fn local_admission_names_what_the_schema_refuses() {
+fn local_admission_names_the_field_that_violates_the_schema() {
     let cases = [
         (r#"{"kind":"MqttCluster","metadata":{"name":"a"},"spec":{}}"#, "spec.version: is missing"),
         (
@@ -143,7 +143,7 @@ fn api_of(client: &Client, namespace: &str, manifest: &Value) -> Api<DynamicObje
 }
 
 #[tokio::test]
-async fn api_server_agrees_with_the_table() {
+async fn api_server_agrees_with_the_table_of_valid_and_invalid_manifests() {
     let Some(client) = client().await else { return };
     install(&client).await;
     let params = PostParams { dry_run: true, ..PostParams::default() };

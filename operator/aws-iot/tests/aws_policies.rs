@@ -127,7 +127,7 @@ fn a_thing_gets_its_own_topics_and_no_others() {
 }
 
 #[test]
-fn a_policy_that_rules_can_say_has_no_difference() {
+fn a_policy_that_acl_rules_can_express_is_imported_without_findings() {
     let device = Device::with(&[&[json!({"Effect": "Allow", "Action": "IOT:*", "Resource": "*"})]]);
     for action in [Publish, Subscribe, Receive] {
         device.decides(action, "a a/b $aws/a", "");
@@ -171,7 +171,7 @@ fn a_deny_of_any_policy_wins_and_the_allows_of_all_add_up() {
 }
 
 #[test]
-fn the_client_identifier_opens_no_topic_that_connect_kept_closed() {
+fn the_client_identifier_variable_allows_no_topic_that_the_connect_statement_ruled_out() {
     let with = |clients: &str| {
         let publish = statement("Allow", "Publish", "topic/a/${iot:ClientId}");
         Device::with(&[&[statement("Allow", "Connect", clients), publish]])
@@ -185,7 +185,7 @@ fn the_client_identifier_opens_no_topic_that_connect_kept_closed() {
 }
 
 #[test]
-fn the_client_identifier_stands_for_each_listed_one_that_may_connect() {
+fn the_client_identifier_variable_expands_to_each_listed_id_that_may_connect() {
     let device = Device::with(&[
         &[
             statement("Allow", "Connect", "client/north client/south client/lost"),
@@ -271,7 +271,7 @@ fn a_listed_device_connects_with_the_identifier_of_its_certificate() {
 }
 
 #[test]
-fn a_wrong_list_of_devices_is_refused_by_name() {
+fn an_invalid_device_list_is_rejected_by_name() {
     let policy = document(&[statement("Allow", "Connect", "*")]);
     let files = [PolicyFile { name: "one", content: policy.as_bytes() }];
     for (list, part) in [
@@ -336,7 +336,7 @@ fn a_file_is_read_in_any_encoding_and_either_shape() {
 }
 
 #[test]
-fn a_file_that_is_no_sound_policy_is_refused_by_name() {
+fn a_file_that_is_not_a_valid_policy_is_rejected_by_name() {
     let one = |statement: &str| format!(r#"{{"Version": "2012-10-17", "Statement": {statement}}}"#);
     let denying = |resource: &str| {
         document(&[json!({"Sid": "S", "Effect": "Deny", "Action": "*", "Resource": resource})])

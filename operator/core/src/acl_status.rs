@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn the_revision_of_an_earlier_generation_goes_when_the_new_one_is_still_on_its_way() {
+    fn the_revision_of_an_earlier_generation_is_cleared_while_the_new_one_is_pending() {
         let mut acl = acl();
         let sound = AclFacts::default();
         let mut revision_after = |generation, enforcement: Enforcement| {

@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lower_role_needs_brokers_that_all_know_roles() {
+    fn a_lower_role_requires_all_brokers_to_support_roles() {
         assert_eq!(check_levels(&[(4, 4), (4, 1)]), Ok(()));
         assert_eq!(check_levels(&[(4, 3), (4, 3)]), Err(Denial::BrokersTooOld));
         assert_eq!(check_levels(&[(4, 4), (3, 1)]), Err(Denial::BrokersTooOld));
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn an_applicant_gets_neither_the_operators_name_nor_more_than_an_hour() {
+    fn a_login_request_gets_neither_the_operators_name_nor_more_than_an_hour() {
         let granted = |name: &str, seconds| {
             let mut request = request("iot", "fleet", "");
             (request.spec.username, request.spec.expiration_seconds) = (Some(name.into()), seconds);

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stall_repeats_ready_changes_nothing_when_said_again_and_ends_with_the_next_ready() {
+    fn stalled_mirrors_ready_is_idempotent_and_clears_with_the_next_ready() {
         let say = |conditions: &mut Vec<Condition>, is_ready: bool, second| {
             let ready = Finding::new("Ready", is_ready, "InvalidTopic", "mend it");
             set_conditions(conditions, &[ready], Some(1), at(second));
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn other_conditions_stay() {
+    fn setting_a_condition_preserves_the_others() {
         let mut conditions = Vec::new();
         set_conditions(&mut conditions, &[Finding::new("A", true, "R", "")], None, at(1));
         set_conditions(&mut conditions, &[Finding::new("B", true, "R", "")], None, at(2));
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn long_messages_are_cut_at_a_character() {
+    fn long_messages_are_truncated_at_a_character_boundary() {
         let mut conditions = Vec::new();
         let message = "é".repeat(MESSAGE_LENGTH_MAX);
         set_conditions(&mut conditions, &[Finding::new("A", true, "R", message)], None, at(1));

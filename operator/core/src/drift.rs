@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn defaults_of_the_api_server_are_no_difference_and_edits_are() {
+    fn api_server_defaults_are_not_drift_but_edits_are() {
         let built = json!({"spec": {"ports": [{"port": 1}], "type": "ClusterIP", "a": {}}});
         let live = json!({"spec": {"ports": [{"port": 1, "protocol": "TCP"}], "type": "ClusterIP",
             "clusterIP": "10.0.0.1"}});
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_api_server_leaves_out_is_no_difference() {
+    fn fields_that_the_api_server_omits_are_not_drift() {
         for built in [
             json!({"a": null, "b": [], "c": {}, "d": "", "e": false, "minReadySeconds": 0}),
             json!({"securityContext": {"capabilities": {"add": []}}}),
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_built_is_compared() {
+    fn only_generated_fields_are_compared() {
         let built = json!({"a": [{"b": 1}], "c": [1], "d": 2});
         let live = json!({"a": [{"b": 3, "x": 0}], "c": [1, 2], "y": 0});
         assert_eq!(compared(&live, &built), json!({"a": [{"b": 3}], "c": [1, 2]}));

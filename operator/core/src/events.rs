@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_enforcement_of_a_generation_is_news_and_no_later_one() {
+    fn only_the_first_enforcement_of_a_generation_causes_an_event() {
         let new = status(1, "Propagating", None);
         let first = status(1, "Enforced", Some("r1"));
         let good = Some((false, "Enforced".to_owned()));
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_problem_is_news_when_it_comes_when_it_changes_and_when_it_goes() {
+    fn a_problem_causes_an_event_when_it_appears_changes_and_clears() {
         let sound = status(1, "Enforced", Some("r1"));
         let taken = status(1, "UsernameTaken", Some("r1"));
         let missing = status(1, "CredentialsMissing", Some("r1"));
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn few_news_are_told_one_by_one_many_are_summed_and_problems_come_first() {
+    fn few_changes_get_individual_events_many_are_summarised_and_problems_come_first() {
         let mut budget = EventBudget::default();
         let mut all = some(10_000, false);
         all.extend(some(3, true));
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn many_passes_with_few_news_each_are_bounded_too() {
+    fn events_are_also_bounded_across_many_passes_with_few_changes_each() {
         let mut budget = EventBudget::default();
         let mut told = 0;
         for _ in 0..1_000 {

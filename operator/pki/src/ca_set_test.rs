@@ -29,7 +29,7 @@ fn broken_entry(data: &SecretData) -> String {
 }
 
 #[test]
-fn an_authority_that_is_missing_is_made() {
+fn a_missing_ca_is_created() {
     let made = ensure_authority(None, &request(), now()).unwrap();
     assert_eq!(made.reason(), Some(&IssueReason::Missing));
     let names: Vec<_> = made.value().secret_data().into_keys().collect();
@@ -56,7 +56,7 @@ fn a_stored_authority_is_kept_as_it_is() {
 }
 
 #[test]
-fn a_damaged_entry_is_named_and_nothing_is_replaced() {
+fn a_damaged_entry_is_reported_and_nothing_is_replaced() {
     for entry in ["root.crt", "root.key", "peer.crt", "peer.key", "client.crt", "admin.key"] {
         let mut data = made().secret_data();
         data.insert(entry.to_owned(), b"-----BEGIN NOTHING-----".to_vec());
@@ -65,7 +65,7 @@ fn a_damaged_entry_is_named_and_nothing_is_replaced() {
 }
 
 #[test]
-fn a_missing_entry_is_named() {
+fn a_missing_entry_is_reported() {
     for entry in ["root.crt", "server.crt", "admin.key"] {
         let mut data = made().secret_data();
         data.remove(entry);
@@ -74,7 +74,7 @@ fn a_missing_entry_is_named() {
 }
 
 #[test]
-fn a_key_of_another_certificate_is_named() {
+fn a_key_of_another_certificate_is_reported() {
     let mut data = made().secret_data();
     let other = made().secret_data();
     data.insert("client.key".to_owned(), other["client.key"].clone());
@@ -82,7 +82,7 @@ fn a_key_of_another_certificate_is_named() {
 }
 
 #[test]
-fn an_intermediate_of_another_root_is_named() {
+fn an_intermediate_of_another_root_is_reported() {
     let mut data = made().secret_data();
     let other = made().secret_data();
     data.insert("client.key".to_owned(), other["client.key"].clone());
@@ -91,7 +91,7 @@ fn an_intermediate_of_another_root_is_named() {
 }
 
 #[test]
-fn a_leaf_in_an_intermediates_place_is_named() {
+fn a_leaf_in_place_of_an_intermediate_is_reported() {
     let authority = made();
     let wanted = LeafRequest::client("pump", std::time::Duration::from_secs(86_400));
     let leaf = ensure_leaf(None, &authority, &wanted, now()).unwrap().into_value();
@@ -141,7 +141,7 @@ fn a_root_whose_renewal_is_due_keeps_its_key_and_name() {
 }
 
 #[test]
-fn an_offline_root_is_enough_until_an_intermediate_ends() {
+fn an_offline_root_is_enough_until_an_intermediate_expires() {
     let mut data = made().secret_data();
     data.remove("root.key");
     let kept = ensure_authority(Some(&data), &request(), now() + YEAR * 4).unwrap();
@@ -161,7 +161,7 @@ fn a_debug_text_shows_no_key() {
 }
 
 #[test]
-fn a_given_authority_is_used_as_it_is_until_it_ends() {
+fn an_external_ca_is_used_unchanged_until_it_expires() {
     let given = made();
     for at in [now(), now() + YEAR * 4] {
         assert_eq!(given_authority(&given.secret_data(), at).unwrap(), given, "at {at}");
@@ -176,7 +176,7 @@ fn a_given_authority_is_used_as_it_is_until_it_ends() {
 }
 
 #[test]
-fn brokers_get_a_given_intermediate_without_the_stray_lines_around_it() {
+fn brokers_get_an_external_intermediate_without_the_stray_lines_around_it() {
     let made = made();
     let pem = made.trust_anchor_pem(Purpose::Client);
     let commented = format!("subject=plant\n{pem}");

@@ -35,7 +35,7 @@ fn reason_at(leaf: &Leaf, authority: &Authority, wanted: &LeafRequest, at: Times
 }
 
 #[test]
-fn a_stored_leaf_that_serves_is_kept() {
+fn a_stored_leaf_that_is_still_suitable_is_kept() {
     let authority = authority();
     let leaf = issued(&authority, &request());
     let again = ensure_leaf(Some(&leaf.secret_data()), &authority, &request(), now()).unwrap();
@@ -43,7 +43,7 @@ fn a_stored_leaf_that_serves_is_kept() {
 }
 
 #[test]
-fn a_leaf_says_what_was_asked_for() {
+fn an_issued_leaf_matches_its_request() {
     let leaf = issued(&authority(), &request());
     assert_eq!(leaf.facts.common_name, "fleet");
     assert_eq!(leaf.facts.names, ["127.0.0.1", "::1", "localhost"]);
@@ -53,7 +53,7 @@ fn a_leaf_says_what_was_asked_for() {
 }
 
 #[test]
-fn a_peer_carries_its_clusters_name_and_its_own() {
+fn a_peer_certificate_has_the_cluster_name_and_the_broker_name() {
     let names = vec!["fleet-0.fleet-brokers.iot.svc".to_owned()];
     let wanted = LeafRequest::peer("fleet-0", "01KABC", names, LIFETIME);
     let leaf = issued(&authority(), &wanted);
@@ -72,7 +72,7 @@ fn a_leaf_is_renewed_at_two_thirds_of_its_life() {
 }
 
 #[test]
-fn other_names_or_another_lifetime_issue_anew_and_say_what_changed() {
+fn changed_names_or_lifetime_reissue_the_leaf_and_report_the_change() {
     let authority = authority();
     let leaf = issued(&authority, &request());
     let mut wanted = request();
@@ -113,7 +113,7 @@ fn an_authority_without_keys_keeps_its_leaves_and_issues_none() {
 }
 
 #[test]
-fn an_authority_without_keys_is_none_when_a_certificate_is_damaged() {
+fn a_ca_without_keys_is_rejected_when_a_certificate_is_damaged() {
     let mut certificates = authority().certificates();
     certificates.insert("peer.crt".to_owned(), "nothing".to_owned());
     let refused = Authority::without_keys(&certificates).unwrap_err();
@@ -121,7 +121,7 @@ fn an_authority_without_keys_is_none_when_a_certificate_is_damaged() {
 }
 
 #[test]
-fn a_damaged_leaf_is_issued_anew_and_the_damage_is_told() {
+fn a_damaged_leaf_is_reissued_and_the_damage_is_reported() {
     let authority = authority();
     let leaf = issued(&authority, &request());
     let other = issued(&authority, &request());
@@ -139,7 +139,7 @@ fn a_damaged_leaf_is_issued_anew_and_the_damage_is_told() {
 }
 
 #[test]
-fn requests_that_cannot_be_met_say_what_to_change() {
+fn impossible_requests_are_rejected_with_advice() {
     let authority = authority();
     let refusal = |wanted: LeafRequest| ensure_leaf(None, &authority, &wanted, now()).unwrap_err();
     let named = |name: &str| LeafRequest { names: vec![name.to_owned()], ..request() };
@@ -163,7 +163,7 @@ fn a_wildcard_name_is_allowed() {
 }
 
 #[test]
-fn a_clock_outside_of_all_calendars_is_an_error() {
+fn a_clock_outside_the_representable_date_range_is_an_error() {
     let wanted = request();
     let early = ensure_leaf(None, &authority(), &wanted, Timestamp::MIN);
     assert!(matches!(early, Err(PkiError::TimeOutOfBounds { .. })));

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_chooses_its_key_and_nothing_else() {
+    fn a_csr_determines_only_the_key_of_the_certificate() {
         let mut wish = CertificateParams::new(["fleet.example".to_owned()]).unwrap();
         wish.distinguished_name.push(DnType::CommonName, "mqtt-operator");
         wish.distinguished_name.push(DnType::OrganizationalUnitName, "dunlin:administrator");

@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_issued_together_are_renewed_apart() {
+    fn certificates_issued_together_are_renewed_at_different_times() {
         let mut moments: Vec<_> =
             (0..50_u32).map(|seed| renew_at(at(0), at(90 * DAY), &seed.to_be_bytes())).collect();
         moments.sort();

@@ -86,7 +86,7 @@ fn an_intermediate_as_trust_anchor_accepts_client_leaves_of_its_own_purpose_only
 }
 
 #[test]
-fn the_root_accepts_as_a_server_only_what_was_issued_for_one() {
+fn the_root_accepts_only_server_certificates_for_server_authentication() {
     let authority = authority();
     for leaf in Purpose::ALL {
         let accepted = accepted_as_server(authority.root_pem(), &chain(&authority, leaf), NAME);
@@ -116,7 +116,7 @@ fn another_clusters_certificates_are_refused() {
 }
 
 #[test]
-fn a_leaf_that_has_ended_is_refused() {
+fn an_expired_leaf_is_rejected() {
     let authority = authority();
     let chain = chain(&authority, Purpose::Client);
     let anchor = authority.trust_anchor_pem(Purpose::Client);

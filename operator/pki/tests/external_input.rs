@@ -76,7 +76,7 @@ fn requests_of_all_usual_keys_and_forms_are_certified() {
 }
 
 #[test]
-fn a_request_chooses_its_key_and_nothing_else() {
+fn a_csr_determines_only_the_key_of_the_certificate() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -96,7 +96,7 @@ fn a_request_chooses_its_key_and_nothing_else() {
 }
 
 #[test]
-fn a_certificate_is_renewed_from_its_request_and_follows_another_one() {
+fn a_certificate_is_renewed_from_its_csr_and_reissued_for_a_new_one() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -112,7 +112,7 @@ fn a_certificate_is_renewed_from_its_request_and_follows_another_one() {
 }
 
 #[test]
-fn a_bad_request_is_refused_with_what_to_do() {
+fn an_invalid_csr_is_rejected_with_advice() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -145,7 +145,7 @@ fn server(names: &[&str]) -> LeafRequest {
 }
 
 #[test]
-fn a_server_chain_is_taken_in_the_forms_that_tools_write() {
+fn a_server_chain_is_accepted_in_the_formats_that_tools_write() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -168,7 +168,7 @@ fn a_server_chain_is_taken_in_the_forms_that_tools_write() {
 }
 
 #[test]
-fn a_bad_server_chain_is_refused_with_the_entry_and_what_to_do() {
+fn an_invalid_server_chain_is_rejected_with_the_entry_name_and_advice() {
     let authority = authority();
     let good = leaf(&authority, &server(&["mqtt.example"]));
     let with = |name: &str, content: &[u8]| {
@@ -205,7 +205,7 @@ fn a_bad_server_chain_is_refused_with_the_entry_and_what_to_do() {
 }
 
 #[test]
-fn an_issuers_answer_is_refused_where_brokers_would_refuse_it() {
+fn an_issuers_certificate_is_rejected_if_brokers_would_reject_it() {
     let company = authority();
     let good = leaf(&company, &LeafRequest::client("pump", LIFETIME));
     let for_servers = leaf(&company, &LeafRequest::server("pump", Vec::new(), LIFETIME));
@@ -224,7 +224,7 @@ fn an_issuers_answer_is_refused_where_brokers_would_refuse_it() {
 }
 
 #[test]
-fn an_issuers_answer_is_taken_where_brokers_would_take_it() {
+fn an_issuers_certificate_is_accepted_if_brokers_would_accept_it() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -289,7 +289,7 @@ fn a_renewal_may_come_from_a_root_that_signs_with_rsa_pss() {
 }
 
 #[test]
-fn certificates_and_lists_that_are_cut_anywhere_are_refused() {
+fn truncated_certificates_and_crls_are_rejected() {
     type Check = fn(&[u8]) -> Result<(), &'static str>;
     let company = authority();
     let list = ensure_crls("", &company, |_| Vec::new(), LIFETIME, day(1)).unwrap().pem;

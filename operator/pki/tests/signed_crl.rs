@@ -63,7 +63,7 @@ fn the_number_grows_when_the_clock_goes_back_or_the_list_is_lost() {
 }
 
 #[test]
-fn a_list_that_another_key_has_signed_is_not_believed() {
+fn a_crl_signed_by_another_key_is_not_trusted() {
     let forged = ensure("", &authority(), &[1], 0);
     assert_eq!(read(&ensure(&forged.pem, &authority(), &[1], 5)).1, [5]);
 }

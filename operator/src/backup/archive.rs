@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_cut_and_every_changed_byte_is_noticed() {
+    async fn every_truncation_and_every_changed_byte_is_detected() {
         let header = BackupHeader {
             cluster_id: String::new(),
             written_by: "fleet-0".into(),

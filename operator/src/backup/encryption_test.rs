@@ -90,7 +90,7 @@ async fn each_recipient_and_the_seal_itself_open_an_archive_and_no_other_key_doe
 }
 
 #[tokio::test]
-async fn post_quantum_keys_work_but_not_beside_others() {
+async fn post_quantum_keys_work_but_cannot_be_mixed_with_other_keys() {
     let key = pq::Identity::generate();
     let public = key.to_public().to_string();
     let file = sealed(b"plain", &seal(&[&public]).unwrap()).await;
@@ -121,7 +121,7 @@ async fn key_files_may_have_comments_marks_and_any_line_ends() {
 }
 
 #[test]
-fn a_key_that_is_malformed_or_does_not_fit_gives_no_seal_and_is_not_repeated() {
+fn a_malformed_or_mismatched_key_is_rejected_and_not_echoed() {
     let ((public, private), dir) = (pair(), tempfile::tempdir().unwrap());
     let named = |file: &str| {
         EncryptionKeys::of(Some(&spec(&[&public], Some("keys"))), |_| secret(&[file.as_bytes()]))
@@ -150,7 +150,7 @@ fn a_key_that_is_malformed_or_does_not_fit_gives_no_seal_and_is_not_repeated() {
 }
 
 #[tokio::test]
-async fn damage_is_noticed_and_told_from_a_failure_of_the_destination() {
+async fn damage_is_detected_and_distinguished_from_a_destination_failure() {
     let seal = seal(&[&pair().0]).unwrap();
     let file = sealed(PLAIN, &seal).await;
     let (mut changed, end) = (file.clone(), file.len());
@@ -169,7 +169,7 @@ async fn damage_is_noticed_and_told_from_a_failure_of_the_destination() {
 }
 
 #[tokio::test]
-async fn an_endless_archive_passes_through_piece_by_piece() {
+async fn an_endless_archive_is_streamed_in_chunks() {
     let seal = seal(&[&pair().0]).unwrap();
     let endless = futures::stream::repeat(Ok(Bytes::from_static(PLAIN))).boxed();
     let plain = open(encrypt(endless, &seal).unwrap(), &seal.reader).await.unwrap();

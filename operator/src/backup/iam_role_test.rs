@@ -126,7 +126,7 @@ impl Pod {
 }
 
 #[tokio::test]
-async fn credentials_serve_until_they_near_their_end_and_are_renewed_within_an_upload() {
+async fn credentials_are_used_until_near_expiry_and_are_renewed_during_an_upload() {
     for service in ["sts", "agent"] {
         let lasting = Pod::start(service, Some(60)).await;
         lasting.upload().await.unwrap();
@@ -139,7 +139,7 @@ async fn credentials_serve_until_they_near_their_end_and_are_renewed_within_an_u
 }
 
 #[tokio::test]
-async fn a_refused_renewal_leaves_the_old_credentials_in_use_until_they_have_ended() {
+async fn a_refused_renewal_leaves_the_old_credentials_in_use_until_they_expire() {
     for (minutes, is_served) in [(9, true), (-1, false)] {
         let pod = Pod::start("sts", Some(minutes)).await;
         pod.store.remove("a.backup").await.unwrap();
@@ -149,7 +149,7 @@ async fn a_refused_renewal_leaves_the_old_credentials_in_use_until_they_have_end
 }
 
 #[tokio::test]
-async fn a_refused_or_missing_token_says_what_to_change_and_is_not_repeated() {
+async fn a_rejected_or_missing_token_gives_advice_and_is_not_echoed() {
     for service in ["sts", "agent"] {
         let pod = Pod::start(service, None).await;
         let Failure { reason, message } = pod.upload().await.unwrap_err();
@@ -162,7 +162,7 @@ async fn a_refused_or_missing_token_says_what_to_change_and_is_not_repeated() {
 }
 
 #[tokio::test]
-async fn a_refusal_is_tried_again_and_then_quoted() {
+async fn a_refused_request_is_retried_and_then_its_error_is_quoted() {
     let pod = Pod::start("sts", Some(9)).await;
     pod.aws.lock().refusals = vec![(StatusCode::TOO_MANY_REQUESTS, "slow\ndown"); 3];
     let message = pod.upload().await.unwrap_err().message;
@@ -172,7 +172,7 @@ async fn a_refusal_is_tried_again_and_then_quoted() {
 }
 
 #[tokio::test]
-async fn a_job_signs_with_the_role_of_its_pod_and_refuses_an_order_that_it_cannot_follow() {
+async fn a_job_signs_with_the_role_of_its_pod_and_rejects_a_task_that_it_cannot_perform() {
     let pod = Pod::start("agent", Some(60)).await;
     let url = format!("{}/agent", pod.endpoint);
     let variables = [(AGENT_TOKEN.0, pod.token.path().to_str().unwrap()), (AGENT_URL, &*url)];

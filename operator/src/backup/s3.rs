@@ -307,14 +307,14 @@ mod tests {
     }
 
     #[test]
-    fn data_goes_with_its_checksum() {
+    fn an_upload_includes_its_checksum() {
         let call = Call { right: "", method: "PUT", url: "http://store/a".into() };
         let request = call.request("a".into()).unwrap();
         assert_eq!(request.headers()["content-md5"], "DMF1ucDxtqgxw5niaXcmYQ==");
     }
 
     #[test]
-    fn a_listing_is_read_in_googles_namespace() {
+    fn a_listing_in_googles_xml_namespace_is_parsed() {
         let listing = "<?xml version='1.0'?><ListBucketResult \
             xmlns='http://doc.s3.amazonaws.com/2006-03-01'><Contents><Key>a</Key><ETag>e</ETag>\
             <LastModified>2026-01-01T00:00:00Z</LastModified><Size>1</Size></Contents></ListBucketResult>";

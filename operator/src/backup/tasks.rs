@@ -271,7 +271,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_state_that_breaks_or_ends_early_leaves_no_archive() {
+    async fn a_failed_or_truncated_state_stream_leaves_no_archive() {
         let dir = tempfile::tempdir().unwrap();
         let store = ArchiveStore::Directory(dir.path().to_owned());
         let broken = (Err(Reason::BrokerFailed.because("gone")), Reason::BrokerFailed);

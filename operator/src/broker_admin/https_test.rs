@@ -110,7 +110,7 @@ fn request() -> BootstrapRequest {
 }
 
 #[tokio::test]
-async fn questions_share_one_connection() {
+async fn requests_share_one_connection() {
     let authority = authority();
     let server = Server::start(&authority, 200, accepted(), true).await;
     let admin = client(&authority);
@@ -145,7 +145,7 @@ async fn a_refusal_keeps_its_reason() {
 }
 
 #[tokio::test]
-async fn an_answer_that_is_none_is_told_as_such() {
+async fn a_malformed_response_is_reported_as_malformed() {
     let authority = authority();
     for (status, body) in [(200, "<html>"), (500, "<html>"), (200, "")] {
         let server = Server::start(&authority, status, body.to_owned(), true).await;
@@ -155,7 +155,7 @@ async fn an_answer_that_is_none_is_told_as_such() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_told_apart_from_somebody_foreign() {
+async fn an_unreachable_broker_is_distinguished_from_a_foreign_server() {
     let (ours, theirs) = (authority(), authority());
     let server = Server::start(&theirs, 200, accepted(), true).await;
     let error = client(&ours).status(&server.endpoint).await.unwrap_err();
@@ -170,7 +170,7 @@ async fn nobody_there_is_told_apart_from_somebody_foreign() {
 }
 
 #[tokio::test]
-async fn a_broker_that_rejects_the_dates_of_the_certificate_is_told_apart() {
+async fn a_broker_that_rejects_the_certificates_validity_dates_gives_a_distinct_error() {
     let (authority, wanted) = (authority(), LeafRequest::admin("mqtt-operator", LIFETIME));
     let server = Server::start(&authority, 200, accepted(), true).await;
     let early = ensure_leaf(None, &authority, &wanted, Timestamp::now() + 9 * LIFETIME).unwrap();

@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_is_renewed_well_before_its_end() {
+    fn a_certificate_is_renewed_well_before_it_expires() {
         assert_eq!(renew_at(Some(1_600), 1_000), 1_300);
         assert_eq!(renew_at(Some(1_000_000), 1_000), 2_800);
         assert!(renew_at(Some(900), 1_000) <= 1_000);

@@ -55,7 +55,7 @@ fn the_flags_of_both_programs_are_consistent() {
 }
 
 #[tokio::test]
-async fn why_follows_a_cluster_to_its_volumes_and_pods() {
+async fn the_why_command_traces_a_cluster_to_its_volumes_and_pods() {
     let api = MockApi::new();
     put_cluster(&api, "iot", "fleet", "False");
     let waiting = json!([{"state": {"waiting": {"reason": "ErrImagePull"}}}]);
@@ -98,7 +98,7 @@ async fn a_user_who_may_only_read_our_kinds_gets_the_whole_status() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cluster_is_not_healthy_while_nobody_renews_the_operators_lease() {
+async fn a_cluster_is_not_healthy_while_the_operators_lease_is_not_renewed() {
     let api = MockApi::new();
     put_cluster(&api, "iot", "fleet", "True");
     api.put(&format!("{OURS}/iot/mqttclusters/fleet"), |cluster| {

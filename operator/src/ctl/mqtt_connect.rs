@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_devices_own_identifier_is_never_taken_unasked() {
+    fn a_devices_own_client_id_is_never_used_unless_requested() {
         let of = |ids: &str| {
             let spec = format!("{{clusterRef: {{name: fleet}}, clientIDs: {ids}}}");
             client_id(&MqttUser::new("pump", serde_yaml::from_str(&spec).unwrap()))
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn an_encrypted_listener_is_preferred_and_websocket_is_passed_over() {
+    fn an_encrypted_listener_is_preferred_and_websocket_is_skipped() {
         let all = [Protocol::Wss, Protocol::Mqtt, Protocol::Mqtts].map(|protocol| {
             let mut listener = Listener::tls();
             listener.protocol = protocol;

@@ -145,7 +145,7 @@ mod tests {
     const HOSTILE: &str = "ä\u{1b}[2J\n\u{9b}\u{202e}";
 
     #[test]
-    fn a_long_name_keeps_both_ends() {
+    fn a_shortened_long_name_keeps_its_start_and_end() {
         let ends = "ä".repeat(40);
         assert_eq!(abbreviated(&ends.repeat(2)), ends.repeat(2));
         assert_eq!(
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clients_text_cannot_steer_the_terminal() {
+    fn client_text_cannot_inject_terminal_control_sequences() {
         assert_eq!(columns(["ID"], [[HOSTILE.into()]]), "ID\nä\\u{1b}[2J\\n\\u{9b}\\u{202e}\n");
         let json = printable_json(&Value::from(HOSTILE).to_string());
         assert!(!json.contains(steers_terminal), "{json:?}");

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_request_without_an_answer_ends_before_a_leader_would_lose_its_lease() {
+    async fn an_unanswered_request_times_out_before_a_leader_would_lose_its_lease() {
         for client in [silent(), stopping()] {
             let started = Instant::now();
             let api: Api<ConfigMap> = Api::default_namespaced(in_time(client, silent()));
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_watch_must_begin_in_time_and_may_say_nothing_then() {
+    async fn a_watch_must_start_in_time_but_may_then_stay_idle() {
         let begun = async |watches: Client| {
             let api: Api<ConfigMap> = Api::default_namespaced(in_time(silent(), watches));
             let watched = api.watch(&WatchParams::default(), "0").await;

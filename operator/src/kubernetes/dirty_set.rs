@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_storm_of_changes_is_one() {
+    async fn a_burst_of_changes_is_coalesced_into_one() {
         let set = DirtySet::default();
         let key = |name: &str| ClusterKey { namespace: "iot".into(), name: name.into() };
         for _ in 0..1000 {

@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_of_the_api_server_is_told_as_it_was_said_and_once() {
+    fn an_api_server_error_is_quoted_verbatim_and_once() {
         let refusal = "StatefulSet.apps \"fleet\" is invalid: spec: Forbidden";
         let status = || Status::failure(refusal, "Invalid").with_code(422).boxed();
         let error = kubernetes::<MqttUser>("apply", "iot", "pump")(kube::Error::Api(status()));

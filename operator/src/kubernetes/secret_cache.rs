@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_comes_back_as_it_was_and_what_all_hold_is_kept_once() {
+    fn a_cached_secret_is_returned_unchanged_and_shared_values_are_stored_once() {
         let mut shared = Shared::default();
         let secrets = [secret("a", Some("Y2E=")), secret("b", Some("Y2E=")), secret("c", None)];
         let packed = secrets.each_ref().map(|secret| shared.pack(secret));
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_secret_holds_any_more_is_forgotten() {
+    fn values_that_no_secret_references_are_evicted() {
         let mut shared = Shared::default();
         drop(shared.pack(&secret("a", Some("Y2E="))));
         let _kept = shared.pack(&secret("a", Some("Y2I=")));

@@ -61,14 +61,14 @@ mod tests {
     }
 
     #[test]
-    fn without_one_clients_of_this_machine_connect() {
+    fn the_default_address_is_localhost() {
         let address = ClientAddress::new(None).unwrap();
         assert_eq!(address.with_port(8883), "localhost:8883");
         assert!(address.ip().is_loopback());
     }
 
     #[test]
-    fn an_address_is_written_as_clients_take_it() {
+    fn an_address_is_formatted_as_clients_expect() {
         let v4 = ClientAddress("192.0.2.7".parse().unwrap());
         assert_eq!((v4.host(), v4.with_port(1)), ("192.0.2.7".into(), "192.0.2.7:1".into()));
         let v6 = ClientAddress("2001:db8::7".parse().unwrap());
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_nobody_can_connect_to_is_refused_with_what_to_do() {
+    fn an_address_that_clients_cannot_connect_to_is_rejected_with_advice() {
         for address in ["0.0.0.0", "::", "192.0.2.7"] {
             let problem = asked(address).unwrap_err();
             assert!(problem.contains(address) && problem.contains("hostname -I"), "{problem}");

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_somebody_has_is_passed_over() {
+    fn a_port_in_use_is_skipped() {
         let (_listener, port) = occupied();
         let given = PortAllocator::new(Ipv4Addr::LOCALHOST.into()).listener(None, port).unwrap();
         assert_ne!(given, port);

@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_look_whether_something_runs_does_not_keep_it_from_starting() {
+    fn checking_for_a_running_operator_does_not_prevent_one_from_starting() {
         let dir = tempfile::tempdir().unwrap();
         let state = StateDir::new(dir.path()).unwrap();
         drop(state.lock().unwrap());
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_operators_word_does_not_count_for_the_one_that_runs_now() {
+    fn the_session_file_of_an_exited_operator_is_ignored() {
         let dir = tempfile::tempdir().unwrap();
         let state = StateDir::new(dir.path()).unwrap();
         let said = |pid| Session { pid, is_started: true, ..Session::default() };
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_to_stop_is_for_the_operator_that_runs_then() {
+    fn a_stop_request_applies_only_to_the_operator_running_at_that_time() {
         let dir = tempfile::tempdir().unwrap();
         let state = StateDir::new(dir.path()).unwrap();
         state.request_stop().unwrap();

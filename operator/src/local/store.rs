@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_there_already_is_not_written_again() {
+    fn unchanged_content_is_not_rewritten() {
         let dir = tempfile::tempdir().unwrap();
         assert!(store(&dir).write(&identity(), &user()).unwrap());
         let again = store(&dir);
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_that_cannot_be_read_is_as_if_it_were_not_there() {
+    fn an_unreadable_object_is_treated_as_missing() {
         let dir = tempfile::tempdir().unwrap();
         let store = store(&dir);
         store.write(&identity(), &user()).unwrap();

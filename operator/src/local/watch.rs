@@ -109,7 +109,7 @@ mod tests {
 
     /// With a real clock, a busy machine could let the change settle before the cancellation.
     #[tokio::test(start_paused = true)]
-    async fn a_change_is_told_even_when_waiting_for_it_was_given_up() {
+    async fn a_change_is_reported_even_after_a_cancelled_wait() {
         let dir = tempfile::tempdir().unwrap();
         let mut watch = ManifestWatch::new(vec![dir.path().into()]);
         std::fs::write(dir.path().join("a.yaml"), "x").unwrap();

@@ -30,7 +30,7 @@ async fn push(sync: &mut PolicySync, fake: &FakeBrokers, desired: &RecordSet) ->
 }
 
 #[tokio::test]
-async fn nothing_is_sent_when_the_brokers_have_it() {
+async fn nothing_is_sent_when_the_brokers_already_have_the_policy() {
     let fake = brokers();
     let desired = records(&["a", "b"]);
     fake.set_policy(&desired);
@@ -60,7 +60,7 @@ async fn a_restarted_operator_sends_the_difference_only() {
 }
 
 #[tokio::test]
-async fn a_policy_that_was_changed_behind_our_back_is_compared_anew() {
+async fn an_externally_changed_policy_is_compared_again() {
     let fake = brokers();
     let mut sync = PolicySync::default();
     push(&mut sync, &fake, &records(&["a"])).await;
@@ -72,7 +72,7 @@ async fn a_policy_that_was_changed_behind_our_back_is_compared_anew() {
 }
 
 #[tokio::test]
-async fn many_records_go_in_several_changes() {
+async fn many_records_are_split_into_several_changes() {
     let fake = brokers();
     let names: Vec<String> = (0..1_200).map(|n| format!("device-{n}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -120,7 +120,7 @@ async fn a_refused_policy_says_why_and_is_not_offered_to_the_next_broker() {
 }
 
 #[tokio::test]
-async fn what_every_object_is_told_is_the_same_whichever_broker_does_not_answer() {
+async fn the_failure_summary_is_the_same_whichever_broker_does_not_respond() {
     let fake = brokers();
     let mut summaries = Vec::new();
     for name in ["fleet-0", "fleet-1"] {
@@ -168,7 +168,7 @@ async fn a_change_counts_as_enforced_when_every_serving_broker_enforces_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn waiting_ends_at_the_deadline_and_names_who_is_behind() {
+async fn waiting_ends_at_the_deadline_and_names_the_lagging_brokers() {
     let fake = brokers();
     fake.set_lag("fleet-1", usize::MAX);
     let desired = records(&["a"]);

@@ -94,7 +94,7 @@ fn through(proxy: &Proxy) -> Config {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_whose_connections_go_silent_works_on_within_a_minute() {
+async fn a_leader_whose_connections_go_silent_resumes_work_within_a_minute() {
     let (api, mut tasks) = (MockApi::new(), JoinSet::new());
     let proxy = Proxy::to(serve(&api, &mut tasks).await).await;
     let _operator = Operator::start(&through(&proxy), "operator-0");

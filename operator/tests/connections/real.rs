@@ -62,7 +62,7 @@ impl World {
 }
 
 #[tokio::test]
-async fn on_a_real_api_server_a_leader_whose_connections_go_silent_works_on() {
+async fn on_a_real_api_server_a_leader_whose_connections_go_silent_resumes_work() {
     let Some(world) = World::new("silent-leader").await else { return };
     let (proxy, config) = world.proxy().await;
     let _operator = Operator::start_in(&config, "operator-0", &world.namespace);

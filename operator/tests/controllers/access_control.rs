@@ -60,7 +60,7 @@ async fn an_edited_label_makes_the_user_and_its_rules_wait_for_the_lagging_broke
 }
 
 #[tokio::test]
-async fn a_restarted_operator_says_that_an_edit_of_meanwhile_is_not_enforced_yet() {
+async fn a_restarted_operator_reports_an_edit_made_during_its_downtime_as_not_yet_enforced() {
     let world = World::quickstart();
     world.apply_acl("pumps", by_kind("pump"));
     let running = world.start_until_ready().await;
@@ -79,7 +79,7 @@ async fn a_restarted_operator_says_that_an_edit_of_meanwhile_is_not_enforced_yet
 }
 
 #[tokio::test]
-async fn a_refused_policy_is_told_to_whom_it_concerns_until_it_is_taken() {
+async fn a_rejected_policy_is_reported_on_the_affected_objects_until_it_is_accepted() {
     let (world, running) = World::ready().await;
     world.brokers.refuse_policy(true);
     world.edit_rule("fleet/%u/state");
@@ -104,7 +104,7 @@ async fn a_refused_policy_is_told_to_whom_it_concerns_until_it_is_taken() {
 }
 
 #[tokio::test]
-async fn sent_records_are_counted_by_what_happens_to_them() {
+async fn sent_records_are_counted_by_operation() {
     let (world, running) = World::ready().await;
     // Two clients, the role and the settings.
     assert_eq!((running.records_sent("upsert"), running.records_sent("removal")), (4, 0));
@@ -115,7 +115,7 @@ async fn sent_records_are_counted_by_what_happens_to_them() {
 }
 
 #[tokio::test]
-async fn events_say_that_objects_are_enforced_what_is_wrong_with_them_and_that_it_is_repaired() {
+async fn events_report_enforcement_problems_and_repairs_of_objects() {
     let world = World::quickstart();
     let running = world.start();
     let is_said = |event: &str| world.events().iter().any(|said| said == event);
@@ -144,7 +144,7 @@ async fn events_say_that_objects_are_enforced_what_is_wrong_with_them_and_that_i
 }
 
 #[tokio::test]
-async fn many_new_users_are_few_events_and_a_sum_and_a_restart_says_nothing() {
+async fn many_new_users_cause_a_few_events_and_a_summary_and_a_restart_causes_none() {
     const USERS: usize = 200;
     let world = World::quickstart();
     for number in 0..USERS {
@@ -176,7 +176,7 @@ async fn many_new_users_are_few_events_and_a_sum_and_a_restart_says_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn users_and_rules_of_no_cluster_are_told_and_cost_nothing_until_it_is_there() {
+async fn users_and_rules_without_a_cluster_are_reported_and_cost_nothing_until_it_exists() {
     let world = World::new();
     world.apply_user("pump-1", json!({"clusterRef": {"name": "fleet"}}));
     world.apply_acl("pumps", by_kind("pump"));
@@ -228,7 +228,7 @@ async fn an_edit_is_not_enforced_while_a_ready_broker_does_not_answer() {
 }
 
 #[tokio::test]
-async fn taking_a_right_away_waits_for_no_new_user() {
+async fn revoking_a_permission_does_not_wait_for_new_users() {
     let (world, running) = World::ready().await;
     world.server.hold("PATCH /api/v1/namespaces/iot/secrets/sensor-");
     for number in 0..50 {
@@ -259,7 +259,7 @@ async fn taking_a_right_away_waits_for_no_new_user() {
 }
 
 #[tokio::test]
-async fn a_new_user_costs_three_writes_and_no_question() {
+async fn a_new_user_costs_three_writes_and_no_secret_read() {
     let (world, running) = World::ready().await;
     world.server.refuse("GET /api/v1/namespaces/iot/secrets/sensor-");
     world.apply_user("sensor-1", json!({"clusterRef": {"name": "fleet"}}));
@@ -296,7 +296,7 @@ async fn a_secret_that_the_operator_does_not_see_is_left_alone() {
 }
 
 #[tokio::test]
-async fn a_restarted_operator_takes_nothing_from_users_that_it_has_not_looked_at() {
+async fn a_restarted_operator_revokes_nothing_from_users_that_it_has_not_reconciled_yet() {
     let (world, running) = World::ready().await;
     running.stop().await;
     // Its Secret was deleted while the operator was down, and the replacement is delayed.
@@ -312,7 +312,7 @@ async fn a_restarted_operator_takes_nothing_from_users_that_it_has_not_looked_at
 }
 
 #[tokio::test]
-async fn a_given_secret_without_its_label_is_told_apart_from_one_that_is_not_there() {
+async fn a_provided_secret_without_its_label_is_distinguished_from_a_missing_one() {
     let world = World::quickstart();
     let given = |name: &str| {
         json!({"clusterRef": {"name": "fleet"},

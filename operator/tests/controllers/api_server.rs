@@ -376,7 +376,8 @@ async fn kubelet(client: Client, namespace: String, brokers: Arc<FakeBrokers>) {
 }
 
 #[tokio::test]
-async fn on_a_real_api_server_manifests_become_ready_restarts_write_nothing_and_all_goes() {
+async fn on_a_real_api_server_manifests_become_ready_restarts_write_nothing_and_deletion_cleans_up()
+{
     let Some(clients) = clients().await else { return };
     let world = World::new(clients, "retain").await;
     let running = world.start_with_defaults().await;
@@ -414,7 +415,7 @@ async fn on_a_real_api_server_manifests_become_ready_restarts_write_nothing_and_
 }
 
 #[tokio::test]
-async fn on_a_real_api_server_volumes_go_with_a_cluster_whose_storage_says_so() {
+async fn on_a_real_api_server_volumes_are_deleted_with_a_cluster_whose_storage_policy_says_so() {
     let Some(clients) = clients().await else { return };
     let world = World::new(clients, "delete").await;
     world.apply(json!({"whenDeleted": "Delete"})).await;

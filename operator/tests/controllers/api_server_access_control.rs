@@ -99,7 +99,7 @@ async fn on_a_real_api_server_a_suspension_overtakes_a_bulk_of_new_users() {
 }
 
 #[tokio::test]
-async fn on_a_real_api_server_a_user_that_is_created_again_shuts_out_its_earlier_certificate() {
+async fn on_a_real_api_server_a_recreated_user_rejects_its_earlier_certificate() {
     let Some(clients) = clients().await else {
         return;
     };
@@ -168,7 +168,7 @@ async fn on_a_real_api_server_a_revoked_key_outlasts_its_user_and_the_brokers_da
 }
 
 #[tokio::test]
-async fn on_a_real_api_server_a_secret_that_comes_after_its_user_is_said_to_lack_the_label() {
+async fn on_a_real_api_server_a_secret_created_after_its_user_is_reported_as_lacking_the_label() {
     let Some(clients) = clients().await else {
         return;
     };

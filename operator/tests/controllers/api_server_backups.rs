@@ -291,7 +291,7 @@ async fn has_a_stand_in(world: &World) {
 }
 
 #[tokio::test]
-async fn on_a_real_api_server_a_backup_founds_clusters_with_the_same_credentials() {
+async fn on_a_real_api_server_a_backup_bootstraps_clusters_with_the_same_credentials() {
     let Some(original) = site("backup", json!("New")).await else { return };
     put(&original, "MqttUser", "pump", json!({})).await;
     let (running, claim) = (original.start(), tempfile::tempdir().unwrap());

@@ -16,7 +16,7 @@ use super::api_server_waits::{until, until_object};
 const OPERATOR_OF_ONE: &str = "operator-of-one";
 
 #[tokio::test]
-async fn on_a_real_api_server_what_somebody_adds_to_a_list_is_no_reason_to_write_for_ever() {
+async fn on_a_real_api_server_foreign_list_items_do_not_cause_endless_writes() {
     let Some(clients) = clients().await else { return };
     let world = World::new(clients, "added").await;
     let running = world.start_with_defaults().await;

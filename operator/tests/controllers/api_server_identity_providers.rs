@@ -10,7 +10,7 @@ use super::api_server::{World, clients};
 use super::api_server_waits::{create, edit, until, until_next_second, until_object};
 
 #[tokio::test]
-async fn on_a_real_api_server_a_source_outlives_its_secret_and_an_edit_names_its_manager() {
+async fn on_a_real_api_server_a_provider_outlives_its_secret_and_an_edit_names_its_manager() {
     let Some(clients) = clients().await else {
         return;
     };

@@ -39,7 +39,7 @@ impl World {
 }
 
 #[tokio::test]
-async fn on_a_real_api_server_a_lost_ca_waits_for_its_copy_or_for_the_users_word() {
+async fn on_a_real_api_server_a_lost_ca_waits_for_its_copy_or_for_user_confirmation() {
     let Some(clients) = clients().await else { return };
     let world = World::new(clients, "lost").await;
     let (clusters, secrets) = (world.api::<MqttCluster>(), world.api::<Secret>());

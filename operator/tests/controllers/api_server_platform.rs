@@ -65,7 +65,7 @@ fn autoscaler() -> Value {
 }
 
 #[tokio::test]
-async fn the_autoscaler_of_the_manual_may_write_every_count_in_its_range_and_restarts_nobody() {
+async fn the_documented_autoscaler_may_set_every_count_in_its_range_and_restarts_no_broker() {
     let Some(accounts) = clients().await else { return };
     let world = World::new(accounts, "platform-scale").await;
     let cluster = json!({"metadata": {"name": "fleet"}, "spec": {"version": "0.1.0"}});

@@ -69,7 +69,7 @@ async fn on_a_real_api_server_a_foreign_volume_is_named_when_scaling_up_and_left
 }
 
 #[tokio::test]
-async fn on_a_real_api_server_a_volume_without_an_annotation_is_taken_up_as_the_status_says() {
+async fn on_a_real_api_server_a_volume_without_an_annotation_is_adopted_as_the_status_advises() {
     let Some(clients) = clients().await else {
         return;
     };
@@ -108,7 +108,7 @@ async fn on_a_real_api_server_a_volume_without_an_annotation_is_taken_up_as_the_
 }
 
 #[tokio::test]
-async fn on_a_real_api_server_a_size_that_the_storage_class_refuses_can_be_taken_back() {
+async fn on_a_real_api_server_a_size_that_the_storage_class_refuses_can_be_reverted() {
     let Some(clients) = clients().await else {
         return;
     };

@@ -5,7 +5,7 @@ use super::world::World;
 const BROKERS: [&str; 3] = ["fleet-0", "fleet-1", "fleet-2"];
 
 #[tokio::test]
-async fn a_broker_that_comes_back_gets_its_share_once_and_events_tell_of_it() {
+async fn a_returning_broker_is_rebalanced_once_and_events_report_it() {
     let (world, running) = World::ready().await;
     running.stop().await;
 

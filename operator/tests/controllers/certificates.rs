@@ -35,7 +35,7 @@ async fn everything_else_goes_on(world: &World) {
 }
 
 #[tokio::test]
-async fn a_damaged_authority_is_told_and_everything_else_goes_on_until_it_is_repaired() {
+async fn a_damaged_ca_is_reported_and_blocks_nothing_else_until_it_is_repaired() {
     for is_restarted in [false, true] {
         let before = std::sync::Mutex::new(Value::Null);
         let change = |world: &World| *before.lock().unwrap() = world.damage("fleet-ca", "peer.key");
@@ -98,7 +98,7 @@ async fn the_operators_own_damaged_certificate_stays_in_use_while_none_can_be_is
 }
 
 #[tokio::test]
-async fn without_any_certificate_for_the_brokers_that_is_told_and_mending_it_ends_it() {
+async fn a_lack_of_any_broker_certificate_is_reported_until_it_is_repaired() {
     let before = std::sync::Mutex::new(Value::Null);
     let damage = |world: &World| {
         *before.lock().unwrap() = world.damage("fleet-ca", "admin.key");
@@ -114,7 +114,7 @@ async fn without_any_certificate_for_the_brokers_that_is_told_and_mending_it_end
 }
 
 #[tokio::test]
-async fn a_given_authority_that_goes_away_stays_in_effect() {
+async fn an_external_ca_stays_in_effect_after_its_secret_is_deleted() {
     let (world, running) = World::ready().await;
     let path = "/api/v1/namespaces/iot/secrets/given";
     let data = world.secret("fleet-ca")["data"].clone();
@@ -141,7 +141,7 @@ async fn a_given_authority_that_goes_away_stays_in_effect() {
 }
 
 #[tokio::test]
-async fn certificates_of_an_earlier_user_of_the_name_are_refused_once_all_brokers_know_how() {
+async fn certificates_of_an_earlier_user_of_the_name_are_rejected_once_all_brokers_support_it() {
     let world = World::quickstart();
     let since = |world: &World| {
         let record = world.brokers.policy().get(&RecordKey::client("pump-2")).cloned()?;

@@ -114,7 +114,7 @@ async fn brokers_and_users_get_new_certificates_at_two_thirds_without_a_restart_
 }
 
 #[tokio::test]
-async fn stuck_renewals_of_brokers_and_of_a_user_are_told_at_30_14_and_7_days() {
+async fn stuck_renewals_of_brokers_and_of_a_user_are_reported_at_30_14_and_7_days() {
     let (world, running) = World::ready_at(5).await;
     let end = dates(&world, "fleet-server", "tls.crt").not_after;
     let key = world.damage("fleet-ca", "server.key");
@@ -145,7 +145,7 @@ async fn stuck_renewals_of_brokers_and_of_a_user_are_told_at_30_14_and_7_days() 
 }
 
 #[tokio::test]
-async fn brought_certificates_of_every_kind_are_told_at_30_14_and_7_days() {
+async fn external_certificates_of_every_kind_are_reported_at_30_14_and_7_days() {
     let (world, running) = World::ready_at(5).await;
     let (company, end) = (Company::new(), Timestamp::now() + days(90));
     // An intermediate is valid for five years.
@@ -182,7 +182,7 @@ async fn brought_certificates_of_every_kind_are_told_at_30_14_and_7_days() {
 }
 
 #[tokio::test]
-async fn the_operators_enrolment_ca_is_renewed_and_is_told_of_when_it_can_not_be() {
+async fn the_operators_enrolment_ca_is_renewed_and_a_failed_renewal_is_reported() {
     const CA: &str = "fleet-enrolment-ca";
     let (world, running) = World::ready_at(5).await;
     world.give("tokens", &entries(&[("tokens", b"0123456789abcdef name=*\n")]));
@@ -207,7 +207,7 @@ async fn the_operators_enrolment_ca_is_renewed_and_is_told_of_when_it_can_not_be
 }
 
 #[tokio::test]
-async fn old_cas_leave_after_their_last_certificate_and_the_old_root_is_told_of_until_it_ends() {
+async fn old_cas_are_removed_after_their_last_certificate_and_the_old_root_warns_until_expiry() {
     let (world, running) = World::ready_at(5).await;
     let end = dates(&world, "fleet-ca", "root.crt").not_after;
     world.set_spec("tls", json!({"authority": {"rotation": {"root": 1}}}));

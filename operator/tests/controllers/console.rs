@@ -58,7 +58,7 @@ async fn the_console_is_exposed_only_while_the_spec_asks_and_its_secret_is_copie
 }
 
 #[tokio::test]
-async fn old_brokers_get_no_console_and_are_told_the_diagnosis_without_harm() {
+async fn old_brokers_get_no_console_and_tolerate_the_diagnosis_report() {
     let (world, running) = World::ready_at(5).await;
     expose(&world, json!({}));
     let password = json!({"password": {"secretRef": {"name": "absent"}}});

@@ -120,7 +120,7 @@ fn answer(world: &World, status: Value) {
 }
 
 #[tokio::test]
-async fn an_issuer_counts_once_the_cluster_offers_it_and_brokers_pin_the_key() {
+async fn an_issuer_is_used_once_the_cluster_offers_it_and_brokers_pin_the_key() {
     let ((world, running), company) = (World::ready_at(5).await, Company::new());
     apply_valve(&world, &json!({"issuerRef": {"name": "company"}}));
     world

@@ -83,7 +83,7 @@ async fn the_operator_makes_a_ca_opens_the_port_and_passes_on_good_tokens() {
 }
 
 #[tokio::test]
-async fn old_brokers_are_upgraded_first_and_a_given_ca_is_trusted_without_its_issuers() {
+async fn old_brokers_are_upgraded_first_and_an_external_ca_is_trusted_without_its_issuers() {
     let (world, running) = World::ready_at(4).await;
     let [company, earlier] = [(); 2].map(|()| Company::new().0.secret_data());
     let pem = |entry: &str| std::str::from_utf8(&company[entry]).unwrap();
@@ -108,7 +108,7 @@ async fn old_brokers_are_upgraded_first_and_a_given_ca_is_trusted_without_its_is
 }
 
 #[tokio::test]
-async fn a_bad_secret_of_a_ca_or_a_list_replaces_no_copy() {
+async fn an_invalid_ca_or_crl_secret_replaces_no_copy() {
     let (world, running) = World::ready_at(5).await;
     let (company, other) = (Company::new(), Company::new().0.secret_data());
     let own = company.0.secret_data();

@@ -55,7 +55,7 @@ fn user_with(validity: Validity) -> (MqttUser, MqttUserStatus) {
 }
 
 #[test]
-fn a_status_changes_and_is_news_exactly_at_30_14_and_7_days_and_at_the_end() {
+fn a_status_changes_and_causes_an_event_exactly_at_30_14_and_7_days_and_at_expiry() {
     let mut inventory = Inventory::default();
     inventory.add(vec![certificate(Role::Given, "own", valid(0, 365 * DAY))]);
     let mut status = MqttClusterStatus::default();
@@ -109,7 +109,7 @@ fn a_reissued_ca_counts_by_its_newer_certificate_and_a_trust_store_by_its_last()
 }
 
 #[test]
-fn the_budget_names_the_next_end_and_stands_still_while_25000_users_are_renewed() {
+fn the_budget_names_the_next_expiry_and_is_stable_while_25000_users_are_renewed() {
     let budget = |first: i64, server_end: i64| {
         let mut inventory = Inventory::default();
         inventory.add(vec![certificate(Role::Server, "fleet-server", valid(0, server_end))]);
@@ -134,7 +134,7 @@ fn the_budget_names_the_next_end_and_stands_still_while_25000_users_are_renewed(
 }
 
 #[test]
-fn a_user_whose_renewal_is_stuck_is_told_at_each_threshold_until_it_is_renewed() {
+fn a_user_whose_renewal_is_stuck_is_reported_at_each_threshold_until_it_is_renewed() {
     let (user, mut status) = user_with(valid(0, 365 * DAY));
     let stuck = Problem { reason: ProblemReason::CredentialsMissing, message: "no key".into() };
     let facts = UserFacts { has_record: true, ..UserFacts::default() };
@@ -200,7 +200,7 @@ async fn until_reason(world: &World, reason: &str) {
 }
 
 #[tokio::test]
-async fn the_ca_of_a_source_is_named_by_its_own_secret_and_told_once_across_a_restart() {
+async fn a_providers_ca_is_named_by_its_own_secret_and_reported_once_across_a_restart() {
     let world = World::new();
     world.brokers.set_feature_level(4);
     world.apply_quickstart();
@@ -248,7 +248,7 @@ async fn the_ca_of_a_source_is_named_by_its_own_secret_and_told_once_across_a_re
 }
 
 #[tokio::test]
-async fn each_intermediate_of_a_given_authority_is_named_once_with_its_entry() {
+async fn each_intermediate_of_an_external_ca_is_named_once_with_its_entry() {
     let world = World::quickstart();
     put_secret(&world, "own-ca", authority(20).secret_data());
     world.server.put(&world.cluster_path(), |cluster| {
@@ -301,7 +301,7 @@ async fn a_certificate_past_two_thirds_is_renewed_without_a_restart_or_a_warning
 }
 
 #[tokio::test]
-async fn the_next_update_of_a_signed_crl_ends_the_budget() {
+async fn the_next_update_of_a_signed_crl_limits_the_expiry_budget() {
     let world = World::new();
     world.brokers.set_feature_level(broker_revocation::REVOCATION_LEVEL);
     world.apply_quickstart();
@@ -325,7 +325,7 @@ async fn the_next_update_of_a_signed_crl_ends_the_budget() {
 }
 
 #[tokio::test]
-async fn the_next_update_of_a_list_in_a_secret_ends_the_budget_where_it_locks_devices_out() {
+async fn the_next_update_of_a_crl_in_a_secret_limits_the_expiry_budget_if_it_locks_devices_out() {
     let ((world, running), works) = (World::ready_at(5).await, authority(1000));
     let today = Timestamp::now().as_second();
     let list = |age: i64| {

@@ -30,7 +30,7 @@ async fn until_reason(world: &World, reason: &str) {
 }
 
 #[tokio::test]
-async fn a_source_waits_for_its_secret_which_then_rotates_without_a_restart() {
+async fn a_provider_waits_for_its_secret_which_then_rotates_without_a_restart() {
     let (world, running) = World::ready_at(4).await;
     add_source(&world, "0.1.0");
     until_reason(&world, "SecretMissing").await;
@@ -61,7 +61,7 @@ async fn a_source_waits_for_its_secret_which_then_rotates_without_a_restart() {
 }
 
 #[tokio::test]
-async fn old_brokers_are_upgraded_before_they_get_sources_and_origins() {
+async fn old_brokers_are_upgraded_before_they_get_providers_and_origins() {
     let (world, running) = World::ready_at(3).await;
     put_secret(&world, "b25l");
     add_source(&world, "0.2.0");

@@ -381,7 +381,7 @@ async fn a_last_error_is_removed_once_no_broker_reports_it() {
 }
 
 #[tokio::test]
-async fn a_secret_query_reaches_only_brokers_that_know_it() {
+async fn a_secret_query_reaches_only_brokers_that_support_it() {
     let (world, running) = pipeline(8);
     put_secret(&world, "hook", &[("query", "key=4711")]);
     apply(&world, "sink/hook", "http: {url: 'https://hook', querySecretRef: {name: hook}}");

@@ -70,7 +70,7 @@ async fn no_ca_is_made_after_everything_was_pruned_while_no_operator_ran() {
 }
 
 #[tokio::test]
-async fn a_cluster_that_takes_up_volumes_gets_no_other_ca_than_theirs() {
+async fn a_cluster_that_adopts_volumes_gets_only_their_ca() {
     let (world, running) = World::ready_at(5).await;
     let owners = |world: &World| world.secret("fleet-ca")["metadata"]["ownerReferences"].take();
     world.until("the volumes keep the CA", |world| !owners(world)[3].is_null()).await;
@@ -107,7 +107,7 @@ async fn a_copy_from_before_a_rotation_and_one_without_the_old_cas_are_refused()
 }
 
 #[tokio::test]
-async fn the_intermediates_below_a_brought_ca_are_not_made_again_unasked() {
+async fn the_intermediates_below_an_external_ca_are_not_regenerated_without_confirmation() {
     let world = below(&Company::new().0.secret_data());
     let running = world.start_until_ready().await;
     let device = |world: &World| world.secret("pump-2-mqtt")["data"]["tls.crt"].take();
@@ -121,7 +121,7 @@ async fn the_intermediates_below_a_brought_ca_are_not_made_again_unasked() {
 }
 
 #[tokio::test]
-async fn four_brought_intermediates_are_copied_again_without_a_question() {
+async fn four_external_intermediates_are_copied_again_without_confirmation() {
     let world = World::new();
     world.give("plant", &Company::new().0.secret_data());
     world.apply_quickstart();
@@ -135,7 +135,7 @@ async fn four_brought_intermediates_are_copied_again_without_a_question() {
 }
 
 #[tokio::test]
-async fn a_generated_password_that_is_made_again_is_warned_of_and_can_be_put_back() {
+async fn a_regenerated_password_causes_a_warning_and_can_be_restored() {
     const WARNING: &str = "Warning CredentialsReplaced";
     let (world, running) = World::ready_at(5).await;
     let before = world.secret("pump-1-mqtt")["data"].take();
@@ -166,7 +166,7 @@ async fn enrolling() -> World {
 }
 
 #[tokio::test]
-async fn a_cluster_that_takes_up_volumes_waits_for_their_enrolment_ca() {
+async fn a_cluster_that_adopts_volumes_waits_for_their_enrolment_ca() {
     let world = enrolling().await;
     let (root, enrolment) = (world.secret("fleet-ca"), world.secret(ENROLMENT_CA));
     let spec = world.cluster()["spec"].take();
@@ -206,7 +206,7 @@ async fn the_brokers_copy_vouches_for_an_enrolment_ca_that_nothing_else_names() 
 }
 
 #[tokio::test]
-async fn a_current_root_in_retire_does_not_let_an_outdated_copy_in() {
+async fn listing_the_current_root_in_retire_does_not_admit_an_outdated_copy() {
     let (world, running) = World::ready_at(5).await;
     let outdated = world.secret("fleet-ca")["data"].take();
     world.set_spec("tls", json!({"authority": {"rotation": {"root": 1}}}));

@@ -60,7 +60,7 @@ use serde_json::json;
 use world::World;
 
 #[tokio::test]
-async fn manifests_become_ready_and_what_they_own_is_there() {
+async fn manifests_become_ready_and_their_owned_objects_exist() {
     let (world, running) = World::ready().await;
 
     let cluster = world.cluster();
@@ -146,7 +146,7 @@ async fn an_edited_rule_is_pushed_and_reported() {
 }
 
 #[tokio::test]
-async fn a_deleted_user_goes_when_no_broker_knows_it() {
+async fn a_deleted_user_is_finalized_once_no_broker_has_it() {
     let (world, running) = World::ready().await;
     world.delete(&world.user_path("pump-1"));
     world.until_deleted(&world.user_path("pump-1")).await;
@@ -157,7 +157,7 @@ async fn a_deleted_user_goes_when_no_broker_knows_it() {
 }
 
 #[tokio::test]
-async fn users_without_a_cluster_are_told_and_may_go() {
+async fn users_without_a_cluster_are_reported_and_can_be_deleted() {
     let world = World::new();
     world.apply_user("lost", json!({"clusterRef": {"name": "nowhere"}}));
     let running = world.start();
@@ -260,7 +260,7 @@ async fn a_scale_up_and_back_changes_one_member_at_a_time() {
 }
 
 #[tokio::test]
-async fn a_cluster_that_awaits_a_backup_is_bootstrapped_by_whoever_restores_one() {
+async fn a_cluster_that_awaits_a_backup_is_bootstrapped_by_an_external_restore() {
     let world = World::quickstart();
     world.server.put(&world.cluster_path(), |cluster| {
         cluster["spec"]["foundedFrom"] = json!("Backup");
@@ -275,7 +275,7 @@ async fn a_cluster_that_awaits_a_backup_is_bootstrapped_by_whoever_restores_one(
 }
 
 #[tokio::test]
-async fn a_spec_that_can_not_be_acted_upon_says_why() {
+async fn an_unusable_spec_reports_the_reason() {
     let world = World::new();
     world.apply_cluster(json!({"version": "0.1.0", "brokerConfig": {"data_dir": "/tmp"}}));
     let running = world.start();
@@ -285,7 +285,7 @@ async fn a_spec_that_can_not_be_acted_upon_says_why() {
 }
 
 #[tokio::test]
-async fn an_object_that_somebody_edited_is_put_right() {
+async fn an_externally_edited_object_is_restored() {
     let (world, running) = World::ready().await;
     let path = "/api/v1/namespaces/iot/services/fleet-tls";
     world.server.put(path, |service| service["spec"]["ports"][0]["port"] = json!(1));

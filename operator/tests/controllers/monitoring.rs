@@ -78,7 +78,7 @@ async fn nothing_is_made_without_the_crds_and_everything_once_they_are_installed
 }
 
 #[tokio::test]
-async fn never_removes_its_own_objects_and_restarts_no_broker() {
+async fn the_setting_never_removes_its_monitoring_objects_and_restarts_no_broker() {
     let (world, running) = monitored().await;
     let steps: [(_, &[&str]); 3] =
         [("podMonitor", &[RULE, DASHBOARDS]), ("alerts", &[DASHBOARDS]), ("dashboards", &[])];

@@ -8,7 +8,7 @@ use super::world::World;
 const NAMESPACE: &str = "/api/v1/namespaces/iot";
 
 #[tokio::test]
-async fn a_namespace_that_is_deleted_keeps_no_user_and_is_looked_after_when_it_is_back() {
+async fn a_deleted_namespace_keeps_no_user_and_is_reconciled_again_when_recreated() {
     let world = World::new();
     world.server.put(NAMESPACE, |namespace| namespace["metadata"]["finalizers"] = json!(["k"]));
     world.apply_quickstart();

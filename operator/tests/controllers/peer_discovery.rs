@@ -19,7 +19,7 @@ fn set_discovery(world: &World, discovery: &str) {
 }
 
 #[tokio::test]
-async fn the_right_to_read_endpoint_slices_comes_before_the_pods_and_goes_after_the_last() {
+async fn the_endpoint_slice_permission_is_granted_before_the_pods_and_removed_after_the_last() {
     let (world, running) = World::ready().await;
     assert!(!has_right(&world), "nobody asked for it");
 
@@ -53,7 +53,7 @@ async fn the_right_to_read_endpoint_slices_comes_before_the_pods_and_goes_after_
 }
 
 #[tokio::test]
-async fn a_right_that_somebody_widened_is_narrowed_again() {
+async fn an_externally_widened_permission_is_narrowed_again() {
     let world = World::quickstart();
     set_discovery(&world, "kubernetes");
     let running = world.start_until_ready().await;

@@ -10,7 +10,7 @@ const SERVICE: &str = "/api/v1/namespaces/iot/services/fleet-tls";
 const TOPIC: &str = "fleet/%u/edited";
 
 #[tokio::test]
-async fn a_service_name_that_somebody_else_has_is_told_and_left_alone() {
+async fn a_foreign_service_with_the_same_name_is_reported_and_left_alone() {
     let world = World::new();
     world.server.put(SERVICE, |service| {
         service["apiVersion"] = json!("v1");
@@ -56,7 +56,7 @@ fn put_foreign_secret(world: &World, name: &str, data: serde_json::Value, owner:
 }
 
 #[tokio::test]
-async fn a_secret_that_somebody_else_made_never_becomes_a_users_password() {
+async fn a_foreign_secret_never_becomes_a_users_password() {
     let world = World::quickstart();
     world.apply_user("other", json!({"clusterRef": {"name": "fleet"}}));
     let running = world.start_until_ready().await;
@@ -89,7 +89,7 @@ async fn a_secret_that_somebody_else_made_never_becomes_a_users_password() {
 }
 
 #[tokio::test]
-async fn an_authority_that_somebody_else_made_is_never_the_clusters() {
+async fn a_foreign_ca_never_becomes_the_clusters_ca() {
     let (other, world) = (World::new(), World::new());
     other.apply_quickstart();
     let running = other.start();
@@ -112,7 +112,7 @@ async fn an_authority_that_somebody_else_made_is_never_the_clusters() {
 }
 
 #[tokio::test]
-async fn a_refused_write_is_told_and_holds_back_only_what_needs_it() {
+async fn a_refused_write_is_reported_and_blocks_only_the_steps_that_depend_on_it() {
     let (world, running) = World::ready().await;
     let template = |world: &World| {
         let path = "/apis/apps/v1/namespaces/iot/statefulsets/fleet";
@@ -139,7 +139,7 @@ async fn a_refused_write_is_told_and_holds_back_only_what_needs_it() {
 }
 
 #[tokio::test]
-async fn a_pass_that_fails_says_so_on_the_cluster() {
+async fn a_failed_reconciliation_is_reported_on_the_cluster() {
     let world = World::new();
     world.server.refuse("PUT /apis/mqtt.dunlin.io/v1alpha1/namespaces/iot/mqttclusters/fleet");
     world.apply_quickstart();
@@ -153,7 +153,7 @@ async fn a_pass_that_fails_says_so_on_the_cluster() {
 }
 
 #[tokio::test]
-async fn while_a_spec_can_not_be_acted_upon_the_one_before_stays_in_effect_also_after_a_restart() {
+async fn while_a_spec_is_unusable_the_last_accepted_one_stays_in_effect_even_after_a_restart() {
     let (world, running) = World::ready().await;
     running.stop().await;
     world.server.put(&world.cluster_path(), |cluster| {
@@ -184,7 +184,7 @@ async fn while_a_spec_can_not_be_acted_upon_the_one_before_stays_in_effect_also_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_step_that_fails_is_tried_less_and_less_often() {
+async fn a_failing_step_is_retried_with_backoff() {
     let (world, running) = World::ready().await;
     world.server.refuse("DELETE /api/v1/namespaces/iot/pods/");
     world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["version"] = json!("0.2.0"));
@@ -199,7 +199,7 @@ async fn a_step_that_fails_is_tried_less_and_less_often() {
 }
 
 #[tokio::test]
-async fn an_image_that_is_not_there_stops_the_roll_with_an_event() {
+async fn a_missing_image_stops_the_rollout_with_an_event() {
     let (world, running) = World::ready().await;
     let version = |version: &str| {
         let version = json!(version);
@@ -215,7 +215,7 @@ async fn an_image_that_is_not_there_stops_the_roll_with_an_event() {
 }
 
 #[tokio::test]
-async fn a_deleted_cluster_is_forgotten_although_no_pass_saw_it_go() {
+async fn a_deleted_cluster_is_forgotten_even_if_no_reconciliation_saw_the_deletion() {
     let world = World::new();
     let running = world.start();
     let held = || Arc::strong_count(&world.brokers);

@@ -67,7 +67,7 @@ fn lists(pem: &str, serial: &Serial) -> bool {
 }
 
 #[tokio::test]
-async fn a_serial_number_in_the_spec_replaces_the_users_key_and_leaves_with_its_line() {
+async fn a_revoked_serial_in_the_spec_replaces_the_users_key_and_is_lifted_when_removed() {
     let (world, running) = ready(REVOCATION_LEVEL, json!({})).await;
     let (old, key) = (certificate(&world), entry_of_secret(&world, "tls.key"));
     let serial = old.serial.to_string().to_uppercase();
@@ -82,7 +82,7 @@ async fn a_serial_number_in_the_spec_replaces_the_users_key_and_leaves_with_its_
 }
 
 #[tokio::test]
-async fn a_restarted_operator_lifts_nothing_and_replaces_what_was_revoked_meanwhile() {
+async fn a_restarted_operator_lifts_no_revocation_and_replaces_keys_revoked_meanwhile() {
     let spec = json!({"certificates": [{"serialNumber": SERIAL}], "crl": {}});
     let (world, running) = ready(REVOCATION_LEVEL, spec).await;
     let declared: Serial = SERIAL.parse().unwrap();
@@ -149,7 +149,7 @@ async fn a_suspended_user_is_on_the_crl_until_it_is_resumed_and_keeps_its_certif
 }
 
 #[tokio::test]
-async fn a_retiring_intermediate_has_a_list_of_its_own() {
+async fn a_retiring_intermediate_has_its_own_crl() {
     let (world, running) = ready(REVOCATION_LEVEL, json!({"crl": {}})).await;
     let old = certificate(&world);
     assert!(world.brokers.revoke_by_hand(std::slice::from_ref(&old)));
@@ -204,7 +204,7 @@ async fn the_entry_of_a_certificate_that_has_long_expired_is_removed() {
 }
 
 #[tokio::test]
-async fn old_brokers_and_a_short_serial_number_are_not_said_to_be_enforced() {
+async fn old_brokers_and_a_short_serial_number_are_not_reported_as_enforced() {
     let (world, running) = ready(REVOCATION_LEVEL - 1, json!({})).await;
     let says = |part: &'static str| {
         move |world: &World| world.cluster_message("PolicyInSync").contains(part)
@@ -224,7 +224,7 @@ async fn old_brokers_and_a_short_serial_number_are_not_said_to_be_enforced() {
 }
 
 #[tokio::test]
-async fn brokers_that_lost_the_list_get_all_back_but_the_certificates_of_deleted_users() {
+async fn brokers_that_lost_the_revocation_list_get_it_back_except_for_deleted_users() {
     let (world, running) = ready_without_orphans().await;
     let deleted = certificate(&world);
     world.delete(&world.user_path("pump-2"));

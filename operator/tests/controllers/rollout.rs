@@ -88,7 +88,7 @@ async fn a_paused_plan_can_be_read_and_is_not_written_again_for_each_client() {
 }
 
 #[tokio::test]
-async fn a_refused_skip_leaves_the_running_cluster_in_effect() {
+async fn a_refused_version_skip_leaves_the_running_cluster_in_effect() {
     let (world, running) = World::ready().await;
     world.apply_cluster(spec("0.3.0", json!({})));
     until_reason(&world, "Ready", "VersionSkipRefused").await;
@@ -212,7 +212,7 @@ async fn ready_waits_until_a_version_is_stable_so_that_a_revert_goes_back_one_ve
 }
 
 #[tokio::test]
-async fn a_start_an_upgrade_and_a_scale_out_warn_nobody_but_a_lost_broker_does() {
+async fn a_start_an_upgrade_and_a_scale_out_cause_no_warning_but_a_lost_broker_does() {
     let world = World::with_brokers(4);
     world.apply_quickstart();
     let running = world.start_until_ready().await;

@@ -200,7 +200,7 @@ async fn an_authority_that_is_damaged_in_mid_rotation_leaves_the_bundles_as_they
 }
 
 #[tokio::test]
-async fn a_cluster_moves_below_one_brought_ca_once_its_secret_is_whole_and_devices_have_the_root() {
+async fn a_cluster_moves_to_an_external_ca_once_its_secret_is_complete_and_devices_have_the_root() {
     let (world, running) = ready().await;
     let company = company();
     let (own, server) = (world.secret("fleet-ca")["data"].clone(), world.secret("fleet-server"));
@@ -230,7 +230,7 @@ async fn a_cluster_moves_below_one_brought_ca_once_its_secret_is_whole_and_devic
 }
 
 #[tokio::test]
-async fn the_intermediates_below_a_brought_ca_stay_with_the_volumes() {
+async fn the_intermediates_below_an_external_ca_are_retained_with_the_volumes() {
     let world = below(&company());
     let running = world.start_until_ready().await;
     let owners = |world: &World| {
@@ -248,7 +248,7 @@ async fn the_intermediates_below_a_brought_ca_stay_with_the_volumes() {
 }
 
 #[tokio::test]
-async fn a_restore_below_the_same_brought_ca_takes_the_archived_intermediates() {
+async fn a_restore_below_the_same_external_ca_uses_the_archived_intermediates() {
     let company = company();
     let source = below(&company);
     let running = source.start();

@@ -139,7 +139,7 @@ async fn schemas_that_wait_for_each_other_do_not_quote_each_other() {
 }
 
 #[tokio::test]
-async fn brokers_that_cannot_check_get_no_schema() {
+async fn brokers_without_schema_validation_get_no_schema() {
     let (world, running) = start(5);
     let message = until(&world, KEY, "Ready", "BrokersTooOld").await;
     assert!(message.contains("feature level 6") && record(&world, KEY).is_null(), "{message}");

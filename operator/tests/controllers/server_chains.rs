@@ -102,7 +102,7 @@ async fn old_brokers_get_no_key_that_they_would_refuse() {
 }
 
 #[tokio::test]
-async fn a_chain_is_ordered_from_cert_manager_and_the_order_goes_with_its_entry() {
+async fn a_chain_is_ordered_from_cert_manager_and_the_order_is_deleted_with_its_entry() {
     let (world, running) = World::ready_at(5).await;
     let mut entry = json!({"issuerRef": {"name": "company"}, "serverNames": ["MQTT.example"]});
     world.set_spec("tls", json!({"serverCertificates": [entry]}));
@@ -196,7 +196,7 @@ async fn a_new_cluster_gets_its_ca_from_cert_manager_but_not_by_acme() {
 }
 
 #[tokio::test]
-async fn cert_manager_is_not_sent_over_somebody_elses_secret() {
+async fn cert_manager_is_never_asked_to_overwrite_a_foreign_secret() {
     let (world, running) = World::ready_at(5).await;
     put_issuer(&world, "ca", "True");
     world.server.put("/api/v1/namespaces/iot/secrets/fleet-issued-ca", |secret| {

@@ -139,7 +139,7 @@ async fn old_brokers_get_no_refusing_queue_and_no_ordered_group() {
 }
 
 #[tokio::test]
-async fn a_stream_tells_its_contents_and_warns_of_refusals_the_volume_and_backups() {
+async fn a_stream_reports_its_contents_and_warns_of_refusals_the_volume_and_backups() {
     let (world, running) = started(8).await;
     until(&world, PLANT, "QueuesFit", "Fit").await;
     world.brokers.report_integrations(|one| one.stream = Some(report(true)));

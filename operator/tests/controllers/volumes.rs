@@ -73,7 +73,7 @@ async fn a_cluster_that_is_deleted_and_applied_again_has_its_volumes_and_its_aut
 }
 
 #[tokio::test]
-async fn the_authority_is_taken_up_although_the_operator_died_right_after_a_switch_of_the_root() {
+async fn the_ca_is_adopted_although_the_operator_died_right_after_a_root_switch() {
     let (world, running) = World::ready_at(5).await;
     world.until("volumes and authority are kept", is_kept).await;
     world.set_spec("tls", json!({"authority": {"rotation": {"root": 1}}}));
@@ -101,7 +101,7 @@ async fn the_authority_is_taken_up_although_the_operator_died_right_after_a_swit
 }
 
 #[tokio::test]
-async fn the_authority_goes_with_the_last_volume_and_at_once_where_volumes_are_deleted() {
+async fn the_ca_is_deleted_with_the_last_volume_and_at_once_under_the_delete_policy() {
     let world = World::quickstart();
     let running = world.start();
     world.until("volumes and authority are kept", is_kept).await;
@@ -129,7 +129,7 @@ async fn the_authority_goes_with_the_last_volume_and_at_once_where_volumes_are_d
 }
 
 #[tokio::test]
-async fn fewer_brokers_than_before_begin_with_all_that_have_a_volume() {
+async fn a_cluster_recreated_with_fewer_brokers_first_starts_all_that_have_a_volume() {
     let world = World::quickstart();
     let running = world.start();
     world.until_at_rest(&running).await;
@@ -149,7 +149,7 @@ async fn fewer_brokers_than_before_begin_with_all_that_have_a_volume() {
 }
 
 #[tokio::test]
-async fn a_volume_of_another_cluster_is_named_with_the_command_that_helps() {
+async fn a_volume_of_another_cluster_is_reported_with_a_fix_command() {
     let world = World::new();
     world.server.put(&format!("{CLAIMS}/data-fleet-1"), |claim| {
         claim["apiVersion"] = json!("v1");
@@ -175,7 +175,7 @@ async fn a_volume_of_another_cluster_is_named_with_the_command_that_helps() {
 }
 
 #[tokio::test]
-async fn a_size_that_the_storage_class_refuses_can_be_taken_back() {
+async fn a_size_that_the_storage_class_refuses_can_be_reverted() {
     let world = World::quickstart();
     let running = world.start();
     world.until("volumes and authority are kept", is_kept).await;
@@ -212,7 +212,7 @@ async fn a_size_that_the_storage_class_refuses_can_be_taken_back() {
 }
 
 #[tokio::test]
-async fn a_hold_is_in_effect_from_the_first_start_on_volumes_that_are_taken_up() {
+async fn a_hold_is_in_effect_from_the_first_start_on_adopted_volumes() {
     let (world, running) = World::ready_at(5).await;
     world.until("volumes and authority are kept", is_kept).await;
     running.stop().await;

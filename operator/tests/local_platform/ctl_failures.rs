@@ -179,7 +179,7 @@ fn a_cluster_that_lost_two_disks_is_recovered_only_after_confirmation() {
 }
 
 #[test]
-fn a_publisher_passes_over_a_broker_that_hangs() {
+fn a_publisher_skips_a_broker_that_hangs() {
     let Some(env) = running(3) else { return };
     let _hung = Hung::new(env.broker_pids()[0]);
     env.until("the report", || {
@@ -190,7 +190,7 @@ fn a_publisher_passes_over_a_broker_that_hangs() {
 }
 
 #[test]
-fn names_are_taken_as_the_commands_print_them() {
+fn commands_accept_names_in_the_form_that_they_print() {
     let Some(env) = running(1) else { return };
     env.edit("users.yaml", "password: {}", "password: {}\n  username: Pump_17");
     env.until("the username", || said(&env, "why Pump_17").contains("mqttuser/pump-17"));

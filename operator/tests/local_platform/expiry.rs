@@ -9,7 +9,7 @@ use serde_json::json;
 use super::support::LocalFixture;
 
 #[test]
-fn a_ca_near_its_end_is_told_once_and_is_what_breaks_first() {
+fn a_ca_near_expiry_is_reported_once_and_as_the_next_to_expire() {
     let Some(mut env) = LocalFixture::with_brokers() else { return };
     // An intermediate is valid for five years.
     let made = Timestamp::now() - Duration::from_hours(24 * (5 * 365 - 10));

@@ -9,7 +9,7 @@ const ACL: &str = "{apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttAcl, metadata
     rules: [{effect: Allow, actions: [Publish], topics: ['desk/%u']}]}}";
 
 #[test]
-fn the_commands_find_the_source_and_the_groups() {
+fn the_commands_find_a_users_provider_and_groups() {
     let (Some(mut env), Some(postgres)) = (LocalFixture::with_brokers(), Postgres::start()) else {
         return;
     };

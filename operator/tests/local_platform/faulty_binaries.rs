@@ -3,7 +3,7 @@
 use super::support::LocalFixture;
 
 #[test]
-fn a_broker_that_crashes_is_started_again_later_and_later_and_its_log_is_shown() {
+fn a_crashing_broker_is_restarted_with_backoff_and_its_log_is_shown() {
     let script = "#!/bin/sh\nif [ \"$1\" = --version ]; then echo mqtt-broker 99.0.0; exit; fi\necho no room for a broker here >&2\nexit 3\n";
     let mut env = LocalFixture::with_script(script);
     env.up();
@@ -17,7 +17,7 @@ fn a_broker_that_crashes_is_started_again_later_and_later_and_its_log_is_shown()
 }
 
 #[test]
-fn a_program_that_is_no_broker_is_named() {
+fn a_program_that_is_not_a_broker_is_reported() {
     let mut env = LocalFixture::with_script("#!/bin/sh\necho something else\n");
     env.up();
     assert_eq!(env.ended(), Some(1));
@@ -29,7 +29,7 @@ fn a_program_that_is_no_broker_is_named() {
 }
 
 #[test]
-fn a_broker_that_does_not_stop_is_hurried_by_a_second_signal() {
+fn a_second_signal_forces_a_broker_that_does_not_stop_to_exit() {
     let script = "#!/bin/sh\nif [ \"$1\" = --version ]; then echo mqtt-broker 99.0.0; exit; fi\ntrap '' TERM\nwhile true; do sleep 1; done\n";
     let mut env = LocalFixture::with_script(script);
     env.up();

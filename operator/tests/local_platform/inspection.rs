@@ -35,7 +35,7 @@ fn get_prints_as_kubectl_does() {
 }
 
 #[test]
-fn what_does_not_exist_is_said() {
+fn a_nonexistent_object_is_reported() {
     let Some(mut env) = LocalFixture::with_one_broker() else { return };
     let never = env.run("get", &[]);
     assert!(!never.status.success());
@@ -48,7 +48,7 @@ fn what_does_not_exist_is_said() {
 }
 
 #[test]
-fn what_up_prints_works_in_any_dir_and_another_dir_is_told_where_was_looked() {
+fn commands_printed_by_up_work_in_any_directory_and_errors_name_the_searched_path() {
     let Some(mut env) = LocalFixture::with_one_broker() else { return };
     env.up_with_relative_paths();
     env.is_ready_within("60s");
@@ -82,7 +82,7 @@ fn status_without_an_operator_says_how_to_start_one() {
 }
 
 #[test]
-fn down_stops_what_runs_and_is_content_when_nothing_does() {
+fn down_stops_running_processes_and_succeeds_if_there_are_none() {
     let Some(mut env) = LocalFixture::with_one_broker() else { return };
     env.up_until_ready();
     let down = env.run("down", &[]);

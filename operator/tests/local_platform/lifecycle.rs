@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use super::support::{LocalFixture, is_alive};
 
 #[test]
-fn the_quickstart_becomes_ready_and_says_what_a_person_needs() {
+fn the_quickstart_becomes_ready_and_prints_connection_instructions() {
     let Some(mut env) = LocalFixture::with_brokers() else { return };
     env.up_until_ready();
     env.until_printed("Ctrl-C stops the brokers");
@@ -108,7 +108,7 @@ fn the_leader_is_stopped_last_and_the_exit_code_is_0() {
 }
 
 #[test]
-fn a_lost_disk_comes_back_under_another_identity() {
+fn a_broker_that_lost_its_disk_rejoins_under_a_new_node_id() {
     let Some(mut env) = LocalFixture::with_brokers() else { return };
     env.up_until_ready();
     let identity = |env: &LocalFixture| {
@@ -126,7 +126,7 @@ fn a_lost_disk_comes_back_under_another_identity() {
 }
 
 #[test]
-fn a_damaged_authority_is_named_and_what_is_there_serves_on() {
+fn a_damaged_ca_is_reported_and_existing_certificates_stay_in_use() {
     let Some(mut env) = LocalFixture::with_brokers() else { return };
     env.up_until_ready();
     let before = env.ready_cluster()["status"]["policy"]["revision"].clone();

@@ -3,7 +3,7 @@
 use super::support::LocalFixture;
 
 #[test]
-fn a_removed_ca_is_replaced_only_on_the_users_word_and_a_removed_password_is_told() {
+fn a_removed_ca_is_replaced_only_after_confirmation_and_a_removed_password_is_reported() {
     let Some(mut env) = LocalFixture::with_one_broker() else { return };
     env.up();
     env.is_ready_within("120s");

@@ -3,7 +3,7 @@
 use super::support::{LocalFixture, is_alive};
 
 #[test]
-fn edits_additions_and_deletions_are_enforced_and_told_in_one_line_each() {
+fn edits_additions_and_deletions_are_enforced_and_reported_in_one_line_each() {
     let Some(mut env) = LocalFixture::with_brokers() else { return };
     env.up_until_ready();
     env.until_printed("Ctrl-C stops");
@@ -51,7 +51,7 @@ fn a_bad_manifest_says_what_to_change_and_stops_nothing_else() {
 }
 
 #[test]
-fn manifests_that_are_wrong_from_the_start_are_told_one_by_one_and_the_others_run() {
+fn manifests_that_are_invalid_at_startup_are_each_reported_and_the_others_run() {
     let Some(mut env) = LocalFixture::with_one_broker() else { return };
     let head = "apiVersion: mqtt.dunlin.io/v1alpha1\nkind: ";
     env.write("no-yaml.yaml", "kind: [\n");
@@ -106,7 +106,7 @@ fn manifests_that_are_wrong_from_the_start_are_told_one_by_one_and_the_others_ru
 }
 
 #[test]
-fn what_only_the_operator_can_see_becomes_a_condition_of_that_object() {
+fn a_problem_that_only_the_operator_can_detect_becomes_a_condition_of_its_object() {
     let Some(mut env) = LocalFixture::with_one_broker() else { return };
     env.write(
         "odd.yaml",
@@ -231,7 +231,7 @@ fn a_user_that_is_deleted_and_made_again_has_a_status_of_its_own() {
 }
 
 #[test]
-fn credentials_of_a_user_that_was_deleted_while_nothing_ran_go_and_a_slip_keeps_them() {
+fn an_offline_user_deletion_removes_its_credentials_but_a_broken_manifest_keeps_them() {
     let Some(mut env) = LocalFixture::with_brokers() else { return };
     env.up_until_ready();
     env.stop();

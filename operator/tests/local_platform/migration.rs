@@ -127,7 +127,7 @@ fn bad_input_of_an_import_says_what_to_do_and_writes_nothing() {
 }
 
 #[test]
-fn an_export_takes_one_cluster_from_a_list_and_refuses_a_cut_backup() {
+fn an_export_takes_one_cluster_from_a_list_and_rejects_a_truncated_backup() {
     let dir = Directory::with_volume();
     dir.run("import volume -n iot").unwrap();
     dir.run("import volume/data/mosquitto.db -n other -o other").unwrap();

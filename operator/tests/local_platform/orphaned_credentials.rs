@@ -65,8 +65,7 @@ fn restores_both(env: &LocalFixture, options: &str, before: &[String; 2]) {
 }
 
 #[test]
-fn users_that_were_pruned_twice_get_the_chosen_credentials_and_their_sessions_back_unless_forgotten()
- {
+fn twice_pruned_users_get_the_chosen_credentials_and_their_sessions_back_unless_forgotten() {
     let Some(mut env) = LocalFixture::with_one_broker() else { return };
     env.up_until_ready();
     for user in USERS {

@@ -87,7 +87,7 @@ fn a_password_is_in_its_secret_and_nowhere_else() {
 }
 
 #[test]
-fn a_secret_that_is_no_yaml_is_told_without_what_is_in_it() {
+fn a_secret_with_invalid_yaml_is_reported_without_its_content() {
     let Some(mut env) = LocalFixture::with_one_broker() else { return };
     env.up_until_ready();
     for (name, rest) in [

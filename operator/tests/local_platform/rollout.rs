@@ -3,7 +3,7 @@
 use super::support::LocalFixture;
 
 #[test]
-fn new_settings_wait_for_their_window_and_go_back_when_the_broker_refuses_them() {
+fn new_settings_wait_for_their_window_and_are_rolled_back_if_the_broker_rejects_them() {
     // The real broker, except that it doesn't know one setting.
     let Some(mut env) = LocalFixture::with_brokers_after(
         "for word; do grep -qs '^workers = 3' -- \"$word\" && exit 3; done",

@@ -115,7 +115,7 @@ fn give(env: &LocalFixture, company: &Path, certificate: &str, key: &str) {
 }
 
 #[test]
-fn a_brought_ca_is_replaced_in_phases_and_a_half_written_secret_changes_nothing() {
+fn an_external_ca_is_replaced_in_phases_and_a_half_written_secret_changes_nothing() {
     let Some(mut env) = env() else { return };
     let company = tempfile::tempdir().unwrap();
     let made =

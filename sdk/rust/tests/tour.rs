@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_login_asks_a_service_and_fails_without_one() -> Result {
+    fn a_login_queries_a_service_and_fails_without_one() -> Result {
         let broker = Broker::new().secret("token", "t");
         let mut login = Authenticate::new("Ann&Bo", "pw");
         assert!(authenticate(&mut login).unwrap_err().to_string().contains("nothing answers"));
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exchange_remembers_its_state() -> Result {
+    fn an_auth_exchange_keeps_its_state() -> Result {
         let mut login = Authenticate::new("ann", "").with_method("ECHO");
         assert_eq!(authenticate(&mut login)?, Login::Challenge);
         assert_eq!(authenticate(&mut login)?, Login::refuse("that is no echo"));
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn rights_subscriptions_and_deliveries_see_their_client() -> Result {
+    fn authorization_subscribe_and_deliver_hooks_see_their_client() -> Result {
         let mut right = Authorise::new(Action::Receive, "b").with_group("a").with_group("b");
         assert!(authorise(&mut right)?);
         assert_eq!(right.given_lifetime(), Some(Duration::from_secs(2)));

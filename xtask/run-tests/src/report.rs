@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_left_out_test_is_counted_once_and_not_as_passed_and_its_needs_are_named() {
+    fn a_skipped_test_is_counted_once_and_not_as_passed_and_its_requirements_are_listed() {
         let list = "a\tapt install curl\na\tapt install kcat\nb\tapt install curl\nb\troot\n";
         let text = "\nLeft out, once for each need (list names them):\n    \
             2  apt install curl kcat\n    1  root\n3 passed, 0 failed, 2 left out\n";
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn failed_tests_are_named_with_what_they_printed() {
+    fn failed_tests_are_listed_with_their_output() {
         let outcome = Outcome::read(FAILED, "b\troot\n", false);
         assert!(outcome.details.contains("it broke"), "{}", outcome.details);
         let text = "\nFAILED p b\nFAILED p c::d\n3 passed, 2 failed\n";

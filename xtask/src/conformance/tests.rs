@@ -54,7 +54,7 @@ fn a_good_document_is_counted() {
 }
 
 #[test]
-fn statements_that_do_not_bind_this_server_count_as_named() {
+fn statements_that_do_not_apply_to_this_server_count_towards_the_totals() {
     let (document, _) = document::parse(GOOD);
     assert_eq!(check_totals(&document, &[("5.0", 5), ("3.1.1", 2)]), [""; 0]);
     let expected = ["2 statements of MQTT 3.1.1 are listed, expected 3"];
@@ -62,7 +62,7 @@ fn statements_that_do_not_bind_this_server_count_as_named() {
 }
 
 #[test]
-fn what_is_not_so_is_named() {
+fn each_invalid_row_is_reported() {
     let rows = [
         ("x/src/b.rs::two", "x/src/b.rs::three", "x/src/b.rs has no test three"),
         ("x/src/lib.rs::one", "x/src/lib.rs::helper", "x/src/lib.rs has no test helper"),
@@ -100,14 +100,14 @@ fn a_function_is_a_test_by_the_attribute_above_it() {
 }
 
 #[test]
-fn a_test_that_is_left_out_shows_nothing() {
+fn an_ignored_test_does_not_count_as_evidence() {
     assert!(!has_test("#[test]\n#[ignore]\nfn one() {}", "one"));
     assert!(!has_test("#[ignore = \"slow\"]\n#[tokio::test]\nasync fn one() {}", "one"));
     assert!(has_test("#[ignore]\n#[test]\nfn two() {}\n\n#[test]\nfn one() {}", "one"));
 }
 
 #[test]
-fn a_file_counts_that_a_crate_says_is_its_own() {
+fn a_file_counts_only_if_it_is_in_a_crates_module_tree() {
     let files = [
         ("x/Cargo.toml", ""),
         ("x/src/lib.rs", "pub mod a;\nmod d;\n"),

@@ -65,7 +65,7 @@ fn commands(help: &str) -> impl Iterator<Item = &str> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn commands_are_the_first_words_of_their_list() {
+    fn command_names_are_parsed_from_the_help_output() {
         let help =
             "Usage: x\n\nCommands:\n  up    Starts\n        more\n  help  Helps\n\nOptions:\n  -h";
         assert_eq!(Vec::from_iter(super::commands(help)), ["up"]);

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_never_leaves_its_key() {
+    fn multiline_text_cannot_escape_its_yaml_key() {
         assert_eq!(text(2, "a", "x: 1\r\n---\n"), "  a: |\n    x: 1\n    ---");
         assert_eq!(text(0, "a", " x\ny"), "a: |2\n   x\n  y");
         assert_eq!(text(0, "a", "x\ry: \"1\"\nz"), r#"a: "x\U0000000dy: \"1\"\U0000000az""#);

@@ -37,7 +37,7 @@ fn pages_follow_their_cursor_and_are_bounded_in_bytes() {
 }
 
 #[test]
-fn saving_a_user_as_it_was_read_keeps_its_owner_and_all_that_the_page_does_not_show() {
+fn saving_an_unchanged_user_preserves_its_owner_and_hidden_fields() {
     let user = json!({"username": "u", "certificate": true, "quotas": {"connections": 3},
         "clientIds": [{"literal": "a*"}], "roles": [{"name": "deleted"}]});
     let view = view(Owner::Dynsec, json!([{"client": user}]));
@@ -50,7 +50,7 @@ fn saving_a_user_as_it_was_read_keeps_its_owner_and_all_that_the_page_does_not_s
 }
 
 #[test]
-fn mistakes_are_refused_with_what_to_change() {
+fn invalid_input_is_refused_with_a_remedy() {
     let records =
         json!([{"role": {"name": "r"}}, {"group": {"name": "g", "roles": [{"name": "r"}]}}]);
     let view = view(Owner::Console, records);
@@ -75,7 +75,7 @@ fn mistakes_are_refused_with_what_to_change() {
 }
 
 #[test]
-fn a_manifest_keeps_the_order_of_acls_and_texts_stay_texts() {
+fn a_manifest_preserves_acl_order_and_string_types() {
     let acl =
         |topic, allow| json!({"aclType": "publishClientSend", "topic": topic, "allow": allow});
     let acls = [acl("a/\"b\"", true), acl("a/#", false), acl("#", true)];

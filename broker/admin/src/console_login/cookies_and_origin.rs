@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_must_come_from_the_consoles_page_whatever_a_proxy_makes_of_the_host() {
+    fn a_write_must_have_the_console_origin_even_if_a_proxy_rewrites_the_host() {
         let foreign = Err(Denial::ForeignPage);
         for (lines, verdict) in [
             ("", Ok(())),
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cookie_is_found_among_others_and_is_secure_where_the_page_is() {
+    fn a_cookie_is_found_among_others_and_is_secure_on_https_pages() {
         assert_eq!(cookie(&headers("cookie: xa=1; é=2, cookie: b=; a=3=; a=4"), "a"), Some("3="));
         let set = |page: Page| page.set("a", "b", 9)[SET_COOKIE].to_str().unwrap().to_owned();
         let common = "a=b; Max-Age=9; HttpOnly; SameSite=Strict";

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_ends_with_what_made_it_and_no_later_login_prolongs_it() {
+    fn a_session_expires_with_its_credential_and_no_later_login_extends_it() {
         let brief = grant("ada", Source::Connection, 60).in_session("a".into(), 0);
         let role = |now| brief.clone().claim(&Policy::default(), None, now).role;
         assert_eq!([role(59), role(60)], [Ok(Operator), Err(Denial::SessionEnded)]);

@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_unchanged_text_opens_and_only_while_its_key_lasts() {
+    fn only_untampered_text_is_unsealed_and_only_while_its_key_is_valid() {
         let (mut one, mut other) = (Keyring::default(), Keyring::default());
         one.add("secret".into(), 0);
         let text = one.sign(b"viewer", SESSION_SECONDS).unwrap();

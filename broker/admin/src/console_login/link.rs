@@ -141,7 +141,7 @@ mod tests {
     use crate::console_login::Basis;
 
     #[test]
-    fn a_link_holds_once_and_in_time_and_one_caller_displaces_only_its_own() {
+    fn a_login_link_is_single_use_and_expires_and_a_caller_evicts_only_its_own_links() {
         let link = |name: &str, number: usize| Link {
             fingerprint: format!("{name}-{number}"),
             grant: Grant { name: name.into(), role: Viewer, basis: Basis::default() },

@@ -30,7 +30,7 @@ fn shown(trees: &[Tree], open: &[&str], search: Option<&str>) -> TopicTree {
 }
 
 #[test]
-fn the_brokers_counts_add_up_and_each_node_is_followed_by_its_children() {
+fn broker_counts_are_summed_and_each_node_is_followed_by_its_children() {
     let trees = [tree(1, ["a/x", "a-", "/z", "a"]), tree(2, ["a/x", "a/y/1"])];
     let all = shown(&trees, &["a", "", "missing"], None);
     let rows = all.nodes.iter().map(|one| (&*one.topic, one.children, one.topics, one.messages));
@@ -58,7 +58,7 @@ fn a_rate_is_right_from_the_first_poll_and_fades_when_the_messages_stop() {
 }
 
 #[test]
-fn a_full_tree_counts_for_the_nearest_node_and_its_answer_stays_small() {
+fn a_full_tree_counts_under_the_nearest_node_and_its_response_stays_small() {
     let devices = |range: std::ops::Range<u32>| range.map(|number| format!("d/{number}"));
     let full = shown(&[tree(1, devices(0..31_000))], &["d"], None);
     assert_eq!((full.nodes.len(), full.cut.more, full.cut.unlisted_messages), (201, true, 1_001));

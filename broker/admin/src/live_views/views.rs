@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn views_are_limited_and_an_idle_one_gives_way() {
+    fn views_are_limited_and_an_idle_one_is_evicted() {
         let mut views = Views::default();
         for id in 0..TAPS_MAX {
             views.renew(START, &(id / VIEWS_OF_ONE_MAX).to_string(), &wish(id)).unwrap();
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_gets_each_entry_once_or_is_told_how_many_it_missed() {
+    fn a_reader_gets_each_entry_once_or_a_count_of_missed_entries() {
         let mut views = Views::default();
         let number = views.renew(START, "ada", &wish(0)).unwrap().number;
         let counts = |page: &Page| (page.seen.len(), page.dropped);

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_limit_is_told_by_the_name_of_its_own() {
+    fn each_limit_metric_is_labelled_with_its_own_name() {
         let mut expected = Vec::new();
         let (mut admission, mut limits) = (AdmissionReading::default(), Limits::default());
         let mut number = 0;

@@ -39,7 +39,7 @@ fn open(dir: &Path) -> HistoryFile {
 }
 
 #[test]
-fn samples_outlive_the_process_with_gaps_and_coarse_steps_hold_their_mean() {
+fn samples_survive_a_restart_with_gaps_and_coarse_steps_store_the_mean() {
     let dir = tempfile::tempdir().unwrap();
     add(&mut open(dir.path()), START + 1, &connected(10.0));
     let mut file = open(dir.path());
@@ -74,7 +74,7 @@ fn after_a_jump_of_the_clock_no_sample_shows_at_another_time() {
 }
 
 #[test]
-fn damage_costs_only_the_samples_that_it_hits() {
+fn corruption_loses_only_the_affected_samples() {
     let dir = tempfile::tempdir().unwrap();
     let (mut file, path) = (open(dir.path()), dir.path().join(FILE_NAME));
     add(&mut file, START + 1, &connected(1.0));
@@ -92,7 +92,7 @@ fn damage_costs_only_the_samples_that_it_hits() {
 }
 
 #[test]
-fn samples_wait_in_memory_until_the_disk_takes_them() {
+fn samples_are_buffered_in_memory_until_the_disk_write_succeeds() {
     let dir = tempfile::tempdir().unwrap();
     let obstacle = dir.path().join(FILE_NAME);
     fs::create_dir(&obstacle).unwrap();

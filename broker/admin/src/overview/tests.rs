@@ -60,7 +60,7 @@ fn disconnected(kind: IntegrationKind, name: &str) -> IntegrationStatus {
 }
 
 #[test]
-fn a_well_cluster_and_a_well_stand_alone_broker_have_no_problem() {
+fn a_healthy_cluster_and_a_healthy_standalone_broker_report_no_problems() {
     for size in [1, 3] {
         let mut reports = cluster(size);
         let disk = Fill { used: 950 << 30, max: 1_000 << 30 };
@@ -70,7 +70,7 @@ fn a_well_cluster_and_a_well_stand_alone_broker_have_no_problem() {
 }
 
 #[test]
-fn causes_come_before_their_effects_and_what_does_no_harm_yet_comes_last() {
+fn problems_are_sorted_with_causes_before_effects_and_harmless_ones_last() {
     let mut reports = cluster(3);
     let silent = [silence(&mut reports, true), silence(&mut reports, true)];
     let Report { status, hears_leader, is_losing, .. } = &mut reports[0];
@@ -135,7 +135,7 @@ fn a_stopped_database_is_one_problem_and_only_the_clusters_own_faults_degrade_it
 }
 
 #[test]
-fn a_silent_broker_is_one_problem_and_an_older_one_is_not_called_down() {
+fn an_unresponsive_broker_is_one_problem_and_an_older_one_is_not_reported_down() {
     for (is_down, title) in
         [(true, "is not responding"), (false, "is running but reports no status")]
     {
@@ -152,7 +152,7 @@ fn a_silent_broker_is_one_problem_and_an_older_one_is_not_called_down() {
 }
 
 #[test]
-fn a_stand_alone_broker_hears_nothing_of_quorums_and_early_of_its_certificate() {
+fn a_standalone_broker_reports_no_quorum_problems_and_warns_early_about_its_certificate() {
     let ending = |size, not_after| {
         let mut reports = cluster(size);
         let served = ServedCertificate { fingerprint: String::new(), not_after };

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn only_filters_that_a_rule_gives_by_name_are_the_users_own() {
+    fn only_filters_that_an_acl_grants_by_username_belong_to_the_user() {
         for (name, rules, expected) in [
             ("ann", "h/%u/# news/# # $share/+/jobs/%u", ["h/ann/# jobs/ann", ""]),
             ("ann", "$share/%u/news h/x%u", ["", ""]),

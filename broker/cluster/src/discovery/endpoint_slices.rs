@@ -116,7 +116,7 @@ mod tests {
         {"metadata":{"name":"c"},"endpoints":null}]}"#;
 
     #[test]
-    fn endpoints_are_found_ready_or_not_and_a_watch_changes_them() {
+    fn ready_and_unready_endpoints_are_discovered_and_updated_by_a_watch() {
         let mut slices = Slices::of_list(LIST).unwrap();
         assert_eq!(slices.targets(7), ["10.0.0.1:7", "10.0.0.2:7"].map(str::to_owned).into());
         let event = |kind: &str, name: &str, address: &str| {

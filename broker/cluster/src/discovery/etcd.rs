@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_registered_follows_the_events() {
+    fn registered_peers_are_updated_by_watch_events() {
         let kv = |key: &str, value: &str| json!({ "key": encode(key), "value": encode(value) });
         let mut registered = Registered::default();
         registered.put(&kv("/d/a", "a:1"));
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_goes_on_from_a_new_list_only_where_its_beginning_is_gone() {
+    fn a_watch_relists_only_if_its_start_revision_is_compacted() {
         assert_eq!(ended(&json!({ "result": { "created": true } })), None);
         let compacted = json!({ "result": { "canceled": true, "compact_revision": "7" } });
         assert_eq!(ended(&compacted), Some(Ok(())));
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn the_range_is_that_of_the_prefix() {
+    fn the_key_range_covers_exactly_the_prefix() {
         let prefix = "/dunlin/fleet/brokers/";
         let end = end_of(prefix);
         for (key, is_within) in [("a", true), ("zz", true), ("\u{7f}", true)] {

@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_answer_that_stops_half_way_is_not_waited_for_without_end() {
+    async fn a_response_that_stalls_midway_times_out() {
         let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
         let (host, port) = ("127.0.0.1".to_owned(), listener.local_addr().unwrap().port());
         let half = tokio::spawn(async move {
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ipv6_address_stands_in_brackets_in_the_host_header() {
+    fn an_ipv6_address_is_bracketed_in_the_host_header() {
         assert_eq!(address_of("fd00::1", 443), "[fd00::1]:443");
         assert_eq!(address_of("10.0.0.1", 443), "10.0.0.1:443");
     }

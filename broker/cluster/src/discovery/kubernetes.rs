@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_the_api_server_refuses_the_broker_says_what_to_change() {
+    fn every_api_server_rejection_is_reported_with_a_remedy() {
         for (cause, said) in [
             (Cause::Untrusted, "to its CA, and use a host in server"),
             (Cause::Distrusts, "that accepts tokens"),

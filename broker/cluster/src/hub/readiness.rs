@@ -248,7 +248,7 @@ mod tests {
     const LOST: ReadinessInputs = ReadinessInputs { hears_leader: false, ..BEHIND };
 
     #[test]
-    fn a_policy_on_its_way_to_the_workers_delays_the_opening_and_closes_nothing() {
+    fn a_policy_not_yet_enforced_by_workers_delays_readiness_but_closes_no_connection() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
         let on_its_way = ReadinessInputs { is_policy_enforced: false, ..SERVING };
         assert_ne!(readiness.evaluate(Millis(0), on_its_way).gate, GateState::Open);
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_hears_a_leader_is_fenced_for_being_behind_only_when_that_lasts() {
+    fn a_node_that_hears_a_leader_is_fenced_only_for_persistent_lag() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
         assert_eq!(readiness.evaluate(Millis(1_000), SERVING).gate, GateState::Open);
         for second in 2..31 {
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_let_in_before_there_is_a_way_to_the_leader() {
+    fn no_client_is_accepted_before_the_leader_is_reachable() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
         let apart = ReadinessInputs { has_arbiter: false, ..SERVING };
         assert!(reason(&readiness.evaluate(Millis(0), apart)).contains("no link to the leader"));
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_told_to_serve_stays_open_in_a_partition() {
+    fn a_node_configured_to_serve_stays_open_in_a_partition() {
         let mut readiness = Readiness::new(PartitionPolicy::Serve);
         readiness.evaluate(Millis(0), SERVING);
         readiness.evaluate(Millis(1), LOST);
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_was_removed_serves_nobody() {
+    fn a_removed_node_serves_no_clients() {
         let mut readiness = Readiness::new(PartitionPolicy::Serve);
         readiness.evaluate(Millis(0), SERVING);
         let removed = ReadinessInputs { role: RaftRole::None, ..LOST };
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_never_served_has_nobody_to_fence() {
+    fn a_node_that_never_served_is_not_fenced() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
         let empty =
             ReadinessInputs { phase: RaftPhase::Uninitialised, role: RaftRole::None, ..LOST };
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn drain_and_a_policy_that_is_not_enforced_close_the_gate_only() {
+    fn a_drain_or_an_unenforced_policy_rejects_new_clients_without_fencing() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
         let draining =
             readiness.evaluate(Millis(0), ReadinessInputs { is_draining: true, ..SERVING });
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn the_others_interest_is_waited_for_once_and_not_for_ever() {
+    fn peer_interest_is_awaited_only_once_and_with_a_timeout() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
         let deaf = ReadinessInputs { is_interest_known: false, ..SERVING };
         assert!(reason(&readiness.evaluate(Millis(0), deaf)).contains("subscribe"));
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_lacks_the_interest_of_a_live_peer_is_not_ready_however_long_that_takes() {
+    fn a_node_stays_unready_while_it_lacks_the_interest_of_a_live_peer() {
         let deaf = ReadinessInputs { is_interest_known: false, ..SERVING };
         for facts in [
             ReadinessInputs { is_interest_coming: true, ..deaf },
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_was_frozen_is_fenced_until_it_enforces_what_it_has_missed() {
+    fn a_frozen_node_is_fenced_until_it_enforces_the_policy_changes_it_missed() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
         readiness.evaluate(Millis(1_000), SERVING);
         assert_eq!(readiness.lease_end(), Millis(6_000));

@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn places_are_given_back_and_each_limit_refuses_what_is_above_it() {
+    fn permits_are_released_and_each_limit_rejects_excess_connections() {
         let limits = AdmissionLimits { connections: 3, per_address: 2, ..AdmissionLimits::NONE };
         let admission = Admission::new(limits);
         let enter = |last| admission.enter(address(last), false).unwrap();
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ipv4_address_is_the_same_on_a_socket_for_both_and_a_proxy_names_it_later() {
+    fn an_ipv4_address_counts_the_same_on_a_dual_stack_socket_and_behind_a_proxy() {
         let limits = AdmissionLimits { per_address: 1, ..AdmissionLimits::NONE };
         let admission = Admission::new(limits);
         let _first = admission.enter(address(1), false).unwrap();
@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_comes_in_while_memory_is_scarce_and_a_flood_is_not_told() {
+    fn memory_pressure_rejects_all_connections_and_only_a_bounded_number_get_a_reason() {
         let admission = Admission::new(AdmissionLimits::NONE);
         admission.set_pressure(Pressure::Slow);
         assert_eq!(admission.enter(None, false).unwrap().refusal(), None);
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn who_finds_a_listener_full_is_told_and_is_none_of_all_connections() {
+    fn a_connection_to_a_full_listener_gets_quota_exceeded_and_is_not_counted_as_open() {
         let admission = Admission::new(AdmissionLimits { per_address: 1, ..AdmissionLimits::NONE });
         let told: Vec<_> =
             std::iter::from_fn(|| admission.enter(address(1), true)).take(1000).collect();
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn only_clients_that_wait_for_the_broker_keep_others_outside() {
+    fn only_handshakes_waiting_for_the_broker_count_towards_the_busy_limit() {
         let admission = Admission::new(AdmissionLimits::NONE);
         let enter = || admission.enter(None, false).unwrap();
         let mut places: Vec<_> = (1..COMING_IN_MAX).map(|_| enter()).collect();
@@ -453,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_has_as_many_clients_as_the_quota_says_and_a_take_over_is_no_more() {
+    fn a_users_connections_are_limited_by_its_quota_and_a_takeover_does_not_count() {
         let admission = Admission::new(AdmissionLimits { per_user: 5, ..AdmissionLimits::NONE });
         let enter = || admission.enter(None, false).unwrap();
         let user: Arc<str> = "pump".into();

@@ -314,7 +314,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_that_no_log_reaches_is_refused_before_anything_is_read() {
+    fn an_out_of_range_log_index_is_rejected_before_anything_is_read() {
         let check = |index, term| CheckedState::check(index, term, Vec::new().into()).unwrap_err();
         for (index, term) in [(LOG_NUMBER_MAX + 1, 1), (1, LOG_NUMBER_MAX + 1), (u64::MAX, 0)] {
             let error = check(index, term);

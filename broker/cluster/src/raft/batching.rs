@@ -93,13 +93,13 @@ mod tests {
     }
 
     #[test]
-    fn the_delay_grows_with_the_commands_of_a_round_and_few_cause_none() {
+    fn the_batch_delay_grows_with_the_commands_per_round_and_is_zero_for_few() {
         let millis = |commands| after(commands, Completed::default()).with(0).as_millis();
         assert_eq!([0, 1, 2, 3, 5, 7, 800].map(millis), [0, 0, 0, 1, 3, 5, 5]);
     }
 
     #[test]
-    fn a_fleet_fills_the_whole_period_which_includes_the_commit() {
+    fn heavy_load_uses_the_full_batch_period_including_the_commit_time() {
         for (millis, left) in [(2, 3), (20, 0)] {
             let duration = Duration::from_millis(millis);
             let round = Completed { has_fleet: true, duration, ..Completed::default() };
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_that_connect_together_share_rounds_and_a_single_one_waits_for_nobody() {
+    fn concurrent_connects_are_batched_and_a_single_connect_is_not_delayed() {
         let micros = [0, 1, 2, 5, 9, 900].map(|count| {
             let attached = OperationOutcome::Attached { attachment: 1, session_present: true };
             let outcomes = [vec![attached; count], vec![OperationOutcome::Done]].concat();

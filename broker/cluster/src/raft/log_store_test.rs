@@ -97,7 +97,7 @@ async fn append_large(log: &mut LogStore, ids: impl Iterator<Item = u64>) {
 }
 
 #[tokio::test]
-async fn a_log_larger_than_its_memory_is_read_back_whole_and_by_the_piece() {
+async fn a_log_larger_than_its_cache_is_read_back_in_full_and_in_ranges() {
     let directory = tempfile::tempdir().unwrap();
     let mut log = open(directory.path());
     append_large(&mut log, 1..=60).await;

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_fails_is_counted_by_its_reason_and_not_among_the_times() {
+    fn failed_proposals_are_counted_by_reason_and_excluded_from_latencies() {
         let stats = ProposalStats::default();
         let time = Duration::from_millis(3);
         stats.note(&Ok(()), time);

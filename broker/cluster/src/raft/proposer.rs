@@ -465,7 +465,7 @@ mod tests {
     use crate::runtime_traits::Process;
 
     #[test]
-    fn what_an_earlier_try_may_have_left_is_told_though_the_last_one_was_turned_down() {
+    fn a_proposal_times_out_if_an_earlier_attempt_is_uncertain_and_the_last_is_rejected() {
         for is_unclear in [false, true] {
             let (answer, mut receiver) = oneshot::channel();
             let deadline = InstantOf::<Process>::now();

@@ -341,7 +341,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_holds_as_many_numbers_as_are_asked_for_or_none() {
+    fn a_body_decodes_only_if_it_has_exactly_the_expected_count_of_numbers() {
         let body = [7u64.to_le_bytes(), 9u64.to_le_bytes()].concat();
         assert_eq!(numbers(&body), Some([7, 9]));
         assert_eq!(numbers(&body[..8]), Some([7]));

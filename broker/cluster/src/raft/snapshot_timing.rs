@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn delivered_messages_give_their_room_back_without_a_long_log() {
+    fn space_of_delivered_messages_is_reclaimed_without_a_long_log() {
         let full = SnapshotInputs {
             segment_bytes: 1 << 30,
             queued_bytes_peak: 1 << 30,

@@ -74,7 +74,7 @@ mod tests {
     use crate::raft::encoding::{Layout, LogIdForm};
 
     #[test]
-    fn the_greater_the_doubt_the_more_a_node_must_know_before_it_votes() {
+    fn a_more_severe_abstain_reason_requires_more_peer_information_before_voting() {
         let id = |index| LogId::from_form(LogIdForm::new(2, index)).ok();
         // Before any response, after waiting in vain, and after all responses.
         for (doubt, votes, follows) in [

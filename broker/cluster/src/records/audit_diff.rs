@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_names_the_rules_that_came_and_went() {
+    fn a_diff_lists_added_and_removed_rules() {
         let to = |topics: &[&str]| detail(Some(&role(&["a", "b"])), Some(&role(topics)));
         let expected = "+allow publishClientSend c; -allow publishClientSend a";
         assert_eq!(to(&["b", "c"]).unwrap(), expected);
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn another_kind_shows_no_value_that_could_be_a_secret() {
+    fn a_diff_of_other_record_kinds_shows_no_potentially_secret_value() {
         let token = |hash: &str| {
             let body = format!(r#"{{"role":"viewer","hash":"{hash}"}}"#);
             Record::Other(Opaque { kind: "token".into(), name: "ci".into(), body })

@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_start_counter_that_no_process_had_proves_a_rollback() {
+    fn only_a_start_counter_that_no_process_used_proves_a_rollback() {
         let temporary = tempfile::tempdir().unwrap();
         let open = || DataDirectory::open(temporary.path()).unwrap();
         let starts = [(); 3].map(|()| open().count_start().unwrap());

@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_is_low_when_the_next_snapshot_would_not_fit_and_not_for_good() {
+    fn a_disk_is_low_only_while_the_next_snapshot_would_not_fit() {
         let directory = tempfile::tempdir().unwrap();
         let path = DiskPath::from(directory.path());
         let free = path.free_bytes().unwrap();

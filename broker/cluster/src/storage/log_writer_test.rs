@@ -88,7 +88,7 @@ fn a_record_counts_as_durable_when_the_disk_has_synced_it_and_not_before() {
 }
 
 #[test]
-fn a_disk_that_fails_once_makes_nothing_durable_any_more() {
+fn nothing_becomes_durable_after_a_single_disk_failure() {
     let (writer, was_asked, answers) = writer();
     let first = append(&writer, 1);
     was_asked.recv_timeout(DEADLINE).unwrap();
@@ -161,7 +161,7 @@ impl FullDisk {
 }
 
 #[test]
-fn a_full_disk_confirms_nothing_and_what_waits_is_written_when_there_is_room() {
+fn a_full_disk_confirms_nothing_and_pending_records_are_written_once_space_is_free() {
     let disk = FullDisk::default();
     let writer = disk.writer();
     append(&writer, 1).recv_timeout(DEADLINE).unwrap().unwrap();
@@ -197,7 +197,7 @@ fn a_full_disk_confirms_nothing_and_what_waits_is_written_when_there_is_room() {
 }
 
 #[test]
-fn a_sync_that_fails_is_not_tried_again_even_for_want_of_room() {
+fn a_failed_sync_is_not_retried_even_if_the_disk_was_full() {
     let disk = FullDisk::default();
     let writer = disk.writer();
     lock(&disk.state).is_failing = true;
@@ -222,7 +222,7 @@ fn a_log_on_a_full_disk_can_be_closed() {
 }
 
 #[test]
-fn a_wait_for_room_is_no_time_of_the_disk_and_the_room_is_looked_at_meanwhile() {
+fn waiting_for_disk_space_is_excluded_from_sync_latency_and_free_space_is_still_polled() {
     let (disk, directory) = (FullDisk::default(), tempfile::tempdir().unwrap());
     disk.set_full(true);
     let writer = start(disk.clone(), directory.path());

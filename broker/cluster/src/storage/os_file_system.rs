@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_file_without_a_name_is_shrunk() {
+    fn only_an_unlinked_file_is_truncated() {
         let directory = tempfile::tempdir().unwrap();
         let (path, link) = (directory.path().join("snapshot"), directory.path().join("link"));
         let file = fs::File::create(&path).unwrap();

@@ -20,7 +20,7 @@ fn names(directory: &Path) -> Vec<String> {
 }
 
 #[test]
-fn a_snapshot_is_read_as_it_was_written_and_damage_is_noticed() {
+fn a_snapshot_round_trips_and_corruption_is_detected() {
     let directory = tempfile::tempdir().unwrap();
     let store = SnapshotStore::new(&directory.path().into());
     assert!(read(&store).is_none());
@@ -68,7 +68,7 @@ fn a_snapshot_takes_the_place_of_the_one_before_when_it_is_told_to_and_that_one_
 }
 
 #[test]
-fn what_is_not_finished_or_not_wanted_leaves_nothing_behind() {
+fn an_unfinished_or_discarded_snapshot_leaves_no_files() {
     let directory = tempfile::tempdir().unwrap();
     let store = SnapshotStore::new(&directory.path().into());
     drop(write(&store, b"meta", b"content"));

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn an_item_without_names_is_known_by_its_topic_and_by_a_session_of_its_owner() {
+    fn an_unnamed_item_is_identified_by_its_topic_and_a_session_of_its_owner() {
         let named = |session: Option<Holding<'_>>| {
             let mut all = LargestUsers::new(false, None);
             all.add(Holding::on_topic(Owner::of("pump", Some("fleet")), "log/1", Load::one(5)));

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_fills_a_store_leaves_room_for_the_others_of_its_user() {
+    fn a_client_that_fills_a_store_leaves_capacity_for_other_clients_of_its_user() {
         let (mut owners, mut used) = Default::default();
         let of = |client_id| std::iter::repeat(Owner::of(client_id, Some("fleet")));
         assert_eq!(flood(&mut owners, &mut used, of("pump")), 1_024);
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_that_fills_a_store_with_random_client_ids_leaves_room_for_other_users() {
+    fn a_user_that_fills_a_store_with_random_client_ids_leaves_capacity_for_other_users() {
         let (mut owners, mut used) = Default::default();
         let random = (0..).map(|number| Owner::of(&format!("tab-{number}"), Some("dashboard")));
         assert!(flood(&mut owners, &mut used, random) >= 1_024);

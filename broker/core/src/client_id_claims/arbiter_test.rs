@@ -97,7 +97,7 @@ fn a_grant_waits_until_the_one_before_is_settled() {
 }
 
 #[test]
-fn a_grant_that_is_released_makes_way_for_the_next() {
+fn releasing_a_grant_unblocks_the_next_one() {
     let mut arbiter = arbiter(&[]);
     arbiter.handle(Millis(0), A, request(100, "x"));
     arbiter.handle(Millis(0), B, request(100, "x"));
@@ -108,7 +108,7 @@ fn a_grant_that_is_released_makes_way_for_the_next() {
 }
 
 #[test]
-fn who_did_not_let_go_is_told_to_when_the_newer_claim_is_live() {
+fn a_holder_that_did_not_release_is_revoked_when_the_newer_claim_is_live() {
     let old = Claim { term: 4, seq: 9 };
     let mut arbiter = arbiter(&[("x", old, true)]);
     arbiter.handle(Millis(0), B, request(100, "x"));
@@ -157,7 +157,7 @@ fn a_node_that_dies_during_recovery_is_not_waited_for() {
 }
 
 #[test]
-fn a_node_must_report_after_each_break_before_it_may_ask() {
+fn a_node_must_report_after_each_disconnect_before_it_may_request_claims() {
     let mut arbiter = arbiter(&[]);
     arbiter.node_down(Millis(0), A);
     arbiter.node_up(A);
@@ -173,7 +173,7 @@ fn a_node_must_report_after_each_break_before_it_may_ask() {
 }
 
 #[test]
-fn what_a_report_does_not_name_is_gone_unless_granted_since() {
+fn claims_missing_from_a_report_are_dropped_unless_granted_since() {
     let mut arbiter = arbiter(&[("old", Claim { term: 4, seq: 1 }, true)]);
     arbiter.handle(Millis(0), A, request(99, "before"));
     arbiter.handle(Millis(0), A, request(100, "after"));
@@ -183,14 +183,14 @@ fn what_a_report_does_not_name_is_gone_unless_granted_since() {
 }
 
 #[test]
-fn a_node_that_left_for_good_holds_nothing() {
+fn a_permanently_removed_node_holds_no_claims() {
     let mut arbiter = arbiter(&[("x", Claim { term: 4, seq: 1 }, true)]);
     arbiter.node_removed(Millis(0), A);
     assert!(arbiter.is_empty());
 }
 
 #[test]
-fn words_to_another_term_are_not_heard() {
+fn messages_for_another_term_are_ignored() {
     let mut arbiter = arbiter(&[]);
     let stale =
         ToArbiter::Request { term: TERM - 1, request: RequestId(7), client_id: client("x") };
@@ -200,7 +200,7 @@ fn words_to_another_term_are_not_heard() {
 }
 
 #[test]
-fn a_node_that_leads_again_in_its_term_grants_above_all_that_it_has_granted_before() {
+fn a_node_that_leads_again_in_the_same_term_grants_higher_claims_than_before() {
     let granted = |arbiter: &mut Arbiter| {
         arbiter.handle(Millis(0), A, report(&[]));
         arbiter.handle(Millis(0), A, request(100, "x"));

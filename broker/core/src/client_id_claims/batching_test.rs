@@ -103,7 +103,7 @@ fn a_part_of_a_report_waits_until_the_last_one_is_entered() {
 }
 
 #[test]
-fn long_identifiers_make_short_parts() {
+fn long_client_ids_reduce_the_entries_per_report_part() {
     let mut pair = Pair::holding(0);
     (0..10).for_each(|number| pair.claim(&ClientId::new(&format!("{number:060000}"))));
     pair.carry();
@@ -112,7 +112,7 @@ fn long_identifiers_make_short_parts() {
 }
 
 #[test]
-fn a_client_that_comes_during_a_report_is_granted_and_the_reporter_lets_go() {
+fn a_client_that_connects_during_a_report_is_granted_and_the_reporter_releases_it() {
     let mut pair = Pair::holding(FLEET);
     pair.elect(2);
     assert_eq!(pair.previous(FLEET - 1), [HERE]);
@@ -121,7 +121,7 @@ fn a_client_that_comes_during_a_report_is_granted_and_the_reporter_lets_go() {
 }
 
 #[test]
-fn a_second_report_keeps_what_is_held_and_what_is_granted_meanwhile() {
+fn a_second_report_keeps_held_claims_and_claims_granted_meanwhile() {
     let mut pair = Pair::holding(FLEET);
     pair.node.link_down(LEADER);
     pair.node.release(&id(3_000), Claim { term: 1, seq: 3_001 });
@@ -154,7 +154,7 @@ fn a_former_leader_frees_its_table_in_slices() {
 }
 
 #[test]
-fn waiting_clients_are_asked_for_again_in_slices_and_take_no_grant_of_the_old_leader() {
+fn pending_claims_are_requested_again_in_slices_and_ignore_grants_of_the_old_leader() {
     let mut pair = Pair::holding(0);
     (0..FLEET).for_each(|number| pair.claim(&id(number)));
     pair.node.take_actions();
@@ -181,7 +181,7 @@ fn requests_that_waited_for_the_recovery_are_granted_in_slices() {
 }
 
 #[test]
-fn clients_without_an_answer_are_refused_in_slices() {
+fn claims_without_a_response_are_rejected_in_slices() {
     let mut pair = Pair::holding(0);
     (0..FLEET).for_each(|number| pair.claim(&id(number)));
     pair.node.handle_timeout(Millis(GRANT_MILLIS_MAX));
@@ -190,7 +190,7 @@ fn clients_without_an_answer_are_refused_in_slices() {
 }
 
 #[test]
-fn a_leader_that_denies_during_the_report_is_asked_again_behind_it() {
+fn a_claim_denied_during_a_report_is_requested_again_after_the_report() {
     let mut pair = Pair::holding(FLEET);
     pair.elect(2);
     pair.claim(&id(FLEET));

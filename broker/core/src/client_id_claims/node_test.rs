@@ -100,7 +100,7 @@ fn a_first_connection_is_live_with_the_grant() {
 }
 
 #[test]
-fn a_connection_that_has_gone_takes_nothing_from_a_live_one() {
+fn a_closed_connection_does_not_take_over_a_live_one() {
     let mut claims = holding();
     claims.claim(Millis(0), place(2), &x(), false);
     claims.take_actions();
@@ -132,7 +132,7 @@ fn a_connection_is_live_only_when_all_before_it_have_let_go() {
 }
 
 #[test]
-fn a_node_that_does_not_answer_costs_a_second_and_is_not_called_cleared() {
+fn an_unresponsive_node_delays_a_takeover_by_a_second_and_is_not_reported_as_cleared() {
     let mut claims = claims();
     claims.claim(Millis(0), place(1), &x(), false);
     grant(&mut claims, 10, 2, &[OTHER]);
@@ -155,7 +155,7 @@ fn a_broken_link_ends_the_waiting_for_its_node() {
 }
 
 #[test]
-fn what_is_held_is_handed_over_to_a_newer_claim_only() {
+fn a_session_is_handed_over_only_to_a_newer_claim() {
     let mut claims = holding();
     claims.handle_peer(OTHER, take(1));
     assert_eq!(claims.take_actions(), [to_peer(OTHER, taken(1, None))]);
@@ -178,7 +178,7 @@ fn a_grant_that_another_nodes_newer_claim_has_overtaken_is_refused() {
 }
 
 #[test]
-fn a_grant_above_the_claim_that_came_by_is_accepted() {
+fn a_grant_newer_than_a_concurrent_takeover_request_is_accepted() {
     let mut claims = claims();
     claims.claim(Millis(0), place(1), &x(), false);
     claims.handle_peer(OTHER, take(3));
@@ -187,7 +187,7 @@ fn a_grant_above_the_claim_that_came_by_is_accepted() {
 }
 
 #[test]
-fn a_second_connection_takes_the_place_of_one_that_waits() {
+fn a_second_connection_supersedes_a_pending_one() {
     let mut claims = claims();
     claims.claim(Millis(0), place(1), &x(), false);
     claims.take_actions();
@@ -209,7 +209,7 @@ fn a_clean_start_gets_no_session() {
 }
 
 #[test]
-fn after_an_election_everything_is_reported_and_asked_for_again() {
+fn after_an_election_all_claims_are_reported_and_pending_ones_requested_again() {
     let mut claims = holding();
     let y = ClientId::new("y");
     claims.claim(Millis(0), place(2), &y, false);
@@ -281,7 +281,7 @@ fn without_a_leader_claims_wait_for_an_election_and_then_are_refused() {
 }
 
 #[test]
-fn a_revocation_closes_what_is_older_and_says_so() {
+fn a_revocation_closes_older_connections_and_is_confirmed() {
     let mut claims = holding();
     let revoke = |seq| FromArbiter::Revoke { client_id: x(), claim: claim(seq) };
     claims.handle_arbiter(Millis(0), LEADER, revoke(1));
@@ -318,7 +318,7 @@ fn cut_off(mut claims: Claims) -> (Claims, Millis) {
 }
 
 #[test]
-fn a_node_that_is_alone_grants_by_itself_and_closes_its_own_older_connection() {
+fn an_isolated_node_grants_locally_and_closes_its_own_older_connection() {
     let (mut claims, now) = cut_off(holding());
     claims.claim(now, place(2), &x(), true);
     let actions = claims.take_actions();
@@ -341,7 +341,7 @@ fn a_node_that_is_alone_grants_by_itself_and_closes_its_own_older_connection() {
 }
 
 #[test]
-fn what_a_node_granted_alone_gives_way_to_what_the_cluster_granted_meanwhile() {
+fn grants_of_an_isolated_node_yield_to_grants_the_cluster_made_meanwhile() {
     let (mut claims, now) = cut_off(claims());
     claims.claim(now, place(1), &x(), true);
     claims.take_actions();

@@ -67,7 +67,7 @@ fn a_batch_of_a_newer_version_or_with_an_unknown_command_is_not_applied() {
 }
 
 #[test]
-fn a_cut_batch_is_an_error_at_every_length() {
+fn a_truncated_batch_is_an_error_at_every_length() {
     let state = ClusterState::default();
     let whole = batch(&[Command::ApplyPolicy(change(&state))]).as_bytes().clone();
     // The header alone is an empty batch.
@@ -79,7 +79,7 @@ fn a_cut_batch_is_an_error_at_every_length() {
 
 /// Existing Raft logs must stay readable: never change these bytes.
 #[test]
-fn a_batch_keeps_its_form() {
+fn the_batch_encoding_is_stable() {
     use crate::codec::packet::{Publish, PublishProperties};
     use crate::retained::{RetainedChange, RetainedMessage};
     use crate::types::{Millis, QoS};
@@ -128,7 +128,7 @@ fn a_batch_keeps_its_form() {
 }
 
 #[test]
-fn the_offset_of_the_date_goes_along_with_a_snapshot() {
+fn the_date_offset_survives_a_snapshot() {
     let (mut state, at) = (newest(), crate::types::Millis(5_000));
     let mark = crate::time::TimeMark {
         at,
@@ -146,7 +146,7 @@ fn the_offset_of_the_date_goes_along_with_a_snapshot() {
 }
 
 #[test]
-fn the_first_secret_stays_and_goes_along_with_a_snapshot() {
+fn the_first_secret_is_kept_and_survives_a_snapshot() {
     let secret = |byte| ClusterSecret([byte; CLUSTER_SECRET_BYTES]);
     let mut state = ClusterState::default();
     let without = written(&state);
@@ -167,7 +167,7 @@ fn the_first_secret_stays_and_goes_along_with_a_snapshot() {
 }
 
 #[test]
-fn a_snapshot_of_the_first_feature_level_is_as_it_was_before_there_were_levels() {
+fn a_snapshot_at_the_first_feature_level_keeps_the_legacy_encoding() {
     let written = written(&ClusterState::default());
     assert_eq!(written[..2], [3, 0], "the version that has no level, and no secret");
     let mut state = ClusterState::default();
@@ -176,7 +176,7 @@ fn a_snapshot_of_the_first_feature_level_is_as_it_was_before_there_were_levels()
 }
 
 #[test]
-fn a_feature_level_rises_never_falls_and_goes_along_with_a_snapshot() {
+fn a_feature_level_never_decreases_and_survives_a_snapshot() {
     let mut state = ClusterState::default();
     let raise = |level| batch(&[Command::RaiseFeatureLevel { level }]);
     let applied = state.apply(1, &raise(FEATURE_LEVEL_MAX)).unwrap();
@@ -251,7 +251,7 @@ fn a_snapshot_keeps_unknown_kinds_owners_and_the_trail_and_a_repeated_edit_count
 }
 
 #[test]
-fn a_stale_or_foreign_change_leaves_neither_a_record_nor_a_note() {
+fn a_stale_or_foreign_change_leaves_no_record_and_no_audit_entry() {
     let (mut state, role) = (newest(), Record::Role(Role::new("r")));
     run(&mut state, 2, put(1, 1, Owner::Dynsec, role.clone()));
     let before = written(&state);
@@ -265,7 +265,7 @@ fn a_stale_or_foreign_change_leaves_neither_a_record_nor_a_note() {
 }
 
 #[test]
-fn nodes_agree_after_the_raise_whether_they_began_from_the_log_or_from_an_old_snapshot() {
+fn nodes_agree_after_a_level_upgrade_whether_started_from_the_log_or_an_old_snapshot() {
     let mut replayed = ClusterState::default();
     let change = change(&replayed);
     run(&mut replayed, 5, Command::ApplyPolicy(change));
@@ -280,7 +280,7 @@ fn nodes_agree_after_the_raise_whether_they_began_from_the_log_or_from_an_old_sn
 
 /// Logs hold these bytes, so they must stay readable.
 #[test]
-fn a_command_on_records_keeps_its_form() {
+fn the_encoding_of_record_commands_is_stable() {
     let json = r#"{"id":7,"timeMillis":9,"edit":[1,{"owner":"console",
         "upserts":[{"other":{"kind":"sink","name":"a","body":"[1.0]"}}],"removals":[],
         "origins":{"sink/a":"here"}}],"trail":{"notes":[{"event":"action",

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_are_remembered_in_order_for_as_long_as_somebody_watches() {
+    fn changes_are_journaled_in_order_while_there_is_a_watcher() {
         let mut journal = Journal::default();
         let note = |journal: &mut Journal, topic: &str| journal.note(&topic.into(), None);
         note(&mut journal, "before");

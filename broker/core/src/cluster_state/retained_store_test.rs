@@ -47,7 +47,7 @@ fn found(state: &ClusterState, filter: &str, after: Option<&str>) -> Vec<String>
 }
 
 #[test]
-fn a_deleted_message_is_gone_and_new_subscribers_hear_only_of_a_cleared_one() {
+fn a_deleted_message_is_removed_and_only_a_cleared_one_is_reported_to_new_subscribers() {
     let (mut state, limits) = (ClusterState::default(), RetainedLimits::default());
     apply(&mut state, limits, &[retain("cleared", b"x"), retain("deleted", b"x")]);
     let store = Arc::clone(state.retained());
@@ -74,7 +74,7 @@ fn matching_messages_come_in_the_order_of_their_topics() {
 }
 
 #[test]
-fn thousands_of_topics_are_found_one_by_one_and_as_a_whole() {
+fn thousands_of_topics_are_found_individually_and_by_wildcard() {
     let mut state = ClusterState::default();
     // In an order that makes chunks split in the middle and at both ends.
     let numbers: Vec<u32> = (0..3000).map(|n| n * 1871 % 3000).collect();
@@ -143,7 +143,7 @@ fn expired_messages_are_not_found_and_are_dropped_by_command() {
 }
 
 #[test]
-fn messages_expire_in_their_order_so_many_at_a_time() {
+fn messages_expire_in_order_in_bounded_batches() {
     let mut state = ClusterState::default();
     let expiring = |topic: &str, at| {
         let message = Some(message(topic, b"x", Millis(at)));
@@ -169,7 +169,7 @@ fn messages_expire_in_their_order_so_many_at_a_time() {
 }
 
 #[test]
-fn a_snapshot_holds_what_was_there_when_it_was_taken() {
+fn a_snapshot_holds_the_state_at_the_time_it_was_taken() {
     let mut state = ClusterState::default();
     let commands: Vec<_> = (0..1000).map(|n| retain(&format!("t/{n}"), b"before")).collect();
     apply(&mut state, RetainedLimits::default(), &commands);

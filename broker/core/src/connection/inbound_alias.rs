@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_alias_stands_for_the_topic_set_last() {
+    fn an_alias_resolves_to_the_most_recently_set_topic() {
         let mut aliases = TopicAliases::default();
         assert_eq!(aliases.set(2, "a", 2), Ok(()));
         assert_eq!(aliases.set(2, "b", 2), Ok(()));

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fast_member_far_away_reaches_the_full_window_in_four_round_trips() {
+    fn a_fast_high_latency_member_reaches_the_full_window_in_four_round_trips() {
         assert_eq!(windows(100, |_, window| window)[3..], [1_024; 97]);
     }
 

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_used_keeps_its_alias_and_what_is_not_loses_it() {
+    fn a_used_topic_keeps_its_alias_and_an_unused_one_loses_it() {
         assert!(OutboundAliases::new(0).is_none());
         let mut aliases = OutboundAliases::new(2).unwrap();
         assert_eq!(send(&mut aliases, "often"), Some((1, false)));
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_gains_nothing_or_costs_much_has_no_alias() {
+    fn a_topic_gets_no_alias_if_it_saves_nothing_or_costs_too_much() {
         let mut aliases = OutboundAliases::new(9).unwrap();
         assert_eq!(send(&mut aliases, "abc"), None);
         assert_eq!(send(&mut aliases, &"x".repeat(TOPIC_BYTES_MAX + 1)), None);

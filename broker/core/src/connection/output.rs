@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_written_buffer_passes_to_the_next_connection() {
+    fn a_flushed_buffer_is_reused_by_the_next_connection() {
         let mut pool = BufferPool::default();
         let (mut first, mut second) = (Output::default(), Output::default());
         first.tail(&mut pool).extend_from_slice(b"abcdef");

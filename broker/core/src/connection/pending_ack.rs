@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_ack_waits_for_those_before_it() {
+    fn an_ack_waits_for_earlier_acks() {
         let id = |value| PacketId::new(value).unwrap();
         let ack = |value, proposal| PendingAck {
             kind: AckKind::PubAck,

@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_of_quota_may_be_used_at_once_and_no_more_on_average() {
+    fn the_rate_limit_allows_a_one_second_burst_and_holds_the_average_rate() {
         let quotas = Quotas { publishes_per_second: Some(10), ..Quotas::default() };
         let mut limit = RateLimit::new(&quotas).unwrap();
         let (start, mut now) = (Millis(1000), Millis(1000));
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_count_and_no_quota_is_no_limit() {
+    fn bytes_are_rate_limited_and_an_unset_quota_is_unlimited() {
         assert_eq!(RateLimit::new(&Quotas::default()), None);
         let quotas = Quotas { bytes_per_second: Some(1000), ..Quotas::default() };
         let mut limit = RateLimit::new(&quotas).unwrap();
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn no_packet_that_is_taken_uses_a_quota_up_for_longer_than_half_a_minute() {
+    fn no_accepted_packet_exhausts_a_quota_for_more_than_30_seconds() {
         for per_second in [1, 100, 1_000_000, u64::MAX] {
             let quotas = Quotas { bytes_per_second: Some(per_second), ..Quotas::default() };
             let mut limit = RateLimit::new(&quotas).unwrap();
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_quotas_the_lesser_holds() {
+    fn the_lower_of_two_quotas_applies() {
         let a = Quotas { publishes_per_second: Some(5), ..Quotas::default() };
         let b =
             Quotas { publishes_per_second: Some(3), bytes_per_second: Some(9), connections: None };

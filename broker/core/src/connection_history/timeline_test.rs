@@ -19,7 +19,7 @@ fn read(timeline: &Timeline) -> Vec<Entry> {
 }
 
 #[test]
-fn the_repeats_of_a_minute_share_an_entry() {
+fn repeated_events_within_a_minute_share_an_entry() {
     let mut timeline = Timeline::default();
     for second in 0..90 {
         timeline.record(entry(second * 1_000, Connected, "pump", 1));
@@ -36,7 +36,7 @@ fn the_repeats_of_a_minute_share_an_entry() {
 }
 
 #[test]
-fn a_host_with_ever_new_names_pushes_out_only_its_own_past() {
+fn a_host_with_ever_changing_client_ids_evicts_only_its_own_history() {
     let mut timeline = Timeline::default();
     timeline.record(entry(1, Disconnected, "quiet", 1));
     for n in 0..40_000 {
@@ -51,7 +51,7 @@ fn a_host_with_ever_new_names_pushes_out_only_its_own_past() {
 }
 
 #[test]
-fn long_names_stay_within_the_bytes_of_the_rings() {
+fn long_names_stay_within_the_ring_buffer_byte_limit() {
     let mut timeline = Timeline::default();
     for n in 0..20_000 {
         timeline.record(entry(n.into(), Refused, &format!("{n:€<400}"), n));
@@ -62,7 +62,7 @@ fn long_names_stay_within_the_bytes_of_the_rings() {
 }
 
 #[test]
-fn of_two_devices_that_take_turns_each_follows_the_other() {
+fn a_takeover_is_linked_to_the_connect_with_the_next_claim() {
     let claimed = |kind, host, seqs: [u64; 2]| Entry {
         claims: seqs.map(|seq| Claim { term: 1, seq }),
         ..entry(1_000, kind, "twin", host)
@@ -80,7 +80,7 @@ fn of_two_devices_that_take_turns_each_follows_the_other() {
 }
 
 #[test]
-fn a_client_flaps_by_its_attempts_on_all_brokers() {
+fn flapping_is_detected_from_a_clients_attempts_on_all_brokers() {
     let part = |entries: &[Entry]| FlapStats::summed(entries.iter().filter_map(FlapStats::of));
     let thrice = Entry { count: 3, ..entry(5, Connected, "pump", 1) };
     let one = part(&[thrice, Entry { count: 4, ..entry(5, Connected, "calm", 3) }]);

@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_number_below_the_bound_comes_up_about_as_often() {
+    fn numbers_below_the_bound_are_roughly_uniform() {
         let (mut random, mut seen) = (Random::new(7), [0; 5]);
         for _ in 0..5000 {
             seen[random.below(5) as usize] += 1;

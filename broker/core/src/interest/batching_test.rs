@@ -99,7 +99,7 @@ impl Pair {
 }
 
 #[test]
-fn only_a_few_parts_are_on_the_link_before_the_peer_answers() {
+fn only_a_few_parts_are_in_flight_before_the_peer_acknowledges() {
     let mut pair = Pair::new();
     (0..COUNT).for_each(|_| pair.a.step(|_| true));
     assert_eq!(pair.sent().len() as u64, PARTS_IN_FLIGHT_MAX);
@@ -112,7 +112,7 @@ fn only_a_few_parts_are_on_the_link_before_the_peer_answers() {
 }
 
 #[test]
-fn a_snapshot_goes_on_when_the_link_for_the_answers_comes_up_late() {
+fn a_snapshot_continues_when_the_acknowledgement_link_comes_up_late() {
     let mut pair = Pair::new();
     pair.b.link_down(A);
     pair.settle();
@@ -123,7 +123,7 @@ fn a_snapshot_goes_on_when_the_link_for_the_answers_comes_up_late() {
 }
 
 #[test]
-fn no_message_is_lost_while_a_set_travels_not_even_for_a_subscription_of_that_time() {
+fn no_message_is_lost_during_a_filter_snapshot_even_for_a_concurrent_subscription() {
     let mut pair = Pair::new();
     pair.change(2, &[InterestChange::Removed(added(0).filter().into())]);
     pair.round();
@@ -170,7 +170,7 @@ fn a_snapshot_begins_again_when_too_many_changes_wait_behind_it() {
 }
 
 #[test]
-fn the_filters_of_a_dead_peer_go_in_slices_and_empty_the_caches_twice() {
+fn a_dead_peers_filters_are_removed_in_slices_and_clear_the_caches_twice() {
     let mut pair = Pair::new();
     pair.settle();
     pair.updates.clear();
@@ -185,7 +185,7 @@ fn the_filters_of_a_dead_peer_go_in_slices_and_empty_the_caches_twice() {
 }
 
 #[test]
-fn a_peer_that_returns_during_the_sweep_keeps_what_it_tells_and_loses_the_rest() {
+fn a_peer_that_returns_during_the_sweep_keeps_only_the_filters_it_advertises_again() {
     let mut pair = Pair::new();
     pair.settle();
     pair.b.silent(Millis(0), A);
@@ -200,7 +200,7 @@ fn a_peer_that_returns_during_the_sweep_keeps_what_it_tells_and_loses_the_rest()
 }
 
 #[test]
-fn a_burst_stands_in_the_table_once_and_costs_each_worker_one_change() {
+fn a_burst_is_stored_in_the_table_once_and_costs_each_worker_one_change() {
     for (workers, filters) in [(1, 0), (2, COUNT), (16, COUNT)] {
         let mut exchange = InterestGossip::new(workers, 32, 0, 1);
         let changes: Vec<_> = (0..COUNT).map(added).collect();

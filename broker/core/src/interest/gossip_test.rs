@@ -70,7 +70,7 @@ fn a_change_waits_for_the_peer_and_a_second_holder_of_the_filter_for_the_same() 
 }
 
 #[test]
-fn what_another_worker_holds_already_is_not_told_again_but_waits_for_its_acknowledgement() {
+fn a_filter_another_worker_holds_is_not_advertised_again_but_awaits_its_ack() {
     let mut exchange = exchange(2);
     assert!(exchange.link_up(PEER, true));
     exchange.take_actions();
@@ -87,7 +87,7 @@ fn what_another_worker_holds_already_is_not_told_again_but_waits_for_its_acknowl
 }
 
 #[test]
-fn a_filter_is_taken_back_when_its_last_worker_drops_it() {
+fn a_filter_is_withdrawn_when_its_last_worker_drops_it() {
     let mut exchange = exchange(2);
     assert!(exchange.link_up(PEER, true));
     for worker in [0, 1] {
@@ -106,7 +106,7 @@ fn a_filter_is_taken_back_when_its_last_worker_drops_it() {
 }
 
 #[test]
-fn a_silent_peer_is_waited_for_a_second_and_then_not_until_it_has_caught_up() {
+fn a_silent_peer_is_awaited_for_a_second_and_then_skipped_until_it_catches_up() {
     let mut exchange = linked();
     exchange.changed(Millis(0), WorkerIndex(0), InterestSeq(1), &[added("a")]);
     exchange.take_actions();
@@ -128,7 +128,7 @@ fn a_silent_peer_is_waited_for_a_second_and_then_not_until_it_has_caught_up() {
 }
 
 #[test]
-fn acknowledgements_of_an_earlier_link_count_for_nothing() {
+fn acknowledgements_from_an_earlier_link_are_ignored() {
     let mut exchange = linked();
     exchange.link_down(PEER);
     assert!(exchange.link_up(PEER, true));
@@ -175,7 +175,7 @@ fn a_peers_filters_are_acknowledged_when_the_workers_route_by_them() {
 }
 
 #[test]
-fn a_gap_is_answered_by_asking_for_everything() {
+fn a_sequence_gap_triggers_a_full_snapshot_request() {
     let mut exchange = exchange(1);
     let delta = InterestMessage::Delta { epoch: 5, seq: 2, changes: vec![added("a")] };
     exchange.handle(PEER, delta);
@@ -197,7 +197,7 @@ fn a_gap_is_answered_by_asking_for_everything() {
 }
 
 #[test]
-fn a_peer_that_is_gone_is_routed_to_for_the_grace_and_its_number_is_given_again() {
+fn a_lost_peer_stays_routed_for_the_grace_period_and_its_number_is_then_reused() {
     let mut exchange = exchange(1);
     let hello = |epoch| InterestMessage::Snapshot {
         epoch,
@@ -257,7 +257,7 @@ fn shared(connected: u32) -> InterestChange {
 }
 
 #[test]
-fn peers_are_told_the_members_of_all_workers_together_and_workers_those_of_each() {
+fn peers_get_total_member_counts_and_workers_get_per_worker_counts() {
     let mut exchange = exchange(2);
     assert!(exchange.link_up(PEER, true));
     exchange.take_actions();

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sticky_group_stays_with_its_worker_until_that_has_nobody_connected() {
+    fn a_sticky_group_stays_with_its_worker_until_that_has_no_connected_member() {
         let (mut groups, filter) = groups();
         groups.set_sticky(true);
         assert_eq!(groups.member(&filter, 2, QoS::AtLeastOnce).unwrap().0, WorkerIndex(2));

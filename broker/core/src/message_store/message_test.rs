@@ -43,7 +43,7 @@ fn messages_stay_the_same_while_their_blocks_move_and_lose_others() {
 }
 
 #[test]
-fn holders_may_come_and_go_while_their_block_is_written() {
+fn holders_can_be_added_and_removed_while_their_block_is_written() {
     let cache = Cache::default();
     let [first, second] = [1, 2].map(|number| cache.keep(message(number)));
     let block = cache.oldest().unwrap();
@@ -70,7 +70,7 @@ fn a_message_leaves_memory_with_its_last_holder_however_many_it_had() {
 }
 
 #[test]
-fn no_byte_of_an_extent_changes_unnoticed() {
+fn corruption_of_any_byte_of_an_extent_is_detected() {
     let new = || Cache::default().keep(message(3));
     let length = write(&new().block, |_| {}).len();
     for position in 0..length {

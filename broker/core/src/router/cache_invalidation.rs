@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_route_is_spared_by_changes_of_other_topics_only() {
+    fn a_cached_route_survives_only_changes_to_other_topics() {
         let mut changes = Changes::default();
         assert!(!changes.spare(0, "a"), "never made");
         let made = changes.epoch();
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_route_that_slept_through_too_many_changes_is_not_spared() {
+    fn a_cached_route_that_missed_too_many_changes_is_invalidated() {
         let mut changes = Changes::default();
         let made = changes.epoch();
         for _ in 0..CHANGES_MAX {

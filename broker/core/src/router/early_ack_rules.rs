@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_rule_that_matches_decides_and_without_one_the_state_is_waited_for() {
+    fn the_first_matching_rule_decides_and_the_default_waits_for_the_commit() {
         let rule = |filter: &str, when| DurabilityRule { filter: filter.into(), when };
         let rules = [
             rule("a/b", AcknowledgeWhen::Committed),

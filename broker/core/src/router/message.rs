@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_written_as_it_always_was() {
+    fn the_message_encoding_is_stable() {
         let frame = vec![0x30, 3, 0, 1, b't'];
         let message = Message::from_frame(QoS::AtLeastOnce, true, Millis(7), &frame[..]);
         let written = postcard::to_stdvec(&message).unwrap();

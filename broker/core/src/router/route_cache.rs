@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_route_comes_back_until_another_topic_wants_its_place() {
+    fn a_route_stays_cached_until_another_topic_evicts_it() {
         let mut cache = RouteCache::default();
         let hash = hash_topic("a/b");
         let mut route = cache.take(hash);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_that_differ_little_spread_over_the_places() {
+    fn similar_topics_spread_over_the_cache_slots() {
         let places: std::collections::HashSet<_> =
             (0..1000).map(|n| place(hash_topic(&format!("fleet/device-{n}/state")))).collect();
         assert!(places.len() > 800, "{}", places.len());

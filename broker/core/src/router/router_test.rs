@@ -147,7 +147,7 @@ fn look(router: &mut Router, topic: &str) -> (u64, u64) {
 }
 
 #[test]
-fn a_worker_keeps_no_filter_of_others_and_keeps_the_routes_that_they_do_not_concern() {
+fn a_worker_stores_no_remote_filters_and_keeps_routes_that_they_do_not_affect() {
     let (mut router, table) = router(16);
     let peer = Destination::new(40).unwrap();
     let before = look(&mut router, "fleet/a/state");

@@ -192,7 +192,7 @@ proptest! {
 }
 
 #[test]
-fn a_group_that_everyone_has_left_is_forgotten_once_that_is_told() {
+fn an_empty_group_is_removed_once_the_change_is_advertised() {
     let mut router = Router::new(1, HERE);
     let subscriber = Subscriber::new(0, SubscriptionOptions::default(), None);
     router.subscribe("$share/g/t", subscriber, true);

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_that_grows_moves_a_small_part_of_the_fleet() {
+    fn growing_the_table_rehashes_only_a_small_part_of_the_sessions() {
         let mut names = ByClientId::default();
         for slot in 0..10_000 {
             names.insert(ClientId::new(&format!("device-{slot}")), slot);

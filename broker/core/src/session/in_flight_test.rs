@@ -45,7 +45,7 @@ fn resend_all(window: &mut InFlight) -> Vec<String> {
 }
 
 #[test]
-fn identifiers_come_round_without_hitting_one_in_use() {
+fn packet_ids_wrap_around_without_reusing_one_in_flight() {
     let mut window = InFlight::default();
     assert_eq!(push(&mut window, QoS::AtLeastOnce), id(1));
     for value in 2..=65_535 {
@@ -60,7 +60,7 @@ fn identifiers_come_round_without_hitting_one_in_use() {
 }
 
 #[test]
-fn a_rewound_window_sends_what_is_owed_in_order() {
+fn a_rewound_window_resends_pending_packets_in_order() {
     let mut window = InFlight::default();
     for qos in [QoS::AtLeastOnce, QoS::ExactlyOnce, QoS::ExactlyOnce, QoS::AtLeastOnce] {
         push(&mut window, qos);
@@ -74,7 +74,7 @@ fn a_rewound_window_sends_what_is_owed_in_order() {
 }
 
 #[test]
-fn a_window_that_moved_leaves_gaps_behind() {
+fn a_window_restored_from_its_state_keeps_the_gaps_of_acknowledged_packet_ids() {
     let mut window = InFlight::default();
     for _ in 1..=5 {
         push(&mut window, QoS::AtLeastOnce);

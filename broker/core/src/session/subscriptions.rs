@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn each_is_found_by_its_filter_however_many_come_and_go() {
+    fn each_subscription_is_found_by_its_filter_after_many_additions_and_removals() {
         let mut subscriptions = Subscriptions::default();
         for number in 0..100 {
             subscriptions.push(subscription(number));

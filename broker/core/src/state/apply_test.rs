@@ -27,7 +27,7 @@ fn a_message_waits_for_each_session_that_matches_until_it_is_acknowledged() {
 }
 
 #[test]
-fn a_batch_that_reaches_the_log_twice_is_applied_once_and_answers_the_same() {
+fn a_batch_that_reaches_the_log_twice_is_applied_once_with_the_same_outcome() {
     let mut machine = Machine::new();
     let a = machine.attach("a");
     machine.subscribe(session("a", a), "t", AtLeastOnce);
@@ -55,7 +55,7 @@ fn a_batch_that_reaches_the_log_twice_is_applied_once_and_answers_the_same() {
 }
 
 #[test]
-fn what_an_earlier_connection_proposes_changes_nothing() {
+fn proposals_of_an_earlier_connection_change_nothing() {
     let mut machine = Machine::new();
     let first = machine.attach("a");
     machine.subscribe(session("a", first), "t", AtLeastOnce);
@@ -85,7 +85,7 @@ fn what_an_earlier_connection_proposes_changes_nothing() {
 }
 
 #[test]
-fn a_qos_2_message_that_comes_again_before_its_release_is_kept_once() {
+fn a_qos_2_message_resent_before_pubrel_is_stored_once() {
     let mut machine = Machine::new();
     let (a, p) = (machine.attach("a"), machine.attach("p"));
     machine.subscribe(session("a", a), "t", ExactlyOnce);
@@ -152,7 +152,7 @@ fn a_full_session_refuses_and_the_others_keep_the_message() {
 }
 
 #[test]
-fn sessions_end_when_they_expire_and_wills_leave_after_their_delay() {
+fn sessions_end_when_they_expire_and_wills_are_published_after_their_delay() {
     let mut machine = Machine::new();
     let watcher = machine.attach("watcher");
     machine.subscribe(session("watcher", watcher), "will", AtLeastOnce);
@@ -196,7 +196,7 @@ fn sessions_end_when_they_expire_and_wills_leave_after_their_delay() {
 }
 
 #[test]
-fn a_process_that_starts_anew_has_left_its_connections() {
+fn a_restarted_process_has_its_sessions_detached() {
     let mut machine = Machine::new();
     let gone = message("will", "gone", AtMostOnce);
     let will = WillForm {
@@ -218,7 +218,7 @@ fn a_process_that_starts_anew_has_left_its_connections() {
 }
 
 #[test]
-fn a_choice_is_made_by_what_the_operation_says() {
+fn group_member_selection_follows_the_operations_pick_rule() {
     let picks = |pick: Pick| {
         let mut machine = Machine::new();
         for client in ["a", "b", "c", "d"] {
@@ -258,7 +258,7 @@ fn a_message_identifier_is_the_same_at_each_delivery() {
 }
 
 #[test]
-fn bytes_that_are_no_operation_end_the_batch_and_change_nothing_else() {
+fn an_undecodable_operation_ends_the_batch_and_changes_nothing_else() {
     let mut machine = Machine::new();
     machine.attach("a");
     let mut batch = machine.batch(&[Operation::Discard { client_id: "a" }]);
@@ -301,7 +301,7 @@ fn delayed_messages_survive_a_snapshot_and_go_to_sessions_in_their_order() {
 }
 
 #[test]
-fn time_is_the_proposers() {
+fn operations_use_the_proposers_timestamp() {
     let mut machine = Machine::new();
     let a = machine.attach("a");
     machine.now = Millis(5_000_000);
@@ -310,7 +310,7 @@ fn time_is_the_proposers() {
 }
 
 #[test]
-fn sessions_whose_clients_are_away_are_counted_with_their_subscriptions() {
+fn offline_sessions_are_counted_with_their_subscriptions() {
     let mut machine = Machine::new();
     let away = |machine: &Machine| {
         let OfflineTotals { sessions, subscriptions, shared_subscriptions } =
@@ -348,7 +348,7 @@ fn sessions_whose_clients_are_away_are_counted_with_their_subscriptions() {
 
 /// [MQTT-3.1.3-9], and section 3.1.2.5 for a session that ends.
 #[test]
-fn a_take_over_sends_the_will_without_delay_or_of_a_session_that_ends_and_no_other() {
+fn a_takeover_publishes_a_will_only_if_it_has_no_delay_or_the_session_ends() {
     let gone = message("will", "gone", AtLeastOnce);
     for (delay_seconds, clean_start, wills) in [(0, false, 1), (10, false, 0), (10, true, 1)] {
         let mut machine = Machine::new();
@@ -368,7 +368,7 @@ fn a_take_over_sends_the_will_without_delay_or_of_a_session_that_ends_and_no_oth
 }
 
 #[test]
-fn a_session_whose_time_is_over_is_not_gone_on_with_though_nobody_has_looked() {
+fn an_expired_session_is_not_resumed_even_before_the_expiry_sweep() {
     let mut machine = Machine::new();
     let a = machine.attach("a");
     machine.one(detach(session("a", a), 0));
@@ -397,7 +397,7 @@ fn a_client_identifier_of_another_user_is_another_session() {
 }
 
 #[test]
-fn a_session_without_room_is_named_once_until_its_queue_was_empty() {
+fn a_full_session_is_reported_once_until_its_queue_empties() {
     let mut machine = Machine::new();
     machine.limits.messages_max = 1;
     machine.limits.in_flight_max = 0;
@@ -421,7 +421,7 @@ fn a_session_without_room_is_named_once_until_its_queue_was_empty() {
 }
 
 #[test]
-fn a_change_of_one_user_looks_at_the_sessions_of_no_other() {
+fn a_change_to_one_user_scans_no_other_users_sessions() {
     let mut machine = Machine::new();
     // Bob takes the identifier `c`, and with it the slot of Ann's session.
     for (client_id, user) in [("a", "ann"), ("b", "ann"), ("c", "ann"), ("c", "bob"), ("d", "eve")]

@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_holds_for_ten_minutes_also_through_a_snapshot() {
+    fn a_key_is_valid_for_ten_minutes_even_across_a_snapshot() {
         let mut machine = machine();
         assert_eq!(send(&mut machine, 1, 1, 7), Done);
         machine.restore();

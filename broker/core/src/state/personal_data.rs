@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn forgetting_ends_the_users_sessions_and_delayed_messages_alone() {
+    fn erasure_removes_only_the_users_sessions_and_delayed_messages() {
         let mut machine = Machine::new();
         for (name, topic) in [("ann", "news"), ("bob", "ann/a"), ("bob", "news")] {
             let (username, message) = (Some(name), message(topic, "x", QoS::AtLeastOnce));

@@ -211,7 +211,7 @@ fn when_all_clocks_jump_dates_follow_and_messages_keep_their_age() {
 }
 
 #[test]
-fn a_single_broker_counts_a_night_a_weekend_and_the_whole_age_of_a_backup() {
+fn a_single_broker_counts_overnight_and_weekend_downtime_and_the_full_age_of_a_backup() {
     for (downtime, is_restore) in [(DAY / 2, false), (3 * DAY, false), (400 * DAY, true)] {
         let mut world = World::new(&[0], 1);
         if is_restore {

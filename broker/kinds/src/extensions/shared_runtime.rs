@@ -175,7 +175,7 @@ impl HostEnv for Platform {
 }
 
 #[test]
-fn instances_keep_to_half_of_the_memory_with_any_number_of_workers() {
+fn instances_use_at_most_half_of_the_memory_with_any_number_of_workers() {
     let of = |workers, mib: u64| instances(&ExtensionLimits::DEFAULT, workers, Some(mib << 20));
     for (workers, mib, total, pooled, workers_keep) in [
         (2, 4_096, 10, 8, true),

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lazy_change_waits_for_the_end_of_the_connection_that_it_met() {
+    fn a_lazy_change_is_deferred_until_the_current_connection_closes() {
         let old = BridgeSpec { name: "up".into(), ..BridgeSpec::default() };
         let file = |table: &BridgeSpec| Integrations {
             bridges: vec![table.clone()],

@@ -188,7 +188,7 @@ mod tests {
     use crate::integrations::plan::Key;
 
     #[tokio::test(start_paused = true)]
-    async fn work_starts_again_after_a_panic_and_the_status_says_so() {
+    async fn work_restarts_after_a_panic_and_the_status_reports_it() {
         let health = Health::new(Key::new(IntegrationKind::Rule, "r"), None);
         let (thread, mut runs) = (Thread::default(), 0);
         let work = async || {

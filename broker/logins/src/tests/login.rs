@@ -11,7 +11,7 @@ use crate::LoginResult::{NotMine, Refused, Unavailable};
 use crate::{Chain, Identity, Lease, LoginResult, Reply, UnusableIdentity, User};
 
 #[test]
-fn the_first_source_that_knows_the_user_or_fails_decides() {
+fn the_first_provider_that_knows_the_user_or_fails_decides() {
     let ann = || LoginResult::User(user("ann", &[]));
     for (findings, goes_on, expected) in [
         ([NotMine, ann()], false, Ok(())),
@@ -29,7 +29,7 @@ fn the_first_source_that_knows_the_user_or_fails_decides() {
 }
 
 #[test]
-fn reserved_groups_are_left_out_and_the_sources_own_are_added() {
+fn reserved_groups_are_dropped_and_the_providers_own_groups_are_added() {
     let ann = user("ann", &["z", "$user:bob", "k8s:anonymous", "", "a\0b", "/a + #", "z"]);
     assert_eq!(ExternalUser::of(&ann.stored_name).unwrap().groups, ["/a + #", "devices", "z"]);
 }
@@ -50,7 +50,7 @@ fn a_broken_identity_is_unusable() {
 }
 
 #[test]
-fn checks_are_spread_and_all_come_within_the_caches_time() {
+fn lease_rechecks_are_spread_out_within_the_cache_ttl() {
     let mut by_second = [0; 60];
     for number in 0..1_000 {
         let lease = Lease::new(&source(), user(&format!("pump-{number}"), &[]), 0);
@@ -79,7 +79,7 @@ fn only_the_same_identity_renews_a_lease() {
 }
 
 #[test]
-fn an_outage_ends_a_lease_after_the_caches_time_and_the_grace_period() {
+fn an_outage_ends_a_lease_after_the_cache_ttl_and_the_grace_period() {
     let mut lease = Lease::new(&source(), user("ann", &[]), 0);
     let end = (0..10).find_map(|_| {
         let now = lease.due_at();

@@ -70,7 +70,7 @@ impl Scheduler<Client> {
 }
 
 #[test]
-fn a_key_depends_on_exactly_what_the_source_reads() {
+fn a_cache_key_depends_on_exactly_the_fields_that_the_provider_reads() {
     for (proof, uses_client_id, other, is_same) in [
         (CredentialCheck::StoredHash, false, ["ann", "d", "guess"], true),
         (CredentialCheck::StoredHash, true, ["ann", "d", "secret"], false),
@@ -99,7 +99,7 @@ fn a_login_without_a_password_never_becomes_a_look_up() {
 }
 
 #[test]
-fn an_empty_password_never_finds_the_answer_to_a_look_up() {
+fn an_empty_password_never_matches_a_cached_lookup_result() {
     let password = Some(Vec::<u8>::new().into());
     let question =
         ProviderRequest { username: "ann".into(), password, ..ProviderRequest::default() };
@@ -109,7 +109,7 @@ fn an_empty_password_never_finds_the_answer_to_a_look_up() {
 }
 
 #[test]
-fn ten_thousand_clients_of_one_user_share_one_question() {
+fn ten_thousand_clients_of_one_user_share_one_query() {
     let (mut scheduler, ann) = (Scheduler::new(&source()), query("ann"));
     let mut clients = vec![scheduler.arrive(0, &ann)];
     assert_eq!(scheduler.sent(0), [ann.key]);
@@ -120,7 +120,7 @@ fn ten_thousand_clients_of_one_user_share_one_question() {
 }
 
 #[test]
-fn one_users_passwords_take_turns_and_delay_nobody_else() {
+fn passwords_of_one_user_are_checked_serially_and_delay_no_other_user() {
     let mut scheduler = Scheduler::new(&source());
     let guess = |number: usize| {
         query_of(CredentialCheck::Password, false, ["ann", "c", &number.to_string()])
@@ -145,7 +145,7 @@ fn requests_stay_within_the_limit_and_skip_clients_that_have_left() {
 }
 
 #[test]
-fn a_full_queue_refuses_until_it_has_room_again() {
+fn a_full_queue_refuses_until_it_has_capacity_again() {
     let (mut scheduler, long) = (Scheduler::new(&source()), query(&"a".repeat(60_000)));
     let clients: Vec<_> =
         (0..WAITING_BYTES_MAX / 60_000).map(|_| scheduler.arrive(0, &long)).collect();
@@ -156,7 +156,7 @@ fn a_full_queue_refuses_until_it_has_room_again() {
 }
 
 #[test]
-fn answers_and_refusals_are_kept_for_their_times_and_failures_are_not() {
+fn successes_and_refusals_are_cached_for_their_ttls_and_failures_are_not() {
     let mut scheduler = Scheduler::new(&source());
     scheduler.exchange(0, "ann", found("ann"));
     scheduler.exchange(0, "bob", NotMine);
@@ -174,7 +174,7 @@ fn answers_and_refusals_are_kept_for_their_times_and_failures_are_not() {
 }
 
 #[test]
-fn the_cache_is_bounded_and_unknown_names_push_no_user_out() {
+fn the_cache_is_bounded_and_unknown_names_evict_no_user() {
     let mut scheduler = Scheduler::new(&source());
     let names = ["a", "b", "c", "d"];
     (0..).zip(names).for_each(|(now, name)| scheduler.exchange(now, name, found(name)));
@@ -189,7 +189,7 @@ fn the_cache_is_bounded_and_unknown_names_push_no_user_out() {
 }
 
 #[test]
-fn a_failing_source_gets_single_probes_until_it_answers() {
+fn a_failing_provider_gets_single_probes_until_it_responds() {
     let mut scheduler = Scheduler::new(&source());
     (0..FAILURES_MAX).for_each(|_| scheduler.exchange(0, "a", Unavailable));
     assert_eq!(scheduler.arrive(PAUSE_MILLIS - 1, &query("a")).take(), Some(Unavailable));

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_level_without_a_name_is_for_the_brokers_own_events_alone() {
+    fn a_log_level_without_a_target_applies_only_to_the_brokers_own_events() {
         let own = "broker=debug,mqtt_broker=debug";
         assert_eq!(directives("debug"), own);
         assert_eq!(directives("debug, openraft=info"), format!("{own},openraft=info"));

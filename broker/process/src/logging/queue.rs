@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_counted_and_an_error_still_fits() {
+    fn lines_dropped_by_a_full_queue_are_counted_and_an_error_still_fits() {
         let queue = Queue::new();
         let line = [b'x'; 1 << 10];
         for _ in 0..1_100 {
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn audit_lines_and_others_take_no_room_from_each_other() {
+    fn audit_lines_and_other_lines_have_separate_capacity() {
         let (queue, line) = (Queue::new(), [b'x'; 1 << 10]);
         for _ in 0..2_000 {
             queue.push_audit(&line);
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_put_together_without_breaking_one() {
+    fn lines_are_batched_without_splitting_any() {
         let mut lines = Lines::default();
         for line in ["12\n", "34\n", "5678901\n", "2\n"] {
             lines.push(line.as_bytes(), Level::INFO);
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_waits_for_a_writer_that_gets_on_and_not_for_another() {
+    fn shutdown_waits_for_a_progressing_writer_but_not_for_a_stalled_one() {
         let queue: &'static Queue = Box::leak(Box::new(Queue::new()));
         queue.finish(Duration::from_secs(60));
         queue.push(b"1\n", Level::INFO);

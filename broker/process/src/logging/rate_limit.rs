@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_has_a_few_lines_and_one_who_counts_the_others() {
+    fn lines_are_limited_per_second_and_suppressed_lines_are_counted() {
         let mut limit = Limit::new();
         let start = Instant::now();
         let mut ask = |milliseconds| limit.ask(start + Duration::from_millis(milliseconds));

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_is_as_it_is_asked_for() {
+    fn timestamps_use_the_configured_format() {
         let time: Zoned = "2026-12-19T01:02:03+01:00[+01:00]".parse().unwrap();
         assert_eq!(formatted(&time, "%Y-%m-%dT%H:%M:%S%z:"), "2026-12-19T01:02:03+0100:");
         assert_eq!(formatted(&time, "%!"), "%!");

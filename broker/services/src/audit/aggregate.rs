@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_told_at_once_and_its_repeats_once_a_minute_until_they_end() {
+    fn a_refusal_is_recorded_immediately_and_its_repeats_once_a_minute_until_they_stop() {
         let (mut tally, mut told) = (Tally::new(), Vec::new());
         for second in 0..=180 {
             if second < 100 {
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_is_counted_in_few_notes_and_hides_no_other_kind_of_attempt() {
+    fn a_flood_is_aggregated_into_few_entries_and_hides_no_other_kind_of_attempt() {
         let (mut tally, mut notes) = (Tally::new(), Vec::new());
         for second in 0..50 {
             (0..200).for_each(|n| tally.add(refusal(Attempt::Login, &format!("{second}-{n}"))));

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_is_heard_is_added_up_until_it_is_stale() {
+    fn peer_stats_are_summed_until_they_are_stale() {
         let told = Instant::now();
         let mut heard = PeerReports::default();
         heard.0.insert(NodeId(2), (clients(20), told));
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_peer_whose_link_is_gone_is_left_out_at_once() {
+    async fn a_disconnected_peer_is_excluded_immediately() {
         let heard = Arc::<Mutex<PeerReports>>::default();
         let ear = ReportReceiver(Arc::clone(&heard));
         let told = Bytes::from(clients(7).encode());

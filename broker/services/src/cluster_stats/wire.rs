@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_come_back_also_from_a_later_version_that_tells_more() {
+    fn stats_round_trip_and_extra_fields_from_a_later_version_are_tolerated() {
         let mut totals = NodeTotals::default();
         for (number, at) in totals.fields().into_iter().zip(0..) {
             *number = 1 << (4 * at);
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_worker_counts_is_told_under_the_same_names() {
+    fn worker_counters_are_reported_under_the_same_names() {
         let mut counters = Counters {
             clients_connected: 1,
             sessions: 2,

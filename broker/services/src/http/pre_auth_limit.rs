@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_goes_when_all_places_are_taken_and_nobody_before() {
+    fn the_oldest_permit_is_revoked_only_when_all_permits_are_taken() {
         let permits = RequestPermits::new(2);
         let (mut a, b, mut c);
         a = permits.take();

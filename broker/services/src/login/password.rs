@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_right_password_is_remembered_until_the_record_changes() {
+    fn a_correct_password_is_cached_until_the_record_changes() {
         let pool = PasswordPool::start(1).unwrap();
         let record = hash(b"secret", 1);
         assert!(!pool.remembers(&record, b"secret"));
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_password_is_not_remembered() {
+    fn a_wrong_password_is_not_cached() {
         let pool = PasswordPool::start(1).unwrap();
         let record = hash(b"secret", 1);
         assert!(!verify(&pool, &record, b"guess"));
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded_and_keeps_what_is_used() {
+    fn the_cache_is_bounded_and_retains_entries_in_use() {
         let mut remembered = SuccessCache::default();
         let print = |n: usize| {
             let mut print = Fingerprint::default();

@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_is_shorter_among_long_identifiers() {
+    fn a_scan_step_is_shorter_with_long_client_ids() {
         let query = ClientQuery { search: Some("y".into()), ..ClientQuery::default() };
         for (bytes, next) in [(1, STEP_WORK), (60_000, BATCH)] {
             let client = ClientSummary { client_id: "x".repeat(bytes), ..Default::default() };

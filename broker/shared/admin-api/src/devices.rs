@@ -219,7 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_takeover_matters_until_a_connection_lasts_and_does_not_hide_a_broker_failure() {
+    fn a_takeover_is_reported_until_a_connection_is_stable_and_does_not_hide_a_broker_failure() {
         let kind = RefusalKind::TakenOver;
         let refusal = Some(DeviceRefusal { at_ms: 1_000, kind, topic: None, rule: String::new() });
         let looping = Device { online: true, connected_at_ms: 1_000, refusal, ..Device::default() };

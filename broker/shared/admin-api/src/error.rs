@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn absent_facts_are_left_out_and_read_back() {
+    fn absent_error_fields_are_omitted_and_round_trip() {
         let body = ErrorBody::new(Reason::Unavailable, "the meta group has no leader; try again");
         let json = serde_json::to_string(&body).unwrap();
         assert_eq!(

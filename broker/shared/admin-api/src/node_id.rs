@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_refused_with_what_is_expected() {
+    fn an_invalid_node_id_is_refused_with_the_expected_format() {
         for text in ["", "7f3a", "+000000000007f3a", "zzzzzzzzzzzzzzzz", "0000000000007f3a0"] {
             let error = text.parse::<NodeId>().unwrap_err().to_string();
             assert!(error.contains("16 hexadecimal digits"), "{error}");

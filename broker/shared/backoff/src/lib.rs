@@ -39,7 +39,7 @@ impl Backoff {
 }
 
 #[test]
-fn the_pause_doubles_up_to_its_bound_until_a_success() {
+fn the_delay_doubles_up_to_its_maximum_and_resets_on_success() {
     let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
     let pauses: Vec<u128> = (0..8).map(|_| backoff.pause().as_millis()).collect();
     assert_eq!(pauses, [500, 1_000, 2_000, 4_000, 8_000, 16_000, 30_000, 30_000]);

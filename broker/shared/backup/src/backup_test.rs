@@ -40,7 +40,7 @@ fn read(backup: &[u8], piece: usize) -> Result<Vec<u8>, BackupError> {
 }
 
 #[test]
-fn what_was_written_is_read_in_pieces_of_any_size() {
+fn a_backup_round_trips_in_chunks_of_any_size() {
     let backup = backup();
     for piece in [1, 7, 4_096, backup.len()] {
         assert_eq!(read(&backup, piece).unwrap(), state(), "pieces of {piece}");
@@ -48,14 +48,14 @@ fn what_was_written_is_read_in_pieces_of_any_size() {
 }
 
 #[test]
-fn the_header_is_there_before_the_rest() {
+fn the_header_is_available_before_the_body() {
     let mut reader = BackupReader::default();
     reader.push(&backup()[..1_000]).unwrap();
     assert_eq!(reader.header(), Some(&header()));
 }
 
 #[test]
-fn a_backup_that_is_cut_short_anywhere_is_refused() {
+fn a_backup_truncated_anywhere_is_refused() {
     let backup = backup();
     let lengths = (0..600).chain(backup.len() - 40..backup.len());
     for length in lengths {
@@ -76,7 +76,7 @@ fn a_bit_that_flips_anywhere_is_noticed() {
 }
 
 #[test]
-fn other_files_and_later_formats_are_told_apart() {
+fn foreign_files_and_newer_formats_give_different_errors() {
     assert_eq!(read(b"PK\x03\x04 a zip file", 4), Err(BackupError::Foreign));
     assert_eq!(read(b"", 1), Err(BackupError::Foreign));
     let mut later = backup();

@@ -29,7 +29,7 @@ fn a_name_is_read_in_every_string_type_as_openssl_reads_it() {
 
 /// `openssl req` writes neither UniversalString nor broken values.
 #[test]
-fn a_value_is_text_only_if_all_of_it_is() {
+fn a_value_is_read_as_text_only_if_it_decodes_completely() {
     let (bmp, universal, visible, octets) = (0x1E, 0x1C, 0x1A, 0x04);
     for (tag, value, expected) in [
         (universal, &[0, 0, 0, b'a', 0, 1, 0xF6, 0][..], Some("a\u{1f600}")),

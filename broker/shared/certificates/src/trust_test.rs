@@ -137,7 +137,7 @@ fn a_critical_policy_is_accepted_and_no_other_critical_extension() {
 
 /// Each fault is tested in a chain that webpki parses, and in three kinds that it cannot.
 #[test]
-fn what_webpki_refuses_for_a_reason_is_refused_in_a_chain_that_it_cannot_read() {
+fn webpki_rejections_also_apply_to_chains_that_webpki_cannot_parse() {
     let Some(files) = Files::new(
         "by ca good $(v3 $CA); by ca no-ca $(v3 basicConstraints=CA:FALSE); by ca unmarked $(v3)
         by ca old-kind; by ca ended -days 0 $(v3 $CA)
@@ -189,7 +189,7 @@ fn what_webpki_refuses_for_a_reason_is_refused_in_a_chain_that_it_cannot_read() 
 }
 
 #[test]
-fn a_ring_of_issuers_ends_the_search() {
+fn an_issuer_cycle_ends_the_chain_search() {
     let Some(files) = Files::new("root a; by a b $(v3 $CA); by b a $(v3 $CA); by a device") else {
         return;
     };
@@ -198,7 +198,7 @@ fn a_ring_of_issuers_ends_the_search() {
 }
 
 #[test]
-fn a_server_is_known_by_its_own_certificate_and_by_its_common_name_if_it_has_no_other() {
+fn a_server_is_verified_by_its_pinned_certificate_or_by_its_common_name_if_it_has_no_san() {
     let Some(files) = Files::new(
         "root db.example; cp db.example.crt namesake.crt; rm db.example.key; root db.example
         by ca two -subj /CN=Servers/CN=two.example
@@ -260,7 +260,7 @@ fn a_ca_that_was_reissued_in_another_string_type_is_named_as_the_cause() {
 }
 
 #[test]
-fn errors_of_tls_are_told_in_words() {
+fn tls_errors_have_readable_messages() {
     use rustls::{AlertDescription, CertificateError, Error, PeerIncompatible, PeerMisbehaved};
     let Some(files) = Files::new("by ca old") else { return };
     let of_webpki = rustls::server::ParsedCertificate::try_from(&files.read("old")[0]).err();

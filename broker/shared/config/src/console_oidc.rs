@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mistake_names_its_key() {
+    fn a_config_error_names_its_key() {
         let valid = "issuer = 'https://login.example'\nclient_id = 'c'\nroles.viewer = ['staff']\n";
         let key = |text: &str, has_external_url| {
             let oidc: ConsoleOidc = toml::from_str(text).unwrap();

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_must_fit_a_stand_alone_broker_or_a_cluster() {
+    fn the_control_table_is_validated_for_standalone_and_cluster_mode() {
         let is_on = |tables: &str| {
             let raw = toml::from_str(&format!("data_dir = 'd'\nlisteners = []\n{tables}")).unwrap();
             control(&raw).map(|control| control.is_some())

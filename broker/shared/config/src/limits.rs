@@ -293,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_kept_by_default_stays_well_below_the_first_mark_of_the_budget() {
+    fn default_storage_limits_stay_well_below_the_first_memory_watermark() {
         for budget in [64 << 20, 512 << 20, 64 << 30] {
             let sessions = Sessions::default().within(Some(budget));
             let retained = Retained::default().within(Some(budget)).bytes_max;
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_configured_holds_whatever_the_budget() {
+    fn configured_limits_apply_regardless_of_the_memory_budget() {
         let configured = Sessions {
             queued_bytes_total_max: 1,
             queued_messages_total_max: 2,

@@ -4,7 +4,7 @@ use crate::validate_test::{ALONE, MINIMAL};
 use crate::{Config, ConfigError, ListenerError, ParseError, RawConfig};
 
 #[test]
-fn numbers_are_told_alone_and_to_this_machine_unless_somebody_says_that_others_may_read_them() {
+fn metrics_bind_to_loopback_only_unless_plaintext_is_acknowledged() {
     let of = |table: &str| Config::parse(&format!("{ALONE}[metrics]\n{table}\n"));
     let address = |table: &str| of(table).unwrap().metrics.unwrap().to_string();
     assert_eq!(Config::parse(ALONE).unwrap().metrics, None);
@@ -21,7 +21,7 @@ fn numbers_are_told_alone_and_to_this_machine_unless_somebody_says_that_others_m
 }
 
 #[test]
-fn the_environment_can_name_the_address_of_the_numbers_too() {
+fn the_environment_can_set_the_metrics_address() {
     let of = |variables: &[(&str, &str)]| {
         let find = |name: &str| variables.iter().find(|(n, _)| *n == name).map(|v| v.1.to_owned());
         Config::parse_with(ALONE, find).map(|config| config.metrics)
@@ -37,7 +37,7 @@ fn the_environment_can_name_the_address_of_the_numbers_too() {
 }
 
 #[test]
-fn pages_are_named_as_browsers_name_them_and_where_they_connect() {
+fn websocket_origins_must_be_valid_origins_on_a_websocket_listener() {
     let with = |protocol, origins: &[&str]| {
         let mut raw = RawConfig::parse(ALONE).unwrap();
         raw.listeners[0].protocol = protocol;
@@ -82,7 +82,7 @@ fn only_a_listener_of_the_http_api_has_a_dir_and_it_has_no_proxy_header() {
 }
 
 #[test]
-fn what_follows_from_the_memory_budget_is_left_open_and_not_written() {
+fn limits_derived_from_the_memory_budget_stay_unset_and_are_not_rendered() {
     let raw = RawConfig::parse(MINIMAL).unwrap();
     for key in ["bytes_total_max", "durable_bytes_max", "messages_total_max", "message_expiry"] {
         assert!(!raw.render().contains(key), "an older broker has its own default: {key}");

@@ -4,7 +4,7 @@ use crate::stream_address::{AddressError, Start, StreamAddress};
 const NOW: u64 = 1_796_112_000_000;
 
 #[test]
-fn an_address_falls_into_group_prefix_start_and_filter() {
+fn an_address_is_parsed_into_group_prefix_start_and_filter() {
     let (first, new) = (Some(Start::First), Some(Start::New));
     for (text, group, prefix, start, wrap, filter) in [
         ("$stream/p", None, "$stream/p", None, false, "#"),
@@ -47,7 +47,7 @@ fn a_bad_address_is_refused_by_its_cause() {
 }
 
 #[test]
-fn a_time_includes_its_message_and_an_identifier_does_not() {
+fn a_start_time_is_inclusive_and_a_start_id_is_exclusive() {
     for (text, least) in [
         ("earliest", Some(0)),
         ("latest", None),
@@ -64,7 +64,7 @@ fn a_time_includes_its_message_and_an_identifier_does_not() {
 }
 
 #[test]
-fn a_start_may_lie_a_minute_ahead() {
+fn a_start_time_may_be_a_minute_in_the_future() {
     let reached = |time: &str| time.parse::<Start>().unwrap().reached_at(NOW).map(drop);
     assert_eq!(reached("2026-12-01T08:01:00Z"), Ok(()));
     assert_eq!(reached("2026-12-01T08:01:01Z"), Err(AddressError::Future));

@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_is_read_whatever_mark_it_begins_with_and_what_is_not_utf_8_is_marked() {
+    fn text_is_decoded_with_any_byte_order_mark_and_invalid_utf_8_is_flagged() {
         let utf16 = |swap: fn(u16) -> [u8; 2], mark: u16| {
             std::iter::once(mark).chain("für\r\n".encode_utf16()).flat_map(swap).collect()
         };

@@ -80,7 +80,7 @@ fn listeners_whose_policy_comes_from_the_same_files_share_a_realm() {
 }
 
 #[test]
-fn what_is_rendered_of_a_listener_parses_to_the_same_value() {
+fn a_rendered_listener_parses_to_the_same_value() {
     let text = format!(
         "data_dir = '/d'\npid_file = '/p'\n[policy]\n{SECURE}certificate_username = 'subject'\n{FILES}\
          [listeners.policy]\nacl_file = 'l'\n[listeners.mqtt]\nmount_point = 'm/'\nqos_max = 0\n\
@@ -101,7 +101,7 @@ fn what_is_rendered_of_a_listener_parses_to_the_same_value() {
 }
 
 #[test]
-fn what_can_not_be_meant_is_refused_with_what_to_write() {
+fn contradictory_listener_settings_are_refused_with_a_remedy() {
     let mqtt = |line: &str| format!("[policy]\n{PLAIN}[listeners.mqtt]\n{line}\n");
     for mount in ["", "a/+/", "#", "$SYS/", "a\\u0000", &"a/".repeat(17), &"x".repeat(1025)] {
         let error = listener_error(&mqtt(&format!("mount_point = \"{mount}\"")));

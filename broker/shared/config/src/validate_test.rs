@@ -49,7 +49,7 @@ fn malformed(error: ConfigError) -> [String; 2] {
 }
 
 #[test]
-fn five_sections_are_enough_and_the_rest_has_defaults() {
+fn five_sections_are_enough_and_all_others_have_defaults() {
     let config = Config::parse(MINIMAL).unwrap();
     assert_eq!(config.workers, None);
     assert_eq!(config.listeners[0].client_certificates, ClientCertificates::Optional);
@@ -62,7 +62,7 @@ fn five_sections_are_enough_and_the_rest_has_defaults() {
 }
 
 #[test]
-fn what_is_rendered_parses_to_the_same_value() {
+fn a_rendered_config_parses_to_the_same_value() {
     let raw = RawConfig::parse(MINIMAL).unwrap();
     let text = raw.render();
     insta::assert_snapshot!(text);
@@ -70,7 +70,7 @@ fn what_is_rendered_parses_to_the_same_value() {
 }
 
 #[test]
-fn each_strategy_of_shared_subscriptions_has_its_word() {
+fn each_shared_subscription_strategy_has_a_config_keyword() {
     use crate::SharedSubscriptionStrategy::*;
     let strategy =
         |text: &str| Config::parse(text).map(|config| config.mqtt.shared_subscription_strategy);
@@ -112,7 +112,7 @@ fn unknown_key_at_the_top_is_found_too() {
 }
 
 #[test]
-fn value_of_another_type_is_located() {
+fn a_type_error_reports_its_location() {
     let error = Config::parse(&MINIMAL.replace("port = 8883", "port = \"x\"")).unwrap_err();
     assert!(matches!(error, ParseError::Syntax { line: 28, column: 8, .. }), "{error:?}");
 }
@@ -132,7 +132,7 @@ fn environment_overrides_win_and_are_checked() {
 }
 
 #[test]
-fn plaintext_must_be_acknowledged_and_only_there() {
+fn plaintext_must_be_acknowledged_on_plaintext_listeners_only() {
     let error = refused(|raw| {
         raw.listeners[0].protocol = crate::Protocol::Mqtt;
         raw.listeners[0].authentication = vec![Authentication::Password];
@@ -187,13 +187,13 @@ fn certificates_need_tls_and_an_anchor() {
 }
 
 #[test]
-fn the_policy_of_a_listener_is_not_for_a_cluster() {
+fn a_per_listener_policy_is_refused_in_a_cluster() {
     let error = refused(|raw| raw.listeners[0].policy = Some(Default::default()));
     assert_eq!(error, ListenerError::PolicyInCluster.of("tls"));
 }
 
 #[test]
-fn listeners_are_named_apart_and_bound_apart() {
+fn listeners_need_distinct_names_and_addresses() {
     assert_eq!(refused(|raw| raw.listeners.clear()), ConfigError::NoListener);
     let error = refused(|raw| {
         let mut second = raw.listeners[0].clone();
@@ -226,7 +226,7 @@ fn listeners_are_named_apart_and_bound_apart() {
 }
 
 #[test]
-fn a_listener_is_bound_to_one_place() {
+fn a_listener_has_exactly_one_bind_target() {
     let unix = |raw: &mut crate::RawConfig| {
         raw.listeners[0].port = None;
         raw.listeners[0].unix_socket = Some("/run/dunlin.sock".into());
@@ -262,7 +262,7 @@ fn a_listener_is_bound_to_one_place() {
 }
 
 #[test]
-fn response_information_is_the_beginning_of_a_topic() {
+fn response_information_must_be_a_topic_prefix() {
     let long = "x".repeat(1025);
     for text in ["", "answers/#", "a\0", &long] {
         let error = refused(|raw| raw.mqtt.response_information = Some(text.to_owned()));
@@ -271,7 +271,7 @@ fn response_information_is_the_beginning_of_a_topic() {
 }
 
 #[test]
-fn limits_fit_together() {
+fn limits_must_be_mutually_consistent() {
     let below = |key: &'static str, bytes| ConfigError::BelowPacket {
         path: key.into(),
         bytes,
@@ -319,7 +319,7 @@ port = 1883
 "#;
 
 #[test]
-fn without_cluster_peers_and_admin_a_broker_stands_alone_and_needs_a_policy() {
+fn without_cluster_peers_and_admin_a_broker_is_standalone_and_needs_a_policy() {
     let config = Config::parse(ALONE).unwrap();
     assert_eq!((config.cluster, config.tls), (None, None));
     assert!(!config.listeners[0].anonymous, "nobody comes in unasked");
@@ -330,7 +330,7 @@ fn without_cluster_peers_and_admin_a_broker_stands_alone_and_needs_a_policy() {
 }
 
 #[test]
-fn half_a_cluster_is_refused_by_what_is_missing() {
+fn a_partial_cluster_config_is_refused_naming_the_missing_section() {
     let half = |given, missing| ConfigError::HalfACluster { given, missing };
     assert_eq!(refused(|raw| raw.peers = None), half("cluster", "peers"));
     assert_eq!(refused(|raw| raw.cluster = None), half("peers", "cluster"));
@@ -344,7 +344,7 @@ fn half_a_cluster_is_refused_by_what_is_missing() {
 }
 
 #[test]
-fn a_name_is_believed_only_where_a_broker_stands_alone() {
+fn unverified_usernames_are_allowed_only_on_a_standalone_broker() {
     let error = refused(|raw| raw.listeners[0].authentication.push(Authentication::Believed));
     assert!(
         matches!(
@@ -361,7 +361,7 @@ fn a_name_is_believed_only_where_a_broker_stands_alone() {
 }
 
 #[test]
-fn limits_are_written_where_they_say_something_and_have_ranges() {
+fn limits_are_rendered_only_when_set_and_are_range_checked() {
     let mut raw = RawConfig::parse(MINIMAL).unwrap();
     assert!(!raw.render().contains("[limits]"), "an older broker does not know it");
     raw.limits.connections_per_address_max = 5;
@@ -391,7 +391,7 @@ fn limits_are_written_where_they_say_something_and_have_ranges() {
 }
 
 #[test]
-fn sys_topics_are_told_every_ten_seconds_unless_another_interval_or_none_is_asked_for() {
+fn the_sys_interval_defaults_to_ten_seconds_and_can_be_changed_or_disabled() {
     let interval = |text: &str| Config::parse(text).map(|config| config.sys.interval_seconds);
     assert_eq!(interval(MINIMAL), Ok(10));
     assert_eq!(interval(&format!("{MINIMAL}\n[sys]\ninterval_seconds = 60\n")), Ok(60));
@@ -401,7 +401,7 @@ fn sys_topics_are_told_every_ten_seconds_unless_another_interval_or_none_is_aske
 }
 
 #[test]
-fn who_is_sent_elsewhere_must_be_told_where() {
+fn a_redirect_requires_a_valid_server_reference() {
     let with = |reference: Option<&str>, refuse_connects| {
         refused(|raw| {
             raw.redirect =
@@ -421,7 +421,7 @@ fn who_is_sent_elsewhere_must_be_told_where() {
 }
 
 #[test]
-fn what_may_be_sent_may_be_delayed_unless_nothing_is() {
+fn the_delayed_byte_limit_must_fit_the_largest_packet_unless_delays_are_disabled() {
     let with = |messages_max, bytes_max, seconds_max| {
         refused(|raw| raw.delayed = Delayed { messages_max, bytes_max, seconds_max })
     };
@@ -444,7 +444,7 @@ fn rewritten(source: &str, destination: &str) -> Result<(), ConfigError> {
 }
 
 #[test]
-fn a_rewrite_leads_from_a_filter_to_a_topic_made_of_what_it_matches() {
+fn a_rewrite_maps_a_filter_to_a_topic_built_from_its_wildcard_matches() {
     for (source, destination) in
         [("a/+/#", "b/$2/$1"), ("a", "b/$x"), ("+", "$1"), ("$old/#", "$new/$1"), ("/a", "/b")]
     {
@@ -468,7 +468,7 @@ fn a_rewrite_leads_from_a_filter_to_a_topic_made_of_what_it_matches() {
 }
 
 #[test]
-fn subscriptions_of_every_client_are_such_as_a_client_could_make() {
+fn auto_subscriptions_must_be_valid_client_subscriptions() {
     let with = |line: &str| {
         let text = format!("{MINIMAL}\n[[auto_subscriptions]]\n{line}\n");
         Config::parse(&text).map(|config| config.auto_subscriptions)

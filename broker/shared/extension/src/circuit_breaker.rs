@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_is_for_one_hook_and_blames_whoever_has_chosen_its_input() {
+    fn a_pause_applies_to_one_hook_and_only_to_the_origin_of_the_failing_input() {
         let event = |hook, client_id: &str, place: u8| {
             let mut event = Event::new(hook);
             event.set(Field::ClientId, Some(client_id));

@@ -31,7 +31,7 @@ fn signature(parameters: &str, result: &str, letters: fn(&str) -> &'static str) 
 }
 
 #[test]
-fn page_and_header_give_each_verdict_field_and_number_its_number() {
+fn the_docs_and_c_header_list_the_number_of_each_constant() {
     let kinds: [(&str, &str, Vec<&str>); 3] = [
         ("Verdicts", "DUNLIN_VERDICT_", Verdict::ALL.iter().map(|it| it.name()).collect()),
         ("Fields", "DUNLIN_FIELD_", Field::ALL.iter().map(|it| it.name()).collect()),
@@ -53,7 +53,7 @@ fn page_and_header_give_each_verdict_field_and_number_its_number() {
 }
 
 #[test]
-fn page_and_header_name_the_version_and_each_hook() {
+fn the_docs_and_c_header_list_the_version_and_each_hook() {
     let hooks = Vec::from_iter(Hook::ALL.iter().map(|hook| hook.name()));
     assert_eq!(first_cells("Hooks"), hooks);
     assert_eq!(first_cells("Exports")[0], VERSION_EXPORT);
@@ -62,7 +62,7 @@ fn page_and_header_name_the_version_and_each_hook() {
 }
 
 #[test]
-fn the_page_gives_each_import_with_its_types() {
+fn the_docs_list_each_import_with_its_types() {
     let letters = |text: &str| match text {
         "" => "",
         _ if text.starts_with('[') => "ii",

@@ -18,21 +18,21 @@ fn lines_belong_to_anonymous_clients_a_user_or_everybody() {
 }
 
 #[test]
-fn a_user_who_is_named_again_keeps_what_was_said_before() {
+fn a_repeated_user_line_keeps_the_earlier_rules() {
     let file = AclFile::read("acl", "user bob\ntopic x\nuser eve\nuser bob\ntopic y\n").unwrap();
     assert_eq!(file.users["bob"].len(), 2);
     assert_eq!(file.users["eve"], []);
 }
 
 #[test]
-fn no_password_is_shown_when_a_password_file_is_taken_for_it() {
+fn no_password_is_shown_when_a_password_file_is_read_as_an_acl_file() {
     let expected = "acl:1: expected a user, topic or pattern line; is this the ACL file?";
     assert_eq!(problems("bob:$7$101$secret$hash\n"), [expected]);
     assert_eq!(problems("bob:secret\n"), [expected]);
 }
 
 #[test]
-fn every_bad_line_is_named_with_what_to_write() {
+fn every_bad_line_is_reported_with_a_remedy() {
     let text = "topic\ntopic foo x\ntopic read a/#/b\nuser\npatern x\ntopic\tread x\nuser a\u{7}\n";
     assert_eq!(
         problems(text),
@@ -52,7 +52,7 @@ fn every_bad_line_is_named_with_what_to_write() {
 }
 
 #[test]
-fn a_line_that_nothing_can_match_is_left_out_and_told() {
+fn an_unmatchable_line_is_skipped_and_reported() {
     let text = "  # f\u{FFFD}r\nuser bob\ntopic f\u{FFFD}r\ntopic read a/%c\ntopic b-%u\ntopic ok\n\
                 user J\u{FFFD}rg\ntopic read ok\npattern read dev-%c/x%u/b\n";
     let file = AclFile::read("acl", text).unwrap();

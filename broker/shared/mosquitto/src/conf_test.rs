@@ -45,7 +45,7 @@ fn lines(files: &mut Files) -> (Vec<String>, String) {
 }
 
 #[test]
-fn comments_and_blank_lines_say_nothing_and_the_value_is_the_rest_of_the_line() {
+fn comments_and_blank_lines_are_ignored_and_a_value_extends_to_the_end_of_the_line() {
     let text = "# c\r\n\r\n   \n#listener 1\n  user  a b # c \t\r\npersistence\n";
     let (found, faults) = lines(&mut Files::of([("m.conf", text)]));
     assert_eq!(found, ["m.conf:5 user=a b # c", "m.conf:6 persistence="]);
@@ -53,7 +53,7 @@ fn comments_and_blank_lines_say_nothing_and_the_value_is_the_rest_of_the_line() 
 }
 
 #[test]
-fn a_dir_is_read_in_mosquittos_order_where_its_line_stands() {
+fn an_include_dir_is_read_in_place_in_mosquittos_order() {
     let mut files = Files::of([
         ("m.conf", "a 1\ninclude_dir d\nz 1\n"),
         ("d/b.conf", "b 1"),
@@ -81,7 +81,7 @@ fn a_dir_is_read_in_mosquittos_order_where_its_line_stands() {
 }
 
 #[test]
-fn what_can_not_be_read_is_told_with_the_line_that_asks_for_it() {
+fn an_unreadable_include_is_reported_with_the_line_that_references_it() {
     let mut files = Files::of([
         ("m.conf", "include_dir gone\ninclude_dir\ninclude_dir d\n"),
         ("d/a.conf", "include_dir d\n"),

@@ -13,7 +13,7 @@ fn read(text: &str, admits_anonymous: bool) -> Result<ParsedPolicy, String> {
 
 /// Expects Mosquitto 2.0.11's decisions for the same document, with default access denied.
 #[test]
-fn a_wildcard_covers_the_broker_s_own_topics_where_a_client_subscribes() {
+fn a_subscribe_acl_wildcard_covers_sys_topics() {
     let document = |topic: &str, more: &str| {
         format!(
             r#"{{"clients": [{{"username": "u", "roles": [{{"rolename": "r"}}]}}],
@@ -52,7 +52,7 @@ fn an_error_in_the_document_has_its_line() {
 }
 
 #[test]
-fn an_entry_that_makes_no_sense_is_left_out_and_told_with_its_line() {
+fn an_invalid_entry_is_skipped_and_reported_with_its_line() {
     let text = "{\n\"clients\": [\n{\"username\": \"a\"},\n{\"user\": \"b\"},\n\
                 {\"username\": \"c\",\n\"roles\": [\n{\"rolename\": \"gone\"}]}]}";
     let read = read(text, false).unwrap();
@@ -69,7 +69,7 @@ fn an_entry_that_makes_no_sense_is_left_out_and_told_with_its_line() {
 }
 
 #[test]
-fn clients_without_a_name_come_in_where_the_listener_lets_them_whatever_the_document_says() {
+fn the_listener_not_the_document_decides_whether_anonymous_clients_may_connect() {
     let document = r#"{"defaultACLAccess": {"publishClientSend": true}}"#;
     let policy = |admits| Policy::from_records(read(document, admits).unwrap().records).unwrap();
     assert!(policy(false).admits(None, "c").is_err());

@@ -144,7 +144,7 @@ fn a_redis_cluster_has_its_own_addresses_and_no_database() {
 }
 
 #[test]
-fn each_listener_asks_only_its_own_plugin() {
+fn each_listener_uses_only_its_own_plugin() {
     let config = config(
         "@backends redis\nper_listener_settings true\nlistener 3\nplugin go-auth.so\n\
          @backends redis\n@cache true\n@auth_cache_seconds 90\n@acl_cache_seconds 40",
@@ -185,7 +185,7 @@ fn may(policy: &Policy, user: &str, topic: &str) -> [bool; 3] {
 }
 
 #[test]
-fn the_acl_file_of_the_plugin_decides_alike_for_records_and_for_users_of_sources() {
+fn the_plugins_acl_file_applies_equally_to_records_and_provider_users() {
     let acl = "topic read all/%u\ntopic deny own/secret\npattern deny +/key\nuser\tann\r\n\ttopic own/#\n\
                topic subscribe other\ntopic $SYS/#\nuser bob\ntopic #\n";
     for (names_only, ann) in [(false, "ann".to_owned()), (true, outside("ann"))] {
@@ -204,7 +204,7 @@ fn the_acl_file_of_the_plugin_decides_alike_for_records_and_for_users_of_sources
 }
 
 #[test]
-fn the_acl_file_of_mosquitto_applies_to_users_of_sources() {
+fn the_mosquitto_acl_file_applies_to_provider_users() {
     for how in [None, Some(GoAuthPolicy { mosquitto_acl: true, ..GoAuthPolicy::default() })] {
         let policy =
             policy(how, "topic open\npattern all/#\nuser bob\ntopic own\ntopic deny all/x");

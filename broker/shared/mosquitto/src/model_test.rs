@@ -23,7 +23,7 @@ fn directives_are_sorted_and_named_once() {
 }
 
 #[test]
-fn without_a_listener_only_this_machine_connects_and_needs_no_name() {
+fn without_a_listener_only_local_clients_connect_and_may_be_anonymous() {
     let local = config("persistence false\nmax_connections 5\n");
     assert!(local.is_local && local.security(0).anonymous);
     assert_eq!(
@@ -40,7 +40,7 @@ fn without_a_listener_only_this_machine_connects_and_needs_no_name() {
 }
 
 #[test]
-fn what_stands_before_a_listener_makes_the_default_one() {
+fn directives_before_the_first_listener_define_the_default_listener() {
     let both = config("max_connections 5\nlistener 1884\nmax_connections 6\n");
     let ports: Vec<_> = both.listeners.iter().map(|listener| listener.port).collect();
     assert_eq!(ports, [1883, 1884]);
@@ -49,7 +49,7 @@ fn what_stands_before_a_listener_makes_the_default_one() {
 }
 
 #[test]
-fn security_is_of_the_whole_broker_unless_it_is_kept_apart_by_listener() {
+fn security_settings_are_global_unless_per_listener_settings_is_on() {
     let text = "listener 1\nallow_anonymous true\nlistener 2\npassword_file p\n";
     let one = config(text);
     for listener in 0..2 {
@@ -78,7 +78,7 @@ fn plugins_are_known_by_their_files_and_used_where_they_are_loaded() {
 }
 
 #[test]
-fn bridges_are_kept_with_what_is_said_of_them() {
+fn bridges_are_parsed_with_their_directives() {
     let built = build("connection up\naddress example.com:8883\ntopic a/# out 1\ntopic b in\n");
     assert_eq!(built.faults.to_string(), "");
     let bridge = &built.config.bridges[0];
@@ -87,7 +87,7 @@ fn bridges_are_kept_with_what_is_said_of_them() {
 }
 
 #[test]
-fn every_fault_is_told_with_its_line_and_what_to_write() {
+fn every_error_is_reported_with_its_line_and_a_remedy() {
     for (text, expected) in [
         (
             "persistance true",
@@ -154,7 +154,7 @@ fn every_fault_is_told_with_its_line_and_what_to_write() {
 }
 
 #[test]
-fn a_value_that_changes_nothing_is_neither_refused_nor_told_of() {
+fn a_value_without_effect_causes_no_error_or_warning() {
     let built = build("proxy_protocol_v2_require_tls false\nqueue_qos0_messages 0 # no\n");
     assert_eq!((built.faults.0.len(), built.warnings.len()), (0, 0));
     let built = build("queue_qos0_messages true\n");

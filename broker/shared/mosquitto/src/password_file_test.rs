@@ -25,7 +25,7 @@ fn warnings(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_bad_line_keeps_out_its_own_user_alone_and_no_password_is_shown() {
+fn a_bad_line_locks_out_only_its_own_user_and_no_password_is_shown() {
     let text = format!(
         "guest\nann:\ncarl:hunter2\ndora:$6$AAAA$hunter2\n:x\naa:bb:cc:dd:ee:{}\nJ\u{FFFD}rg:x\n{BOB}\n",
         BOB.trim_start_matches("bob:")
@@ -50,7 +50,7 @@ fn a_bad_line_keeps_out_its_own_user_alone_and_no_password_is_shown() {
 }
 
 #[test]
-fn of_two_lines_for_one_user_the_later_counts() {
+fn the_later_of_two_lines_for_one_user_wins() {
     let text = format!("bob:{}\n{BOB}\n", EVE.trim_start_matches("eve:"));
     let entries = read_password_file("passwd", &text).entries;
     let [PasswordEntry { password: StoredPassword::Hash(hash), .. }] = &entries[..] else {

@@ -32,7 +32,7 @@ fn policy(default: bool, acl: Option<&str>) -> Policy {
 }
 
 #[test]
-fn the_files_decide_what_the_plugin_leaves_open() {
+fn the_files_decide_when_the_plugin_defers() {
     let all = "level file never anon pat/new $other subscribe";
     for (default, acl, user, expected) in [
         (false, Some(ACL), Some("new"), "level file pat/new subscribe"),

@@ -18,7 +18,7 @@ fn allowed(texts: PolicyTexts<'_>, action: Action) -> String {
 }
 
 #[test]
-fn a_replay_line_gives_that_right_alone_and_no_other_line_gives_it() {
+fn a_replay_line_grants_only_replay_and_no_other_line_grants_it() {
     let acl_file = file("pattern replay %u/#\nuser ann\ntopic readwrite live\ntopic replay past\n");
     let plain = PolicyTexts { acl_file, ..PolicyTexts::default() };
     let go_auth = PolicyTexts { go_auth: Some(GoAuthPolicy::default()), ..plain };

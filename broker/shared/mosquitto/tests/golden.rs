@@ -186,7 +186,7 @@ const REFUSED: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn what_can_not_be_honoured_is_refused_with_what_to_do() {
+fn unsupported_directives_are_refused_with_a_remedy() {
     let refused = " cannot be applied or safely ignored: ";
     for (text, expected) in REFUSED {
         let faults = translate(Some("m"), &mut One(text), options()).unwrap_err().to_string();
@@ -195,7 +195,7 @@ fn what_can_not_be_honoured_is_refused_with_what_to_do() {
 }
 
 #[test]
-fn who_may_come_in_follows_from_files_and_anonymity_as_in_mosquitto() {
+fn authentication_follows_from_files_and_allow_anonymous_as_in_mosquitto() {
     use broker_config::Authentication::{Believed, Password};
     for (text, authentication, anonymous) in [
         ("", Believed, true),
@@ -214,7 +214,7 @@ fn who_may_come_in_follows_from_files_and_anonymity_as_in_mosquitto() {
 }
 
 #[test]
-fn listeners_have_files_in_common_only_where_all_say_the_same() {
+fn listeners_share_files_only_if_all_configure_the_same_ones() {
     let of = |text: &str| translate(Some("m"), &mut One(text), options()).unwrap().config;
     let tls = |name: &str| format!("certfile {name}.crt\nkeyfile {name}.key\n");
     let asking = "cafile ca\nrequire_certificate true\n";
@@ -237,7 +237,7 @@ fn listeners_have_files_in_common_only_where_all_say_the_same() {
 }
 
 #[test]
-fn listeners_have_a_policy_in_common_only_where_all_say_the_same() {
+fn listeners_share_a_policy_only_if_all_configure_the_same_one() {
     let of = |text: &str| translate(Some("m"), &mut One(text), options()).unwrap().config;
     let all = of("password_file p\nacl_file a\nlistener 1\nlistener 2");
     assert_eq!(all.policy.unwrap().password_file.unwrap().to_str(), Some("p"));
@@ -258,7 +258,7 @@ fn listeners_have_a_policy_in_common_only_where_all_say_the_same() {
 }
 
 #[test]
-fn the_user_that_is_named_is_told_apart_from_none() {
+fn an_explicit_user_directive_is_distinguished_from_an_absent_one() {
     for (text, user, names_user) in
         [("user mosquitto", Some("mosquitto"), true), ("user root", None, true), ("", None, false)]
     {
@@ -269,7 +269,7 @@ fn the_user_that_is_named_is_told_apart_from_none() {
 }
 
 #[test]
-fn the_log_goes_where_it_is_sent_and_nowhere_where_it_is_turned_off() {
+fn the_log_goes_to_the_configured_destination_or_is_disabled() {
     let of = |text: &str, options| {
         translate(Some("m"), &mut One(text), options)
             .map(|all| (all.config.log, all.warnings.len()))
@@ -300,7 +300,7 @@ fn the_log_goes_where_it_is_sent_and_nowhere_where_it_is_turned_off() {
 }
 
 #[test]
-fn limits_of_the_whole_broker_are_those_of_the_process() {
+fn broker_wide_limits_become_process_limits() {
     let of = |text: &str| translate(Some("m"), &mut One(text), options()).unwrap();
     let limits = of("").config.limits;
     assert_eq!((limits.connections_max, limits.memory_bytes_max), (0, 0));
@@ -322,7 +322,7 @@ fn limits_of_the_whole_broker_are_those_of_the_process() {
 }
 
 #[test]
-fn each_limit_is_the_one_that_is_written_and_what_is_not_limited_has_none_that_anybody_reaches() {
+fn configured_limits_are_preserved_and_unlimited_ones_become_unreachably_high() {
     let of = |text: &str| translate(Some("m"), &mut One(text), options()).unwrap();
     let small =
         of("max_queued_messages 1\nmax_queued_bytes 10\nmax_packet_size 40\nmax_inflight_bytes 7");
@@ -379,7 +379,7 @@ fn a_value_that_is_not_utf_8_is_refused_with_its_line_and_a_comment_is_not() {
 }
 
 #[test]
-fn only_what_differs_from_the_default_in_front_of_the_listeners_makes_one_more() {
+fn only_non_default_directives_before_the_listeners_add_a_default_listener() {
     let ports = |text: &str| {
         let text = format!("{text}\nlistener 1999\nallow_anonymous true");
         let config = translate(Some("m"), &mut One(&text), options()).unwrap().config;

@@ -30,7 +30,7 @@ fn policy(anonymous_group: Option<&str>) -> Policy {
 }
 
 #[test]
-fn a_password_is_asked_for_only_after_the_cheap_checks() {
+fn a_password_is_verified_only_after_the_cheap_checks() {
     use AuthDecision::{Accepted, NeedsVerification, Refused};
     let password = Credential::Password(b"secret");
     for (username, client_id, credential, expected) in [
@@ -51,7 +51,7 @@ fn a_password_is_asked_for_only_after_the_cheap_checks() {
 }
 
 #[test]
-fn an_empty_password_lets_nobody_in_even_where_its_hash_is_kept() {
+fn an_empty_password_is_refused_even_if_its_hash_is_stored() {
     let client = Client {
         username: "empty".into(),
         password: Some(PasswordHash::pbkdf2_sha512(b"", b"twelve bytes", 1).unwrap()),
@@ -71,13 +71,13 @@ fn anonymous_clients_need_an_anonymous_group() {
 }
 
 #[test]
-fn a_refusal_has_a_sentence_and_a_label() {
+fn a_refusal_has_a_message_and_a_label() {
     assert_eq!(RefusalReason::Suspended.to_string(), "the user is suspended");
     assert_eq!(RefusalReason::Suspended.as_str(), "Suspended");
 }
 
 #[test]
-fn a_name_without_a_record_is_a_guests_where_it_is_proven_or_believed() {
+fn an_unknown_user_is_a_guest_only_with_a_certificate_or_a_trusted_username() {
     let closed = policy(None);
     let settings = Settings { guest_group: Some("guests".into()), ..Settings::default() };
     let open = Policy::from_records([Record::Settings(settings)]).unwrap();
@@ -94,7 +94,7 @@ fn a_name_without_a_record_is_a_guests_where_it_is_proven_or_believed() {
 }
 
 #[test]
-fn a_believed_name_is_refused_where_its_record_says_so() {
+fn a_trusted_username_is_refused_if_its_record_forbids_it() {
     let policy = policy(None);
     let ask = |name, id| policy.authenticate(Some(name), id, Credential::Believed);
     assert_eq!(ask("pump", "pump-1"), AuthDecision::Accepted);
@@ -103,7 +103,7 @@ fn a_believed_name_is_refused_where_its_record_says_so() {
 }
 
 #[test]
-fn a_certificate_that_is_older_than_its_user_is_refused_and_without_a_date_none_is() {
+fn a_certificate_older_than_its_user_is_refused_unless_the_user_has_no_cutoff_date() {
     for (since, expected) in [
         (None, AuthDecision::Accepted),
         (Some(1_000), AuthDecision::Accepted),

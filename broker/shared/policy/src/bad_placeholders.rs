@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn placeholders_of_other_brokers_are_told_from_ordinary_levels() {
+    fn placeholders_of_other_brokers_are_distinguished_from_ordinary_levels() {
         let others = "${cert_common_name} dev-${clientid} ${iot:Connection.Thing.ThingName} %m %C \
                       %d-x {vhost} x-{clientId} {{name()}} <username> $username";
         for level in others.split(' ').chain(USERNAMES).chain(CLIENT_IDS) {
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_denial_whose_name_stays_text_is_a_mistake() {
+    fn a_deny_with_an_unsubstituted_placeholder_is_an_error() {
         use Substitution::{Anywhere, Nowhere, WholeLevels};
         for (topic, expected) in [("a/%u", [true, false, false]), ("dev-%c", [true, true, false])] {
             let is_mistake = |names| PlaceholderError::in_topic(topic, false, names).is_some();

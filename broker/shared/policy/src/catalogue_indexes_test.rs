@@ -123,7 +123,7 @@ fn a_refusal_names_the_origin_which_only_the_owner_can_set() {
 }
 
 #[test]
-fn a_kind_reads_only_its_valid_records_and_renews_no_session() {
+fn a_record_kind_reads_only_its_valid_records_and_reauthorizes_no_session() {
     let sink = |name: &str, port| Sink { name: name.to_owned(), port };
     assert_eq!(Record::of(&sink("a", 0)).unwrap_err().to_string(), "sink \"a\": give a port");
     let edit = Edit::new(Owner::Console)

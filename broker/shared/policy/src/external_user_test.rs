@@ -88,7 +88,7 @@ fn an_odd_name_reaches_no_topic_of_another_user() {
 }
 
 #[test]
-fn the_name_of_an_own_user_gives_no_login_and_no_right() {
+fn using_the_name_of_a_built_in_user_grants_no_login_or_permission() {
     let own = Record::Client(Client { username: "ann".into(), ..Client::default() });
     let policy = Policy::from_records(group("a", 0, "#", true).into_iter().chain([own])).unwrap();
     let ann = said(&["a"]).stored_name("ann");
@@ -97,7 +97,7 @@ fn the_name_of_an_own_user_gives_no_login_and_no_right() {
 }
 
 #[test]
-fn a_user_is_a_name_and_a_source_whatever_the_groups() {
+fn a_user_is_identified_by_name_and_provider_regardless_of_groups() {
     let (ann, promoted) = (said(&[]).stored_name("ann"), said(&["a"]).stored_name("ann"));
     let namesake = ExternalUser { source: "guests".into(), ..said(&[]) }.stored_name("ann");
     for (user, is_same) in [(promoted, true), (namesake, false), ("ann".into(), false)] {
@@ -156,7 +156,7 @@ fn a_stored_name_holds_a_thousand_topics() {
 }
 
 #[test]
-fn a_source_is_asked_about_what_no_rule_allows_and_about_the_topic_of_the_will() {
+fn a_provider_is_queried_for_access_that_no_rule_allows_and_for_the_will_topic() {
     let policy = Policy::default();
     let ann = ExternalUser { is_asked: true, ..said(&[]) }.stored_name("ann");
     let permissions = policy
@@ -177,7 +177,7 @@ fn a_source_is_asked_about_what_no_rule_allows_and_about_the_topic_of_the_will()
 }
 
 #[test]
-fn neither_the_default_access_nor_a_missing_acl_file_overrules_a_source() {
+fn neither_default_access_nor_a_missing_acl_file_overrides_a_provider() {
     let mut open = Settings::default();
     open.default_access.publish_client_send = true;
     let all =

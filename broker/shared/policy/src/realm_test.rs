@@ -43,7 +43,7 @@ fn policy() -> Policy {
 }
 
 #[test]
-fn a_name_is_taken_apart_as_it_was_put_together() {
+fn a_realm_qualified_name_round_trips() {
     for name in [Some("bob"), Some(""), None] {
         let user = user_in("inner", name);
         assert_eq!(split(Some(&user)), RealmUser { realm: Some("inner"), name, source: None });
@@ -54,7 +54,7 @@ fn a_name_is_taken_apart_as_it_was_put_together() {
 }
 
 #[test]
-fn a_user_has_the_permissions_of_the_realm_that_it_came_in_by() {
+fn a_user_has_the_permissions_of_its_login_realm() {
     let policy = policy();
     let allows = |username: Option<&str>, topic| {
         policy.authorizer(username, "c").allows(Action::Publish, topic)
@@ -69,7 +69,7 @@ fn a_user_has_the_permissions_of_the_realm_that_it_came_in_by() {
 }
 
 #[test]
-fn who_is_admitted_is_the_realms_own_business() {
+fn each_realm_authenticates_independently() {
     let policy = policy();
     let refusal = |username: Option<&str>| policy.admits(username, "c").err();
     assert_eq!(refusal(None), Some(RefusalReason::AnonymousRefused));

@@ -193,14 +193,14 @@ mod tests {
     }
 
     #[test]
-    fn an_edited_rule_renews_whoever_has_it() {
+    fn an_edited_rule_reauthorizes_every_user_that_has_it() {
         assert_eq!(check(vec![role("a", "x")], vec![]), ["one", "two", "three", "four"]);
         assert_eq!(check(vec![role("b", "b/#")], vec![]), ["two", "five"]);
         assert_eq!(check(vec![], vec![RecordKey::role("b")]), ["two", "five"]);
     }
 
     #[test]
-    fn a_new_role_renews_those_alone_who_were_given_it_before_it_was_there() {
+    fn a_new_role_reauthorizes_only_users_that_already_reference_it() {
         assert_eq!(
             check(vec![role("later", "x"), role("b", "y")], vec![]),
             ["two", "three", "five"]
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_group_or_user_is_renewed_beside_an_edited_rule() {
+    fn a_changed_group_or_user_is_reauthorized_alongside_an_edited_rule() {
         let group = Group { name: "g".into(), ..Group::default() };
         assert_eq!(check(vec![Record::Group(group)], vec![]), ["four"]);
         let changed = vec![client("one", &["b"], &[]), role("b", "x")];

@@ -165,7 +165,7 @@ fn an_equal_policy_needs_no_change() {
 }
 
 #[test]
-fn a_change_applies_only_where_it_leads_from_and_only_if_it_keeps_its_word() {
+fn a_change_applies_only_to_its_base_revision_and_must_yield_its_declared_result() {
     let empty = RecordSet::default();
     let change = empty.change(vec![client("a")], vec![]).unwrap();
     let set = empty.apply(&change).unwrap();
@@ -252,7 +252,7 @@ fn the_digests_are_part_of_the_format() {
 }
 
 #[test]
-fn large_records_go_in_changes_that_a_broker_takes() {
+fn large_records_are_split_into_changes_within_the_brokers_size_limit() {
     let acl = |n: usize| Acl {
         acl_type: AclType::PublishClientSend,
         topic: format!("{}/{n}", "t".repeat(1_000)),

@@ -36,7 +36,7 @@ fn users() -> [String; 3] {
 }
 
 #[test]
-fn no_default_other_right_or_source_allows_replay() {
+fn no_default_other_permission_or_provider_allows_replay() {
     let others = AclType::ALL.into_iter().filter(|kind| *kind != AclType::Replay);
     let policy = policy(others.map(|kind| (kind, "#", true)));
     for user in users() {

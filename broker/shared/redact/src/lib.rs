@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_phrase_keeps_an_identifier_and_nothing_else() {
+    fn a_redacted_phrase_keeps_only_an_identifier() {
         let find = |message| known_phrase(message, &["column '{}'", "too long"]);
         assert_eq!(find("141 in column 'pulse' at 2").as_deref(), Some("column 'pulse'"));
         assert_eq!(find("column 'a@b' is too long").as_deref(), Some("too long"));
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn parsers_and_urls_lose_their_values() {
+    fn values_are_redacted_from_parser_errors_and_urls() {
         for (text, clean) in [
             (
                 r#"invalid type: string "a, expected `b", expected `c`"#,

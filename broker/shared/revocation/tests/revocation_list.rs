@@ -66,7 +66,7 @@ fn a_second_revocation_changes_nothing() {
 }
 
 #[test]
-fn an_entry_leaves_a_day_after_its_certificate_and_one_without_a_date_stays() {
+fn an_entry_is_dropped_a_day_after_its_certificate_expires_and_one_without_a_date_stays() {
     let undated = Revocation { expires_at: None, ..entry(2) };
     let policy = revoked(&Policy::default(), &[entry(1), undated], NOW);
     let mut list = List::default();
@@ -110,7 +110,7 @@ fn one_more_of_100_000_entries_costs_one_small_record() {
 }
 
 #[test]
-fn a_serial_number_that_names_its_key_revokes_it_for_good_unless_it_is_superseded() {
+fn a_serial_number_with_a_key_id_revokes_the_key_permanently_unless_superseded() {
     let (stolen, kept) = (KeyId::of(b"stolen"), KeyId::of(b"kept"));
     let certificates = [
         Revocation { serial: stolen.serial([1; 8]), ..entry(0) },

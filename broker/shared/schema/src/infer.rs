@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn types_formats_and_the_fields_of_all_samples_are_learnt() {
+    fn types_formats_and_fields_are_inferred_from_all_samples() {
         let schema = learnt(&[
             r#"{"at":"2026-01-02T03:04:05Z","t":21,"n":1,"ip":"10.0.0.1","cells":[],"x":null}"#,
             r#"{"at":"2026-01-02T03:04:06Z","t":21.5,"n":null,"ip":"none","cells":[{"v":1,"w":true},{"v":2}]}"#,

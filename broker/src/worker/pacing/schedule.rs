@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn only_previously_silent_connections_with_proposals_are_a_fleet() {
+    fn only_previously_idle_connections_with_proposals_are_detected_as_a_fleet() {
         let (mut schedule, now) = after(500, WINDOW);
         assert!(schedule.is_paced && !schedule.is_fleet);
         for (windows, first, is_fleet) in [(1, 0, true), (2, 0, false), (3, 100, true)] {

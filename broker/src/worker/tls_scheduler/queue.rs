@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn begun_handshakes_go_first_and_new_ones_as_they_came() {
+    fn started_handshakes_go_first_and_new_ones_in_arrival_order() {
         let mut queue = Queue::default();
         for (site, name) in
             [(site("10.0.0.2"), "a"), (None, "b"), (site("10.0.0.1"), "c"), (None, "d")]
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crowd_behind_one_address_holds_up_nobody_and_is_not_starved() {
+    fn many_clients_behind_one_address_neither_block_others_nor_starve() {
         let mut queue = Queue::default();
         for number in 0..1_000 {
             queue.push(site("10.0.0.1"), number);
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_turns_away_only_an_address_that_has_its_share() {
+    fn a_full_queue_rejects_only_an_address_that_has_used_its_share() {
         let mut queue = Queue::default();
         let places: Vec<_> = std::iter::from_fn(|| queue.push(site("10.0.0.1"), ())).collect();
         assert_eq!(places.len(), WAITING_MAX);
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn one_host_is_one_site_whatever_addresses_it_takes() {
+    fn addresses_of_one_ipv6_prefix_count_as_one_site() {
         assert_eq!(site("2001:db8::1"), site("2001:db8::ffff:2"));
         assert_ne!(site("2001:db8::1"), site("2001:db8:0:1::1"));
         assert_eq!(site("::ffff:10.0.0.1"), site("10.0.0.1"));

@@ -51,7 +51,7 @@ async fn steps_taken(rig: &Rig) -> Vec<u8> {
 }
 
 #[test]
-fn a_turn_has_a_few_steps_and_begun_handshakes_finish_before_new_ones_begin() {
+fn a_turn_has_few_steps_and_started_handshakes_finish_before_new_ones_begin() {
     with_rig(async |rig| {
         for number in 0..6 {
             spawn_local(client(rig.clone(), number, 2));
@@ -69,7 +69,7 @@ fn a_turn_has_a_few_steps_and_begun_handshakes_finish_before_new_ones_begin() {
 }
 
 #[test]
-fn clients_that_send_byte_by_byte_keep_no_new_one_out() {
+fn clients_that_send_byte_by_byte_do_not_block_new_ones() {
     with_rig(async |rig| {
         for number in 0..5 {
             spawn_local(client(rig.clone(), number, if number < 4 { u32::MAX } else { 1 }));
@@ -84,7 +84,7 @@ fn clients_that_send_byte_by_byte_keep_no_new_one_out() {
 }
 
 #[test]
-fn the_wait_for_a_busy_broker_is_not_the_clients_time_and_its_own_delay_is() {
+fn the_handshake_timeout_counts_client_delay_but_not_time_queued_at_the_broker() {
     with_rig(async |rig| {
         let giver = rig.clone();
         spawn_local(async move { giver.handshakes.give_turns(|_| {}).await });

@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn what_breaks_the_protocol_ends_the_connection() {
+    fn a_protocol_violation_closes_the_connection() {
         let ends = |frames: &[&[u8]]| read(&mut WebSocket::default(), &frames.concat()).0.is_err();
         let data = |first| frame(first, b"a");
         assert!(ends(&[&[0x82, 1, 0, 0, 0, 0, b'a']]), "without mask");
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_message_is_handed_on_as_it_arrives_whatever_its_mask() {
+    fn a_long_message_is_forwarded_incrementally_with_any_mask() {
         let mut websocket = WebSocket::default();
         let payload: Vec<u8> = (0..100_000u32).map(|n| n as u8).collect();
         let mask = [1u8, 2, 3, 4];
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn pings_of_a_client_that_does_not_read_are_too_much_at_some_point() {
+    fn pings_from_a_client_that_does_not_read_eventually_exceed_the_limit() {
         let mut websocket = WebSocket::default();
         let ping = frame(0x89, &[b'x'; 125]);
         let pings = (0..).take_while(|_| {
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_goes_out_in_binary_frames_of_bounded_size() {
+    fn writes_are_sent_as_binary_frames_of_bounded_size() {
         let mut websocket = WebSocket::default();
         assert_eq!(websocket.write(b"abc").unwrap(), 3);
         assert_eq!(websocket.pending(), [0x82, 3, b'a', b'b', b'c']);

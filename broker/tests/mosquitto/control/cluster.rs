@@ -33,7 +33,7 @@ fn file() -> NamedTempFile {
 }
 
 #[test]
-fn a_change_on_any_broker_holds_on_all_when_its_answer_arrives() {
+fn a_change_on_any_broker_is_enforced_on_all_when_its_response_arrives() {
     let file = file();
     let (_brokers, addresses) = cluster(3, file.path(), false);
     administrator(addresses[1]).ok(CREATE_ANN);
@@ -53,7 +53,7 @@ fn a_change_on_any_broker_holds_on_all_when_its_answer_arrives() {
 }
 
 #[test]
-fn kicks_and_connections_span_the_cluster_and_a_dead_broker_catches_up() {
+fn disconnects_and_connections_span_the_cluster_and_a_dead_broker_catches_up() {
     let file = file();
     let (mut brokers, addresses) = cluster(3, file.path(), true);
     let mut admin = administrator(addresses[1]);
@@ -150,7 +150,7 @@ fn every_broker_logs_a_change_and_a_refusal_as_json_with_the_fields_of_the_trail
 }
 
 #[test]
-fn a_silent_broker_is_named_and_enforces_the_change_when_it_is_back() {
+fn an_unresponsive_broker_is_reported_and_enforces_the_change_when_it_returns() {
     let file = file();
     let (brokers, addresses) = cluster(3, file.path(), true);
     let mut admin = administrator(addresses[0]);

@@ -94,7 +94,7 @@ fn compare<'a>(broker: &Mosquitto, reference: &Reference, lines: impl Iterator<I
 }
 
 #[test]
-fn the_answers_are_mosquittos_and_mosquitto_goes_on_with_the_file() {
+fn responses_match_mosquittos_and_mosquitto_can_load_the_written_file() {
     let Some(broker) = initialised() else { return };
     let conversation = include_str!("../../../control/src/conversation.txt").lines();
     let shared = conversation.take_while(|line| !line.is_empty()).filter(|l| !l.starts_with('#'));

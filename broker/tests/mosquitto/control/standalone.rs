@@ -23,7 +23,7 @@ fn text(broker: &Mosquitto, name: &str) -> String {
 }
 
 #[test]
-fn the_file_has_the_change_before_the_answer_and_keeps_its_link_mode_and_form() {
+fn the_file_is_updated_before_the_response_and_keeps_its_symlink_mode_and_format() {
     let (mut broker, mut admin) = started("");
     fs::rename(broker.path("rights.json"), broker.path("real")).unwrap();
     symlink("real", broker.path("rights.json")).unwrap();
@@ -96,7 +96,7 @@ fn a_missing_file_is_created_with_a_given_password_or_with_random_ones() {
 }
 
 #[test]
-fn commands_need_an_acl_and_reach_no_subscriber_and_answers_reach_all() {
+fn commands_need_an_acl_and_reach_no_subscriber_and_responses_reach_all() {
     let (broker, mut admin) = started("");
     let mut watcher = log_in(broker.address, "admin", "secret");
     watcher.subscribe("$CONTROL/#", 0);
@@ -122,7 +122,7 @@ fn commands_need_an_acl_and_reach_no_subscriber_and_answers_reach_all() {
 }
 
 #[test]
-fn a_kick_drops_the_will_and_keeps_the_session() {
+fn a_disconnect_by_command_drops_the_will_and_keeps_the_session() {
     let (broker, mut admin) = started("persistence true\n");
     admin.ok(&CREATE_ANN.replace("ann", "pump"));
     admin.subscribe("last", 0);
@@ -140,7 +140,7 @@ fn a_kick_drops_the_will_and_keeps_the_session() {
 }
 
 #[test]
-fn an_administrator_gets_the_answer_before_its_own_kick() {
+fn an_administrator_gets_the_response_before_being_disconnected() {
     let (broker, _) = started("");
     for line in [
         r#"addClientRole "username":"admin","rolename":"client""#,
@@ -155,7 +155,7 @@ fn an_administrator_gets_the_answer_before_its_own_kick() {
 }
 
 #[test]
-fn the_anonymous_group_lets_nobody_in_without_allow_anonymous() {
+fn the_anonymous_group_admits_no_client_without_allow_anonymous() {
     let (broker, mut admin) = started("");
     admin.ok(r#"createGroup "groupname":"g""#);
     admin.ok(r#"setAnonymousGroup "groupname":"g""#);

@@ -51,7 +51,7 @@ fn python_writes_the_same_sparkplug_payloads_as_these_tests() {
 }
 
 #[test]
-fn sparkplug_births_are_kept_as_certificates_and_name_the_aliases_of_later_data() {
+fn sparkplug_births_are_stored_as_certificates_and_resolve_the_aliases_of_later_data() {
     let [node, device, data, reborn, later, bad] = PAYLOADS.map(encoded);
     let names = rule("names", SQL, &[&republish("named", "${item.name}=${item.float_value}")]);
     let mut broker = Single::started(&format!("{names}{SCHEMA}"));

@@ -26,7 +26,7 @@ fn a_request_is_read_in_every_usual_form_and_for_every_usual_key() {
 }
 
 #[test]
-fn a_bad_request_is_told_what_to_change() {
+fn a_bad_request_is_refused_with_a_remedy() {
     let Some(site) = Site::new() else { return };
     site.dir.run(
         "request d d-1; request weak d-1 -newkey rsa:1024; request two d-1/CN=d-2; \

@@ -31,7 +31,7 @@ fn renew(registrar: &mut Registrar, name: &str, now: u32) -> Result<(), Refusal>
 }
 
 #[test]
-fn a_token_holds_for_its_names_until_its_second() {
+fn a_token_is_valid_only_for_its_names_and_until_it_expires() {
     let mut registrar = registrar(EnrolmentLimits::default());
     let grant = show(&mut registrar, "192.0.2.1", "token-for-a-while", 99).unwrap();
     assert_eq!(registrar.allow(&grant, &"pump-1".into(), at(99)), Ok(()));
@@ -61,7 +61,7 @@ fn a_pattern_matches_whole_names() {
 }
 
 #[test]
-fn a_name_gets_its_next_certificate_when_it_was_told() {
+fn a_rate_limited_name_can_renew_after_retry_after() {
     let mut registrar = registrar(EnrolmentLimits::default());
     assert_eq!((0..10).filter(|_| renew(&mut registrar, "a", 0).is_ok()).count(), 6);
     assert_eq!(renew(&mut registrar, "a", 0).unwrap_err().retry_after(), Some(600));
@@ -72,7 +72,7 @@ fn a_name_gets_its_next_certificate_when_it_was_told() {
 }
 
 #[test]
-fn a_busy_broker_says_503_and_charges_no_name_for_it() {
+fn a_busy_broker_returns_503_without_using_a_names_quota() {
     let limits = EnrolmentLimits { per_second: 2, per_name_per_hour: 1, ..Default::default() };
     let mut registrar = registrar(limits);
     assert!(renew(&mut registrar, "a", 0).is_ok() && renew(&mut registrar, "b", 0).is_ok());
@@ -82,7 +82,7 @@ fn a_busy_broker_says_503_and_charges_no_name_for_it() {
 }
 
 #[test]
-fn wrong_tokens_block_their_network_for_a_while_and_nobody_else() {
+fn wrong_tokens_temporarily_block_only_their_own_network() {
     let mut registrar = registrar(EnrolmentLimits::default());
     for host in 0..10 {
         let wrong = show(&mut registrar, &format!("2001:db8::{host}"), "wrong", 0);
@@ -127,7 +127,7 @@ fn a_wrong_line_of_the_token_file_is_named_and_not_quoted() {
 }
 
 #[test]
-fn a_token_file_that_is_cut_anywhere_allows_no_more_than_the_whole_one() {
+fn a_token_file_truncated_anywhere_allows_no_more_than_the_complete_one() {
     let whole = "token-of-the-north name=*.north expires=2030-01-31T00:00:00+10:00\r\n\
                  token-of-one-device name=d-17 # its line break is lost";
     let permissions = |text| {

@@ -72,7 +72,7 @@ fn a_request_may_be_signed_with_sha_512_and_have_its_name_in_any_string_type() {
 }
 
 #[test]
-fn a_factory_list_refuses_what_it_names_and_outlasts_one_of_a_wrong_signer() {
+fn a_factory_crl_refuses_listed_certificates_and_is_not_replaced_by_one_of_a_wrong_signer() {
     let Some(dir) = Directory::new() else { return };
     let works = Openssl::works("issue d-1; issue d-2; revoke d-2; list a");
     dir.run(&format!("cp {}* .; request one d-1; request two d-2", works.path("d-").display()));
@@ -113,7 +113,7 @@ fn a_factory_list_refuses_what_it_names_and_outlasts_one_of_a_wrong_signer() {
 }
 
 #[test]
-fn an_expired_certificate_renews_nothing_and_does_not_stand_in_the_way_of_a_token() {
+fn an_expired_certificate_cannot_renew_and_does_not_block_token_enrolment() {
     let Some(site) = Site::new() else { return };
     let key = rcgen::KeyPair::from_pem(&site.dir.read("enrolment.key")).unwrap();
     let issuer = rcgen::Issuer::from_ca_cert_pem(&site.dir.read("enrolment.crt"), key).unwrap();
@@ -185,7 +185,7 @@ fn only_the_key_and_the_name_are_taken_from_a_request() {
 }
 
 #[test]
-fn an_enrolled_device_never_becomes_an_own_user() {
+fn an_enrolled_device_never_becomes_a_built_in_user() {
     let Some(site) = Site::new() else { return };
     site.dir.run("request namesake pump");
     site.enrol("namesake", WITH_TOKEN).is(200, "");

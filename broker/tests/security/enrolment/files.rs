@@ -67,7 +67,7 @@ fn a_ca_may_come_late_and_a_half_replaced_one_stays_in_use() {
 }
 
 #[test]
-fn the_issuer_of_the_ca_vouches_for_no_renewal() {
+fn a_certificate_from_the_parent_of_the_ca_cannot_renew() {
     let Some(dir) = Directory::new() else { return };
     dir.run(
         "ca company; request enrolment devices; echo basicConstraints=CA:TRUE > extensions
@@ -84,7 +84,7 @@ fn the_issuer_of_the_ca_vouches_for_no_renewal() {
 }
 
 #[test]
-fn a_broker_that_stands_alone_enrols_and_needs_good_files_to_start() {
+fn a_standalone_broker_enrols_and_needs_valid_files_to_start() {
     let Some(dir) = Directory::new() else { return };
     dir.run(
         "openssl req -x509 -new -nodes $EC -keyout server.key -out server.crt -subj /CN=broker \
@@ -142,7 +142,7 @@ fn the_commands_of_the_manual_show_a_refusal_and_keep_the_key_of_the_device() {
 }
 
 #[test]
-fn a_certificate_that_is_no_ca_replaces_neither_the_factory_ca_nor_that_of_the_source() {
+fn a_non_ca_certificate_replaces_neither_the_factory_ca_nor_the_providers_ca() {
     let Some(site) = Site::new() else { return };
     site.dir.run(
         "request made d-1; sign made factory; request d d-1; cp made.crt new; mv new factory.crt",

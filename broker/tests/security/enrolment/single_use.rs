@@ -9,7 +9,7 @@ use crate::support::eventually;
 const ONCE: &str = "0123456789abcdef-once";
 
 #[test]
-fn a_single_use_token_enrols_one_of_three_devices_that_ask_three_brokers_at_once() {
+fn a_single_use_token_enrols_only_one_of_three_concurrent_devices_on_three_brokers() {
     let Some(dir) = Directory::new() else { return };
     dir.run(&format!(
         "echo '{ONCE} name=d-* once' > tokens

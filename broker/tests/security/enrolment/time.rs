@@ -67,7 +67,7 @@ impl Running {
 }
 
 #[test]
-fn the_limits_reopen_at_the_second_that_they_name() {
+fn rate_limits_reset_at_the_announced_second() {
     let Some(dir) = Directory::new() else { return };
     dir.run("request d d-1");
     let limits = "limits = { per_name_per_hour = 1, failures_per_address_per_minute = 1 }";
@@ -82,7 +82,7 @@ fn the_limits_reopen_at_the_second_that_they_name() {
 }
 
 #[test]
-fn a_factory_certificate_and_the_ca_count_between_their_dates() {
+fn a_factory_certificate_and_the_ca_are_accepted_only_within_their_validity_period() {
     let Some(dir) = Directory::new() else { return };
     dir.run("request d d-1; sign d factory");
     let site = Running::new(dir, "");
@@ -93,7 +93,7 @@ fn a_factory_certificate_and_the_ca_count_between_their_dates() {
 }
 
 #[test]
-fn a_silent_connection_loses_its_place_to_a_device_and_ends_without_one() {
+fn a_silent_connection_is_evicted_for_a_device_and_otherwise_times_out() {
     let Some(dir) = Directory::new() else { return };
     dir.run("request d d-1");
     let site = Running::new(dir, "limits.connections = 1");
@@ -106,7 +106,7 @@ fn a_silent_connection_loses_its_place_to_a_device_and_ends_without_one() {
 }
 
 #[test]
-fn a_factory_list_that_goes_stale_refuses_all_and_raises_the_alarm() {
+fn a_stale_factory_crl_refuses_all_and_raises_the_alarm() {
     let Some(dir) = Directory::new() else { return };
     let works = Openssl::works("issue d-1; issue d-2; revoke d-2; list a");
     let works = works.path("").display().to_string();

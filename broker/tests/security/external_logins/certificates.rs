@@ -71,7 +71,7 @@ fn show(broker: &Broker, listener: &str, device: &Arc<ClientConfig>) -> Result<C
 }
 
 #[test]
-fn one_entry_admits_all_devices_of_a_ca_and_none_as_an_own_user() {
+fn one_entry_admits_all_devices_of_a_ca_and_none_as_a_built_in_user() {
     let factory = Factory::new();
     factory.publish(&[]);
     let broker = broker([factory.source()]);
@@ -113,7 +113,7 @@ fn files_may_come_late_and_a_revoked_device_is_disconnected() {
 }
 
 #[test]
-fn a_ca_counts_only_on_its_listeners() {
+fn a_ca_is_trusted_only_on_its_listeners() {
     let factory = Factory::new();
     factory.publish(&[]);
     let brokers = Broker::cluster_with(1, |raw| {
@@ -145,7 +145,7 @@ fn a_listener_needs_no_ca_of_its_own() {
 }
 
 #[test]
-fn a_ca_that_serves_others_too_admits_only_the_keys_that_own_users_pin() {
+fn a_shared_ca_admits_only_keys_pinned_by_built_in_users() {
     let factory = Factory::new();
     factory.publish(&[]);
     let mut source = factory.source();

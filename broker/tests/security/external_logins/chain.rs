@@ -42,7 +42,7 @@ fn allowing_everyone() -> Web {
 }
 
 #[test]
-fn own_users_come_first_and_a_refusal_ends_the_chain() {
+fn built_in_users_come_first_and_a_refusal_ends_the_chain() {
     let web = allowing_everyone();
     let only_plain = RawProvider { listeners: vec!["plain".into()], ..service(web.url("/"), 60) };
     let broker = broker([tokens(TokenFrom::Password), only_plain]);
@@ -96,7 +96,7 @@ fn a_token_in_the_user_name_stays_out_of_the_log() {
 }
 
 #[test]
-fn clients_that_wait_for_a_silent_source_keep_nobody_else_out() {
+fn clients_waiting_for_an_unresponsive_provider_block_no_others() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let source = service(format!("http://{}/", silent.local_addr().unwrap()), 60);
     let broker = broker([RawProvider { requests_max: Some(4), ..source }]);
@@ -112,7 +112,7 @@ fn clients_that_wait_for_a_silent_source_keep_nobody_else_out() {
 }
 
 #[test]
-fn a_source_that_never_answers_is_no_way_to_the_next_one() {
+fn an_unresponsive_provider_does_not_fall_through_to_the_next_one() {
     let (silent, web) = (TcpListener::bind("127.0.0.1:0").unwrap(), allowing_everyone());
     let first = service(format!("http://{}/", silent.local_addr().unwrap()), 60);
     let next = RawProvider { name: "next".into(), ..service(web.url("/"), 60) };
@@ -182,7 +182,7 @@ fn a_durable_session_and_its_will_keep_their_user_across_brokers() {
 }
 
 #[test]
-fn a_cluster_below_feature_level_4_lets_no_outside_user_in() {
+fn a_cluster_below_feature_level_4_refuses_external_users() {
     let brokers = Broker::cluster_with(1, |raw| {
         raw.authentication = vec![tokens(TokenFrom::Password)];
         raw.cluster.as_mut().unwrap().feature_level_max = Some(3);
@@ -191,7 +191,7 @@ fn a_cluster_below_feature_level_4_lets_no_outside_user_in() {
 }
 
 #[test]
-fn a_stand_alone_broker_asks_its_sources() {
+fn a_standalone_broker_queries_its_providers() {
     let mut alone =
         Standalone::new(&format!("[[authentication]]\nname = 'staff'\njwt.secret = '{SECRET}'"));
     alone.start();

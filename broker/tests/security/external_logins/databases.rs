@@ -23,7 +23,7 @@ fn registry(cache_seconds: u32, hash: &str) -> Option<(Postgres, RawProvider)> {
 }
 
 #[test]
-fn a_storm_asks_the_database_once_for_each_name() {
+fn a_login_storm_queries_the_database_once_per_name() {
     // It needs the password threads, whose queue is shorter than the storm.
     let slow = PasswordHash::pbkdf2_sha512(b"secret", &[7; 16], 1_000).unwrap();
     let Some((postgres, source)) = registry(3_600, slow.as_str()) else { return };

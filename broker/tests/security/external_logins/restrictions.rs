@@ -168,7 +168,7 @@ fn a_response_restricts_fresh_and_cached_logins_or_is_refused_with_the_reason() 
 }
 
 #[test]
-fn a_connection_ends_at_expire_at_and_the_next_login_asks_the_service_again() {
+fn a_connection_closes_at_expire_at_and_the_next_login_queries_the_service_again() {
     let (_web, source) = accounts();
     let broker = broker([source]);
     let log_in = || {

@@ -29,7 +29,7 @@ fn with_file(ca: &Openssl, when_stale: Option<WhenStale>) -> Broker {
 }
 
 #[test]
-fn a_fetched_list_closes_connections_and_outlasts_bad_answers_and_a_restart() {
+fn a_fetched_crl_closes_connections_and_survives_bad_responses_and_a_restart() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -63,7 +63,7 @@ fn a_fetched_list_closes_connections_and_outlasts_bad_answers_and_a_restart() {
 }
 
 #[test]
-fn a_missing_or_stale_list_of_a_url_raises_the_alarm_and_locks_nobody_out() {
+fn a_missing_or_stale_crl_from_a_url_raises_the_alarm_and_locks_no_client_out() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -87,7 +87,7 @@ fn a_missing_or_stale_list_of_a_url_raises_the_alarm_and_locks_nobody_out() {
 }
 
 #[test]
-fn a_new_file_in_der_closes_the_connections_that_it_names() {
+fn a_new_der_crl_file_closes_the_connections_that_it_revokes() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -128,7 +128,7 @@ fn a_root_with_the_serial_number_of_a_revoked_device_locks_no_other_device_out()
 }
 
 #[test]
-fn a_ca_that_is_reissued_without_the_right_to_sign_lists_locks_nobody_out_and_raises_the_alarm() {
+fn a_ca_reissued_without_crl_signing_usage_locks_no_client_out_and_raises_the_alarm() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -145,7 +145,7 @@ fn a_ca_that_is_reissued_without_the_right_to_sign_lists_locks_nobody_out_and_ra
 }
 
 #[test]
-fn a_stale_file_refuses_all_unless_it_is_set_to_stay() {
+fn a_stale_crl_file_refuses_all_unless_configured_to_stay_in_effect() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -178,7 +178,7 @@ fn settings_that_cannot_work_are_refused_with_their_key() {
 }
 
 #[test]
-fn a_file_that_loses_the_list_of_a_trusted_ca_locks_nobody_out_and_raises_the_alarm() {
+fn a_file_that_loses_the_crl_of_a_trusted_ca_locks_no_client_out_and_raises_the_alarm() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -215,7 +215,7 @@ fn below_an_intermediate(list: &str) -> Openssl {
 }
 
 #[test]
-fn the_alarm_for_an_intermediate_that_was_replaced_ends_with_its_last_list() {
+fn the_alarm_for_a_replaced_intermediate_ends_with_its_last_crl() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -229,7 +229,7 @@ fn the_alarm_for_an_intermediate_that_was_replaced_ends_with_its_last_list() {
 }
 
 #[test]
-fn the_list_of_the_root_does_not_displace_that_of_an_intermediate_which_only_clients_send() {
+fn the_root_crl_does_not_displace_that_of_an_intermediate_sent_only_by_clients() {
     if !test_kit::has(&["openssl"]) {
         return;
     }

@@ -47,7 +47,7 @@ fn bad_pairs(files: &Files) -> Vec<(Leaf, &'static str)> {
 }
 
 #[test]
-fn a_bad_server_certificate_is_named_and_clients_go_on_getting_the_good_one() {
+fn a_bad_server_certificate_is_reported_and_the_good_one_is_still_served() {
     let files = Files::new();
     let good = files.servers.localhost(ALWAYS);
     files.put("tls", &good);
@@ -88,7 +88,7 @@ fn a_bad_peer_certificate_is_named_and_the_good_one_stays() {
 }
 
 #[test]
-fn a_certificate_that_is_not_valid_yet_is_taken_by_itself_when_it_is() {
+fn a_not_yet_valid_certificate_is_loaded_automatically_once_it_is_valid() {
     let files = Files::new();
     let store = files.member("");
     let (early, peer) = (files.servers.localhost((HOUR, DAY)), store.status().peer);
@@ -105,7 +105,7 @@ fn a_certificate_that_is_not_valid_yet_is_taken_by_itself_when_it_is() {
 }
 
 #[test]
-fn a_broker_whose_clock_is_an_hour_behind_renews_before_its_clients_see_the_end() {
+fn a_broker_whose_clock_is_an_hour_behind_renews_before_clients_see_the_expiry() {
     let files = Files::new();
     files.clock.set(-HOUR);
     files.put("tls", &files.servers.localhost((-DAY, 600)));
@@ -119,7 +119,7 @@ fn a_broker_whose_clock_is_an_hour_behind_renews_before_its_clients_see_the_end(
 }
 
 #[test]
-fn a_start_takes_an_expired_certificate_and_a_reload_one_that_is_less_so() {
+fn startup_accepts_an_expired_certificate_and_a_reload_only_one_that_expired_later() {
     let files = Files::new();
     let expired = |days: i64| files.servers.localhost((-99 * DAY, -days * DAY));
     files.put("tls", &expired(5));
@@ -136,7 +136,7 @@ fn a_start_takes_an_expired_certificate_and_a_reload_one_that_is_less_so() {
 }
 
 #[test]
-fn a_bad_certificate_keeps_no_trust_anchor_out_nor_the_other_way_round() {
+fn a_bad_certificate_and_a_bad_trust_anchor_do_not_block_each_others_reload() {
     let files = Files::new();
     let store = files.member("");
     let before = store.status().client_trust_digest;
@@ -157,7 +157,7 @@ fn a_bad_certificate_keeps_no_trust_anchor_out_nor_the_other_way_round() {
 }
 
 #[test]
-fn authorities_that_are_reissued_with_their_keys_cost_no_client_its_way_in_or_its_ticket() {
+fn cas_reissued_with_the_same_keys_keep_client_access_and_tickets_valid() {
     let files = Files::new();
     let leaf = files.servers.localhost(ALWAYS);
     files.put("tls", &leaf);
@@ -178,7 +178,7 @@ fn authorities_that_are_reissued_with_their_keys_cost_no_client_its_way_in_or_it
 }
 
 #[test]
-fn a_refused_file_keeps_its_dates_and_holds_up_those_of_no_other() {
+fn a_refused_file_keeps_its_old_expiry_dates_and_blocks_no_update_of_others() {
     let files = Files::new();
     files.put("old", &files.servers.localhost((-DAY, DAY)));
     let store =
@@ -210,7 +210,7 @@ fn an_authority_may_be_in_the_file_and_in_the_dir() {
 }
 
 #[test]
-fn a_certificate_of_a_root_replaces_a_chain_once_the_root_is_known() {
+fn a_certificate_issued_directly_by_a_root_replaces_a_chain_once_the_root_is_known() {
     let (files, other) = (Files::new(), Ca::root("other"));
     let (direct, foreign) = (files.root.localhost(ALWAYS), other.localhost(ALWAYS));
     let with_root = Leaf { chain: format!("{}{}", foreign.alone, other.pem), ..foreign };
@@ -245,7 +245,7 @@ fn files_that_were_joined_with_their_byte_order_marks_lose_nothing() {
 }
 
 #[test]
-fn a_file_of_authorities_that_is_damaged_or_has_none_starts_a_broker_and_replaces_no_good_one() {
+fn a_damaged_or_empty_ca_file_allows_startup_and_replaces_no_good_one() {
     let files = Files::new();
     let device = files.root.localhost(ALWAYS);
     let other = Ca::root("other").pem;

@@ -44,7 +44,7 @@ fn options() -> Options {
 }
 
 #[test]
-fn a_client_from_another_address_does_not_queue_as_one_of_a_crowd() {
+fn a_client_from_another_address_does_not_queue_behind_a_connection_storm() {
     let node = Node::start(options());
     the_other_has_a_share_of_its_own(&node, |host| {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();

@@ -92,7 +92,7 @@ fn a_bad_named_certificate_harms_only_itself_and_a_member_starts_without_it() {
 }
 
 #[test]
-fn a_name_that_no_client_can_ask_for_is_refused_with_its_place() {
+fn an_invalid_sni_name_is_refused_with_its_position() {
     let files = Files::new();
     for name in ["", "*", "a.*.example", "10.0.0.1", "a.example:8883", "a..example", "ü.example"] {
         let error = files.config("tls", &format!("{OLD}server_names = ['{name}']")).unwrap_err();
@@ -104,7 +104,7 @@ fn a_name_that_no_client_can_ask_for_is_refused_with_its_place() {
 }
 
 #[test]
-fn a_running_broker_takes_a_named_certificate_up_when_its_files_come() {
+fn a_running_broker_loads_a_named_certificate_when_its_files_appear() {
     let (files, old_root) = (Files::new(), Ca::root("old"));
     let brokers = Broker::cluster_with(1, |raw| {
         let (certificate, key) = (files.path("old.crt"), files.path("old.key"));
@@ -120,7 +120,7 @@ fn a_running_broker_takes_a_named_certificate_up_when_its_files_come() {
 }
 
 #[test]
-fn a_named_certificate_that_loses_a_server_name_is_refused_unless_an_operator_may_have_meant_it() {
+fn a_named_certificate_that_loses_a_server_name_is_refused_unless_that_may_be_intended() {
     let (files, old_root) = (Files::new(), Ca::root("old"));
     let lines = format!("{OLD}server_names = ['a.old.example', 'never.example']");
     let issuer = old_root.intermediate("old servers", ALWAYS);

@@ -69,7 +69,7 @@ fn a_connect_in_the_last_flight_of_the_handshake_is_answered() {
 }
 
 #[test]
-fn a_forged_record_gets_an_alert_and_nothing_behind_it_counts() {
+fn a_forged_record_gets_an_alert_and_later_data_is_ignored() {
     let (node, mut client) = subscribed();
     let mut other = Client::plain(node.plain).log_in("other");
     other.subscribe("t", 0);

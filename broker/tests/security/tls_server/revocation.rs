@@ -89,7 +89,7 @@ fn files_of_today() -> Files {
 }
 
 #[test]
-fn a_list_goes_stale_at_its_next_update_and_is_fetched_until_a_new_one_comes() {
+fn a_crl_goes_stale_at_its_next_update_and_is_refetched_until_a_new_one_arrives() {
     for (when_stale, refusal) in [("keep", None), ("refuse", Some(ExpiredRevocationList))] {
         let files = Files::new();
         let [lost, later, good] = [1, 2, 3].map(|serial| device(&files, serial));
@@ -116,7 +116,7 @@ fn a_list_goes_stale_at_its_next_update_and_is_fetched_until_a_new_one_comes() {
 }
 
 #[test]
-fn a_device_that_is_not_valid_yet_on_a_clock_an_hour_behind_comes_in_at_its_time() {
+fn with_a_clock_an_hour_behind_a_not_yet_valid_device_is_accepted_once_it_is_valid() {
     let broker = Running::new(Files::new(), "");
     let device = broker.files.root.localhost((0, DAY));
     for now in [-HOUR, -1] {
@@ -128,7 +128,7 @@ fn a_device_that_is_not_valid_yet_on_a_clock_an_hour_behind_comes_in_at_its_time
 }
 
 #[test]
-fn a_known_device_is_asked_about_again_at_the_responder_in_its_certificate() {
+fn a_known_device_is_rechecked_at_the_ocsp_responder_in_its_certificate() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -154,7 +154,7 @@ fn a_known_device_is_asked_about_again_at_the_responder_in_its_certificate() {
 }
 
 #[test]
-fn each_named_certificate_has_its_own_staple_until_that_ends() {
+fn each_named_certificate_has_its_own_ocsp_staple_until_it_expires() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -190,7 +190,7 @@ fn each_named_certificate_has_its_own_staple_until_that_ends() {
 }
 
 #[test]
-fn a_list_of_100_000_entries_refuses_its_first_and_its_last_and_no_other() {
+fn a_crl_of_100_000_entries_refuses_its_first_and_last_and_no_unlisted_certificate() {
     let files = Files::new();
     std::fs::write(files.path("ca.crl"), list(&files, 100_000, ALWAYS)).unwrap();
     let [first, last, good] = [1, 100_000, 100_001].map(|serial| device(&files, serial));

@@ -54,14 +54,14 @@ fn comes_in_after(connect_timeout_seconds: u16) -> Option<()> {
 }
 
 #[test]
-fn a_client_that_waits_longer_than_the_connect_timeout_for_the_broker_comes_in() {
+fn a_client_queued_longer_than_the_connect_timeout_still_connects() {
     // On a loaded machine the client itself may exceed a short timeout. A broker that counted the
     // queueing time would fail with all of them.
     assert!([2, 8, 32].into_iter().find_map(comes_in_after).is_some());
 }
 
 #[test]
-fn clients_that_leave_the_queue_free_their_places_at_once_and_have_not_failed() {
+fn clients_that_leave_the_queue_free_their_slots_immediately_and_do_not_count_as_failed() {
     const CROWD: u64 = 400;
     let node = node(600);
     let mut inside = Client::secure(node.secure, &node.pki.device()).log_in("inside");

@@ -50,7 +50,7 @@ fn a_ticket_needs_the_secret_of_its_cluster_and_the_key_of_its_server() {
 }
 
 #[test]
-fn a_ticket_lasts_a_week_and_bears_a_clock_that_is_an_hour_off() {
+fn a_ticket_lasts_a_week_and_tolerates_an_hour_of_clock_skew() {
     for (later, resumes) in [
         (-HOUR - 1, true),
         (-3 * HOUR, false),
@@ -88,7 +88,7 @@ fn a_ticket_ends_with_the_certificate_in_it_however_often_it_was_renewed() {
 }
 
 #[test]
-fn a_ticket_outlives_an_added_authority_and_not_its_own() {
+fn a_ticket_survives_adding_a_ca_but_not_removing_its_own() {
     with_ticket(ALWAYS, |files, store, device| {
         let next = Ca::root("next");
         for (trusted, expected) in
@@ -102,7 +102,7 @@ fn a_ticket_outlives_an_added_authority_and_not_its_own() {
 }
 
 #[test]
-fn a_client_that_was_not_asked_for_its_certificate_does_not_resume_where_it_is() {
+fn a_session_without_a_client_certificate_does_not_resume_where_one_is_requested() {
     with_ticket(ALWAYS, |_, store, device| {
         for asking in [store.listener(0, Optional).unwrap(), store.listener(0, Required).unwrap()] {
             assert!(!shake(listener(store), device, "localhost").unwrap().knows_client);
@@ -114,7 +114,7 @@ fn a_client_that_was_not_asked_for_its_certificate_does_not_resume_where_it_is()
 }
 
 #[test]
-fn a_broker_that_stands_alone_keeps_tickets_of_tls_12_to_its_process() {
+fn tls_12_tickets_of_a_standalone_broker_do_not_survive_a_restart() {
     for (version, outlives) in [(&TLS12, false), (&TLS13, true)] {
         let files = Files::new();
         let start = || sharing(files.alone("").unwrap(), 1);
@@ -125,7 +125,7 @@ fn a_broker_that_stands_alone_keeps_tickets_of_tls_12_to_its_process() {
 }
 
 #[test]
-fn bytes_that_are_no_ticket_open_nothing() {
+fn invalid_ticket_bytes_are_rejected() {
     let server = listener(&sharing(Files::new().member(""), 1));
     for (first, fill) in [(0, 0), (1, 0), (1, 0x80), (1, 0xFF), (2, 7)] {
         for length in 0..80 {

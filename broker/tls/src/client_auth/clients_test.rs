@@ -64,8 +64,7 @@ impl Files {
 }
 
 #[test]
-fn a_certificate_of_version_1_is_taken_from_an_authority_that_is_listed_for_as_long_as_it_is_valid()
-{
+fn a_v1_certificate_from_a_trusted_ca_is_accepted_while_it_is_valid() {
     let Some(files) = Files::new(
         "issue old
         issue new -extfile $(with extendedKeyUsage=clientAuth)
@@ -104,7 +103,7 @@ fn a_certificate_of_version_1_is_taken_from_an_authority_that_is_listed_for_as_l
 }
 
 #[test]
-fn a_certificate_of_version_1_vouches_for_others_only_as_a_root_that_is_listed() {
+fn a_v1_certificate_can_issue_others_only_as_a_trusted_root() {
     let Some(files) = Files::new(
         "cp ca.crt root.crt
         issue device
@@ -144,7 +143,7 @@ fn a_certificate_of_version_1_vouches_for_others_only_as_a_root_that_is_listed()
 }
 
 #[test]
-fn a_self_signed_certificate_is_taken_where_it_is_listed_and_vouches_for_itself_alone() {
+fn a_self_signed_certificate_is_accepted_if_listed_and_cannot_issue_others() {
     let Some(files) = Files::new(
         "for name in plain marked other; do
           openssl req -new -x509 -days 30 -nodes -newkey rsa:2048 -keyout $name.key -out $name.crt -subj /CN=$name
@@ -170,7 +169,7 @@ fn a_self_signed_certificate_is_taken_where_it_is_listed_and_vouches_for_itself_
 }
 
 #[test]
-fn lists_of_version_1_revoke_certificates_of_both_versions() {
+fn v1_crls_revoke_certificates_of_both_versions() {
     let Some(files) = Files::new(
         "touch index; echo 01 > crlnumber
         printf '[ca]\\ndefault_ca=a\\n[a]\\ndatabase=index\\ndefault_md=sha256\\n' > ca.conf

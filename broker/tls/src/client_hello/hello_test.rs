@@ -27,7 +27,7 @@ fn a_request_for_small_records_is_found_however_the_hello_is_split() {
 }
 
 #[test]
-fn other_input_is_not_waited_for() {
+fn input_that_is_not_a_client_hello_is_not_waited_for() {
     let endless = [22, 3, 1, 0, 0].repeat(HELLO_BYTES_MAX / 4);
     for bytes in [&b"GET"[..], &[22, 9], &[22, 3, 1, 0xFF], &[22, 3, 1, 0, 1, 2], &endless] {
         assert_eq!(ClientHello::read(bytes), Some(ClientHello::default()));

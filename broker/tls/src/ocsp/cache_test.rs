@@ -24,7 +24,7 @@ fn serials(questions: &[StatusQuery]) -> Vec<u8> {
 }
 
 #[test]
-fn a_storm_makes_one_question_for_each_certificate_and_new_ones_come_first() {
+fn a_storm_makes_one_ocsp_request_per_certificate_and_new_ones_come_first() {
     let mut cache = Cache::new(10, 86_400);
     for serial in [1, 2, 1, 1, 2] {
         assert!(!show(&mut cache, serial));
@@ -40,7 +40,7 @@ fn a_storm_makes_one_question_for_each_certificate_and_new_ones_come_first() {
 }
 
 #[test]
-fn only_a_newer_good_answer_takes_a_revocation_back() {
+fn only_a_newer_good_response_clears_a_revocation() {
     let mut cache = Cache::new(10, 86_400);
     show(&mut cache, 1);
     let question = due(&mut cache, NOW).remove(0);
@@ -62,7 +62,7 @@ fn only_a_newer_good_answer_takes_a_revocation_back() {
 }
 
 #[test]
-fn a_full_cache_forgets_who_was_away_longest_and_keeps_the_revoked() {
+fn a_full_cache_evicts_the_least_recently_seen_and_keeps_revoked_entries() {
     let mut cache = Cache::new(3, 86_400);
     show(&mut cache, 1);
     let question = due(&mut cache, NOW).remove(0);
@@ -77,7 +77,7 @@ fn a_full_cache_forgets_who_was_away_longest_and_keeps_the_revoked() {
 }
 
 #[test]
-fn a_failed_question_is_asked_again_ever_later_until_the_certificate_ends() {
+fn a_failed_request_is_retried_with_backoff_until_the_certificate_expires() {
     let mut cache = Cache::new(3, 86_400);
     show(&mut cache, 1);
     let mut now = NOW;

@@ -59,7 +59,7 @@ fn check(
 }
 
 #[test]
-fn a_stale_list_refuses_all_or_stays_in_effect_as_the_setting_says() {
+fn a_stale_crl_refuses_all_or_stays_in_effect_as_configured() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -90,7 +90,7 @@ fn a_stale_list_refuses_all_or_stays_in_effect_as_the_setting_says() {
 }
 
 #[test]
-fn a_list_counts_with_sha_512_and_one_with_sha_1_is_refused_by_that_name() {
+fn a_sha_512_crl_is_accepted_and_a_sha_1_crl_is_refused_naming_the_algorithm() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -129,7 +129,7 @@ fn a_distribution_point_may_have_any_form_of_name() {
 }
 
 #[test]
-fn a_bad_download_is_named_and_leaves_the_list_in_effect() {
+fn a_bad_download_is_reported_and_leaves_the_crl_in_effect() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -163,7 +163,7 @@ fn a_bad_download_is_named_and_leaves_the_list_in_effect() {
 }
 
 #[test]
-fn without_a_first_list_the_setting_decides_and_the_alarm_says_how() {
+fn before_the_first_crl_the_setting_decides_and_the_alarm_reports_the_outcome() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -180,7 +180,7 @@ fn without_a_first_list_the_setting_decides_and_the_alarm_says_how() {
 }
 
 #[test]
-fn a_file_of_a_wrong_signer_leaves_the_list_before_in_effect() {
+fn a_file_from_a_wrong_signer_leaves_the_earlier_crl_in_effect() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -217,7 +217,7 @@ fn a_wrong_signature_is_verified_once_for_each_issuer() {
 }
 
 #[test]
-fn a_list_of_one_distribution_point_vouches_only_for_its_certificates() {
+fn a_crl_of_one_distribution_point_covers_only_its_certificates() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -231,7 +231,7 @@ fn a_list_of_one_distribution_point_vouches_only_for_its_certificates() {
 }
 
 #[test]
-fn the_list_of_an_intermediate_that_only_clients_send_counts_from_its_first_client_on() {
+fn the_crl_of_an_intermediate_sent_only_by_clients_applies_from_its_first_client() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -249,7 +249,7 @@ fn the_list_of_an_intermediate_that_only_clients_send_counts_from_its_first_clie
 }
 
 #[test]
-fn a_list_is_fetched_again_at_half_its_remaining_life_or_sooner() {
+fn a_crl_is_refetched_at_half_its_remaining_lifetime_or_sooner() {
     let wait = |left: Option<i64>| after_success(left.map(|left| 5_000 + left), 3_600, 5_000);
     assert_eq!(
         [None, Some(DAY), Some(600), Some(1), Some(-1)].map(wait),
@@ -258,7 +258,7 @@ fn a_list_is_fetched_again_at_half_its_remaining_life_or_sooner() {
 }
 
 #[test]
-fn a_response_counts_only_from_the_issuer_or_its_delegate_about_this_certificate_and_now() {
+fn an_ocsp_response_must_be_current_match_the_certificate_and_come_from_issuer_or_delegate() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -299,7 +299,7 @@ fn a_response_counts_only_from_the_issuer_or_its_delegate_about_this_certificate
 }
 
 #[test]
-fn a_ca_may_leave_first_and_its_list_later_without_an_alarm() {
+fn a_ca_may_be_removed_before_its_crl_without_an_alarm() {
     if !test_kit::has(&["openssl"]) {
         return;
     }

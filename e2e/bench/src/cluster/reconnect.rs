@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_row_has_a_cell_for_each_heading_and_both_bars_are_looked_at() {
+    fn the_row_has_a_cell_for_each_heading_and_both_targets_are_checked() {
         let returning = Returning::of(Report {
             devices: 10,
             devices_per_second: 900.4,

@@ -265,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_case_has_a_name_of_its_own_and_is_compared_with_one_before_it() {
+    fn every_case_has_a_unique_name_and_is_compared_with_an_earlier_one() {
         let cases: Vec<Case> =
             [durable(), forward(), workers(1), workers(2)].into_iter().flatten().collect();
         for (at, case) in cases.iter().enumerate() {
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_has_a_cell_for_each_heading_and_names_what_was_lost() {
+    fn a_row_has_a_cell_for_each_heading_and_reports_losses() {
         let row = Measured {
             name: String::new(),
             title: "t".into(),

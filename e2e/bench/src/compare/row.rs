@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_of_the_table_is_there_once() {
+    fn every_table_cell_appears_exactly_once() {
         let mut all = names("");
         assert_eq!(all.len(), 3 * 3 * 2 + 3 + 3 + 1 + 2 + 2 + 1);
         all.sort();

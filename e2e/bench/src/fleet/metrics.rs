@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_longest_turn_is_in_the_highest_bucket_that_grew() {
+    fn the_longest_loop_iteration_is_in_the_highest_bucket_that_grew() {
         let page = |[short, long, all]: [u32; 3]| {
             Metrics::parse(&format!(
                 "# HELP t\nmqtt_broker_t_bucket{{le=\"0.05\"}} {short}\nmqtt_broker_t_bucket{{le=\"2.5\"}} {long}\n\

@@ -81,7 +81,7 @@ fn every_qos_goes_through_its_whole_handshake_and_frees_the_window() {
 }
 
 #[test]
-fn a_publisher_keeps_to_the_brokers_receive_maximum() {
+fn a_publisher_respects_the_brokers_receive_maximum() {
     let mut out = Vec::new();
     let mut window = Window::new(100, 1, false);
     assert_eq!(sender(1, 20).fill(&mut window, 0, &mut out), 20);
@@ -105,7 +105,7 @@ fn a_refused_message_and_a_disconnect_are_errors_that_name_the_reason() {
 }
 
 #[test]
-fn losses_duplicates_and_messages_of_others_are_told_apart() {
+fn losses_duplicates_and_foreign_messages_are_distinguished() {
     let windows = windows(10, 1);
     // The messages have another QoS than the template, so they go through the decoder.
     let mut receiver = Receiver::new(template(1), windows.clone());

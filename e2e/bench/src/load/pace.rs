@@ -43,7 +43,7 @@ mod tests {
     use crate::window::Window;
 
     #[test]
-    fn what_is_due_is_dealt_in_turn_and_only_once() {
+    fn send_credit_is_granted_round_robin_and_only_once() {
         let group = || Windows::from([RefCell::new(Window::new(100, 1, true))]);
         let groups = [group(), group()];
         let room = |n: usize| groups[n][0].borrow().room();

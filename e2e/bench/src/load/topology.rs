@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_topologies_deal_connections_out_to_groups() {
+    fn topologies_distribute_connections_across_groups() {
         let plan = |topology, publishers, subscribers| {
             let plan = Plan::new(topology, publishers, subscribers).unwrap();
             (plan.groups, plan.publishers, plan.subscribers)
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_do_not_divide_are_refused_with_what_to_change() {
+    fn indivisible_counts_are_refused_with_a_remedy() {
         let refused = |topology, publishers, subscribers| {
             Plan::new(topology, publishers, subscribers).unwrap_err().to_string()
         };
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_keeps_what_waits_for_one_subscriber_below_the_brokers_limits() {
+    fn the_window_keeps_a_subscribers_backlog_below_the_brokers_limits() {
         let pairs = Plan { groups: 10, publishers: 1, subscribers: 1 };
         let fan_in = Plan { groups: 1, publishers: 20, subscribers: 1 };
         assert_eq!(pairs.window(80), 100);

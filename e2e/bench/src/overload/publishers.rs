@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_answers_a_message_and_a_pingresp_does_not() {
+    fn a_refusal_counts_as_a_response_to_a_message_and_a_pingresp_does_not() {
         let mut outcome = Outcome { sent: 3, ..Outcome::default() };
         let mut handle =
             |mut bytes: &[u8]| outcome.handle(Frame::take(&mut bytes, V5).unwrap().unwrap());

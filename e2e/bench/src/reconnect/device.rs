@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_subscribes_once_it_is_let_in_and_is_done_with_suback_and_its_message() {
+    fn a_device_subscribes_after_connack_and_is_done_after_suback_and_its_message() {
         let mut device = Reconnect::new(ProtocolVersion::V311, "t".to_owned(), true);
         let subscribe = hear(&mut device, &[CONNACK, 2, 1, 0]).unwrap();
         assert_eq!(subscribe, [0x82, 6, 0, 1, 0, 1, b't', 1]);

@@ -75,7 +75,7 @@ async fn proxy(ctl: &Ctl, up: &LocalUp) -> Result<()> {
 }
 
 #[test]
-fn a_trace_tells_why_and_a_devices_text_does_not_steer_the_terminal() -> Result<()> {
+fn a_trace_shows_the_reason_and_device_text_cannot_control_the_terminal() -> Result<()> {
     check(async |ctl, _| {
         ctl.says("trace", 2, &["--client"])?;
         ctl.says("trace --topic a/#/b", 2, &["error: "])?;

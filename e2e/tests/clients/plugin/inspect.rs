@@ -8,7 +8,7 @@ use super::check;
 use crate::cluster::{binaries, secret_entry};
 
 #[test]
-fn status_and_why_describe_a_healthy_cluster() -> Result<()> {
+fn the_status_and_why_commands_describe_a_healthy_cluster() -> Result<()> {
     check(async |ctl, _| {
         let screen =
             ctl.soon_says("status", 0, &["default/fleet is Healthy", "Leader", "fleet-2"]).await?;
@@ -27,7 +27,7 @@ fn status_and_why_describe_a_healthy_cluster() -> Result<()> {
 }
 
 #[test]
-fn can_names_the_acl_and_the_rule_that_decide() -> Result<()> {
+fn the_can_command_names_the_deciding_acl_and_rule() -> Result<()> {
     check(async |ctl, _| {
         for (question, code, because) in [
             ("pump-17 publish fleet/pump-17/telemetry/a", 0, "MqttAcl pumps, spec.rules[0] allows"),

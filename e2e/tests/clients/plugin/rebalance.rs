@@ -96,7 +96,8 @@ async fn steps(up: &LocalUp) -> Result<()> {
 }
 
 #[test]
-fn the_load_evens_out_by_hand_and_by_itself_and_each_message_arrives_once() -> Result<()> {
+fn manual_and_automatic_rebalancing_even_out_the_load_and_each_message_arrives_once() -> Result<()>
+{
     let dir = tempfile::tempdir()?;
     let manifests = quickstart(dir.path())?;
     let path = manifests.join("cluster.yaml");

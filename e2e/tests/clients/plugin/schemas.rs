@@ -41,7 +41,8 @@ versions = [{version = 1, json_schema = {file = "number.txt"}}]
 "#;
 
 #[test]
-fn a_schema_is_tried_without_a_cluster_and_a_mistake_has_its_place_in_the_file() -> Result<()> {
+fn a_schema_is_tested_without_a_cluster_and_an_error_reports_its_position_in_the_file() -> Result<()>
+{
     let dir = tempfile::tempdir()?;
     let ctl = Ctl(dir.path().join("no-state"));
     let narrower = "  - {version: 2, jsonSchema: {type: object, required: [t, unit]}}\n";
@@ -112,7 +113,7 @@ fn a_schema_is_tried_without_a_cluster_and_a_mistake_has_its_place_in_the_file()
 }
 
 #[test]
-fn a_schema_is_learnt_from_live_messages_tried_on_them_and_then_enforced() -> Result<()> {
+fn a_schema_is_inferred_from_live_messages_tested_on_them_and_then_enforced() -> Result<()> {
     check(async |ctl, up| {
         let filter = "fleet/+/telemetry/checked";
         let publish = |payload: &str, code| {

@@ -45,7 +45,7 @@ async fn read(ctl: &Ctl) -> Result<()> {
 }
 
 #[test]
-fn a_stream_is_read_fills_a_later_rule_and_has_its_groups_moved() -> Result<()> {
+fn a_stream_is_read_backfills_a_later_rule_and_has_its_groups_moved() -> Result<()> {
     check(async |ctl, up| {
         let file = up.manifests.join("stream.yaml");
         std::fs::write(&file, manifests(false))?;

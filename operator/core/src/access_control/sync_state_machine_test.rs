@@ -113,7 +113,7 @@ fn a_new_user_is_pending_from_its_compilation_until_the_last_broker_enforces_it(
 }
 
 #[test]
-fn an_earlier_edit_is_enforced_while_a_later_one_is_on_its_way() {
+fn an_earlier_edit_is_enforced_while_a_later_one_is_pending() {
     let mut world = World::new();
     let first = world.compile(&["first"]);
     world.observe();
@@ -127,7 +127,7 @@ fn an_earlier_edit_is_enforced_while_a_later_one_is_on_its_way() {
 }
 
 #[test]
-fn a_deleted_user_is_not_forgotten_while_a_silent_broker_may_know_it() {
+fn a_deleted_user_is_tracked_while_an_unresponsive_broker_may_still_have_it() {
     let mut world = World::new();
     let revision = world.compile(&[]);
     world.enforce(revision);
@@ -192,7 +192,7 @@ fn a_failed_push_waits_for_its_delay_but_an_edit_does_not() {
 }
 
 #[test]
-fn pending_users_show_a_failure_until_the_edit_is_taken_back() {
+fn pending_users_show_a_failure_until_the_edit_is_reverted() {
     let mut world = World::new();
     world.compile(&["old", "new"]);
     world.fail(FailureKind::Refused);

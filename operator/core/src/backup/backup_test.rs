@@ -102,7 +102,7 @@ fn encrypted_and_plain_archives_are_one_series() {
 }
 
 #[test]
-fn a_failure_is_tried_again_ever_later_and_at_once_after_an_edit() {
+fn a_failure_is_retried_with_backoff_and_immediately_after_an_edit() {
     let (mut backup, status) = (backup(""), &mut MqttBackupStatus::default());
     let times = ["01T12:00:00", "01T12:00:14", "01T12:00:15", "01T12:00:44", "01T12:00:45"];
     let ran = times.map(|time| runs(status, &backup, time, Some(Reason::AccessDenied)));
@@ -134,7 +134,7 @@ fn a_schedule_is_failing_from_a_failure_until_the_next_success() {
 }
 
 #[test]
-fn a_cluster_that_is_not_founded_is_not_backed_up() {
+fn a_cluster_that_is_not_bootstrapped_is_not_backed_up() {
     let (backup, mut status) = (backup(""), MqttBackupStatus::default());
     let waits = obstacle(&backup, Some(&MqttClusterStatus::default()), None);
     advance(&mut status, &backup, waits.as_ref(), at("01T12:00"));
@@ -210,7 +210,7 @@ fn a_restored_certificate_replaces_a_fresh_one_but_not_its_own_renewal() {
 }
 
 #[test]
-fn an_archived_user_has_a_stand_in_until_it_is_claimed_dropped_or_a_day_has_passed() {
+fn an_archived_user_has_a_placeholder_until_it_is_claimed_dropped_or_a_day_has_passed() {
     let users = ["a", "b"].map(|name| MqttUser::new(name, yaml("clusterRef: {name: fleet}")));
     let secrets = users.iter().map(|user| (user, SecretData::new()));
     let identities =
@@ -233,7 +233,7 @@ fn an_archived_user_has_a_stand_in_until_it_is_claimed_dropped_or_a_day_has_pass
 }
 
 #[test]
-fn archived_credentials_and_stand_ins_stay_with_their_namespace() {
+fn archived_credentials_and_placeholders_stay_in_their_namespace() {
     let user = |namespace: &str, username: &str| -> MqttUser {
         yaml(&format!(
             "{{metadata: {{name: x, namespace: {namespace}}}, \
@@ -261,7 +261,7 @@ fn archived_credentials_and_stand_ins_stay_with_their_namespace() {
 }
 
 #[test]
-fn retained_volumes_and_founded_clusters_are_never_restored_over() {
+fn retained_volumes_and_bootstrapped_clusters_are_never_overwritten_by_a_restore() {
     let from: FoundedFrom = yaml("backup: {name: nightly}");
     let (new, founded) = (yaml("{}"), yaml("founded: true"));
     assert!(matches!(next_step(&from, &new, None, false), Step::Fetch(_)));
@@ -278,7 +278,7 @@ fn retained_volumes_and_founded_clusters_are_never_restored_over() {
 }
 
 #[test]
-fn a_wrong_founded_from_can_be_read_and_is_refused() {
+fn an_invalid_founded_from_field_parses_and_is_rejected() {
     for wrong in ["3", "Old", "{backup: 3}"] {
         let from = cluster(&format!("{{version: 0.1.0, foundedFrom: {wrong}}}")).spec.founded_from;
         assert!(matches!(next_step(&from, &yaml("{}"), None, false), Step::Refuse(_)), "{wrong}");

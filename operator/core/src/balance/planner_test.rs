@@ -57,7 +57,7 @@ fn arrival(
 }
 
 #[test]
-fn the_default_pace_evens_out_a_million_clients_within_minutes() {
+fn the_default_rate_balances_a_million_clients_within_minutes() {
     let run = run(&[600_000, 600_000, 0], Habit::Random(1), 0, 0, 1);
     assert!(run.outcome == Outcome::Even && run.seconds < 900, "{} s", run.seconds);
 }
@@ -102,7 +102,7 @@ fn run(start: &[u64], habit: Habit, rate: u32, churn: u64, mut seed: u64) -> Run
 }
 
 #[test]
-fn a_broker_is_even_within_a_fifth_of_its_share_or_within_ten_clients() {
+fn a_broker_is_balanced_within_a_fifth_of_its_share_or_within_ten_clients() {
     for even in [&[][..], &[500], &[0, 0, 0], &[15, 0, 0], &[80, 100, 120]] {
         assert!(is_even(even), "{even:?}");
         assert_eq!(run(even, Habit::Returns, 200, 0, 0).moved, 0);
@@ -113,7 +113,7 @@ fn a_broker_is_even_within_a_fifth_of_its_share_or_within_ten_clients() {
 }
 
 #[test]
-fn three_hundred_clients_are_even_within_some_rounds_of_a_rollout_or_a_scale_out() {
+fn three_hundred_clients_are_balanced_a_few_rounds_after_a_rollout_or_a_scale_out() {
     for start in [&[90, 0, 212][..], &[214, 0, 88, 0, 0], &[32, 89, 0, 81, 100]] {
         for seed in 0..50 {
             let run = run(start, Habit::Random(0), 200, 0, seed);
@@ -126,13 +126,13 @@ fn three_hundred_clients_are_even_within_some_rounds_of_a_rollout_or_a_scale_out
 }
 
 #[test]
-fn a_load_balancer_that_takes_the_new_broker_in_late_is_waited_for() {
+fn rebalancing_waits_for_a_load_balancer_that_adds_the_new_broker_late() {
     let run = run(&[500, 500, 500, 0], Habit::LateService(120), 200, 0, 1);
     assert_eq!(run.outcome, Outcome::Even, "{run:?}");
 }
 
 #[test]
-fn clients_that_come_and_go_neither_stop_useful_moves_nor_pay_for_useless_ones() {
+fn client_churn_neither_stops_useful_moves_nor_prolongs_useless_ones() {
     for seed in 0..10 {
         let start = [12_000, 3_000, 15_000];
         assert_eq!(run(&start, Habit::Random(1), 200, 10, seed).outcome, Outcome::Even, "{seed}");
@@ -142,7 +142,7 @@ fn clients_that_come_and_go_neither_stop_useful_moves_nor_pay_for_useless_ones()
 }
 
 #[test]
-fn small_losses_of_each_round_end_it_when_they_add_up() {
+fn rebalancing_stops_when_small_client_losses_per_round_add_up() {
     for percent in [10, 20] {
         let run = run(&[15_000, 15_000, 0], Habit::Loses(percent), 200, 0, 1);
         let lost = 30_000 - run.clients.iter().sum::<u64>();

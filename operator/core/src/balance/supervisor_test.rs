@@ -70,7 +70,7 @@ impl Brokers {
 }
 
 #[test]
-fn it_gives_up_once_and_tries_again_only_when_a_broker_has_come_back() {
+fn rebalancing_gives_up_once_and_retries_only_when_a_broker_returns() {
     let mut brokers = Brokers::with([90, 0, 0]);
     let tried = (120, vec!["Rebalancing".to_owned(), "NotRebalanced".to_owned()]);
     assert_eq!(brokers.run(), tried);
@@ -84,7 +84,7 @@ fn it_gives_up_once_and_tries_again_only_when_a_broker_has_come_back() {
 }
 
 #[test]
-fn a_cluster_that_was_even_is_no_news_and_is_left_alone_afterwards() {
+fn an_already_balanced_cluster_causes_no_event_and_no_later_rebalancing() {
     let mut brokers = Brokers::with([0, 0, 0]);
     assert_eq!(brokers.run(), (0, Vec::new()));
     brokers.status(0).connections = 1_000;
@@ -92,7 +92,7 @@ fn a_cluster_that_was_even_is_no_news_and_is_left_alone_afterwards() {
 }
 
 #[test]
-fn nobody_is_moved_while_something_holds_it_back_and_the_occasion_is_not_lost() {
+fn blocked_rebalancing_moves_no_client_and_starts_once_unblocked() {
     let holds: [fn(&mut Brokers); 8] = [
         |it| it.rollout = "{rebalance: false}",
         |it| it.rollout = "{paused: true}",

@@ -126,13 +126,13 @@ fn a_given_number_of_brokers_is_sized_beyond_the_limits_of_a_broker() {
 }
 
 #[test]
-fn a_backend_that_is_away_for_an_hour_gets_a_queue_of_millions() {
+fn a_backend_that_is_offline_for_an_hour_gets_a_queue_of_millions() {
     let plan = planned(Fleet { devices: 1, rate: 2000.0, offline: 1.0, ..FLEET }).unwrap();
     assert_eq!(plan.manifest("a", "0.1.0")["spec"]["sessions"]["queuedMessagesMax"], 10_800_000);
 }
 
 #[test]
-fn figures_from_before_the_costs_of_devices_still_give_a_plan() {
+fn benchmark_figures_without_per_device_costs_still_give_a_plan() {
     let mut old = round_figures();
     old.as_object_mut().unwrap().remove("devices");
     let plan = plan(&FLEET, &MeasuredCosts::parse(&old.to_string()).unwrap()).unwrap();

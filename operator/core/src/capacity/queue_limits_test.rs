@@ -40,7 +40,7 @@ fn limits_beyond_the_memory_are_a_warning() {
 }
 
 #[test]
-fn limits_beyond_the_disk_are_a_warning_with_the_size_that_ends_it() {
+fn limits_beyond_the_disk_raise_a_warning_with_the_required_size() {
     let queues = "brokerConfig: {sessions: {durable_bytes_max: 5368709120}}";
     warns(queues, "DiskTooSmall", "need 13Gi of disk");
     assert_eq!(
@@ -64,7 +64,7 @@ fn fifty_million_messages_fit_into_a_small_memory_and_one_session_may_hold_milli
 }
 
 #[test]
-fn one_queue_above_the_limit_of_all_is_a_warning() {
+fn a_queue_limit_above_the_total_limit_raises_a_warning() {
     let fields = format!("{GIGABYTE}, sessions: {{queuedBytesMax: 1Gi}}");
     warns(&fields, "QueueAboveTotal", "together may queue 154Mi");
     warns(&format!("{fields}, durability: memory"), "QueueAboveTotal", "queued_bytes_total_max");

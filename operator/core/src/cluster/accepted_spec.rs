@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_accepted_is_recalled_with_its_generation() {
+    fn the_accepted_spec_is_read_back_with_its_generation() {
         let spec = "{version: 0.1.0, replicas: 5, podTemplate: {spec: {nodeName: a}}}";
         let mut edited = cluster("{version: 0.2.0}");
         edited.metadata.generation = Some(7);
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_recalled_of_an_earlier_cluster_of_the_same_name() {
+    fn the_accepted_spec_of_an_earlier_cluster_of_the_same_name_is_ignored() {
         let mut recreated = cluster("{version: 0.1.0}");
         recreated.metadata.uid = Some("another".into());
         assert_eq!(recall(&recreated, &config_map("{version: 0.1.0}")), None);

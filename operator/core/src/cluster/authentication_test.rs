@@ -61,7 +61,7 @@ fn a_broken_entry_is_named_and_its_secret_keeps_all_its_copies() {
 }
 
 #[test]
-fn a_source_that_cannot_work_is_refused_with_advice() {
+fn an_unusable_provider_is_rejected_with_advice() {
     let listener = "listeners: [{name: a, port: 8883, authentication: [x509]}], authentication";
     for (spec, advice) in [
         (SOURCES.replace("authentication", listener), "allow password on one of its listeners"),
@@ -75,7 +75,7 @@ fn a_source_that_cannot_work_is_refused_with_advice() {
 }
 
 #[test]
-fn control_is_on_only_if_somebody_can_use_it() {
+fn the_control_api_is_enabled_only_with_an_administrator_or_initial_document() {
     let control = |policy| config(&format!("{{version: 0.1.0, policy: {{{policy}}}}}")).control;
     assert_eq!(control("dynamicSecurityApi: true"), None);
     assert!(control("dynamicSecurityAdministrators: [{user: a}]").unwrap().dynamic_security);
@@ -84,7 +84,7 @@ fn control_is_on_only_if_somebody_can_use_it() {
 }
 
 #[test]
-fn a_token_for_prometheus_closes_the_metrics() {
+fn a_token_for_prometheus_makes_metrics_require_authentication() {
     let config = config("{version: 0.1.0, monitoring: {tokenSecretRef: {name: t}}}");
     assert!(config.cluster.unwrap().metrics_need_viewer);
 }
@@ -107,7 +107,7 @@ fn a_capped_feature_level_leaves_the_configuration_that_old_brokers_read() {
 }
 
 #[test]
-fn a_cap_that_comes_after_the_raise_removes_no_source() {
+fn capping_the_feature_level_after_it_was_raised_removes_no_provider() {
     let capped = "version: 0.1.0, brokerConfig: {cluster: {feature_level_max: 3}}";
     let mut raised = validated(&SOURCES.replace("version: 0.1.0", capped));
     let history: History = serde_json::from_str(r#"{"level": 4}"#).unwrap();

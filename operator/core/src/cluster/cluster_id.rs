@@ -20,7 +20,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn identities_are_26_digits_that_sort_by_time_and_hold_all_random_bits() {
+    fn cluster_ids_are_26_digits_that_sort_by_time_and_hold_all_random_bits() {
         let (earlier, later) = (new_cluster_id(1_000, [255; 10]), new_cluster_id(1_001, [0; 10]));
         assert_eq!(earlier.len(), 26);
         assert!(earlier < later);

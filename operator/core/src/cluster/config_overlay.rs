@@ -145,7 +145,7 @@ mod tests {
     use crate::cluster::fixture::validated;
 
     #[test]
-    fn new_settings_reach_only_brokers_that_know_them() {
+    fn new_settings_reach_only_brokers_that_support_them() {
         for (level, expected) in [(8, None), (9, Some(60))] {
             let mut cluster = validated(
                 "{version: 0.3.0, brokerConfig: {cluster: {feature_level_max: 8},
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn the_feature_level_can_be_kept_back_and_nothing_else_of_the_table() {
+    fn the_feature_level_cap_is_the_only_key_of_its_table_that_can_be_overridden() {
         let cluster =
             validated("{version: 0.1.0, brokerConfig: {cluster: {feature_level_max: 1}}}");
         let rendered = render(&cluster, &Placement::kubernetes(&cluster)).unwrap();
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_that_have_no_field_are_set_and_those_that_have_one_name_it() {
+    fn limits_without_a_spec_field_can_be_set_and_the_others_name_their_field() {
         let cluster = validated(
             "{version: 0.1.0, sessions: {inflightMax: 7}, brokerConfig: {
                 sessions: {queued_bytes_total_max: 2000000, queued_messages_total_max: 3000,
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn each_key_of_a_table_that_is_partly_open_is_open_or_has_a_field() {
+    fn each_key_of_a_partly_overridable_table_is_overridable_or_has_a_spec_field() {
         let [_, (_, sessions), (_, retained)] = super::partly_open();
         let keys =
             super::keys_of::<super::Sessions>().len() + super::keys_of::<super::Retained>().len();
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn the_brokers_complaint_names_the_field_that_its_key_comes_from() {
+    fn a_broker_config_error_names_the_spec_field_that_its_key_comes_from() {
         let mut cluster = validated("{version: 0.1.0}");
         cluster.sessions.queued_bytes_max = 10;
         let said = render(&cluster, &Placement::kubernetes(&cluster)).unwrap_err().message;
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn what_brokers_do_beside_routing_is_said_there_too() {
+    fn broker_config_sets_sys_redirects_delays_rewrites_and_auto_subscriptions() {
         let cluster = validated(
             "{version: 0.1.0, brokerConfig: {
                 sys: {interval_seconds: 0}, redirect: {server_reference: b}, delayed: {messages_max: 7},
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_broker_would_refuse_is_refused_before() {
+    fn settings_that_the_broker_would_reject_fail_validation() {
         assert!(refused("{data_dir: /tmp}").contains("brokerConfig.data_dir cannot be set here"));
         assert!(refused("{log: {levle: debug}}").contains("levle"));
         assert!(refused("{mqtt: {receive_maximum: 0}}").contains("receive_maximum"));

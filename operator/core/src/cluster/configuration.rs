@@ -247,7 +247,7 @@ mod tests {
     use crate::cluster::{ClusterFacts, validate};
 
     #[test]
-    fn the_broker_reads_what_is_rendered() {
+    fn the_broker_parses_the_rendered_configuration() {
         let cluster = validated("{version: 0.1.0}");
         let rendered = render(&cluster, &Placement::kubernetes(&cluster)).unwrap();
         let config = Config::parse(&rendered.text).unwrap();
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hold_caps_the_level_of_a_founded_cluster_whatever_its_broker_config_says() {
+    fn a_hold_caps_the_level_of_a_bootstrapped_cluster_regardless_of_its_broker_config() {
         let cap = |spec: &str, is_bootstrapped| {
             let facts = ClusterFacts { is_bootstrapped, ..facts() };
             validate(&cluster(spec), &facts).unwrap().level_cap()

@@ -143,7 +143,7 @@ mod tests {
     use crate::cluster::validate;
 
     #[test]
-    fn only_a_port_that_others_reach_gets_tls_or_the_acknowledgement() {
+    fn only_an_exposed_console_port_gets_tls_or_the_plaintext_acknowledgement() {
         let table = |spec: &str, listen: &str| {
             let cluster = validated(&format!("{{version: 0.2.0, console: {spec}}}"));
             let console_listen = listen.parse().ok();
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn individual_users_reach_only_brokers_that_know_them() {
+    fn individual_users_reach_only_brokers_that_support_them() {
         let names = |roles: &str, level: u32| {
             let mut cluster = validated(&format!(
                 "{{version: 0.3.0, brokerConfig: {{cluster: {{feature_level_max: {level}}}}}, \

@@ -15,7 +15,7 @@ const SPEC: &str = "{version: 0.3.0, brokerConfig: {cluster: {feature_level_max:
       {name: other, certificates: {caSecretRef: {name: b}}}]}";
 
 #[test]
-fn the_settings_reach_brokers_that_know_them() {
+fn the_settings_reach_brokers_that_support_them() {
     let mut cluster = validated(SPEC);
     assert_eq!(cluster.hold_back(&serde_json::from_str(r#"{"level": 9}"#).unwrap()), None);
     let config = effective(&cluster).unwrap();
@@ -28,7 +28,7 @@ fn the_settings_reach_brokers_that_know_them() {
 }
 
 #[test]
-fn older_brokers_get_none_of_them_and_do_not_fall_back_to_the_common_name() {
+fn older_brokers_get_no_new_settings_and_do_not_fall_back_to_the_common_name() {
     let mut held = validated(SPEC);
     assert_eq!(held.hold_back(&History::default()).unwrap().reason, ProblemReason::BrokersTooOld);
     let listener = &held.listeners[0];

@@ -96,7 +96,7 @@ fn each_protocol_gets_its_kind_of_route_and_its_host_names_in_the_certificate() 
 }
 
 #[test]
-fn only_the_verdict_on_a_routes_current_generation_counts() {
+fn only_the_route_status_of_the_current_generation_counts() {
     let reason = |conditions: &[(&str, &str, i64)]| {
         let condition = |(type_, status, at): &(&str, &str, i64)| json!({"type": type_, "status": status, "observedGeneration": at});
         let parent = json!({"conditions": Value::from_iter(conditions.iter().map(condition))});

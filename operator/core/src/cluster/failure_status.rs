@@ -88,7 +88,7 @@ mod tests {
     use crate::cluster::fixture::cluster;
 
     #[test]
-    fn a_refusal_leaves_what_was_true_of_the_brokers() {
+    fn a_rejected_spec_preserves_the_last_broker_status() {
         let mut edited = cluster("{version: 0.2.0}");
         edited.metadata.generation = Some(4);
         let mut status = MqttClusterStatus { founded: true, ..MqttClusterStatus::default() };
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn unusable_certificates_are_said_twice_and_counted() {
+    fn unusable_certificates_are_reported_in_two_conditions_with_a_count() {
         let mut status = MqttClusterStatus::default();
         let problems = ["a".to_owned(), "b".to_owned(), "c".to_owned()];
         refuse_certificates(&mut status, &problems, Some(1), Timestamp::UNIX_EPOCH);

@@ -26,7 +26,7 @@ fn an_https_listener_publishes_and_users_are_still_sent_to_mqtt() {
 }
 
 #[test]
-fn an_https_listener_waits_for_new_brokers_and_no_other_inherits_its_source() {
+fn an_https_listener_waits_for_new_brokers_and_no_other_inherits_its_provider() {
     let jwt = "jwt: {sharedSecretRef: {name: key}}";
     let more = format!(
         "brokerConfig: {{cluster: {{feature_level_max: 7}}}}, authentication: [{{name: all, {jwt}}},

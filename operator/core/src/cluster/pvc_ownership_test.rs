@@ -81,7 +81,7 @@ fn a_brokers_claim_owns_the_ca_secret_until_the_delete_policy_reaches_it() {
 }
 
 #[test]
-fn a_new_cluster_takes_up_the_newest_identity_that_its_own_brokers_volumes_have() {
+fn a_new_cluster_adopts_the_newest_cluster_id_on_its_own_brokers_volumes() {
     let claims = [claim(0, Some(NEW)), claim(1, Some(OLD)), claim(2, None)];
     assert_eq!(identity(&claims, 3), Some(NEW));
     assert_eq!(identity(&claims[1..], 3), Some(OLD));
@@ -99,7 +99,7 @@ fn every_broker_with_a_volume_of_the_cluster_is_started_with_it() {
 }
 
 #[test]
-fn only_an_authority_that_went_with_a_volume_is_taken_up() {
+fn only_a_ca_that_is_recorded_on_a_volume_is_adopted() {
     let claims = [claim(0, Some(OLD)), claim(1, None)];
     assert!(is_authority_of(&claims, "root of 01AAA"));
     assert!(!is_authority_of(&claims, "root of somebody"));
@@ -107,7 +107,7 @@ fn only_an_authority_that_went_with_a_volume_is_taken_up() {
 }
 
 #[test]
-fn a_volume_is_the_clusters_own_if_noted_so_or_made_for_its_stateful_set() {
+fn a_volume_belongs_to_the_cluster_if_annotated_or_created_for_its_stateful_set() {
     let names = ClusterNames::new("fleet");
     let known =
         |set_created| VolumeOwnership { cluster_id: NEW, set_created, brokers: &[], names: &names };
@@ -119,7 +119,7 @@ fn a_volume_is_the_clusters_own_if_noted_so_or_made_for_its_stateful_set() {
 }
 
 #[test]
-fn volumes_of_an_earlier_cluster_are_named_with_the_command_that_helps_and_no_other_version() {
+fn volumes_of_an_earlier_cluster_are_reported_with_a_fix_command_and_no_other_version() {
     let names = ClusterNames::new("fleet");
     let brokers = [broker(0, None), broker(1, Some("CrashLoopBackOff")), broker(2, Some("x"))];
     let known = VolumeOwnership {
@@ -171,7 +171,7 @@ fn volumes_without_an_annotation_are_named_with_the_way_to_keep_their_data() {
 }
 
 #[test]
-fn a_size_below_what_volumes_have_is_told_and_nothing_more() {
+fn a_size_below_that_of_existing_volumes_is_only_reported() {
     let wanted = |size: &str| validated(&format!("{{version: 0.1.0, storage: {{size: {size}}}}}"));
     let claims = [claim(0, Some(NEW)), Claim { size: "20Gi".into(), ..claim(1, Some(NEW)) }];
     let said = |size| larger_than_wanted(&claims, &wanted(size).storage);
@@ -204,7 +204,7 @@ fn only_an_unbound_claim_of_another_class_is_to_be_replaced() {
 }
 
 #[test]
-fn a_refusal_of_a_pod_counts_until_that_pod_was_created() {
+fn a_pod_creation_failure_is_reported_until_that_pod_is_created() {
     let event = |type_: &str, pod: &str, second| {
         let event = serde_json::json!({"metadata": {}, "involvedObject": {}, "type": type_,
             "reason": "R", "message": format!("create Pod {pod} in"), "lastTimestamp": at(second)});

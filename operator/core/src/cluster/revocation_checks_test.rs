@@ -45,7 +45,7 @@ fn a_list_of_factory_certificates_alone_gives_the_condition() {
 }
 
 #[test]
-fn the_list_in_a_secret_is_copied_to_the_file_that_the_source_names() {
+fn a_crl_in_a_secret_is_copied_to_the_file_that_the_provider_names() {
     let valid = validated(PLAIN);
     let text = render(&valid, &Placement::kubernetes(&valid)).unwrap().text;
     let config = Config::parse(&text).unwrap();
@@ -61,7 +61,7 @@ fn the_list_in_a_secret_is_copied_to_the_file_that_the_source_names() {
 }
 
 #[test]
-fn older_brokers_keep_their_source_and_get_none_of_the_new_keys() {
+fn older_brokers_keep_their_provider_and_get_none_of_the_new_keys() {
     let capped = "version: 0.1.0, brokerConfig: {cluster: {feature_level_max: 4}}";
     let [mut old, mut new] =
         [PLAIN, &all()].map(|spec| validated(&spec.replace("version: 0.1.0", capped)));
@@ -72,7 +72,7 @@ fn older_brokers_keep_their_source_and_get_none_of_the_new_keys() {
 }
 
 #[test]
-fn a_secret_may_hold_its_list_in_der_but_not_a_web_page() {
+fn a_secret_may_hold_its_crl_in_der_but_not_a_web_page() {
     let check = |list: &[u8]| {
         let entries = [("ca.crt", &b"-----BEGIN CERTIFICATE-----"[..]), ("ca.crl", list)];
         let secret = |_: &str| Some(entries.map(|(key, value)| (key.into(), value.into())).into());

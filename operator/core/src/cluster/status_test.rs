@@ -157,7 +157,7 @@ fn condition<'a>(status: &'a MqttClusterStatus, type_: &str) -> &'a Condition {
 }
 
 #[test]
-fn status_of_a_cluster_that_is_well() {
+fn a_healthy_cluster_has_the_expected_status() {
     insta::assert_snapshot!(serde_yaml::to_string(&well().status()).unwrap());
 }
 
@@ -183,7 +183,7 @@ fn writing_the_same_status_again_changes_nothing() {
 }
 
 #[test]
-fn ready_names_what_is_missing() {
+fn the_ready_condition_names_the_unmet_requirement() {
     let mut no_leader = well();
     for broker in &mut no_leader.brokers {
         broker.status.as_mut().unwrap().raft.role = Role::Follower;
@@ -232,7 +232,7 @@ fn ready_names_what_is_missing() {
 }
 
 #[test]
-fn a_young_broker_keeps_ready_false_only_while_its_release_is_on_trial() {
+fn a_just_started_broker_keeps_ready_false_only_while_its_release_is_unproven() {
     let message = "broker fleet-0 has been ready for 3 s of 10 s".to_owned();
     let rollout = NextStep::Wait { reason: crate::rollout::WaitReason::BrokerNotSettled, message };
     let mut case = Case { rollout, ..well() };
@@ -261,7 +261,7 @@ fn ready_names_why_a_broker_does_not_start_but_gives_a_new_pod_time_to_find_a_no
 }
 
 #[test]
-fn the_supported_level_is_that_of_the_oldest_broker_and_stays_while_one_is_silent() {
+fn the_supported_level_is_that_of_the_oldest_broker_and_stays_while_one_is_unreachable() {
     let mut case = well();
     for (at, level) in [(0, 6), (1, 5), (2, 6)] {
         case.brokers[at].status.as_mut().unwrap().feature_level = level;
@@ -273,7 +273,7 @@ fn the_supported_level_is_that_of_the_oldest_broker_and_stays_while_one_is_silen
 }
 
 #[test]
-fn an_upgrade_shows_where_it_leads() {
+fn the_status_shows_the_target_version_of_an_upgrade() {
     let mut case = well();
     case.wanted.version = "0.2.0".into();
     case.rollout = NextStep::Restart {
@@ -288,7 +288,7 @@ fn an_upgrade_shows_where_it_leads() {
 }
 
 #[test]
-fn counters_alone_are_no_difference() {
+fn counter_changes_alone_do_not_count_as_a_status_change() {
     let case = well();
     let before = case.status();
     let mut after = before.clone();
@@ -335,7 +335,7 @@ fn a_stale_revocation_list_is_named_and_leaves_the_cluster_ready() {
 }
 
 #[test]
-fn a_failing_source_is_named_with_its_cause_and_leaves_the_cluster_ready() {
+fn a_failing_provider_is_named_with_its_cause_and_leaves_the_cluster_ready() {
     let spec = "{version: 0.1.0, authentication: [{name: db, redis: {address: r}}]}";
     let mut case = Case { cluster: validated(spec), ..well() };
     assert_eq!(condition(&case.status(), SOURCES_ANSWER).status, "True");
@@ -354,7 +354,7 @@ fn a_failing_source_is_named_with_its_cause_and_leaves_the_cluster_ready() {
 }
 
 #[test]
-fn a_link_that_keeps_closing_is_named_until_it_holds() {
+fn a_flapping_link_is_reported_until_it_is_stable() {
     let mut case = well();
     case.brokers[1].status.as_mut().unwrap().unstable_links.push("fleet-2".into());
     let before = case.status();

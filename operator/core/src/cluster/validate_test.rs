@@ -6,7 +6,7 @@ use super::{ProblemReason, configuration, validate};
 use crate::cluster::fixture::{cluster, facts};
 
 #[test]
-fn the_shortest_manifest_is_complete() {
+fn the_minimal_manifest_is_completed_with_defaults() {
     let validated = validate(&cluster("{version: 0.1.0}"), &facts()).unwrap();
     assert_eq!((validated.replicas, validated.voters), (3, 3));
     assert_eq!(validated.image, "ghcr.io/dunlin/mqtt-broker:0.1.0");
@@ -43,7 +43,7 @@ fn three_brokers_vote_unless_more_or_fewer_are_asked_for() {
 }
 
 #[test]
-fn a_digest_stands_instead_of_the_tag() {
+fn an_image_digest_replaces_the_tag() {
     let digest = format!("sha256:{}", "a".repeat(64));
     let spec = format!("{{version: 0.1.0, image: {{digest: '{digest}'}}}}");
     let validated = validate(&cluster(&spec), &facts()).unwrap();
@@ -51,7 +51,7 @@ fn a_digest_stands_instead_of_the_tag() {
 }
 
 #[test]
-fn brokers_that_ask_the_api_server_run_as_the_account_that_may() {
+fn brokers_that_query_the_api_server_use_the_authorised_service_account() {
     let read = |discovery: &str| {
         let spec = format!(
             "{{version: 0.1.0, discovery: {discovery}, podTemplate: {{spec: \

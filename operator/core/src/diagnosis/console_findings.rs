@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_is_bounded_and_leaves_out_what_brokers_know_or_what_passes() {
+    fn a_report_is_bounded_and_omits_transient_findings_and_those_that_brokers_have() {
         let mut cluster = cluster("{version: 0.2.0}");
         let types = ["QuorumHealthy", "Available", "CertificatesValid"];
         cluster.status.get_or_insert_default().conditions = failing(&types, &"ä".repeat(9_000));

@@ -59,7 +59,7 @@ fn causes_come_before_their_effects() {
 }
 
 #[test]
-fn each_condition_has_its_weight() {
+fn each_condition_has_its_severity() {
     assert_eq!(diagnose(&evidence(&WELL)).symptoms, []);
     for (condition, health, area) in [
         (("Reverted", "True", "BrokerNotReady"), Health::Degraded, Area::Rollout),
@@ -148,7 +148,7 @@ fn free_form_values_of_objects_are_redacted_and_references_stay() {
 }
 
 #[test]
-fn text_loses_known_secrets_private_keys_and_logins() {
+fn known_secrets_private_keys_and_logins_are_redacted_from_text() {
     let mut redactor = Redactor::default();
     let entries = [("password", "hun\"ter2"), ("username", "pump-17")];
     redactor.learn(&entries.map(|(key, value)| (key.to_owned(), value.into())).into());

@@ -44,7 +44,7 @@ fn key(name: &str) -> RecordKey {
 }
 
 #[test]
-fn amounts_become_numbers_and_each_entry_of_the_secret_a_file() {
+fn quantities_become_numbers_and_each_secret_entry_becomes_a_file() {
     let fields = "module: {file: a}, secretRef: {name: s}, allow: {store: 1Mi}, order: -1";
     let given = order(&format!("{fields}, limits: {{memory: 64Ki, timeout: 1m20ms}}")).unwrap();
     let ExtensionSpec { allow, limits, secrets, order: place, .. } = &given.spec;
@@ -112,7 +112,7 @@ fn the_module_is_found_in_the_manifests_of_the_usual_tools() {
 }
 
 #[test]
-fn a_recalled_module_needs_no_fetch_until_its_reference_changes() {
+fn a_cached_module_needs_no_fetch_until_its_reference_changes() {
     let pulled = order("module: {image: 'r.example/a:1'}").unwrap();
     let mut module = Module::new(&vec![7; 600 << 10], vec!["publish".into()]).unwrap();
     module.image = pulled.image();

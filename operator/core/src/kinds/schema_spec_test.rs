@@ -37,7 +37,7 @@ fn version(fields: &str) -> Result<SchemaVersion, String> {
 }
 
 #[test]
-fn a_definition_is_a_value_with_its_nulls_or_a_text_or_an_entry() {
+fn a_definition_can_be_an_inline_value_with_nulls_a_string_or_a_config_map_entry() {
     for (definition, source) in [
         ("{type: a, const: null}", "{\n  \"const\": null,\n  \"type\": \"a\"\n}"),
         ("'type: a'", "type: a"),
@@ -108,7 +108,7 @@ fn a_binary_entry_is_a_descriptor_set() {
 }
 
 #[test]
-fn a_reference_that_leads_nowhere_is_refused_and_never_taken_for_a_schema() {
+fn a_dangling_reference_is_rejected_and_never_treated_as_a_schema() {
     for (fields, said) in [
         ("avro: {configMapRef: {name: x}}", "ConfigMapMissing: spec.versions[0].avro: this"),
         ("protobuf: {configMapRef: {name: all}}", "ConfigMapIncomplete: spec.versions[0].protobuf"),

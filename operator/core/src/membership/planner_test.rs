@@ -58,7 +58,7 @@ fn a_bootstrap_that_was_not_recorded_is_recorded_and_not_repeated() {
 }
 
 #[test]
-fn a_new_cluster_grows_by_one_learner_at_a_time_to_all_votes() {
+fn a_new_cluster_adds_one_learner_at_a_time_until_it_has_all_voters() {
     let mut cluster = SimulatedCluster::new(3);
     let mut steps = Vec::new();
     for round in 0..10 {
@@ -89,7 +89,7 @@ fn a_learner_is_promoted_only_when_it_has_caught_up() {
 }
 
 #[test]
-fn an_empty_disk_of_a_founded_cluster_never_founds_again() {
+fn an_empty_disk_in_a_bootstrapped_cluster_never_causes_a_second_bootstrap() {
     let mut cluster = SimulatedCluster::formed(3);
     for index in 0..3 {
         cluster.lose_disk(index);
@@ -107,7 +107,7 @@ fn a_single_broker_that_lost_its_disk_is_refused() {
 }
 
 #[test]
-fn empty_brokers_that_are_not_wanted_do_not_hide_that_the_data_is_gone() {
+fn empty_surplus_brokers_do_not_hide_that_the_data_is_lost() {
     let mut cluster = SimulatedCluster::formed(1);
     cluster.add_broker();
     cluster.lose_disk(0);
@@ -116,7 +116,7 @@ fn empty_brokers_that_are_not_wanted_do_not_hide_that_the_data_is_gone() {
 }
 
 #[test]
-fn a_lost_disk_leaves_under_its_old_identity_and_joins_under_a_new_one() {
+fn a_broker_that_lost_its_disk_is_removed_and_rejoins_under_a_new_node_id() {
     let mut cluster = SimulatedCluster::formed(3);
     let old = cluster.brokers[1].node_id;
     cluster.lose_disk(1);
@@ -166,7 +166,7 @@ fn damaged_voters_cost_the_quorum_only_as_a_majority_without_a_leader() {
 }
 
 #[test]
-fn most_disks_lost_is_refused_and_says_how_many() {
+fn losing_most_disks_blocks_the_plan_and_reports_how_many() {
     let mut cluster = SimulatedCluster::formed(3);
     cluster.lose_disk(0);
     cluster.lose_disk(2);
@@ -234,7 +234,7 @@ fn removing_a_lost_disk_waits_while_another_voter_is_down() {
 }
 
 #[test]
-fn a_broker_that_is_not_wanted_leaves_highest_ordinal_first() {
+fn surplus_brokers_are_removed_highest_ordinal_first() {
     let cluster = SimulatedCluster::formed(5);
     let wanted = scaled(&cluster, 3);
     let next = next_step(&wanted, &cluster.observe());
@@ -269,7 +269,7 @@ fn run(cluster: &mut SimulatedCluster, wanted: &Desired) -> Vec<String> {
 }
 
 #[test]
-fn brokers_beyond_the_voters_follow_without_a_vote_and_leave_without_one() {
+fn brokers_beyond_the_voter_count_join_and_leave_as_learners() {
     let mut cluster = SimulatedCluster::formed(3);
     cluster.add_broker();
     cluster.add_broker();
@@ -280,7 +280,7 @@ fn brokers_beyond_the_voters_follow_without_a_vote_and_leave_without_one() {
 }
 
 #[test]
-fn an_older_leader_is_not_asked_to_take_votes_away() {
+fn an_older_leader_is_not_asked_to_demote_voters() {
     let mut cluster = SimulatedCluster::formed(5);
     cluster.feature_level = 0;
     let wanted = Desired { voters: 3, ..desired(&cluster, true) };
@@ -288,7 +288,7 @@ fn an_older_leader_is_not_asked_to_take_votes_away() {
 }
 
 #[test]
-fn a_vote_moves_to_a_broker_that_has_caught_up_before_its_holder_leaves() {
+fn a_caught_up_learner_is_promoted_before_a_voter_is_removed() {
     let mut cluster = SimulatedCluster::formed(3);
     (0..2).for_each(|_| cluster.add_broker());
     let votes = [1, 3, 4];
@@ -314,7 +314,7 @@ fn a_vote_moves_to_a_broker_that_has_caught_up_before_its_holder_leaves() {
 }
 
 #[test]
-fn a_vote_that_nobody_can_have_yet_stays_where_it_is() {
+fn a_voter_is_kept_while_no_learner_can_replace_it_yet() {
     let mut cluster = SimulatedCluster::formed(4);
     let (id, name) = (cluster.brokers[2].node_id, cluster.brokers[2].name.clone());
     cluster.set_member(id, &name, false);
@@ -325,7 +325,7 @@ fn a_vote_that_nobody_can_have_yet_stays_where_it_is() {
 }
 
 #[test]
-fn a_voter_that_stays_away_is_replaced_and_comes_back_without_a_vote() {
+fn a_voter_that_stays_offline_is_replaced_and_returns_as_a_learner() {
     let mut cluster = SimulatedCluster::formed(3);
     cluster.add_broker();
     let wanted = scaled(&cluster, 4);
@@ -341,7 +341,7 @@ fn a_voter_that_stays_away_is_replaced_and_comes_back_without_a_vote() {
 }
 
 #[test]
-fn a_voter_that_stays_away_keeps_its_vote_where_nobody_else_can_have_it() {
+fn a_voter_that_stays_offline_is_kept_if_no_broker_can_replace_it() {
     let mut cluster = SimulatedCluster::formed(3);
     cluster.brokers[1].is_up = false;
     cluster.brokers[1].down_for = VOTER_AWAY_MAX * 2;
@@ -350,7 +350,7 @@ fn a_voter_that_stays_away_keeps_its_vote_where_nobody_else_can_have_it() {
 }
 
 #[test]
-fn fewer_voters_are_wanted_and_those_that_do_not_answer_are_demoted_first() {
+fn reducing_the_voter_count_demotes_unresponsive_voters_first() {
     let mut cluster = SimulatedCluster::formed(5);
     cluster.brokers[1].is_up = false;
     let wanted = Desired { voters: 3, ..desired(&cluster, true) };
@@ -358,7 +358,7 @@ fn fewer_voters_are_wanted_and_those_that_do_not_answer_are_demoted_first() {
 }
 
 #[test]
-fn a_broker_that_is_to_go_moves_its_clients_first() {
+fn a_broker_is_drained_before_it_is_removed() {
     let mut cluster = SimulatedCluster::formed(4);
     cluster.brokers[3].connections = 7;
     let wanted = scaled(&cluster, 3);
@@ -375,7 +375,7 @@ fn a_broker_that_is_to_go_moves_its_clients_first() {
 }
 
 #[test]
-fn a_cluster_that_awaits_a_backup_is_not_founded_anew() {
+fn a_cluster_that_awaits_a_backup_is_not_bootstrapped_empty() {
     let mut cluster = SimulatedCluster::new(3);
     let wanted = Desired { awaits_backup: true, ..desired(&cluster, false) };
     cluster.brokers[0].is_up = false;
@@ -393,7 +393,7 @@ fn a_cluster_that_awaits_a_backup_is_not_founded_anew() {
 }
 
 #[test]
-fn a_leader_that_is_not_wanted_hands_over_before_it_leaves() {
+fn a_surplus_leader_transfers_leadership_before_it_is_removed() {
     let mut cluster = SimulatedCluster::formed(3);
     cluster.leader = Some(cluster.brokers[2].node_id);
     let brokers = cluster.names()[..1].to_vec();

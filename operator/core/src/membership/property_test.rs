@@ -170,7 +170,7 @@ impl Run {
 
 /// With one broker permanently down, votes move to live brokers that will remain.
 #[test]
-fn a_vote_is_replaced_once_where_there_is_a_broker_for_it() {
+fn a_lost_voter_is_replaced_once_if_a_spare_broker_exists() {
     for count in SIZES {
         for lost in 0..count {
             let case = format!("broker {lost} of {count}");

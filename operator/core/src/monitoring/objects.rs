@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn prometheus_shows_the_token_of_the_spec() {
+    fn prometheus_presents_the_token_from_the_spec() {
         let shown =
             |spec| pod_monitor(&validated(spec))["podMetricsEndpoints"][0]["authorization"].take();
         assert_eq!(shown("{version: 0.1.0}"), Value::Null);

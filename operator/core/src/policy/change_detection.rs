@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn new_users_can_wait_and_whatever_may_take_a_right_away_cannot() {
+    fn new_users_can_wait_but_changes_that_may_revoke_a_permission_cannot() {
         let users = ["a", "b", "c"].map(user);
         let before = sources(&users, &[acl(1)]);
         assert_eq!(before.change_to(&sources(&users, &[acl(1)])), SourceChange::Nothing);

@@ -52,7 +52,7 @@ spec:
 "#;
 
 #[test]
-fn a_fleet_compiles_to_this_document() {
+fn a_fleet_compiles_to_the_expected_policy_document() {
     let objects = Objects::from_yaml(FLEET);
     insta::assert_snapshot!("fleet_facts", facts(&objects.compile()));
     insta::assert_snapshot!("fleet_document", export(&objects.policy(), DocumentForm::V2_1));
@@ -170,7 +170,7 @@ fn broken_objects_are_explained_and_grant_nothing() {
 }
 
 #[test]
-fn the_oldest_user_has_the_username() {
+fn the_oldest_user_wins_a_username_conflict() {
     let compiled = Objects::from_yaml(BROKEN).compile();
     assert!(compiled.users["z-old"].has_record);
     assert_eq!(compiled.users["z-old"].problems[0].reason, ProblemReason::CredentialsMissing);
@@ -181,7 +181,7 @@ fn the_oldest_user_has_the_username() {
 }
 
 #[test]
-fn objects_that_are_being_deleted_are_passed_over() {
+fn objects_that_are_being_deleted_are_skipped() {
     let mut objects = Objects::from_yaml(FLEET);
     let deleted = Objects::from_yaml(BROKEN).users[0].metadata.creation_timestamp.clone();
     objects.users[0].metadata.deletion_timestamp = deleted.clone();
@@ -307,7 +307,7 @@ fn a_deny_comes_before_an_allow_of_the_same_priority_and_topic() {
 }
 
 #[test]
-fn rules_too_large_for_a_broker_are_told_to_their_own_object_and_keep_denying() {
+fn rules_too_large_for_a_broker_are_reported_on_their_own_object_and_keep_denying() {
     let topics: Vec<String> = (0..8_000).map(|n| format!("\"{}/{n}\"", "t".repeat(200))).collect();
     let objects = Objects::from_yaml(&format!(
         r##"

@@ -88,7 +88,7 @@ fn waiting_after(edit: impl FnOnce(&mut Objects)) -> Vec<String> {
 }
 
 #[test]
-fn a_label_edit_makes_the_user_wait_and_the_rules_that_it_gains_and_loses() {
+fn a_label_edit_makes_the_user_and_the_rules_that_it_gains_or_loses_pending() {
     let found = waiting_after(|objects| {
         let labels = &mut user(objects, "pump-1").metadata.labels;
         *labels = Some([("kind".to_owned(), "valve".to_owned())].into());
@@ -97,7 +97,7 @@ fn a_label_edit_makes_the_user_wait_and_the_rules_that_it_gains_and_loses() {
 }
 
 #[test]
-fn another_credential_makes_its_user_wait_and_nobody_else() {
+fn a_changed_credential_makes_only_its_user_pending() {
     let found = waiting_after(|objects| {
         let labels = user(objects, "pump-1").metadata.labels.get_or_insert_default();
         labels.insert("credential".into(), "none".into());
@@ -106,7 +106,7 @@ fn another_credential_makes_its_user_wait_and_nobody_else() {
 }
 
 #[test]
-fn an_edited_rule_makes_its_own_object_wait_and_nobody_else() {
+fn an_edited_rule_makes_only_its_own_object_pending() {
     let found = waiting_after(|objects| {
         objects.acls[0].spec.rules[0].topics = vec!["other".into()];
     });
@@ -114,7 +114,7 @@ fn an_edited_rule_makes_its_own_object_wait_and_nobody_else() {
 }
 
 #[test]
-fn who_joins_a_group_makes_the_rules_of_the_group_wait() {
+fn a_new_group_member_makes_the_rules_of_the_group_pending() {
     let found = waiting_after(|objects| {
         user(objects, "pump-1").spec.groups = vec!["floor".into()];
     });
@@ -122,7 +122,7 @@ fn who_joins_a_group_makes_the_rules_of_the_group_wait() {
 }
 
 #[test]
-fn while_nothing_is_known_what_was_said_of_this_generation_holds() {
+fn while_enforcement_is_unknown_the_last_status_of_the_generation_is_kept() {
     let mut objects = objects();
     user(&mut objects, "valve-1").metadata.generation = Some(2);
     let compiled = objects.compile();
@@ -134,7 +134,7 @@ fn while_nothing_is_known_what_was_said_of_this_generation_holds() {
 }
 
 #[test]
-fn after_a_start_what_the_brokers_lack_waits_though_its_generation_was_enforced() {
+fn after_a_restart_records_that_brokers_lack_are_pending_even_if_enforced_before() {
     let objects = objects();
     let compiled = objects.compile();
     let mut enforced = EnforcedRecords::default();

@@ -28,7 +28,7 @@ spec:
 ";
 
 #[test]
-fn with_sources_a_group_is_neither_empty_nor_covered_by_its_mqtt_users() {
+fn with_providers_a_group_is_neither_empty_nor_covered_by_its_mqtt_users() {
     let (objects, mut compiler) = (Objects::from_yaml(FLEET), Compiler::default());
     for (has_sources, remarks) in [(false, 1), (true, 0)] {
         compiler.has_sources = has_sources;
@@ -58,7 +58,7 @@ fn administrators_get_their_role_while_the_api_is_on_but_anonymous_clients_never
 }
 
 #[test]
-fn a_name_of_dynamic_security_is_a_problem_only_of_the_objects_that_want_it() {
+fn a_name_owned_by_dynamic_security_affects_only_the_objects_that_use_it() {
     let whole = Objects::from_yaml(FLEET).compile();
     let keys = [RecordKey::client("p/17"), RecordKey::group("pumps")];
     let rest = whole.without(&keys.map(|key| (key, Owner::Dynsec)).into());
@@ -70,7 +70,7 @@ fn a_name_of_dynamic_security_is_a_problem_only_of_the_objects_that_want_it() {
 }
 
 #[test]
-fn a_users_new_role_is_the_work_of_the_acls_editor_and_a_deletion_is_nobodys() {
+fn a_users_new_role_is_attributed_to_the_acl_editor_and_a_deletion_has_no_author() {
     let mut objects = Objects::from_yaml(FLEET);
     let with = objects.compile();
     objects.acls.remove(0);

@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_covered_by_itself_and_by_what_is_open() {
+    fn a_placeholder_or_literal_level_is_covered_only_by_itself_and_by_wildcards() {
         let filters = ["f/+/x", "f/%u/x", "f/#", "f/%c/x"];
         assert_eq!(covering(&filters, "f/%u/x"), [1, 2]);
         assert_eq!(covering(&filters, "f/17/x"), [0, 2]);

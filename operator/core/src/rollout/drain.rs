@@ -59,7 +59,7 @@ mod tests {
     use super::pace;
 
     #[test]
-    fn the_default_pace_grows_with_the_clients_and_a_configured_one_holds() {
+    fn the_default_drain_rate_grows_with_the_clients_and_a_configured_one_is_kept() {
         let paces = [0, 120_000, 1_800_000, u64::MAX].map(|clients| pace(0, clients));
         assert_eq!(paces, [200, 200, 3_000, 100_000]);
         assert_eq!(pace(50, 1_800_000), 50);

@@ -28,7 +28,7 @@ fn wait_reason(step: &NextStep) -> WaitReason {
 }
 
 #[test]
-fn brokers_that_run_what_is_wanted_are_left_alone() {
+fn up_to_date_brokers_are_not_restarted() {
     assert_eq!(Roll::settled(3).next_step(), NextStep::Done);
 }
 
@@ -41,7 +41,7 @@ fn followers_are_restarted_highest_ordinal_first() {
 }
 
 #[test]
-fn the_leader_hands_over_and_goes_last() {
+fn the_leader_transfers_leadership_and_restarts_last() {
     let mut roll = upgrade(3, "0.2.0");
     let taken = roll.run_to_the_end();
     assert_eq!(taken, ["b-2", "b-1", "transfer from b-0", "b-0"]);
@@ -74,7 +74,7 @@ fn the_next_broker_waits_until_the_last_one_has_been_ready_for_a_while() {
 }
 
 #[test]
-fn a_broker_that_does_not_enforce_the_policy_holds_the_roll() {
+fn a_broker_that_does_not_enforce_the_policy_blocks_the_rollout() {
     let mut roll = upgrade(3, "0.2.0");
     roll.wanted.policy_revision = Some("r2".to_owned());
     let step = roll.next_step();
@@ -83,14 +83,14 @@ fn a_broker_that_does_not_enforce_the_policy_holds_the_roll() {
 }
 
 #[test]
-fn a_broker_that_has_not_caught_up_holds_the_roll() {
+fn a_broker_that_has_not_caught_up_blocks_the_rollout() {
     let mut roll = upgrade(3, "0.2.0");
     roll.cluster.brokers[1].matched = 3;
     assert_eq!(wait_reason(&roll.next_step()), WaitReason::BrokerNotSettled);
 }
 
 #[test]
-fn a_broker_that_is_gone_holds_the_roll() {
+fn a_missing_broker_blocks_the_rollout() {
     let mut roll = upgrade(3, "0.2.0");
     roll.brokers[1].is_running = false;
     roll.cluster.brokers[1].is_up = false;
@@ -99,14 +99,14 @@ fn a_broker_that_is_gone_holds_the_roll() {
 }
 
 #[test]
-fn a_paused_roll_restarts_nothing() {
+fn a_paused_rollout_restarts_nothing() {
     let mut roll = upgrade(3, "0.2.0");
     roll.settings.is_paused = true;
     assert_eq!(wait_reason(&roll.next_step()), WaitReason::Paused);
 }
 
 #[test]
-fn a_version_that_does_not_start_stops_the_roll_after_one_broker() {
+fn a_version_that_does_not_start_stops_the_rollout_after_one_broker() {
     let mut roll = upgrade(3, "9.9.9");
     roll.take(&roll.next_step());
     roll.brokers[2].failure = Some("ErrImagePull: not found".to_owned());
@@ -117,7 +117,7 @@ fn a_version_that_does_not_start_stops_the_roll_after_one_broker() {
 }
 
 #[test]
-fn a_broker_that_stays_unready_stops_the_roll_at_the_deadline() {
+fn a_broker_that_stays_unready_stops_the_rollout_at_the_deadline() {
     let mut roll = upgrade(3, "0.2.0");
     roll.take(&roll.next_step());
     roll.pass(SignedDuration::from_secs(299));
@@ -153,7 +153,7 @@ fn broken_brokers_are_replaced_without_waiting_for_each_other() {
 }
 
 #[test]
-fn brokers_that_are_unready_during_an_election_are_not_taken_for_broken() {
+fn brokers_that_are_unready_during_an_election_are_not_treated_as_broken() {
     let mut roll = upgrade(3, "0.2.0");
     roll.cluster.leader = None;
     for broker in &mut roll.brokers {
@@ -240,7 +240,7 @@ fn a_single_broker_keeps_its_clients_until_it_stops() {
 }
 
 #[test]
-fn a_broker_that_leaves_counts_while_it_votes() {
+fn a_departing_broker_counts_for_the_quorum_while_it_is_a_voter() {
     // The third of three voters is the leader: still running, but no longer desired.
     let mut roll = Roll::settled(3);
     roll.wanted.brokers = 2;
@@ -267,7 +267,7 @@ fn nothing_is_restarted_while_the_membership_changes() {
 }
 
 #[test]
-fn a_changed_wish_in_the_middle_changes_what_is_out_of_date() {
+fn a_spec_change_during_a_rollout_changes_which_brokers_are_outdated() {
     let mut roll = upgrade(3, "0.2.0");
     roll.take(&roll.next_step());
     roll.becomes_ready(2);
@@ -281,7 +281,7 @@ fn a_changed_wish_in_the_middle_changes_what_is_out_of_date() {
 }
 
 #[test]
-fn the_plan_lists_every_step_with_its_reason_and_what_the_first_waits_for() {
+fn the_plan_lists_every_step_with_its_reason_and_the_blocker_of_the_first() {
     let mut roll = upgrade(3, "0.2.0");
     roll.settings.is_paused = true;
     roll.cluster.brokers[2].connections = 4_000;

@@ -21,7 +21,7 @@ fn before_the_window() -> Supervised {
 }
 
 #[test]
-fn a_broker_is_begun_only_within_a_window_and_finished_after_it() {
+fn a_broker_restart_starts_only_within_a_maintenance_window_but_may_finish_after_it() {
     let mut it = before_the_window();
     says(&it.status.plan[0].message, "opens at 2027-01-02T01:00:00Z");
     it.roll.cluster.brokers[2].connections = 5;
@@ -63,7 +63,7 @@ fn a_bad_window_or_deadline_says_what_to_change() {
 }
 
 #[test]
-fn a_cluster_waits_for_the_one_that_rolls_until_that_is_paused() {
+fn a_cluster_waits_for_another_clusters_rollout_until_that_is_paused() {
     let (mut first, mut second) = (Supervised::begun(3, NEXT), Supervised::edited(3, NEXT));
     second.other = first.history.clone();
     assert_eq!(second.after(0), "OtherClustersFirst");
@@ -75,7 +75,7 @@ fn a_cluster_waits_for_the_one_that_rolls_until_that_is_paused() {
 }
 
 #[test]
-fn a_turn_without_progress_runs_out_and_the_others_go_first() {
+fn a_rollout_slot_without_progress_expires_and_other_clusters_go_first() {
     let (mut sick, mut second) = (Supervised::begun(3, NEXT), Supervised::edited(3, NEXT));
     sick.roll.becomes_ready(2);
     sick.roll.wanted.is_membership_aligned = false;
@@ -87,7 +87,7 @@ fn a_turn_without_progress_runs_out_and_the_others_go_first() {
 }
 
 #[test]
-fn turns_go_up_to_the_limit_once_all_namespaces_are_read() {
+fn rollout_slots_are_granted_up_to_the_limit_once_all_namespaces_are_read() {
     let first = Supervised::begun(3, NEXT);
     let others =
         OtherClusters { clusters: vec![("a/a", &first.history)], limit: 2, ..OtherClusters::NONE };
@@ -96,7 +96,7 @@ fn turns_go_up_to_the_limit_once_all_namespaces_are_read() {
 }
 
 #[test]
-fn a_failed_image_stays_out_of_other_clusters_unless_they_insist() {
+fn a_failed_image_is_blocked_in_other_clusters_unless_they_override_it() {
     let (mut first, mut second) = (Supervised::begun(3, NEXT), Supervised::edited(3, NEXT));
     first.crashes(2, "CrashLoopBackOff");
     first.after(30);

@@ -10,7 +10,7 @@ use crate::cluster::fixture::cluster;
 const NEXT: &str = "{version: 0.2.0}";
 
 #[test]
-fn a_crashing_version_goes_back_and_stays_back_until_the_next_attempt() {
+fn a_crashing_version_is_rolled_back_until_the_next_attempt() {
     let mut it = Supervised::begun(3, NEXT);
     it.crashes(2, "CrashLoopBackOff");
     assert_eq!(it.after(29), "BrokerNotReady");
@@ -30,7 +30,7 @@ fn a_crashing_version_goes_back_and_stays_back_until_the_next_attempt() {
 }
 
 #[test]
-fn a_bad_image_goes_back_together_with_its_settings() {
+fn a_bad_image_is_rolled_back_together_with_its_settings() {
     let spec = "{version: 0.1.0, image: {repository: typo}, brokerConfig: {workers: 1}}";
     let mut it = Supervised::begun(3, spec);
     it.crashes(2, "ErrImagePull");
@@ -52,7 +52,7 @@ fn a_slow_pull_and_a_missing_node_have_the_whole_deadline() {
 }
 
 #[test]
-fn stop_leaves_the_broker_warns_others_and_goes_on_if_it_heals() {
+fn the_stop_policy_keeps_the_failed_broker_warns_other_clusters_and_resumes_on_recovery() {
     let mut it = Supervised::begun(3, "{version: 0.2.0, rollout: {onFailure: Stop}}");
     it.crashes(2, "ErrImagePull");
     assert_eq!(it.after(30), "BrokerNotReady");
@@ -65,7 +65,7 @@ fn stop_leaves_the_broker_warns_others_and_goes_on_if_it_heals() {
 }
 
 #[test]
-fn a_later_broker_takes_the_earlier_ones_back_without_a_window_or_a_turn() {
+fn a_later_brokers_failure_rolls_back_the_earlier_ones_without_a_window_or_a_slot() {
     let mut it = Supervised::begun(3, NEXT);
     it.roll.becomes_ready(2);
     assert_eq!(it.after(10), "restart b-1");
@@ -80,7 +80,7 @@ fn a_later_broker_takes_the_earlier_ones_back_without_a_window_or_a_turn() {
 }
 
 #[test]
-fn a_ready_broker_that_never_catches_up_goes_back() {
+fn a_ready_broker_that_never_catches_up_is_rolled_back() {
     let mut it = Supervised::begun(3, NEXT);
     it.roll.becomes_ready(2);
     it.roll.cluster.brokers[2].matched = 3;
@@ -88,7 +88,7 @@ fn a_ready_broker_that_never_catches_up_goes_back() {
 }
 
 #[test]
-fn a_pull_that_fails_after_a_long_wait_has_its_whole_grace() {
+fn a_pull_that_fails_after_a_long_wait_gets_its_full_grace_period() {
     let mut it = Supervised::begun(3, NEXT);
     it.after(120);
     it.crashes(2, "ErrImagePull");
@@ -101,7 +101,7 @@ fn a_pull_that_fails_after_a_long_wait_has_its_whole_grace() {
 }
 
 #[test]
-fn a_resting_rollout_goes_back_for_a_crash_but_not_for_a_lost_node() {
+fn a_paused_rollout_is_rolled_back_for_a_crash_but_not_for_a_lost_node() {
     for rest in ["paused: true", "maintenanceWindows: [{schedule: '@yearly', duration: 1h}]"] {
         let mut it = Supervised::begun(3, NEXT);
         it.object = cluster(&format!("{{version: 0.2.0, rollout: {{{rest}}}}}"));
@@ -155,7 +155,7 @@ fn a_policy_that_no_broker_enforces_is_not_blamed_on_the_version() {
 }
 
 #[test]
-fn nothing_goes_back_after_the_feature_level_has_risen() {
+fn nothing_is_rolled_back_after_the_feature_level_has_risen() {
     let mut it = Supervised::begun(3, NEXT);
     it.roll.run_to_the_end();
     it.roll.cluster.feature_level = 2;
@@ -166,7 +166,7 @@ fn nothing_goes_back_after_the_feature_level_has_risen() {
 }
 
 #[test]
-fn a_single_broker_goes_back_only_if_the_new_version_never_ran() {
+fn a_single_broker_is_rolled_back_only_if_the_new_version_never_ran() {
     for (failure, verdict) in [("CrashLoopBackOff", "False NoWayBack"), ("ErrImagePull", "True")] {
         let mut it = Supervised::begun(1, NEXT);
         it.crashes(0, failure);
@@ -184,14 +184,14 @@ fn with_clients(new: (u64, u64), old: (u64, u64)) -> Supervised {
 }
 
 #[test]
-fn a_version_that_turns_clients_away_holds_the_roll_and_goes_back() {
+fn a_version_that_rejects_clients_blocks_the_rollout_and_is_rolled_back() {
     let mut it = with_clients((0, 40), (20, 1));
     assert_eq!([it.after(10), it.after(30)], ["BrokerNotSettled", "restart b-2"]);
     says(&it.reverted(), "True ClientsRefused");
 }
 
 #[test]
-fn clients_that_stay_away_or_fail_everywhere_revert_nothing() {
+fn clients_that_stay_offline_or_fail_on_all_brokers_cause_no_rollback() {
     for (case, new, old) in [
         ("they stay at the others", (0, 0), (500, 0)),
         ("health checks and wrong passwords", (0, 40), (20, 35)),
@@ -215,7 +215,7 @@ fn checked(history: &mut History, from: &str, spec: &str) -> String {
 }
 
 #[test]
-fn a_skip_is_refused_where_two_versions_would_meet() {
+fn skipping_a_version_is_refused_if_both_versions_would_run_together() {
     let history = &mut History::default();
     for (from, spec, verdict) in [
         ("0.1.0", "{version: 0.1.0-next.1}", "accepted"),
@@ -235,7 +235,7 @@ fn a_skip_is_refused_where_two_versions_would_meet() {
 }
 
 #[test]
-fn a_downgrade_is_refused_once_the_data_has_outgrown_it() {
+fn a_downgrade_is_refused_once_the_data_needs_a_newer_version() {
     let mut it = Supervised::begun(3, NEXT);
     it.roll.run_to_the_end();
     it.step();

@@ -49,13 +49,13 @@ mod tests {
     }
 
     #[test]
-    fn whom_brokers_may_know_comes_before_new_users_and_those_by_age() {
+    fn users_that_brokers_may_have_come_first_and_new_users_follow_by_age() {
         let due = vec![(user(1, 30), true), (user(2, 20), true), (user(3, 40), false)];
         assert_eq!(names(due), ["000003", "000002", "000001"]);
     }
 
     #[test]
-    fn a_batch_ends_where_many_users_are_new_but_leaves_out_none_that_is_known() {
+    fn a_batch_limits_new_users_but_includes_all_known_ones() {
         let many = |is_new: bool| (0..3 * NEW_USERS).map(move |name| (user(name, 1), is_new));
         assert_eq!(names(many(true).collect()).len(), NEW_USERS);
         assert_eq!(names(many(false).collect()).len(), 3 * NEW_USERS);

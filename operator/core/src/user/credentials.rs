@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn since_when_a_user_has_certificates_is_kept_while_it_has_any() {
+    fn a_users_certificate_start_date_is_kept_while_it_has_any_certificate() {
         let user = user("{clusterRef: {name: fleet}, authentication: {x509: {}}}");
         let at = |second| Timestamp::from_second(second).unwrap();
         let leaf = || SecretData::from([(CERTIFICATE.into(), b"c".to_vec())]);
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_sent_to_a_listener_that_takes_them() {
+    fn clients_are_directed_to_a_listener_that_accepts_them() {
         let cluster = validated(
             "{version: 0.1.0, listeners: [
                 {name: plain, protocol: mqtt, port: 1883, acknowledgePlaintext: true},

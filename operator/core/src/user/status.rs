@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn the_revision_of_an_earlier_generation_goes_when_the_new_one_is_still_on_its_way() {
+    fn the_revision_of_an_earlier_generation_is_cleared_while_the_new_one_is_pending() {
         let pending = Enforcement::Pending { reason: "Propagating", message: String::new() };
         let first = build(&input(&user(1, None), &enforced_by("r1")));
         let on_its_way = build(&input(&user(2, Some(first)), &pending));
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_counts_as_changed_exactly_when_another_one_is_built() {
+    fn a_status_counts_as_changed_exactly_when_rebuilding_it_gives_a_different_one() {
         let problem = Problem { reason: ProblemReason::UsernameTaken, message: "taken".into() };
         let sound = UserFacts { has_record: true, ..UserFacts::default() };
         let broken = UserFacts { problems: vec![problem.clone()], ..sound.clone() };
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn not_ready_before_it_is_enforced() {
+    fn a_user_is_not_ready_before_it_is_enforced() {
         let pending = Enforcement::Pending {
             reason: "Propagating",
             message: "fleet-2 does not enforce it yet".into(),
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_problem_stands_before_enforcement() {
+    fn a_problem_takes_precedence_over_the_enforcement_status() {
         let user = user(1, None);
         let problem = Problem {
             reason: ProblemReason::CredentialsMissing,

@@ -57,7 +57,7 @@ fn a_username_pattern_allows_no_name_that_emqx_would_not_match_byte_by_byte() {
 }
 
 #[test]
-fn in_version_4_the_user_or_client_all_is_everyone() {
+fn in_version_4_the_user_or_client_named_all_matches_every_client() {
     let name = ExternalUser { source: "web".into(), ..ExternalUser::default() }.stored_name("ann");
     for (rules, is_allowed) in [
         (r##"{deny, {user, all}, pubsub, ["a"]}. {allow, all, pubsub, ["#"]}."##, false),
@@ -324,7 +324,7 @@ fn a_deny_rule_covers_a_user_that_is_created_after_the_import() {
 }
 
 #[test]
-fn the_report_says_whenever_topics_below_a_dollar_are_closed() {
+fn the_report_always_mentions_when_dollar_topics_are_denied() {
     let name = ExternalUser { source: "web".into(), ..ExternalUser::default() }.stored_name("ann");
     for (no_match, denied, is_open) in
         [("allow", "a", true), ("allow", "+/a", false), ("deny", "a", false)]

@@ -3,7 +3,7 @@
 use crate::*;
 
 #[test]
-fn an_error_names_the_file_the_line_and_what_to_change() {
+fn an_error_names_the_file_the_line_and_the_fix() {
     let users = format!("authentication = {BUILT_IN}");
     let deep = 100_000;
     for (name, text, expected) in [
@@ -67,7 +67,7 @@ fn many_copies_of_a_large_value_are_bounded_together() {
 }
 
 #[test]
-fn two_files_that_could_both_be_meant_are_an_error() {
+fn two_ambiguous_candidate_files_are_an_error() {
     let error = error(&[("a/emqx.conf", ""), ("b/emqx.conf", "")]);
     assert!(error.contains("a/emqx.conf") && error.contains("b/emqx.conf"), "{error}");
 }

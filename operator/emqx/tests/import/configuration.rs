@@ -87,7 +87,7 @@ fn variables_override_the_file_which_overrides_the_dashboard() {
 }
 
 #[test]
-fn a_resource_brings_its_count_its_service_and_the_users_of_its_secret() {
+fn a_custom_resource_imports_its_replica_count_its_service_and_the_users_of_its_secret() {
     let yaml = r#"apiVersion: apps.emqx.io/v2beta1
 kind: EMQX
 spec:
@@ -158,7 +158,7 @@ fn a_listener_with_a_restriction_that_dunlin_lacks_is_omitted_unless_the_user_ac
 }
 
 #[test]
-fn the_import_stops_where_it_cannot_allow_less() {
+fn the_import_stops_if_it_cannot_avoid_widening_access() {
     for setting in [
         "mqtt.retain_available = false",
         "exhook.servers = [{name = a}]",
@@ -291,7 +291,7 @@ fn the_dashboards_access_settings_are_applied_or_reported_as_overridden() {
 }
 
 #[test]
-fn limits_mean_what_they_mean_in_emqx() {
+fn imported_limits_keep_their_emqx_meaning() {
     let rate = "/listeners/0/limits/connectionsPerSecond";
     for (conf, pointer, value) in [
         ("durable_sessions.enable = true", "/sessions/queuedMessagesMax", json!(100_000_000)),

@@ -20,7 +20,7 @@ fn resource(core: &Value, replicant: &Value) -> String {
 }
 
 #[test]
-fn whatever_can_replace_the_access_settings_stops_the_import() {
+fn any_input_that_can_replace_the_access_settings_stops_the_import() {
     let (plain, none) = (compose(json!({})), json!({}));
     let built = compose(json!({"build": "."}));
     let overlay = json!({"services": {"broker": {"image": "own", "env_file": "prod"}}});
@@ -115,7 +115,7 @@ fn an_env_file_sees_the_projects_variables_and_a_nested_default_is_not_taken_as_
 }
 
 #[test]
-fn an_acl_file_that_matches_only_by_name_must_have_no_rival() {
+fn an_acl_file_that_matches_only_by_name_must_be_the_only_candidate() {
     let files = |name| [("emqx.conf", ""), (name, "{allow, all}."), ("prod.conf", "{deny, all}.")];
     assert!(error(&files("acl.conf")).contains("prod.conf could be meant"));
     assert!(may_publish(&files("etc/acl.conf")));
@@ -164,7 +164,7 @@ fn a_restriction_is_found_however_the_broker_is_started() {
 }
 
 #[test]
-fn a_mount_from_outside_or_a_second_dashboard_file_leaves_no_room_for_a_guess() {
+fn an_external_mount_or_a_second_dashboard_file_is_never_resolved_by_guessing() {
     let outside = compose(json!({"volumes": ["/srv/acl.conf:/opt/emqx/etc/acl.conf"]}));
     let service = json!({"image": "emqx:5.8"});
     let two = json!({"services": {"a": service, "b": service}}).to_string();

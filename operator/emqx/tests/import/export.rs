@@ -21,7 +21,7 @@ fn import_rows(tables: &[(&str, &str)]) -> Result<Imported, Error> {
 }
 
 #[test]
-fn users_and_their_rules_are_imported_in_the_order_that_emqx_asks() {
+fn users_and_their_rules_are_imported_in_the_order_that_emqx_checks_them() {
     let user = |name| {
         format!(r#"{{emqx_authn_mnesia, {{'mqtt:global', "{name}"}}, "{SHA256}", "4f1c", false}}."#)
     };
@@ -96,7 +96,7 @@ fn retained_messages_and_bans_are_in_the_backup_unless_they_have_expired() {
 }
 
 #[test]
-fn what_a_partial_export_lacks_is_reported_and_not_taken_for_empty() {
+fn data_missing_from_a_partial_export_is_reported_and_not_treated_as_empty() {
     let files = [
         (NAME, archive(&[])),
         ("emqx.conf", "authorization.no_match = allow".into()),

@@ -82,7 +82,7 @@ fn a_deleted_default_listener_is_omitted() {
 }
 
 #[test]
-fn a_setting_that_is_an_object_or_a_word_can_be_the_word() {
+fn a_setting_that_accepts_an_object_or_a_keyword_can_be_the_keyword() {
     let dashboard = ("data/configs/cluster.hocon", "listeners.ws.default.bind = 8085");
     for conf in [
         "listeners.ws.default = marked_for_deletion",

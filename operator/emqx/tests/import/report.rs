@@ -105,14 +105,14 @@ fn each_dropped_restriction_of_a_listener_is_listed() {
 }
 
 #[test]
-fn an_obsolete_tls_version_and_a_malformed_api_key_are_unsupported() {
+fn an_obsolete_tls_version_and_a_malformed_api_key_are_reported_as_unsupported() {
     let conf = "listeners.ssl.default.ssl_options.versions = [tlsv1.2, tlsv1]\napi_key.bootstrap_file = keys";
     let there = imported(&[("emqx.conf", conf), ("keys", "a:b\nc:d:e:f")]);
     assert_says(&there, Unsupported, &["only TLS 1.2 and 1.3", "keys:2"]);
 }
 
 #[test]
-fn an_optional_certificate_and_a_renamed_rule_are_different() {
+fn an_optional_certificate_and_a_renamed_rule_are_reported_as_different() {
     let conf = "listeners.ssl.default.ssl_options.verify = verify_peer
         rule_engine.rules {rule_a.enable = false, b.sql = \"SELECT * FROM t WHERE clientid = 'rule_a'\"}";
     let there = imported(&[("emqx.conf", conf)]);
@@ -148,7 +148,7 @@ fn an_unread_user_file_is_listed_and_keeps_the_cluster_closed() {
 }
 
 #[test]
-fn what_can_reject_a_client_or_message_stops_the_import() {
+fn an_untranslated_feature_that_can_reject_a_client_or_message_stops_the_import() {
     for (conf, setting) in [
         ("retainer.enable = false", "retainer.enable"),
         ("plugins.states = [{name_vsn = a, enable = true}]", "plugins.states.1"),
@@ -160,7 +160,7 @@ fn what_can_reject_a_client_or_message_stops_the_import() {
 }
 
 #[test]
-fn defaults_that_are_not_carried_over_are_different() {
+fn defaults_that_are_not_carried_over_are_reported_as_different() {
     let defaults = [
         "mqtt.max_topic_alias",
         "mqtt.mqueue_store_qos0",
@@ -172,7 +172,7 @@ fn defaults_that_are_not_carried_over_are_different() {
 }
 
 #[test]
-fn what_a_reader_would_not_expect_is_different() {
+fn surprising_behaviour_changes_are_reported_as_different() {
     let service = r#"authentication {backend = http, url = "http://a", headers.key = "${KEY}"}"#;
     let chain =
         r#"authentication = [{mechanism = jwt, secret = s}, {backend = http, url = "http://a"}]"#;
@@ -249,7 +249,7 @@ spec:
 }
 
 #[test]
-fn a_limit_that_changes_is_different() {
+fn a_changed_limit_is_reported_as_different() {
     for setting in [
         "listeners.tcp.default.max_connections = 10000001",
         "listeners.tcp.default.max_conn_rate = 1000001",

@@ -143,7 +143,7 @@ fn a_given_ca_replaces_the_truststore() {
 }
 
 #[test]
-fn a_limit_that_changes_is_different() {
+fn a_changed_limit_is_reported_as_different() {
     for (setting, advice) in [
         (
             "<mqtt><queued-messages><max-queue-size>49</max-queue-size></queued-messages></mqtt>",
@@ -281,7 +281,7 @@ fn an_unknown_value_never_turns_off_client_certificates() {
 }
 
 #[test]
-fn entities_nesting_and_mistakes_are_refused_with_what_to_change() {
+fn xml_entities_nesting_and_mistakes_are_rejected_with_advice() {
     for (text, expected) in [
         ("<!DOCTYPE a [<!ENTITY e SYSTEM 'other.xml'>]><hivemq>&e;</hivemq>", "remove the DOCTYPE"),
         (&format!("<hivemq>{}", "<a b='/>'>".repeat(100_000)), "config.xml:1: elements are nested"),
@@ -415,7 +415,7 @@ fn every_setting_is_listed_and_no_translated_one_is_ignored() {
 }
 
 #[test]
-fn a_listener_that_was_bound_to_one_address_is_different() {
+fn a_listener_that_was_bound_to_one_address_is_reported_as_different() {
     let there = imported(&[("config.xml", &CONFIG.replace("0.0.0.0", "192.0.2.1"))]);
     assert_says(&there, Different, "config.xml:4 listeners.tcp-listener.bind-address");
     assert_says(&there, Different, "QoS 0 messages are not queued");

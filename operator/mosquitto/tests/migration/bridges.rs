@@ -35,7 +35,7 @@ fn a_connection_becomes_a_bridge_with_its_credentials_in_a_secret() {
 }
 
 #[test]
-fn a_bridge_without_its_trust_is_left_out_and_the_others_stay() {
+fn a_bridge_without_its_trusted_ca_is_omitted_and_the_others_stay() {
     let lines = [
         "bridge_cafile gone",
         "bridge_cafile empty",

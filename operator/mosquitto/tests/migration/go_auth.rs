@@ -54,7 +54,7 @@ fn the_files_are_imported_and_unsupported_backends_are_named() {
 }
 
 #[test]
-fn servers_become_sources_with_secrets() {
+fn backend_servers_become_providers_with_secrets() {
     let lines = "@backends files,postgres,mysql,redis,http,ldap,jwt\n@password_path users";
     let Imported { manifests, report, .. } = import(lines, &passwords(&["a"]), "user a");
     let sources = &manifests.cluster.spec.authentication;
@@ -73,7 +73,7 @@ fn servers_become_sources_with_secrets() {
 }
 
 #[test]
-fn the_acl_file_reaches_the_users_of_sources() {
+fn the_acl_file_applies_to_the_users_of_providers() {
     let acl = "pattern all/#\npattern deny own/key-%u/x\nuser bob\ntopic own/#\ntopic deny all/x\n";
     let there = import("@backends files, postgres", "", acl);
     assert!(there.manifests.users.is_empty());

@@ -72,7 +72,7 @@ fn ten_thousand_users_and_a_long_role_fit_the_limits_of_their_objects() {
 }
 
 #[test]
-fn patterns_within_a_level_are_written_out_or_named() {
+fn patterns_within_a_topic_level_are_expanded_or_reported() {
     let acl = format!(
         "pattern write dev-%u/state\npattern read dev-%c/#\nuser a\ntopic l/#\ntopic deny l/m/{}\n",
         "n".repeat(600)

@@ -17,7 +17,7 @@ fn hand_out_next_root(world: &mut World) {
 }
 
 #[test]
-fn one_intermediate_gets_four_below_it_and_devices_need_the_root_alone() {
+fn an_external_intermediate_signs_four_cas_and_devices_need_only_the_root() {
     let root = Ca::root("Root");
     let policy = root.issue("Policy", |_| {});
     let plant = policy.issue("Plant", |_| {});
@@ -38,7 +38,7 @@ fn one_intermediate_gets_four_below_it_and_devices_need_the_root_alone() {
 }
 
 #[test]
-fn a_root_can_be_the_one_ca() {
+fn a_root_can_be_the_single_external_ca() {
     let root = Ca::root("Root");
     let mut given = root.secret(&root);
     given.remove("ca.crt");
@@ -69,7 +69,7 @@ fn a_ca_that_is_reissued_with_its_key_starts_no_rotation_and_changes_no_leaf() {
 }
 
 #[test]
-fn another_ca_below_the_same_root_is_a_rotation_that_needs_nobody() {
+fn a_new_ca_below_the_same_root_rotates_without_user_confirmation() {
     let root = Ca::root("Root");
     let one = || root.secret(&root.issue("Plant", |_| {}));
     for (first, second) in [(one(), one()), (root.four(), root.four()), (root.four(), one())] {
@@ -82,7 +82,7 @@ fn another_ca_below_the_same_root_is_a_rotation_that_needs_nobody() {
 }
 
 #[test]
-fn another_root_waits_until_the_user_says_that_devices_have_it() {
+fn a_new_root_waits_until_the_user_confirms_that_devices_trust_it() {
     let (old, new) = (Ca::root("Old"), Ca::root("New"));
     let plant = old.issue("Plant", |_| {});
     let firsts = [None, Some(old.four()), Some(old.secret(&plant))];
@@ -122,7 +122,7 @@ fn putting_the_old_secret_back_cancels_a_rotation_that_waits() {
 }
 
 #[test]
-fn counters_replace_the_intermediates_that_the_operator_made_and_no_others() {
+fn rotation_counters_replace_only_the_intermediates_that_the_operator_created() {
     let root = Ca::root("Root");
     let mut world = World::founded(Some(root.secret(&root.issue("Plant", |_| {}))));
     world.counters.client = 1;
@@ -138,7 +138,7 @@ fn counters_replace_the_intermediates_that_the_operator_made_and_no_others() {
 }
 
 #[test]
-fn a_client_ca_that_others_issue_with_stays_until_it_ends() {
+fn a_client_ca_that_external_issuers_use_stays_until_it_expires() {
     let root = Ca::root("Root");
     let mut world = World::founded(Some(root.four()));
     world.given = Some(root.four());
@@ -147,7 +147,7 @@ fn a_client_ca_that_others_issue_with_stays_until_it_ends() {
 }
 
 #[test]
-fn a_ca_that_has_ended_is_replaced_without_the_word_of_brokers() {
+fn an_expired_ca_is_replaced_without_confirmation_from_brokers() {
     let root = Ca::root("Root");
     let mut world = World::founded(Some(root.secret(&root.issue("Old", |_| {}))));
     world.now += DAY * 366;
@@ -156,7 +156,7 @@ fn a_ca_that_has_ended_is_replaced_without_the_word_of_brokers() {
 }
 
 #[test]
-fn a_cluster_of_an_older_operator_keeps_its_given_authority_and_not_an_unused_own_one() {
+fn a_cluster_of_an_older_operator_keeps_its_external_ca_and_not_an_unused_managed_one() {
     let mut world = World::founded(Some(Ca::root("Root").four()));
     world.secrets.remove("in-force");
     world.secrets.insert("ca".into(), World::founded(None).secrets["ca"].clone());
@@ -177,7 +177,7 @@ fn an_archive_is_recognised_by_the_ca_that_it_was_made_below() {
 }
 
 #[test]
-fn of_several_editions_of_a_ca_the_valid_one_that_ends_last_is_taken() {
+fn of_several_certificates_of_a_ca_the_valid_one_that_expires_last_is_used() {
     let root = Ca::root("Root");
     let plant = root.issue("Plant", |_| {});
     let edition = |ca: &Ca, from: i32, until: i32| {

@@ -27,7 +27,7 @@ fn assert_refused(world: &World, given: SecretData, entry: &str, words: &str) {
 }
 
 #[test]
-fn a_ca_that_is_unfit_is_refused_with_what_to_do() {
+fn an_unsuitable_ca_is_rejected_with_advice() {
     type Change = fn(&mut CertificateParams);
     let root = Ca::root("Root");
     let world = World::founded(Some(root.secret(&root.issue("Plant", |_| {}))));
@@ -161,7 +161,7 @@ fn four_intermediates_are_checked_each_for_its_purpose() {
 }
 
 #[test]
-fn a_ca_from_a_clock_that_is_an_hour_ahead_is_taken_an_hour_later() {
+fn a_ca_from_a_clock_that_is_an_hour_ahead_is_accepted_an_hour_later() {
     let root = Ca::root("Root");
     let mut world = World::founded(Some(root.four()));
     let early = root.issue("Next", |ca| valid(ca, start() + HOUR, start() + DAY * 9));

@@ -23,7 +23,7 @@ fn an_authority_that_was_never_rotated_keeps_its_ten_entries() {
 }
 
 #[test]
-fn each_ca_is_replaced_while_everybody_trusts_everybody_after_every_write() {
+fn each_ca_is_rotated_without_breaking_mutual_trust_at_any_write() {
     for (seed, role) in (1..).zip(["root", "server", "peer", "client", "admin"].repeat(3)) {
         let mut world = World { seed, ..World::founded(None) };
         let before = world.ids(CaStage::Current);
@@ -39,7 +39,7 @@ fn each_ca_is_replaced_while_everybody_trusts_everybody_after_every_write() {
 }
 
 #[test]
-fn counters_that_are_raised_during_a_rotation_are_served_after_it() {
+fn counters_that_are_raised_during_a_rotation_take_effect_after_it() {
     for steps in [3, 20, 40, 60] {
         let mut world = World::founded(None);
         world.counters = raised("root");
@@ -67,7 +67,7 @@ fn a_counter_that_is_lowered_and_raised_again_replaces_nothing() {
 }
 
 #[test]
-fn a_silent_broker_holds_each_phase_and_is_named() {
+fn an_unresponsive_broker_blocks_each_phase_and_is_named() {
     for phase in [Phase::Trusting, Phase::Issuing] {
         let mut world = World::founded(None);
         world.counters = raised("root");
@@ -84,7 +84,7 @@ fn a_silent_broker_holds_each_phase_and_is_named() {
 }
 
 #[test]
-fn old_cas_leave_when_their_leaves_have_ended_and_a_device_with_the_old_root_still_connects() {
+fn old_cas_are_removed_once_their_leaves_expire_and_a_device_with_the_old_root_connects() {
     let mut world = World::founded(None);
     let old_root = world.bundle();
     world.counters = raised("root");
@@ -106,7 +106,7 @@ fn old_cas_leave_when_their_leaves_have_ended_and_a_device_with_the_old_root_sti
 }
 
 #[test]
-fn a_root_that_the_user_names_leaves_at_once_with_its_intermediates() {
+fn a_root_that_the_user_retires_is_removed_at_once_with_its_intermediates() {
     let mut world = World::founded(None);
     let (old_root, old_device) = (world.bundle(), world.device.take().unwrap());
     world.retire = world.ids(CaStage::Current)[..1].to_vec();

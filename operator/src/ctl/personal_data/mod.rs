@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_name_at_two_sources_is_not_taken_for_one_person() {
+    fn the_same_name_at_two_providers_is_not_treated_as_one_person() {
         let cached = [("staff".to_owned(), Vec::new())].into();
         let one = Person { cached, source: Some("staff".into()), ..Person::default() };
         assert!(refuse_namesakes(&one).is_ok());

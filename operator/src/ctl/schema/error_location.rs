@@ -136,7 +136,7 @@ mod tests {
         inline:\r\n    z: 1\r\n    a: [x, {type: nmber}]\r\n";
 
     #[test]
-    fn a_place_in_a_definition_is_found_in_the_users_file() {
+    fn a_position_in_a_definition_is_mapped_to_the_users_file() {
         let file = Outline::of(FILE);
         assert_eq!(file.object("MqttSchema", "a"), Some("[1]"));
         assert_eq!(file.object("MqttSchema", "b"), None);

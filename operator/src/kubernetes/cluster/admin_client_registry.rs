@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_is_made_again_gets_nothing_of_the_one_before() {
+    fn a_recreated_cluster_inherits_nothing_from_its_predecessor() {
         let (reader, mut writer) = store();
         writer.apply_watcher_event(&Event::Apply(cluster("a")));
         let fake: Arc<FakeBrokers> = Arc::new(FakeBrokers::new("", &[]));

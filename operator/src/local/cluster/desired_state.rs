@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_said_of_a_deleted_object_is_not_said_of_its_successor() {
+    fn a_recreated_object_does_not_inherit_the_status_of_the_deleted_one() {
         let mut statuses = Statuses::default();
         for name in ["a", "b"] {
             statuses.users.insert(name.into(), MqttUserStatus::default());

@@ -127,7 +127,7 @@ fn a_publisher_with_a_password_and_another_subscriber_are_chosen() {
 }
 
 #[test]
-fn what_a_rule_denies_is_not_proposed() {
+fn an_action_that_a_rule_denies_is_not_suggested() {
     let deny = r#"[{"effect": "Deny", "actions": ["Publish"], "topics": ["plant/#"]}]"#;
     let mut high = MqttAcl::clone(&acl("z", "pump", rules(deny)));
     high.spec.priority = 10;
@@ -139,7 +139,7 @@ fn what_a_rule_denies_is_not_proposed() {
 }
 
 #[test]
-fn a_user_that_may_not_take_any_client_id_is_given_one() {
+fn a_user_with_restricted_client_ids_is_given_an_allowed_one() {
     let users = vec![user("pump", json!({"password": {}}), json!({"clientIDs": ["pump-*"]}))];
     let text = Scene::new(users, vec![acl("a", "pump", rules(PUBLISH))]).text();
     assert!(text.contains(" -i pump-1 "), "{text}");

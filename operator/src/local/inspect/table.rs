@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_holds_what_the_definition_names() {
+    fn a_row_has_the_columns_that_the_crd_defines() {
         let object = json!({"metadata": {"creationTimestamp": "2026-11-22T10:00:00Z"},
             "spec": {"clusterRef": {"name": "fleet"}},
             "status": {"revision": "abc", "secretName": "a-mqtt",

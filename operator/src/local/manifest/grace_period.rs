@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_missing_is_waited_for_a_second_each_time() {
+    fn a_missing_object_gets_a_one_second_grace_period_each_time() {
         let at = |millisecond| Timestamp::from_millisecond(millisecond).unwrap();
         let mut patience = GracePeriod::new();
         assert!(patience.waits(&"a", at(5_000)));

@@ -149,7 +149,7 @@ mod tests {
     const TEXT: &str = "kind: A\nmetadata: {name: b}\nspec:\n  version: 1\n  rules:\n  - effect: x\n    topics:\n    - a\n    - b\n";
 
     #[test]
-    fn a_path_leads_to_its_line() {
+    fn a_field_path_resolves_to_its_line() {
         assert_eq!(line_of(TEXT, "spec.version"), Some(4));
         assert_eq!(line_of(TEXT, "spec.rules[0].effect"), Some(6));
         assert_eq!(line_of(TEXT, "spec.rules[0].topics[1]"), Some(9));
@@ -157,13 +157,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_placed_at_what_is_around_it() {
+    fn a_missing_field_gets_the_line_of_its_enclosing_field() {
         assert_eq!(line_of(TEXT, "spec.rules[0].actions"), Some(6));
         assert_eq!(line_of(TEXT, ""), Some(1));
     }
 
     #[test]
-    fn a_text_that_is_no_yaml_has_no_lines() {
+    fn invalid_yaml_has_no_line_numbers() {
         assert_eq!(line_of("a: [", "a"), None);
     }
 }

@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_is_its_items_and_nothing_else_is_one() {
+    fn only_a_list_is_expanded_into_its_items() {
         let text = "apiVersion: v1\nitems:\n- kind: A\n  b: 1\n- kind: B\nkind: List\n";
         let found = items(text).unwrap();
         assert_eq!(found.iter().map(|(_, line)| *line).collect::<Vec<_>>(), [3, 5]);

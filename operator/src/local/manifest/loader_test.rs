@@ -88,7 +88,7 @@ fn all_documents_of_all_files_are_read() {
 }
 
 #[test]
-fn an_edit_raises_the_generation_of_what_it_changes() {
+fn an_edit_raises_the_generation_of_the_changed_objects() {
     let users = format!("{}---\n{}", user("a", ""), user("b", ""));
     let mut env = Fixture::new(&[("users.yaml", &users)]);
     env.read();
@@ -102,7 +102,7 @@ fn an_edit_raises_the_generation_of_what_it_changes() {
 }
 
 #[test]
-fn a_refused_edit_keeps_what_was_in_effect_and_says_where_and_what_to_change() {
+fn a_rejected_edit_keeps_the_active_object_and_reports_the_location_and_fix() {
     let mut env = Fixture::new(&[("users.yaml", &user("a", ""))]);
     env.read();
     env.write("users.yaml", &user("a", "  quotas: {connections: 0}\n"));
@@ -126,7 +126,7 @@ fn an_unknown_field_is_refused_with_its_line() {
 }
 
 #[test]
-fn a_file_that_is_no_yaml_keeps_its_objects_and_stops_no_other() {
+fn a_file_with_invalid_yaml_keeps_its_objects_and_blocks_no_other_file() {
     let mut env = Fixture::new(&[("a.yaml", &user("a", "")), ("b.yaml", &user("b", ""))]);
     env.read();
     env.write("a.yaml", "kind: [\n");
@@ -168,7 +168,7 @@ fn deleted_files_and_documents_take_their_objects_with_them() {
 }
 
 #[test]
-fn a_file_that_is_away_empty_or_half_written_for_a_moment_deletes_nothing() {
+fn a_briefly_missing_empty_or_half_written_file_deletes_nothing() {
     let users = format!("{}---\n{}", user("a", "  authentication: {x509: {}}\n"), user("b", ""));
     let mut env = Fixture::new(&[("users.yaml", &users)]);
     let before = env.read().objects;
@@ -240,7 +240,7 @@ fn the_items_of_a_list_as_kubectl_prints_it_are_objects() {
 }
 
 #[test]
-fn a_list_that_is_none_says_what_to_change_and_deletes_nothing() {
+fn a_malformed_list_is_reported_with_advice_and_deletes_nothing() {
     let mut env = Fixture::new(&[("a.yaml", &user("a", ""))]);
     env.read();
     let wrong = [
@@ -281,7 +281,7 @@ fn a_user_that_is_missing_after_a_restart_is_waited_for_while_its_cluster_is_the
 }
 
 #[test]
-fn a_link_that_leads_nowhere_for_a_while_deletes_nothing() {
+fn a_briefly_dangling_symlink_deletes_nothing() {
     let mut env = Fixture::new(&[("cluster.yaml", CLUSTER), ("away.txt", &user("a", ""))]);
     let link = env.dir.path().join("users.yaml");
     std::os::unix::fs::symlink("away.txt", &link).unwrap();
@@ -338,7 +338,7 @@ fn a_misspelt_kind_of_ours_deletes_nothing() {
 }
 
 #[test]
-fn fields_that_mean_nothing_here_are_said_in_one_line() {
+fn fields_that_are_ignored_locally_are_reported_in_one_line() {
     let text = CLUSTER
         .replace("0.1.0", "0.1.0, image: {pullPolicy: Always}, resources: {limits: {cpu: '1'}}");
     let mut env = Fixture::new(&[("cluster.yaml", &text)]);
@@ -365,7 +365,7 @@ fn secrets_are_read_from_both_fields() {
 }
 
 #[test]
-fn rules_about_changes_compare_with_what_is_in_effect() {
+fn transition_rules_compare_with_the_active_object() {
     let mistyped = user("a", "").replace("fleet", "flet");
     let mut env = Fixture::new(&[("cluster.yaml", CLUSTER), ("users.yaml", &mistyped)]);
     env.read();
@@ -388,7 +388,7 @@ fn a_bridge_that_is_missing_after_a_restart_is_waited_for() {
 }
 
 #[test]
-fn aliases_that_multiply_in_many_documents_end_the_reading_of_that_file_alone() {
+fn exponential_yaml_aliases_across_documents_abort_only_their_own_file() {
     let level =
         |n: usize| format!("  a{n}: &a{n} [{}]\n", vec![format!("*a{}", n - 1); 10].join(","));
     let bomb = format!(

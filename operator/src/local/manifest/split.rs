@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn three_dashes_within_a_line_do_not_cut() {
+    fn three_dashes_within_a_line_do_not_split_a_document() {
         assert_eq!(cut("a: '---'\n----\nb: 1\n").len(), 1);
     }
 }

@@ -77,7 +77,7 @@ fn an_edit_is_enforced_while_it_stands_and_its_reversal_restores_every_client() 
 }
 
 #[test]
-fn the_manual_lists_the_same_final_edits() {
+fn the_manual_lists_the_same_irreversible_edits() {
     let manual = include_str!("../../../../docs/guides/undo.md");
     let section = manual.split("\n## ").find(|it| it.starts_with("Final edits")).unwrap();
     let rows = section.lines().filter(|line| line.starts_with("| Mqtt")).map(|line| {

@@ -245,7 +245,7 @@ async fn messages_of_a_peer_go_to_the_workers_that_hold_filters() {
 }
 
 #[tokio::test]
-async fn a_peer_that_is_behind_loses_messages_that_nobody_acknowledges_and_no_others() {
+async fn a_lagging_peer_loses_only_messages_that_need_no_acknowledgement() {
     let mut pair = Pair::new();
     pair.subscribe(A, 1, 1, "a");
     while pair.received(A, 0).is_some() || pair.received(A, 1).is_some() {}
@@ -286,7 +286,7 @@ impl Pair {
 }
 
 #[tokio::test]
-async fn messages_for_a_group_go_to_the_worker_of_the_member_that_is_meant() {
+async fn group_messages_go_to_the_worker_of_the_selected_member() {
     let mut pair = Pair::new();
     pair.share(0, 1, 2);
     pair.share(1, 1, 1);
@@ -304,7 +304,7 @@ async fn messages_for_a_group_go_to_the_worker_of_the_member_that_is_meant() {
 }
 
 #[tokio::test]
-async fn what_is_for_a_group_and_has_no_way_to_the_peer_comes_back() {
+async fn a_group_message_for_an_unreachable_peer_is_returned() {
     let mut pair = Pair::new();
     *pair.carried.lock().unwrap() = SendOutcome::NoLink;
     let destination = Destination::new(WORKERS_MAX as u8).unwrap();
@@ -336,7 +336,7 @@ async fn a_session_moves_to_the_node_of_the_newer_connection() {
 }
 
 #[tokio::test]
-async fn a_worker_that_ends_gives_no_session_and_holds_nobody_up() {
+async fn a_stopped_worker_returns_no_session_and_blocks_no_takeover() {
     let mut pair = Pair::new();
     pair.claim(B, 0, 1);
     pair.granted(B, 0);
@@ -348,7 +348,7 @@ async fn a_worker_that_ends_gives_no_session_and_holds_nobody_up() {
 }
 
 #[tokio::test]
-async fn a_leader_that_no_quorum_follows_grants_nothing() {
+async fn a_leader_without_a_quorum_grants_no_claims() {
     let mut pair = Pair::new();
     let leadership = Leadership { term: 1, leader: Some(A) };
     lock(&pair.node(A).core).set_leadership(leadership, false);
@@ -370,7 +370,7 @@ async fn a_leader_that_no_quorum_follows_grants_nothing() {
 }
 
 #[tokio::test]
-async fn what_a_new_leader_is_asked_before_a_quorum_follows_it_is_granted_once_one_does() {
+async fn claims_sent_to_a_new_leader_are_granted_once_it_has_a_quorum() {
     let mut pair = Pair::new();
     for (node, leader) in [(A, None), (B, Some(B))] {
         let leadership = Leadership { term: 2, leader };
@@ -386,7 +386,7 @@ async fn what_a_new_leader_is_asked_before_a_quorum_follows_it_is_granted_once_o
 }
 
 #[tokio::test]
-async fn what_a_removed_node_held_is_forgotten_once_its_link_is_down() {
+async fn claims_of_a_removed_node_are_dropped_once_its_link_is_down() {
     let mut pair = Pair::new();
     pair.claim(B, 0, 1);
     pair.granted(B, 0);
@@ -403,7 +403,7 @@ async fn what_a_removed_node_held_is_forgotten_once_its_link_is_down() {
 }
 
 #[tokio::test]
-async fn what_a_member_without_a_link_holds_is_kept() {
+async fn claims_of_a_member_without_a_link_are_kept() {
     let mut pair = Pair::new();
     pair.claim(B, 0, 1);
     pair.granted(B, 0);
@@ -441,7 +441,7 @@ async fn frames_that_cannot_be_read_are_counted_and_ignored() {
 }
 
 #[test]
-fn messages_between_hubs_are_read_as_they_were_written() {
+fn messages_between_hubs_round_trip() {
     let request = ToArbiter::Release {
         client_id: ClientId::new("x"),
         claim: Claim { term: 3, seq: u64::MAX },
@@ -459,7 +459,7 @@ fn messages_between_hubs_are_read_as_they_were_written() {
 }
 
 #[tokio::test]
-async fn a_session_that_moves_without_its_rest_is_counted() {
+async fn a_session_handover_without_its_remaining_messages_is_counted() {
     for (end, expected) in [("answer", 0), ("link down", 1), ("timeout", 1)] {
         let mut pair = Pair::new();
         pair.claim(B, 0, 1);

@@ -6,7 +6,7 @@ use super::*;
 use crate::hub::run::fill_slice;
 
 #[test]
-fn a_large_set_goes_as_the_link_has_room_and_the_peer_knows_that_it_lacks_it() {
+fn a_large_filter_set_is_paced_by_link_capacity_and_the_peer_knows_it_is_incomplete() {
     let mut pair = Pair::new();
     lock(&pair.node(A).core).link_down(B);
     let added = |number| InterestChange::Added(format!("{number:060000}").into());

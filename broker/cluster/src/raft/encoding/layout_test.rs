@@ -51,7 +51,7 @@ fn fixed<T: Layout + Debug>(value: &T, expected: &str) {
 }
 
 #[test]
-fn what_is_on_disk_keeps_its_form() {
+fn the_disk_encoding_is_stable() {
     fixed(&log_id(3, 200), "0103c801");
     fixed(&Vote::new(3, 9), "01030900");
     fixed(&Vote::new_committed(300, 9), "01ac020901");
@@ -71,7 +71,7 @@ fn what_is_on_disk_keeps_its_form() {
 }
 
 #[test]
-fn what_is_on_the_wire_keeps_its_form() {
+fn the_wire_encoding_is_stable() {
     let vote = Vote::new_committed(3, 9);
     let append = AppendEntriesRequest::<TypeConfig> {
         vote,

@@ -68,13 +68,13 @@ mod tests {
     }
 
     #[test]
-    fn segments_that_are_less_than_half_alive_go_within_the_budget() {
+    fn segments_less_than_half_live_are_compacted_within_the_budget() {
         assert_eq!(chosen(&[50, 49, 100, 0], false), (vec![1, 3], false));
         assert_eq!(chosen(&[45, 40, 30, 20], false), (vec![1, 2, 3], true));
     }
 
     #[test]
-    fn a_segment_with_erased_messages_goes_however_full_it_is() {
+    fn a_segment_with_erased_messages_is_compacted_however_full_it_is() {
         assert_eq!(chosen(&[99], true), (vec![0], false));
         assert_eq!(chosen(&[99, 98], true), (vec![1], true));
     }

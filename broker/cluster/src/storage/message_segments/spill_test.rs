@@ -49,7 +49,7 @@ fn fill(store: &SpillStore, count: u64) -> Vec<StoredMessage> {
 }
 
 #[test]
-fn what_the_cache_has_no_room_for_is_read_from_disk_and_the_oldest_goes_first() {
+fn the_oldest_messages_are_evicted_from_a_full_cache_and_read_from_disk() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     let bodies: Vec<_> = (0..1000).map(|number| message(number, 10_000)).collect();
@@ -62,7 +62,7 @@ fn what_the_cache_has_no_room_for_is_read_from_disk_and_the_oldest_goes_first() 
 }
 
 #[test]
-fn a_file_goes_with_its_last_message_and_what_is_done_with_is_not_written() {
+fn a_file_is_deleted_with_its_last_message_and_completed_messages_are_not_written() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     let waiting = store.keep(message(7, 10));
@@ -78,7 +78,7 @@ fn a_file_goes_with_its_last_message_and_what_is_done_with_is_not_written() {
 }
 
 #[test]
-fn messages_stay_in_memory_while_they_cant_be_written_and_leave_it_later() {
+fn messages_stay_in_memory_while_writes_fail_and_are_evicted_later() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     fs::remove_dir(directory.path()).unwrap();
@@ -91,7 +91,7 @@ fn messages_stay_in_memory_while_they_cant_be_written_and_leave_it_later() {
 }
 
 #[test]
-fn more_segments_than_stay_open_can_be_read() {
+fn segments_beyond_the_open_file_limit_can_be_read() {
     let directory = tempfile::tempdir().unwrap();
     let segments = Segments::open(&directory.path().into(), 1).unwrap();
     let kept = (0..300).map(|number| segments.keep(message(number, 9)));
@@ -101,7 +101,7 @@ fn more_segments_than_stay_open_can_be_read() {
 }
 
 #[test]
-fn what_queues_take_of_memory_is_what_is_in_the_cache_and_a_place_for_each_message() {
+fn queue_memory_is_the_cache_size_plus_one_entry_per_message() {
     let stats = SpillStats::default();
     stats.cached_bytes.store(1_000, Ordering::Relaxed);
     assert_eq!(stats.memory_bytes(10, 5_000_000), 1_000 + 10 * MESSAGE_COST_BYTES);
@@ -110,7 +110,7 @@ fn what_queues_take_of_memory_is_what_is_in_the_cache_and_a_place_for_each_messa
 }
 
 #[test]
-fn whoever_adds_messages_never_waits_for_a_disk_that_stands_still() {
+fn adding_messages_never_blocks_on_a_stalled_disk() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     let stands_still = lock(&store.segments.table);

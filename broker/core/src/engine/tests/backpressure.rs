@@ -17,7 +17,7 @@ fn rig() -> (Rig, ConnectionId) {
 }
 
 #[test]
-fn the_heaviest_publishers_wait_until_memory_is_not_scarce_any_more() {
+fn the_heaviest_publishers_are_paused_until_memory_pressure_ends() {
     let (mut rig, watch) = rig();
     let (light, heavy) = (rig.client("light"), rig.client("heavy"));
     let large = "x".repeat(20_000);
@@ -52,7 +52,7 @@ fn the_heaviest_publishers_wait_until_memory_is_not_scarce_any_more() {
 }
 
 #[test]
-fn the_next_heaviest_wait_when_that_did_not_help_and_who_only_listens_never_does() {
+fn continued_pressure_pauses_the_next_heaviest_publishers_but_never_pure_subscribers() {
     let (mut rig, watch) = rig();
     let ids: Vec<_> = (0..4).map(|n| rig.client(&format!("{n}"))).collect();
     for _ in 0..4 {
@@ -70,7 +70,7 @@ fn the_next_heaviest_wait_when_that_did_not_help_and_who_only_listens_never_does
 }
 
 #[test]
-fn who_is_not_read_is_not_taken_for_dead_and_may_leave() {
+fn a_paused_client_does_not_time_out_and_can_disconnect() {
     let (mut rig, watch) = rig();
     let id = rig.connect(Connect { keep_alive_seconds: 10, ..connect("publisher") });
     rig.engine.set_pressure(rig.now, Pressure::Refuse);

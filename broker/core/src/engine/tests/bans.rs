@@ -34,7 +34,7 @@ fn is_told(rig: &mut Rig, id: ConnectionId, start: &str) {
 }
 
 #[test]
-fn each_kind_of_ban_closes_and_refuses_its_clients_alone_until_it_lapses() {
+fn each_ban_kind_disconnects_and_rejects_only_matching_clients_until_it_expires() {
     let (banned, other) = (("a", "u", "[::ffff:192.0.2.7]:1"), ("b", "v", "192.0.3.7:1"));
     for (kind, value) in [
         (BanKind::ClientId, "a"),
@@ -59,7 +59,7 @@ fn each_kind_of_ban_closes_and_refuses_its_clients_alone_until_it_lapses() {
 }
 
 #[test]
-fn a_ban_reaches_every_connection_also_one_that_waits_for_its_connack() {
+fn a_ban_applies_to_every_connection_including_one_awaiting_connack() {
     let mut rig = Rig::with(EngineConfig::default(), policy(&["u"], &[]));
     let enter = |n: usize| knock(&mut rig, (&n.to_string(), "u", "192.0.2.7:1"));
     let all: Vec<_> = (0..600).map(enter).collect();
@@ -71,7 +71,7 @@ fn a_ban_reaches_every_connection_also_one_that_waits_for_its_connack() {
 }
 
 #[test]
-fn a_users_ban_reaches_a_durable_session_that_waits_for_its_filters_to_be_heard() {
+fn a_user_ban_applies_to_a_durable_session_awaiting_filter_propagation() {
     let mut rig = Rig::durable();
     rig.engine.set_policy(rig.now, Arc::new(policy(&["u"], &[])));
     let device = || Connect { user_name: Some("u"), ..returning("a") };

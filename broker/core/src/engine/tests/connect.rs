@@ -8,7 +8,7 @@ use crate::engine::*;
 use crate::types::QoS;
 
 #[test]
-fn connack_tells_what_the_server_grants() {
+fn connack_reports_the_granted_limits_and_capabilities() {
     let config = EngineConfig::default().with(|it| {
         it.sessions.expiry_max_seconds = 100;
         it.mqtt.keep_alive_max_seconds = 30;
@@ -21,7 +21,7 @@ fn connack_tells_what_the_server_grants() {
 }
 
 #[test]
-fn under_mosquittos_profile_the_answers_are_mosquittos_byte_by_byte() {
+fn the_mosquitto_profile_matches_mosquittos_responses_byte_for_byte() {
     let config = EngineConfig::default().with(|it| {
         it.mqtt.profile = Profile::Mosquitto;
         it.mqtt.packet_bytes_max = 2_000_000;
@@ -42,7 +42,7 @@ fn under_mosquittos_profile_the_answers_are_mosquittos_byte_by_byte() {
 
 /// [MQTT-3.1.2-28]
 #[test]
-fn response_information_is_for_clients_that_ask_and_goes_where_it_does_not_fit() {
+fn response_information_is_sent_on_request_and_omitted_if_it_does_not_fit() {
     let information = Some("answers/%c".into());
     let config = EngineConfig::default().with(|it| it.mqtt.response_information = information);
     for (asks, bytes_max, expected) in [
@@ -64,7 +64,7 @@ fn response_information_is_for_clients_that_ask_and_goes_where_it_does_not_fit()
 }
 
 #[test]
-fn a_client_without_identifier_is_given_one() {
+fn a_client_without_a_client_id_is_assigned_one() {
     let mut rig = Rig::new();
     let id = rig.open();
     rig.send(id, &Packet::Connect(connect("")));
@@ -100,7 +100,7 @@ fn an_authentication_method_is_refused() {
 }
 
 #[test]
-fn refused_credentials_get_a_connack_and_a_missing_arbiter_only_closes() {
+fn bad_credentials_get_a_connack_and_a_missing_arbiter_closes_without_one() {
     let mut rig = Rig::new();
     rig.answers.authenticate = false;
     let id = rig.open();
@@ -125,7 +125,7 @@ fn refused_credentials_get_a_connack_and_a_missing_arbiter_only_closes() {
 }
 
 #[test]
-fn packets_after_connect_wait_for_its_answer() {
+fn packets_after_connect_wait_for_connack() {
     let mut rig = Rig::new();
     rig.answers.claim = false;
     let id = rig.open();
@@ -190,7 +190,7 @@ fn a_malformed_packet_ends_the_connection_and_nothing_else_happens() {
 }
 
 #[test]
-fn a_connect_of_an_unknown_version_is_answered() {
+fn a_connect_with_an_unknown_protocol_version_gets_a_connack() {
     let mut rig = Rig::new();
     let id = rig.open();
     rig.send_bytes(id, &[0x10, 13, 0, 4, b'M', b'Q', b'T', b'T', 9, 2, 0, 0, 0, 0, 0]);
@@ -199,7 +199,7 @@ fn a_connect_of_an_unknown_version_is_answered() {
 }
 
 #[test]
-fn connect_must_come_in_time() {
+fn a_connection_without_a_connect_times_out() {
     let mut rig = Rig::new();
     let id = rig.open();
     rig.wait(9_999);
@@ -209,7 +209,7 @@ fn connect_must_come_in_time() {
 }
 
 #[test]
-fn a_slow_answer_to_connect_is_not_waited_for() {
+fn a_connect_that_is_processed_too_slowly_times_out() {
     let mut rig = Rig::new();
     rig.answers.claim = false;
     let id = rig.open();
@@ -270,7 +270,7 @@ fn a_client_without_keep_alive_may_be_silent_for_ever() {
 }
 
 #[test]
-fn a_new_connection_takes_the_identifier_over() {
+fn a_new_connection_takes_over_the_client_id() {
     let mut rig = Rig::new();
     let old = rig.client("a");
     let new = rig.client("a");
@@ -283,7 +283,7 @@ fn a_new_connection_takes_the_identifier_over() {
 }
 
 #[test]
-fn identifiers_of_connections_do_not_come_back() {
+fn connection_ids_are_not_reused() {
     let mut rig = Rig::new();
     let first = rig.client("a");
     rig.lose(first);
@@ -295,7 +295,7 @@ fn identifiers_of_connections_do_not_come_back() {
 }
 
 #[test]
-fn drain_disconnects_everyone_and_keeps_sessions() {
+fn drain_disconnects_all_clients_and_keeps_sessions() {
     let mut rig = Rig::new();
     let (a, b) = (rig.client("a"), rig.connect(returning("b")));
     assert_eq!(rig.engine.drain_some(rig.now, 1), 1);
@@ -320,7 +320,7 @@ fn auth_is_an_error_where_connect_named_no_method() {
 }
 
 #[test]
-fn a_311_client_keeps_its_keep_alive_as_it_cannot_be_told_of_another() {
+fn a_311_client_keeps_its_requested_keep_alive_as_it_has_no_server_keep_alive() {
     let config = EngineConfig::default().with(|it| it.mqtt.keep_alive_max_seconds = 30);
     let mut rig = Rig::with(config, open_policy());
     let a = rig.connect(Connect { version: V311, keep_alive_seconds: 60, ..connect("a") });
@@ -331,7 +331,7 @@ fn a_311_client_keeps_its_keep_alive_as_it_cannot_be_told_of_another() {
 }
 
 #[test]
-fn what_a_connection_and_a_session_cost_at_rest() {
+fn an_idle_connection_and_session_stay_within_their_memory_size() {
     let connection = std::mem::size_of::<crate::connection::Connection>();
     let session = std::mem::size_of::<crate::session::Session>();
     assert!(connection <= 256 && session <= 400, "{connection} + {session} bytes");

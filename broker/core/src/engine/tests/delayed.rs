@@ -31,7 +31,7 @@ fn send(rig: &mut Rig, from: ConnectionId, topic: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_message_comes_after_its_delay_also_when_its_publisher_has_gone() {
+fn a_delayed_message_is_delivered_even_after_its_publisher_disconnects() {
     let (mut rig, to, from) = pair();
     assert_eq!(send(&mut rig, from, "$delayed/5/t/a"), ["PUBACK #1"]);
     assert_eq!(send(&mut rig, from, "$delayed/2//b"), ["PUBACK #1"]);
@@ -51,7 +51,7 @@ fn a_message_comes_after_its_delay_also_when_its_publisher_has_gone() {
 }
 
 #[test]
-fn a_retained_message_is_retained_when_its_time_has_come_and_an_expiry_counts_from_the_start() {
+fn a_delayed_message_is_retained_when_due_and_its_expiry_counts_from_receipt() {
     let (mut rig, to, from) = pair();
     let retained = Publish { retain: true, ..publish("$delayed/5/kept", ExactlyOnce, 1, "x") };
     rig.send(from, &Packet::Publish(retained));
@@ -91,7 +91,7 @@ fn with_user(username: &str, disabled: bool) -> Policy {
 }
 
 #[test]
-fn the_right_to_the_real_topic_is_asked_when_the_message_comes_and_when_it_goes() {
+fn permission_for_the_real_topic_is_checked_on_receipt_and_when_due() {
     let no = |topic| [(AclType::PublishClientSend, topic, false)];
     let mut rig = Rig::with(config(), policy(&["u"], &no("no/#")));
     let to = rig.client("to");
@@ -115,7 +115,7 @@ fn the_right_to_the_real_topic_is_asked_when_the_message_comes_and_when_it_goes(
 }
 
 #[test]
-fn what_can_not_be_read_or_held_is_refused_with_its_reason() {
+fn a_malformed_or_over_limit_delayed_message_is_rejected_with_its_reason() {
     let (mut rig, to, from) = pair();
     let unreadable = [
         "$delayed/x/t",
@@ -145,7 +145,7 @@ fn what_can_not_be_read_or_held_is_refused_with_its_reason() {
 }
 
 #[test]
-fn many_that_are_due_at_once_come_in_their_order() {
+fn many_messages_due_at_once_are_delivered_in_order() {
     let delayed = DelayedLimits { messages_max: 1000, ..LIMITS };
     let mut rig = Rig::with(EngineConfig { delayed, ..config() }, open_policy());
     let (to, from) = (rig.client("to"), rig.client("from"));
@@ -160,7 +160,7 @@ fn many_that_are_due_at_once_come_in_their_order() {
 }
 
 #[test]
-fn without_room_for_any_the_topics_are_like_others_and_a_will_is_not_delayed_so() {
+fn a_zero_limit_makes_delayed_topics_ordinary_and_a_will_cannot_use_the_delayed_prefix() {
     let mut rig = Rig::new();
     let (to, from) = (rig.client("to"), rig.client("from"));
     rig.subscribe(to, "$delayed/#", AtMostOnce);

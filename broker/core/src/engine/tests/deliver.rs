@@ -69,7 +69,7 @@ fn bytes_in_a_queue_are_bounded_too() {
 }
 
 #[test]
-fn what_was_not_acknowledged_is_sent_again_in_order_with_dup() {
+fn unacknowledged_messages_are_resent_in_order_with_dup() {
     let mut rig = Rig::new();
     let (a, b) = (rig.connect(returning("a")), rig.client("b"));
     rig.subscribe(a, "t", ExactlyOnce);
@@ -113,7 +113,7 @@ fn redelivery_respects_a_smaller_window() {
 }
 
 #[test]
-fn a_message_expires_while_it_waits_and_its_interval_shrinks() {
+fn a_queued_message_expires_and_its_expiry_interval_decreases() {
     let mut rig = Rig::new();
     let (a, b) = (rig.connect(returning("a")), rig.client("b"));
     rig.subscribe(a, "t", AtLeastOnce);
@@ -134,7 +134,7 @@ fn a_message_expires_while_it_waits_and_its_interval_shrinks() {
 }
 
 #[test]
-fn properties_pass_through_and_311_does_without_them() {
+fn properties_are_forwarded_to_5_0_clients_and_omitted_for_311() {
     let mut rig = Rig::new();
     let (a, b) = (rig.client("a"), rig.connect(Connect { version: V311, ..connect("b") }));
     rig.subscribe(a, "t", AtMostOnce);
@@ -192,7 +192,7 @@ fn a_client_that_does_not_read_loses_qos_0_only() {
 }
 
 #[test]
-fn a_client_that_does_not_read_answers_is_not_read_either() {
+fn a_client_that_does_not_read_responses_has_its_input_paused() {
     let config = EngineConfig::default().with(|it| it.mqtt.output_bytes_max = 100);
     let mut rig = Rig::with(config, open_policy());
     let a = rig.client("a");
@@ -213,7 +213,7 @@ fn a_client_that_does_not_read_answers_is_not_read_either() {
 }
 
 #[test]
-fn the_right_to_receive_is_checked_at_delivery() {
+fn receive_permission_is_checked_at_delivery() {
     let acls = [(AclType::PublishClientReceive, "t/secret", false)];
     let mut rig = Rig::with(EngineConfig::default(), policy(&["u"], &acls));
     let a = rig.connect(Connect { user_name: Some("u"), ..connect("a") });
@@ -242,7 +242,7 @@ fn an_idle_connection_owns_no_buffer() {
 }
 
 #[test]
-fn what_is_kept_until_it_is_acknowledged_is_bounded_in_bytes_too() {
+fn unacknowledged_messages_are_also_bounded_in_bytes() {
     let config = EngineConfig::default().with(|it| it.sessions.queued_bytes_max = 200);
     let mut rig = Rig::with(config, open_policy());
     let (a, b) = (rig.connect(returning("a")), rig.client("b"));
@@ -296,7 +296,7 @@ fn messages_in_flight_count_in_the_total_of_all_sessions() {
 }
 
 #[test]
-fn a_client_that_loses_messages_is_named_once_until_its_queue_was_empty() {
+fn a_client_that_drops_messages_is_reported_once_until_its_queue_empties() {
     let config = EngineConfig::default().with(|it| it.sessions.queued_messages_max = 1);
     let mut rig = Rig::with(config, open_policy());
     let (mut a, b) = (rig.connect(returning("a")), rig.client("b"));
@@ -323,7 +323,7 @@ fn a_client_that_loses_messages_is_named_once_until_its_queue_was_empty() {
 }
 
 #[test]
-fn an_empty_queue_takes_a_message_of_any_size_and_what_is_in_flight_has_a_limit_of_its_own() {
+fn an_empty_queue_accepts_any_message_size_and_in_flight_bytes_have_their_own_limit() {
     let limits = EngineConfig::default().with(|it| it.sessions.queued_bytes_max = 10);
     let mut rig = Rig::with(limits.clone(), open_policy());
     let (a, b) = (rig.connect(returning("a")), rig.client("b"));

@@ -107,7 +107,7 @@ fn last_seen_lags_by_at_most_sixteen_minutes_with_any_keep_alive() {
 }
 
 #[test]
-fn a_failed_broker_disconnects_its_devices_and_one_that_was_only_cut_off_reports_them_again() {
+fn a_failed_brokers_devices_go_offline_and_a_partitioned_broker_reports_them_again() {
     let mut leader = registry();
     declare(&mut leader, 1, "$events/#");
     let mut other = leader.peer_with(2, config(100));

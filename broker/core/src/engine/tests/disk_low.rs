@@ -26,7 +26,7 @@ fn send(rig: &mut Rig, from: ConnectionId, topic: &str, qos: QoS, retain: bool) 
 }
 
 #[test]
-fn what_must_be_kept_is_refused_while_the_disk_is_full_and_taken_again_later() {
+fn messages_that_need_storage_are_rejected_while_the_disk_is_full_and_accepted_later() {
     let (mut rig, _, publisher) = rig();
     rig.store().set_disk_low(true);
     assert_eq!(send(&mut rig, publisher, "kept/t", AtLeastOnce, false), ["PUBACK #1 0x97"]);
@@ -43,7 +43,7 @@ fn what_must_be_kept_is_refused_while_the_disk_is_full_and_taken_again_later() {
 }
 
 #[test]
-fn a_client_of_3_1_1_is_not_told_that_a_message_is_kept_which_is_not() {
+fn a_3_1_1_client_gets_no_acknowledgement_for_a_message_that_was_not_stored() {
     let (mut rig, ..) = rig();
     rig.store().set_disk_low(true);
     let old = rig.connect(Connect { version: ProtocolVersion::V311, ..connect("old") });
@@ -52,7 +52,7 @@ fn a_client_of_3_1_1_is_not_told_that_a_message_is_kept_which_is_not() {
 }
 
 #[test]
-fn what_need_not_be_kept_goes_on_and_messages_are_fetched_from_a_full_disk() {
+fn a_full_disk_still_allows_unstored_messages_and_delivery_of_stored_ones() {
     let (mut rig, live, publisher) = rig();
     send(&mut rig, publisher, "kept/before", AtLeastOnce, false);
     rig.received(live);

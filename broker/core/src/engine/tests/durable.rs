@@ -20,7 +20,7 @@ fn publish_packet<'a>(topic: &'a str, qos: QoS, id: u16, payload: &'a str) -> Pa
 }
 
 #[test]
-fn puback_leaves_when_the_message_is_committed_and_the_subscriber_gets_it_then() {
+fn puback_and_delivery_happen_when_the_message_is_committed() {
     let (mut rig, subscriber, publisher) = subscribed(AtLeastOnce);
     rig.answers.sessions = false;
     rig.send(publisher, &publish_packet("t", AtLeastOnce, 1, "x"));
@@ -56,7 +56,7 @@ fn qos_0_and_sessions_that_end_with_their_connection_never_reach_the_log() {
 }
 
 #[test]
-fn a_copy_of_the_state_that_may_be_old_leaves_it_to_the_state_who_wants_a_message() {
+fn a_possibly_stale_replica_leaves_recipient_selection_to_the_state_machine() {
     for filter in ["t", "$share/g/t"] {
         let mut rig = Rig::durable();
         let mut other = rig.peer(2);
@@ -75,7 +75,7 @@ fn a_copy_of_the_state_that_may_be_old_leaves_it_to_the_state_who_wants_a_messag
 }
 
 #[test]
-fn a_group_that_has_the_message_already_gets_none_from_the_state() {
+fn a_group_already_served_in_memory_gets_no_copy_from_the_replicated_state() {
     let mut rig = Rig::durable();
     let mut other = rig.peer(2);
     let member = rig.client("live");
@@ -94,7 +94,7 @@ fn a_group_that_has_the_message_already_gets_none_from_the_state() {
 }
 
 #[test]
-fn a_copy_that_is_confirmed_counts_until_its_time_is_over() {
+fn a_confirmed_replica_is_trusted_until_its_read_lease_expires() {
     let mut rig = Rig::durable();
     let publisher = rig.client("p");
     rig.store().require_confirmation();
@@ -110,7 +110,7 @@ fn a_copy_that_is_confirmed_counts_until_its_time_is_over() {
 }
 
 #[test]
-fn what_is_not_committed_is_not_acknowledged() {
+fn an_uncommitted_message_is_not_acknowledged_as_successful() {
     for (outcome, qos, expected) in [
         (SessionsOutcome::Unknown, AtLeastOnce, vec!["PUBACK #1 0x83"]),
         (SessionsOutcome::Refused, AtLeastOnce, vec!["PUBACK #1 0x97"]),
@@ -148,7 +148,7 @@ fn a_311_publisher_is_disconnected_when_its_message_is_not_proposed() {
 }
 
 #[test]
-fn an_acknowledgement_that_is_lost_goes_with_the_next_one() {
+fn a_lost_acknowledgement_is_proposed_again_with_the_next_one() {
     let (mut rig, subscriber, publisher) = subscribed(AtLeastOnce);
     for id in 1..=2 {
         rig.send(publisher, &publish_packet("t", AtLeastOnce, id, "x"));
@@ -213,7 +213,7 @@ fn a_pubrec_that_is_repeated_keeps_the_order_of_the_messages() {
 }
 
 #[test]
-fn messages_wait_for_an_absent_client_and_come_in_order() {
+fn messages_are_queued_for_an_offline_client_and_delivered_in_order() {
     let mut rig = Rig::durable();
     let subscriber = rig.connect(returning("s"));
     rig.subscribe(subscriber, "t", AtLeastOnce);
@@ -242,7 +242,7 @@ fn messages_wait_for_an_absent_client_and_come_in_order() {
 }
 
 #[test]
-fn another_node_goes_on_with_the_same_identifiers_and_dup() {
+fn another_node_resends_with_the_same_packet_ids_and_dup() {
     let mut a = Rig::durable();
     let mut b = a.peer(2);
     let subscriber = a.connect(returning("s"));
@@ -280,7 +280,7 @@ fn another_node_goes_on_with_the_same_identifiers_and_dup() {
 }
 
 #[test]
-fn pubrel_leaves_when_pubrec_is_committed() {
+fn pubrel_is_sent_when_pubrec_is_committed() {
     let (mut rig, subscriber, publisher) = subscribed(ExactlyOnce);
     rig.send(publisher, &publish_packet("t", ExactlyOnce, 1, "x"));
     assert_eq!(rig.received(subscriber), ["PUBLISH t q2 #1 \"x\""]);
@@ -295,7 +295,7 @@ fn pubrel_leaves_when_pubrec_is_committed() {
 }
 
 #[test]
-fn a_qos_2_message_that_comes_again_elsewhere_is_delivered_once() {
+fn a_qos_2_message_resent_to_another_broker_is_delivered_once() {
     let mut a = Rig::durable();
     let mut b = a.peer(2);
     let subscriber = b.connect(returning("s"));
@@ -321,7 +321,7 @@ fn a_qos_2_message_that_comes_again_elsewhere_is_delivered_once() {
 }
 
 #[test]
-fn a_full_session_is_told_to_a_v5_publisher_and_counted() {
+fn a_full_session_queue_is_reported_to_a_v5_publisher_and_counted() {
     let mut rig = Rig::durable();
     rig.state.as_mut().unwrap().limits.messages_max = 2;
     let subscriber = rig.connect(returning("s"));
@@ -379,7 +379,7 @@ fn a_retained_message_for_a_durable_session_is_one_proposal() {
 }
 
 #[test]
-fn a_will_reaches_those_in_the_state_and_all_others_once() {
+fn a_will_reaches_durable_and_in_memory_subscribers_once() {
     let mut rig = Rig::durable();
     let durable = rig.connect(returning("durable"));
     rig.subscribe(durable, "will", AtLeastOnce);
@@ -418,7 +418,7 @@ fn a_message_that_expires_in_the_queue_is_not_sent() {
 }
 
 #[test]
-fn what_the_broker_says_of_itself_is_sent_and_not_kept() {
+fn sys_messages_are_sent_to_durable_sessions_but_not_stored() {
     let mut rig = Rig::durable();
     let subscriber = rig.connect(returning("s"));
     rig.subscribe(subscriber, "$SYS/#", AtLeastOnce);

@@ -30,7 +30,7 @@ fn delay(rig: &mut Rig, from: ConnectionId, topic: &str, qos: QoS) {
 }
 
 #[test]
-fn a_delayed_message_is_acknowledged_once_it_is_kept_and_comes_when_its_time_has_come() {
+fn a_delayed_message_is_acknowledged_once_stored_and_delivered_when_due() {
     let (mut rig, receivers, publisher) = rig();
     rig.answers.sessions = false;
     delay(&mut rig, publisher, "$delayed/5/t", AtLeastOnce);
@@ -53,7 +53,7 @@ fn a_delayed_message_is_acknowledged_once_it_is_kept_and_comes_when_its_time_has
 }
 
 #[test]
-fn another_broker_publishes_it_when_the_first_one_has_gone() {
+fn another_broker_publishes_a_delayed_message_after_the_first_one_fails() {
     let (mut first, _, publisher) = rig();
     delay(&mut first, publisher, "$delayed/5/t", ExactlyOnce);
     let mut second = first.peer(2);
@@ -70,7 +70,7 @@ fn another_broker_publishes_it_when_the_first_one_has_gone() {
 }
 
 #[test]
-fn what_finds_no_room_is_refused_and_counted() {
+fn a_delayed_message_beyond_the_limit_is_rejected_and_counted() {
     let (mut rig, _, publisher) = rig();
     for expected in ["PUBACK #1", "PUBACK #1", "PUBACK #1", "PUBACK #1 0x97"] {
         delay(&mut rig, publisher, "$delayed/5/t", AtLeastOnce);
@@ -92,7 +92,7 @@ fn what_finds_no_room_is_refused_and_counted() {
 }
 
 #[test]
-fn the_right_is_asked_again_and_the_message_may_expire_meanwhile() {
+fn permission_and_expiry_are_checked_again_when_a_delayed_message_is_due() {
     let mut rig = Rig::with(config(), policy(&["u"], &[]));
     rig.join(NodeId(1), Default::default(), Default::default());
     let subscriber = rig.client("s");
@@ -120,7 +120,7 @@ fn the_right_is_asked_again_and_the_message_may_expire_meanwhile() {
 }
 
 #[test]
-fn it_is_retained_when_its_time_has_come() {
+fn a_delayed_message_is_retained_when_due() {
     let (mut rig, receivers, publisher) = rig();
     let kept = Publish { retain: true, ..publish("$delayed/5/kept", AtLeastOnce, 1, "x") };
     rig.send(publisher, &Packet::Publish(kept));
@@ -133,7 +133,7 @@ fn it_is_retained_when_its_time_has_come() {
 }
 
 #[test]
-fn a_qos_2_message_that_comes_again_elsewhere_is_kept_once() {
+fn a_delayed_qos_2_message_resent_to_another_broker_is_stored_once() {
     let (mut first, ..) = rig();
     let publisher = first.connect(returning("q"));
     delay(&mut first, publisher, "$delayed/5/t", ExactlyOnce);

@@ -25,7 +25,7 @@ fn is_forwarded(left: &mut Rig, right: &mut Rig, publisher: ConnectionId, qos: Q
 }
 
 #[test]
-fn a_message_that_durable_sessions_alone_want_is_not_forwarded_to_their_node() {
+fn a_message_with_only_durable_subscribers_is_not_forwarded_to_their_node() {
     let (mut left, mut right) = pair();
     let publisher = left.client("p");
     let durable = right.connect(returning("d"));
@@ -47,7 +47,7 @@ fn a_message_that_durable_sessions_alone_want_is_not_forwarded_to_their_node() {
 }
 
 #[test]
-fn what_a_durable_session_gets_as_qos_0_is_forwarded() {
+fn a_qos_0_delivery_to_a_durable_session_is_forwarded() {
     let (mut left, mut right) = pair();
     let publisher = left.client("p");
     let durable = right.connect(returning("d"));

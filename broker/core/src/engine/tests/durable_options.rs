@@ -36,7 +36,7 @@ const QOS_2: SubscriptionOptions = SubscriptionOptions {
 };
 
 #[test]
-fn a_session_expires_when_the_broker_says_though_its_client_asked_for_longer() {
+fn the_brokers_session_expiry_limit_overrides_a_longer_requested_one() {
     let config = EngineConfig::default().with(|it| it.sessions.expiry_max_seconds = 60);
     let mut rig = Rig::durable_with(config);
     let id = rig.connect_returning("s");
@@ -59,7 +59,7 @@ fn a_session_expires_when_the_broker_says_though_its_client_asked_for_longer() {
 }
 
 #[test]
-fn a_will_with_a_delay_waits_for_it_or_the_sessions_end_and_is_called_off_by_a_return() {
+fn a_delayed_will_waits_for_its_delay_or_session_end_and_a_reconnect_cancels_it() {
     let receivers = |rig: &mut Rig| {
         let durable = rig.connect(returning("durable"));
         let live = rig.client("live");
@@ -93,7 +93,7 @@ fn a_will_with_a_delay_waits_for_it_or_the_sessions_end_and_is_called_off_by_a_r
 }
 
 #[test]
-fn a_message_says_what_is_left_of_its_time_when_it_is_sent() {
+fn a_delivered_message_carries_its_remaining_expiry_interval() {
     let mut rig = Rig::durable();
     let subscriber = rig.connect(returning("s"));
     rig.subscribe(subscriber, "t", AtLeastOnce);
@@ -110,7 +110,7 @@ fn a_message_says_what_is_left_of_its_time_when_it_is_sent() {
 }
 
 #[test]
-fn messages_that_have_expired_make_room_in_a_full_session() {
+fn expired_messages_free_capacity_in_a_full_session() {
     let mut rig = Rig::durable();
     rig.state.as_mut().unwrap().limits.messages_max = 2;
     let subscriber = rig.connect(returning("s"));
@@ -137,7 +137,7 @@ fn messages_that_have_expired_make_room_in_a_full_session() {
 }
 
 #[test]
-fn a_message_carries_the_identifiers_of_all_subscriptions_that_it_matches_and_comes_once() {
+fn a_message_is_delivered_once_with_all_matching_subscription_identifiers() {
     let mut rig = Rig::durable();
     let subscriber = rig.connect(returning("s"));
     for (filter, qos, id) in
@@ -160,7 +160,7 @@ fn a_message_carries_the_identifiers_of_all_subscriptions_that_it_matches_and_co
 }
 
 #[test]
-fn a_client_that_said_no_local_does_not_hear_itself_and_others_do() {
+fn no_local_suppresses_delivery_only_to_the_publisher() {
     let mut rig = Rig::durable();
     let [a, b] = ["a", "b"].map(|name| rig.connect(returning(name)));
     let no_local = SubscriptionOptions { no_local: true, ..QOS_2 };
@@ -176,7 +176,7 @@ fn a_client_that_said_no_local_does_not_hear_itself_and_others_do() {
 }
 
 #[test]
-fn retain_stays_where_it_was_asked_for_and_the_lower_qos_counts() {
+fn retain_as_published_is_honoured_and_the_lower_qos_applies() {
     let mut rig = Rig::durable();
     let as_published = SubscriptionOptions { retain_as_published: true, ..QOS_2 };
     let lower = SubscriptionOptions { qos: AtLeastOnce, ..QOS_2 };
@@ -193,7 +193,7 @@ fn retain_stays_where_it_was_asked_for_and_the_lower_qos_counts() {
 }
 
 #[test]
-fn retained_messages_come_as_retain_handling_says() {
+fn retained_messages_are_sent_according_to_retain_handling() {
     let mut rig = Rig::durable();
     let publisher = rig.client("p");
     let retained = Publish { retain: true, ..publish("t", AtLeastOnce, 1, "x") };
@@ -234,7 +234,7 @@ fn a_message_that_is_too_large_for_its_client_is_dropped_and_not_sent_again() {
 }
 
 #[test]
-fn what_one_session_has_no_room_for_is_counted_once_by_the_node_of_the_publisher() {
+fn a_drop_by_one_full_session_is_counted_once_on_the_publishers_node() {
     let mut left = Rig::durable();
     let mut right = left.peer(2);
     for rig in [&mut left, &mut right] {

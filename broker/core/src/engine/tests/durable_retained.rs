@@ -25,7 +25,7 @@ fn send_together(rig: &mut Rig, from: ConnectionId, packets: &[Packet<'_>]) {
 }
 
 #[test]
-fn a_retained_message_that_is_lost_on_its_way_to_a_new_subscription_is_looked_for_again() {
+fn a_lost_retained_delivery_to_a_new_subscription_is_retried() {
     for outcome in [SessionsOutcome::Refused, SessionsOutcome::Unknown] {
         let mut rig = Rig::durable();
         let publisher = rig.client("p");
@@ -52,7 +52,7 @@ fn a_retained_message_that_is_lost_on_its_way_to_a_new_subscription_is_looked_fo
 }
 
 #[test]
-fn a_subscription_that_has_ended_gets_none_of_the_retained_messages_that_were_lost() {
+fn lost_retained_deliveries_are_not_retried_after_unsubscribe() {
     for is_lost_first in [true, false] {
         let mut rig = Rig::durable();
         let publisher = rig.client("p");
@@ -88,7 +88,7 @@ fn of_two_retained_messages_in_one_read_the_later_one_stays_whatever_their_qos()
 }
 
 #[test]
-fn what_is_not_retained_is_proposed_with_what_comes_behind_a_retained_message() {
+fn ordinary_messages_around_a_retained_message_share_one_proposal() {
     let mut rig = Rig::durable();
     let subscriber = rig.connect(returning("s"));
     rig.subscribe(subscriber, "t", AtLeastOnce);
@@ -103,7 +103,7 @@ fn what_is_not_retained_is_proposed_with_what_comes_behind_a_retained_message() 
 }
 
 #[test]
-fn a_retained_message_that_no_durable_session_could_keep_is_refused_as_a_whole() {
+fn a_retained_message_that_no_durable_session_can_store_is_rejected_atomically() {
     let most = 130;
     let config = EngineConfig::default().with(|it| it.sessions.durable_bytes_max = most);
     let mut rig = Rig::durable_with(config);
@@ -131,7 +131,7 @@ fn a_retained_message_that_no_durable_session_could_keep_is_refused_as_a_whole()
 }
 
 #[test]
-fn the_identifier_of_a_refused_qos_2_message_of_a_durable_publisher_is_free() {
+fn a_durable_publishers_rejected_qos_2_message_frees_its_packet_id() {
     let config = EngineConfig::default().with(|it| it.sessions.queued_messages_total_max = 1);
     let mut rig = Rig::durable_with(config);
     let subscriber = rig.connect(returning("s"));
@@ -151,7 +151,7 @@ fn the_identifier_of_a_refused_qos_2_message_of_a_durable_publisher_is_free() {
 }
 
 #[test]
-fn what_a_new_subscription_has_not_had_of_retained_messages_waits_for_the_next_connection() {
+fn unsent_retained_messages_are_queued_for_the_next_connection() {
     let mut a = Rig::durable();
     let mut b = a.peer(2);
     let publisher = a.client("p");
@@ -180,7 +180,7 @@ fn what_a_new_subscription_has_not_had_of_retained_messages_waits_for_the_next_c
 }
 
 #[test]
-fn what_is_being_retained_while_a_session_subscribes_reaches_it() {
+fn a_message_retained_during_a_subscribe_reaches_the_session() {
     let mut a = Rig::durable();
     let mut b = a.peer(2);
     let publisher = a.client("p");
@@ -197,7 +197,7 @@ fn what_is_being_retained_while_a_session_subscribes_reaches_it() {
 }
 
 #[test]
-fn an_older_retained_message_does_not_come_behind_a_newer_one() {
+fn an_older_retained_message_is_not_delivered_after_a_newer_one() {
     let mut a = Rig::durable();
     let publisher = a.client("p");
     a.send(publisher, &retained("t", AtLeastOnce, 1, "old"));

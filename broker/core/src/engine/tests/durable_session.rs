@@ -9,7 +9,7 @@ use crate::types::ConnectionId;
 const SECOND: u64 = 1_000;
 
 #[test]
-fn a_connection_whose_session_has_gone_elsewhere_is_closed_though_its_client_is_silent() {
+fn an_idle_connection_is_closed_when_its_session_is_taken_over_elsewhere() {
     let mut a = Rig::durable();
     let mut b = a.peer(2);
     let first = a.connect(returning("s"));
@@ -23,7 +23,7 @@ fn a_connection_whose_session_has_gone_elsewhere_is_closed_though_its_client_is_
 }
 
 #[test]
-fn connack_waits_for_the_state_and_says_whether_there_was_a_session() {
+fn connack_waits_for_the_commit_and_reports_session_present() {
     let mut rig = Rig::durable();
     let first = rig.connect_returning("s");
     assert_eq!(rig.received(first), ["CONNACK 0x00"]);
@@ -58,7 +58,7 @@ fn a_client_that_leaves_before_its_session_is_attached_leaves_it_detached() {
 }
 
 #[test]
-fn a_new_session_that_nobody_was_told_of_is_not_found_by_who_comes_next() {
+fn a_new_session_without_a_connack_is_not_reported_as_present_on_reconnect() {
     let mut rig = Rig::durable();
     rig.answers.sessions = false;
     let id = rig.connect_returning("s");
@@ -71,7 +71,7 @@ fn a_new_session_that_nobody_was_told_of_is_not_found_by_who_comes_next() {
 }
 
 #[test]
-fn what_an_older_connection_asked_for_comes_too_late_for_the_session_of_a_newer_one() {
+fn late_proposals_of_an_older_connection_do_not_affect_the_newer_session() {
     // The client may discard, replace or resume the session.
     let clean = |session_expiry_seconds| Connect {
         clean_start: true,
@@ -109,7 +109,7 @@ fn with_will(rig: &mut Rig) -> (ConnectionId, ConnectionId) {
 }
 
 #[test]
-fn an_end_that_the_log_has_lost_is_proposed_until_the_state_has_it() {
+fn a_lost_detach_is_retried_until_committed() {
     for outcome in [SessionsOutcome::Refused, SessionsOutcome::Unknown] {
         let mut rig = Rig::durable();
         let (id, watcher) = with_will(&mut rig);
@@ -133,7 +133,7 @@ fn an_end_that_the_log_has_lost_is_proposed_until_the_state_has_it() {
 }
 
 #[test]
-fn a_lost_end_is_proposed_as_soon_as_something_else_is_committed() {
+fn a_lost_detach_is_retried_as_soon_as_another_proposal_commits() {
     let mut rig = Rig::durable();
     let (id, watcher) = with_will(&mut rig);
     rig.answers.sessions = false;
@@ -145,7 +145,7 @@ fn a_lost_end_is_proposed_as_soon_as_something_else_is_committed() {
 }
 
 #[test]
-fn a_client_that_comes_again_before_its_end_is_known_has_said_goodbye_all_the_same() {
+fn a_disconnect_still_applies_if_the_client_reconnects_before_the_detach_commits() {
     for clean_start in [false, true] {
         let mut rig = Rig::durable();
         let (id, watcher) = with_will(&mut rig);
@@ -175,7 +175,7 @@ fn a_dropped_will_is_proposed_before_the_client_identifier_is_free() {
 }
 
 #[test]
-fn a_session_that_begins_after_its_client_was_refused_has_nobody() {
+fn a_session_attached_after_its_client_was_rejected_is_detached() {
     for is_late in [false, true] {
         let mut rig = Rig::durable();
         rig.answers.sessions = false;
@@ -196,7 +196,7 @@ fn a_session_that_begins_after_its_client_was_refused_has_nobody() {
 }
 
 #[test]
-fn a_client_that_is_in_again_stays_in_when_its_lost_beginning_is_looked_for() {
+fn a_reconnected_client_stays_connected_when_its_unconfirmed_attach_is_probed() {
     let mut rig = Rig::durable();
     rig.answers.sessions = false;
     rig.connect_returning("s");
@@ -224,7 +224,7 @@ fn a_client_that_is_in_again_stays_in_when_its_lost_beginning_is_looked_for() {
 }
 
 #[test]
-fn suback_waits_for_the_state_and_unsubscribe_ends_it() {
+fn suback_waits_for_the_commit_and_unsubscribe_removes_the_subscription() {
     let mut rig = Rig::durable();
     let subscriber = rig.connect(returning("s"));
     rig.answers.sessions = false;
@@ -265,7 +265,7 @@ fn a_clean_start_discards_the_durable_session() {
 }
 
 #[test]
-fn a_clean_session_begins_when_the_durable_one_of_its_client_is_no_more() {
+fn a_clean_session_begins_only_after_the_clients_durable_session_is_discarded() {
     let mut rig = Rig::durable();
     let first = rig.connect(returning("s"));
     rig.lose(first);
@@ -310,7 +310,7 @@ fn a_newer_connection_takes_the_session_over() {
 }
 
 #[test]
-fn a_session_ends_with_a_disconnect_that_says_so() {
+fn a_disconnect_with_zero_session_expiry_ends_the_session() {
     let mut rig = Rig::durable();
     let id = rig.connect(returning("s"));
     let disconnect =
@@ -326,7 +326,7 @@ fn to_each_client() -> EngineConfig {
 }
 
 #[test]
-fn a_durable_session_has_the_subscriptions_of_every_client_while_it_is_away_too() {
+fn a_durable_session_keeps_its_automatic_subscriptions_while_offline() {
     let mut rig = Rig::durable_with(to_each_client());
     let publisher = rig.client("p");
     let kept = Publish { retain: true, ..publish("to/s/kept", AtLeastOnce, 1, "k") };
@@ -343,7 +343,7 @@ fn a_durable_session_has_the_subscriptions_of_every_client_while_it_is_away_too(
 }
 
 #[test]
-fn what_a_client_has_not_released_of_earlier_connections_does_not_count_against_this_one() {
+fn unreleased_qos_2_messages_of_earlier_connections_do_not_count_against_a_new_one() {
     let config = EngineConfig::default().with(|it| it.mqtt.receive_maximum = 2);
     let mut rig = Rig::durable_with(config);
     let watcher = rig.connect(returning("watcher"));
@@ -368,7 +368,7 @@ fn what_a_client_has_not_released_of_earlier_connections_does_not_count_against_
 }
 
 #[test]
-fn the_state_of_a_bridge_with_a_durable_session_is_its_will_as_of_any_other() {
+fn a_durable_bridges_state_topic_is_published_as_an_ordinary_will() {
     let topic = "$SYS/broker/connection/x/state";
     let mut rig = Rig::durable();
     let watcher = rig.connect(returning("watcher"));
@@ -384,7 +384,7 @@ fn the_state_of_a_bridge_with_a_durable_session_is_its_will_as_of_any_other() {
 }
 
 #[test]
-fn a_device_that_subscribes_to_what_it_has_needs_no_entry_of_the_log() {
+fn resubscribing_to_existing_subscriptions_needs_no_log_entry() {
     let mut rig = Rig::durable();
     let first = rig.connect(returning("s"));
     rig.subscribe(first, "t", AtLeastOnce);
@@ -407,7 +407,7 @@ fn a_device_that_subscribes_to_what_it_has_needs_no_entry_of_the_log() {
 }
 
 #[test]
-fn among_several_brokers_each_subscribe_waits_until_all_of_them_know() {
+fn in_a_cluster_each_subscribe_waits_until_all_brokers_have_applied_it() {
     let mut rig = Rig::durable();
     let first = rig.connect(returning("s"));
     rig.subscribe(first, "t", AtLeastOnce);
@@ -430,7 +430,7 @@ fn reaches(rig: &Rig) -> Vec<CommitLevel> {
 }
 
 #[test]
-fn the_end_of_a_connection_waits_for_company_unless_something_follows_from_it() {
+fn a_detach_is_batched_lazily_unless_it_has_side_effects() {
     let mourned = Connect { will: Some(will("will", 0)), ..returning("s") };
     for (connect, expected) in
         [(returning("s"), CommitLevel::Later), (mourned, CommitLevel::Committed)]
@@ -450,7 +450,7 @@ fn the_end_of_a_connection_waits_for_company_unless_something_follows_from_it() 
 }
 
 #[test]
-fn a_session_that_was_away_gets_nothing_for_a_subscription_whose_right_is_removed() {
+fn an_offline_session_gets_nothing_for_a_subscription_whose_permission_is_removed() {
     use broker_policy::AclType::SubscribePattern;
     let allowing = |acls: &[_]| std::sync::Arc::new(policy(&["u"], acls));
     let mut rig = Rig::durable();
@@ -472,7 +472,7 @@ fn a_session_that_was_away_gets_nothing_for_a_subscription_whose_right_is_remove
 }
 
 #[test]
-fn an_offline_session_misses_only_what_is_published_while_its_acl_is_missing() {
+fn an_offline_session_misses_only_messages_published_while_its_acl_is_missing() {
     use broker_policy::AclType::{PublishClientReceive, SubscribePattern};
     let mut rig = Rig::durable();
     rig.engine.set_policy(rig.now, policy(&["u"], &[]).into());

@@ -56,14 +56,14 @@ fn same_topic(count: usize) -> impl Iterator<Item = String> {
 }
 
 #[test]
-fn in_turn_members_of_both_kinds_get_as_many_messages() {
+fn round_robin_gives_durable_and_in_memory_members_equal_shares() {
     let (mut bus, members) = mixed(Strategy::RoundRobin);
     let publisher = (1, bus.rigs[1].client("p"));
     assert_eq!(spread(&mut bus, &members, publisher, same_topic(40)), [10; 4]);
 }
 
 #[test]
-fn at_random_members_of_both_kinds_get_some_and_each_message_goes_to_one() {
+fn the_random_strategy_uses_both_member_kinds_and_delivers_each_message_once() {
     let (mut bus, members) = mixed(Strategy::Random);
     let publisher = (0, bus.rigs[0].client("p"));
     let counts = spread(&mut bus, &members, publisher, same_topic(200));
@@ -72,7 +72,7 @@ fn at_random_members_of_both_kinds_get_some_and_each_message_goes_to_one() {
 }
 
 #[test]
-fn by_hash_a_topic_has_its_member_whoever_publishes_and_of_many_everyone_has_some() {
+fn topic_hashing_pins_each_topic_to_one_member_and_spreads_topics_over_all() {
     let (mut bus, members) = mixed(Strategy::HashTopic);
     let publishers = [(0, bus.rigs[0].client("p0")), (1, bus.rigs[1].client("p1"))];
     let mut all = [0; 4];
@@ -91,7 +91,7 @@ fn by_hash_a_topic_has_its_member_whoever_publishes_and_of_many_everyone_has_som
 }
 
 #[test]
-fn by_client_a_publisher_has_its_member_and_of_many_everyone_has_some() {
+fn client_hashing_pins_each_publisher_to_one_member_and_spreads_publishers_over_all() {
     let (mut bus, members) = mixed(Strategy::HashClient);
     let mut all = [0; 4];
     for number in 0..40 {
@@ -151,7 +151,7 @@ fn connected_durable_members_take_turns() {
 }
 
 #[test]
-fn members_that_are_all_away_keep_what_comes_by_the_strategy() {
+fn messages_are_queued_by_the_strategy_when_all_members_are_offline() {
     for (strategy, expected) in [(Strategy::RoundRobin, [3, 3]), (Strategy::Sticky, [6, 0])] {
         let mut bus = Bus::durable(1, strategy);
         let rig = &mut bus.rigs[0];
@@ -171,7 +171,7 @@ fn members_that_are_all_away_keep_what_comes_by_the_strategy() {
 }
 
 #[test]
-fn a_connected_member_that_is_not_durable_comes_before_an_absent_one_that_is() {
+fn a_connected_in_memory_member_is_preferred_to_an_offline_durable_one() {
     let mut rig = Rig::durable();
     let durable = member(&mut rig, returning("a"));
     rig.lose(durable);
@@ -183,7 +183,7 @@ fn a_connected_member_that_is_not_durable_comes_before_an_absent_one_that_is() {
 }
 
 #[test]
-fn a_member_that_has_gone_before_its_message_is_committed_does_not_get_it_while_another_is_there() {
+fn a_member_that_disconnects_before_the_commit_is_skipped_if_another_is_connected() {
     let mut rig = Rig::durable();
     let durable = member(&mut rig, returning("a"));
     let live = member(&mut rig, connect("b"));
@@ -204,7 +204,7 @@ fn a_member_that_has_gone_before_its_message_is_committed_does_not_get_it_while_
 }
 
 #[test]
-fn what_a_durable_member_has_not_acknowledged_goes_to_a_live_one_when_it_goes() {
+fn a_departing_durable_members_unacknowledged_messages_go_to_an_in_memory_member() {
     let mut rig = Rig::durable();
     let properties = ConnectProperties {
         session_expiry_seconds: Some(3600),
@@ -228,7 +228,7 @@ fn what_a_durable_member_has_not_acknowledged_goes_to_a_live_one_when_it_goes() 
 }
 
 #[test]
-fn a_member_that_unsubscribes_keeps_what_it_was_sent_and_others_get_the_rest() {
+fn an_unsubscribing_member_keeps_in_flight_messages_and_others_get_its_backlog() {
     let mut rig = Rig::durable();
     let properties = ConnectProperties {
         session_expiry_seconds: Some(3600),
@@ -255,7 +255,7 @@ fn a_member_that_unsubscribes_keeps_what_it_was_sent_and_others_get_the_rest() {
 }
 
 #[test]
-fn what_waits_for_a_session_that_ends_goes_to_a_live_member() {
+fn the_backlog_of_an_ended_session_goes_to_an_in_memory_member() {
     let mut rig = Rig::durable();
     let durable = member(&mut rig, returning("a"));
     rig.lose(durable);
@@ -269,7 +269,7 @@ fn what_waits_for_a_session_that_ends_goes_to_a_live_member() {
 }
 
 #[test]
-fn what_a_live_member_has_not_acknowledged_is_kept_for_a_durable_one() {
+fn an_in_memory_members_unacknowledged_messages_are_stored_for_a_durable_member() {
     let mut rig = Rig::durable();
     let durable = member(&mut rig, returning("a"));
     rig.lose(durable);

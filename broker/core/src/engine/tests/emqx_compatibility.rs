@@ -47,7 +47,7 @@ fn a_queue_subscription_needs_permission_for_its_real_filter() {
 }
 
 #[test]
-fn a_denial_disconnects_as_configured_and_the_message_goes_nowhere() {
+fn a_denial_disconnects_as_configured_and_the_message_is_dropped() {
     let acls =
         [(AclType::PublishClientSend, "no", false), (AclType::SubscribePattern, "no", false)];
     for (on_denial, expected) in [
@@ -78,7 +78,7 @@ fn a_denial_disconnects_as_configured_and_the_message_goes_nowhere() {
 }
 
 #[test]
-fn client_topics_exist_only_with_the_switch_and_keep_the_client_id_in_one_level() {
+fn client_topics_exist_only_when_enabled_and_keep_the_client_id_in_one_level() {
     for is_on in [false, true] {
         let config = EngineConfig::default().with(|it| it.mqtt.emqx_compatibility = is_on);
         let mut rig = Rig::with(config, open_policy());
@@ -119,7 +119,7 @@ fn a_client_cannot_forge_a_client_topic() {
 }
 
 #[test]
-fn with_the_switch_a_message_that_only_a_rule_reads_has_no_subscribers() {
+fn in_emqx_mode_a_message_that_only_a_rule_reads_has_no_subscribers() {
     for (is_on, expected) in [(false, &["free"][..]), (true, &["free", "read/only"])] {
         let config = EngineConfig::default().with(|it| it.mqtt.emqx_compatibility = is_on);
         let mut rig = Rig::durable_with(config);

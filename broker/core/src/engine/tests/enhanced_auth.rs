@@ -64,7 +64,7 @@ fn come_in(rig: &mut Rig) -> ConnectionId {
 }
 
 #[test]
-fn an_exchange_leads_to_connack_with_its_last_data() {
+fn a_successful_auth_exchange_ends_with_connack_carrying_the_final_data() {
     let mut rig = Rig::with(EngineConfig::default(), policy(&["pump"], &[]));
     let id = begin(&mut rig, Connect { user_name: Some("pump"), ..exchanging("a") });
     let [Effect::BeginExchange { request, .. }] = &rig.effects[..] else { panic!() };
@@ -79,7 +79,7 @@ fn an_exchange_leads_to_connack_with_its_last_data() {
 }
 
 #[test]
-fn a_client_that_is_refused_or_out_of_turn_gets_connack_with_the_reason() {
+fn a_failed_or_out_of_sequence_auth_exchange_gets_connack_with_the_reason() {
     let strange = Auth {
         reason_code: ReasonCode::ContinueAuthentication,
         authentication_method: Some("SCRAM-SHA-512"),
@@ -121,7 +121,7 @@ fn a_client_that_is_refused_or_out_of_turn_gets_connack_with_the_reason() {
 }
 
 #[test]
-fn what_comes_behind_connect_waits_for_the_drivers_turn_to_end() {
+fn packets_after_connect_wait_for_the_drivers_auth_step_to_finish() {
     let mut rig = Rig::new();
     let id = begin(&mut rig, exchanging("a"));
     rig.send(id, &auth(ReasonCode::ContinueAuthentication, b"proof"));
@@ -132,7 +132,7 @@ fn what_comes_behind_connect_waits_for_the_drivers_turn_to_end() {
 }
 
 #[test]
-fn a_client_that_is_in_proves_itself_again_and_stays() {
+fn a_connected_client_reauthenticates_and_stays_connected() {
     let mut rig = Rig::with(EngineConfig::default(), policy(&["pump", "gate"], &[]));
     let id = come_in(&mut rig);
     for _ in 0..2 {
@@ -150,7 +150,7 @@ fn a_client_that_is_in_proves_itself_again_and_stays() {
 }
 
 #[test]
-fn a_client_that_proves_to_be_another_user_or_nobody_is_disconnected() {
+fn a_client_that_fails_reauthentication_or_changes_user_is_disconnected() {
     for outcome in [proved("gate"), refused()] {
         let mut rig = Rig::with(EngineConfig::default(), policy(&["pump", "gate"], &[]));
         let id = come_in(&mut rig);
@@ -162,7 +162,7 @@ fn a_client_that_proves_to_be_another_user_or_nobody_is_disconnected() {
 }
 
 #[test]
-fn auth_out_of_turn_or_by_another_method_disconnects_a_client_that_is_in() {
+fn auth_out_of_sequence_or_with_another_method_disconnects_a_connected_client() {
     let other = Auth {
         reason_code: ReasonCode::ReAuthenticate,
         authentication_method: Some("PLAIN"),
@@ -182,7 +182,7 @@ fn auth_out_of_turn_or_by_another_method_disconnects_a_client_that_is_in() {
 }
 
 #[test]
-fn an_answer_that_comes_too_late_does_nothing() {
+fn a_late_auth_outcome_is_ignored() {
     let mut rig = Rig::new();
     let id = begin(&mut rig, exchanging("a"));
     rig.wait(EngineConfig::default().connect_timeout_millis());
@@ -206,7 +206,7 @@ fn with_credential(password: Option<&[u8]>) -> Policy {
 }
 
 #[test]
-fn a_client_whose_credential_changes_has_to_come_again() {
+fn a_client_whose_credential_changes_must_reconnect() {
     let mut rig = Rig::with(EngineConfig::default(), with_credential(Some(b"one")));
     let id = come_in(&mut rig);
     rig.engine.set_policy(rig.now, with_credential(Some(b"one")).into());
@@ -218,7 +218,7 @@ fn a_client_whose_credential_changes_has_to_come_again() {
 }
 
 #[test]
-fn a_credential_that_changes_during_the_exchange_proves_nothing() {
+fn a_credential_change_during_the_exchange_fails_authentication() {
     let mut rig = Rig::with(EngineConfig::default(), with_credential(Some(b"one")));
     let id = begin(&mut rig, exchanging("a"));
     answer(&mut rig, id, go_on());

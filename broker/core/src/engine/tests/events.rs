@@ -62,7 +62,7 @@ fn expiring(payload: &str, seconds: Option<u32>) -> Packet<'_> {
 }
 
 #[test]
-fn a_clients_life_is_told_in_order_whether_or_not_its_session_is_durable() {
+fn client_lifecycle_events_are_emitted_in_order_for_durable_and_in_memory_sessions() {
     for connect in [connect("c"), returning("c")] {
         let (mut rig, is_clean) = (watching("$events/#"), connect.clean_start);
         let client = rig.connect(connect);
@@ -144,7 +144,7 @@ fn a_session_ends_once_whether_it_expires_or_is_replaced() {
 }
 
 #[test]
-fn erasing_a_user_does_not_tell_rules_about_its_offline_session() {
+fn erasing_a_user_emits_no_event_for_its_offline_session() {
     let mut rig = Rig::durable_with(EngineConfig::default());
     declare(&mut rig, 1, "$events/session_ended");
     rig.commit_policy(policy(&["ann"], &[]));
@@ -170,7 +170,7 @@ fn connected_has_the_fields_of_emqx_and_an_identifier_stays_text() {
 }
 
 #[test]
-fn disconnected_says_why() {
+fn the_disconnected_event_has_the_reason() {
     let mut rig = watching("$events/client_disconnected");
     rig.client("c");
     let second = rig.client("c");
@@ -184,7 +184,7 @@ fn disconnected_says_why() {
 }
 
 #[test]
-fn disconnected_says_when_the_connection_began() {
+fn the_disconnected_event_has_the_connect_time() {
     let mut rig = watching("$events/client_disconnected");
     let (client, began) = (rig.client("c"), rig.now.0);
     rig.wait(2_000);
@@ -194,7 +194,7 @@ fn disconnected_says_when_the_connection_began() {
 }
 
 #[test]
-fn a_refused_client_makes_one_event_with_the_name_that_it_gave() {
+fn a_rejected_client_emits_one_event_with_its_claimed_name() {
     let mut rig = watching("$events/#");
     rig.answers.authenticate = false;
     for (version, will) in [(V5, None), (V311, None), (V5, Some(will("$CONTROL/x", 0)))] {
@@ -211,7 +211,7 @@ fn a_refused_client_makes_one_event_with_the_name_that_it_gave() {
 }
 
 #[test]
-fn a_message_that_reaches_nobody_is_told_unless_it_is_a_command() {
+fn a_message_without_subscribers_emits_a_dropped_event_unless_it_is_a_command() {
     let mut rig = watching("$events/message_dropped");
     let client = rig.client("p");
     rig.subscribe(client, "heard", AtMostOnce);
@@ -234,7 +234,7 @@ fn a_message_that_reaches_nobody_is_told_unless_it_is_a_command() {
 }
 
 #[test]
-fn a_session_in_memory_tells_what_overflows_and_what_expires() {
+fn an_in_memory_session_emits_events_for_overflow_and_expiry() {
     let mut rig = watching("$events/delivery_dropped");
     let (subscriber, publisher) = (rig.client("s"), rig.client("p"));
     rig.subscribe(subscriber, "t", AtLeastOnce);
@@ -248,7 +248,7 @@ fn a_session_in_memory_tells_what_overflows_and_what_expires() {
 }
 
 #[test]
-fn a_durable_session_tells_what_overflows_and_what_expires() {
+fn a_durable_session_emits_events_for_overflow_and_expiry() {
     let mut rig = watching("$events/delivery_dropped");
     let (subscriber, publisher) = (rig.connect(returning("s")), rig.client("p"));
     rig.subscribe(subscriber, "t", AtLeastOnce);
@@ -274,7 +274,7 @@ fn a_durable_session_tells_what_overflows_and_what_expires() {
 }
 
 #[test]
-fn a_message_that_follows_from_a_drop_makes_no_further_event() {
+fn a_message_derived_from_a_drop_event_emits_no_further_event() {
     let mut rig = watching("$events/delivery_dropped");
     let client = rig.client("c");
     rig.subscribe(client, "t", AtLeastOnce);
@@ -308,7 +308,7 @@ fn events_are_proposed_only_while_a_feed_wants_them() {
 }
 
 #[test]
-fn a_slow_log_slows_the_cause_of_dropped_messages_and_bounds_the_events_of_deliveries() {
+fn a_slow_log_pauses_publishers_of_dropped_messages_and_bounds_delivery_events() {
     let payload = "x".repeat(60_000);
     for (event, expected) in [("message_dropped", 90..91), ("delivery_dropped", 60..80)] {
         let mut rig = watching(&format!("$events/{event}"));

@@ -69,7 +69,7 @@ fn send(rig: &mut Rig, from: ConnectionId, topic: &str, qos: QoS, id: u16) {
 }
 
 #[test]
-fn a_publish_waits_for_its_answer_in_order_and_holds_nobody_else_back() {
+fn a_publish_waits_in_order_for_its_acl_decision_without_blocking_other_clients() {
     let mut rig = Rig::new();
     let (ann, other) = (enter(&mut rig, connect("ann")), rig.client("other"));
     rig.received(ann);
@@ -92,7 +92,7 @@ fn a_publish_waits_for_its_answer_in_order_and_holds_nobody_else_back() {
 }
 
 #[test]
-fn a_right_ends_with_its_answer() {
+fn a_permission_ends_when_its_cached_decision_expires() {
     let mut rig = Rig::new();
     let ann = subscribed(&mut rig, connect("ann"));
     send(&mut rig, ann, "a", AtMostOnce, 0);
@@ -126,7 +126,7 @@ fn a_refused_filter_makes_no_subscription() {
 }
 
 #[test]
-fn messages_wait_for_their_answers_in_order_in_every_kind_of_session() {
+fn deliveries_wait_in_order_for_acl_decisions_in_every_kind_of_session() {
     for (mut rig, connect, qos) in [
         (Rig::new(), connect("ann"), AtMostOnce),
         (Rig::new(), connect("ann"), AtLeastOnce),
@@ -149,7 +149,7 @@ fn messages_wait_for_their_answers_in_order_in_every_kind_of_session() {
 }
 
 #[test]
-fn a_session_keeps_what_had_no_answer_and_the_next_login_is_asked_about_all_of_it() {
+fn undecided_messages_stay_queued_and_are_all_authorized_again_at_the_next_login() {
     for mut rig in [Rig::new(), Rig::durable()] {
         let (ann, other) = (subscribed(&mut rig, returning("ann")), rig.client("other"));
         send(&mut rig, other, "sent", AtLeastOnce, 1);
@@ -167,7 +167,7 @@ fn a_session_keeps_what_had_no_answer_and_the_next_login_is_asked_about_all_of_i
 }
 
 #[test]
-fn retained_messages_wait_for_their_answers() {
+fn retained_messages_wait_for_their_acl_decisions() {
     let mut rig = Rig::new();
     let other = rig.client("other");
     for topic in ["a", "b"] {
@@ -184,7 +184,7 @@ fn retained_messages_wait_for_their_answers() {
 }
 
 #[test]
-fn a_connection_keeps_a_bounded_number_of_answers() {
+fn a_connection_caches_a_bounded_number_of_acl_decisions() {
     let mut rig = Rig::new();
     let ann = enter(&mut rig, connect("ann"));
     for topic in (0..1_000).chain([0]).map(|number| format!("a/{number}")) {
@@ -194,7 +194,7 @@ fn a_connection_keeps_a_bounded_number_of_answers() {
 }
 
 #[test]
-fn a_retained_message_that_a_source_has_allowed_is_not_withheld() {
+fn a_retained_message_that_a_provider_has_allowed_is_not_withheld() {
     let config = EngineConfig::default().with(|it| it.retained.check_source = true);
     let mut rig = Rig::durable_with(config);
     let (ann, reader) = (enter(&mut rig, connect("ann")), rig.client("reader"));
@@ -205,7 +205,7 @@ fn a_retained_message_that_a_source_has_allowed_is_not_withheld() {
 }
 
 #[test]
-fn neither_a_delay_nor_a_will_gets_around_the_source() {
+fn neither_a_delayed_message_nor_a_will_bypasses_the_provider() {
     let mut config = EngineConfig::default();
     (config.delayed.messages_max, config.delayed.bytes_max, config.delayed.seconds_max) =
         (9, 999, 9);

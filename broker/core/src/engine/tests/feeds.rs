@@ -93,7 +93,7 @@ fn wills_and_delayed_messages_arrive_once_with_their_publisher() {
 }
 
 #[test]
-fn what_the_log_or_the_disk_does_not_take_is_refused_or_counted() {
+fn messages_that_the_log_or_disk_cannot_accept_are_rejected_or_counted() {
     for mut rig in rigs() {
         let pump = rig.client("pump");
         rig.answers.sessions = false;
@@ -146,7 +146,7 @@ fn a_publisher_paused_by_memory_pressure_and_log_backlog_resumes_only_when_both_
 }
 
 #[test]
-fn a_broker_whose_state_may_be_old_serves_a_feed_that_it_does_not_know() {
+fn a_broker_with_a_stale_replica_serves_a_feed_that_it_does_not_know_yet() {
     let mut rig = Rig::durable();
     let pump = rig.client("pump");
     rig.store().require_confirmation();
@@ -173,7 +173,7 @@ fn a_qos_2_message_that_is_repeated_at_another_broker_is_queued_once() {
 }
 
 #[test]
-fn the_first_worker_gives_values_of_sys_to_feeds_that_name_them() {
+fn the_first_worker_sends_sys_values_to_feeds_that_subscribe_to_them() {
     for (worker, filter, count) in [(0, "$SYS/#", 1), (1, "$SYS/#", 0), (0, "#", 0)] {
         let mut rig = Rig::durable_with(EngineConfig { worker, ..EngineConfig::default() });
         declare(&mut rig, &[filter]);

@@ -10,7 +10,7 @@ use crate::codec::packet::*;
 use crate::engine::SharedSubscriptionStrategy;
 
 #[test]
-fn a_full_in_memory_queue_refuses_its_topics_on_every_worker_until_it_has_room_or_is_gone() {
+fn a_full_in_memory_queue_refuses_its_topics_on_every_worker_until_it_drains_or_ends() {
     for (filter, engine) in ["+", "$share/g/t"].into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
         let mut bus = Bus::durable(2, SharedSubscriptionStrategy::RoundRobin);
         for limits in bus.rigs.iter_mut().map(|it| &mut it.engine.config.sessions) {
@@ -69,7 +69,7 @@ fn a_full_in_memory_member_does_not_refuse_for_a_free_one() {
 }
 
 #[test]
-fn a_full_in_memory_member_refuses_what_the_free_one_declines() {
+fn a_full_in_memory_member_refuses_messages_that_the_free_member_declines() {
     let mut rig = with_queues(SessionWhenFull::Refuse);
     let mut small = connect("small");
     small.properties.packet_bytes_max = Some(100);

@@ -82,7 +82,7 @@ pub(super) fn fetch(left: &mut Rig, right: &mut Rig) {
 }
 
 #[test]
-fn what_is_published_while_a_session_moves_comes_once_and_in_order() {
+fn messages_published_during_a_handover_arrive_once_and_in_order() {
     for qos in [AtLeastOnce, ExactlyOnce] {
         let (mut left, mut right) = (engine(1), engine(2));
         let (old, p) = (left.connect(returning("a")), left.client("p"));
@@ -149,7 +149,7 @@ fn an_early_qos_1_copy_is_kept_if_the_previous_engine_returns_nothing() {
 }
 
 #[test]
-fn a_session_that_moves_on_before_its_rest_has_come_takes_it_along() {
+fn a_session_handed_over_again_before_its_remainder_arrives_loses_no_messages() {
     let (mut left, mut right) = (engine(1), engine(2));
     let (old, p) = (left.connect(returning("a")), left.client("p"));
     left.subscribe(old, "t", AtLeastOnce);
@@ -194,7 +194,7 @@ fn a_session_that_moves_on_before_its_rest_has_come_takes_it_along() {
 }
 
 #[test]
-fn what_nobody_fetches_does_not_stay() {
+fn an_unfetched_handover_remainder_expires() {
     let mut left = engine(1);
     let (old, p) = (left.connect(returning("a")), left.client("p"));
     left.subscribe(old, "t", AtLeastOnce);

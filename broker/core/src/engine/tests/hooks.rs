@@ -86,7 +86,7 @@ fn topics(rig: &mut Rig, to: ConnectionId) -> String {
 }
 
 #[test]
-fn a_hook_result_counts_for_its_own_packet_also_when_the_extension_is_gone() {
+fn a_hook_result_applies_to_its_own_packet_even_after_the_extension_is_removed() {
     let (mut rig, open, to, from) = hooked(Rig::new());
     (1..=2).for_each(|id| send(&mut rig, from, &format!("in/{id}"), AtLeastOnce, id));
     let [first] = open.tickets()[..] else { panic!() };
@@ -131,7 +131,7 @@ fn wills_keep_their_order_whichever_hook_result_comes_first() {
 }
 
 #[test]
-fn a_promised_delivery_stays_first_until_the_extension_has_looked_at_it() {
+fn a_qos_1_delivery_stays_held_until_its_hook_succeeds() {
     let (mut rig, open, to, from) = hooked(Rig::new());
     send(&mut rig, from, "out/0", AtMostOnce, 0);
     send(&mut rig, from, "out/1", AtLeastOnce, 1);
@@ -145,7 +145,7 @@ fn a_promised_delivery_stays_first_until_the_extension_has_looked_at_it() {
 }
 
 #[test]
-fn held_deliveries_keep_to_the_limit_of_the_output() {
+fn held_deliveries_respect_the_output_limit() {
     let config = EngineConfig::default().with(|it| it.mqtt.output_bytes_max = 4_096);
     let (mut rig, open, to, from) = hooked(Rig::with(config, open_policy()));
     (0..1_000).for_each(|_| send(&mut rig, from, "out/0", AtMostOnce, 0));
@@ -171,7 +171,7 @@ fn a_message_to_many_receivers_takes_several_passes() {
 }
 
 #[test]
-fn the_hooks_get_no_more_copies_of_a_large_message_until_they_rule() {
+fn hooks_get_no_more_copies_of_a_large_message_until_they_return_a_result() {
     let (mut rig, open, _, from) = hooked(Rig::new());
     for number in 1..100 {
         let client = rig.client(&format!("c{number}"));
@@ -187,7 +187,7 @@ fn the_hooks_get_no_more_copies_of_a_large_message_until_they_rule() {
 }
 
 #[test]
-fn a_held_delivery_is_not_sent_after_its_expiry_or_without_its_right() {
+fn a_held_delivery_is_not_sent_after_its_expiry_or_without_permission() {
     let (mut rig, open, _, from) = hooked(Rig::with(EngineConfig::default(), policy(&["to"], &[])));
     let to = rig.connect(Connect { user_name: Some("to"), ..connect("to") });
     rig.subscribe(to, "#", AtLeastOnce);

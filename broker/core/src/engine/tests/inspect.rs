@@ -135,7 +135,7 @@ fn a_disconnected_client_gets_0x98_and_its_will_is_published_unless_it_is_droppe
 }
 
 #[test]
-fn a_listing_has_the_address_that_was_noted_and_asks_no_socket() {
+fn a_listing_uses_the_recorded_address_without_querying_the_socket() {
     let mut rig = Rig::new();
     let id = rig.client("a");
     rig.engine.note_address(id, Some("192.0.2.7:1".parse().unwrap()));

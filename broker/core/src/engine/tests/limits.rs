@@ -43,7 +43,7 @@ fn ten_of(rig: &mut Rig, id: ConnectionId, watch: ConnectionId) -> usize {
 }
 
 #[test]
-fn each_client_of_a_listener_publishes_no_faster_than_the_listener_says() {
+fn each_client_is_held_to_its_listeners_per_client_publish_rate() {
     let mut rig = with_rates(publishes(3), Quotas::default());
     let watch = rig.client("watch");
     rig.subscribe(watch, "t", AtMostOnce);
@@ -62,7 +62,7 @@ fn each_client_of_a_listener_publishes_no_faster_than_the_listener_says() {
 }
 
 #[test]
-fn all_clients_of_a_listener_together_publish_no_faster_than_it_says() {
+fn all_clients_together_are_held_to_their_listeners_total_publish_rate() {
     let mut rig = with_rates(Quotas::default(), publishes(5));
     let watch = rig.client("watch");
     rig.subscribe(watch, "t", AtMostOnce);
@@ -128,7 +128,7 @@ fn clients_that_leave_while_they_wait_neither_raise_nor_use_their_listeners_limi
 }
 
 #[test]
-fn a_packet_that_a_quota_would_hold_up_for_minutes_is_too_large_and_5_0_clients_know() {
+fn a_packet_far_above_the_byte_rate_quota_is_too_large_and_5_0_clients_get_the_limit() {
     let mut rig = with_rates(bytes(100), Quotas::default());
     let origin = || ConnectionOrigin { listener: 1, ..ConnectionOrigin::default() };
     let id = rig.engine.connection_opened(rig.now, origin());
@@ -150,7 +150,7 @@ fn a_packet_that_a_quota_would_hold_up_for_minutes_is_too_large_and_5_0_clients_
 }
 
 #[test]
-fn topics_and_filters_have_as_many_levels_as_the_configuration_says() {
+fn topics_and_filters_are_limited_to_the_configured_levels() {
     let config = EngineConfig::default().with(|it| it.mqtt.topic_levels_max = 2);
     let mut rig = Rig::with(config, open_policy());
     let id = rig.client("a");
@@ -183,7 +183,7 @@ fn a_client_id_above_the_limit_is_rejected_and_an_assigned_one_fits() {
 }
 
 #[test]
-fn who_comes_when_the_driver_is_at_a_limit_is_told_why_in_connack() {
+fn a_client_rejected_at_a_driver_limit_gets_the_reason_in_connack() {
     let mut rig = Rig::new();
     for (version, expected) in [(V5, &[0u8, 0x97][..]), (V311, &[0, 3])] {
         let refusal = Some(ReasonCode::QuotaExceeded);
@@ -199,7 +199,7 @@ fn who_comes_when_the_driver_is_at_a_limit_is_told_why_in_connack() {
 }
 
 #[test]
-fn a_retained_message_too_many_is_refused_with_0x97_and_3_1_1_goes_on() {
+fn a_retained_message_beyond_the_limit_gets_0x97_and_a_3_1_1_client_stays_connected() {
     let mut rig = Rig::new();
     rig.answers.propose = false;
     for (version, expected) in [(V5, "PUBACK #7 0x97"), (V311, "PUBACK #7")] {
@@ -219,7 +219,7 @@ fn a_retained_message_too_many_is_refused_with_0x97_and_3_1_1_goes_on() {
 }
 
 #[test]
-fn a_retained_message_is_kept_no_longer_than_the_configuration_says() {
+fn retained_message_lifetime_is_capped_by_the_configuration() {
     let config = EngineConfig::default().with(|it| it.retained.expiry_max_seconds = 60);
     let mut rig = Rig::with(config, open_policy());
     let id = rig.client("a");
@@ -237,7 +237,7 @@ fn a_retained_message_is_kept_no_longer_than_the_configuration_says() {
 }
 
 #[test]
-fn what_is_granted_less_than_asked_for_is_counted() {
+fn requests_capped_by_a_limit_are_counted() {
     let config = EngineConfig::default().with(|it| {
         it.sessions.expiry_max_seconds = 60;
         it.mqtt.keep_alive_max_seconds = 30;
@@ -264,7 +264,7 @@ fn told(rig: &mut Rig, from: ConnectionId, to: ConnectionId, asked: Option<u32>)
 }
 
 #[test]
-fn a_message_expires_no_later_than_the_configuration_says_and_receivers_are_told_so() {
+fn message_expiry_is_capped_by_the_configuration_and_receivers_see_the_capped_value() {
     for max in [60, u32::MAX] {
         let config = EngineConfig::default().with(|it| it.mqtt.message_expiry_max_seconds = max);
         for mut rig in [Rig::with(config.clone(), open_policy()), Rig::durable_with(config)] {
@@ -296,7 +296,7 @@ fn a_message_expires_no_later_than_the_configuration_says_and_receivers_are_told
 }
 
 #[test]
-fn what_waits_longer_than_a_message_may_is_not_delivered() {
+fn a_message_queued_beyond_the_maximum_expiry_is_not_delivered() {
     let config = EngineConfig::default().with(|it| it.mqtt.message_expiry_max_seconds = 60);
     for mut rig in [Rig::with(config.clone(), open_policy()), Rig::durable_with(config)] {
         let to = rig.connect(returning("to"));
@@ -312,7 +312,7 @@ fn what_waits_longer_than_a_message_may_is_not_delivered() {
 }
 
 #[test]
-fn a_retained_message_that_durable_sessions_want_is_kept_no_longer_than_others() {
+fn the_retained_lifetime_cap_also_applies_with_durable_subscribers() {
     let config = EngineConfig::default().with(|it| it.retained.expiry_max_seconds = 60);
     let mut rig = Rig::durable_with(config);
     let to = rig.connect(returning("to"));
@@ -327,7 +327,7 @@ fn a_retained_message_that_durable_sessions_want_is_kept_no_longer_than_others()
 }
 
 #[test]
-fn all_sessions_together_queue_no_more_messages_than_they_may() {
+fn all_sessions_together_stay_within_the_total_queue_limit() {
     let config = EngineConfig::default().with(|it| it.sessions.queued_messages_total_max = 3);
     let mut rig = Rig::with(config, open_policy());
     for client_id in ["a", "b"] {
@@ -344,7 +344,7 @@ fn all_sessions_together_queue_no_more_messages_than_they_may() {
 }
 
 #[test]
-fn all_durable_sessions_together_queue_no_more_messages_than_they_may() {
+fn all_durable_sessions_together_stay_within_the_total_queue_limit() {
     let config = EngineConfig::default().with(|it| it.sessions.queued_messages_total_max = 2);
     let mut rig = Rig::durable_with(config);
     let to = rig.connect(returning("to"));
@@ -381,7 +381,7 @@ fn all_durable_sessions_together_queue_no_more_messages_than_they_may() {
 }
 
 #[test]
-fn a_client_that_does_not_come_in_in_time_and_one_durable_session_too_many_are_counted() {
+fn connect_timeouts_and_durable_session_limit_rejections_are_counted() {
     let mut rig = Rig::durable();
     rig.state.as_mut().unwrap().limits.sessions_max = 1;
     rig.connect(returning("first"));
@@ -399,7 +399,7 @@ fn a_client_that_does_not_come_in_in_time_and_one_durable_session_too_many_are_c
 }
 
 #[test]
-fn every_connect_that_can_be_read_is_received_accepted_or_not() {
+fn every_well_formed_connect_is_counted_as_received_even_if_rejected() {
     let mut rig = Rig::new();
     rig.client("in");
     let refusal = Some(ReasonCode::QuotaExceeded);

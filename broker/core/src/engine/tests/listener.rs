@@ -26,7 +26,7 @@ fn v5(client_id: &str) -> Connect<'_> {
 }
 
 #[test]
-fn clients_behind_a_mount_point_see_its_topics_only_and_nothing_of_it() {
+fn mounted_clients_see_only_topics_under_the_mount_point_without_its_prefix() {
     let mut rig = Rig::with(mounted(), open_policy());
     let (all, m) = (rig.client("all"), rig.connect_by(1, v5("m")));
     let (m_too, n) = (rig.connect_by(1, connect("m too")), rig.connect_by(2, connect("n")));
@@ -95,7 +95,7 @@ fn a_shared_filter_is_mounted_behind_its_share_name_and_delayed_topics_behind_th
 }
 
 #[test]
-fn permissions_are_asked_for_whole_topics() {
+fn permissions_are_checked_on_the_full_mounted_topic() {
     let acls = [
         (AclType::PublishClientSend, "m/no", false),
         (AclType::PublishClientSend, "a", false),
@@ -140,7 +140,7 @@ fn a_topic_that_the_mount_point_makes_too_deep_is_refused() {
 }
 
 #[test]
-fn a_session_that_comes_back_elsewhere_gets_what_it_can_see_there() {
+fn a_session_resumed_on_another_listener_gets_only_topics_visible_there() {
     for rig in [Rig::with(mounted(), open_policy()), Rig::durable_with(mounted())] {
         let mut rig = rig;
         let m = rig.connect_by(1, returning("c"));
@@ -162,7 +162,7 @@ fn a_session_that_comes_back_elsewhere_gets_what_it_can_see_there() {
 }
 
 #[test]
-fn a_qos_above_the_listeners_ends_the_connection_and_a_subscription_is_granted_less() {
+fn a_qos_above_the_listener_maximum_closes_on_publish_and_is_downgraded_on_subscribe() {
     let config = with(ListenerMqtt { qos_max: 1, ..ListenerMqtt::default() });
     let mut rig = Rig::with(config, open_policy());
     let a = rig.open();
@@ -186,7 +186,7 @@ fn a_qos_above_the_listeners_ends_the_connection_and_a_subscription_is_granted_l
 }
 
 #[test]
-fn a_message_to_be_retained_ends_the_connection_where_none_may_be() {
+fn a_retained_publish_closes_the_connection_if_the_listener_disallows_retain() {
     let options = ListenerMqtt { retain_available: false, ..ListenerMqtt::default() };
     let mut rig = Rig::with(with(options), open_policy());
     let a = rig.open();
@@ -203,7 +203,7 @@ fn a_message_to_be_retained_ends_the_connection_where_none_may_be() {
 }
 
 #[test]
-fn a_payload_above_the_listeners_is_refused_and_the_connection_stays() {
+fn a_payload_above_the_listener_limit_is_rejected_and_the_connection_stays_open() {
     let options = ListenerMqtt { payload_bytes_max: 3, ..ListenerMqtt::default() };
     let mut rig = Rig::with(with(options), open_policy());
     let (a, b) = (rig.client("a"), rig.connect_by(1, connect("b")));
@@ -228,7 +228,7 @@ fn a_payload_above_the_listeners_is_refused_and_the_connection_stays() {
 }
 
 #[test]
-fn only_the_listeners_versions_and_identifiers_come_in() {
+fn a_listener_accepts_only_its_allowed_protocol_versions_and_client_ids() {
     let options = ListenerMqtt {
         protocol_versions: vec![broker_config::ProtocolVersion::V5].into(),
         assign_client_ids: false,
@@ -249,7 +249,7 @@ fn only_the_listeners_versions_and_identifiers_come_in() {
 }
 
 #[test]
-fn a_listener_may_demand_the_beginning_of_an_identifier() {
+fn a_listener_can_require_a_client_id_prefix() {
     let options =
         ListenerMqtt { required_client_id_prefix: Some("p-".into()), ..Default::default() };
     let mut rig = Rig::with(with(options), open_policy());
@@ -275,7 +275,7 @@ fn with_user_names_as_identifiers_no_client_takes_the_session_of_another_user() 
 }
 
 #[test]
-fn assigned_identifiers_begin_as_the_listener_or_the_profile_says() {
+fn assigned_client_ids_use_the_prefix_of_the_listener_or_profile() {
     let prefix = Some("x-".into());
     let own = ListenerMqtt { assigned_client_id_prefix: prefix, ..ListenerMqtt::default() };
     let answer = |config, listener| {
@@ -291,7 +291,7 @@ fn assigned_identifiers_begin_as_the_listener_or_the_profile_says() {
 }
 
 #[test]
-fn topic_aliases_are_as_many_as_the_listener_takes() {
+fn topic_aliases_are_limited_by_the_listener_maximum() {
     let options = ListenerMqtt { topic_alias_maximum: Some(1), ..ListenerMqtt::default() };
     let mut rig = Rig::with(with(options), open_policy());
     let alias = |rig: &mut Rig, client, value: u16| {

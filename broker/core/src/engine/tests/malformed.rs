@@ -88,7 +88,7 @@ fn answer(rig: &mut Rig, row: &Row<'_>) -> String {
 }
 
 #[test]
-fn every_malformed_packet_gets_the_answer_of_the_specification_and_harms_nobody_else() {
+fn every_malformed_packet_gets_the_specified_response_and_affects_no_other_client() {
     let mut rig = rig();
     let watch = rig.client("watch");
     rig.subscribe(watch, "will", AtMostOnce);

@@ -75,7 +75,7 @@ fn drain(rig: &mut Rig, at: ConnectionId) -> usize {
 }
 
 #[test]
-fn each_receiver_gets_what_was_explained_and_nothing_else() {
+fn actual_deliveries_match_the_predicted_route_for_each_receiver() {
     for is_durable in [false, true] {
         let config = EngineConfig::default().with(|it| it.sessions.queued_messages_max = 2);
         let mut rig = rig(config, is_durable);
@@ -125,7 +125,7 @@ fn each_receiver_gets_what_was_explained_and_nothing_else() {
 }
 
 #[test]
-fn admission_is_explained_as_it_then_happens() {
+fn simulated_admission_matches_actual_admission() {
     let config = EngineConfig::default().with(|it| {
         let kept = DelayLimits { messages_max: 1, bytes_max: 999 };
         it.delayed = DelayedLimits { messages_max: 1, bytes_max: 999, seconds_max: 9, kept };
@@ -189,7 +189,7 @@ impl SubscriptionVisitor for Vec<(String, u64)> {
 }
 
 #[test]
-fn a_survey_takes_bounded_steps_and_shows_every_subscription_once() {
+fn a_subscription_listing_takes_bounded_steps_and_shows_every_subscription_once() {
     for is_durable in [false, true] {
         let mut rig = rig(EngineConfig::default(), is_durable);
         // A long filter counts for 200 short ones, so each shard takes several steps.
@@ -215,7 +215,7 @@ fn a_survey_takes_bounded_steps_and_shows_every_subscription_once() {
 }
 
 #[test]
-fn an_absent_member_whose_subscription_is_deleted_leaves_its_backlog_to_the_others() {
+fn an_offline_member_whose_subscription_is_deleted_leaves_its_backlog_to_the_others() {
     const FILTER: &str = "$share/g/t";
     let mut rig = rig(EngineConfig::default(), true);
     let join = |rig: &mut Rig, name: &str| {

@@ -40,7 +40,7 @@ fn an_assigned_identifier_ends_in_a_uuid() {
 }
 
 #[test]
-fn a_malformed_connect_is_told_why() {
+fn a_malformed_connect_gets_a_connack_with_the_reason() {
     let mut rig = mosquitto();
     // Will QoS without a will.
     let bytes = [0x10, 14, 0, 4, b'M', b'Q', b'T', b'T', 5, 0b0000_1010, 0, 60, 0, 0, 1, b'a'];
@@ -55,7 +55,7 @@ fn a_malformed_connect_is_told_why() {
 }
 
 #[test]
-fn who_is_one_too_many_is_closed_without_an_answer() {
+fn a_connection_beyond_the_limit_is_closed_without_a_connack() {
     let mut rig = mosquitto();
     let mut refused = |reason_code| {
         let origin = ConnectionOrigin { refusal: Some(reason_code), ..ConnectionOrigin::default() };
@@ -69,7 +69,7 @@ fn who_is_one_too_many_is_closed_without_an_answer() {
 }
 
 #[test]
-fn steps_of_an_unknown_exchange_succeed() {
+fn acknowledgements_for_an_unknown_packet_id_report_success() {
     let mut rig = mosquitto();
     let a = rig.client("a");
     rig.send(a, &Packet::PubRel(ack(7)));
@@ -78,7 +78,7 @@ fn steps_of_an_unknown_exchange_succeed() {
 }
 
 #[test]
-fn a_message_that_a_client_can_not_have_uses_up_its_packet_identifier() {
+fn an_undeliverable_message_consumes_a_packet_id() {
     let mut rig = mosquitto();
     let properties = ConnectProperties { packet_bytes_max: Some(40), ..Default::default() };
     let a = rig.connect(Connect { properties, ..connect("a") });
@@ -113,7 +113,7 @@ fn pubrec_comes_before_the_clients_own_message() {
 }
 
 #[test]
-fn packets_that_can_not_be_read_end_the_connection_with_mosquittos_codes() {
+fn malformed_packets_close_the_connection_with_mosquittos_codes() {
     let code = |bytes: &[u8]| {
         let mut rig = mosquitto();
         let a = rig.client("a");
@@ -129,7 +129,7 @@ fn packets_that_can_not_be_read_end_the_connection_with_mosquittos_codes() {
 }
 
 #[test]
-fn a_will_has_its_delay_although_the_session_is_over() {
+fn the_will_delay_applies_even_after_the_session_ends() {
     let (mut rig, watcher) = watched();
     let with_will = Connect { will: Some(will("will/a", 5)), ..connect("a") };
     let a = rig.connect(with_will);
@@ -173,7 +173,7 @@ fn a_take_over_publishes_the_will_only_where_the_session_ends() {
 }
 
 #[test]
-fn a_subscription_raises_the_qos_of_its_messages_where_that_is_asked_for() {
+fn delivery_qos_is_upgraded_to_the_subscription_qos_when_configured() {
     for (upgrades_qos, expected) in [(true, "q1 #1"), (false, "q0")] {
         let config = EngineConfig::default().with(|it| it.mqtt.upgrade_outgoing_qos = upgrades_qos);
         let mut rig = Rig::with(config, open_policy());

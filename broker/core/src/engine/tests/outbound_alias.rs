@@ -34,7 +34,7 @@ fn pair(config: EngineConfig, subscriber: Connect<'_>) -> (Rig, ConnectionId, Co
 }
 
 #[test]
-fn the_first_message_of_a_topic_tells_its_alias_and_later_ones_send_nothing_else() {
+fn the_first_message_of_a_topic_sets_its_alias_and_later_ones_omit_the_topic() {
     let (mut rig, from, to) = pair(EngineConfig::default(), aliasing("to", 2));
     send(&mut rig, from, &["room/1", "room/1", "room/2", "room/1", "room/3"]);
     let expected = [
@@ -83,7 +83,7 @@ fn an_alias_ends_with_its_connection() {
 }
 
 #[test]
-fn an_alias_is_left_out_where_only_it_is_too_much_and_what_is_not_sent_sets_none() {
+fn an_alias_is_omitted_if_it_makes_the_packet_too_large_and_unsent_messages_set_none() {
     // A PUBLISH of "room/1234" with "x" has 2 + 11 + 1 + 1 bytes; a CONNACK has 13.
     for (most, is_sent) in [(15, true), (14, false)] {
         let mut connect = aliasing("to", 2);

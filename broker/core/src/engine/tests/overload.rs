@@ -63,7 +63,7 @@ fn a_ping_behind_rate_limited_messages_is_answered_once() {
 }
 
 #[test]
-fn a_client_whose_ping_cannot_be_read_yet_still_hears_from_the_broker() {
+fn a_paused_client_whose_ping_is_unread_still_gets_packets_from_the_broker() {
     let mut rig = limited(Quotas { publishes_per_second: Some(1), ..Quotas::default() });
     let device = rig.connect(Connect { keep_alive_seconds: 10, ..connect("device") });
     (0..100).for_each(|_| rig.put(device, AtMostOnce, 0, &"0".repeat(500)));
@@ -292,7 +292,7 @@ fn a_refusing_queue_takes_every_copy_of_a_message_that_it_has_accepted() {
 }
 
 #[test]
-fn a_delayed_message_waits_for_room_in_a_refusing_feed() {
+fn a_delayed_message_waits_for_capacity_in_a_refusing_feed() {
     let mut rig = with_queues(SessionWhenFull::DropNewest);
     let device = rig.client("device");
     for id in 1..=3 {
@@ -357,7 +357,7 @@ fn a_member_that_declines_everything_neither_loses_messages_nor_lifts_the_limit(
 }
 
 #[test]
-fn expired_messages_make_room_in_a_refusing_queue() {
+fn expired_messages_free_capacity_in_a_refusing_queue() {
     for (session, in_flight) in [(returning("s"), 0), (connect("s"), 2)] {
         let mut rig = with_queues(SessionWhenFull::Refuse);
         let (subscriber, device) = (rig.connect(session), rig.client("device"));
@@ -430,7 +430,7 @@ fn a_throttled_publishers_message_counts_as_pending_until_it_is_applied_locally(
 }
 
 #[test]
-fn at_the_retained_message_limit_a_durable_subscriber_gets_what_is_acknowledged() {
+fn at_the_retained_message_limit_a_durable_subscriber_gets_every_acknowledged_message() {
     for (version, expected) in [(V311, 1), (V5, 0)] {
         let mut rig = Rig::durable();
         rig.state.as_mut().unwrap().is_retained_full = true;

@@ -7,7 +7,7 @@ use crate::codec::packet::*;
 use crate::engine::{DelayedLimits, EngineConfig};
 
 #[test]
-fn a_forgotten_user_leaves_no_session_will_or_message_and_others_keep_theirs() {
+fn an_erased_user_leaves_no_session_will_or_message_and_others_keep_theirs() {
     let delayed =
         DelayedLimits { messages_max: 9, bytes_max: 999, seconds_max: 9, ..DelayedLimits::NONE };
     let config = EngineConfig { delayed, ..EngineConfig::default() };
@@ -45,7 +45,7 @@ fn a_forgotten_user_leaves_no_session_will_or_message_and_others_keep_theirs() {
 }
 
 #[test]
-fn the_connections_of_a_named_user_are_found_without_a_look_at_other_sessions() {
+fn a_users_connections_are_found_without_scanning_other_sessions() {
     let mut rig = Rig::with(EngineConfig::default(), policy(&["ann"], &[]));
     let anonymous = rig.client("guest");
     let ann = rig.connect(Connect { user_name: Some("ann"), ..returning("phone") });

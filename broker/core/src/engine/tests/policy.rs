@@ -49,7 +49,7 @@ fn send(rig: &mut Rig, from: ConnectionId, topic: &str) -> Vec<String> {
 }
 
 #[test]
-fn new_permissions_hold_at_once_and_the_connection_stays() {
+fn new_permissions_apply_immediately_without_a_disconnect() {
     let mut rig = rig();
     let (a, b) = (rig.connect(as_user("a", "u")), rig.connect(as_user("b", "v")));
     rig.subscribe(a, "t/1", AtMostOnce);
@@ -119,7 +119,7 @@ fn a_changed_password_ends_connections_that_used_the_old_one() {
 }
 
 #[test]
-fn a_policy_that_changes_while_a_client_connects_is_minded() {
+fn a_policy_change_during_connect_is_enforced() {
     let mut rig = rig();
     rig.answers.claim = false;
     let a = rig.open();
@@ -185,7 +185,7 @@ fn return_as_u(rig: &mut Rig) -> Vec<String> {
 }
 
 #[test]
-fn messages_that_wait_are_not_sent_to_who_may_no_longer_receive_them() {
+fn queued_messages_are_not_sent_after_receive_permission_is_revoked() {
     let mut rig = rig();
     leave_waiting(&mut rig, &["open", "secret/1", "late"]);
     set_acls(&mut rig, &[(AclType::PublishClientReceive, "secret/#")]);
@@ -201,7 +201,7 @@ fn messages_that_wait_are_not_sent_to_who_may_no_longer_receive_them() {
 }
 
 #[test]
-fn messages_that_wait_in_a_durable_session_are_not_sent_to_who_may_no_longer_receive_them() {
+fn durable_queued_messages_are_not_sent_after_receive_permission_is_revoked() {
     let node = NodeId(1);
     let config = EngineConfig { node, ..EngineConfig::default() };
     let mut rig = Rig::with(config, policy(&["u", "v"], &[]));
@@ -220,7 +220,7 @@ fn messages_that_wait_in_a_durable_session_are_not_sent_to_who_may_no_longer_rec
 }
 
 #[test]
-fn a_new_password_leaves_the_session_to_who_knows_it() {
+fn a_session_is_resumable_with_the_new_password_after_a_password_change() {
     let mut rig = rig();
     leave_waiting(&mut rig, &["t"]);
     let hash = "$7$1$c2FsdHNhbHRzYWx0$".to_owned() + &"A".repeat(86) + "==";
@@ -230,7 +230,7 @@ fn a_new_password_leaves_the_session_to_who_knows_it() {
 }
 
 #[test]
-fn a_retained_message_is_withheld_while_its_publisher_lacks_the_right() {
+fn a_retained_message_is_withheld_while_its_publisher_lacks_permission() {
     let retained =
         |topic, qos| Packet::Publish(Publish { retain: true, ..publish(topic, qos, 1, "x") });
     for is_checked in [true, false] {

@@ -78,7 +78,7 @@ impl Fleet {
 }
 
 #[test]
-fn a_lost_right_holds_for_everybody_before_their_subscriptions_end_in_portions() {
+fn a_revoked_permission_applies_to_all_before_subscriptions_are_removed_in_batches() {
     let mut fleet = fleet("t/+");
     assert_eq!(fleet.heard("t/1"), COUNT);
     fleet.forbid(&[(AclType::SubscribePattern, "t/+")]);
@@ -91,7 +91,7 @@ fn a_lost_right_holds_for_everybody_before_their_subscriptions_end_in_portions()
 }
 
 #[test]
-fn a_subscription_that_stays_is_served_meanwhile_by_the_new_right_to_receive() {
+fn a_remaining_subscription_uses_the_new_receive_permission_during_the_update() {
     let mut fleet = fleet("t/+");
     fleet.forbid(&[(AclType::PublishClientReceive, "t/1")]);
     assert_eq!((fleet.heard("t/1"), fleet.heard("t/2")), (0, COUNT));
@@ -115,7 +115,7 @@ fn a_second_policy_before_the_first_is_enforced_loses_neither() {
 }
 
 #[test]
-fn what_was_forbidden_and_is_allowed_again_before_it_was_looked_at_stays() {
+fn a_subscription_denied_and_allowed_again_before_its_recheck_stays() {
     let mut fleet = fleet("t/+");
     fleet.forbid(&[(AclType::SubscribePattern, "t/+")]);
     fleet.forbid(&[]);
@@ -125,7 +125,7 @@ fn what_was_forbidden_and_is_allowed_again_before_it_was_looked_at_stays() {
 }
 
 #[test]
-fn a_deleted_user_is_out_at_once() {
+fn a_deleted_user_is_disconnected_immediately() {
     let mut fleet = fleet("t/+");
     let policy = fleet.changed(vec![], vec![RecordKey::client("u")]);
     fleet.rig.engine.begin_policy(fleet.rig.now, policy);
@@ -135,7 +135,7 @@ fn a_deleted_user_is_out_at_once() {
 }
 
 #[test]
-fn clients_without_a_name_leave_in_portions_when_they_may_not_come_in_any_more() {
+fn anonymous_clients_are_disconnected_in_batches_when_anonymous_access_is_disabled() {
     let mut rig = Rig::with(EngineConfig::default(), policy(&[], &[]));
     let devices: Vec<_> = (0..COUNT).map(|number| rig.client(&number.to_string())).collect();
     let settings = rig.engine.policy.settings().clone();

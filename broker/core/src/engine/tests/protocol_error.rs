@@ -47,7 +47,7 @@ const CONNECT: &[u8] = &[0x10, 14, 0, 4, b'M', b'Q', b'T', b'T', 5, 2, 0, 60, 0,
 const TOO_LARGE: &[u8] = &[0x30, 200, 1];
 
 #[test]
-fn a_5_0_client_that_breaks_a_rule_is_told_which_code_and_its_will_is_published() {
+fn a_5_0_protocol_error_gets_its_reason_code_and_publishes_the_will() {
     check(
         V5,
         &[
@@ -97,7 +97,7 @@ fn a_5_0_client_that_breaks_a_rule_is_told_which_code_and_its_will_is_published(
 }
 
 #[test]
-fn a_311_client_that_breaks_a_rule_is_closed_and_its_will_is_published() {
+fn a_311_protocol_error_closes_the_connection_and_publishes_the_will() {
     check(
         V311,
         &[

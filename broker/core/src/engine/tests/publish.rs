@@ -13,7 +13,7 @@ fn aliased<'a>(topic: &'a str, alias: u16, payload: &'a str) -> Packet<'a> {
 }
 
 #[test]
-fn a_message_reaches_subscribers_and_nobody_else() {
+fn a_message_reaches_only_matching_subscribers() {
     let mut rig = Rig::new();
     let (a, b, c) = (rig.client("a"), rig.client("b"), rig.client("c"));
     rig.subscribe(a, "t/+", AtMostOnce);
@@ -34,7 +34,7 @@ fn a_message_reaches_subscribers_and_nobody_else() {
 }
 
 #[test]
-fn qos_1_is_acknowledged_and_tells_when_nobody_listens() {
+fn qos_1_is_acknowledged_and_reports_no_matching_subscribers() {
     let mut rig = Rig::new();
     let a = rig.client("a");
     rig.send(a, &Packet::Publish(publish("t", AtLeastOnce, 5, "x")));
@@ -70,7 +70,7 @@ fn qos_2_is_routed_once_however_often_it_is_sent() {
 
 /// [MQTT-3.3.4-7]
 #[test]
-fn more_unacknowledged_messages_than_announced_end_the_connection() {
+fn exceeding_the_receive_maximum_closes_the_connection() {
     let config = EngineConfig::default().with(|it| it.mqtt.receive_maximum = 2);
     let mut rig = Rig::with(config, open_policy());
     let a = rig.client("a");
@@ -84,7 +84,7 @@ fn more_unacknowledged_messages_than_announced_end_the_connection() {
 }
 
 #[test]
-fn a_topic_alias_stands_for_its_topic() {
+fn a_topic_alias_resolves_to_its_topic() {
     let mut rig = Rig::new();
     let a = rig.client("a");
     rig.subscribe(a, "t", AtMostOnce);
@@ -100,7 +100,7 @@ fn a_topic_alias_stands_for_its_topic() {
 }
 
 #[test]
-fn a_denied_publish_is_answered_and_goes_nowhere() {
+fn a_denied_publish_is_acknowledged_and_dropped() {
     let acls = [(AclType::PublishClientSend, "secret/#", false)];
     let mut rig = Rig::with(EngineConfig::default(), policy(&["u"], &acls));
     let reader = rig.client("reader");
@@ -122,7 +122,7 @@ fn a_denied_publish_is_answered_and_goes_nowhere() {
 }
 
 #[test]
-fn topics_of_the_server_are_closed_to_clients() {
+fn clients_cannot_publish_to_reserved_server_topics() {
     let mut rig = Rig::new();
     let a = rig.client("a");
     for topic in ["$SYS/broker/uptime", "$CONTROL/dynamic-security/v1", "$share/g/t"] {
@@ -218,7 +218,7 @@ fn an_acknowledgement_of_the_wrong_kind_is_an_error_and_an_unknown_one_is_not() 
 }
 
 #[test]
-fn a_pubrec_that_refuses_ends_the_exchange() {
+fn a_negative_pubrec_ends_the_exchange() {
     let mut rig = Rig::new();
     let properties = ConnectProperties { receive_maximum: Some(1), ..ConnectProperties::default() };
     let a = rig.connect(Connect { properties, ..connect("a") });

@@ -76,7 +76,7 @@ fn config() -> EngineConfig {
 }
 
 #[test]
-fn a_refusal_says_what_to_change() {
+fn a_rejections_reason_string_says_what_to_change() {
     let expected = [
         (
             "CONNACK",
@@ -98,7 +98,7 @@ fn a_refusal_says_what_to_change() {
 
 /// [MQTT-3.1.2-29]
 #[test]
-fn who_wants_no_problem_information_gets_none_and_mosquitto_has_none() {
+fn reason_strings_are_omitted_on_client_opt_out_and_in_the_mosquitto_profile() {
     let unwanted = ConnectProperties {
         request_problem_information: Some(false),
         ..ConnectProperties::default()
@@ -112,7 +112,7 @@ fn who_wants_no_problem_information_gets_none_and_mosquitto_has_none() {
 
 /// [MQTT-3.2.2-19] [MQTT-3.4.2-2] [MQTT-3.5.2-2] [MQTT-3.9.2-1] [MQTT-3.11.2-1] [MQTT-3.14.2-3]
 #[test]
-fn a_reason_that_does_not_fit_is_left_out_and_the_refusal_is_not() {
+fn an_oversized_reason_string_is_omitted_but_the_rejection_is_sent() {
     let small = ConnectProperties { packet_bytes_max: Some(30), ..ConnectProperties::default() };
     let all = refused(config(), small);
     let codes: Vec<_> = all.iter().map(|(_, code, _)| *code).collect();
@@ -121,7 +121,7 @@ fn a_reason_that_does_not_fit_is_left_out_and_the_refusal_is_not() {
 }
 
 #[test]
-fn a_protocol_error_says_which() {
+fn a_protocol_errors_reason_string_names_the_violation() {
     let mut rig = Rig::new();
     let cases: [(&[u8], u8, &str); 6] = [
         (&[0x30, 6, 0, 0, 3, 0x23, 0, 1], 0x82, "topic alias is not set"),
@@ -142,7 +142,7 @@ fn a_protocol_error_says_which() {
 }
 
 #[test]
-fn a_disconnect_of_the_server_says_why() {
+fn a_server_disconnect_has_a_reason_string() {
     let mut rig = Rig::new();
     let id = rig.client("a");
     rig.client("a");
@@ -156,7 +156,7 @@ fn a_disconnect_of_the_server_says_why() {
 }
 
 #[test]
-fn a_rejected_publisher_is_told_which_limit_it_has_reached() {
+fn a_rejected_publishs_reason_string_names_the_limit() {
     type Limit = fn(&mut EngineConfig);
     let limits: [(Limit, &str, &str); 4] = [
         (|it| it.sessions.queued_messages_max = 1, "t", "queue of a subscriber"),

@@ -13,7 +13,7 @@ fn move_some(rig: &mut Rig, clients_max: usize, is_forced: bool) -> usize {
 }
 
 #[test]
-fn a_move_spares_who_could_miss_an_acknowledged_message_unless_it_is_forced() {
+fn rebalancing_skips_clients_that_could_miss_an_acknowledged_message_unless_forced() {
     let mut rig = Rig::new();
     let properties =
         ConnectProperties { session_expiry_seconds: Some(5), ..ConnectProperties::default() };
@@ -36,7 +36,7 @@ fn a_move_spares_who_could_miss_an_acknowledged_message_unless_it_is_forced() {
 }
 
 #[test]
-fn a_move_sends_nobody_to_the_server_that_a_drain_would_name() {
+fn rebalancing_does_not_send_the_drain_server_reference() {
     let elsewhere = Some("b.example:8883".into());
     let config = EngineConfig::default().with(|it| it.redirect.server_reference = elsewhere);
     let mut rig = Rig::with(config, open_policy());
@@ -57,7 +57,7 @@ fn a_client_that_returns_is_not_moved_again_before_the_others() {
 }
 
 #[test]
-fn a_step_of_a_move_is_bounded_however_many_clients_there_are() {
+fn a_rebalance_step_is_bounded_however_many_clients_there_are() {
     let mut rig = Rig::new();
     assert_eq!(move_some(&mut rig, usize::MAX, false), 0);
     for number in 0..BATCH_BUDGET + 10 {

@@ -14,7 +14,7 @@ fn elsewhere(refuses_connects: bool) -> Rig {
 }
 
 #[test]
-fn a_drain_names_the_other_server_to_clients_that_understand_it() {
+fn a_drain_sends_the_server_reference_to_clients_that_support_it() {
     let mut rig = elsewhere(false);
     let (a, old) = (rig.client("a"), rig.connect(Connect { version: V311, ..connect("old") }));
     let properties =
@@ -33,7 +33,7 @@ fn a_drain_names_the_other_server_to_clients_that_understand_it() {
 }
 
 #[test]
-fn a_broker_that_takes_nobody_names_the_other_server_before_it_asks_who_it_is() {
+fn a_redirecting_broker_sends_the_server_reference_before_authentication() {
     let mut rig = elsewhere(true);
     for (version, expected) in [(V5, "CONNACK 0x9c server=b.example:8883"), (V311, "CONNACK 0x88")]
     {
@@ -46,7 +46,7 @@ fn a_broker_that_takes_nobody_names_the_other_server_before_it_asks_who_it_is() 
 }
 
 #[test]
-fn other_ends_name_no_server() {
+fn other_disconnects_carry_no_server_reference() {
     let mut rig = elsewhere(false);
     let a = rig.client("a");
     rig.send(a, &Packet::Auth(Auth::default()));
@@ -54,7 +54,7 @@ fn other_ends_name_no_server() {
 }
 
 #[test]
-fn a_drain_may_name_another_server_than_the_configuration() {
+fn a_drain_can_override_the_configured_server_reference() {
     let mut rig = elsewhere(false);
     let (a, b) = (rig.client("a"), rig.client("b"));
     rig.engine.set_drain_reference(Some("c.example:8883".into()));

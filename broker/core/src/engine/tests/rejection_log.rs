@@ -22,7 +22,7 @@ fn told(rig: &mut Rig) -> Vec<String> {
 }
 
 #[test]
-fn a_missing_right_is_told_once_until_the_client_tries_another_topic() {
+fn a_denial_is_logged_once_until_the_client_tries_another_topic() {
     let acls =
         [(AclType::PublishClientSend, "no/#", false), (AclType::SubscribePattern, "no/#", false)];
     let mut rig = Rig::with(EngineConfig::default(), policy(&["u"], &acls));
@@ -36,7 +36,7 @@ fn a_missing_right_is_told_once_until_the_client_tries_another_topic() {
 }
 
 #[test]
-fn whoever_is_not_let_in_is_told_with_the_reason() {
+fn every_rejected_connection_is_logged_with_its_reason() {
     let listener = ListenerMqtt { payload_bytes_max: 3, ..ListenerMqtt::default() };
     let config = EngineConfig { listeners: [listener].into(), ..EngineConfig::default() };
     let mut rig = Rig::with(config, open_policy());

@@ -26,7 +26,7 @@ fn lose_node_2(leader: &mut Rig) {
 }
 
 #[test]
-fn a_will_survives_its_broker_and_one_that_was_only_cut_off_closes_the_connection() {
+fn a_will_survives_broker_failure_and_a_partitioned_broker_closes_the_connection() {
     let (mut leader, watcher) = watched(Rig::durable());
     let (mut other, watcher_there) = watched(leader.peer(2));
     other.store().set_disk_low(true);
@@ -39,7 +39,7 @@ fn a_will_survives_its_broker_and_one_that_was_only_cut_off_closes_the_connectio
 }
 
 #[test]
-fn a_client_that_is_back_with_any_session_leaves_no_will() {
+fn reconnecting_with_any_session_type_cancels_the_will() {
     for (back, dies) in
         [device(), connect("a"), returning("a")].iter().flat_map(|it| [(it, true), (it, false)])
     {
@@ -57,7 +57,7 @@ fn a_client_that_is_back_with_any_session_leaves_no_will() {
 }
 
 #[test]
-fn a_goodbye_is_proposed_until_the_state_has_it() {
+fn a_will_cancellation_is_retried_until_committed() {
     let (mut rig, watcher) = watched(Rig::durable());
     let a = rig.connect(device());
     rig.answers.sessions = false;
@@ -105,7 +105,7 @@ fn a_client_without_a_will_proposes_nothing() {
 }
 
 #[test]
-fn a_will_stays_with_its_broker_where_the_log_is_not_to_be_used() {
+fn a_will_stays_local_when_standalone_partitioned_or_below_its_feature_level() {
     let cases: [fn(&Rig); 3] = [
         |rig| rig.store().wills().set_keeping(WillStorage::StandAlone),
         |rig| rig.store().set_feature_level(6),
@@ -136,7 +136,7 @@ fn a_will_beyond_the_limit_stays_with_its_broker() {
 }
 
 #[test]
-fn a_broker_that_serves_without_a_quorum_tells_its_own_subscribers_once() {
+fn a_broker_without_a_quorum_publishes_a_will_once_to_its_local_subscribers() {
     let (mut rig, watcher) = watched(Rig::durable());
     let a = rig.connect(device());
     rig.answers.sessions = false;
@@ -148,7 +148,7 @@ fn a_broker_that_serves_without_a_quorum_tells_its_own_subscribers_once() {
 }
 
 #[test]
-fn a_return_that_breaks_off_before_connack_leaves_a_will() {
+fn a_reconnect_aborted_before_connack_still_publishes_a_will() {
     let (mut leader, watcher) = watched(Rig::durable());
     leader.peer(2).connect(device());
     leader.answers.sessions = false;
@@ -161,7 +161,7 @@ fn a_return_that_breaks_off_before_connack_leaves_a_will() {
 }
 
 #[test]
-fn a_durable_client_that_is_back_from_an_unreachable_broker_leaves_no_will() {
+fn a_durable_client_that_reconnects_from_an_unreachable_broker_publishes_no_will() {
     for (back, is_unreachable) in
         [(returning("a"), true), (connect("a"), true), (returning("a"), false)]
     {

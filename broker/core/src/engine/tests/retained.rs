@@ -33,7 +33,7 @@ fn subscribe_retained(
 }
 
 #[test]
-fn a_new_subscription_gets_what_is_retained_after_its_suback() {
+fn a_new_subscription_gets_retained_messages_after_its_suback() {
     let mut rig = Rig::new();
     store(&mut rig, &["t/a", "t/b", "u"], ExactlyOnce);
     let a = rig.client("a");
@@ -48,7 +48,7 @@ fn a_new_subscription_gets_what_is_retained_after_its_suback() {
 }
 
 #[test]
-fn retain_handling_decides_whether_it_does() {
+fn retain_handling_decides_whether_retained_messages_are_sent() {
     let mut rig = Rig::new();
     store(&mut rig, &["t"], AtMostOnce);
     let a = rig.client("a");
@@ -68,7 +68,7 @@ fn retain_handling_decides_whether_it_does() {
 }
 
 #[test]
-fn an_empty_message_takes_the_retained_one_away() {
+fn an_empty_payload_deletes_the_retained_message() {
     let mut rig = Rig::new();
     store(&mut rig, &["t"], AtMostOnce);
     let a = rig.client("a");
@@ -78,7 +78,7 @@ fn an_empty_message_takes_the_retained_one_away() {
 }
 
 #[test]
-fn retained_messages_wait_for_the_window_and_go_on_where_they_stopped() {
+fn retained_messages_wait_for_the_window_and_resume_where_they_stopped() {
     let mut rig = Rig::new();
     let topics: Vec<String> = (0..9).map(|n| format!("t/{n}")).collect();
     let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
@@ -118,7 +118,7 @@ fn retained_messages_wait_for_a_slow_reader() {
 }
 
 #[test]
-fn the_right_to_receive_and_the_expiry_hold_for_them() {
+fn receive_permission_and_expiry_apply_to_retained_messages() {
     let acls = [(AclType::PublishClientReceive, "t/b", false)];
     let mut rig = Rig::with(EngineConfig::default(), policy(&["u"], &acls));
     store(&mut rig, &["t/a", "t/b"], AtMostOnce);
@@ -141,7 +141,7 @@ fn the_right_to_receive_and_the_expiry_hold_for_them() {
 }
 
 #[test]
-fn a_search_among_many_topics_leaves_the_engine_to_others_and_goes_on_by_itself() {
+fn a_long_retained_lookup_yields_to_other_work_and_resumes_automatically() {
     let mut rig = Rig::new();
     let topics: Vec<String> = (0..9000).map(|n| format!("t/{n:04}")).collect();
     for topic in topics.iter().map(String::as_str).chain(["u/last"]) {

@@ -44,7 +44,7 @@ fn messages(rig: &mut Rig, at: ConnectionId) -> Vec<String> {
 }
 
 #[test]
-fn who_subscribes_while_a_message_is_being_retained_gets_it() {
+fn a_subscriber_gets_a_message_that_is_being_retained_during_its_subscribe() {
     let mut rig = rig();
     let (p, a) = (rig.client("p"), rig.client("a"));
     retain(&mut rig, p, "x");
@@ -54,7 +54,7 @@ fn who_subscribes_while_a_message_is_being_retained_gets_it() {
 }
 
 #[test]
-fn who_found_the_old_value_gets_the_one_that_replaces_it() {
+fn a_subscriber_that_got_the_old_retained_value_also_gets_its_replacement() {
     let mut rig = rig();
     let (p, a) = (rig.client("p"), rig.client("a"));
     retain(&mut rig, p, "old");
@@ -75,7 +75,7 @@ fn who_found_the_old_value_gets_the_one_that_replaces_it() {
 }
 
 #[test]
-fn who_hears_a_message_live_and_subscribes_anew_gets_it_again_as_retained() {
+fn resubscribing_after_a_live_delivery_sends_the_message_again_as_retained() {
     let mut rig = rig();
     let (p, a) = (rig.client("p"), rig.client("a"));
     subscribe_now(&mut rig, a, "t", AtMostOnce);
@@ -88,7 +88,7 @@ fn who_hears_a_message_live_and_subscribes_anew_gets_it_again_as_retained() {
 }
 
 #[test]
-fn who_has_the_new_value_live_is_not_sent_the_old_one() {
+fn a_subscriber_that_got_the_new_value_live_is_not_sent_the_old_one() {
     let mut rig = rig();
     let (p, a) = (rig.client("p"), rig.client("a"));
     retain(&mut rig, p, "old");
@@ -103,7 +103,7 @@ fn who_has_the_new_value_live_is_not_sent_the_old_one() {
 }
 
 #[test]
-fn what_comes_live_comes_once() {
+fn a_value_delivered_live_is_not_repeated_by_catch_up() {
     let mut rig = rig();
     let (p, a) = (rig.client("p"), rig.client("a"));
     retain(&mut rig, p, "missed");

@@ -7,7 +7,7 @@ use crate::session::SessionState;
 use crate::types::{ClientId, PacketId};
 
 #[test]
-fn a_session_outlives_its_connection_as_long_as_agreed() {
+fn a_session_outlives_its_connection_for_its_expiry_interval() {
     let mut rig = Rig::new();
     let a = rig.connect(returning("a"));
     rig.subscribe(a, "t", AtLeastOnce);
@@ -22,7 +22,7 @@ fn a_session_outlives_its_connection_as_long_as_agreed() {
 }
 
 #[test]
-fn a_return_in_time_finds_the_session_and_starts_its_expiry_anew() {
+fn a_timely_reconnect_resumes_the_session_and_resets_its_expiry() {
     let mut rig = Rig::new();
     for _ in 0..3 {
         let id = rig.open();
@@ -38,7 +38,7 @@ fn a_return_in_time_finds_the_session_and_starts_its_expiry_anew() {
 }
 
 #[test]
-fn a_clean_start_finds_nothing() {
+fn a_clean_start_discards_the_existing_session() {
     let mut rig = Rig::new();
     let a = rig.connect(returning("a"));
     rig.subscribe(a, "t", AtLeastOnce);
@@ -105,7 +105,7 @@ fn busy_session(rig: &mut Rig) -> Box<SessionState> {
 }
 
 #[test]
-fn a_session_moves_with_everything_it_has() {
+fn a_handover_transfers_the_complete_session_state() {
     let mut here = Rig::new();
     let state = busy_session(&mut here);
     here.settle();
@@ -142,7 +142,7 @@ fn a_session_moves_with_everything_it_has() {
 }
 
 #[test]
-fn a_moved_session_is_announced_before_the_client_hears_of_it() {
+fn a_moved_sessions_filters_propagate_before_connack() {
     let mut here = Rig::new();
     let state = busy_session(&mut here);
     let mut there = Rig::new();
@@ -158,7 +158,7 @@ fn a_moved_session_is_announced_before_the_client_hears_of_it() {
 }
 
 #[test]
-fn a_session_whose_client_left_meanwhile_waits_where_it_arrived() {
+fn a_session_whose_client_disconnects_during_handover_stays_offline_on_the_new_engine() {
     let mut here = Rig::new();
     let state = busy_session(&mut here);
     let mut there = Rig::new();
@@ -173,7 +173,7 @@ fn a_session_whose_client_left_meanwhile_waits_where_it_arrived() {
 }
 
 #[test]
-fn claims_are_known_to_who_asks() {
+fn the_engine_lists_the_claims_of_its_sessions() {
     let mut rig = Rig::new();
     rig.client("a");
     let claims: Vec<_> = rig.engine.claims().map(|(id, claim)| (id.as_str(), claim.seq)).collect();
@@ -181,7 +181,7 @@ fn claims_are_known_to_who_asks() {
 }
 
 #[test]
-fn a_session_that_is_too_large_to_move_leaves_its_oldest_waiting_messages_behind() {
+fn an_oversized_handover_drops_the_oldest_queued_messages() {
     let mut rig = Rig::new();
     let a = rig.connect(Connect {
         properties: ConnectProperties {

@@ -117,7 +117,7 @@ fn a_denial_of_the_filter_or_of_the_group_refuses_a_shared_subscription() {
 }
 
 #[test]
-fn a_member_that_may_not_receive_from_the_topic_is_passed_over() {
+fn a_member_without_receive_permission_for_the_topic_is_skipped() {
     let acls = [(AclType::PublishClientReceive, "t/x", false)];
     let mut rig = Rig::with(EngineConfig::default(), policy(&["u"], &acls));
     let a = rig.connect(Connect { user_name: Some("u"), ..connect("a") });
@@ -135,7 +135,7 @@ fn a_member_that_may_not_receive_from_the_topic_is_passed_over() {
 }
 
 #[test]
-fn suback_waits_for_others_to_know_how_many_members_there_are() {
+fn suback_waits_until_the_member_count_has_propagated() {
     let mut rig = Rig::new();
     rig.answers.interest = false;
     let (a, b) = (rig.client("a"), rig.client("b"));
@@ -163,7 +163,7 @@ fn suback_waits_for_others_to_know_how_many_members_there_are() {
 }
 
 #[test]
-fn a_full_window_is_passed_over_and_when_all_are_full_messages_wait() {
+fn a_member_with_a_full_window_is_skipped_and_messages_queue_when_all_are_full() {
     let mut rig = Rig::new();
     let a = rig.connect(with_window("a", 1));
     let (b, publisher) = (rig.connect(with_window("b", 3)), rig.client("publisher"));
@@ -182,7 +182,7 @@ fn a_full_window_is_passed_over_and_when_all_are_full_messages_wait() {
 }
 
 #[test]
-fn an_offline_member_gets_messages_only_while_nobody_is_connected() {
+fn an_offline_member_gets_messages_only_while_no_member_is_connected() {
     let mut rig = Rig::new();
     let (a, b) = (rig.connect(returning("a")), rig.client("b"));
     let publisher = rig.client("publisher");
@@ -205,7 +205,7 @@ fn an_offline_member_gets_messages_only_while_nobody_is_connected() {
 }
 
 #[test]
-fn what_a_member_has_not_acknowledged_goes_to_another_when_its_session_ends() {
+fn unacknowledged_messages_go_to_another_member_when_the_session_ends() {
     let mut rig = Rig::new();
     let (a, publisher) = (rig.connect(with_window("a", 3)), rig.client("publisher"));
     rig.subscribe(a, FILTER, ExactlyOnce);
@@ -230,7 +230,7 @@ fn what_a_member_has_not_acknowledged_goes_to_another_when_its_session_ends() {
 }
 
 #[test]
-fn unsubscribing_gives_away_what_waits_and_keeps_what_is_sent() {
+fn unsubscribing_redispatches_queued_messages_and_keeps_in_flight_ones() {
     let mut rig = Rig::new();
     let a = rig.connect(with_window("a", 1));
     let publisher = rig.client("publisher");
@@ -248,7 +248,7 @@ fn unsubscribing_gives_away_what_waits_and_keeps_what_is_sent() {
 }
 
 #[test]
-fn a_message_that_a_member_refuses_goes_to_nobody_else() {
+fn a_message_that_a_member_rejects_is_not_redispatched() {
     let mut rig = Rig::new();
     let (a, publisher) = (rig.client("a"), rig.client("publisher"));
     rig.subscribe(a, FILTER, ExactlyOnce);
@@ -265,7 +265,7 @@ fn a_message_that_a_member_refuses_goes_to_nobody_else() {
 }
 
 #[test]
-fn what_was_sent_waits_for_a_member_that_comes_back_and_what_was_not_does_not() {
+fn in_flight_messages_wait_for_an_offline_member_and_unsent_ones_are_redispatched() {
     let mut rig = Rig::new();
     let (a, publisher) = (rig.connect(narrow_returning("a")), rig.client("publisher"));
     rig.subscribe(a, FILTER, AtLeastOnce);
@@ -283,7 +283,7 @@ fn what_was_sent_waits_for_a_member_that_comes_back_and_what_was_not_does_not() 
 }
 
 #[test]
-fn a_session_that_moves_takes_its_messages_along_and_gives_them_away_when_it_ends() {
+fn a_moved_session_keeps_its_messages_and_redispatches_them_when_it_ends() {
     let mut rig = Rig::new();
     let (a, publisher) = (rig.connect(narrow_returning("a")), rig.client("publisher"));
     rig.subscribe(a, FILTER, AtLeastOnce);
@@ -300,7 +300,7 @@ fn a_session_that_moves_takes_its_messages_along_and_gives_them_away_when_it_end
 }
 
 #[test]
-fn messages_to_nobody_are_told_to_the_publisher() {
+fn a_group_without_members_reports_no_matching_subscribers_to_the_publisher() {
     let mut rig = Rig::new();
     let (a, publisher) = (rig.client("a"), rig.client("publisher"));
     rig.subscribe(a, FILTER, AtMostOnce);

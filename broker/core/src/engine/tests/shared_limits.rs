@@ -76,7 +76,7 @@ impl Rig {
 }
 
 #[test]
-fn a_message_for_many_sleepers_is_charged_once_until_the_last_has_it() {
+fn a_message_for_many_offline_sessions_is_charged_once_until_the_last_receives_it() {
     for mut rig in rigs() {
         (0..100).for_each(|number| rig.sleeper(&format!("meter-{number}"), "firmware"));
         rig.send_numbers("firmware", 1, 500_000);
@@ -350,7 +350,7 @@ fn a_session_with_very_many_subscriptions_leaves_a_thousand_to_every_other() {
 }
 
 #[test]
-fn a_client_that_forgets_one_acknowledgement_is_disconnected_and_gets_the_rest_on_its_return() {
+fn a_client_that_omits_one_ack_is_disconnected_and_gets_its_backlog_on_reconnect() {
     for mut rig in [Rig::new(), Rig::durable()] {
         let (to, from) = (rig.subscriber(returning("forgetful"), "t"), rig.client("from"));
         rig.put(from, AtLeastOnce, 1, "0");

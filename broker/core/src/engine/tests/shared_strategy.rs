@@ -44,7 +44,7 @@ fn publish_on(
 }
 
 #[test]
-fn in_turn_each_member_of_the_cluster_gets_every_sixth_message() {
+fn round_robin_gives_each_of_six_cluster_members_every_sixth_message() {
     let (mut bus, members) = cluster(Strategy::RoundRobin);
     let publisher = (1, bus.rigs[1].client("publisher"));
     for _ in 0..2 {
@@ -115,7 +115,7 @@ fn one_publisher_or_a_slow_group_keeps_a_strict_round_robin() {
 }
 
 #[test]
-fn at_random_everyone_gets_some_and_each_message_goes_to_one() {
+fn the_random_strategy_uses_every_member_and_delivers_each_message_once() {
     let (mut bus, members) = cluster(Strategy::Random);
     let publisher = (0, bus.rigs[0].client("publisher"));
     let mut counts = [0; 6];
@@ -166,7 +166,7 @@ fn a_sticky_group_changes_its_member_only_when_that_leaves() {
 }
 
 #[test]
-fn a_topic_means_the_same_member_wherever_it_is_published() {
+fn topic_hashing_selects_the_same_member_on_every_engine() {
     let (mut bus, members) = cluster(Strategy::HashTopic);
     let publishers: Vec<_> = (0..3).map(|n| (n, bus.rigs[n].client("publisher"))).collect();
     let mut seen = BTreeSet::new();
@@ -181,7 +181,7 @@ fn a_topic_means_the_same_member_wherever_it_is_published() {
 }
 
 #[test]
-fn a_publisher_means_the_same_member_whatever_the_topic() {
+fn client_hashing_selects_the_same_member_for_every_topic() {
     let (mut bus, members) = cluster(Strategy::HashClient);
     let mut seen = BTreeSet::new();
     for number in 0..40 {

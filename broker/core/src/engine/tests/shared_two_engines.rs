@@ -37,7 +37,7 @@ fn a_member_that_left_meanwhile_is_replaced_by_one_on_the_other_engine() {
 }
 
 #[test]
-fn a_message_that_nobody_has_a_member_for_comes_to_rest() {
+fn a_message_for_a_group_without_members_is_not_forwarded_endlessly() {
     let mut bus = bus();
     let (left, right) = (bus.rigs[0].client("left"), bus.rigs[1].client("right"));
     bus.subscribe(1, right, FILTER, AtLeastOnce);
@@ -53,7 +53,7 @@ fn a_message_that_nobody_has_a_member_for_comes_to_rest() {
 }
 
 #[test]
-fn a_message_for_a_group_that_was_never_heard_of_is_counted_as_dropped() {
+fn a_message_for_an_unknown_group_is_counted_as_dropped() {
     let mut bus = bus();
     let there = bus.rigs[1].client("there");
     bus.subscribe(1, there, FILTER, AtLeastOnce);
@@ -65,7 +65,7 @@ fn a_message_for_a_group_that_was_never_heard_of_is_counted_as_dropped() {
 }
 
 #[test]
-fn members_elsewhere_take_what_full_windows_here_do_not() {
+fn remote_members_get_messages_when_local_windows_are_full() {
     let mut bus = bus();
     let properties = ConnectProperties { receive_maximum: Some(1), ..ConnectProperties::default() };
     let here = bus.rigs[0].connect(Connect { properties, ..connect("here") });
@@ -82,7 +82,7 @@ fn members_elsewhere_take_what_full_windows_here_do_not() {
 }
 
 #[test]
-fn what_an_ended_session_leaves_goes_to_the_other_engine() {
+fn an_ended_sessions_messages_are_redispatched_to_the_other_engine() {
     let mut bus = bus();
     let here = bus.rigs[0].client("here");
     bus.subscribe(0, here, FILTER, AtLeastOnce);

@@ -12,7 +12,7 @@ fn wire(packet: &Packet<'_>) -> Vec<u8> {
 }
 
 #[test]
-fn a_connect_that_comes_a_byte_a_second_is_not_waited_for_longer_than_any_other() {
+fn a_connect_sent_one_byte_per_second_hits_the_normal_connect_timeout() {
     let config = EngineConfig::default().with(|it| it.mqtt.connect_timeout_seconds = 10);
     let mut rig = Rig::with(config, open_policy());
     let bytes = wire(&Packet::Connect(connect("a-client-with-a-long-name")));
@@ -33,7 +33,7 @@ fn a_connect_that_comes_a_byte_a_second_is_not_waited_for_longer_than_any_other(
 }
 
 #[test]
-fn a_publish_that_comes_a_byte_a_second_is_taken_when_it_is_whole_and_others_go_on_meanwhile() {
+fn a_publish_sent_one_byte_per_second_is_accepted_without_blocking_other_clients() {
     let mut rig = Rig::new();
     let watch = rig.client("watch");
     rig.subscribe(watch, "t", AtMostOnce);

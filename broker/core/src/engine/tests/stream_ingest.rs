@@ -78,7 +78,7 @@ fn a_broker_that_may_have_missed_the_declaration_stores_what_it_acknowledges() {
 }
 
 #[test]
-fn no_client_is_told_that_a_refused_message_is_stored_and_its_next_try_counts() {
+fn a_rejected_message_is_never_acknowledged_as_stored_and_its_retry_is_stored() {
     for mut rig in rigs() {
         declare(&mut rig, 1);
         let new = rig.client("new");

@@ -34,7 +34,7 @@ fn overlapping_subscriptions_give_one_copy_with_the_highest_qos_and_all_identifi
 }
 
 #[test]
-fn no_local_keeps_own_messages_away_unless_another_subscription_wants_them() {
+fn no_local_suppresses_own_messages_unless_another_subscription_matches() {
     let mut rig = Rig::new();
     let (a, b) = (rig.client("a"), rig.client("b"));
     let no_local = SubscriptionOptions { no_local: true, ..options(AtMostOnce) };
@@ -65,7 +65,7 @@ fn retain_as_published_keeps_the_flag() {
 }
 
 #[test]
-fn suback_leaves_when_everyone_knows_of_the_filter() {
+fn suback_is_sent_once_the_filter_has_propagated() {
     let mut rig = Rig::new();
     rig.answers.interest = false;
     let (a, b) = (rig.client("a"), rig.client("b"));
@@ -90,7 +90,7 @@ fn suback_leaves_when_everyone_knows_of_the_filter() {
 }
 
 #[test]
-fn interest_goes_with_the_last_subscription() {
+fn interest_is_withdrawn_with_the_last_subscription() {
     let mut rig = Rig::new();
     let (a, b) = (rig.client("a"), rig.client("b"));
     rig.subscribe(a, "t", AtMostOnce);
@@ -171,7 +171,7 @@ fn of_many<'a>(filters: &'a [&'a str]) -> (Packet<'a>, Packet<'a>) {
 }
 
 #[test]
-fn a_packet_with_more_filters_than_a_session_may_hold_is_not_looked_at_to_its_end() {
+fn filters_beyond_the_subscription_limit_in_one_packet_are_not_evaluated() {
     let config = EngineConfig::default().with(|it| it.sessions.subscriptions_max = Some(3));
     let mut rig = Rig::with(config, open_policy());
     let a = rig.client("a");
@@ -184,7 +184,7 @@ fn a_packet_with_more_filters_than_a_session_may_hold_is_not_looked_at_to_its_en
 }
 
 #[test]
-fn a_filter_that_a_packet_repeats_gets_what_is_retained_once() {
+fn a_filter_repeated_in_one_packet_gets_retained_messages_once() {
     let mut rig = Rig::new();
     let (a, b) = (rig.client("a"), rig.client("b"));
     let retained = Publish { retain: true, ..publish("t", AtMostOnce, 0, "x") };

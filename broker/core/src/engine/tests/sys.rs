@@ -26,7 +26,7 @@ fn subscribers_of_sys_topics_get_values_and_no_wildcard_at_the_first_level_match
 }
 
 #[test]
-fn values_stay_on_their_node() {
+fn sys_values_are_not_forwarded_to_other_nodes() {
     let mut rig = Rig::new();
     let elsewhere = Destination::new(5).unwrap();
     rig.learn([RemoteInterest::Added(elsewhere, "$SYS/#".into())]);
@@ -35,7 +35,7 @@ fn values_stay_on_their_node() {
 }
 
 #[test]
-fn who_may_not_read_a_sys_topic_gets_none() {
+fn a_client_without_permission_gets_no_sys_values() {
     let acls = [
         (AclType::SubscribePattern, "$SYS/broker/load/#", false),
         (AclType::PublishClientReceive, "$SYS/broker/clients/#", false),
@@ -50,7 +50,7 @@ fn who_may_not_read_a_sys_topic_gets_none() {
 }
 
 #[test]
-fn no_client_writes_below_sys_whatever_its_permissions_but_a_bridge_its_state() {
+fn clients_cannot_publish_below_sys_except_for_a_bridges_state_topic() {
     let acls = ["$SYS/#", "$SYS", "$SYSTEM/#"].map(|t| (AclType::PublishClientSend, t, true));
     let mut rig = Rig::with(EngineConfig::default(), policy(&["u"], &acls));
     let a = rig.connect(Connect { user_name: Some("u"), ..connect("a") });
@@ -96,7 +96,7 @@ fn clients_packets_and_payloads_are_counted() {
 }
 
 #[test]
-fn what_waits_to_be_written_is_counted_when_values_are_told() {
+fn unwritten_output_is_measured_when_sys_values_are_published() {
     let mut rig = Rig::new();
     let (a, b) = (rig.client("a"), rig.client("b"));
     rig.subscribe(a, "t", AtMostOnce);

@@ -14,7 +14,7 @@ fn told(rig: &Rig) -> Vec<String> {
 }
 
 #[test]
-fn each_end_has_its_cause_in_words() {
+fn each_disconnect_is_recorded_with_a_readable_reason() {
     let mut rig = Rig::new();
     let id = rig.client("polite");
     rig.send(id, &Packet::Disconnect(Disconnect::new(ReasonCode::Success)));
@@ -45,7 +45,7 @@ fn each_end_has_its_cause_in_words() {
 }
 
 #[test]
-fn an_erasure_takes_the_users_events_with_the_end_that_it_causes() {
+fn an_erasure_removes_the_users_events_including_the_disconnect_it_causes() {
     let mut rig = Rig::with(EngineConfig::default(), policy(&["ann", "bob"], &[]));
     for name in ["ann", "bob"] {
         rig.connect(Connect { user_name: Some(name), ..connect(name) });

@@ -18,7 +18,7 @@ fn rewriting() -> EngineConfig {
 }
 
 #[test]
-fn a_publish_goes_to_the_other_topic_by_its_permissions_also_by_alias_as_will_and_delayed() {
+fn rewrites_and_their_acls_apply_to_publishes_aliases_wills_and_delayed_messages() {
     let no = [
         (AclType::PublishClientSend, "data/no/#", false),
         (AclType::PublishClientSend, "in/#", false),
@@ -52,7 +52,7 @@ fn a_publish_goes_to_the_other_topic_by_its_permissions_also_by_alias_as_will_an
 }
 
 #[test]
-fn a_subscription_is_made_and_ended_under_the_other_filter_by_its_permissions() {
+fn subscribe_and_unsubscribe_use_the_rewritten_filter_and_its_permissions() {
     let no = [(AclType::SubscribePattern, "data/no/#", false)];
     let mut rig = Rig::with(rewriting(), policy(&["u"], &no));
     let a = rig.connect(Connect { user_name: Some("u"), ..connect("a") });
@@ -85,7 +85,7 @@ fn subscribing(filters: &[(&str, QoS)]) -> EngineConfig {
 }
 
 #[test]
-fn a_client_has_its_subscriptions_and_what_is_retained_when_it_comes_in() {
+fn a_client_gets_its_automatic_subscriptions_and_retained_messages_on_connect() {
     let config = subscribing(&[("to/%c/%u/#", AtLeastOnce), ("all", AtMostOnce)]);
     let mut rig = Rig::with(config, policy(&["u"], &[]));
     let other = rig.connect(Connect { user_name: Some("u"), ..connect("other") });
@@ -103,7 +103,7 @@ fn a_client_has_its_subscriptions_and_what_is_retained_when_it_comes_in() {
 }
 
 #[test]
-fn who_has_no_right_no_user_name_or_one_with_wildcards_goes_without() {
+fn an_auto_subscription_is_skipped_without_permission_or_a_usable_username() {
     let config = subscribing(&[("to/%c", AtMostOnce), ("by/%u", AtMostOnce), ("no/t", AtMostOnce)]);
     let no = [(AclType::SubscribePattern, "no/#", false)];
     let mut rig = Rig::with(config, policy(&["u"], &no));
@@ -116,7 +116,7 @@ fn who_has_no_right_no_user_name_or_one_with_wildcards_goes_without() {
 }
 
 #[test]
-fn what_a_session_has_already_stays_as_the_client_made_it() {
+fn an_auto_subscription_does_not_replace_an_existing_subscription() {
     let mut rig = Rig::with(subscribing(&[("all", AtMostOnce)]), open_policy());
     let a = rig.connect(returning("a"));
     rig.subscribe(a, "all", ExactlyOnce);
@@ -130,7 +130,7 @@ fn what_a_session_has_already_stays_as_the_client_made_it() {
 }
 
 #[test]
-fn connack_waits_until_the_subscriptions_are_known_elsewhere() {
+fn connack_waits_until_automatic_subscriptions_have_propagated() {
     let mut rig = Rig::with(subscribing(&[("all", AtMostOnce)]), open_policy());
     rig.answers.interest = false;
     let a = rig.open();

@@ -158,7 +158,7 @@ fn a_trace_has_the_deliveries_and_drops_of_durable_sessions() {
 }
 
 #[test]
-fn a_tap_that_nobody_reads_counts_what_it_cannot_hold_and_ends_without_a_trace() {
+fn an_unread_tap_counts_overflowed_events_and_leaves_no_state_when_it_ends() {
     let mut tapped = Tapped::new(Rig::new(), Subject::Messages("#".into()));
     let p = tapped.rig.client("p");
     (0..1010).for_each(|_| tapped.publish(p, "t", AtMostOnce));
@@ -193,7 +193,7 @@ fn a_busy_tally_samples_and_keeps_the_share_of_each_topic() {
 }
 
 #[test]
-fn a_waiting_message_is_refused_for_the_right_that_its_receiver_has_lost() {
+fn a_queued_message_is_traced_as_denied_when_its_receiver_loses_permission() {
     let allowing = |acls: &[_]| std::sync::Arc::new(policy(&["u"], acls));
     let mut rig = Rig::durable();
     rig.engine.set_policy(rig.now, allowing(&[]));

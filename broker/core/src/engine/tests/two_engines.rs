@@ -82,7 +82,7 @@ fn a_message_reaches_subscribers_of_the_other_engine_once() {
 }
 
 #[test]
-fn nobody_anywhere_is_told_to_the_publisher_and_somebody_elsewhere_too() {
+fn no_matching_subscribers_is_reported_only_if_no_engine_has_a_subscriber() {
     let (mut left, mut right) = pair();
     let (a, b) = (left.client("a"), right.client("b"));
     left.send(a, &Packet::Publish(publish("t", AtLeastOnce, 1, "x")));
@@ -95,7 +95,7 @@ fn nobody_anywhere_is_told_to_the_publisher_and_somebody_elsewhere_too() {
 }
 
 #[test]
-fn a_peer_that_is_gone_wants_nothing() {
+fn a_removed_peer_gets_no_forwarded_messages() {
     let mut rig = Rig::new();
     let filters = ["t", "t/+", "#"].map(Arc::<str>::from);
     let added = filters.clone().map(|filter| RemoteInterest::Added(other(), filter));
@@ -115,7 +115,7 @@ fn a_peer_that_is_gone_wants_nothing() {
 }
 
 #[test]
-fn a_broken_batch_is_counted_and_harms_nobody() {
+fn a_malformed_batch_is_counted_and_has_no_other_effect() {
     let mut rig = Rig::new();
     let a = rig.client("a");
     rig.subscribe(a, "#", AtMostOnce);
@@ -127,7 +127,7 @@ fn a_broken_batch_is_counted_and_harms_nobody() {
 }
 
 #[test]
-fn much_in_one_pass_is_forwarded_in_several_batches_that_links_carry() {
+fn a_large_burst_is_forwarded_in_several_batches_within_the_link_limit() {
     let (mut left, mut right) = pair();
     let (a, b) = (left.client("a"), right.client("b"));
     subscribe_at(&mut right, &mut left, b, "t");

@@ -250,7 +250,7 @@ fn a_client_can_remove_a_dormant_subscription() {
 }
 
 #[test]
-fn a_user_that_returns_has_its_queue_without_what_was_published_meanwhile() {
+fn a_restored_user_keeps_its_queue_without_messages_published_meanwhile() {
     for (edit, orphans) in [(denied(), 0), (suspended(), 0), (deleted(), 1)] {
         let mut rig = with_queue();
         rig.commit_policy(edit);

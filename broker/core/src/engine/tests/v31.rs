@@ -33,7 +33,7 @@ fn a_31_client_is_served_as_one_of_311() {
 }
 
 #[test]
-fn a_31_client_may_set_dup_where_it_repeats_itself_and_a_311_client_may_not() {
+fn a_31_client_may_set_dup_on_resent_control_packets_and_a_311_client_may_not() {
     let mut rig = Rig::new();
     let id = rig.open();
     exchange(&mut rig, id, &connect_bytes(0b10, "a"));
@@ -50,7 +50,7 @@ fn a_31_client_may_set_dup_where_it_repeats_itself_and_a_311_client_may_not() {
 }
 
 #[test]
-fn a_31_client_is_not_told_of_its_session_and_needs_an_identifier() {
+fn a_31_client_gets_no_session_present_flag_and_needs_a_client_id() {
     let mut rig = Rig::new();
     for _ in 0..2 {
         let id = rig.open();

@@ -119,7 +119,7 @@ fn events(rig: &Rig) -> Vec<Value> {
 }
 
 #[test]
-fn a_refused_message_reaches_nobody_and_its_publisher_hears_why() {
+fn a_rejected_message_is_not_delivered_and_its_publisher_gets_the_reason() {
     let (mut rig, to, from) = gated(Rig::new());
     for (id, qos) in [(0, AtMostOnce), (1, AtLeastOnce), (2, ExactlyOnce)] {
         let bad = Publish { retain: true, ..publish("t/a", qos, id, "bad") };
@@ -136,7 +136,7 @@ fn a_refused_message_reaches_nobody_and_its_publisher_hears_why() {
 }
 
 #[test]
-fn a_refusal_keeps_to_what_the_client_can_read() {
+fn a_rejection_respects_the_clients_version_packet_size_and_problem_information_flag() {
     let (mut rig, to, _) = gated(Rig::new());
     let default = ConnectProperties::default();
     for properties in [
@@ -190,7 +190,7 @@ fn a_changed_message_of_qos_2_goes_out_once_and_an_alias_keeps_its_topic() {
 }
 
 #[test]
-fn a_disconnected_publisher_hears_why_and_leaves_its_will() {
+fn a_publisher_disconnected_by_validation_gets_the_reason_and_its_will_is_published() {
     let (mut rig, to, _) = gated(Rig::new());
     let from = rig.connect(Connect { will: Some(will("w", 0)), ..connect("pump") });
     send(&mut rig, from, "t/a", AtLeastOnce, 1, "close");
@@ -202,7 +202,7 @@ fn a_disconnected_publisher_hears_why_and_leaves_its_will() {
 }
 
 #[test]
-fn the_right_comes_first_and_a_cached_route_follows_the_gate() {
+fn permission_is_checked_first_and_a_cached_route_follows_validator_changes() {
     let acls = [(AclType::PublishClientSend, "t/no", false)];
     let (mut rig, _, _) = gated(Rig::with(config(), policy(&["u"], &acls)));
     let from = rig.connect(Connect { user_name: Some("u"), ..connect("u") });
@@ -228,7 +228,7 @@ fn a_route_that_another_topic_takes_over_forgets_its_checks() {
 }
 
 #[test]
-fn a_will_passes_the_gate() {
+fn a_will_is_validated() {
     let (mut rig, to, _) = gated(Rig::new());
     for payload in ["bad", "close", "divert", "good"] {
         let will = Some(Will { payload: payload.as_bytes(), ..will("t/w", 0) });
@@ -240,7 +240,7 @@ fn a_will_passes_the_gate() {
 }
 
 #[test]
-fn a_delayed_message_is_refused_at_once_and_is_evaluated_by_the_gate_of_its_time() {
+fn a_delayed_message_is_rejected_immediately_and_validated_again_when_due() {
     let (mut rig, to, from) = gated(Rig::with(config(), open_policy()));
     rig.engine.set_gate(None);
     send(&mut rig, from, "$delayed/1/t/a", AtMostOnce, 0, "bad early");
@@ -275,7 +275,7 @@ fn each_failure_is_an_event_and_a_flagged_message_is_kept_for_review() {
 }
 
 #[test]
-fn the_gate_remembers_each_connection_until_it_ends() {
+fn the_validator_keeps_state_for_each_connection_until_it_closes() {
     let (mut rig, to, _) = gated(with_feeds());
     for (client_id, messages) in [("enough", 2), ("few", 1), ("none", 0)] {
         let from = rig.client(client_id);
@@ -294,7 +294,7 @@ fn the_gate_remembers_each_connection_until_it_ends() {
 }
 
 #[test]
-fn what_the_gate_retains_elsewhere_needs_no_right_of_its_publisher() {
+fn a_message_that_validation_retains_on_another_topic_needs_no_publisher_permission() {
     let mut rig = Rig::durable_with(config().with(|it| it.retained.check_source = true));
     let acls = ["moved", "$copy"].map(|topic| (AclType::PublishClientSend, topic, false));
     rig.engine.set_policy(rig.now, Arc::new(policy(&["u"], &acls)));
@@ -316,7 +316,7 @@ fn what_the_gate_retains_elsewhere_needs_no_right_of_its_publisher() {
 }
 
 #[test]
-fn publishers_take_turns_at_a_busy_gate_and_other_topics_do_not_wait() {
+fn publishers_take_turns_at_a_busy_validator_and_other_topics_do_not_wait() {
     let (mut rig, to, a) = gated(Rig::new());
     let [b, gone, other] = ["b", "gone", "other"].map(|client_id| rig.client(client_id));
     for (from, topic) in [(a, "t/a1"), (a, "t/a2"), (a, "t/a3"), (gone, "t/gone"), (b, "t/b1")] {
@@ -341,7 +341,7 @@ fn publishers_take_turns_at_a_busy_gate_and_other_topics_do_not_wait() {
 }
 
 #[test]
-fn delayed_messages_that_keep_the_gate_busy_come_in_several_passes() {
+fn delayed_messages_that_exhaust_the_validation_budget_are_published_in_several_passes() {
     let (mut rig, to, from) = gated(Rig::with(config(), open_policy()));
     (0..2).for_each(|_| send(&mut rig, from, "$delayed/1/t/a", AtMostOnce, 0, "heavy"));
     rig.wait(999);

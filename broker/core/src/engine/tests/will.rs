@@ -18,7 +18,7 @@ fn watched() -> (Rig, ConnectionId) {
 const GONE: &str = r#"PUBLISH will/a q0 "gone""#;
 
 #[test]
-fn a_lost_connection_leaves_its_will() {
+fn a_lost_connection_publishes_its_will() {
     let (mut rig, watcher) = watched();
     let a = rig.connect(Connect { will: Some(will("will/a", 0)), ..connect("a") });
     rig.lose(a);
@@ -27,7 +27,7 @@ fn a_lost_connection_leaves_its_will() {
 
 /// [MQTT-3.14.4-3]
 #[test]
-fn a_goodbye_takes_the_will_along_unless_it_asks_for_it() {
+fn disconnect_discards_the_will_unless_it_requests_publication() {
     let (mut rig, watcher) = watched();
     let a = rig.connect(Connect { will: Some(will("will/a", 0)), ..connect("a") });
     rig.send(a, &Packet::Disconnect(Disconnect::default()));
@@ -43,7 +43,7 @@ fn a_goodbye_takes_the_will_along_unless_it_asks_for_it() {
 }
 
 #[test]
-fn an_error_and_a_silence_leave_the_will() {
+fn a_protocol_error_or_keep_alive_timeout_publishes_the_will() {
     let (mut rig, watcher) = watched();
     let with_will = Connect { will: Some(will("will/a", 0)), ..connect("a") };
     let a = rig.connect(with_will);
@@ -73,7 +73,7 @@ fn a_will_waits_for_its_delay_and_a_reconnect_cancels_it() {
 }
 
 #[test]
-fn the_end_of_the_session_does_not_wait_for_the_delay() {
+fn session_end_publishes_the_will_before_its_delay_elapses() {
     let (mut rig, watcher) = watched();
     let a = rig.connect(Connect { will: Some(will("will/a", 5)), ..connect("a") });
     rig.lose(a);
@@ -91,7 +91,7 @@ fn the_end_of_the_session_does_not_wait_for_the_delay() {
 }
 
 #[test]
-fn a_take_over_publishes_a_will_without_delay_only() {
+fn a_takeover_publishes_only_a_will_that_has_no_delay() {
     let (mut rig, watcher) = watched();
     rig.connect(Connect { will: Some(will("will/a", 0)), ..returning("a") });
     rig.connect(Connect { will: Some(will("will/a", 9)), ..returning("a") });
@@ -102,7 +102,7 @@ fn a_take_over_publishes_a_will_without_delay_only() {
 }
 
 #[test]
-fn a_will_needs_the_right_to_publish() {
+fn a_will_needs_publish_permission() {
     let acls = [(AclType::PublishClientSend, "will/#", false)];
     let mut rig = Rig::with(EngineConfig::default(), policy(&["u"], &acls));
     let watcher = rig.client("watcher");

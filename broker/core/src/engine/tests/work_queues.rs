@@ -48,7 +48,7 @@ fn sorted(mut jobs: Vec<u32>) -> Vec<u32> {
 }
 
 #[test]
-fn a_hung_member_keeps_only_what_it_was_sent() {
+fn a_hung_member_keeps_only_its_in_flight_messages() {
     for (case, (first, second, engine)) in pairs().enumerate() {
         let mut bus = Bus::durable(2, Strategy::RoundRobin);
         let hung = join(&mut bus, 0, with_window(first("a"), 5));
@@ -262,7 +262,7 @@ fn a_fast_member_soon_gets_the_whole_window() {
 }
 
 #[test]
-fn a_member_that_unsubscribes_and_leaves_hands_on_its_unacknowledged_messages() {
+fn a_member_that_unsubscribes_and_leaves_has_its_unacknowledged_messages_reassigned() {
     for (case, (first, second, engine)) in pairs().enumerate() {
         for mut bus in [Bus::durable(2, Strategy::RoundRobin), Bus::new(2, Strategy::RoundRobin)] {
             let (_, old) = join(&mut bus, 0, first("old"));

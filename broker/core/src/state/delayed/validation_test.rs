@@ -71,7 +71,7 @@ const fn passed(number: u64) -> Operation<'static> {
 }
 
 #[test]
-fn a_will_on_a_topic_of_a_schema_reaches_nobody_before_its_verdict_and_then_once() {
+fn a_will_on_a_schema_topic_is_delivered_once_and_only_after_validation() {
     let mut machine = machine(CHECKED);
     assert_eq!(die(&mut machine, "checked/a", "held").live, []);
     assert_eq!(die(&mut machine, "free/a", "free").live.len(), 1);
@@ -107,7 +107,7 @@ fn a_verdict_drops_a_due_message_or_publishes_another_in_its_place() {
 }
 
 #[test]
-fn what_a_verdict_retains_elsewhere_needs_no_right_of_its_publisher() {
+fn a_message_that_a_verdict_retains_on_another_topic_needs_no_publisher_permission() {
     let mut machine = machine(CHECKED);
     die(&mut machine, "checked/a", "gone");
     let (number, _) = machine.store.unjudged_numbers().unwrap();
@@ -123,7 +123,7 @@ fn what_a_verdict_retains_elsewhere_needs_no_right_of_its_publisher() {
 }
 
 #[test]
-fn a_delayed_message_waits_for_a_schema_that_came_after_it_and_keeps_its_room() {
+fn a_delayed_message_waits_for_a_schema_added_later_and_keeps_its_capacity() {
     struct Flag(AtomicBool);
     impl Wake for Flag {
         fn wake(self: Arc<Self>) {
@@ -161,7 +161,7 @@ fn an_unreadable_schema_holds_all_topics_and_none_is_held_below_its_feature_leve
 }
 
 #[test]
-fn forgetting_a_user_drops_the_messages_that_wait_for_a_verdict() {
+fn erasing_a_user_drops_its_messages_that_await_validation() {
     let mut machine = machine(CHECKED);
     for topic in ["checked/ann", "checked/bob"] {
         die(&mut machine, topic, "x");

@@ -147,7 +147,7 @@ fn identifiers_survive_a_snapshot_and_are_not_reused_by_a_slow_clock_or_a_new_cl
 }
 
 #[test]
-fn a_member_publishes_to_everybody_but_its_own_bridge_or_to_one_feed() {
+fn a_member_publishes_to_all_but_its_own_bridge_or_to_a_single_feed() {
     let mut machine =
         Machine::with_feeds(vec![spec("f"), FeedSpec { skips_own: true, ..spec("bridge") }]);
     let reader = session("reader", machine.attach("reader"));
@@ -165,7 +165,7 @@ fn a_member_publishes_to_everybody_but_its_own_bridge_or_to_one_feed() {
 }
 
 #[test]
-fn forgetting_a_user_removes_its_messages_from_every_feed() {
+fn erasing_a_user_removes_its_messages_from_every_feed() {
     let mut machine = Machine::with_feeds(vec![spec("f"), spec("g")]);
     machine.offer(1, &format!("{}ba", "a".repeat(1_100)));
     let person = PersonRequest { username: "a".into(), ..Default::default() };
@@ -190,7 +190,7 @@ fn an_edit_asks_for_retained_messages_only_for_new_and_unfinished_filters() {
 }
 
 #[test]
-fn a_window_of_a_stream_is_queued_once_and_its_place_lasts_until_the_feed_gets_filters() {
+fn a_stream_window_is_queued_once_and_its_position_lasts_until_the_feed_gets_filters() {
     let mut machine = Machine::with_feeds(vec![FeedSpec { filters: Vec::new(), ..spec("f") }]);
     let to = FeedPosition { next: Some((1, 3)), ..FeedPosition::default() };
     let message = message("t/x", "a", QoS::AtMostOnce);

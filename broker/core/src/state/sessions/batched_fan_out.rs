@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_to_all_is_given_in_slices_and_ahead_of_later_messages() {
+    fn a_broadcast_is_fanned_out_in_slices_and_ahead_of_later_messages() {
         let mut machine = fleet(FEATURE_LEVEL_MAX);
         assert_eq!(machine.publish("all/x", "first", QOS), OperationOutcome::Done);
         assert_eq!(machine.store.totals().messages, 0);
@@ -337,14 +337,14 @@ mod tests {
     }
 
     #[test]
-    fn all_get_a_message_at_once_while_older_brokers_apply_the_log() {
+    fn a_broadcast_is_fanned_out_at_once_while_older_brokers_apply_the_log() {
         let mut machine = fleet(6);
         machine.publish("all/x", "first", QOS);
         assert_eq!((machine.store.totals().messages, machine.store.next_due()), (30, None));
     }
 
     #[test]
-    fn what_waits_counts_towards_the_bytes_of_all_queues_and_is_limited_in_number() {
+    fn pending_broadcasts_count_towards_total_queue_bytes_and_are_limited_in_number() {
         let mut machine = fleet(FEATURE_LEVEL_MAX);
         for _ in 0..BROADCASTS_MAX {
             assert_eq!(machine.publish("all/x", "x", QOS), OperationOutcome::Done);

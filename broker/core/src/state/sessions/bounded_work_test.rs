@@ -22,7 +22,7 @@ fn record(machine: &Machine, id: &str) -> Arc<SessionRecord> {
 }
 
 #[test]
-fn a_record_is_small_and_shares_the_texts_that_others_have() {
+fn a_session_record_is_small_and_shares_interned_strings() {
     // With its reference counts it fills the allocator's blocks of 224 bytes.
     assert!(size_of::<SessionRecord>() <= 208);
     let mut machine = Machine::fleet(320);
@@ -87,7 +87,7 @@ fn a_broadcast_looks_only_at_its_receivers_and_an_export_has_it() {
 }
 
 #[test]
-fn many_messages_to_a_part_of_the_fleet_are_not_all_given_by_one_entry() {
+fn many_messages_to_a_subset_of_sessions_are_fanned_out_over_several_entries() {
     let mut machine = Machine::fleet(200);
     for id in (0..50).map(|number| format!("d{number:04}")) {
         machine.subscribe(held(&machine, &id), "north", QOS);
@@ -164,7 +164,7 @@ fn a_page_in_the_order_of_identifiers_reads_few_sessions_and_counts_the_rest() {
 }
 
 #[test]
-fn a_message_asks_a_limited_number_of_full_members_and_the_next_one_goes_on_behind_them() {
+fn a_message_probes_a_limited_number_of_full_members_and_the_next_resumes_after_them() {
     use OperationOutcome::{Done, Full};
     for (level, expected) in [(7, [Done, Full]), (8, [Full, Done])] {
         let mut machine = Machine::fleet(MEMBERS_ASKED_MAX);

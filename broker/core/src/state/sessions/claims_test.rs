@@ -28,7 +28,7 @@ fn machine() -> (Machine, u64) {
 }
 
 #[test]
-fn an_older_connection_neither_ends_nor_takes_the_session_of_a_newer_one() {
+fn an_older_connection_neither_ends_nor_takes_over_the_session_of_a_newer_one() {
     let (mut machine, attachment) = machine();
     let before = machine.encoded();
     for older in [claim(5, 6), claim(4, 900), claim(0, u64::MAX)] {
@@ -48,7 +48,7 @@ fn an_older_connection_neither_ends_nor_takes_the_session_of_a_newer_one() {
 }
 
 #[test]
-fn a_newer_connection_has_the_session_also_when_its_client_is_away() {
+fn a_newer_claim_keeps_the_session_even_while_its_client_is_offline() {
     let (mut machine, attachment) = machine();
     machine.one(detach(session("a", attachment), 0));
     assert_eq!(machine.one(attach(claim(5, 6), false)), OperationOutcome::Stale);
@@ -60,7 +60,7 @@ fn a_newer_connection_has_the_session_also_when_its_client_is_away() {
 }
 
 #[test]
-fn a_claim_goes_along_with_a_snapshot_and_one_of_before_claims_has_none() {
+fn a_claim_survives_a_snapshot_and_a_legacy_snapshot_has_none() {
     let (mut machine, _) = machine();
     machine.restore();
     assert_eq!(machine.one(attach(claim(5, 6), false)), OperationOutcome::Stale);
@@ -79,7 +79,7 @@ fn a_claim_goes_along_with_a_snapshot_and_one_of_before_claims_has_none() {
 }
 
 #[test]
-fn what_is_proposed_without_a_claim_counts_as_new() {
+fn an_operation_without_a_claim_counts_as_new() {
     let (mut machine, _) = machine();
     let without = machine.one(Operation::Attach(attach_form("a")));
     assert!(matches!(without, OperationOutcome::Attached { session_present: true, .. }));
@@ -89,7 +89,7 @@ fn what_is_proposed_without_a_claim_counts_as_new() {
 
 /// The previous version's encoding: the variant number, then its fields.
 #[test]
-fn the_forms_without_a_claim_are_the_bytes_that_they_always_were() {
+fn operations_without_a_claim_keep_their_legacy_encoding() {
     let mut bytes = Vec::new();
     assert!(Operation::Attach(attach_form("a")).encode(&mut bytes));
     assert_eq!(bytes, [0, 1, b'a', 0, 3, 0, 0x90, 0x1C, 0, 0]);

@@ -7,7 +7,7 @@ use crate::types::QoS::{AtLeastOnce, ExactlyOnce};
 const DONE: OperationOutcome = OperationOutcome::Done;
 
 #[test]
-fn a_group_gives_each_message_to_one_member_and_a_leaving_ones_to_others() {
+fn each_message_goes_to_one_member_and_a_leaving_members_messages_are_reassigned() {
     let mut machine = Machine::new();
     let (a, b, c) = (machine.attach("a"), machine.attach("b"), machine.attach("c"));
     for (client, attachment) in [("a", a), ("b", b), ("c", c)] {
@@ -57,7 +57,7 @@ fn qos_2_that_was_sent_stays_with_its_member_and_ends_with_it() {
 }
 
 #[test]
-fn what_nobody_takes_stays_with_the_member_that_leaves() {
+fn messages_that_no_other_member_can_take_stay_with_the_leaving_member() {
     let mut machine = Machine::new();
     let (a, b) = (machine.attach("a"), machine.attach("b"));
     machine.limits.messages_max = 1;
@@ -73,7 +73,7 @@ fn what_nobody_takes_stays_with_the_member_that_leaves() {
 
 /// [MQTT-4.8.2-4] [MQTT-4.8.2-5]
 #[test]
-fn what_a_member_that_ends_was_sent_with_qos_2_goes_to_nobody_else() {
+fn in_flight_qos_2_messages_of_an_ended_member_are_not_reassigned() {
     for (qos, was_sent, goes_on) in
         [(ExactlyOnce, true, false), (ExactlyOnce, false, true), (AtLeastOnce, true, true)]
     {

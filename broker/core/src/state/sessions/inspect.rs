@@ -158,7 +158,7 @@ mod tests {
     use crate::types::{Millis, QoS};
 
     #[test]
-    fn a_message_waits_since_its_arrival_and_after_a_snapshot_since_the_brokers_start() {
+    fn message_wait_time_counts_from_arrival_or_from_broker_start_after_a_snapshot() {
         let mut machine = Machine::new();
         let [away, _] = ["away", "here"].map(|id| session(id, machine.attach(id)));
         machine.subscribe(away, "#", QoS::AtLeastOnce);
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_shows_the_groups_that_its_record_or_its_source_gives() {
+    fn a_session_shows_the_groups_from_its_client_record_or_its_provider() {
         let groups = vec![GroupMembership::new("pumps")];
         let client = Client { username: "ann".into(), groups, ..Client::default() };
         let group = Group { name: "pumps".into(), ..Group::default() };

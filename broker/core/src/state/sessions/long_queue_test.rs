@@ -51,7 +51,7 @@ fn a_queue_stays_short_while_older_brokers_apply_the_log() {
 }
 
 #[test]
-fn a_full_queue_makes_room_as_soon_as_a_message_has_expired() {
+fn a_full_queue_frees_capacity_as_soon_as_a_message_has_expired() {
     let mut machine = Machine::new();
     machine.limits.messages_max = 2;
     let session = session("away", machine.attach("away"));

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clone_stays_as_it_was_and_a_change_copies_one_chunk() {
+    fn a_clone_is_unaffected_by_changes_and_a_change_copies_one_chunk() {
         let shared = Arc::new(0);
         let mut queue = Queue::default();
         queue.extend(std::iter::repeat_n(Arc::clone(&shared), 100 * CHUNK));

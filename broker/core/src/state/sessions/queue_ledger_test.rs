@@ -87,7 +87,7 @@ proptest! {
 }
 
 #[test]
-fn a_user_with_ever_more_sessions_leaves_room_for_the_sessions_of_others() {
+fn a_user_with_ever_more_sessions_leaves_capacity_for_the_sessions_of_others() {
     let mut machine = Machine::fleet(256);
     machine.limits.sessions_max = 256;
     let mut attach = |username| {

@@ -90,7 +90,7 @@ mod tests {
     use crate::types::QoS;
 
     #[test]
-    fn sessions_go_through_the_layout_of_the_first_level_from_wherever_their_messages_are() {
+    fn sessions_round_trip_through_the_first_level_layout_wherever_messages_are_stored() {
         let mut machine = Machine::new();
         for client in ["a", "b"] {
             let attachment = machine.attach(client);

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_of_several_sessions_stands_in_a_snapshot_once() {
+    fn a_message_shared_by_several_sessions_is_written_to_a_snapshot_once() {
         let machine = machine();
         let written = machine.encoded();
         let count = written.windows(4).filter(|bytes| bytes == b"both").count();

@@ -121,7 +121,7 @@ fn a_long_tail_comes_in_short_pages_with_the_stamp_that_a_feed_has() {
 }
 
 #[test]
-fn readers_of_a_file_share_one_load_and_hear_of_it_and_of_new_messages() {
+fn readers_of_a_file_share_one_load_and_are_woken_by_it_and_by_new_messages() {
     let mut machine = filled(spec(64_000), 0..300);
     machine.restore();
     let (streams, now, waker) = (machine.store.streams(), machine.now, Waker::noop());
@@ -143,7 +143,7 @@ fn readers_of_a_file_share_one_load_and_hear_of_it_and_of_new_messages() {
 }
 
 #[test]
-fn a_full_stream_stays_close_below_its_bytes_and_no_huge_message_empties_it() {
+fn a_full_stream_stays_just_below_its_byte_limit_and_no_huge_message_empties_it() {
     for bytes_max in [200, 4_000, 64_000] {
         let mut machine = filled(spec(bytes_max), 0..500);
         for number in 500..560 {
@@ -160,7 +160,7 @@ fn a_full_stream_stays_close_below_its_bytes_and_no_huge_message_empties_it() {
 }
 
 #[test]
-fn no_message_is_read_past_the_age_and_an_idle_stream_empties() {
+fn no_message_is_read_past_the_age_limit_and_an_idle_stream_empties() {
     let mut machine = filled(StreamSpec { age_millis_max: Some(160), ..spec(1 << 30) }, 0..160);
     for first in 0..=160 {
         assert_has(&machine, first..160);
@@ -185,7 +185,7 @@ fn a_lowered_limit_trims_in_steps() {
 }
 
 #[test]
-fn a_refused_message_is_kept_for_nobody_and_the_stream_drops_none_for_room() {
+fn a_rejected_message_is_stored_nowhere_and_the_stream_evicts_nothing_for_it() {
     let refusing = |bytes_max| {
         vec![
             StreamSpec { name: "a".into(), ..spec(9_999) },
@@ -247,7 +247,7 @@ fn commit(machine: &mut Machine, operations: Vec<u8>) -> Vec<OperationOutcome> {
 }
 
 #[test]
-fn an_erasure_keeps_all_other_messages_in_place_and_a_late_one_brings_nothing_back() {
+fn an_erasure_keeps_all_other_messages_in_place_and_a_late_one_restores_nothing() {
     let mut machine = filled(spec(64_000), 0..62);
     machine.restore();
     let ((count, of_ann), (_, of_bob)) = (search(&machine, "ann"), search(&machine, "bob"));

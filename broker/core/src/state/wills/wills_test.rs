@@ -100,7 +100,7 @@ fn an_older_connection_neither_replaces_nor_ends_a_will() {
 }
 
 #[test]
-fn an_orphan_has_the_permissions_of_the_time_when_it_is_due() {
+fn an_orphaned_will_uses_the_permissions_in_effect_when_it_is_due() {
     let mut machine = Machine::new();
     machine.keep_many("a", 1);
     machine.policy = broker_policy::Policy::from_records([]).unwrap();

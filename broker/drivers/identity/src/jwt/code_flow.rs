@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_token_counts_only_for_its_issuer_login_and_client() {
+    fn an_id_token_is_valid_only_for_its_issuer_login_and_client() {
         let config =
             ConsoleOidc { issuer: "https://a".into(), client_id: "c".into(), ..Default::default() };
         let holds = |claims| check_addressee(&config, &entry(claims), "n").is_ok();

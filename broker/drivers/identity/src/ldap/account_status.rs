@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failed_bind_tells_a_wrong_password_from_a_restriction_and_a_busy_server() {
+    fn a_failed_bind_distinguishes_a_wrong_password_a_restriction_and_a_busy_server() {
         let message = |data| format!("80090308: AcceptSecurityContext error, data {data}, v3839");
         assert_eq!(refusal(49, &message("52e")), Some(Refusal::WrongPassword));
         assert_eq!(refusal(49, &message("775")), Some(Refusal::Denied));
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn each_directory_has_its_own_mark_for_a_disabled_account() {
+    fn disabled_accounts_are_detected_for_each_directory_type() {
         for (attribute, value, expected) in [
             ("nsaccountlock", "TRUE", true),
             ("nsaccountlock", "false", false),

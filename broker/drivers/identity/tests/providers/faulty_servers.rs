@@ -35,7 +35,7 @@ async fn accept(listener: &TcpListener, kind: &str) -> TcpStream {
 }
 
 #[tokio::test]
-async fn garbage_makes_a_source_unavailable() {
+async fn a_garbage_response_makes_a_provider_unavailable() {
     // The last two are well-formed BER: an empty message, and an empty search entry.
     let replies: [&[u8]; 5] =
         [b"", b"SSH-2.0-x\r\n", b"\x01\0\0\0\x0a", b"\x30\0", b"\x30\x05\x02\x01\x01\x64\0"];
@@ -57,7 +57,7 @@ async fn garbage_makes_a_source_unavailable() {
 }
 
 #[tokio::test]
-async fn an_abandoned_question_closes_its_connection_so_a_late_reply_reaches_nobody() {
+async fn an_abandoned_query_closes_its_connection_so_a_late_response_is_discarded() {
     for (kind, tls) in KINDS.into_iter().flat_map(|kind| [(kind, "disable"), (kind, "require")]) {
         let (driver, listener) = pair(kind, tls, None).await;
         // More rounds than the pool has connections.

@@ -12,7 +12,7 @@ fn source(web: &Web) -> HttpSource {
 }
 
 #[tokio::test]
-async fn only_a_clear_yes_lets_a_user_in() {
+async fn only_an_explicit_allow_response_authenticates_a_user() {
     use HttpResponse::*;
     let long = format!(r#"{{"result": "allow"}}{}"#, " ".repeat(1 << 20));
     for (response, status, body, expected) in [

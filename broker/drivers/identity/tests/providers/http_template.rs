@@ -25,7 +25,7 @@ fn recording(path: &str, template: HttpTemplate) -> (Web, Driver, Receiver<Reque
 }
 
 #[tokio::test]
-async fn a_response_means_what_it_means_to_emqx_but_a_failure_never_skips_the_service() {
+async fn responses_are_interpreted_as_in_emqx_but_a_failure_never_skips_the_service() {
     for (status, body, expected) in [
         (200, r#"{"result": "allow"}"#, "ada []"),
         (200, "result=allow", "ada []"),

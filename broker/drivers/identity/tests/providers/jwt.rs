@@ -36,7 +36,7 @@ fn ours() -> JwtSource {
 }
 
 #[tokio::test]
-async fn a_provider_is_discovered_and_only_its_own_tokens_count() {
+async fn a_provider_is_discovered_and_only_its_own_tokens_are_accepted() {
     let Some(oidc) = Oidc::start() else { return };
     let driver = driver!(jwt, oidc.source());
     let root = oidc.token("root", &[], 600);
@@ -76,7 +76,7 @@ async fn keys_rotate_and_outlast_an_outage_for_a_while() {
 }
 
 #[tokio::test]
-async fn forged_tokens_cause_one_fetch_and_a_withdrawn_key_ends_at_the_refresh() {
+async fn forged_tokens_cause_one_fetch_and_a_withdrawn_key_is_dropped_at_the_next_refresh() {
     let (good, other) = (key(), key());
     let mut encrypting = jwk(&other);
     encrypting["use"] = "enc".into();
@@ -108,7 +108,7 @@ async fn forged_tokens_cause_one_fetch_and_a_withdrawn_key_ends_at_the_refresh()
 }
 
 #[tokio::test]
-async fn an_issuer_that_answers_garbage_or_never_is_unavailable() {
+async fn an_issuer_that_returns_garbage_or_never_responds_is_unavailable() {
     for (body, expected) in [
         ("<html>", "not a discovery document"),
         (r#"{"issuer": "them"}"#, "specifies the issuer"),
@@ -167,7 +167,7 @@ async fn a_secret_in_a_file_may_change_but_not_be_empty() {
 }
 
 #[tokio::test]
-async fn claims_decide_about_a_signed_token() {
+async fn claims_determine_whether_a_signed_token_is_accepted() {
     for (name, groups, changes, expected) in [
         ("sub", "", json!({"aud": ["web", "mqtt"], "nbf": 130, "exp": 101.5}), "ada []"),
         ("sub", "", json!({"aud": "web"}), "TokenInvalid"),

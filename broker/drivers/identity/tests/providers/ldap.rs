@@ -31,7 +31,7 @@ fn edit(slapd: &Slapd, dn: &str, how: &str, attribute: &str, value: &str) {
 }
 
 #[tokio::test]
-async fn a_bind_proves_the_password_and_a_name_stays_a_value() {
+async fn a_bind_verifies_the_password_and_the_username_is_escaped() {
     let Some(mut slapd) = directory() else { return };
     let driver = with(&slapd, |_| ());
     for password in ["other", "", "pw\0", &"x".repeat(65_535)] {
@@ -138,7 +138,7 @@ async fn active_directory_has_three_spellings_of_a_name_and_its_own_flags() {
 }
 
 #[tokio::test]
-async fn namesakes_in_two_domains_of_a_forest_are_two_users() {
+async fn equal_names_in_two_domains_of_a_forest_are_different_users() {
     let Some(slapd) = directory() else { return };
     let user = |name: &str, place: &str, domain: &str| {
         format!(

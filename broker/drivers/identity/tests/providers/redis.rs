@@ -105,7 +105,7 @@ async fn users_are_read_from_the_primary_that_sentinel_names() {
 
 /// The key `a` is on the second node, and those with `{b}` on the first.
 #[tokio::test]
-async fn users_are_found_wherever_a_cluster_has_them() {
+async fn users_are_found_on_any_redis_cluster_node() {
     let Some(mut redis) = RedisCluster::start() else { return };
     let hash = hash("pw");
     redis.nodes[0].commands(&format!("MSET {{b}}1 {hash} {{b}}2 {hash}"));

@@ -193,7 +193,7 @@ async fn connections_are_verified_and_come_back(
 }
 
 #[tokio::test]
-async fn postgresql_answers_with_its_rows() {
+async fn postgresql_rows_are_returned_as_the_lookup_result() {
     let Some(mut postgres) = Postgres::start() else { return };
     postgres.sql(&tables());
     postgres.sql("CREATE EXTENSION citext; CREATE EXTENSION pgcrypto");
@@ -248,7 +248,7 @@ const BY_ROOT: &str = "
       openssl x509 -req -CA ca.pem -CAkey root.key -sha512 -out cert.pem";
 
 #[tokio::test]
-async fn postgresql_may_have_the_certificates_of_its_manual() {
+async fn postgresql_certificates_created_as_in_its_manual_are_accepted() {
     let Some(mut postgres) = test_kit::program("openssl").and_then(|_| Postgres::start()) else {
         return;
     };
@@ -270,7 +270,7 @@ async fn postgresql_may_have_the_certificates_of_its_manual() {
 }
 
 #[tokio::test]
-async fn mariadb_may_be_signed_with_sha_512_and_what_its_driver_refuses_is_named() {
+async fn a_mariadb_certificate_may_use_sha_512_and_driver_rejections_are_reported() {
     let Some(mut mariadb) = test_kit::program("openssl").and_then(|_| MariaDb::start()) else {
         return;
     };
@@ -303,7 +303,7 @@ async fn postgresql_sees_few_connections_and_no_abandoned_query() {
 }
 
 #[tokio::test]
-async fn mariadb_answers_with_its_rows() {
+async fn mariadb_rows_are_returned_as_the_lookup_result() {
     let Some(mut mariadb) = MariaDb::start() else { return };
     mariadb.sql(&tables());
     mariadb.sql(

@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_array_that_is_longer_than_its_answer_gets_no_memory() {
+    fn an_array_length_that_exceeds_the_response_allocates_no_memory() {
         let read =
             |bytes, version| Reply(Bytes::from_static(bytes), version).read::<m::ProduceRequest>();
         let compact = read(b"\xff\xff\xff\xff\x0f", 9).unwrap_err().text();

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pen_takes_the_next_epoch_before_a_sequence_overflows() {
+    fn a_producer_bumps_its_epoch_before_a_sequence_overflows() {
         let place = ("t", 0);
         let pen = ProducerState::new(7, 0).advanced(place, SEQUENCE_MAX as usize - 1).unwrap();
         assert_eq!(

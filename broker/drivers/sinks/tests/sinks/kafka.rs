@@ -189,7 +189,7 @@ async fn a_quota_doubles_no_record(kafka: &Kafka) {
 /// Each cluster gives its first producer the id 0. The new one has seen this id's second sequence, so it
 /// would confirm that of the old sink and drop its record.
 #[tokio::test]
-async fn a_new_cluster_at_the_same_address_drops_no_record_as_a_repetition() {
+async fn a_new_cluster_at_the_same_address_drops_no_record_as_a_duplicate() {
     let Some(mut kafka) = Kafka::start() else { return };
     let [old, other] = [(); 2].map(|()| open_plain(kafka.server.address()));
     let admin = KafkaAdmin(kafka.server.address());

@@ -20,7 +20,7 @@ fn start() -> Option<(MariaDb, Sink)> {
 }
 
 #[tokio::test]
-async fn a_lenient_server_cuts_no_value_short() {
+async fn a_server_in_non_strict_mode_truncates_no_value() {
     let Some((db, sink)) = start() else { return };
     db.sql("SET GLOBAL sql_mode = '', max_allowed_packet = 65536");
     let (long, huge) = ("x".repeat(1025), "x".repeat(1 << 20));
@@ -59,7 +59,7 @@ async fn a_lenient_server_cuts_no_value_short() {
 }
 
 #[tokio::test]
-async fn rows_wait_through_faults_of_the_set_up_and_the_server() {
+async fn rows_stay_queued_through_configuration_and_server_errors() {
     let Some((mut db, sink)) = start() else { return };
     let batch = rows(INSERT, "[1,1], [2,2]");
     for (harm, repair, fault) in [

@@ -98,7 +98,7 @@ async fn values_take_the_types_of_their_columns() {
 }
 
 #[tokio::test]
-async fn rows_wait_through_faults_of_the_set_up_the_server_and_the_login() {
+async fn rows_stay_queued_through_configuration_server_and_login_errors() {
     let Some((mut db, sink)) = start() else { return };
     let batch = rows(INSERT, "[1,1], [2,2]");
     for (harm, repair, [check, fault]) in [

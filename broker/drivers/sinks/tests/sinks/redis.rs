@@ -42,7 +42,7 @@ async fn each_good_command_runs_once_beside_bad_ones() {
 }
 
 #[tokio::test]
-async fn commands_wait_through_faults_of_the_set_up_the_server_and_the_login() {
+async fn commands_stay_queued_through_configuration_server_and_login_errors() {
     let Some((mut redis, sink)) = start() else { return };
     let batch = ["RPUSH list a", "RPUSH list b"].map(command);
     expect(&sink, &[command("RPUSCH list a")], &["unknown command…singled_out: false"]).await;
@@ -101,7 +101,7 @@ async fn commands_follow_the_primary_that_sentinel_names() {
 
 /// The key `a` is on the second node, and those with `{b}` on the first.
 #[tokio::test]
-async fn commands_follow_their_keys_through_a_cluster() {
+async fn commands_are_routed_to_the_cluster_node_of_their_key() {
     let Some(mut redis) = RedisCluster::start() else { return };
     let sink = open(redis.source().servers());
     let (keys, mut lists) = (["a", "{b}1", "{b}2"], Vec::new());
@@ -159,7 +159,7 @@ async fn commands_wait_for_a_node_that_refuses_what_the_others_allow() {
 }
 
 #[tokio::test]
-async fn a_write_that_gives_up_on_a_slow_node_makes_no_room_for_more_connections() {
+async fn a_write_that_times_out_on_a_slow_node_does_not_allow_extra_connections() {
     let Some(redis) = Redis::start() else { return };
     let config = Some(RedisSink { cluster: true, ..redis.source().servers() });
     let sink = Sink::new(&SinkSpec { redis: config, connections_max: 1, ..patient() }).unwrap();
@@ -176,7 +176,7 @@ async fn a_write_that_gives_up_on_a_slow_node_makes_no_room_for_more_connections
 }
 
 #[tokio::test]
-async fn a_server_that_repeats_the_login_does_not_get_the_password_into_the_error() {
+async fn a_password_echoed_by_the_server_does_not_appear_in_the_error() {
     let Some(redis) = Redis::start_with("--rename-command AUTH OTHER") else { return };
     assert_like(open(redis.source().servers()).probe(&[]).await, "Unavailable…unknown command");
 }

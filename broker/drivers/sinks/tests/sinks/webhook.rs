@@ -54,7 +54,7 @@ fn bodies(seen: &Seen) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn the_status_decides_and_nothing_overtakes_a_request_that_waits() {
+async fn the_http_status_decides_the_outcome_and_no_request_overtakes_a_pending_retry() {
     let (_web, seen, sink) = start(HttpSink::default());
     expect(
         &sink,
@@ -87,7 +87,7 @@ async fn the_status_decides_and_nothing_overtakes_a_request_that_waits() {
 }
 
 #[tokio::test]
-async fn a_request_has_the_joined_url_its_key_and_the_present_token() {
+async fn a_request_has_the_joined_url_its_key_and_the_current_token() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let bearer_token = Some(Secret::File { file: file.path().into() });
     let (_web, seen, sink) = start(HttpSink { bearer_token, ..HttpSink::default() });
@@ -140,7 +140,7 @@ async fn a_batch_shares_the_allowed_connections() {
 }
 
 #[tokio::test]
-async fn an_array_is_halved_until_its_bad_elements_stand_alone() {
+async fn a_rejected_array_is_bisected_until_its_bad_elements_are_isolated() {
     let (_web, seen, sink) = start(HttpSink { json_array: true, ..HttpSink::default() });
     expect(
         &sink,

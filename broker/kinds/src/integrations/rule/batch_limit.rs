@@ -47,7 +47,7 @@ impl BatchLimit {
 }
 
 #[test]
-fn any_limit_of_a_target_is_found_with_few_failures_and_forgotten_when_it_goes() {
+fn a_targets_batch_limit_is_learned_with_few_failures_and_forgotten_when_it_is_lifted() {
     for most in [1, 2, 7, 100, 499] {
         let (mut limit, mut failures) = (BatchLimit::default(), 0);
         for _ in 0..200 {

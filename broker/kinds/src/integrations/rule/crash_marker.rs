@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_message_that_a_broker_died_at_three_times_is_refused() {
+    fn only_a_message_that_crashed_the_broker_three_times_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         let open = || CrashMarker::open(dir.path(), "r");
         for _ in 0..DEATHS_MAX {

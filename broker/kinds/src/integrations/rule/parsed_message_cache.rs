@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_share_a_reading_until_the_last_has_come_or_newer_ones_need_the_room() {
+    fn rules_share_a_parsed_message_until_the_last_has_read_it_or_it_is_evicted() {
         let readings = ParseCache::default();
         let first = readings.of(1, 100, 3);
         assert!([2, 3].iter().all(|_| Arc::ptr_eq(&first, &readings.of(1, 100, 3))));

@@ -86,7 +86,7 @@ fn acknowledgements_agree_with_the_codec() {
 }
 
 #[test]
-fn packets_come_out_whole_wherever_the_reads_cut_them() {
+fn packets_are_reassembled_across_any_read_boundaries() {
     let long = [&[0x30, 0x80, 1, 0, 1][..], &[b'x'; 126]].concat();
     let packets = [vec![0xD0, 0], long, vec![0x40, 2, 0, 1]];
     let bytes = packets.concat();

@@ -55,7 +55,7 @@ fn identifiers_wrap_around_and_skip_those_in_use() {
 }
 
 #[test]
-fn an_identifier_of_qos_2_marks_a_duplicate_until_its_release() {
+fn a_qos_2_packet_id_marks_duplicates_until_pubrel() {
     let (mut inbox, packet_id) = (Inbox::default(), Some(id(7)));
     assert!(inbox.receive(AtLeastOnce, packet_id));
     assert!(inbox.receive(ExactlyOnce, packet_id));

@@ -8,7 +8,7 @@ fn raw(text: &str) -> RawProvider {
 }
 
 #[test]
-fn short_sources_are_accepted_and_rendered_without_loss() {
+fn minimal_provider_configs_are_accepted_and_rendered_without_loss() {
     for text in [
         "jwt = {issuer = 'https://login.example', audience = 'mqtt'}",
         "jwt = {secret = 'hunter2', mysql = {SQL}}",
@@ -70,7 +70,7 @@ fn a_refusal_names_the_key_and_no_secret() {
 }
 
 #[test]
-fn sources_are_few_and_have_their_own_names() {
+fn providers_are_limited_in_number_and_have_unique_names() {
     let named = |n: usize| RawProvider { name: format!("s{n}"), ..raw("redis.address = 'r'") };
     let many: Vec<_> = (0..=SOURCES_MAX).map(named).collect();
     assert!(sources(&many[1..], &[]).is_ok());

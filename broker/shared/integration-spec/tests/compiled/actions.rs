@@ -16,7 +16,7 @@ fn topic(template: &str, value: &str) -> Result<String, String> {
 }
 
 #[test]
-fn a_publication_is_the_row_at_qos_1_unless_the_action_says_more() {
+fn a_republish_defaults_to_the_row_at_qos_1() {
     let row = r#"{"v":"x","new_topic":"x","qos":2,"topic":"a/b"}"#;
     assert_eq!(
         sent("republish.topic = 'b'", &with("x")).unwrap(),
@@ -32,14 +32,14 @@ fn a_publication_is_the_row_at_qos_1_unless_the_action_says_more() {
 }
 
 #[test]
-fn only_a_field_that_is_meant_as_a_topic_adds_levels() {
+fn only_a_topic_field_may_add_topic_levels() {
     assert_refused(topic("b/${v}", "c/d"), "add levels");
     assert_eq!(topic("b/${new_topic}", "c/d").unwrap(), "topic b/c/d, QoS 1");
     assert_eq!(topic("${v}", "c/d").unwrap(), "topic c/d, QoS 1");
 }
 
 #[test]
-fn a_value_makes_no_wildcard_and_no_topic_of_the_broker() {
+fn a_value_cannot_inject_a_wildcard_or_a_reserved_topic() {
     for value in ["+", "a#", "", "a\0", "\u{ffff}", &"a".repeat(65_536)] {
         assert_refused(topic("b/${v}", value), "topic");
     }
@@ -128,7 +128,7 @@ fn a_bad_action_is_refused_with_its_key() {
 }
 
 #[test]
-fn a_trial_needs_no_sink() {
+fn a_dry_run_needs_no_sink() {
     for (keys, expected) in [
         ("statement = 'CALL p(${id})'", "CALL p($1)\nparameters: 7"),
         ("statement = 'CALL p(\"${id}\")'", "CALL p(?)\nparameters: 7"),

@@ -19,7 +19,7 @@ fn assert_stored<K: Kind + PartialEq + std::fmt::Debug>(record: K) {
 }
 
 #[test]
-fn tables_come_back_equal_from_a_file_and_from_records() {
+fn tables_round_trip_through_a_file_and_through_records() {
     let all = read(WHOLE).unwrap();
     assert_eq!(all.sinks[1].kafka.as_ref().unwrap().addresses, ["k1:9092", "k2:9092"]);
     assert_eq!(all.rules[0].dead_letter_topic(), "dead-letter/hot");
@@ -93,7 +93,7 @@ actions = [{ republish = { topic = "out" } }]
 "#;
 
 #[test]
-fn a_stream_comes_back_equal_and_only_its_rules_mention_it() {
+fn a_stream_round_trips_and_only_its_rules_mention_it() {
     let text = format!("{WHOLE}{STREAM}");
     let all = read(&text).unwrap();
     assert_eq!(read(&RawConfig::parse(&text).unwrap().render()).unwrap(), all);

@@ -65,7 +65,7 @@ fn strings_names_and_comments_are_not_read_as_code() {
 }
 
 #[test]
-fn a_bad_statement_is_refused_with_its_place() {
+fn a_bad_statement_is_refused_with_its_position() {
     for (sink, statement, advice) in [
         ("postgresql", "", "actions[0].sink.statement: specify a statement"),
         ("postgresql", "SELECT 1;\n SELECT 2", "line 2, column 2: write one statement"),

@@ -59,7 +59,7 @@ fn old_names_and_stated_limits_apply() {
 }
 
 #[test]
-fn a_bridge_of_mqtt_5_asks_for_no_session_unless_the_file_does() {
+fn an_mqtt_5_bridge_requests_no_persistent_session_unless_configured() {
     let expiry = |lines| bridge(&format!("address h\n{lines}")).remote.session_expiry_seconds;
     let five = "bridge_protocol_version mqttv50";
     let kept = "bridge_protocol_version mqttv50\nbridge_session_expiry_interval 60";
@@ -91,7 +91,7 @@ fn a_difference_is_a_warning_and_an_unsafe_bridge_is_suspended() {
 }
 
 #[test]
-fn a_malformed_section_is_a_fault_with_its_line() {
+fn a_malformed_section_is_an_error_with_its_line() {
     for (lines, start) in [
         ("topic #", "m:1: connection up: write `address HOST:PORT`"),
         ("address h\ntopic # sideways", "m:3: topic \"# sideways\": expected PATTERN"),

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn every_change_of_a_byte_is_judged_as_the_full_decoder_judges_it() {
+    fn the_fast_path_agrees_with_the_full_decoder_on_every_byte_mutation() {
         for version in VERSIONS {
             let short = encoded(&message(QoS::AtMostOnce, b"xyz"), version);
             let long = encoded(&message(QoS::AtLeastOnce, &[0; 150]), version);
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_packet_is_what_the_full_encoder_writes_or_is_left_to_it() {
+    fn the_fast_path_matches_the_full_encoder_or_falls_back_to_it() {
         let payload = [7; 16_400];
         for (version, qos) in
             VERSIONS.into_iter().flat_map(|it| [(it, QoS::AtMostOnce), (it, QoS::ExactlyOnce)])

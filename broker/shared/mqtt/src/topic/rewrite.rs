@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wildcards_of_the_source_stand_where_the_destination_wants_them() {
+    fn source_wildcards_are_substituted_into_the_destination() {
         for (source, destination, text, expected) in [
             ("y/+/z/#", "y/z/$2", "y/a/z/b", Some("y/z/b")),
             ("y/+/z/#", "$2/x/$1", "y/a/z/b/c", Some("b/c/x/a")),
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_rule_for_the_packet_decides_and_what_becomes_too_long_stays() {
+    fn the_first_matching_rule_applies_and_an_overlong_result_leaves_the_topic_unchanged() {
         let rules = [
             Rewrite::new(RewriteAction::Subscribe, "a", "s"),
             Rewrite::new(RewriteAction::All, "a", "b"),

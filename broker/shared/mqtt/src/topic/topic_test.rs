@@ -105,7 +105,7 @@ fn topic_filters_are_checked() {
 }
 
 #[test]
-fn a_shared_filter_is_taken_apart() {
+fn a_shared_filter_is_split_into_group_and_filter() {
     let filter = TopicFilter::parse("$share/consumer/sport/+", 8).unwrap();
     assert_eq!(filter.share_name().map(ShareName::as_str), Some("consumer"));
     assert_eq!(filter.filter(), "sport/+");
@@ -176,7 +176,7 @@ fn values_of_one_filter_are_kept_apart() {
 }
 
 #[test]
-fn a_search_stops_when_told() {
+fn a_search_stops_when_the_callback_breaks() {
     let mut tree = TopicTree::new();
     let mut trie = FilterTrie::new();
     for value in 0..10 {

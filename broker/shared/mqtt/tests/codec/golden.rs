@@ -305,7 +305,7 @@ fn suback() {
 }
 
 #[test]
-fn suback_of_3_1_1_says_every_failure_as_0x80() {
+fn suback_of_3_1_1_encodes_every_failure_as_0x80() {
     let codes = [ReasonCode::NotAuthorized];
     let packet = SubAck {
         packet_id: id(2),
@@ -448,7 +448,7 @@ fn a_property_block_of_any_length_decodes_to_itself() {
 }
 
 #[test]
-fn what_cannot_be_encoded_leaves_the_buffer_as_it_was() {
+fn an_encoding_error_leaves_the_buffer_unchanged() {
     let long = "x".repeat(65_536);
     let mut out = vec![1, 2, 3];
     let packet = Packet::Publish(Publish { topic: &long, ..publish() });

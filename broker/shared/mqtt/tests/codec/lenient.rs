@@ -39,7 +39,7 @@ fn old_connect(first: u8, flags: u8, rest: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn dup_with_qos_0_means_nothing() {
+fn dup_with_qos_0_is_ignored() {
     for version in [V31, V311] {
         assert_slip(Some(version), b"\x38\x04\0\x01tx", b"\x30\x04\0\x01tx");
         assert_slip(Some(version), b"\x39\x04\0\x01tx", b"\x31\x04\0\x01tx");
@@ -48,7 +48,7 @@ fn dup_with_qos_0_means_nothing() {
 }
 
 #[test]
-fn a_remaining_length_may_be_longer_than_it_must() {
+fn a_remaining_length_need_not_be_minimally_encoded() {
     for slip in [&b"\xc0\x80\0"[..], b"\xc0\x80\x80\0", b"\xc0\x80\x80\x80\0"] {
         assert_slip(Some(V311), slip, b"\xc0\0");
     }
@@ -68,7 +68,7 @@ fn a_remaining_length_may_be_longer_than_it_must() {
 }
 
 #[test]
-fn a_subscription_identifier_of_a_publisher_goes_no_further() {
+fn a_subscription_identifier_from_a_publisher_is_dropped() {
     let id = PropertyId::SubscriptionIdentifier as u8;
     let slip = [&b"\x30\x07\0\x01t\x02"[..], &[id, 9], b"x"].concat();
     assert_slip(Some(V5), &slip, b"\x30\x05\0\x01t\0x");
@@ -77,7 +77,7 @@ fn a_subscription_identifier_of_a_publisher_goes_no_further() {
 }
 
 #[test]
-fn flags_that_mqtt_31_leaves_unused_mean_nothing_there() {
+fn unused_flags_are_ignored_in_mqtt_31() {
     let meant = old_connect(0x10, 0x02, b"");
     for first in 0x11..=0x1f {
         assert_slip(None, &old_connect(first, 0x02, b""), &meant);
@@ -109,7 +109,7 @@ fn mqtt_31_may_announce_a_user_name_and_a_password_that_are_not_there() {
 }
 
 #[test]
-fn a_bridge_says_so_by_the_highest_bit_of_the_protocol_level() {
+fn the_highest_bit_of_the_protocol_level_marks_a_bridge() {
     let strict = DecodeLimits { as_mosquitto: false, ..LENIENT };
     for (version, wire) in [
         (V311, &b"\x10\x0d\0\x04MQTT\x84\x00\0\x3c\0\x01b"[..]),

@@ -122,7 +122,7 @@ fn an_oversize_packet_is_refused_before_its_body_arrives() {
 }
 
 #[test]
-fn needed_tells_how_long_to_wait() {
+fn an_incomplete_packet_reports_the_bytes_needed() {
     let limits = DecodeLimits::default();
     for (wire, needed) in [("", 2), ("30", 2), ("30 80", 3), ("30 8001", 131), ("30 0a 00", 12)] {
         let wire = bytes(wire);

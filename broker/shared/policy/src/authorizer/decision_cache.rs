@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kept_decision_is_the_one_that_would_be_made() {
+    fn a_cached_decision_equals_a_fresh_one() {
         let mut cache = DecisionCache::default();
         check_all(&mut cache, &policy(&[("t/%u/#", true), ("t/+/x", false)]));
         // Another policy, other rules for the same names and topics.

@@ -179,7 +179,7 @@ fn policy_with(acls: Vec<Acl>, usernames: &[&str]) -> Policy {
 }
 
 #[test]
-fn a_username_of_several_levels_stands_for_all_of_them() {
+fn a_username_with_slashes_expands_to_several_levels() {
     let acl = acl_of(AclType::PublishClientSend, "fleet/%u/telemetry/#", true);
     let policy = policy_with(vec![acl], &["pump/17", "pump"]);
     let pump = policy.authorizer(Some("pump/17"), "c");
@@ -192,7 +192,7 @@ fn a_username_of_several_levels_stands_for_all_of_them() {
 }
 
 #[test]
-fn a_name_that_is_a_wildcard_stands_for_nothing() {
+fn a_wildcard_in_a_name_matches_nothing() {
     let acls = vec![
         acl_of(AclType::SubscribePattern, "fleet/%u", true),
         acl_of(AclType::PublishClientSend, "fleet/%c", true),

@@ -27,7 +27,7 @@ const FORM_2_0: &str = r#"{
 }"#;
 
 #[test]
-fn the_form_of_mosquitto_2_0_is_read_and_bad_entries_are_told_of() {
+fn the_mosquitto_2_0_format_is_read_and_bad_entries_are_reported() {
     let imported = import(FORM_2_0).unwrap();
     let policy = Policy::from_records(imported.records).unwrap();
     let admin = policy.client("admin").unwrap();
@@ -161,7 +161,7 @@ fn sample() -> Policy {
 }
 
 #[test]
-fn the_written_documents_are_mosquittos() {
+fn written_documents_match_mosquittos_format() {
     insta::assert_snapshot!("form_2_0", export(&sample(), DocumentForm::V2_0));
     insta::assert_snapshot!("form_2_1", export(&sample(), DocumentForm::V2_1));
 }

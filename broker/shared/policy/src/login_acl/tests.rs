@@ -44,7 +44,7 @@ fn check(client: &Authorizer, action: Action, allowed: &str, denied: &str) {
 }
 
 #[test]
-fn the_first_matching_rule_decides_and_the_cluster_decides_the_rest() {
+fn the_first_matching_rule_decides_and_the_cluster_policy_is_the_fallback() {
     let acl = json!([
         rule("allow", "publish", "open/a/own"),
         rule("deny", "all", "open/a/#"),
@@ -159,7 +159,7 @@ fn qos_and_retain_narrow_a_rule_and_no_wider_filter_evades_them() {
 }
 
 #[test]
-fn an_acl_that_cannot_be_enforced_is_an_error_with_its_place() {
+fn an_unenforceable_acl_is_an_error_with_its_position() {
     let changed = |key, value| json!([with(rule("deny", "all", "a"), key, value)]);
     for (acl, expected) in [
         (json!(true), "list of rules"),

@@ -11,7 +11,7 @@ const ARGON2ID: &str =
     "$argon2id$v=19$m=256,t=2,p=1$c29tZXNhbHQ$nf65EOgLrQMR/uIPnA4rEsF5h7TKyQwu9U1bMCHGi/4";
 
 #[test]
-fn hashes_that_others_made_verify() {
+fn hashes_from_other_implementations_verify() {
     for (text, password) in [
         (PBKDF2_2_0, "correct horse"),
         (PBKDF2_2_1, "correct horse"),
@@ -45,7 +45,7 @@ fn made_hashes_verify_and_are_read_again() {
 }
 
 #[test]
-fn cheap_hashes_are_verified_in_place_and_dear_ones_on_a_pool() {
+fn cheap_hashes_are_verified_inline_and_expensive_ones_on_a_pool() {
     let salt = b"sixteen byte sal";
     let generated = PasswordHash::pbkdf2_sha512(b"p", salt, GENERATED_ITERATIONS).unwrap();
     assert_eq!(generated.cost(), VerificationCost::Inline);
@@ -103,7 +103,7 @@ const FOREIGN: [&str; 12] = [
 ];
 
 #[test]
-fn hashes_of_other_systems_verify_on_the_pool_and_only_where_they_are_asked_for() {
+fn foreign_hashes_verify_on_the_pool_and_only_where_enabled() {
     for text in FOREIGN {
         let hash = PasswordHash::parse_any(text).unwrap();
         assert!(hash.verify(b"password") && !hash.verify(b"Password"), "{text}");

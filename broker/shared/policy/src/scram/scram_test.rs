@@ -21,7 +21,7 @@ fn exchange(credential: ScramCredential, last: &str) -> Result<String, ScramErro
 
 /// RFC 7677 section 3.
 #[test]
-fn the_exchange_of_the_specification_is_answered_as_it_stands_there() {
+fn the_example_exchange_of_the_specification_is_reproduced() {
     let first = ClientFirst::read(FIRST).unwrap();
     assert_eq!(first.username(), "user");
     let (challenge, message) = first.challenge(pencil(), NONCE);
@@ -34,7 +34,7 @@ fn the_exchange_of_the_specification_is_answered_as_it_stands_there() {
 }
 
 #[test]
-fn another_password_a_changed_proof_or_a_user_who_is_not_there_is_refused_alike() {
+fn a_wrong_password_a_tampered_proof_and_an_unknown_user_are_refused_alike() {
     let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
     let other = ScramCredential::derive(b"pencils", &salt, 4096).unwrap();
     assert_eq!(exchange(other, FINAL), Err(ScramError::WrongProof));
@@ -56,7 +56,7 @@ fn a_second_message_of_another_exchange_is_refused() {
 }
 
 #[test]
-fn first_messages_that_can_not_be_served_are_told_apart() {
+fn unsupported_client_first_messages_give_distinct_errors() {
     let error = |message: &str| ClientFirst::read(message.as_bytes()).unwrap_err();
     assert_eq!(error("p=tls-exporter,,n=user,r=x"), ScramError::ChannelBinding);
     assert_eq!(error("n,a=root,n=user,r=x"), ScramError::OtherIdentity);
@@ -74,13 +74,13 @@ fn first_messages_that_can_not_be_served_are_told_apart() {
 }
 
 #[test]
-fn a_name_may_hold_commas_and_equals_signs_and_be_said_twice() {
+fn a_name_may_contain_commas_and_equals_signs_and_be_repeated_as_authzid() {
     let first = ClientFirst::read(b"y,a=a=2Cb=3D,n=a=2Cb=3D,r=x,ext=1").unwrap();
     assert_eq!(first.username(), "a,b=");
 }
 
 #[test]
-fn the_text_of_a_credential_is_postgresqls_and_is_read_back() {
+fn a_credential_round_trips_in_postgresqls_text_format() {
     let credential = pencil();
     let text = "SCRAM-SHA-256$4096:W22ZaJ0SNY7soEsUEjb6gQ==$\
                 WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=:\
@@ -96,7 +96,7 @@ fn the_text_of_a_credential_is_postgresqls_and_is_read_back() {
 }
 
 #[test]
-fn a_user_who_is_not_there_has_one_salt_that_follows_from_the_secret() {
+fn an_unknown_user_gets_a_stable_salt_derived_from_the_secret() {
     let cost = ScramCost::default();
     let salt = |secret: &[u8], name| ScramCredential::nobody(secret, name, cost).salt;
     assert_eq!(salt(b"a", "eve"), salt(b"a", "eve"));
@@ -117,7 +117,7 @@ fn policy(credentials: &[ScramCredential]) -> crate::Policy {
 }
 
 #[test]
-fn a_user_who_is_not_there_is_asked_like_most_who_are() {
+fn an_unknown_user_is_challenged_with_the_most_common_scram_cost() {
     let of = |salt: &[u8], iterations| ScramCredential::derive(b"x", salt, iterations).unwrap();
     let (few, most) = (of(&[1; 16], 4_096), of(&[2; 40], 5_000));
     assert_eq!(policy(&[]).scram_cost(), ScramCost { iterations: 4_096, salt_bytes: 16 });
@@ -151,7 +151,7 @@ fn names_and_passwords_are_prepared_as_the_examples_of_the_specification_are() {
 }
 
 #[test]
-fn different_spellings_of_a_password_are_one_and_what_is_prohibited_is_refused() {
+fn equivalent_passwords_are_normalized_and_prohibited_characters_are_refused() {
     let salt = [7; 16];
     let of = |password: &[u8]| ScramCredential::derive(password, &salt, 4_096);
     assert_eq!(of("I\u{AD}X".as_bytes()), of(b"IX"));
@@ -161,7 +161,7 @@ fn different_spellings_of_a_password_are_one_and_what_is_prohibited_is_refused()
 }
 
 #[test]
-fn different_spellings_of_a_name_are_one_and_what_is_prohibited_is_refused() {
+fn equivalent_names_are_normalized_and_prohibited_characters_are_refused() {
     let first = ClientFirst::read("n,,n=\u{FF30}ump,r=x".as_bytes()).unwrap();
     assert_eq!((first.username(), first.prepared_username()), ("\u{FF30}ump", "Pump"));
     assert!(first.is_of("Pump") && first.is_of("\u{FF30}ump") && !first.is_of("pump"));

@@ -21,7 +21,7 @@ fn naming(trail: &Trail, name: &str) -> Vec<u64> {
 }
 
 #[test]
-fn a_flood_of_refusals_pushes_no_change_out_and_every_entry_is_returned_for_the_log() {
+fn a_flood_of_refusals_evicts_no_change_and_every_entry_is_returned_for_the_log() {
     let mut trail = Trail::default();
     trail.apply(1, adding(vec![note(Event::Created, "admin", "ann", "")]));
     let added = trail.apply(2, adding(vec![note(Event::Refused, "x", "", ""); ENTRIES_MAX + 10]));
@@ -42,7 +42,7 @@ fn long_texts_are_cut_and_the_trail_is_bounded_by_bytes() {
 }
 
 #[test]
-fn a_name_goes_when_its_entry_reaches_the_term_and_a_later_namesake_stays() {
+fn a_name_is_erased_after_its_retention_period_and_a_later_user_of_that_name_stays() {
     let (mut trail, ann) = (Trail::default(), adding(vec![note(Event::Refused, "ann", "", "")]));
     trail.apply(100, ann.clone());
     trail.apply(900, ann.clone());
@@ -58,7 +58,7 @@ fn a_name_goes_when_its_entry_reaches_the_term_and_a_later_namesake_stays() {
 }
 
 #[test]
-fn erasure_takes_all_that_identifies_the_person_and_spares_others() {
+fn erasure_removes_all_identifying_data_of_the_person_and_spares_others() {
     let (mut trail, object) = (Trail::default(), "MqttUser iot/smith");
     let notes = vec![
         note(Event::Refused, "ann", "homes/phone", "NotAuthorized"),

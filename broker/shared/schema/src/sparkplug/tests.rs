@@ -114,7 +114,7 @@ fn the_members_of_a_template_inside_a_definition_need_no_values() {
 }
 
 #[test]
-fn sparkplug_data_may_use_aliases_and_its_tables_are_whole() {
+fn sparkplug_data_may_use_aliases_and_its_datasets_must_be_complete() {
     let cases = r#"
         {"alias":1,"float_value":1.5},{"alias":1,"float_value":2.5} => fits
         {"float_value":1.5} => metrics[0] has neither a name nor an alias
@@ -143,7 +143,7 @@ fn the_state_of_a_sparkplug_host_is_json() {
 }
 
 #[test]
-fn bytes_that_only_decode_are_no_sparkplug() {
+fn decodable_bytes_alone_are_not_valid_sparkplug() {
     let after = |bytes: &[u8]| verdict(NDATA, &[&with_metrics(1, ""), bytes].concat());
     let damaged = "the payload is not Sparkplug B: it is damaged, or nested too deeply";
     assert_eq!(verdict(NDATA, b"hi"), "timestamp is missing");
@@ -221,7 +221,7 @@ fn aware(filter: &str, action: FailureAction, births: Kept) -> Schemas {
 }
 
 #[test]
-fn only_the_broker_keeps_sparkplug_births_and_only_those_that_it_delivers() {
+fn only_the_broker_stores_sparkplug_births_and_only_delivered_ones() {
     let evaluate = |action, topic: &str, payload: &[u8]| {
         let checks = aware("spBv1.0/plant/#", action, Kept("", Vec::new())).for_topic(topic);
         let message = Message { topic, payload, retain: payload.is_empty(), ..Message::default() };

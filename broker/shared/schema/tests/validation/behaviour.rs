@@ -27,7 +27,7 @@ fn a_message_may_not_repeat_the_topic_and_payload_of_the_one_before_it() {
 }
 
 #[test]
-fn the_most_messages_hold_for_each_schema_and_across_edits() {
+fn the_message_limit_applies_per_schema_and_across_edits() {
     let most = |name| schema(name, name, &["behaviour.messages_max = 2"]);
     let (before, after, mut habits) =
         (set([most("b")]), set([most("a"), most("b")]), PublishHistory::new(7));
@@ -42,7 +42,7 @@ fn the_most_messages_hold_for_each_schema_and_across_edits() {
 }
 
 #[test]
-fn a_publisher_that_ends_with_too_few_messages_is_noted() {
+fn a_publisher_that_disconnects_with_too_few_messages_is_reported() {
     let schemas = set([schema("s", "in", &["behaviour.messages_min = 2"])]);
     let mut habits = PublishHistory::new(7);
     assert_eq!(habits.at_end(&schemas), []);
@@ -55,7 +55,7 @@ fn a_publisher_that_ends_with_too_few_messages_is_noted() {
 }
 
 #[test]
-fn a_schema_without_a_behaviour_keeps_nothing_of_a_connection() {
+fn a_schema_without_a_behaviour_tracks_no_connection_state() {
     let (schemas, mut habits) = (set([schema("s", "in", &[UP_TO_200])]), PublishHistory::new(7));
     assert!(passes(&schemas, &mut habits, &message("in", GOOD)) && habits.is_empty());
 }

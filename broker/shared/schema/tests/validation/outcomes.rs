@@ -7,7 +7,7 @@ use broker_sql::Properties;
 use super::*;
 
 #[test]
-fn a_message_that_fits_passes_without_a_second_look() {
+fn a_valid_message_passes_without_a_second_evaluation() {
     let schemas = set([schema("a", "other", &[UP_TO_200]), schema("b", "in/+", &[UP_TO_200])]);
     let checks = schemas.for_topic("in/1").unwrap();
     let glance = CheckInput { topic: "in/1", payload: GOOD.as_bytes(), ..CheckInput::default() };
@@ -67,7 +67,7 @@ fn an_empty_retained_payload_passes_untouched() {
 }
 
 #[test]
-fn a_device_can_neither_forge_nor_hide_a_mark() {
+fn a_device_can_neither_forge_nor_hide_a_failure_marker() {
     let schemas = set([schema("s", "in", &[UP_TO_200, &action("flag")])]);
     let user = &[("schema-failure", "none"), ("site", "north"), ("original-topic", "x")];
     let properties = Properties { user, ..Properties::default() };
@@ -79,7 +79,7 @@ fn a_device_can_neither_forge_nor_hide_a_mark() {
 }
 
 #[test]
-fn a_devices_text_stays_in_its_level() {
+fn device_supplied_text_stays_within_its_topic_level() {
     let schemas = set([schema("s", "#", &[UP_TO_200, &divert("${clientid}/${username}/bad")])]);
     let from = |client_id, username| {
         made(evaluate(&schemas, &Message { client_id, username, ..message("in", HOT) })).topic

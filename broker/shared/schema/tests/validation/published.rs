@@ -159,7 +159,7 @@ fn imports_resolve_from_the_root_of_the_tree_and_bytes_are_always_base64() {
 }
 
 #[test]
-fn ordinary_patterns_load_and_cost_what_they_take() {
+fn ordinary_patterns_load_and_are_charged_their_actual_cost() {
     for (pattern, good, bad) in [
         ("^.{1,255}$", "é".repeat(255), "é".repeat(256)),
         (r"^[\w-.]+$", "a-b.c".into(), "a,b".into()),

@@ -66,7 +66,7 @@ fn an_error_or_a_value_that_no_packet_can_carry_is_a_failure_of_the_schema() {
 }
 
 #[test]
-fn each_reads_the_result_of_the_one_before_and_a_failure_diverts_the_message_as_it_came() {
+fn transforms_are_chained_and_a_failure_diverts_the_original_message() {
     let add = || schema("a", "in", &[&sql("SELECT payload.t + 1 AS t")]);
     let double = schema("b", "in", &[&sql("SELECT payload.t * 2 AS t")]);
     assert_eq!(made(evaluate(&set([double, add()]), &message("in", GOOD))).payload, br#"{"t":42}"#);

@@ -43,7 +43,7 @@ fn an_old_device_gets_the_reason_of_its_own_version() {
 }
 
 #[test]
-fn each_level_demands_its_direction() {
+fn each_compatibility_level_checks_its_direction() {
     let levels = ["none", "backward", "forward", "full"];
     let accepts = |new| {
         levels.map(|level| versioned(level, &[(1, 20), (2, new)]).compatibility(None).is_ok())
@@ -59,7 +59,7 @@ fn each_level_demands_its_direction() {
 }
 
 #[test]
-fn only_a_transitive_level_looks_beyond_the_neighbour() {
+fn only_a_transitive_level_checks_beyond_the_adjacent_version() {
     let fields = ["int32 t = 1;", "reserved 1; reserved \"t\";", "string t = 1;"];
     let tables = (1..).zip(fields).map(|(number, field)| {
         let source = format!("syntax = \"proto3\"; message M {{ {field} }}");
@@ -78,7 +78,7 @@ fn only_a_transitive_level_looks_beyond_the_neighbour() {
 }
 
 #[test]
-fn a_new_number_is_compared_with_the_schema_in_effect_and_a_correction_is_not() {
+fn a_new_version_number_is_compared_with_the_active_schema_and_a_correction_is_not() {
     let in_effect = versioned("backward", &[(5, 20)]);
     let accepts =
         |versions: &[_]| versioned("backward", versions).compatibility(Some(&in_effect)).is_ok();

@@ -65,7 +65,7 @@ fn among(readers: usize, sql: &str, payload: &str) -> String {
 }
 
 #[test]
-fn work_that_grows_with_the_square_of_a_payload_is_stopped_and_linear_work_is_not() {
+fn quadratic_work_is_stopped_and_linear_work_is_not() {
     let list = |item: &str, count| vec![item; count].join(",");
     let (rows, long, digits) = (list("1", 2_000), list("1.5", 5_000), "1".repeat(20_000));
     let payload = format!(r#"{{"a":[{rows}],"b":[{long}],"c":[{long}],"s":"{digits}"}}"#);
@@ -104,7 +104,7 @@ fn rules_share_the_memory_of_a_message_and_small_objects_count_at_their_real_siz
 
 /// Beside a payload of 1 MiB and its JSON, 27 MiB are left. Each rule may take 5 MiB.
 #[test]
-fn only_as_many_rules_run_at_once_as_have_room_for_their_shares() {
+fn concurrent_rules_are_limited_by_their_memory_shares() {
     let (reading, start, five) = (SharedInput::new(1 << 20, 40), Barrier::new(40), Barrier::new(5));
     let [running, most] = [0, 0].map(AtomicUsize::new);
     let work = || {
@@ -122,7 +122,7 @@ fn only_as_many_rules_run_at_once_as_have_room_for_their_shares() {
 }
 
 #[test]
-fn rules_that_share_a_reading_get_the_same_parsed_payload() {
+fn rules_that_share_a_parsed_message_get_the_same_payload() {
     let (reading, message) = (Arc::new(SharedInput::new(9, 2)), message(br#"{"a":[1]}"#));
     let path = Template::parse("${a}").unwrap().single().unwrap().clone();
     let selected = || {

@@ -23,7 +23,7 @@ fn an_index_in_a_name_changes_an_array_or_makes_one_of_one_element() {
 }
 
 #[test]
-fn a_name_reads_the_row_so_far_and_then_what_its_alias_hides() {
+fn a_name_resolves_to_earlier_columns_first_and_then_to_the_shadowed_field() {
     let cases = r#"
         SELECT payload.s[1] AS p, 2 AS p.v, json_encode(p) AS j FROM 't' => {"p":{"k":"x","v":2},"j":"{\"k\":\"x\",\"v\":2}"}
         SELECT flags, 1 AS flags.own, map_size(flags) AS n FROM 't' WHERE flags.own = 1 => {"flags":{"retain":false,"dup":false,"own":1},"n":3}
@@ -154,7 +154,7 @@ fn the_end_of_a_pattern_may_lie_before_a_final_line_break() {
 }
 
 #[test]
-fn what_only_pcre_can_do_is_refused_with_advice() {
+fn pcre_only_features_are_refused_with_advice() {
     let cases = r"
         a++b => ! column 24: a regular expression can't use possessive quantifiers such as `++`; remove
         a{2}+ => ! possessive

@@ -47,7 +47,7 @@ fn the_functions_hand_their_arguments_to_the_schemas() {
 }
 
 #[test]
-fn a_query_tells_which_schemas_it_names() {
+fn a_query_reports_the_schemas_that_it_references() {
     let named = |columns: &str| {
         let query = Query::parse(&format!("SELECT {columns} FROM 't'")).unwrap();
         query.schemas().map(|names| names.join(" "))
@@ -101,7 +101,7 @@ fn a_transformation_is_a_select_without_from() {
 }
 
 #[test]
-fn a_transformation_pays_its_callers_meter_and_decodes_only_if_it_reads_the_payload() {
+fn a_transformation_uses_its_callers_meter_and_decodes_only_if_it_reads_the_payload() {
     let (meter, message) = (Meter::for_gate(0), message(b"{}"));
     let before = meter.steps_left();
     let transform = Transform::parse("SELECT [1..1000] AS a").unwrap();

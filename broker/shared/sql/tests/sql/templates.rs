@@ -32,7 +32,7 @@ fn a_template_is_filled_as_text_or_as_json() {
 }
 
 #[test]
-fn a_template_names_only_the_id_and_what_is_selected() {
+fn a_template_may_reference_only_the_id_and_selected_columns() {
     let cases = r#"
         ${id} ${payload.a} ${.} => 42 1 {"payload":{"a":1},"q":1}
         x ${qos} => ! column 3: the rule doesn't select `qos`; add it to the SQL, or use one of: payload.a, q, id, row_key

@@ -14,7 +14,7 @@ fn fuel(body: &str) -> u64 {
 }
 
 #[test]
-fn a_call_in_slices_has_the_answer_and_the_fuel_of_a_whole_one() {
+fn a_sliced_call_has_the_same_result_and_fuel_use_as_an_unsliced_one() {
     // Some slices end in an import of each type of result.
     let add = "(local.set $j (i32.add (local.get $j) (i32.add (call $secret 'key') (call $read TOPIC 0 9))))
         (local.set $j (i32.add (local.get $j) (i32.wrap_i64 (call $number QOS))))
@@ -49,7 +49,7 @@ fn one_block_of_many_imports_stops_where_its_slice_ends() {
 }
 
 #[test]
-fn imports_pay_for_their_work_and_their_bytes() {
+fn imports_consume_fuel_for_their_work_and_their_bytes() {
     assert!(fuel("(call $read TOPIC 0 64)") < 100);
     assert!((1_000..1_200).contains(&fuel("(call $setting 'a')")));
     assert!(fuel(&format!("(call $write PAYLOAD {})", zeros(40_000))) >= 5_000);

@@ -10,7 +10,7 @@ use test_kit::guest::cases;
 use super::{Bench, answer, assert_has, event, repeated, served, zeros};
 
 #[test]
-fn a_read_gives_the_whole_length_and_copies_only_what_fits() {
+fn a_read_returns_the_full_length_and_truncates_the_copy_to_the_buffer() {
     let body = "(call $write PAYLOAD '{ADDRESS} {BROKER} {LEADER} {TIME} {QOS} {EXPIRY} ')
         (local.set $i (call $read TOPIC 0 2))
         (call $write PAYLOAD (call $join '{PAYLOAD}' 0 (local.get $i))) PASS";
@@ -79,7 +79,7 @@ fn each_pointer_outside_the_memory_ends_the_call() {
 }
 
 #[test]
-fn a_hook_changes_only_what_is_its_own() {
+fn a_hook_can_change_only_its_own_fields() {
     for (hook, call, said) in [
         (Publish, "read 20 0 0", "the unknown field 20"),
         (Publish, "remove -1", "the unknown field -1"),
@@ -107,7 +107,7 @@ fn a_hook_changes_only_what_is_its_own() {
 }
 
 #[test]
-fn an_invalid_answer_is_a_failure_that_says_why() {
+fn an_invalid_hook_result_fails_with_a_reason() {
     let huge = format!("(call $write PAYLOAD {}) PASS", zeros(1 << 20));
     let long_state = format!("(call $write STATE {}) ALLOW", zeros(60_001));
     for (hook, body, said) in [
@@ -170,7 +170,7 @@ fn a_refusal_has_the_usual_code_of_its_packet_and_a_reason_that_mqtt_can_carry()
 }
 
 #[test]
-fn a_failure_takes_back_its_own_changes_and_messages_and_leaves_those_of_an_earlier_call() {
+fn a_failed_call_rolls_back_its_own_changes_and_messages_but_not_those_of_an_earlier_call() {
     let first =
         "(call $write PAYLOAD 'first') (call $append PROPERTIES 'a') (call $append PROPERTIES 'b')
         (call $write REASON 'mine') (call $set_number CODE 0x97L) PASS";
@@ -200,7 +200,7 @@ fn a_failure_takes_back_its_own_changes_and_messages_and_leaves_those_of_an_earl
 }
 
 #[test]
-fn only_a_login_that_is_granted_or_goes_on_keeps_its_changes() {
+fn only_a_granted_or_continuing_login_keeps_its_changes() {
     let verdict = cases("PAYLOAD", &[("allow", "ALLOW"), ("ask", "CHALLENGE")], "PASS");
     let mut bench =
         Bench::with(Authenticate, &format!("(call $write USERNAME 'ann') {verdict}"), "");

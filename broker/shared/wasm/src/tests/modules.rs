@@ -48,7 +48,7 @@ fn a_module_of_up_to_16_mib_loads_with_all_its_hooks() {
 }
 
 #[test]
-fn a_file_that_is_no_extension_is_refused_with_what_to_change() {
+fn an_invalid_module_file_is_refused_with_a_remedy() {
     let wrong_hook = r#"(func (export "dunlin_timer") (param i32) (result i32) i32.const 0)"#;
     for (bytes, said) in [
         (Vec::new(), "not a WebAssembly module"),

@@ -11,7 +11,7 @@ const ALL: &str = "settings.unit = 'bar'\n[allow]\nlog = true\nmetrics = true\na
 const PUBLISH: &str = "(call $publish 'out' 'x' '' '' '' 0 0)";
 
 #[test]
-fn a_service_without_its_grant_fails_and_the_log_says_so_once_a_minute() {
+fn a_service_without_its_grant_fails_and_is_logged_once_a_minute() {
     for (call, said) in [
         ("log 1 'x'", "set allow.log"),
         ("count 'n' 1L", "set allow.metrics"),
@@ -38,7 +38,7 @@ fn a_service_without_its_grant_fails_and_the_log_says_so_once_a_minute() {
 }
 
 #[test]
-fn each_service_gives_its_result_or_none_or_the_limit_that_it_has_met() {
+fn each_service_returns_its_result_or_none_or_the_exceeded_limit() {
     let attribute = |bytes| format!("(call $set_attribute 'a' {})", zeros(bytes));
     let metrics =
         repeated(32, "(drop (call $count (call $decimal (i64.extend_i32_u (local.get $i))) 1L))");
@@ -119,7 +119,7 @@ fn messages_and_disconnections_are_handed_out_in_order_when_the_call_ends() {
 }
 
 #[test]
-fn no_publish_can_feed_itself_and_a_call_without_a_connection_has_no_attributes() {
+fn a_hook_cannot_cause_a_publish_loop_and_a_call_without_a_connection_has_no_attributes() {
     let tried = |hook: Hook, text, change: fn(&mut Event)| {
         let mut cause = event(hook);
         change(&mut cause);

@@ -56,7 +56,7 @@ fn printed_lines_go_to_the_log_if_that_is_granted_and_a_flood_is_only_counted() 
 }
 
 #[test]
-fn the_last_words_of_a_runtime_are_in_the_failure_even_without_a_log() {
+fn the_last_output_of_a_guest_runtime_is_in_the_failure_even_without_a_log() {
     // An AssemblyScript string is length-prefixed UTF-16.
     let abort = r"(call $abort (i32.add (drop '\04\00\00\00n\00o\00') 4)
         (i32.add (drop '\02\00\00\00f\00') 4) 12 3) PASS";

@@ -38,7 +38,7 @@ impl Leaks {
 }
 
 #[test]
-fn no_failure_shows_a_payload_or_a_secret_to_those_who_may_not_see_it() -> Result<()> {
+fn no_failure_leaks_a_payload_or_a_secret_to_unauthorized_readers() -> Result<()> {
     let Some(servers) = Servers::start() else { return Ok(()) };
     let directory = tempfile::tempdir()?;
     let (manifests, state) = (directory.path().join("manifests"), directory.path().join("state"));

@@ -38,12 +38,12 @@ fn yaml(object: &impl Serialize) -> String {
 const SHORTEST: &str = "{version: 0.1.0}";
 
 #[test]
-fn stateful_set_of_the_shortest_manifest() {
+fn the_minimal_manifest_builds_the_expected_stateful_set() {
     insta::assert_snapshot!(yaml(&built(SHORTEST).stateful_set));
 }
 
 #[test]
-fn other_objects_of_the_shortest_manifest() {
+fn the_minimal_manifest_builds_the_expected_other_objects() {
     let ClusterResources {
         service_account,
         peer_discovery,
@@ -70,7 +70,7 @@ fn other_objects_of_the_shortest_manifest() {
 }
 
 #[test]
-fn a_service_for_each_listener_as_it_asks() {
+fn each_listener_gets_the_service_that_it_specifies() {
     let built = built(
         "{version: 0.1.0, listeners: [
             {name: tls, port: 8883, service: {type: NodePort, nodePort: 30883, annotations: {a: b}}},
@@ -85,7 +85,7 @@ fn one_broker_has_no_disruption_budget() {
 }
 
 #[test]
-fn no_edit_but_the_wanted_ones_changes_the_pod_template() {
+fn only_edits_that_need_a_restart_change_the_pod_template() {
     let template = |spec: &str| built(spec).stateful_set.spec.unwrap().template;
     let shortest = template(SHORTEST);
     for harmless in [
@@ -111,7 +111,7 @@ fn no_edit_but_the_wanted_ones_changes_the_pod_template() {
 }
 
 #[test]
-fn brokers_that_find_each_other_by_the_api_server_have_that_right_and_a_token() {
+fn api_server_peer_discovery_gives_brokers_the_permission_and_a_token() {
     let cluster = validated("{version: 0.1.0, discovery: kubernetes}");
     let facts = facts_of(&cluster);
     let text = &facts.configuration.text;
@@ -143,7 +143,7 @@ fn volume_templates_keep_the_size_they_were_made_with() {
 }
 
 #[test]
-fn a_pod_template_is_merged_over_what_is_built() {
+fn a_pod_template_is_merged_over_the_generated_one() {
     let template = built(
         "{version: 0.1.0, podTemplate: {
             metadata: {labels: {team: iot}, annotations: {a: b}},
@@ -187,7 +187,7 @@ fn a_pod_template_must_not_hide_the_brokers() {
 }
 
 #[test]
-fn an_overlay_takes_nothing_that_the_operator_lives_by() {
+fn an_overlay_cannot_override_fields_that_the_operator_depends_on() {
     for (overlay, named) in [
         ("metadata: {labels: {app.kubernetes.io/managed-by: me}}", "app.kubernetes.io/managed-by"),
         ("metadata: {labels: {app.kubernetes.io/name: me}}", "app.kubernetes.io/name"),
@@ -210,7 +210,7 @@ fn an_overlay_takes_nothing_that_the_operator_lives_by() {
 }
 
 #[test]
-fn a_broker_requests_what_the_user_names_no_amount_for() {
+fn a_broker_gets_default_requests_for_resources_that_the_user_omits() {
     let requests = |fields: &str| {
         let set = json!(built(&format!("{{version: 0.1.0, {fields}}}")).stateful_set);
         set["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"].clone()

@@ -21,7 +21,7 @@ fn identifiers_of_1_to_23_letters_and_digits_are_allowed() {
 }
 
 #[test]
-fn a_malformed_connect_ends_the_connection_before_anything_is_asked() {
+fn a_malformed_connect_closes_the_connection_before_authentication() {
     // The reserved flag, a missing client ID, a missing username, Will QoS without a will.
     let (v5, v311): (&[u8], &[u8]) = (&[5, 0], &[4]);
     for (flags, identifier) in
@@ -43,7 +43,7 @@ fn a_malformed_connect_ends_the_connection_before_anything_is_asked() {
 }
 
 #[test]
-fn what_follows_a_refused_connect_is_not_processed() {
+fn packets_after_a_rejected_connect_are_not_processed() {
     let mut rig = Rig::new();
     let watcher = rig.client("watcher");
     rig.subscribe(watcher, "#", AtMostOnce);
@@ -60,7 +60,7 @@ fn what_follows_a_refused_connect_is_not_processed() {
 }
 
 #[test]
-fn a_refusal_does_not_say_that_a_session_is_present() {
+fn a_rejecting_connack_does_not_set_session_present() {
     let mut rig = Rig::new();
     let a = rig.connect(returning("a"));
     rig.lose(a);
@@ -88,7 +88,7 @@ fn a_session_is_kept_while_its_connection_is_open() {
 }
 
 #[test]
-fn a_will_is_retained_only_when_it_says_so_and_keeps_its_qos() {
+fn a_will_is_retained_only_with_will_retain_and_keeps_its_qos() {
     for (qos, expected) in [(AtMostOnce, "q0"), (AtLeastOnce, "q1 #1"), (ExactlyOnce, "q2 #1")] {
         for retain in [false, true] {
             let mut rig = Rig::new();

@@ -18,7 +18,7 @@ fn packet(bytes: &[u8]) -> Packet<'_> {
 const PAIRS: [(&str, &str); 4] = [("b", "2"), ("a", "1"), ("b", "0"), ("", "")];
 
 #[test]
-fn what_a_publisher_says_of_its_message_reaches_subscribers_unaltered() {
+fn publish_properties_reach_subscribers_unaltered() {
     let mut rig = Rig::new();
     let (a, b) = (rig.client("a"), rig.client("b"));
     rig.subscribe(a, "t", AtMostOnce);
@@ -60,7 +60,7 @@ fn a_will_keeps_its_user_properties_in_their_order() {
 }
 
 #[test]
-fn topic_aliases_stay_within_what_the_client_allows() {
+fn topic_aliases_stay_within_the_clients_topic_alias_maximum() {
     for allowed in [None, Some(0), Some(1)] {
         let mut rig = Rig::new();
         let properties =
@@ -82,7 +82,7 @@ fn topic_aliases_stay_within_what_the_client_allows() {
 }
 
 #[test]
-fn response_information_is_not_sent_unasked() {
+fn response_information_is_sent_only_on_request() {
     for asked in [None, Some(false)] {
         let mut rig = Rig::new();
         let properties =

@@ -12,7 +12,7 @@ fn retained(rig: &Rig) -> Vec<(QoS, Vec<u8>)> {
 }
 
 #[test]
-fn a_retained_message_is_replaced_by_the_next_one_and_by_no_other() {
+fn a_retained_message_is_replaced_only_by_the_next_retained_message() {
     let mut rig = Rig::new();
     let a = rig.client("a");
     let steps = [
@@ -37,7 +37,7 @@ fn a_retained_message_is_replaced_by_the_next_one_and_by_no_other() {
 }
 
 #[test]
-fn dup_says_what_this_server_does_and_not_what_the_publisher_did() {
+fn the_dup_flag_is_not_propagated_from_the_publisher() {
     let mut rig = Rig::new();
     let (a, b) = (rig.client("a"), rig.client("b"));
     rig.subscribe(a, "t", ExactlyOnce);
@@ -81,7 +81,7 @@ fn messages_of_one_publisher_arrive_in_their_order() {
 }
 
 #[test]
-fn topics_are_compared_as_they_are() {
+fn topics_are_compared_without_normalization() {
     let mut rig = Rig::new();
     let topics =
         ["é", "e\u{301}", "É", "a", "A", "a/", "/a", "a//b", "a/b", "\u{feff}a", "a ", "%61"];

@@ -45,7 +45,7 @@ fn a_qos_2_message_is_sent_in_four_steps_under_one_identifier() {
 }
 
 #[test]
-fn a_message_that_was_sent_does_not_expire_any_more() {
+fn a_message_in_flight_no_longer_expires() {
     let mut rig = Rig::new();
     let (a, b) = (rig.connect(returning("a")), rig.client("b"));
     rig.subscribe(a, "t", ExactlyOnce);
@@ -64,7 +64,7 @@ fn a_message_that_was_sent_does_not_expire_any_more() {
 }
 
 #[test]
-fn what_was_refused_is_not_sent_again() {
+fn a_message_rejected_by_the_client_is_not_resent() {
     let mut rig = Rig::new();
     let (a, b) = (rig.connect(returning("a")), rig.client("b"));
     rig.subscribe(a, "t", ExactlyOnce);
@@ -133,7 +133,7 @@ fn pubrel_packets_leave_in_the_order_of_their_pubrec() {
 }
 
 #[test]
-fn a_qos_2_message_waits_for_the_member_of_a_group_that_it_was_sent_to() {
+fn a_qos_2_message_stays_with_the_group_member_it_was_sent_to() {
     let mut rig = Rig::new();
     let filter = "$share/g/t";
     let (a, publisher) = (rig.connect(returning("a")), rig.client("publisher"));

@@ -24,7 +24,7 @@ fn narrow(rig: &mut Rig, client_id: &'static str) -> (ConnectionId, usize) {
 }
 
 #[test]
-fn no_answer_is_longer_than_the_client_accepts() {
+fn no_response_exceeds_the_clients_maximum_packet_size() {
     let acls = [
         (AclType::PublishClientSend, "no/#", false),
         (AclType::SubscribePattern, "no/#", false),
@@ -51,7 +51,7 @@ fn no_answer_is_longer_than_the_client_accepts() {
 }
 
 #[test]
-fn no_refusal_of_connect_is_longer_than_the_client_accepts() {
+fn no_rejecting_connack_exceeds_the_clients_maximum_packet_size() {
     let mut rig = Rig::new();
     let properties = ConnectProperties {
         packet_bytes_max: Some(8),
@@ -79,7 +79,7 @@ fn with_limit(rig: &mut Rig, bytes_max: u32) -> ConnectionId {
 }
 
 #[test]
-fn whatever_a_client_accepts_it_gets_nothing_longer_and_nothing_before_connack() {
+fn for_any_maximum_packet_size_no_packet_exceeds_it_or_precedes_connack() {
     let acls = [(AclType::PublishClientSend, "no/#", false)];
     let config =
         EngineConfig::default().with(|it| it.mqtt.response_information = Some("answers/%c".into()));
@@ -126,7 +126,7 @@ fn whatever_a_client_accepts_it_gets_nothing_longer_and_nothing_before_connack()
 }
 
 #[test]
-fn a_client_that_accepts_no_connack_has_not_come_in_and_leaves_no_will() {
+fn a_client_whose_packet_size_limit_fits_no_connack_is_rejected_without_its_will() {
     let mut rig = Rig::new();
     let watcher = rig.client("watcher");
     rig.subscribe(watcher, "#", AtMostOnce);

@@ -35,7 +35,7 @@ fn unsubscribe_all<'a>(id: u16, filters: &[&'a str]) -> Packet<'a> {
 }
 
 #[test]
-fn a_list_of_filters_is_answered_once_in_its_order() {
+fn a_subscribe_gets_one_suback_with_reason_codes_in_filter_order() {
     let acls =
         [(AclType::SubscribePattern, "no/#", false), (AclType::UnsubscribePattern, "keep", false)];
     let mut rig = Rig::with(EngineConfig::default(), policy(&["u"], &acls));
@@ -60,7 +60,7 @@ fn a_list_of_filters_is_answered_once_in_its_order() {
 }
 
 #[test]
-fn the_same_filter_twice_in_one_list_counts_as_the_last() {
+fn the_last_duplicate_of_a_filter_in_one_subscribe_wins() {
     let mut rig = Rig::new();
     let a = rig.client("a");
     rig.send(a, &subscribe_all(1, &[("t", ExactlyOnce), ("t", AtMostOnce)]));
@@ -89,7 +89,7 @@ fn a_subscription_to_the_same_filter_replaces_the_older_one() {
 }
 
 #[test]
-fn messages_that_wait_survive_the_replacement_of_their_subscription() {
+fn queued_messages_survive_the_replacement_of_their_subscription() {
     let mut rig = Rig::new();
     let properties = ConnectProperties { receive_maximum: Some(1), ..ConnectProperties::default() };
     let a = rig.connect(Connect { properties, ..connect("a") });
@@ -109,7 +109,7 @@ fn messages_that_wait_survive_the_replacement_of_their_subscription() {
 }
 
 #[test]
-fn a_message_has_the_lower_of_the_two_qos() {
+fn delivery_uses_the_lower_of_the_publish_and_subscription_qos() {
     let all = [AtMostOnce, AtLeastOnce, ExactlyOnce];
     for version in [V311, V5] {
         for filter in ["t", "$share/g/t"] {
@@ -131,7 +131,7 @@ fn a_message_has_the_lower_of_the_two_qos() {
 }
 
 #[test]
-fn unsubscribe_removes_the_filter_that_is_the_same_and_no_other() {
+fn unsubscribe_removes_only_the_identical_filter() {
     let mut rig = Rig::new();
     let a = rig.client("a");
     rig.subscribe(a, "t/+", AtMostOnce);
@@ -148,7 +148,7 @@ fn unsubscribe_removes_the_filter_that_is_the_same_and_no_other() {
 }
 
 #[test]
-fn what_was_sent_before_unsubscribe_is_completed() {
+fn deliveries_in_flight_at_unsubscribe_are_completed() {
     let mut rig = Rig::new();
     let (a, b) = (rig.connect(returning("a")), rig.client("b"));
     rig.subscribe(a, "t", ExactlyOnce);

@@ -22,7 +22,7 @@ fn publish_all(rig: &mut Rig, from: ConnectionId, messages: &[(QoS, &str)]) {
 }
 
 #[test]
-fn a_session_without_clean_session_keeps_what_comes_meanwhile() {
+fn a_persistent_session_queues_messages_while_offline() {
     let mut rig = Rig::new();
     let (a, b) = (rig.connect(lasting("a")), rig.connect(clean("b")));
     rig.subscribe(a, "t", ExactlyOnce);
@@ -36,7 +36,7 @@ fn a_session_without_clean_session_keeps_what_comes_meanwhile() {
 }
 
 #[test]
-fn what_is_unacknowledged_is_sent_again_in_its_order() {
+fn unacknowledged_messages_are_resent_in_order() {
     let mut rig = Rig::new();
     let (a, b) = (rig.connect(lasting("a")), rig.connect(clean("b")));
     rig.subscribe(a, "t", ExactlyOnce);
@@ -59,7 +59,7 @@ fn what_is_unacknowledged_is_sent_again_in_its_order() {
 }
 
 #[test]
-fn a_clean_session_finds_nothing_and_leaves_nothing_but_what_is_retained() {
+fn a_clean_session_resumes_nothing_and_leaves_only_retained_messages() {
     let mut rig = Rig::new();
     let a = rig.connect(lasting("a"));
     rig.subscribe(a, "t", AtLeastOnce);
@@ -91,7 +91,7 @@ fn errors_and_a_take_over_close_without_a_packet() {
 }
 
 #[test]
-fn each_packet_is_answered_under_its_identifier() {
+fn each_acknowledgement_carries_the_packet_id_of_its_request() {
     let mut rig = Rig::new();
     let a = rig.connect(clean("a"));
     let answers = [
@@ -112,7 +112,7 @@ fn each_packet_is_answered_under_its_identifier() {
 }
 
 #[test]
-fn a_will_goes_with_disconnect_and_is_published_without_it() {
+fn a_will_is_discarded_on_disconnect_and_published_on_connection_loss() {
     let mut rig = Rig::new();
     let watcher = rig.connect(clean("watcher"));
     rig.subscribe(watcher, "will/a", AtMostOnce);

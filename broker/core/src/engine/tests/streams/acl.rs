@@ -10,7 +10,7 @@ use crate::hooks::{EnabledHooks, HookCall, HookEvent, HookResult, Hooks};
 use crate::validation::{HookReason, Memory};
 
 #[test]
-fn each_message_of_the_past_needs_both_permissions_and_a_live_one_needs_no_replay() {
+fn historic_messages_need_receive_and_replay_permission_and_live_ones_only_receive() {
     for session in [connect("r"), returning("r")] {
         let mut rig = broker();
         let topics = ["t/open", "t/secret", "t/fleeting"];
@@ -83,7 +83,7 @@ fn a_revoked_permission_pauses_a_running_replay() {
 }
 
 #[test]
-fn what_no_member_may_have_waits_for_one_that_may() {
+fn a_message_denied_to_all_members_waits_for_an_authorized_member() {
     let mut rig = broker();
     rig.grant_replay(&[(AclType::PublishClientReceive, "t/secret", false)]);
     let weak = rig.reader(connect("weak"), GROUP, AtLeastOnce);
@@ -103,7 +103,7 @@ fn what_no_member_may_have_waits_for_one_that_may() {
 }
 
 #[test]
-fn a_source_is_asked_about_the_inner_filter_and_each_topic() {
+fn the_provider_is_queried_for_the_inner_filter_and_each_topic() {
     for session in [connect("r"), returning("r")] {
         let mut rig = Rig::durable();
         rig.declare_streams(vec![spec()]);

@@ -31,7 +31,7 @@ pub(super) fn status(rig: &Rig) -> GroupStatus {
 }
 
 #[test]
-fn a_group_keeps_its_backlog_without_members_and_shares_what_comes() {
+fn a_group_keeps_its_backlog_without_members_and_distributes_new_messages() {
     let mut rig = declared(spec());
     rig.append("t/a", 0..700);
     assert_eq!((status(&rig).lag, status(&rig).oldest_offset), (700, Some(0)));
@@ -76,7 +76,7 @@ fn a_group_that_starts_at_a_date_gets_messages_from_before_a_clock_correction() 
 }
 
 #[test]
-fn what_a_member_leaves_unacknowledged_goes_to_another_and_not_to_it_again() {
+fn a_members_unacknowledged_messages_are_reassigned_only_to_other_members() {
     for (mut rig, session) in [
         (broker(), connect("a")),
         (broker(), returning("a")),
@@ -100,7 +100,7 @@ fn what_a_member_leaves_unacknowledged_goes_to_another_and_not_to_it_again() {
 }
 
 #[test]
-fn the_death_of_a_broker_costs_its_members_messages_no_try() {
+fn a_broker_failure_does_not_use_up_delivery_attempts() {
     let mut rig = broker();
     let mut other = rig.second_broker();
     let doomed = other.reader(connect("a"), GROUP, AtLeastOnce);
@@ -145,7 +145,7 @@ fn a_slow_member_has_the_whole_timeout_for_each_message() {
 }
 
 #[test]
-fn a_message_that_crashes_its_members_is_given_up_without_its_neighbours() {
+fn a_message_that_crashes_its_members_is_abandoned_without_affecting_others() {
     for session in [connect("a"), returning("a")] {
         let mut rig = declared(spec());
         rig.append("t/a", 0..6);
@@ -170,7 +170,7 @@ fn a_message_that_crashes_its_members_is_given_up_without_its_neighbours() {
 }
 
 #[test]
-fn a_puback_with_an_error_asks_for_another_try() {
+fn a_puback_with_an_error_triggers_a_retry() {
     let mut rig = declared(spec());
     let member = rig.reader(connect("a"), GROUP, AtLeastOnce);
     rig.append("t/a", 0..1);
@@ -194,7 +194,7 @@ fn a_narrow_filter_takes_nothing_from_another_one() {
 }
 
 #[test]
-fn a_rewound_group_runs_again_and_a_deleted_one_sends_its_members_away() {
+fn a_rewound_group_redelivers_and_a_deleted_one_disconnects_its_members() {
     let mut rig = broker();
     rig.append("t/a", 0..2);
     let member = rig.reader(with_window(connect("a"), 1), GROUP, AtLeastOnce);
@@ -231,7 +231,7 @@ fn an_orphaned_group_takes_no_new_messages_or_members_until_it_is_adopted() {
 }
 
 #[test]
-fn a_group_counts_what_retention_took_from_it() {
+fn a_group_counts_messages_lost_to_retention() {
     let mut rig = declared(StreamSpec { bytes_max: 4_096, ..spec() });
     rig.append("t/a", 0..500);
     let missed = status(&rig).missed;
@@ -242,7 +242,7 @@ fn a_group_counts_what_retention_took_from_it() {
 }
 
 #[test]
-fn members_make_a_limited_number_of_groups() {
+fn members_can_create_only_a_limited_number_of_groups() {
     let mut rig = broker();
     for number in 0..1_024 {
         rig.reader(connect("a"), &format!("$share/{number}/$stream/s/#"), AtLeastOnce);
@@ -335,7 +335,7 @@ fn a_changed_filter_repeats_nothing_and_skips_nothing() {
 }
 
 #[test]
-fn a_rollback_to_an_earlier_filter_skips_what_the_later_one_completed() {
+fn a_rollback_to_an_earlier_filter_skips_messages_the_later_one_completed() {
     let mut rig = declared(spec());
     rig.append("t/a", 0..3);
     rig.append("t/b", 3..4);
@@ -349,7 +349,7 @@ fn a_rollback_to_an_earlier_filter_skips_what_the_later_one_completed() {
 }
 
 #[test]
-fn a_rolled_back_canary_has_no_lag_and_later_skips_what_was_completed() {
+fn a_rolled_back_canary_has_no_lag_and_later_skips_completed_messages() {
     let (mut rig, narrow) = (declared(spec()), GROUP.replace('#', "t/a"));
     let old = rig.reader(connect("old"), GROUP, AtLeastOnce);
     let canary = rig.reader(connect("canary"), &narrow, AtLeastOnce);
@@ -363,7 +363,7 @@ fn a_rolled_back_canary_has_no_lag_and_later_skips_what_was_completed() {
 }
 
 #[test]
-fn a_changed_filter_skips_what_was_completed_behind_a_failing_message() {
+fn a_changed_filter_skips_messages_completed_behind_a_failing_one() {
     let mut rig = declared(spec());
     rig.append("t/a", 0..1);
     let member = rig.reader(connect("a"), GROUP, AtLeastOnce);

@@ -7,7 +7,7 @@ use crate::engine::{Effect, ListenerMqtt, SessionsOutcome};
 use crate::types::Claim;
 
 #[test]
-fn a_replay_runs_into_live_messages_without_a_gap_or_a_repeat() {
+fn a_replay_continues_with_live_messages_without_a_gap_or_duplicate() {
     for qos in [AtMostOnce, AtLeastOnce, ExactlyOnce] {
         for session in [connect("r"), returning("r")] {
             let mut rig = broker();
@@ -25,7 +25,7 @@ fn a_replay_runs_into_live_messages_without_a_gap_or_a_repeat() {
 }
 
 #[test]
-fn each_start_begins_where_it_says() {
+fn each_start_position_begins_at_the_expected_message() {
     let mut rig = broker();
     rig.append("t/a", 0..2);
     rig.wait(20_000);
@@ -114,7 +114,7 @@ fn a_subscription_from_a_time_without_streams_stays_an_ordinary_one() {
 }
 
 #[test]
-fn wrap_goes_before_the_topic_that_a_mounted_client_sees() {
+fn the_wrap_prefix_precedes_the_topic_that_a_mounted_client_sees() {
     let mounted = ListenerMqtt { mount_point: Some("m/".into()), ..ListenerMqtt::ALL };
     let listeners = [ListenerMqtt::ALL, mounted].into();
     let mut rig = broker_with(EngineConfig { listeners, ..Default::default() }, spec());
@@ -129,7 +129,7 @@ fn wrap_goes_before_the_topic_that_a_mounted_client_sees() {
 }
 
 #[test]
-fn expiry_and_no_local_hold_and_no_publisher_sets_the_identifier() {
+fn expiry_and_no_local_apply_and_publishers_cannot_set_the_message_id() {
     let mut rig = broker();
     let (reader, pump) = (rig.come(connect("r")), rig.client("p"));
     for (from, payload, seconds) in [(pump, "0", 5), (pump, "1", 60), (reader, "2", 60)] {
@@ -148,7 +148,7 @@ fn expiry_and_no_local_hold_and_no_publisher_sets_the_identifier() {
 }
 
 #[test]
-fn a_durable_session_goes_on_at_another_broker_after_a_snapshot() {
+fn a_durable_session_resumes_on_another_broker_after_a_snapshot() {
     for qos in [AtMostOnce, AtLeastOnce, ExactlyOnce] {
         let mut rig = broker();
         rig.append("t/a", 0..10);
@@ -222,7 +222,7 @@ fn a_position_ends_with_its_subscription_or_its_session() {
 }
 
 #[test]
-fn a_reader_that_retention_overtakes_is_told_and_an_idle_one_is_not() {
+fn a_reader_overtaken_by_retention_is_notified_and_an_idle_one_is_not() {
     let mut rig = broker_with(EngineConfig::default(), StreamSpec { bytes_max: 4_096, ..spec() });
     let slow = rig.reader(with_window(connect("slow"), 1), FIRST, AtLeastOnce);
     let idle = rig.reader(connect("idle"), "$stream/s/@first/t/b", AtMostOnce);

@@ -22,7 +22,7 @@ fn transcripts() -> Vec<PathBuf> {
 }
 
 #[test]
-fn every_transcript_is_what_the_broker_does() {
+fn every_transcript_matches_the_brokers_behaviour() {
     let is_writing = std::env::var_os("DUNLIN_TRANSCRIPTS").is_some_and(|value| value == "write");
     let mut changed = Vec::new();
     for path in transcripts() {
@@ -88,7 +88,7 @@ const SUBJECTS: &[(&str, &[&str])] = &[
 ];
 
 #[test]
-fn the_transcripts_cover_what_they_are_for() {
+fn the_transcripts_cover_their_intended_cases() {
     let all: Vec<_> =
         transcripts().iter().map(|path| std::fs::read_to_string(path).unwrap()).collect();
     assert!(all.len() >= 20, "{} transcripts", all.len());

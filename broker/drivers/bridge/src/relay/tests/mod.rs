@@ -120,7 +120,7 @@ impl Rig<'_> {
 }
 
 #[test]
-fn an_incoming_message_is_acknowledged_only_when_the_disk_has_taken_it() {
+fn an_incoming_message_is_acknowledged_only_after_it_is_persisted() {
     connected(|rig| {
         rig.hear_publish(7, QoS::AtLeastOnce, false);
         assert_eq!(rig.commit(Err(FeedError::DiskFull)), ["here/a"]);
@@ -195,7 +195,7 @@ fn queue_all(rig: &mut Rig<'_>, levels: &[&str]) {
 }
 
 #[test]
-fn messages_wait_while_the_remote_broker_takes_none() {
+fn messages_stay_queued_while_the_remote_broker_accepts_none() {
     for closes in [true, false] {
         connected(|rig| {
             queue_all(rig, &["a", "b", "c"]);
@@ -207,7 +207,7 @@ fn messages_wait_while_the_remote_broker_takes_none() {
 }
 
 #[test]
-fn a_run_of_messages_that_the_remote_broker_never_takes_does_not_block_those_behind_it() {
+fn messages_that_the_remote_broker_always_rejects_do_not_block_later_ones() {
     for closes in [true, false] {
         connected(|rig| {
             queue_all(rig, &["bad", "bad", "bad", "bad", "a", "b"]);
@@ -221,7 +221,7 @@ fn a_run_of_messages_that_the_remote_broker_never_takes_does_not_block_those_beh
 }
 
 #[test]
-fn a_notification_is_no_witness() {
+fn a_state_notification_is_no_evidence_that_the_remote_broker_accepts_messages() {
     let spec = BridgeSpec { notifications: Notifications::Both, ..spec("#", "here/", "there/") };
     connected_by(&spec, |rig| {
         queue_all(rig, &["bad"]);
@@ -234,7 +234,7 @@ fn a_notification_is_no_witness() {
 }
 
 #[test]
-fn forbidden_messages_that_fill_the_outbox_make_room() {
+fn forbidden_messages_that_fill_the_outbox_are_removed_to_free_space() {
     connected(|rig| {
         queue_all(rig, &["bad"; remote_limits::WINDOW_MAX as usize]);
         assert_eq!(rig.relay.outbox.room(), None);
@@ -307,7 +307,7 @@ fn a_dunlin_cluster_without_a_quorum_makes_no_dead_letters() {
 }
 
 #[test]
-fn notes_choose_the_way_and_expired_messages_are_counted() {
+fn feed_metadata_selects_the_direction_and_expired_messages_are_counted() {
     connected(|rig| {
         rig.queue(1, "here/old", QoS::AtMostOnce, None);
         rig.now = rig.now.plus(10_001);
@@ -321,7 +321,7 @@ fn notes_choose_the_way_and_expired_messages_are_counted() {
 }
 
 #[test]
-fn a_refused_subscription_is_reported_and_asked_for_again() {
+fn a_refused_subscription_is_reported_and_retried() {
     connected(|rig| {
         rig.reconnect(false);
         rig.grant(0x87);
@@ -345,7 +345,7 @@ fn an_unanswered_ping_ends_the_connection() {
 }
 
 #[test]
-fn prefixes_are_exchanged() {
+fn topic_prefixes_are_remapped() {
     for (filter, local, remote, topic, expected) in [
         ("+/t", "l/", "r/", "r/a/t", Some("l/a/t")),
         ("+/t", "l/", "r/", "r/a/u", None),
@@ -359,7 +359,7 @@ fn prefixes_are_exchanged() {
 }
 
 #[test]
-fn a_path_ends_at_a_known_place_or_at_its_limit_but_not_for_another_payload() {
+fn loop_detection_stops_at_a_visited_broker_or_the_hop_limit_unless_the_payload_changed() {
     let cross = |path: &str, payload: &[u8], from, to| {
         let pairs = [("dunlin-path", path)];
         let mut publish = plain("a", payload, QoS::AtMostOnce, false);
@@ -374,7 +374,7 @@ fn a_path_ends_at_a_known_place_or_at_its_limit_but_not_for_another_payload() {
 }
 
 #[test]
-fn equal_messages_in_a_pair_or_a_chain_are_no_ring() {
+fn equal_messages_in_a_pair_or_a_chain_are_not_treated_as_a_loop() {
     use loop_detection::Crossing::{In, Original, Through};
     for (first, repeated) in [(Original, Original), (Original, In), (Through, Through)] {
         let (mut rings, publish) =
@@ -415,7 +415,7 @@ fn a_message_on_the_hubs_own_topic_keeps_its_properties() {
 }
 
 #[test]
-fn a_ping_and_an_unknown_pubrec_get_the_answers_that_mosquitto_gives() {
+fn a_ping_and_an_unknown_pubrec_get_the_same_responses_as_from_mosquitto() {
     connected(|rig| {
         rig.hear(&[0xC0, 0, 0x50, 2, 0, 99]);
         assert_eq!(rig.written(), ["d0", "PubRel 99"]);
@@ -423,7 +423,7 @@ fn a_ping_and_an_unknown_pubrec_get_the_answers_that_mosquitto_gives() {
 }
 
 #[test]
-fn messages_of_an_outage_may_be_dropped_but_not_those_of_rules() {
+fn messages_queued_during_an_outage_may_be_dropped_except_those_from_rules() {
     let spec = BridgeSpec { drop_while_disconnected: true, ..spec("#", "here/", "there/") };
     connected_by(&spec, |rig| {
         rig.queue(1, "here/unanswered", QoS::AtLeastOnce, None);

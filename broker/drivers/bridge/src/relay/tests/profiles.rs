@@ -64,7 +64,7 @@ fn a_forbidden_subscription_is_reported_and_stops_no_other_topic() {
 }
 
 #[test]
-fn a_connect_that_aws_forbids_says_what_to_change() {
+fn a_connect_that_aws_forbids_is_reported_with_a_remedy() {
     let will = BridgeWill { topic: "$SYS/gone".into(), payload: "0".into(), qos: 0, retain: false };
     assert!(
         remote_limits::check_connect_for_aws("c", Some(&will)).unwrap_err().contains("the will")

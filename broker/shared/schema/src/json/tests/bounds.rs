@@ -40,7 +40,7 @@ fn a_payload_may_have_64_levels() {
 }
 
 #[test]
-fn a_search_for_the_reason_that_would_double_at_each_level_ends() {
+fn an_exponential_search_for_the_failure_reason_terminates() {
     let twice =
         "anyOf: [{type: array, items: {$ref: '#'}}, {type: array, prefixItems: [{$ref: '#'}]}]";
     assert_eq!(verdict(twice, nested(60)), "the payload does not match the schema");
@@ -72,7 +72,7 @@ fn deep_yaml_takes_little_of_its_readers_stack() {
 }
 
 #[test]
-fn many_looks_at_a_large_value_are_paid() {
+fn repeated_scans_of_a_large_value_are_metered() {
     let bounds: Vec<_> = (0..400).map(|n| json!({"not": {"items": {"minimum": n + 2}}})).collect();
     let many = json!({"allOf": bounds}).to_string();
     assert_eq!(verdict(&many, "[999, 1]"), "fits");
@@ -80,7 +80,7 @@ fn many_looks_at_a_large_value_are_paid() {
 }
 
 #[test]
-fn a_pattern_that_needs_many_states_pays_for_each_byte() {
+fn a_pattern_with_many_states_is_metered_per_byte() {
     let text = format!("\"{}\"", "ab".repeat(10_000));
     assert_eq!(verdict("pattern: '^(ab|cd|ef){1,}$'", &text), "fits");
     assert!(verdict("pattern: '^(a+)+$'", &text).contains("does not match"));
@@ -90,7 +90,7 @@ fn a_pattern_that_needs_many_states_pays_for_each_byte() {
 }
 
 #[test]
-fn a_string_in_the_format_regex_pays_for_its_groups() {
+fn a_regex_format_string_is_metered_by_its_groups() {
     assert_eq!(verdict("format: regex", r#""(?<year>[0-9]{4})-\\k<year>""#), "fits");
     assert_stopped("format: regex", &json!("(?<a>)|".repeat(3_000)).to_string());
     assert_stopped("format: regex", &json!("\\k<a>".repeat(3_000) + "(?<a>)").to_string());
@@ -106,7 +106,7 @@ fn elements_with_the_same_hash_in_the_library_are_cheap_to_compare() {
 }
 
 #[test]
-fn comparing_elements_pays_for_memory_and_gives_it_back() {
+fn comparing_elements_is_charged_for_memory_and_releases_it() {
     let numbers = Value::from_iter(0..8_000);
     assert!(!needs_much_memory("{}", &numbers));
     assert!(needs_much_memory("uniqueItems: true", &numbers));

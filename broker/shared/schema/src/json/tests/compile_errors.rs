@@ -39,7 +39,7 @@ fn a_mistake_has_its_line_and_column_in_json_and_in_yaml() {
 }
 
 #[test]
-fn a_part_that_checks_nothing_is_doubted() {
+fn an_ineffective_keyword_produces_a_warning() {
     let rows = r"
         properties: {t: {maximun: 2}} | properties.t.maximun is not a keyword of this draft, so it is ignored; did you mean maximum?
         {type: object, temperature: {type: number}} | temperature is not a keyword of this draft, so it is ignored
@@ -75,7 +75,7 @@ fn a_reference_reaches_no_file_and_no_network() {
 }
 
 #[test]
-fn marks_line_ends_utf_16_and_yaml_give_the_same_result() {
+fn byte_order_marks_line_endings_utf_16_and_yaml_give_the_same_result() {
     let json = "{\n\t\"required\": [\"y\", \"on\"],\n\t\"maximum\": 2\n}\n";
     let yaml = "# a comment\nrequired: [y, on]\nmaximum: 2\n";
     for source in [json, yaml] {

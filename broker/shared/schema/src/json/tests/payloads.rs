@@ -78,7 +78,7 @@ fn references_inside_the_definition_are_followed() {
 }
 
 #[test]
-fn a_name_that_is_there_twice_can_not_hide_a_value() {
+fn a_duplicate_key_cannot_hide_a_value() {
     let rows = r#"
         {"t": 999, "t": 1} | t is duplicated
         {"t": 999, "\u0074": 1} | t is duplicated

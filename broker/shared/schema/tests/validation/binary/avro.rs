@@ -52,7 +52,7 @@ fn avro_refuses_trailing_bytes_and_values_outside_their_type() {
 }
 
 #[test]
-fn avro_reads_blocks_and_believes_neither_counts_nor_sizes() {
+fn avro_reads_blocks_and_trusts_neither_counts_nor_sizes() {
     Codec::new(field("{'type':'array','items':{'type':'map','values':'boolean'}}")).expect(&[
         ("02 00 01 0a 02026b0100 00", r#"{"a":[{},{"k":true}]}"#),
         ("01 08 02026b0100 00", "a has a block whose size is wrong"),
@@ -152,7 +152,7 @@ fn avro_reads_yaml_and_windows_files_alike() {
 }
 
 #[test]
-fn avro_mistakes_have_their_place() {
+fn avro_errors_report_their_position() {
     let second = |field: &str| {
         record(&format!("{{'name':'a','type':{ENUM}}},\n{field},\n{{'name':'z','type':'E'}}"))
     };

@@ -23,7 +23,7 @@ fn open(syntax: u8, fields: &str) -> SchemaVersion {
 }
 
 #[test]
-fn protobuf_refuses_what_a_decoder_would_pass_or_misread() {
+fn protobuf_refuses_payloads_that_a_plain_decoder_would_accept_or_misread() {
     let fields =
         "optional int32 n = 1; optional string s = 2; optional bool b = 3; optional uint32 u = 4;";
     Codec::new(version(3, fields)).expect(&[
@@ -112,7 +112,7 @@ fn protobuf_decodes_with_declared_names_defaults_and_sorted_maps() {
 }
 
 #[test]
-fn protobuf_encodes_only_what_fits() {
+fn protobuf_encodes_only_valid_values() {
     let fields =
         "enum E { A = 1; } required int32 n = 1; repeated E e = 2; map<int32, float> m = 3;
         oneof o { string a = 4; bytes b = 5; }";
@@ -165,7 +165,7 @@ fn protobuf_bounds_depth_on_a_small_stack() {
 }
 
 #[test]
-fn protobuf_pays_the_meter_for_fields_and_for_what_decoding_takes() {
+fn protobuf_meters_fields_and_decoding_cost() {
     let codec = Codec::new(version(3, "repeated M m = 1; repeated int32 n = 2; bytes b = 3;"));
     let delimited = |key: u8, length| [vec![key], varint(length), vec![1; length]].concat();
     assert_eq!(codec.check(&delimited(0x1A, 8 << 20)), "fits");
@@ -198,7 +198,7 @@ fn protobuf_finds_imports_and_messages_whatever_editor_saved_them() {
 }
 
 #[test]
-fn protobuf_mistakes_have_their_place_and_no_import_reads_a_file() {
+fn protobuf_errors_report_their_position_and_no_import_reads_a_file() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("real.proto");
     std::fs::write(&file, "message Real {}").unwrap();
