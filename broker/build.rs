@@ -19,7 +19,7 @@ const NO_SOURCES: [&str; 6] =
     ["node_modules", "tests", "dist", "test-results", "playwright-report", "src/api/schema.d.ts"];
 
 fn main() -> ExitCode {
-    match embed() {
+    match embed_console() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("cannot embed the console: {error}");
@@ -28,15 +28,15 @@ fn main() -> ExitCode {
     }
 }
 
-fn embed() -> io::Result<()> {
+fn embed_console() -> io::Result<()> {
     let out = PathBuf::from(std::env::var_os("OUT_DIR").unwrap_or_default());
-    let mut page = match variable("DUNLIN_CONSOLE_DIR") {
-        Some(dir) => finished(&dir)?,
-        None => built(&out).or_else(|error| missing(&error))?,
+    let mut page = match env_path("DUNLIN_CONSOLE_DIR") {
+        Some(dir) => read_prebuilt(&dir)?,
+        None => build_console(&out).or_else(|error| placeholder_console(&error))?,
     };
     // The console links problems to the runbook, also where the manual cannot be reached.
     let runbook = Path::new("../docs/reference/runbook.md");
-    watch(runbook);
+    rerun_if_changed(runbook);
     page.push(("runbook.txt".to_owned(), fs::read(runbook)?));
     page.sort();
     let mut table = String::new();
@@ -56,48 +56,48 @@ fn embed() -> io::Result<()> {
 }
 
 /// Reads a prebuilt console.
-fn finished(dir: &Path) -> io::Result<Files> {
+fn read_prebuilt(dir: &Path) -> io::Result<Files> {
     if !dir.is_absolute() || !dir.join("index.html").is_file() {
         return Err(io::Error::other(format!(
             "DUNLIN_CONSOLE_DIR is {dir:?}: it must be an absolute path to a directory with index.html"
         )));
     }
-    watch(dir);
-    read(dir, "", &[])
+    rerun_if_changed(dir);
+    read_files(dir, "", &[])
 }
 
 /// Builds in a copy, since the sources may be read-only. All profiles share that copy.
-fn built(out: &Path) -> io::Result<Files> {
-    let sources = read(Path::new("console"), "", &NO_SOURCES)?;
-    sources.iter().for_each(|(path, _)| watch(&Path::new("console").join(path)));
+fn build_console(out: &Path) -> io::Result<Files> {
+    let sources = read_files(Path::new("console"), "", &NO_SOURCES)?;
+    sources.iter().for_each(|(path, _)| rerun_if_changed(&Path::new("console").join(path)));
     let cache = target_dir(out).unwrap_or(out).join("console");
     fs::create_dir_all(&cache)?;
     let lock = File::create(cache.join("lock"))?;
     lock.lock()?;
     let (copy, page) = (cache.join("copy"), cache.join("page"));
-    once(&cache.join("page.digest"), &sources, || {
-        replace(&copy, &sources)?;
+    run_if_changed(&cache.join("page.digest"), &sources, || {
+        replace_files(&copy, &sources)?;
         let packages: Vec<_> =
             sources.iter().filter(|file| file.0.starts_with("package")).collect();
-        once(&cache.join("packages.digest"), &packages, || {
+        run_if_changed(&cache.join("packages.digest"), &packages, || {
             let flags = ["--omit=dev", "--ignore-scripts", "--prefer-offline", "--fetch-retries=1"];
             npm(Command::new("npm").arg("ci").args(flags), &copy)
         })?;
         npm(Command::new("npm").args(["run", "build", "--", "--outDir"]).arg(&page), &copy)
     })?;
-    read(&page, "", &[])
+    read_files(&page, "", &[])
 }
 
-fn missing(error: &io::Error) -> io::Result<Files> {
+fn placeholder_console(error: &io::Error) -> io::Result<Files> {
     // The Makefile sets it to Node.js's version, so `make` tries again after an installation.
-    variable("DUNLIN_NODE");
-    tell(&format!(
+    env_path("DUNLIN_NODE");
+    emit_instruction(&format!(
         "warning=this broker has no console: {error}. Building it requires Node.js 20.19 or newer \
          and the npm registry, or a prebuilt console in DUNLIN_CONSOLE_DIR. To retry, touch \
          broker/build.rs"
     ));
     let page = Path::new("src/console/missing.html");
-    watch(page);
+    rerun_if_changed(page);
     Ok(vec![("index.html".to_owned(), fs::read(page)?)])
 }
 
@@ -109,7 +109,11 @@ fn target_dir(out: &Path) -> Option<&Path> {
 }
 
 /// Runs `step`, unless its last successful run had the same input.
-fn once(note: &Path, input: &impl Hash, step: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+fn run_if_changed(
+    note: &Path,
+    input: &impl Hash,
+    step: impl FnOnce() -> io::Result<()>,
+) -> io::Result<()> {
     let digest = digest(input);
     if fs::read_to_string(note).is_ok_and(|noted| noted == digest) {
         return Ok(());
@@ -131,9 +135,9 @@ fn npm(command: &mut Command, dir: &Path) -> io::Result<()> {
 }
 
 /// Replaces the directory's contents with `files`, keeping installed packages.
-fn replace(dir: &Path, files: &Files) -> io::Result<()> {
+fn replace_files(dir: &Path, files: &Files) -> io::Result<()> {
     fs::create_dir_all(dir)?;
-    for (path, _) in read(dir, "", &["node_modules"])? {
+    for (path, _) in read_files(dir, "", &["node_modules"])? {
         fs::remove_file(dir.join(path))?;
     }
     for (path, bytes) in files {
@@ -144,7 +148,7 @@ fn replace(dir: &Path, files: &Files) -> io::Result<()> {
     Ok(())
 }
 
-fn read(root: &Path, below: &str, left_out: &[&str]) -> io::Result<Files> {
+fn read_files(root: &Path, below: &str, left_out: &[&str]) -> io::Result<Files> {
     let mut files = Vec::new();
     for entry in fs::read_dir(root.join(below))? {
         let entry = entry?;
@@ -153,7 +157,7 @@ fn read(root: &Path, below: &str, left_out: &[&str]) -> io::Result<Files> {
             continue;
         }
         match entry.path().is_dir() {
-            true => files.extend(read(root, &format!("{path}/"), left_out)?),
+            true => files.extend(read_files(root, &format!("{path}/"), left_out)?),
             false => files.push((path, fs::read(entry.path())?)),
         }
     }
@@ -168,15 +172,15 @@ fn digest(input: &impl Hash) -> String {
 }
 
 /// Reads a variable. Cargo runs this script again when it changes.
-fn variable(name: &str) -> Option<PathBuf> {
-    tell(&format!("rerun-if-env-changed={name}"));
+fn env_path(name: &str) -> Option<PathBuf> {
+    emit_instruction(&format!("rerun-if-env-changed={name}"));
     std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
 }
 
-fn watch(path: &Path) {
-    tell(&format!("rerun-if-changed={}", path.display()));
+fn rerun_if_changed(path: &Path) {
+    emit_instruction(&format!("rerun-if-changed={}", path.display()));
 }
 
-fn tell(instruction: &str) {
+fn emit_instruction(instruction: &str) {
     println!("cargo::{instruction}");
 }

@@ -54,18 +54,18 @@ fn main() -> ExitCode {
     };
     match result {
         Ok(()) => {
-            logging::finish();
+            logging::flush();
             ExitCode::SUCCESS
         }
         Err(error) => {
             let own = format!("mqtt-broker: {}", ErrorChain(error.as_ref()));
             let invalid = error.chain().find_map(|cause| cause.downcast_ref::<run::LoadError>());
             let Some(invalid) = invalid.filter(|_| is_mosquitto) else {
-                logging::last_words(own);
+                logging::print_exit_reason(own);
                 return ExitCode::FAILURE;
             };
-            let lines = [vec![own], invalid.in_mosquittos_words()].concat();
-            logging::last_words(lines.join("\n"));
+            let lines = [vec![own], invalid.mosquitto_messages()].concat();
+            logging::print_exit_reason(lines.join("\n"));
             MOSQUITTO_INVALID.into()
         }
     }
@@ -84,7 +84,7 @@ fn usage(error: &clap::Error) -> ExitCode {
 
 fn run(args: &RunArgs) -> anyhow::Result<()> {
     if args.mosquitto.test_config {
-        for warning in run::test(args)? {
+        for warning in run::validate_config(args)? {
             writeln!(std::io::stderr(), "{warning}")?;
         }
         return print("Configuration file is OK.");
@@ -97,7 +97,7 @@ fn run(args: &RunArgs) -> anyhow::Result<()> {
     let result = run::run(args, &VERSION);
     if let (Err(run::RunError::Repair { .. }), Ok(program)) = (&result, program) {
         // There may be no supervisor. The process ID stays the same.
-        logging::finish();
+        logging::flush();
         let mut arguments = std::env::args_os();
         let name = arguments.next().unwrap_or_default();
         let _failed = std::process::Command::new(program).arg0(name).args(arguments).exec();

@@ -14,7 +14,7 @@ static STDIN_CLOSED: Notify = Notify::const_new();
 static IS_RELOAD_DUE: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
 /// Whether a HUP has arrived that [`Signals::next`] has not returned yet.
-pub(crate) fn is_reload_due() -> bool {
+pub(crate) fn is_reload_pending() -> bool {
     IS_RELOAD_DUE.load(Ordering::SeqCst)
 }
 
@@ -88,7 +88,7 @@ impl Signals {
     }
 
     /// Waits for a stop signal, leaving others for [`Signals::next`]. Cancel-safe.
-    pub async fn stop(&mut self) {
+    pub async fn wait_for_stop(&mut self) {
         tokio::select! {
             _ = self.terminate.recv() => {}
             _ = self.interrupt.recv() => {}

@@ -34,38 +34,42 @@ async fn main() -> anyhow::Result<()> {
     let path = std::env::var("DUNLIN_TEST_APISERVER").context("DUNLIN_TEST_APISERVER")?;
     let client = Client::try_from(read_kubeconfig(path.clone()).await)?;
     let namespace = format!("many-users-{}", std::process::id());
-    prepare(&client, &namespace).await?;
+    set_up_cluster(&client, &namespace).await?;
     let is_given = give_finalizers(&client, &namespace).await?;
     println!("finalizers are given by the {}", if is_given { "API server" } else { "operator" });
     let brokers = Arc::new(FakeBrokers::new("", &[BROKER]));
-    tokio::spawn(kubelet(client.clone(), namespace.clone(), Arc::clone(&brokers)));
+    tokio::spawn(run_fake_kubelet(client.clone(), namespace.clone(), Arc::clone(&brokers)));
     let settings = Settings { concurrency: 8, ..settings() };
     let operator = Running::start(client.clone(), Some(&namespace), &brokers, settings);
 
     let users: Api<MqttUser> = Api::namespaced(client, &namespace);
-    create(&users, OLD_USER.to_owned()).await?;
+    create_user(&users, OLD_USER.to_owned()).await?;
     while is_suspended(&brokers) != Some(false) {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    let before = written(&operator.metrics);
-    println!("before: {}, {before}", memory());
+    let before = write_counts(&operator.metrics);
+    println!("before: {}, {before}", memory_usage());
     let started = Instant::now();
     let making = async {
-        for_each_device(count, |name| create(&users, name)).await?;
+        for_each_device(count, |name| create_user(&users, name)).await?;
         println!("{:.0} s: all are made", started.elapsed().as_secs_f64());
         anyhow::Ok(())
     };
     let watching = async {
         let mut slowest = Duration::ZERO;
         for round in 1.. {
-            let took = suspend(&users, &brokers, round % 2 == 1).await?;
+            let took = time_suspension(&users, &brokers, round % 2 == 1).await?;
             slowest = slowest.max(took);
             let (policy, seconds) = (brokers.policy().len(), started.elapsed().as_secs_f64());
             let took = took.as_secs_f64();
-            println!("{seconds:.0} s: {policy} records, suspension in {took:.2} s, {}", memory());
+            println!(
+                "{seconds:.0} s: {policy} records, suspension in {took:.2} s, {}",
+                memory_usage()
+            );
             // A list of all users costs the API server seconds, which the operator would wait for.
             let statuses = operator.metrics.writes.with_label_values(&["MqttUser/status"]).get();
-            if policy > count && statuses > count as u64 && ready(&users).await? > count {
+            if policy > count && statuses > count as u64 && count_ready_users(&users).await? > count
+            {
                 break;
             }
             tokio::time::sleep(Duration::from_secs(3)).await;
@@ -73,11 +77,15 @@ async fn main() -> anyhow::Result<()> {
         anyhow::Ok(slowest)
     };
     let ((), slowest) = futures::future::try_join(making, watching).await?;
-    println!("applied and Ready after {:.0} s, {}", started.elapsed().as_secs_f64(), memory());
+    println!(
+        "applied and Ready after {:.0} s, {}",
+        started.elapsed().as_secs_f64(),
+        memory_usage()
+    );
     println!(
         "slowest suspension {:.2} s; written: {}",
         slowest.as_secs_f64(),
-        written(&operator.metrics)
+        write_counts(&operator.metrics)
     );
     prune_and_restore(&users, &brokers, count, ["--kubeconfig", &path, "-n", &namespace]).await
 }
@@ -102,7 +110,8 @@ async fn prune_and_restore(
         Vec::from_iter(keys.filter_map(|key| policy.get(&key).cloned()))
     };
     let (before, started) = (records(), Instant::now());
-    let report = |what| println!("{:.0} s: {what}, {}", started.elapsed().as_secs_f64(), memory());
+    let report =
+        |what| println!("{:.0} s: {what}, {}", started.elapsed().as_secs_f64(), memory_usage());
     let pause = || tokio::time::sleep(Duration::from_secs(1));
     for_each_device(count, async |name| {
         Ok(users.delete(&name, &DeleteParams::default()).await.map(drop)?)
@@ -117,7 +126,7 @@ async fn prune_and_restore(
         pause().await;
     }
     report("all credentials are orphaned");
-    for_each_device(count, |name| create(users, name)).await?;
+    for_each_device(count, |name| create_user(users, name)).await?;
     report("all are applied again");
     let mut plugin = tokio::process::Command::new(
         std::env::current_exe()?.with_file_name("").join("../kubectl-mqtt"),
@@ -135,7 +144,7 @@ async fn prune_and_restore(
 }
 
 /// The resources, a namespace, a cluster of one broker and a rule for all.
-async fn prepare(client: &Client, namespace: &str) -> anyhow::Result<()> {
+async fn set_up_cluster(client: &Client, namespace: &str) -> anyhow::Result<()> {
     install_crds(client).await;
     create_namespace(client, namespace).await;
     let params = PostParams::default();
@@ -150,7 +159,7 @@ async fn prepare(client: &Client, namespace: &str) -> anyhow::Result<()> {
 }
 
 /// Says of each pod that it runs, as there is no kubelet.
-async fn kubelet(client: Client, namespace: String, brokers: Arc<FakeBrokers>) {
+async fn run_fake_kubelet(client: Client, namespace: String, brokers: Arc<FakeBrokers>) {
     let pods: Api<Pod> = Api::namespaced(client.clone(), &namespace);
     let clusters: Api<MqttCluster> = Api::namespaced(client, &namespace);
     loop {
@@ -168,14 +177,14 @@ async fn kubelet(client: Client, namespace: String, brokers: Arc<FakeBrokers>) {
     }
 }
 
-async fn create(users: &Api<MqttUser>, name: String) -> anyhow::Result<()> {
+async fn create_user(users: &Api<MqttUser>, name: String) -> anyhow::Result<()> {
     let user = json!({"metadata": {"name": name}, "spec": {"clusterRef": {"name": "fleet"}}});
     users.create(&PostParams::default(), &serde_json::from_value(user)?).await?;
     Ok(())
 }
 
 /// How long it took until an edit of `suspended` was applied.
-async fn suspend(
+async fn time_suspension(
     users: &Api<MqttUser>,
     brokers: &FakeBrokers,
     suspended: bool,
@@ -197,7 +206,7 @@ fn is_suspended(brokers: &FakeBrokers) -> Option<bool> {
 }
 
 /// How many users are Ready.
-async fn ready(users: &Api<MqttUser>) -> anyhow::Result<usize> {
+async fn count_ready_users(users: &Api<MqttUser>) -> anyhow::Result<usize> {
     let (mut count, mut params) = (0, ListParams::default().limit(500));
     loop {
         let page = users.list(&params).await?;
@@ -213,13 +222,13 @@ async fn ready(users: &Api<MqttUser>) -> anyhow::Result<usize> {
     }
 }
 
-fn written(metrics: &Metrics) -> String {
+fn write_counts(metrics: &Metrics) -> String {
     let count = |kind| format!("{} {kind}", metrics.writes.with_label_values(&[kind]).get());
     ["MqttUser", "Secret", "MqttUser/status"].map(count).join(", ")
 }
 
 /// Resident memory of this process, now and at most.
-fn memory() -> String {
+fn memory_usage() -> String {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mib = |field: &str| {
         let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap_or_default();

@@ -195,7 +195,7 @@ pub enum OutputFormat {
 #[derive(Debug, Clone, ClapArgs)]
 pub struct StatusArgs {
     /// How long to wait for everything to be Ready, such as 60s or 2m.
-    #[arg(long, value_name = "TIME", value_parser = duration)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub wait: Option<Duration>,
     /// The state directory.
     #[command(flatten)]
@@ -206,22 +206,22 @@ pub struct StatusArgs {
 #[derive(Debug, Clone, ClapArgs)]
 pub struct DownArgs {
     /// How long to wait for the brokers to stop.
-    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = duration)]
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_duration)]
     pub wait: Duration,
     /// The state directory.
     #[command(flatten)]
     pub state: StateArgs,
 }
 
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     operator_api::measure::duration(text).ok_or_else(|| {
         "must be whole days, hours, minutes or seconds, as in 365d, 1h30m or 60s".to_owned()
     })
 }
 
 /// Parses a duration in whole seconds.
-pub(crate) fn seconds(text: &str) -> Result<u64, String> {
-    let whole = Some(duration(text)?).filter(|time| time.subsec_nanos() == 0);
+pub(crate) fn parse_seconds(text: &str) -> Result<u64, String> {
+    let whole = Some(parse_duration(text)?).filter(|time| time.subsec_nanos() == 0);
     whole.map(|time| time.as_secs()).ok_or_else(|| "must be whole seconds, as in 1s".to_owned())
 }
 

@@ -19,12 +19,12 @@ impl<T> Default for BackgroundTask<T> {
 
 impl<T: Send + 'static> BackgroundTask<T> {
     /// Whether no task is running and no result is waiting.
-    pub(crate) const fn is_free(&self) -> bool {
+    pub(crate) const fn is_idle(&self) -> bool {
         self.0.is_none()
     }
 
     /// Starts a task once one of the `permits` is available. Signals `wake` on completion.
-    pub(crate) fn begin(
+    pub(crate) fn start(
         &mut self,
         permits: &Arc<Semaphore>,
         wake: &Arc<Notify>,
@@ -43,7 +43,7 @@ impl<T: Send + 'static> BackgroundTask<T> {
     }
 
     /// Takes the result of a finished task. A failed task also frees the slot.
-    pub(crate) fn ended(&mut self) -> Option<T> {
+    pub(crate) fn take_result(&mut self) -> Option<T> {
         let (_, receiver) = self.0.as_mut()?;
         let outcome = receiver.try_recv();
         if !matches!(outcome, Err(TryRecvError::Empty)) {
@@ -53,7 +53,7 @@ impl<T: Send + 'static> BackgroundTask<T> {
     }
 
     /// Waits for the running task to finish.
-    pub(crate) async fn end(&mut self) -> Option<T> {
+    pub(crate) async fn join(&mut self) -> Option<T> {
         let (_, receiver) = self.0.as_mut()?;
         let outcome = receiver.await;
         self.0 = None;

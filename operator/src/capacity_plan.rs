@@ -22,25 +22,25 @@ Examples:
 #[command(after_help = EXAMPLES, allow_negative_numbers = true)]
 pub struct PlanArgs {
     /// The number of devices.
-    #[arg(long, value_name = "COUNT", value_parser = count)]
+    #[arg(long, value_name = "COUNT", value_parser = parse_count)]
     devices: u64,
     /// Messages per second per device: 0.1 is one every ten seconds, and 1/60 one per minute.
-    #[arg(long, value_parser = rate)]
+    #[arg(long, value_parser = parse_rate)]
     rate: f64,
     /// The payload size, such as 512 or 4Ki.
-    #[arg(long, value_name = "BYTES", default_value = "256", value_parser = bytes)]
+    #[arg(long, value_name = "BYTES", default_value = "256", value_parser = parse_bytes)]
     payload: u64,
     /// The QoS: 0, 1 or 2. Above 0, every device has a persistent session.
     #[arg(long, default_value_t = 1)]
     qos: u8,
     /// The percentage of devices offline at any time. Their messages are queued.
-    #[arg(long, value_name = "PERCENT", default_value = "0%", value_parser = share, allow_hyphen_values = true)]
+    #[arg(long, value_name = "PERCENT", default_value = "0%", value_parser = parse_percentage, allow_hyphen_values = true)]
     offline: f64,
     /// How long those devices stay offline, such as 30m or 8h.
-    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = crate::args::seconds)]
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = crate::args::parse_seconds)]
     outage: u64,
     /// Retain all messages in a stream for this long, such as 24h.
-    #[arg(long, value_name = "DURATION", value_parser = crate::args::seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = crate::args::parse_seconds)]
     stream: Option<u64>,
     /// Subscribers that receive each message.
     #[arg(long, value_name = "COUNT", default_value_t = 1)]
@@ -59,19 +59,19 @@ pub struct PlanArgs {
     #[arg(long, value_name = "COUNT")]
     brokers: Option<u64>,
     /// Spare capacity added to every resource estimate.
-    #[arg(long, value_name = "PERCENT", default_value = "30%", value_parser = share, allow_hyphen_values = true)]
+    #[arg(long, value_name = "PERCENT", default_value = "30%", value_parser = parse_percentage, allow_hyphen_values = true)]
     headroom: f64,
     /// Maximum CPU cores per broker.
     #[arg(long, value_name = "CORES", default_value_t = 8.0)]
     broker_cores: f64,
     /// Maximum memory per broker.
-    #[arg(long, value_name = "BYTES", default_value = "32Gi", value_parser = bytes)]
+    #[arg(long, value_name = "BYTES", default_value = "32Gi", value_parser = parse_bytes)]
     broker_memory: u64,
     /// Maximum connections per broker.
     #[arg(long, value_name = "COUNT", default_value_t = 1_000_000)]
     broker_connections: u32,
     /// The bytes per second that a broker's volume can write.
-    #[arg(long, value_name = "BYTES", default_value = "125Mi", value_parser = bytes)]
+    #[arg(long, value_name = "BYTES", default_value = "125Mi", value_parser = parse_bytes)]
     broker_disk_bandwidth: u64,
     /// Benchmark results for your hardware, from `mqtt-bench capacity`.
     #[arg(long, value_name = "FILE")]
@@ -94,23 +94,23 @@ enum Output {
     Yaml,
 }
 
-fn count(text: &str) -> Result<u64, &'static str> {
+fn parse_count(text: &str) -> Result<u64, &'static str> {
     text.parse().map_err(|_| "must be a whole number above 0, as in 50000")
 }
 
-fn rate(text: &str) -> Result<f64, &'static str> {
+fn parse_rate(text: &str) -> Result<f64, &'static str> {
     let (messages, seconds) = text.split_once('/').unwrap_or((text, "1"));
     let advice = "must be messages per second, as in 0.1, or 1/60 for one per minute";
     let number = |text: &str| text.parse::<f64>().map_err(|_| advice);
     Ok(number(messages)? / number(seconds)?)
 }
 
-fn bytes(text: &str) -> Result<u64, &'static str> {
+fn parse_bytes(text: &str) -> Result<u64, &'static str> {
     measure::bytes(text).ok_or("must be a whole number of bytes, as in 512, 4Ki or 16Gi")
 }
 
 /// The sign is required: 0.5 could mean a half, or half a percent.
-fn share(text: &str) -> Result<f64, &'static str> {
+fn parse_percentage(text: &str) -> Result<f64, &'static str> {
     let number = text.strip_suffix('%').or((text == "0").then_some(text));
     let percent = number.and_then(|number| number.parse::<f64>().ok());
     percent.map(|percent| percent / 100.0).ok_or("must be a percentage with a % sign, as in 10%")
@@ -122,9 +122,9 @@ impl PlanArgs {
     /// # Errors
     /// An argument or the benchmark file is invalid, or no cluster can serve this workload.
     pub fn render(&self) -> Result<String> {
-        let figures = self.figures()?;
+        let figures = self.measured_costs()?;
         let plan = capacity::plan(&self.fleet(), &figures)?;
-        let text = describe(&plan, &figures.source)?;
+        let text = describe_plan(&plan, &figures.source)?;
         Ok(match self.output {
             Output::Text => format!(
                 "{text}\nAdd `-o yaml` for the manifest. It also sets the limits of the queues.\n"
@@ -165,7 +165,7 @@ impl PlanArgs {
         }
     }
 
-    fn figures(&self) -> Result<MeasuredCosts> {
+    fn measured_costs(&self) -> Result<MeasuredCosts> {
         let Some(file) = &self.figures else {
             return Ok(MeasuredCosts::parse(MeasuredCosts::BUILT_IN)?);
         };
@@ -185,7 +185,7 @@ impl PlanArgs {
     }
 }
 
-fn describe(plan: &Plan, source: &Source) -> Result<String> {
+fn describe_plan(plan: &Plan, source: &Source) -> Result<String> {
     let Plan { clusters, fleet, brokers, per_broker: given, expected, .. } = plan;
     let mut text = String::new();
     if let Some(bottleneck) = plan.bottleneck {
@@ -216,7 +216,7 @@ fn describe(plan: &Plan, source: &Source) -> Result<String> {
         writeln!(text, "  {:<13}{name}", size(bytes))?;
     }
     writeln!(text, "\nAssumptions")?;
-    for line in assumptions(plan).into_iter().chain(stream(plan)) {
+    for line in assumptions(plan).into_iter().chain(describe_stream(plan)) {
         writeln!(text, "  {line}")?;
     }
     writeln!(
@@ -233,7 +233,7 @@ fn describe(plan: &Plan, source: &Source) -> Result<String> {
     Ok(text)
 }
 
-fn stream(plan: &Plan) -> Vec<String> {
+fn describe_stream(plan: &Plan) -> Vec<String> {
     let Some((seconds, bytes)) = plan.fleet.stream_seconds.zip(plan.stream_bytes) else {
         return Vec::new();
     };

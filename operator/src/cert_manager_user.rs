@@ -14,9 +14,9 @@ use operator_core::user::credentials::certificates_since;
 use operator_core::user::{SecretData, x509_secret};
 use operator_pki::{CertificateFacts, Curve, DeviceRequest, check_client_chain, public_key_of};
 
-use crate::error_chain::chain;
+use crate::error_chain::with_causes;
 use crate::reconcile::credentials::{
-    IssueRequest, Issued, lifetime_of, missing, read_request, report,
+    IssueRequest, Issued, certificate_report, lifetime_of, missing, parse_csr,
 };
 
 /// The entry that records the issuer and lifetime requested for `tls.crt`.
@@ -25,7 +25,7 @@ const ISSUER: &str = "issuer";
 const PENDING_KEY: &str = "pending.key";
 
 /// The next action for a user's Secret.
-pub(crate) enum Need<'a> {
+pub(crate) enum RequiredAction<'a> {
     /// None: the certificate is valid.
     Nothing(Issued),
     /// These entries must be stored first, so that no certificate is ordered for a key that may get lost.
@@ -36,7 +36,7 @@ pub(crate) enum Need<'a> {
 
 /// A certificate that a user needs.
 pub(crate) struct Order<'a> {
-    of: IssueRequest<'a>,
+    issue_request: IssueRequest<'a>,
     /// The certificate signing request.
     pub(crate) request: DeviceRequest,
     /// The requested lifetime.
@@ -46,53 +46,62 @@ pub(crate) struct Order<'a> {
     /// The private key, unless the device keeps it.
     key: Option<&'a [u8]>,
     /// The content of [`ISSUER`].
-    terms: String,
+    issuer_record: String,
 }
 
 /// Compares a user's Secret with its spec. `given` is the content of `csrSecretRef`.
 ///
 /// # Errors
 /// The signing request can't be used.
-pub(crate) fn need<'a>(
+pub(crate) fn required_action<'a>(
     of: &IssueRequest<'a>,
     issuer: &IssuerRef,
     given: Option<&[u8]>,
     now: Timestamp,
-) -> Result<Need<'a>, Problem> {
+) -> Result<RequiredAction<'a>, Problem> {
     let username = of.user.username();
     let entry = |name: &str| of.existing.and_then(|data| data.get(name)).map(Vec::as_slice);
     let own = |name| {
-        entry(name).and_then(|key| Some((DeviceRequest::of_key(key, &username)?, Some(key))))
+        entry(name).and_then(|key| Some((DeviceRequest::from_key(key, &username)?, Some(key))))
     };
     let curve = curve_of(of.user);
     // Devices already hold certified keys, so only a pending key follows spec changes.
-    let pending = || own(PENDING_KEY).filter(|(_, key)| key.is_some_and(|key| curve.has(key)));
+    let pending =
+        || own(PENDING_KEY).filter(|(_, key)| key.is_some_and(|key| curve.matches_key(key)));
     let found = match given {
-        Some(given) => Some((plain_request(of, given)?, None)),
+        Some(given) => Some((restricted_csr(of, given)?, None)),
         None => own("tls.key").or_else(pending),
     };
     let Some((request, key)) = found.filter(|_| of.existing.is_some()) else {
         let mut data = of.existing.cloned().unwrap_or_default();
         if given.is_none() {
-            let key = DeviceRequest::new_key(curve).map_err(|error| missing(chain(&error)))?;
+            let key =
+                DeviceRequest::new_key(curve).map_err(|error| missing(with_causes(&error)))?;
             data.insert(PENDING_KEY.into(), key.as_bytes().to_vec());
         }
-        return Ok(Need::Storing(data));
+        return Ok(RequiredAction::Storing(data));
     };
     let lifetime = lifetime_of(of.user);
-    let terms = format!("{issuer}, {}s", lifetime.as_secs());
+    let issuer_record = format!("{issuer}, {}s", lifetime.as_secs());
     let stored = entry("tls.crt").filter(|stored| {
-        entry(ISSUER) == Some(terms.as_bytes())
+        entry(ISSUER) == Some(issuer_record.as_bytes())
             && public_key_of(stored).is_some_and(|key| key == request.public_key())
     });
     let stored = stored.and_then(|stored| Some((stored, CertificateFacts::from_pem(stored).ok()?)));
     let stored = stored.filter(|(_, facts)| facts.common_name == username && now < facts.not_after);
-    let order = Order { of: *of, request, lifetime, is_renewal: stored.is_some(), key, terms };
+    let order = Order {
+        issue_request: *of,
+        request,
+        lifetime,
+        is_renewal: stored.is_some(),
+        key,
+        issuer_record,
+    };
     Ok(match stored {
         Some((stored, facts)) if now < facts.renew_at() => {
-            Need::Nothing(order.issued(stored, &facts))
+            RequiredAction::Nothing(order.build_issued(stored, &facts))
         }
-        _ => Need::Certificate(order),
+        _ => RequiredAction::Certificate(order),
     })
 }
 
@@ -107,9 +116,9 @@ fn curve_of(user: &MqttUser) -> Curve {
 
 /// Issuers copy the names in a CSR, so restrict them to stop an MqttUser's author from obtaining
 /// other certificates.
-fn plain_request(of: &IssueRequest<'_>, given: &[u8]) -> Result<DeviceRequest, Problem> {
-    let (request, username) = (read_request(of, given)?, of.user.username());
-    if request.asks_only_for(&username) {
+fn restricted_csr(of: &IssueRequest<'_>, given: &[u8]) -> Result<DeviceRequest, Problem> {
+    let (request, username) = (parse_csr(of, given)?, of.user.username());
+    if request.requests_only(&username) {
         return Ok(request);
     }
     let secret = of.user.given_secret().map_or("", |secret| &secret.name);
@@ -122,12 +131,15 @@ fn plain_request(of: &IssueRequest<'_>, given: &[u8]) -> Result<DeviceRequest, P
 impl Order<'_> {
     /// A unique ID for this request. `secret_uid` ensures that a recreated Secret gets a new
     /// certificate.
-    pub(crate) fn identity(&self, secret_uid: &str) -> String {
-        let replaced = self.of.existing.and_then(|data| data.get("tls.crt"));
+    pub(crate) fn request_id(&self, secret_uid: &str) -> String {
+        let replaced = self.issue_request.existing.and_then(|data| data.get("tls.crt"));
         let [key, replaced] =
             [self.request.public_key(), replaced.map_or(&[][..], Vec::as_slice)].map(Digest::of);
-        let all =
-            format!("{secret_uid} {key} {replaced} {} {}", self.terms, self.of.user.username());
+        let all = format!(
+            "{secret_uid} {key} {replaced} {} {}",
+            self.issuer_record,
+            self.issue_request.user.username()
+        );
         Digest::of(all.as_bytes()).to_string()
     }
 
@@ -135,13 +147,13 @@ impl Order<'_> {
     ///
     /// # Errors
     /// The certificate is unacceptable.
-    pub(crate) fn fill(
+    pub(crate) fn accept_chain(
         &self,
         chain: &[u8],
         anchors: &[u8],
         now: Timestamp,
     ) -> Result<Issued, String> {
-        let (username, key) = (self.of.user.username(), self.request.public_key());
+        let (username, key) = (self.issue_request.user.username(), self.request.public_key());
         let facts = check_client_chain(chain, &username, key, anchors, now)?;
         if now >= facts.renew_at() {
             // Accepting it would cause an endless renewal loop.
@@ -150,17 +162,17 @@ impl Order<'_> {
                 facts.not_after
             ));
         }
-        Ok(self.issued(chain, &facts))
+        Ok(self.build_issued(chain, &facts))
     }
 
-    fn issued(&self, chain: &[u8], facts: &CertificateFacts) -> Issued {
-        let IssueRequest { user, authority, uri, existing, .. } = self.of;
+    fn build_issued(&self, chain: &[u8], facts: &CertificateFacts) -> Issued {
+        let IssueRequest { user, authority, uri, existing, .. } = self.issue_request;
         let roots = authority.root_bundle_pem();
         let entries = [
             ("tls.crt", Some(chain)),
             ("tls.key", self.key),
             ("ca.crt", Some(roots.as_bytes())),
-            (ISSUER, Some(self.terms.as_bytes())),
+            (ISSUER, Some(self.issuer_record.as_bytes())),
         ];
         let entries = entries.into_iter();
         let entries =
@@ -175,7 +187,7 @@ impl Order<'_> {
         Issued {
             data: x509_secret(user, uri, entries.collect(), since),
             credential: UserCredential::Pinned(Digest::of(self.request.public_key()), own),
-            certificate: Some(report(facts)),
+            certificate: Some(certificate_report(facts)),
             renew_at: Some(facts.renew_at()),
             problem: None,
         }

@@ -3,7 +3,7 @@
 use std::error::Error;
 
 /// Joins an error and its causes with colons, skipping causes that are already quoted.
-pub(crate) fn chain(error: &dyn Error) -> String {
+pub(crate) fn with_causes(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {
@@ -35,9 +35,9 @@ mod tests {
     #[test]
     fn causes_are_appended_without_repeating_quoted_text() {
         let cause = told("refused", Some(told("no route", None)));
-        assert_eq!(chain(&told("connect", Some(cause))), "connect: refused: no route");
+        assert_eq!(with_causes(&told("connect", Some(cause))), "connect: refused: no route");
         assert_eq!(
-            chain(&told("connect: refused", Some(told("refused", None)))),
+            with_causes(&told("connect: refused", Some(told("refused", None)))),
             "connect: refused"
         );
     }

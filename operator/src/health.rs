@@ -20,37 +20,37 @@ const BACKLOG: i32 = 128;
 #[derive(Clone, Debug)]
 pub struct Readiness {
     /// The number of components that are not ready yet.
-    awaited: Arc<AtomicUsize>,
+    pending_parts: Arc<AtomicUsize>,
 }
 
 impl Default for Readiness {
     fn default() -> Self {
-        Self { awaited: Arc::new(AtomicUsize::new(1)) }
+        Self { pending_parts: Arc::new(AtomicUsize::new(1)) }
     }
 }
 
 impl Readiness {
     /// Marks the process as ready.
-    pub fn ready(&self) {
-        self.await_parts(0);
+    pub fn set_ready(&self) {
+        self.expect_parts(0);
     }
 
     /// Marks the process as not ready until this many components are ready.
-    pub fn await_parts(&self, parts: usize) {
-        self.awaited.store(parts, Ordering::Relaxed);
+    pub fn expect_parts(&self, parts: usize) {
+        self.pending_parts.store(parts, Ordering::Relaxed);
     }
 
     /// Marks one component as ready.
-    pub fn part_is_ready(&self) {
+    pub fn mark_part_ready(&self) {
         let less = |awaited: usize| Some(awaited.saturating_sub(1));
         // Cannot fail: `less` always returns `Some`.
-        let _ = self.awaited.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+        let _ = self.pending_parts.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
     }
 
     /// Whether all components are ready.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        self.awaited.load(Ordering::Relaxed) == 0
+        self.pending_parts.load(Ordering::Relaxed) == 0
     }
 }
 
@@ -120,7 +120,7 @@ async fn readyz(State(readiness): State<Readiness>) -> (StatusCode, &'static str
 }
 
 async fn scrape(State(metrics): State<Metrics>) -> Result<String, (StatusCode, String)> {
-    metrics.text().map_err(|error| (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")))
+    metrics.encode_text().map_err(|error| (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")))
 }
 
 #[cfg(test)]

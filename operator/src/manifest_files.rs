@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Splits a comma-separated value, unless a file has that exact name.
-pub(crate) fn split(value: &Path) -> Vec<PathBuf> {
+pub(crate) fn split_paths(value: &Path) -> Vec<PathBuf> {
     match value.to_str().filter(|_| !value.exists()) {
         Some(list) => list.split(',').map(PathBuf::from).collect(),
         None => vec![value.to_owned()],
@@ -13,7 +13,7 @@ pub(crate) fn split(value: &Path) -> Vec<PathBuf> {
 
 /// The YAML and JSON files of a directory, sorted, without hidden files. Dangling symbolic links are
 /// included, so that a briefly unavailable disk is an error and not a deletion.
-pub(crate) fn in_directory(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
+pub(crate) fn list_manifests(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     // The parent of a bare file name is empty.
     for entry in std::fs::read_dir(Path::new(".").join(directory))? {
@@ -37,12 +37,12 @@ pub(crate) fn deduplicate(files: &mut Vec<PathBuf>) {
 }
 
 /// The files that `values` select, each once. `-` stays as it is.
-pub(crate) fn expand(values: &[PathBuf]) -> anyhow::Result<Vec<PathBuf>> {
+pub(crate) fn expand_paths(values: &[PathBuf]) -> anyhow::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
-    for path in values.iter().flat_map(|value| split(value)) {
+    for path in values.iter().flat_map(|value| split_paths(value)) {
         let failed = |error| anyhow::anyhow!("cannot read {}: {error}", path.display());
         match path.is_dir() {
-            true => files.extend(in_directory(&path).map_err(failed)?),
+            true => files.extend(list_manifests(&path).map_err(failed)?),
             false => files.push(path.clone()),
         }
     }
@@ -51,6 +51,6 @@ pub(crate) fn expand(values: &[PathBuf]) -> anyhow::Result<Vec<PathBuf>> {
 }
 
 /// A list of paths for a message.
-pub(crate) fn display(paths: &[PathBuf]) -> String {
+pub(crate) fn format_paths(paths: &[PathBuf]) -> String {
     Vec::from_iter(paths.iter().map(|path| path.to_string_lossy())).join(", ")
 }

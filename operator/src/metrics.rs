@@ -32,7 +32,7 @@ pub struct Metrics {
     /// `mqtt_operator_policy_push_seconds`: time from compiling a changed policy until every
     /// serving broker enforces it.
     pub policy_push_seconds: Histogram,
-    /// `mqtt_operator_policy_records_sent_total{change}`: see [`Metrics::records_sent`].
+    /// `mqtt_operator_policy_records_sent_total{change}`: see [`Metrics::count_records_sent`].
     policy_records_sent: IntCounterVec,
     /// `mqtt_operator_disruptions_total{reason}`: brokers that were restarted, by the rollout planner's reason, or taken out
     /// of the membership (`Remove`).
@@ -45,7 +45,7 @@ pub struct Metrics {
     clusters: Sources<ClusterSample>,
     backups: Sources<Arc<MqttBackup>>,
     /// Each cluster's certificate expiry at its last reconcile, by namespace and name.
-    outlooks: Arc<Mutex<BTreeMap<[String; 2], Forecast>>>,
+    expiry_forecasts: Arc<Mutex<BTreeMap<[String; 2], Forecast>>>,
 }
 
 /// One cluster at the time of a scrape.
@@ -122,7 +122,7 @@ impl Metrics {
             counts: Sources(Arc::default()),
             clusters: Sources(Arc::default()),
             backups: Sources(Arc::default()),
-            outlooks: Arc::default(),
+            expiry_forecasts: Arc::default(),
             registry,
         };
         metrics.register()?;
@@ -135,7 +135,7 @@ impl Metrics {
     }
 
     /// Counts the policy records that a push upserted and removed.
-    pub fn records_sent(&self, upserts: usize, removals: usize) {
+    pub fn count_records_sent(&self, upserts: usize, removals: usize) {
         for (change, count) in [("upsert", upserts), ("removal", removals)] {
             self.policy_records_sent.with_label_values(&[change]).inc_by(count as u64);
         }
@@ -143,35 +143,41 @@ impl Metrics {
 
     /// Adds a source of object counts. `mqtt_operator_objects` sums all sources by kind on each
     /// scrape.
-    pub fn count_objects(&self, count: impl Fn() -> Vec<(&'static str, usize)> + Send + 'static) {
+    pub fn add_object_source(
+        &self,
+        count: impl Fn() -> Vec<(&'static str, usize)> + Send + 'static,
+    ) {
         self.counts.add(Box::new(count));
     }
 
     /// Adds a source of clusters, called on each scrape.
-    pub fn report_clusters(&self, clusters: impl Fn() -> Vec<ClusterSample> + Send + 'static) {
+    pub fn add_cluster_source(&self, clusters: impl Fn() -> Vec<ClusterSample> + Send + 'static) {
         self.clusters.add(Box::new(clusters));
     }
 
     /// Adds a source of MqttBackups, called on each scrape.
-    pub fn report_backups(&self, backups: impl Fn() -> Vec<Arc<MqttBackup>> + Send + 'static) {
+    pub fn add_backup_source(&self, backups: impl Fn() -> Vec<Arc<MqttBackup>> + Send + 'static) {
         self.backups.add(Box::new(backups));
     }
 
     /// Records the expiry status of a cluster's certificates.
-    pub fn note_certificates(&self, namespace: &str, name: &str, outlook: &Forecast) {
-        let mut outlooks = self.outlooks.lock();
-        outlooks.insert([namespace.to_owned(), name.to_owned()], outlook.clone());
+    pub fn record_certificates(&self, namespace: &str, name: &str, forecast: &Forecast) {
+        let mut outlooks = self.expiry_forecasts.lock();
+        outlooks.insert([namespace.to_owned(), name.to_owned()], forecast.clone());
     }
 
     /// Forgets the certificates of a deleted cluster.
     pub fn forget_certificates(&self, namespace: &str, name: &str) {
-        let mut outlooks = self.outlooks.lock();
+        let mut outlooks = self.expiry_forecasts.lock();
         outlooks.remove(&[namespace.to_owned(), name.to_owned()]);
     }
 
     /// The series of the clusters' certificates. A role has one series for each threshold at most,
     /// which names the first Secret.
-    fn of_certificates(&self, clusters: &[ClusterSample]) -> Result<Registry, prometheus::Error> {
+    fn certificate_series(
+        &self,
+        clusters: &[ClusterSample],
+    ) -> Result<Registry, prometheus::Error> {
         let ends = IntGaugeVec::new(
             Opts::new(
                 "mqtt_operator_certificate_not_after_seconds",
@@ -187,31 +193,31 @@ impl Metrics {
             Opts::new("mqtt_operator_down_budget_end_seconds", "The next expiry, Unix time."),
             &["mqtt_namespace", "mqtt_cluster"],
         )?;
-        let outlooks = self.outlooks.lock();
+        let outlooks = self.expiry_forecasts.lock();
         for ClusterSample { cluster, authority_not_after } in clusters {
             let namespace = cluster.metadata.namespace.as_deref().unwrap_or_default();
             let name = cluster.metadata.name.as_deref().unwrap_or_default();
             if let Some(end) = authority_not_after {
                 ends.with_label_values(&[namespace, name, "authority"]).set(end.as_second());
             }
-            let Some(outlook) = outlooks.get(&[namespace, name].map(str::to_owned)) else {
+            let Some(forecast) = outlooks.get(&[namespace, name].map(str::to_owned)) else {
                 continue;
             };
-            for (role, end) in &outlook.ends {
+            for (role, end) in &forecast.expiries {
                 ends.with_label_values(&[namespace, name, role.label()]).set(end.as_second());
             }
             // One series always exists, so that a query can tell health from a missing metric.
             expiring.with_label_values(&[namespace, name, "server", "0", "", ""]).set(0);
-            for alike in outlook.warnings.chunk_by(|a, b| (a.stage, a.role) == (b.stage, b.role)) {
+            for alike in forecast.warnings.chunk_by(|a, b| (a.stage, a.role) == (b.stage, b.role)) {
                 let [first, ..] = alike else { continue };
-                let place = first.place.as_ref();
+                let place = first.location.as_ref();
                 let (secret, entry) = place.map_or(("", ""), |at| (&*at.name, &*at.entry));
-                let days = first.stage.days().to_string();
+                let days = first.stage.days_left().to_string();
                 let labels = [namespace, name, first.role.label(), &days, secret, entry];
                 let count: usize = alike.iter().map(|warning| warning.count).sum();
                 expiring.with_label_values(&labels).set(i64::try_from(count).unwrap_or(i64::MAX));
             }
-            if let Some(until) = outlook.budget.as_ref().and_then(|budget| budget.until.as_ref()) {
+            if let Some(until) = forecast.budget.as_ref().and_then(|budget| budget.until.as_ref()) {
                 budgets.with_label_values(&[namespace, name]).set(until.0.as_second());
             }
         }
@@ -225,7 +231,7 @@ impl Metrics {
     /// The series of each cluster. They are built for each scrape, so none outlives its cluster or its reason.
     ///
     /// The labels are not `namespace` and `cluster`, because Prometheus sets those itself.
-    fn of_clusters(&self, clusters: &[ClusterSample]) -> Result<Registry, prometheus::Error> {
+    fn cluster_series(&self, clusters: &[ClusterSample]) -> Result<Registry, prometheus::Error> {
         let conditions = IntGaugeVec::new(
             Opts::new("mqtt_operator_cluster_condition", "1 for each condition of a cluster."),
             &["mqtt_namespace", "mqtt_cluster", "condition", "status", "reason"],
@@ -288,12 +294,12 @@ impl Metrics {
     ///
     /// # Errors
     /// A metric could not be written as text.
-    pub fn text(&self) -> Result<String, prometheus::Error> {
+    pub fn encode_text(&self) -> Result<String, prometheus::Error> {
         self.update_objects();
         let mut families = self.registry.gather();
         let clusters = self.clusters.read();
-        families.extend(self.of_clusters(&clusters)?.gather());
-        families.extend(self.of_certificates(&clusters)?.gather());
+        families.extend(self.cluster_series(&clusters)?.gather());
+        families.extend(self.certificate_series(&clusters)?.gather());
         TextEncoder::new().encode_to_string(&families)
     }
 }
@@ -305,15 +311,15 @@ mod tests {
     #[test]
     fn the_metrics_text_has_every_name_and_the_recorded_counts() {
         let metrics = Metrics::new().unwrap();
-        metrics.records_sent(3, 0);
-        metrics.records_sent(1, 2);
+        metrics.count_records_sent(3, 0);
+        metrics.count_records_sent(1, 2);
         metrics.disruptions.with_label_values(&["Remove"]).inc();
         metrics.reconcile_errors.with_label_values(&["cluster", "NameTaken"]).inc();
         metrics.reconcile_seconds.with_label_values(&["cluster"]).observe(0.002);
         metrics.writes.with_label_values(&["Secret"]).inc();
         metrics.policy_push_seconds.observe(0.02);
         metrics.leader.set(1);
-        let text = metrics.text().unwrap();
+        let text = metrics.encode_text().unwrap();
         for line in [
             "mqtt_operator_policy_records_sent_total{change=\"upsert\"} 4",
             "mqtt_operator_policy_records_sent_total{change=\"removal\"} 2",
@@ -333,9 +339,9 @@ mod tests {
         let metrics = Metrics::new().unwrap();
         let users = Arc::new(Mutex::new(2));
         let counted = Arc::clone(&users);
-        metrics.count_objects(move || vec![("MqttUser", *counted.lock())]);
-        metrics.count_objects(|| vec![("MqttUser", 5), ("MqttAcl", 1)]);
-        let has = |line: &str| metrics.text().unwrap().lines().any(|found| found == line);
+        metrics.add_object_source(move || vec![("MqttUser", *counted.lock())]);
+        metrics.add_object_source(|| vec![("MqttUser", 5), ("MqttAcl", 1)]);
+        let has = |line: &str| metrics.encode_text().unwrap().lines().any(|found| found == line);
         assert!(has("mqtt_operator_objects{kind=\"MqttUser\"} 7"));
         *users.lock() = 0;
         assert!(has("mqtt_operator_objects{kind=\"MqttUser\"} 5"));

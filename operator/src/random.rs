@@ -6,7 +6,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 ///
 /// # Panics
 /// The system random number generator fails, so no secret can be generated.
-pub(crate) fn bytes<const N: usize>() -> [u8; N] {
+pub(crate) fn secure_bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     SystemRandom::new().fill(&mut bytes).expect("invariant: the system gives random bytes");
     bytes
@@ -14,5 +14,5 @@ pub(crate) fn bytes<const N: usize>() -> [u8; N] {
 
 /// A random number below 1.
 pub(crate) fn fraction() -> f64 {
-    f64::from(u32::from_le_bytes(bytes())) / (f64::from(u32::MAX) + 1.0)
+    f64::from(u32::from_le_bytes(secure_bytes())) / (f64::from(u32::MAX) + 1.0)
 }

@@ -50,7 +50,7 @@ async fn a_holder_whose_lease_was_taken_over_stops() {
     first.acquire(|| ()).await;
     let path = "/apis/coordination.k8s.io/v1/namespaces/dunlin-system/leases/mqtt-operator";
     server.put(path, |lease| lease["spec"]["holderIdentity"] = "b".into());
-    assert_eq!(first.hold().await, Lost::Taken);
+    assert_eq!(first.renew_until_lost().await, Lost::Taken);
     assert_eq!(server.object(path).unwrap()["spec"]["holderIdentity"], "b");
 }
 
@@ -92,7 +92,7 @@ async fn one_renewal_that_is_not_answered_loses_no_leadership() {
     });
     for _ in 0..10 {
         line.hangs.store(true, Relaxed);
-        let held = tokio::time::timeout(Duration::from_secs(20), first.hold()).await;
+        let held = tokio::time::timeout(Duration::from_secs(20), first.renew_until_lost()).await;
         assert!(held.is_err(), "{held:?}");
         assert!(!line.hangs.load(Relaxed), "nothing was sent");
     }
@@ -110,7 +110,7 @@ async fn a_leader_without_responses_stops_before_another_may_lead_and_reports_no
     let mut second = candidate(&server, "b");
     let (lost, ()) = tokio::join!(
         async {
-            let lost = first.hold().await;
+            let lost = first.renew_until_lost().await;
             assert!(renewed.elapsed() < Duration::from_secs(15));
             lost
         },

@@ -34,7 +34,7 @@ impl ApiError {
     }
 
     /// Whether every broker would refuse the same request.
-    pub(super) fn blames_the_request(&self) -> bool {
+    pub(super) fn is_client_error(&self) -> bool {
         self.0.reason.http_status() < 500 && self.0.reason != Reason::Overloaded
     }
 

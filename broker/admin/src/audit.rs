@@ -13,7 +13,7 @@ use broker_records::audit::{AuditEntry, Event, Trail};
 use super::api_error::ApiError;
 use super::route_definition::{Answer, Route, get};
 use super::{AdminContext, paging};
-use broker_cluster::records::line_of;
+use broker_cluster::records::to_audit_line;
 use broker_cluster::records::{Records, RecordsError};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -26,30 +26,32 @@ async fn list(
 ) -> Answer<AuditPage> {
     let Query(query) =
         query.map_err(|error| ApiError::new(Reason::BadRequest, error.body_text()))?;
-    let limit =
-        paging::at_most(query.limit.unwrap_or(AuditQuery::LIMIT_MAX), AuditQuery::LIMIT_MAX)?;
-    let trail = audited_records(&context)?.trail().borrow().clone();
+    let limit = paging::page_size_up_to(
+        query.limit.unwrap_or(AuditQuery::LIMIT_MAX),
+        AuditQuery::LIMIT_MAX,
+    )?;
+    let trail = records_with_audit(&context)?.watch_audit_trail().borrow().clone();
     Ok(Json(spawn_blocking(move || page(&trail, &query, limit)).await?))
 }
 
 /// Fails if the cluster's feature level does not support the audit trail.
-pub(super) fn audited_records(context: &AdminContext) -> Result<&Records, ApiError> {
-    RecordsError::unless_known(Feature::OwnedRecords, *context.meta.feature_level().borrow())?;
+pub(super) fn records_with_audit(context: &AdminContext) -> Result<&Records, ApiError> {
+    RecordsError::require_feature(Feature::OwnedRecords, *context.raft.feature_level().borrow())?;
     Ok(&context.records)
 }
 
 fn page(trail: &Trail, query: &AuditQuery, limit: usize) -> AuditPage {
     let after = query.after.unwrap_or(0);
-    let kept = trail.after(after);
+    let kept = trail.entries_after(after);
     let found: Vec<_> = kept.iter().filter(|entry| matches(entry, query)).collect();
     let more = found.len().saturating_sub(limit);
     let (shown, next) = match query.after {
         Some(_) if more > 0 => (&found[..limit], found[limit].number - 1),
         // A broker that lags must not move the cursor back.
-        _ => (&found[more..], trail.last().max(after)),
+        _ => (&found[more..], trail.last_number().max(after)),
     };
     AuditPage {
-        entries: shown.iter().map(|entry| line_of(entry)).collect(),
+        entries: shown.iter().map(|entry| to_audit_line(entry)).collect(),
         next,
         more: more as u64,
         missed: next - after - kept.partition_point(|entry| entry.number <= next) as u64,
@@ -58,15 +60,15 @@ fn page(trail: &Trail, query: &AuditQuery, limit: usize) -> AuditPage {
 
 fn matches(entry: &AuditEntry, query: &AuditQuery) -> bool {
     query.refused.is_none_or(|refused| refused == (entry.note.event == Event::Refused))
-        && query
-            .since
-            .is_none_or(|since| (wall_clock::of(entry.time_millis) / 1_000).cast_signed() >= since)
-        && query.name.as_ref().is_none_or(|name| entry.note.names(name))
+        && query.since.is_none_or(|since| {
+            (wall_clock::to_unix_ms(entry.time_millis) / 1_000).cast_signed() >= since
+        })
+        && query.name.as_ref().is_none_or(|name| entry.note.mentions(name))
 }
 
 #[cfg(test)]
 mod tests {
-    use broker_records::audit::{AuditNote, TrailChange};
+    use broker_records::audit::{PendingAuditEntry, TrailChange};
     use broker_records::{Actor, Via};
 
     use super::*;
@@ -74,7 +76,8 @@ mod tests {
     #[test]
     fn a_cursor_returns_every_entry_once_and_counts_evicted_entries() {
         let mut trail = Trail::default();
-        let notes = vec![AuditNote::action(Actor::new(Via::File, "acl"), String::new()); 5_010];
+        let notes =
+            vec![PendingAuditEntry::action(Actor::new(Via::File, "acl"), String::new()); 5_010];
         trail.apply(7_000, TrailChange { notes, ..TrailChange::default() });
         let read = |after, since| {
             let page = page(&trail, &AuditQuery { after, since, ..AuditQuery::default() }, 2);

@@ -19,15 +19,15 @@ use super::api_error::ApiError;
 use super::caller::{AuthResult, Caller, Certificate, Denial};
 use super::console_login::{self, Basis, Source};
 use broker_cluster::records::Records;
-use broker_services::audit::{Attempt, Refused, refused};
+use broker_services::audit::{Attempt, Refused, record_rejection};
 
 /// The other end of a connection.
 pub(super) struct Peer {
     /// `None` on the Unix socket. A proxy may report another client for each request.
     address: Mutex<Option<IpAddr>>,
-    pub(super) proof: Option<ConnectionAuth>,
+    pub(super) auth: Option<ConnectionAuth>,
     /// Notified when a request is authorised.
-    pub(super) is_proven: Notify,
+    pub(super) authorized: Notify,
 }
 
 /// Connection-level credentials, established before the first request.
@@ -38,8 +38,8 @@ pub(super) enum ConnectionAuth {
 }
 
 impl Peer {
-    pub(super) fn new(address: Option<IpAddr>, proof: Option<ConnectionAuth>) -> Arc<Self> {
-        Arc::new(Self { address: Mutex::new(address), proof, is_proven: Notify::new() })
+    pub(super) fn new(address: Option<IpAddr>, auth: Option<ConnectionAuth>) -> Arc<Self> {
+        Arc::new(Self { address: Mutex::new(address), auth, authorized: Notify::new() })
     }
 
     /// The address of the current request's client.
@@ -52,35 +52,41 @@ impl Peer {
     }
 
     /// Connection credentials take precedence. Reading the local replica needs no quorum.
-    pub(super) fn claim(&self, records: &Records, authorization: Option<&str>) -> AuthResult {
+    pub(super) fn authenticate(
+        &self,
+        records: &Records,
+        authorization: Option<&str>,
+    ) -> AuthResult {
         let (policy, now) = (records.current(), wall_clock::seconds());
-        match &self.proof {
-            Some(ConnectionAuth::Certificate(certificate)) => certificate.claim(&policy, now),
+        match &self.auth {
+            Some(ConnectionAuth::Certificate(certificate)) => {
+                certificate.authenticate(&policy, now)
+            }
             Some(ConnectionAuth::User(uid)) => {
                 let basis = Basis::new(Source::Connection, i64::MAX);
                 AuthResult { name: format!("uid:{uid}"), role: Ok(AdminRole::Administrator), basis }
             }
-            None => AuthResult::of_header(authorization, &policy, now),
+            None => AuthResult::from_header(authorization, &policy, now),
         }
     }
 
     /// Falls back to the cookie if neither the connection nor a known token identifies the caller.
     /// A proxy may send its own `Authorization`.
-    async fn claim_of(
+    async fn authenticate_request(
         &self,
         context: &AdminContext,
         headers: &HeaderMap,
         is_change: bool,
     ) -> AuthResult {
         let authorization = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
-        let mut claim = self.claim(&context.records, authorization);
-        if self.proof.is_none() && claim.name.is_empty() {
-            return console_login::claim_of_cookie(context, headers, is_change)
+        let mut claim = self.authenticate(&context.records, authorization);
+        if self.auth.is_none() && claim.name.is_empty() {
+            return console_login::authenticate_cookie(context, headers, is_change)
                 .await
                 .unwrap_or(claim);
         }
         // Browsers present their certificate on cross-origin requests too.
-        if is_change && console_login::is_foreign(headers) {
+        if is_change && console_login::is_cross_origin(headers) {
             claim.role = Err(Denial::ForeignPage);
         }
         claim
@@ -97,22 +103,22 @@ pub(super) struct Guard {
 }
 
 /// Passes [`Caller`] and [`broker_records::Actor`] to the handler, or audits a denial.
-pub(super) async fn check(
+pub(super) async fn authorize(
     State(guard): State<Guard>,
     Extension(peer): Extension<Arc<Peer>>,
     mut request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
     let (headers, is_change) = (request.headers(), !request.method().is_safe());
-    let claim = peer.claim_of(&guard.context, headers, is_change).await;
-    let role = claim.at_least(guard.needed).map_err(|denial| {
+    let claim = peer.authenticate_request(&guard.context, headers, is_change).await;
+    let role = claim.require_role(guard.needed).map_err(|denial| {
         let message = denial.to_string();
         // The console queries its identity before it shows the login form.
         let is_greeting = denial == Denial::NoProof
             && &*guard.path == path::WHOAMI
             && headers.contains_key(CONSOLE_HEADER);
         if !is_greeting {
-            refused(Refused {
+            record_rejection(Refused {
                 attempt: Attempt::AdminApi,
                 name: Some(&claim.name),
                 client_id: None,
@@ -123,7 +129,7 @@ pub(super) async fn check(
         }
         ApiError::new(denial.reason(), message)
     })?;
-    peer.is_proven.notify_one();
+    peer.authorized.notify_one();
     let caller = Caller { name: claim.name, role, address: peer.address(), basis: claim.basis };
     request.extensions_mut().insert(caller.actor());
     request.extensions_mut().insert(caller);

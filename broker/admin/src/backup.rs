@@ -16,7 +16,7 @@ use broker_core::message_store::FileRange;
 use broker_process::blocking::spawn_blocking;
 use broker_process::wall_clock;
 use broker_records::Actor;
-use broker_records::audit::AuditNote;
+use broker_records::audit::PendingAuditEntry;
 use futures::{Stream, StreamExt as _};
 use serde::Deserialize;
 use tokio::runtime::Handle;
@@ -69,7 +69,7 @@ async fn backup(
 ) -> Result<Response, ApiError> {
     let Query(options) =
         options.map_err(|error| ApiError::new(Reason::BadRequest, error.body_text()))?;
-    send(context, actor, None, options.allow_stale).await
+    send_backup(context, actor, None, options.allow_stale).await
 }
 
 /// Like [`backup`], but omits the packs that the request lists as stored.
@@ -82,16 +82,16 @@ async fn incremental(
     let known = spawn_blocking(move || KnownPacks::decode(&body.ok()?)).await.ok().flatten();
     let message = "the body is not a list of packs: use GET /v1/backup for a full backup";
     let known = known.ok_or_else(|| ApiError::new(Reason::BadRequest, message))?;
-    send(context, actor, Some(known), false).await
+    send_backup(context, actor, Some(known), false).await
 }
 
-async fn send(
+async fn send_backup(
     context: AdminContext,
     actor: Actor,
     known: Option<KnownPacks>,
     allow_stale: bool,
 ) -> Result<Response, ApiError> {
-    let turn = take_turn(&context)?;
+    let turn = acquire_backup_permit(&context)?;
     let copy = copy_state(&context, allow_stale).await?;
     let header = BackupHeader {
         cluster_id: context.identity.cluster_id.clone(),
@@ -104,13 +104,16 @@ async fn send(
     };
     let name = format!("attachment; filename=\"{}-{}.backup\"", header.cluster_id, copy.log_index);
     tracing::info!(log_index = copy.log_index, "writing a backup");
-    broker_services::audit::acted(AuditNote::action(actor, "read a backup".to_owned()));
-    let (pieces, received) = mpsc::channel(PIECES_MAX);
+    broker_services::audit::record_action(PendingAuditEntry::action(
+        actor,
+        "read a backup".to_owned(),
+    ));
+    let (chunks, received) = mpsc::channel(PIECES_MAX);
     let (end, ended) = oneshot::channel();
-    let (handle, health) = (Handle::current(), context.meta.health().clone());
+    let (handle, health) = (Handle::current(), context.raft.health().clone());
     tokio::task::spawn_blocking(move || {
-        let pieces = ChunkWriter { pieces, handle, gathered: Vec::with_capacity(PIECE_BYTES) };
-        let written = backup_packs::write(&copy, &header, known, pieces);
+        let chunks = ChunkWriter { chunks, handle, buffer: Vec::with_capacity(PIECE_BYTES) };
+        let written = backup_packs::write(&copy, &header, known, chunks);
         health.set_backup_omissions(&copy.omissions());
         drop(turn);
         if let Err(error) = &written {
@@ -119,7 +122,7 @@ async fn send(
         // The client may have disconnected.
         let _ = end.send(written);
     });
-    let stream = sent(received, ended);
+    let stream = body_stream(received, ended);
     let headers =
         [(header::CONTENT_TYPE, "application/octet-stream"), (header::CONTENT_DISPOSITION, &*name)];
     Ok((headers, Body::from_stream(stream)).into_response())
@@ -130,10 +133,10 @@ async fn copy_state(context: &AdminContext, allow_stale: bool) -> Result<StateCo
     let is_current = |status: &GroupStatus| status.phase == RaftPhase::Serving;
     let copy = if allow_stale {
         tracing::warn!("a backup without a quorum may lack acknowledged messages");
-        let copy = context.meta.copy_state_with_log().await;
+        let copy = context.raft.copy_state_with_log().await;
         copy.map_err(|error| unavailable(&format!("cannot read the Raft log: {error}")))?
-    } else if context.meta.wait_for(CAUGHT_UP_WITHIN, is_current).await {
-        context.meta.copy_state()
+    } else if context.raft.wait_for(CAUGHT_UP_WITHIN, is_current).await {
+        context.raft.copy_state()
     } else {
         return Err(unavailable(
             "this broker has not caught up with the cluster: try another broker. If the quorum is \
@@ -145,7 +148,7 @@ async fn copy_state(context: &AdminContext, allow_stale: bool) -> Result<StateCo
 }
 
 /// One backup or restore at a time.
-fn take_turn(context: &AdminContext) -> Result<OwnedSemaphorePermit, ApiError> {
+fn acquire_backup_permit(context: &AdminContext) -> Result<OwnedSemaphorePermit, ApiError> {
     context.backups.clone().try_acquire_owned().map_err(|_| {
         ApiError::new(Reason::Overloaded, "another backup or restore is in progress: wait for it")
     })
@@ -153,7 +156,7 @@ fn take_turn(context: &AdminContext) -> Result<OwnedSemaphorePermit, ApiError> {
 
 /// Yields the chunks, then any write error. The error aborts the connection, so a partial backup
 /// cannot be mistaken for a complete one.
-fn sent(
+fn body_stream(
     pieces: mpsc::Receiver<Bytes>,
     ended: oneshot::Receiver<io::Result<()>>,
 ) -> impl Stream<Item = io::Result<Bytes>> {
@@ -169,15 +172,15 @@ fn sent(
 
 /// A writer that passes chunks to the connection, with backpressure.
 struct ChunkWriter {
-    pieces: mpsc::Sender<Bytes>,
+    chunks: mpsc::Sender<Bytes>,
     handle: Handle,
-    gathered: Vec<u8>,
+    buffer: Vec<u8>,
 }
 
 impl ChunkWriter {
     fn send(&mut self) -> io::Result<()> {
-        let piece = Bytes::from(std::mem::take(&mut self.gathered));
-        let sent = self.pieces.send(piece);
+        let piece = Bytes::from(std::mem::take(&mut self.buffer));
+        let sent = self.chunks.send(piece);
         match self.handle.block_on(async { tokio::time::timeout(STALLED_MAX, sent).await }) {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(io::ErrorKind::BrokenPipe.into()),
@@ -191,15 +194,15 @@ impl ChunkWriter {
 
 impl io::Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.gathered.extend_from_slice(bytes);
-        if self.gathered.len() >= PIECE_BYTES {
+        self.buffer.extend_from_slice(bytes);
+        if self.buffer.len() >= PIECE_BYTES {
             self.send()?;
         }
         Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        if self.gathered.is_empty() { Ok(()) } else { self.send() }
+        if self.buffer.is_empty() { Ok(()) } else { self.send() }
     }
 }
 
@@ -218,12 +221,12 @@ async fn restore(
 ) -> Answer<Restored> {
     let Query(options) =
         options.map_err(|error| ApiError::new(Reason::BadRequest, error.body_text()))?;
-    let _turn = take_turn(&context)?;
-    if context.meta.status().phase != RaftPhase::Uninitialised {
-        return Err(has_state());
+    let _turn = acquire_backup_permit(&context)?;
+    if context.raft.status().phase != RaftPhase::Uninitialised {
+        return Err(not_empty_error());
     }
     let awaits_policy = request.headers().contains_key(path::AWAIT_POLICY_HEADER);
-    let (header, content) = receive(&context, options.allow_foreign, request).await?;
+    let (header, content) = receive_backup(&context, options.allow_foreign, request).await?;
     let (index, term) = (header.log_index, header.log_term);
     let checked = spawn_blocking(move || CheckedState::check(index, term, content));
     let checked =
@@ -234,12 +237,12 @@ async fn restore(
         log_index = header.log_index,
         "bootstrapping the cluster from a backup"
     );
-    let meta = context.meta.clone();
+    let raft = context.raft.clone();
     let founded =
-        tokio::spawn(async move { meta.restore(state.awaiting_policy(awaits_policy)).await }).await;
+        tokio::spawn(async move { raft.restore(state.awaiting_policy(awaits_policy)).await }).await;
     let founded = founded.map_err(|error| ApiError::new(Reason::Internal, error.to_string()))?;
     let founded = founded.map_err(|error| match error {
-        MembershipError::AlreadyInitialised => has_state(),
+        MembershipError::AlreadyInitialised => not_empty_error(),
         error => ApiError::from(error),
     })?;
     Ok(Json(Restored {
@@ -249,19 +252,19 @@ async fn restore(
     }))
 }
 
-fn has_state() -> ApiError {
+fn not_empty_error() -> ApiError {
     let message = "this broker already has state, which a restore would overwrite: restore into \
         the first broker of a new cluster (spec.foundedFrom: Backup)";
     ApiError::new(Reason::AlreadyInitialised, message)
 }
 
-async fn receive(
+async fn receive_backup(
     context: &AdminContext,
     allow_foreign: bool,
     request: Request,
 ) -> Result<(BackupHeader, FileRange), ApiError> {
-    let meta = context.meta.clone();
-    let mut file = on_disk(move || meta.spool()).await?;
+    let raft = context.raft.clone();
+    let mut file = run_blocking_io(move || raft.create_spool_file()).await?;
     let mut reader = BackupReader::default();
     let mut pieces = request.into_body().into_data_stream();
     let mut is_known = false;
@@ -285,14 +288,14 @@ async fn receive(
             is_known = true;
         }
         let state = reader.take_state();
-        file = on_disk(move || file.write_all(&state).map(|()| file)).await?;
+        file = run_blocking_io(move || file.write_all(&state).map(|()| file)).await?;
     }
     let (header, _) = reader.finish()?;
-    let content = on_disk(|| file.finish().map_err(io::Error::other)).await?;
+    let content = run_blocking_io(|| file.finish().map_err(io::Error::other)).await?;
     Ok((header, content.range().clone()))
 }
 
-async fn on_disk<T: Send + 'static>(
+async fn run_blocking_io<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, ApiError> {
     Process::blocking(work).await.map_err(|error| {
@@ -344,7 +347,7 @@ mod tests {
                 drop(end);
             }
             drop(pieces);
-            let sent: Vec<_> = sent(received, ended).collect().await;
+            let sent: Vec<_> = body_stream(received, ended).collect().await;
             assert_eq!(sent.len(), items);
             assert_eq!(sent.iter().all(Result::is_ok), is_whole);
         }

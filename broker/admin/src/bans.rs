@@ -24,18 +24,18 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// The date in Unix seconds, and its offset from cluster time in milliseconds.
-fn date(context: &AdminContext) -> (i64, i64) {
-    let now = context.meta.now();
-    let date = context.meta.state().time().date(now);
+fn date_and_offset(context: &AdminContext) -> (i64, i64) {
+    let now = context.raft.now();
+    let date = context.raft.state().time().date(now);
     ((date.0 / 1_000).cast_signed(), broker_core::time::difference(date, now))
 }
 
-fn stored(policy: &Policy, offset: i64) -> impl Iterator<Item = Ban> {
-    policy.all::<Ban>().map(move |ban| ban.redated(offset))
+fn stored_bans(policy: &Policy, offset: i64) -> impl Iterator<Item = Ban> {
+    policy.all::<Ban>().map(move |ban| ban.converted_to_offset(offset))
 }
 
 async fn list(context: AdminContext) -> Json<BanList> {
-    let (policy, (now, offset)) = (context.records.current(), date(&context));
+    let (policy, (now, offset)) = (context.records.current(), date_and_offset(&context));
     let shown = |ban: Ban| BanSummary {
         kind: ban.kind,
         until: ban.expires_at.into(),
@@ -44,18 +44,18 @@ async fn list(context: AdminContext) -> Json<BanList> {
         reason: ban.reason,
     };
     let mut bans: Vec<_> =
-        stored(&policy, offset).filter(|ban| !ban.has_lapsed(now)).map(shown).collect();
+        stored_bans(&policy, offset).filter(|ban| !ban.has_expired(now)).map(shown).collect();
     bans.sort_by_key(|ban| Reverse(ban.created_at));
     Json(BanList { bans })
 }
 
 async fn ban(Call(context, actor, body): Call<BanRequest>) -> Answer<BanChanged> {
     let BanRequest { kind, value, until, reason } = body;
-    context.meta.time_known().await?;
-    let (now, offset) = date(&context);
+    context.raft.wait_time_known().await?;
+    let (now, offset) = date_and_offset(&context);
     let ban = Ban::new(kind, &value, until, reason, now).map_err(invalid)?.with_offset(offset);
-    let level = *context.meta.feature_level().borrow();
-    if !Feature::Bans.is_in(level) {
+    let level = *context.raft.feature_level().borrow();
+    if !Feature::Bans.is_enabled_at(level) {
         let message = format!(
             "bans need feature level {}, and the cluster is at {level}: finish the upgrade of all \
              brokers, and remove cluster.feature_level_max if it is set",
@@ -64,14 +64,15 @@ async fn ban(Call(context, actor, body): Call<BanRequest>) -> Answer<BanChanged>
         return Err(ApiError::new(Reason::FeatureLevelTooLow, message));
     }
     let changed =
-        record_edits::commit(&context, &actor, |policy| plan(policy, &ban, now, offset)).await?;
+        record_edits::commit(&context, &actor, |policy| plan_ban(policy, &ban, now, offset))
+            .await?;
     Ok(Json(BanChanged { enforced: changed.enforced }))
 }
 
 /// Builds the edit that stores a ban and removes expired bans.
-fn plan(policy: &Policy, new: &Ban, now: i64, offset: i64) -> Result<Edit, ApiError> {
-    let others = stored(policy, offset).filter(|ban| ban.name() != new.name());
-    let (lapsed, holding): (Vec<_>, Vec<_>) = others.partition(|ban| ban.has_lapsed(now));
+fn plan_ban(policy: &Policy, new: &Ban, now: i64, offset: i64) -> Result<Edit, ApiError> {
+    let others = stored_bans(policy, offset).filter(|ban| ban.name() != new.name());
+    let (lapsed, holding): (Vec<_>, Vec<_>) = others.partition(|ban| ban.has_expired(now));
     if holding.len() >= RECORDS_MAX {
         return Err(invalid(format!(
             "limit of {RECORDS_MAX} bans reached: remove one, or ban a network"
@@ -84,7 +85,7 @@ fn plan(policy: &Policy, new: &Ban, now: i64, offset: i64) -> Result<Edit, ApiEr
 
 async fn remove(Call(context, actor, body): Call<UnbanRequest>) -> Answer<BanChanged> {
     let UnbanRequest { kind, value } = body;
-    let name = Ban::name_of(kind, &value).map_err(invalid)?;
+    let name = Ban::record_name(kind, &value).map_err(invalid)?;
     let changed = record_edits::remove::<Ban>(&context, &actor, &name).await?;
     Ok(Json(BanChanged { enforced: changed.enforced }))
 }
@@ -104,7 +105,7 @@ mod tests {
         let edit = records.fold(Edit::new(Owner::Console), Edit::put);
         let full = Policy::default().edited(&edit).unwrap();
         let count = |new: usize, now| {
-            let edit = plan(&full, &ban(new, 9_000), now, 0).ok()?;
+            let edit = plan_ban(&full, &ban(new, 9_000), now, 0).ok()?;
             Some(full.edited(&edit).unwrap().all::<Ban>().count())
         };
         assert_eq!(count(RECORDS_MAX, 9), None);

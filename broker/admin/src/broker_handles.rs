@@ -29,7 +29,7 @@ pub struct AdminParts {
     /// Certificates in use.
     pub tls: Arc<TlsStore>,
     /// The Raft group.
-    pub meta: RaftGroup,
+    pub raft: RaftGroup,
     /// Peer links.
     pub links: Links,
     /// The hub.
@@ -37,7 +37,7 @@ pub struct AdminParts {
     /// Cluster-wide totals.
     pub totals: Totals,
     /// Event-loop latency of the `cluster` thread.
-    pub turns: Arc<broker_process::latency::LoopLatency>,
+    pub loop_latency: Arc<broker_process::latency::LoopLatency>,
     /// The workers.
     pub workers: Arc<[WorkerHandle]>,
     /// The listeners' counters.

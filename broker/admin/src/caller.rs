@@ -109,36 +109,36 @@ pub(super) struct AuthResult {
 }
 
 impl AuthResult {
-    pub(super) fn nameless(denial: Denial) -> Self {
+    pub(super) fn unnamed_denial(denial: Denial) -> Self {
         Self { name: String::new(), role: Err(denial), basis: Basis::default() }
     }
 
     /// Authenticates an `Authorization` header. `now` is in Unix seconds.
-    pub(super) fn of_header(header: Option<&str>, policy: &Policy, now: i64) -> Self {
+    pub(super) fn from_header(header: Option<&str>, policy: &Policy, now: i64) -> Self {
         match header.and_then(|header| header.split_once(' ')) {
             Some((scheme, text)) if scheme.eq_ignore_ascii_case("bearer") => {
-                Self::of_token(text.trim(), policy, now)
+                Self::from_token(text.trim(), policy, now)
             }
-            _ => Self::nameless(Denial::NoProof),
+            _ => Self::unnamed_denial(Denial::NoProof),
         }
     }
 
     /// Authenticates a token. `now` is in Unix seconds.
-    pub(super) fn of_token(text: &str, policy: &Policy, now: i64) -> Self {
-        let Some(token) = Token::name_in(text).and_then(|name| policy.get::<Token>(name)) else {
-            return Self::nameless(Denial::WrongToken);
+    pub(super) fn from_token(text: &str, policy: &Policy, now: i64) -> Self {
+        let Some(token) = Token::parse_name(text).and_then(|name| policy.get::<Token>(name)) else {
+            return Self::unnamed_denial(Denial::WrongToken);
         };
         let role = match token.matches(text) {
             false => Err(Denial::WrongToken),
             true if now >= token.summary.expires_at => Err(Denial::Expired("token")),
             true => Ok(token.summary.role),
         };
-        let basis = Basis::new(Source::Token(token.stamp()), token.summary.expires_at);
+        let basis = Basis::new(Source::Token(token.fingerprint()), token.summary.expires_at);
         Self { name: format!("{TOKEN_PREFIX}{}", token.summary.name), role, basis }
     }
 
     /// The authenticated role, if it includes `needed`.
-    pub(super) fn at_least(&self, needed: AdminRole) -> Result<AdminRole, Denial> {
+    pub(super) fn require_role(&self, needed: AdminRole) -> Result<AdminRole, Denial> {
         let held = self.role?;
         if held >= needed { Ok(held) } else { Err(Denial::TooLow { held, needed }) }
     }
@@ -177,10 +177,10 @@ impl Certificate {
     }
 
     /// Authenticates at `now` (Unix seconds), so expiry and new bindings affect open connections.
-    pub(super) fn claim(&self, policy: &Policy, now: i64) -> AuthResult {
+    pub(super) fn authenticate(&self, policy: &Policy, now: i64) -> AuthResult {
         let role = self.role.and_then(|own| match now > self.not_after {
             true => Err(Denial::Expired("certificate")),
-            false => bound(&self.name, own, policy),
+            false => cap_by_binding(&self.name, own, policy),
         });
         let basis = Basis::new(Source::Connection, self.not_after.saturating_add(1));
         AuthResult { name: self.name.clone(), role, basis }
@@ -188,7 +188,11 @@ impl Certificate {
 }
 
 /// Caps a role by the binding for this name.
-pub(super) fn bound(name: &str, own: AdminRole, policy: &Policy) -> Result<AdminRole, Denial> {
+pub(super) fn cap_by_binding(
+    name: &str,
+    own: AdminRole,
+    policy: &Policy,
+) -> Result<AdminRole, Denial> {
     if policy.records().get(&RecordKey::of::<Binding>(name)).is_none() {
         return Ok(own);
     }
@@ -228,7 +232,7 @@ mod tests {
             ("Bearer dunlin_hunter2_x".to_owned(), 8, "", Err(Denial::WrongToken)),
             (format!("Basic {text}"), 8, "", Err(Denial::NoProof)),
         ] {
-            let claim = AuthResult::of_header(Some(&header), &policy, now);
+            let claim = AuthResult::from_header(Some(&header), &policy, now);
             assert_eq!((&*claim.name, claim.role), (name, role), "{header}");
         }
     }
@@ -247,7 +251,7 @@ mod tests {
         let ada = certificate(DnType::OrganizationalUnitName, "dunlin:operator");
         let bound = |role, now| {
             let binding = Record::of(&Binding { name: "ada".into(), role }).unwrap();
-            ada.claim(&Policy::from_records([binding]).unwrap(), now).role
+            ada.authenticate(&Policy::from_records([binding]).unwrap(), now).role
         };
         assert_eq!(bound(Some(Administrator), 0), Ok(Operator));
         assert_eq!(bound(Some(Viewer), ada.not_after), Ok(Viewer));

@@ -16,7 +16,7 @@ use broker_records::Actor;
 use serde::{Deserialize, Serialize};
 
 use super::api_error::ApiError;
-use super::peer_query::{PeerQuery, QueryHandler, everywhere};
+use super::peer_query::{PeerQuery, QueryHandler, query_all};
 use super::route_definition::{Answer, Call, Route, get, post};
 use super::worker_queries::inspect;
 use super::{AdminContext, paging};
@@ -31,7 +31,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-pub(super) fn questions() -> Vec<QueryHandler> {
+pub(super) fn query_handlers() -> Vec<QueryHandler> {
     vec![
         QueryHandler::of::<Events>(),
         QueryHandler::of::<Successors>(),
@@ -47,7 +47,7 @@ struct Found {
 }
 
 /// Collects matching local entries from the workers in batches, unordered.
-async fn read(
+async fn collect_entries(
     context: &AdminContext,
     is_wanted: impl Fn(&Entry) -> bool,
 ) -> Result<Found, ApiError> {
@@ -57,9 +57,9 @@ async fn read(
         let mut next = Some(0);
         while let Some(from) = next {
             let portion = inspect(worker, move |inspector, _, _| inspector.timeline(from)).await?;
-            found.entries.extend(portion.entries.into_iter().map(dated).filter(&is_wanted));
+            found.entries.extend(portion.entries.into_iter().map(with_dates).filter(&is_wanted));
             found.remembered_since_ms =
-                found.remembered_since_ms.max(wall_clock::of(portion.lost_until_ms));
+                found.remembered_since_ms.max(wall_clock::to_unix_ms(portion.lost_until_ms));
             next = portion.next;
         }
     }
@@ -67,22 +67,22 @@ async fn read(
 }
 
 /// Converts an entry's cluster times to dates.
-fn dated(mut entry: Entry) -> Entry {
+fn with_dates(mut entry: Entry) -> Entry {
     (entry.at_ms, entry.first_at_ms) =
-        (wall_clock::of(entry.at_ms), wall_clock::of(entry.first_at_ms));
+        (wall_clock::to_unix_ms(entry.at_ms), wall_clock::to_unix_ms(entry.first_at_ms));
     entry
 }
 
 /// All events of a user on this broker, the newest first.
-pub(super) async fn of_user(
+pub(super) async fn user_events(
     context: &AdminContext,
     username: &str,
 ) -> Result<Vec<ClientEvent>, ApiError> {
-    let mut entries = read(context, |entry| entry.is_of(username)).await?.entries;
+    let mut entries = collect_entries(context, |entry| entry.is_of_user(username)).await?.entries;
     let broker = context.links.name().to_owned();
     let listed = move || {
-        entries.sort_unstable_by_key(|entry| Reverse(entry.position()));
-        entries.iter().map(|entry| entry.event(&broker)).collect()
+        entries.sort_unstable_by_key(|entry| Reverse(entry.sort_key()));
+        entries.iter().map(|entry| entry.to_event(&broker)).collect()
     };
     Ok(spawn_blocking(listed).await?)
 }
@@ -97,16 +97,18 @@ impl PeerQuery for Events {
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Found, ApiError> {
         let (query, broker) = (self.0, context.links.name());
-        let limit = paging::limit(query.limit)?;
-        let before = paging::key_in::<(Position, String)>("before", query.before.as_deref())?;
+        let limit = paging::page_size(query.limit)?;
+        let before =
+            paging::decode_cursor::<(Position, String)>("before", query.before.as_deref())?;
         let is_due = |entry: &Entry| {
             before
                 .as_ref()
-                .is_none_or(|(last, of)| (entry.position(), broker) < (*last, of.as_str()))
+                .is_none_or(|(last, of)| (entry.sort_key(), broker) < (*last, of.as_str()))
         };
-        let mut found = read(context, |entry| is_due(entry) && entry.matches(&query)).await?;
+        let mut found =
+            collect_entries(context, |entry| is_due(entry) && entry.matches(&query)).await?;
         let newest = move || {
-            found.entries.sort_unstable_by_key(|entry| Reverse(entry.position()));
+            found.entries.sort_unstable_by_key(|entry| Reverse(entry.sort_key()));
             found.entries.truncate(limit + 1);
             found
         };
@@ -126,21 +128,22 @@ pub(super) async fn page(
     actor: &Actor,
     query: ClientEventQuery,
 ) -> Result<Gathered<ClientEventPage>, ApiError> {
-    let limit = paging::limit(query.limit)?;
-    let parts = everywhere(context, actor, Events(query)).await?;
-    let since = parts.given.values().map(|part| part.remembered_since_ms).max();
-    let all = parts.given.iter();
+    let limit = paging::page_size(query.limit)?;
+    let parts = query_all(context, actor, Events(query)).await?;
+    let since = parts.by_broker.values().map(|part| part.remembered_since_ms).max();
+    let all = parts.by_broker.iter();
     let mut rows: Vec<_> =
         all.flat_map(|(broker, part)| part.entries.iter().map(move |one| (one, broker))).collect();
-    rows.sort_unstable_by_key(|(entry, broker)| Reverse((entry.position(), *broker)));
-    let next = paging::cut(&mut rows, limit, |(entry, broker)| (entry.position(), *broker));
-    let mut events: Vec<_> = rows.iter().map(|(entry, broker)| entry.event(broker)).collect();
+    rows.sort_unstable_by_key(|(entry, broker)| Reverse((entry.sort_key(), *broker)));
+    let next =
+        paging::truncate_to_page(&mut rows, limit, |(entry, broker)| (entry.sort_key(), *broker));
+    let mut events: Vec<_> = rows.iter().map(|(entry, broker)| entry.to_event(broker)).collect();
     let replaced = rows.iter().map(|(entry, _)| *entry).zip(&mut events);
     let replaced = replaced.filter(|(entry, _)| entry.kind == ClientEventKind::TakenOver).collect();
-    name_successors(context, actor, replaced).await?;
+    resolve_takeovers(context, actor, replaced).await?;
     let remembered_since_ms = since.unwrap_or(0);
     let answer = ClientEventPage { events, more: next.is_some(), next, remembered_since_ms };
-    Ok(Gathered { answer, silent: parts.silent })
+    Ok(Gathered { answer, silent: parts.unresponsive })
 }
 
 /// Peer query for the connection most likely to have taken over from each entry.
@@ -154,14 +157,15 @@ impl PeerQuery for Successors {
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
         let mut by_client: HashMap<_, Vec<Entry>> =
             self.0.iter().map(|entry| (entry.client_id.clone(), Vec::new())).collect();
-        let found = read(context, |entry| by_client.contains_key(&entry.client_id)).await?;
+        let found =
+            collect_entries(context, |entry| by_client.contains_key(&entry.client_id)).await?;
         let choose = move || {
             for entry in found.entries {
                 by_client.entry(entry.client_id.clone()).or_default().push(entry);
             }
             let best = |replaced: &Entry| {
                 let all = by_client.get(&replaced.client_id)?.iter();
-                let ranked = all.filter_map(|one| Some((one.follows(replaced)?, one)));
+                let ranked = all.filter_map(|one| Some((one.successor_rank(replaced)?, one)));
                 ranked.min_by_key(|(rank, _)| *rank).map(|(_, one)| one.clone())
             };
             self.0.iter().map(best).collect()
@@ -171,7 +175,7 @@ impl PeerQuery for Successors {
 }
 
 /// A broker does not learn which connection took over, so all brokers are queried.
-async fn name_successors(
+async fn resolve_takeovers(
     context: &AdminContext,
     actor: &Actor,
     replaced: Vec<(&Entry, &mut ClientEvent)>,
@@ -180,11 +184,11 @@ async fn name_successors(
         return Ok(());
     }
     let question = Successors(replaced.iter().map(|(entry, _)| (*entry).clone()).collect());
-    let parts = everywhere(context, actor, question).await?;
+    let parts = query_all(context, actor, question).await?;
     for (at, (entry, event)) in replaced.into_iter().enumerate() {
-        let ranked = parts.given.iter().filter_map(|(broker, part)| {
+        let ranked = parts.by_broker.iter().filter_map(|(broker, part)| {
             let one = part.get(at)?.as_ref()?;
-            Some((one.follows(entry)?, broker, one.place()))
+            Some((one.successor_rank(entry)?, broker, one.address_text()))
         });
         if let Some((_, broker, address)) = ranked.min() {
             let place = address.as_deref().unwrap_or("a local process");
@@ -206,9 +210,10 @@ impl PeerQuery for Attempts {
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
         let now = wall_clock::millis();
         let since = now.saturating_sub(u64::from(FLAPPING_WINDOW_SECONDS) * 1_000);
-        let found = read(context, |entry| entry.at_ms >= since).await?;
+        let found = collect_entries(context, |entry| entry.at_ms >= since).await?;
         let summed = move || {
-            let mut sums = FlapStats::summed(found.entries.iter().filter_map(FlapStats::of));
+            let mut sums =
+                FlapStats::merge_by_client(found.entries.iter().filter_map(FlapStats::of));
             sums.truncate(RESTLESS_MAX);
             sums
         };
@@ -220,8 +225,10 @@ async fn flapping(
     context: AdminContext,
     Extension(actor): Extension<Actor>,
 ) -> Answer<Gathered<FlappingList>> {
-    let parts = everywhere(&context, &actor, Attempts).await?;
-    let joined =
-        || parts.joined(|given| connection_history::flapping(given.into_values().flatten()));
+    let parts = query_all(&context, &actor, Attempts).await?;
+    let joined = || {
+        parts
+            .merge_with(|given| connection_history::flapping_clients(given.into_values().flatten()))
+    };
     Ok(Json(spawn_blocking(joined).await?))
 }

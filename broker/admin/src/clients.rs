@@ -12,7 +12,7 @@ use broker_admin_api::{
 use broker_core::state::{Operation, SHARDS};
 use broker_process::blocking::spawn_blocking;
 use broker_process::wall_clock;
-use broker_records::audit::{AuditNote, cut};
+use broker_records::audit::{PendingAuditEntry, truncate};
 use broker_records::{Actor, Via};
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
@@ -20,9 +20,9 @@ use tokio::sync::Semaphore;
 use tokio::try_join;
 
 use super::api_error::ApiError;
-use super::peer_query::{PeerQuery, QueryHandler, everywhere};
+use super::peer_query::{PeerQuery, QueryHandler, query_all};
 use super::route_definition::{Answer, Call, Route, post};
-use super::worker_queries::{on_each, scan};
+use super::worker_queries::{on_each_worker, scan};
 use super::{AdminContext, paging};
 use broker_cluster::inter_thread::WorkerHandle;
 
@@ -47,7 +47,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-pub(super) fn questions() -> Vec<QueryHandler> {
+pub(super) fn query_handlers() -> Vec<QueryHandler> {
     vec![
         QueryHandler::of::<List>(),
         QueryHandler::of::<Describe>(),
@@ -66,7 +66,7 @@ impl PeerQuery for List {
     type Part = ClientList;
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<ClientList, ApiError> {
-        let mut list = list_of(&context.workers, &self.0).await?;
+        let mut list = list_from_workers(&context.workers, &self.0).await?;
         for client in &mut list.clients {
             client.broker = Some(context.links.name().to_owned());
         }
@@ -75,13 +75,13 @@ impl PeerQuery for List {
 }
 
 /// Scans in batches, so that the worker serves its clients in between.
-pub(super) async fn list_of(
+pub(super) async fn list_from_workers(
     workers: &[WorkerHandle],
     query: &ClientQuery,
 ) -> Result<ClientList, ApiError> {
     let new = |_| ClientPage::owning(query.clone());
     let pages = scan(workers, 0, new, |it, _, page, from| it.list_clients(from, page)).await?;
-    Ok(merged(query, pages.into_iter().map(ClientPage::finish)))
+    Ok(merge_lists(query, pages.into_iter().map(ClientPage::finish)))
 }
 
 /// Lists offline durable sessions. They are replicated, so no peer is queried.
@@ -91,7 +91,7 @@ async fn list_offline(context: &AdminContext, query: &ClientQuery) -> Result<Cli
     }
     let searchers = available_parallelism().map_or(1, NonZero::get).min(SEARCHERS_MAX);
     let lists = (0..searchers).map(|first| {
-        let (store, mut page) = (context.meta.state(), ClientPage::owning(query.clone()));
+        let (store, mut page) = (context.raft.state(), ClientPage::owning(query.clone()));
         async move {
             let permit = SEARCHERS.acquire().await;
             let search = move || {
@@ -102,20 +102,20 @@ async fn list_offline(context: &AdminContext, query: &ClientQuery) -> Result<Cli
             spawn_blocking(search).await
         }
     });
-    Ok(merged(query, try_join_all(lists).await?))
+    Ok(merge_lists(query, try_join_all(lists).await?))
 }
 
-fn merged(query: &ClientQuery, lists: impl IntoIterator<Item = ClientList>) -> ClientList {
+fn merge_lists(query: &ClientQuery, lists: impl IntoIterator<Item = ClientList>) -> ClientList {
     let mut page = ClientPage::new(query);
     lists.into_iter().for_each(|list| page.merge(list));
     page.finish()
 }
 
-fn checked(mut query: ClientQuery) -> Result<ClientQuery, ApiError> {
-    paging::at_most(query.limit, ClientQuery::LIMIT_MAX)?;
+fn validate_query(mut query: ClientQuery) -> Result<ClientQuery, ApiError> {
+    paging::page_size_up_to(query.limit, ClientQuery::LIMIT_MAX)?;
     if let Some(client) = &mut query.after {
         // Its dates were rounded down.
-        convert_times(client, |at| wall_clock::time_of(at).saturating_add(999));
+        convert_times(client, |at| wall_clock::to_cluster_time(at).saturating_add(999));
     }
     Ok(query)
 }
@@ -132,41 +132,43 @@ fn convert_seconds(time: &mut Option<i64>, convert: fn(u64) -> u64) {
     *time = millis.map(|millis| (millis / 1_000).cast_signed());
 }
 
-fn dated_list(mut list: ClientList) -> ClientList {
-    list.clients.iter_mut().for_each(|client| convert_times(client, wall_clock::of));
+fn list_with_dates(mut list: ClientList) -> ClientList {
+    list.clients.iter_mut().for_each(|client| convert_times(client, wall_clock::to_unix_ms));
     list
 }
 
 /// Converts a session's times to dates.
-pub(super) fn dated(mut client: ClientDetail) -> ClientDetail {
-    convert_times(&mut client.summary, wall_clock::of);
+pub(super) fn with_dates(mut client: ClientDetail) -> ClientDetail {
+    convert_times(&mut client.summary, wall_clock::to_unix_ms);
     client
         .queue
         .iter_mut()
-        .for_each(|message| convert_seconds(&mut message.expires_at, wall_clock::of));
+        .for_each(|message| convert_seconds(&mut message.expires_at, wall_clock::to_unix_ms));
     client
 }
 
 async fn list(Call(context, actor, body): Call<ClientQuery>) -> Answer<ClientList> {
-    let query = checked(body)?;
+    let query = validate_query(body)?;
     let here = List(query.clone()).answer(&context, &actor);
     let (here, offline) = try_join!(here, list_offline(&context, &query))?;
-    Ok(Json(dated_list(merged(&query, [here, offline]))))
+    Ok(Json(list_with_dates(merge_lists(&query, [here, offline]))))
 }
 
 async fn list_all(Call(context, actor, body): Call<ClientQuery>) -> Answer<Gathered<ClientList>> {
-    gather(&context, &actor, checked(body)?).await.map(Json)
+    query_cluster(&context, &actor, validate_query(body)?).await.map(Json)
 }
 
 /// A page of the whole cluster's sessions.
-pub(super) async fn gather(
+pub(super) async fn query_cluster(
     context: &AdminContext,
     actor: &Actor,
     query: ClientQuery,
 ) -> Result<Gathered<ClientList>, ApiError> {
-    let parts = everywhere(context, actor, List(query.clone()));
+    let parts = query_all(context, actor, List(query.clone()));
     let (parts, offline) = try_join!(parts, list_offline(context, &query))?;
-    Ok(parts.joined(|given| dated_list(merged(&query, given.into_values().chain([offline])))))
+    Ok(parts.merge_with(|given| {
+        list_with_dates(merge_lists(&query, given.into_values().chain([offline])))
+    }))
 }
 
 /// Peer query for the session with this client ID.
@@ -179,11 +181,12 @@ impl PeerQuery for Describe {
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
         let id = self.0.clone();
-        let found = on_each(context, move |it, _, view| view.client(it.inspect(), &id)).await?;
-        let Some(mut here) = connected_first(found) else { return Ok(None) };
+        let found =
+            on_each_worker(context, move |it, _, view| view.client(it.inspect(), &id)).await?;
+        let Some(mut here) = prefer_connected(found) else { return Ok(None) };
         here.summary.broker = Some(context.links.name().to_owned());
         if here.summary.durable
-            && let Some(stored) = stored(context, self.0).await?
+            && let Some(stored) = durable_session(context, self.0).await?
         {
             here.will_topic = here.will_topic.or(stored.will_topic);
             here.queue = stored.queue;
@@ -193,39 +196,39 @@ impl PeerQuery for Describe {
 }
 
 /// A client that is moving between brokers may be reported twice.
-fn connected_first(found: impl IntoIterator<Item = Option<ClientDetail>>) -> Option<ClientDetail> {
+fn prefer_connected(found: impl IntoIterator<Item = Option<ClientDetail>>) -> Option<ClientDetail> {
     found.into_iter().flatten().max_by_key(|detail| detail.summary.connected_at)
 }
 
 /// Reads the durable session from the local replica.
-async fn stored(
+async fn durable_session(
     context: &AdminContext,
     client_id: String,
 ) -> Result<Option<ClientDetail>, ApiError> {
-    let (store, policy) = (context.meta.state(), context.records.current());
-    Ok(spawn_blocking(move || store.client(&client_id, &policy)).await?)
+    let (store, policy) = (context.raft.state(), context.records.current());
+    Ok(spawn_blocking(move || store.client_detail(&client_id, &policy)).await?)
 }
 
 async fn describe(Call(context, actor, body): Call<ClientRequest>) -> Answer<Option<ClientDetail>> {
     let ClientRequest { client_id } = body;
     let client = match Describe(client_id.clone()).answer(&context, &actor).await? {
-        None => stored(&context, client_id).await?,
+        None => durable_session(&context, client_id).await?,
         here => here,
     };
-    Ok(Json(client.map(dated)))
+    Ok(Json(client.map(with_dates)))
 }
 
 async fn describe_any(
     Call(context, actor, body): Call<ClientRequest>,
 ) -> Answer<Gathered<FoundClient>> {
     let ClientRequest { client_id } = body;
-    let parts = everywhere(&context, &actor, Describe(client_id.clone())).await?;
+    let parts = query_all(&context, &actor, Describe(client_id.clone())).await?;
     let mut found =
-        parts.joined(|given| FoundClient { client: connected_first(given.into_values()) });
+        parts.merge_with(|given| FoundClient { client: prefer_connected(given.into_values()) });
     if found.answer.client.is_none() {
-        found.answer.client = stored(&context, client_id).await?;
+        found.answer.client = durable_session(&context, client_id).await?;
     }
-    found.answer.client = found.answer.client.map(dated);
+    found.answer.client = found.answer.client.map(with_dates);
     Ok(Json(found))
 }
 
@@ -239,7 +242,8 @@ impl PeerQuery for Disconnect {
 
     async fn answer(self, context: &AdminContext, actor: &Actor) -> Result<bool, ApiError> {
         let request = self.0.clone();
-        let found = on_each(context, move |it, now, _| it.disconnect_client(now, &request)).await?;
+        let found =
+            on_each_worker(context, move |it, now, _| it.disconnect_client(now, &request)).await?;
         if found.contains(&true) {
             let client_id = &self.0.client_id;
             if actor.via == Via::Broker {
@@ -248,7 +252,7 @@ impl PeerQuery for Disconnect {
                 tracing::info!(?client_id, "an administrator disconnected a client");
             }
             let detail = format!("disconnected the client {client_id}");
-            broker_services::audit::acted(AuditNote::action(actor.clone(), detail));
+            broker_services::audit::record_action(PendingAuditEntry::action(actor.clone(), detail));
         }
         Ok(found.contains(&true))
     }
@@ -263,8 +267,10 @@ async fn disconnect(
 async fn disconnect_any(
     Call(context, actor, request): Call<DisconnectRequest>,
 ) -> Answer<Gathered<Disconnected>> {
-    let parts = everywhere(&context, &actor, Disconnect(request)).await?;
-    Ok(Json(parts.joined(|given| Disconnected { disconnected: given.values().any(|had| *had) })))
+    let parts = query_all(&context, &actor, Disconnect(request)).await?;
+    Ok(Json(
+        parts.merge_with(|given| Disconnected { disconnected: given.values().any(|had| *had) }),
+    ))
 }
 
 /// Peer query that disconnects a client and deletes its in-memory session.
@@ -285,8 +291,8 @@ impl PeerQuery for Delete {
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<FoundSession, ApiError> {
         let id = self.0.clone();
-        let found = on_each(context, move |it, now, _| it.delete_client(now, &id)).await?;
-        let durable = context.meta.state().sessions().contains(&self.0);
+        let found = on_each_worker(context, move |it, now, _| it.delete_client(now, &id)).await?;
+        let durable = context.raft.state().sessions().contains(&self.0);
         Ok(FoundSession { in_memory: found.contains(&true), durable })
     }
 }
@@ -297,26 +303,26 @@ async fn delete(
     let ClientRequest { client_id } = body;
     // The task survives a caller disconnect, so every deletion is audited.
     let task = tokio::spawn(async move {
-        let parts = everywhere(&context, &actor, Delete(client_id.clone())).await?;
-        let is_durable = parts.given.values().any(|had| had.durable);
-        let deleted = is_durable || parts.given.values().any(|had| had.in_memory);
-        let outcome = if is_durable { discard(&context, &client_id).await } else { Ok(()) };
+        let parts = query_all(&context, &actor, Delete(client_id.clone())).await?;
+        let is_durable = parts.by_broker.values().any(|had| had.durable);
+        let deleted = is_durable || parts.by_broker.values().any(|had| had.in_memory);
+        let outcome = if is_durable { discard_durable(&context, &client_id).await } else { Ok(()) };
         if deleted {
             // A proposal that has failed may still take effect.
             let did = if outcome.is_ok() { "deleted" } else { "tried to delete" };
-            let detail = format!("{did} the session of the client {}", cut(&client_id));
-            broker_services::audit::acted(AuditNote::action(actor, detail));
+            let detail = format!("{did} the session of the client {}", truncate(&client_id));
+            broker_services::audit::record_action(PendingAuditEntry::action(actor, detail));
         }
-        outcome.map(|()| Json(parts.joined(|_| SessionDeleted { deleted })))
+        outcome.map(|()| Json(parts.merge_with(|_| SessionDeleted { deleted })))
     });
     task.await?
 }
 
 /// Deletes a durable session. Any attached connection is closed, even on an older broker.
-async fn discard(context: &AdminContext, client_id: &str) -> Result<(), ApiError> {
+async fn discard_durable(context: &AdminContext, client_id: &str) -> Result<(), ApiError> {
     let mut operation = Vec::new();
     let _ = Operation::Discard { client_id }.encode(&mut operation);
-    let proposed = context.meta.propose_sessions(context.meta.now(), operation.into()).await?;
-    context.meta.applied_here(proposed.log_index).await;
+    let proposed = context.raft.propose_sessions(context.raft.now(), operation.into()).await?;
+    context.raft.wait_applied(proposed.log_index).await;
     Ok(())
 }

@@ -20,35 +20,35 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn cluster(context: AdminContext) -> Json<ClusterView> {
-    let level = *context.meta.feature_level().borrow();
-    let meta = context.meta.status();
-    let voters = meta.members.iter().filter(|member| member.is_voter).count() as u64;
+    let level = *context.raft.feature_level().borrow();
+    let raft = context.raft.status();
+    let voters = raft.members.iter().filter(|member| member.is_voter).count() as u64;
     let mut members: Vec<MemberView> =
-        meta.members.iter().map(|one| member(&context, &meta, one)).collect();
+        raft.members.iter().map(|one| member_view(&context, &raft, one)).collect();
     members.sort_by(|one, other| one.name.cmp(&other.name));
     Json(ClusterView {
         cluster_id: context.identity.cluster_id.clone(),
         answered_by: context.links.name().to_owned(),
-        term: meta.term,
-        leader: meta.leader.map(|leader| NodeId(leader.0)),
-        membership_log_index: meta.membership_log_index,
-        membership_settled: meta.is_membership_settled,
-        last_log_index: meta.last_log_index,
-        last_applied_index: meta.last_applied_index,
+        term: raft.term,
+        leader: raft.leader.map(|leader| NodeId(leader.0)),
+        membership_log_index: raft.membership_log_index,
+        membership_settled: raft.is_membership_settled,
+        last_log_index: raft.last_log_index,
+        last_applied_index: raft.last_applied_index,
         feature_level: level.into(),
         losses_tolerated: voters.saturating_sub(1) / 2,
         members,
     })
 }
 
-fn member(context: &AdminContext, meta: &GroupStatus, member: &RaftMember) -> MemberView {
-    let lag = |matched: u64| meta.last_log_index.unwrap_or(0).saturating_sub(matched);
-    let is_known_by_leader = meta.role == RaftRole::Leader;
+fn member_view(context: &AdminContext, raft: &GroupStatus, member: &RaftMember) -> MemberView {
+    let lag = |matched: u64| raft.last_log_index.unwrap_or(0).saturating_sub(matched);
+    let is_known_by_leader = raft.role == RaftRole::Leader;
     MemberView {
         node_id: NodeId(member.node.0),
         name: member.name.clone(),
         role: match () {
-            () if meta.leader == Some(member.node) => Role::Leader,
+            () if raft.leader == Some(member.node) => Role::Leader,
             () if member.is_voter => Role::Follower,
             () => Role::Learner,
         },
@@ -60,9 +60,9 @@ fn member(context: &AdminContext, meta: &GroupStatus, member: &RaftMember) -> Me
 }
 
 async fn shards(context: AdminContext) -> Answer<ShardsView> {
-    let meta = context.meta.status();
-    let leader = meta.leader.map(|leader| NodeId(leader.0));
-    let state = context.meta.state();
+    let raft = context.raft.status();
+    let leader = raft.leader.map(|leader| NodeId(leader.0));
+    let state = context.raft.state();
     // Scanning many sessions would block this thread.
     let looked = spawn_blocking(move || {
         let shards = (0..).zip(state.sessions().shard_totals());
@@ -80,5 +80,5 @@ async fn shards(context: AdminContext) -> Answer<ShardsView> {
             .collect()
     });
     let shards = looked.await?;
-    Ok(Json(ShardsView { last_applied_index: meta.last_applied_index, shards }))
+    Ok(Json(ShardsView { last_applied_index: raft.last_applied_index, shards }))
 }

@@ -18,8 +18,8 @@ use super::route_definition::{Answer, Call, Route, post};
 /// Listing dead letters exposes payloads, and discarding them loses data.
 pub(super) fn routes() -> Vec<Route> {
     use Disposal::{Discard, Replay};
-    let all = |disposal| move |call| dispose(disposal, call);
-    let one = |disposal| move |call| dispose_one(disposal, call);
+    let all = |disposal| move |call| replay_or_discard(disposal, call);
+    let one = |disposal| move |call| replay_or_discard_one(disposal, call);
     vec![
         post(Operator, path::DEAD_LETTERS_REPLAY, all(Replay), "Requeues dead letters."),
         post(Operator, path::DEAD_LETTERS_REPLAY_ONE, one(Replay), "Requeues a dead letter."),
@@ -49,7 +49,7 @@ async fn list(Call(context, actor, request): Call<DeadLetterRequest>) -> Answer<
 async fn page(
     Call(context, actor, query): Call<DeadLetterQuery>,
 ) -> Answer<Listing<NumberedDeadLetter>> {
-    let limit = paging::limit(query.limit)?;
+    let limit = paging::page_size(query.limit)?;
     let page = context.kinds.integrations.dead_letter_page(&query, limit).await?;
     audit_read(&actor, query.kind, &query.name);
     Ok(Json(page))
@@ -61,26 +61,28 @@ async fn read(Call(context, actor, name): Call<DeadLetterName>) -> Answer<Option
     Ok(Json(letter.and_then(|letter| content(&letter.message))))
 }
 
-async fn dispose(
+async fn replay_or_discard(
     disposal: Disposal,
     Call(context, actor, request): Call<DeadLetterRequest>,
 ) -> Answer<DeadLettersTaken> {
     let owner = (request.kind, request.name.clone());
-    let work = async move { context.kinds.integrations.dispose(&request, disposal).await };
-    audited(actor, owner, disposal, work).await
+    let work =
+        async move { context.kinds.integrations.replay_or_discard(&request, disposal).await };
+    run_audited(actor, owner, disposal, work).await
 }
 
-async fn dispose_one(
+async fn replay_or_discard_one(
     disposal: Disposal,
     Call(context, actor, name): Call<DeadLetterName>,
 ) -> Answer<DeadLettersTaken> {
     let owner = (name.kind, name.name.clone());
-    let work = async move { context.kinds.integrations.dispose_one(&name, disposal).await };
-    audited(actor, owner, disposal, work).await
+    let work =
+        async move { context.kinds.integrations.replay_or_discard_one(&name, disposal).await };
+    run_audited(actor, owner, disposal, work).await
 }
 
 /// The work survives a caller disconnect, so no message is left in both queues.
-async fn audited(
+async fn run_audited(
     actor: Actor,
     (kind, name): (IntegrationKind, String),
     disposal: Disposal,

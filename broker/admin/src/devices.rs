@@ -11,9 +11,9 @@ use broker_records::Actor;
 use serde::{Deserialize, Serialize};
 
 use super::api_error::ApiError;
-use super::peer_query::{PeerQuery, everywhere};
+use super::peer_query::{PeerQuery, query_all};
 use super::route_definition::{Answer, Call, Route, post};
-use super::worker_queries::on_each;
+use super::worker_queries::on_each_worker;
 use super::{AdminContext, client_timeline, paging};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -25,16 +25,16 @@ pub(super) fn routes() -> Vec<Route> {
 
 /// Whether this broker registers its clients.
 fn is_enabled(context: &AdminContext) -> bool {
-    context.meta.state().registers_devices(context.gauges.config.devices.enabled)
+    context.raft.state().registers_devices(context.gauges.config.devices.enabled)
 }
 
 async fn list(Call(context, _, query): Call<DeviceQuery>) -> Answer<DevicePage> {
-    let limit = paging::limit(query.limit)?;
-    let after = paging::key_in::<String>("after", query.after.as_deref())?;
+    let limit = paging::page_size(query.limit)?;
+    let after = paging::decode_cursor::<String>("after", query.after.as_deref())?;
     let search = move || {
-        let (state, now) = (context.meta.state(), context.meta.now());
+        let (state, now) = (context.raft.state(), context.raft.now());
         let (mut devices, rest) = state.find_devices(now, &query, after.as_deref(), limit + 1);
-        let next = paging::cut(&mut devices, limit, |it| it.client_id.clone());
+        let next = paging::truncate_to_page(&mut devices, limit, |it| it.client_id.clone());
         let more = rest + u64::from(next.is_some());
         DevicePage { enabled: is_enabled(&context), devices, more, next }
     };
@@ -45,7 +45,7 @@ async fn list(Call(context, _, query): Call<DeviceQuery>) -> Answer<DevicePage> 
 async fn describe(
     Call(context, actor, request): Call<ClientRequest>,
 ) -> Answer<Gathered<DeviceDiagnosis>> {
-    let device = context.meta.state().device(&request.client_id);
+    let device = context.raft.state().device(&request.client_id);
     let dormant = dormant_filters(&context, &actor, request.client_id.clone()).await?;
     let (name, limit) = (Some(request.client_id), Some(1));
     let rejected = ClientEventQuery { only_refused: true, limit, ..ClientEventQuery::default() };
@@ -76,7 +76,8 @@ impl PeerQuery for Dormant {
     type Part = Vec<String>;
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
-        let found = on_each(context, move |it, _, _| it.inspect().dormant_filters(&self.0)).await?;
+        let found =
+            on_each_worker(context, move |it, _, _| it.inspect().dormant_filters(&self.0)).await?;
         Ok(found.into_iter().flatten().flatten().collect())
     }
 }
@@ -86,8 +87,8 @@ async fn dormant_filters(
     actor: &Actor,
     client_id: String,
 ) -> Result<Vec<String>, ApiError> {
-    let (store, policy, id) = (context.meta.state(), context.records.current(), client_id.clone());
+    let (store, policy, id) = (context.raft.state(), context.records.current(), client_id.clone());
     let stored = spawn_blocking(move || store.dormant_filters(&id, &policy)).await?;
-    let parts = everywhere(context, actor, Dormant(client_id)).await?;
-    Ok(parts.given.into_values().chain(stored).find(|it| !it.is_empty()).unwrap_or_default())
+    let parts = query_all(context, actor, Dormant(client_id)).await?;
+    Ok(parts.by_broker.into_values().chain(stored).find(|it| !it.is_empty()).unwrap_or_default())
 }

@@ -5,22 +5,22 @@ use std::sync::Arc;
 use axum::Json;
 use broker_admin_api::AdminRole::{Operator, Viewer};
 use broker_admin_api::{DrainRequest, DrainStatus, Reason, path};
-use broker_records::audit::AuditNote;
+use broker_records::audit::PendingAuditEntry;
 
 use super::AdminContext;
 use super::api_error::ApiError;
 use super::route_definition::{Answer, Call, Route, get, post};
 use broker_cluster::hub::Drain;
-use broker_services::audit::acted;
+use broker_services::audit::record_action;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
         get(Viewer, path::DRAIN, status, "Returns the drain progress."),
-        post(Operator, path::DRAIN, begin, "Drains all clients from this broker."),
+        post(Operator, path::DRAIN, start_drain, "Drains all clients from this broker."),
     ]
 }
 
-async fn begin(Call(context, actor, mut request): Call<DrainRequest>) -> Answer<DrainStatus> {
+async fn start_drain(Call(context, actor, mut request): Call<DrainRequest>) -> Answer<DrainStatus> {
     // The 0.1.0 plugin forwards `rollout.clientsMovedPerSecond`, whose default is 0.
     if request.clients_per_second == 0 {
         request.clients_per_second = DrainRequest::CLIENTS_PER_SECOND_DEFAULT;
@@ -40,16 +40,19 @@ async fn begin(Call(context, actor, mut request): Call<DrainRequest>) -> Answer<
     // The hub stops admitting clients and instructs the workers to drain.
     if context.hub.drain().send_replace(drain).is_some() != request.enabled {
         let deed = if request.enabled { "began" } else { "ended" };
-        acted(AuditNote::action(actor, format!("{deed} a drain of {}", context.links.name())));
+        record_action(PendingAuditEntry::action(
+            actor,
+            format!("{deed} a drain of {}", context.links.name()),
+        ));
     }
-    Ok(Json(read(&context)))
+    Ok(Json(drain_status(&context)))
 }
 
 async fn status(context: AdminContext) -> Json<DrainStatus> {
-    Json(read(&context))
+    Json(drain_status(&context))
 }
 
-pub(super) fn read(context: &AdminContext) -> DrainStatus {
+pub(super) fn drain_status(context: &AdminContext) -> DrainStatus {
     let connections = context.workers.iter().map(|w| w.counters.read().engine.connections).sum();
     let drain = context.hub.drain().borrow();
     let Some(drain) = &*drain else {

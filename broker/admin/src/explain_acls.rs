@@ -16,7 +16,7 @@ use broker_policy::{Action, Because, Explanation, Policy, RecordKey};
 use super::AdminContext;
 use super::access_control::with_view;
 use super::api_error::ApiError;
-use super::messages::listener;
+use super::messages::resolve_listener;
 use super::route_definition::{Answer, Call, Route, post};
 use super::worker_queries::{any_worker, inspect};
 use broker_services::login::Logins;
@@ -59,13 +59,13 @@ async fn explain(
     }
     let policy = context.records.current();
     let Login { username, refusal, identity } =
-        login(&context, &policy, username, &client_id, assume).await?;
+        simulate_login(&context, &policy, username, &client_id, assume).await?;
     // Only mount points matter here, and finding the client's listener queries every broker.
     let listener = match context.config.listeners.iter().any(|it| it.mqtt.mount_point.is_some()) {
-        true => listener(&context, &actor, None, &client_id).await?.0,
+        true => resolve_listener(&context, &actor, None, &client_id).await?.0,
         false => 0,
     };
-    let username = on_listener(&context, listener, username);
+    let username = username_on_listener(&context, listener, username);
     let (client, text) = (policy.authorizer(username.as_deref(), &client_id), topic.clone());
     let decided = inspect(any_worker(&context)?, move |inspector, _, _| {
         inspector.explain_access(&client, listener, action, &text)
@@ -87,7 +87,7 @@ async fn explain(
 }
 
 /// The stored username on that listener, whose mount point applies to a login's ACL.
-pub(super) fn on_listener(
+pub(super) fn username_on_listener(
     context: &AdminContext,
     listener: u8,
     name: Option<String>,
@@ -100,7 +100,7 @@ pub(super) fn on_listener(
 async fn effective(Call(context, _, body): Call<EffectiveRequest>) -> Answer<EffectiveRights> {
     let EffectiveRequest { username, client_id } = body;
     let Login { username, refusal, identity } =
-        login(&context, &context.records.current(), username, &client_id, None).await?;
+        simulate_login(&context, &context.records.current(), username, &client_id, None).await?;
     let permissions =
         with_view(&context, move |view| Ok(view.effective(username.as_deref()))).await?;
     Ok(Json(EffectiveRights { refusal, identity, ..permissions }))
@@ -114,7 +114,7 @@ pub(super) struct Login {
     identity: Option<OutsideIdentity>,
 }
 
-pub(super) async fn login(
+pub(super) async fn simulate_login(
     context: &AdminContext,
     policy: &Policy,
     username: Option<String>,
@@ -141,7 +141,7 @@ pub(super) async fn login(
     let (refusal, identity) = match outside {
         Err(Some((reason, source))) => (Some(reason), Some((source.to_owned(), Vec::new()))),
         _ => {
-            let user = username.and_then(ExternalUser::of);
+            let user = username.and_then(ExternalUser::parse);
             (policy.admits(username, client_id).err(), user.map(|user| (user.source, user.groups)))
         }
     };

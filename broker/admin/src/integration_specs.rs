@@ -21,16 +21,21 @@ pub(super) fn routes() -> Vec<Route> {
 async fn read(Call(context, _, body): Call<IntegrationName>) -> Answer<IntegrationDefinition> {
     let IntegrationName { kind, name } = body;
     let missing = format!("there is no {} {name:?} that this broker can read", kind.as_str());
-    let found = with_view(&context, move |view| Ok(define(&view, kind, &name))).await?;
+    let found = with_view(&context, move |view| Ok(build_definition(&view, kind, &name))).await?;
     let mut definition = found.ok_or_else(|| ApiError::new(Reason::NotFound, missing))?;
     if let Some(sql) = definition.sql.clone() {
-        let from = with_rule(sql, |rule| rule.map(|rule| rule_dry_run::from(&rule)).ok()).await?;
+        let from =
+            with_rule(sql, |rule| rule.map(|rule| rule_dry_run::from_clause(&rule)).ok()).await?;
         definition.topics = from.unwrap_or_default().concat();
     }
     Ok(Json(definition))
 }
 
-fn define(view: &View, kind: IntegrationKind, name: &str) -> Option<IntegrationDefinition> {
+fn build_definition(
+    view: &View,
+    kind: IntegrationKind,
+    name: &str,
+) -> Option<IntegrationDefinition> {
     let empty = |key: RecordKey| {
         let (sql, topics, actions, target, dead_letter_topic) = Default::default();
         let source = view.source(&key)?;
@@ -40,7 +45,7 @@ fn define(view: &View, kind: IntegrationKind, name: &str) -> Option<IntegrationD
         IntegrationKind::Rule => {
             let RuleRecord(rule) = view.policy.get(name)?;
             IntegrationDefinition {
-                actions: rule.actions.iter().map(action).collect(),
+                actions: rule.actions.iter().map(describe_action).collect(),
                 dead_letter_topic: Some(rule.dead_letter_topic()),
                 sql: Some(rule.sql),
                 ..empty(RecordKey::of::<RuleRecord>(name))?
@@ -48,13 +53,13 @@ fn define(view: &View, kind: IntegrationKind, name: &str) -> Option<IntegrationD
         }
         IntegrationKind::Sink => {
             let SinkRecord(sink) = view.policy.get(name)?;
-            let target = target(&sink);
+            let target = describe_target(&sink);
             IntegrationDefinition { target, ..empty(RecordKey::of::<SinkRecord>(name))? }
         }
         IntegrationKind::Bridge => {
             let BridgeRecord(bridge) = view.policy.get(name)?;
             IntegrationDefinition {
-                topics: bridge.topics.iter().map(crossing).collect(),
+                topics: bridge.topics.iter().map(describe_mapping).collect(),
                 target: Some(hosts(&bridge.remote.addresses)),
                 dead_letter_topic: Some(bridge.dead_letter_topic()),
                 ..empty(RecordKey::of::<BridgeRecord>(name))?
@@ -69,7 +74,7 @@ fn define(view: &View, kind: IntegrationKind, name: &str) -> Option<IntegrationD
     })
 }
 
-fn action(action: &ActionSpec) -> DefinedAction {
+fn describe_action(action: &ActionSpec) -> DefinedAction {
     let uses = |kind, name: &String| Some(IntegrationName { kind, name: name.clone() });
     let (text, uses) = match action {
         ActionSpec::Republish(to) => (format!("publish to {}", to.topic), None),
@@ -84,7 +89,7 @@ fn action(action: &ActionSpec) -> DefinedAction {
     DefinedAction { text, uses }
 }
 
-fn crossing(topic: &BridgeTopic) -> String {
+fn describe_mapping(topic: &BridgeTopic) -> String {
     let (local, remote) = (topic.local_filter(), topic.remote_filter());
     let direction = match topic.direction {
         Direction::Out => "out",
@@ -95,7 +100,7 @@ fn crossing(topic: &BridgeTopic) -> String {
     format!("{direction}: {local}{there}")
 }
 
-fn target(sink: &SinkSpec) -> Option<String> {
+fn describe_target(sink: &SinkSpec) -> Option<String> {
     let place = match sink.target()? {
         SinkTarget::Postgresql(sql) | SinkTarget::Mysql(sql) => {
             format!("{}, database {}", hosts([&sql.address]), sql.database)

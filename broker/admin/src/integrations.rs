@@ -8,19 +8,19 @@ use serde::{Deserialize, Serialize};
 
 use super::AdminContext;
 use super::api_error::ApiError;
-use super::peer_query::{PeerQuery, QueryHandler, everywhere};
+use super::peer_query::{PeerQuery, QueryHandler, query_all};
 use super::route_definition::{Answer, Route, get};
 
 pub(super) fn routes() -> Vec<Route> {
     let mut routes = vec![
         get(Viewer, path::INTEGRATIONS, status, "Lists integrations on this broker."),
-        get(Viewer, path::ALL_INTEGRATIONS, all, "Lists integrations across the cluster."),
+        get(Viewer, path::ALL_INTEGRATIONS, list_all, "Lists integrations across the cluster."),
     ];
     routes.extend(super::dead_letters::routes());
     routes
 }
 
-pub(super) fn questions() -> Vec<QueryHandler> {
+pub(super) fn query_handlers() -> Vec<QueryHandler> {
     vec![QueryHandler::of::<Statuses>()]
 }
 
@@ -40,12 +40,12 @@ async fn status(context: AdminContext) -> Json<Vec<IntegrationStatus>> {
     Json(context.kinds.integrations.status())
 }
 
-async fn all(
+async fn list_all(
     context: AdminContext,
     Extension(actor): Extension<Actor>,
 ) -> Answer<Gathered<IntegrationList>> {
-    let parts = everywhere(&context, &actor, Statuses).await?;
-    Ok(Json(parts.joined(|given| IntegrationList {
+    let parts = query_all(&context, &actor, Statuses).await?;
+    Ok(Json(parts.merge_with(|given| IntegrationList {
         integrations: IntegrationStatus::merge(given.values().flatten()),
     })))
 }

@@ -74,7 +74,7 @@ use crate::metrics::Metrics;
 use crate::metrics_history::History;
 use broker_cluster::records::Records;
 
-use serve::{serve, serve_open};
+use serve::{serve, serve_plaintext};
 
 pub use crate::broker_handles::AdminParts;
 pub use access_control::{EditConstraints, PolicyFileStore};
@@ -94,8 +94,8 @@ pub async fn start(
     front: Frontend,
 ) -> io::Result<SocketAddr> {
     let (listener, address) = bind(listen).await?;
-    tasks.spawn(console_login::catch_up(context.clone()).boxed());
-    tasks.spawn(peer_query::serve(context.clone(), router::questions()).boxed());
+    tasks.spawn(console_login::sync_keyring_at_start(context.clone()).boxed());
+    tasks.spawn(peer_query::serve(context.clone(), router::query_handlers()).boxed());
     tasks.spawn(serve(listener, context, front).boxed());
     Ok(address)
 }
@@ -111,16 +111,16 @@ pub async fn start_metrics(
     context: AdminContext,
 ) -> io::Result<SocketAddr> {
     let (listener, address) = bind(listen).await?;
-    tasks.spawn(serve_open(listener, context).boxed());
+    tasks.spawn(serve_plaintext(listener, context).boxed());
     Ok(address)
 }
 
 /// Starts the tasks that run without a listener: the metrics history, the watches on limits and sessions, and disconnects by extensions.
 pub fn start_tasks(tasks: &mut JoinSet<()>, context: &AdminContext) {
-    tasks.spawn(extensions::disconnect_for(context.clone()).boxed());
+    tasks.spawn(extensions::serve_disconnects(context.clone()).boxed());
     tasks.spawn(near_limits::watch(context.clone()).boxed());
     tasks.spawn(session_watch::watch(context.clone()).boxed());
-    if context.history.is_on() {
+    if context.history.is_enabled() {
         tasks.spawn(Arc::clone(&context.history).run().boxed());
     }
 }
@@ -137,7 +137,7 @@ pub fn context(parts: AdminParts) -> AdminContext {
     AdminContext {
         started_at: broker_process::wall_clock::seconds(),
         started: Instant::now(),
-        records: Records::new(parts.meta.clone()),
+        records: Records::new(parts.raft.clone()),
         backups: Arc::new(Semaphore::new(1)),
         gauges: Arc::new(resource_usage::Gauges::of(&parts)),
         login_state: Arc::new(console_login::LoginState::of(&parts)),

@@ -40,13 +40,14 @@ fn summary(config: &Config, listener: &Listener) -> Option<ListenerSummary> {
     if let Some(paths) = paths.filter(|_| listener.protocol.is_tls()) {
         let chain = certificates(&paths.server_certificate);
         summary.hosts = chain.first().map(hosts::all_names).unwrap_or_default();
-        summary.ca_pem = root(config, paths, &chain).map(|it| pem::encode("CERTIFICATE", &it));
+        summary.ca_pem =
+            find_root_ca(config, paths, &chain).map(|it| pem::encode("CERTIFICATE", &it));
     }
     Some(summary)
 }
 
 /// The self-signed certificate that `chain` leads to, among the files that the broker has.
-fn root(
+fn find_root_ca(
     config: &Config,
     paths: &TlsPaths,
     chain: &Certificates,
@@ -55,12 +56,12 @@ fn root(
     let of_peers = config.cluster.iter().map(|cluster| &cluster.tls.peer.ca);
     let files = [&beside].into_iter().chain(of_peers).chain(&paths.client_ca);
     chain.iter().cloned().chain(files.flat_map(|file| certificates(file))).find(|it| {
-        CertificateFields::of(it).is_some_and(|fields| fields.is_self_issued())
-            && chain::leads_to(chain, std::slice::from_ref(it))
+        CertificateFields::parse(it).is_some_and(|fields| fields.is_self_issued())
+            && chain::chains_to(chain, std::slice::from_ref(it))
     })
 }
 
 fn certificates(file: &Path) -> Certificates {
-    let bytes = pem::plain(std::fs::read(file).unwrap_or_default().into());
+    let bytes = pem::to_ascii(std::fs::read(file).unwrap_or_default().into());
     pem::certificates(file, &bytes).unwrap_or_default()
 }

@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use broker_admin_api::{Fill, LimitUser, NearLimit};
-use broker_core::admin_scan::{DelayedKey, HeldMessage};
+use broker_core::admin_scan::{DelayedKey, DelayedMessageInfo};
 use broker_core::budget::{Budget, Holding, LargestUsers, Load, SUBSCRIPTION_BYTES, SessionLoad};
 use broker_core::types::Millis;
 use broker_policy::team::TeamId;
@@ -46,7 +46,7 @@ enum Store {
 
 impl Store {
     /// The names of its limits in items and in bytes.
-    const fn names(self) -> [&'static str; 2] {
+    const fn limit_names(self) -> [&'static str; 2] {
         match self {
             Self::Sessions => ["durable sessions"; 2],
             Self::DurableQueues | Self::MemoryQueues => ["queued messages", "queued bytes"],
@@ -63,10 +63,10 @@ impl Store {
 type Limit = (Store, bool, Option<TeamId>);
 
 /// Each store's use and limit. A limit of 0 does not apply.
-fn totals(context: &AdminContext) -> [(Store, Load, Load); 9] {
-    let (config, state) = (&context.config, context.meta.state());
+fn store_usage(context: &AdminContext) -> [(Store, Load, Load); 9] {
+    let (config, state) = (&context.config, context.raft.state());
     let (sessions, totals, kept) =
-        (config.sessions, state.totals(), context.meta.retained().totals());
+        (config.sessions, state.totals(), context.raft.retained().totals());
     let load = |count, bytes| Load { count, bytes };
     let engines = context.workers.iter().map(|worker| worker.counters.read().engine);
     let delayed =
@@ -78,7 +78,7 @@ fn totals(context: &AdminContext) -> [(Store, Load, Load); 9] {
         .subscriptions_max
         .is_none()
         .then(|| context.budgets.subscription_bytes(Some(&state)));
-    let in_memory = super::resource_usage::in_memory(context);
+    let in_memory = super::resource_usage::in_memory_load(context);
     let retained_max = load(config.retained.messages_max, config.retained.bytes_max);
     [
         (Store::Sessions, load(totals.sessions, 0), load(sessions.durable_max, 0)),
@@ -100,16 +100,16 @@ fn quota(
     store: Store,
     total: Load,
 ) -> Option<Budget> {
-    let state = context.meta.state();
+    let state = context.raft.state();
     let ([sessions, wills, delayed], [queued, waiting]) =
-        (state.of_team(team), context.budgets.of_team(team));
+        (state.team_loads(team), context.budgets.team_usage(team));
     let used = match store {
         Store::DurableQueues => {
             return Some(Budget::of_team(state.team_uses().get(&team)?.load(), total, percent));
         }
         Store::MemoryQueues => return Some(Budget::of_team(queued, total, percent)),
         Store::Sessions => sessions,
-        Store::Retained => context.meta.retained().of_team(team),
+        Store::Retained => context.raft.retained().team_load(team),
         Store::DurableDelayed => delayed,
         Store::MemoryDelayed => waiting,
         Store::Wills => wills,
@@ -121,7 +121,7 @@ fn quota(
 /// The limits and quotas that are nearly reached, without their users.
 fn near_limits(context: &AdminContext) -> Vec<(Limit, NearLimit)> {
     let (policy, mut near) = (context.records.current(), Vec::new());
-    for (store, used, limit) in totals(context) {
+    for (store, used, limit) in store_usage(context) {
         let quotas = policy.team_quotas().iter().filter_map(|(id, it)| {
             Some((
                 Some((id, it.namespace.as_str())),
@@ -135,7 +135,8 @@ fn near_limits(context: &AdminContext) -> Vec<(Limit, NearLimit)> {
             for (is_in_bytes, used, max) in
                 [(false, used.count, limit.count), (true, used.bytes, limit.bytes)]
             {
-                let (name, usage) = (store.names()[usize::from(is_in_bytes)], Fill { used, max });
+                let (name, usage) =
+                    (store.limit_names()[usize::from(is_in_bytes)], Fill { used, max });
                 if usage.percent() >= Some(NearLimit::PERCENT) {
                     near.push((
                         (store, is_in_bytes, id),
@@ -168,7 +169,7 @@ pub(super) async fn watch(context: AdminContext) {
                 known.as_ref().map(|it| it.logged_at).filter(|at| now - *at < LOG_EVERY);
             let (largest, named_at) = match known.filter(|it| now - it.named_at < NAMES_KEPT) {
                 Some(known) => (known.near.largest, known.named_at),
-                None => (largest(&context, limit).await.unwrap_or_default(), now),
+                None => (top_users(&context, limit).await.unwrap_or_default(), now),
             };
             near.largest = largest;
             if logged_at.is_none() {
@@ -190,41 +191,45 @@ pub(super) async fn watch(context: AdminContext) {
     }
 }
 
-fn held(message: HeldMessage<'_>) -> Holding<'_> {
-    Holding::of(message.client_id, message.username, Load::one(message.message.bytes() as u64))
+fn delayed_holding(message: DelayedMessageInfo<'_>) -> Holding<'_> {
+    Holding::of_client(
+        message.client_id,
+        message.username,
+        Load::one(message.message.bytes() as u64),
+    )
 }
 
-async fn largest(
+async fn top_users(
     context: &AdminContext,
     (store, is_in_bytes, team): Limit,
 ) -> Result<Vec<LimitUser>, ApiError> {
     const QUEUE: SessionLoad = |queue, _| queue;
     const SUBSCRIPTIONS: SessionLoad = |_, count| Load { count, bytes: count * SUBSCRIPTION_BYTES };
-    let (state, retained) = (context.meta.state(), context.meta.retained());
+    let (state, retained) = (context.raft.state(), context.raft.retained());
     let policy = context.records.current();
     let scan = move || {
         let mut users = LargestUsers::new(is_in_bytes, team);
         match store {
-            Store::Sessions => state.show_sessions(|_, _| Load::one(0), |it| users.add(it)),
-            Store::DurableQueues => state.show_sessions(QUEUE, |it| users.add(it)),
-            Store::Subscriptions => state.show_sessions(SUBSCRIPTIONS, |it| users.add(it)),
+            Store::Sessions => state.visit_session_usage(|_, _| Load::one(0), |it| users.add(it)),
+            Store::DurableQueues => state.visit_session_usage(QUEUE, |it| users.add(it)),
+            Store::Subscriptions => state.visit_session_usage(SUBSCRIPTIONS, |it| users.add(it)),
             Store::Retained | Store::Groups => {
                 match store {
-                    Store::Groups => state.show_groups(|it| users.add(it)),
-                    _ => retained.show_holdings(|it| users.add(it)),
+                    Store::Groups => state.visit_group_usage(|it| users.add(it)),
+                    _ => retained.visit_usage(|it| users.add(it)),
                 }
                 for name in policy.clients().map(|it| it.username.as_str()) {
-                    users.identify(Holding::of(name, Some(name), Load::default()));
+                    users.record_names(Holding::of_client(name, Some(name), Load::default()));
                 }
-                state.show_sessions(QUEUE, |it| users.identify(it));
+                state.visit_session_usage(QUEUE, |it| users.record_names(it));
             }
             Store::DurableDelayed => {
                 let mut next = Some(FIRST_DELAYED);
                 while let Some(first) = next {
-                    next = state.show_delayed(first, &mut |it| users.add(held(it)));
+                    next = state.visit_delayed(first, &mut |it| users.add(delayed_holding(it)));
                 }
             }
-            Store::Wills => state.wills().show_holdings(|it| users.add(it)),
+            Store::Wills => state.wills().visit_usage(|it| users.add(it)),
             Store::MemoryQueues | Store::MemoryDelayed => {}
         }
         users
@@ -233,25 +238,25 @@ async fn largest(
     let users = match store {
         Store::MemoryQueues => {
             worker_queries::fold(context, users, 0, |it, _, users, from| {
-                it.show_sessions(from, QUEUE, |it| users.add(it))
+                it.visit_sessions(from, QUEUE, |it| users.add(it))
             })
             .await?
         }
         Store::Subscriptions => {
             worker_queries::fold(context, users, 0, |it, _, users, from| {
-                it.show_sessions(from, SUBSCRIPTIONS, |it| users.add(it))
+                it.visit_sessions(from, SUBSCRIPTIONS, |it| users.add(it))
             })
             .await?
         }
         Store::Retained | Store::Groups => {
             worker_queries::fold(context, users, 0, |it, _, users, from| {
-                it.show_sessions(from, QUEUE, |it| users.identify(it))
+                it.visit_sessions(from, QUEUE, |it| users.record_names(it))
             })
             .await?
         }
         Store::MemoryDelayed => {
             worker_queries::fold(context, users, FIRST_DELAYED, |it, _, users, from| {
-                it.show_delayed(from, &mut |it| users.add(held(it)))
+                it.visit_delayed(from, &mut |it| users.add(delayed_holding(it)))
             })
             .await?
         }

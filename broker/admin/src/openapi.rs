@@ -24,7 +24,7 @@ pub fn openapi() -> Value {
     let mut requests = inline.into_generator();
     let mut answers = settings.for_serialize().into_generator();
     let mut paths = json!({});
-    for route in super::router::table() {
+    for route in super::router::route_table() {
         let operation = Operation::of(&route, &mut requests, &mut answers);
         paths[route.path][route.method.as_str().to_lowercase()] = operation;
     }
@@ -50,14 +50,14 @@ pub(super) struct Operation<'a> {
     path: &'static str,
     value: Value,
     requests: &'a mut SchemaGenerator,
-    answers: &'a mut SchemaGenerator,
+    responses: &'a mut SchemaGenerator,
 }
 
 impl<'a> Operation<'a> {
     fn of(
         route: &Route,
         requests: &'a mut SchemaGenerator,
-        answers: &'a mut SchemaGenerator,
+        responses: &'a mut SchemaGenerator,
     ) -> Value {
         let mut value = json!({
             "summary": route.summary,
@@ -67,12 +67,12 @@ impl<'a> Operation<'a> {
             Some(role) => value["x-role"] = json!(role),
             None => value["security"] = json!([]),
         }
-        let mut operation = Self { path: route.path, value, requests, answers };
+        let mut operation = Self { path: route.path, value, requests, responses };
         (route.describe)(&mut operation);
         operation.value
     }
 
-    fn answer(&mut self, content: Value) {
+    fn set_response(&mut self, content: Value) {
         self.value["responses"]["200"] = json!({"description": "Success.", "content": content});
     }
 }
@@ -124,7 +124,7 @@ impl<T: JsonSchema> Input for Body<T> {
     }
 }
 
-impl<T: JsonSchema, Who> Input for Call<T, Who> {
+impl<T: JsonSchema, RuleSubject> Input for Call<T, RuleSubject> {
     fn describe(operation: &mut Operation<'_>) {
         <Body<T> as Input>::describe(operation);
     }
@@ -161,8 +161,8 @@ pub(super) trait Output {
 
 impl<T: JsonSchema> Output for Json<T> {
     fn describe(operation: &mut Operation<'_>) {
-        let content = content::<T>(operation.answers);
-        operation.answer(content);
+        let content = content::<T>(operation.responses);
+        operation.set_response(content);
     }
 }
 
@@ -180,7 +180,7 @@ impl<T: Output> Output for (HeaderMap, T) {
 
 impl Output for Response {
     fn describe(operation: &mut Operation<'_>) {
-        operation.answer(json!({"application/octet-stream": {}}));
+        operation.set_response(json!({"application/octet-stream": {}}));
     }
 }
 

@@ -7,7 +7,7 @@ use broker_admin_api::{
     Reason, path,
 };
 use broker_core::state::{Operation, OrphanOperation};
-use broker_records::audit::cut;
+use broker_records::audit::truncate;
 use jiff::Timestamp;
 
 use super::AdminContext;
@@ -32,7 +32,7 @@ async fn list(context: AdminContext) -> Json<OrphanList> {
 async fn purge(Call(context, actor, body): Call<NameRequest>) -> Answer<EntryDeleted> {
     let orphans = context.kinds.integrations.orphans();
     let Some(Orphan { name, messages, .. }) = orphans.iter().find(|it| it.name == body.name) else {
-        let name = cut(&body.name);
+        let name = truncate(&body.name);
         let message = format!("{name:?} is not orphaned: use a name from the list of orphans");
         return Err(ApiError::new(Reason::NotFound, message));
     };
@@ -43,14 +43,14 @@ async fn purge(Call(context, actor, body): Call<NameRequest>) -> Answer<EntryDel
 
 /// The orphans for a status, newest first.
 pub(super) fn recent(context: &AdminContext) -> Vec<Orphan> {
-    let state = context.meta.state();
-    let mut orphans = state.unmeasured_orphans(context.meta.now());
+    let state = context.raft.state();
+    let mut orphans = state.unmeasured_orphans(context.raft.now());
     orphans.sort_by_key(|orphan| std::cmp::Reverse(orphan.orphaned_at));
-    orphans.into_iter().filter_map(|it| state.measured(it)).take(RECENT_MAX).collect()
+    orphans.into_iter().filter_map(|it| state.measure_orphan(it)).take(RECENT_MAX).collect()
 }
 
 /// The overview's warning about an orphan.
-pub(super) fn problem(Orphan { name, messages, expires_at, .. }: &Orphan) -> Problem {
+pub(super) fn orphan_warning(Orphan { name, messages, expires_at, .. }: &Orphan) -> Problem {
     let deadline = Timestamp::from_second(*expires_at).unwrap_or(Timestamp::MAX);
     let texts = [
         &format!("The definition of {name} was removed"),

@@ -12,18 +12,18 @@ const LIMIT_DEFAULT: usize = 100;
 pub(super) const LIMIT_MAX: usize = 1_000;
 
 /// Validates the requested page size.
-pub(super) fn limit(asked: Option<usize>) -> Result<usize, ApiError> {
-    at_most(asked.unwrap_or(LIMIT_DEFAULT), LIMIT_MAX)
+pub(super) fn page_size(asked: Option<usize>) -> Result<usize, ApiError> {
+    page_size_up_to(asked.unwrap_or(LIMIT_DEFAULT), LIMIT_MAX)
 }
 
 /// Validates a page size against a custom maximum.
-pub(super) fn at_most(limit: usize, max: usize) -> Result<usize, ApiError> {
+pub(super) fn page_size_up_to(limit: usize, max: usize) -> Result<usize, ApiError> {
     let fitting = Some(limit).filter(|limit| (1..=max).contains(limit));
     fitting.ok_or_else(|| invalid(format!("limit {limit}: must be 1 to {max}")))
 }
 
 /// Decodes the cursor in the named field into the previous page's last key.
-pub(super) fn key_in<K: DeserializeOwned>(
+pub(super) fn decode_cursor<K: DeserializeOwned>(
     field: &str,
     cursor: Option<&str>,
 ) -> Result<Option<K>, ApiError> {
@@ -33,7 +33,7 @@ pub(super) fn key_in<K: DeserializeOwned>(
 }
 
 /// Truncates sorted rows to a page. Returns the next cursor, if any.
-pub(super) fn cut<T, K: Serialize>(
+pub(super) fn truncate_to_page<T, K: Serialize>(
     rows: &mut Vec<T>,
     limit: usize,
     key: impl FnOnce(&T) -> K,

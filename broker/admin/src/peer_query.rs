@@ -46,55 +46,57 @@ pub(super) trait PeerQuery: Serialize + DeserializeOwned + Send + 'static {
 /// The responses of all brokers.
 pub(super) struct PeerResponses<T> {
     /// By the broker's name.
-    pub(super) given: BTreeMap<String, T>,
-    pub(super) silent: Vec<SilentBroker>,
+    pub(super) by_broker: BTreeMap<String, T>,
+    pub(super) unresponsive: Vec<SilentBroker>,
 }
 
 impl<T> PeerResponses<T> {
     /// Merges the responses with `join`.
-    pub(super) fn joined<A>(self, join: impl FnOnce(BTreeMap<String, T>) -> A) -> Gathered<A> {
-        Gathered { answer: join(self.given), silent: self.silent }
+    pub(super) fn merge_with<A>(self, join: impl FnOnce(BTreeMap<String, T>) -> A) -> Gathered<A> {
+        Gathered { answer: join(self.by_broker), silent: self.unresponsive }
     }
 }
 
 /// Queries all brokers concurrently, including this one. Only a local rejection is an error.
-pub(super) async fn everywhere<Q: PeerQuery>(
+pub(super) async fn query_all<Q: PeerQuery>(
     context: &AdminContext,
     actor: &Actor,
     question: Q,
 ) -> Result<PeerResponses<Q::Part>, ApiError> {
     let body = serde_json::to_vec(&(Q::NAME, actor, &question)).unwrap_or_default();
-    let asked = others(context).into_iter().map(|(node, name)| {
+    let asked = other_brokers(context).into_iter().map(|(node, name)| {
         let request = context.links.request(node, FrameKind::ADMIN, &body);
-        async move { (name, read(timeout(ANSWER_TIMEOUT, request).await.ok())) }
+        async move { (name, decode_response(timeout(ANSWER_TIMEOUT, request).await.ok())) }
     });
     let (mut answers, own) = tokio::join!(join_all(asked), question.answer(context, actor));
     let own = match own {
-        Err(refusal) if refusal.blames_the_request() => return Err(refusal),
+        Err(refusal) if refusal.is_client_error() => return Err(refusal),
         own => own.map_err(ApiError::into_message),
     };
     answers.push((context.links.name().to_owned(), own));
-    let mut parts = PeerResponses { given: BTreeMap::new(), silent: Vec::new() };
+    let mut parts = PeerResponses { by_broker: BTreeMap::new(), unresponsive: Vec::new() };
     for (broker, answer) in answers {
         match answer {
-            Ok(part) => drop(parts.given.insert(broker, part)),
-            Err(reason) => parts.silent.push(SilentBroker { broker, reason }),
+            Ok(part) => drop(parts.by_broker.insert(broker, part)),
+            Err(reason) => parts.unresponsive.push(SilentBroker { broker, reason }),
         }
     }
     // A broker with a new disk is a member under its old identity for a while.
-    parts.silent.retain(|silent| !parts.given.contains_key(&silent.broker));
-    parts.silent.sort_by(|one, other| one.broker.cmp(&other.broker));
+    parts.unresponsive.retain(|silent| !parts.by_broker.contains_key(&silent.broker));
+    parts.unresponsive.sort_by(|one, other| one.broker.cmp(&other.broker));
     Ok(parts)
 }
 
 /// The other members, and the brokers that are about to join.
-fn others(context: &AdminContext) -> BTreeMap<NodeId, String> {
-    let members = context.meta.status().members.into_iter().map(|one| (one.node, one.name));
+fn other_brokers(context: &AdminContext) -> BTreeMap<NodeId, String> {
+    let members = context.raft.status().members.into_iter().map(|one| (one.node, one.name));
     let linked = context.links.status().live.into_iter().map(|one| (one.node, one.name));
     members.chain(linked).filter(|(node, _)| *node != context.links.node_id()).collect()
 }
 
-fn read<T: DeserializeOwned>(answer: Option<Result<Bytes, LinkError>>) -> Result<T, String> {
+fn decode_response<T: DeserializeOwned>(
+    answer: Option<Result<Bytes, LinkError>>,
+) -> Result<T, String> {
     match answer {
         Some(Ok(body)) => serde_json::from_slice(&body)
             .map_err(|error| format!("its response is from an incompatible version: {error}")),
@@ -108,17 +110,17 @@ fn read<T: DeserializeOwned>(answer: Option<Result<Bytes, LinkError>>) -> Result
 }
 
 /// A pending JSON response or error.
-type Answering = BoxFuture<'static, Result<Vec<u8>, String>>;
+type ResponseFuture = BoxFuture<'static, Result<Vec<u8>, String>>;
 
 /// A handler for one type of peer query.
 pub(super) struct QueryHandler {
     name: &'static str,
-    answer: fn(AdminContext, Actor, Value) -> Answering,
+    respond: fn(AdminContext, Actor, Value) -> ResponseFuture,
 }
 
 impl QueryHandler {
     pub(super) fn of<Q: PeerQuery>() -> Self {
-        let answer = |context: AdminContext, actor: Actor, question| {
+        let respond = |context: AdminContext, actor: Actor, question| {
             let answered = async move {
                 let question: Q = serde_json::from_value(question).map_err(|error| {
                     format!("the query is from an incompatible version: {error}")
@@ -129,20 +131,22 @@ impl QueryHandler {
             };
             answered.boxed()
         };
-        Self { name: Q::NAME, answer }
+        Self { name: Q::NAME, respond }
     }
 }
 
 /// Serves peer queries until dropped.
 pub(super) async fn serve(context: AdminContext, served: Vec<QueryHandler>) {
     let (sender, mut questions) = mpsc::channel(QUESTIONS_MAX);
-    context.links.serve(FrameKind::ADMIN..=FrameKind::ADMIN, Arc::new(QueryReceiver(sender)));
+    context
+        .links
+        .register_handler(FrameKind::ADMIN..=FrameKind::ADMIN, Arc::new(QueryReceiver(sender)));
     let mut answering = JoinSet::new();
     while let Some((body, replier)) = questions.recv().await {
         let read = serde_json::from_slice::<(String, Actor, Value)>(&body).ok();
         let answer = read.and_then(|(name, actor, question)| {
             let served = served.iter().find(|served| served.name == name)?;
-            Some((served.answer)(context.clone(), actor, question))
+            Some((served.respond)(context.clone(), actor, question))
         });
         let Some(answer) = answer else {
             replier.fail("its version does not support this query");

@@ -41,7 +41,7 @@ pub(super) fn routes() -> Vec<Route> {
             bucket,
             "Lists the keys and digests in a bucket.",
         ),
-        post(Administrator, path::POLICY_CHANGES, change, "Changes the operator's records.")
+        post(Administrator, path::POLICY_CHANGES, apply_change, "Changes the operator's records.")
             .body_bytes_max(CHANGE_BYTES_MAX),
         post(
             Administrator,
@@ -74,7 +74,7 @@ async fn bucket(context: AdminContext, Path(number): Path<String>) -> Answer<Buc
     Ok(Json(context.records.current().bucket_keys(number)))
 }
 
-async fn change(
+async fn apply_change(
     Call(context, caller, mut change): Call<PolicyChange, Caller>,
 ) -> Answer<PolicyChangeApplied> {
     if caller.is_operator() {
@@ -99,13 +99,14 @@ async fn change(
 
 async fn owners(Call(context, _, keys): Call<Vec<RecordKey>>) -> Answer<Vec<Ownership>> {
     let policy = context.records.current();
-    let foreign = keys.iter().filter_map(|key| policy.records().check(Owner::Operator, key).err());
+    let foreign =
+        keys.iter().filter_map(|key| policy.records().check_ownership(Owner::Operator, key).err());
     Ok(Json(foreign.collect()))
 }
 
 async fn records(Call(context, _, keys): Call<BTreeSet<RecordKey>>) -> Answer<Vec<Record>> {
     // The operator would delete a record missing from a lagging replica.
-    let policy = context.records.fresh().await?;
+    let policy = context.records.read_latest().await?;
     let asked = keys.iter().filter(|key| READABLE_KINDS.contains(&key.kind_name()));
     Ok(Json(asked.filter_map(|key| Some(Record::clone(policy.records().get(key)?))).collect()))
 }

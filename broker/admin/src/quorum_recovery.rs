@@ -4,13 +4,13 @@ use axum::Json;
 use broker_admin_api::{Reason, RecoverRequest, Recovery, Replica, SilentBroker};
 use broker_problems::plan_recovery;
 use broker_records::Actor;
-use broker_records::audit::{AuditNote, TrailChange};
+use broker_records::audit::{PendingAuditEntry, TrailChange};
 use serde::{Deserialize, Serialize};
 
 use super::AdminContext;
 use super::api_error::ApiError;
 use super::caller::Caller;
-use super::peer_query::{PeerQuery, everywhere};
+use super::peer_query::{PeerQuery, query_all};
 use super::route_definition::{Answer, Call};
 
 #[derive(Serialize, Deserialize)]
@@ -21,7 +21,7 @@ impl PeerQuery for ReplicaQuery {
     type Part = Replica;
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Replica, ApiError> {
-        Ok(context.meta.replica())
+        Ok(context.raft.describe_replica())
     }
 }
 
@@ -35,7 +35,7 @@ pub(super) async fn recover(
         return Err(ApiError::new(Reason::Forbidden, message));
     }
     let actor = caller.actor();
-    let mut plan = plan(&context, &actor).await?;
+    let mut plan = recovery_plan(&context, &actor).await?;
     let Some(confirmed) = request.confirm else { return Ok(Json(plan)) };
     let Replica { name, node_id, last_log_index, .. } = &plan.survivor;
     if confirmed != *node_id || node_id.0 != context.links.node_id().0 {
@@ -46,17 +46,17 @@ pub(super) async fn recover(
     let index = last_log_index.unwrap_or(0);
     let detail = format!("forced a recovery from {name}, whose Raft log ended at entry {index}");
     // The task continues if the caller disconnects.
-    tokio::spawn(perform(context, AuditNote::action(actor, detail))).await??;
+    tokio::spawn(perform_recovery(context, PendingAuditEntry::action(actor, detail))).await??;
     plan.recovered = true;
     Ok(Json(plan))
 }
 
-async fn plan(context: &AdminContext, actor: &Actor) -> Result<Recovery, ApiError> {
+async fn recovery_plan(context: &AdminContext, actor: &Actor) -> Result<Recovery, ApiError> {
     let refused = |message: String| ApiError::new(Reason::Unavailable, message);
-    let responses = everywhere(context, actor, ReplicaQuery).await?;
-    let plan = plan_recovery(responses.given.into_values().collect()).map_err(refused)?;
-    let peers = super::status::read(context).peers;
-    for SilentBroker { broker, reason } in responses.silent {
+    let responses = query_all(context, actor, ReplicaQuery).await?;
+    let plan = plan_recovery(responses.by_broker.into_values().collect()).map_err(refused)?;
+    let peers = super::status::collect_status(context).peers;
+    for SilentBroker { broker, reason } in responses.unresponsive {
         if peers.iter().any(|peer| peer.name == broker && (peer.outbound || peer.inbound)) {
             return Err(refused(format!(
                 "{broker} is running, but its Raft log is unknown ({reason}): retry, or stop it"
@@ -66,14 +66,14 @@ async fn plan(context: &AdminContext, actor: &Actor) -> Result<Recovery, ApiErro
     Ok(plan)
 }
 
-async fn perform(context: AdminContext, note: AuditNote) -> Result<(), ApiError> {
+async fn perform_recovery(context: AdminContext, note: PendingAuditEntry) -> Result<(), ApiError> {
     let now = broker_process::wall_clock::now().as_secs();
-    let outcome = context.meta.force_recovery(now).await;
+    let outcome = context.raft.force_recovery(now).await;
     // A recovery that timed out still takes effect.
     if matches!(outcome, Ok(()) | Err(broker_cluster::raft::MembershipError::TimedOut)) {
         let change = TrailChange { notes: vec![note.clone()], ..TrailChange::default() };
         if context.records.audit(change).await.is_err() {
-            broker_services::audit::acted(note);
+            broker_services::audit::record_action(note);
         }
     }
     Ok(outcome?)

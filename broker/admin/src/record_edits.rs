@@ -2,7 +2,7 @@
 
 use broker_admin_api::{Reason, RoleChanged};
 use broker_policy::{Edit, Policy, Record, RecordKey};
-use broker_records::audit::cut;
+use broker_records::audit::truncate;
 use broker_records::{Actor, Kind, Owner};
 
 use super::AdminContext;
@@ -43,7 +43,9 @@ pub(super) async fn remove<K: Kind>(
     let key = RecordKey::of::<K>(name);
     let plan = |policy: &Policy| match policy.records().get(&key) {
         Some(_) => Ok(Edit::new(Owner::Console).remove(key.clone())),
-        None => Err(invalid(format!("there is no {} {:?}: check the name", K::KIND, cut(name)))),
+        None => {
+            Err(invalid(format!("there is no {} {:?}: check the name", K::KIND, truncate(name))))
+        }
     };
     commit(context, actor, plan).await
 }
@@ -60,7 +62,7 @@ pub(super) async fn commit(
     };
     let edited = context.records.edit(actor, plan).await?;
     edited.value?;
-    Ok(RoleChanged { enforced: context.records.enforced(edited.serial).await.is_empty() })
+    Ok(RoleChanged { enforced: context.records.wait_enforced(edited.serial).await.is_empty() })
 }
 
 pub(super) fn invalid(message: impl Into<String>) -> ApiError {

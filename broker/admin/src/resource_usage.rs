@@ -46,7 +46,7 @@ impl Gauges {
 }
 
 /// What the in-memory sessions count towards their total limit.
-pub(super) fn in_memory(context: &AdminContext) -> Load {
+pub(super) fn in_memory_load(context: &AdminContext) -> Load {
     let engines = context.workers.iter().map(|worker| worker.counters.read().engine);
     engines.fold(Load::default(), |sum, it| {
         sum + Load { count: it.queued_messages, bytes: it.charged_bytes }
@@ -54,21 +54,21 @@ pub(super) fn in_memory(context: &AdminContext) -> Load {
 }
 
 /// Compares each counter with its limit.
-pub(super) fn read(context: &AdminContext) -> Usage {
-    let (gauges, meta) = (&context.gauges, &context.meta);
+pub(super) fn read_usage(context: &AdminContext) -> Usage {
+    let (gauges, raft) = (&context.gauges, &context.raft);
     let Config { sessions, retained, .. } = &*gauges.config;
-    let (durable, kept) = (meta.state().totals(), meta.retained().totals());
-    let Load { count: messages, bytes } = in_memory(context);
+    let (durable, kept) = (raft.state().totals(), raft.retained().totals());
+    let Load { count: messages, bytes } = in_memory_load(context);
     let fill = |used, max| Fill { used, max };
     let memory = gauges.memory.read();
-    let is_disk_low = *meta.is_disk_low().borrow();
+    let is_disk_low = *raft.watch_disk_low().borrow();
     Usage {
         connections: gauges.connections(),
         sessions: Fill { used: durable.sessions, max: sessions.durable_max },
         queued_messages: fill(messages.max(durable.messages), sessions.queued_messages_total_max),
         queued_bytes: fullest([
             fill(bytes, sessions.queued_bytes_total_max),
-            fill(meta.state().queue_use().bytes, sessions.durable_bytes_max),
+            fill(raft.state().queue_use().bytes, sessions.durable_bytes_max),
         ]),
         retained_messages: Fill { used: kept.messages, max: retained.messages_max },
         retained_bytes: fill(kept.bytes, retained.bytes_max),

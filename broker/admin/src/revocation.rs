@@ -25,7 +25,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn revoke(Call(context, actor, request): Call<RevokeRequest>) -> Answer<Revoked> {
-    let level = u32::from(*context.meta.feature_level().borrow());
+    let level = u32::from(*context.raft.feature_level().borrow());
     if level < REVOCATION_LEVEL {
         let message = format!(
             "revocation needs feature level {REVOCATION_LEVEL}, and the cluster is at {level}: finish \
@@ -33,9 +33,9 @@ async fn revoke(Call(context, actor, request): Call<RevokeRequest>) -> Answer<Re
         );
         return Err(ApiError::new(Reason::FeatureLevelTooLow, message));
     }
-    context.meta.time_known().await?;
+    context.raft.wait_time_known().await?;
     let now = wall_clock::seconds();
-    let is_confirmed = context.meta.state().time().is_date_confirmed(context.meta.now());
+    let is_confirmed = context.raft.state().time().is_date_confirmed(context.raft.now());
     let entries = &request.certificates;
     let plan = |policy: &Policy| match broker_revocation::revoke(policy, entries, now, is_confirmed)
     {
@@ -44,14 +44,15 @@ async fn revoke(Call(context, actor, request): Call<RevokeRequest>) -> Answer<Re
     };
     let edited = context.records.edit(&actor, plan).await?;
     let added = edited.value.map_err(|message| ApiError::new(Reason::InvalidField, message))?;
-    let enforced = !request.no_wait && context.records.enforced(edited.serial).await.is_empty();
+    let enforced =
+        !request.no_wait && context.records.wait_enforced(edited.serial).await.is_empty();
     Ok(Json(Revoked { added, enforced }))
 }
 
 async fn list(Call(context, _, query): Call<ListQuery>) -> Answer<ListChanges> {
     // The operator would sign an incomplete CRL from a lagging replica.
-    let policy = context.records.fresh().await?;
-    Ok(Json(spawn_blocking(move || query.answer(&policy)).await?))
+    let policy = context.records.read_latest().await?;
+    Ok(Json(spawn_blocking(move || query.missing_changes(&policy)).await?))
 }
 
 async fn search(Call(context, _, query): Call<RevocationQuery>) -> Answer<RevocationPage> {
@@ -61,8 +62,9 @@ async fn search(Call(context, _, query): Call<RevocationQuery>) -> Answer<Revoca
 
 /// Reads only the shards needed. Rows are ordered by shard, serial number and issuer.
 fn page(policy: &Policy, query: &RevocationQuery) -> Result<RevocationPage, ApiError> {
-    let (limit, wanted) = (paging::limit(query.limit)?, broker_tls::serial_digits(&query.search));
-    let after = paging::key_in::<(usize, _, _)>("after", query.after.as_deref())?;
+    let (limit, wanted) =
+        (paging::page_size(query.limit)?, broker_tls::serial_digits(&query.search));
+    let after = paging::decode_cursor::<(usize, _, _)>("after", query.after.as_deref())?;
     let numbers = after.as_ref().map_or(0, |(number, ..)| *number)..=SHARD_COUNT;
     let shards = numbers.filter_map(|n| Some((n, policy.get::<Shard>(&Shard::name_of(n))?)));
     let mut rows = Vec::new();
@@ -87,7 +89,7 @@ fn page(policy: &Policy, query: &RevocationQuery) -> Result<RevocationPage, ApiE
             break;
         }
     }
-    let next = paging::cut(&mut rows, limit, |(key, _)| key.clone());
+    let next = paging::truncate_to_page(&mut rows, limit, |(key, _)| key.clone());
     let revocations = rows.into_iter().map(|(_, row)| row).collect();
     Ok(RevocationPage { revocations, more: next.is_some(), next })
 }

@@ -22,13 +22,19 @@ pub(super) type Answer<T> = Result<Json<T>, ApiError>;
 pub(super) type Body<T> = Result<Json<T>, JsonRejection>;
 
 /// The arguments of an authenticated request: the context, the `Actor` or `Caller`, and the JSON body.
-pub(super) struct Call<T, Who = Actor>(pub(super) AdminContext, pub(super) Who, pub(super) T);
+pub(super) struct Call<T, RuleSubject = Actor>(
+    pub(super) AdminContext,
+    pub(super) RuleSubject,
+    pub(super) T,
+);
 
-impl<T: DeserializeOwned, Who: Send + Sync + 'static> FromRequest<AdminContext> for Call<T, Who> {
+impl<T: DeserializeOwned, RuleSubject: Send + Sync + 'static> FromRequest<AdminContext>
+    for Call<T, RuleSubject>
+{
     type Rejection = ApiError;
 
     async fn from_request(mut request: Request, context: &AdminContext) -> Result<Self, ApiError> {
-        let who = request.extensions_mut().remove::<Who>();
+        let who = request.extensions_mut().remove::<RuleSubject>();
         let who =
             who.ok_or_else(|| ApiError::new(Reason::Internal, "the route requires no role"))?;
         let Json(body) = Json::<T>::from_request(request, &()).await?;
@@ -56,7 +62,7 @@ pub(super) struct Route {
     /// Adds the handler's request and response types.
     pub(super) describe: fn(&mut Operation<'_>),
     /// Whether the default request timeout applies.
-    pub(super) is_timed: bool,
+    pub(super) has_timeout: bool,
 }
 
 /// A route for `GET`.
@@ -67,7 +73,7 @@ pub(super) fn get<H: Handler<T, AdminContext> + Described<A>, T: 'static, A>(
     summary: &'static str,
 ) -> Route {
     let (role, handler, describe) = (role.into(), routing::get(Erased::new(handler)), H::describe);
-    Route { role, method: Method::GET, path, summary, handler, describe, is_timed: true }
+    Route { role, method: Method::GET, path, summary, handler, describe, has_timeout: true }
 }
 
 /// A route for `POST`.
@@ -78,7 +84,7 @@ pub(super) fn post<H: Handler<T, AdminContext> + Described<A>, T: 'static, A>(
     summary: &'static str,
 ) -> Route {
     let (role, handler, describe) = (role.into(), routing::post(Erased::new(handler)), H::describe);
-    Route { role, method: Method::POST, path, summary, handler, describe, is_timed: true }
+    Route { role, method: Method::POST, path, summary, handler, describe, has_timeout: true }
 }
 
 /// A type-erased handler. For each handler type, axum compiles a service stack, and the compiler
@@ -108,6 +114,10 @@ impl Route {
 
     /// Removes the body size and time limits. The handler limits each chunk.
     pub(super) fn streamed(self) -> Self {
-        Self { handler: self.handler.layer(DefaultBodyLimit::disable()), is_timed: false, ..self }
+        Self {
+            handler: self.handler.layer(DefaultBodyLimit::disable()),
+            has_timeout: false,
+            ..self
+        }
     }
 }

@@ -39,11 +39,11 @@ const OF_CLUSTERS: [&str; 10] = [
 
 /// All routes except probes and metrics. Viewer routes are read-only and expose no payloads or
 /// hashes. Operator routes change neither access control nor membership.
-pub(super) fn table() -> impl Iterator<Item = Route> {
+pub(super) fn route_table() -> impl Iterator<Item = Route> {
     let areas = [
         vec![
             get(Viewer, path::WHOAMI, auth_guard::whoami, "Returns the caller's name and role."),
-            get(Viewer, path::OPENAPI, document, "Returns this document."),
+            get(Viewer, path::OPENAPI, openapi_document, "Returns this document."),
         ],
         super::explain_acls::routes(),
         super::audit::routes(),
@@ -76,33 +76,33 @@ pub(super) fn table() -> impl Iterator<Item = Route> {
         super::client_timeline::routes(),
         super::token::routes(),
     ];
-    areas.into_iter().chain(ALL.iter().map(|kind| of_kind(*kind).0)).flatten()
+    areas.into_iter().chain(ALL.iter().map(|kind| handlers_of_kind(*kind).0)).flatten()
 }
 
 /// Handlers for all peer queries.
-pub(super) fn questions() -> Vec<QueryHandler> {
+pub(super) fn query_handlers() -> Vec<QueryHandler> {
     let areas = [
-        super::bulk_deletion::questions(),
-        super::clients::questions(),
-        super::senders::questions(),
-        super::certificates::questions(),
-        super::console_login::questions(),
-        super::live_views::questions(),
-        super::messages::questions(),
-        super::metrics_history::questions(),
-        super::overview::questions(),
-        super::client_timeline::questions(),
+        super::bulk_deletion::query_handlers(),
+        super::clients::query_handlers(),
+        super::senders::query_handlers(),
+        super::certificates::query_handlers(),
+        super::console_login::query_handlers(),
+        super::live_views::query_handlers(),
+        super::messages::query_handlers(),
+        super::metrics_history::query_handlers(),
+        super::overview::query_handlers(),
+        super::client_timeline::query_handlers(),
         vec![QueryHandler::of::<super::quorum_recovery::ReplicaQuery>()],
     ];
-    areas.into_iter().chain(ALL.iter().map(|kind| of_kind(*kind).1)).flatten().collect()
+    areas.into_iter().chain(ALL.iter().map(|kind| handlers_of_kind(*kind).1)).flatten().collect()
 }
 
 /// The routes and peer queries of a declared kind. Sinks and bridges share those of rules.
-fn of_kind(kind: Kind) -> (Vec<Route>, Vec<QueryHandler>) {
+fn handlers_of_kind(kind: Kind) -> (Vec<Route>, Vec<QueryHandler>) {
     match kind {
-        Kind::Rule => (integrations::routes(), integrations::questions()),
-        Kind::Schema => (schemas::routes(), schemas::questions()),
-        Kind::Extension => (extensions::routes(), extensions::questions()),
+        Kind::Rule => (integrations::routes(), integrations::query_handlers()),
+        Kind::Schema => (schemas::routes(), schemas::query_handlers()),
+        Kind::Extension => (extensions::routes(), extensions::query_handlers()),
         Kind::Stream => (streams::routes(), Vec::new()),
         Kind::Sink | Kind::Bridge | Kind::Unknown => Default::default(),
     }
@@ -115,12 +115,12 @@ fn probes() -> Router<AdminContext> {
 }
 
 /// The routes served without TLS: only metrics and health checks.
-pub(super) fn open_routes(context: AdminContext) -> Router {
+pub(super) fn plaintext_routes(context: AdminContext) -> Router {
     let paths = "this port serves only GET /metrics, /healthz and /readyz";
     probes()
         .route(path::METRICS, routing::get(metrics))
         .fallback(async move || (StatusCode::NOT_FOUND, paths))
-        .layer(from_fn(in_time))
+        .layer(from_fn(apply_timeout))
         .with_state(context)
 }
 
@@ -130,13 +130,13 @@ pub(super) fn routes(context: AdminContext) -> Router {
         None => handler,
         Some(needed) => {
             let guard = Guard { context: context.clone(), needed, path: path.into() };
-            handler.route_layer(from_fn_with_state(guard, auth_guard::check))
+            handler.route_layer(from_fn_with_state(guard, auth_guard::authorize))
         }
     };
     let is_alone = context.gauges.config.cluster.is_none();
-    let numbers = routing::get(metrics).layer(from_fn(in_time));
+    let numbers = routing::get(metrics).layer(from_fn(apply_timeout));
     let numbers = guarded(context.metrics_need_viewer.then_some(Viewer), path::METRICS, numbers);
-    let router = table().fold(probes().route(path::METRICS, numbers), |router, route| {
+    let router = route_table().fold(probes().route(path::METRICS, numbers), |router, route| {
         let handler = match is_alone && OF_CLUSTERS.contains(&route.path) {
             true => routing::post(no_cluster),
             false => route.handler,
@@ -144,8 +144,8 @@ pub(super) fn routes(context: AdminContext) -> Router {
         let handler = guarded(route.role, route.path, handler);
         router.route(
             route.path,
-            match route.is_timed {
-                true => handler.layer(from_fn(in_time)),
+            match route.has_timeout {
+                true => handler.layer(from_fn(apply_timeout)),
                 false => handler,
             },
         )
@@ -165,7 +165,7 @@ async fn wrong_method() -> ApiError {
 }
 
 /// Applies the request timeout, which includes reading the body.
-async fn in_time(request: Request, next: Next) -> Response {
+async fn apply_timeout(request: Request, next: Next) -> Response {
     match tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await {
         Ok(response) => response,
         Err(_) => {
@@ -185,7 +185,7 @@ async fn healthz(context: AdminContext) -> (StatusCode, &'static str) {
 }
 
 async fn readyz(context: AdminContext) -> (StatusCode, String) {
-    match status::readiness(&context) {
+    match status::not_ready_reason(&context) {
         None => (StatusCode::OK, "ok\n".to_owned()),
         Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
     }
@@ -193,9 +193,9 @@ async fn readyz(context: AdminContext) -> (StatusCode, String) {
 
 async fn metrics(context: AdminContext) -> Result<String, ApiError> {
     // Sampling many queues would hold up the acceptors, which share this thread.
-    Ok(spawn_blocking(move || context.metrics.text()).await?)
+    Ok(spawn_blocking(move || context.metrics.render()).await?)
 }
 
-async fn document() -> Answer<Value> {
+async fn openapi_document() -> Answer<Value> {
     Ok(Json(spawn_blocking(super::openapi).await?))
 }

@@ -22,9 +22,9 @@ use tokio::sync::Semaphore;
 use super::api_error::ApiError;
 use super::caller::Caller;
 use super::route_definition::{Answer, Call, Route, post};
-use crate::metrics_history::since_1970;
+use crate::metrics_history::unix_time;
 use broker_kinds::STACK_BYTES;
-use broker_process::blocking::aside;
+use broker_process::blocking::run_on_new_thread;
 
 const MESSAGES_MAX: usize = 100;
 /// No further message is tested after this time.
@@ -46,11 +46,14 @@ pub(super) async fn with_rule<T: Send + 'static>(
     sql: String,
     act: impl FnOnce(Result<Rule, SyntaxError>) -> T + Send + 'static,
 ) -> Result<T, ApiError> {
-    in_turn(move || act(Query::parse(&sql).map(|query| Rule { query, actions: Vec::new() }))).await
+    run_with_permit(
+        move || act(Query::parse(&sql).map(|query| Rule { query, actions: Vec::new() })),
+    )
+    .await
 }
 
 /// Runs a caller's SQL under the dry-run permit, on a thread with a rule's stack size.
-pub(super) async fn in_turn<T: Send + 'static>(
+pub(super) async fn run_with_permit<T: Send + 'static>(
     act: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
     let turn = TURN.acquire().await;
@@ -60,11 +63,11 @@ pub(super) async fn in_turn<T: Send + 'static>(
         act()
     };
     let failed = |why| ApiError::new(Reason::Internal, format!("the test failed: {why}"));
-    aside("rule-test", STACK_BYTES, work).await.map_err(failed)
+    run_on_new_thread("rule-test", STACK_BYTES, work).await.map_err(failed)
 }
 
 /// The filters of FROM, and its events.
-pub(super) fn from(Rule { query, .. }: &Rule) -> [Vec<String>; 2] {
+pub(super) fn from_clause(Rule { query, .. }: &Rule) -> [Vec<String>; 2] {
     [query.filters().to_vec(), query.events().iter().map(|of| of.topic().to_owned()).collect()]
 }
 
@@ -80,15 +83,15 @@ async fn test(
     let emqx_compatibility = context.config.mqtt.emqx_compatibility;
     let trial = move |rule| match rule {
         Ok(rule) => {
-            let schemas = seen_by(role, schemas);
+            let schemas = schemas_for_role(role, schemas);
             let context = Context {
                 rule: "test",
                 schemas: Some(&schemas),
                 emqx_compatibility,
                 ..Context::default()
             };
-            let results = try_all(&rule, &context, &messages, TIME_MAX);
-            let [filters, events] = from(&rule);
+            let results = run_samples(&rule, &context, &messages, TIME_MAX);
+            let [filters, events] = from_clause(&rule);
             RuleTestResult { error: None, filters, events, results }
         }
         Err(SyntaxError { line, column, message }) => {
@@ -100,11 +103,11 @@ async fn test(
 }
 
 /// Stored Sparkplug births are payloads, which viewers may not read.
-fn seen_by(role: AdminRole, schemas: Schemas) -> Schemas {
+fn schemas_for_role(role: AdminRole, schemas: Schemas) -> Schemas {
     if role > Viewer { schemas } else { Schemas::new(schemas.all().iter().cloned()) }
 }
 
-fn try_all(
+fn run_samples(
     rule: &Rule,
     context: &Context<'_>,
     samples: &[RuleSample],
@@ -113,7 +116,7 @@ fn try_all(
     let (started, mut left) = (Instant::now(), ROWS_BYTES_MAX);
     let one = |(id, sample)| {
         let tried = match id == 1 || started.elapsed() < time_max {
-            true => try_one(rule, context, id, sample),
+            true => run_sample(rule, context, id, sample),
             false => Err("not tested: earlier messages took too long; send fewer".to_owned()),
         };
         let mut rows = match tried {
@@ -132,7 +135,7 @@ fn try_all(
 }
 
 /// The rows, or why there are none.
-fn try_one(
+fn run_sample(
     rule: &Rule,
     context: &Context<'_>,
     id: i64,
@@ -144,7 +147,7 @@ fn try_one(
     let payload = STANDARD.decode(&sample.payload_base64);
     let payload = payload.map_err(|error| format!("payload_base64 is not Base64: {error}"))?;
     let user: Vec<_> = sample.user_properties.iter().map(|(n, v)| (&**n, &**v)).collect();
-    let now = since_1970().as_nanos();
+    let now = unix_time().as_nanos();
     let now_ns = i64::try_from(now).unwrap_or(i64::MAX);
     let message = Message {
         id,
@@ -181,8 +184,12 @@ mod tests {
         let payload_base64 = STANDARD.encode("x".repeat(600_000));
         let sample = RuleSample { topic: "t".to_owned(), payload_base64, ..RuleSample::default() };
         for (time_max, words) in [(Duration::MAX, "0 of 1 rows"), (Duration::ZERO, "not tested")] {
-            let results =
-                try_all(&rule, &Context::default(), &[sample.clone(), sample.clone()], time_max);
+            let results = run_samples(
+                &rule,
+                &Context::default(),
+                &[sample.clone(), sample.clone()],
+                time_max,
+            );
             assert_eq!((results[0].rows.len(), results[1].rows.len()), (1, 0));
             assert!(results[1].reason.as_ref().unwrap().starts_with(words));
         }
@@ -215,9 +222,9 @@ mod tests {
             ..RuleSample::default()
         };
         let is_named = |role| {
-            let schemas = seen_by(role, schemas.clone());
+            let schemas = schemas_for_role(role, schemas.clone());
             let context = Context { schemas: Some(&schemas), ..Context::default() };
-            let rows = try_one(&rule, &context, 1, &sample).unwrap();
+            let rows = run_sample(&rule, &context, 1, &sample).unwrap();
             rows[0].contains("flow")
         };
         assert_eq!([Viewer, AdminRole::Operator].map(is_named), [false, true]);

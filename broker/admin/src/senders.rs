@@ -9,7 +9,7 @@ use axum::Json;
 use broker_admin_api::AdminRole::Viewer;
 use broker_admin_api::{Gathered, Reason, Sender, SenderList, SenderQuery, path};
 use broker_cluster::inter_thread::{ConnectionTraffic, WorkerHandle};
-use broker_core::connection_history::cut;
+use broker_core::connection_history::truncate;
 use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use futures::future::try_join_all;
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use super::api_error::ApiError;
-use super::peer_query::{PeerQuery, QueryHandler, everywhere};
+use super::peer_query::{PeerQuery, QueryHandler, query_all};
 use super::route_definition::{Answer, Call, Route, post};
 use super::worker_queries::inspect;
 use super::{AdminContext, paging};
@@ -32,14 +32,14 @@ pub(super) fn routes() -> Vec<Route> {
     vec![post(Viewer, path::CLIENTS_SENDERS, list, "Lists the clients that send the most.")]
 }
 
-pub(super) fn questions() -> Vec<QueryHandler> {
+pub(super) fn query_handlers() -> Vec<QueryHandler> {
     vec![QueryHandler::of::<Senders>()]
 }
 
 async fn list(Call(context, actor, query): Call<SenderQuery>) -> Answer<Gathered<SenderList>> {
-    let question = Senders { by_bytes: query.by_bytes, limit: paging::limit(query.limit)? };
-    let parts = everywhere(&context, &actor, question).await?;
-    Ok(Json(parts.joined(|given| SenderList { senders: question.top(given.into_values()) })))
+    let question = Senders { by_bytes: query.by_bytes, limit: paging::page_size(query.limit)? };
+    let parts = query_all(&context, &actor, question).await?;
+    Ok(Json(parts.merge_with(|given| SenderList { senders: question.top(given.into_values()) })))
 }
 
 /// Peer query for a broker's top senders.
@@ -77,15 +77,15 @@ impl Senders {
 
     async fn measure(self, worker: &WorkerHandle, broker: String) -> Result<Vec<Sender>, ApiError> {
         let started = Instant::now();
-        let before = read(worker).await?;
+        let before = read_traffic(worker).await?;
         tokio::time::sleep_until((started + WINDOW).into()).await;
-        let (seconds, after) = (started.elapsed().as_secs_f64(), read(worker).await?);
-        let top = spawn_blocking(move || self.growth(before, after)).await?;
+        let (seconds, after) = (started.elapsed().as_secs_f64(), read_traffic(worker).await?);
+        let top = spawn_blocking(move || self.top_deltas(before, after)).await?;
         let rate = move |count: u64| (count as f64 / seconds).round() as u64;
         inspect(worker, move |inspector, _, _| {
             let named = top.into_iter().filter_map(|it| {
                 Some(Sender {
-                    client_id: cut(inspector.client_id_of(it.connection)?.as_str()).to_owned(),
+                    client_id: truncate(inspector.client_id_of(it.connection)?.as_str()).to_owned(),
                     broker: broker.clone(),
                     messages_per_second: rate(it.messages),
                     bytes_per_second: rate(it.bytes),
@@ -97,7 +97,7 @@ impl Senders {
     }
 
     /// The largest differences between two readings.
-    fn growth(
+    fn top_deltas(
         self,
         before: Vec<ConnectionTraffic>,
         mut after: Vec<ConnectionTraffic>,
@@ -117,7 +117,7 @@ impl Senders {
 }
 
 /// The counters of the connections that have published.
-async fn read(worker: &WorkerHandle) -> Result<Vec<ConnectionTraffic>, ApiError> {
+async fn read_traffic(worker: &WorkerHandle) -> Result<Vec<ConnectionTraffic>, ApiError> {
     let (mut all, mut next) = (Vec::new(), Some(0));
     while let Some(from) = next {
         let batch;

@@ -11,7 +11,7 @@ use broker_admin_api::AdminRole;
 use broker_config::{ClientCertificates, Console};
 use broker_services::http::{
     self, ConnectionError, HANDSHAKE_TIMEOUT, OPEN_HEAD_TIMEOUT, RequestPermit, RequestPermits,
-    requests,
+    serve_requests,
 };
 use broker_services::proxy_protocol::{client_address, forwarded_client};
 use futures::FutureExt as _;
@@ -24,7 +24,7 @@ use tokio_rustls::TlsAcceptor;
 use super::AdminContext;
 use super::auth_guard::{ConnectionAuth, Peer};
 use super::caller::Certificate;
-use super::router::{open_routes, routes};
+use super::router::{plaintext_routes, routes};
 
 /// Slots reserved for connections with an administrator certificate. Excess ones are closed.
 pub const ADMIN_CONNECTIONS_MAX: usize = 64;
@@ -60,8 +60,8 @@ struct Port {
     context: AdminContext,
     /// For connections without a certificate.
     head_timeout: Duration,
-    open: RequestPermits,
-    proven: RequestPermits,
+    unauthenticated: RequestPermits,
+    authenticated: RequestPermits,
     certified: Semaphore,
 }
 
@@ -73,12 +73,18 @@ pub(super) async fn serve(listener: TcpListener, context: AdminContext, front: F
         router: front(routes(context.clone()), None),
         context,
         head_timeout: OPEN_HEAD_TIMEOUT,
-        open: RequestPermits::new(OPEN_CONNECTIONS_MAX),
-        proven: RequestPermits::new(PROVEN_CONNECTIONS_MAX),
+        unauthenticated: RequestPermits::new(OPEN_CONNECTIONS_MAX),
+        authenticated: RequestPermits::new(PROVEN_CONNECTIONS_MAX),
         certified: Semaphore::new(ADMIN_CONNECTIONS_MAX),
     });
     let handle = |socket, address, permit| {
-        connection(socket, address, port.context.tls.admin(), Arc::clone(&port), permit)
+        serve_connection(
+            socket,
+            address,
+            port.context.tls.admin_config(),
+            Arc::clone(&port),
+            permit,
+        )
     };
     http::serve("admin", listener, HANDSHAKES_MAX, None, handle).await;
 }
@@ -98,28 +104,28 @@ pub async fn serve_console(
         router: front(routes(context.clone()), Some(console)),
         context,
         head_timeout: CONSOLE_HEAD_TIMEOUT,
-        open: RequestPermits::new(CONSOLE_CONNECTIONS_MAX),
-        proven: RequestPermits::new(CONSOLE_CONNECTIONS_MAX),
+        unauthenticated: RequestPermits::new(CONSOLE_CONNECTIONS_MAX),
+        authenticated: RequestPermits::new(CONSOLE_CONNECTIONS_MAX),
         certified: Semaphore::new(0),
     });
     let handle = |socket, address, permit| {
         let tls = port.context.tls.listeners().for_listener(ClientCertificates::None);
-        connection(socket, address, tls, Arc::clone(&port), permit)
+        serve_connection(socket, address, tls, Arc::clone(&port), permit)
     };
     http::serve("console", listener, HANDSHAKES_MAX, None, handle).await;
 }
 
 /// Serves metrics and health checks in plain HTTP until the future is dropped.
-pub(super) async fn serve_open(listener: TcpListener, context: AdminContext) {
-    let router = open_routes(context);
+pub(super) async fn serve_plaintext(listener: TcpListener, context: AdminContext) {
+    let router = plaintext_routes(context);
     let handle = |socket, _, permit: RequestPermit| {
-        let served = requests(socket, router.clone(), OPEN_HEAD_TIMEOUT);
+        let served = serve_requests(socket, router.clone(), OPEN_HEAD_TIMEOUT);
         async { permit.run(served).await? }
     };
     http::serve("metrics", listener, OPEN_CONNECTIONS_MAX, None, handle).await;
 }
 
-async fn connection(
+async fn serve_connection(
     mut socket: TcpStream,
     address: IpAddr,
     tls: Option<Arc<rustls::ServerConfig>>,
@@ -151,10 +157,12 @@ async fn serve_peer(
     port: &Port,
     peer: Arc<Peer>,
 ) -> Result<(), ConnectionError> {
-    let role = peer.claim(&port.context.records, None).role;
+    let role = peer.authenticate(&port.context.records, None).role;
     let head_timeout = if role.is_ok() { HEAD_TIMEOUT } else { port.head_timeout };
     let mut router = with_peer(&port.router, Arc::clone(&peer));
-    if let Some(proxy) = peer.address().filter(|it| port.console.proxy().header_of(*it).is_some()) {
+    if let Some(proxy) =
+        peer.address().filter(|it| port.console.proxy().trusted_header(*it).is_some())
+    {
         let (peer, console) = (Arc::clone(&peer), Arc::clone(&port.console));
         router = router.layer(map_request(move |request: Request| {
             let client = forwarded_client(console.proxy(), (proxy, 0).into(), request.headers());
@@ -162,14 +170,14 @@ async fn serve_peer(
             std::future::ready(request)
         }));
     }
-    let served = requests(stream, router, head_timeout);
+    let served = serve_requests(stream, router, head_timeout);
     if role == Ok(AdminRole::Administrator) {
         let _place = port.certified.try_acquire()?;
         return served.await;
     }
     tokio::select! {
         served = served => served,
-        displaced = displaced(port, &peer) => displaced,
+        displaced = wait_for_eviction(port, &peer) => displaced,
     }
 }
 
@@ -179,10 +187,10 @@ pub(super) fn with_peer(router: &axum::Router, peer: Arc<Peer>) -> axum::Router 
 }
 
 /// Holds a slot until evicted. Unauthenticated peers cannot evict an authenticated one.
-async fn displaced(port: &Port, peer: &Peer) -> Result<(), ConnectionError> {
-    let mut proven = std::pin::pin!(peer.is_proven.notified());
-    let waited = port.open.take().run(&mut proven).await;
+async fn wait_for_eviction(port: &Port, peer: &Peer) -> Result<(), ConnectionError> {
+    let mut proven = std::pin::pin!(peer.authorized.notified());
+    let waited = port.unauthenticated.take_or_evict().run(&mut proven).await;
     // Authentication wins if both happen at once.
     waited.or_else(|error| proven.now_or_never().ok_or(error))?;
-    port.proven.take().run(std::future::pending()).await
+    port.authenticated.take_or_evict().run(std::future::pending()).await
 }

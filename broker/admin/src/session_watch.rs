@@ -18,12 +18,12 @@ const SETTLE: Duration = Duration::from_millis(500);
 const PAUSE_FACTOR: u32 = 20;
 
 pub(super) async fn watch(context: AdminContext) {
-    let (mut enforced, mut counted) = (context.hub.enforced(), None);
+    let (mut enforced, mut counted) = (context.hub.watch_enforced(), None);
     let (dormant, mut expired) =
-        (&context.dormant_subscriptions, context.meta.state().totals().expired);
+        (&context.dormant_subscriptions, context.raft.state().totals().expired);
     while !matches!(timeout(CHECK_EVERY, enforced.changed()).await, Ok(Err(_))) {
         sleep(SETTLE).await;
-        let (began, is_leader) = (Instant::now(), context.meta.status().role == RaftRole::Leader);
+        let (began, is_leader) = (Instant::now(), context.raft.status().role == RaftRole::Leader);
         let inputs = Some((context.records.current().serial(), is_leader));
         if (inputs != counted || dormant.load(Ordering::Relaxed) > 0)
             && let Ok(count) = count_dormant(&context, is_leader).await
@@ -31,7 +31,7 @@ pub(super) async fn watch(context: AdminContext) {
             dormant.store(count, Ordering::Relaxed);
             counted = inputs;
         }
-        let earlier = std::mem::replace(&mut expired, context.meta.state().totals().expired);
+        let earlier = std::mem::replace(&mut expired, context.raft.state().totals().expired);
         if expired > earlier && is_leader {
             tracing::info!(count = expired - earlier, "durable sessions have expired");
         }
@@ -41,7 +41,7 @@ pub(super) async fn watch(context: AdminContext) {
 
 /// Only the leader counts durable sessions, so that the brokers' counts add up.
 async fn count_dormant(context: &AdminContext, is_leader: bool) -> Result<u64, ApiError> {
-    let (state, policy) = (context.meta.state(), context.records.current());
+    let (state, policy) = (context.raft.state(), context.records.current());
     let durable =
         if is_leader { spawn_blocking(move || state.count_dormant(&policy)).await? } else { 0 };
     worker_queries::fold(context, durable, 0, |it, _, count, from| it.count_dormant(from, count))

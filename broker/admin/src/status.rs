@@ -14,24 +14,24 @@ use broker_core::cluster_state::FEATURE_LEVEL_MAX;
 
 use super::AdminContext;
 use super::route_definition::{Route, get};
-use broker_cluster::inter_thread::GateState;
+use broker_cluster::inter_thread::ReadinessGateState;
 use broker_cluster::raft::{GroupStatus, RaftMember, RaftPhase, RaftRole};
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![get(Viewer, path::STATUS, own, "Returns this broker's status.")]
+    vec![get(Viewer, path::STATUS, local_status, "Returns this broker's status.")]
 }
 
-async fn own(context: AdminContext) -> Json<BrokerStatus> {
-    Json(read(&context))
+async fn local_status(context: AdminContext) -> Json<BrokerStatus> {
+    Json(collect_status(&context))
 }
 
 /// Collects the status that the operator's planners use.
-pub(super) fn read(context: &AdminContext) -> BrokerStatus {
-    let meta = context.meta.status();
+pub(super) fn collect_status(context: &AdminContext) -> BrokerStatus {
+    let meta = context.raft.status();
     let draining = context.hub.drain().borrow().is_some();
     let readings = || context.workers.iter().map(|worker| worker.counters.read().engine);
-    let ready_message = readiness(context);
-    let level = *context.meta.feature_level().borrow();
+    let ready_message = not_ready_reason(context);
+    let level = *context.raft.feature_level().borrow();
     let mut status = BrokerStatus::from(broker_admin_api::BrokerStatus {
         name: context.links.name().to_owned(),
         node_id: NodeId(context.links.node_id().0),
@@ -48,33 +48,33 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
         },
         ready: ready_message.is_none(),
         ready_message: ready_message.unwrap_or_default(),
-        raft: raft(&meta),
-        policy: policy(context),
+        raft: raft_status(&meta),
+        policy: policy_status(context),
         connections: readings().map(|engine| engine.connections).sum(),
-        connects: Some(connects(context)),
+        connects: Some(connect_counts(context)),
         sessions: readings().map(|engine| engine.sessions).sum(),
-        drain: super::drain::read(context),
-        moves: Some(super::client_moves::read(context)),
+        drain: super::drain::drain_status(context),
+        moves: Some(super::client_moves::move_status(context)),
         config_digest: context.config_digest.clone(),
         certificates: certificates(context),
         peers: peers(context, &meta),
         unstable_links: context.links.status().unstable,
         started_at: context.started_at,
         uptime_seconds: context.started.elapsed().as_secs(),
-        usage: Some(super::resource_usage::read(context)),
-        failing_sources: context.logins.failing(),
+        usage: Some(super::resource_usage::read_usage(context)),
+        failing_sources: context.logins.failing_providers(),
         integrations: context.kinds.statuses(),
     });
     status.near_limits = context.near_limits.read();
     status.dormant_subscriptions =
         context.dormant_subscriptions.load(Ordering::Relaxed).try_into().ok();
     status.orphans = super::orphans::recent(context);
-    status.health = context.meta.health_report();
-    status.health.abstains = context.meta.is_abstaining();
+    status.health = context.raft.health_report();
+    status.health.abstains = context.raft.is_abstaining();
     status
 }
 
-fn connects(context: &AdminContext) -> Connects {
+fn connect_counts(context: &AdminContext) -> Connects {
     let mut sum = Connects::default();
     for reading in context.workers.iter().map(|worker| worker.counters.read()) {
         sum.accepted += reading.engine.connects_accepted;
@@ -84,20 +84,20 @@ fn connects(context: &AdminContext) -> Connects {
 }
 
 /// The reason the broker is not ready; `None` if it accepts clients.
-pub(super) fn readiness(context: &AdminContext) -> Option<String> {
+pub(super) fn not_ready_reason(context: &AdminContext) -> Option<String> {
     if context.hub.drain().borrow().is_some() {
         return Some("the broker is being drained".to_owned());
     }
     match context.gate.state() {
         // Listeners open shortly after the gate does, and may fail to rebind their port.
-        GateState::Open => {
+        ReadinessGateState::Open => {
             let shut = context.listeners.iter().find(|(_, counters)| !counters.is_listening());
             shut.map(|(name, counters)| match counters.listen_error() {
                 Some(error) => format!("the listener {name:?} cannot listen on {error}"),
                 None => format!("the listener {name:?} is not open yet"),
             })
         }
-        GateState::Closed { reason } => Some(reason),
+        ReadinessGateState::Closed { reason } => Some(reason),
     }
 }
 
@@ -111,7 +111,7 @@ pub(super) fn members(members: &[RaftMember]) -> Vec<Member> {
     members.iter().map(one).collect()
 }
 
-fn raft(meta: &GroupStatus) -> RaftStatus {
+fn raft_status(meta: &GroupStatus) -> RaftStatus {
     RaftStatus {
         role: match meta.role {
             RaftRole::Leader => Role::Leader,
@@ -133,14 +133,14 @@ fn raft(meta: &GroupStatus) -> RaftStatus {
     }
 }
 
-fn policy(context: &AdminContext) -> PolicyStatus {
-    let enforced = *context.hub.enforced().borrow();
-    let policy = context.meta.policy().borrow().policy.clone();
+fn policy_status(context: &AdminContext) -> PolicyStatus {
+    let enforced = *context.hub.watch_enforced().borrow();
+    let policy = context.raft.policy().borrow().policy.clone();
     let counts = policy.counts();
     PolicyStatus {
         enforced_revision: enforced.map(|revision| revision.to_string()).unwrap_or_default(),
         applied_revision: policy.revision().to_string(),
-        revocation_mark: context.tls.revoked().listed().mark(),
+        revocation_mark: context.tls.revoked().snapshot().fingerprint(),
         counts: PolicyCounts {
             clients: counts.clients as u64,
             groups: counts.groups as u64,

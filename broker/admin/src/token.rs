@@ -62,7 +62,7 @@ impl Token {
     }
 
     /// Extracts the record name from a token.
-    pub(super) fn name_in(text: &str) -> Option<&str> {
+    pub(super) fn parse_name(text: &str) -> Option<&str> {
         Some(text.strip_prefix(PREFIX)?.split_once('_')?.0)
     }
 
@@ -72,7 +72,7 @@ impl Token {
     }
 
     /// Distinguishes tokens with the same name.
-    pub(super) fn stamp(&self) -> String {
+    pub(super) fn fingerprint(&self) -> String {
         fingerprint(&self.hash)
     }
 }

@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use broker_services::http::{ACCEPT_PAUSE, OPEN_HEAD_TIMEOUT, requests};
+use broker_services::http::{ACCEPT_PAUSE, OPEN_HEAD_TIMEOUT, serve_requests};
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 
@@ -27,7 +27,7 @@ pub fn socket_path(data_dir: &Path) -> PathBuf {
 /// Serves until it is dropped.
 pub async fn serve_socket(path: PathBuf, is_needed: bool, context: AdminContext) {
     if !is_needed {
-        context.kinds.any().await;
+        context.kinds.wait_for_any().await;
     }
     let file = SocketFile(path);
     let path = file.0.display();
@@ -65,7 +65,7 @@ async fn accept(listener: UnixListener, context: AdminContext) {
         let allowed = [0, rustix::process::geteuid().as_raw()];
         if let Some(peer) = socket.peer_cred().ok().filter(|peer| allowed.contains(&peer.uid())) {
             let peer = Peer::new(None, Some(ConnectionAuth::User(peer.uid())));
-            open.spawn(requests(socket, with_peer(&router, peer), OPEN_HEAD_TIMEOUT));
+            open.spawn(serve_requests(socket, with_peer(&router, peer), OPEN_HEAD_TIMEOUT));
         }
     }
 }

@@ -60,7 +60,7 @@ pub(super) async fn scan<S: Send + 'static, C: Copy + Send + Sync + 'static>(
 }
 
 /// Runs a task on every worker.
-pub(super) async fn on_each<T: Send + 'static>(
+pub(super) async fn on_each_worker<T: Send + 'static>(
     context: &AdminContext,
     task: impl FnOnce(&mut Engine, Millis, &dyn WorkerView) -> T + Clone + Send + 'static,
 ) -> Result<Vec<T>, ApiError> {

@@ -30,10 +30,10 @@ pub(super) async fn run(shared: Arc<Shared>, listener: TcpListener) {
             Ok((tcp, address, permit)) => {
                 let shared = Arc::clone(&shared);
                 tokio::spawn(async move {
-                    let greeted = greet(&shared, tcp, address).await;
+                    let established = handshake_inbound(&shared, tcp, address).await;
                     drop(permit);
-                    if let Some(greeted) = greeted {
-                        serve(&shared, greeted).await;
+                    if let Some(established) = established {
+                        serve(&shared, established).await;
                     }
                 });
             }
@@ -56,17 +56,17 @@ async fn accept(
     Ok((tcp, address, permit))
 }
 
-async fn greet(
+async fn handshake_inbound(
     shared: &Shared,
     tcp: TcpStream,
     address: SocketAddr,
 ) -> Option<handshake::Established> {
     let tls = shared.tls.as_ref()?.load_full();
     match handshake::accept(shared, &tls, tcp, address).await {
-        Ok(greeted) => Some(greeted),
+        Ok(established) => Some(established),
         Err(HandshakeError::IsThisNode) => None,
         Err(HandshakeError::Refused(refusal)) => {
-            shared.refuse("refused an inbound peer connection", *refusal);
+            shared.record_refusal("refused an inbound peer connection", *refusal);
             None
         }
         Err(HandshakeError::Broken(reason)) => {
@@ -76,16 +76,17 @@ async fn greet(
     }
 }
 
-async fn serve(shared: &Arc<Shared>, greeted: handshake::Established) {
-    let connection = Connection::new(greeted.peer, Arc::clone(&shared.counters));
+async fn serve(shared: &Arc<Shared>, established: handshake::Established) {
+    let connection = Connection::new(established.peer, Arc::clone(&shared.counters));
     if *shared.stop.borrow() || !shared.add_accepted(&connection) {
         return;
     }
     let _registered =
         Registered { shared, connection: &connection, remove: Shared::remove_accepted };
     let timing = &shared.config.timing;
-    let end = connection.run(greeted.stream, greeted.received, &shared.handlers, timing).await;
+    let end =
+        connection.run(established.stream, established.received, &shared.handlers, timing).await;
     let peer = connection.peer();
-    let reason = shared.ended(peer, end);
+    let reason = shared.record_link_end(peer, end);
     tracing::debug!(node_id = %peer.node, name = peer.name, reason, "inbound link closed");
 }

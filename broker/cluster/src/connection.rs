@@ -156,7 +156,7 @@ impl Connection {
         self.push(kind, 0, body).map(|()| true)
     }
 
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         lock(&self.outgoing).bytes.len() <= UNSENT_BYTES_SOFT_MAX
     }
 
@@ -232,7 +232,7 @@ impl Connection {
                         Err(error) => return LinkEnd::BadFrame(error),
                     };
                 let began = Instant::now();
-                self.take(frame, handlers);
+                self.handle_frame(frame, handlers);
                 busy += began.elapsed();
                 if busy >= READ_TURN {
                     busy = Duration::ZERO;
@@ -251,18 +251,18 @@ impl Connection {
         }
     }
 
-    fn take(self: &Arc<Self>, frame: Frame, handlers: &Handlers) {
+    fn handle_frame(self: &Arc<Self>, frame: Frame, handlers: &Handlers) {
         match frame.kind {
             FrameKind::PING => drop(self.push(FrameKind::PONG, frame.id, &[])),
             FrameKind::PONG => {}
-            FrameKind::ANSWER => self.answer(frame.id, Ok(frame.body)),
+            FrameKind::ANSWER => self.complete_call(frame.id, Ok(frame.body)),
             FrameKind::FAILURE => {
                 let reason = String::from_utf8_lossy(&frame.body).into_owned();
-                self.answer(frame.id, Err(reason));
+                self.complete_call(frame.id, Err(reason));
             }
             kind => {
                 let replier = match frame.id {
-                    0 => Replier::silent(),
+                    0 => Replier::one_way(),
                     id => Replier::new(Arc::clone(self) as Arc<dyn ResponseSink>, id),
                 };
                 match handlers.load().iter().find(|(kinds, _)| kinds.contains(&kind)) {
@@ -275,7 +275,7 @@ impl Connection {
         }
     }
 
-    fn answer(&self, id: u64, answer: Answer) {
+    fn complete_call(&self, id: u64, answer: Answer) {
         let waiting = lock(&self.calls).waiting.remove(&id);
         if let Some(sender) = waiting {
             // The caller may have cancelled the request.

@@ -18,7 +18,7 @@ use broker_process::poison_free_lock::lock;
 
 /// The dial task for one address. It is stopped when discovery drops the address.
 struct Dialler {
-    forget: Arc<Notify>,
+    stop_dialling: Arc<Notify>,
     task: tokio::task::JoinHandle<()>,
 }
 
@@ -42,17 +42,18 @@ pub(super) async fn run(shared: Arc<Shared>) {
             diallers.retain(|address, dialler| {
                 let is_found = addresses.contains(address);
                 if !is_found {
-                    dialler.forget.notify_one();
+                    dialler.stop_dialling.notify_one();
                 }
                 is_found
             });
         }
         for address in addresses {
             diallers.entry(address).or_insert_with(|| {
-                let forget = Arc::new(Notify::new());
-                let dialling = dial_for_ever(Arc::clone(&shared), address, Arc::clone(&forget));
+                let stop_dialling = Arc::new(Notify::new());
+                let dialling =
+                    redial_loop(Arc::clone(&shared), address, Arc::clone(&stop_dialling));
                 let task = tokio::spawn(critical_tasks::task("a peer dialler", dialling));
-                Dialler { forget, task }
+                Dialler { stop_dialling, task }
             });
         }
         tokio::select! {
@@ -66,20 +67,20 @@ pub(super) async fn run(shared: Arc<Shared>) {
 
 /// Keeps reconnecting to one address. Stops on `forget` (after any established link closes), or if
 /// the address is this node's own.
-async fn dial_for_ever(shared: Arc<Shared>, address: SocketAddr, forget: Arc<Notify>) {
+async fn redial_loop(shared: Arc<Shared>, address: SocketAddr, forget: Arc<Notify>) {
     let mut stop = shared.stop.subscribe();
     let timing = shared.config.timing;
     let mut backoff = Backoff::new(timing.backoff_min, timing.backoff_max);
     loop {
         let Some(tls) = shared.tls.as_ref().map(|tls| tls.load_full()) else { return };
-        let greeted = tokio::select! {
+        let established = tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
             () = forget.notified() => return,
-            greeted = handshake::dial(&shared, &tls, address) => greeted,
+            established = handshake::dial(&shared, &tls, address) => established,
         };
-        match greeted {
-            Ok(greeted) => {
-                if serve(&shared, greeted).await {
+        match established {
+            Ok(established) => {
+                if serve(&shared, established).await {
                     backoff.failures = 0;
                 }
             }
@@ -91,7 +92,7 @@ async fn dial_for_ever(shared: Arc<Shared>, address: SocketAddr, forget: Arc<Not
                 }
             }
             Err(HandshakeError::Refused(refusal)) => {
-                shared.refuse("cannot establish an outbound peer link", *refusal);
+                shared.record_refusal("cannot establish an outbound peer link", *refusal);
             }
             Err(HandshakeError::Broken(reason)) => {
                 tracing::debug!(%address, reason, "cannot connect to a peer");
@@ -100,14 +101,14 @@ async fn dial_for_ever(shared: Arc<Shared>, address: SocketAddr, forget: Arc<Not
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
             () = forget.notified() => return,
-            () = tokio::time::sleep(jittered(backoff.pause())) => {}
+            () = tokio::time::sleep(jittered(backoff.next_delay())) => {}
         }
     }
 }
 
 /// Drives a new link until it closes. Returns false if the node already has a link.
-async fn serve(shared: &Arc<Shared>, greeted: handshake::Established) -> bool {
-    let connection = Connection::new(greeted.peer, Arc::clone(&shared.counters));
+async fn serve(shared: &Arc<Shared>, established: handshake::Established) -> bool {
+    let connection = Connection::new(established.peer, Arc::clone(&shared.counters));
     if *shared.stop.borrow() || !shared.add_dialled(&connection) {
         return false;
     }
@@ -116,8 +117,9 @@ async fn serve(shared: &Arc<Shared>, greeted: handshake::Established) -> bool {
     let peer = connection.peer();
     tracing::info!(node_id = %peer.node, name = peer.name, address = %peer.address, version = peer.version, "link up");
     let timing = &shared.config.timing;
-    let end = connection.run(greeted.stream, greeted.received, &shared.handlers, timing).await;
-    let reason = shared.ended(peer, end);
+    let end =
+        connection.run(established.stream, established.received, &shared.handlers, timing).await;
+    let reason = shared.record_link_end(peer, end);
     tracing::info!(node_id = %peer.node, name = peer.name, reason, "link down");
     true
 }

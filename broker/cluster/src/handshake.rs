@@ -6,7 +6,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use broker_certificates::{alert_in_words, in_words};
+use broker_certificates::{alert_name, describe_tls_error};
 use bytes::BytesMut;
 use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
@@ -57,9 +57,9 @@ pub(super) async fn dial(
     address: SocketAddr,
 ) -> Result<Established, HandshakeError> {
     let config = &shared.config;
-    within(config.timing.handshake_timeout, async {
-        let tcp = TcpStream::connect(address).await.map_err(broken)?;
-        tcp.set_nodelay(true).map_err(broken)?;
+    with_timeout(config.timing.handshake_timeout, async {
+        let tcp = TcpStream::connect(address).await.map_err(broken_error)?;
+        tcp.set_nodelay(true).map_err(broken_error)?;
         let server_name =
             ServerName::try_from(peer_server_name(&config.cluster_id)).map_err(|e| {
                 HandshakeError::Broken(format!("cluster ID is not valid in a DNS name: {e}"))
@@ -68,7 +68,7 @@ pub(super) async fn dial(
         let stream = connector
             .connect(server_name, buffered(tcp))
             .await
-            .map_err(|e| tls_failed(address, &e))?;
+            .map_err(|e| tls_failure(address, &e))?;
         let names = names_of(stream.get_ref().1.peer_certificates());
         let mut stream = TlsStream::from(stream);
         let mut received = BytesMut::new();
@@ -78,10 +78,10 @@ pub(super) async fn dial(
         if frame.kind == FrameKind::REFUSED {
             let reason = format!("rejected by peer: {}", String::from_utf8_lossy(&frame.body));
             let kind = RefusalKind::TurnedAway;
-            return Err(refused(address, &names, None, kind, reason));
+            return Err(refusal_error(address, &names, None, kind, reason));
         }
         let hello = read_hello(address, &names, &frame)?;
-        let peer = evaluate(shared, address, &names, hello)?;
+        let peer = check_peer(shared, address, &names, hello)?;
         Ok(Established { peer, stream, received })
     })
     .await
@@ -95,10 +95,10 @@ pub(super) async fn accept(
     address: SocketAddr,
 ) -> Result<Established, HandshakeError> {
     let config = &shared.config;
-    within(config.timing.handshake_timeout, async {
-        tcp.set_nodelay(true).map_err(broken)?;
+    with_timeout(config.timing.handshake_timeout, async {
+        tcp.set_nodelay(true).map_err(broken_error)?;
         let acceptor = TlsAcceptor::from(std::sync::Arc::clone(&tls.server));
-        let stream = acceptor.accept(buffered(tcp)).await.map_err(|e| tls_failed(address, &e))?;
+        let stream = acceptor.accept(buffered(tcp)).await.map_err(|e| tls_failure(address, &e))?;
         let names = names_of(stream.get_ref().1.peer_certificates());
         let mut stream = TlsStream::from(stream);
         let mut received = BytesMut::new();
@@ -106,7 +106,7 @@ pub(super) async fn accept(
         let read = read_frame(&mut stream, &mut received, address, &names).await;
         let evaluated = read
             .and_then(|frame| read_hello(address, &names, &frame))
-            .and_then(|hello| evaluate(shared, address, &names, hello));
+            .and_then(|hello| check_peer(shared, address, &names, hello));
         match evaluated {
             Ok(peer) => {
                 send_hello(shared, &mut stream).await?;
@@ -137,7 +137,7 @@ pub(super) async fn accept(
     .await
 }
 
-async fn within<T>(
+async fn with_timeout<T>(
     timeout: Duration,
     handshake: impl Future<Output = Result<T, HandshakeError>>,
 ) -> Result<T, HandshakeError> {
@@ -147,29 +147,29 @@ async fn within<T>(
     }
 }
 
-fn broken(error: std::io::Error) -> HandshakeError {
+fn broken_error(error: std::io::Error) -> HandshakeError {
     HandshakeError::Broken(error.to_string())
 }
 
-fn tls_failed(address: SocketAddr, error: &std::io::Error) -> HandshakeError {
+fn tls_failure(address: SocketAddr, error: &std::io::Error) -> HandshakeError {
     let kind = RefusalKind::Certificate;
     if let Some(found) = refused_certificate(error) {
         let reason = format!("certificate refused: {found}");
-        return refused(address, &found.names, None, kind, reason);
+        return refusal_error(address, &found.names, None, kind, reason);
     }
-    if let Some(alert) = alert_received(error).map(alert_in_words) {
+    if let Some(alert) = alert_received(error).map(alert_name) {
         let reason = format!(
             "peer does not accept this broker's certificate (TLS alert {alert}): it trusts a \
              different peer CA, or its clock is wrong"
         );
         let unnamed = CertificateNames::default();
-        return refused(address, &unnamed, None, kind, reason);
+        return refusal_error(address, &unnamed, None, kind, reason);
     }
-    let cause = in_words(error).unwrap_or_else(|| error.to_string());
+    let cause = describe_tls_error(error).unwrap_or_else(|| error.to_string());
     HandshakeError::Broken(format!("TLS handshake: {cause}"))
 }
 
-fn refused(
+fn refusal_error(
     address: SocketAddr,
     names: &CertificateNames,
     hello: Option<&Hello>,
@@ -190,18 +190,18 @@ fn read_hello(
 ) -> Result<Hello, HandshakeError> {
     Hello::decode(frame).ok_or_else(|| {
         let reason = "the first frame is not a HELLO that this version can read".to_owned();
-        refused(address, names, None, RefusalKind::Hello, reason)
+        refusal_error(address, names, None, RefusalKind::Hello, reason)
     })
 }
 
 /// Accepts the peer, or returns the reason for rejecting it.
-fn evaluate(
+fn check_peer(
     shared: &Shared,
     address: SocketAddr,
     names: &CertificateNames,
     hello: Hello,
 ) -> Result<Peer, HandshakeError> {
-    let expected = shared.expected(hello.node_id);
+    let expected = shared.peer_requirements(hello.node_id);
     match expected.check(names, &hello) {
         Ok(version) => Ok(Peer {
             node: hello.node_id,
@@ -209,7 +209,7 @@ fn evaluate(
             address,
             version,
             epoch: expected.epoch.number,
-            feature_level_max: hello.speaks.feature_level_max,
+            feature_level_max: hello.versions.feature_level_max,
         }),
         Err(HelloError::IsThisNode) => Err(HandshakeError::IsThisNode),
         Err(HelloError::Refused(kind, reason)) => {
@@ -218,7 +218,7 @@ fn evaluate(
             {
                 shared.newer_epoch.send_modify(|seen| *seen = theirs.max(*seen));
             }
-            Err(refused(address, names, Some(&hello), kind, reason))
+            Err(refusal_error(address, names, Some(&hello), kind, reason))
         }
     }
 }
@@ -227,7 +227,7 @@ async fn send_hello(
     shared: &Shared,
     stream: &mut (impl AsyncWrite + Unpin),
 ) -> Result<(), HandshakeError> {
-    let body = Hello::of(&shared.config, shared.epoch())
+    let body = Hello::from_config(&shared.config, shared.epoch())
         .encode()
         .map_err(|e| HandshakeError::Broken(format!("cannot encode HELLO: {e}")))?;
     let mut bytes = Vec::new();
@@ -236,8 +236,8 @@ async fn send_hello(
 }
 
 async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> Result<(), HandshakeError> {
-    stream.write_all(bytes).await.map_err(broken)?;
-    stream.flush().await.map_err(broken)
+    stream.write_all(bytes).await.map_err(broken_error)?;
+    stream.flush().await.map_err(broken_error)
 }
 
 async fn read_frame(
@@ -252,13 +252,13 @@ async fn read_frame(
             Ok(None) => {}
             Err(error) => {
                 let (kind, reason) = (RefusalKind::Frame, error.to_string());
-                return Err(refused(address, names, None, kind, reason));
+                return Err(refusal_error(address, names, None, kind, reason));
             }
         }
         match stream.read_buf(received).await {
             Ok(0) => return Err(HandshakeError::Broken("peer closed".to_owned())),
             Ok(_) => {}
-            Err(error) => return Err(broken(error)),
+            Err(error) => return Err(broken_error(error)),
         }
     }
 }

@@ -40,19 +40,19 @@ pub(super) struct Hello {
     pub(super) cluster_id: String,
     pub(super) node_id: NodeId,
     pub(super) name: String,
-    pub(super) speaks: SupportedVersions,
+    pub(super) versions: SupportedVersions,
     /// `None` from brokers before 0.3.0.
     pub(super) epoch: Option<Epoch>,
 }
 
 impl Hello {
     /// This broker's HELLO.
-    pub(super) fn of(config: &LinksConfig, epoch: Epoch) -> Self {
+    pub(super) fn from_config(config: &LinksConfig, epoch: Epoch) -> Self {
         Self {
             cluster_id: config.cluster_id.clone(),
             node_id: config.node_id,
             name: config.name.clone(),
-            speaks: config.speaks.clone(),
+            versions: config.versions.clone(),
             epoch: Some(epoch),
         }
     }
@@ -60,14 +60,14 @@ impl Hello {
     /// The frame's body.
     pub(super) fn encode(&self) -> Result<Vec<u8>, postcard::Error> {
         let first = FirstPart {
-            wire: self.speaks.wire,
+            wire: self.versions.wire,
             cluster_id: self.cluster_id.clone(),
             node_id: self.node_id,
             name: self.name.clone(),
         };
         let second = SecondPart {
-            feature_level_max: self.speaks.feature_level_max,
-            program: self.speaks.program.clone(),
+            feature_level_max: self.versions.feature_level_max,
+            program: self.versions.program.clone(),
         };
         let body = postcard::to_extend(&first, vec![FORMAT])?;
         postcard::to_extend(&(second, self.epoch), body)
@@ -94,7 +94,7 @@ impl Hello {
             cluster_id: first.cluster_id,
             node_id: first.node_id,
             name: first.name,
-            speaks: SupportedVersions {
+            versions: SupportedVersions {
                 wire: first.wire,
                 feature_level_max: second.feature_level_max,
                 program: second.program,
@@ -129,8 +129,8 @@ impl Expected<'_> {
     pub(super) fn check(&self, names: &CertificateNames, hello: &Hello) -> Result<u16, HelloError> {
         self.check_identity(names, hello)?;
         self.check_epoch(hello)?;
-        let (ours, theirs) = (&self.config.speaks, &hello.speaks);
-        let Some(version) = ours.agree(theirs) else {
+        let (ours, theirs) = (&self.config.versions, &hello.versions);
+        let Some(version) = ours.negotiate(theirs) else {
             let text = format!(
                 "peer runs version {} with link protocol {} to {}, this broker runs version {} \
                  with {} to {}: upgrade the older broker through a version that supports both",
@@ -260,7 +260,7 @@ mod tests {
             cluster_id: "01K".to_owned(),
             node_id: NodeId(7),
             name: "b".to_owned(),
-            speaks: SupportedVersions::default(),
+            versions: SupportedVersions::default(),
             epoch: Some(Epoch::default()),
         }
     }
@@ -279,7 +279,7 @@ mod tests {
         let without_epoch = Hello::decode(&frame(&body[..body.len() - 3]));
         assert_eq!(without_epoch, Some(Hello { epoch: None, ..hello() }));
         let older = Hello::decode(&frame(&first)).unwrap();
-        assert_eq!(older.speaks.feature_level_max, FEATURE_LEVEL_FIRST);
+        assert_eq!(older.versions.feature_level_max, FEATURE_LEVEL_FIRST);
         assert_eq!((older.node_id, older.name.as_str()), (NodeId(7), "b"));
     }
 

@@ -21,7 +21,7 @@ pub struct LinksConfig {
     /// The cluster ID. Peers with a different one are refused.
     pub cluster_id: String,
     /// The advertised versions; by default, all that this broker supports.
-    pub speaks: SupportedVersions,
+    pub versions: SupportedVersions,
     /// The peer discovery method.
     pub discovery: Discovery,
     /// Intervals; the default is the production setting.

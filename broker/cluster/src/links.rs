@@ -86,7 +86,7 @@ impl Links {
 
     /// Creates the permanently empty registry of a stand-alone broker.
     #[must_use]
-    pub fn alone(config: LinksConfig) -> Self {
+    pub fn standalone(config: LinksConfig) -> Self {
         Self::prepared(config, None)
     }
 
@@ -110,7 +110,7 @@ impl Links {
     }
 
     /// Registers `handler` for `kinds`, including on existing links, and for future link events.
-    pub fn serve(&self, kinds: RangeInclusive<u8>, handler: Arc<dyn PeerHandler>) {
+    pub fn register_handler(&self, kinds: RangeInclusive<u8>, handler: Arc<dyn PeerHandler>) {
         let added = [(kinds, handler)];
         self.shared.handlers.rcu(|handlers| [handlers.as_slice(), &added].concat());
     }
@@ -173,8 +173,8 @@ impl Links {
 
     /// False while the link's send buffer exceeds the limit for droppable frames.
     #[must_use]
-    pub fn has_room(&self, node: NodeId) -> bool {
-        self.link(node).ok().is_none_or(|link| link.has_room())
+    pub fn has_capacity(&self, node: NodeId) -> bool {
+        self.link(node).ok().is_none_or(|link| link.has_capacity())
     }
 
     /// Whether the outbound link to `node` is up.
@@ -185,13 +185,13 @@ impl Links {
 
     /// The nodes with an outbound link.
     #[must_use]
-    pub fn live(&self) -> Vec<NodeId> {
+    pub fn outbound_nodes(&self) -> Vec<NodeId> {
         lock(&self.shared.registry).dialled.keys().copied().collect()
     }
 
     /// The nodes with an inbound link.
     #[must_use]
-    pub fn accepted(&self) -> Vec<NodeId> {
+    pub fn inbound_nodes(&self) -> Vec<NodeId> {
         lock(&self.shared.registry).accepted.keys().copied().collect()
     }
 
@@ -230,7 +230,7 @@ impl Links {
     }
 
     /// Watches the highest recovery epoch of a rejected peer.
-    pub(crate) fn newer_epoch(&self) -> watch::Receiver<Epoch> {
+    pub(crate) fn watch_newer_epoch(&self) -> watch::Receiver<Epoch> {
         self.shared.newer_epoch.subscribe()
     }
 
@@ -265,13 +265,13 @@ impl Links {
         LinksStatus {
             live: live.collect(),
             accepted: registry.accepted.keys().copied().collect(),
-            refusals: refusals.kept(),
+            refusals: refusals.recent(),
             refused: refusals.counts(),
             discovery_problems: self.shared.discovery_problems.load(Ordering::Relaxed),
             frames_dropped: self.shared.counters.frames_dropped.load(Ordering::Relaxed),
             links_overloaded: self.shared.counters.links_overloaded.load(Ordering::Relaxed),
             links_closed: self.shared.counters.links_closed.load(Ordering::Relaxed),
-            unstable: registry.closings.unstable(Instant::now()),
+            unstable: registry.closings.unstable_peers(Instant::now()),
         }
     }
 
@@ -299,7 +299,7 @@ impl Shared {
     }
 
     /// The requirements for a peer that identifies itself as `node`.
-    pub(super) fn expected(&self, node: NodeId) -> Expected<'_> {
+    pub(super) fn peer_requirements(&self, node: NodeId) -> Expected<'_> {
         let member = lock(&self.members).get(&node).cloned();
         let linked = || {
             let registry = lock(&self.registry);
@@ -315,9 +315,9 @@ impl Shared {
     }
 
     /// Records a refusal for the status report, and logs it if it is new.
-    pub(super) fn refuse(&self, what: &str, refusal: Refusal) {
+    pub(super) fn record_refusal(&self, what: &str, refusal: Refusal) {
         let logged = refusal.clone();
-        let Some(left_out) = lock(&self.refusals).note(Instant::now(), refusal) else { return };
+        let Some(left_out) = lock(&self.refusals).record(Instant::now(), refusal) else { return };
         tracing::warn!(
             address = %logged.address,
             common_name = logged.common_name.as_deref().unwrap_or(""),
@@ -332,7 +332,7 @@ impl Shared {
     }
 
     /// Returns why a link closed, and records a protocol violation as a refusal.
-    pub(super) fn ended(&self, peer: &Peer, end: LinkEnd) -> &'static str {
+    pub(super) fn record_link_end(&self, peer: &Peer, end: LinkEnd) -> &'static str {
         match end {
             LinkEnd::Closed(reason) => reason,
             LinkEnd::BadFrame(error) => {
@@ -345,7 +345,7 @@ impl Shared {
                     kind: RefusalKind::Frame,
                     reason: error.to_string(),
                 };
-                self.refuse("closed the link with a peer", refusal);
+                self.record_refusal("closed the link with a peer", refusal);
                 "bad frame"
             }
         }
@@ -361,7 +361,7 @@ impl Shared {
             }
             registry.dialled.insert(peer.node, Arc::clone(connection));
         }
-        self.tell(&LinkEvent::Up { node: peer.node, name: peer.name.clone() });
+        self.notify_handlers(&LinkEvent::Up { node: peer.node, name: peer.name.clone() });
         true
     }
 
@@ -376,10 +376,10 @@ impl Shared {
                 return;
             }
             registry.dialled.remove(&peer.node);
-            registry.closings.note(Instant::now(), &peer.name);
+            registry.closings.record_close(Instant::now(), &peer.name);
         }
         self.counters.links_closed.fetch_add(1, Ordering::Relaxed);
-        self.tell(&LinkEvent::Down { node: peer.node, name: peer.name.clone() });
+        self.notify_handlers(&LinkEvent::Down { node: peer.node, name: peer.name.clone() });
     }
 
     /// Registers an inbound connection. A peer uses its newest, so the oldest is closed at the
@@ -397,7 +397,7 @@ impl Shared {
                 connections[0].close();
             }
         }
-        self.tell(&LinkEvent::Accepted { node: peer.node, name: peer.name.clone() });
+        self.notify_handlers(&LinkEvent::Accepted { node: peer.node, name: peer.name.clone() });
         true
     }
 
@@ -415,11 +415,14 @@ impl Shared {
             was_last
         };
         if was_last {
-            self.tell(&LinkEvent::AcceptedClosed { node: peer.node, name: peer.name.clone() });
+            self.notify_handlers(&LinkEvent::AcceptedClosed {
+                node: peer.node,
+                name: peer.name.clone(),
+            });
         }
     }
 
-    fn tell(&self, event: &LinkEvent) {
+    fn notify_handlers(&self, event: &LinkEvent) {
         for (_, handler) in self.handlers.load().iter() {
             handler.link_event(event);
         }

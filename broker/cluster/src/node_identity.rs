@@ -164,7 +164,7 @@ impl Identity {
                 previous,
                 "the data directory has no Raft state: replacing its identity"
             );
-            return assign(directory, cluster_id, name);
+            return assign_node_id(directory, cluster_id, name);
         }
         let path = directory.path().to_owned();
         if identity.cluster_id != cluster_id {
@@ -191,12 +191,12 @@ impl Identity {
     ///
     /// # Errors
     /// As [`Identity::open`], and `OfACluster` when an operator has issued the cluster's id.
-    pub fn open_alone(directory: &DataDirectory, name: &str) -> Result<Self, IdentityError> {
+    pub fn open_standalone(directory: &DataDirectory, name: &str) -> Result<Self, IdentityError> {
         let path = directory.path().join(FILE_NAME);
         let cluster_id = match directory.root().join(FILE_NAME).read() {
             Ok(content) => parse(&path, &content)?.cluster_id,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                format!("{ALONE}{:016x}", random(directory)?)
+                format!("{ALONE}{:016x}", random_u64(directory)?)
             }
             Err(source) => return Err(IdentityError::Io { path, source }),
         };
@@ -212,16 +212,16 @@ impl Identity {
     ///
     /// # Errors
     /// `Io`, `NoRandomness`.
-    pub fn restore_alone(
+    pub fn restore_standalone(
         directory: &DataDirectory,
         node_id: Option<NodeId>,
         name: &str,
     ) -> Result<Self, IdentityError> {
         let node_id = match node_id {
             Some(node_id) => node_id,
-            None => NodeId(random(directory)?),
+            None => NodeId(random_u64(directory)?),
         };
-        let cluster_id = format!("{ALONE}{:016x}", random(directory)?);
+        let cluster_id = format!("{ALONE}{:016x}", random_u64(directory)?);
         let identity = Self { node_id, cluster_id, name: name.to_owned() };
         identity.write(directory)?;
         Ok(identity)
@@ -299,7 +299,7 @@ impl IdentityError {
     }
 }
 
-fn random(directory: &DataDirectory) -> Result<u64, IdentityError> {
+fn random_u64(directory: &DataDirectory) -> Result<u64, IdentityError> {
     directory.root().file_system().random().map_err(|_| IdentityError::NoRandomness)
 }
 
@@ -335,17 +335,17 @@ fn create(
         // A new ID with an old log would conflate two nodes.
         return Err(IdentityError::Missing { path: directory.path().to_owned() });
     }
-    assign(directory, cluster_id, name)
+    assign_node_id(directory, cluster_id, name)
 }
 
 /// Writes an identity with a new node ID.
-fn assign(
+fn assign_node_id(
     directory: &DataDirectory,
     cluster_id: &str,
     name: &str,
 ) -> Result<Identity, IdentityError> {
     let identity = Identity {
-        node_id: NodeId(random(directory)?),
+        node_id: NodeId(random_u64(directory)?),
         cluster_id: cluster_id.to_owned(),
         name: name.to_owned(),
     };
@@ -413,12 +413,12 @@ mod tests {
     fn a_standalone_broker_keeps_its_cluster_id_and_rejects_another() {
         let temporary = tempfile::tempdir().unwrap();
         let directory = DataDirectory::open(temporary.path()).unwrap();
-        let first = Identity::open_alone(&directory, "alone").unwrap();
-        assert_eq!(Identity::open_alone(&directory, "alone").unwrap(), first);
+        let first = Identity::open_standalone(&directory, "alone").unwrap();
+        assert_eq!(Identity::open_standalone(&directory, "alone").unwrap(), first);
         let other = tempfile::tempdir().unwrap();
         let directory = DataDirectory::open(other.path()).unwrap();
         Identity::open(&directory, "01K", "fleet-0").unwrap();
-        let error = Identity::open_alone(&directory, "fleet-0").unwrap_err();
+        let error = Identity::open_standalone(&directory, "fleet-0").unwrap_err();
         assert!(matches!(error, IdentityError::OfACluster { .. }), "{error}");
     }
 }

@@ -23,7 +23,7 @@ pub(crate) struct Epoch {
 
 impl Epoch {
     /// The epoch of a broker in `term`, whose membership was appended in `membership_term`.
-    pub(crate) fn of(term: u64, membership_term: Option<u64>) -> Self {
+    pub(crate) fn from_terms(term: u64, membership_term: Option<u64>) -> Self {
         let of_data = membership_term.map(|term| term / TERMS);
         let number = of_data.unwrap_or(0).max(term / TERMS);
         Self { number, has_data: of_data == Some(number) }
@@ -46,10 +46,17 @@ mod tests {
 
     #[test]
     fn a_recovery_starts_a_later_epoch_even_if_the_clock_is_behind() {
-        let original = Epoch::of(9, Some(1));
+        let original = Epoch::from_terms(9, Some(1));
         let (first, second) = (original.next(ORIGIN + 50), original.next(ORIGIN + 60));
         assert!(original < first && first < second && second < second.next(0));
-        assert_eq!(Epoch::of(first.first_term() + 9, Some(1)), first, "a learner that replays");
-        assert_eq!(Epoch::of(0, Some(first.first_term())), Epoch { has_data: true, ..first });
+        assert_eq!(
+            Epoch::from_terms(first.first_term() + 9, Some(1)),
+            first,
+            "a learner that replays"
+        );
+        assert_eq!(
+            Epoch::from_terms(0, Some(first.first_term())),
+            Epoch { has_data: true, ..first }
+        );
     }
 }

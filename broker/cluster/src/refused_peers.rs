@@ -17,30 +17,30 @@ const LOG_WINDOW: Duration = Duration::from_secs(60);
 /// The refusals of this process.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
-    kept: VecDeque<Refusal>,
+    recent: VecDeque<Refusal>,
     counts: [u64; RefusalKind::ALL.len()],
     window: Option<(Instant, u32)>,
     /// Lines suppressed since the last logged one.
-    left_out: u64,
+    suppressed: u64,
 }
 
 impl Refusals {
     /// Records a refusal. If it should be logged, returns the number of lines suppressed before it.
     /// Duplicates are not logged, because peers retry indefinitely.
-    pub(super) fn note(&mut self, now: Instant, refusal: Refusal) -> Option<u64> {
+    pub(super) fn record(&mut self, now: Instant, refusal: Refusal) -> Option<u64> {
         self.counts[refusal.kind as usize] += 1;
         // A dialling peer has a new port each time.
         let same = |other: &Refusal| {
             other.address.ip() == refusal.address.ip()
                 && Refusal { address: refusal.address, ..other.clone() } == refusal
         };
-        if self.kept.iter().any(same) {
+        if self.recent.iter().any(same) {
             return None;
         }
-        if self.kept.len() == KEPT {
-            self.kept.pop_front();
+        if self.recent.len() == KEPT {
+            self.recent.pop_front();
         }
-        self.kept.push_back(refusal);
+        self.recent.push_back(refusal);
         let (start, lines) = match self.window {
             Some((start, lines)) if now.saturating_duration_since(start) < LOG_WINDOW => {
                 (start, lines)
@@ -48,16 +48,16 @@ impl Refusals {
             _ => (now, 0),
         };
         if lines >= LOGGED_MAX {
-            self.left_out += 1;
+            self.suppressed += 1;
             return None;
         }
         self.window = Some((start, lines + 1));
-        Some(std::mem::take(&mut self.left_out))
+        Some(std::mem::take(&mut self.suppressed))
     }
 
     /// The recorded refusals, newest last.
-    pub(super) fn kept(&self) -> Vec<Refusal> {
-        self.kept.iter().cloned().collect()
+    pub(super) fn recent(&self) -> Vec<Refusal> {
+        self.recent.iter().cloned().collect()
     }
 
     /// Refusal counts by kind.
@@ -87,21 +87,21 @@ mod tests {
     #[test]
     fn a_refusal_that_repeats_is_counted_and_logged_once() {
         let (mut refusals, now) = (Refusals::default(), Instant::now());
-        assert_eq!(refusals.note(now, refusal(1, 1)), Some(0));
-        assert_eq!(refusals.note(now, refusal(2, 1)), None, "the same from another port");
-        assert_eq!(refusals.note(now, refusal(3, 2)), Some(0));
+        assert_eq!(refusals.record(now, refusal(1, 1)), Some(0));
+        assert_eq!(refusals.record(now, refusal(2, 1)), None, "the same from another port");
+        assert_eq!(refusals.record(now, refusal(3, 2)), Some(0));
         assert_eq!(refusals.counts()[RefusalKind::NodeId as usize], 3);
-        assert_eq!(refusals.kept().len(), 2);
+        assert_eq!(refusals.recent().len(), 2);
     }
 
     #[test]
     fn a_peer_with_varying_rejection_reasons_does_not_flood_the_log() {
         let (mut refusals, start) = (Refusals::default(), Instant::now());
-        let logged = (0..1000).filter(|node| refusals.note(start, refusal(1, *node)).is_some());
+        let logged = (0..1000).filter(|node| refusals.record(start, refusal(1, *node)).is_some());
         assert_eq!(logged.count(), LOGGED_MAX as usize);
         let left_out = 1000 - u64::from(LOGGED_MAX);
-        assert_eq!(refusals.note(start + LOG_WINDOW, refusal(1, 5000)), Some(left_out));
-        assert_eq!(refusals.kept().len(), KEPT);
+        assert_eq!(refusals.record(start + LOG_WINDOW, refusal(1, 5000)), Some(left_out));
+        assert_eq!(refusals.recent().len(), KEPT);
     }
 
     #[test]

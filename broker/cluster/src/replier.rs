@@ -23,7 +23,7 @@ impl Replier {
     }
 
     /// For a one-way frame: does nothing.
-    pub const fn silent() -> Self {
+    pub const fn one_way() -> Self {
         Self { sink: None, id: 0 }
     }
 

@@ -155,7 +155,7 @@ impl PeerLinks for Links {
     }
 
     fn serve(&self, kinds: RangeInclusive<u8>, handler: Arc<dyn PeerHandler>) {
-        Self::serve(self, kinds, handler);
+        Self::register_handler(self, kinds, handler);
     }
 
     fn request(
@@ -176,7 +176,7 @@ impl PeerLinks for Links {
     }
 
     fn has_room(&self, node: NodeId) -> bool {
-        Self::has_room(self, node)
+        Self::has_capacity(self, node)
     }
 
     fn is_live(&self, node: NodeId) -> bool {
@@ -184,11 +184,11 @@ impl PeerLinks for Links {
     }
 
     fn live(&self) -> Vec<NodeId> {
-        Self::live(self)
+        Self::outbound_nodes(self)
     }
 
     fn accepted(&self) -> Vec<NodeId> {
-        Self::accepted(self)
+        Self::inbound_nodes(self)
     }
 
     fn feature_level_max(&self, node: NodeId) -> Option<u16> {
@@ -210,7 +210,7 @@ impl WallClock for Clock {
     }
 
     fn system(&self) -> Millis {
-        Millis(broker_process::wall_clock::system().as_millis() as u64)
+        Millis(broker_process::wall_clock::system_time().as_millis() as u64)
     }
 
     fn uptime(&self) -> Option<Uptime> {

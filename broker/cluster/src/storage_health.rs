@@ -79,7 +79,7 @@ impl Health {
 
     /// Reports damage whose repair has started. `name` is a file name, or empty for the whole part.
     /// Repeated reports are ignored. `detail` must not contain payloads.
-    pub fn damaged(&self, part: Part, name: &str, detail: &str) {
+    pub fn report_damage(&self, part: Part, name: &str, detail: &str) {
         lock(&self.0).open.entry((part, name.to_owned())).or_insert_with(|| {
             tracing::warn!(part = part.as_str(), name, detail, "stored data is damaged: repairing");
             entry(part, name, RepairState::Repairing, detail)
@@ -87,7 +87,7 @@ impl Health {
     }
 
     /// Completes a repair, if it is in progress.
-    pub fn repaired(&self, part: Part, name: &str) {
+    pub fn report_repaired(&self, part: Part, name: &str) {
         let mut record = lock(&self.0);
         if let Some(open) = record.open.remove(&(part, name.to_owned())) {
             tracing::info!(part = part.as_str(), name, "stored data was repaired");
@@ -96,21 +96,25 @@ impl Health {
     }
 
     /// Completes all repairs of a part.
-    pub fn repaired_all(&self, part: Part) {
+    pub fn report_all_repaired(&self, part: Part) {
         let open: Vec<_> = lock(&self.0).open.keys().filter(|of| of.0 == part).cloned().collect();
-        open.iter().for_each(|(_, name)| self.repaired(part, name));
+        open.iter().for_each(|(_, name)| self.report_repaired(part, name));
     }
 
     /// Reports a permanent loss, which ends the file's repair. `detail` states what was lost.
     ///
     /// Blocks until the report is on disk. Call it before removing the evidence, so that a crash
     /// cannot hide the loss.
-    pub fn lost(&self, part: Part, name: &str, detail: &str) {
-        self.lost_all(part, [(name.to_owned(), detail.to_owned())]);
+    pub fn report_loss(&self, part: Part, name: &str, detail: &str) {
+        self.report_losses(part, [(name.to_owned(), detail.to_owned())]);
     }
 
-    /// [`Self::lost`] for several names and details, with one write.
-    pub(crate) fn lost_all(&self, part: Part, losses: impl IntoIterator<Item = (String, String)>) {
+    /// [`Self::report_loss`] for several names and details, with one write.
+    pub(crate) fn report_losses(
+        &self,
+        part: Part,
+        losses: impl IntoIterator<Item = (String, String)>,
+    ) {
         let mut is_changed = false;
         for (name, detail) in losses {
             tracing::error!(part = part.as_str(), name, detail, "stored data was lost");
@@ -215,11 +219,13 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let load = || Health::load(DiskPath::from(directory.path()).join("repairs.json"));
         let health = load();
-        (0..100).for_each(|file| health.damaged(Part::Segment, &file.to_string(), "bad checksum"));
+        (0..100).for_each(|file| {
+            health.report_damage(Part::Segment, &file.to_string(), "bad checksum")
+        });
         assert_eq!(health.report().repairs.len(), LISTED_MAX);
-        health.lost(Part::Segment, "7", "1 message");
+        health.report_loss(Part::Segment, "7", "1 message");
         assert_eq!(states(&load()), [RepairState::Lost]);
-        health.repaired_all(Part::Segment);
+        health.report_all_repaired(Part::Segment);
         health.save();
         assert_eq!(states(&load())[0], RepairState::Lost);
         assert_eq!(states(&load())[1..], [RepairState::Repaired; LISTED_MAX]);

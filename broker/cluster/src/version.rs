@@ -35,7 +35,7 @@ impl Default for SupportedVersions {
 impl SupportedVersions {
     /// Negotiates the link version; `None` if there is no common version.
     #[must_use]
-    pub fn agree(&self, other: &Self) -> Option<u16> {
+    pub fn negotiate(&self, other: &Self) -> Option<u16> {
         let (newest, oldest) = (self.wire.1.min(other.wire.1), self.wire.0.max(other.wire.0));
         (newest >= oldest).then_some(newest)
     }
@@ -57,8 +57,8 @@ mod tests {
         ];
         for (one, other, agreed) in cases {
             let (one, other) = (speaks(one.0, one.1), speaks(other.0, other.1));
-            assert_eq!(one.agree(&other), agreed);
-            assert_eq!(other.agree(&one), agreed);
+            assert_eq!(one.negotiate(&other), agreed);
+            assert_eq!(other.negotiate(&one), agreed);
         }
     }
 }

@@ -37,10 +37,11 @@ impl Batch {
     /// Reads the commands up to the first malformed one.
     pub fn parse(payload: &[u8]) -> Self {
         let mut commands = Vec::new();
-        let read = elements(payload).map_err(|failure| (None, failure)).and_then(|elements| {
-            let mut parsed = elements.into_iter().map(Command::parse);
-            parsed.try_for_each(|command| command.map(|command| commands.push(command)))
-        });
+        let read =
+            parse_commands(payload).map_err(|failure| (None, failure)).and_then(|elements| {
+                let mut parsed = elements.into_iter().map(Command::parse);
+                parsed.try_for_each(|command| command.map(|command| commands.push(command)))
+            });
         let end = read.err().map(|(command, failure)| Response::malformed(command, failure));
         Self { commands, end }
     }
@@ -48,7 +49,7 @@ impl Batch {
     /// Hashes the passwords once, even if the batch is retried. A command without a salt fails.
     pub fn hash_passwords(&mut self, mut salt: impl FnMut() -> Option<Salt>) {
         for command in &mut self.commands {
-            let password = command.text("password");
+            let password = command.text_field("password");
             command.hash = password.and_then(|password| Some(hash_password(password, &salt()?)));
         }
     }
@@ -56,17 +57,18 @@ impl Batch {
     /// Whether any command sets this user's password.
     pub fn sets_password_of(&self, username: &str) -> bool {
         self.commands.iter().any(|command| {
-            command.text("username") == Some(username) && command.text("password").is_some()
+            command.text_field("username") == Some(username)
+                && command.text_field("password").is_some()
         })
     }
 
     /// Fails every command with the same error.
-    pub fn fail(&self, failure: &Failure) -> Responses {
-        self.answer(|_| Err(failure.clone()))
+    pub fn fail_all(&self, failure: &Failure) -> Responses {
+        self.respond_with(|_| Err(failure.clone()))
     }
 
     /// Builds each command's response. Responses with data use the canonical command name.
-    pub(crate) fn answer(
+    pub(crate) fn respond_with(
         &self,
         mut run: impl FnMut(&Command) -> Result<Option<(&'static str, Data)>, Failure>,
     ) -> Responses {
@@ -75,14 +77,14 @@ impl Batch {
                 Ok(Some((name, data))) => (name, Ok(Some(data))),
                 other => (command.name.as_str(), other.map(|_| None)),
             };
-            let correlation = command.text("correlationData").map(str::to_owned);
+            let correlation = command.text_field("correlationData").map(str::to_owned);
             Response { command: name.to_owned(), correlation, result }
         });
         Responses::new(responses.chain(self.end.clone()).collect())
     }
 }
 
-fn elements(payload: &[u8]) -> Result<Vec<Value>, Failure> {
+fn parse_commands(payload: &[u8]) -> Result<Vec<Value>, Failure> {
     if payload.len() > MESSAGE_BYTES_MAX {
         return Err(Failure::MessageTooLong);
     }
@@ -122,34 +124,37 @@ impl Command {
     }
 
     /// Looks up this command in a dispatch table.
-    pub(crate) fn find<T: Copy>(&self, table: &[(&'static str, T)]) -> Option<(&'static str, T)> {
+    pub(crate) fn look_up_in<T: Copy>(
+        &self,
+        table: &[(&'static str, T)],
+    ) -> Option<(&'static str, T)> {
         table.iter().find(|(name, _)| name.eq_ignore_ascii_case(&self.name)).copied()
     }
 
     /// A string field. A field of another type counts as absent.
-    pub(crate) fn text(&self, key: &str) -> Option<&str> {
+    pub(crate) fn text_field(&self, key: &str) -> Option<&str> {
         text(&self.fields, key)
     }
 
     /// An optional string field. `label` identifies it in errors.
-    pub(crate) fn optional(&self, key: &str, label: &'static str) -> Result<&str, Failure> {
+    pub(crate) fn optional_text(&self, key: &str, label: &'static str) -> Result<&str, Failure> {
         field(&self.fields, key).map_or(Some(""), Value::as_str).ok_or(Failure::Invalid(label))
     }
 
-    pub(crate) fn required(&self, key: &'static str) -> Result<&str, Failure> {
-        self.text(key).ok_or(Failure::Invalid(key))
+    pub(crate) fn required_text(&self, key: &'static str) -> Result<&str, Failure> {
+        self.text_field(key).ok_or(Failure::Invalid(key))
     }
 
     pub(crate) fn username(&self) -> Result<&str, Failure> {
-        mqtt_text(self.required("username")?, "Username")
+        check_mqtt_text(self.required_text("username")?, "Username")
     }
 
     pub(crate) fn groupname(&self) -> Result<&str, Failure> {
-        mqtt_text(self.required("groupname")?, "Group name")
+        check_mqtt_text(self.required_text("groupname")?, "Group name")
     }
 
     pub(crate) fn rolename(&self) -> Result<&str, Failure> {
-        mqtt_text(self.required("rolename")?, "Role name")
+        check_mqtt_text(self.required_text("rolename")?, "Role name")
     }
 
     pub(crate) fn has_list(&self, key: &str) -> bool {
@@ -158,7 +163,7 @@ impl Command {
 
     /// The password's hash; `None` if the password is absent or empty.
     pub(crate) fn password(&self) -> Result<Option<PasswordHash>, Failure> {
-        match self.text("password") {
+        match self.text_field("password") {
             None | Some("") => Ok(None),
             Some(password) if password.contains(NOT_UTF8) => Err(Failure::NotUtf8("Password")),
             Some(_) => self.hash.clone().map(Some).ok_or(Failure::Internal),
@@ -166,15 +171,15 @@ impl Command {
     }
 
     /// The title and the description of a new record.
-    pub(crate) fn texts(&self) -> Result<(String, String), Failure> {
-        let text = |key| self.optional(key, key).map(str::to_owned);
+    pub(crate) fn title_and_description(&self) -> Result<(String, String), Failure> {
+        let text = |key| self.optional_text(key, key).map(str::to_owned);
         Ok((text("textname")?, text("textdescription")?))
     }
 
     /// Replaces the title and the description, where the command has them.
     pub(crate) fn modify_texts(&self, name: &mut String, description: &mut String) {
         for (key, place) in [("textname", name), ("textdescription", description)] {
-            if let Some(text) = self.text(key) {
+            if let Some(text) = self.text_field(key) {
                 text.clone_into(place);
             }
         }
@@ -182,7 +187,7 @@ impl Command {
 }
 
 /// Refuses control characters and non-characters. Spec: MQTT 5.0 section 1.5.4.
-pub(crate) fn mqtt_text<'a>(text: &'a str, label: &'static str) -> Result<&'a str, Failure> {
+pub(crate) fn check_mqtt_text<'a>(text: &'a str, label: &'static str) -> Result<&'a str, Failure> {
     let is_refused = |c: char| {
         c.is_control() || ('\u{fdd0}'..='\u{fdef}').contains(&c) || u32::from(c) & 0xfffe == 0xfffe
     };

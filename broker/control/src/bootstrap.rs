@@ -31,7 +31,7 @@ pub const FIRST_USERS: [(&str, &[&str]); 2] =
 
 /// The default records that Mosquitto 2.1 creates if its file is missing, including one of
 /// [`FIRST_USERS`] per password.
-pub fn first_records(passwords: Vec<PasswordHash>) -> Policy {
+pub fn default_records(passwords: Vec<PasswordHash>) -> Policy {
     let roles = ROLES.map(|(name, topic, types)| {
         let allow = |&acl_type| Acl { acl_type, topic: topic.into(), priority: 0, allow: true };
         Record::Role(Role { acls: types.iter().map(allow).collect(), ..Role::new(name) })
@@ -51,8 +51,9 @@ pub fn first_records(passwords: Vec<PasswordHash>) -> Policy {
 /// Returns the edit that imports a document into a cluster, and the skipped conflicting records.
 /// Existing records and settings are kept. Both results are empty after the first import, so a
 /// deleted client is not recreated.
-pub fn first_import(policy: &Policy, document: &[Record]) -> (Edit, Vec<RecordKey>) {
-    let (state, mut edit, mut left_out) = (State::of(policy), Edit::new(Owner::Dynsec), Vec::new());
+pub fn plan_initial_import(policy: &Policy, document: &[Record]) -> (Edit, Vec<RecordKey>) {
+    let (state, mut edit, mut left_out) =
+        (State::from_policy(policy), Edit::new(Owner::Dynsec), Vec::new());
     if state.is_imported {
         return (edit, left_out);
     }
@@ -69,5 +70,5 @@ pub fn first_import(policy: &Policy, document: &[Record]) -> (Edit, Vec<RecordKe
         };
         left_out.extend(differs.then_some(key));
     }
-    (edit.put(State { is_imported: true, ..state }.record()), left_out)
+    (edit.put(State { is_imported: true, ..state }.to_record()), left_out)
 }

@@ -42,10 +42,10 @@ impl BrokerEndpoint {
     }
 
     /// Handles `listListeners` and `listPlugins`.
-    pub fn answer(&self, batch: &Batch) -> Responses {
+    pub fn respond(&self, batch: &Batch) -> Responses {
         let table = [("listListeners", &self.listeners), ("listPlugins", &self.plugins)];
-        batch.answer(|command| {
-            let (name, data) = command.find(&table).ok_or(Failure::UnknownCommand)?;
+        batch.respond_with(|command| {
+            let (name, data) = command.look_up_in(&table).ok_or(Failure::UnknownCommand)?;
             Ok(Some((name, Data::Ready(data.clone()))))
         })
     }

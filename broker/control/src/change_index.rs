@@ -30,12 +30,12 @@ impl Kind for State {
 
 impl State {
     /// Reads the state from the policy.
-    pub fn of(policy: &Policy) -> Self {
+    pub fn from_policy(policy: &Policy) -> Self {
         policy.get(NAME).unwrap_or_default()
     }
 
     /// The state as a record.
-    pub fn record(self) -> Record {
+    pub fn to_record(self) -> Record {
         Record::of(&self).expect("invariant: every state is a valid record")
     }
 }

@@ -16,12 +16,12 @@ mod response;
 mod tests;
 
 pub use batch::{Batch, COMMANDS_MAX, MESSAGE_BYTES_MAX, Salt, hash_password};
-pub use bootstrap::{FIRST_USERS, first_import, first_records};
+pub use bootstrap::{FIRST_USERS, default_records, plan_initial_import};
 pub use broker_info::{BrokerEndpoint, ListenerInfo};
 pub use change_index::State;
 pub use dynsec::{Context, Outcome, Sender};
 pub use failure::Failure;
-pub use response::{Connections, Responses, refusal};
+pub use response::{Connections, Responses, error_response};
 
 /// The endpoint that edits clients, groups and roles.
 pub const DYNAMIC_SECURITY_TOPIC: &str = "$CONTROL/dynamic-security/v1";

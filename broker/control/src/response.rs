@@ -76,7 +76,7 @@ impl Responses {
         let mut responses = Vec::new();
         for Response { command, correlation, result } in &self.each {
             let result = match result {
-                Ok(Some(data)) => data_room.fit(data, connections).map(Some),
+                Ok(Some(data)) => data_room.view_within_budget(data, connections).map(Some),
                 Ok(None) => Ok(None),
                 Err(failure) => Err(failure.clone()),
             };
@@ -98,7 +98,7 @@ impl Responses {
 }
 
 /// The response to a message that is rejected without being parsed.
-pub fn refusal(failure: Failure) -> Vec<u8> {
+pub fn error_response(failure: Failure) -> Vec<u8> {
     Responses::new(vec![Response::malformed(None, failure)]).render(&Connections::new())
 }
 
@@ -126,7 +126,11 @@ struct Entry<'a> {
 struct ByteBudget(usize);
 
 impl ByteBudget {
-    fn fit<'a>(&mut self, data: &'a Data, connections: &Connections) -> Result<View<'a>, Failure> {
+    fn view_within_budget<'a>(
+        &mut self,
+        data: &'a Data,
+        connections: &Connections,
+    ) -> Result<View<'a>, Failure> {
         let view = match data {
             _ if self.0 == 0 => return Err(Failure::AnswerTooLong),
             Data::Ready(value) => View::Other(value.clone()),

@@ -22,7 +22,7 @@ struct Cluster(Policy);
 
 impl Cluster {
     fn new() -> Self {
-        let (edit, _) = first_import(&Policy::default(), &import(INIT).unwrap().records);
+        let (edit, _) = plan_initial_import(&Policy::default(), &import(INIT).unwrap().records);
         Self(Policy::default().edited(&edit).unwrap())
     }
 
@@ -39,7 +39,7 @@ impl Cluster {
         (self.0, outcome) =
             batch.run(&self.0, Context { sender: ADMIN, owner: Owner::Dynsec, reserved });
         let answer = String::from_utf8(outcome.responses.render(&Connections::new())).unwrap();
-        (answer, outcome.kicks.into_iter().collect())
+        (answer, outcome.disconnects.into_iter().collect())
     }
 
     /// Runs the part of a conversation.txt line before the arrow, and returns the response.
@@ -221,14 +221,17 @@ fn reads_between_changes_keep_a_bounded_number_of_versions_and_all_changes_count
 fn a_document_is_imported_once_and_replaces_nothing() {
     let document = import(INIT).unwrap().records;
     let before = Policy::from_records([Record::Role(Role::new("admin"))]).unwrap();
-    let (edit, left_out) = first_import(&before, &document);
+    let (edit, left_out) = plan_initial_import(&before, &document);
     assert_eq!(left_out, [RecordKey::role("admin")]);
     let mut cluster = Cluster(before.edited(&edit).unwrap());
     // An import in steps counts as done only with its last step.
     let steps = cluster.0.records().edits_since(before.records(), Owner::Dynsec, 1);
-    assert_eq!((steps.len(), &steps[1].upserts[..]), (2, &[State::of(&cluster.0).record()][..]));
+    assert_eq!(
+        (steps.len(), &steps[1].upserts[..]),
+        (2, &[State::from_policy(&cluster.0).to_record()][..])
+    );
     cluster.edit(&Edit::new(Owner::Dynsec).remove(RecordKey::client("admin")));
-    assert!(first_import(&cluster.0, &document).0.is_empty());
+    assert!(plan_initial_import(&cluster.0, &document).0.is_empty());
 }
 
 fn lines_without_passwords() -> impl Strategy<Value = Vec<&'static str>> {
@@ -276,5 +279,8 @@ fn a_batch_of_acl_commands_has_the_same_result_as_running_them_individually() {
     assert_eq!(answers(&mut together, &lines), each);
     assert_eq!(each.iter().filter(|answer| answer.get("error").is_some()).count(), 4);
     assert_eq!(export(&together.0, DocumentForm::V2_1), export(&alone.0, DocumentForm::V2_1));
-    assert_eq!(State::of(&together.0).change_index, State::of(&alone.0).change_index);
+    assert_eq!(
+        State::from_policy(&together.0).change_index,
+        State::from_policy(&alone.0).change_index
+    );
 }

@@ -19,7 +19,9 @@ use broker_core::codec::{Packet, UserProperties, encode};
 use broker_core::engine::{
     AuthMethod, AuthOutcome, ClaimOutcome, ConnectionOrigin, Effect, Engine, EngineConfig,
 };
-use broker_core::retained::{RetainedMessage, RetainedNote, RetainedSearch, RetainedSource};
+use broker_core::retained::{
+    RetainedJournalEntry, RetainedMessage, RetainedSearch, RetainedSource,
+};
 use broker_core::types::{Claim, Millis, PacketId, ProtocolVersion};
 use broker_policy::{Acl, AclType, Client, Policy, Record, Role, RoleAssignment};
 
@@ -51,7 +53,7 @@ impl RetainedSource for NothingRetained {
         0
     }
 
-    fn changes(&self, _: u64, _: u64) -> Option<Vec<RetainedNote>> {
+    fn changes(&self, _: u64, _: u64) -> Option<Vec<RetainedJournalEntry>> {
         Some(Vec::new())
     }
 }
@@ -71,11 +73,11 @@ fn main() {
         let change = policy.change(vec![role(edit)], vec![]).unwrap();
         policy = Arc::new(policy.apply(&change).unwrap());
         let began = Instant::now();
-        engine.begin_policy(NOW, policy.clone());
+        engine.begin_policy_update(NOW, policy.clone());
         permissions = permissions.max(began.elapsed());
         loop {
             let next = Instant::now();
-            let is_going_on = engine.continue_policy(NOW);
+            let is_going_on = engine.continue_policy_update(NOW);
             portion = portion.max(next.elapsed());
             if !is_going_on {
                 break;
@@ -114,7 +116,7 @@ fn policy(count: usize) -> Arc<Policy> {
 /// Connects a client that subscribes to its own topics and to the common ones.
 fn connect(engine: &mut Engine, number: usize) {
     let origin = ConnectionOrigin::default();
-    let connection = engine.connection_opened(NOW, origin);
+    let connection = engine.on_connection_opened(NOW, origin);
     let name = format!("pump-{number}");
     let own = format!("fleet/{name}/#");
     let options = SubscriptionOptions::default();
@@ -161,13 +163,13 @@ fn answer(engine: &mut Engine, effect: Effect) {
         Effect::Authenticate { connection, request } => {
             let outcome =
                 AuthOutcome::Accepted { username: request.username, proof: AuthMethod::None };
-            engine.authenticated(NOW, connection, outcome);
+            engine.on_authenticated(NOW, connection, outcome);
         }
         Effect::Claim { connection, .. } => {
             let outcome = ClaimOutcome::Granted { claim: Claim { term: 1, seq: 1 }, session: None };
-            engine.claimed(NOW, connection, outcome);
+            engine.on_claim(NOW, connection, outcome);
         }
-        Effect::Interest { seq, .. } => engine.interest_confirmed(NOW, seq),
+        Effect::Interest { seq, .. } => engine.on_interest_confirmed(NOW, seq),
         _ => {}
     }
 }

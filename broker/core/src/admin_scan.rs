@@ -32,9 +32,9 @@ pub struct SessionInfo<'a> {
 
 /// A Subscription with its session.
 #[derive(Debug, Clone, Copy)]
-pub struct HeldSubscription<'a> {
+pub struct SubscriptionInfo<'a> {
     /// The session.
-    pub holder: SessionInfo<'a>,
+    pub session: SessionInfo<'a>,
     /// The whole Topic Filter.
     pub filter: &'a str,
     /// Its options.
@@ -49,7 +49,7 @@ pub trait SubscriptionVisitor {
     const COUNTS_BACKLOG: bool = false;
 
     /// Visits one subscription.
-    fn visit(&mut self, held: HeldSubscription<'_>);
+    fn visit(&mut self, held: SubscriptionInfo<'_>);
 
     /// Whether the scan can skip this and all greater client IDs.
     fn is_done_at(&self, _client_id: &str) -> bool {
@@ -62,7 +62,7 @@ pub type DelayedKey = (Millis, u64);
 
 /// A delayed message.
 #[derive(Debug, Clone, Copy)]
-pub struct HeldMessage<'a> {
+pub struct DelayedMessageInfo<'a> {
     /// Its sort key.
     pub key: DelayedKey,
     /// The message, under its real topic.
@@ -83,14 +83,14 @@ pub fn covers_topic(filter: &str, topic: &str) -> bool {
 }
 
 /// The cost of visiting this filter, counted towards [`STEP_WORK`].
-pub(crate) const fn work_of(filter: &str) -> usize {
+pub(crate) const fn visit_cost(filter: &str) -> usize {
     1 + filter.len() / WORK_BYTES
 }
 
 /// Visits one session's subscriptions, and returns the cost. `shares` has the group of each queued
 /// message.
-pub(crate) fn show<'a, V: SubscriptionVisitor>(
-    holder: SessionInfo<'_>,
+pub(crate) fn visit_subscriptions<'a, V: SubscriptionVisitor>(
+    session: SessionInfo<'_>,
     subscriptions: impl Iterator<Item = (&'a str, SubscriptionOptions)> + Clone,
     shares: impl Iterator<Item = Option<&'a str>>,
     visitor: &mut V,
@@ -98,16 +98,16 @@ pub(crate) fn show<'a, V: SubscriptionVisitor>(
     let (mut backlogs, mut work) = (HashMap::<&str, u64>::new(), 0);
     if V::COUNTS_BACKLOG && subscriptions.clone().any(|(filter, _)| is_shared(filter)) {
         for share in shares {
-            work += share.map_or(1, work_of);
+            work += share.map_or(1, visit_cost);
             if let Some(share) = share {
                 *backlogs.entry(share).or_default() += 1;
             }
         }
     }
     for (filter, options) in subscriptions {
-        work += work_of(filter);
+        work += visit_cost(filter);
         let backlog = backlogs.get(filter).copied().unwrap_or(0);
-        visitor.visit(HeldSubscription { holder, filter, options, backlog });
+        visitor.visit(SubscriptionInfo { session, filter, options, backlog });
     }
     work
 }

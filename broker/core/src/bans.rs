@@ -56,7 +56,7 @@ impl Ban {
         if reason.len() > REASON_BYTES_MAX {
             return Err(format!("reason: must be at most {REASON_BYTES_MAX} bytes"));
         }
-        let (name, value) = (Self::name_of(kind, value)?, spelled(kind, value)?);
+        let (name, value) = (Self::record_name(kind, value)?, canonical_value(kind, value)?);
         Ok(Self { name, kind, value, expires_at, reason, created_at: now, date_offset: None })
     }
 
@@ -69,28 +69,32 @@ impl Ban {
 
     /// Converts the times to the dates of another offset. An offset of 0 yields cluster time.
     #[must_use]
-    pub fn redated(self, offset: i64) -> Self {
+    pub fn converted_to_offset(self, offset: i64) -> Self {
         let jump = (offset / 1_000).saturating_sub(self.date_offset.map_or(0, NonZeroI64::get));
         let created_at = self.created_at.saturating_add(jump);
-        Self { expires_at: moved(self.expires_at, jump), created_at, ..self.with_offset(offset) }
+        Self {
+            expires_at: shift_seconds(self.expires_at, jump),
+            created_at,
+            ..self.with_offset(offset)
+        }
     }
 
     /// The name of the record that bans this value.
     ///
     /// # Errors
     /// The value is invalid. The message explains what to change.
-    pub fn name_of(kind: BanKind, value: &str) -> Result<String, String> {
+    pub fn record_name(kind: BanKind, value: &str) -> Result<String, String> {
         let prefix = match kind {
             BanKind::ClientId => "client_id",
             BanKind::Username => "username",
             BanKind::Address => "address",
         };
-        Ok(format!("{prefix}:{}", spelled(kind, value)?))
+        Ok(format!("{prefix}:{}", canonical_value(kind, value)?))
     }
 
     /// Whether the ban has expired at `now`, in Unix seconds.
     #[must_use]
-    pub fn has_lapsed(&self, now: i64) -> bool {
+    pub fn has_expired(&self, now: i64) -> bool {
         i64::from(self.expires_at) <= now
     }
 }
@@ -103,14 +107,14 @@ impl Kind for Ban {
     }
 
     fn validate(&self) -> Result<(), String> {
-        let is_named = Self::name_of(self.kind, &self.value)? == self.name;
+        let is_named = Self::record_name(self.kind, &self.value)? == self.name;
         if is_named { Ok(()) } else { Err("ban name must be KIND:VALUE".to_owned()) }
     }
 }
 
-fn spelled(kind: BanKind, value: &str) -> Result<String, String> {
+fn canonical_value(kind: BanKind, value: &str) -> Result<String, String> {
     if kind == BanKind::Address {
-        let network = network(value)?;
+        let network = parse_network(value)?;
         let is_one = network.prefix_len() == network.max_prefix_len();
         return Ok(if is_one { network.addr().to_string() } else { network.to_string() });
     }
@@ -122,7 +126,7 @@ fn spelled(kind: BanKind, value: &str) -> Result<String, String> {
     ))
 }
 
-fn network(text: &str) -> Result<IpNet, String> {
+fn parse_network(text: &str) -> Result<IpNet, String> {
     let network = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
     let network = network.map_err(|_| {
         "value: must be an address without a port, or a network such as 192.0.2.0/24".to_owned()
@@ -144,24 +148,26 @@ fn network(text: &str) -> Result<IpNet, String> {
 #[derive(Debug, Default)]
 pub(crate) struct Bans {
     /// A digest of the records.
-    mark: u64,
+    digest: u64,
     client_ids: HashMap<String, u32>,
     usernames: HashMap<String, u32>,
     networks: HashMap<IpNet, u32>,
     prefix_lengths: BTreeSet<u8>,
     /// When the last ban expires.
-    over_at: Millis,
+    last_expires_at: Millis,
 }
 
 impl Bans {
-    pub(crate) fn of(policy: &Policy) -> Self {
-        let mut bans = Self { mark: mark_of(policy), ..Self::default() };
-        for Ban { kind, value, expires_at, .. } in policy.all().map(|it: Ban| it.redated(0)) {
-            bans.over_at = bans.over_at.max(millis(expires_at));
+    pub(crate) fn from_policy(policy: &Policy) -> Self {
+        let mut bans = Self { digest: bans_digest(policy), ..Self::default() };
+        for Ban { kind, value, expires_at, .. } in
+            policy.all().map(|it: Ban| it.converted_to_offset(0))
+        {
+            bans.last_expires_at = bans.last_expires_at.max(millis(expires_at));
             match kind {
                 BanKind::ClientId => bans.client_ids.insert(value, expires_at),
                 BanKind::Username => bans.usernames.insert(value, expires_at),
-                BanKind::Address => network(&value).ok().and_then(|network| {
+                BanKind::Address => parse_network(&value).ok().and_then(|network| {
                     bans.prefix_lengths.insert(network.prefix_len());
                     bans.networks.insert(network, expires_at)
                 }),
@@ -171,13 +177,13 @@ impl Bans {
     }
 
     /// Whether the policy has these bans and no others.
-    pub(crate) fn are_those_of(&self, policy: &Policy) -> bool {
-        self.mark == mark_of(policy)
+    pub(crate) fn matches_policy(&self, policy: &Policy) -> bool {
+        self.digest == bans_digest(policy)
     }
 
     #[inline]
-    pub(crate) fn any_holds(&self, now: Millis) -> bool {
-        now < self.over_at
+    pub(crate) fn has_active(&self, now: Millis) -> bool {
+        now < self.last_expires_at
     }
 
     /// The kind and expiry date of the longest-lasting ban that matches a client.
@@ -200,11 +206,11 @@ impl Bans {
         let all = names.into_iter().chain(networks.map(|until| (BanKind::Address, until)));
         let found = all.filter_map(|(kind, until)| Some((kind, *until?)));
         let (kind, until) = found.max_by_key(|(_, until)| *until)?;
-        (now < millis(until)).then(|| (kind, moved(until, difference(date, now) / 1_000)))
+        (now < millis(until)).then(|| (kind, shift_seconds(until, difference(date, now) / 1_000)))
     }
 }
 
-fn moved(seconds: u32, by: i64) -> u32 {
+fn shift_seconds(seconds: u32, by: i64) -> u32 {
     u32::try_from(by.saturating_add(seconds.into()).max(0)).unwrap_or(u32::MAX)
 }
 
@@ -212,7 +218,7 @@ fn millis(seconds: u32) -> Millis {
     Millis(u64::from(seconds) * 1_000)
 }
 
-fn mark_of(policy: &Policy) -> u64 {
+fn bans_digest(policy: &Policy) -> u64 {
     let mut hasher = FixedState::default().build_hasher();
     for record in policy.records().of_kind(RecordKey::of::<Ban>("")) {
         if let Record::Other(ban) = record {
@@ -236,7 +242,7 @@ mod tests {
             ("::ffff:192.0.2.7/120", "address:192.0.2.0/24"),
             ("2001:DB8:0::1/64", "address:2001:db8::/64"),
         ] {
-            assert_eq!(Ban::name_of(BanKind::Address, given).unwrap(), name);
+            assert_eq!(Ban::record_name(BanKind::Address, given).unwrap(), name);
         }
     }
 

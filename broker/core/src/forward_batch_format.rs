@@ -15,7 +15,7 @@ use thiserror::Error;
 
 use crate::codec::packet::Publish;
 use crate::codec::{Decoder, EncodeError};
-use crate::router::{Author, FRAME_LIMITS, encode_at_rest};
+use crate::router::{Author, FRAME_LIMITS, encode_stored};
 use crate::types::{Millis, ProtocolVersion, QoS};
 
 /// Version of the format, the first byte of each batch.
@@ -144,7 +144,7 @@ pub fn encode_record(
     if expiry != 0 {
         out.extend_from_slice(&expires_at.0.to_be_bytes());
     }
-    encode_at_rest(publish, out).inspect_err(|_| out.truncate(start))
+    encode_stored(publish, out).inspect_err(|_| out.truncate(start))
 }
 
 /// Adds the publisher to a record from [`encode_record`].

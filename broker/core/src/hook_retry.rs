@@ -28,7 +28,7 @@ pub struct Retry {
 
 impl Retry {
     /// Schedules the next attempt, with exponential backoff.
-    pub fn fail(&mut self, now: Millis) {
+    pub fn record_failure(&mut self, now: Millis) {
         let delay = DELAY_FIRST_MILLIS << (2 * self.failures.min(8));
         *self = Self {
             failures: self.failures.saturating_add(1),
@@ -77,7 +77,7 @@ impl Attempt {
         for (index, retry) in queue.take(LOOKAHEAD).enumerate().skip(self.index) {
             match (index == self.index, has_passed) {
                 (true, true) => *retry = Retry { has_passed, ..Retry::default() },
-                (true, false) => retry.fail(now),
+                (true, false) => retry.record_failure(now),
                 // Each failure needs a new probe, because an outage may have begun.
                 (false, _) => retry.has_passed &= has_passed,
             }
@@ -122,7 +122,7 @@ impl Suspect {
     }
 
     /// Records a failure, and returns whether to dead-letter the message.
-    pub fn fail(&mut self, now: Millis, passes: Passes, kind: FailureKind) -> bool {
+    pub fn record_failure(&mut self, now: Millis, passes: Passes, kind: FailureKind) -> bool {
         self.witnesses.any += u64::from(passes.any > self.passes.any);
         self.witnesses.with_service += u64::from(passes.with_service > self.passes.with_service);
         (self.failed_at, self.passes) = (now, passes);
@@ -164,7 +164,9 @@ mod tests {
             passes += u64::from(has_passed);
             let passes = Passes { any: passes, with_service: passes };
             let is_poison = !has_passed
-                && suspect.get_or_insert(Suspect::new(now, passes)).fail(now, passes, kind);
+                && suspect
+                    .get_or_insert(Suspect::new(now, passes))
+                    .record_failure(now, passes, kind);
             match is_poison || has_passed && !attempt.is_probe {
                 true => ended[usize::from(is_poison)].push(queue.remove(attempt.index).0),
                 false => attempt.record(now, has_passed, queue.iter_mut().map(|it| &mut it.1)),

@@ -29,7 +29,7 @@ pub trait Hooks: fmt::Debug + Send {
     }
 
     /// Calls the hooks, and returns the steps spent on this thread. A deferred result must follow
-    /// through [`Engine::ruled`](crate::engine::Engine::ruled) within a time limit.
+    /// through [`Engine::on_hook_result`](crate::engine::Engine::on_hook_result) within a time limit.
     fn ask(
         &mut self,
         question: &HookCall<'_>,

@@ -48,7 +48,7 @@ pub struct MemoryUse {
     /// The part known to be used by messages and buffers. A message may count more than once.
     pub held: u64,
     /// The part of `held` in paused publishers' buffers.
-    pub pressed: u64,
+    pub paused: u64,
 }
 
 /// The process's memory budget and its latest pressure level.
@@ -72,16 +72,16 @@ impl MemoryBudget {
 
     /// Whether the resident size is high enough to require measuring `held`.
     #[must_use]
-    pub const fn wants_held(&self, resident: u64) -> bool {
-        resident >= self.mark(LOOK_PERCENT)
+    pub const fn should_measure_held(&self, resident: u64) -> bool {
+        resident >= self.threshold(LOOK_PERCENT)
     }
 
     /// Records a sample and returns the pressure level.
     pub fn observe(&mut self, now: MemoryUse) -> Pressure {
-        self.account(now);
+        self.update_free_estimate(now);
         let used = now.resident.saturating_sub(self.free);
-        let has_passed = |percent: u64| used >= self.mark(percent);
-        let has_left = |percent: u64| used < self.mark(percent - RETURN_PERCENT);
+        let has_passed = |percent: u64| used >= self.threshold(percent);
+        let has_left = |percent: u64| used < self.threshold(percent - RETURN_PERCENT);
         self.pressure = match self.pressure {
             _ if has_passed(REFUSE_PERCENT) => Pressure::Refuse,
             Pressure::Refuse if !has_left(REFUSE_PERCENT) => Pressure::Refuse,
@@ -95,8 +95,8 @@ impl MemoryBudget {
 
     /// Updates the free estimate. Freed but resident memory adds to it, and reuse subtracts. Growth
     /// also subtracts, since it shows that the free memory was unusable.
-    fn account(&mut self, now: MemoryUse) {
-        if !self.wants_held(now.resident) {
+    fn update_free_estimate(&mut self, now: MemoryUse) {
+        if !self.should_measure_held(now.resident) {
             (self.last, self.free, self.quiet) = (None, 0, 0);
             return;
         }
@@ -115,23 +115,23 @@ impl MemoryBudget {
             .saturating_sub(grown)
             .min(now.resident.saturating_sub(now.held));
         let is_quiet =
-            grown == 0 && now.held.saturating_sub(now.pressed) < self.mark(LITTLE_PERCENT);
+            grown == 0 && now.held.saturating_sub(now.paused) < self.threshold(LITTLE_PERCENT);
         self.quiet = if is_quiet { self.quiet.saturating_add(1) } else { 0 };
-        self.presume(now);
+        self.assume_free(now);
     }
 
     /// Assumes that memory is free once backpressure cannot release any more.
-    fn presume(&mut self, now: MemoryUse) {
+    fn assume_free(&mut self, now: MemoryUse) {
         let used = now.resident.saturating_sub(self.free);
-        let is_refusing = used >= self.mark(REFUSE_PERCENT);
+        let is_refusing = used >= self.threshold(REFUSE_PERCENT);
         if self.quiet >= if is_refusing { QUIET_LOOKS_REFUSING } else { QUIET_LOOKS } {
-            let left = self.mark(SLOW_PERCENT - RETURN_PERCENT).saturating_sub(1);
+            let left = self.threshold(SLOW_PERCENT - RETURN_PERCENT).saturating_sub(1);
             self.free = self.free.max(now.resident.saturating_sub(left));
             self.quiet = 0;
         }
     }
 
-    const fn mark(&self, percent: u64) -> u64 {
+    const fn threshold(&self, percent: u64) -> u64 {
         self.bytes / 100 * percent
     }
 }
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     fn used(resident: u64, held: u64) -> MemoryUse {
-        MemoryUse { resident, held, pressed: 0 }
+        MemoryUse { resident, held, paused: 0 }
     }
 
     #[test]
@@ -190,9 +190,9 @@ mod tests {
 
     #[test]
     fn publishers_do_not_wait_for_their_own_buffers() {
-        let ends = |pressed| {
+        let ends = |paused| {
             let mut budget = MemoryBudget::new(1_000);
-            let now = MemoryUse { pressed, ..used(800, 100) };
+            let now = MemoryUse { paused, ..used(800, 100) };
             (0..QUIET_LOOKS_REFUSING).any(|_| budget.observe(now) == Pressure::None)
         };
         assert!(ends(100));

@@ -4,7 +4,7 @@
 
 const PAGE_SLOTS: usize = 64;
 
-/// Slots that one call of [`RollingSums::renew`] reads.
+/// Slots that one call of [`RollingSums::refresh`] reads.
 const SUMMED_SLOTS: usize = 65_536;
 
 /// Values in numbered slots. The slot that was freed last is used first.
@@ -83,7 +83,7 @@ pub(crate) struct RollingSums<const N: usize> {
 
 impl<const N: usize> RollingSums<N> {
     /// Recomputes the next part, and uses cached sums for the others.
-    pub(crate) fn renew<T>(&mut self, slots: &Slots<T>, of: impl Fn(&T) -> [u64; N]) -> [u64; N] {
+    pub(crate) fn refresh<T>(&mut self, slots: &Slots<T>, of: impl Fn(&T) -> [u64; N]) -> [u64; N] {
         let add = |sums: [u64; N], one: [u64; N]| std::array::from_fn(|at| sums[at] + one[at]);
         self.parts.resize(slots.capacity() / SUMMED_SLOTS + 1, [0; N]);
         self.last = (self.last + 1) % self.parts.len();
@@ -101,11 +101,11 @@ mod tests {
     fn sums_over_a_large_table_read_one_part_at_a_time() {
         let (mut slots, mut sums) = (Slots::default(), RollingSums::default());
         slots.insert(());
-        assert_eq!([1, 2].map(|each| sums.renew(&slots, |()| [each])), [[1], [2]]);
+        assert_eq!([1, 2].map(|each| sums.refresh(&slots, |()| [each])), [[1], [2]]);
         (0..SUMMED_SLOTS).for_each(|_| _ = slots.insert(()));
         let all = SUMMED_SLOTS as u64 + 1;
         assert_eq!(
-            [1, 1, 0, 0].map(|each| sums.renew(&slots, |()| [each])),
+            [1, 1, 0, 0].map(|each| sums.refresh(&slots, |()| [each])),
             [[3], [all], [all - 1], [0]]
         );
     }

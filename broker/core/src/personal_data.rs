@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_admin_api::{MessagePlace, PersonRequest};
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 
 use crate::router::Message;
 use crate::topic::matches;
@@ -16,7 +16,7 @@ pub type Found = Vec<(MessagePlace, Arc<Message>)>;
 
 /// Whether a session's username matches this user, from any identity provider.
 pub(crate) fn is_user(person: &PersonRequest, stored: Option<&str>) -> bool {
-    name_of(stored) == Some(&person.username)
+    login_name(stored) == Some(&person.username)
 }
 
 /// Whether this is one of the user's topics.

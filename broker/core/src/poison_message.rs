@@ -9,18 +9,18 @@
 pub struct PoisonDetector {
     failures: u8,
     /// The target's success count at the last failure.
-    passes: u64,
+    successes: u64,
     is_witnessed: bool,
 }
 
 impl PoisonDetector {
     /// The state after one failure followed by another message's success.
-    pub const WITNESSED: Self = Self { failures: 1, passes: 0, is_witnessed: true };
+    pub const WITNESSED: Self = Self { failures: 1, successes: 0, is_witnessed: true };
 
     /// Records a failure of this message on its own. `passes` is the target's success count.
-    pub const fn fail(&mut self, passes: u64) {
-        self.is_witnessed |= self.failures > 0 && passes > self.passes;
-        (self.failures, self.passes) = (self.failures.saturating_add(1), passes);
+    pub const fn record_failure(&mut self, passes: u64) {
+        self.is_witnessed |= self.failures > 0 && passes > self.successes;
+        (self.failures, self.successes) = (self.failures.saturating_add(1), passes);
     }
 
     /// How often it has failed.
@@ -32,14 +32,14 @@ impl PoisonDetector {
     /// Whether the message is poison. `tries` is 2 for a deterministic target, and higher if
     /// failures may be intermittent.
     #[must_use]
-    pub const fn is_proved(self, tries: u8) -> bool {
+    pub const fn is_poison(self, tries: u8) -> bool {
         self.is_witnessed && self.failures >= tries
     }
 
     /// Whether a decision requires another message to succeed first.
     #[must_use]
-    pub const fn needs_witness(self, passes: u64) -> bool {
-        self.failures > 0 && !self.is_witnessed && passes == self.passes
+    pub const fn needs_other_success(self, passes: u64) -> bool {
+        self.failures > 0 && !self.is_witnessed && passes == self.successes
     }
 }
 
@@ -51,11 +51,11 @@ mod tests {
     fn only_a_success_between_two_failures_proves_a_poison_message() {
         let mut detector = PoisonDetector::default();
         for _ in 0..300 {
-            detector.fail(9);
-            assert!(!detector.is_proved(2) && detector.needs_witness(9));
+            detector.record_failure(9);
+            assert!(!detector.is_poison(2) && detector.needs_other_success(9));
         }
-        assert!(!detector.is_proved(2) && !detector.needs_witness(10));
-        detector.fail(10);
-        assert!(detector.is_proved(2));
+        assert!(!detector.is_poison(2) && !detector.needs_other_success(10));
+        detector.record_failure(10);
+        assert!(detector.is_poison(2));
     }
 }

@@ -37,7 +37,7 @@ pub enum RetainedSearch {
 
 /// A journal entry for a retained message change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RetainedNote {
+pub struct RetainedJournalEntry {
     /// The sequence number, consecutive within one store.
     pub number: u64,
     /// The topic.
@@ -48,7 +48,7 @@ pub struct RetainedNote {
     pub qos: QoS,
 }
 
-impl RetainedNote {
+impl RetainedJournalEntry {
     /// Whether the change cleared the retained message.
     #[must_use]
     pub fn is_removal(&self) -> bool {
@@ -91,5 +91,5 @@ pub trait RetainedSource: Send + Sync {
     fn latest_change(&self) -> u64;
 
     /// The changes after `done` up to `known`, in order; `None` if some were evicted.
-    fn changes(&self, done: u64, known: u64) -> Option<Vec<RetainedNote>>;
+    fn changes(&self, done: u64, known: u64) -> Option<Vec<RetainedJournalEntry>>;
 }

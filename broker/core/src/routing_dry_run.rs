@@ -6,7 +6,7 @@ use std::fmt;
 use broker_admin_api::WayOutcome;
 use broker_policy::{Action, Authorizer, Explanation};
 
-use crate::admin_scan::{SessionInfo, covers_topic, work_of};
+use crate::admin_scan::{SessionInfo, covers_topic, visit_cost};
 use crate::codec::packet::SubscriptionOptions;
 use crate::router::Message;
 use crate::state::SessionLimits;
@@ -33,13 +33,13 @@ pub struct Probe {
 #[derive(Debug)]
 pub struct RouteReceiver<'a> {
     /// The session.
-    pub holder: SessionInfo<'a>,
+    pub session: SessionInfo<'a>,
     /// The full filter that determines the outcome.
     pub filter: &'a str,
     /// The QoS of the delivery.
     pub qos: QoS,
     /// The predicted outcome. For a group member, assumes that it is selected.
-    pub fate: DeliveryOutcome,
+    pub outcome: DeliveryOutcome,
 }
 
 /// A message's predicted outcome for one session.
@@ -78,7 +78,7 @@ pub enum DeliveryOutcome {
 impl DeliveryOutcome {
     /// The corresponding admin API outcome.
     #[must_use]
-    pub const fn outcome(&self) -> WayOutcome {
+    pub const fn to_api_outcome(&self) -> WayOutcome {
         match self {
             Self::Sent => WayOutcome::Delivered,
             Self::Away | Self::Behind | Self::SourceIsAsked => WayOutcome::Queued,
@@ -94,7 +94,7 @@ impl DeliveryOutcome {
     }
 
     /// `None` if the client has the permission.
-    pub(crate) fn unless_allowed(client: &Authorizer, action: Action, text: &str) -> Option<Self> {
+    pub(crate) fn denial(client: &Authorizer, action: Action, text: &str) -> Option<Self> {
         (!client.allows(action, text)).then(|| Self::Denied(action, client.explain(action, text)))
     }
 }
@@ -127,31 +127,31 @@ impl fmt::Display for DeliveryOutcome {
 impl Probe {
     /// Visits one result per matching group of a session, and one for all its other matching
     /// subscriptions. `decide` receives the filter and its Maximum QoS. Returns the cost.
-    pub(crate) fn show<'a>(
+    pub(crate) fn visit_receivers<'a>(
         &self,
         topic: &str,
-        holder: SessionInfo<'_>,
+        session: SessionInfo<'_>,
         subscriptions: impl Iterator<Item = (&'a str, SubscriptionOptions)>,
         mut decide: impl FnMut(&str, QoS) -> (QoS, DeliveryOutcome),
         visit: &mut impl FnMut(RouteReceiver<'_>),
     ) -> usize {
         let (mut work, mut own) = (0, None);
         let mut decided = |filter: &str, qos: QoS, is_heard: bool| {
-            let (qos, fate) = decide(filter, qos);
-            let is_kept_back = !is_heard && fate.outcome() != WayOutcome::Denied;
-            let fate = if is_kept_back { DeliveryOutcome::NoLocal } else { fate };
-            visit(RouteReceiver { holder, filter, qos, fate });
+            let (qos, outcome) = decide(filter, qos);
+            let is_kept_back = !is_heard && outcome.to_api_outcome() != WayOutcome::Denied;
+            let outcome = if is_kept_back { DeliveryOutcome::NoLocal } else { outcome };
+            visit(RouteReceiver { session, filter, qos, outcome });
             DECISION_WORK
         };
         for (filter, options) in subscriptions {
-            work += work_of(filter);
+            work += visit_cost(filter);
             if !covers_topic(filter, topic) {
                 continue;
             }
             if is_shared(filter) {
                 work += decided(filter, options.qos, true);
             } else {
-                let is_heard = !options.no_local || holder.client_id != self.publisher;
+                let is_heard = !options.no_local || session.client_id != self.publisher;
                 own = own.max(Some((is_heard, options.qos, Reverse(filter))));
             }
         }

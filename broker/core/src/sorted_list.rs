@@ -114,7 +114,7 @@ impl<T: Clone, const CHUNK: usize> Sorted<T, CHUNK> {
     }
 
     /// The items after the prefix that satisfies the predicate.
-    pub(crate) fn behind(
+    pub(crate) fn iter_after(
         &self,
         is_passed: &dyn Fn(&T) -> bool,
     ) -> impl Iterator<Item = &T> + use<'_, T, CHUNK> {
@@ -200,7 +200,7 @@ mod tests {
         assert!(sorted.chunks.is_empty());
         for (clone, list, key) in clones {
             assert!(clone.iter().eq(&list) && clone.chunks.iter().all(|it| it.len() <= 256));
-            assert!(clone.behind(&|it| it.0 <= key).eq(list.iter().filter(|it| it.0 > key)));
+            assert!(clone.iter_after(&|it| it.0 <= key).eq(list.iter().filter(|it| it.0 > key)));
             assert_eq!((clone.len(), clone.nth(key)), (list.len(), list.get(key)));
         }
     }

@@ -11,7 +11,7 @@ pub struct TokenBucket {
 impl TokenBucket {
     /// How long until the bucket covers `cost`; 0 if it does now.
     #[must_use]
-    pub const fn wait(self, now: u64, cost: u64, capacity: u64) -> u64 {
+    pub const fn wait_time(self, now: u64, cost: u64, capacity: u64) -> u64 {
         self.full_at.saturating_sub(now).saturating_add(cost).saturating_sub(capacity)
     }
 
@@ -25,9 +25,10 @@ impl TokenBucket {
 fn a_bucket_allows_one_burst_and_then_its_rate_however_long_it_was_idle() {
     let mut bucket = TokenBucket::default();
     for start in [0, 60_000] {
-        let mut take = |now| (bucket.wait(now, 100, 1_000) == 0).then(|| bucket.charge(now, 100));
+        let mut take =
+            |now| (bucket.wait_time(now, 100, 1_000) == 0).then(|| bucket.charge(now, 100));
         assert_eq!((0..20).filter_map(|_| take(start)).count(), 10);
         assert_eq!((start..=start + 1_000).filter_map(take).count(), 10);
-        assert_eq!(bucket.wait(start + 1_000, 100, 1_000), 100);
+        assert_eq!(bucket.wait_time(start + 1_000, 100, 1_000), 100);
     }
 }

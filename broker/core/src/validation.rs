@@ -8,7 +8,7 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use broker_admin_api::SchemaOutcome;
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 use broker_redact::Sensitive;
 
 use crate::codec::ReasonCode;
@@ -50,7 +50,7 @@ pub trait Gate: fmt::Debug + Send {
     /// Forgets a connection's last message, which its publisher has been told to send again.
     fn retract(&mut self, _memory: &mut Memory) {}
 
-    /// Makes an accepted message's [copies](Decision::also) visible to the rest of its batch.
+    /// Makes an accepted message's [copies](Decision::extras) visible to the rest of its batch.
     fn note_copies(&mut self, _copies: &[Message]) {}
 
     /// Validates a message that a hook has moved from the topic `from`. It is not transformed or
@@ -93,7 +93,7 @@ impl<'a> ValidationInput<'a> {
         author: Author<'a>,
         publish: &'a Publish<'a>,
     ) -> Self {
-        let (client_id, username) = (author.client_id, name_of(author.username));
+        let (client_id, username) = (author.client_id, login_name(author.username));
         Self { publish, client_id, username, address: None, now, date, purpose: Purpose::Publish }
     }
 }
@@ -124,13 +124,13 @@ pub struct ValidationResult {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Decision {
     /// The action to take.
-    pub verdict: MessageAction,
+    pub action: MessageAction,
     /// The failed checks. The first determines the action.
     pub failures: Vec<Failure>,
     /// Further messages to publish, such as the retained copy of a Sparkplug birth.
-    pub also: Vec<Message>,
+    pub extras: Vec<Message>,
     /// The reason, if an extension made the final decision or there is no verdict.
-    pub remark: Option<HookReason>,
+    pub hook_reason: Option<HookReason>,
 }
 
 /// An extension's reason for a change or rejection.
@@ -183,12 +183,12 @@ impl Failure {
     /// `schema NAME: REASON`.
     #[must_use]
     pub fn text(&self) -> Sensitive {
-        self.reason.at(format_args!("schema {}", self.schema))
+        self.reason.prefixed_with(format_args!("schema {}", self.schema))
     }
 
     /// The feed and the stamp of the message's copy for review; `None` unless it is flagged.
     #[must_use]
-    pub fn review(&self, stamp: &Stamp) -> Option<(String, Stamp)> {
+    pub fn review_target(&self, stamp: &Stamp) -> Option<(String, Stamp)> {
         (self.outcome == SchemaOutcome::Flagged).then(|| {
             let stamp = Stamp { note: Some(self.reason.reveal().to_owned()), ..stamp.clone() };
             (format!("{REVIEW_FEED_PREFIX}{}", self.schema), stamp)
@@ -220,39 +220,39 @@ impl Failure {
 /// The message that deletes a retained copy.
 fn deletion_of(copy: &Message) -> Option<Message> {
     let (payload, properties) = Default::default();
-    Message::new(&Publish { payload, properties, ..copy.publish()? }, Millis::NEVER).ok()
+    Message::new(&Publish { payload, properties, ..copy.as_publish()? }, Millis::NEVER).ok()
 }
 
 impl Decision {
     /// Visits the message that results from schema validation; `None` if it was rejected.
-    pub fn outcome<T>(
+    pub fn with_validated<T>(
         decision: Option<&Self>,
         now: Millis,
         publish: &Publish<'_>,
         look: impl FnOnce(&Publish<'_>) -> T,
     ) -> Option<T> {
-        match decision.map(|decision| &decision.verdict) {
+        match decision.map(|decision| &decision.action) {
             None | Some(MessageAction::Pass) => Some(look(publish)),
-            Some(MessageAction::Changed(made)) => Some(look(&made.publish_at(now)?)),
+            Some(MessageAction::Changed(made)) => Some(look(&made.to_publish_at(now)?)),
             Some(MessageAction::Refuse | MessageAction::Disconnect | MessageAction::Retry) => None,
         }
     }
 
     /// Combines the schemas' decision on a message with the result of its hooks.
     #[must_use]
-    pub fn ruled(
+    pub fn with_hook_result(
         decision: Option<Box<Self>>,
         hook_result: HookResult,
         original: &ValidationInput<'_>,
         gate: Option<&mut Box<dyn Gate>>,
     ) -> Option<Box<Self>> {
-        let mut also = Vec::new();
-        let (verdict, failures, remark) = match hook_result {
+        let mut extras = Vec::new();
+        let (action, failures, remark) = match hook_result {
             HookResult::Pass | HookResult::Filter(..) => return decision,
             HookResult::Message(made) => {
                 let mut decision = decision.unwrap_or_default();
-                decision.remark = Some(HookReason::new(made.1.into(), ReasonCode::Success));
-                decision.replace(made.0, original, gate);
+                decision.hook_reason = Some(HookReason::new(made.1.into(), ReasonCode::Success));
+                decision.replace_message(made.0, original, gate);
                 return Some(decision);
             }
             HookResult::Refused(remark) => {
@@ -261,51 +261,51 @@ impl Decision {
             // The attempt that has a verdict reports the schema failures.
             HookResult::Failed(remark) => {
                 // An edge node already uses the aliases of its new birth, so the old one is void.
-                also.extend(decision.iter().flat_map(|it| &it.also).filter_map(deletion_of));
+                extras.extend(decision.iter().flat_map(|it| &it.extras).filter_map(deletion_of));
                 (MessageAction::Retry, None, remark)
             }
         };
         Some(Box::new(Self {
-            verdict,
+            action,
             failures: failures.unwrap_or_default(),
-            also,
-            remark: Some(*remark),
+            extras,
+            hook_reason: Some(*remark),
         }))
     }
 
     /// Publishes a hook's output instead, also in the copies, if the schemas of its topic accept it.
-    fn replace(
+    fn replace_message(
         &mut self,
         made: Message,
         original: &ValidationInput<'_>,
         gate: Option<&mut Box<dyn Gate>>,
     ) {
         let now = original.now;
-        let before = std::mem::replace(&mut self.verdict, MessageAction::Refuse);
+        let before = std::mem::replace(&mut self.action, MessageAction::Refuse);
         let input = match &before {
-            MessageAction::Changed(input) => input.publish_at(now),
+            MessageAction::Changed(input) => input.to_publish_at(now),
             _ => Some(*original.publish),
         };
-        let Some((input, output)) = input.zip(made.publish_at(now)) else {
-            return self.also.clear();
+        let Some((input, output)) = input.zip(made.to_publish_at(now)) else {
+            return self.extras.clear();
         };
         let rewrite = |copy: &Message| {
-            let Publish { topic, retain, payload, .. } = copy.publish()?;
+            let Publish { topic, retain, payload, .. } = copy.as_publish()?;
             let payload = if output.payload == input.payload { payload } else { output.payload };
             Message::new(&Publish { topic, retain, payload, ..output }, made.expires_at()).ok()
         };
-        self.also = self.also.iter().filter_map(rewrite).collect();
+        self.extras = self.extras.iter().filter_map(rewrite).collect();
         let moved = gate.filter(|_| output.topic != input.topic).and_then(|gate| {
             gate.check_moved(&ValidationInput { publish: &output, ..*original }, input.topic)
         });
-        self.verdict = MessageAction::Changed(made);
+        self.action = MessageAction::Changed(made);
         let Some(moved) = moved else { return };
-        let is_stopped = moved.is_refusal() || moved.verdict == MessageAction::Retry;
-        if is_stopped || !moved.also.is_empty() {
-            self.also = moved.also;
+        let is_stopped = moved.is_refusal() || moved.action == MessageAction::Retry;
+        if is_stopped || !moved.extras.is_empty() {
+            self.extras = moved.extras;
         }
-        if moved.verdict != MessageAction::Pass {
-            (self.verdict, self.remark) = (moved.verdict, moved.remark);
+        if moved.action != MessageAction::Pass {
+            (self.action, self.hook_reason) = (moved.action, moved.hook_reason);
         }
         self.failures.splice(..0, moved.failures);
     }
@@ -314,8 +314,8 @@ impl Decision {
     /// with none while it has no verdict.
     #[must_use]
     pub fn for_events<'a>(&'a self, now: Millis, publish: &Publish<'a>) -> Publish<'a> {
-        let content = match &self.verdict {
-            MessageAction::Changed(made) => made.publish_at(now),
+        let content = match &self.action {
+            MessageAction::Changed(made) => made.to_publish_at(now),
             MessageAction::Retry => None,
             MessageAction::Pass | MessageAction::Refuse | MessageAction::Disconnect => {
                 Some(*publish)
@@ -329,20 +329,20 @@ impl Decision {
     /// The deciding hook reason or failure, as a Reason String; empty if there is none.
     #[must_use]
     pub fn reason(&self) -> Sensitive {
-        let remark = self.remark.as_ref().map(|remark| remark.text.clone());
+        let remark = self.hook_reason.as_ref().map(|remark| remark.text.clone());
         remark.or_else(|| self.failures.first().map(Failure::text)).unwrap_or_default()
     }
 
     /// The reason code for the publisher of a rejected message.
     #[must_use]
     pub fn code(&self) -> ReasonCode {
-        self.remark.as_ref().map_or(ReasonCode::PayloadFormatInvalid, |remark| remark.code)
+        self.hook_reason.as_ref().map_or(ReasonCode::PayloadFormatInvalid, |remark| remark.code)
     }
 
     /// Describes the outcome for a message on `topic`.
     #[must_use]
-    pub fn words(&self, topic: &str) -> Sensitive {
-        let (MessageAction::Changed(made), None) = (&self.verdict, &self.remark) else {
+    pub fn describe(&self, topic: &str) -> Sensitive {
+        let (MessageAction::Changed(made), None) = (&self.action, &self.hook_reason) else {
             return self.reason();
         };
         match (self.failures.is_empty(), made.topic() == topic) {
@@ -358,6 +358,6 @@ impl Decision {
     /// Whether the message is rejected.
     #[must_use]
     pub const fn is_refusal(&self) -> bool {
-        matches!(self.verdict, MessageAction::Refuse | MessageAction::Disconnect)
+        matches!(self.action, MessageAction::Refuse | MessageAction::Disconnect)
     }
 }

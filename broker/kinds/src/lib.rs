@@ -33,19 +33,19 @@ impl Kinds {
         (schemas, schema_site): (schemas::ActiveSchemas, broker_validation::ValidatorContext),
         (extensions, site): (extensions::ActiveExtensions, extensions::ExtensionEnv),
     ) -> Self {
-        tasks.spawn(schemas.clone().follow(site.meta.clone(), schema_site).boxed());
+        tasks.spawn(schemas.clone().compile_on_change(site.raft.clone(), schema_site).boxed());
         tasks.spawn(schemas.clone().log_failures().boxed());
-        tasks.spawn(site.feeds.clone().evaluate_due().boxed());
-        tasks.spawn(extensions.clone().follow(site.clone()).boxed());
+        tasks.spawn(site.feeds.clone().validate_due_messages().boxed());
+        tasks.spawn(extensions.clone().load_on_change(site.clone()).boxed());
         let (integrations, supervisor) =
             integrations::Integrations::new(integrations::IntegrationEnv {
-                meta: site.meta,
+                raft: site.raft,
                 feeds: site.feeds,
                 cluster_name: site.config.cluster.as_ref().map(|cluster| cluster.name.clone()),
                 data_dir: site.config.data_dir.clone(),
                 orphan_retention_seconds: site.config.limits.orphan_retention(),
                 emqx_compatibility: site.config.mqtt.emqx_compatibility,
-                readings: Default::default(),
+                parse_cache: Default::default(),
                 rule_memory: integrations::RuleMemory::new(site.budget),
                 extensions: extensions.clone(),
                 schemas: schemas.clone(),
@@ -57,11 +57,11 @@ impl Kinds {
     }
 
     /// Waits until there is an object of any kind.
-    pub async fn any(&self) {
+    pub async fn wait_for_any(&self) {
         tokio::select! {
-            () = self.integrations.any() => {}
-            () = self.schemas.any() => {}
-            () = self.extensions.any() => {}
+            () = self.integrations.wait_for_any() => {}
+            () = self.schemas.wait_for_any() => {}
+            () = self.extensions.wait_for_any() => {}
         }
     }
 }

@@ -27,12 +27,12 @@ pub(crate) fn queue_status(
         bytes: lag.bytes,
         messages_max: spec.messages_max,
         bytes_max: spec.bytes_max,
-        oldest_at: lag.oldest.map(seconds),
+        oldest_at: lag.oldest.map(unix_seconds),
         dropped: lag.dropped,
     })
 }
 
 /// Converts cluster time to Unix seconds.
-pub(crate) fn seconds(time: Millis) -> i64 {
-    (wall_clock::of(time.0) / 1_000).cast_signed()
+pub(crate) fn unix_seconds(time: Millis) -> i64 {
+    (wall_clock::to_unix_ms(time.0) / 1_000).cast_signed()
 }

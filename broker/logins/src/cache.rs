@@ -23,16 +23,16 @@ impl Cache {
     }
 
     pub(crate) fn get(&self, now: u64, key: Key) -> Option<&Reply> {
-        self.replies.get(&key).filter(|reply| now < reply.asked_at + self.lifetime)
+        self.replies.get(&key).filter(|reply| now < reply.requested_at + self.lifetime)
     }
 
     pub(crate) fn replies(&self, now: u64) -> impl Iterator<Item = &Reply> {
-        self.replies.values().filter(move |reply| now < reply.asked_at + self.lifetime)
+        self.replies.values().filter(move |reply| now < reply.requested_at + self.lifetime)
     }
 
     pub(crate) fn insert(&mut self, now: u64, key: Key, reply: Reply) {
         self.remove(key);
-        self.by_age.insert((reply.asked_at, key));
+        self.by_age.insert((reply.requested_at, key));
         self.replies.insert(key, reply);
         // Expire up to two entries per insert, so the cache shrinks at a bounded cost per call.
         for _ in 0..2 {
@@ -46,7 +46,7 @@ impl Cache {
 
     pub(crate) fn remove(&mut self, key: Key) {
         if let Some(reply) = self.replies.remove(&key) {
-            self.by_age.remove(&(reply.asked_at, key));
+            self.by_age.remove(&(reply.requested_at, key));
         }
     }
 

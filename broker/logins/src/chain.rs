@@ -17,7 +17,7 @@ impl Chain {
     ///
     /// A failure also ends the chain, because a later provider may have a different user with the
     /// same name.
-    pub fn step(
+    pub fn apply_result(
         &mut self,
         finding: LoginResult,
         continue_on_refusal: bool,

@@ -17,16 +17,16 @@ impl Breaker {
         self.failures >= FAILURES_MAX
     }
 
-    pub(crate) const fn allows(&self, now: u64) -> bool {
+    pub(crate) const fn allows_request(&self, now: u64) -> bool {
         !self.is_open() || now >= self.probe_at
     }
 
     /// Records a sent request. A probe blocks further requests until it completes.
-    pub(crate) const fn asked(&mut self) {
+    pub(crate) const fn record_request(&mut self) {
         self.probe_at = u64::MAX;
     }
 
-    pub(crate) const fn answered(&mut self, now: u64, has_failed: bool) {
+    pub(crate) const fn record_response(&mut self, now: u64, has_failed: bool) {
         self.failures = if has_failed { self.failures.saturating_add(1) } else { 0 };
         self.probe_at = now + PAUSE_MILLIS;
     }

@@ -21,7 +21,7 @@ pub struct Lease {
     /// The time between two checks.
     interval: u64,
     /// How long a confirmation stays valid while the provider is down.
-    patience: u64,
+    grace: u64,
 }
 
 impl Lease {
@@ -31,8 +31,8 @@ impl Lease {
         // Spread revalidation over 50 to 90% of the period, leaving time for the response.
         let spread = BuildHasherDefault::<DefaultHasher>::default().hash_one(&user.stored_name);
         let interval = period / 2 + spread % (period * 2 / 5 + 1);
-        let patience = period + millis(source.grace);
-        Self { user, confirmed_at, due_at: confirmed_at + interval, interval, patience }
+        let grace = period + millis(source.grace);
+        Self { user, confirmed_at, due_at: confirmed_at + interval, interval, grace }
     }
 
     /// The user as last returned by the provider.
@@ -55,8 +55,8 @@ impl Lease {
     /// # Errors
     /// The reason for closing the connection.
     pub fn renew(&mut self, now: u64, reply: Reply) -> Result<(), LoginEnd> {
-        let deadline = self.confirmed_at + self.patience;
-        match reply.finding {
+        let deadline = self.confirmed_at + self.grace;
+        match reply.result {
             LoginResult::User(user) if user.hash != self.user.hash => Err(LoginEnd::Revoked),
             LoginResult::User(user)
                 if user.stored_name != self.user.stored_name
@@ -67,8 +67,8 @@ impl Lease {
             }
             LoginResult::User(user) => {
                 self.user.expires_at = user.expires_at;
-                self.confirmed_at = reply.asked_at;
-                self.due_at = reply.asked_at + self.interval;
+                self.confirmed_at = reply.requested_at;
+                self.due_at = reply.requested_at + self.interval;
                 Ok(())
             }
             LoginResult::Refused(RefusalReason::CredentialExpired) => Err(LoginEnd::Expired),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use broker_config::ProviderConfig;
 use broker_policy::external_user::{
-    AuthorizationService, ExternalUser, STORED_BYTES_MAX, is_open_group,
+    AuthorizationService, ExternalUser, STORED_BYTES_MAX, is_assignable_group,
 };
 use broker_policy::{Grants, PasswordHash, RefusalReason, realm};
 use mqtt_protocol::topic::validate_filter;
@@ -75,7 +75,7 @@ impl User {
     ///
     /// # Errors
     /// [`UnusableIdentity`].
-    pub fn of_source(
+    pub fn from_provider(
         source: &str,
         own_groups: &[String],
         identity: Identity,
@@ -98,7 +98,7 @@ impl User {
             expires_at,
             mut grants,
             is_superuser,
-            is_asked,
+            is_checked_per_topic,
             acl,
             attributes,
         } = identity;
@@ -108,7 +108,7 @@ impl User {
         if quotas.publishes_per_second == Some(0) || quotas.bytes_per_second == Some(0) {
             return Err(UnusableIdentity::ZeroRate);
         }
-        groups.retain(|group| is_open_group(group));
+        groups.retain(|group| is_assignable_group(group));
         groups.extend_from_slice(own_groups);
         groups.sort_unstable();
         groups.dedup();
@@ -122,12 +122,12 @@ impl User {
             quotas,
             grants,
             is_superuser,
-            is_asked,
+            is_asked: is_checked_per_topic,
             acl,
             mount_point: None,
             service,
         };
-        let mut permissions = if is_asked || user.service.is_some() {
+        let mut permissions = if is_checked_per_topic || user.service.is_some() {
             Permissions::Remote
         } else {
             Permissions::Stored
@@ -167,14 +167,14 @@ pub enum LoginResult {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reply {
     /// The provider's result.
-    pub finding: LoginResult,
+    pub result: LoginResult,
     /// When the request was sent. The reply's age is measured from this time.
-    pub asked_at: u64,
+    pub requested_at: u64,
 }
 
 impl Reply {
     pub(crate) fn user_named(&self, name: &str) -> Option<&User> {
-        let LoginResult::User(user) = &self.finding else { return None };
-        (realm::name_of(Some(&user.stored_name)) == Some(name)).then_some(user)
+        let LoginResult::User(user) = &self.result else { return None };
+        (realm::login_name(Some(&user.stored_name)) == Some(name)).then_some(user)
     }
 }

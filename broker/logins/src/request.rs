@@ -49,7 +49,7 @@ pub struct Identity {
     /// Whether the user is a superuser of mosquitto-go-auth.
     pub is_superuser: bool,
     /// Whether the provider authorises each topic individually.
-    pub is_asked: bool,
+    pub is_checked_per_topic: bool,
     /// The login's own ACL, in order.
     pub acl: Vec<LoginRule>,
     /// The `client_attrs` placeholders of authorisation requests.

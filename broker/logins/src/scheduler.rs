@@ -38,7 +38,7 @@ pub trait Waiter {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SchedulerStats {
     /// Requests sent to the provider.
-    pub questions: u64,
+    pub requests_sent: u64,
     /// Failed requests.
     pub failures: u64,
     /// Requests served from the cache.
@@ -58,7 +58,7 @@ impl std::ops::Add for SchedulerStats {
 
     fn add(self, other: Self) -> Self {
         Self {
-            questions: self.questions + other.questions,
+            requests_sent: self.requests_sent + other.requests_sent,
             failures: self.failures + other.failures,
             cache_hits: self.cache_hits + other.cache_hits,
             cache_entries: self.cache_entries + other.cache_entries,
@@ -71,7 +71,7 @@ impl std::ops::Add for SchedulerStats {
 
 /// A queued or in-flight request.
 struct Request<W> {
-    question: ProviderRequest,
+    request: ProviderRequest,
     user: Key,
     waiters: Vec<W>,
     bytes: usize,
@@ -79,17 +79,17 @@ struct Request<W> {
 
 /// The cache, queue and circuit breaker of one provider.
 pub struct Scheduler<W> {
-    answers: Cache,
+    responses: Cache,
     /// A separate negative cache, so that a flood of unknown names evicts no valid user.
     refusals: Cache,
     breaker: Breaker,
     requests: HashMap<Key, Request<W>>,
     /// For each user with a request: the requests that wait behind it.
-    turns: HashMap<Key, VecDeque<Key>>,
+    user_queues: HashMap<Key, VecDeque<Key>>,
     ready: VecDeque<Key>,
     waiting_bytes: usize,
     requests_max: u64,
-    load: SchedulerStats,
+    stats: SchedulerStats,
 }
 
 impl<W: Waiter> Scheduler<W> {
@@ -97,30 +97,30 @@ impl<W: Waiter> Scheduler<W> {
     pub fn new(source: &ProviderConfig) -> Self {
         let cache = |lifetime| Cache::new(millis(lifetime), source.cache_entries_max as usize);
         Self {
-            answers: cache(source.cache),
+            responses: cache(source.cache),
             refusals: cache(source.refusal_cache),
             breaker: Breaker::default(),
             requests: HashMap::new(),
-            turns: HashMap::new(),
+            user_queues: HashMap::new(),
             ready: VecDeque::new(),
             waiting_bytes: 0,
             requests_max: source.requests_max.into(),
-            load: SchedulerStats::default(),
+            stats: SchedulerStats::default(),
         }
     }
 
     /// Returns the cached reply, if its request was sent at or after `since`.
     pub fn cached(&mut self, now: u64, key: Key, since: u64) -> Option<Reply> {
-        let reply = self.answers.get(now, key).or_else(|| self.refusals.get(now, key));
-        let reply = reply.filter(|reply| reply.asked_at >= since)?.clone();
-        self.load.cache_hits += 1;
+        let reply = self.responses.get(now, key).or_else(|| self.refusals.get(now, key));
+        let reply = reply.filter(|reply| reply.requested_at >= since)?.clone();
+        self.stats.cache_hits += 1;
         Some(reply)
     }
 
-    /// Queues a request. Call [`Self::next_question`] afterwards.
+    /// Queues a request. Call [`Self::next_request`] afterwards.
     pub fn enqueue(&mut self, now: u64, query: &Query, waiter: W) {
         let ProviderRequest { username, client_id, password, access, placeholders } =
-            &query.question;
+            &query.request;
         let bytes = WAITER_BYTES
             + username.len()
             + client_id.len()
@@ -128,13 +128,13 @@ impl<W: Waiter> Scheduler<W> {
             + access.as_ref().map_or(0, |(_, topic)| topic.len())
             + password.as_ref().map_or(0, |password| password.len());
         let is_new = !self.requests.contains_key(&query.key);
-        let behind = self.turns.get(&query.user).map_or(0, VecDeque::len);
-        let is_blocked = behind >= QUESTIONS_PER_USER_MAX || !self.breaker.allows(now);
+        let behind = self.user_queues.get(&query.user).map_or(0, VecDeque::len);
+        let is_blocked = behind >= QUESTIONS_PER_USER_MAX || !self.breaker.allows_request(now);
         if is_new && is_blocked || self.waiting_bytes + bytes > WAITING_BYTES_MAX {
-            return waiter.tell(Reply { finding: LoginResult::Unavailable, asked_at: now });
+            return waiter.tell(Reply { result: LoginResult::Unavailable, requested_at: now });
         }
         let request = self.requests.entry(query.key).or_insert_with(|| {
-            match self.turns.entry(query.user) {
+            match self.user_queues.entry(query.user) {
                 Entry::Occupied(mut turns) => turns.get_mut().push_back(query.key),
                 Entry::Vacant(turns) => {
                     turns.insert(VecDeque::new());
@@ -142,7 +142,7 @@ impl<W: Waiter> Scheduler<W> {
                 }
             }
             Request {
-                question: query.question.clone(),
+                request: query.request.clone(),
                 user: query.user,
                 waiters: Vec::new(),
                 bytes: 0,
@@ -153,93 +153,96 @@ impl<W: Waiter> Scheduler<W> {
         self.waiting_bytes += bytes;
     }
 
-    /// Returns the next request to send. Complete each with [`Self::answered`].
-    pub fn next_question(&mut self, now: u64) -> Option<(Key, ProviderRequest)> {
+    /// Returns the next request to send. Complete each with [`Self::handle_reply`].
+    pub fn next_request(&mut self, now: u64) -> Option<(Key, ProviderRequest)> {
         loop {
             let key = *self.ready.front()?;
             let request = self.requests.get_mut(&key)?;
-            if !self.breaker.allows(now) || request.waiters.iter().rev().all(W::is_gone) {
+            if !self.breaker.allows_request(now) || request.waiters.iter().rev().all(W::is_gone) {
                 self.ready.pop_front();
-                self.finish(key, &Reply { finding: LoginResult::Unavailable, asked_at: now });
+                self.complete_request(
+                    key,
+                    &Reply { result: LoginResult::Unavailable, requested_at: now },
+                );
                 continue;
             }
-            if self.load.requests >= self.requests_max {
+            if self.stats.requests >= self.requests_max {
                 return None;
             }
             self.ready.pop_front();
-            self.breaker.asked();
-            self.load.requests += 1;
-            self.load.questions += 1;
-            return Some((key, std::mem::take(&mut request.question)));
+            self.breaker.record_request();
+            self.stats.requests += 1;
+            self.stats.requests_sent += 1;
+            return Some((key, std::mem::take(&mut request.request)));
         }
     }
 
-    /// Caches the reply and notifies its waiters. Call [`Self::next_question`] afterwards.
-    pub fn answered(&mut self, now: u64, key: Key, reply: Reply) {
-        self.load.requests -= 1;
-        self.breaker.answered(now, reply.finding == LoginResult::Unavailable);
-        self.finish(key, &reply);
-        match reply.finding {
-            LoginResult::Unavailable => self.load.failures += 1,
+    /// Caches the reply and notifies its waiters. Call [`Self::next_request`] afterwards.
+    pub fn handle_reply(&mut self, now: u64, key: Key, reply: Reply) {
+        self.stats.requests -= 1;
+        self.breaker.record_response(now, reply.result == LoginResult::Unavailable);
+        self.complete_request(key, &reply);
+        match reply.result {
+            LoginResult::Unavailable => self.stats.failures += 1,
             LoginResult::User(_) => {
                 self.refusals.remove(key);
-                self.answers.insert(now, key, reply);
+                self.responses.insert(now, key, reply);
             }
             LoginResult::NotMine | LoginResult::Refused(_) => {
-                self.answers.remove(key);
+                self.responses.remove(key);
                 self.refusals.insert(now, key, reply);
             }
         }
     }
 
-    fn finish(&mut self, key: Key, reply: &Reply) {
+    fn complete_request(&mut self, key: Key, reply: &Reply) {
         let Some(request) = self.requests.remove(&key) else { return };
         self.waiting_bytes -= request.bytes;
-        match self.turns.get_mut(&request.user).and_then(VecDeque::pop_front) {
+        match self.user_queues.get_mut(&request.user).and_then(VecDeque::pop_front) {
             Some(next) => self.ready.push_back(next),
-            None => drop(self.turns.remove(&request.user)),
+            None => drop(self.user_queues.remove(&request.user)),
         }
         request.waiters.into_iter().for_each(|waiter| waiter.tell(reply.clone()));
     }
 
     /// Records a password mismatch in the negative cache.
-    pub fn note_wrong(&mut self, now: u64, attempt: Key) {
-        let finding = LoginResult::Refused(RefusalReason::WrongPassword);
-        self.refusals.insert(now, attempt, Reply { finding, asked_at: now });
+    pub fn record_mismatch(&mut self, now: u64, attempt: Key) {
+        let result = LoginResult::Refused(RefusalReason::WrongPassword);
+        self.refusals.insert(now, attempt, Reply { result, requested_at: now });
     }
 
     /// Whether this attempt has failed lately.
-    pub fn is_wrong(&self, now: u64, attempt: Key) -> bool {
+    pub fn is_known_mismatch(&self, now: u64, attempt: Key) -> bool {
         self.refusals.get(now, attempt).is_some()
     }
 
     /// Evicts a reply whose request was sent before `since`.
     pub fn invalidate(&mut self, now: u64, key: Key, since: u64) {
-        if self.answers.get(now, key).is_some_and(|reply| reply.asked_at < since) {
-            self.answers.remove(key);
+        if self.responses.get(now, key).is_some_and(|reply| reply.requested_at < since) {
+            self.responses.remove(key);
         }
     }
 
     /// Returns the newest cached entry for this user. Scans the whole cache.
     pub fn user_named(&self, now: u64, name: &str) -> Option<User> {
-        let replies = self.answers.replies(now);
-        let users = replies.filter_map(|reply| Some((reply.asked_at, reply.user_named(name)?)));
+        let replies = self.responses.replies(now);
+        let users = replies.filter_map(|reply| Some((reply.requested_at, reply.user_named(name)?)));
         users.max_by_key(|(asked_at, _)| *asked_at).map(|(_, user)| user.clone())
     }
 
     /// Evicts this user's entries, and all negative entries, since those store no names.
-    pub fn forget(&mut self, name: &str) {
-        self.answers.retain(|reply| reply.user_named(name).is_none());
+    pub fn evict_user(&mut self, name: &str) {
+        self.responses.retain(|reply| reply.user_named(name).is_none());
         self.refusals.retain(|_| false);
     }
 
     /// Returns the current statistics.
-    pub fn load(&self) -> SchedulerStats {
+    pub fn stats(&self) -> SchedulerStats {
         SchedulerStats {
-            cache_entries: (self.answers.len() + self.refusals.len()) as u64,
-            waiting: self.requests.len() as u64 - self.load.requests,
+            cache_entries: (self.responses.len() + self.refusals.len()) as u64,
+            waiting: self.requests.len() as u64 - self.stats.requests,
             is_breaker_open: self.breaker.is_open(),
-            ..self.load
+            ..self.stats
         }
     }
 }

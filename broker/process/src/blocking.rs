@@ -25,7 +25,7 @@ fn spawn_erased(work: Box<dyn FnOnce() -> Output + Send>) -> JoinHandle<Output> 
 }
 
 /// Runs `act` on a new thread, which continues if the future is dropped.
-pub async fn aside<T: Send + 'static>(
+pub async fn run_on_new_thread<T: Send + 'static>(
     name: &str,
     stack_bytes: usize,
     act: impl FnOnce() -> T + Send + 'static,

@@ -17,16 +17,16 @@ static FAILURE: LazyLock<watch::Sender<Option<String>>> = LazyLock::new(watch::S
 pub fn task<T>(name: &str, task: impl Future<Output = T>) -> impl Future<Output = T> {
     // An `async fn` would store the task twice, and spawning would copy both on the stack.
     let task = AssertUnwindSafe(Box::pin(task)).catch_unwind();
-    task.map(|ended| ended.unwrap_or_else(|panic| fail(name, panic)))
+    task.map(|ended| ended.unwrap_or_else(|panic| report_panic(name, panic)))
 }
 
 /// Runs a thread body whose panic stops the process.
 pub fn thread<T>(name: &str, work: impl FnOnce() -> T) -> T {
-    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| fail(name, panic))
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| report_panic(name, panic))
 }
 
 /// Waits for a critical task to panic, and returns its name and message. Cancel-safe.
-pub async fn failure() -> String {
+pub async fn wait_for_panic() -> String {
     let mut failure = FAILURE.subscribe();
     match failure.wait_for(Option::is_some).await {
         Ok(reason) => reason.clone().unwrap_or_default(),
@@ -44,7 +44,7 @@ pub fn panic_message(panic: &(dyn Any + Send)) -> &str {
     }
 }
 
-fn fail(name: &str, panic: Box<dyn Any + Send>) -> ! {
+fn report_panic(name: &str, panic: Box<dyn Any + Send>) -> ! {
     let message = panic_message(&*panic);
     tracing::error!(name, panic = message, "stopping the broker: a critical task panicked");
     let reason = format!("{name} has panicked: {message}");
@@ -86,7 +86,7 @@ mod tests {
         assert!(writer.join().is_err());
         runtime.block_on(async {
             assert!(tokio::spawn(task::<()>("a task", async { panic!("later") })).await.is_err());
-            assert_eq!(failure().await, "the writer has panicked: odd 1");
+            assert_eq!(wait_for_panic().await, "the writer has panicked: odd 1");
         });
     }
 }

@@ -30,7 +30,7 @@ pub struct LatencyCounts {
 
 impl Latency {
     /// Records one sample.
-    pub fn note(&self, time: Duration) {
+    pub fn record(&self, time: Duration) {
         let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         let at = BOUNDS_MICROS.partition_point(|bound| *bound < micros);
         if let Some(count) = self.counts.get(at) {
@@ -41,7 +41,7 @@ impl Latency {
 
     /// Returns a snapshot.
     #[must_use]
-    pub fn read(&self) -> LatencyCounts {
+    pub fn snapshot(&self) -> LatencyCounts {
         let mut read = LatencyCounts {
             sum_micros: self.sum_micros.load(Ordering::Relaxed),
             ..LatencyCounts::default()
@@ -74,9 +74,9 @@ mod tests {
     fn histogram_buckets_are_cumulative_and_an_overflow_appears_only_in_the_total_count() {
         let latency = Latency::default();
         for micros in [0, 250, 251, 5_000_000, 5_000_001, 60_000_000] {
-            latency.note(Duration::from_micros(micros));
+            latency.record(Duration::from_micros(micros));
         }
-        let read = latency.read();
+        let read = latency.snapshot();
         assert_eq!(read.cumulative[..3], [2, 3, 3]);
         assert_eq!(read.cumulative.last(), Some(&4));
         assert_eq!((read.count, read.sum_micros), (6, 70_000_502));

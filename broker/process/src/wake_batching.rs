@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
 thread_local! {
-    /// `None` on a thread that does not run [`gather`].
+    /// `None` on a thread that does not run [`flush_wakes`].
     static GATHERED: RefCell<Option<Gathered>> = const { RefCell::new(None) };
 }
 
@@ -44,8 +44,8 @@ impl Wake for Receiver {
     }
 }
 
-/// Awaits a channel whose senders may [`gather`] their wake-ups. Other senders wake it at once.
-pub async fn gathered<F: Future>(receive: F) -> F::Output {
+/// Awaits a channel whose senders may [`flush_wakes`] their wake-ups. Other senders wake it at once.
+pub async fn with_batched_wakes<F: Future>(receive: F) -> F::Output {
     let mut receive = pin!(receive);
     poll_fn(|context| {
         let waker = Waker::from(Arc::new(Receiver(context.waker().clone())));
@@ -54,9 +54,9 @@ pub async fn gathered<F: Future>(receive: F) -> F::Output {
     .await
 }
 
-/// Performs this thread's deferred wake-ups of [`gathered`] receivers until dropped. Spawn it once,
+/// Performs this thread's deferred wake-ups of [`with_batched_wakes`] receivers until dropped. Spawn it once,
 /// on a single-threaded runtime. That thread must never block on such a receiver.
-pub async fn gather() {
+pub async fn flush_wakes() {
     struct End;
 
     impl Drop for End {
@@ -102,12 +102,12 @@ mod tests {
     fn a_receiver_is_woken_when_the_batching_task_runs_or_ends_and_immediately_without_one() {
         let send = || {
             let (sender, receiver) = oneshot::channel();
-            let mut receive = pin!(gathered(receiver));
+            let mut receive = pin!(with_batched_wakes(receiver));
             let woken = poll(receive.as_mut());
             sender.send(()).unwrap();
             woken
         };
-        let mut task = Box::pin(gather());
+        let mut task = Box::pin(flush_wakes());
         let (task_woken, first) = (poll(task.as_mut()), send());
         assert_eq!((task_woken(), first()), (1, 0));
         let (_, second) = (poll(task.as_mut()), send());

@@ -26,20 +26,20 @@ static SOURCE: OnceLock<Box<dyn DateSource>> = OnceLock::new();
 const AGREEMENT: Duration = Duration::from_millis(10);
 
 /// Sets the source. Later calls have no effect.
-pub fn follow(source: impl DateSource + 'static) {
+pub fn set_source(source: impl DateSource + 'static) {
     SOURCE.get_or_init(|| Box::new(source));
 }
 
 /// The Unix time of this machine's clock, which may be wrong.
 #[must_use]
-pub fn system() -> Duration {
+pub fn system_time() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 /// The Unix time.
 #[must_use]
 pub fn now() -> Duration {
-    let (agreed, system) = (SOURCE.get().and_then(|source| source.now()), system());
+    let (agreed, system) = (SOURCE.get().and_then(|source| source.now()), system_time());
     agreed.map(Duration::from_millis).filter(|it| it.abs_diff(system) > AGREEMENT).unwrap_or(system)
 }
 
@@ -62,12 +62,12 @@ pub fn millis() -> u64 {
 
 /// Converts cluster time to Unix time, in milliseconds.
 #[must_use]
-pub fn of(time: u64) -> u64 {
+pub fn to_unix_ms(time: u64) -> u64 {
     SOURCE.get().map_or(time, |source| source.date_of(time))
 }
 
-/// The inverse of [`of`].
+/// The inverse of [`to_unix_ms`].
 #[must_use]
-pub fn time_of(date: u64) -> u64 {
+pub fn to_cluster_time(date: u64) -> u64 {
     SOURCE.get().map_or(date, |source| source.time_of(date))
 }

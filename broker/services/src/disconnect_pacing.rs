@@ -11,7 +11,7 @@ const PORTION_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Debug, Default)]
 pub struct Pacer {
     /// The fractional remainder, in thousandths of a client.
-    rest: u64,
+    remainder: u64,
 }
 
 impl Pacer {
@@ -24,10 +24,10 @@ impl Pacer {
     }
 
     /// The number of clients to disconnect at this tick.
-    pub fn next(&mut self, clients_per_second: u32) -> usize {
+    pub fn next_batch_size(&mut self, clients_per_second: u32) -> usize {
         let interval = PORTION_INTERVAL.as_millis() as u64;
-        let due = self.rest + u64::from(clients_per_second) * interval;
-        self.rest = due % 1_000;
+        let due = self.remainder + u64::from(clients_per_second) * interval;
+        self.remainder = due % 1_000;
         usize::try_from(due / 1_000).unwrap_or(usize::MAX)
     }
 }
@@ -40,7 +40,7 @@ mod tests {
     fn the_batches_within_one_second_add_up_to_the_configured_rate() {
         for pace in [1, 7, 20, 200, 1_001, u32::MAX] {
             let mut portions = Pacer::default();
-            let total: usize = (0..20).map(|_| portions.next(pace)).sum();
+            let total: usize = (0..20).map(|_| portions.next_batch_size(pace)).sum();
             assert_eq!(total, pace as usize);
         }
     }

@@ -78,7 +78,7 @@ pub async fn client_address(
 
 /// The client that sent a request through `peer`, which is `peer` itself unless it is trusted.
 pub fn forwarded_client(proxy: Proxy<'_>, peer: SocketAddr, headers: &HeaderMap) -> SocketAddr {
-    proxy.client(peer, |name| headers.get_all(name).iter().map(HeaderValue::as_bytes))
+    proxy.client_address(peer, |name| headers.get_all(name).iter().map(HeaderValue::as_bytes))
 }
 
 /// Reads the header.
@@ -112,11 +112,11 @@ async fn read_version_1(
     // A byte at a time: what follows belongs to the client.
     while !line.ends_with(b"\r\n") {
         if line.len() == LINE_BYTES_MAX {
-            return Err(corrupt("the PROXY protocol line is unterminated"));
+            return Err(corrupt_header("the PROXY protocol line is unterminated"));
         }
         line.push(stream.read_u8().await?);
     }
-    let header = v1::Header::try_from(line.as_slice()).map_err(corrupt)?;
+    let header = v1::Header::try_from(line.as_slice()).map_err(corrupt_header)?;
     let (client, port): (SocketAddr, _) = match header.addresses {
         v1::Addresses::Tcp4(ip) => {
             ((ip.source_address, ip.source_port).into(), ip.destination_port)
@@ -127,13 +127,13 @@ async fn read_version_1(
         v1::Addresses::Unknown => return Ok(None),
     };
     if client.port() == 0 || port == 0 {
-        return Err(corrupt("port 0 is invalid"));
+        return Err(corrupt_header("port 0 is invalid"));
     }
     Ok(Some(client))
 }
 
 /// Uses Mosquitto's wording, for log monitoring tools.
-fn corrupt(problem: impl std::fmt::Display) -> io::Error {
+fn corrupt_header(problem: impl std::fmt::Display) -> io::Error {
     io::Error::other(format!("Connection rejected, corrupt PROXY header. {problem}"))
 }
 
@@ -153,9 +153,9 @@ async fn read_version_2(
     }
     header.resize(FIXED_BYTES + length, 0);
     stream.read_exact(&mut header[FIXED_BYTES..]).await?;
-    let header = v2::Header::try_from(header.as_slice()).map_err(invalid)?;
+    let header = v2::Header::try_from(header.as_slice()).map_err(invalid_v2_header)?;
     if let Some(Err(error)) = header.tlvs().find(Result::is_err) {
-        return Err(invalid(error));
+        return Err(invalid_v2_header(error));
     }
     if header.command == v2::Command::Local {
         return Ok(Proxied::default());
@@ -163,17 +163,17 @@ async fn read_version_2(
     let address = match header.addresses {
         v2::Addresses::IPv4(ip) => Some((ip.source_address, ip.source_port).into()),
         v2::Addresses::IPv6(ip) => Some((ip.source_address, ip.source_port).into()),
-        v2::Addresses::Unspecified if needs_client => return Err(invalid("no address")),
+        v2::Addresses::Unspecified if needs_client => return Err(invalid_v2_header("no address")),
         v2::Addresses::Unix(_) | v2::Addresses::Unspecified => None,
     };
     let about_tls = header.tlvs().flatten().find(|tlv| tlv.kind == u8::from(v2::Type::SSL));
-    let tls = about_tls.and_then(|tlv| tls_of(&tlv.value)).unwrap_or_default();
+    let tls = about_tls.and_then(|tlv| parse_tls_tlv(&tlv.value)).unwrap_or_default();
     Ok(Proxied { address, tls })
 }
 
 /// Parses the TLS TLV: flags, verification result and nested TLVs. A corrupt TLV is not trusted.
 /// Source: the PROXY protocol, section 2.2.6.
-fn tls_of(addition: &[u8]) -> Option<ProxiedTls> {
+fn parse_tls_tlv(addition: &[u8]) -> Option<ProxiedTls> {
     let ([flags, verdict @ ..], details) = addition.split_first_chunk::<5>()?;
     if flags & CLIENT_TLS == 0 {
         return None;
@@ -188,8 +188,8 @@ fn tls_of(addition: &[u8]) -> Option<ProxiedTls> {
     Some(ProxiedTls::Verified(name.map(Arc::from)))
 }
 
-/// As [`corrupt`], for version 2.
-fn invalid(problem: impl std::fmt::Debug) -> io::Error {
+/// As [`corrupt_header`], for version 2.
+fn invalid_v2_header(problem: impl std::fmt::Debug) -> io::Error {
     let words = "Bad socket read/write on client <unknown>: Invalid input.";
     io::Error::other(format!("{words} The PROXY header is corrupt: {problem:?}"))
 }

@@ -25,21 +25,21 @@ impl<K: Hash + Eq> RateLimit<K> {
     }
 
     /// How long the key must wait for its next event; `None`: not at all.
-    pub fn wait(&self, key: &K, now: Duration) -> Option<Duration> {
-        let wait = self.buckets.get(key)?.wait(now.as_nanos() as u64, self.cost, self.period);
+    pub fn wait_time(&self, key: &K, now: Duration) -> Option<Duration> {
+        let wait = self.buckets.get(key)?.wait_time(now.as_nanos() as u64, self.cost, self.period);
         (wait > 0).then(|| Duration::from_nanos(wait))
     }
 
     /// Counts an event.
-    pub fn count(&mut self, key: K, now: Duration) {
+    pub fn record_event(&mut self, key: K, now: Duration) {
         if self.buckets.len() >= KEYS_MAX {
-            self.forget_half();
+            self.evict_half();
         }
         self.buckets.entry(key).or_default().charge(now.as_nanos() as u64, self.cost);
     }
 
     /// Refunds a counted event.
-    pub fn take_back(&mut self, key: &K) {
+    pub fn refund(&mut self, key: &K) {
         if let Some(bucket) = self.buckets.get_mut(key) {
             bucket.full_at = bucket.full_at.saturating_sub(self.cost);
         }
@@ -47,14 +47,14 @@ impl<K: Hash + Eq> RateLimit<K> {
 
     /// Evicts the keys with the lowest usage, so that a flood of new keys neither locks clients out
     /// nor resets a key that is at its limit.
-    fn forget_half(&mut self) {
+    fn evict_half(&mut self) {
         let mut times: Vec<u64> = self.buckets.values().map(|bucket| bucket.full_at).collect();
         let middle = times.len() / 2;
         let (_, median, _) = times.select_nth_unstable(middle);
         self.buckets.retain(|_, bucket| bucket.full_at > *median);
     }
 
-    pub(crate) fn keys(&self) -> usize {
+    pub(crate) fn key_count(&self) -> usize {
         self.buckets.len()
     }
 }

@@ -14,7 +14,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use broker_admin_api::{Reason, path};
 use broker_config::Console;
 
-use super::static_files::{FILES, items};
+use super::static_files::{FILES, header_items};
 use broker_admin::ApiError;
 
 /// Path prefix of all admin API routes.
@@ -35,23 +35,25 @@ const HEADERS: [(HeaderName, &str); 6] = [
 ];
 
 /// Adds the page to the admin API. `console` is `None` on the admin port.
-pub(crate) fn in_front_of(api: Router, console: Option<Console>) -> Router {
-    Router::new().fallback_service(api).layer(from_fn_with_state(console.map(Arc::new), front))
+pub(crate) fn add_console(api: Router, console: Option<Console>) -> Router {
+    Router::new()
+        .fallback_service(api)
+        .layer(from_fn_with_state(console.map(Arc::new), console_middleware))
 }
 
-async fn front(
+async fn console_middleware(
     State(console): State<Option<Arc<Console>>>,
     request: Request,
     api: Next,
 ) -> Response {
-    let mut response = answer(console.as_deref(), request, api).await;
+    let mut response = route_request(console.as_deref(), request, api).await;
     for (name, value) in HEADERS {
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }
     response
 }
 
-async fn answer(console: Option<&Console>, mut request: Request, api: Next) -> Response {
+async fn route_request(console: Option<&Console>, mut request: Request, api: Next) -> Response {
     let host = request.headers().get(HOST).map(|host| host.to_str().unwrap_or_default());
     // Browsers always send the host. Health checks may not.
     if console.zip(host).is_some_and(|(console, host)| !console.serves_host(host)) {
@@ -61,10 +63,10 @@ async fn answer(console: Option<&Console>, mut request: Request, api: Next) -> R
     }
     let reads = matches!(*request.method(), Method::GET | Method::HEAD);
     // API clients on the admin port get an error for an unknown path.
-    let is_redirected =
-        console.is_some() || items(request.headers(), ACCEPT).any(|kind| kind == "text/html");
-    match target(request.uri().path(), FILES.iter().map(|file| file.path)) {
-        Target::File(number) if reads => return FILES[number].answer(request.headers()),
+    let is_redirected = console.is_some()
+        || header_items(request.headers(), ACCEPT).any(|kind| kind == "text/html");
+    match resolve_target(request.uri().path(), FILES.iter().map(|file| file.path)) {
+        Target::File(number) if reads => return FILES[number].response(request.headers()),
         Target::Directory(name) if reads && is_redirected => {
             return Redirect::temporary(&format!("./{name}/")).into_response();
         }
@@ -91,16 +93,16 @@ enum Target<'a> {
 }
 
 /// Any sub-path is accepted, so a proxy may keep or strip its prefix.
-fn target<'a, 'f>(path: &'a str, mut files: impl Iterator<Item = &'f str>) -> Target<'a> {
+fn resolve_target<'a, 'f>(path: &'a str, mut files: impl Iterator<Item = &'f str>) -> Target<'a> {
     if path.starts_with(API) || [path::HEALTHZ, path::READYZ, path::METRICS].contains(&path) {
         return Target::Api { prefix_bytes: 0 };
     }
     let (dir, name) = path.rsplit_once('/').unwrap_or_default();
-    let is_meant = |file: &str| match name {
+    let is_match = |file: &str| match name {
         "" => file == "index.html",
         _ => path.strip_suffix(file).is_some_and(|prefix| prefix.ends_with('/')),
     };
-    match (files.position(is_meant), path.rfind(API)) {
+    match (files.position(is_match), path.rfind(API)) {
         (Some(number), _) => Target::File(number),
         (None, Some(prefix_bytes)) => Target::Api { prefix_bytes },
         (None, None) if dir.ends_with("/assets") || name == "favicon.ico" => {
@@ -116,7 +118,7 @@ mod tests {
 
     #[test]
     fn the_page_its_files_and_the_api_are_found_under_any_sub_path() {
-        let of = |path| target(path, ["assets/a.js", "index.html"].into_iter());
+        let of = |path| resolve_target(path, ["assets/a.js", "index.html"].into_iter());
         let api = |prefix_bytes| Target::Api { prefix_bytes };
         for (path, expected) in [
             ("/", Target::File(1)),

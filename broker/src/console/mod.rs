@@ -14,7 +14,7 @@ use crate::run::StartError;
 use broker_admin::AdminContext;
 use broker_services::server_thread;
 
-pub(crate) use middleware::in_front_of;
+pub(crate) use middleware::add_console;
 pub(crate) use static_files::content_type;
 
 /// The bound port, before the thread runs.
@@ -39,7 +39,7 @@ impl ConsolePort {
     ) -> Result<SocketAddr, StartError> {
         let console = config.console.clone();
         let serve =
-            move |listener| broker_admin::serve_console(listener, context, console, in_front_of);
+            move |listener| broker_admin::serve_console(listener, context, console, add_console);
         server_thread::start(tasks, "console", self.0, serve)
             .map_err(|source| StartError::Thread { name: "console", source })
     }

@@ -20,18 +20,18 @@ pub(super) static FILES: &[File] = include!(concat!(env!("OUT_DIR"), "/page.rs")
 
 impl File {
     /// Builds the response for these request headers.
-    pub(super) fn answer(&self, request: &HeaderMap) -> Response {
+    pub(super) fn response(&self, request: &HeaderMap) -> Response {
         // The name of an asset holds a digest of its content.
         let cache = match self.path.starts_with("assets/") {
             true => "public, max-age=31536000, immutable",
             false => "no-cache",
         };
         let headers = [(CACHE_CONTROL, cache), (ETAG, self.tag), (VARY, "accept-encoding")];
-        if items(request, IF_NONE_MATCH).any(|tag| tag == self.tag) {
+        if header_items(request, IF_NONE_MATCH).any(|tag| tag == self.tag) {
             return (StatusCode::NOT_MODIFIED, headers).into_response();
         }
         let kind = [(CONTENT_TYPE, content_type(self.path))];
-        match items(request, ACCEPT_ENCODING).any(allows_gzip) {
+        match header_items(request, ACCEPT_ENCODING).any(allows_gzip) {
             true => (headers, kind, [(CONTENT_ENCODING, "gzip")], self.gzip).into_response(),
             false => (headers, kind, self.plain).into_response(),
         }
@@ -39,7 +39,7 @@ impl File {
 }
 
 /// The items of a header that holds a list.
-pub(super) fn items(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
+pub(super) fn header_items(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
     let lines = headers.get_all(name).into_iter().filter_map(|line| line.to_str().ok());
     lines.flat_map(|line| line.split(',')).map(str::trim)
 }

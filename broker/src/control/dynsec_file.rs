@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use broker_control::{FIRST_USERS, State, first_records, hash_password};
+use broker_control::{FIRST_USERS, State, default_records, hash_password};
 use broker_policy::Policy;
 use broker_policy::dynsec_json::{DocumentForm, export_at, import};
 
@@ -34,16 +34,17 @@ pub(crate) struct Document {
 /// Changes when a file is written or replaced.
 type Stamp = (u64, u64, i64, i64);
 
-fn stamp(path: &Path) -> Option<Stamp> {
+fn file_stamp(path: &Path) -> Option<Stamp> {
     let file = fs::metadata(path).ok()?;
     Some((file.ino(), file.len(), file.ctime(), file.ctime_nsec()))
 }
 
 impl Document {
     pub(crate) fn read(path: &Path) -> Result<Self, String> {
-        let stamp = stamp(path);
+        let stamp = file_stamp(path);
         let mut read = import(&read_text(path)?).map_err(|error| ErrorChain(&error).to_string())?;
-        read.records.push(State { change_index: read.change_index, ..State::default() }.record());
+        read.records
+            .push(State { change_index: read.change_index, ..State::default() }.to_record());
         let policy = Policy::from_records(read.records).map_err(|error| error.to_string())?;
         let has_skipped = !read.skipped.is_empty();
         Ok(Self { policy, path: path.to_owned(), form: read.form, stamp, has_skipped })
@@ -51,7 +52,7 @@ impl Document {
 
     /// Whether the file is unchanged since it was last read or written.
     pub(crate) fn is_current(&self) -> bool {
-        stamp(&self.path) == self.stamp
+        file_stamp(&self.path) == self.stamp
     }
 
     /// Stores new records, in the form that the file had. Skipped entries survive in a copy.
@@ -60,31 +61,35 @@ impl Document {
             let text = read_text(&self.path).map_err(io::Error::other)?;
             let checksum = crc32fast::hash(text.as_bytes());
             let copy = self.path.with_added_extension(format!("{checksum:08x}.bak"));
-            replace(&copy, &text)?;
+            replace_atomically(&copy, &text)?;
             let copy = copy.display();
             tracing::warn!(%copy, "removing unusable entries from the file; a copy preserves them");
             self.has_skipped = false;
         }
-        replace(&self.path, &export_at(&policy, self.form, Some(State::of(&policy).change_index)))?;
-        (self.policy, self.stamp) = (policy, stamp(&self.path));
+        replace_atomically(
+            &self.path,
+            &export_at(&policy, self.form, Some(State::from_policy(&policy).change_index)),
+        )?;
+        (self.policy, self.stamp) = (policy, file_stamp(&self.path));
         Ok(())
     }
 }
 
 /// Writes a new document with the user `admin`, as Mosquitto 2.1 does.
 pub(crate) fn create_document(path: &Path, password_file: Option<&Path>) -> Result<(), String> {
-    let passwords = match given_password(password_file)? {
+    let passwords = match configured_password(password_file)? {
         Some(password) => vec![password],
         None => generate_passwords(&path.with_added_extension("pw"))?,
     };
     let hashes = passwords.iter().map(|password| Some(hash_password(password, &random()?)));
-    let policy = first_records(hashes.collect::<Option<_>>().ok_or(NO_RANDOM)?);
-    replace(path, &export_at(&policy, DocumentForm::V2_0, Some(0))).map_err(|e| e.to_string())?;
+    let policy = default_records(hashes.collect::<Option<_>>().ok_or(NO_RANDOM)?);
+    replace_atomically(path, &export_at(&policy, DocumentForm::V2_0, Some(0)))
+        .map_err(|e| e.to_string())?;
     tracing::warn!(path = %path.display(), "created the missing dynamic-security file");
     Ok(())
 }
 
-fn given_password(file: Option<&Path>) -> Result<Option<String>, String> {
+fn configured_password(file: Option<&Path>) -> Result<Option<String>, String> {
     if let Some(file) = file {
         let text = read_text(file).map_err(|reason| format!("{}: {reason}", file.display()))?;
         return match text.lines().next().unwrap_or_default().trim_end() {
@@ -107,21 +112,21 @@ fn generate_passwords(list: &Path) -> Result<Vec<String>, String> {
         lines.extend([username, " ", &password, "\n"]);
         passwords.push(password);
     }
-    replace(list, &lines).map_err(|error| error.to_string())?;
+    replace_atomically(list, &lines).map_err(|error| error.to_string())?;
     tracing::warn!(path = %list.display(), "this file has the initial passwords: delete it after use");
     Ok(passwords)
 }
 
 /// Fails if directory permissions prevent replacing the file.
 pub(crate) fn check_writable(path: &Path) -> io::Result<()> {
-    fs::remove_file(temporary(&fs::canonicalize(path)?)?.0)
+    fs::remove_file(create_temporary(&fs::canonicalize(path)?)?.0)
 }
 
 /// Atomically replaces a file, preserving symbolic links, mode and owner. A new file is accessible
 /// only to its owner.
-fn replace(path: &Path, text: &str) -> io::Result<()> {
+fn replace_atomically(path: &Path, text: &str) -> io::Result<()> {
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    let (name, mut file) = temporary(&path)?;
+    let (name, mut file) = create_temporary(&path)?;
     let mut write = || {
         // Only root may change the owner. If the group cannot be set, the file stays private.
         if let Ok(old) = fs::metadata(&path)
@@ -140,7 +145,7 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
 }
 
 /// Creates a sibling temporary file, replacing any stale one and following no symlink.
-fn temporary(path: &Path) -> io::Result<(PathBuf, File)> {
+fn create_temporary(path: &Path) -> io::Result<(PathBuf, File)> {
     let name = path.with_added_extension("dunlin-new");
     let _ = fs::remove_file(&name);
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&name)?;

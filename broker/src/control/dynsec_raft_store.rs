@@ -4,13 +4,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use broker_control::{
-    Batch, Context, Failure, OPERATOR_PREFIX, Outcome, Sender, State, first_import,
+    Batch, Context, Failure, OPERATOR_PREFIX, Outcome, Sender, State, plan_initial_import,
 };
 use broker_policy::dynsec_json::import;
 use broker_policy::{Edit, Policy, Record};
 use broker_records::{Actor, Owner, Via};
 
-use super::{Store, unconfirmed};
+use super::{Store, unconfirmed_failure};
 use broker_cluster::records::Records;
 use broker_process::logging::ErrorChain;
 use broker_process::text_file::read_text;
@@ -43,7 +43,7 @@ impl Store for Records {
                 let mut undo = undo.clone();
                 undo.upserts.retain(|record| policy.records().get(&record.key()).is_none());
                 let before = policy.edited(&undo).unwrap_or_else(|_| policy.clone());
-                if !sender.may_command(&before) {
+                if !sender.can_send_commands(&before) {
                     return (Edit::new(owner), Err(Failure::NotAuthorized));
                 }
                 let (after, outcome) = batch.run(&before, Context { sender, owner, reserved });
@@ -59,15 +59,15 @@ impl Store for Records {
                 let is_change = !edit.is_empty();
                 (edit, Ok(Step::Done(outcome, is_change)))
             };
-            let edited = self.edit(actor, plan).await.map_err(unconfirmed)?;
+            let edited = self.edit(actor, plan).await.map_err(unconfirmed_failure)?;
             match edited.value? {
                 Step::Removed(old) => undo.upserts = old,
                 Step::Done(outcome, is_change) => break (edited.serial, outcome, is_change),
             }
-            self.enforced(edited.serial).await;
+            self.wait_enforced(edited.serial).await;
         };
         if is_change {
-            let brokers = self.enforced(serial).await;
+            let brokers = self.wait_enforced(serial).await;
             if !brokers.is_empty() {
                 tracing::warn!(?brokers, "these brokers did not confirm a $CONTROL change");
             }
@@ -79,7 +79,7 @@ impl Store for Records {
 
 /// Returns once any broker has imported the initial document.
 pub(crate) async fn import_once(records: &Records, path: &Path) {
-    while !State::of(&records.current()).is_imported {
+    while !State::from_policy(&records.current()).is_imported {
         if !records.is_writable() {
             tokio::time::sleep(READY_POLL).await;
         } else if let Err(error) = import_file(records, path).await {
@@ -93,11 +93,12 @@ pub(crate) async fn import_once(records: &Records, path: &Path) {
 async fn import_file(records: &Records, path: &Path) -> Result<(), String> {
     let document = import(&read_text(path)?).map_err(|error| ErrorChain(&error).to_string())?;
     // The import happens once, so a mistake in the file could not be corrected afterwards.
-    if let Some(first) = document.skipped.first().or(document.mistaken.first()) {
+    if let Some(first) = document.skipped.first().or(document.bad_placeholders.first()) {
         return Err(format!("{}: {}; correct the file", first.entry, first.reason));
     }
     let actor = Actor::new(Via::File, path.to_string_lossy());
-    let edited = records.edit(&actor, |policy| first_import(policy, &document.records)).await;
+    let edited =
+        records.edit(&actor, |policy| plan_initial_import(policy, &document.records)).await;
     for key in edited.map_err(|error| ErrorChain(&error).to_string())?.value {
         let record = key.as_str();
         tracing::warn!(

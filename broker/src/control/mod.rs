@@ -11,7 +11,7 @@ use broker_control::{
     BROKER_TOPIC, Batch, BrokerEndpoint, DYNAMIC_SECURITY_TOPIC, Failure, NO_ENDPOINT, Outcome,
     Responses, Sender, response_topic,
 };
-use broker_policy::realm::{self, name_of};
+use broker_policy::realm::{self, login_name};
 use broker_records::{Actor, Via};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::sync::mpsc;
@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use broker_cluster::inter_thread::{ControlAction, ControlRequest, ToWorker};
 use broker_cluster::records::RecordsError;
 use broker_process::logging::ErrorChain;
-use broker_services::audit::{Attempt, Refused, refused};
+use broker_services::audit::{Attempt, Refused, record_rejection};
 
 pub(crate) use dynsec_file::{Document, check_writable, create_document};
 pub(crate) use dynsec_raft_store::import_once;
@@ -42,9 +42,9 @@ pub(crate) struct Service<S> {
     /// `None`: dynamic security is off.
     pub(crate) store: Option<S>,
     /// `None`: `$CONTROL/broker/v1` is off.
-    pub(crate) about: Option<BrokerEndpoint>,
+    pub(crate) broker_endpoint: Option<BrokerEndpoint>,
     pub(crate) users: Users,
-    pub(crate) kicks: bool,
+    pub(crate) disconnects_users: bool,
 }
 
 impl<S: Store> Service<S> {
@@ -52,23 +52,25 @@ impl<S: Store> Service<S> {
     pub(crate) async fn serve(self, mut requests: mpsc::Receiver<ControlRequest>) {
         while let Some(request) = requests.recv().await {
             let message = &request.message;
-            let responses = match (&*message.topic, &self.store, &self.about) {
-                (DYNAMIC_SECURITY_TOPIC, Some(store), _) => self.run(store, &request).await,
+            let responses = match (&*message.topic, &self.store, &self.broker_endpoint) {
+                (DYNAMIC_SECURITY_TOPIC, Some(store), _) => {
+                    self.run_commands(store, &request).await
+                }
                 (BROKER_TOPIC, _, Some(about)) => {
-                    Some(about.answer(&Batch::parse(&message.payload)))
+                    Some(about.respond(&Batch::parse(&message.payload)))
                 }
                 _ => None,
             };
             let (payload, only) = match responses {
-                Some(responses) => (self.conclude(&request, &responses).await, None),
+                Some(responses) => (self.audit_and_encode(&request, &responses).await, None),
                 None => (NO_ENDPOINT.to_vec(), Some(message.connection)),
             };
             let topic = response_topic(&message.topic);
-            order(&request, ControlAction::Answer { topic, payload, only }).await;
+            send_action(&request, ControlAction::Answer { topic, payload, only }).await;
         }
     }
 
-    async fn run(&self, store: &S, request: &ControlRequest) -> Option<Responses> {
+    async fn run_commands(&self, store: &S, request: &ControlRequest) -> Option<Responses> {
         let message = &request.message;
         let (username, client_id) = (message.username.as_deref(), message.client_id.as_str());
         let user = realm::split(username);
@@ -83,28 +85,28 @@ impl<S: Store> Service<S> {
         // The commit of a new password disconnects its user. Other kicks come after the commit.
         let is_spared = batch.sets_password_of(name);
         if is_spared {
-            order(request, ControlAction::Spare(message.connection)).await;
+            send_action(request, ControlAction::Spare(message.connection)).await;
         }
         let outcome = match store.run(&batch, Sender { username, client_id }, &actor).await {
             Ok(outcome) => outcome?,
-            Err(failure) => return Some(batch.fail(&failure)),
+            Err(failure) => return Some(batch.fail_all(&failure)),
         };
-        if self.kicks {
-            if !is_spared && outcome.kicks.contains(name) {
-                order(request, ControlAction::Spare(message.connection)).await;
+        if self.disconnects_users {
+            if !is_spared && outcome.disconnects.contains(name) {
+                send_action(request, ControlAction::Spare(message.connection)).await;
             }
-            self.users.kick(user.realm, outcome.kicks.iter().map(String::as_str)).await;
+            self.users.disconnect(user.realm, outcome.disconnects.iter().map(String::as_str)).await;
         }
         Some(outcome.responses)
     }
 
     /// Audits rejected commands and encodes the response.
-    async fn conclude(&self, request: &ControlRequest, responses: &Responses) -> Vec<u8> {
+    async fn audit_and_encode(&self, request: &ControlRequest, responses: &Responses) -> Vec<u8> {
         let username = request.message.username.as_deref();
         for (command, failure) in responses.failures() {
-            refused(Refused {
+            record_rejection(Refused {
                 attempt: Attempt::Control,
-                name: name_of(username),
+                name: login_name(username),
                 client_id: Some(request.message.client_id.as_str()),
                 address: request.address,
                 target: command,
@@ -112,17 +114,17 @@ impl<S: Store> Service<S> {
             });
         }
         let realm = realm::split(username).realm;
-        responses.render(&self.users.locate(realm, responses.described_users()).await)
+        responses.render(&self.users.find_connections(realm, responses.described_users()).await)
     }
 }
 
-async fn order(request: &ControlRequest, order: ControlAction) {
+async fn send_action(request: &ControlRequest, order: ControlAction) {
     // A stopped worker has no client to notify.
     let _ = request.worker.inbox.send(ToWorker::Control(order)).await;
 }
 
 /// The failure for commands whose commit was not confirmed.
-pub(crate) fn unconfirmed(error: RecordsError) -> Failure {
+pub(crate) fn unconfirmed_failure(error: RecordsError) -> Failure {
     let reason = ErrorChain(&error);
     Failure::Store(match error {
         RecordsError::Propose(_) | RecordsError::Contended => {

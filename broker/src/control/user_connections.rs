@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use broker_control::Connections;
 use broker_core::types::NodeId;
-use broker_policy::realm::{name_of, user_in};
+use broker_policy::realm::{login_name, qualify_username};
 use bytes::Bytes;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -29,38 +29,45 @@ enum Verb {
 
 /// The connected users of a cluster.
 pub(crate) struct Users {
-    here: Workers,
+    local_workers: Workers,
     links: Links,
 }
 
 impl Users {
     /// Also starts serving peer requests. Call it before accepting clients.
     pub(crate) fn new(workers: Arc<[WorkerHandle]>, links: Links) -> Self {
-        let here = Workers(workers);
-        links.serve(FrameKind::CONTROL..=FrameKind::CONTROL, Arc::new(here.clone()));
-        Self { here, links }
+        let local_workers = Workers(workers);
+        links.register_handler(
+            FrameKind::CONTROL..=FrameKind::CONTROL,
+            Arc::new(local_workers.clone()),
+        );
+        Self { local_workers, links }
     }
 
     /// Disconnects these users of a realm. The empty name selects anonymous clients.
-    pub(super) async fn kick(&self, realm: Option<&str>, names: impl IntoIterator<Item = &str>) {
-        self.ask(Verb::Kick, realm, names).await;
+    pub(super) async fn disconnect(
+        &self,
+        realm: Option<&str>,
+        names: impl IntoIterator<Item = &str>,
+    ) {
+        self.request_in_batches(Verb::Kick, realm, names).await;
     }
 
     /// The connections of these users of a realm.
-    pub(super) async fn locate(
+    pub(super) async fn find_connections(
         &self,
         realm: Option<&str>,
         names: impl IntoIterator<Item = &str>,
     ) -> Connections {
         let mut connections = Connections::new();
-        for (user, address) in self.ask(Verb::Locate, realm, names).await {
-            let name = name_of(Some(&user)).unwrap_or_default();
+        for (user, address) in self.request_in_batches(Verb::Locate, realm, names).await {
+            let name = login_name(Some(&user)).unwrap_or_default();
             connections.entry(name.to_owned()).or_default().push(address);
         }
         connections
     }
 
-    async fn ask(
+    async fn request_in_batches(
         &self,
         verb: Verb,
         realm: Option<&str>,
@@ -71,23 +78,26 @@ impl Users {
         while let Some(name) = names.next() {
             bytes += name.len();
             part.insert(match realm {
-                Some(realm) => user_in(realm, Some(name).filter(|n| !n.is_empty())).to_string(),
+                Some(realm) => {
+                    qualify_username(realm, Some(name).filter(|n| !n.is_empty())).to_string()
+                }
                 None => name.to_owned(),
             });
             if bytes >= PART_BYTES || names.peek().is_none() {
                 bytes = 0;
-                found.extend(self.ask_all(verb, std::mem::take(&mut part)).await);
+                found.extend(self.request_all_brokers(verb, std::mem::take(&mut part)).await);
             }
         }
         found
     }
 
-    async fn ask_all(&self, verb: Verb, users: HashSet<String>) -> UserAddresses {
+    async fn request_all_brokers(&self, verb: Verb, users: HashSet<String>) -> UserAddresses {
         let body = serde_json::to_vec(&(verb, &users)).unwrap_or_default();
-        let peers = self.links.live().into_iter().map(|node| {
+        let peers = self.links.outbound_nodes().into_iter().map(|node| {
             tokio::time::timeout(PEER_TIMEOUT, self.links.request(node, FrameKind::CONTROL, &body))
         });
-        let (answers, mut found) = tokio::join!(join_all(peers), self.here.ask(verb, users));
+        let (answers, mut found) =
+            tokio::join!(join_all(peers), self.local_workers.request_all_workers(verb, users));
         for answer in answers.into_iter().flatten().flatten() {
             found.extend(serde_json::from_slice::<UserAddresses>(&answer).unwrap_or_default());
         }
@@ -100,7 +110,7 @@ impl Users {
 struct Workers(Arc<[WorkerHandle]>);
 
 impl Workers {
-    async fn ask(&self, verb: Verb, users: HashSet<String>) -> UserAddresses {
+    async fn request_all_workers(&self, verb: Verb, users: HashSet<String>) -> UserAddresses {
         let users = &Arc::new(users);
         let answers = self.0.iter().map(|worker| async move {
             let (reply, answer) = oneshot::channel();
@@ -123,7 +133,7 @@ impl PeerHandler for Workers {
         };
         let workers = self.clone();
         tokio::spawn(async move {
-            let found = workers.ask(verb, users).await;
+            let found = workers.request_all_workers(verb, users).await;
             replier.reply(&serde_json::to_vec(&found).unwrap_or_default());
         });
     }

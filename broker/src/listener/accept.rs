@@ -10,7 +10,7 @@ use super::acceptor::{Accepted, Acceptor};
 use broker_config::{Bind, Proxy};
 use broker_core::token_bucket::TokenBucket;
 
-use crate::signals::is_reload_due;
+use crate::signals::is_reload_pending;
 use broker_cluster::inter_thread::{
     AcceptedSocket, Admission, ConnectionSlot, Gate, ListenerCounters, ListenerId, ToWorker,
     WorkerHandle,
@@ -50,23 +50,23 @@ async fn serve(
         gate.wait_for(true).await;
         match listener.open() {
             Ok(mut socket) => {
-                let (address, protocol) = (&listener.place, listener.listener.protocol.as_str());
+                let (address, protocol) = (&listener.address, listener.listener.protocol.as_str());
                 let port = match address {
                     Bind::Tcp(address) => Some(address.port()),
                     Bind::Unix(_) => None,
                 };
-                listener.counters.socket_listens();
+                listener.counters.socket_listening();
                 tracing::info!(listener = name, protocol, %address, port, "listening");
                 tokio::select! {
                     () = accept_all(&listener, &mut socket, &workers, &admission) => {}
                     () = gate.wait_for(false) => {}
                 }
-                listener.counters.socket_shut();
+                listener.counters.socket_not_listening();
                 tracing::info!(listener = name, "closed to new clients");
             }
             Err(error) => {
                 tracing::error!(listener = name, %error, "cannot listen, retrying");
-                listener.counters.listen_failed(format!("{}: {error}", listener.place));
+                listener.counters.listen_failed(format!("{}: {error}", listener.address));
                 tokio::time::sleep(REOPEN_PAUSE).await;
             }
         }
@@ -91,7 +91,7 @@ async fn accept_all(
     loop {
         if let Some(cost) = cost {
             let now = started.elapsed().as_nanos() as u64;
-            if let wait @ 1.. = bucket.wait(now, cost, NANOS_PER_SECOND) {
+            if let wait @ 1.. = bucket.wait_time(now, cost, NANOS_PER_SECOND) {
                 listener.counters.accept_paused();
                 tokio::time::sleep(Duration::from_nanos(wait)).await;
                 continue;
@@ -101,13 +101,13 @@ async fn accept_all(
         match socket.accept().await {
             Ok(client) => {
                 // Finish any earlier HUP reload first. New clients wait in the kernel backlog.
-                until_not_busy(&listener.counters, workers, admission).await;
+                wait_until_not_busy(&listener.counters, workers, admission).await;
                 match &listener.http_api {
-                    Some(api) => api.take(listener.id, client.socket, client.address),
-                    None => hand_over(&to, client, workers, admission),
+                    Some(api) => api.spawn_connection(listener.id, client.socket, client.address),
+                    None => dispatch_to_worker(&to, client, workers, admission),
                 }
             }
-            Err(error) if is_of_one_client(&error) => {}
+            Err(error) if is_per_client_error(&error) => {}
             Err(error) => {
                 tracing::warn!(listener = listener.listener.name, %error, "accept failed");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -117,14 +117,14 @@ async fn accept_all(
 }
 
 /// Waits during a reload, and while the limit of connecting clients is reached.
-pub(super) async fn until_not_busy(
+pub(super) async fn wait_until_not_busy(
     counters: &ListenerCounters,
     workers: &[WorkerHandle],
     admission: &Arc<Admission>,
 ) {
     let is_busy = || {
         let handshakes = workers.iter().map(|worker| worker.counters.handshakes_waiting()).sum();
-        is_reload_due() || admission.is_busy(handshakes)
+        is_reload_pending() || admission.is_busy(handshakes)
     };
     if is_busy() {
         counters.accept_paused();
@@ -142,7 +142,7 @@ pub(super) struct Destination<'a> {
     pub(super) counters: &'a Arc<ListenerCounters>,
 }
 
-pub(super) fn hand_over(
+pub(super) fn dispatch_to_worker(
     listener: &Destination<'_>,
     client: Accepted,
     workers: &[WorkerHandle],
@@ -152,26 +152,28 @@ pub(super) fn hand_over(
     let is_full = counters.connections() >= u64::from(listener.connections_max);
     // Behind a proxy, the client's address is unknown until the proxy reports it.
     let is_direct = |peer: &IpAddr| {
-        listener.proxy.is_none_or(|it| !it.expects_protocol(*peer) && it.header_of(*peer).is_none())
+        listener
+            .proxy
+            .is_none_or(|it| !it.expects_protocol(*peer) && it.trusted_header(*peer).is_none())
     };
     let address = client.address.map(|address| address.ip()).filter(is_direct);
-    let Some(place) = admission.enter(address, is_full) else {
+    let Some(permit) = admission.admit(address, is_full) else {
         return counters.connection_refused();
     };
     let Some(worker) = workers.iter().min_by_key(|worker| worker.counters.sockets()) else {
         return counters.connection_refused();
     };
-    let slot = ConnectionSlot::take(counters, &worker.counters, place.refusal().is_none());
+    let slot = ConnectionSlot::acquire(counters, &worker.counters, permit.refusal().is_none());
     let Accepted { socket, address } = client;
     let accepted = Instant::now();
-    let socket = AcceptedSocket { socket, address, accepted, listener: listener.id, slot, place };
+    let socket = AcceptedSocket { socket, address, accepted, listener: listener.id, slot, permit };
     if worker.inbox.try_send(ToWorker::Accept(socket)).is_err() {
         counters.connection_refused();
     }
 }
 
 /// Whether an accept error concerns only one client, not the process.
-fn is_of_one_client(error: &io::Error) -> bool {
+fn is_per_client_error(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::ConnectionAborted

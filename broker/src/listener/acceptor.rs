@@ -36,18 +36,18 @@ pub(super) struct Acceptor {
 #[derive(Default)]
 struct Storm {
     /// Clients since the backlog was last empty.
-    found: u32,
-    looks_left: u32,
+    accepted: u32,
+    polls_left: u32,
 }
 
 impl Storm {
     /// Called on an empty backlog. Returns whether to sleep instead of awaiting readiness.
-    fn goes_on(&mut self) -> bool {
-        self.looks_left = match std::mem::take(&mut self.found) {
+    fn should_keep_polling(&mut self) -> bool {
+        self.polls_left = match std::mem::take(&mut self.accepted) {
             STORM_CLIENTS.. => CALM_LOOKS,
-            _ => self.looks_left.saturating_sub(1),
+            _ => self.polls_left.saturating_sub(1),
         };
-        self.looks_left > 0
+        self.polls_left > 0
     }
 }
 
@@ -91,12 +91,12 @@ impl Acceptor {
             };
             match accepted {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.pause_or_watch().await?
+                    self.sleep_or_await_readable().await?
                 }
                 accepted => break accepted?,
             }
         };
-        self.storm.found = self.storm.found.saturating_add(1);
+        self.storm.accepted = self.storm.accepted.saturating_add(1);
         let socket = match self.is_tcp {
             true => ClientSocket::Tcp(socket.into()),
             false => ClientSocket::Unix(socket.into()),
@@ -104,8 +104,8 @@ impl Acceptor {
         Ok(Accepted { socket, address: address.as_socket() })
     }
 
-    async fn pause_or_watch(&mut self) -> io::Result<()> {
-        if self.storm.goes_on() {
+    async fn sleep_or_await_readable(&mut self) -> io::Result<()> {
+        if self.storm.should_keep_polling() {
             // A watched socket would wake the thread for each client, although no task waits for it.
             self.watched = None;
             tokio::time::sleep(STORM_PAUSE).await;

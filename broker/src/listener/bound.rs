@@ -27,12 +27,12 @@ const UNIX_SOCKET_MODE: u32 = 0o660;
 
 /// A port or socket path cannot be bound.
 #[derive(Debug, thiserror::Error)]
-#[error("listener {name:?}: cannot bind {place}")]
+#[error("listener {name:?}: cannot bind {address}")]
 pub struct BindError {
     /// The listener.
     pub name: String,
     /// The address or path.
-    pub place: Bind,
+    pub address: Bind,
     /// The OS error.
     pub source: io::Error,
 }
@@ -45,7 +45,7 @@ pub struct BoundListener {
     /// Its configuration.
     pub listener: Listener,
     /// The bound address, with the actual port.
-    pub place: Bind,
+    pub address: Bind,
     /// Its counters.
     pub counters: Arc<ListenerCounters>,
     /// Handles its connections instead of the workers.
@@ -63,18 +63,18 @@ impl BoundListener {
     /// # Errors
     /// [`BindError`] if binding fails.
     pub fn bind(id: ListenerId, listener: Listener) -> Result<Self, BindError> {
-        let failed = |place, source| BindError { name: listener.name.clone(), place, source };
-        let (socket, place) = match &listener.bind {
+        let failed = |address, source| BindError { name: listener.name.clone(), address, source };
+        let (socket, address) = match &listener.bind {
             Bind::Tcp(wanted) if wanted.ip().is_unspecified() => match bind_tcp(*wanted) {
-                Err(error) if is_without_ipv6(&error) => {
+                Err(error) if is_ipv6_unavailable(&error) => {
                     let wanted = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), wanted.port());
                     bind_tcp(wanted).map_err(|error| failed(Bind::Tcp(wanted), error))?
                 }
                 other => other.map_err(|error| failed(listener.bind.clone(), error))?,
             },
-            place => bind(place).map_err(|error| failed(place.clone(), error))?,
+            address => bind(address).map_err(|error| failed(address.clone(), error))?,
         };
-        Ok(Self::of(id, listener, place, socket, Arc::default()))
+        Ok(Self::of(id, listener, address, socket, Arc::default()))
     }
 
     fn of(
@@ -84,12 +84,12 @@ impl BoundListener {
         socket: Socket,
         counters: Arc<ListenerCounters>,
     ) -> Self {
-        counters.socket_shut();
+        counters.socket_not_listening();
         Self {
             keeps_port: matches!(&place, Bind::Tcp(address) if address.port() < PRIVILEGED_PORTS),
             id,
             listener,
-            place,
+            address: place,
             counters,
             http_api: None,
             socket: Some(socket),
@@ -102,8 +102,8 @@ impl BoundListener {
     ///
     /// # Errors
     /// [`BindError`] if binding fails.
-    pub fn bind_more(&self) -> Result<Vec<Self>, BindError> {
-        let Bind::Tcp(first) = &self.place else { return Ok(Vec::new()) };
+    pub fn bind_extra_addresses(&self) -> Result<Vec<Self>, BindError> {
+        let Bind::Tcp(first) = &self.address else { return Ok(Vec::new()) };
         let mut more = Vec::new();
         for ip in &self.listener.more_addresses {
             let wanted = SocketAddr::new(*ip, first.port());
@@ -112,13 +112,13 @@ impl BoundListener {
                     let counters = Arc::clone(&self.counters);
                     more.push(Self::of(self.id, self.listener.clone(), place, socket, counters));
                 }
-                Err(error) if is_without_ipv6(&error) => {
+                Err(error) if is_ipv6_unavailable(&error) => {
                     let listener = &self.listener.name;
                     tracing::info!(listener, address = %wanted, "this machine has no such address");
                 }
                 Err(source) => {
                     let (name, place) = (self.listener.name.clone(), Bind::Tcp(wanted));
-                    return Err(BindError { name, place, source });
+                    return Err(BindError { name, address: place, source });
                 }
             }
         }
@@ -126,13 +126,13 @@ impl BoundListener {
     }
 
     /// Drops `opening` once the socket is listening.
-    pub fn tell_opened(&mut self, opening: mpsc::Sender<()>) {
+    pub fn notify_when_listening(&mut self, opening: mpsc::Sender<()>) {
         self.opening = Some(opening);
     }
 
     /// The listener's name and counters.
     #[must_use]
-    pub fn published(&self) -> (String, Arc<ListenerCounters>) {
+    pub fn name_and_counters(&self) -> (String, Arc<ListenerCounters>) {
         (self.listener.name.clone(), Arc::clone(&self.counters))
     }
 
@@ -140,7 +140,7 @@ impl BoundListener {
     pub(super) fn open(&mut self) -> io::Result<Acceptor> {
         let socket = match self.socket.take() {
             Some(socket) => socket,
-            None => bind(&self.place)?.0,
+            None => bind(&self.address)?.0,
         };
         if self.keeps_port {
             self.socket = Some(socket.try_clone()?);
@@ -153,7 +153,7 @@ impl BoundListener {
 
 impl Drop for BoundListener {
     fn drop(&mut self) {
-        if let Bind::Unix(path) = &self.place {
+        if let Bind::Unix(path) = &self.address {
             // The socket file is now stale.
             let _ = std::fs::remove_file(path);
         }
@@ -175,7 +175,7 @@ pub(super) fn bind_tcp(address: SocketAddr) -> io::Result<(Socket, Bind)> {
 }
 
 fn bind_unix(path: &Path) -> io::Result<Socket> {
-    remove_if_left_behind(path)?;
+    remove_stale_socket(path)?;
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
     socket.bind(&SockAddr::unix(path)?)?;
@@ -184,8 +184,8 @@ fn bind_unix(path: &Path) -> io::Result<Socket> {
 }
 
 /// Removes a stale socket file. Sockets in use and other file types are kept.
-fn remove_if_left_behind(path: &Path) -> io::Result<()> {
-    let is_socket = std::fs::symlink_metadata(path).is_ok_and(|meta| meta.file_type().is_socket());
+fn remove_stale_socket(path: &Path) -> io::Result<()> {
+    let is_socket = std::fs::symlink_metadata(path).is_ok_and(|raft| raft.file_type().is_socket());
     if is_socket
         && UnixStream::connect(path)
             .is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
@@ -196,7 +196,7 @@ fn remove_if_left_behind(path: &Path) -> io::Result<()> {
 }
 
 /// Whether the system has no IPv6 at all.
-fn is_without_ipv6(error: &io::Error) -> bool {
+fn is_ipv6_unavailable(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL))
 }
 

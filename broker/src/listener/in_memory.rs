@@ -8,7 +8,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 
 use super::BoundListener;
-use super::accept::{Destination, hand_over, until_not_busy};
+use super::accept::{Destination, dispatch_to_worker, wait_until_not_busy};
 use super::acceptor::Accepted;
 use broker_cluster::inter_thread::{
     Admission, ClientSocket, Gate, ListenerCounters, ListenerId, MemorySocket, WorkerHandle,
@@ -41,9 +41,9 @@ impl MemoryListener {
 
     /// Waits until the broker is serving and has capacity, then passes the client to a worker. A
     /// rejected client is dropped.
-    pub async fn enter(&mut self, client: Box<dyn MemorySocket>) {
+    pub async fn connect_client(&mut self, client: Box<dyn MemorySocket>) {
         self.gate.wait_for(true).await;
-        until_not_busy(&self.counters, &self.workers, &self.admission).await;
+        wait_until_not_busy(&self.counters, &self.workers, &self.admission).await;
         let to = Destination {
             id: self.id,
             connections_max: self.connections_max,
@@ -51,6 +51,6 @@ impl MemoryListener {
             counters: &self.counters,
         };
         let client = Accepted { socket: ClientSocket::Memory(client), address: None };
-        hand_over(&to, client, &self.workers, &self.admission);
+        dispatch_to_worker(&to, client, &self.workers, &self.admission);
     }
 }

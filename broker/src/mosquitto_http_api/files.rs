@@ -14,7 +14,7 @@ use crate::console::content_type;
 const PIECE_BYTES: usize = 64 * 1024;
 
 /// Serves the file at `path`; `None` if it is missing or a symlink escapes the directory.
-pub(super) async fn answer(dir: &Path, path: &str) -> Option<Response> {
+pub(super) async fn serve_file(dir: &Path, path: &str) -> Option<Response> {
     let name = format!(".{path}{}", if path.ends_with('/') { "index.html" } else { "" });
     let dir = fs::canonicalize(dir).await.ok()?;
     let place = fs::canonicalize(dir.join(&name)).await.ok()?;

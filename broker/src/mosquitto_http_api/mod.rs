@@ -27,9 +27,9 @@ use crate::worker::{Credentials, HttpLogins, WorkerShared, basic_credentials};
 use broker_cluster::inter_thread::{ClientSocket, ListenerId};
 use broker_cluster::raft::RaftGroup;
 use broker_process::poison_free_lock::lock;
-use broker_services::audit::{Attempt, Refused, refused};
+use broker_services::audit::{Attempt, Refused, record_rejection};
 use broker_services::http::{
-    ConnectionError, HANDSHAKE_TIMEOUT, OPEN_HEAD_TIMEOUT, RequestPermits, requests,
+    ConnectionError, HANDSHAKE_TIMEOUT, OPEN_HEAD_TIMEOUT, RequestPermits, serve_requests,
 };
 use broker_tls::TlsStore;
 
@@ -85,14 +85,14 @@ impl HttpApi {
     }
 
     /// Serves a connection in a task of its own.
-    pub(crate) fn take(
+    pub(crate) fn spawn_connection(
         self: &Arc<Self>,
         listener: ListenerId,
         socket: ClientSocket,
         address: Option<SocketAddr>,
     ) {
         let origin = Origin { listener, address: address.map(|own| own.ip().to_canonical()) };
-        let (api, permit) = (Arc::clone(self), self.permits.take());
+        let (api, permit) = (Arc::clone(self), self.permits.take_or_evict());
         let served = async move {
             match socket {
                 ClientSocket::Tcp(tcp) => api.serve(TcpStream::from_std(tcp)?, origin).await,
@@ -113,25 +113,25 @@ impl HttpApi {
         origin: Origin,
     ) -> Result<(), ConnectionError> {
         let (api, number) = (Arc::clone(&self), origin.listener.0);
-        let router = Router::new().fallback(move |request| api.answer(origin, request));
+        let router = Router::new().fallback(move |request| api.handle_request(origin, request));
         let listeners = self.listeners();
         let listener = listeners.get(usize::from(number)).ok_or("there is no such listener")?;
         if !listener.protocol.is_tls() {
-            return requests(stream, router, OPEN_HEAD_TIMEOUT).await;
+            return serve_requests(stream, router, OPEN_HEAD_TIMEOUT).await;
         }
         let config = self.tls.listener(number, listener.client_certificates);
-        let config = config.map(|it| broker_tls::ClientHello::default().adapt(it, listener));
+        let config = config.map(|it| broker_tls::ClientHello::default().adapt_config(it, listener));
         let acceptor = TlsAcceptor::from(config.ok_or("there is no certificate")?);
         let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await??;
         self.tls.issuers(number, stream.get_ref().1.peer_certificates().unwrap_or_default())?;
-        requests(stream, router, OPEN_HEAD_TIMEOUT).await
+        serve_requests(stream, router, OPEN_HEAD_TIMEOUT).await
     }
 
     fn listeners(&self) -> Arc<[Listener]> {
         Arc::clone(&lock(&self.listeners))
     }
 
-    async fn answer(self: Arc<Self>, origin: Origin, request: Request) -> Response {
+    async fn handle_request(self: Arc<Self>, origin: Origin, request: Request) -> Response {
         let (request, _) = request.into_parts();
         if request.method != Method::GET {
             let text = match request.uri.path().starts_with("/topics") {
@@ -142,7 +142,7 @@ impl HttpApi {
         }
         let listeners = self.listeners();
         let listener = listeners.get(usize::from(origin.listener.0));
-        let Some((listener, path)) = listener.zip(plain_path(request.uri.path())) else {
+        let Some((listener, path)) = listener.zip(decode_path(request.uri.path())) else {
             return not_found();
         };
         let credentials = basic_credentials(&request.headers);
@@ -150,18 +150,18 @@ impl HttpApi {
         match verdict.await {
             Ok(true) => {}
             Ok(false) => return not_authorised(),
-            Err(reason) => return refuse(origin, credentials.as_ref(), reason),
+            Err(reason) => return reject_login(origin, credentials.as_ref(), reason),
         }
         let for_all_pages = [(ACCESS_CONTROL_ALLOW_ORIGIN, "*")];
         match (path.as_str(), &listener.http_dir) {
             ("/api/v1/version", _) => (for_all_pages, self.version).into_response(),
             ("/api/v1/systree", _) => (for_all_pages, Json(self.systree())).into_response(),
             ("/api/v1/listeners", _) => {
-                let all: Vec<_> = listeners.iter().map(describe).collect();
+                let all: Vec<_> = listeners.iter().map(listener_json).collect();
                 (for_all_pages, Json(json!({"listeners": all}))).into_response()
             }
             (path, Some(dir)) if !path.starts_with("/api/") => {
-                files::answer(dir, path).await.unwrap_or_else(not_found)
+                files::serve_file(dir, path).await.unwrap_or_else(not_found)
             }
             _ => not_found(),
         }
@@ -183,13 +183,13 @@ impl HttpApi {
 }
 
 /// Decodes the path. Rejects `..`, which would bypass the ACL check.
-fn plain_path(encoded: &str) -> Option<String> {
+fn decode_path(encoded: &str) -> Option<String> {
     let path = percent_decode_str(encoded).decode_utf8().ok()?;
     let is_plain = |level: &str| !matches!(level, "" | "." | "..") && !level.contains('\0');
     path.strip_prefix('/')?.split_terminator('/').all(is_plain).then(|| path.into_owned())
 }
 
-fn describe(listener: &Listener) -> Value {
+fn listener_json(listener: &Listener) -> Value {
     let protocol = match listener.protocol {
         protocol if protocol.is_http() => "httpapi",
         protocol if protocol.is_websocket() => "websockets",
@@ -208,10 +208,14 @@ fn describe(listener: &Listener) -> Value {
     facts
 }
 
-fn refuse(origin: Origin, credentials: Option<&Credentials>, reason: RefusalReason) -> Response {
+fn reject_login(
+    origin: Origin,
+    credentials: Option<&Credentials>,
+    reason: RefusalReason,
+) -> Response {
     // A browser's first request has no credentials, and is not a failed login.
     if let Some(credentials) = credentials {
-        refused(Refused {
+        record_rejection(Refused {
             attempt: Attempt::Login,
             name: Some(credentials.name_for_audit()),
             client_id: Some(HttpLogins::CLIENT_ID),

@@ -34,8 +34,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// The resources passed to the threads.
 pub(super) struct Prepared {
     pub(super) config: Arc<Config>,
-    pub(super) facts: BrokerInfo,
-    pub(super) watch: ResourceMonitor,
+    pub(super) info: BrokerInfo,
+    pub(super) monitor: ResourceMonitor,
     /// The policy files and their records; `None` in a cluster.
     pub(super) policy: Option<(PolicyFiles, RecordSet)>,
     pub(super) directory: DataDirectory,
@@ -60,7 +60,7 @@ pub(super) async fn prepare(
     clients: Option<Clients>,
 ) -> Result<Box<Prepared>, StartError> {
     let budget = memory_monitor::budget(loaded.config.limits.memory_bytes_max);
-    let config = config::within(loaded.config, budget);
+    let config = config::apply_memory_budget(loaded.config, budget);
     // Fail on an invalid file before touching any data.
     let policy = PolicyFiles::of(&config);
     if let Some(files) = &policy {
@@ -70,19 +70,20 @@ pub(super) async fn prepare(
     let policy = policy.map(|files| files.read().map(|records| (files, records))).transpose();
     let policy = policy.map_err(|faults| StartError::Alone { source: faults.into() })?;
     let files = tls_files(&config, name)?;
-    let earlier = loaded.earlier_data_dir.as_deref();
-    let directory = patiently(|| open(&config.data_dir, earlier, permissions)).await?;
+    let earlier = loaded.legacy_data_dir.as_deref();
+    let directory =
+        retry_bind(|| open_data_directory(&config.data_dir, earlier, permissions)).await?;
     let config = Arc::new(Config { data_dir: directory.path().to_owned(), ..config });
-    let identity = permissions.as_user(|| identify(&config, &directory, name))??;
-    let facts = BrokerInfo { version, identity, config_digest: loaded.digest };
-    facts.announce(name, &config);
-    let watch = ResourceMonitor::new(&config, budget, clients.is_none());
+    let identity = permissions.as_user(|| resolve_identity(&config, &directory, name))??;
+    let info = BrokerInfo { version, identity, config_digest: loaded.digest };
+    info.log_starting(name, &config);
+    let monitor = ResourceMonitor::new(&config, budget, clients.is_none());
     let tls = Arc::new(TlsStore::load(files).map_err(|source| StartError::Tls { source })?);
     let mut listeners = Vec::new();
     for (id, listener) in (0u8..).zip(&config.listeners) {
         let bind = || -> Result<_, BindError> {
             let bound = BoundListener::bind(ListenerId(id), listener.clone())?;
-            let more = bound.bind_more()?;
+            let more = bound.bind_extra_addresses()?;
             Ok((bound, more))
         };
         let bind = || match &listener.bind {
@@ -91,28 +92,28 @@ pub(super) async fn prepare(
             Bind::Unix(path) => match permissions.as_user(bind)? {
                 Err(error) if error.source.kind() == ErrorKind::PermissionDenied => {
                     let bound = bind().map_err(listener_error)?;
-                    permissions.give(path)?;
+                    permissions.chown_to_user(path)?;
                     Ok(bound)
                 }
                 bound => bound.map_err(listener_error),
             },
         };
-        listeners.push(patiently(bind).await?);
+        listeners.push(retry_bind(bind).await?);
     }
-    let enrolment = patiently(|| Endpoint::open(&config, &tls).map_err(enrolment_error)).await?;
-    let console = patiently(|| ConsolePort::open(&config)).await?;
+    let enrolment = retry_bind(|| Endpoint::open(&config, &tls).map_err(enrolment_error)).await?;
+    let console = retry_bind(|| ConsolePort::open(&config)).await?;
     let mut pid_file = None;
     if let Some(user) = permissions.user() {
         pid_file = config.pid_file.clone().and_then(|path| PidFile::open(path, permissions));
-        permissions.give_up()?;
+        permissions.drop_root()?;
         tracing::info!(user, "dropped root privileges");
-        tell_unreadable(&config, user);
+        warn_unreadable_files(&config, user);
     }
     let database = loaded.database;
     Ok(Box::new(Prepared {
         config,
-        facts,
-        watch,
+        info,
+        monitor,
         policy,
         directory,
         database,
@@ -126,12 +127,14 @@ pub(super) async fn prepare(
 }
 
 /// Retries briefly while another process holds the resource.
-async fn patiently<T>(mut attempt: impl FnMut() -> Result<T, StartError>) -> Result<T, StartError> {
+async fn retry_bind<T>(
+    mut attempt: impl FnMut() -> Result<T, StartError>,
+) -> Result<T, StartError> {
     let started = Instant::now();
     let mut is_told = false;
     loop {
         match attempt() {
-            Err(error) if is_held(&error) && started.elapsed() < PATIENCE => {
+            Err(error) if is_in_use(&error) && started.elapsed() < PATIENCE => {
                 if !is_told {
                     let seconds = PATIENCE.as_secs();
                     tracing::warn!(error = %ErrorChain(&error), "waiting for up to {seconds} seconds");
@@ -153,7 +156,7 @@ fn enrolment_error(error: EndpointError) -> StartError {
     }
 }
 
-fn is_held(error: &StartError) -> bool {
+fn is_in_use(error: &StartError) -> bool {
     match error {
         StartError::DataDirectory { source } => matches!(source, DataDirectoryError::InUse { .. }),
         StartError::Listener { source } => source.source.kind() == std::io::ErrorKind::AddrInUse,
@@ -162,12 +165,12 @@ fn is_held(error: &StartError) -> bool {
     }
 }
 
-fn open(
+fn open_data_directory(
     own: &Path,
     earlier: Option<&Path>,
     permissions: &Privileges,
 ) -> Result<DataDirectory, StartError> {
-    let earlier = earlier.filter(|earlier| legacy_data::is_inherited(earlier, own));
+    let earlier = earlier.filter(|earlier| legacy_data::uses_legacy_directory(earlier, own));
     let opened = permissions.as_user(|| legacy_data::open(own, earlier))?;
     opened.map_err(|source| match (permissions.user(), &source) {
         (Some(user), DataDirectoryError::Io { source: error, .. })
@@ -181,13 +184,13 @@ fn open(
 }
 
 /// Determines the data directory's identity.
-fn identify(
+fn resolve_identity(
     config: &Config,
     directory: &DataDirectory,
     name: &str,
 ) -> Result<Identity, StartError> {
     let cluster_id = config.cluster.as_ref().map(|cluster| cluster.id.as_str());
-    broker_cluster::raft::identify(directory, cluster_id, name)
+    broker_cluster::raft::load_identity(directory, cluster_id, name)
         .map_err(|source| StartError::Identity { source })
 }
 
@@ -196,7 +199,7 @@ fn tls_files(config: &Config, name: &str) -> Result<TlsFiles, StartError> {
     let own = (0u8..).zip(&config.listeners);
     let own = own.filter_map(|(number, listener)| Some((number, listener.tls.clone()?)));
     TlsFiles::new(config.tls.as_ref(), cluster, name)
-        .map(|files| files.with_own(own).with_sources(config))
+        .map(|files| files.with_listener_files(own).with_provider_cas(config))
         .ok_or_else(|| StartError::NoOrdinal { name: name.to_owned() })
 }
 
@@ -205,8 +208,8 @@ fn listener_error(source: BindError) -> StartError {
 }
 
 /// Warns about files that were read as root and cannot be reloaded as `user`.
-fn tell_unreadable(config: &Config, user: &str) {
-    for path in read_again(config) {
+fn warn_unreadable_files(config: &Config, user: &str) {
+    for path in reloadable_files(config) {
         if let Err(error) = std::fs::File::open(path) {
             let path = path.display();
             tracing::warn!(
@@ -221,8 +224,8 @@ fn tell_unreadable(config: &Config, user: &str) {
 }
 
 /// The files reloaded on HUP or when replaced.
-fn read_again(config: &Config) -> Vec<&PathBuf> {
-    fn of_tls(files: &TlsPaths) -> impl Iterator<Item = &PathBuf> {
+fn reloadable_files(config: &Config) -> Vec<&PathBuf> {
+    fn tls_file_paths(files: &TlsPaths) -> impl Iterator<Item = &PathBuf> {
         let own = [&files.server_certificate, &files.server_key].into_iter();
         let named = files.named_certificates.iter().flat_map(|n| [&n.certificate, &n.key]);
         own.chain(&files.client_ca).chain(&files.client_crl).chain(named)
@@ -232,7 +235,7 @@ fn read_again(config: &Config) -> Vec<&PathBuf> {
     let policies = policies
         .flat_map(|paths| paths.password_file.iter().chain(&paths.acl_file).chain(&paths.document));
     let tls = config.listeners.iter().filter_map(|listener| listener.tls.as_ref());
-    let tls = config.tls.iter().chain(tls).flat_map(of_tls);
+    let tls = config.tls.iter().chain(tls).flat_map(tls_file_paths);
     let enrolment = config.enrolment.iter().flat_map(|files| {
         let more = [
             &files.previous_ca_file,

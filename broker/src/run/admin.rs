@@ -7,7 +7,7 @@ use broker_config::Config;
 use futures::FutureExt as _;
 
 use super::{Broker, BrokerInfo, ResourceMonitor, StartError};
-use crate::console::{ConsolePort, in_front_of};
+use crate::console::{ConsolePort, add_console};
 use broker_admin::{self as admin, AdminParts};
 use broker_cluster::inter_thread::{Gate, ListenerCounters};
 
@@ -30,14 +30,14 @@ pub(super) async fn start(
     console: Option<ConsolePort>,
 ) -> Result<Addresses, StartError> {
     let (tasks, context) = (&mut broker.tasks, admin::context(parts));
-    tasks.spawn(broker.cluster.meta.health().clone().save_repairs().boxed());
+    tasks.spawn(broker.cluster.raft.health().clone().save_repairs().boxed());
     admin::start_tasks(tasks, &context);
     let console = console.map(|port| port.start(tasks, config, context.clone())).transpose()?;
-    console.into_iter().for_each(|address| context.console_listens_at(address));
+    console.into_iter().for_each(|address| context.set_console_address(address));
     let mut addresses = Addresses { console, ..Addresses::default() };
     let bound = |what, address| move |source| StartError::Bind { what, address, source };
     if let Some(cluster) = &config.cluster {
-        let started = admin::start(tasks, cluster.admin_listen, context, in_front_of).await;
+        let started = admin::start(tasks, cluster.admin_listen, context, add_console).await;
         addresses.api = Some(started.map_err(bound("admin.listen", cluster.admin_listen))?);
         return Ok(addresses);
     }
@@ -60,7 +60,7 @@ pub(super) async fn start(
 }
 
 /// Collects the admin API's dependencies.
-pub(super) fn parts(
+pub(super) fn admin_parts(
     broker: &Broker,
     config: &Arc<Config>,
     facts: BrokerInfo,
@@ -74,11 +74,11 @@ pub(super) fn parts(
         identity: facts.identity,
         config_digest: facts.config_digest,
         tls: Arc::clone(&broker.tls),
-        meta: broker.cluster.meta.clone(),
+        raft: broker.cluster.raft.clone(),
         links: broker.cluster.links.clone(),
         hub: broker.cluster.hub.clone(),
         totals: broker.cluster.totals.clone(),
-        turns: Arc::clone(&broker.cluster.turns),
+        loop_latency: Arc::clone(&broker.cluster.loop_latency),
         workers: broker.workers.handles(),
         logins: broker.workers.logins(),
         http: Arc::clone(&broker.workers.http.counters),

@@ -9,10 +9,12 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 
 use super::StartError;
-use super::config::{command_bytes_max, discovery, durable_sessions, feature_level_max, retained};
+use super::config::{
+    command_bytes_max, discovery, durable_session_limits, feature_level_max, retained_limits,
+};
 use super::loop_latency::measured_runtime;
 use broker_cluster::hub::{Hub, HubParts};
-use broker_cluster::inter_thread::{Clock, GateHandle, ToHub, WorkerHandle};
+use broker_cluster::inter_thread::{Clock, ReadinessGateHandle, ToHub, WorkerHandle};
 use broker_cluster::node_identity::Identity;
 use broker_cluster::raft::{RaftConfig, RaftGroup, RaftTiming};
 use broker_cluster::storage::DataDirectory;
@@ -33,16 +35,16 @@ pub(super) struct ClusterParts {
     pub(super) clock: Clock,
     pub(super) workers: Arc<[WorkerHandle]>,
     pub(super) hub_queue: mpsc::Receiver<ToHub>,
-    pub(super) gate: GateHandle,
+    pub(super) gate: ReadinessGateHandle,
 }
 
 /// Handles to the cluster thread.
 pub(super) struct Cluster {
-    pub(super) meta: RaftGroup,
+    pub(super) raft: RaftGroup,
     pub(super) links: Links,
     pub(super) hub: Hub,
     pub(super) totals: Totals,
-    pub(super) turns: Arc<LoopLatency>,
+    pub(super) loop_latency: Arc<LoopLatency>,
     /// The peer listen address; `None` when stand-alone.
     pub(super) peer_address: Option<SocketAddr>,
     stop: oneshot::Sender<()>,
@@ -53,8 +55,8 @@ pub(super) struct Cluster {
 pub(super) async fn start(parts: ClusterParts) -> Result<Cluster, StartError> {
     let (ready, started) = oneshot::channel();
     let (stop, stopped) = oneshot::channel();
-    let turns = Arc::<LoopLatency>::default();
-    let counted = Arc::clone(&turns);
+    let loop_latency = Arc::<LoopLatency>::default();
+    let counted = Arc::clone(&loop_latency);
     let thread = std::thread::Builder::new()
         .name("cluster".to_owned())
         .spawn(move || {
@@ -62,8 +64,8 @@ pub(super) async fn start(parts: ClusterParts) -> Result<Cluster, StartError> {
         })
         .map_err(|source| StartError::Thread { name: "cluster", source })?;
     let started = started.await.unwrap_or(Err(StartError::Ended { name: "cluster" }));
-    let Started { meta, links, hub, totals, peer_address } = started?;
-    Ok(Cluster { meta, links, hub, totals, turns, peer_address, stop, thread })
+    let Started { raft, links, hub, totals, peer_address } = started?;
+    Ok(Cluster { raft, links, hub, totals, loop_latency, peer_address, stop, thread })
 }
 
 impl Cluster {
@@ -76,7 +78,7 @@ impl Cluster {
 }
 
 struct Started {
-    meta: RaftGroup,
+    raft: RaftGroup,
     links: Links,
     hub: Hub,
     totals: Totals,
@@ -96,7 +98,7 @@ fn run(
             return;
         }
     };
-    runtime.spawn(broker_process::wake_batching::gather());
+    runtime.spawn(broker_process::wake_batching::flush_wakes());
     runtime.block_on(async {
         let directory = parts.directory;
         let started = Box::pin(open(
@@ -114,7 +116,7 @@ fn run(
         ))
         .await;
         let (meta, links) = match &started {
-            Ok(started) => (started.meta.clone(), started.links.clone()),
+            Ok(started) => (started.raft.clone(), started.links.clone()),
             Err(_) => {
                 let _ = ready.send(started);
                 return;
@@ -134,7 +136,7 @@ struct HubWiring {
     clock: Clock,
     workers: Arc<[WorkerHandle]>,
     queue: mpsc::Receiver<ToHub>,
-    gate: GateHandle,
+    gate: ReadinessGateHandle,
 }
 
 async fn open(
@@ -154,38 +156,38 @@ async fn open(
         discovery: discovery(&config, &identity.name),
         name: identity.name,
         cluster_id: identity.cluster_id.clone(),
-        speaks: SupportedVersions { program: version.to_owned(), ..SupportedVersions::default() },
+        versions: SupportedVersions { program: version.to_owned(), ..SupportedVersions::default() },
         timing: LinkTiming::default(),
     };
-    let links = match tls.peer() {
+    let links = match tls.peer_configs() {
         Some(tls) => Links::new(links_config, tls),
-        None => Links::alone(links_config),
+        None => Links::standalone(links_config),
     };
     let meta_config = RaftConfig {
         cluster_id: identity.cluster_id,
         is_standalone: config.cluster.is_none(),
-        retained_limits: retained(&config),
-        session_limits: durable_sessions(&config),
+        retained_limits: retained_limits(&config),
+        session_limits: durable_session_limits(&config),
         cache_bytes_max: config.sessions.durable_cache_bytes,
         feature_level_max: feature_level_max(&config),
         command_bytes_max: command_bytes_max(&config),
         // Not when stand-alone (no other replica) or when serving during a partition.
-        is_view_followed: config.cluster.is_some()
+        uses_read_leases: config.cluster.is_some()
             && config.partition_policy == PartitionPolicy::Fence,
         timing: RaftTiming::default(),
         health: directory.health.clone(),
     };
-    let meta = Box::pin(<RaftGroup>::start(meta_config, links.clone(), directory, hub.clock)).await;
-    let meta =
-        meta.map_err(|source| StartError::Meta { path: directory.path().to_owned(), source })?;
-    meta.provide_date();
-    meta.fence_former_members().await;
+    let raft = Box::pin(<RaftGroup>::start(meta_config, links.clone(), directory, hub.clock)).await;
+    let raft =
+        raft.map_err(|source| StartError::Meta { path: directory.path().to_owned(), source })?;
+    raft.install_wall_clock();
+    raft.fence_former_members().await;
     let totals = Totals::new(Arc::clone(&hub.workers), &links);
     let hub = Hub::start(HubParts {
         has_cluster: config.cluster.is_some(),
         config,
         links: links.clone(),
-        meta: meta.clone(),
+        raft: raft.clone(),
         clock: hub.clock,
         workers: hub.workers,
         queue: hub.queue,
@@ -195,7 +197,7 @@ async fn open(
         links.start(listener);
         address
     });
-    Ok(Started { meta, links, hub, totals, peer_address })
+    Ok(Started { raft, links, hub, totals, peer_address })
 }
 
 async fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), StartError> {

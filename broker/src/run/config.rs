@@ -33,9 +33,9 @@ pub struct LoadedConfig {
     /// Warnings to report.
     pub warnings: Vec<String>,
     /// The data directory, if it is temporary.
-    pub(super) transient: Option<TempDataDir>,
+    pub(super) temp_data_dir: Option<TempDataDir>,
     /// The directory in which an earlier version stored this broker's data.
-    pub(super) earlier_data_dir: Option<PathBuf>,
+    pub(super) legacy_data_dir: Option<PathBuf>,
     /// The `mosquitto.db` to import into an empty data directory.
     pub(super) database: Option<broker_mosquitto::DatabaseFile>,
 }
@@ -96,10 +96,10 @@ pub enum LoadError {
 impl LoadError {
     /// Mosquitto's equivalent error messages, if any.
     #[must_use]
-    pub fn in_mosquittos_words(&self) -> Vec<String> {
+    pub fn mosquitto_messages(&self) -> Vec<String> {
         match self {
             Self::Mosquitto(ConfErrors(faults)) => {
-                faults.iter().filter_map(ConfError::in_mosquittos_words).collect()
+                faults.iter().filter_map(ConfError::mosquitto_message).collect()
             }
             _ => Vec::new(),
         }
@@ -117,15 +117,15 @@ pub fn load(path: &Path) -> Result<LoadedConfig, LoadError> {
         .map_err(|source| LoadError::Parse { path: path.to_owned(), source })?;
     let warnings = super::schema_files::read(&mut config.integrations.schemas)
         .map_err(|error| LoadError::Rule { path: path.to_owned(), error })?;
-    broker_kinds::extensions::files::read(&mut config.integrations.extensions)
+    broker_kinds::extensions::files::read_modules(&mut config.integrations.extensions)
         .map_err(|error| LoadError::Rule { path: path.to_owned(), error })?;
     super::integrations::check(&config, path)?;
     Ok(LoadedConfig {
         config,
         digest: Digest::of(text.as_bytes()).to_string(),
         warnings,
-        transient: None,
-        earlier_data_dir: None,
+        temp_data_dir: None,
+        legacy_data_dir: None,
         database: None,
     })
 }
@@ -135,7 +135,7 @@ pub fn load(path: &Path) -> Result<LoadedConfig, LoadError> {
 /// # Errors
 /// [`LoadError`] with every invalid setting and significant unsupported setting.
 pub fn load_mosquitto(args: &MosquittoArgs) -> Result<LoadedConfig, LoadError> {
-    let place = TempDataDir::place()?;
+    let place = TempDataDir::unique_path()?;
     let mut translation = translate_mosquitto(args, &place)?;
     let stays_root = privileges::choose_user(&mut translation, args.file());
     let text = translation.config.render();
@@ -143,25 +143,25 @@ pub fn load_mosquitto(args: &MosquittoArgs) -> Result<LoadedConfig, LoadError> {
     let config = Config::parse_with(&text, |name| std::env::var(name).ok())
         .map_err(|source| LoadError::Parse { path, source })?;
     // A directory set by the environment is the same in all versions.
-    let earlier_data_dir =
-        translation.earlier_data_dir.filter(|_| config.data_dir == translation.config.data_dir);
+    let legacy_data_dir =
+        translation.legacy_data_dir.filter(|_| config.data_dir == translation.config.data_dir);
     let is_transient = config.data_dir == place;
-    let transient = is_transient.then(|| TempDataDir::create(place)).transpose()?;
+    let temp_data_dir = is_transient.then(|| TempDataDir::create(place)).transpose()?;
     let mut warnings: Vec<String> = translation.warnings.iter().map(ToString::to_string).collect();
     warnings.extend(stays_root);
     Ok(LoadedConfig {
         config,
         digest: Digest::of(text.as_bytes()).to_string(),
         warnings,
-        transient,
-        earlier_data_dir,
+        temp_data_dir,
+        legacy_data_dir,
         database: translation.database,
     })
 }
 
-/// Engine settings from a configuration [`within`] its budget. The node ID is not known yet.
-pub(super) fn engine(config: &Config) -> EngineConfig {
-    let share = |total: u64| total.div_ceil(u64::from(workers(config)));
+/// Engine settings from a configuration [`apply_memory_budget`] its budget. The node ID is not known yet.
+pub(super) fn engine_config(config: &Config) -> EngineConfig {
+    let share = |total: u64| total.div_ceil(u64::from(worker_count(config)));
     EngineConfig {
         mqtt: config.mqtt.clone(),
         sessions: config.sessions,
@@ -170,18 +170,20 @@ pub(super) fn engine(config: &Config) -> EngineConfig {
         uncommitted_bytes_max: share(UNCOMMITTED_BYTES_MAX).max(UNCOMMITTED_BYTES_MAX / 4),
         clients_max: config.limits.clients_max,
         listener_rates: listener_rates(config),
-        listeners: unless_default(config.listeners.iter().map(|it| it.mqtt.clone()).collect()),
+        listeners: empty_if_all_default(
+            config.listeners.iter().map(|it| it.mqtt.clone()).collect(),
+        ),
         durability_rules: config.durability_rules.iter().map(durability_rule).collect(),
         rewrites: config.rewrites.iter().map(rewrite).collect(),
         auto_subscriptions: config.auto_subscriptions.iter().map(auto_subscription).collect(),
-        delayed: delayed(config),
+        delayed: delayed_limits(config),
         devices: config.devices,
         ..EngineConfig::default()
     }
 }
 
 /// Per-listener values; empty if all are the default, so the engine skips the lookup.
-fn unless_default<T: Default + PartialEq>(all: Vec<T>) -> Arc<[T]> {
+fn empty_if_all_default<T: Default + PartialEq>(all: Vec<T>) -> Arc<[T]> {
     if all.iter().all(|one| *one == T::default()) { Arc::default() } else { all.into() }
 }
 
@@ -196,19 +198,20 @@ fn listener_rates(config: &Config) -> Arc<[ListenerRates]> {
         client: quotas(limits.client_publishes_per_second, limits.client_bytes_per_second),
         all: quotas(limits.publishes_per_second, limits.bytes_per_second),
     });
-    unless_default(rates.collect())
+    empty_if_all_default(rates.collect())
 }
 
 /// Derives unset limits from the memory budget, in bytes (`None` if unknown).
-pub(super) fn within(mut config: Config, budget: Option<u64>) -> Config {
+pub(super) fn apply_memory_budget(mut config: Config, budget: Option<u64>) -> Config {
     for listener in &mut config.listeners {
-        listener.limits = listener.limits.within(budget);
+        listener.limits = listener.limits.with_budget(budget);
     }
-    let (sessions, retained) = (config.sessions.within(budget), config.retained.within(budget));
+    let (sessions, retained) =
+        (config.sessions.with_budget(budget), config.retained.with_budget(budget));
     if config.cluster.is_none() {
         config.devices.enabled.get_or_insert(false);
     }
-    Config { sessions, retained, devices: config.devices.within(budget), ..config }
+    Config { sessions, retained, devices: config.devices.with_budget(budget), ..config }
 }
 
 fn durability_rule(configured: &broker_config::DurabilityRule) -> DurabilityRule {
@@ -242,7 +245,7 @@ fn auto_subscription(configured: &broker_config::AutoSubscription) -> AutoSubscr
 }
 
 /// Delayed message limits: each worker's share, and the total for the replicated state.
-fn delayed(config: &Config) -> DelayedLimits {
+fn delayed_limits(config: &Config) -> DelayedLimits {
     let limits = config.delayed;
     if limits.messages_max == 0 {
         return DelayedLimits::NONE;
@@ -253,7 +256,10 @@ fn delayed(config: &Config) -> DelayedLimits {
         // Any message that can be published must fit.
         bytes_max: size(limits.bytes_max).max(config.mqtt.packet_bytes_max as usize),
         seconds_max: limits.seconds_max,
-        kept: DelayLimits { messages_max: limits.messages_max.into(), bytes_max: limits.bytes_max },
+        replicated: DelayLimits {
+            messages_max: limits.messages_max.into(),
+            bytes_max: limits.bytes_max,
+        },
     }
 }
 
@@ -285,7 +291,7 @@ pub(super) fn feature_level_max(config: &Config) -> u16 {
 }
 
 /// Limits of the retained messages.
-pub(super) fn retained(config: &Config) -> RetainedLimits {
+pub(super) fn retained_limits(config: &Config) -> RetainedLimits {
     RetainedLimits {
         messages_max: config.retained.messages_max,
         bytes_max: config.retained.bytes_max,
@@ -293,7 +299,7 @@ pub(super) fn retained(config: &Config) -> RetainedLimits {
 }
 
 /// Limits of the durable sessions.
-pub(super) fn durable_sessions(config: &Config) -> SessionLimits {
+pub(super) fn durable_session_limits(config: &Config) -> SessionLimits {
     let sessions = config.sessions;
     SessionLimits {
         sessions_max: sessions.durable_max,
@@ -303,7 +309,7 @@ pub(super) fn durable_sessions(config: &Config) -> SessionLimits {
         bytes_total_max: sessions.durable_bytes_max,
         messages_total_max: sessions.queued_messages_total_max,
         expiry_max_seconds: sessions.expiry_max_seconds,
-        refuses: sessions.refuses(),
+        refuses: sessions.rejects_when_full(),
         strategy: config.mqtt.shared_subscription_strategy,
         ..SessionLimits::default()
     }
@@ -322,7 +328,7 @@ pub(super) fn command_bytes_max(config: &Config) -> usize {
 }
 
 /// How many workers to start: as configured, or one per core.
-pub(super) fn workers(config: &Config) -> u8 {
+pub(super) fn worker_count(config: &Config) -> u8 {
     let cores = || std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let wanted = config.workers.map_or_else(cores, usize::from);
     u8::try_from(wanted.clamp(1, WORKERS_MAX)).unwrap_or(u8::MAX)
@@ -363,7 +369,7 @@ mod tests {
 
     #[test]
     fn listener_options_are_allocated_for_all_listeners_only_if_one_has_any() {
-        assert!(engine(&config("", "")).listeners.is_empty());
+        assert!(engine_config(&config("", "")).listeners.is_empty());
         let config = config("", "[listeners.mqtt]\nmount_point = 'm/'\nqos_max = 1");
         let all = broker_config::ListenerMqtt::ALL;
         let own = broker_config::ListenerMqtt {
@@ -371,15 +377,15 @@ mod tests {
             qos_max: 1,
             ..all.clone()
         };
-        assert_eq!(*engine(&config).listeners, [all, own]);
+        assert_eq!(*engine_config(&config).listeners, [all, own]);
     }
 
     #[test]
     fn the_defaults_of_connections_and_sessions_grow_with_the_budget_and_have_a_floor() {
         let of = |budget| {
-            let config = within(config("", "connections = 7"), Some(budget));
+            let config = apply_memory_budget(config("", "connections = 7"), Some(budget));
             let [open, set] = [0, 1].map(|at| config.listeners[at].limits.connections);
-            (open, set, durable_sessions(&config).sessions_max)
+            (open, set, durable_session_limits(&config).sessions_max)
         };
         assert_eq!(of(64 << 20), (100_000, 7, 1_000_000));
         assert_eq!(of(24 << 30), (3_145_728, 7, 6_291_456));
@@ -389,20 +395,20 @@ mod tests {
     #[test]
     fn each_storage_limit_uses_its_configured_value_or_its_share_of_the_budget() {
         let of = |sessions, budget| {
-            let config = within(config(sessions, ""), Some(budget));
-            let sessions = engine(&config).sessions;
+            let config = apply_memory_budget(config(sessions, ""), Some(budget));
+            let sessions = engine_config(&config).sessions;
             (sessions.queued_bytes_total_max, sessions.queued_messages_total_max, config)
         };
         let budget = 256 * 100_000;
         let (bytes, messages, config) = of("", budget);
         assert_eq!((bytes, messages), (budget / 5, 100_000 / 5), "for each of four workers");
-        assert_eq!(durable_sessions(&config).bytes_total_max, budget / 5);
-        assert_eq!(durable_sessions(&config).messages_total_max, 100_000 / 5);
-        assert_eq!(retained(&config).bytes_max, budget / 100 * 15);
+        assert_eq!(durable_session_limits(&config).bytes_total_max, budget / 5);
+        assert_eq!(durable_session_limits(&config).messages_total_max, 100_000 / 5);
+        assert_eq!(retained_limits(&config).bytes_max, budget / 100 * 15);
         let written = "queued_bytes_total_max = 800\nqueued_messages_total_max = 80\n\
                        durable_bytes_max = 7000000";
         let (bytes, messages, config) = of(written, budget);
         assert_eq!((bytes, messages), (800, 80));
-        assert_eq!(durable_sessions(&config).bytes_total_max, 7_000_000);
+        assert_eq!(durable_session_limits(&config).bytes_total_max, 7_000_000);
     }
 }

@@ -58,14 +58,14 @@ pub enum LinkError {
 /// # Errors
 /// [`LinkError`].
 pub fn console_link(args: &LinkArgs) -> Result<String, LinkError> {
-    let socket = socket_of(args)?;
-    match ask(&socket, &LinkRequest { role: args.role }) {
+    let socket = resolve_socket_path(args)?;
+    match request_link(&socket, &LinkRequest { role: args.role }) {
         Ok(link) => link.url.ok_or(LinkError::NoConsole),
         Err(source) => Err(LinkError::Socket { socket, source }),
     }
 }
 
-fn socket_of(args: &LinkArgs) -> Result<PathBuf, LinkError> {
+fn resolve_socket_path(args: &LinkArgs) -> Result<PathBuf, LinkError> {
     let loaded = match (&args.socket, &args.conf, &args.config) {
         (Some(socket), _, _) => return Ok(socket.clone()),
         (_, Some(_), _) => {
@@ -77,13 +77,13 @@ fn socket_of(args: &LinkArgs) -> Result<PathBuf, LinkError> {
     if loaded.config.cluster.is_some() {
         return Err(LinkError::InCluster);
     }
-    if loaded.transient.is_some() {
+    if loaded.temp_data_dir.is_some() {
         return Err(LinkError::Transient);
     }
     Ok(socket_path(&loaded.config.data_dir))
 }
 
-fn ask(socket: &Path, request: &LinkRequest) -> Result<LoginLink, Cause> {
+fn request_link(socket: &Path, request: &LinkRequest) -> Result<LoginLink, Cause> {
     let request = Request::post(path::LOGIN_LINKS)
         .header(HOST, "localhost")
         .header(CONTENT_TYPE, "application/json")

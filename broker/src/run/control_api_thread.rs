@@ -14,10 +14,10 @@ use broker_process::critical_tasks;
 type Requests = mpsc::Receiver<ControlRequest>;
 
 /// Connects the workers to the command queue; `None` if `$CONTROL` is disabled.
-pub(super) fn place(config: &Config, shared: &mut WorkerShared) -> Option<Requests> {
+pub(super) fn attach_command_queue(config: &Config, shared: &mut WorkerShared) -> Option<Requests> {
     config.control.as_ref()?;
     let (queue, requests) = ControlQueue::new();
-    (shared.control, shared.engine.takes_commands) = (Some(queue), true);
+    (shared.control, shared.engine.handles_commands) = (Some(queue), true);
     Some(requests)
 }
 
@@ -28,15 +28,17 @@ pub(super) fn start(
     requests: Option<Requests>,
 ) -> Result<(), StartError> {
     let (Some(control), Some(requests)) = (config.control.clone(), requests) else { return Ok(()) };
-    let Control { dynamic_security, kick: kicks, initial_document, .. } = control;
-    let listeners: Vec<_> = config.listeners.iter().map(facts).collect();
-    let about = control.broker.then(|| BrokerEndpoint::new(&listeners, dynamic_security));
+    let Control { dynamic_security, kick: disconnects_users, initial_document, .. } = control;
+    let listeners: Vec<_> = config.listeners.iter().map(listener_info).collect();
+    let broker_endpoint = control.broker.then(|| BrokerEndpoint::new(&listeners, dynamic_security));
     let users = Users::new(broker.workers.handles(), broker.cluster.links.clone());
-    let (files, records) = (broker.policy.clone(), Records::new(broker.cluster.meta.clone()));
+    let (files, records) = (broker.policy.clone(), Records::new(broker.cluster.raft.clone()));
     let serve = async move || {
         if files.is_some() {
             let store = files.filter(|_| dynamic_security);
-            return Service { store, about, users, kicks }.serve(requests).await;
+            return Service { store, broker_endpoint, users, disconnects_users }
+                .serve(requests)
+                .await;
         }
         let store = dynamic_security.then(|| records.clone());
         let import = async {
@@ -44,7 +46,10 @@ pub(super) fn start(
                 import_once(&records, &path).await;
             }
         };
-        tokio::join!(Service { store, about, users, kicks }.serve(requests), import);
+        tokio::join!(
+            Service { store, broker_endpoint, users, disconnects_users }.serve(requests),
+            import
+        );
     };
     let failed = |source| StartError::Thread { name: "control", source };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
@@ -53,7 +58,7 @@ pub(super) fn start(
     std::thread::Builder::new().name("control".to_owned()).spawn(work).map(drop).map_err(failed)
 }
 
-fn facts(listener: &Listener) -> ListenerInfo {
+fn listener_info(listener: &Listener) -> ListenerInfo {
     let (port, address, socket_path) = match &listener.bind {
         Bind::Tcp(address) => (address.port(), Some(address.ip()), None),
         Bind::Unix(path) => (0, None, Some(path.display().to_string())),

@@ -23,8 +23,8 @@ pub(super) struct Daemon(bool);
 
 impl Daemon {
     /// Starts a new session, so that closing the terminal does not stop the broker.
-    pub(super) fn of(is_asked_for: bool) -> Self {
-        let is_daemon = is_asked_for && is_second();
+    pub(super) fn detach_if_requested(is_asked_for: bool) -> Self {
+        let is_daemon = is_asked_for && is_child_process();
         if is_daemon {
             // Fails only if the process already has its own session.
             let _ = rustix::process::setsid();
@@ -34,7 +34,7 @@ impl Daemon {
 
     /// Lets the parent exit and detaches from the terminal. Standard error stays open if it is a
     /// file.
-    pub(super) fn ready(&self) {
+    pub(super) fn notify_ready(&self) {
         if !self.0 {
             return;
         }
@@ -63,7 +63,7 @@ fn is_file(stream: impl std::os::fd::AsFd) -> bool {
 }
 
 /// Whether this is the child process.
-pub(super) fn is_second() -> bool {
+pub(super) fn is_child_process() -> bool {
     std::env::var_os(VARIABLE).is_some()
 }
 

@@ -25,7 +25,7 @@ pub(super) fn check(config: &Config, path: &Path) -> Result<(), LoadError> {
 }
 
 /// The broker details that schema validation needs.
-fn site(config: &Config, links: &Links) -> broker_validation::ValidatorContext {
+fn validator_context(config: &Config, links: &Links) -> broker_validation::ValidatorContext {
     let node_id = links.node_id().0;
     broker_validation::ValidatorContext {
         node: links.name().to_owned(),
@@ -40,17 +40,18 @@ fn site(config: &Config, links: &Links) -> broker_validation::ValidatorContext {
 pub(super) fn start(
     tasks: &mut JoinSet<()>,
     config: &Arc<Config>,
-    (Cluster { meta, links, .. }, workers): (&Cluster, &Workers),
+    (Cluster { raft, links, .. }, workers): (&Cluster, &Workers),
     clock: Clock,
     gate: &Gate,
     budget: Option<u64>,
 ) -> Kinds {
     let Workers { schemas, extensions, .. } = workers;
-    let feeds = Feeds::new(meta.clone())
-        .checking_retained_source(config.retained.check_source)
-        .with_gates(extensions.after(schemas.gates(meta), meta));
-    let (name, workers, meta) = (links.name().to_owned(), workers.count(), meta.clone());
-    let (schema_site, config, gate) = (site(config, links), Arc::clone(config), gate.clone());
-    let site = ExtensionEnv { config, name, workers, budget, clock, meta, feeds, gate };
+    let feeds = Feeds::new(raft.clone())
+        .with_retained_source_check(config.retained.check_source)
+        .with_validators(extensions.chain_after(schemas.validator_factory(raft), raft));
+    let (name, workers, raft) = (links.name().to_owned(), workers.count(), raft.clone());
+    let (schema_site, config, gate) =
+        (validator_context(config, links), Arc::clone(config), gate.clone());
+    let site = ExtensionEnv { config, name, workers, budget, clock, raft, feeds, gate };
     Kinds::start(tasks, (schemas.clone(), schema_site), (extensions.clone(), site))
 }

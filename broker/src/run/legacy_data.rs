@@ -16,7 +16,7 @@ use broker_process::atomic_file::write_file_atomically;
 const MARK: &str = "claimed";
 
 /// Whether the broker configured with `own` has its data in `earlier`.
-pub(super) fn is_inherited(earlier: &Path, own: &Path) -> bool {
+pub(super) fn uses_legacy_directory(earlier: &Path, own: &Path) -> bool {
     !own.exists() && earlier.join(FILE_NAME).exists() && !earlier.join(MARK).exists()
 }
 
@@ -29,7 +29,7 @@ pub(super) fn open(
     if let Some(earlier) = earlier {
         let locked = DataDirectory::open(earlier)?;
         // Another broker may have marked it before this one had the lock.
-        if is_inherited(earlier, own) {
+        if uses_legacy_directory(earlier, own) {
             let (from, to) = (earlier.display(), own.display());
             if let Err(error) = fs::rename(earlier, own) {
                 tracing::warn!(%from, %to, %error, "persistence_file: using legacy data in place");
@@ -42,11 +42,11 @@ pub(super) fn open(
             tracing::warn!(%from, %to, "persistence_file: moved legacy data");
         }
     }
-    DataDirectory::open(own).inspect(mark)
+    DataDirectory::open(own).inspect(write_marker_file)
 }
 
 /// Failure is not fatal: a broker with a full disk must still start.
-fn mark(directory: &DataDirectory) {
+fn write_marker_file(directory: &DataDirectory) {
     let path = directory.path().join(MARK);
     if directory.path().ends_with(DATA_DIR)
         && !path.exists()

@@ -32,9 +32,9 @@ pub(super) fn measured_runtime(turns: Arc<LoopLatency>) -> std::io::Result<Runti
     let (parking, waking, probe) = (Arc::clone(&meter), Arc::clone(&meter), Arc::clone(&woken));
     let runtime = Builder::new_current_thread()
         .enable_all()
-        .on_thread_park(move || lock(&parking).end_turn(Instant::now(), thread_cpu))
+        .on_thread_park(move || lock(&parking).end_iteration(Instant::now(), thread_cpu))
         .on_thread_unpark(move || {
-            lock(&waking).end_pause(Instant::now());
+            lock(&waking).end_idle_period(Instant::now());
             probe.notify_one();
         })
         .build()?;
@@ -51,7 +51,7 @@ pub(super) fn measured_runtime(turns: Arc<LoopLatency>) -> std::io::Result<Runti
                 woken.notified().await;
                 yields = 0;
             }
-            lock(&meter).end_turn(Instant::now(), thread_cpu);
+            lock(&meter).end_iteration(Instant::now(), thread_cpu);
         }
     });
     Ok(runtime)
@@ -63,7 +63,7 @@ fn thread_cpu() -> Duration {
 
 /// Splits the thread's time into iterations and idle periods. Pure.
 struct Meter {
-    turns: Arc<LoopLatency>,
+    latency: Arc<LoopLatency>,
     /// The start of the current iteration or idle period.
     since: Instant,
     /// The time and value of the last CPU clock reading.
@@ -72,11 +72,11 @@ struct Meter {
 }
 
 impl Meter {
-    const fn new(turns: Arc<LoopLatency>, now: Instant, cpu: Duration) -> Self {
-        Self { turns, since: now, cpu_read: (now, cpu), load: Duration::ZERO }
+    const fn new(latency: Arc<LoopLatency>, now: Instant, cpu: Duration) -> Self {
+        Self { latency, since: now, cpu_read: (now, cpu), load: Duration::ZERO }
     }
 
-    fn end_turn(&mut self, now: Instant, read_cpu: impl FnOnce() -> Duration) {
+    fn end_iteration(&mut self, now: Instant, read_cpu: impl FnOnce() -> Duration) {
         let wall = now - std::mem::replace(&mut self.since, now);
         let mut cpu = wall;
         if now - self.cpu_read.0 >= CPU_READ_INTERVAL {
@@ -84,11 +84,11 @@ impl Meter {
             cpu = wall.min(self.cpu_read.1.saturating_sub(before));
         }
         self.load = (self.load + wall).min(2 * LOAD_BUSY);
-        self.turns.wall.note(wall);
-        self.turns.cpu.note(cpu);
+        self.latency.wall.record(wall);
+        self.latency.cpu.record(cpu);
     }
 
-    fn end_pause(&mut self, now: Instant) {
+    fn end_idle_period(&mut self, now: Instant) {
         let pause = now - std::mem::replace(&mut self.since, now);
         self.load = self.load.saturating_sub(pause / PAUSE_DIVISOR);
     }
@@ -107,12 +107,15 @@ mod tests {
         let (turns, start, millis) =
             (Arc::<LoopLatency>::default(), Instant::now(), Duration::from_millis);
         let mut meter = Meter::new(Arc::clone(&turns), start, millis(7));
-        meter.end_pause(start + millis(1_000));
-        meter.end_turn(start + millis(1_300), || millis(27));
-        assert_eq!((turns.wall.read().sum_micros, turns.cpu.read().sum_micros), (300_000, 20_000));
+        meter.end_idle_period(start + millis(1_000));
+        meter.end_iteration(start + millis(1_300), || millis(27));
+        assert_eq!(
+            (turns.wall.snapshot().sum_micros, turns.cpu.snapshot().sum_micros),
+            (300_000, 20_000)
+        );
         assert!(meter.is_busy());
-        meter.end_pause(start + millis(1_400));
-        meter.end_turn(start + millis(1_401), || millis(28));
+        meter.end_idle_period(start + millis(1_400));
+        meter.end_iteration(start + millis(1_401), || millis(28));
         assert!(!meter.is_busy(), "a heartbeat now and then needs no timer");
     }
 
@@ -121,7 +124,7 @@ mod tests {
         let turns = Arc::<LoopLatency>::default();
         measured_runtime(Arc::clone(&turns)).unwrap().block_on(async {
             let deadline = Instant::now() + test_kit::DEADLINE;
-            while turns.wall.read().count < 3 * YIELDS as u64 {
+            while turns.wall.snapshot().count < 3 * YIELDS as u64 {
                 assert!(Instant::now() < deadline, "the probe has stopped");
                 let slice = Instant::now();
                 while slice.elapsed() < LOAD_BUSY {}

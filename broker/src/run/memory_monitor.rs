@@ -34,7 +34,8 @@ pub(super) fn budget(configured: u64) -> Option<u64> {
 /// The lowest of physical memory and the cgroup limits.
 fn system_limit() -> Option<u64> {
     let read = |path: &Path| std::fs::read_to_string(path).ok();
-    let machine = read(Path::new("/proc/meminfo")).and_then(|text| kibibytes(&text, "MemTotal:"));
+    let machine =
+        read(Path::new("/proc/meminfo")).and_then(|text| parse_kib_field(&text, "MemTotal:"));
     // This process's cgroup, and the root cgroup as seen in a container.
     let own = read(Path::new("/proc/self/cgroup"));
     let own =
@@ -49,7 +50,7 @@ fn system_limit() -> Option<u64> {
 }
 
 /// Resident set size in bytes. Reading `statm` costs a tenth of reading `status`.
-fn resident() -> Option<u64> {
+fn resident_bytes() -> Option<u64> {
     let text = std::fs::read_to_string("/proc/self/statm").ok()?;
     let pages = text.split_whitespace().nth(1)?.parse::<u64>().ok()?;
     Some(pages.saturating_mul(rustix::param::page_size() as u64))
@@ -57,18 +58,18 @@ fn resident() -> Option<u64> {
 
 /// A memory field of `/proc/self/status`, in bytes.
 pub(crate) fn process_bytes(field: &str) -> Option<u64> {
-    kibibytes(&std::fs::read_to_string("/proc/self/status").ok()?, field)
+    parse_kib_field(&std::fs::read_to_string("/proc/self/status").ok()?, field)
 }
 
 /// The shortest time in which usage could reach half the budget, which is below every threshold.
-fn pause(budget: u64, used: u64, workers: usize) -> Duration {
+fn poll_interval(budget: u64, used: u64, workers: usize) -> Duration {
     let per_milli = WORKER_BYTES_PER_MILLI * (workers as u64).max(1);
     let free = (budget / 2).saturating_sub(used);
     Duration::from_millis(free / per_milli).clamp(LOOK_INTERVAL, LOOK_INTERVAL_MAX)
 }
 
 /// Parses the KiB value after `word` into bytes.
-fn kibibytes(text: &str, word: &str) -> Option<u64> {
+fn parse_kib_field(text: &str, word: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(word))?;
     Some(line.split_whitespace().next()?.parse::<u64>().ok()?.saturating_mul(1024))
 }
@@ -95,20 +96,20 @@ pub(super) async fn watch(
     loop {
         sleep(interval).await;
         interval = LOOK_INTERVAL;
-        let Some(used) = resident() else { continue };
-        interval = pause(bytes, used, workers.len());
+        let Some(used) = resident_bytes() else { continue };
+        interval = poll_interval(bytes, used, workers.len());
         counters.set_resident(used);
-        let wants_held = budget.wants_held(used);
-        let (held, pressed) = if wants_held { held(&workers, &kept) } else { (0, 0) };
-        let pressure = budget.observe(MemoryUse { resident: used, held, pressed });
+        let wants_held = budget.should_measure_held(used);
+        let (held, paused) = if wants_held { accounted_bytes(&workers, &kept) } else { (0, 0) };
+        let pressure = budget.observe(MemoryUse { resident: used, held, paused });
         if pressure != before {
-            report(before, pressure, used, bytes);
+            log_pressure_change(before, pressure, used, bytes);
             counters.set_pressure(pressure);
             admission.set_pressure(pressure);
         }
         // The workers measure their buffers at the same time.
         if pressure != before || wants_held {
-            tell(&workers, pressure, before).await;
+            notify_workers(&workers, pressure, before).await;
         }
         before = pressure;
     }
@@ -116,12 +117,12 @@ pub(super) async fn watch(
 
 /// Accounted memory in bytes, and the part held for paused publishers. Buffer sizes are from the
 /// last poll.
-fn held(workers: &[WorkerHandle], kept: &HeldMemory) -> (u64, u64) {
+fn accounted_bytes(workers: &[WorkerHandle], kept: &HeldMemory) -> (u64, u64) {
     let (mut of_workers, mut pressed) = (0, 0);
     for engine in workers.iter().map(|worker| worker.counters.read().engine) {
         of_workers += engine.charged_bytes;
         of_workers += engine.delayed_bytes + engine.buffered_bytes;
-        pressed += engine.pressed_bytes;
+        pressed += engine.paused_input_bytes;
     }
     let durable = kept.state.totals();
     let (messages, bytes) = kept.state.feeds().totals();
@@ -133,7 +134,7 @@ fn held(workers: &[WorkerHandle], kept: &HeldMemory) -> (u64, u64) {
     (of_workers + replicated + kept.state.wills().totals().1, pressed)
 }
 
-fn report(before: Pressure, pressure: Pressure, used: u64, budget: u64) {
+fn log_pressure_change(before: Pressure, pressure: Pressure, used: u64, budget: u64) {
     match pressure {
         Pressure::None => tracing::info!(used, budget, "memory pressure has cleared"),
         Pressure::Slow if before == Pressure::Refuse => {
@@ -152,7 +153,7 @@ fn report(before: Pressure, pressure: Pressure, used: u64, budget: u64) {
     }
 }
 
-async fn tell(workers: &[WorkerHandle], pressure: Pressure, before: Pressure) {
+async fn notify_workers(workers: &[WorkerHandle], pressure: Pressure, before: Pressure) {
     for worker in workers {
         let message = ToWorker::Pressure(pressure);
         if pressure == before {
@@ -171,21 +172,21 @@ mod tests {
 
     #[test]
     fn the_system_reports_total_and_used_memory() {
-        let (limit, used) = (system_limit().unwrap(), resident().unwrap());
+        let (limit, used) = (system_limit().unwrap(), resident_bytes().unwrap());
         assert!(used > 0 && used < limit, "{used} of {limit}");
         assert_eq!(budget(0), Some(limit / 100 * BUDGET_PERCENT));
         assert_eq!(budget(5), Some(5));
-        assert_eq!(kibibytes("MemTotal:   7 kB\n", "MemTotal:"), Some(7 * 1024));
-        assert_eq!(kibibytes("MemTotal: x kB\n", "MemTotal:"), None);
+        assert_eq!(parse_kib_field("MemTotal:   7 kB\n", "MemTotal:"), Some(7 * 1024));
+        assert_eq!(parse_kib_field("MemTotal: x kB\n", "MemTotal:"), None);
     }
 
     #[test]
     fn memory_is_polled_before_half_of_the_budget_can_be_used() {
         let (gigabyte, millis) = (1_000_000_000, Duration::from_millis);
-        assert_eq!(pause(64 * gigabyte, gigabyte, 2), LOOK_INTERVAL_MAX);
-        assert_eq!(pause(2 * gigabyte, 0, 1), millis(1000));
-        assert_eq!(pause(2 * gigabyte, gigabyte / 2, 2), millis(250));
-        assert_eq!(pause(2 * gigabyte, gigabyte, 1), LOOK_INTERVAL);
-        assert_eq!(pause(100, gigabyte, 0), LOOK_INTERVAL);
+        assert_eq!(poll_interval(64 * gigabyte, gigabyte, 2), LOOK_INTERVAL_MAX);
+        assert_eq!(poll_interval(2 * gigabyte, 0, 1), millis(1000));
+        assert_eq!(poll_interval(2 * gigabyte, gigabyte / 2, 2), millis(250));
+        assert_eq!(poll_interval(2 * gigabyte, gigabyte, 1), LOOK_INTERVAL);
+        assert_eq!(poll_interval(100, gigabyte, 0), LOOK_INTERVAL);
     }
 }

@@ -48,11 +48,12 @@ use crate::listener::{self, BoundListener, Clients, MemoryListener};
 use crate::mosquitto_http_api::HttpApi;
 use crate::signals::{Request, Signals};
 use broker_cluster::inter_thread::{
-    Admission, Clock, Gate, GateHandle, HUB_QUEUE_MESSAGES_MAX, MemoryCounters, WorkerHandle,
+    Admission, Clock, Gate, HUB_QUEUE_MESSAGES_MAX, MemoryCounters, ReadinessGateHandle,
+    WorkerHandle,
 };
 use broker_cluster::node_identity::Identity;
 use broker_cluster::records::Records;
-use broker_cluster::storage::count_set_aside;
+use broker_cluster::storage::count_quarantines;
 use broker_kinds::Kinds;
 use broker_process::logging::{self, ErrorChain};
 use broker_services::enrolment::Endpoint;
@@ -96,15 +97,15 @@ pub fn run_with_clients(
     version: &'static str,
     clients: Option<Clients>,
 ) -> Result<(), RunError> {
-    if args.mosquitto.daemon && !daemon::is_second() {
+    if args.mosquitto.daemon && !daemon::is_child_process() {
         return Ok(daemon::start()?);
     }
-    let daemon = Daemon::of(args.mosquitto.daemon);
+    let daemon = Daemon::detach_if_requested(args.mosquitto.daemon);
     let mut loaded = load_for(args).map_err(|source| StartError::Config { source })?;
-    let transient = loaded.transient.take();
+    let transient = loaded.temp_data_dir.take();
     let permissions = Privileges::of(loaded.config.user.as_deref()).map_err(StartError::from)?;
     if let Some(dir) = &transient {
-        permissions.give(dir.path()).map_err(StartError::from)?;
+        permissions.chown_to_user(dir.path()).map_err(StartError::from)?;
     }
     permissions.as_user(|| logging::start(&loaded.config.log)).map_err(StartError::from)?;
     for warning in &loaded.warnings {
@@ -124,10 +125,10 @@ pub fn run_with_clients(
 ///
 /// # Errors
 /// [`StartError`] if the configuration or a policy file is invalid.
-pub fn test(args: &RunArgs) -> Result<Vec<String>, StartError> {
+pub fn validate_config(args: &RunArgs) -> Result<Vec<String>, StartError> {
     let loaded = load_for(args).map_err(|source| StartError::Config { source })?;
     let files = PolicyFiles::of(&loaded.config);
-    let skipped = files.map_or(Ok(Vec::new()), PolicyFiles::test);
+    let skipped = files.map_or(Ok(Vec::new()), PolicyFiles::dry_run);
     let skipped = skipped.map_err(|faults| StartError::Alone { source: faults.into() })?;
     Ok(loaded.warnings.into_iter().chain(skipped.iter().map(ToString::to_string)).collect())
 }
@@ -159,25 +160,25 @@ fn run_loaded(
         .enable_all()
         .build()
         .map_err(|source| StartError::Thread { name: "main", source })?;
-    let systemd = Systemd::find();
+    let systemd = Systemd::from_env();
     let reload = Reload::new(args, &loaded.config);
     let result = runtime.block_on(async {
         let mut signals = Signals::listen().map_err(|source| StartError::Signals { source })?;
         let prepared = tokio::select! {
-            prepared = on_heap(|| prepare(loaded, name, version, permissions, clients)) => prepared?,
-            () = signals.stop() => {
+            prepared = box_future(|| prepare(loaded, name, version, permissions, clients)) => prepared?,
+            () = signals.wait_for_stop() => {
                 tracing::info!("stopped during start-up");
                 return Ok(());
             }
         };
-        on_heap(|| serve(prepared, signals, &reload, permissions, daemon, systemd)).await
+        box_future(|| serve(prepared, signals, &reload, permissions, daemon, systemd)).await
     });
     runtime.shutdown_background();
     result
 }
 
 /// Boxes a large future without reserving space for it in the caller's stack frame.
-fn on_heap<F: Future>(create: impl FnOnce() -> F) -> std::pin::Pin<Box<F>> {
+fn box_future<F: Future>(create: impl FnOnce() -> F) -> std::pin::Pin<Box<F>> {
     Box::pin(create())
 }
 
@@ -193,7 +194,7 @@ struct Broker {
     /// The policy files of a stand-alone broker.
     policy: Option<FileStore>,
     /// Whether persistence is enabled.
-    keeps: bool,
+    is_persistent: bool,
     /// Admission control for new connections.
     admission: Arc<Admission>,
     http_api: Arc<HttpApi>,
@@ -210,7 +211,7 @@ async fn serve(
     systemd: Systemd,
 ) -> Result<(), RunError> {
     let (pid_path, pid_file) = (prepared.config.pid_file.clone(), prepared.pid_file.take());
-    let (mut broker, mut listening) = on_heap(|| start(prepared)).await?;
+    let (mut broker, mut listening) = box_future(|| start(prepared)).await?;
     // Held until shutdown.
     let mut pid_file = pid_file.or_else(|| match permissions.user() {
         Some(_) => None,
@@ -225,8 +226,8 @@ async fn serve(
             // Carries no messages: it closes once every listener is listening.
             _ = listening.recv(), if !is_listening => {
                 is_listening = true;
-                systemd.ready();
-                daemon.ready();
+                systemd.notify_ready();
+                daemon.notify_ready();
                 if let Some(watchdog) = systemd.watchdog() {
                     broker.tasks.spawn(watchdog.boxed());
                 }
@@ -234,21 +235,21 @@ async fn serve(
             request = signals.next() => match request {
                 Request::Stop => break Ok(()),
                 Request::Reload => {
-                    systemd.reloading();
-                    on_heap(|| reload.all(&broker)).await;
-                    systemd.ready();
+                    systemd.notify_reloading();
+                    box_future(|| reload.reload_all(&broker)).await;
+                    systemd.notify_ready();
                 }
-                Request::Save => user_signals::save(&broker),
-                Request::Tell => user_signals::tell(&broker),
+                Request::Save => user_signals::handle_usr1(&broker),
+                Request::Tell => user_signals::handle_usr2(&broker),
             },
-            reason = broker.cluster.meta.failure() => break Err(match broker.cluster.meta.needs_restart() {
+            reason = broker.cluster.raft.wait_for_failure() => break Err(match broker.cluster.raft.needs_restart() {
                 true => RunError::Repair { reason },
                 false => RunError::Consensus { reason },
             }),
-            reason = broker.cluster.meta.messages().failure() => {
+            reason = broker.cluster.raft.messages().wait_for_failure() => {
                 break Err(RunError::SegmentSync { reason });
             }
-            reason = broker.workers.failure() => break Err(RunError::Worker { reason }),
+            reason = broker.workers.wait_for_failure() => break Err(RunError::Worker { reason }),
             Some(_) = broker.tasks.join_next() => break Err(RunError::Task),
         }
     };
@@ -256,15 +257,15 @@ async fn serve(
         tracing::error!(error = %ErrorChain(error), "the broker cannot continue");
     }
     match result {
-        Err(RunError::Repair { .. }) => systemd.reloading(),
-        _ => systemd.stopping(),
+        Err(RunError::Repair { .. }) => systemd.notify_reloading(),
+        _ => systemd.notify_stopping(),
     }
-    on_heap(|| stop::stop(broker)).await;
+    box_future(|| stop::stop(broker)).await;
     result
 }
 
-fn enrol(broker: &mut Broker, endpoint: Endpoint, gate: &Gate) -> Result<(), StartError> {
-    let records = Records::new(broker.cluster.meta.clone());
+fn start_enrolment(broker: &mut Broker, endpoint: Endpoint, gate: &Gate) -> Result<(), StartError> {
+    let records = Records::new(broker.cluster.raft.clone());
     let started = endpoint.start(&mut broker.tasks, &broker.tls, gate, Some(records));
     started.map(drop).map_err(|source| StartError::Thread { name: "enrolment", source })
 }
@@ -274,17 +275,18 @@ fn enrol(broker: &mut Broker, endpoint: Endpoint, gate: &Gate) -> Result<(), Sta
 async fn start(prepared: Box<Prepared>) -> Result<(Broker, mpsc::Receiver<()>), StartError> {
     let started = Instant::now();
     let clock = Clock::start();
-    let Prepared { config, facts, watch, policy, directory, tls, listeners, .. } = *prepared;
-    let version = facts.version;
-    let counters: Vec<_> = listeners.iter().map(|(listener, _)| listener.published()).collect();
+    let Prepared { config, info, monitor, policy, directory, tls, listeners, .. } = *prepared;
+    let version = info.version;
+    let counters: Vec<_> =
+        listeners.iter().map(|(listener, _)| listener.name_and_counters()).collect();
     let accepted = counters.iter().map(|(_, counters)| Arc::clone(counters)).collect();
 
     let (hub_sender, hub_queue) = mpsc::channel(HUB_QUEUE_MESSAGES_MAX);
-    let (handles, inboxes) = WorkerHandle::queues(config::workers(&config));
-    let (gate_handle, gate) = GateHandle::closed("the broker is starting");
+    let (handles, inboxes) = WorkerHandle::create_queues(config::worker_count(&config));
+    let (gate_handle, gate) = ReadinessGateHandle::closed("the broker is starting");
     let cluster = cluster_thread::start(ClusterParts {
         config: Arc::clone(&config),
-        identity: facts.identity.clone(),
+        identity: info.identity.clone(),
         version,
         directory,
         tls: Arc::clone(&tls),
@@ -294,42 +296,49 @@ async fn start(prepared: Box<Prepared>) -> Result<(Broker, mpsc::Receiver<()>), 
         gate: gate_handle,
     })
     .await?;
-    let mut shared = workers::shared(&config, clock, &tls, &cluster.meta, hub_sender, &handles)?;
-    shared.engine.node_name = facts.identity.name.as_str().into();
-    shared.engine.node = facts.identity.node_id;
-    let sys_tree = sys::place(&config, &mut shared);
-    let commands = control_api_thread::place(&config, &mut shared);
-    let http_api = HttpApi::new(&shared, &cluster.meta, sys_tree.clone(), version);
+    let mut shared =
+        workers::build_shared_state(&config, clock, &tls, &cluster.raft, hub_sender, &handles)?;
+    shared.engine.node_name = info.identity.name.as_str().into();
+    shared.engine.node = info.identity.node_id;
+    let sys_tree = sys::attach_sys_tree(&config, &mut shared);
+    let commands = control_api_thread::attach_command_queue(&config, &mut shared);
+    let http_api = HttpApi::new(&shared, &cluster.raft, sys_tree.clone(), version);
     let workers = Workers::start(shared, handles, inboxes)?;
     let mut tasks = JoinSet::new();
-    let kinds =
-        integrations::start(&mut tasks, &config, (&cluster, &workers), clock, &gate, watch.budget);
+    let kinds = integrations::start(
+        &mut tasks,
+        &config,
+        (&cluster, &workers),
+        clock,
+        &gate,
+        monitor.budget,
+    );
     let (policy, records) = policy.unzip();
     let policy =
-        policy.map(|files| FileStore::new(files, &cluster.meta, kinds.integrations.clone()));
-    let keeps = config.durability != Durability::Memory;
-    let admission = Arc::clone(&watch.admission);
+        policy.map(|files| FileStore::new(files, &cluster.raft, kinds.integrations.clone()));
+    let is_persistent = config.durability != Durability::Memory;
+    let admission = Arc::clone(&monitor.admission);
     let mut broker =
-        Broker { tls, cluster, workers, kinds, policy, keeps, admission, http_api, tasks };
-    let parts = admin::parts(&broker, &config, facts, counters, gate.clone(), &watch);
-    watch.counters.set_damaged_set_aside(count_set_aside(&config.data_dir));
+        Broker { tls, cluster, workers, kinds, policy, is_persistent, admission, http_api, tasks };
+    let parts = admin::admin_parts(&broker, &config, info, counters, gate.clone(), &monitor);
+    monitor.counters.set_quarantine_dirs(count_quarantines(&config.data_dir));
     let admin = admin::start(&mut broker, &config, parts, prepared.console).await?;
     if let (Some(files), Some(records)) = (&broker.policy, records) {
         let database = prepared.database.as_ref();
         if let Err(source) =
-            on_heap(|| standalone::start(&broker.cluster.meta, files, &records, database)).await
+            box_future(|| standalone::start(&broker.cluster.raft, files, &records, database)).await
         {
-            on_heap(|| stop::stop(broker)).await;
+            box_future(|| stop::stop(broker)).await;
             return Err(StartError::Alone { source });
         }
     }
     broker.tasks.spawn(broker_tls::watch(Arc::clone(&broker.tls)).boxed());
     broker_tls::start_revocation_checks(&mut broker.tasks, &broker.tls, &config.data_dir);
     let only_logs = config.cluster.is_none() && config.console.listen.is_none();
-    broker.tasks.spawn(broker_services::audit::run(broker.cluster.meta.clone(), only_logs).boxed());
+    broker.tasks.spawn(broker_services::audit::run(broker.cluster.raft.clone(), only_logs).boxed());
     control_api_thread::start(&broker, &config, commands)?;
-    prepared.enrolment.map(|endpoint| enrol(&mut broker, endpoint, &gate)).transpose()?;
-    watch.start(&mut broker);
+    prepared.enrolment.map(|endpoint| start_enrolment(&mut broker, endpoint, &gate)).transpose()?;
+    monitor.start(&mut broker);
     if config.cluster.is_some() {
         let Cluster { totals, links, .. } = &broker.cluster;
         broker
@@ -339,11 +348,11 @@ async fn start(prepared: Box<Prepared>) -> Result<(Broker, mpsc::Receiver<()>), 
     sys::start(&mut broker, &config, sys_tree, version, started, accepted);
     let is_alone = config.cluster.is_none();
     let listening = accept_clients(&mut broker, listeners, prepared.clients, &gate, is_alone);
-    tell_started(&broker, admin, started);
+    log_started(&broker, admin, started);
     Ok((broker, listening))
 }
 
-fn tell_started(broker: &Broker, admin: admin::Addresses, started: Instant) {
+fn log_started(broker: &Broker, admin: admin::Addresses, started: Instant) {
     tracing::info!(
         admin = admin.api.map(tracing::field::display),
         console = admin.console.map(tracing::field::display),
@@ -363,7 +372,7 @@ struct BrokerInfo {
 }
 
 impl BrokerInfo {
-    fn announce(&self, name: &str, config: &Config) {
+    fn log_starting(&self, name: &str, config: &Config) {
         tracing::info!(
             version = self.version,
             name,
@@ -384,7 +393,7 @@ fn accept_clients(
     is_awaited: bool,
 ) -> mpsc::Receiver<()> {
     let (opening, listening) = mpsc::channel(1);
-    broker.tasks.spawn(broker_process::wake_batching::gather().boxed());
+    broker.tasks.spawn(broker_process::wake_batching::flush_wakes().boxed());
     if let (Some(clients), Some((first, _))) = (clients, listeners.first()) {
         let (workers, admission) = (broker.workers.handles(), Arc::clone(&broker.admission));
         broker
@@ -395,7 +404,7 @@ fn accept_clients(
         listeners.into_iter().flat_map(|(first, more)| std::iter::once(first).chain(more));
     for mut listener in listeners {
         if is_awaited {
-            listener.tell_opened(opening.clone());
+            listener.notify_when_listening(opening.clone());
         }
         listener.http_api =
             listener.listener.serves_http_api().then(|| Arc::clone(&broker.http_api));
@@ -419,8 +428,10 @@ impl ResourceMonitor {
         let counters = Arc::<MemoryCounters>::default();
         let open_files = open_file_limit::raise_open_files(config);
         counters.set_open_files(open_files.unwrap_or(0));
-        let admission =
-            Admission::new(open_file_limit::admission(config, open_files.filter(|_| needs_files)));
+        let admission = Admission::new(open_file_limit::admission_limits(
+            config,
+            open_files.filter(|_| needs_files),
+        ));
         Self { admission, counters, budget }
     }
 
@@ -432,10 +443,10 @@ impl ResourceMonitor {
             );
         };
         let (admission, counters) = (Arc::clone(&self.admission), Arc::clone(&self.counters));
-        let (workers, meta) = (broker.workers.handles(), &broker.cluster.meta);
-        let spill = Arc::clone(meta.messages().stats());
+        let (workers, raft) = (broker.workers.handles(), &broker.cluster.raft);
+        let spill = Arc::clone(raft.messages().stats());
         let kept =
-            memory_monitor::HeldMemory { retained: meta.retained(), state: meta.state(), spill };
+            memory_monitor::HeldMemory { retained: raft.retained(), state: raft.state(), spill };
         broker
             .tasks
             .spawn(memory_monitor::watch(budget, workers, kept, admission, counters).boxed());

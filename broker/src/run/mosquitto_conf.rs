@@ -17,7 +17,7 @@ pub(super) struct TempDataDir(PathBuf);
 
 impl TempDataDir {
     /// Generates a unique path.
-    pub(super) fn place() -> Result<PathBuf, LoadError> {
+    pub(super) fn unique_path() -> Result<PathBuf, LoadError> {
         let path = std::env::temp_dir();
         let mut random = [0; 8];
         match SystemRandom::new().fill(&mut random) {
@@ -29,8 +29,8 @@ impl TempDataDir {
         }
     }
 
-    /// Whether [`Self::place`] generated this path.
-    pub(super) fn is_at(path: &Path) -> bool {
+    /// Whether [`Self::unique_path`] generated this path.
+    pub(super) fn is_generated_path(path: &Path) -> bool {
         let name = path.strip_prefix(std::env::temp_dir()).ok().and_then(Path::to_str);
         let random = name.and_then(|name| name.strip_prefix("dunlin-")).unwrap_or_default();
         random.len() == 16 && u64::from_str_radix(random, 16).is_ok()
@@ -82,7 +82,7 @@ pub fn import_mosquitto(conf: &Path) -> Result<Imported, LoadError> {
                 .to_owned(),
         );
     }
-    if let Some(earlier) = translation.earlier_data_dir {
+    if let Some(earlier) = translation.legacy_data_dir {
         translation.config.data_dir = earlier;
     }
     Ok(Imported { text: translation.config.render(), warnings })
@@ -103,7 +103,9 @@ pub(super) fn translate_mosquitto(
     let path = args.conf.as_ref().map(|path| path.to_string_lossy());
     let mut translation = translate(path.as_deref(), &mut Disk, options)?;
     let own = &translation.config.data_dir;
-    translation.earlier_data_dir.take_if(|earlier| !legacy_data::is_inherited(earlier, own));
+    translation
+        .legacy_data_dir
+        .take_if(|earlier| !legacy_data::uses_legacy_directory(earlier, own));
     Ok(translation)
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use broker_core::cluster_state::StateSnapshot;
 use broker_core::router::Message;
-use broker_mosquitto::{DatabaseFile, log_path, read_database};
+use broker_mosquitto::{DatabaseFile, read_database, wal_path};
 use broker_policy::RecordSet;
 
 use broker_cluster::inter_thread::Clock;
@@ -21,7 +21,7 @@ pub(super) struct InitialState {
 
 /// Reads the state to bootstrap from. Without a usable file, returns `None` and the broker starts
 /// empty. The file is never modified.
-pub(super) fn first_state(file: &DatabaseFile, policy: &RecordSet) -> Option<InitialState> {
+pub(super) fn initial_state(file: &DatabaseFile, policy: &RecordSet) -> Option<InitialState> {
     read(file, policy).unwrap_or_else(|error| {
         tracing::error!(
             path = %file.path.display(),
@@ -33,7 +33,7 @@ pub(super) fn first_state(file: &DatabaseFile, policy: &RecordSet) -> Option<Ini
     })
 }
 
-fn bytes_of(path: &Path) -> std::io::Result<Option<Vec<u8>>> {
+fn read_if_exists(path: &Path) -> std::io::Result<Option<Vec<u8>>> {
     match std::fs::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         bytes => bytes.map(Some),
@@ -41,15 +41,15 @@ fn bytes_of(path: &Path) -> std::io::Result<Option<Vec<u8>>> {
 }
 
 fn read(file: &DatabaseFile, policy: &RecordSet) -> anyhow::Result<Option<InitialState>> {
-    let Some(bytes) = bytes_of(&file.path)? else { return Ok(None) };
-    let log = bytes_of(&log_path(&file.path))?.unwrap_or_default();
+    let Some(bytes) = read_if_exists(&file.path)? else { return Ok(None) };
+    let log = read_if_exists(&wal_path(&file.path))?.unwrap_or_default();
     let database = read_database(&bytes, &log, &file.bridges, Clock::start().now())?;
     let path = file.path.display();
-    for sentence in &database.left_out {
+    for sentence in &database.skipped {
         tracing::warn!(%path, "{sentence}");
     }
     let (retained, sessions) = (database.state.retained.len(), database.state.sessions.len());
-    if !database.names_users && sessions > 0 {
+    if !database.has_usernames && sessions > 0 {
         tracing::warn!(%path, "this old file has no usernames: only anonymous clients keep their sessions");
     }
     let mut content = Vec::new();

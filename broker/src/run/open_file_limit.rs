@@ -41,7 +41,7 @@ pub(super) fn raise_open_files(config: &Config) -> Option<u64> {
 
 /// Connection limits as configured (0: unlimited), capped by the open file limit so that excess
 /// clients receive a reason instead of a failed accept.
-pub(super) fn admission(config: &Config, open_files: Option<u64>) -> AdmissionLimits {
+pub(super) fn admission_limits(config: &Config, open_files: Option<u64>) -> AdmissionLimits {
     let configured = |count: u32| if count == 0 { u32::MAX } else { count };
     let files = open_files.map_or(u64::MAX, |files| files.saturating_sub(FILES_RESERVED).max(1));
     let connections = match config.limits.connections_max {
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn connections_are_capped_by_open_files_and_0_disables_the_other_limits() {
-        let of = |limits, files| admission(&config(limits), files);
+        let of = |limits, files| admission_limits(&config(limits), files);
         assert_eq!(of("", Some(10_000)).connections, 10_000 - FILES_RESERVED);
         assert_eq!(
             of("connections_max = 20000", Some(10_000)).connections,

@@ -26,7 +26,7 @@ impl PidFile {
         ) {
             // A root-owned directory, such as /run.
             (Err(error), Some(owner)) if error.kind() == io::ErrorKind::PermissionDenied => {
-                open_for(&path, owner)
+                open_for_owner(&path, owner)
             }
             (opened, _) => opened,
         };
@@ -66,7 +66,7 @@ impl Drop for PidFile {
 }
 
 /// Opens the file as root for `owner`, without following untrusted links.
-fn open_for(path: &Path, owner: Owner) -> io::Result<File> {
+fn open_for_owner(path: &Path, owner: Owner) -> io::Result<File> {
     let file = open(path, OFlags::NOFOLLOW)?;
     fchown(&file, Some(owner.user), Some(owner.group))?;
     Ok(file)

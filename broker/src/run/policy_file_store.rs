@@ -17,7 +17,7 @@ use tokio::sync::Mutex;
 
 use super::StandaloneError;
 use super::policy_files::PolicyFiles;
-use crate::control::{Document, Store, unconfirmed};
+use crate::control::{Document, Store, unconfirmed_failure};
 use broker_admin::{ApiError, EditConstraints, PolicyFileStore};
 use broker_cluster::raft::RaftGroup;
 use broker_cluster::records::{Edited, Records, RecordsError};
@@ -62,9 +62,9 @@ impl FileStore {
         let mut state = self.state.lock().await;
         state.is_started = true;
         let files = &state.files;
-        let inherited = self.integrations.inherit(&files.integrations.bridges, queues).await;
+        let inherited = self.integrations.import_queues(&files.integrations.bridges, queues).await;
         inherited.map_err(|source| StandaloneError::Queues { source })?;
-        self.enforce(files, &files.actor(), records).await?;
+        self.enforce(files, &files.audit_actor(), records).await?;
         let problem = self.integrations.stream_status().into_iter().find_map(|it| it.problem);
         problem.map_or(Ok(()), |reason| Err(StandaloneError::Streams { reason }))
     }
@@ -76,14 +76,14 @@ impl FileStore {
         state.documents.clear();
         state.viewed = None;
         let files = other.unwrap_or_else(|| state.files.clone());
-        let is_in_effect = self.read_again(&files).await;
+        let is_in_effect = self.reload_files(&files).await;
         if is_in_effect {
             state.files = files;
         }
         is_in_effect
     }
 
-    async fn read_again(&self, files: &PolicyFiles) -> bool {
+    async fn reload_files(&self, files: &PolicyFiles) -> bool {
         let records = match files.read() {
             Ok(records) => records,
             Err(faults) => {
@@ -93,7 +93,7 @@ impl FileStore {
                 return false;
             }
         };
-        if let Err(error) = self.enforce(files, &files.actor(), &records).await {
+        if let Err(error) = self.enforce(files, &files.audit_actor(), &records).await {
             if matches!(error, StandaloneError::NotEnforced) {
                 tracing::error!("policy files are stored, and apply once they have loaded");
             } else {
@@ -114,24 +114,24 @@ impl FileStore {
     ) -> Result<(), StandaloneError> {
         let mut replaced = self.records.replace(actor, wanted).await;
         if let Err(RecordsError::Owned(_)) = replaced {
-            replaced = self.displace(actor, wanted).await;
+            replaced = self.replace_console_records(actor, wanted).await;
         }
         let reason = |error| StandaloneError::Refused { reason: ErrorChain(&error).to_string() };
         let serial = replaced.map_err(reason)?.serial;
-        self.integrations.follow_file(files.integrations.clone()).await;
-        self.enforced(serial).await
+        self.integrations.apply_config(files.integrations.clone()).await;
+        self.wait_until_enforced(serial).await
     }
 
     /// Lets file records replace console records of the same name. Rejecting the files would block
     /// their other changes, and a broker that cannot start has no console to resolve the conflict.
-    async fn displace(
+    async fn replace_console_records(
         &self,
         actor: &Actor,
         wanted: &RecordSet,
     ) -> Result<Edited<()>, RecordsError> {
         let plan = |policy: &Policy| {
             let mut removals = wanted.keys_changed_since(policy.declared());
-            removals.retain(|key| policy.records().check(Owner::File, key).is_err());
+            removals.retain(|key| policy.records().check_ownership(Owner::File, key).is_err());
             (Edit { removals: removals.clone(), ..Edit::new(Owner::Console) }, removals)
         };
         for key in self.records.edit(actor, plan).await?.value {
@@ -140,9 +140,9 @@ impl FileStore {
         self.records.replace(actor, wanted).await
     }
 
-    async fn enforced(&self, serial: u64) -> Result<(), StandaloneError> {
+    async fn wait_until_enforced(&self, serial: u64) -> Result<(), StandaloneError> {
         for _ in 0..ENFORCE_ATTEMPTS {
-            if self.records.enforced(serial).await.is_empty() {
+            if self.records.wait_enforced(serial).await.is_empty() {
                 return Ok(());
             }
             tracing::warn!(
@@ -154,20 +154,24 @@ impl FileStore {
 
     /// Takes a document out of the state, first applying any manual edit so that no command
     /// overwrites it.
-    async fn take(&self, state: &mut ActiveFiles, path: &Path) -> Result<Document, Failure> {
+    async fn take_document(
+        &self,
+        state: &mut ActiveFiles,
+        path: &Path,
+    ) -> Result<Document, Failure> {
         if let Some(document) = state.documents.remove(path).filter(Document::is_current) {
             return Ok(document);
         }
         let unusable = |why| Failure::Store(format!("Can't use {}: {why}", path.display()));
         let document = Document::read(path).map_err(unusable)?;
-        match self.read_again(&state.files).await {
+        match self.reload_files(&state.files).await {
             true => Ok(document),
             false => Err(unusable("a policy file is invalid; see the broker's log".to_owned())),
         }
     }
 
     /// Writes a document's new records, and enforces them. The removal of `replaced` comes first.
-    async fn store(
+    async fn store_document(
         &self,
         files: &PolicyFiles,
         document: &mut Document,
@@ -180,9 +184,9 @@ impl FileStore {
         if changed.is_empty() {
             return Ok(());
         }
-        let is_joined = files.has_files_beside(path);
+        let is_joined = files.has_password_or_acl_file(path);
         let read = || {
-            let read = files.read_with(&mut Vec::new());
+            let read = files.read_with_warnings(&mut Vec::new());
             read.map_err(|faults| Failure::Store(format!("A policy file is invalid: {faults}")))
         };
         // A change that could not be enforced is not written.
@@ -197,9 +201,11 @@ impl FileStore {
             [(&removal.removals, [&before, &between]), (&changed, [&between, &document.policy])];
         let steps = steps.into_iter().take(if is_joined { 1 } else { 2 });
         for (keys, versions) in steps.filter(|(keys, _)| !keys.is_empty()) {
-            let plan = |enforced: &_| (files.edit(path, keys, versions, enforced), ());
-            let edited = self.records.edit(actor, plan).await.map_err(unconfirmed)?;
-            self.enforced(edited.serial).await.map_err(|e| Failure::Store(e.to_string()))?;
+            let plan = |enforced: &_| (files.translate_edit(path, keys, versions, enforced), ());
+            let edited = self.records.edit(actor, plan).await.map_err(unconfirmed_failure)?;
+            self.wait_until_enforced(edited.serial)
+                .await
+                .map_err(|e| Failure::Store(e.to_string()))?;
         }
         if is_joined {
             let enforced = self.enforce(files, actor, &read()?).await;
@@ -219,8 +225,8 @@ impl Store for FileStore {
         let mut state = self.state.lock().await;
         let user = realm::split(sender.username);
         let Some(path) = state.files.document_of(user.realm).cloned() else { return Ok(None) };
-        let mut document = self.take(&mut state, &path).await?;
-        if !sender.may_command(&self.records.current()) {
+        let mut document = self.take_document(&mut state, &path).await?;
+        if !sender.can_send_commands(&self.records.current()) {
             state.documents.insert(path, document);
             return Err(Failure::NotAuthorized);
         }
@@ -230,7 +236,7 @@ impl Store for FileStore {
         }
         let (before, reserved) = (document.policy.clone(), &state.files.reserved_prefixes());
         let (after, outcome) = batch.run(&before, Context { sender, owner: Owner::File, reserved });
-        self.store(&state.files, &mut document, after, &outcome.replaced, actor).await?;
+        self.store_document(&state.files, &mut document, after, &outcome.replaced, actor).await?;
         // After a failure above, the next command starts from the file again.
         state.documents.insert(path, document);
         Ok(Some(outcome))
@@ -242,7 +248,7 @@ impl PolicyFileStore for FileStore {
     fn terms(&self) -> EditConstraints {
         let mut state = self.state.blocking_lock();
         let ActiveFiles { files, documents, viewed, .. } = &mut *state;
-        let (reserved, cannot_create) = (files.reserved_prefixes(), files.cannot_create());
+        let (reserved, cannot_create) = (files.reserved_prefixes(), files.create_refusal_reason());
         let mut terms = EditConstraints { document: None, reserved, cannot_create };
         let Some(path) = files.console_document() else { return terms };
         let used = documents.get(path).filter(|document| document.is_current());
@@ -270,12 +276,13 @@ impl PolicyFileStore for FileStore {
             let mut state = self.state.lock().await;
             let path = state.files.console_document().filter(|_| state.is_started).cloned();
             let path = path.ok_or_else(|| failed("the files are being read: try again".into()))?;
-            let mut document = self.take(&mut state, &path).await.map_err(failed)?;
+            let mut document = self.take_document(&mut state, &path).await.map_err(failed)?;
             let after = plan(&document.policy).and_then(|edit| {
                 document.policy.edited(&edit).map_err(|error| RecordsError::from(error).into())
             });
             if let Ok(after) = &after {
-                let stored = self.store(&state.files, &mut document, after.clone(), &[], actor);
+                let stored =
+                    self.store_document(&state.files, &mut document, after.clone(), &[], actor);
                 stored.await.map_err(failed)?;
             }
             state.documents.insert(path, document);

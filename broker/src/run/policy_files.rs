@@ -9,7 +9,7 @@ use broker_mosquitto::{
     ConfError, ConfErrors, NamedText, ParsedPolicy, PolicyTexts, Warning, adapt_document,
     policy_records,
 };
-use broker_policy::realm::{RealmSettings, enter};
+use broker_policy::realm::{RealmSettings, move_into_realm};
 use broker_policy::{Edit, Policy, Record, RecordKey, RecordKind, RecordSet, Settings};
 use broker_records::{Actor, Owner, Via};
 
@@ -40,7 +40,7 @@ struct Part {
     paths: PolicyPaths,
     admits_anonymous: bool,
     admits_guests: bool,
-    has_sources: bool,
+    has_providers: bool,
 }
 
 impl PolicyFiles {
@@ -63,7 +63,7 @@ impl PolicyFiles {
             Part {
                 admits_anonymous: own().any(|listener| listener.anonymous),
                 admits_guests: own().any(names_guests),
-                has_sources: !config.authentication.is_empty(),
+                has_providers: !config.authentication.is_empty(),
                 realm,
                 paths,
             }
@@ -78,20 +78,20 @@ impl PolicyFiles {
             integrations: config.integrations.clone(),
             is_dynamic: config.control.as_ref().is_some_and(|control| control.dynamic_security),
             is_base_used: config.listeners.iter().any(|listener| listener.policy.is_none()),
-            is_transient: TempDataDir::is_at(&config.data_dir),
+            is_transient: TempDataDir::is_generated_path(&config.data_dir),
         })
     }
 
     /// Reads the files and logs skipped lines.
     pub(super) fn read(&self) -> Result<RecordSet, ConfErrors> {
         let mut warnings = Vec::new();
-        let records = self.read_with(&mut warnings);
-        report(&warnings);
+        let records = self.read_with_warnings(&mut warnings);
+        log_warnings(&warnings);
         records
     }
 
     /// Reads the files as at start-up, but creates no document.
-    pub(super) fn test(mut self) -> Result<Vec<Warning>, ConfErrors> {
+    pub(super) fn dry_run(mut self) -> Result<Vec<Warning>, ConfErrors> {
         let mut warnings = Vec::new();
         for path in self.edited_documents().iter().filter(|path| is_missing(path)) {
             let message = format!("{} is missing: it is created at start-up", path.display());
@@ -100,11 +100,11 @@ impl PolicyFiles {
                 part.paths.document.take_if(|own| own == path);
             }
         }
-        self.read_with(&mut warnings).map(|_| warnings)
+        self.read_with_warnings(&mut warnings).map(|_| warnings)
     }
 
     /// The audit actor for these files.
-    pub(super) fn actor(&self) -> Actor {
+    pub(super) fn audit_actor(&self) -> Actor {
         let files: BTreeSet<_> = self.parts.iter().flat_map(Part::files).collect();
         let mut names: Vec<_> = files.iter().map(|path| path.to_string_lossy()).collect();
         if names.is_empty() || self.integrations != Integrations::default() {
@@ -114,7 +114,10 @@ impl PolicyFiles {
     }
 
     /// Reads the files, adding a warning for each skipped line.
-    pub(super) fn read_with(&self, warnings: &mut Vec<Warning>) -> Result<RecordSet, ConfErrors> {
+    pub(super) fn read_with_warnings(
+        &self,
+        warnings: &mut Vec<Warning>,
+    ) -> Result<RecordSet, ConfErrors> {
         let (mut records, mut realms, mut faults) = (Vec::new(), BTreeMap::new(), Vec::new());
         for part in &self.parts {
             let read = part.read().map(|ParsedPolicy { records, warnings: more }| {
@@ -124,18 +127,18 @@ impl PolicyFiles {
             match (read, &part.realm) {
                 (Ok(own), None) => records.extend(own),
                 (Ok(own), Some(realm)) => {
-                    let (own, settings) = enter(realm, own);
+                    let (own, settings) = move_into_realm(realm, own);
                     records.extend(own);
                     realms.insert(realm.to_string(), settings);
                 }
                 (Err(more), _) => faults.extend(more.0),
             }
         }
-        faults.extend(self.name_clash(&records));
+        faults.extend(self.find_name_conflict(&records));
         ConfErrors(faults).into_result()?;
         add_realms(&mut records, realms);
         let invalid = |error: &dyn std::error::Error| {
-            let path = self.parts[0].place().to_string_lossy().into_owned();
+            let path = self.parts[0].path().to_string_lossy().into_owned();
             ConfErrors(vec![ConfError::Unreadable { at: None, path, reason: error.to_string() }])
         };
         records.extend(records_of(&self.integrations).map_err(|error| invalid(&error))?);
@@ -143,10 +146,10 @@ impl PolicyFiles {
     }
 
     /// Finds a role or group whose name conflicts with one in a realm.
-    fn name_clash(&self, records: &[Record]) -> Option<ConfError> {
+    fn find_name_conflict(&self, records: &[Record]) -> Option<ConfError> {
         let mut seen = BTreeSet::new();
         let key = records.iter().map(Record::key).find(|key| !seen.insert(key.clone()))?;
-        let path = self.parts[0].place().to_string_lossy().into_owned();
+        let path = self.parts[0].path().to_string_lossy().into_owned();
         let reason =
             format!("{key} conflicts with a name in another listener's policy: rename one");
         Some(ConfError::Unreadable { at: None, path, reason })
@@ -166,7 +169,7 @@ impl PolicyFiles {
     }
 
     /// Why a record that the admin API creates would have no effect, or be lost.
-    pub(super) fn cannot_create(&self) -> Option<String> {
+    pub(super) fn create_refusal_reason(&self) -> Option<String> {
         let why = if !self.is_base_used {
             "each listener has its own users: add them to its files"
         } else if self.is_transient && self.console_document().is_none() {
@@ -201,8 +204,8 @@ impl PolicyFiles {
     }
 
     /// Whether the document is combined with a password or ACL file. Its records then depend on
-    /// each other, and [`Self::edit`] is correct only for removals.
-    pub(super) fn has_files_beside(&self, document: &Path) -> bool {
+    /// each other, and [`Self::translate_edit`] is correct only for removals.
+    pub(super) fn has_password_or_acl_file(&self, document: &Path) -> bool {
         let is_own = |part: &&Part| part.paths.document.as_deref() == Some(document);
         self.parts.iter().filter(is_own).any(|part| part.files().count() > 1)
     }
@@ -214,7 +217,7 @@ impl PolicyFiles {
     }
 
     /// Translates a change to these document keys into an edit of the enforced records.
-    pub(super) fn edit(
+    pub(super) fn translate_edit(
         &self,
         document: &Path,
         keys: &[RecordKey],
@@ -224,8 +227,8 @@ impl PolicyFiles {
         let (mut edit, mut settings) = (Edit::new(Owner::File), enforced.settings().clone());
         for part in self.parts.iter().filter(|p| p.paths.document.as_deref() == Some(document)) {
             edit.removals
-                .extend(part.enforced(before, keys, &mut settings).iter().map(Record::key));
-            edit.upserts.extend(part.enforced(after, keys, &mut settings));
+                .extend(part.enforced_records(before, keys, &mut settings).iter().map(Record::key));
+            edit.upserts.extend(part.enforced_records(after, keys, &mut settings));
         }
         let kept: BTreeSet<_> = edit.upserts.iter().map(Record::key).collect();
         edit.removals.retain(|key| !kept.contains(key));
@@ -242,7 +245,7 @@ fn is_missing(path: &Path) -> bool {
 /// Maximum skipped lines logged individually, so a wrong file cannot flood the log.
 const WARNINGS_MAX: usize = 50;
 
-fn report(warnings: &[Warning]) {
+fn log_warnings(warnings: &[Warning]) {
     for warning in warnings.iter().take(WARNINGS_MAX) {
         tracing::warn!("{warning}");
     }
@@ -296,7 +299,7 @@ impl Part {
             trusts_anonymous: self.paths.trust_anonymous,
             allows_replay: self.paths.allow_replay,
             go_auth: self.paths.go_auth,
-            has_sources: self.has_sources,
+            has_providers: self.has_providers,
         })
     }
 
@@ -307,7 +310,7 @@ impl Part {
 
     /// Some records of this part's document, as they are enforced. Its settings are merged into
     /// `settings`.
-    fn enforced(
+    fn enforced_records(
         &self,
         document: &Policy,
         keys: &[RecordKey],
@@ -319,7 +322,7 @@ impl Part {
         adapt_document(&mut records, self.admits_anonymous, self.admits_guests);
         let at = records.iter().position(|record| matches!(record, Record::Settings(_)));
         if let Some(realm) = &self.realm {
-            let (records, own) = enter(realm, records);
+            let (records, own) = move_into_realm(realm, records);
             settings.realms.extend(at.map(|_| (realm.to_string(), own)));
             return records;
         }
@@ -329,7 +332,7 @@ impl Part {
         records
     }
 
-    fn place(&self) -> &Path {
+    fn path(&self) -> &Path {
         self.files().next().map_or(Path::new("[policy]"), PathBuf::as_path)
     }
 }

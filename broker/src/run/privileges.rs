@@ -46,7 +46,7 @@ const ENTER: u32 = 1;
 /// Selects Mosquitto's default user when started as root with none configured. Returns the reason
 /// if the broker stays root.
 pub(super) fn choose_user(translation: &mut Translation, file: &Path) -> Option<String> {
-    if translation.names_user || !Uid::effective().is_root() {
+    if translation.sets_user || !Uid::effective().is_root() {
         return None;
     }
     let Ok(Some(user)) = User::from_name(DEFAULT_USER) else {
@@ -54,7 +54,7 @@ pub(super) fn choose_user(translation: &mut Translation, file: &Path) -> Option<
             "user: the broker stays root, as there is no user {DEFAULT_USER} here"
         ));
     };
-    let dir = translation.earlier_data_dir.as_ref().unwrap_or(&translation.config.data_dir);
+    let dir = translation.legacy_data_dir.as_ref().unwrap_or(&translation.config.data_dir);
     if !is_writable(dir, &user) {
         return Some(format!(
             "user: the broker stays root, as {} is not writable by Mosquitto's default user \
@@ -66,7 +66,9 @@ pub(super) fn choose_user(translation: &mut Translation, file: &Path) -> Option<
     let own = translation.config.listeners.iter().filter_map(|listener| listener.policy.as_ref());
     let policies = translation.config.policy.iter().chain(own);
     let files = policies.flat_map(|it| [&it.password_file, &it.acl_file, &it.document]).flatten();
-    if let Some(file) = files.map(PathBuf::as_path).chain([file]).find(|it| is_hidden(it, &user)) {
+    if let Some(file) =
+        files.map(PathBuf::as_path).chain([file]).find(|it| is_unreadable(it, &user))
+    {
         return Some(format!(
             "user: the broker stays root, as the user {DEFAULT_USER} could not read {} at a reload; let \
              that user read it",
@@ -81,17 +83,19 @@ pub(super) fn choose_user(translation: &mut Translation, file: &Path) -> Option<
 fn is_writable(dir: &Path, user: &User) -> bool {
     let dir = std::path::absolute(dir).unwrap_or_default();
     let found = dir.ancestors().find_map(|place| place.metadata().ok());
-    found.is_some_and(|found| allows(&found, user, WRITE | ENTER))
+    found.is_some_and(|found| has_permissions(&found, user, WRITE | ENTER))
 }
 
 /// Whether a file exists, and a user can't read it.
-fn is_hidden(file: &Path, user: &User) -> bool {
+fn is_unreadable(file: &Path, user: &User) -> bool {
     let Ok(file) = file.canonicalize() else { return false };
     let mut places = file.ancestors().zip(std::iter::once(READ).chain(std::iter::repeat(ENTER)));
-    places.any(|(place, right)| place.metadata().is_ok_and(|found| !allows(&found, user, right)))
+    places.any(|(place, right)| {
+        place.metadata().is_ok_and(|found| !has_permissions(&found, user, right))
+    })
 }
 
-fn allows(found: &Metadata, user: &User, permissions: u32) -> bool {
+fn has_permissions(found: &Metadata, user: &User, permissions: u32) -> bool {
     let name = CString::new(user.name.as_str()).unwrap_or_default();
     let groups = getgrouplist(&name, user.gid).unwrap_or_else(|_| vec![user.gid]);
     let mode =
@@ -123,14 +127,14 @@ impl Privileges {
         let Some(name) = name.filter(|_| Uid::effective().is_root()) else {
             return Ok(Self { user: None });
         };
-        let found = User::from_name(name).map_err(|error| refused(name, error))?;
+        let found = User::from_name(name).map_err(|error| privilege_error(name, error))?;
         let user = found.ok_or_else(|| PrivilegeError::Unknown { name: name.to_owned() })?;
         if user.uid.is_root() {
             return Ok(Self { user: None });
         }
-        let text = CString::new(name).map_err(|_| refused(name, Errno::EINVAL))?;
+        let text = CString::new(name).map_err(|_| privilege_error(name, Errno::EINVAL))?;
         // Root does not need its own supplementary groups.
-        initgroups(&text, user.gid).map_err(|error| refused(name, error))?;
+        initgroups(&text, user.gid).map_err(|error| privilege_error(name, error))?;
         Ok(Self { user: Some(user) })
     }
 
@@ -148,7 +152,7 @@ impl Privileges {
     /// Runs `act` as the target user.
     pub(super) fn as_user<T>(&self, act: impl FnOnce() -> T) -> Result<T, PrivilegeError> {
         let Some(user) = &self.user else { return Ok(act()) };
-        let failed = |error| refused(&user.name, error);
+        let failed = |error| privilege_error(&user.name, error);
         let group = getegid();
         setegid(user.gid).and_then(|()| seteuid(user.uid)).map_err(failed)?;
         let result = act();
@@ -157,23 +161,23 @@ impl Privileges {
     }
 
     /// Makes the target user the owner of an empty directory or a socket.
-    pub(super) fn give(&self, dir: &Path) -> Result<(), PrivilegeError> {
+    pub(super) fn chown_to_user(&self, dir: &Path) -> Result<(), PrivilegeError> {
         let (Some(owner), Some(name)) = (self.owner(), self.user()) else { return Ok(()) };
         std::os::unix::fs::lchown(dir, Some(owner.user), Some(owner.group))
             .map_err(|source| PrivilegeError::Refused { name: name.to_owned(), source })
     }
 
     /// Permanently switches all threads to the target user.
-    pub(super) fn give_up(&self) -> Result<(), PrivilegeError> {
+    pub(super) fn drop_root(&self) -> Result<(), PrivilegeError> {
         let Some(User { name, uid, gid, .. }) = &self.user else { return Ok(()) };
         let become_user = |uid: Uid, gid: Gid| {
             setresgid(gid, gid, gid)?;
             setresuid(uid, uid, uid)
         };
-        become_user(*uid, *gid).map_err(|error| refused(name, error))
+        become_user(*uid, *gid).map_err(|error| privilege_error(name, error))
     }
 }
 
-fn refused(name: &str, error: Errno) -> PrivilegeError {
+fn privilege_error(name: &str, error: Errno) -> PrivilegeError {
     PrivilegeError::Refused { name: name.to_owned(), source: error.into() }
 }

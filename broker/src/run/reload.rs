@@ -10,7 +10,7 @@ use super::{Broker, load_for, schema_files};
 use crate::args::RunArgs;
 use broker_cluster::inter_thread::ToWorker;
 use broker_kinds::STACK_BYTES;
-use broker_process::blocking::aside;
+use broker_process::blocking::run_on_new_thread;
 use broker_process::logging::{self, ErrorChain};
 
 /// The configuration's source and its content at start-up.
@@ -26,12 +26,12 @@ impl<'a> Reload<'a> {
 
     /// Reloads certificates and, when stand-alone, users, ACLs and integrations. Reopens the log
     /// file.
-    pub(super) async fn all(&self, broker: &Broker) {
+    pub(super) async fn reload_all(&self, broker: &Broker) {
         logging::reopen();
         broker.tls.reload(true);
         let Some(policy) = &broker.policy else { return };
         // Clients that connect after the signal must get the new policy.
-        let _hold = broker.admission.hold();
+        let _hold = broker.admission.pause_admission();
         let config = match self.load(broker).await {
             Ok(config) => config,
             Err(error) => {
@@ -49,7 +49,7 @@ impl<'a> Reload<'a> {
                 let _ = worker.inbox.send(ToWorker::Listeners(Arc::clone(&listeners))).await;
             }
         }
-        if rest_of(&config) != rest_of(&self.config) {
+        if restart_only_settings(&config) != restart_only_settings(&self.config) {
             tracing::warn!(
                 "configuration changes other than passwords and ACLs take effect at the next start"
             );
@@ -61,10 +61,10 @@ impl<'a> Reload<'a> {
         let (args, in_effect) = (self.args.clone(), broker.workers.schemas.current());
         let load = move || {
             let config = load_for(&args).map_err(|error| ErrorChain(&error).to_string())?.config;
-            let compared = schema_files::compare(&config.integrations.schemas, &in_effect);
+            let compared = schema_files::check_compat(&config.integrations.schemas, &in_effect);
             compared.map(|()| config).map_err(|error| error.to_string())
         };
-        aside("reload", STACK_BYTES, load).await.map_err(|error| error.to_string())?
+        run_on_new_thread("reload", STACK_BYTES, load).await.map_err(|error| error.to_string())?
     }
 }
 
@@ -78,7 +78,7 @@ fn has_same_listeners(old: &Config, new: &Config) -> bool {
 }
 
 /// The settings that require a restart.
-fn rest_of(config: &Config) -> Config {
+fn restart_only_settings(config: &Config) -> Config {
     let mut rest = config.clone();
     rest.policy = None;
     rest.integrations = Integrations::default();

@@ -8,7 +8,7 @@ use broker_core::feed::FeedError;
 use broker_mosquitto::{ConfErrors, DatabaseFile};
 use broker_policy::RecordSet;
 
-use super::mosquitto_db::first_state;
+use super::mosquitto_db::initial_state;
 use super::policy_file_store::FileStore;
 use broker_cluster::raft::{MembershipError, ProposeError, RaftGroup, RaftPhase};
 
@@ -63,19 +63,19 @@ pub enum StandaloneError {
 /// Bootstraps the single-node cluster if necessary, then waits for leadership and for the workers
 /// to enforce the policy.
 pub(super) async fn start(
-    meta: &RaftGroup,
+    raft: &RaftGroup,
     files: &FileStore,
     policy: &RecordSet,
     database: Option<&DatabaseFile>,
 ) -> Result<(), StandaloneError> {
     let mut queues = BTreeMap::new();
-    if meta.status().phase == RaftPhase::Uninitialised {
-        let founded = match database.and_then(|file| first_state(file, policy)) {
+    if raft.status().phase == RaftPhase::Uninitialised {
+        let founded = match database.and_then(|file| initial_state(file, policy)) {
             Some(first) => {
                 queues = first.bridge_queues;
-                meta.restore(first.state.latest()).await
+                raft.restore(first.state.mark_as_latest()).await
             }
-            None => meta.bootstrap().await,
+            None => raft.bootstrap().await,
         };
         match founded {
             // The reported Raft status briefly lags the state on disk.
@@ -84,13 +84,13 @@ pub(super) async fn start(
         }
     }
     let timeout = READY_TIMEOUT + Duration::from_millis(broker_core::time::TIME_SYNC_MILLIS);
-    if !meta.wait_for(timeout, |status| status.phase == RaftPhase::Serving).await {
+    if !raft.wait_for(timeout, |status| status.phase == RaftPhase::Serving).await {
         return Err(StandaloneError::NotLeading);
     }
-    if *meta.feature_level().borrow() < FEATURE_LEVEL_MAX {
+    if *raft.feature_level().borrow() < FEATURE_LEVEL_MAX {
         // There are no peers to wait for, and clients may connect immediately.
         let newest = Command::RaiseFeatureLevel { level: FEATURE_LEVEL_MAX };
-        meta.propose(&newest).await.map_err(|source| StandaloneError::Propose { source })?;
+        raft.propose(&newest).await.map_err(|source| StandaloneError::Propose { source })?;
     }
     files.start(policy, queues).await
 }

@@ -22,16 +22,16 @@ pub(super) async fn stop(broker: Broker) {
     tasks.shutdown().await;
     let all = async {
         // Replicated wills return through the Raft log and need a worker to route them.
-        if cluster.meta.state().wills().has_any_of(cluster.meta.node_id()) {
-            workers.leave().await;
+        if cluster.raft.state().wills().has_any_of(cluster.raft.node_id()) {
+            workers.disconnect_clients().await;
         }
-        let _ = tokio::time::timeout(WILLS_TIMEOUT, cluster.meta.own_wills_ended()).await;
+        let _ = tokio::time::timeout(WILLS_TIMEOUT, cluster.raft.wait_own_wills_delivered()).await;
         let (threads, ()) = tokio::join!(workers.stop(), kinds.integrations.stop());
         // The cluster thread keeps running to forward the clients' last messages.
-        if joined(threads, worker::STOP_TIMEOUT * 2).await.is_err() {
+        if join_threads(threads, worker::STOP_TIMEOUT * 2).await.is_err() {
             tracing::warn!("workers did not stop in time");
         }
-        joined(vec![cluster.stop()], STOP_TIMEOUT).await
+        join_threads(vec![cluster.stop()], STOP_TIMEOUT).await
     };
     match tokio::time::timeout(STOP_TIMEOUT, all).await {
         Ok(Ok(())) => tracing::info!("stopped"),
@@ -40,7 +40,7 @@ pub(super) async fn stop(broker: Broker) {
 }
 
 /// Joins threads without blocking this one.
-async fn joined<T: Send + 'static>(
+async fn join_threads<T: Send + 'static>(
     threads: Vec<JoinHandle<T>>,
     timeout: Duration,
 ) -> Result<(), tokio::time::error::Elapsed> {

@@ -11,7 +11,7 @@ use crate::worker::WorkerShared;
 use broker_cluster::inter_thread::ListenerCounters;
 
 /// Overlays the `$SYS` values on the workers' retained messages; `None` if disabled.
-pub(super) fn place(config: &Config, shared: &mut WorkerShared) -> Option<Arc<SysTree>> {
+pub(super) fn attach_sys_tree(config: &Config, shared: &mut WorkerShared) -> Option<Arc<SysTree>> {
     if config.sys.interval_seconds == 0 {
         return None;
     }
@@ -34,7 +34,7 @@ pub(super) fn start(
         interval: Duration::from_secs(config.sys.interval_seconds.into()),
         version,
         started,
-        meta: broker.cluster.meta.clone(),
+        raft: broker.cluster.raft.clone(),
         totals: broker.cluster.totals.clone(),
         is_member: config.cluster.is_some(),
         workers: broker.workers.handles(),

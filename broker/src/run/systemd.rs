@@ -23,7 +23,7 @@ pub(super) struct Systemd(Option<Arc<(UnixDatagram, SocketAddr)>>);
 
 impl Systemd {
     /// Opens the notification socket, if set. Call it before dropping root privileges.
-    pub(super) fn find() -> Self {
+    pub(super) fn from_env() -> Self {
         let Some(name) = std::env::var_os(VARIABLE).filter(|name| !name.is_empty()) else {
             return Self(None);
         };
@@ -48,22 +48,22 @@ impl Systemd {
     }
 
     /// Reports that clients can connect.
-    pub(super) fn ready(&self) {
-        self.tell("READY=1");
+    pub(super) fn notify_ready(&self) {
+        self.notify("READY=1");
     }
 
-    /// Reports a reload; [`Systemd::ready`] follows.
-    pub(super) fn reloading(&self) {
+    /// Reports a reload; [`Systemd::notify_ready`] follows.
+    pub(super) fn notify_reloading(&self) {
         let now = clock_gettime(ClockId::Monotonic);
-        self.tell(&format!(
+        self.notify(&format!(
             "RELOADING=1\nMONOTONIC_USEC={}",
             now.tv_sec * 1_000_000 + now.tv_nsec / 1_000
         ));
     }
 
     /// Reports shutdown.
-    pub(super) fn stopping(&self) {
-        self.tell("STOPPING=1");
+    pub(super) fn notify_stopping(&self) {
+        self.notify("STOPPING=1");
     }
 
     /// A future that sends watchdog keep-alives; `None` if the watchdog is disabled.
@@ -78,12 +78,12 @@ impl Systemd {
             let mut ticks = tokio::time::interval(Duration::from_micros(period) / 2);
             loop {
                 ticks.tick().await;
-                systemd.tell("WATCHDOG=1");
+                systemd.notify("WATCHDOG=1");
             }
         })
     }
 
-    fn tell(&self, state: &str) {
+    fn notify(&self, state: &str) {
         let Some((socket, address)) = self.0.as_deref() else { return };
         // Try the address first, because systemd may have recreated its socket.
         if let Err(error) = socket.send_to_addr(state.as_bytes(), address)

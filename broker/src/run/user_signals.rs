@@ -3,8 +3,8 @@
 use super::Broker;
 
 /// On USR1, Mosquitto saves its sessions and retained messages.
-pub(super) fn save(broker: &Broker) {
-    if broker.keeps {
+pub(super) fn handle_usr1(broker: &Broker) {
+    if broker.is_persistent {
         tracing::info!("USR1: nothing to save: acknowledged data is already on disk");
     } else {
         tracing::info!("USR1: nothing is saved: `persistence` is disabled");
@@ -12,8 +12,8 @@ pub(super) fn save(broker: &Broker) {
 }
 
 /// On USR2, Mosquitto prints its subscription tree.
-pub(super) fn tell(broker: &Broker) {
-    let (own, kept) = (broker.cluster.totals.own(), broker.cluster.meta.state().totals());
+pub(super) fn handle_usr2(broker: &Broker) {
+    let (own, kept) = (broker.cluster.totals.local(), broker.cluster.raft.state().totals());
     tracing::info!(
         clients = own.clients_connected,
         subscriptions = own.subscriptions,

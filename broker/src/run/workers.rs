@@ -10,7 +10,7 @@ use broker_policy::bad_placeholders::PlaceholderError;
 use tokio::sync::mpsc;
 
 use super::StartError;
-use super::config::engine;
+use super::config::engine_config;
 use crate::worker::{self, WorkerShared};
 use broker_cluster::inter_thread::{Clock, ToHub, ToWorker, WorkerHandle};
 use broker_cluster::raft::RaftGroup;
@@ -25,11 +25,11 @@ const PASSWORD_THREADS_MAX: usize = 4;
 type Inboxes = Vec<mpsc::Receiver<ToWorker>>;
 
 /// Builds the state shared by all workers.
-pub(super) fn shared(
+pub(super) fn build_shared_state(
     config: &Config,
     clock: Clock,
     tls: &Arc<TlsStore>,
-    meta: &RaftGroup,
+    raft: &RaftGroup,
     hub: mpsc::Sender<ToHub>,
     workers: &Arc<[WorkerHandle]>,
 ) -> Result<WorkerShared, StartError> {
@@ -37,27 +37,27 @@ pub(super) fn shared(
     let passwords = PasswordPool::start(threads)
         .map(Arc::new)
         .map_err(|source| StartError::Thread { name: "password", source })?;
-    let logins = Arc::new(Logins::start(config, clock, &passwords, meta.feature_level())?);
-    tls.share_tickets(meta.secret());
+    let logins = Arc::new(Logins::start(config, clock, &passwords, raft.feature_level())?);
+    tls.share_tickets(raft.secret());
     // A separate statement avoids a deadlock: the borrow blocks the state machine from publishing a
     // policy, and `retained` waits for the state machine.
-    let policy = meta.policy().borrow().policy.clone();
-    log_mistaken_denials(&policy);
+    let policy = raft.policy().borrow().policy.clone();
+    log_bad_placeholders(&policy);
     Ok(WorkerShared {
         clock,
-        engine: engine(config),
+        engine: engine_config(config),
         listeners: config.listeners.clone().into(),
         tls: Arc::clone(tls),
         passwords,
         logins,
         http: Arc::default(),
-        secret: meta.secret(),
+        secret: raft.secret(),
         policy,
         schemas: ActiveSchemas::default(),
         extensions: Default::default(),
-        retained: meta.retained(),
-        sessions: (config.durability != Durability::Memory).then(|| meta.state()),
-        feeds: meta.state(),
+        retained: raft.retained(),
+        sessions: (config.durability != Durability::Memory).then(|| raft.state()),
+        feeds: raft.state(),
         control: None,
         hub,
         workers: Arc::clone(workers),
@@ -65,7 +65,7 @@ pub(super) fn shared(
 }
 
 /// Versions before 0.3.0 stored ACLs with other brokers' placeholders.
-fn log_mistaken_denials(policy: &Policy) {
+fn log_bad_placeholders(policy: &Policy) {
     const ROLES_MAX: usize = 20;
     let mistakes = policy.roles().filter_map(|role| {
         let mut denials = role.acls.iter().filter(|acl| !acl.allow);
@@ -121,12 +121,12 @@ impl Workers {
     }
 
     /// Waits until a worker or one of its dependencies exits, and returns the reason. Cancel-safe.
-    pub(super) async fn failure(&mut self) -> String {
+    pub(super) async fn wait_for_failure(&mut self) -> String {
         // The inbox closes with the thread, however that ends.
         let closed = self.handles.iter().map(|worker| Box::pin(worker.inbox.closed()));
         let number = tokio::select! {
             biased;
-            reason = critical_tasks::failure() => return reason,
+            reason = critical_tasks::wait_for_panic() => return reason,
             ((), number, _) = futures::future::select_all(closed) => number,
             () = self.hub.closed() => return "the cluster hub stopped".to_owned(),
         };
@@ -139,7 +139,7 @@ impl Workers {
     }
 
     /// Makes every worker disconnect its clients.
-    pub(super) async fn leave(&self) {
+    pub(super) async fn disconnect_clients(&self) {
         for worker in self.handles.iter() {
             let _ = worker.inbox.send(ToWorker::Leave).await;
         }
@@ -163,7 +163,7 @@ mod tests {
 
     /// The error of a broker whose second worker runs `work`.
     fn failure(work: Work) -> String {
-        let (handles, mut inboxes) = WorkerHandle::queues(2);
+        let (handles, mut inboxes) = WorkerHandle::create_queues(2);
         let (hub, _queue) = mpsc::channel(1);
         let (second, _first) = (inboxes.remove(1), inboxes.remove(0));
         let idle = std::thread::spawn(|| Ok(()));
@@ -180,7 +180,7 @@ mod tests {
         let mut workers =
             Workers { handles, threads, logins, http, schemas, extensions, budgets, hub };
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        runtime.block_on(workers.failure())
+        runtime.block_on(workers.wait_for_failure())
     }
 
     #[test]
@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     fn workers_without_a_hub_are_reported() {
-        let (handles, _inboxes) = WorkerHandle::queues(1);
+        let (handles, _inboxes) = WorkerHandle::create_queues(1);
         let (hub, queue) = mpsc::channel(1);
         drop(queue);
         assert_eq!(wait(handles, Vec::new(), hub), "the cluster hub stopped");

@@ -29,7 +29,7 @@ pub struct SysParts {
     /// When the process started.
     pub started: std::time::Instant,
     /// The Raft group, for retained messages.
-    pub meta: RaftGroup,
+    pub raft: RaftGroup,
     /// Cluster-wide totals.
     pub totals: Totals,
     /// Whether this broker is a cluster member. A stand-alone broker omits the cluster topics.
@@ -64,27 +64,27 @@ pub async fn run(parts: SysParts) {
 
 impl SysParts {
     fn read(&self) -> Reading {
-        let retained = self.meta.retained().totals();
+        let retained = self.raft.retained().totals();
         let workers = self.workers.iter().map(|worker| worker.counters.read().engine);
         Reading {
             uptime: self.started.elapsed(),
             retained_messages: retained.messages,
             retained_bytes: retained.bytes,
             sockets: self.listeners.iter().map(|listener| listener.read().accepted).sum(),
-            durable: self.meta.state().totals(),
+            durable: self.raft.state().totals(),
             cluster: self.is_member.then(|| self.read_cluster()),
-            engine: workers.fold(Counters::default(), |sum, one| add(&sum, &one)),
+            engine: workers.fold(Counters::default(), |sum, one| sum_counters(&sum, &one)),
         }
     }
 
     fn read_cluster(&self) -> ClusterReading {
-        let members = self.meta.status().members.len() as u64;
+        let members = self.raft.status().members.len() as u64;
         ClusterReading { members, totals: self.totals.cluster() }
     }
 }
 
 /// Sums the counters used by `$SYS`; other fields are copied from `a`.
-fn add(a: &Counters, b: &Counters) -> Counters {
+fn sum_counters(a: &Counters, b: &Counters) -> Counters {
     let mut sum = *a;
     for qos in 0..3 {
         sum.publishes_received[qos] += b.publishes_received[qos];

@@ -5,7 +5,9 @@ use std::ops::{Bound, ControlFlow};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use broker_core::engine::SysValue;
-use broker_core::retained::{RetainedMessage, RetainedNote, RetainedSearch, RetainedSource};
+use broker_core::retained::{
+    RetainedJournalEntry, RetainedMessage, RetainedSearch, RetainedSource,
+};
 use broker_core::topic::{SYS_PREFIX, matches};
 use broker_core::types::Millis;
 
@@ -39,7 +41,7 @@ impl SysTree {
     /// The topics whose latest value is a whole number.
     pub(crate) fn counts(&self) -> Vec<(String, u64)> {
         let count = |message: &Arc<RetainedMessage>| {
-            let number = std::str::from_utf8(message.publish()?.payload).ok()?.parse().ok()?;
+            let number = std::str::from_utf8(message.as_publish()?.payload).ok()?.parse().ok()?;
             Some((message.topic().to_owned(), number))
         };
         self.messages().values().filter_map(count).collect()
@@ -97,7 +99,7 @@ impl RetainedSource for SysTree {
         self.retained.latest_change()
     }
 
-    fn changes(&self, done: u64, known: u64) -> Option<Vec<RetainedNote>> {
+    fn changes(&self, done: u64, known: u64) -> Option<Vec<RetainedJournalEntry>> {
         self.retained.changes(done, known)
     }
 }
@@ -148,7 +150,7 @@ mod tests {
         }
         let mut text = Vec::new();
         let _ = tree.for_each_match("$SYS/broker/a", None, Millis(0), &mut 9, &mut |message| {
-            text = message.publish().map(|publish| publish.payload.to_vec()).unwrap_or_default();
+            text = message.as_publish().map(|publish| publish.payload.to_vec()).unwrap_or_default();
             ControlFlow::Continue(())
         });
         assert_eq!(text, b"2");

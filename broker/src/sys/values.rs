@@ -52,7 +52,7 @@ impl Reading {
     }
 
     fn sessions(&self) -> u64 {
-        self.engine.sessions + self.durable.away.sessions
+        self.engine.sessions + self.durable.offline.sessions
     }
 
     fn disconnected(&self) -> u64 {
@@ -60,7 +60,7 @@ impl Reading {
     }
 
     /// Queued and retained messages.
-    fn stored(&self) -> u64 {
+    fn stored_messages(&self) -> u64 {
         self.engine.queued_messages + self.durable.messages + self.retained_messages
     }
 
@@ -69,16 +69,16 @@ impl Reading {
     }
 
     fn shared_subscriptions(&self) -> u64 {
-        self.engine.shared_subscriptions + self.durable.away.shared_subscriptions
+        self.engine.shared_subscriptions + self.durable.offline.shared_subscriptions
     }
 
     fn subscriptions(&self) -> u64 {
-        let all = self.engine.subscriptions + self.durable.away.subscriptions;
+        let all = self.engine.subscriptions + self.durable.offline.subscriptions;
         all.saturating_sub(self.shared_subscriptions())
     }
 
     /// As in Mosquitto, counts drops for lack of capacity but not ACL denials.
-    fn dropped(&self) -> u64 {
+    fn dropped_messages(&self) -> u64 {
         self.engine.dropped.queue_full + self.engine.dropped.slow_consumer
     }
 }
@@ -95,12 +95,12 @@ const COUNTS: [(&str, Count); 25] = [
     ("clients/expired", |r| r.engine.sessions_expired + r.durable.expired),
     ("messages/received", Reading::packets_received),
     ("messages/sent", Reading::packets_sent),
-    ("messages/stored", Reading::stored),
-    ("store/messages/count", Reading::stored),
+    ("messages/stored", Reading::stored_messages),
+    ("store/messages/count", Reading::stored_messages),
     ("store/messages/bytes", Reading::stored_bytes),
     ("publish/messages/received", Reading::publishes_received),
     ("publish/messages/sent", Reading::publishes_sent),
-    ("publish/messages/dropped", Reading::dropped),
+    ("publish/messages/dropped", Reading::dropped_messages),
     ("publish/bytes/received", |r| r.engine.payload_bytes_received),
     ("publish/bytes/sent", |r| r.engine.payload_bytes_sent),
     ("bytes/received", |r| r.engine.bytes_received),
@@ -121,14 +121,14 @@ const CLUSTER_COUNTS: [(&str, ClusterCount); 16] = [
     ("nodes/total", |_, c| c.members),
     ("nodes/reachable", |_, c| c.totals.nodes),
     ("clients/connected", |_, c| c.totals.sum.clients_connected),
-    ("clients/total", |r, c| c.totals.sum.sessions + r.durable.away.sessions),
+    ("clients/total", |r, c| c.totals.sum.sessions + r.durable.offline.sessions),
     ("subscriptions/count", |r, c| {
-        let away = r.durable.away;
+        let away = r.durable.offline;
         let all = c.totals.sum.subscriptions + away.subscriptions;
         all.saturating_sub(c.totals.sum.shared_subscriptions + away.shared_subscriptions)
     }),
     ("shared_subscriptions/count", |r, c| {
-        c.totals.sum.shared_subscriptions + r.durable.away.shared_subscriptions
+        c.totals.sum.shared_subscriptions + r.durable.offline.shared_subscriptions
     }),
     ("store/messages/count", |r, c| {
         c.totals.sum.queued_messages + r.durable.messages + r.retained_messages
@@ -150,7 +150,7 @@ const LOADS: [(&str, Count); 9] = [
     ("messages/sent", Reading::packets_sent),
     ("publish/received", Reading::publishes_received),
     ("publish/sent", Reading::publishes_sent),
-    ("publish/dropped", Reading::dropped),
+    ("publish/dropped", Reading::dropped_messages),
     ("bytes/received", |r| r.engine.bytes_received),
     ("bytes/sent", |r| r.engine.bytes_sent),
     ("sockets", |r| r.sockets),
@@ -164,7 +164,7 @@ pub(super) struct Values {
     interval: Duration,
     clients_maximum: u64,
     loads: [Load; LOADS.len()],
-    told: HashMap<Arc<str>, String>,
+    published: HashMap<Arc<str>, String>,
 }
 
 impl Values {
@@ -174,7 +174,7 @@ impl Values {
             interval,
             clients_maximum: 0,
             loads: Default::default(),
-            told: HashMap::new(),
+            published: HashMap::new(),
         }
     }
 
@@ -182,37 +182,41 @@ impl Values {
     pub(super) fn update(&mut self, reading: &Reading, passed: Duration) -> Vec<SysValue> {
         self.clients_maximum = self.clients_maximum.max(reading.sessions());
         let mut changed = Vec::new();
-        self.tell("broker/version", format!("dunlin version {}", self.version), &mut changed);
-        self.tell("broker/uptime", format!("{} seconds", reading.uptime.as_secs()), &mut changed);
-        self.tell(
+        self.push_new("broker/version", format!("dunlin version {}", self.version), &mut changed);
+        self.push_new(
+            "broker/uptime",
+            format!("{} seconds", reading.uptime.as_secs()),
+            &mut changed,
+        );
+        self.push_new(
             "broker/sys_interval",
             format!("{} seconds", self.interval.as_secs()),
             &mut changed,
         );
-        self.tell("broker/clients/maximum", self.clients_maximum.to_string(), &mut changed);
+        self.push_new("broker/clients/maximum", self.clients_maximum.to_string(), &mut changed);
         for (name, count) in COUNTS {
-            self.tell(&format!("broker/{name}"), count(reading).to_string(), &mut changed);
+            self.push_new(&format!("broker/{name}"), count(reading).to_string(), &mut changed);
         }
         for (name, count) in CLUSTER_COUNTS {
             if let Some(cluster) = &reading.cluster {
                 let text = count(reading, cluster).to_string();
-                self.tell(&format!("cluster/{name}"), text, &mut changed);
+                self.push_new(&format!("cluster/{name}"), text, &mut changed);
             }
         }
         for (at, (name, count)) in LOADS.into_iter().enumerate() {
             self.loads[at].update(count(reading), passed);
             for ((span, _), average) in SPANS.into_iter().zip(self.loads[at].averages()) {
                 let name = format!("broker/load/{name}/{span}");
-                self.tell(&name, format!("{average:.2}"), &mut changed);
+                self.push_new(&name, format!("{average:.2}"), &mut changed);
             }
         }
         changed
     }
 
-    fn tell(&mut self, name: &str, text: String, changed: &mut Vec<SysValue>) {
+    fn push_new(&mut self, name: &str, text: String, changed: &mut Vec<SysValue>) {
         let topic: Arc<str> = format!("$SYS/{name}").into();
-        if self.told.get(&topic) != Some(&text) {
-            self.told.insert(Arc::clone(&topic), text.clone());
+        if self.published.get(&topic) != Some(&text) {
+            self.published.insert(Arc::clone(&topic), text.clone());
             changed.push(SysValue { topic, text });
         }
     }
@@ -241,13 +245,13 @@ mod tests {
             output_bytes: 60,
             ..Counters::default()
         };
-        let away = OfflineTotals { sessions: 10, subscriptions: 70, shared_subscriptions: 30 };
+        let offline = OfflineTotals { sessions: 10, subscriptions: 70, shared_subscriptions: 30 };
         let durable = SessionTotals {
             sessions: 11,
             messages: 100,
             bytes: 1_000,
             expired: 20,
-            away,
+            offline,
             ..SessionTotals::default()
         };
         let reading = Reading {
@@ -301,9 +305,9 @@ mod tests {
             ..NodeTotals::default()
         };
         let cluster = ClusterReading { members: 3, totals: ClusterTotals { nodes: 2, sum } };
-        let away = OfflineTotals { sessions: 10, subscriptions: 7, shared_subscriptions: 3 };
+        let offline = OfflineTotals { sessions: 10, subscriptions: 7, shared_subscriptions: 3 };
         let durable =
-            SessionTotals { messages: 100, bytes: 1_000, away, ..SessionTotals::default() };
+            SessionTotals { messages: 100, bytes: 1_000, offline, ..SessionTotals::default() };
         let reading = Reading {
             cluster: Some(cluster),
             durable,

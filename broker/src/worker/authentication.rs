@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_config::{Authentication, Listener};
 use broker_core::codec::ReasonCode;
 use broker_core::engine::{AuthMethod, AuthOutcome, AuthRequest, Profile};
-use broker_policy::realm::user_in;
+use broker_policy::realm::qualify_username;
 use broker_policy::{AuthDecision, Credential, PasswordHash, RefusalReason};
 
 /// The authentication methods that a listener accepts.
@@ -14,7 +14,7 @@ pub(super) struct AuthMethods {
     pub(super) password: bool,
     pub(super) certificate: bool,
     /// The username is trusted without verification.
-    pub(super) word: bool,
+    pub(super) trusted_username: bool,
     /// No authentication: every client is anonymous, whatever its username.
     pub(super) none: bool,
     /// Clients without a username may connect if the policy has an anonymous group.
@@ -26,18 +26,18 @@ impl AuthMethods {
         Self {
             password: listener.allows(Authentication::Password),
             certificate: listener.allows(Authentication::X509),
-            word: listener.allows(Authentication::Believed),
+            trusted_username: listener.allows(Authentication::Believed),
             none: listener.allows(Authentication::Anonymous),
             anonymous: listener.anonymous,
         }
     }
 
     pub(super) const fn checks_passwords(self) -> bool {
-        self.password && !self.word && !self.none
+        self.password && !self.trusted_username && !self.none
     }
 
-    fn is_certificate_all(self) -> bool {
-        self.certificate && !self.password && !self.word
+    fn is_certificate_only(self) -> bool {
+        self.certificate && !self.password && !self.trusted_username
     }
 }
 
@@ -53,9 +53,9 @@ pub(super) enum Decision {
 }
 
 /// As in Mosquitto, a certificate-only listener ignores the username in CONNECT.
-pub(super) fn ignore_given_name(proofs: AuthMethods, profile: Profile, request: &mut AuthRequest) {
+pub(super) fn ignore_username(proofs: AuthMethods, profile: Profile, request: &mut AuthRequest) {
     let is_named = request.certificate_name.is_some();
-    if profile == Profile::Mosquitto && proofs.is_certificate_all() && is_named {
+    if profile == Profile::Mosquitto && proofs.is_certificate_only() && is_named {
         request.username = None;
     }
 }
@@ -88,7 +88,7 @@ pub(super) fn remove_sdk_metrics(
         _ => certified.is_some_and(|it| **it == *name) || has_record(realm, request, &name.into()),
     };
     let has_metrics = query.split(['?', '&']).any(|parameter| parameter.starts_with("SDK="));
-    if !has_metrics || is_known(given) || proofs.word && certified.is_none() {
+    if !has_metrics || is_known(given) || proofs.trusted_username && certified.is_none() {
         return;
     }
     // Identity providers and extensions get the other parameters, as a custom authorizer does.
@@ -105,14 +105,18 @@ pub(super) fn remove_sdk_metrics(
 /// requires that user's password.
 ///
 /// `realm`: the listener's user namespace.
-pub(super) fn decide(proofs: AuthMethods, realm: Option<&str>, request: &AuthRequest) -> Decision {
+pub(super) fn check_login(
+    proofs: AuthMethods,
+    realm: Option<&str>,
+    request: &AuthRequest,
+) -> Decision {
     let policy = &request.policy;
     let certified = request.certificate_name.as_ref().filter(|_| proofs.certificate);
     let named = request.username.as_ref();
     if let Some(name) = certified
         && named.is_none_or(|named| named == name)
     {
-        let user = user_of(realm, Some(name));
+        let user = realm_username(realm, Some(name));
         let (username, client_id) = (user.as_deref(), request.client_id.as_str());
         let credential = Credential::Certificate { valid_from: request.certificate_valid_from };
         match policy.authenticate(username, client_id, credential) {
@@ -126,21 +130,21 @@ pub(super) fn decide(proofs: AuthMethods, realm: Option<&str>, request: &AuthReq
     }
     // As in Mosquitto, an empty username counts as absent.
     let named = named.filter(|name| !proofs.none && !name.is_empty());
-    if certified.is_none() && proofs.is_certificate_all() && !proofs.anonymous {
+    if certified.is_none() && proofs.is_certificate_only() && !proofs.anonymous {
         return Decision::Refused(RefusalReason::CertificateMissing);
     }
     if named.is_none() && !proofs.anonymous {
         return Decision::Refused(RefusalReason::AnonymousRefused);
     }
     let credential = match request.password.as_deref() {
-        _ if proofs.word => Credential::Believed,
+        _ if proofs.trusted_username => Credential::Believed,
         None => Credential::None,
         Some(_) if !proofs.password && named.is_some() => {
             return Decision::Refused(RefusalReason::PasswordNotAccepted);
         }
         Some(password) => Credential::Password(password),
     };
-    let user = user_of(realm, named);
+    let user = realm_username(realm, named);
     match policy.authenticate(user.as_deref(), request.client_id.as_str(), credential) {
         AuthDecision::Refused(reason) => Decision::Refused(reason),
         AuthDecision::Accepted => accepted(user, AuthMethod::None),
@@ -153,7 +157,7 @@ pub(super) fn decide(proofs: AuthMethods, realm: Option<&str>, request: &AuthReq
 
 /// Whether a provider's certificate for `certified` authenticates this CONNECT. Not if the client
 /// sends a different username, or another credential for the built-in user of that name.
-pub(super) fn is_for_certificate_source(
+pub(super) fn uses_certificate_provider(
     realm: Option<&str>,
     request: &AuthRequest,
     certified: &Arc<str>,
@@ -167,7 +171,7 @@ pub(super) fn is_for_certificate_source(
 
 /// Whether to query identity providers before applying `own`: for an unknown username, or a
 /// password without a username, which may be a token. With `takes_any`, also without both.
-pub(super) fn is_for_password_sources(
+pub(super) fn needs_password_providers(
     proofs: AuthMethods,
     realm: Option<&str>,
     request: &AuthRequest,
@@ -175,7 +179,7 @@ pub(super) fn is_for_password_sources(
     takes_any: bool,
 ) -> bool {
     let named = request.username.as_ref().filter(|name| !name.is_empty());
-    own.is_open()
+    own.is_unknown_user()
         && proofs.checks_passwords()
         && named.map_or(takes_any || request.password.is_some(), |name| {
             !has_record(realm, request, name)
@@ -184,7 +188,7 @@ pub(super) fn is_for_password_sources(
 
 /// Whether to query extensions before applying `own`: for an unknown username, if the listener
 /// checks passwords or has verified the client's certificate.
-pub(super) fn is_for_extensions(
+pub(super) fn needs_extensions(
     proofs: AuthMethods,
     realm: Option<&str>,
     request: &AuthRequest,
@@ -195,13 +199,13 @@ pub(super) fn is_for_extensions(
     let is_certified = certified.is_some_and(|name| named.is_none_or(|named| named == name));
     let is_guest = matches!(own, Decision::Done(AuthOutcome::Accepted { .. }));
     named.or(certified).is_none_or(|name| !has_record(realm, request, name))
-        && (own.is_open() || is_guest && is_certified)
+        && (own.is_unknown_user() || is_guest && is_certified)
         && (proofs.checks_passwords() || is_certified)
 }
 
 impl Decision {
     /// Whether the client matches no built-in user.
-    const fn is_open(&self) -> bool {
+    const fn is_unknown_user(&self) -> bool {
         matches!(
             self,
             Self::Refused(RefusalReason::UnknownUser | RefusalReason::AnonymousRefused)
@@ -211,11 +215,11 @@ impl Decision {
 }
 
 fn has_record(realm: Option<&str>, request: &AuthRequest, name: &Arc<str>) -> bool {
-    user_of(realm, Some(name)).is_some_and(|user| request.policy.client(&user).is_some())
+    realm_username(realm, Some(name)).is_some_and(|user| request.policy.client(&user).is_some())
 }
 
 /// Redacts a rejected username for logging and auditing. Some clients send a JWT in it.
-pub(super) fn without_token(username: &str) -> &str {
+pub(super) fn redact_token(username: &str) -> &str {
     if username.contains("eyJ") && username.matches('.').count() >= 2 {
         "(token)"
     } else if let Some(at) = username.find('?').filter(|at| username[*at..].contains('=')) {
@@ -231,10 +235,10 @@ fn accepted(username: Option<Arc<str>>, proof: AuthMethod) -> Decision {
 }
 
 /// Qualifies a username with the listener's realm.
-pub(super) fn user_of(realm: Option<&str>, name: Option<&Arc<str>>) -> Option<Arc<str>> {
+pub(super) fn realm_username(realm: Option<&str>, name: Option<&Arc<str>>) -> Option<Arc<str>> {
     match realm {
         None => name.cloned(),
-        Some(realm) => Some(user_in(realm, name.map(AsRef::as_ref))),
+        Some(realm) => Some(qualify_username(realm, name.map(AsRef::as_ref))),
     }
 }
 

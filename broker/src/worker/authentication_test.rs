@@ -7,13 +7,20 @@ use broker_core::engine::{AuthMethod, AuthOutcome, AuthRequest, Profile};
 use broker_core::types::ProtocolVersion;
 use broker_policy::{Client, PasswordHash, Policy, Record, RefusalReason, Settings};
 
-use super::authentication::{AuthMethods, Decision, decide, ignore_given_name, remove_sdk_metrics};
+use super::authentication::{
+    AuthMethods, Decision, check_login, ignore_username, remove_sdk_metrics,
+};
 
-const PASSWORD: AuthMethods =
-    AuthMethods { password: true, certificate: false, word: false, none: false, anonymous: true };
+const PASSWORD: AuthMethods = AuthMethods {
+    password: true,
+    certificate: false,
+    trusted_username: false,
+    none: false,
+    anonymous: true,
+};
 const BOTH: AuthMethods = AuthMethods { certificate: true, ..PASSWORD };
 const CERTIFICATE: AuthMethods = AuthMethods { password: false, ..BOTH };
-const WORD: AuthMethods = AuthMethods { password: false, word: true, ..PASSWORD };
+const WORD: AuthMethods = AuthMethods { password: false, trusted_username: true, ..PASSWORD };
 const NONE: AuthMethods = AuthMethods { password: false, none: true, ..PASSWORD };
 
 fn policy() -> Policy {
@@ -53,43 +60,43 @@ fn is_certified_as(decision: &Decision, wanted: &str) -> bool {
 #[test]
 fn a_certificate_supplies_the_username_if_the_listener_is_configured_for_it() {
     let plain = request(None, None, Some("camera"));
-    assert!(is_certified_as(&decide(BOTH, None, &plain), "camera"));
-    assert!(is_certified_as(&decide(CERTIFICATE, None, &plain), "camera"));
+    assert!(is_certified_as(&check_login(BOTH, None, &plain), "camera"));
+    assert!(is_certified_as(&check_login(CERTIFICATE, None, &plain), "camera"));
     let named = request(Some("camera"), None, Some("camera"));
-    assert!(is_certified_as(&decide(BOTH, None, &named), "camera"));
-    let refused = decide(PASSWORD, None, &plain);
+    assert!(is_certified_as(&check_login(BOTH, None, &named), "camera"));
+    let refused = check_login(PASSWORD, None, &plain);
     assert_eq!(refused, Decision::Refused(RefusalReason::AnonymousRefused));
 }
 
 #[test]
 fn a_certificate_is_no_proof_of_another_name() {
-    let refused = decide(BOTH, None, &request(Some("pump"), None, Some("camera")));
+    let refused = check_login(BOTH, None, &request(Some("pump"), None, Some("camera")));
     assert_eq!(refused, Decision::Refused(RefusalReason::CredentialMissing));
-    let asked = decide(BOTH, None, &request(Some("pump"), Some(b"x"), Some("camera")));
+    let asked = check_login(BOTH, None, &request(Some("pump"), Some(b"x"), Some("camera")));
     assert!(matches!(asked, Decision::Password { username, .. } if &*username == "pump"));
 }
 
 #[test]
 fn a_user_with_a_password_may_show_a_certificate_beside_it() {
-    let asked = decide(BOTH, None, &request(Some("pump"), Some(b"secret"), Some("pump")));
+    let asked = check_login(BOTH, None, &request(Some("pump"), Some(b"secret"), Some("pump")));
     assert!(matches!(asked, Decision::Password { .. }), "{asked:?}");
-    let refused = decide(BOTH, None, &request(Some("pump"), None, Some("pump")));
+    let refused = check_login(BOTH, None, &request(Some("pump"), None, Some("pump")));
     assert_eq!(refused, Decision::Refused(RefusalReason::CertificateNotAccepted));
 }
 
 #[test]
 fn a_password_counts_only_where_the_listener_takes_passwords() {
     let sent = request(Some("pump"), Some(b"secret"), None);
-    assert!(matches!(decide(PASSWORD, None, &sent), Decision::Password { .. }));
-    let refused = decide(CERTIFICATE, None, &sent);
+    assert!(matches!(check_login(PASSWORD, None, &sent), Decision::Password { .. }));
+    let refused = check_login(CERTIFICATE, None, &sent);
     assert_eq!(refused, Decision::Refused(RefusalReason::PasswordNotAccepted));
 }
 
 #[test]
 fn suspended_and_unknown_users_are_refused_with_any_credentials() {
-    let refused = decide(BOTH, None, &request(None, None, Some("gone")));
+    let refused = check_login(BOTH, None, &request(None, None, Some("gone")));
     assert_eq!(refused, Decision::Refused(RefusalReason::Suspended));
-    let refused = decide(BOTH, None, &request(Some("nobody"), Some(b"x"), None));
+    let refused = check_login(BOTH, None, &request(Some("nobody"), Some(b"x"), None));
     assert_eq!(refused, Decision::Refused(RefusalReason::UnknownUser));
 }
 
@@ -114,15 +121,15 @@ fn name_of(decision: &Decision) -> Option<Option<&str>> {
 #[test]
 fn a_trusted_username_is_kept_and_a_listener_without_authentication_drops_it() {
     let named = open(request(Some("anybody"), Some(b"anything"), None));
-    assert_eq!(name_of(&decide(WORD, None, &named)), Some(Some("anybody")));
-    assert_eq!(name_of(&decide(NONE, None, &named)), Some(None));
+    assert_eq!(name_of(&check_login(WORD, None, &named)), Some(Some("anybody")));
+    assert_eq!(name_of(&check_login(NONE, None, &named)), Some(None));
     let refused = Decision::Refused(RefusalReason::UnknownUser);
-    assert_eq!(decide(PASSWORD, None, &named), refused, "a password proves no guest's name");
+    assert_eq!(check_login(PASSWORD, None, &named), refused, "a password proves no guest's name");
 }
 
 #[test]
 fn a_client_is_a_user_of_the_realm_of_its_listener() {
-    let own = |name: &str| broker_policy::realm::user_in("own", Some(name));
+    let own = |name: &str| broker_policy::realm::qualify_username("own", Some(name));
     let settings = broker_policy::realm::RealmSettings {
         guest_group: Some("all".to_owned()),
         anonymous_group: Some("all".to_owned()),
@@ -142,40 +149,46 @@ fn a_client_is_a_user_of_the_realm_of_its_listener() {
         policy: Arc::new(Policy::from_records(records.clone()).unwrap()),
         ..request(username, Some(b"secret"), None)
     };
-    let inside = decide(PASSWORD, Some("own"), &asked(Some("pump")));
+    let inside = check_login(PASSWORD, Some("own"), &asked(Some("pump")));
     assert!(matches!(inside, Decision::Password { username, .. } if username == own("pump")));
-    let outside = decide(PASSWORD, None, &asked(Some("pump")));
+    let outside = check_login(PASSWORD, None, &asked(Some("pump")));
     assert_eq!(outside, Decision::Refused(RefusalReason::UnknownUser));
-    let guest = decide(WORD, Some("own"), &asked(Some("anybody")));
+    let guest = check_login(WORD, Some("own"), &asked(Some("anybody")));
     assert_eq!(name_of(&guest), Some(Some(&*own("anybody"))));
-    let nameless = decide(WORD, Some("own"), &asked(None));
-    assert_eq!(name_of(&nameless), Some(Some(&*broker_policy::realm::user_in("own", None))));
-    let outside = decide(WORD, None, &asked(None));
+    let nameless = check_login(WORD, Some("own"), &asked(None));
+    assert_eq!(
+        name_of(&nameless),
+        Some(Some(&*broker_policy::realm::qualify_username("own", None)))
+    );
+    let outside = check_login(WORD, None, &asked(None));
     assert_eq!(outside, Decision::Refused(RefusalReason::AnonymousRefused));
 }
 
 #[test]
 fn a_listener_without_anonymous_access_refuses_anonymous_clients_regardless_of_the_policy() {
     let nameless = open(request(None, None, None));
-    assert_eq!(name_of(&decide(PASSWORD, None, &nameless)), Some(None));
+    assert_eq!(name_of(&check_login(PASSWORD, None, &nameless)), Some(None));
     for proofs in [PASSWORD, BOTH, WORD] {
         let closed = AuthMethods { anonymous: false, ..proofs };
         let refused = Decision::Refused(RefusalReason::AnonymousRefused);
-        assert_eq!(decide(closed, None, &nameless), refused);
+        assert_eq!(check_login(closed, None, &nameless), refused);
     }
 }
 
 #[test]
 fn an_empty_user_name_is_none() {
     let empty = open(request(Some(""), None, None));
-    assert_eq!(name_of(&decide(PASSWORD, None, &empty)), Some(None));
+    assert_eq!(name_of(&check_login(PASSWORD, None, &empty)), Some(None));
     let closed = AuthMethods { anonymous: false, ..PASSWORD };
-    assert_eq!(decide(closed, None, &empty), Decision::Refused(RefusalReason::AnonymousRefused));
+    assert_eq!(
+        check_login(closed, None, &empty),
+        Decision::Refused(RefusalReason::AnonymousRefused)
+    );
 }
 
 #[test]
 fn a_certificate_of_an_earlier_user_with_the_same_name_is_refused() {
-    let refused = decide(BOTH, None, &request(None, None, Some("anew")));
+    let refused = check_login(BOTH, None, &request(None, None, Some("anew")));
     assert_eq!(refused, Decision::Refused(RefusalReason::CertificateTooOld));
 }
 
@@ -187,8 +200,8 @@ fn a_certificate_overrides_the_username_only_in_the_mosquitto_profile() {
         (BOTH, Profile::Mosquitto, false),
     ] {
         let mut named = request(Some("pump"), Some(b"x"), Some("camera"));
-        ignore_given_name(proofs, profile, &mut named);
-        assert_eq!(is_certified_as(&decide(proofs, None, &named), "camera"), is_in);
+        ignore_username(proofs, profile, &mut named);
+        assert_eq!(is_certified_as(&check_login(proofs, None, &named), "camera"), is_in);
     }
 }
 
@@ -215,7 +228,7 @@ fn the_metrics_of_an_aws_sdk_are_not_part_of_the_user_name() {
 #[test]
 fn a_refused_username_is_logged_without_its_query_parameters() {
     assert_eq!(
-        ["ann?token=t", "who?me"].map(super::authentication::without_token),
+        ["ann?token=t", "who?me"].map(super::authentication::redact_token),
         ["ann?", "who?me"]
     );
 }

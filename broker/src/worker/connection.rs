@@ -7,13 +7,13 @@ use std::time::Duration;
 use broker_core::engine::{ConnectionOrigin, RejectedClient};
 use broker_core::types::ConnectionId;
 
-use super::handshake::shake_hands;
+use super::handshake::run_handshakes;
 use super::http_publish;
 use super::linger::LINGER;
 use super::socket::{Phase, Socket};
 use super::socket_reader::receive;
 use super::state::Worker;
-use super::tasks::contained;
+use super::tasks::catch_panic;
 use super::tls_scheduler::{ConnectTimer, is_abandoned};
 use super::transport::{Stream, Transport};
 use broker_cluster::inter_thread::{AcceptedSocket, ConnectionPermit, ConnectionSlot, ListenerId};
@@ -24,17 +24,17 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
     if worker.is_stopping.get() {
         return;
     }
-    let AcceptedSocket { socket, address, accepted, listener: id, slot, mut place } = accepted;
+    let AcceptedSocket { socket, address, accepted, listener: id, slot, mut permit } = accepted;
     let listener = &worker.shared.listeners[usize::from(id.0)];
     if !listener.has_handshake() {
-        place.waits_for_client();
-        let (listener, refusal) = (id.0, place.refusal());
+        permit.mark_waiting_for_client();
+        let (listener, refusal) = (id.0, permit.refusal());
         let origin = ConnectionOrigin { listener, refusal, ..ConnectionOrigin::default() };
         let since = worker.shared.time_at(worker.shared.clock.at(accepted));
-        let connection = worker.engine.borrow_mut().connection_opened(since, origin);
-        worker.engine.borrow_mut().note_address(connection, address);
+        let connection = worker.engine.borrow_mut().on_connection_opened(since, origin);
+        worker.engine.borrow_mut().record_address(connection, address);
         let transport = Transport::new(socket.into(), None, None);
-        return open(worker, connection, id, transport, Some(slot), place);
+        return attach(worker, connection, id, transport, Some(slot), permit);
     }
     let stream = match Stream::try_from(socket) {
         Ok(stream) => stream,
@@ -47,25 +47,28 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
     spawner.spawn("handshake", async move {
         // Not earlier: listeners would hand over sockets faster than their tasks start, and those
         // tasks would delay connected clients.
-        place.waits_for_client();
+        permit.mark_waiting_for_client();
         let listener = &worker.shared.listeners[usize::from(id.0)];
         let time = ConnectTimer::new(accepted);
-        let handshake = contained(shake_hands(&worker, stream, id, listener, &mut place, &time));
+        let handshake =
+            catch_panic(run_handshakes(&worker, stream, id, listener, &mut permit, &time));
         let timeout = Duration::from_millis(worker.shared.engine.connect_timeout_millis());
-        match time.within(timeout, handshake).await {
+        match time.with_timeout(timeout, handshake).await {
             Some(Ok((transport, origin, certificate))) if listener.http_publish => {
-                let address = place.proxied().or(address);
-                let peer = http_publish::Peer { listener: id, address, origin, certificate, place };
+                let address = permit.proxied().or(address);
+                let peer =
+                    http_publish::Peer { listener: id, address, origin, certificate, permit };
                 http_publish::start(&worker, transport, peer, slot);
             }
             Some(Ok((transport, origin, certificate))) => {
-                let refusal = worker.refusal_of_revoked(&transport).or(place.refusal());
+                let refusal = worker.revoked_reason_code(&transport).or(permit.refusal());
                 let origin = ConnectionOrigin { listener: id.0, refusal, ..origin };
                 // The rest of the timeout applies to CONNECT.
-                let since = worker.shared.time_at(worker.shared.clock.at(accepted + time.waited()));
-                let connection = worker.engine.borrow_mut().connection_opened(since, origin);
-                worker.engine.borrow_mut().note_address(connection, place.proxied().or(address));
-                open(&worker, connection, id, transport, Some(slot), place);
+                let since =
+                    worker.shared.time_at(worker.shared.clock.at(accepted + time.time_queued()));
+                let connection = worker.engine.borrow_mut().on_connection_opened(since, origin);
+                worker.engine.borrow_mut().record_address(connection, permit.proxied().or(address));
+                attach(&worker, connection, id, transport, Some(slot), permit);
                 // CONNECT may have arrived, but is answered at the end of the iteration.
                 if let Some(socket) = worker.socket(connection) {
                     socket.certificate.set(certificate);
@@ -75,38 +78,38 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
                 worker.handle.counters.handshake_abandoned();
                 tracing::debug!(?address, listener = listener.name, %error, "handshake abandoned");
                 let reason = "the client disconnected while the broker was busy";
-                note_failed(&worker, place.proxied().or(address), None, reason);
+                record_failed(&worker, permit.proxied().or(address), None, reason);
             }
             Some(Err(error)) => {
-                let address = place.proxied().or(address);
+                let address = permit.proxied().or(address);
                 worker.handle.counters.handshake_failed();
                 if let Some(FailedHandshake { reason, name }) =
                     tell_refused(&listener.name, address, &error)
                 {
-                    note_failed(&worker, address, name.as_deref(), &reason);
+                    record_failed(&worker, address, name.as_deref(), &reason);
                 }
             }
             None => {
-                let address = place.proxied().or(address);
+                let address = permit.proxied().or(address);
                 worker.handle.counters.handshake_failed();
                 worker.handle.counters.handshake_timed_out();
                 tracing::debug!(?address, listener = listener.name, "handshake timed out");
-                note_failed(&worker, address, None, "it timed out");
+                record_failed(&worker, address, None, "it timed out");
             }
         }
     });
 }
 
 /// Adds a failed handshake to the timeline.
-fn note_failed(worker: &Worker, address: Option<SocketAddr>, username: Option<&str>, why: &str) {
+fn record_failed(worker: &Worker, address: Option<SocketAddr>, username: Option<&str>, why: &str) {
     let who = RejectedClient { address, client_id: None, username };
     let reason = format!("the handshake failed: {why}");
     // No flush follows, so the cached iteration time must not be used.
-    worker.engine.borrow_mut().note_refused(worker.shared.now(), who, reason.into());
+    worker.engine.borrow_mut().record_rejection(worker.shared.now(), who, reason.into());
 }
 
 /// Attaches a socket to a connection registered with the engine.
-pub(super) fn open(
+pub(super) fn attach(
     worker: &Rc<Worker>,
     connection: ConnectionId,
     listener: ListenerId,
@@ -114,36 +117,36 @@ pub(super) fn open(
     slot: Option<ConnectionSlot>,
     place: ConnectionPermit,
 ) {
-    if worker.engine.borrow_mut().wants_details() {
-        worker.engine.borrow_mut().note_local_address(connection, transport.wire.local_address());
+    if worker.engine.borrow_mut().needs_local_address() {
+        worker.engine.borrow_mut().record_local_address(connection, transport.wire.local_address());
     }
     let socket = Rc::new(Socket::new(connection, listener, transport, slot, place));
     worker.add_socket(&socket);
-    match socket.descriptor().map(|it| worker.poller.watch(it, socket.token())) {
+    match socket.descriptor().map(|it| worker.poller.watch_readable(it, socket.token())) {
         Some(Ok(())) => {}
-        Some(Err(error)) => return give_up(worker, &socket, &error),
-        None => worker.woken.push(socket.token()),
+        Some(Err(error)) => return close_on_poll_error(worker, &socket, &error),
+        None => worker.ready_list.push(socket.token()),
     }
-    let early = socket.take_early(|bytes| receive(worker, &socket, bytes));
+    let early = socket.take_early_data(|bytes| receive(worker, &socket, bytes));
     worker.flush.set();
     if early.is_err() {
-        return worker.forget(&socket);
+        return worker.remove_socket(&socket);
     }
     // Flush any session tickets left by the handshake.
-    worker.write(&socket);
+    worker.write_output(&socket);
 }
 
-fn give_up(worker: &Worker, socket: &Socket, error: &std::io::Error) {
+fn close_on_poll_error(worker: &Worker, socket: &Socket, error: &std::io::Error) {
     tracing::warn!(address = ?socket.address(), %error, "cannot poll a socket, closing it");
-    worker.forget(socket);
+    worker.remove_socket(socket);
 }
 
 /// Makes the poller write the output once the socket is writable.
-pub(super) fn write_when_there_is_room(worker: &Worker, socket: &Socket) {
-    socket.awaits_room.set(true);
-    let watched = socket.descriptor().map(|it| worker.poller.watch_room(it, socket.token()));
+pub(super) fn write_when_writable(worker: &Worker, socket: &Socket) {
+    socket.awaits_writable.set(true);
+    let watched = socket.descriptor().map(|it| worker.poller.watch_writable(it, socket.token()));
     if let Some(Err(error)) = watched {
-        give_up(worker, socket, &error);
+        close_on_poll_error(worker, socket, &error);
     }
 }
 
@@ -152,12 +155,12 @@ pub(super) fn linger(worker: &Worker, socket: &Rc<Socket>) {
     socket.shut_down();
     worker.lingering.add(socket);
     if socket.is_paused() {
-        worker.woken.push(socket.token());
+        worker.ready_list.push(socket.token());
     }
 }
 
 /// Drops a closing connection that does not read its remaining output in time.
-pub(super) fn close_in_time(worker: &Rc<Worker>, socket: &Rc<Socket>) {
+pub(super) fn close_after_timeout(worker: &Rc<Worker>, socket: &Rc<Socket>) {
     if socket.phase() != Phase::Closing {
         return;
     }
@@ -166,7 +169,7 @@ pub(super) fn close_in_time(worker: &Rc<Worker>, socket: &Rc<Socket>) {
     spawner.spawn("close", async move {
         tokio::time::sleep(LINGER).await;
         if let Some(socket) = socket.upgrade().filter(|socket| socket.phase() == Phase::Closing) {
-            worker.forget(&socket);
+            worker.remove_socket(&socket);
         }
     });
 }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use broker_core::engine::AuthRequest;
 use broker_core::types::{ClientId, ProtocolVersion};
 use broker_policy::Action;
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 
 use broker_process::logging::LogRateLimit;
 use broker_services::audit::{self, Attempt, Refused};
@@ -18,19 +18,19 @@ static DENIED: LogRateLimit = LogRateLimit::new("more clients were not authorise
 /// Unauthenticated clients choose their names, and must not flood the log with them.
 const NAME_BYTES_MAX: usize = 512;
 
-fn shortened(name: &str) -> &str {
+fn truncate(name: &str) -> &str {
     &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
 }
 
 /// Logs a rejected client and the reason.
-pub(super) fn tell_refused(
+pub(super) fn log_rejected(
     address: Option<SocketAddr>,
     client_id: Option<&ClientId>,
     username: Option<&str>,
     reason: &str,
 ) {
-    let username = name_of(username);
-    audit::refused(Refused {
+    let username = login_name(username);
+    audit::record_rejection(Refused {
         attempt: Attempt::Login,
         name: username,
         client_id: client_id.map(ClientId::as_str),
@@ -38,11 +38,11 @@ pub(super) fn tell_refused(
         target: "",
         reason,
     });
-    if REFUSED.allows_one() {
+    if REFUSED.allows_line() {
         tracing::info!(
             address = address.map(tracing::field::display),
-            client_id = client_id.map(ClientId::as_str).map(shortened),
-            username = username.map(shortened),
+            client_id = client_id.map(ClientId::as_str).map(truncate),
+            username = username.map(truncate),
             reason,
             "client refused"
         );
@@ -50,24 +50,24 @@ pub(super) fn tell_refused(
 }
 
 /// Logs an ACL denial with the client's address, client ID and username.
-pub(super) fn tell_denied(
+pub(super) fn log_denied(
     address: Option<SocketAddr>,
     client_id: &ClientId,
     username: Option<&str>,
     action: Action,
     topic: &str,
 ) {
-    audit::refused(Refused {
+    audit::record_rejection(Refused {
         attempt: if action == Action::Publish { Attempt::Publish } else { Attempt::Subscribe },
-        name: name_of(username),
+        name: login_name(username),
         client_id: Some(client_id.as_str()),
         address: address.map(|address| address.ip()),
         target: topic,
         reason: "NotAuthorized",
     });
-    if DENIED.allows_one() {
+    if DENIED.allows_line() {
         let (client_id, username) =
-            (shortened(client_id.as_str()), name_of(username).map(shortened));
+            (truncate(client_id.as_str()), login_name(username).map(truncate));
         let what = match action {
             Action::Publish => "client may not publish to this topic",
             Action::Replay => {
@@ -77,28 +77,32 @@ pub(super) fn tell_denied(
             _ => "client may not subscribe to this topic filter",
         };
         let address = address.map(tracing::field::display);
-        tracing::info!(address, client_id, username, topic = shortened(topic), "{what}");
+        tracing::info!(address, client_id, username, topic = truncate(topic), "{what}");
     }
 }
 
 /// Logs why a client does not receive all of a stream.
-pub(super) fn tell_of_reader(client_id: &ClientId, filter: &str, reason: &str) {
-    if READERS.allows_one() {
-        let (client_id, filter) = (shortened(client_id.as_str()), shortened(filter));
+pub(super) fn log_stream_reader_issue(client_id: &ClientId, filter: &str, reason: &str) {
+    if READERS.allows_line() {
+        let (client_id, filter) = (truncate(client_id.as_str()), truncate(filter));
         tracing::warn!(client_id, filter, reason, "client cannot fully read a stream");
     }
 }
 
 /// Logs a new connection. The address costs a system call, and the line may be disabled.
-pub(super) fn tell_connected(
+pub(super) fn log_connected(
     address: impl FnOnce() -> Option<SocketAddr>,
     request: &AuthRequest,
     username: Option<&str>,
 ) {
-    tracing::info!("{}", connected(address(), request, username));
+    tracing::info!("{}", connected_message(address(), request, username));
 }
 
-fn connected(address: Option<SocketAddr>, request: &AuthRequest, username: Option<&str>) -> String {
+fn connected_message(
+    address: Option<SocketAddr>,
+    request: &AuthRequest,
+    username: Option<&str>,
+) -> String {
     let version = match request.version {
         ProtocolVersion::V31 => 1,
         ProtocolVersion::V311 => 2,
@@ -106,12 +110,12 @@ fn connected(address: Option<SocketAddr>, request: &AuthRequest, username: Optio
     };
     let mut line = format!(
         "New client connected from {} as {} (p{version}, c{}, k{}",
-        place(address),
+        format_address(address),
         request.client_id,
         u8::from(request.clean_start),
         request.keep_alive_seconds
     );
-    if let Some(name) = name_of(username) {
+    if let Some(name) = login_name(username) {
         let _ = write!(line, ", u'{name}'");
     }
     line.push_str(").");
@@ -120,7 +124,7 @@ fn connected(address: Option<SocketAddr>, request: &AuthRequest, username: Optio
 }
 
 /// Formats an address like Mosquitto: no brackets, and IPv4-mapped addresses as IPv4.
-fn place(address: Option<SocketAddr>) -> String {
+fn format_address(address: Option<SocketAddr>) -> String {
     match address {
         Some(address) => format!("{}:{}", address.ip().to_canonical(), address.port()),
         // A local process on a Unix socket.
@@ -138,8 +142,8 @@ mod tests {
 
     #[test]
     fn a_long_name_is_cut_between_two_characters() {
-        assert_eq!(shortened("pump"), "pump");
-        assert_eq!(shortened(&"€".repeat(7000)), "€".repeat(170));
+        assert_eq!(truncate("pump"), "pump");
+        assert_eq!(truncate(&"€".repeat(7000)), "€".repeat(170));
     }
 
     #[test]
@@ -156,7 +160,7 @@ mod tests {
             keep_alive_seconds: 60,
         };
         let line = |address: &str, request: &AuthRequest, name| {
-            connected(Some(address.parse().unwrap()), request, name)
+            connected_message(Some(address.parse().unwrap()), request, name)
         };
         assert_eq!(
             line("[::ffff:192.0.2.7]:4711", &request, None),

@@ -16,15 +16,15 @@ pub(super) struct DrainRate {
 }
 
 /// Starts a drain, changes its rate, or stops it with 0. New clients are drained too.
-pub(super) fn set_pace(worker: &Rc<Worker>, clients_per_second: u32) {
-    worker.pace.clients_per_second.set(clients_per_second);
-    if clients_per_second == 0 || worker.pace.is_running.replace(true) {
+pub(super) fn set_drain_rate(worker: &Rc<Worker>, clients_per_second: u32) {
+    worker.drain_rate.clients_per_second.set(clients_per_second);
+    if clients_per_second == 0 || worker.drain_rate.is_running.replace(true) {
         return;
     }
     let drained = Rc::clone(worker);
     worker.spawn("drain", async move {
         run(&drained).await;
-        drained.pace.is_running.set(false);
+        drained.drain_rate.is_running.set(false);
     });
 }
 
@@ -32,13 +32,13 @@ async fn run(worker: &Worker) {
     let (mut portions, mut interval) = (Pacer::default(), Pacer::interval());
     loop {
         interval.tick().await;
-        let pace = worker.pace.clients_per_second.get();
+        let pace = worker.drain_rate.clients_per_second.get();
         if pace == 0 {
             return;
         }
-        let portion = portions.next(pace);
+        let portion = portions.next_batch_size(pace);
         if portion > 0 {
-            worker.engine.borrow_mut().drain_some(worker.now(), portion);
+            worker.engine.borrow_mut().drain_batch(worker.now(), portion);
             worker.flush.set();
         }
     }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use broker_core::codec::ReasonCode;
-use broker_core::engine::{TopicDecision, TopicQuestion};
+use broker_core::engine::{TopicAuthRequest, TopicDecision};
 use broker_core::types::{ClientId, ConnectionId};
 use broker_extension::{Field, Hook, HookOutput, Number};
 use broker_policy::external_user::{ExternalUser, LoginEnd, in_realm, with_will};
@@ -21,7 +21,7 @@ const LIFETIME_SECONDS: u32 = 60;
 
 impl Worker {
     /// Encodes the will permission in the stored username, since other brokers may publish it.
-    pub(super) async fn with_will(
+    pub(super) async fn authorise_will(
         &self,
         connection: ConnectionId,
         (policy, client_id): (&Policy, &ClientId),
@@ -29,7 +29,8 @@ impl Worker {
     ) -> Result<Admitted, Refusal> {
         let client = policy.authorizer(Some(&user.username), client_id.as_str());
         let topic = self.engine.borrow().will_topic(connection);
-        let Some(will) = topic.filter(|will| client.is_asked(Action::Publish, &will.topic)) else {
+        let Some(will) = topic.filter(|will| client.is_deferred(Action::Publish, &will.topic))
+        else {
             return Ok(user);
         };
         let failed = (
@@ -38,24 +39,24 @@ impl Worker {
         );
         let question = (Action::Publish, will);
         let answer = self.authorise(connection, client_id, &user, question).await.ok_or(failed)?;
-        if let Some(name) = with_will(&user.username, &answer.question.topic, answer.is_allowed) {
+        if let Some(name) = with_will(&user.username, &answer.query.topic, answer.is_allowed) {
             user.username = in_realm(realm::split(Some(&user.username)).realm, &name);
         }
         Ok(user)
     }
 
     /// Enables authorisation requests. The future serves them, and never resolves.
-    pub(super) fn serve_permissions(
+    pub(super) fn serve_extension_acl(
         self: &Rc<Self>,
         socket: &Socket,
         client_id: ClientId,
         user: Admitted,
     ) -> impl Future<Output = LoginEnd> + use<> {
         let (worker, connection) = (Rc::clone(self), socket.connection);
-        let mut questions = user.is_asked.then(|| {
+        let mut questions = user.authorises_topics.then(|| {
             let (sender, questions) = mpsc::channel(QUESTIONS_MAX);
-            self.engine.borrow_mut().leave_topics_to_source(connection, None);
-            socket.login().questions.replace(Some(sender));
+            self.engine.borrow_mut().delegate_acl_to_provider(connection, None);
+            socket.login().acl_requests.replace(Some(sender));
             questions
         });
         async move {
@@ -71,13 +72,18 @@ impl Worker {
                             worker
                                 .engine
                                 .borrow_mut()
-                                .end_without_verdict(worker.now(), connection);
+                                .disconnect_on_hook_failure(worker.now(), connection);
                             worker.flush.set();
                             break 'serving;
                         }
                     }
                 }
-                worker.engine.borrow_mut().answered(worker.now(), connection, action, answers);
+                worker.engine.borrow_mut().on_acl_response(
+                    worker.now(),
+                    connection,
+                    action,
+                    answers,
+                );
                 worker.flush.set();
             }
             std::future::pending().await
@@ -90,16 +96,17 @@ impl Worker {
         connection: ConnectionId,
         client_id: &ClientId,
         user: &Admitted,
-        (action, question): (Action, TopicQuestion),
+        (action, query): (Action, TopicAuthRequest),
     ) -> Option<TopicDecision> {
         let mut event =
-            self.event_of(Hook::Authorise, connection, client_id, Some(&user.username))?;
-        event.set(Field::Topic, Some(&*question.topic));
+            self.connection_event(Hook::Authorise, connection, client_id, Some(&user.username))?;
+        event.set(Field::Topic, Some(&*query.topic));
         event.set_number(Number::Action, Some(action as u8));
-        for group in ExternalUser::of(&user.username)?.groups {
+        for group in ExternalUser::parse(&user.username)?.groups {
             event.append(Field::Groups, group.as_bytes());
         }
-        let (event, conclusion) = self.shared.extensions.ask(Some(&user.extension), event).await;
+        let (event, conclusion) =
+            self.shared.extensions.call_hooks(Some(&user.extension), event).await;
         let is_allowed = match conclusion.map(|(_, outcome)| outcome) {
             Some(Outcome::Failed(_) | Outcome::Poison | Outcome::Unavailable) => return None,
             outcome => outcome == Some(Outcome::Answered(HookOutput::Allow)),
@@ -107,6 +114,6 @@ impl Worker {
         let seconds =
             event.number(Number::Lifetime).map(|it| u32::try_from(it).unwrap_or(u32::MAX));
         let until = self.shared.now().plus_seconds(seconds.unwrap_or(LIFETIME_SECONDS));
-        Some(TopicDecision { question, is_allowed: Some(is_allowed), until })
+        Some(TopicDecision { query, is_allowed: Some(is_allowed), until })
     }
 }

@@ -10,20 +10,20 @@ use std::time::Duration;
 use broker_core::codec::ReasonCode;
 use broker_core::engine::{AuthMethod, AuthOutcome, AuthRequest, ExchangeOutcome, ExchangeRequest};
 use broker_core::types::{ClientId, ConnectionId};
-use broker_extension::{Event, Field, Hook, HookOutput, Number, items};
+use broker_extension::{Event, Field, Hook, HookOutput, Number, decode_items};
 use broker_logins::{Identity, User};
 use broker_policy::Policy;
 use broker_policy::external_user::{ExternalUser, LoginEnd, in_realm};
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 use broker_redact::Sensitive;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
-use super::authentication::{AuthMethods, Decision, is_for_extensions};
+use super::authentication::{AuthMethods, Decision, needs_extensions};
 use super::rejections::QUOTA_USED;
 use super::socket::{Phase, Socket};
 use super::state::Worker;
-use broker_kinds::extensions::{Conclusion, Outcome, refusal};
+use broker_kinds::extensions::{Conclusion, Outcome, rejection_reason};
 
 /// Receives the client's next Authentication Data.
 type NextStep = oneshot::Sender<Box<[u8]>>;
@@ -45,7 +45,7 @@ pub(super) struct Admitted {
     /// As sessions store it.
     pub(super) username: Arc<str>,
     /// Whether the extension authorises the user's topics.
-    pub(super) is_asked: bool,
+    pub(super) authorises_topics: bool,
 }
 
 /// The reason code and text for a rejected client.
@@ -56,7 +56,7 @@ impl ExtensionLogins {
         self.0.borrow_mut().get_mut(&connection)?.step.take()
     }
 
-    pub(super) fn forget(&self, connection: ConnectionId) {
+    pub(super) fn remove(&self, connection: ConnectionId) {
         let mut logins = self.0.borrow_mut();
         if !logins.is_empty() {
             logins.remove(&connection);
@@ -64,7 +64,11 @@ impl ExtensionLogins {
     }
 
     /// Sets the login's expiry from the lifetime in the response.
-    fn renew(&self, connection: ConnectionId, answer: &Event) -> watch::Receiver<Option<Instant>> {
+    fn update_expiry(
+        &self,
+        connection: ConnectionId,
+        answer: &Event,
+    ) -> watch::Receiver<Option<Instant>> {
         let lifetime = answer.number(Number::Lifetime).map(Duration::from_secs);
         let mut logins = self.0.borrow_mut();
         let end = &logins.entry(connection).or_default().end;
@@ -75,7 +79,7 @@ impl ExtensionLogins {
 
 impl Worker {
     /// An event about a connection; `None` if it is gone.
-    pub(super) fn event_of(
+    pub(super) fn connection_event(
         &self,
         hook: Hook,
         connection: ConnectionId,
@@ -83,10 +87,10 @@ impl Worker {
         username: Option<&str>,
     ) -> Option<Box<Event>> {
         let mut engine = self.engine.borrow_mut();
-        let (link, memory) = engine.link_of(connection)?;
-        let mut event = self.enforcing.extensions.borrow().event(hook, link, memory);
+        let (link, memory) = engine.hook_context(connection)?;
+        let mut event = self.enforcing.extensions.borrow().connection_event(hook, link, memory);
         event.set(Field::ClientId, Some(client_id.as_str()));
-        event.set(Field::Username, name_of(username));
+        event.set(Field::Username, login_name(username));
         Some(event)
     }
 
@@ -99,21 +103,21 @@ impl Worker {
         request: &AuthRequest,
         own: &Decision,
     ) -> Option<Box<Event>> {
-        if !self.enforcing.extensions.borrow().has(Hook::Authenticate, None)
-            || !is_for_extensions(proofs, self.realm_of(socket.listener), request, own)
+        if !self.enforcing.extensions.borrow().has_hook(Hook::Authenticate, None)
+            || !needs_extensions(proofs, self.realm_of(socket.listener), request, own)
         {
             return None;
         }
         let name = request.username.as_deref().filter(|name| !name.is_empty());
         let name = name.or(request.certificate_name.as_deref());
         let mut event =
-            self.event_of(Hook::Authenticate, socket.connection, &request.client_id, name)?;
+            self.connection_event(Hook::Authenticate, socket.connection, &request.client_id, name)?;
         event.set(Field::Password, request.password.as_ref().filter(|_| proofs.checks_passwords()));
         Some(event)
     }
 
     /// Queries the extensions, if applicable. Uses `otherwise` if none recognises the client.
-    pub(super) fn ask_extensions(
+    pub(super) fn query_extensions(
         self: &Rc<Self>,
         socket: &Socket,
         request: AuthRequest,
@@ -121,23 +125,29 @@ impl Worker {
         question: Option<Box<Event>>,
     ) {
         let (worker, connection) = (Rc::clone(self), socket.connection);
-        let Some(event) = question else { return self.follow(connection, request, otherwise) };
+        let Some(event) = question else {
+            return self.apply_auth_decision(connection, request, otherwise);
+        };
         // A slow extension must not keep the listeners from accepting other clients.
-        socket.place.waits_for_client();
+        socket.permit.mark_waiting_for_client();
         self.spawn_login(socket, async move {
-            let (event, conclusion) = worker.shared.extensions.ask(None, event).await;
+            let (event, conclusion) = worker.shared.extensions.call_hooks(None, event).await;
             let who = (&*request.policy, &request.client_id);
-            let admitted = worker.admitted(connection, who, &event, conclusion).await;
-            let Some(socket) = worker.open_socket(connection) else { return };
-            socket.place.waits_for_broker();
+            let admitted = worker.authenticated_user(connection, who, &event, conclusion).await;
+            let Some(socket) = worker.socket_if_open(connection) else { return };
+            socket.permit.mark_waiting_for_broker();
             match admitted {
-                None => worker.follow(connection, request, otherwise),
-                Some(Err(refusal)) => worker.turn_away(connection, &refusal),
+                None => worker.apply_auth_decision(connection, request, otherwise),
+                Some(Err(refusal)) => worker.reject_extension_login(connection, &refusal),
                 Some(Ok(admitted)) => {
                     let (username, proof) =
                         (Some(Arc::clone(&admitted.username)), AuthMethod::Source);
-                    worker.look_after(&socket, &request.client_id, admitted, &event);
-                    worker.accept(connection, &request, AuthOutcome::Accepted { username, proof });
+                    worker.supervise_extension_login(&socket, &request.client_id, admitted, &event);
+                    worker.accept_connect(
+                        connection,
+                        &request,
+                        AuthOutcome::Accepted { username, proof },
+                    );
                 }
             }
         });
@@ -150,26 +160,29 @@ impl Worker {
         request: ExchangeRequest,
     ) {
         let Some(socket) = self.socket(id) else { return };
-        let proofs = self.proofs.borrow().get(usize::from(socket.listener.0)).copied();
+        let proofs = self.auth_methods.borrow().get(usize::from(socket.listener.0)).copied();
         let worker = Rc::clone(self);
         self.spawn("exchange", async move {
             let outcome = match proofs.is_some_and(|proofs| proofs.password) {
-                true => worker.exchange(id, &request).await,
+                true => worker.run_extension_exchange(id, &request).await,
                 false => None,
             };
             match outcome {
-                Some(Ok(proved)) => worker.go_on(id, proved),
-                Some(Err(refusal)) => worker.turn_away(id, &refusal),
+                Some(Ok(proved)) => worker.submit(id, proved),
+                Some(Err(refusal)) => worker.reject_extension_login(id, &refusal),
                 None => {
                     let text = "no extension supports this authentication method on this listener";
-                    worker.turn_away(id, &(ReasonCode::BadAuthenticationMethod, text.into()));
+                    worker.reject_extension_login(
+                        id,
+                        &(ReasonCode::BadAuthenticationMethod, text.into()),
+                    );
                 }
             }
         });
     }
 
     /// `None` if no extension supports the method or the client disconnected.
-    async fn exchange(
+    async fn run_extension_exchange(
         self: &Rc<Self>,
         id: ConnectionId,
         request: &ExchangeRequest,
@@ -178,52 +191,54 @@ impl Worker {
         let (mut data, mut state, mut only) = (request.data.clone(), None, None);
         let (event, conclusion) = loop {
             let mut event =
-                self.event_of(Hook::Authenticate, id, client_id, username.as_deref())?;
+                self.connection_event(Hook::Authenticate, id, client_id, username.as_deref())?;
             event.set(Field::Method, Some(&*request.method));
             event.set(Field::Password, Some(&data));
             event.set(Field::State, state.as_ref());
-            let (event, conclusion) = self.shared.extensions.ask(only.as_deref(), event).await;
+            let (event, conclusion) =
+                self.shared.extensions.call_hooks(only.as_deref(), event).await;
             let Some((extension, Outcome::Answered(HookOutput::Challenge))) = &conclusion else {
                 break (event, conclusion);
             };
-            self.open_socket(id)?;
+            self.socket_if_open(id)?;
             (state, only) =
                 (event.get(Field::State).map(<[u8]>::to_vec), Some(extension.name().to_owned()));
             let (step, next) = oneshot::channel();
             self.extension_logins.0.borrow_mut().entry(id).or_default().step = Some(step);
             let challenge = event.get(Field::Reply).unwrap_or_default().into();
-            self.go_on(id, ExchangeOutcome::Continue { data: challenge });
+            self.submit(id, ExchangeOutcome::Continue { data: challenge });
             data = next.await.ok()?;
         };
-        let admitted = match self.admitted(id, (policy, client_id), &event, conclusion).await? {
-            Ok(admitted) => admitted,
-            Err(refusal) => return Some(Err(refusal)),
-        };
+        let admitted =
+            match self.authenticated_user(id, (policy, client_id), &event, conclusion).await? {
+                Ok(admitted) => admitted,
+                Err(refusal) => return Some(Err(refusal)),
+            };
         let (socket, data) =
-            (self.open_socket(id)?, event.get(Field::Reply).unwrap_or_default().into());
+            (self.socket_if_open(id)?, event.get(Field::Reply).unwrap_or_default().into());
         // Only an authenticated client's name includes a provider.
         if let Some((username, before)) =
-            username.as_ref().and_then(|it| Some((it, ExternalUser::of(it)?)))
+            username.as_ref().and_then(|it| Some((it, ExternalUser::parse(it)?)))
         {
-            let now = ExternalUser::of(&admitted.username)?;
-            let is_same = name_of(Some(username)) == name_of(Some(&admitted.username))
+            let now = ExternalUser::parse(&admitted.username)?;
+            let is_same = login_name(Some(username)) == login_name(Some(&admitted.username))
                 && (before.source, before.groups) == (now.source, now.groups);
             if !is_same {
                 return Some(Err((ReasonCode::NotAuthorized, LoginEnd::Changed.text().into())));
             }
-            self.extension_logins.renew(id, &event);
+            self.extension_logins.update_expiry(id, &event);
             return Some(Ok(ExchangeOutcome::Proved { username: Arc::clone(username), data }));
         }
         let username = Arc::clone(&admitted.username);
-        if !self.may_enter(&socket, &username, client_id) {
+        if !self.is_within_quota(&socket, &username, client_id) {
             return Some(Err((ReasonCode::QuotaExceeded, QUOTA_USED.into())));
         }
-        self.look_after(&socket, client_id, admitted, &event);
+        self.supervise_extension_login(&socket, client_id, admitted, &event);
         Some(Ok(ExchangeOutcome::Proved { username, data }))
     }
 
     /// The user that the extensions authenticated; `None` if none recognises the client.
-    async fn admitted(
+    async fn authenticated_user(
         &self,
         connection: ConnectionId,
         (policy, client_id): (&Policy, &ClientId),
@@ -233,19 +248,19 @@ impl Worker {
         let (extension, outcome) = conclusion?;
         let name = extension.name();
         if outcome != Outcome::Answered(HookOutput::Allow) {
-            let remark = refusal(name, Hook::Authenticate, outcome);
+            let remark = rejection_reason(name, Hook::Authenticate, outcome);
             return Some(Err((remark.code, remark.text)));
         }
-        let groups = items(answer.get(Field::Groups).unwrap_or_default(), Field::Groups);
+        let groups = decode_items(answer.get(Field::Groups).unwrap_or_default(), Field::Groups);
         let identity = Identity {
             groups: groups.unwrap_or_default().into_iter().map(str::to_owned).collect(),
-            is_asked: extension.has(Hook::Authorise),
+            is_checked_per_topic: extension.has_hook(Hook::Authorise),
             ..Identity::named(answer.text(Field::Username).unwrap_or_default())
         };
-        let (is_asked, realm) =
-            (identity.is_asked, self.realm_of(self.socket(connection)?.listener));
-        let user =
-            User::of_source(&extension.source(), &[], identity, None).map_err(|it| it.to_string());
+        let (authorises_topics, realm) =
+            (identity.is_checked_per_topic, self.realm_of(self.socket(connection)?.listener));
+        let user = User::from_provider(&extension.provider_name(), &[], identity, None)
+            .map_err(|it| it.to_string());
         let username = user.map(|user| in_realm(realm, &user.stored_name)).and_then(|username| {
             let admitted = policy.admits(Some(&username), client_id.as_str());
             admitted.map(|()| username).map_err(|reason| reason.to_string())
@@ -256,14 +271,14 @@ impl Worker {
                 format!("extension {name} accepted the client, but {why}").into(),
             )),
             Ok(username) => {
-                let admitted = Admitted { extension: name.to_owned(), username, is_asked };
-                self.with_will(connection, (policy, client_id), admitted).await
+                let admitted = Admitted { extension: name.to_owned(), username, authorises_topics };
+                self.authorise_will(connection, (policy, client_id), admitted).await
             }
         })
     }
 
     /// Serves topic authorisation requests, and disconnects when the login expires.
-    fn look_after(
+    fn supervise_extension_login(
         self: &Rc<Self>,
         socket: &Socket,
         client_id: &ClientId,
@@ -272,12 +287,12 @@ impl Worker {
     ) {
         let (worker, connection) = (Rc::clone(self), socket.connection);
         let (mut end, name) =
-            (self.extension_logins.renew(connection, answer), user.extension.clone());
-        let answering = self.serve_permissions(socket, client_id.clone(), user);
+            (self.extension_logins.update_expiry(connection, answer), user.extension.clone());
+        let answering = self.serve_extension_acl(socket, client_id.clone(), user);
         self.spawn_login(socket, async move {
             let mut extensions = worker.shared.extensions.watch();
             let removed = async {
-                let _ = extensions.wait_for(|all| !all.has(Hook::Authenticate, Some(&name))).await;
+                let _ = extensions.wait_for(|all| !all.has_hook(Hook::Authenticate, Some(&name))).await;
             };
             let expired = async {
                 loop {
@@ -299,14 +314,14 @@ impl Worker {
         });
     }
 
-    fn open_socket(&self, connection: ConnectionId) -> Option<Rc<Socket>> {
+    fn socket_if_open(&self, connection: ConnectionId) -> Option<Rc<Socket>> {
         self.socket(connection).filter(|socket| socket.phase() == Phase::Open)
     }
 
-    fn turn_away(&self, connection: ConnectionId, (code, text): &Refusal) {
-        if self.open_socket(connection).is_some() {
+    fn reject_extension_login(&self, connection: ConnectionId, (code, text): &Refusal) {
+        if self.socket_if_open(connection).is_some() {
             self.handle.counters.authentication_refused();
-            self.engine.borrow_mut().refuse_saying(self.now(), connection, *code, text);
+            self.engine.borrow_mut().close_with_hook_reason(self.now(), connection, *code, text);
             self.flush.set();
         }
     }

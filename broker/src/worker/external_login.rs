@@ -23,7 +23,7 @@ static ENDED: LogRateLimit = LogRateLimit::new("more logins have ended");
 impl Worker {
     /// Queries the identity providers, then the extensions. Uses `otherwise` if none recognises the
     /// client. The engine's connect timeout bounds the wait.
-    pub(super) fn ask_sources(
+    pub(super) fn query_providers(
         self: &Rc<Self>,
         socket: &Socket,
         mut request: AuthRequest,
@@ -40,12 +40,12 @@ impl Worker {
             placeholders: placeholders.clone(),
         };
         // A slow provider must not stop the listeners from accepting other clients.
-        socket.place.waits_for_client();
+        socket.permit.mark_waiting_for_client();
         let (worker, connection, listener) = (Rc::clone(self), socket.connection, socket.listener);
         self.spawn_login(socket, async move {
             let login = async {
-                let login = worker.shared.logins.by_password(listener, question).await?;
-                let topics = Box::pin(worker.topics_of(
+                let login = worker.shared.logins.log_in_by_password(listener, question).await?;
+                let topics = Box::pin(worker.provider_acl(
                     connection,
                     listener,
                     &request,
@@ -58,18 +58,20 @@ impl Worker {
             let login = login.await;
             let socket = worker.socket(connection).filter(|socket| socket.phase() == Phase::Open);
             let Some(socket) = socket else { return };
-            socket.place.waits_for_broker();
+            socket.permit.mark_waiting_for_broker();
             match login {
                 Err(RefusalReason::UnknownUser) => {
-                    worker.ask_extensions(&socket, request, otherwise, for_extensions)
+                    worker.query_extensions(&socket, request, otherwise, for_extensions)
                 }
-                login => worker.admit(&socket, &request, login, AuthMethod::Source),
+                login => {
+                    worker.complete_external_login(&socket, &request, login, AuthMethod::Source)
+                }
             }
         });
     }
 
     /// Completes the CONNECT of a certificate's holder, after any authorisation of its will.
-    pub(super) fn admit_certificate(
+    pub(super) fn complete_certificate_login(
         self: &Rc<Self>,
         socket: &Socket,
         request: AuthRequest,
@@ -78,7 +80,7 @@ impl Worker {
         let login = match login {
             Ok(login) if *login.permissions() == Permissions::Remote => login,
             other => {
-                return self.admit(
+                return self.complete_external_login(
                     socket,
                     &request,
                     other.map(|it| (it, None)),
@@ -87,16 +89,21 @@ impl Worker {
             }
         };
         let placeholders = self.placeholders_of(socket, &request);
-        socket.place.waits_for_client();
+        socket.permit.mark_waiting_for_client();
         let (worker, connection, listener) = (Rc::clone(self), socket.connection, socket.listener);
         self.spawn_login(socket, async move {
-            let topics =
-                worker.topics_of(connection, listener, &request, &login, placeholders.as_deref());
+            let topics = worker.provider_acl(
+                connection,
+                listener,
+                &request,
+                &login,
+                placeholders.as_deref(),
+            );
             let login = Box::pin(topics).await.map(|topics| (login, topics));
             let socket = worker.socket(connection).filter(|socket| socket.phase() == Phase::Open);
             let Some(socket) = socket else { return };
-            socket.place.waits_for_broker();
-            worker.admit(&socket, &request, login, AuthMethod::Certificate);
+            socket.permit.mark_waiting_for_broker();
+            worker.complete_external_login(&socket, &request, login, AuthMethod::Certificate);
         });
     }
 
@@ -129,7 +136,7 @@ impl Worker {
     }
 
     /// Completes an external user's CONNECT.
-    fn admit(
+    fn complete_external_login(
         self: &Rc<Self>,
         socket: &Socket,
         request: &AuthRequest,
@@ -148,10 +155,10 @@ impl Worker {
         });
         let (mut login, topics, username) = match admitted {
             Ok(admitted) => admitted,
-            Err(reason) => return self.refuse(connection, request, reason),
+            Err(reason) => return self.reject_connect(connection, request, reason),
         };
-        let serving = topics.map(|topics| Box::pin(self.serve_topics(socket, *topics)));
-        self.accept(connection, request, AuthOutcome::Accepted { username, proof });
+        let serving = topics.map(|topics| Box::pin(self.serve_provider_acl(socket, *topics)));
+        self.accept_connect(connection, request, AuthOutcome::Accepted { username, proof });
         let worker = Rc::clone(self);
         self.spawn_login(socket, async move {
             let serving = async {
@@ -160,12 +167,12 @@ impl Worker {
                     None => std::future::pending().await,
                 }
             };
-            let end = Box::pin(login.ended(serving)).await;
-            if ENDED.allows_one() {
+            let end = Box::pin(login.wait_for_end(serving)).await;
+            if ENDED.allows_line() {
                 let user = realm::split(Some(login.stored_name()));
                 tracing::info!(
                     username = user.name,
-                    source = user.source,
+                    source = user.provider,
                     reason = end.text(),
                     "login ended"
                 );

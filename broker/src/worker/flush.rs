@@ -7,15 +7,15 @@ use std::sync::Arc;
 use broker_core::codec::ReasonCode;
 use broker_core::engine::{AuthMethod, AuthOutcome, AuthRequest, CommitLevel, Effect, Profile};
 use broker_core::types::{ClientId, ConnectionId, ProposalId};
-use broker_policy::realm::{name_of, without_attributes};
+use broker_policy::realm::{login_name, without_attributes};
 use broker_policy::{PasswordHash, RefusalReason, VerificationCost, scram};
 use zeroize::Zeroizing;
 
 use super::authentication::{
-    Decision, decide, ignore_given_name, is_for_certificate_source, is_for_password_sources,
-    reason_code, remove_sdk_metrics, without_token,
+    Decision, check_login, ignore_username, needs_password_providers, reason_code, redact_token,
+    remove_sdk_metrics, uses_certificate_provider,
 };
-use super::connection::{close_in_time, linger, write_when_there_is_room};
+use super::connection::{close_after_timeout, linger, write_when_writable};
 use super::connection_log;
 use super::pacing;
 use super::rejections::{QUOTA_USED, Why};
@@ -35,59 +35,59 @@ pub(super) async fn run(worker: Rc<Worker>) {
     let mut pass = FlushBuffers::default();
     loop {
         worker.flush.wait().await;
-        worker.end(&mut pass);
+        worker.flush_iteration(&mut pass);
     }
 }
 
 impl Worker {
-    fn end(self: &Rc<Self>, pass: &mut FlushBuffers) {
+    fn flush_iteration(self: &Rc<Self>, pass: &mut FlushBuffers) {
         loop {
             self.engine.borrow_mut().take_effects(&mut pass.effects);
             let has_effects = !pass.effects.is_empty();
             if has_effects {
                 // A proposal or a barrier must not overtake earlier messages.
-                self.forward();
+                self.forward_batches();
             }
             for effect in pass.effects.drain(..) {
-                self.carry_out(effect);
+                self.execute_effect(effect);
             }
             // Effects first, so their output joins the same write.
             if has_effects {
                 continue;
             }
-            self.engine.borrow_mut().take_touched(&mut pass.touched);
+            self.engine.borrow_mut().take_pending_writers(&mut pass.touched);
             if pass.touched.is_empty() {
                 break;
             }
             for connection in pass.touched.drain(..) {
                 if let Some(socket) = self.socket(connection) {
-                    self.write(&socket);
+                    self.write_output(&socket);
                 }
             }
         }
-        self.forward();
-        self.tell_applied();
-        self.engine.borrow_mut().stamp_taps(|| self.now());
+        self.forward_batches();
+        self.confirm_routing_updates();
+        self.engine.borrow_mut().timestamp_captures(|| self.now());
         self.engine.borrow_mut().measure_queues();
         let engine = self.engine.borrow();
         self.handle.counters.publish(engine.counters());
-        let waiting = self.hub.waiting()
-            + self.workers.iter().flatten().map(|other| other.waiting()).sum::<usize>();
+        let waiting = self.hub.queued_count()
+            + self.workers.iter().flatten().map(|other| other.queued_count()).sum::<usize>();
         self.handle.counters.set_forwards_waiting(waiting);
         if let Some(next) = engine.next_timeout() {
             self.timer.arm(next);
         }
-        self.end_pass();
+        self.clear_cached_time();
     }
 
     /// Writes the socket's pending engine and TLS output without blocking.
-    pub(super) fn write(self: &Rc<Self>, socket: &Rc<Socket>) {
+    pub(super) fn write_output(self: &Rc<Self>, socket: &Rc<Socket>) {
         if socket.phase() == Phase::Gone {
             return;
         }
         let connection = socket.connection;
-        if socket.awaits_room.get() {
-            return self.engine.borrow_mut().output_blocked(connection);
+        if socket.awaits_writable.get() {
+            return self.engine.borrow_mut().on_output_blocked(connection);
         }
         loop {
             let engine = self.engine.borrow();
@@ -105,19 +105,19 @@ impl Worker {
                 Ok(0) => {}
                 Ok(bytes) => {
                     // The first packet to a client is its authentication result.
-                    socket.place.waits_for_client();
+                    socket.permit.mark_waiting_for_client();
                     socket.bytes_out.update(|sum| sum + bytes as u64);
-                    self.engine.borrow_mut().output_written(self.now(), connection, bytes);
+                    self.engine.borrow_mut().on_output_written(self.now(), connection, bytes);
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    self.engine.borrow_mut().output_blocked(connection);
-                    return write_when_there_is_room(self, socket);
+                    self.engine.borrow_mut().on_output_blocked(connection);
+                    return write_when_writable(self, socket);
                 }
-                Err(error) => return self.write_failed(socket, error.kind()),
+                Err(error) => return self.on_write_error(socket, error.kind()),
             }
         }
         if socket.phase() == Phase::Closing {
-            self.forget(socket);
+            self.remove_socket(socket);
             linger(self, socket);
         }
     }
@@ -125,37 +125,37 @@ impl Worker {
     /// A client can close without reading its acknowledgements. What it sent before still counts,
     /// so its output is discarded until the reader reaches the end of its input.
     #[cold]
-    fn write_failed(&self, socket: &Socket, error: ErrorKind) {
+    fn on_write_error(&self, socket: &Socket, error: ErrorKind) {
         let (mut engine, connection) = (self.engine.borrow_mut(), socket.connection);
         let has_closed = matches!(error, ErrorKind::BrokenPipe | ErrorKind::ConnectionReset);
         if !has_closed || socket.phase() != Phase::Open || socket.descriptor().is_none() {
             drop(engine);
-            return self.forget(socket);
+            return self.remove_socket(socket);
         }
         let bytes = engine.output(connection).len();
-        engine.output_written(self.now(), connection, bytes);
-        socket.note_input(Input::Closed);
-        self.woken.push(socket.token());
+        engine.on_output_written(self.now(), connection, bytes);
+        socket.record_input(Input::Closed);
+        self.ready_list.push(socket.token());
     }
 
-    fn carry_out(self: &Rc<Self>, effect: Effect) {
+    fn execute_effect(self: &Rc<Self>, effect: Effect) {
         let worker = self.id();
         match effect {
             Effect::Close { connection } => {
                 if let Some(socket) = self.socket(connection) {
                     socket.set_phase(Phase::Closing);
-                    self.write(&socket);
-                    close_in_time(self, &socket);
+                    self.write_output(&socket);
+                    close_after_timeout(self, &socket);
                 }
             }
             Effect::Authenticate { connection, request } => {
                 if let Some(socket) = self.socket(connection) {
-                    socket.place.waits_for_broker();
+                    socket.permit.mark_waiting_for_broker();
                 }
                 self.authenticate(connection, *request);
             }
             Effect::Ask { connection, action, topics } => {
-                self.ask_about_topics(connection, (action, topics))
+                self.send_acl_request(connection, (action, topics))
             }
             Effect::BeginExchange { connection, request } if &*request.method == scram::METHOD => {
                 self.begin_exchange(connection, *request);
@@ -163,11 +163,13 @@ impl Worker {
             Effect::BeginExchange { connection, request } => {
                 self.begin_extension_exchange(connection, *request);
             }
-            Effect::ContinueExchange { connection, data } => self.take_data(connection, data),
+            Effect::ContinueExchange { connection, data } => {
+                self.handle_auth_data(connection, data)
+            }
             Effect::Resume { connection } => {
                 if let Some(socket) = self.socket(connection) {
                     socket.resume();
-                    self.woken.push(socket.token());
+                    self.ready_list.push(socket.token());
                 }
             }
             Effect::Claim { connection, client_id, clean_start } => {
@@ -178,18 +180,18 @@ impl Worker {
             Effect::Withdraw { connection, client_id } => {
                 self.hub.push(ToHub::Withdraw { worker, connection, client_id });
             }
-            Effect::Control(message) => self.submit(*message),
-            Effect::Dropping { client_id } => tell_dropping(&client_id),
+            Effect::Control(message) => self.submit_control_message(*message),
+            Effect::Dropping { client_id } => log_dropping_messages(&client_id),
             Effect::ReaderTrouble { client_id, filter, what } => {
-                connection_log::tell_of_reader(&client_id, &filter, &what);
+                connection_log::log_stream_reader_issue(&client_id, &filter, &what);
             }
             Effect::Refused { connection, client_id, username, reason } => {
-                self.refused_by_engine(connection, client_id.as_ref(), username.as_deref(), reason);
+                self.on_rejection(connection, client_id.as_ref(), username.as_deref(), reason);
             }
             Effect::Denied { connection, client_id, username, action, topic } => {
                 let address = connection.and_then(|connection| self.socket(connection)?.address());
                 let username = username.as_deref();
-                connection_log::tell_denied(address, &client_id, username, action, &topic);
+                connection_log::log_denied(address, &client_id, username, action, &topic);
             }
             Effect::Release { client_id, claim } => {
                 self.hub.push(ToHub::Release { worker, client_id, claim });
@@ -210,63 +212,69 @@ impl Worker {
     }
 
     fn propose(&self, proposal: ProposalId, operations: Vec<u8>, reach: CommitLevel) {
-        let (worker, operations, is_fleet) = (self.id(), operations.into(), pacing::is_fleet());
-        let message = ToHub::ProposeSessions { worker, proposal, operations, reach, is_fleet };
+        let (worker, operations, is_fan_in) = (self.id(), operations.into(), pacing::is_fan_in());
+        let message =
+            ToHub::ProposeSessions { worker, proposal, operations, reach, is_fleet: is_fan_in };
         if message.is_urgent() { self.hub.push(message) } else { self.hub.push_quietly(message) }
     }
 
     /// Passes a client's Authentication Data to the handler of its exchange.
-    fn take_data(self: &Rc<Self>, connection: ConnectionId, data: Box<[u8]>) {
+    fn handle_auth_data(self: &Rc<Self>, connection: ConnectionId, data: Box<[u8]>) {
         match self.extension_logins.take_step(connection) {
             Some(step) => drop(step.send(data)),
-            None => self.continue_exchange(connection, &data),
+            None => self.continue_scram_exchange(connection, &data),
         }
     }
 
     fn authenticate(self: &Rc<Self>, connection: ConnectionId, mut request: AuthRequest) {
         let Some(socket) = self.socket(connection) else { return };
-        let proofs = self.proofs.borrow().get(usize::from(socket.listener.0)).copied();
+        let proofs = self.auth_methods.borrow().get(usize::from(socket.listener.0)).copied();
         let Some(proofs) = proofs else { return };
         let (realm, logins) = (self.realm_of(socket.listener), &self.shared.logins);
         let certificate = socket.certificate.take().filter(|_| proofs.certificate);
         remove_sdk_metrics(proofs, realm, &mut request, certificate.as_ref().map(|it| &it.name));
-        let certificate = match super::key_pinning::settle(realm, &mut request, certificate) {
-            Ok(certificate) => certificate,
-            Err(reason) => return self.refuse(connection, &request, reason),
-        };
+        let certificate =
+            match super::key_pinning::apply_pinned_key(realm, &mut request, certificate) {
+                Ok(certificate) => certificate,
+                Err(reason) => return self.reject_connect(connection, &request, reason),
+            };
         if let Some(certificate) = certificate
-            && is_for_certificate_source(realm, &request, &certificate.name)
+            && uses_certificate_provider(realm, &request, &certificate.name)
         {
             request.username = Some(Arc::clone(&certificate.name));
-            return self.admit_certificate(&socket, request, logins.by_certificate(certificate));
+            return self.complete_certificate_login(
+                &socket,
+                request,
+                logins.log_in_by_certificate(certificate),
+            );
         }
-        ignore_given_name(proofs, self.shared.engine.mqtt.profile, &mut request);
-        let decision = decide(proofs, realm, &request);
+        ignore_username(proofs, self.shared.engine.mqtt.profile, &mut request);
+        let decision = check_login(proofs, realm, &request);
         let login = self.login_event(&socket, proofs, &request, &decision);
-        if logins.serves(socket.listener)
-            && is_for_password_sources(
+        if logins.serves_listener(socket.listener)
+            && needs_password_providers(
                 proofs,
                 realm,
                 &request,
                 &decision,
-                logins.takes_any_client(socket.listener),
+                logins.handles_anonymous(socket.listener),
             )
         {
-            return self.ask_sources(&socket, request, decision, login);
+            return self.query_providers(&socket, request, decision, login);
         }
-        self.ask_extensions(&socket, request, decision, login);
+        self.query_extensions(&socket, request, decision, login);
     }
 
     /// Applies a decision based on built-in users.
-    pub(super) fn follow(
+    pub(super) fn apply_auth_decision(
         self: &Rc<Self>,
         connection: ConnectionId,
         request: AuthRequest,
         decision: Decision,
     ) {
         match decision {
-            Decision::Done(outcome) => self.accept(connection, &request, outcome),
-            Decision::Refused(reason) => self.refuse(connection, &request, reason),
+            Decision::Done(outcome) => self.accept_connect(connection, &request, outcome),
+            Decision::Refused(reason) => self.reject_connect(connection, &request, reason),
             Decision::Password { username, hash } => {
                 self.check_password(connection, request, username, hash);
             }
@@ -287,44 +295,44 @@ impl Worker {
         if hash.cost() == VerificationCost::Inline {
             counters.password_verified();
             return if hash.verify(&password) {
-                self.accept(connection, &request, accepted);
+                self.accept_connect(connection, &request, accepted);
             } else {
-                self.refuse(connection, &request, RefusalReason::WrongPassword);
+                self.reject_connect(connection, &request, RefusalReason::WrongPassword);
             };
         }
-        if self.shared.passwords.remembers(&hash, &password) {
-            counters.password_remembered();
-            return self.accept(connection, &request, accepted);
+        if self.shared.passwords.is_cached_match(&hash, &password) {
+            counters.password_cache_hit();
+            return self.accept_connect(connection, &request, accepted);
         }
         let Ok(verified) = self.shared.passwords.verify(hash, password) else {
             counters.authentication_shed();
             let reason = "the broker is busy verifying other passwords";
-            let username = request.username.as_deref().map(|name| self.shown(name));
-            self.note_refused(connection, None, username, reason.into());
+            let username = request.username.as_deref().map(|name| self.redact_username(name));
+            self.record_rejection(connection, None, username, reason.into());
             let reason_code = ReasonCode::ServerBusy;
-            return self.answer(connection, AuthOutcome::Refused { reason_code });
+            return self.submit_auth_outcome(connection, AuthOutcome::Refused { reason_code });
         };
         counters.password_verified();
         let worker = Rc::clone(self);
         self.spawn("password", async move {
             // No result means that verification failed or the process is stopping.
             if verified.await.unwrap_or(false) {
-                worker.accept(connection, &request, accepted);
+                worker.accept_connect(connection, &request, accepted);
             } else {
-                worker.refuse(connection, &request, RefusalReason::WrongPassword);
+                worker.reject_connect(connection, &request, RefusalReason::WrongPassword);
             }
         });
     }
 
-    pub(super) fn refuse(
+    pub(super) fn reject_connect(
         &self,
         connection: ConnectionId,
         request: &AuthRequest,
         reason: RefusalReason,
     ) {
         self.handle.counters.authentication_refused();
-        self.tell_refused(connection, request, (reason.as_str(), reason.to_string().into()));
-        self.answer(
+        self.log_rejection(connection, request, (reason.as_str(), reason.to_string().into()));
+        self.submit_auth_outcome(
             connection,
             AuthOutcome::Refused {
                 reason_code: reason_code(reason, self.shared.engine.mqtt.profile),
@@ -333,23 +341,23 @@ impl Worker {
     }
 
     /// Redacts a rejected username. Valid tokens are also rejected while their provider is down.
-    pub(super) fn shown<'a>(&self, username: &'a str) -> &'a str {
-        let may_be_token = self.shared.logins.takes_any_name_as_token()
+    pub(super) fn redact_username<'a>(&self, username: &'a str) -> &'a str {
+        let may_be_token = self.shared.logins.accepts_token_usernames()
             && self.engine.borrow().policy().client(username).is_none();
-        if may_be_token { "(token)" } else { without_token(username) }
+        if may_be_token { "(token)" } else { redact_token(username) }
     }
 
-    fn tell_refused(&self, connection: ConnectionId, request: &AuthRequest, why: Why<'_>) {
+    fn log_rejection(&self, connection: ConnectionId, request: &AuthRequest, why: Why<'_>) {
         let username = request
             .username
             .as_deref()
-            .map(|name| self.shown(name))
+            .map(|name| self.redact_username(name))
             .or(request.certificate_name.as_deref());
-        self.tell_of_refusal(connection, Some(&request.client_id), username, why);
+        self.report_rejection(connection, Some(&request.client_id), username, why);
     }
 
     /// Accepts an authenticated client if its user's connection quota allows.
-    pub(super) fn accept(
+    pub(super) fn accept_connect(
         &self,
         connection: ConnectionId,
         request: &AuthRequest,
@@ -357,13 +365,13 @@ impl Worker {
     ) {
         let Some(socket) = self.socket(connection) else { return };
         let client_id = &request.client_id;
-        tracing::debug!(address = self.address(connection), %client_id, "client authenticated");
+        tracing::debug!(address = self.client_address(connection), %client_id, "client authenticated");
         let outcome = match &outcome {
             AuthOutcome::Accepted { username: Some(username), .. }
-                if name_of(Some(username)).is_some()
-                    && !self.may_enter(&socket, username, client_id) =>
+                if login_name(Some(username)).is_some()
+                    && !self.is_within_quota(&socket, username, client_id) =>
             {
-                self.tell_refused(connection, request, ("ConnectionsOfUser", QUOTA_USED.into()));
+                self.log_rejection(connection, request, ("ConnectionsOfUser", QUOTA_USED.into()));
                 AuthOutcome::Refused { reason_code: ReasonCode::QuotaExceeded }
             }
             _ => outcome,
@@ -371,18 +379,18 @@ impl Worker {
         if self.shared.engine.mqtt.profile == Profile::Mosquitto
             && let AuthOutcome::Accepted { username, .. } = &outcome
         {
-            connection_log::tell_connected(|| socket.address(), request, username.as_deref());
+            connection_log::log_connected(|| socket.address(), request, username.as_deref());
         }
         let AuthOutcome::Accepted { username, .. } = outcome.clone() else {
-            return self.answer(connection, outcome);
+            return self.submit_auth_outcome(connection, outcome);
         };
         self.complete_login(connection, username.as_deref(), client_id.as_str(), move |it| {
-            it.answer(connection, outcome)
+            it.submit_auth_outcome(connection, outcome)
         });
     }
 
     /// Whether this user may open another connection.
-    pub(super) fn may_enter(
+    pub(super) fn is_within_quota(
         &self,
         socket: &Socket,
         username: &Arc<str>,
@@ -390,17 +398,17 @@ impl Worker {
     ) -> bool {
         let policy = Arc::clone(self.engine.borrow().policy());
         let quota = policy.quotas_of(username).and_then(|quotas| quotas.connections);
-        socket.place.log_in(&without_attributes(username), client_id, quota)
+        socket.permit.count_user(&without_attributes(username), client_id, quota)
     }
 
-    fn answer(&self, connection: ConnectionId, outcome: AuthOutcome) {
-        self.engine.borrow_mut().authenticated(self.now(), connection, outcome);
+    fn submit_auth_outcome(&self, connection: ConnectionId, outcome: AuthOutcome) {
+        self.engine.borrow_mut().on_authenticated(self.now(), connection, outcome);
         self.flush.set();
     }
 }
 
 /// Logs that a client is losing messages. Triggered once until its queue has emptied.
-pub(super) fn tell_dropping(client_id: &ClientId) {
+pub(super) fn log_dropping_messages(client_id: &ClientId) {
     tracing::warn!(
         client = client_id.as_str(),
         "messages to this client are dropped: its queue is full"

@@ -29,7 +29,7 @@ type Greeted = (Transport, ConnectionOrigin, Option<Box<ExternalCertificate>>);
 ///
 /// # Errors
 /// The client disconnects or uses the wrong protocol.
-pub(super) async fn shake_hands(
+pub(super) async fn run_handshakes(
     worker: &Worker,
     mut stream: Stream,
     id: ListenerId,
@@ -38,7 +38,7 @@ pub(super) async fn shake_hands(
     time: &ConnectTimer,
 ) -> std::io::Result<Greeted> {
     // Allocate nothing until the client sends data.
-    first_byte(&stream).await?;
+    wait_for_first_byte(&stream).await?;
     let (mut origin, mut address) = (ConnectionOrigin::default(), stream.address());
     if address.is_some_and(|peer| listener.proxy().expects_protocol(peer.ip())) {
         let needs_client = worker.shared.engine.mqtt.profile == Profile::Mosquitto;
@@ -47,42 +47,45 @@ pub(super) async fn shake_hands(
             Some(client) => {
                 address = Some(client);
                 place.set_proxied(client);
-                if listener.proxy().header_of(client.ip()).is_none() {
-                    place.came_from(client.ip());
+                if listener.proxy().trusted_header(client.ip()).is_none() {
+                    place.count_address(client.ip());
                 }
             }
             // A health check ends here, and is not reported as a non-TLS client.
-            None if listener.proxy_tls => first_byte(&stream).await?,
+            None if listener.proxy_tls => wait_for_first_byte(&stream).await?,
             None => {}
         }
         if listener.proxy_tls {
             origin.certificate_name = proxied.certificate_name(listener.client_certificates)?;
         }
         if listener.protocol != Protocol::Mqtt {
-            first_byte(&stream).await?;
+            wait_for_first_byte(&stream).await?;
         }
     } else if listener.proxy_tls {
         return Err(std::io::Error::other("the peer is not in trusted_proxies, and uses no TLS"));
     }
     // TLS and WebSocket state takes kilobytes. Box it, so queued clients hold none.
-    let (greeted, client) = if listener.protocol.is_tls() {
+    let (established, client) = if listener.protocol.is_tls() {
         let who = PendingClient { address: address.map(|address| address.ip()), time };
-        worker.handshakes.begin(&who, place.admission(), left_after_hello(&stream)).await?;
-        Box::pin(secure(worker, stream, (id, listener), &who, address)).await?
+        worker
+            .handshakes
+            .wait_to_begin(&who, place.admission(), wait_for_close_after_hello(&stream))
+            .await?;
+        Box::pin(run_tls_handshake(worker, stream, (id, listener), &who, address)).await?
     } else {
         let (stream, websocket, client) =
-            Box::pin(upgrade(worker, stream, listener, address)).await?;
+            Box::pin(upgrade_websocket(worker, stream, listener, address)).await?;
         ((Transport::new(stream.try_into()?, None, websocket), origin, None), client)
     };
     if let Some(client) = client {
         place.set_proxied(client);
-        place.came_from(client.ip());
+        place.count_address(client.ip());
     }
-    Ok(greeted)
+    Ok(established)
 }
 
 /// Runs a scheduled TLS handshake, then any WebSocket upgrade.
-async fn secure(
+async fn run_tls_handshake(
     worker: &Worker,
     stream: Stream,
     (id, listener): (ListenerId, &Listener),
@@ -99,23 +102,23 @@ async fn secure(
     let resumed = secured.tls.state().handshake_kind() == Some(rustls::HandshakeKind::Resumed);
     worker.handle.counters.handshake_succeeded(resumed);
     let (TlsStream { stream, tls }, websocket, client) =
-        upgrade(worker, secured, listener, peer).await?;
+        upgrade_websocket(worker, secured, listener, peer).await?;
     let certificate =
-        tls.state().peer_certificates().and_then(<[_]>::first).filter(|_| issuers.is_own);
+        tls.state().peer_certificates().and_then(<[_]>::first).filter(|_| issuers.is_listener_ca);
     let (part, identity) = (listener.certificate_username, listener.certificate_identity.as_ref());
     let certificate_name = certificate.and_then(|own| username(part, identity, own));
     let certificate_valid_from = certificate.map_or(0, valid_from);
     let origin =
         ConnectionOrigin { certificate_name, certificate_valid_from, ..Default::default() };
     let transport = Transport::new(stream.try_into()?, Some(tls), websocket);
-    Ok(((transport, origin, issuers.outside), client))
+    Ok(((transport, origin, issuers.external), client))
 }
 
 /// Waits for the first byte without consuming it.
 ///
 /// # Errors
 /// [`NoDataReceived`]: the connection ended before it.
-async fn first_byte(stream: &Stream) -> std::io::Result<()> {
+async fn wait_for_first_byte(stream: &Stream) -> std::io::Result<()> {
     match stream {
         Stream::Unix(_) | Stream::Memory(_) => stream.readable().await,
         Stream::Tcp(tcp) => match tcp.peek(&mut [0]).await {
@@ -127,9 +130,9 @@ async fn first_byte(stream: &Stream) -> std::io::Result<()> {
 
 /// Resolves if the client starts a TLS handshake and then closes. A client that sent other data is
 /// still scheduled, so that its error is logged.
-async fn left_after_hello(stream: &Stream) {
+async fn wait_for_close_after_hello(stream: &Stream) {
     if let Stream::Tcp(tcp) = stream {
-        stream.closed().await;
+        stream.wait_for_half_close().await;
         let mut first = [0];
         if !matches!(tcp.peek(&mut first).await, Ok(1..)) || first == [HANDSHAKE_RECORD] {
             return;
@@ -140,7 +143,7 @@ async fn left_after_hello(stream: &Stream) {
 
 /// Performs the upgrade on a WebSocket listener, and returns the client's address if `peer` is a
 /// trusted proxy. Spec: MQTT 5.0 section 6, RFC 6455 section 4.
-async fn upgrade<S: AsyncRead + AsyncWrite + Unpin>(
+async fn upgrade_websocket<S: AsyncRead + AsyncWrite + Unpin>(
     worker: &Worker,
     stream: S,
     listener: &Listener,
@@ -149,13 +152,13 @@ async fn upgrade<S: AsyncRead + AsyncWrite + Unpin>(
     if !listener.protocol.is_websocket() {
         return Ok((stream, None, None));
     }
-    let mut client = peer.filter(|peer| listener.proxy().header_of(peer.ip()).is_some());
+    let mut client = peer.filter(|peer| listener.proxy().trusted_header(peer.ip()).is_some());
     #[expect(clippy::result_large_err, reason = "the library's own signature")]
     let answer = |request: &Request, response: Response| {
-        if !is_from_page(request, &listener.websocket_origins) {
+        if !is_origin_allowed(request, &listener.websocket_origins) {
             worker.handle.counters.origin_refused();
             let text = "this origin is not listed in websocket_origins\n";
-            return Err(refusal(StatusCode::FORBIDDEN, text));
+            return Err(error_response(StatusCode::FORBIDDEN, text));
         }
         client = client.map(|proxy| forwarded_client(listener.proxy(), proxy, request.headers()));
         choose_subprotocol(request, response)
@@ -168,13 +171,13 @@ async fn upgrade<S: AsyncRead + AsyncWrite + Unpin>(
 /// Checks the request's origin against the allowlist, if any. Non-browser clients send none and
 /// could forge any, so this only protects browsers from cross-site requests. Source: RFC 6455
 /// section 10.2.
-fn is_from_page(request: &Request, pages: &[String]) -> bool {
+fn is_origin_allowed(request: &Request, pages: &[String]) -> bool {
     let Some(origin) = request.headers().get(ORIGIN) else { return true };
     pages.is_empty()
         || pages.iter().any(|page| page.as_bytes().eq_ignore_ascii_case(origin.as_bytes()))
 }
 
-fn refusal(status: StatusCode, text: &str) -> ErrorResponse {
+fn error_response(status: StatusCode, text: &str) -> ErrorResponse {
     let mut refusal = ErrorResponse::new(Some(text.to_owned()));
     *refusal.status_mut() = status;
     refusal
@@ -194,7 +197,7 @@ fn choose_subprotocol(
         .collect();
     let Some(chosen) = SUBPROTOCOLS.into_iter().find(|known| offered.contains(known)) else {
         let text = "offer the WebSocket subprotocol mqtt: this is an MQTT broker\n";
-        return Err(refusal(StatusCode::BAD_REQUEST, text));
+        return Err(error_response(StatusCode::BAD_REQUEST, text));
     };
     response.headers_mut().insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(chosen));
     Ok(response)

@@ -8,12 +8,12 @@ use tokio::sync::mpsc;
 use super::STOP_TIMEOUT;
 use super::authentication::AuthMethods;
 use super::connection::accept;
-use super::drain::set_pace;
-use super::flush::tell_dropping;
-use super::pacing::urgent;
+use super::drain::set_drain_rate;
+use super::flush::log_dropping_messages;
+use super::pacing::await_ending_pause;
 use super::state::Worker;
 use broker_cluster::inter_thread::{ToHub, ToWorker};
-use broker_process::wake_batching::gathered;
+use broker_process::wake_batching::with_batched_wakes;
 
 /// Messages handled before yielding to the sockets.
 const MESSAGES_PER_TURN: usize = 64;
@@ -36,9 +36,9 @@ pub(super) async fn run(worker: Rc<Worker>, mut inbox: mpsc::Receiver<ToWorker>)
     let mut messages = Vec::with_capacity(MESSAGES_PER_TURN);
     let mut is_from_peers = false;
     loop {
-        let receive = gathered(inbox.recv_many(&mut messages, MESSAGES_PER_TURN));
+        let receive = with_batched_wakes(inbox.recv_many(&mut messages, MESSAGES_PER_TURN));
         // Peers' messages come in series, and are paced like those from sockets.
-        let count = if is_from_peers { receive.await } else { urgent(receive).await };
+        let count = if is_from_peers { receive.await } else { await_ending_pause(receive).await };
         if count == 0 {
             return;
         }
@@ -46,7 +46,7 @@ pub(super) async fn run(worker: Rc<Worker>, mut inbox: mpsc::Receiver<ToWorker>)
         let mut left = BYTES_PER_TURN;
         for message in messages.drain(..) {
             left = left.saturating_sub(delivered_bytes(&message));
-            if worker.take(message) {
+            if worker.handle_message(message) {
                 return stop(&worker, inbox).await;
             }
             if left == 0 {
@@ -76,20 +76,20 @@ fn delivered_bytes(message: &ToWorker) -> usize {
 /// Disconnects every client and waits for them to close, with a timeout.
 async fn stop(worker: &Rc<Worker>, mut inbox: mpsc::Receiver<ToWorker>) {
     worker.is_stopping.set(true);
-    worker.engine.borrow_mut().leave_wills();
-    while worker.engine.borrow_mut().drain_some(worker.now(), CLIENTS_PER_TURN) == CLIENTS_PER_TURN
+    worker.engine.borrow_mut().delegate_wills_to_leader();
+    while worker.engine.borrow_mut().drain_batch(worker.now(), CLIENTS_PER_TURN) == CLIENTS_PER_TURN
     {
         worker.flush.set();
         tokio::task::yield_now().await;
     }
     worker.flush.set();
     let gone = async {
-        while worker.socket_count() > 0 || worker.engine.borrow().holds_due() {
+        while worker.socket_count() > 0 || worker.engine.borrow().has_deferred_hook_call() {
             tokio::time::sleep(STOP_POLL).await;
             // The messages of disconnect hooks return through the hub.
             while let Ok(message) = inbox.try_recv() {
                 if !matches!(message, ToWorker::Accept(_)) {
-                    worker.take(message);
+                    worker.handle_message(message);
                     worker.flush.set();
                 }
             }
@@ -103,7 +103,7 @@ async fn stop(worker: &Rc<Worker>, mut inbox: mpsc::Receiver<ToWorker>) {
 
 impl Worker {
     /// Handles one message; `true` if it is the last.
-    fn take(self: &Rc<Self>, message: ToWorker) -> bool {
+    fn handle_message(self: &Rc<Self>, message: ToWorker) -> bool {
         let now = self.now();
         let mut engine = self.engine.borrow_mut();
         match message {
@@ -112,63 +112,65 @@ impl Worker {
                 accept(self, socket);
             }
             ToWorker::Listeners(listeners) => {
-                *self.proofs.borrow_mut() = listeners.iter().map(AuthMethods::of).collect();
+                *self.auth_methods.borrow_mut() = listeners.iter().map(AuthMethods::of).collect();
             }
-            ToWorker::Claimed { connection, outcome } => engine.claimed(now, connection, outcome),
+            ToWorker::Claimed { connection, outcome } => engine.on_claim(now, connection, outcome),
             ToWorker::TakeOver { client_id, claim, clean_start, reply } => {
                 // If the requester gave up, the session is lost, as the claim protocol specifies.
                 engine.begin_takeover(now, &client_id, claim, clean_start, |it| _ = reply.send(it));
             }
             ToWorker::InterestUpdate { update, table, changes } => {
                 engine.set_remote_interest(&table, &changes);
-                self.note_applied(update);
+                self.record_routing_update(update);
             }
-            ToWorker::GiveRest { claim } => engine.give_rest(claim),
+            ToWorker::GiveRest { claim } => engine.request_remainder(claim),
             ToWorker::RestFetched { claim, messages } => {
-                engine.rest_fetched(now, claim, messages);
+                engine.on_remainder(now, claim, messages);
             }
-            ToWorker::InterestConfirmed { seq } => engine.interest_confirmed(now, seq),
-            ToWorker::Deliver { from, batch } => engine.deliver_from(now, from, &batch),
+            ToWorker::InterestConfirmed { seq } => engine.on_interest_confirmed(now, seq),
+            ToWorker::Deliver { from, batch } => engine.deliver_forwarded_from(now, from, &batch),
             ToWorker::DeliverLocal { from, batch } => {
-                engine.deliver_from(now, Some(from.destination()), &batch);
+                engine.deliver_forwarded_from(now, Some(from.destination()), &batch);
                 engine.recycle_forward(batch);
             }
             ToWorker::Policy(policy) => {
                 drop(engine);
-                self.enforce(policy);
+                self.enforce_policy(policy);
             }
-            ToWorker::Committed { proposal, outcome } => engine.committed(now, proposal, outcome),
+            ToWorker::Committed { proposal, outcome } => {
+                engine.on_committed(now, proposal, outcome)
+            }
             ToWorker::SessionsCommitted { proposal, outcome } => {
-                engine.sessions_committed(now, proposal, outcome);
+                engine.on_batch_committed(now, proposal, outcome);
             }
             ToWorker::SessionsReady { sessions } => {
-                engine.sessions_ready(now, sessions.as_deref());
+                engine.wake_sessions(now, sessions.as_deref());
             }
             ToWorker::PublishLocal(messages) => engine.publish_local(now, &messages),
-            ToWorker::BarrierPassed(barrier) => engine.barrier_passed(now, barrier),
+            ToWorker::BarrierPassed(barrier) => engine.on_barrier_passed(now, barrier),
             ToWorker::SessionDrops(drops) => {
-                drops.dropping.iter().for_each(tell_dropping);
+                drops.dropping.iter().for_each(log_dropping_messages);
                 engine.count_drops(&drops);
             }
             ToWorker::PublishLive(messages) => {
                 messages.iter().for_each(|message| engine.publish_live(now, message));
             }
-            ToWorker::Pace(sender) => self.pace(sender),
+            ToWorker::Pace(sender) => self.notify_when_drained(sender),
             ToWorker::Echo(senders) => {
                 drop(engine);
-                self.forward();
+                self.forward_batches();
                 self.hub.push(ToHub::Echo(senders));
             }
-            ToWorker::Leave => set_pace(self, LEAVE_CLIENTS_PER_SECOND),
+            ToWorker::Leave => set_drain_rate(self, LEAVE_CLIENTS_PER_SECOND),
             ToWorker::Sys(values) => engine.publish_sys(now, &values),
             ToWorker::Drain { clients_per_second, server_reference } => {
                 engine.set_drain_reference(server_reference);
                 drop(engine);
-                set_pace(self, clients_per_second);
+                set_drain_rate(self, clients_per_second);
             }
             ToWorker::Pressure(pressure) => engine.set_pressure(now, pressure),
             ToWorker::Inspect(task) => task.0(&mut engine, self.now(), &**self),
-            ToWorker::Control(order) => self.obey(&mut engine, order),
+            ToWorker::Control(order) => self.execute_control_action(&mut engine, order),
             ToWorker::Stop => return true,
         }
         false

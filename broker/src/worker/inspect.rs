@@ -24,8 +24,9 @@ impl WorkerView for Worker {
             let Some(socket) = self.socket(id) else { return Some(detail) };
             connection.counters.bytes_in = socket.bytes_in.get();
             connection.counters.bytes_out = socket.bytes_out.get();
-            let facts = socket.transport().client_chain().first().and_then(CertificateFields::of);
-            let revoked = self.shared.tls.revoked().listed();
+            let facts =
+                socket.transport().client_chain().first().and_then(CertificateFields::parse);
+            let revoked = self.shared.tls.revoked().snapshot();
             connection.certificate = facts.map(|facts| broker_tls::summary(&facts, &revoked));
         }
         Some(detail)
@@ -53,7 +54,7 @@ impl WorkerView for Worker {
         let scan = Scan::new(from..self.slot_count()).advance(BATCH_BUDGET, |slot| {
             found.extend(self.socket_at(slot).and_then(|socket| {
                 let (connection, bytes) = (socket.connection, socket.bytes_in.get());
-                let messages = inspector.messages_from(connection).filter(|count| *count > 0)?;
+                let messages = inspector.publish_count(connection).filter(|count| *count > 0)?;
                 Some(ConnectionTraffic { connection, messages, bytes })
             }));
             0

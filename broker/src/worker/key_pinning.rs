@@ -8,7 +8,7 @@ use std::sync::Arc;
 use broker_core::engine::AuthRequest;
 use broker_policy::RefusalReason;
 
-use super::authentication::user_of;
+use super::authentication::realm_username;
 use broker_tls::ExternalCertificate;
 
 /// Sets a certificate with a pinned key as the built-in user's credential in `request`. Returns the
@@ -16,13 +16,13 @@ use broker_tls::ExternalCertificate;
 ///
 /// # Errors
 /// The provider accepts only pinned keys, and this key is not pinned.
-pub(super) fn settle(
+pub(super) fn apply_pinned_key(
     realm: Option<&str>,
     request: &mut AuthRequest,
     certificate: Option<Box<ExternalCertificate>>,
 ) -> Result<Option<Box<ExternalCertificate>>, RefusalReason> {
     let Some(certificate) = certificate else { return Ok(None) };
-    let user = user_of(realm, Some(&certificate.name));
+    let user = realm_username(realm, Some(&certificate.name));
     let client = user.as_deref().and_then(|user| request.policy.client(user));
     let is_known = client.is_some();
     let pinned = client.and_then(|client| client.pinned_key.as_deref());

@@ -60,7 +60,7 @@ pub(super) async fn run(worker: Rc<Worker>) {
             tokio::time::sleep_until(deadline).await;
         }
         if let Some(socket) = lingering.remove(token) {
-            socket.limit_unread();
+            socket.set_unsent_data_timeout();
         }
     }
 }

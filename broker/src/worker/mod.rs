@@ -159,9 +159,9 @@ async fn run(
     let worker = Rc::new(Worker::new(shared, handle, engine, poller::Poller::new()?));
     worker.spawn_service("poller", poller::run(Rc::clone(&worker)));
     worker.spawn_service("linger", linger::run(Rc::clone(&worker)));
-    worker.spawn_service("wakes", broker_process::wake_batching::gather());
-    worker.spawn_service("schemas", policy_update::follow_schemas(Rc::clone(&worker)));
-    worker.spawn_service("extensions", policy_update::follow_extensions(Rc::clone(&worker)));
+    worker.spawn_service("wakes", broker_process::wake_batching::flush_wakes());
+    worker.spawn_service("schemas", policy_update::watch_schemas(Rc::clone(&worker)));
+    worker.spawn_service("extensions", policy_update::watch_extensions(Rc::clone(&worker)));
     worker.spawn_service("readers", socket_reader::run(Rc::clone(&worker)));
     worker.spawn_service("streams", streams::run(Rc::clone(&worker)));
     worker.spawn_service("flush", flush::run(Rc::clone(&worker)));

@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 use super::WorkerShared;
 use super::authentication::{
-    AuthMethods, Decision, decide, is_for_password_sources, without_token,
+    AuthMethods, Decision, check_login, needs_password_providers, redact_token,
 };
 use broker_cluster::inter_thread::ListenerId;
 use broker_cluster::raft::RaftGroup;
@@ -27,15 +27,15 @@ pub(crate) struct Credentials {
 
 impl Credentials {
     pub(crate) fn name_for_audit(&self) -> &str {
-        without_token(&self.username)
+        redact_token(&self.username)
     }
 }
 
 /// The users and their password verifiers.
 pub(crate) struct HttpLogins {
-    meta: RaftGroup,
+    raft: RaftGroup,
     passwords: Arc<PasswordPool>,
-    sources: Arc<Logins>,
+    providers: Arc<Logins>,
 }
 
 impl HttpLogins {
@@ -43,8 +43,8 @@ impl HttpLogins {
     pub(crate) const CLIENT_ID: &str = "http-api";
 
     pub(crate) fn new(shared: &WorkerShared, meta: &RaftGroup) -> Self {
-        let (passwords, sources) = (Arc::clone(&shared.passwords), Arc::clone(&shared.logins));
-        Self { meta: meta.clone(), passwords, sources }
+        let (passwords, providers) = (Arc::clone(&shared.passwords), Arc::clone(&shared.logins));
+        Self { raft: meta.clone(), passwords, providers }
     }
 
     /// Whether the caller may receive `topic`.
@@ -58,17 +58,17 @@ impl HttpLogins {
         credentials: Option<&Credentials>,
         topic: &str,
     ) -> Result<bool, RefusalReason> {
-        let policy = self.meta.policy().borrow().policy.clone();
-        let (proofs, request) = (AuthMethods::of(listener), request(&policy, credentials));
+        let policy = self.raft.policy().borrow().policy.clone();
+        let (proofs, request) = (AuthMethods::of(listener), auth_request(&policy, credentials));
         let realm = listener.policy.as_ref().map(|policy| &*policy.realm);
-        let decision = decide(proofs, realm, &request);
-        if self.sources.serves(id)
-            && is_for_password_sources(
+        let decision = check_login(proofs, realm, &request);
+        if self.providers.serves_listener(id)
+            && needs_password_providers(
                 proofs,
                 realm,
                 &request,
                 &decision,
-                self.sources.takes_any_client(id),
+                self.providers.handles_anonymous(id),
             )
         {
             let question = ProviderRequest {
@@ -77,9 +77,9 @@ impl HttpLogins {
                 password: credentials.map(|own| own.password.clone()).filter(|own| !own.is_empty()),
                 ..ProviderRequest::default()
             };
-            match self.sources.by_password(id, question).await {
+            match self.providers.log_in_by_password(id, question).await {
                 Err(RefusalReason::UnknownUser) => {}
-                login => return outside_may_read(&policy, realm, &login?, topic).await,
+                login => return external_user_may_read(&policy, realm, &login?, topic).await,
             }
         }
         let username = match (decision, credentials) {
@@ -99,7 +99,7 @@ impl HttpLogins {
         hash: PasswordHash,
         password: &Zeroizing<Vec<u8>>,
     ) -> Result<(), RefusalReason> {
-        if self.passwords.remembers(&hash, password) {
+        if self.passwords.is_cached_match(&hash, password) {
             return Ok(());
         }
         let verdict = self.passwords.verify(hash, password.clone());
@@ -110,7 +110,7 @@ impl HttpLogins {
     }
 }
 
-fn request(policy: &Arc<Policy>, credentials: Option<&Credentials>) -> AuthRequest {
+fn auth_request(policy: &Arc<Policy>, credentials: Option<&Credentials>) -> AuthRequest {
     AuthRequest {
         policy: Arc::clone(policy),
         client_id: HttpLogins::CLIENT_ID.into(),
@@ -124,7 +124,7 @@ fn request(policy: &Arc<Policy>, credentials: Option<&Credentials>) -> AuthReque
     }
 }
 
-async fn outside_may_read(
+async fn external_user_may_read(
     policy: &Policy,
     realm: Option<&str>,
     login: &Login,
@@ -135,16 +135,18 @@ async fn outside_may_read(
     let client = policy.authorizer(Some(&username), client_id);
     Ok(match (login.permissions(), login.topic_checks(client_id, None)) {
         // An HTTP service authorises subscriptions instead of deliveries.
-        (_, Some(checks)) if client.has_service() && client.is_asked(Action::Subscribe, topic) => {
-            let by_rules = client.allows_unasked(Action::Subscribe, topic, QoS::AtMostOnce, false);
-            let answer = checks.decide(Action::Subscribe, topic.into()).await;
+        (_, Some(checks))
+            if client.uses_http_authorizer() && client.is_deferred(Action::Subscribe, topic) =>
+        {
+            let by_rules = client.allows_locally(Action::Subscribe, topic, QoS::AtMostOnce, false);
+            let answer = checks.authorize(Action::Subscribe, topic.into()).await;
             answer.is_ok_and(|it| it.is_allowed.unwrap_or(by_rules))
                 && client.allows(Action::Receive, topic)
         }
-        _ if !client.is_asked(Action::Receive, topic) => client.allows(Action::Receive, topic),
+        _ if !client.is_deferred(Action::Receive, topic) => client.allows(Action::Receive, topic),
         (Permissions::Listed(grants), _) => grants.allow(&client, Action::Receive, topic),
         (_, Some(checks)) => checks
-            .decide(Action::Receive, topic.into())
+            .authorize(Action::Receive, topic.into())
             .await
             .is_ok_and(|answer| answer.is_allowed == Some(true)),
         (_, None) => false,

@@ -17,28 +17,33 @@ use super::wake_flag::Signal;
 pub(super) struct Outbox<T> {
     channel: mpsc::Sender<T>,
     /// Wakes a receiver that is not watching its channel.
-    doorbell: Option<Arc<AtomicWaker>>,
+    receiver_waker: Option<Arc<AtomicWaker>>,
     waiting: RefCell<VecDeque<T>>,
     has_work: Signal,
 }
 
 impl<T> Outbox<T> {
     pub(super) fn new(channel: mpsc::Sender<T>) -> Self {
-        Self { channel, doorbell: None, waiting: RefCell::default(), has_work: Signal::default() }
+        Self {
+            channel,
+            receiver_waker: None,
+            waiting: RefCell::default(),
+            has_work: Signal::default(),
+        }
     }
 
-    pub(super) fn with_doorbell(self, doorbell: Arc<AtomicWaker>) -> Self {
-        Self { doorbell: Some(doorbell), ..self }
+    pub(super) fn with_waker(self, doorbell: Arc<AtomicWaker>) -> Self {
+        Self { receiver_waker: Some(doorbell), ..self }
     }
 
     /// Sends the message, or queues it behind pending ones.
     pub(super) fn push(&self, message: T) {
         self.push_quietly(message);
-        self.ring();
+        self.wake_receiver();
     }
 
-    fn ring(&self) {
-        self.doorbell.iter().for_each(|doorbell| doorbell.wake());
+    fn wake_receiver(&self) {
+        self.receiver_waker.iter().for_each(|doorbell| doorbell.wake());
     }
 
     /// Like [`Self::push`], without the doorbell.
@@ -59,7 +64,7 @@ impl<T> Outbox<T> {
     }
 
     /// The number of queued messages.
-    pub(super) fn waiting(&self) -> usize {
+    pub(super) fn queued_count(&self) -> usize {
         self.waiting.borrow().len()
     }
 
@@ -67,8 +72,8 @@ impl<T> Outbox<T> {
     pub(super) async fn run(&self, emptied: impl Fn()) {
         loop {
             self.has_work.wait().await;
-            self.ring();
-            while self.waiting() > 0 {
+            self.wake_receiver();
+            while self.queued_count() > 0 {
                 let Ok(room) = self.channel.reserve().await else {
                     self.waiting.borrow_mut().clear();
                     break;
@@ -76,7 +81,7 @@ impl<T> Outbox<T> {
                 let next = self.waiting.borrow_mut().pop_front();
                 if let Some(message) = next {
                     room.send(message);
-                    self.ring();
+                    self.wake_receiver();
                 }
             }
             emptied();
@@ -95,7 +100,7 @@ mod tests {
             let (sender, mut receiver) = mpsc::channel(1);
             let outbox = Outbox::new(sender);
             (0..5).for_each(|n| outbox.push(n));
-            assert_eq!(outbox.waiting(), 4);
+            assert_eq!(outbox.queued_count(), 4);
             let receive = async {
                 let mut seen = Vec::new();
                 while seen.len() < 5 {
@@ -108,7 +113,7 @@ mod tests {
                 () = outbox.run(|| emptied.set(emptied.get() + 1)) => unreachable!(),
                 seen = receive => seen,
             };
-            assert_eq!((seen, outbox.waiting()), (vec![0, 1, 2, 3, 4], 0));
+            assert_eq!((seen, outbox.queued_count()), (vec![0, 1, 2, 3, 4], 0));
         });
     }
 
@@ -118,6 +123,6 @@ mod tests {
         let outbox = Outbox::new(sender);
         drop(receiver);
         outbox.push(1);
-        assert_eq!(outbox.waiting(), 0);
+        assert_eq!(outbox.queued_count(), 0);
     }
 }

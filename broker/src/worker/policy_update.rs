@@ -21,11 +21,11 @@ type Answer = Box<dyn FnOnce(&Worker)>;
 
 /// Policies whose ACLs are active but not yet confirmed to the hub.
 #[derive(Default)]
-pub(super) struct Enforcing {
+pub(super) struct PolicyEnforcement {
     /// Serials of policies whose session scan is in progress, oldest first.
     serials: RefCell<Vec<u64>>,
     /// Serials of policies that await only their schemas and extensions, oldest first.
-    swept: RefCell<Vec<u64>>,
+    scanned: RefCell<Vec<u64>>,
     /// The newest policy.
     policy: RefCell<Option<Arc<Policy>>>,
     /// The newest policy whose schemas and extensions are active.
@@ -39,13 +39,13 @@ pub(super) struct Enforcing {
 }
 
 /// Replaces the engine's validator whenever the schemas change.
-pub(super) async fn follow_schemas(worker: Rc<Worker>) {
+pub(super) async fn watch_schemas(worker: Rc<Worker>) {
     let mut changes = worker.shared.schemas.watch();
     loop {
         let compiled = Arc::clone(&changes.borrow_and_update());
-        worker.engine.borrow_mut().set_gate(compiled.gate());
+        worker.engine.borrow_mut().set_validator(compiled.validator());
         worker.enforcing.schemas.replace(compiled);
-        worker.report_if_checked();
+        worker.report_policy_if_ready();
         if changes.changed().await.is_err() {
             return;
         }
@@ -53,7 +53,7 @@ pub(super) async fn follow_schemas(worker: Rc<Worker>) {
 }
 
 /// Replaces the engine's hooks when extensions change, and delivers deferred hook results.
-pub(super) async fn follow_extensions(worker: Rc<Worker>) {
+pub(super) async fn watch_extensions(worker: Rc<Worker>) {
     let (mut changes, mut taken) = (worker.shared.extensions.watch(), Vec::new());
     let (hook_results, mut queue) = mpsc::channel(HOOK_RESULTS_MAX);
     changes.mark_changed();
@@ -62,13 +62,13 @@ pub(super) async fn follow_extensions(worker: Rc<Worker>) {
             biased;
             Ok(()) = changes.changed() => {
                 let loaded = Arc::clone(&changes.borrow_and_update());
-                worker.engine.borrow_mut().set_hooks(loaded.hooks(worker.id().0.into(), &hook_results));
+                worker.engine.borrow_mut().set_hooks(loaded.worker_hooks(worker.id().0.into(), &hook_results));
                 worker.enforcing.extensions.replace(loaded);
-                worker.report_if_checked();
+                worker.report_policy_if_ready();
             }
             _ = queue.recv_many(&mut taken, HOOK_RESULTS_MAX) => {
                 for (ticket, hook_result) in taken.drain(..) {
-                    worker.engine.borrow_mut().ruled(worker.now(), ticket, hook_result);
+                    worker.engine.borrow_mut().on_hook_result(worker.now(), ticket, hook_result);
                 }
                 worker.flush.set();
                 tokio::task::yield_now().await;
@@ -80,9 +80,9 @@ pub(super) async fn follow_extensions(worker: Rc<Worker>) {
 impl Worker {
     /// Rechecks every session against the policy, then notifies the hub. Sockets, inter-thread
     /// messages and timers are served meanwhile.
-    pub(super) fn enforce(self: &Rc<Self>, policy: Arc<Policy>) {
+    pub(super) fn enforce_policy(self: &Rc<Self>, policy: Arc<Policy>) {
         let serial = policy.serial();
-        self.shared.tls.revoked().follow(&policy);
+        self.shared.tls.revoked().apply_policy(&policy);
         self.enforcing.policy.replace(Some(Arc::clone(&policy)));
         if policy.is_provisional() {
             self.enforcing.covered.take();
@@ -90,23 +90,23 @@ impl Worker {
                 tracing::info!("logins wait until the operator has replaced the restored policy");
             }
         }
-        self.engine.borrow_mut().begin_policy(self.now(), policy);
-        let is_going_on = self.continue_enforcing();
+        self.engine.borrow_mut().begin_policy_update(self.now(), policy);
+        let is_going_on = self.continue_policy_scan();
         let is_first = {
             let mut serials = self.enforcing.serials.borrow_mut();
             serials.push(serial);
             serials.len() == 1
         };
         match is_going_on {
-            false => self.report_enforced(),
+            false => self.finish_policy_scan(),
             // Otherwise a running task picks up this policy.
             true if is_first => {
                 let worker = Rc::clone(self);
                 self.spawn("policy", async move {
                     loop {
                         tokio::task::yield_now().await;
-                        if !worker.continue_enforcing() {
-                            return worker.report_enforced();
+                        if !worker.continue_policy_scan() {
+                            return worker.finish_policy_scan();
                         }
                     }
                 });
@@ -116,15 +116,15 @@ impl Worker {
     }
 
     /// Checks the next batch of sessions and certificates; `false` when done.
-    fn continue_enforcing(&self) -> bool {
-        let has_sessions = self.engine.borrow_mut().continue_policy(self.now());
+    fn continue_policy_scan(&self) -> bool {
+        let has_sessions = self.engine.borrow_mut().continue_policy_update(self.now());
         self.flush.set();
-        self.continue_sweep() || has_sessions
+        self.continue_revocation_scan() || has_sessions
     }
 
-    fn report_enforced(&self) {
-        self.enforcing.swept.borrow_mut().extend(self.enforcing.serials.take());
-        self.report_if_checked();
+    fn finish_policy_scan(&self) {
+        self.enforcing.scanned.borrow_mut().extend(self.enforcing.serials.take());
+        self.report_policy_if_ready();
     }
 
     /// Completes a login, once the schemas and extensions that came with its user are active.
@@ -135,7 +135,7 @@ impl Worker {
         client_id: &str,
         answer: impl FnOnce(&Self) + 'static,
     ) {
-        let Enforcing { policy, covered, logins, .. } = &self.enforcing;
+        let PolicyEnforcement { policy, covered, logins, .. } = &self.enforcing;
         // Every policy admits external users, so their roles tell.
         let is_known = |covered: &Arc<Policy>| {
             let has_same_roles =
@@ -143,7 +143,7 @@ impl Worker {
             covered.admits(username, client_id).is_ok()
                 && policy.borrow().as_ref().zip(username).is_none_or(has_same_roles)
         };
-        if self.admits_all() || covered.borrow().as_ref().is_some_and(is_known) {
+        if self.can_complete_logins() || covered.borrow().as_ref().is_some_and(is_known) {
             return answer(self);
         }
         let mut logins = logins.borrow_mut();
@@ -156,28 +156,27 @@ impl Worker {
     }
 
     /// Whether no login has to wait. A backup's policy may lack schemas that were applied with it.
-    fn admits_all(&self) -> bool {
-        self.has_validators()
+    fn can_complete_logins(&self) -> bool {
+        self.are_validators_current()
             && !self.enforcing.policy.borrow().as_ref().is_some_and(|it| it.is_provisional())
     }
 
     /// Whether the newest policy's schemas and extensions are active.
-    fn has_validators(&self) -> bool {
-        let Enforcing { policy, schemas, extensions, .. } = &self.enforcing;
-        policy
-            .borrow()
-            .as_ref()
-            .is_none_or(|it| schemas.borrow().covers(it) && extensions.borrow().covers(it))
+    fn are_validators_current(&self) -> bool {
+        let PolicyEnforcement { policy, schemas, extensions, .. } = &self.enforcing;
+        policy.borrow().as_ref().is_none_or(|it| {
+            schemas.borrow().is_current_for(it) && extensions.borrow().is_current_for(it)
+        })
     }
 
-    fn report_if_checked(&self) {
-        let Enforcing { swept, policy, covered, logins, .. } = &self.enforcing;
-        if self.admits_all() {
+    fn report_policy_if_ready(&self) {
+        let PolicyEnforcement { scanned, policy, covered, logins, .. } = &self.enforcing;
+        if self.can_complete_logins() {
             covered.replace(policy.borrow().clone());
             logins.take().into_iter().for_each(|(_, answer)| answer(self));
         }
-        if self.has_validators() {
-            for serial in swept.take() {
+        if self.are_validators_current() {
+            for serial in scanned.take() {
                 self.hub.push(ToHub::PolicyEnforced { worker: self.id(), serial });
             }
         }

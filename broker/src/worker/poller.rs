@@ -35,12 +35,12 @@ impl Poller {
     }
 
     /// Registers a socket for input, including data already received.
-    pub(super) fn watch(&self, socket: RawFd, token: Token) -> io::Result<()> {
+    pub(super) fn watch_readable(&self, socket: RawFd, token: Token) -> io::Result<()> {
         self.poll.borrow().registry().register(&mut SourceFd(&socket), token, Interest::READABLE)
     }
 
     /// Also reports when a registered socket becomes writable.
-    pub(super) fn watch_room(&self, socket: RawFd, token: Token) -> io::Result<()> {
+    pub(super) fn watch_writable(&self, socket: RawFd, token: Token) -> io::Result<()> {
         let both = Interest::READABLE | Interest::WRITABLE;
         self.poll.borrow().registry().reregister(&mut SourceFd(&socket), token, both)
     }
@@ -72,24 +72,24 @@ pub(super) async fn run(worker: Rc<Worker>) {
             Ok(has_more) => has_more,
             Err(error) => return tracing::error!(%error, "cannot poll sockets"),
         };
-        super::pacing::note_input(&events);
-        events.iter().for_each(|event| take(&worker, event));
+        super::pacing::record_input(&events);
+        events.iter().for_each(|event| handle_event(&worker, event));
         if has_more {
             tokio::task::yield_now().await;
         }
     }
 }
 
-fn take(worker: &Rc<Worker>, event: &Event) {
-    let Some(socket) = worker.watched(event.token()) else { return };
+fn handle_event(worker: &Rc<Worker>, event: &Event) {
+    let Some(socket) = worker.socket_by_token(event.token()) else { return };
     let is_closed = event.is_read_closed() || event.is_error();
     if (is_closed || event.is_readable())
-        && socket.note_input(if is_closed { Input::Closed } else { Input::Bytes })
+        && socket.record_input(if is_closed { Input::Closed } else { Input::Bytes })
     {
-        worker.woken.push(event.token());
+        worker.ready_list.push(event.token());
     }
-    if (event.is_writable() || event.is_write_closed()) && socket.awaits_room.take() {
-        worker.write(&socket);
+    if (event.is_writable() || event.is_write_closed()) && socket.awaits_writable.take() {
+        worker.write_output(&socket);
         worker.flush.set();
     }
 }

@@ -20,9 +20,9 @@ static LINES: LogRateLimit = LogRateLimit::new("more clients presented revoked c
 
 /// Scans the connections after each revocation change, until dropped.
 pub(super) async fn run(worker: Rc<Worker>) {
-    let mut changes = worker.shared.tls.revoked().changes();
+    let mut changes = worker.shared.tls.revoked().subscribe();
     loop {
-        while worker.continue_sweep() {
+        while worker.continue_revocation_scan() {
             tokio::task::yield_now().await;
         }
         if changes.changed().await.is_err() {
@@ -34,25 +34,25 @@ pub(super) async fn run(worker: Rc<Worker>) {
 impl Worker {
     /// The CONNACK code if the client's certificate is revoked. The socket must be added before the
     /// thread does anything else.
-    pub(super) fn refusal_of_revoked(&self, transport: &Transport) -> Option<ReasonCode> {
+    pub(super) fn revoked_reason_code(&self, transport: &Transport) -> Option<ReasonCode> {
         let chain = transport.client_chain();
-        if !self.shared.tls.revoked().listed().refuses(chain) {
+        if !self.shared.tls.revoked().snapshot().is_chain_revoked(chain) {
             return None;
         }
-        tell(chain, "a client is refused: its certificate is revoked");
+        log_revoked_certificate(chain, "a client is refused: its certificate is revoked");
         Some(ReasonCode::NotAuthorized)
     }
 
     /// Whether a refused client's certificate is revoked. The engine knows only the reason code.
     pub(super) fn has_revoked_certificate(&self, connection: ConnectionId) -> bool {
-        let listed = self.shared.tls.revoked().listed();
+        let listed = self.shared.tls.revoked().snapshot();
         self.socket(connection)
-            .is_some_and(|socket| listed.refuses(socket.transport().client_chain()))
+            .is_some_and(|socket| listed.is_chain_revoked(socket.transport().client_chain()))
     }
 
     /// Checks the next batch of sockets; `false` once none has a revoked certificate.
-    pub(super) fn continue_sweep(&self) -> bool {
-        let listed = self.shared.tls.revoked().listed();
+    pub(super) fn continue_revocation_scan(&self) -> bool {
+        let listed = self.shared.tls.revoked().snapshot();
         let (version, mut scan) = self.revocation_scan.get();
         if version != listed.version() {
             // Sockets that open later are checked when they are added.
@@ -62,12 +62,12 @@ impl Worker {
             let socket = self.socket_at(slot).filter(|socket| socket.phase() == Phase::Open);
             let Some(socket) = socket else { return 0 };
             let transport = socket.transport();
-            if listed.refuses(transport.client_chain()) {
-                tell(
+            if listed.is_chain_revoked(transport.client_chain()) {
+                log_revoked_certificate(
                     transport.client_chain(),
                     "a connection is closed: its certificate is revoked",
                 );
-                self.engine.borrow_mut().end_revoked(self.now(), socket.connection);
+                self.engine.borrow_mut().disconnect_revoked(self.now(), socket.connection);
                 self.flush.set();
             }
             0
@@ -77,8 +77,8 @@ impl Worker {
     }
 }
 
-fn tell(chain: &[CertificateDer<'_>], what: &str) {
-    if LINES.allows_one() {
+fn log_revoked_certificate(chain: &[CertificateDer<'_>], what: &str) {
+    if LINES.allows_line() {
         let name = chain.first().and_then(client_name);
         let leaf =
             chain.first().and_then(|der| Revocation::of_certificate(der, Reason::Unspecified).ok());

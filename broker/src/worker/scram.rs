@@ -8,7 +8,7 @@ use broker_core::codec::ReasonCode;
 use broker_core::engine::{ExchangeOutcome, ExchangeRequest};
 use broker_core::types::ConnectionId;
 use broker_policy::ScramCredential;
-use broker_policy::realm::{name_of, user_in};
+use broker_policy::realm::{login_name, qualify_username};
 use broker_policy::scram::{ClientFirst, ScramChallenge, ScramError};
 use data_encoding::HEXLOWER;
 use ring::rand::SecureRandom as _;
@@ -53,7 +53,7 @@ impl Worker {
     pub(super) fn begin_exchange(self: &Rc<Self>, id: ConnectionId, request: ExchangeRequest) {
         let Some(socket) = self.socket(id) else { return };
         let takes_passwords = self
-            .proofs
+            .auth_methods
             .borrow()
             .get(usize::from(socket.listener.0))
             .is_some_and(|proofs| proofs.password);
@@ -65,13 +65,13 @@ impl Worker {
         match begun {
             Ok((exchange, message)) => {
                 socket.login().exchange.set(Some(Box::new(exchange)));
-                self.go_on(id, ExchangeOutcome::Continue { data: message.into_bytes().into() });
+                self.submit(id, ExchangeOutcome::Continue { data: message.into_bytes().into() });
             }
-            Err(refusal) => self.refuse_exchange(id, given.as_deref(), &refusal),
+            Err(refusal) => self.reject_auth_exchange(id, given.as_deref(), &refusal),
         }
     }
 
-    pub(super) fn continue_exchange(self: &Rc<Self>, id: ConnectionId, data: &[u8]) {
+    pub(super) fn continue_scram_exchange(self: &Rc<Self>, id: ConnectionId, data: &[u8]) {
         let Some(socket) = self.socket(id) else { return };
         let exchange = socket.login().exchange.take().ok_or(Refusal::NoExchange);
         let client_id = exchange.as_ref().ok().map(|exchange| exchange.request.client_id.clone());
@@ -79,24 +79,27 @@ impl Worker {
         match exchange.and_then(|exchange| finish(*exchange, data)) {
             Ok((username, message)) => {
                 self.handle.counters.exchange_verified();
-                if client_id.as_ref().is_some_and(|id| !self.may_enter(&socket, &username, id)) {
-                    self.note_refused(id, None, name_of(Some(&username)), QUOTA_USED.into());
+                if client_id
+                    .as_ref()
+                    .is_some_and(|id| !self.is_within_quota(&socket, &username, id))
+                {
+                    self.record_rejection(id, None, login_name(Some(&username)), QUOTA_USED.into());
                     let reason_code = ReasonCode::QuotaExceeded;
-                    return self.go_on(id, ExchangeOutcome::Refused { reason_code });
+                    return self.submit(id, ExchangeOutcome::Refused { reason_code });
                 }
                 let (data, name) = (message.into_bytes().into(), Arc::clone(&username));
                 let client_id = client_id.as_ref().map_or("", |it| it.as_str());
                 self.complete_login(id, Some(&name), client_id, move |it| {
-                    it.go_on(id, ExchangeOutcome::Proved { username, data })
+                    it.submit(id, ExchangeOutcome::Proved { username, data })
                 });
             }
-            Err(refusal) => self.refuse_exchange(id, given.as_deref(), &refusal),
+            Err(refusal) => self.reject_auth_exchange(id, given.as_deref(), &refusal),
         }
     }
 
-    fn refuse_exchange(&self, id: ConnectionId, username: Option<&str>, refusal: &Refusal) {
-        let username = name_of(username).map(|name| self.shown(name));
-        self.note_refused(id, None, username, refusal.to_string().into());
+    fn reject_auth_exchange(&self, id: ConnectionId, username: Option<&str>, refusal: &Refusal) {
+        let username = login_name(username).map(|name| self.redact_username(name));
+        self.record_rejection(id, None, username, refusal.to_string().into());
         self.handle.counters.authentication_refused();
         tracing::debug!(reason = %refusal, "exchange refused");
         let reason_code = match refusal {
@@ -104,11 +107,11 @@ impl Worker {
             Refusal::NoSecret => ReasonCode::ServerBusy,
             _ => ReasonCode::NotAuthorized,
         };
-        self.go_on(id, ExchangeOutcome::Refused { reason_code });
+        self.submit(id, ExchangeOutcome::Refused { reason_code });
     }
 
-    pub(super) fn go_on(&self, connection: ConnectionId, outcome: ExchangeOutcome) {
-        self.engine.borrow_mut().exchanged(self.now(), connection, outcome);
+    pub(super) fn submit(&self, connection: ConnectionId, outcome: ExchangeOutcome) {
+        self.engine.borrow_mut().on_exchange(self.now(), connection, outcome);
         self.flush.set();
     }
 }
@@ -122,14 +125,14 @@ fn begin(
     let secret = secret.ok_or(Refusal::NoSecret)?.as_bytes();
     let first = ClientFirst::read(&request.data)?;
     // On re-authentication, the request has the qualified username.
-    let named = name_of(request.username.as_deref());
-    if request.username.is_some() && named.is_none_or(|named| !first.is_of(named)) {
+    let named = login_name(request.username.as_deref());
+    if request.username.is_some() && named.is_none_or(|named| !first.matches_username(named)) {
         return Err(Refusal::OtherUser);
     }
     let policy = &request.policy;
     let whole = |name: &str| match realm {
         None => name.into(),
-        Some(realm) => user_in(realm, Some(name)),
+        Some(realm) => qualify_username(realm, Some(name)),
     };
     let names = [first.prepared_username(), first.username()];
     let record = names.into_iter().find_map(|name| policy.client(&whole(name)));
@@ -140,7 +143,7 @@ fn begin(
     let known = record.and_then(|client| client.scram.clone());
     let is_known = known.is_some();
     let credential =
-        known.unwrap_or_else(|| ScramCredential::nobody(secret, &username, policy.scram_cost()));
+        known.unwrap_or_else(|| ScramCredential::dummy(secret, &username, policy.scram_cost()));
     let (challenge, message) = first.challenge(credential, &nonce()?);
     Ok((Exchange { challenge, request, username, is_known }, message))
 }

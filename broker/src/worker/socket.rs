@@ -51,8 +51,8 @@ pub(super) struct Socket {
     /// The TLS or WebSocket layer has closed or failed, even if the socket is open.
     has_ended: Cell<bool>,
     /// Output is waiting for the socket to become writable.
-    pub(super) awaits_room: Cell<bool>,
-    pub(super) place: ConnectionPermit,
+    pub(super) awaits_writable: Cell<bool>,
+    pub(super) permit: ConnectionPermit,
     /// A certificate from an identity provider's CA, kept from the handshake until CONNECT.
     pub(super) certificate: Cell<Option<Box<ExternalCertificate>>>,
     login: OnceCell<Box<Login>>,
@@ -73,7 +73,7 @@ pub(super) struct Login {
     /// The task that queries the identity providers for this client.
     pub(super) task: Cell<Option<JoinHandle<()>>>,
     /// Channel to that task, if the provider authorises topics.
-    pub(super) questions: RefCell<Option<Questions>>,
+    pub(super) acl_requests: RefCell<Option<Questions>>,
 }
 
 /// A worker's buffer, shared by all its sockets: an idle connection owns none.
@@ -110,7 +110,7 @@ impl Socket {
         listener: ListenerId,
         transport: Transport,
         slot: Option<ConnectionSlot>,
-        place: ConnectionPermit,
+        permit: ConnectionPermit,
     ) -> Self {
         Self {
             connection,
@@ -118,10 +118,10 @@ impl Socket {
             transport: RefCell::new(transport),
             phase: Cell::new(Phase::Open),
             is_paused: Cell::new(false),
-            awaits_room: Cell::new(false),
+            awaits_writable: Cell::new(false),
             input: Cell::new(Input::Nothing),
             has_ended: Cell::new(false),
-            place,
+            permit,
             certificate: Cell::new(None),
             login: OnceCell::new(),
             bytes_in: Cell::new(0),
@@ -133,7 +133,7 @@ impl Socket {
     /// The client's address, from the proxy or the OS. `None` for a Unix socket or a disconnected
     /// client.
     pub(super) fn address(&self) -> Option<SocketAddr> {
-        self.place.proxied().or_else(|| self.transport.borrow().wire.address())
+        self.permit.proxied().or_else(|| self.transport.borrow().wire.address())
     }
 
     pub(super) fn transport(&self) -> Ref<'_, Transport> {
@@ -150,20 +150,20 @@ impl Socket {
 
     /// Limits how long the kernel retains unread output. Otherwise it keeps trying as long as the
     /// peer responds, even after the socket is closed.
-    pub(super) fn limit_unread(&self) {
-        self.transport.borrow().wire.give_up_after(UNREAD_TIMEOUT);
+    pub(super) fn set_unsent_data_timeout(&self) {
+        self.transport.borrow().wire.set_unsent_data_timeout(UNREAD_TIMEOUT);
     }
 
     /// Marks the socket as removed from the engine; output no longer waits for the client.
-    pub(super) fn let_go(&self) {
+    pub(super) fn mark_removed(&self) {
         self.phase.set(Phase::Gone);
         if let Some(task) = self.login.get().and_then(|login| login.task.take()) {
             task.abort();
         }
-        if self.awaits_room.take() {
-            self.limit_unread();
+        if self.awaits_writable.take() {
+            self.set_unsent_data_timeout();
         }
-        self.place.waits_for_client();
+        self.permit.mark_waiting_for_client();
     }
 
     /// The first call allocates it.
@@ -195,7 +195,7 @@ impl Socket {
     }
 
     /// Records an event, and returns whether the reader must be woken.
-    pub(super) fn note_input(&self, input: Input) -> bool {
+    pub(super) fn record_input(&self, input: Input) -> bool {
         self.input.replace(self.input.get().max(input)) < input
     }
 
@@ -270,8 +270,8 @@ impl Socket {
     ///
     /// # Errors
     /// A WebSocket protocol violation.
-    pub(super) fn take_early(&self, take: impl FnMut(&[u8])) -> io::Result<()> {
-        self.transport.borrow_mut().read_early(take)
+    pub(super) fn take_early_data(&self, take: impl FnMut(&[u8])) -> io::Result<()> {
+        self.transport.borrow_mut().read_early_data(take)
     }
 }
 

@@ -99,16 +99,16 @@ struct Queue {
 impl Queue {
     /// Runs one iteration. Ready if unread input remains.
     fn poll_pass(&mut self, worker: &Worker, context: &Context<'_>) -> Poll<()> {
-        if worker.is_held_back() {
-            worker.hold_back(context);
+        if worker.has_backpressure() {
+            worker.pause_reader(context);
             return Poll::Pending;
         }
-        worker.woken.take(context, &mut self.woken);
+        worker.ready_list.take(context, &mut self.woken);
         self.connections.extend(self.woken.drain(..));
         let mut left = Budget { bytes: PASS_BYTES_MAX, sockets: PASS_SOCKETS_MAX };
         while left.allows_more() {
             let Some(connection) = self.connections.pop_front() else { return Poll::Pending };
-            let Some(socket) = worker.watched(connection) else { continue };
+            let Some(socket) = worker.socket_by_token(connection) else { continue };
             if read(worker, &socket, &mut left) == Left::Something {
                 self.connections.push_back(connection);
             }
@@ -142,7 +142,7 @@ fn read(worker: &Worker, socket: &Socket, left: &mut Budget) -> Left {
     left.sockets -= 1;
     let is_lingering = socket.phase() == Phase::Gone;
     while is_lingering || socket.phase() != Phase::Gone && !socket.is_paused() {
-        let waker = || worker.woken.waker(socket.token());
+        let waker = || worker.ready_list.waker(socket.token());
         let progress = socket.read(&mut worker.scratch.borrow_mut(), waker, |bytes| {
             left.bytes = left.bytes.saturating_sub(bytes.len());
             receive(worker, socket, bytes);
@@ -159,7 +159,7 @@ fn read(worker: &Worker, socket: &Socket, left: &mut Budget) -> Left {
             ReadProgress::Ended if worker.engine.borrow().has_paused_input(socket.connection) => {
                 socket.pause()
             }
-            ReadProgress::Ended => worker.forget(socket),
+            ReadProgress::Ended => worker.remove_socket(socket),
             // Reading again detects EOF on a closed stream, and otherwise needs no system call.
             ReadProgress::Drained => {}
             ReadProgress::Filled => return Left::Something,
@@ -171,8 +171,8 @@ fn read(worker: &Worker, socket: &Socket, left: &mut Budget) -> Left {
 /// Hands a socket's bytes to the engine.
 pub(super) fn receive(worker: &Worker, socket: &Socket, bytes: &[u8]) {
     let now = worker.now();
-    if worker.handle.lease.is_over(now) {
-        return worker.engine.borrow_mut().send_away(now, socket.connection);
+    if worker.handle.lease.is_expired(now) {
+        return worker.engine.borrow_mut().disconnect_for_drain(now, socket.connection);
     }
     socket.bytes_in.update(|sum| sum + bytes.len() as u64);
     let mut engine = worker.engine.borrow_mut();
@@ -182,6 +182,6 @@ pub(super) fn receive(worker: &Worker, socket: &Socket, bytes: &[u8]) {
         ReadState::Paused => socket.pause(),
     }
     if engine.proposed_bytes() > proposed {
-        super::pacing::note_proposal(socket.token());
+        super::pacing::record_proposal(socket.token());
     }
 }

@@ -15,8 +15,8 @@ fn after(bytes: &[u8], is_websocket: bool) -> (Socket, UnixStream) {
     client.write_all(bytes).unwrap();
     let websocket = is_websocket.then(Box::default);
     let transport = Transport::new(ClientSocket::Unix(own).into(), None, websocket);
-    let slot = ConnectionSlot::take(&Arc::default(), &Arc::default(), true);
-    let place = Admission::new(AdmissionLimits::NONE).enter(None, false).unwrap();
+    let slot = ConnectionSlot::acquire(&Arc::default(), &Arc::default(), true);
+    let place = Admission::new(AdmissionLimits::NONE).admit(None, false).unwrap();
     (Socket::new(ConnectionId(0), ListenerId(0), transport, Some(slot), place), client)
 }
 
@@ -28,7 +28,7 @@ fn read(socket: &Socket) -> Option<ReadProgress> {
 fn a_close_behind_the_last_bytes_needs_no_further_event() {
     let (socket, client) = after(b"last", false);
     client.shutdown(std::net::Shutdown::Write).unwrap();
-    assert!(socket.note_input(Input::Closed) && !socket.note_input(Input::Bytes));
+    assert!(socket.record_input(Input::Closed) && !socket.record_input(Input::Bytes));
     assert!(matches!(read(&socket), Some(ReadProgress::Drained)));
     assert!(matches!(read(&socket), Some(ReadProgress::Ended)));
 }
@@ -37,7 +37,7 @@ fn a_close_behind_the_last_bytes_needs_no_further_event() {
 fn a_websocket_close_is_reported_on_every_read_although_the_socket_stays_open() {
     let masked_close = [0x88, 0x80, 0, 0, 0, 0];
     let (socket, _client) = after(&masked_close, true);
-    socket.note_input(Input::Bytes);
+    socket.record_input(Input::Bytes);
     for _ in 0..2 {
         assert!(matches!(read(&socket), Some(ReadProgress::Ended)));
     }

@@ -17,7 +17,7 @@ use super::drain::DrainRate;
 use super::extension_login::ExtensionLogins;
 use super::linger::Lingering;
 use super::outbox::Outbox;
-use super::policy_update::Enforcing;
+use super::policy_update::PolicyEnforcement;
 use super::poller::Poller;
 use super::socket::{Phase, Scratch, Socket};
 use super::socket_reader::ReadyList;
@@ -36,13 +36,13 @@ pub(super) struct Worker {
     pub(super) engine: RefCell<Engine>,
     pub(super) scratch: RefCell<Scratch>,
     /// By listener.
-    pub(super) proofs: RefCell<Vec<AuthMethods>>,
+    pub(super) auth_methods: RefCell<Vec<AuthMethods>>,
     pub(super) handshakes: Handshakes,
     /// Requests a flush at the end of the iteration.
     pub(super) flush: Signal,
     pub(super) timer: Timer,
-    pub(super) pace: DrainRate,
-    pub(super) enforcing: Enforcing,
+    pub(super) drain_rate: DrainRate,
+    pub(super) enforcing: PolicyEnforcement,
     pub(super) extension_logins: ExtensionLogins,
     /// The scan for revoked certificates, and the version of the registry that started it.
     pub(super) revocation_scan: Cell<(u64, Scan)>,
@@ -55,12 +55,12 @@ pub(super) struct Worker {
     pub(super) poller: Poller,
     pub(super) lingering: Lingering,
     /// Sockets to be read.
-    pub(super) woken: Arc<ReadyList>,
+    pub(super) ready_list: Arc<ReadyList>,
     sockets: RefCell<Sockets>,
     /// The reading task, while it waits for the outboxes to empty.
-    held_back: RefCell<Option<Waker>>,
+    paused_reader: RefCell<Option<Waker>>,
     /// Rules and bridges paused by the same backpressure.
-    paced: RefCell<Vec<tokio::sync::oneshot::Sender<()>>>,
+    paused_integrations: RefCell<Vec<tokio::sync::oneshot::Sender<()>>>,
     /// The cached time of this iteration.
     now: Cell<Option<Millis>>,
     /// The latest routing table update to confirm to the hub.
@@ -91,8 +91,8 @@ impl Worker {
             .map(|other| (other.id != handle.id).then(|| Outbox::new(other.inbox.clone())))
             .collect();
         Self {
-            proofs: RefCell::new(shared.listeners.iter().map(AuthMethods::of).collect()),
-            hub: Outbox::new(shared.hub.clone()).with_doorbell(Arc::clone(&handle.doorbell)),
+            auth_methods: RefCell::new(shared.listeners.iter().map(AuthMethods::of).collect()),
+            hub: Outbox::new(shared.hub.clone()).with_waker(Arc::clone(&handle.doorbell)),
             workers,
             handle,
             shared,
@@ -101,31 +101,31 @@ impl Worker {
             handshakes: Handshakes::default(),
             flush: Signal::default(),
             timer: Timer::default(),
-            pace: DrainRate::default(),
-            enforcing: Enforcing::default(),
+            drain_rate: DrainRate::default(),
+            enforcing: PolicyEnforcement::default(),
             extension_logins: ExtensionLogins::default(),
             revocation_scan: Cell::default(),
             is_stopping: Cell::new(false),
             failure: Failure::default(),
             poller,
             lingering: Lingering::default(),
-            woken: Arc::default(),
+            ready_list: Arc::default(),
             sockets: RefCell::default(),
-            held_back: RefCell::default(),
-            paced: RefCell::default(),
+            paused_reader: RefCell::default(),
+            paused_integrations: RefCell::default(),
             now: Cell::new(None),
             applied: Cell::new(None),
         }
     }
 
     /// Records that an update was applied to the routing tables.
-    pub(super) fn note_applied(&self, update: InterestUpdateId) {
+    pub(super) fn record_routing_update(&self, update: InterestUpdateId) {
         self.applied.set(Some(update));
     }
 
     /// Confirms routing table updates to the hub. Messages routed earlier have already been handed
     /// over, so they precede the confirmation.
-    pub(super) fn tell_applied(&self) {
+    pub(super) fn confirm_routing_updates(&self) {
         if let Some(update) = self.applied.take() {
             self.hub.push(ToHub::InterestApplied { worker: self.id(), update });
         }
@@ -151,7 +151,7 @@ impl Worker {
         now
     }
 
-    pub(super) fn end_pass(&self) {
+    pub(super) fn clear_cached_time(&self) {
         self.now.set(None);
     }
 
@@ -164,7 +164,7 @@ impl Worker {
     }
 
     /// The socket for a poller event, which may be lingering.
-    pub(super) fn watched(&self, token: Token) -> Option<Rc<Socket>> {
+    pub(super) fn socket_by_token(&self, token: Token) -> Option<Rc<Socket>> {
         let socket = self.socket_at(slot_of(ConnectionId(token.0 as u64)));
         socket.filter(|socket| socket.token() == token).or_else(|| self.lingering.get(token))
     }
@@ -189,25 +189,25 @@ impl Worker {
     }
 
     /// The client's address for logging, from the proxy or the OS.
-    pub(super) fn address(&self, connection: ConnectionId) -> Option<String> {
+    pub(super) fn client_address(&self, connection: ConnectionId) -> Option<String> {
         let address = self.socket(connection)?.address()?;
         Some(address.to_string())
     }
 
     /// Removes the socket and its engine connection. Idempotent.
-    pub(super) fn forget(&self, socket: &Socket) {
+    pub(super) fn remove_socket(&self, socket: &Socket) {
         if socket.phase() == Phase::Gone {
             return;
         }
-        tracing::debug!(address = self.address(socket.connection), "connection ended");
-        socket.let_go();
-        self.extension_logins.forget(socket.connection);
+        tracing::debug!(address = self.client_address(socket.connection), "connection ended");
+        socket.mark_removed();
+        self.extension_logins.remove(socket.connection);
         {
             let mut sockets = self.sockets.borrow_mut();
             sockets.slots[slot_of(socket.connection)] = None;
             sockets.count -= 1;
         }
-        self.engine.borrow_mut().connection_closed(self.now(), socket.connection);
+        self.engine.borrow_mut().on_connection_closed(self.now(), socket.connection);
         self.flush.set();
     }
 
@@ -219,46 +219,49 @@ impl Worker {
     // ---- outboxes ----
 
     /// Whether reading is paused by backpressure from other threads.
-    pub(super) fn is_held_back(&self) -> bool {
-        self.hub.waiting() > 0 || self.workers.iter().flatten().any(|other| other.waiting() > 0)
+    pub(super) fn has_backpressure(&self) -> bool {
+        self.hub.queued_count() > 0
+            || self.workers.iter().flatten().any(|other| other.queued_count() > 0)
     }
 
-    pub(super) fn hold_back(&self, context: &Context<'_>) {
-        *self.held_back.borrow_mut() = Some(context.waker().clone());
+    pub(super) fn pause_reader(&self, context: &Context<'_>) {
+        *self.paused_reader.borrow_mut() = Some(context.waker().clone());
     }
 
     /// Drops the sender as soon as no message waits for another thread.
-    pub(super) fn pace(&self, sender: tokio::sync::oneshot::Sender<()>) {
-        if self.is_held_back() {
-            self.paced.borrow_mut().push(sender);
+    pub(super) fn notify_when_drained(&self, sender: tokio::sync::oneshot::Sender<()>) {
+        if self.has_backpressure() {
+            self.paused_integrations.borrow_mut().push(sender);
         }
     }
 
-    fn let_go(&self) {
-        if self.is_held_back() {
+    fn resume_if_drained(&self) {
+        if self.has_backpressure() {
             return;
         }
-        self.paced.borrow_mut().clear();
-        if let Some(reader) = self.held_back.take() {
+        self.paused_integrations.borrow_mut().clear();
+        if let Some(reader) = self.paused_reader.take() {
             reader.wake();
         }
     }
 
     pub(super) fn spawn_outboxes(self: &Rc<Self>) {
         let worker = Rc::clone(self);
-        self.spawn_service("hub outbox", async move { worker.hub.run(|| worker.let_go()).await });
+        self.spawn_service("hub outbox", async move {
+            worker.hub.run(|| worker.resume_if_drained()).await
+        });
         for number in (0..self.workers.len()).filter(|number| self.workers[*number].is_some()) {
             let worker = Rc::clone(self);
             self.spawn_service("worker outbox", async move {
                 if let Some(outbox) = &worker.workers[number] {
-                    outbox.run(|| worker.let_go()).await;
+                    outbox.run(|| worker.resume_if_drained()).await;
                 }
             });
         }
     }
 
     /// Sends the engine's batches to their destinations.
-    pub(super) fn forward(&self) {
+    pub(super) fn forward_batches(&self) {
         let mut engine = self.engine.borrow_mut();
         let mut pending = engine.pending_forwards();
         while pending != 0 {
@@ -272,12 +275,12 @@ impl Worker {
                 if batch.is_empty() {
                     break;
                 }
-                self.send_forward(destination, batch);
+                self.send_batch(destination, batch);
             }
         }
     }
 
-    fn send_forward(&self, destination: Destination, batch: Vec<u8>) {
+    fn send_batch(&self, destination: Destination, batch: Vec<u8>) {
         match WorkerId::from_destination(destination) {
             None => self.hub.push(ToHub::Forward { destination, batch }),
             Some(other) => {

@@ -44,7 +44,7 @@ impl Worker {
         name: &'static str,
         task: impl Future<Output = ()> + 'static,
     ) {
-        self.start(name, task);
+        self.spawn_supervised(name, task);
     }
 
     /// Spawns a socket's login task, which ends with the socket.
@@ -53,10 +53,10 @@ impl Worker {
         socket: &Socket,
         task: impl Future<Output = ()> + 'static,
     ) {
-        socket.login().task.set(Some(self.start("login", task)));
+        socket.login().task.set(Some(self.spawn_supervised("login", task)));
     }
 
-    fn start(
+    fn spawn_supervised(
         self: &Rc<Self>,
         name: &'static str,
         task: impl Future<Output = ()> + 'static,
@@ -95,7 +95,7 @@ pub(super) fn supervised(
 
 /// Catches panics while parsing unauthenticated input, so that only that connection fails. The
 /// future must share no state that a panic could leave inconsistent.
-pub(super) async fn contained<T>(
+pub(super) async fn catch_panic<T>(
     handshake: impl Future<Output = std::io::Result<T>>,
 ) -> std::io::Result<T> {
     let ended = AssertUnwindSafe(handshake).catch_unwind().await;
@@ -114,8 +114,8 @@ mod tests {
     fn a_panic_in_a_handshake_is_an_error_of_that_handshake() {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let broken = async { panic!("odd bytes") };
-        let error = runtime.block_on(contained::<()>(broken)).unwrap_err();
+        let error = runtime.block_on(catch_panic::<()>(broken)).unwrap_err();
         assert_eq!(error.to_string(), "the handshake panicked: odd bytes");
-        assert_eq!(runtime.block_on(contained(async { Ok(1) })).unwrap(), 1);
+        assert_eq!(runtime.block_on(catch_panic(async { Ok(1) })).unwrap(), 1);
     }
 }

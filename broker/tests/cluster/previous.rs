@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use broker_admin_api::path;
-use broker_control::{DYNAMIC_SECURITY_TOPIC, first_records, hash_password, response_topic};
+use broker_control::{DYNAMIC_SECURITY_TOPIC, default_records, hash_password, response_topic};
 use broker_core::cluster_state::FEATURE_LEVEL_MAX;
 use broker_policy::dynsec_json::{DocumentForm, export};
 use broker_policy::{Policy, Record};
@@ -215,7 +215,7 @@ fn a_stand_alone_broker_keeps_its_sessions_and_messages_and_can_edit_its_old_rec
     let Some(previous) = test_kit::previous("mqtt-broker") else { return };
     let mut broker = Mosquitto::new();
     broker.write("m.conf", CONF);
-    let records = first_records(vec![hash_password("secret", &Default::default()); 2]);
+    let records = default_records(vec![hash_password("secret", &Default::default()); 2]);
     let document = export(&records, DocumentForm::V2_0).replace("democlient", "pump");
     broker.write("rights.json", &document);
     broker.binary = previous;

@@ -200,7 +200,7 @@ fn until_in_cluster(
 pub(crate) fn records(name: &str, module: &[u8], hooks: &[&str], keys: &str) -> Vec<Record> {
     let spec: ExtensionSpec = toml::from_str(&table_keys(name, keys)).unwrap();
     let facts = ModuleMetadata::of(module, hooks.iter().map(|&hook| hook.to_owned()).collect());
-    let mut all = facts.pieces(module).unwrap();
+    let mut all = facts.chunk_records(module).unwrap();
     all.push(Opaque::of(&ExtensionRecord::new(&spec, facts)).unwrap());
     all.into_iter().map(Record::Other).collect()
 }

@@ -125,7 +125,7 @@ fn https_reaches_a_server_only_if_its_certificate_is_trusted() {
     let keys = format!("allow.http = [{server:?}]\ntls.ca_file = {ca_file:?}");
     rig.start_with(&rig.table("web", &module, &keys));
     rig.until_runs("web", &module);
-    let mut asker = Asker::new(&rig, "t");
+    let mut requester = Asker::new(&rig, "t");
     for (issuer, said) in [(Ca::root("theirs"), "certificate"), (ca, "200 hi")] {
         let leaf = issuer.localhost(ALWAYS);
         let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -133,13 +133,13 @@ fn https_reaches_a_server_only_if_its_certificate_is_trusted() {
             ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let config = config.unwrap().with_no_client_auth();
         let config = config.with_single_cert(vec![der(&leaf.alone)], leaf.key_der()).unwrap();
-        asker.pump.send("t", "get", 1);
+        requester.pump.send("t", "get", 1);
         let (tcp, _) = eventually("the service is called", || service.listener.accept().ok());
         let mut tls = StreamOwned::new(ServerConnection::new(Arc::new(config)).unwrap(), tcp);
         if HttpMessage::read(&mut BufReader::new(&mut tls)).is_ok() {
             tls.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nhi").unwrap();
         }
-        assert_has(&asker.answer(), &[said]);
+        assert_has(&requester.answer(), &[said]);
     }
 }
 
@@ -151,15 +151,15 @@ fn http_reaches_only_listed_servers_also_by_a_redirect() {
     let module = caller(&[("put", &put), ("unlisted", &unlisted.post("''"))]);
     let keys = format!("allow.http = [{:?}, {:?}]", listed.url(), second.url());
     let rig = Rig::started(&[("web", &module, &keys)]);
-    let mut asker = Asker::new(&rig, "t");
+    let mut requester = Asker::new(&rig, "t");
     let not_listed = format!("{} is not listed in allow.http", unlisted.url());
-    assert_eq!(asker.ask("unlisted"), format!("-2 {not_listed}"));
+    assert_eq!(requester.ask("unlisted"), format!("-2 {not_listed}"));
     let mut put = |answer: &dyn Fn(Held)| {
-        asker.pump.send("t", "put", 1);
+        requester.pump.send("t", "put", 1);
         let held = listed.asked("body");
         assert_has(&held.request.head, &["PUT /a?b=c HTTP/1.1", "x-key: k1"]);
         answer(held);
-        asker.answer()
+        requester.answer()
     };
     let to = |service: &Service| format!("location: {}/next\r\n", service.url());
 

@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 
 use broker_core::engine::ListenerRates;
-use broker_core::retained::{RetainedMessage, RetainedNote, RetainedSearch, RetainedSource};
+use broker_core::retained::{
+    RetainedJournalEntry, RetainedMessage, RetainedSearch, RetainedSource,
+};
 use broker_core::types::Millis;
 
 use crate::support::client::{
@@ -107,7 +109,7 @@ impl RetainedSource for Broken {
         0
     }
 
-    fn changes(&self, _: u64, _: u64) -> Option<Vec<RetainedNote>> {
+    fn changes(&self, _: u64, _: u64) -> Option<Vec<RetainedJournalEntry>> {
         Some(Vec::new())
     }
 }

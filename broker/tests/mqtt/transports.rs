@@ -156,12 +156,12 @@ fn only_listed_origins_and_non_browser_clients_may_connect() {
     for origin in [Some("https://plant.example"), Some("HTTP://localhost:8080"), None] {
         assert_eq!(from(origin), None, "{origin:?}");
     }
-    let strangers = ["https://plant.example.evil.example", "http://plant.example", "null", ""];
-    for origin in strangers {
+    let unknown_users = ["https://plant.example.evil.example", "http://plant.example", "null", ""];
+    for origin in unknown_users {
         assert_eq!(from(Some(origin)), Some(403), "{origin:?}");
     }
     let counted: u64 = node.worker_readings().iter().map(|reading| reading.origins_refused).sum();
-    assert_eq!(strangers.len() as u64, counted);
+    assert_eq!(unknown_users.len() as u64, counted);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use broker_cluster::inter_thread::{GateState, ToWorker};
+use broker_cluster::inter_thread::{ReadinessGateState, ToWorker};
 use broker_config::ClientCertificates;
 
 use crate::support::client::{
@@ -218,10 +218,10 @@ fn clients_are_notified_when_the_node_stops() {
 fn closed_admission_refuses_new_clients_and_keeps_connected_ones() {
     let node = Node::start(Options::default());
     let mut inside = plain(&node, "inside");
-    node.gate.set(GateState::Closed { reason: "no leader".to_owned() });
+    node.gate.set(ReadinessGateState::Closed { reason: "no leader".to_owned() });
     eventually("newcomers are refused", || Client::try_plain(node.plain).err());
     inside.ping();
-    node.gate.set(GateState::Open);
+    node.gate.set(ReadinessGateState::Open);
     eventually("the port is open again", || Client::try_plain(node.plain).ok());
 }
 
@@ -343,7 +343,7 @@ fn a_worker_stops_reading_under_hub_backpressure_and_loses_nothing() {
     eventually("claims wait in the worker", || waiting(&node) > 0);
     clients.iter_mut().enumerate().skip(5).for_each(|(n, client)| ask(n, client));
     // New connections are accepted, so the worker has polled its sockets.
-    let newcomers = [31, 32].map(|expected| {
+    let new_subscribers = [31, 32].map(|expected| {
         let newcomer = Client::plain(node.plain);
         eventually("the newcomer is in", || {
             node.worker_readings()[0].engine.connections == expected
@@ -355,7 +355,7 @@ fn a_worker_stops_reading_under_hub_backpressure_and_loses_nothing() {
     for client in &mut clients {
         assert_eq!(client.expect(CONNACK).body[1], 0);
     }
-    drop(newcomers);
+    drop(new_subscribers);
 }
 
 fn drain_at(clients_per_second: u32) -> ToWorker {

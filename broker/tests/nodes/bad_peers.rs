@@ -90,7 +90,7 @@ impl Scene {
         assert_eq!(refusal.node_id, node_id.map(NodeId));
         let answer = self.good.links.request(NodeId(2), ECHO, b"x").await.unwrap();
         assert_eq!(answer[..], *b"x");
-        assert_eq!(self.here.links.accepted(), [NodeId(3)]);
+        assert_eq!(self.here.links.inbound_nodes(), [NodeId(3)]);
         reason
     }
 }

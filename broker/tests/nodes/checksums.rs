@@ -15,7 +15,7 @@ use broker_core::state::{
 use broker_core::time::TimeMark;
 use broker_core::types::{Millis, NodeId, QoS};
 use broker_policy::{Client, Policy, Record};
-use broker_records::audit::{AuditNote, TrailChange};
+use broker_records::audit::{PendingAuditEntry, TrailChange};
 use broker_records::{Actor, Edit, Owner, Via};
 use test_kit::soon;
 
@@ -93,7 +93,8 @@ fn the_checksum_covers_record_owners_the_audit_trail_and_the_calendar() {
     let checksum = |(owner, detail, offset): (Owner, &str, i64)| {
         let upserts = vec![Record::Client(Client { username: "a".into(), ..Client::default() })];
         let edit = Edit { owner, upserts, removals: Vec::new(), origins: Default::default() };
-        let notes = vec![AuditNote::action(Actor::new(Via::AdminApi, "ann"), detail.into())];
+        let notes =
+            vec![PendingAuditEntry::action(Actor::new(Via::AdminApi, "ann"), detail.into())];
         let (edit, trail) = (Some((1, edit)), TrailChange { notes, erasures: Vec::new() });
         let commands = [
             Command::RaiseFeatureLevel { level: 9 },
@@ -121,7 +122,7 @@ async fn a_diverged_leader_stops_serving_and_is_rebuilt_while_the_others_continu
     let (policy, retain) = (&Policy::default(), &mut |_| true);
     let context = ApplyContext { log_index: 1, policy, retain, is_retained: None };
     let _ = a.meta.state().apply(&session(b"never proposed"), context);
-    tokio::time::timeout(DEADLINE, a.meta.failure()).await.unwrap();
+    tokio::time::timeout(DEADLINE, a.meta.wait_for_failure()).await.unwrap();
     assert_ne!(a.meta.status().phase, RaftPhase::Serving);
     assert_eq!(a.meta.health().report().repairs[0].part, "state");
     a.kill().await;
@@ -159,6 +160,6 @@ async fn a_snapshot_does_not_silently_replace_committed_entries_that_the_leader_
         propose(&c, retain("r", b"later", Millis::NEVER)).await;
     }
     let a = cluster.start(0).await;
-    let reason = tokio::time::timeout(DEADLINE, a.meta.failure()).await.unwrap();
+    let reason = tokio::time::timeout(DEADLINE, a.meta.wait_for_failure()).await.unwrap();
     assert!(reason.contains("contradicts"), "{reason}");
 }

@@ -30,7 +30,7 @@ pub(crate) async fn peer(ca: &PeerCa, node: u64, name: &str) -> End {
 /// The watch's reported error.
 pub(crate) fn problem(discovery: &Discovery) -> String {
     let Discovery::Watched(found) = discovery else { panic!("no watch") };
-    found.clone().now().1.unwrap_or_default()
+    found.clone().current().1.unwrap_or_default()
 }
 
 /// A minimal API server that serves list responses and watch events.
@@ -125,7 +125,7 @@ async fn a_missing_watch_permission_is_reported_and_a_successful_list_does_not_c
     let discovery = slices_of(&api, 7000);
     soon("a watch is asked for", || api.watches() == 1).await;
     let Discovery::Watched(found) = &discovery else { panic!("no watch") };
-    let found = || found.clone().now();
+    let found = || found.clone().current();
     soon("what is listed counts", || found().0.contains("127.0.0.9:7000")).await;
     assert!(problem(&discovery).contains("has not responded yet"), "no watch is open yet");
     api.events.send_replace(String::new());

@@ -56,11 +56,11 @@ async fn a_real_api_server_is_listed_and_watched_and_a_wrong_token_is_named() {
     });
     let Discovery::Watched(found) = &mut discovery else { panic!("no watch") };
     soon("the wrong token is named", || {
-        found.now().1.is_some_and(|problem| problem.contains("rejected the broker's token"))
+        found.current().1.is_some_and(|problem| problem.contains("rejected the broker's token"))
     })
     .await;
     std::fs::write(&token_file, format!("{}\n", admin.token)).unwrap();
-    soon("the list is read", || found.now().1.is_none()).await;
+    soon("the list is read", || found.current().1.is_none()).await;
     let slices = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices";
     let slice = format!(
         r#"{{"apiVersion":"discovery.k8s.io/v1","kind":"EndpointSlice","addressType":"IPv4",
@@ -68,8 +68,8 @@ async fn a_real_api_server_is_listed_and_watched_and_a_wrong_token_is_named() {
         "endpoints":[{{"addresses":["10.1.2.3"],"conditions":{{"ready":false}}}}],"ports":[]}}"#
     );
     assert_eq!(admin.ask("POST", slices, &slice), 201);
-    soon("it is found", || found.now().0.contains("10.1.2.3:7000")).await;
+    soon("it is found", || found.current().0.contains("10.1.2.3:7000")).await;
     assert_eq!(admin.ask("DELETE", &format!("{slices}/{service}"), ""), 200);
-    soon("it is gone", || found.now().0.is_empty()).await;
-    assert_eq!(found.now().1, None);
+    soon("it is gone", || found.current().0.is_empty()).await;
+    assert_eq!(found.current().1, None);
 }

@@ -64,7 +64,7 @@ pub(crate) async fn end(tls: PeerTls, node: u64, name: &str, peer: Option<Socket
 }
 
 pub(crate) async fn end_that_speaks(
-    speaks: SupportedVersions,
+    versions: SupportedVersions,
     tls: PeerTls,
     node: u64,
     name: &str,
@@ -77,7 +77,7 @@ pub(crate) async fn end_that_speaks(
         node_id: NodeId(node),
         name: name.to_owned(),
         cluster_id: CLUSTER_ID.to_owned(),
-        speaks,
+        versions,
         discovery: Discovery::Static { peers: peer.iter().map(ToString::to_string).collect() },
         timing: LinkTiming {
             ping_interval: Duration::from_millis(100),
@@ -88,7 +88,7 @@ pub(crate) async fn end_that_speaks(
     };
     let links = Links::new(config, Arc::clone(&tls));
     let recorder = Arc::new(Recorder::default());
-    links.serve(ECHO..=50, Arc::clone(&recorder) as Arc<dyn PeerHandler>);
+    links.register_handler(ECHO..=50, Arc::clone(&recorder) as Arc<dyn PeerHandler>);
     links.start(listener);
     End { links, recorder, tls, address }
 }
@@ -172,7 +172,7 @@ async fn each_request_gets_its_own_response() {
 async fn a_handler_registered_late_serves_existing_links() {
     let (a, b, _passes) = pair().await;
     a.links.request(NodeId(2), ECHO, b"").await.unwrap();
-    b.links.serve(LATE..=LATE, Arc::new(Recorder::default()));
+    b.links.register_handler(LATE..=LATE, Arc::new(Recorder::default()));
     assert_eq!(a.links.request(NodeId(2), LATE, b"here").await.unwrap(), "here");
 }
 

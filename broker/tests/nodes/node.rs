@@ -86,14 +86,14 @@ impl Cluster {
         cluster_id: &str,
         name: &str,
         tls: PeerTls,
-        speaks: SupportedVersions,
+        versions: SupportedVersions,
     ) -> Node {
         let listener = bind(self.addresses[ordinal]).await;
         let config = LinksConfig {
             node_id: NodeId(0),
             name: name.to_owned(),
             cluster_id: cluster_id.to_owned(),
-            speaks,
+            versions,
             discovery: self.discovery(),
             timing: LinkTiming {
                 backoff_min: Duration::from_millis(20),
@@ -139,9 +139,9 @@ impl Node {
             retained_limits: RetainedLimits::default(),
             session_limits: SessionLimits::default(),
             cache_bytes_max: 1 << 20,
-            feature_level_max: config.speaks.feature_level_max,
+            feature_level_max: config.versions.feature_level_max,
             command_bytes_max: COMMAND_BYTES_MAX,
-            is_view_followed: true,
+            uses_read_leases: true,
             health: directory.health.clone(),
             timing,
         };

@@ -281,7 +281,7 @@ async fn an_idle_single_voter_keeps_its_quorum() {
     let a = cluster.start(0).await;
     found(&a).await;
     // Longer than a leader may go without being acknowledged.
-    let is_lost = a.meta.wait_for(Duration::from_secs(4), |s| !s.hears_leader).await;
+    let is_lost = a.meta.wait_for(Duration::from_secs(4), |s| !s.has_leader_contact).await;
     assert!(!is_lost, "{:?}", a.meta.status());
 }
 

@@ -55,11 +55,14 @@ async fn writers_on_three_nodes_lose_no_update_and_a_node_without_a_quorum_reads
     tokio::join!(write(&a), write(&b), write(&c));
     for node in [&a, &b, &c] {
         let records = records(node).await;
-        assert_eq!(records.fresh().await.unwrap().counts().clients, 150);
-        assert_eq!(records.trail().borrow().last(), 150);
+        assert_eq!(records.read_latest().await.unwrap().counts().clients, 150);
+        assert_eq!(records.watch_audit_trail().borrow().last_number(), 150);
     }
     tokio::join!(a.kill(), b.kill());
-    assert_eq!(records(&c).await.fresh().await.unwrap_err(), ProposeError::Unavailable.into());
+    assert_eq!(
+        records(&c).await.read_latest().await.unwrap_err(),
+        ProposeError::Unavailable.into()
+    );
 }
 
 #[tokio::test]
@@ -71,11 +74,11 @@ async fn an_unknown_kind_survives_a_restart_a_new_member_and_a_backup() {
     for record in [unknown(), user("a"), user("b"), user("c"), user("d"), user("e")] {
         put(&records(&a).await, Owner::Console, record).await.unwrap();
     }
-    let trail = records(&a).await.trail().borrow().clone();
+    let trail = records(&a).await.watch_audit_trail().borrow().clone();
     a.stop().await;
     let (a, b, restored) = tokio::join!(cluster.start(0), cluster.start(1), elsewhere.start(0));
     join(&a, &b).await;
-    records(&b).await.fresh().await.unwrap();
+    records(&b).await.read_latest().await.unwrap();
     let (copy, mut bytes) = (b.meta.copy_state().unwrap(), Vec::new());
     copy.write(&mut bytes).unwrap();
     let state = CheckedState::check(copy.log_index, copy.log_term, bytes.into()).unwrap();
@@ -83,7 +86,7 @@ async fn an_unknown_kind_survives_a_restart_a_new_member_and_a_backup() {
     for node in [&a, &b, &restored] {
         let records = records(node).await;
         assert_eq!(**records.current().records().get(&unknown().key()).unwrap(), unknown());
-        assert_eq!(*records.trail().borrow(), trail);
+        assert_eq!(*records.watch_audit_trail().borrow(), trail);
         let refused = put(&records, Owner::Dynsec, unknown()).await;
         assert!(matches!(refused, Err(RecordsError::Owned(held)) if held.owner == Owner::Console));
     }
@@ -108,7 +111,7 @@ async fn the_operator_compares_and_replaces_only_its_own_records() {
     let first = records.sync(&actor(), &change).await.unwrap();
     assert_eq!(records.sync(&actor(), &change).await, Ok(first), "a repetition changes nothing");
     assert!(matches!(records.sync(&actor(), &stale).await, Err(SyncError::Moved { .. })));
-    let note = records.trail().borrow().after(1)[1].note.clone();
+    let note = records.watch_audit_trail().borrow().entries_after(1)[1].note.clone();
     assert_eq!(
         (note.actor, &*note.origin),
         (Actor::new(Via::Object, "kubectl"), "MqttUser iot/pump")
@@ -174,7 +177,7 @@ async fn the_first_records_of_a_new_cluster_are_in_the_audit_trail() {
     let records = Records::new(node.meta.clone());
     let change = records.current().change(vec![user("pump")], Vec::new()).unwrap();
     records.sync(&actor(), &change).await.unwrap();
-    assert_eq!(records.trail().borrow().last(), 1);
+    assert_eq!(records.watch_audit_trail().borrow().last_number(), 1);
 }
 
 #[tokio::test]

@@ -31,7 +31,7 @@ pub(crate) fn retain(topic: &str, payload: &[u8], expires_at: Millis) -> Command
 
 pub(crate) fn payload_of(node: &Node, topic: &str) -> Option<Vec<u8>> {
     let message = node.meta.retained().message(topic)?;
-    Some(message.publish().unwrap().payload.to_vec())
+    Some(message.as_publish().unwrap().payload.to_vec())
 }
 
 fn count(node: &Node, filter: &str) -> usize {

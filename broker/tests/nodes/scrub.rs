@@ -14,7 +14,7 @@ use super::retained::{payload_of, retain};
 
 async fn snapshot(node: &Node) {
     let index = node.meta.status().last_applied_index;
-    node.meta.messages().ask_for_snapshot();
+    node.meta.messages().request_snapshot();
     node.wait_for("a purged log", |status| status.purged_index >= index).await;
 }
 

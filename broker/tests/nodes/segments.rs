@@ -41,7 +41,7 @@ async fn fill(nodes: &[&Node]) -> Vec<u64> {
     let _publishing = feeds.publish(&Vec::from_iter((1..=9).map(publication)));
     for node in nodes {
         soon("they are queued", || node.meta.state().feeds().totals().0 == 9).await;
-        node.meta.messages().ask_for_snapshot();
+        node.meta.messages().request_snapshot();
     }
     for node in nodes {
         node.wait_for("the log is purged", |status| status.purged_index.is_some()).await;
@@ -53,7 +53,7 @@ async fn fill(nodes: &[&Node]) -> Vec<u64> {
 async fn expect(node: &Node, numbers: impl IntoIterator<Item = u64>) {
     let member = feeds_at(FEATURE_LEVEL_MAX, node).await.join("f").await.unwrap();
     let read = tokio::time::timeout(DEADLINE, member.read(99, 1 << 20)).await.unwrap().unwrap();
-    let text = |queued: &Queued| queued.message.publish().unwrap().payload.to_vec();
+    let text = |queued: &Queued| queued.message.as_publish().unwrap().payload.to_vec();
     assert_eq!(
         Vec::from_iter(read.iter().map(text)),
         Vec::from_iter(numbers.into_iter().map(payload))
@@ -104,7 +104,7 @@ async fn damage_stops_neither_a_snapshot_transfer_nor_compaction() {
 
     let file = corrupt(&cluster.path(1), 9);
     feeds_at(FEATURE_LEVEL_MAX, &b).await.remove("f", &ids[..7]).await.unwrap();
-    b.meta.messages().ask_for_snapshot();
+    b.meta.messages().request_snapshot();
     soon("it is repaired", || !file.exists() && locate(&cluster.path(1), 9).is_some()).await;
     expect(&b, 8..=9).await;
 }
@@ -135,7 +135,7 @@ fn remove_slot_tables(data: &Path) {
         postcard::to_stdvec(&postcard::from_bytes::<Manifest>(manifest).unwrap()).unwrap();
     let mut new = store.begin(GroupId::META, &old.meta).unwrap();
     new.write_all(&[state, &manifest, &(manifest.len() as u64).to_le_bytes()].concat()).unwrap();
-    new.finish().unwrap().replace_earlier().unwrap();
+    new.finish().unwrap().make_current().unwrap();
 }
 
 #[tokio::test]

@@ -71,14 +71,14 @@ async fn a_torn_last_batch_is_cut_and_counted_wherever_it_was_torn() {
         fs::write(&path, &torn).unwrap();
         let (writer, group, report) = open(directory.path());
         assert_eq!(indices(&group), [1, 2], "torn at {torn_at}");
-        assert!(report.cut_bytes > 0, "torn at {torn_at}");
-        assert_eq!((report.records, report.cut_records), (2, 0));
+        assert!(report.truncated_bytes > 0, "torn at {torn_at}");
+        assert_eq!((report.records, report.truncated_records), (2, 0));
         // Writing resumes at the truncation point.
         writer.append_durably(vec![entry(3)]).await.unwrap();
         writer.close();
         let (writer, group, report) = open(directory.path());
         assert_eq!(indices(&group), [1, 2, 3]);
-        assert_eq!(report.cut_bytes, 0);
+        assert_eq!(report.truncated_bytes, 0);
         writer.close();
     }
 }
@@ -98,13 +98,13 @@ async fn complete_records_after_a_hole_in_the_last_batch_are_counted_and_truncat
     fs::write(&path, content).unwrap();
     let (writer, group, report) = open(directory.path());
     assert_eq!(indices(&group), [1]);
-    assert_eq!(report.cut_records, 3);
+    assert_eq!(report.truncated_records, 3);
     // Same length as the damaged entry: the entries after that must not reappear.
     writer.append_durably(vec![entry(2)]).await.unwrap();
     writer.close();
     let (writer, group, report) = open(directory.path());
     assert_eq!(indices(&group), [1, 2]);
-    assert_eq!((report.cut_bytes, report.cut_records), (0, 0));
+    assert_eq!((report.truncated_bytes, report.truncated_records), (0, 0));
     writer.close();
 }
 

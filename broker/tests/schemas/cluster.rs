@@ -92,9 +92,9 @@ fn every_broker_gives_each_outcome_and_any_of_them_reports_all_failures() {
         assert_passes(&mut pump, "flag", BAD);
         assert_holds(&reader.expect(PUBLISH), &["schema flag: ", "250}"]);
         pump.publish("disconnect", BAD);
-        let farewell = pump.expect(DISCONNECT);
-        assert_eq!(farewell.body[0], 0x99);
-        assert_holds(&farewell, &[TOO_HOT]);
+        let disconnect = pump.expect(DISCONNECT);
+        assert_eq!(disconnect.body[0], 0x99);
+        assert_holds(&disconnect, &[TOO_HOT]);
     }
     assert_eq!(reader.message_before_ping(), None);
     let kept = &flagged(&brokers[1], 3).messages[0];

@@ -112,7 +112,7 @@ fn every_broker_closes_and_refuses_a_revoked_certificate_and_keeps_the_users_oth
     let mut list = List::default();
     let answer = brokers[2].call("POST", path::REVOCATIONS_LIST, "{}").1;
     assert!(list.apply(serde_json::from_str(&answer).unwrap()) && list.covers(&stolen.entry()));
-    assert_eq!(brokers[0].status().policy.revocation_mark, list.mark());
+    assert_eq!(brokers[0].status().policy.revocation_mark, list.fingerprint());
 }
 
 #[test]
@@ -254,9 +254,9 @@ fn a_revocation_from_another_source_closes_one_of_many_connections_and_can_be_wi
     };
     let (_, client) = knock();
     let id = CertificateId::of(&device.certificate).unwrap();
-    node.tls.revoked().replace("factory", [id].into_iter().collect());
+    node.tls.revoked().replace_source("factory", [id].into_iter().collect());
     is_sent_away(client);
     assert_eq!(knock().0, NOT_AUTHORIZED);
-    node.tls.revoked().replace("factory", RevokedSet::default());
+    node.tls.revoked().replace_source("factory", RevokedSet::default());
     assert_eq!(knock().0, 0);
 }

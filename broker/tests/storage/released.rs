@@ -38,14 +38,14 @@ fn records(level: u16) -> Vec<Record> {
         rule("waiting", "payload", json!({"sink": {"name": "absent"}})),
         rule("failing", "payload.field", json!({"republish": {"topic": "out"}})),
     ];
-    if Feature::Verdicts.is_in(level) {
+    if Feature::Verdicts.is_enabled_at(level) {
         let schema = json!({"topics": ["checked"], "on_failure": {"action": "flag"},
             "versions": [{"version": 1, "json_schema": {"source": "{}"}}]});
         records.push(record("schema", "json", schema));
         let (module, keys) = (hook("publish", "REFUSE"), "topics = ['refused']");
         records.extend(crate::extensions::records("guard", &module, &["publish"], keys));
     }
-    if Feature::Streams.is_in(level) {
+    if Feature::Streams.is_enabled_at(level) {
         let stream = json!({"topics": ["data"], "groups": [{"name": "readers"}],
             "retention": {"bytes": 1 << 20}});
         records.push(record("stream", "history", stream));
@@ -57,7 +57,7 @@ fn records(level: u16) -> Vec<Record> {
 fn restart(broker: &mut Broker, level: u16) {
     broker.raw.sessions.expiry_max_seconds = u32::MAX;
     broker.raw.sessions.durable_cache_bytes = 1;
-    broker.raw.retained.check_source = Feature::RetainedAuthors.is_in(level);
+    broker.raw.retained.check_source = Feature::RetainedAuthors.is_enabled_at(level);
     broker.restart();
     eventually("the broker is ready", || broker.status().ready);
 }
@@ -86,7 +86,7 @@ fn write_round(broker: &Broker, level: u16, index: usize) -> Client {
     retain(&mut author, &format!("retained/{round}"), round.as_bytes());
     let revoked = json!({"certificates": [{"serial": format!("4f0a4f0a4f0a4f0{index}")}]});
     ask::<Value>(broker, path::REVOCATIONS, &revoked);
-    if Feature::Bans.is_in(level) {
+    if Feature::Bans.is_enabled_at(level) {
         let ban = json!({"kind": "client_id", "value": round, "until": u32::MAX});
         ask::<Value>(broker, path::BANS, &ban);
     }
@@ -94,7 +94,7 @@ fn write_round(broker: &Broker, level: u16, index: usize) -> Client {
     let topic = format!("will/{round}");
     let will = Message { retain: true, ..Message::new(&topic, b"gone", QoS::AtLeastOnce) };
     let device = log_in(broker, Options::new(&topic).will(delayed_will(will, 0)));
-    if Feature::KeptWills.is_in(level) {
+    if Feature::KeptWills.is_enabled_at(level) {
         eventually("the will is kept", || {
             broker.metric(r#"kept_wills{unit="messages"}"#) > index as u64
         });
@@ -111,7 +111,7 @@ fn until_kept(broker: &Broker, level: u16, rounds: usize) {
         (Feature::Verdicts, r#"schema_flagged_messages{schema="json"}"#),
         (Feature::Streams, r#"stream_messages{stream="history"}"#),
     ];
-    for (_, metric) in metrics.iter().filter(|(feature, _)| feature.is_in(level)) {
+    for (_, metric) in metrics.iter().filter(|(feature, _)| feature.is_enabled_at(level)) {
         eventually(metric, || {
             let (_, page) = broker.call("GET", path::METRICS, "");
             anyhow::ensure!(
@@ -148,19 +148,19 @@ fn assert_opens(broker: &mut Broker, level: u16) {
         assert_eq!(offline.acknowledged_message(), round.as_bytes());
         let mut reader = broker.plain("reader");
         reader.subscribe(&format!("retained/{round}"), 0);
-        if !Feature::RetainedAuthors.is_in(level) {
+        if !Feature::RetainedAuthors.is_enabled_at(level) {
             assert_eq!(reader.message().1, round.as_bytes());
             continue;
         }
         assert_eq!(reader.publish_acknowledged("refused", b""), 0x87, "the extension runs");
         let mut banned = Client::plain(broker.process.listener("plain"));
         assert_eq!(banned.connect(round, Some("pump"), b"secret"), BANNED);
-        if Feature::KeptWills.is_in(level) {
+        if Feature::KeptWills.is_enabled_at(level) {
             reader.subscribe(&format!("will/{round}"), 0);
             assert_eq!(reader.message().1, b"gone");
         }
     }
-    if Feature::RetainedAuthors.is_in(level) {
+    if Feature::RetainedAuthors.is_enabled_at(level) {
         let withheld = r#"messages_dropped_total{reason="retained_withheld"}"#;
         eventually("the deleted author's messages are withheld", || broker.metric(withheld) >= 2);
     }

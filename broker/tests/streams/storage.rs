@@ -126,7 +126,7 @@ fn a_qos_2_reader_gets_its_queue_once_despite_damage_a_leader_failure_and_retent
 #[test]
 fn a_join_finds_damage_and_gets_the_whole_stream() {
     // A member that is merely offline may still catch up from the Raft log.
-    let (brokers, newcomer) =
+    let (brokers, subscriber) =
         Broker::cluster_and_newcomer(2, |raw| raw.sessions.durable_cache_bytes = 1);
     let mut brokers = fill(brokers);
     // More entries than the Raft log retains after a snapshot.
@@ -138,7 +138,7 @@ fn a_join_finds_damage_and_gets_the_whole_stream() {
         repair_by_backup(broker);
         damage(broker, number);
     }
-    brokers.push(newcomer);
+    brokers.push(subscriber);
     Broker::admit_again(&brokers, 2);
     eventually("the newcomer serves", || brokers[2].status().ready);
     eventually("the leader has repaired its copy", || {

@@ -85,8 +85,8 @@ impl Broker {
         change: impl Fn(&mut RawConfig),
     ) -> (Vec<Self>, Self) {
         let mut brokers = Self::unfounded(&binary(), size + 1, change);
-        let newcomer = brokers.remove(size);
-        (Self::founded_from(brokers, size), newcomer)
+        let subscriber = brokers.remove(size);
+        (Self::founded_from(brokers, size), subscriber)
     }
 
     /// Bootstraps the first broker with `found`, and promotes the others to voters.

@@ -87,7 +87,7 @@ impl Hub {
     async fn spread(&mut self, from: WorkerId, seq: InterestSeq, changes: Vec<InterestChange>) {
         let destination = from.destination();
         let changes: Arc<[RemoteInterest]> =
-            changes.into_iter().map(|change| change.at(destination, None)).collect();
+            changes.into_iter().map(|change| change.to_remote(destination, None)).collect();
         self.table.apply(&changes);
         self.next += 1;
         let update = InterestUpdateId(self.next);

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use broker::listener::{self, BoundListener};
 use broker::worker::{self, WorkerShared};
 use broker_cluster::inter_thread::{
-    Admission, AdmissionLimits, Clock, Gate, GateHandle, GateState, HUB_QUEUE_MESSAGES_MAX,
-    ListenerCounters, ListenerId, ListenerReading, ToHub, ToWorker, WORKER_QUEUE_MESSAGES_MAX,
-    WorkerHandle, WorkerId, WorkerReading,
+    Admission, AdmissionLimits, Clock, Gate, HUB_QUEUE_MESSAGES_MAX, ListenerCounters, ListenerId,
+    ListenerReading, ReadinessGateHandle, ReadinessGateState, ToHub, ToWorker,
+    WORKER_QUEUE_MESSAGES_MAX, WorkerHandle, WorkerId, WorkerReading,
 };
 use broker_config::{Authentication, Bind, ClientCertificates, Listener, ListenerLimits, Protocol};
 use broker_core::cluster_state::RetainedStore;
@@ -32,7 +32,7 @@ pub(crate) struct Node {
     pub(crate) secure: SocketAddr,
     /// Where the listeners are bound, in their order.
     pub(crate) places: Vec<Bind>,
-    pub(crate) gate: GateHandle,
+    pub(crate) gate: ReadinessGateHandle,
     pub(crate) admission: Arc<Admission>,
     workers: Arc<[WorkerHandle]>,
     threads: Vec<std::thread::JoinHandle<std::io::Result<()>>>,
@@ -163,11 +163,11 @@ impl Node {
             .map(|(handle, inbox)| worker::start(shared.clone(), handle.clone(), inbox).unwrap())
             .collect();
         drop(shared);
-        let (gate, watcher) = GateHandle::closed("starting");
+        let (gate, watcher) = ReadinessGateHandle::closed("starting");
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.worker_threads(1).enable_all().build().unwrap();
         let bound = bind(&listeners);
-        let places: Vec<Bind> = bound.iter().map(|bound| bound.place.clone()).collect();
+        let places: Vec<Bind> = bound.iter().map(|bound| bound.address.clone()).collect();
         let counters = bound.iter().map(|bound| Arc::clone(&bound.counters)).collect();
         let admission = Admission::new(options.admission);
         for bound in bound {
@@ -175,7 +175,7 @@ impl Node {
             runtime.spawn(listener::run(bound, Arc::clone(&workers), admission, watcher));
         }
         runtime.spawn(broker_tls::watch(Arc::clone(&tls)));
-        gate.set(GateState::Open);
+        gate.set(ReadinessGateState::Open);
         let mut node = Self {
             pki,
             tls,

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
-use broker_certificates::pem::authorities;
+use broker_certificates::pem::ca_certificates;
 use broker_certificates::{ChainError, is_anchor};
 use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
@@ -22,7 +22,7 @@ pub(super) struct CaBundle {
     /// The certificates of each added file or directory.
     by_path: Vec<(PathBuf, Vec<CertificateDer<'static>>)>,
     known: HashSet<CertificateDer<'static>>,
-    intake: TrustDefects,
+    defects: TrustDefects,
 }
 
 impl CaBundle {
@@ -35,27 +35,27 @@ impl CaBundle {
         self.by_path.push((path.to_owned(), Vec::new()));
         if !path.is_dir() {
             let text = read(path)?;
-            self.take(authorities(path, &text)?);
-            self.intake.note_text(path, &text);
+            self.add_unique(ca_certificates(path, &text)?);
+            self.defects.check_file_content(path, &text);
             self.text.extend_from_slice(&text);
             return Ok(());
         }
         let mut has_any = false;
-        for file in files_of(path)? {
-            let Ok(text) = read(&file).inspect_err(|error| left_out(&file, error)) else {
+        for file in list_files(path)? {
+            let Ok(text) = read(&file).inspect_err(|error| log_skipped_file(&file, error)) else {
                 continue;
             };
             // CA directories may also contain CRLs or a README.
             if !text.windows(LABEL_END.len()).any(|part| part == LABEL_END) {
                 continue;
             }
-            match authorities(&file, &text) {
+            match ca_certificates(&file, &text) {
                 Ok(mut found) => {
                     found.retain(|der| is_readable(&file, der));
                     has_any |= !found.is_empty();
-                    self.take(found);
+                    self.add_unique(found);
                 }
-                Err(error) => left_out(&file, &error),
+                Err(error) => log_skipped_file(&file, &error),
             }
             self.text.extend_from_slice(&text);
         }
@@ -70,23 +70,23 @@ impl CaBundle {
     }
 
     /// Returns the defects of all added files.
-    pub(super) fn intake(&self) -> TrustDefects {
-        let mut intake = self.intake.clone();
+    pub(super) fn defects(&self) -> TrustDefects {
+        let mut defects = self.defects.clone();
         if let Some((path, _)) = self.by_path.first() {
-            intake.note_trusted(path, &self.certificates);
+            defects.check_trusted(path, &self.certificates);
         }
-        intake
+        defects
     }
 
     /// Registers the certificates for expiry monitoring.
-    pub(super) fn note_in(&self, expiry: &Expiry) {
+    pub(super) fn track_expiry(&self, expiry: &Expiry) {
         for (path, certificates) in &self.by_path {
-            expiry.note(path, certificates);
+            expiry.track(path, certificates);
         }
     }
 
     /// Deduplicates: an OpenSSL CA directory lists most certificates twice.
-    fn take(&mut self, found: impl IntoIterator<Item = CertificateDer<'static>>) {
+    fn add_unique(&mut self, found: impl IntoIterator<Item = CertificateDer<'static>>) {
         for certificate in found {
             if let Some((_, of_path)) = self.by_path.last_mut() {
                 of_path.push(certificate.clone());
@@ -101,7 +101,7 @@ impl CaBundle {
 const LABEL_END: &[u8] = b"CERTIFICATE-----";
 
 /// Lists the files, sorted by name.
-fn files_of(dir: &Path) -> Result<Vec<PathBuf>, TlsError> {
+fn list_files(dir: &Path) -> Result<Vec<PathBuf>, TlsError> {
     let failed = |source| TlsError::Read { path: dir.to_owned(), source };
     let entries = std::fs::read_dir(dir).map_err(failed)?;
     let paths: Result<Vec<_>, _> = entries.map(|entry| entry.map(|entry| entry.path())).collect();
@@ -114,12 +114,15 @@ fn files_of(dir: &Path) -> Result<Vec<PathBuf>, TlsError> {
 fn is_readable(file: &Path, certificate: &CertificateDer<'static>) -> bool {
     let is_readable = is_anchor(certificate);
     if !is_readable {
-        left_out(file, &TlsError::Anchor { path: file.to_owned(), reason: ChainError::Unreadable });
+        log_skipped_file(
+            file,
+            &TlsError::Anchor { path: file.to_owned(), reason: ChainError::Unreadable },
+        );
     }
     is_readable
 }
 
-fn left_out(file: &Path, error: &dyn std::error::Error) {
+fn log_skipped_file(file: &Path, error: &dyn std::error::Error) {
     let error = broker_process::logging::ErrorChain(error).to_string();
     tracing::warn!(file = %file.display(), error, "skipped a file in a CA directory");
 }

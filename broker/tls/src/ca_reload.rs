@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use broker_certificates::CertificateFields;
-use broker_certificates::pem::damage;
+use broker_certificates::pem::find_malformed;
 use rustls::pki_types::CertificateDer;
 
 use super::error::TlsError;
@@ -22,15 +22,15 @@ pub(super) struct TrustDefects {
 
 impl TrustDefects {
     /// Checks a file's content for damage.
-    pub(super) fn note_text(&mut self, path: &Path, text: &[u8]) {
-        self.damaged.extend(damage(text).map(|damage| (path.to_owned(), damage)));
+    pub(super) fn check_file_content(&mut self, path: &Path, text: &[u8]) {
+        self.damaged.extend(find_malformed(text).map(|damage| (path.to_owned(), damage)));
     }
 
     /// Checks the certificates trusted for one purpose. `path` represents their files.
-    pub(super) fn note_trusted(&mut self, path: &Path, certificates: &[CertificateDer<'_>]) {
+    pub(super) fn check_trusted(&mut self, path: &Path, certificates: &[CertificateDer<'_>]) {
         if !certificates
             .iter()
-            .any(|der| CertificateFields::of(der).is_none_or(|one| one.is_authority()))
+            .any(|der| CertificateFields::parse(der).is_none_or(|one| one.is_ca()))
         {
             self.without_authority.push(path.to_owned());
         }
@@ -40,7 +40,7 @@ impl TrustDefects {
     ///
     /// # Errors
     /// There is a new defect, so the active files must be kept.
-    pub(super) fn check(&self, in_use: Option<&Self>) -> Result<(), TlsError> {
+    pub(super) fn reject_new_defects(&self, in_use: Option<&Self>) -> Result<(), TlsError> {
         let Some(in_use) = in_use else { return Ok(()) };
         let was_whole = |path: &Path| in_use.damaged.iter().all(|(old, _)| old != path);
         if let Some((path, reason)) = self.damaged.iter().find(|(path, _)| was_whole(path)) {

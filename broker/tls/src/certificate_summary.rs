@@ -60,7 +60,7 @@ impl<'a> SearchFields<'a> {
 
     /// Whether the subject, issuer or serial number contains this text.
     #[must_use]
-    pub fn has(&self, text: &str) -> bool {
+    pub fn contains(&self, text: &str) -> bool {
         let is_in = |name: &&[u8]| {
             name.windows(text.len()).any(|part| part == text.as_bytes())
                 || !text.is_ascii() && has_characters(name, text, 1)

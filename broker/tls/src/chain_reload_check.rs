@@ -5,9 +5,9 @@
 
 use std::path::Path;
 
-use broker_certificates::chain::{intermediate, lacks_intermediate, leads_to};
-use broker_certificates::name::name_of;
-use broker_certificates::{CertificateFields, Purpose, date};
+use broker_certificates::chain::{chains_to, intermediate, lacks_intermediate};
+use broker_certificates::name::printable_subject;
+use broker_certificates::{CertificateFields, Purpose, format_date};
 use rustls::pki_types::CertificateDer;
 
 use super::error::TlsError;
@@ -22,9 +22,9 @@ pub(super) struct ChainValidity {
     from: i64,
     until: i64,
     /// The intermediate's name, if it expires before the leaf.
-    ends_with: Option<String>,
+    expiring_intermediate: Option<String>,
     /// A defect that is independent of time, with its remedy.
-    flaw: Option<String>,
+    defect: Option<String>,
     /// Some clients accept it despite the flaw, such as those that have the intermediate themselves.
     suits_some: bool,
 }
@@ -32,7 +32,7 @@ pub(super) struct ChainValidity {
 impl ChainValidity {
     /// Evaluates a listener's chain. `in_use` is the chain to replace, or empty.
     pub(super) fn of_server(chain: &[CertificateDer<'_>], in_use: &[CertificateDer<'_>]) -> Self {
-        match wrong_purpose(chain, false) {
+        match key_usage_error(chain, false) {
             Some(flaw) => Self::of(chain, Some(flaw)),
             None => Self { suits_some: true, ..Self::of(chain, lacks_intermediate(chain, in_use)) },
         }
@@ -44,49 +44,55 @@ impl ChainValidity {
         anchors: &[CertificateDer<'_>],
         ca: &Path,
     ) -> Self {
-        let untrusted = (!leads_to(chain, anchors)).then(|| {
+        let untrusted = (!chains_to(chain, anchors)).then(|| {
             format!(
                 "does not chain to a CA in {}: append the issuing intermediate, or add its CA to \
                  that file",
                 ca.display()
             )
         });
-        Self::of(chain, wrong_purpose(chain, true).or(untrusted))
+        Self::of(chain, key_usage_error(chain, true).or(untrusted))
     }
 
     /// Records a defect that affects only some clients, unless one is already recorded.
-    pub(super) fn or_flawed(self, flaw: Option<String>) -> Self {
-        match self.flaw.is_none() && flaw.is_some() {
-            true => Self { flaw, suits_some: true, ..self },
+    pub(super) fn with_partial_defect(self, defect: Option<String>) -> Self {
+        match self.defect.is_none() && defect.is_some() {
+            true => Self { defect, suits_some: true, ..self },
             false => self,
         }
     }
 
-    fn of(chain: &[CertificateDer<'_>], flaw: Option<String>) -> Self {
-        let mut this =
-            Self { from: i64::MIN, until: i64::MAX, ends_with: None, flaw, suits_some: false };
-        let Some(leaf) = chain.first().and_then(CertificateFields::of) else { return this };
+    fn of(chain: &[CertificateDer<'_>], defect: Option<String>) -> Self {
+        let mut this = Self {
+            from: i64::MIN,
+            until: i64::MAX,
+            expiring_intermediate: None,
+            defect,
+            suits_some: false,
+        };
+        let Some(leaf) = chain.first().and_then(CertificateFields::parse) else { return this };
         (this.from, this.until) = (leaf.not_before, leaf.not_after);
         if let Some((der, issuer)) = intermediate(chain) {
             this.from = this.from.max(issuer.not_before);
             if issuer.not_after < this.until {
-                (this.until, this.ends_with) = (issuer.not_after, Some(name_of(der)));
+                (this.until, this.expiring_intermediate) =
+                    (issuer.not_after, Some(printable_subject(der)));
             }
         }
         this
     }
 
     /// Why the chain is invalid now, with a remedy, as a phrase that follows "the certificate".
-    pub(super) fn fault(&self, now: i64) -> Option<String> {
-        if self.flaw.is_some() || self.is_good(now) {
-            return self.flaw.clone();
+    pub(super) fn invalid_reason(&self, now: i64) -> Option<String> {
+        if self.defect.is_some() || self.is_valid(now) {
+            return self.defect.clone();
         }
-        let clock = format!("this broker's clock reads {}", date(now));
-        let until = date(self.until);
-        Some(match &self.ends_with {
+        let clock = format!("this broker's clock reads {}", format_date(now));
+        let until = format_date(self.until);
+        Some(match &self.expiring_intermediate {
             _ if now <= self.until => format!(
                 "is not valid until {}, and {clock}: wait until then, or correct the clock",
-                date(self.from)
+                format_date(self.from)
             ),
             None => format!("expired at {until}, and {clock}: renew it"),
             Some(name) => format!(
@@ -96,34 +102,39 @@ impl ChainValidity {
         })
     }
 
-    fn is_good(&self, now: i64) -> bool {
-        self.flaw.is_none() && (self.from..=self.until).contains(&now)
+    fn is_valid(&self, now: i64) -> bool {
+        self.defect.is_none() && (self.from..=self.until).contains(&now)
     }
 
     /// Whether this chain should replace `old` now.
-    pub(super) fn replaces(&self, old: &Self, now: i64) -> bool {
-        if self.is_good(now) {
+    pub(super) fn should_replace(&self, old: &Self, now: i64) -> bool {
+        if self.is_valid(now) {
             return true;
         }
-        if self.flaw.is_some() {
+        if self.defect.is_some() {
             let outlasts = old.until < now && now <= self.until;
-            let is_no_worse = old.flaw.is_some() && (self.suits_some || !old.suits_some);
+            let is_no_worse = old.defect.is_some() && (self.suits_some || !old.suits_some);
             return is_no_worse || (self.suits_some && outlasts);
         }
         if now > self.until {
-            return old.until <= self.until || (old.flaw.is_some() && !old.suits_some);
+            return old.until <= self.until || (old.defect.is_some() && !old.suits_some);
         }
         // If this clock is behind, clients already refuse the old one and accept the new one.
         let latest = now.saturating_add(CLOCK_BEHIND_MAX);
-        !old.is_good(now) || (old.until < latest && self.from <= latest)
+        !old.is_valid(now) || (old.until < latest && self.from <= latest)
     }
 
     /// Compares this chain, read from `path`, with the active chain.
     ///
     /// # Errors
     /// The active chain must be kept.
-    pub(super) fn check(&self, path: &Path, old: &Self, now: i64) -> Result<(), TlsError> {
-        match self.fault(now).filter(|_| !self.replaces(old, now)) {
+    pub(super) fn check_replacement(
+        &self,
+        path: &Path,
+        old: &Self,
+        now: i64,
+    ) -> Result<(), TlsError> {
+        match self.invalid_reason(now).filter(|_| !self.should_replace(old, now)) {
             Some(reason) => Err(TlsError::Unfit { path: path.to_owned(), reason }),
             None => Ok(()),
         }
@@ -131,9 +142,10 @@ impl ChainValidity {
 }
 
 /// Checks key usage. A peer certificate also serves as a client certificate.
-fn wrong_purpose(chain: &[CertificateDer<'_>], is_client_too: bool) -> Option<String> {
-    let leaf = CertificateFields::of(chain.first()?)?;
-    let is_fit = leaf.is_for(Purpose::Server) && (!is_client_too || leaf.allows(Purpose::Client));
+fn key_usage_error(chain: &[CertificateDer<'_>], is_client_too: bool) -> Option<String> {
+    let leaf = CertificateFields::parse(chain.first()?)?;
+    let is_fit =
+        leaf.is_usable_for(Purpose::Server) && (!is_client_too || leaf.eku_allows(Purpose::Client));
     let (whom, purposes) = match is_client_too {
         true => ("links between brokers", "serverAuth and clientAuth"),
         false => ("servers", "serverAuth"),
@@ -157,8 +169,8 @@ mod tests {
         ChainValidity {
             from: NOW + from,
             until: NOW + until,
-            ends_with: None,
-            flaw: None,
+            expiring_intermediate: None,
+            defect: None,
             suits_some: false,
         }
     }
@@ -166,7 +178,7 @@ mod tests {
     #[test]
     fn a_reload_never_replaces_a_chain_with_a_worse_one() {
         let good = || valid(-HOUR, 9 * HOUR);
-        let flawed = || ChainValidity { flaw: Some("is not for servers".to_owned()), ..good() };
+        let flawed = || ChainValidity { defect: Some("is not for servers".to_owned()), ..good() };
         let short = || ChainValidity { suits_some: true, ..flawed() };
         let expired = |hours: i64| valid(-99 * HOUR, -hours * HOUR);
         let early = |seconds| valid(seconds, 99 * HOUR);
@@ -192,7 +204,7 @@ mod tests {
             ("an hour early, and the old one ends within it", early(HOUR), valid(-9, 60), true),
             ("more than an hour early", early(HOUR + 1), valid(-9, 60), false),
         ] {
-            assert_eq!(new.replaces(&old, NOW), replaces, "{case}");
+            assert_eq!(new.should_replace(&old, NOW), replaces, "{case}");
         }
     }
 }

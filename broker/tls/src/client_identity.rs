@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_certificates::CertificateFields;
-use broker_certificates::hosts::{dns_names, names};
+use broker_certificates::hosts::{alt_names, dns_names};
 use broker_certificates::name::{client_name, common_names, joined_common_names, subject_name};
 use broker_config::{CertificateField, CertificateIdentity, CertificateUsername};
 use rustls::pki_types::CertificateDer;
@@ -46,12 +46,12 @@ fn candidates(field: CertificateField, certificate: &CertificateDer<'_>) -> Vec<
         CertificateField::Dns => {
             dns_names(certificate).into_iter().filter(|name| !name.contains('*')).collect()
         }
-        CertificateField::Email => names(certificate, |name| match name {
+        CertificateField::Email => alt_names(certificate, |name| match name {
             GeneralName::RFC822Name(email) => Some(normalized(CertificateField::Email, email)),
             _ => None,
         }),
         CertificateField::Uri => {
-            let mut uris = names(certificate, |name| match name {
+            let mut uris = alt_names(certificate, |name| match name {
                 GeneralName::URI(uri) => Some((*uri).to_owned()),
                 _ => None,
             });
@@ -77,7 +77,7 @@ fn normalized(field: CertificateField, name: &str) -> String {
 /// Returns `notBefore` in Unix seconds, or 0 if the certificate cannot be parsed.
 #[must_use]
 pub fn valid_from(certificate: &CertificateDer<'_>) -> u64 {
-    CertificateFields::of(certificate)
+    CertificateFields::parse(certificate)
         .and_then(|facts| facts.not_before.try_into().ok())
         .unwrap_or(0)
 }

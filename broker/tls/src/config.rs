@@ -15,7 +15,7 @@ const TICKETS_PER_HANDSHAKE: usize = 1;
 
 /// The inputs of a server configuration.
 pub(super) struct ServerParts<'a> {
-    pub(super) shown: &'a ServerCerts,
+    pub(super) certs: &'a ServerCerts,
     /// `None` if no client certificate is requested.
     pub(super) verifier: Option<Arc<dyn ClientCertVerifier>>,
     pub(super) audience: Audience,
@@ -35,13 +35,13 @@ pub(super) struct ServerTemplate {
 impl ServerTemplate {
     /// The error is rustls' own text.
     pub(super) fn new(parts: ServerParts<'_>) -> Result<Arc<Self>, String> {
-        let ServerParts { shown, verifier, audience, alpn, versions } = parts;
+        let ServerParts { certs, verifier, audience, alpn, versions } = parts;
         let builder =
-            ServerConfig::builder_with_details(provider(), shown.surroundings.clock.clone());
-        let (keys, handshake) = (Arc::clone(&shown.tickets), Arc::default());
+            ServerConfig::builder_with_details(provider(), certs.tls_context.clock.clone());
+        let (keys, handshake) = (Arc::clone(&certs.tickets), Arc::default());
         Ok(Arc::new(Self {
             builder: builder.with_protocol_versions(versions).map_err(|it| it.to_string())?,
-            resolver: shown.resolver(audience != Audience::Admin),
+            resolver: certs.resolver(audience != Audience::Admin),
             ticketer: Ticketer { keys, audience, verifier, handshake },
             alpn: alpn.iter().map(|name| name.to_vec()).collect(),
         }))

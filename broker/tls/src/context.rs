@@ -14,7 +14,7 @@ pub(super) struct TlsContext {
     /// The clock for all dates and delays.
     pub(super) clock: Arc<dyn TlsClock>,
     /// Whether the broker is stand-alone.
-    pub(super) is_alone: bool,
+    pub(super) is_standalone: bool,
     /// Set once the replicated state is open, which is after the files are read.
     pub(super) secret: Arc<OnceLock<SharedSecret>>,
     /// The revoked client certificates.

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use broker_certificates::pem::{certificates, private_key};
-use broker_certificates::{CertificateFields, ChainError, certified_key, date, provider};
+use broker_certificates::{CertificateFields, ChainError, certified_key, format_date, provider};
 use broker_config::ClientCertificates;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
@@ -14,7 +14,7 @@ use rustls::sign::CertifiedKey;
 use super::ca_bundle::CaBundle;
 use super::ca_reload::TrustDefects;
 use super::client_auth::{ClientTrust, key_verifier};
-use super::crl::read_lists;
+use super::crl::read_crl_file;
 use super::error::TlsError;
 use super::files::{FilesMark, read};
 use super::revocation_checks::RevocationChecker;
@@ -50,25 +50,25 @@ impl Anchors {
     ) -> Result<Self, TlsError> {
         let mut authorities = CaBundle::default();
         authorities.add(ca_file)?;
-        let trusted = ClientTrust::listed(&authorities.certificates)
+        let trusted = ClientTrust::of_clients(&authorities.certificates)
             .map_err(|reason| TlsError::Anchor { path: ca_file.to_owned(), reason })?;
-        let mut intake = authorities.intake();
-        let lists = read_lists(crl_file, &mut intake)?;
-        intake.check(in_use.map(|in_use| &in_use.1))?;
+        let mut intake = authorities.defects();
+        let lists = read_crl_file(crl_file, &mut intake)?;
+        intake.reject_new_defects(in_use.map(|in_use| &in_use.1))?;
         let Some(path) = crl_file else {
-            authorities.note_in(&store.surroundings.expiry);
+            authorities.track_expiry(&store.tls_context.expiry);
             return Ok(Self(trusted, intake));
         };
         let trial = RevocationChecker::of_factory(crl_file);
-        trial.trust(&authorities.certificates, &lists);
+        trial.set_trusted(&authorities.certificates, &lists);
         let mut checks = trial.report(store.clock().unix()).into_iter();
         if let Some(reason) = checks.find_map(|check| check.failure) {
             return Err(TlsError::Pem { path: path.to_owned(), what: "revocation list", reason });
         }
         // The store alerts when a CRL expires or disappears from the file.
-        store.factory.trust(&authorities.certificates, &lists);
-        authorities.note_in(&store.surroundings.expiry);
-        Ok(Self(trusted.checked_by(&store.factory), intake))
+        store.factory.set_trusted(&authorities.certificates, &lists);
+        authorities.track_expiry(&store.tls_context.expiry);
+        Ok(Self(trusted.with_revocation_checker(&store.factory), intake))
     }
 
     /// Trusts a single CA.
@@ -78,7 +78,7 @@ impl Anchors {
     }
 
     /// Whether a client's certificate, followed by its intermediates, is trusted at this Unix second.
-    pub fn accept(&self, chain: &[CertificateDer<'_>], now: i64) -> bool {
+    pub fn trusts_chain(&self, chain: &[CertificateDer<'_>], now: i64) -> bool {
         self.0.accepts(chain, now)
     }
 }
@@ -94,22 +94,23 @@ pub fn read_pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, TlsErro
 }
 
 /// Registers a file's certificates for expiry monitoring.
-pub fn note_dates(store: &TlsStore, path: &Path, certificates: &[CertificateDer<'_>]) {
-    store.surroundings.expiry.note(path, certificates);
+pub fn track_expiry(store: &TlsStore, path: &Path, certificates: &[CertificateDer<'_>]) {
+    store.tls_context.expiry.track(path, certificates);
 }
 
 /// Why a certificate is invalid at this Unix second, as a phrase to append to its name.
-pub fn out_of_date(certificate: &CertificateDer<'_>, now: i64) -> Option<String> {
-    let facts = CertificateFields::of(certificate)?;
+pub fn validity_error(certificate: &CertificateDer<'_>, now: i64) -> Option<String> {
+    let facts = CertificateFields::parse(certificate)?;
     if facts.not_after < now {
-        return Some(format!("expired at {}", date(facts.not_after)));
+        return Some(format!("expired at {}", format_date(facts.not_after)));
     }
-    (facts.not_before > now).then(|| format!("is not valid until {}", date(facts.not_before)))
+    (facts.not_before > now)
+        .then(|| format!("is not valid until {}", format_date(facts.not_before)))
 }
 
 /// Whether a certificate may sign others.
 pub fn is_authority(certificate: &CertificateDer<'_>) -> bool {
-    CertificateFields::of(certificate).is_some_and(|facts| facts.is_authority())
+    CertificateFields::parse(certificate).is_some_and(|facts| facts.is_ca())
 }
 
 /// A file metadata snapshot, for change detection.

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use broker_certificates::expiry::{BUNDLE_MAX, threshold};
+use broker_certificates::expiry::{BUNDLE_MAX, warning_time};
 use broker_certificates::name::subject_name;
-use broker_certificates::{CertificateFields, date};
+use broker_certificates::{CertificateFields, format_date};
 use rustls::pki_types::CertificateDer;
 
 use broker_process::poison_free_lock::lock;
@@ -20,26 +20,26 @@ const THRESHOLDS: [i64; 4] = [0, 7, 14, 30];
 
 /// Expiry dates of the active certificates, by configured file or directory.
 #[derive(Debug, Default)]
-pub(super) struct Expiry(Mutex<BTreeMap<PathBuf, Vec<Dated>>>);
+pub(super) struct Expiry(Mutex<BTreeMap<PathBuf, Vec<MonitoredCertificate>>>);
 
 #[derive(Debug)]
-struct Dated {
+struct MonitoredCertificate {
     subject: String,
-    facts: CertificateFields,
+    fields: CertificateFields,
     /// The last threshold that was logged.
-    told: Option<i64>,
+    last_logged: Option<i64>,
 }
 
-impl Dated {
+impl MonitoredCertificate {
     /// The most recently crossed threshold.
     fn threshold(&self, now: i64) -> Option<i64> {
-        let CertificateFields { not_before, not_after, .. } = self.facts;
-        THRESHOLDS.into_iter().find(|days| now >= threshold(not_before, not_after, *days))
+        let CertificateFields { not_before, not_after, .. } = self.fields;
+        THRESHOLDS.into_iter().find(|days| now >= warning_time(not_before, not_after, *days))
     }
 
-    fn tell(&self, path: &Path, days: i64) {
+    fn log_expiry(&self, path: &Path, days: i64) {
         let (file, subject) = (path.display(), &self.subject);
-        let not_after = date(self.facts.not_after);
+        let not_after = format_date(self.fields.not_after);
         let advice = "replace it with a renewed certificate; no restart is needed";
         match days {
             0 => tracing::warn!(%file, subject, not_after, advice, "a certificate has expired"),
@@ -52,23 +52,25 @@ impl Dated {
 
 impl Expiry {
     /// Registers the active certificates of a file or directory.
-    pub(super) fn note(&self, path: &Path, certificates: &[CertificateDer<'_>]) {
-        let mut found = that_count(certificates);
+    pub(super) fn track(&self, path: &Path, certificates: &[CertificateDer<'_>]) {
+        let mut found = certificates_to_monitor(certificates);
         let mut files = lock(&self.0);
         let known = files.entry(path.to_owned()).or_default();
         for new in &mut found {
-            new.told = known.iter().find(|old| old.facts == new.facts).and_then(|old| old.told);
+            new.last_logged =
+                known.iter().find(|old| old.fields == new.fields).and_then(|old| old.last_logged);
         }
         *known = found;
     }
 
     /// Logs each threshold once.
-    pub(super) fn look(&self, now: i64) {
+    pub(super) fn log_crossed_thresholds(&self, now: i64) {
         for (path, all) in lock(&self.0).iter_mut() {
             for one in all {
-                if let Some(days) = one.threshold(now).filter(|days| one.told != Some(*days)) {
-                    one.tell(path, days);
-                    one.told = Some(days);
+                if let Some(days) = one.threshold(now).filter(|days| one.last_logged != Some(*days))
+                {
+                    one.log_expiry(path, days);
+                    one.last_logged = Some(days);
                 }
             }
         }
@@ -78,17 +80,17 @@ impl Expiry {
     pub(super) fn certificates(&self) -> Vec<(String, CertificateFields)> {
         let mut found = Vec::new();
         for (path, all) in lock(&self.0).iter() {
-            found.extend(all.iter().map(|one| (path.display().to_string(), one.facts.clone())));
+            found.extend(all.iter().map(|one| (path.display().to_string(), one.fields.clone())));
         }
         found.sort_by_cached_key(|(file, facts)| (file.clone(), facts.key.clone()));
         found
     }
 
     /// The earliest expiry per file, as Unix time.
-    pub(super) fn ends(&self) -> Vec<(String, u64)> {
+    pub(super) fn earliest_expiries(&self) -> Vec<(String, u64)> {
         let files = lock(&self.0);
         let ends = files.iter().filter_map(|(path, all)| {
-            let end = all.iter().map(|one| one.facts.not_after).min()?;
+            let end = all.iter().map(|one| one.fields.not_after).min()?;
             Some((path.display().to_string(), u64::try_from(end).unwrap_or(0)))
         });
         ends.collect()
@@ -97,18 +99,22 @@ impl Expiry {
 
 /// Selects the certificates to monitor. A reissue with the same key supersedes the older one. In a
 /// general trust store only the last to expire counts, since some are always near expiry.
-fn that_count(certificates: &[CertificateDer<'_>]) -> Vec<Dated> {
+fn certificates_to_monitor(certificates: &[CertificateDer<'_>]) -> Vec<MonitoredCertificate> {
     let dated = certificates.iter().filter_map(|der| {
         let subject = subject_name(der).unwrap_or_default().to_string();
-        Some(Dated { subject, facts: CertificateFields::of(der)?, told: None })
+        Some(MonitoredCertificate {
+            subject,
+            fields: CertificateFields::parse(der)?,
+            last_logged: None,
+        })
     });
-    let mut all: Vec<Dated> = dated.collect();
-    all.sort_by_key(|one| one.facts.not_after);
+    let mut all: Vec<MonitoredCertificate> = dated.collect();
+    all.sort_by_key(|one| one.fields.not_after);
     let keyed =
-        all.into_iter().map(|one| ((one.facts.subject.clone(), one.facts.key.clone()), one));
+        all.into_iter().map(|one| ((one.fields.subject.clone(), one.fields.key.clone()), one));
     let newest = keyed.collect::<HashMap<_, _>>().into_values();
     if newest.len() > BUNDLE_MAX {
-        return newest.max_by_key(|one| one.facts.not_after).into_iter().collect();
+        return newest.max_by_key(|one| one.fields.not_after).into_iter().collect();
     }
     newest.collect()
 }
@@ -126,7 +132,7 @@ mod tests {
         params.not_after = params.not_before + std::time::Duration::from_hours(24 * days);
         let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
         let expiry = Expiry::default();
-        expiry.note(Path::new("tls.crt"), std::slice::from_ref(certificate.der()));
+        expiry.track(Path::new("tls.crt"), std::slice::from_ref(certificate.der()));
         (expiry, params.not_before.unix_timestamp())
     }
 
@@ -135,11 +141,11 @@ mod tests {
         for (life, expected) in [(365, [30 * 24, 14 * 24, 7 * 24, 0]), (9, [71, 33, 16, 0])] {
             let (expiry, start) = living(life);
             let hours = i64::try_from(life).unwrap() * 24;
-            let told = || lock(&expiry.0)[Path::new("tls.crt")][0].told;
+            let told = || lock(&expiry.0)[Path::new("tls.crt")][0].last_logged;
             let mut passed = Vec::new();
             for hour in 0..=hours {
                 let before = told();
-                expiry.look(start + hour * HOUR);
+                expiry.log_crossed_thresholds(start + hour * HOUR);
                 if told() != before {
                     passed.push(hours - hour);
                 }

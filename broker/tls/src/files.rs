@@ -3,7 +3,7 @@
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use broker_certificates::pem::{FILE_BYTES_MAX, damage, plain};
+use broker_certificates::pem::{FILE_BYTES_MAX, find_malformed, to_ascii};
 use broker_config::{ClusterTlsPaths, Config, FileVersion, TlsPaths};
 use zeroize::Zeroizing;
 
@@ -17,9 +17,9 @@ pub struct TlsFiles {
     /// `None`: no listener has TLS.
     pub(super) server: Option<TlsPaths>,
     /// Per-listener files, by listener index.
-    pub(super) own: Vec<(u8, TlsPaths)>,
+    pub(super) per_listener: Vec<(u8, TlsPaths)>,
     /// Identity provider CA files.
-    pub(super) outside: Vec<ExternalCaFiles>,
+    pub(super) external_cas: Vec<ExternalCaFiles>,
     /// The CRL file for factory certificates, which enrolment reads itself.
     pub(super) factory_crl: Option<PathBuf>,
     /// Listener names, by index.
@@ -46,8 +46,8 @@ impl TlsFiles {
         };
         Some(Self {
             server: server.cloned(),
-            own: Vec::new(),
-            outside: Vec::new(),
+            per_listener: Vec::new(),
+            external_cas: Vec::new(),
             factory_crl: None,
             listener_names: Vec::new(),
             cluster,
@@ -56,32 +56,32 @@ impl TlsFiles {
 
     /// Adds per-listener files, by listener index.
     #[must_use]
-    pub fn with_own(self, own: impl IntoIterator<Item = (u8, TlsPaths)>) -> Self {
-        Self { own: own.into_iter().collect(), ..self }
+    pub fn with_listener_files(self, own: impl IntoIterator<Item = (u8, TlsPaths)>) -> Self {
+        Self { per_listener: own.into_iter().collect(), ..self }
     }
 
     /// Adds the identity provider CAs and the listener names.
     #[must_use]
-    pub fn with_sources(self, config: &Config) -> Self {
+    pub fn with_provider_cas(self, config: &Config) -> Self {
         let listener_names = config.listeners.iter().map(|one| one.name.to_string()).collect();
         let factory_crl = config.enrolment.as_ref().and_then(|it| it.factory_crl_file.clone());
-        Self { outside: ExternalCaFiles::of(config), factory_crl, listener_names, ..self }
+        Self { external_cas: ExternalCaFiles::of(config), factory_crl, listener_names, ..self }
     }
 
     /// Whether the files belong to a stand-alone broker or a cluster member.
-    pub(super) fn serves(&self) -> BrokerMode<'_> {
+    pub(super) fn broker_mode(&self) -> BrokerMode<'_> {
         match &self.cluster {
             None => BrokerMode::Alone,
             Some(cluster) => BrokerMode::Member { admin_ca: Some(&cluster.admin_ca) },
         }
     }
 
-    pub(super) fn server_mark(&self) -> FilesMark {
+    pub(super) fn server_snapshot(&self) -> FilesMark {
         let server = self.server.iter().flat_map(paths_of);
         FilesMark::of(server.chain(self.cluster.iter().map(|files| &files.admin_ca)))
     }
 
-    pub(super) fn peer_mark(&self) -> FilesMark {
+    pub(super) fn peer_snapshot(&self) -> FilesMark {
         let peer = self.cluster.iter().map(|files| &files.peer);
         FilesMark::of(peer.flat_map(|peer| [&peer.certificate, &peer.key, &peer.ca]))
     }
@@ -104,14 +104,14 @@ pub(super) fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, TlsError> {
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(TlsError::TooLong { path: path.to_owned(), max: FILE_BYTES_MAX });
     }
-    let text = plain(bytes);
+    let text = to_ascii(bytes);
     warn_of_damage(path, &text);
     Ok(text)
 }
 
 /// Warns about a partly unreadable file. Startup continues with the readable part.
 pub(super) fn warn_of_damage(path: &Path, text: &[u8]) {
-    if let Some(damage) = damage(text) {
+    if let Some(damage) = find_malformed(text) {
         tracing::warn!(file = %path.display(), "cannot read part of a PEM file: the file {damage}");
     }
 }
@@ -123,7 +123,7 @@ pub(super) struct FilesMark(Vec<Option<FileVersion>>);
 impl FilesMark {
     /// Takes a snapshot of the files.
     pub(super) fn of<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> Self {
-        let version = |path| std::fs::metadata(path).ok().as_ref().map(FileVersion::of);
+        let version = |path| std::fs::metadata(path).ok().as_ref().map(FileVersion::from_metadata);
         Self(paths.into_iter().map(version).collect())
     }
 }

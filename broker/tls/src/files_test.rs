@@ -154,7 +154,7 @@ fn a_chain_is_completed_from_files_and_dirs_without_the_root() {
         let issuers = issuers.iter().map(|name| files.path(name)).collect();
         let paths = TlsPaths { server_issuers: issuers, ..files.paths(certificate, "server.key") };
         let reading = super::server_certs::Loader::new(&paths, jiff::Timestamp::now().as_second());
-        let pair = reading.pair(&paths.server_certificate, &paths.server_key, None).unwrap();
+        let pair = reading.load_pair(&paths.server_certificate, &paths.server_key, None).unwrap();
         pair.certified.cert.clone()
     };
     for issuers in [&["all.crt"][..], &["folder"], &["one.crt", "two.crt"]] {
@@ -172,9 +172,9 @@ fn a_chain_is_completed_from_files_and_dirs_without_the_root() {
     };
     let store = load(paths.clone()).unwrap();
     assert!(store.listener(0, ClientCertificates::Required).is_some());
-    assert!(store.pending().is_none());
+    assert!(store.pending_file_changes().is_none());
     std::fs::rename(files.path("folder/root"), files.path("folder/root.pem")).unwrap();
-    assert!(store.pending().is_some(), "a folder's files are watched");
+    assert!(store.pending_file_changes().is_some(), "a folder's files are watched");
     files.openssl.run("rm -r folder/*");
     let error = load(paths).unwrap_err().to_string();
     assert!(error.contains("the directory contains no PEM file"), "{error}");

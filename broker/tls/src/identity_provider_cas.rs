@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use arc_swap::ArcSwap;
 use broker_admin_api::ReloadError;
 use broker_certificates::CertificateFields;
-use broker_certificates::name::name_of;
+use broker_certificates::name::printable_subject;
 use broker_config::{Authentication, CertificateSource, Config, ProviderKind};
 use broker_policy::Digest;
 use rustls::pki_types::CertificateDer;
@@ -23,14 +23,14 @@ use super::error::TlsError;
 use super::expiry::Expiry;
 use super::files::FilesMark;
 use super::revocation_checks::RevocationChecker;
-use super::store::report;
+use super::store::log_error;
 use broker_process::poison_free_lock::lock;
 
 /// One provider's files, and the indices of the listeners that use it.
 #[derive(Debug, Clone)]
 pub(super) struct ExternalCaFiles {
     name: String,
-    source: CertificateSource,
+    provider: CertificateSource,
     listeners: Vec<u8>,
 }
 
@@ -39,11 +39,12 @@ impl ExternalCaFiles {
         let sources = config.authentication.iter().filter_map(|source| {
             let ProviderKind::Certificates(files) = &source.kind else { return None };
             let listeners = (0u8..).zip(&config.listeners).filter_map(|(number, listener)| {
-                (listener.asks(source) && listener.allows(Authentication::X509)).then_some(number)
+                (listener.uses_provider(source) && listener.allows(Authentication::X509))
+                    .then_some(number)
             });
             Some(Self {
                 name: source.name.clone(),
-                source: files.clone(),
+                provider: files.clone(),
                 listeners: listeners.collect(),
             })
         });
@@ -51,7 +52,7 @@ impl ExternalCaFiles {
     }
 
     fn paths(&self) -> impl Iterator<Item = &PathBuf> {
-        std::iter::once(&self.source.ca_file).chain(&self.source.crl_file)
+        std::iter::once(&self.provider.ca_file).chain(&self.provider.crl_file)
     }
 
     /// Reads the trusted CAs and their fingerprints.
@@ -61,16 +62,16 @@ impl ExternalCaFiles {
         expiry: &Expiry,
     ) -> Result<(ClientTrust, Vec<String>), TlsError> {
         let mut authorities = CaBundle::default();
-        authorities.add(&self.source.ca_file)?;
-        let mut intake = authorities.intake();
-        let lists = crl::read_lists(self.source.crl_file.as_deref(), &mut intake)?;
-        let trusted = ClientTrust::listed(&authorities.certificates)
-            .map_err(|reason| TlsError::Anchor { path: self.source.ca_file.clone(), reason })?;
-        checker.admit(intake)?;
-        checker.trust(&authorities.certificates, &lists);
-        authorities.note_in(expiry);
+        authorities.add(&self.provider.ca_file)?;
+        let mut intake = authorities.defects();
+        let lists = crl::read_crl_file(self.provider.crl_file.as_deref(), &mut intake)?;
+        let trusted = ClientTrust::of_clients(&authorities.certificates)
+            .map_err(|reason| TlsError::Anchor { path: self.provider.ca_file.clone(), reason })?;
+        checker.check_and_record_defects(intake)?;
+        checker.set_trusted(&authorities.certificates, &lists);
+        authorities.track_expiry(expiry);
         let fingerprints = authorities.certificates.iter().map(|ca| Digest::of(ca).to_string());
-        Ok((trusted.checked_by(checker), fingerprints.collect()))
+        Ok((trusted.with_revocation_checker(checker), fingerprints.collect()))
     }
 }
 
@@ -80,7 +81,7 @@ pub(super) struct ExternalCa {
     pub(super) trusted: ArcSwap<ClientTrust>,
     fingerprints: Mutex<Vec<String>>,
     pub(super) checker: Arc<RevocationChecker>,
-    surroundings: TlsContext,
+    tls_context: TlsContext,
     state: Mutex<(FilesMark, Option<ReloadError>)>,
 }
 
@@ -91,27 +92,29 @@ impl ExternalCa {
         surroundings: &TlsContext,
     ) -> Result<Arc<Self>, TlsError> {
         let mark = FilesMark::of(files.paths());
-        let (scope, source) = (format!("source {}", files.name), &files.source);
+        let (scope, source) = (format!("source {}", files.name), &files.provider);
         let checker =
             RevocationChecker::new(scope, &source.revocation, source.crl_file.as_deref(), None);
         let ((trusted, fingerprints), error) = match files.read(&checker, &surroundings.expiry) {
             Ok(read) => (read, None),
-            Err(error) if surroundings.is_alone => return Err(error),
-            Err(error) => (Default::default(), Some(report("source", &error, surroundings.now()))),
+            Err(error) if surroundings.is_standalone => return Err(error),
+            Err(error) => {
+                (Default::default(), Some(log_error("source", &error, surroundings.now())))
+            }
         };
         Ok(Arc::new(Self {
             files,
             trusted: ArcSwap::from_pointee(trusted),
             fingerprints: Mutex::new(fingerprints),
             checker,
-            surroundings: surroundings.clone(),
+            tls_context: surroundings.clone(),
             state: Mutex::new((mark, error)),
         }))
     }
 
     /// The fingerprints of the CAs in use, if they come from this file.
-    pub(super) fn loaded_from(&self, ca_file: &Path) -> Option<Vec<String>> {
-        (self.files.source.ca_file == ca_file).then(|| lock(&self.fingerprints).clone())
+    pub(super) fn fingerprints_from(&self, ca_file: &Path) -> Option<Vec<String>> {
+        (self.files.provider.ca_file == ca_file).then(|| lock(&self.fingerprints).clone())
     }
 
     pub(super) fn error(&self) -> Option<ReloadError> {
@@ -119,7 +122,7 @@ impl ExternalCa {
     }
 
     /// Returns a snapshot of the files, and whether they changed since the last load.
-    pub(super) fn look(&self) -> (FilesMark, bool) {
+    pub(super) fn poll_files(&self) -> (FilesMark, bool) {
         let mark = FilesMark::of(self.files.paths());
         let is_new = mark != lock(&self.state).0;
         (mark, is_new)
@@ -127,9 +130,9 @@ impl ExternalCa {
 
     /// As [`super::TlsStore::reload`].
     pub(super) fn reload(&self, force: bool) {
-        let (mark, is_new) = self.look();
+        let (mark, is_new) = self.poll_files();
         if force || is_new {
-            let read = self.files.read(&self.checker, &self.surroundings.expiry);
+            let read = self.files.read(&self.checker, &self.tls_context.expiry);
             let read = read.map(|(trusted, fingerprints)| {
                 self.trusted.store(Arc::new(trusted));
                 *lock(&self.fingerprints) = fingerprints;
@@ -138,20 +141,20 @@ impl ExternalCa {
                     "loaded an identity provider's trust anchors"
                 );
             });
-            let error = read.err().map(|error| report("source", &error, self.surroundings.now()));
+            let error = read.err().map(|error| log_error("source", &error, self.tls_context.now()));
             *lock(&self.state) = (mark, error);
         }
     }
 
-    /// Why [`Self::certify`] rejected a chain; `None` if this CA does not trust it.
-    pub(super) fn refusal(
+    /// Why [`Self::authenticate_chain`] rejected a chain; `None` if this CA does not trust it.
+    pub(super) fn rejection_reason(
         &self,
         listener: u8,
         chain: &[CertificateDer<'_>],
         now: i64,
     ) -> Option<String> {
         let leaf = chain.first().filter(|_| self.trusted.load().accepts(chain, now))?;
-        let (subject, provider) = (name_of(leaf), &self.files.name);
+        let (subject, provider) = (printable_subject(leaf), &self.files.name);
         Some(match self.files.listeners.contains(&listener) {
             true => format!(
                 "the client certificate \"{subject}\" contains no username for the identity \
@@ -166,19 +169,19 @@ impl ExternalCa {
     }
 
     /// Returns the certificate's identity, if this CA accepts it on this listener.
-    pub(super) fn certify(
+    pub(super) fn authenticate_chain(
         self: &Arc<Self>,
         listener: u8,
         chain: &[CertificateDer<'static>],
     ) -> Option<Box<ExternalCertificate>> {
-        let (trusted, now) = (self.trusted.load_full(), self.surroundings.now());
+        let (trusted, now) = (self.trusted.load_full(), self.tls_context.now());
         let leaf = chain
             .first()
             .filter(|_| self.files.listeners.contains(&listener) && trusted.accepts(chain, now))?;
-        let source = &self.files.source;
+        let source = &self.files.provider;
         Some(Box::new(ExternalCertificate {
             name: username(source.username_from, source.identity.as_ref(), leaf)?,
-            expires_at: CertificateFields::of(leaf)
+            expires_at: CertificateFields::parse(leaf)
                 .and_then(|facts| u64::try_from(facts.not_after + 1).ok()),
             authority: Arc::clone(self),
             verified_by: trusted,
@@ -201,25 +204,25 @@ pub struct ExternalCertificate {
 
 impl ExternalCertificate {
     /// The provider name.
-    pub fn source(&self) -> &str {
+    pub fn provider_name(&self) -> &str {
         &self.authority.files.name
     }
 
     /// Whether it certifies the key with this digest.
     pub fn has_key(&self, key: &Digest) -> bool {
-        let leaf = self.chain.first().and_then(CertificateFields::of);
+        let leaf = self.chain.first().and_then(CertificateFields::parse);
         leaf.is_some_and(|facts| Digest::of(&facts.key) == *key)
     }
 
     /// Whether the provider accepts only built-in users with a pinned key.
     pub fn is_pinned_only(&self) -> bool {
-        self.authority.files.source.pinned_only
+        self.authority.files.provider.pinned_only
     }
 
     /// Reverifies the certificate if the provider's files have changed.
     pub fn is_still_trusted(&mut self) -> bool {
         let trusted = self.authority.trusted.load_full();
-        let now = self.authority.surroundings.now();
+        let now = self.authority.tls_context.now();
         let holds = Arc::ptr_eq(&trusted, &self.verified_by) || trusted.accepts(&self.chain, now);
         if holds {
             self.verified_by = trusted;
@@ -231,7 +234,7 @@ impl ExternalCertificate {
 /// The CAs that accept a client certificate. A listener and a provider may share a CA.
 pub struct Issuers {
     /// Whether the listener's CA accepts it.
-    pub is_own: bool,
+    pub is_listener_ca: bool,
     /// The first provider that accepts it.
-    pub outside: Option<Box<ExternalCertificate>>,
+    pub external: Option<Box<ExternalCertificate>>,
 }

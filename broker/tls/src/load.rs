@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use broker_admin_api::ServedCertificate;
 use broker_certificates::CertificateFields;
-use broker_certificates::name::name_of;
-use broker_certificates::pem::{authorities, certificates, damage, private_key};
+use broker_certificates::name::printable_subject;
+use broker_certificates::pem::{ca_certificates, certificates, find_malformed, private_key};
 use broker_config::{ClientCertificates, PeerTlsPaths, TlsPaths};
 use broker_policy::Digest;
 use rustls::ServerConfig;
@@ -30,9 +30,9 @@ use super::tickets::Audience;
 #[derive(Debug, Default)]
 pub struct ListenerTls {
     /// Absent where no listener has TLS.
-    none: Option<Arc<ServerTemplate>>,
+    no_auth: Option<Arc<ServerTemplate>>,
     /// Absent without trust anchors for clients.
-    asking: Option<ClientAuthConfigs>,
+    client_auth: Option<ClientAuthConfigs>,
 }
 
 struct ClientAuthConfigs {
@@ -51,7 +51,7 @@ impl std::fmt::Debug for ClientAuthConfigs {
 impl ListenerTls {
     /// Whether the listener's CAs accept a client's chain.
     pub(super) fn trusts(&self, chain: &[CertificateDer<'_>], now: i64) -> bool {
-        self.asking.as_ref().is_some_and(|asking| asking.trusted.accepts(chain, now))
+        self.client_auth.as_ref().is_some_and(|asking| asking.trusted.accepts(chain, now))
     }
 
     /// Returns the configuration for one connection. `None` if there is no server certificate, or no trust
@@ -59,9 +59,13 @@ impl ListenerTls {
     #[must_use]
     pub fn for_listener(&self, asks: ClientCertificates) -> Option<Arc<ServerConfig>> {
         let template = match asks {
-            ClientCertificates::None => self.none.as_ref(),
-            ClientCertificates::Optional => self.asking.as_ref().map(|asking| &asking.optional),
-            ClientCertificates::Required => self.asking.as_ref().map(|asking| &asking.required),
+            ClientCertificates::None => self.no_auth.as_ref(),
+            ClientCertificates::Optional => {
+                self.client_auth.as_ref().map(|asking| &asking.optional)
+            }
+            ClientCertificates::Required => {
+                self.client_auth.as_ref().map(|asking| &asking.required)
+            }
         };
         template.map(|template| template.for_connection())
     }
@@ -80,28 +84,29 @@ pub(super) struct PeerSide {
     pub(super) tls: PeerTls,
     pub(super) served: ServedCertificate,
     pub(super) trust_digest: String,
-    pub(super) standing: ChainValidity,
+    pub(super) validity: ChainValidity,
     chain: Vec<CertificateDer<'static>>,
     authorities: Vec<CertificateDer<'static>>,
 }
 
 impl PeerSide {
     /// Registers the peer certificates for expiry monitoring.
-    pub(super) fn note_in(&self, paths: &PeerTlsPaths, expiry: &Expiry) {
-        expiry.note(&paths.certificate, &self.chain);
-        expiry.note(&paths.ca, &self.authorities);
+    pub(super) fn track_expiry(&self, paths: &PeerTlsPaths, expiry: &Expiry) {
+        expiry.track(&paths.certificate, &self.chain);
+        expiry.track(&paths.ca, &self.authorities);
     }
 }
 
-pub(super) fn served(
+pub(super) fn served_certificate(
     path: &Path,
     leaf: &CertificateDer<'_>,
 ) -> Result<ServedCertificate, TlsError> {
-    let facts = broker_certificates::CertificateFields::of(leaf).ok_or_else(|| TlsError::Pem {
-        path: path.to_owned(),
-        what: "certificate",
-        reason: "it can't be parsed".to_owned(),
-    })?;
+    let facts =
+        broker_certificates::CertificateFields::parse(leaf).ok_or_else(|| TlsError::Pem {
+            path: path.to_owned(),
+            what: "certificate",
+            reason: "it can't be parsed".to_owned(),
+        })?;
     Ok(ServedCertificate { fingerprint: Digest::of(leaf).to_string(), not_after: facts.not_after })
 }
 
@@ -126,11 +131,11 @@ pub(super) fn read_server(
     files: &TlsPaths,
     serves: BrokerMode<'_>,
     outside: &[Arc<ExternalCa>],
-    shown: &ServerCerts,
+    certs: &ServerCerts,
 ) -> Result<ServerSide, TlsError> {
-    let clients = read_clients(files)?;
-    let mut intake = clients.as_ref().map(CaBundle::intake).unwrap_or_default();
-    let lists = crl::read_lists(files.client_crl.as_deref(), &mut intake)?;
+    let clients = read_client_cas(files)?;
+    let mut defects = clients.as_ref().map(CaBundle::defects).unwrap_or_default();
+    let lists = crl::read_crl_file(files.client_crl.as_deref(), &mut defects)?;
     let admin = match serves {
         BrokerMode::Member { admin_ca: Some(path) } => Some((path, read(path)?)),
         _ => None,
@@ -145,29 +150,31 @@ pub(super) fn read_server(
             true => &[&rustls::version::TLS13][..],
             false => rustls::DEFAULT_VERSIONS,
         };
-        let parts = ServerParts { shown, verifier, audience, alpn, versions };
+        let parts = ServerParts { certs, verifier, audience, alpn, versions };
         ServerTemplate::new(parts).map_err(|reason| pair_error(files, reason))
     };
-    let asking = match &clients {
+    let client_auth = match &clients {
         None if outside.is_empty() => None,
         clients => {
-            let own = clients.as_ref().map(|clients| trusted(files, serves, &clients.certificates));
+            let own = clients
+                .as_ref()
+                .map(|clients| build_client_trust(files, serves, &clients.certificates));
             let trusted = own.transpose()?.unwrap_or_default();
-            let trusted = trusted.whatever_their_dates(files.client_dates_ignored);
-            let trusted = trusted.checked_by(&shown.checker);
-            let asking =
+            let trusted = trusted.ignoring_dates(files.client_dates_ignored);
+            let trusted = trusted.with_revocation_checker(&certs.checker);
+            let client_auth =
                 |asks, audience| build(Some(trusted.verifier(asks, outside)), audience, &[]);
             Some(ClientAuthConfigs {
-                optional: asking(ClientCertificates::Optional, Audience::AsksOptionally)?,
-                required: asking(ClientCertificates::Required, Audience::Requires)?,
+                optional: client_auth(ClientCertificates::Optional, Audience::AsksOptionally)?,
+                required: client_auth(ClientCertificates::Required, Audience::Requires)?,
                 trusted,
             })
         }
     };
     let callers = admin.map(|(path, pem)| {
-        let found = authorities(path, &pem)?;
-        intake.note_text(path, &pem);
-        intake.note_trusted(path, &found);
+        let found = ca_certificates(path, &pem)?;
+        defects.check_file_content(path, &pem);
+        defects.check_trusted(path, &found);
         Ok::<_, TlsError>((path, found))
     });
     let callers = callers.transpose()?;
@@ -180,15 +187,16 @@ pub(super) fn read_server(
             Some(build(Some(verifier), Audience::Admin, &[b"http/1.1"])?)
         }
     };
-    let listeners = ListenerTls { none: Some(build(None, Audience::AsksNobody, &[])?), asking };
+    let listeners =
+        ListenerTls { no_auth: Some(build(None, Audience::AsksNobody, &[])?), client_auth };
     // Do this last, so that a failed load changes nothing.
-    shown.checker.admit(intake)?;
+    certs.checker.check_and_record_defects(defects)?;
     if let Some(clients) = &clients {
-        shown.checker.trust(&clients.certificates, &lists);
-        clients.note_in(&shown.surroundings.expiry);
+        certs.checker.set_trusted(&clients.certificates, &lists);
+        clients.track_expiry(&certs.tls_context.expiry);
     }
     if let Some((path, certificates)) = &callers {
-        shown.surroundings.expiry.note(path, certificates);
+        certs.tls_context.expiry.track(path, certificates);
     }
     Ok(ServerSide { listeners, admin, trust })
 }
@@ -202,7 +210,7 @@ fn pair_error(files: &TlsPaths, reason: String) -> TlsError {
 }
 
 /// Reads the client CAs.
-fn read_clients(files: &TlsPaths) -> Result<Option<CaBundle>, TlsError> {
+fn read_client_cas(files: &TlsPaths) -> Result<Option<CaBundle>, TlsError> {
     let mut clients = None;
     for path in files.client_ca.iter().chain(&files.client_ca_folder) {
         clients.get_or_insert_with(CaBundle::default).add(path)?;
@@ -210,21 +218,21 @@ fn read_clients(files: &TlsPaths) -> Result<Option<CaBundle>, TlsError> {
     Ok(clients)
 }
 
-fn trusted(
+fn build_client_trust(
     files: &TlsPaths,
     serves: BrokerMode<'_>,
     authorities: &[CertificateDer<'static>],
 ) -> Result<ClientTrust, TlsError> {
     for authority in authorities {
         if let Some(key) =
-            CertificateFields::of(authority).and_then(|facts| facts.unverifiable_key())
+            CertificateFields::parse(authority).and_then(|facts| facts.unverifiable_key())
         {
-            let name = name_of(authority);
+            let name = printable_subject(authority);
             tracing::warn!(name, "a CA's key is {key}: certificates that it issued are refused");
         }
     }
     let trusted = match serves {
-        BrokerMode::Alone => ClientTrust::listed(authorities),
+        BrokerMode::Alone => ClientTrust::of_clients(authorities),
         BrokerMode::Member { .. } => ClientTrust::strict(authorities),
     };
     let path = files.client_ca.clone().or_else(|| files.client_ca_folder.clone());
@@ -233,19 +241,19 @@ fn trusted(
 
 pub(super) fn read_peer(
     paths: &PeerTlsPaths,
-    surroundings: &TlsContext,
+    tls_context: &TlsContext,
 ) -> Result<PeerSide, TlsError> {
     let chain_pem = read(&paths.certificate)?;
     let key_pem = read(&paths.key)?;
     let trust_pem = read(&paths.ca)?;
     let chain = certificates(&paths.certificate, &chain_pem)?;
     let key = private_key(&paths.key, &key_pem)?;
-    let served = served(&paths.certificate, &chain[0])?;
-    let authorities = authorities(&paths.ca, &trust_pem)?;
-    let standing = ChainValidity::of_peer(&chain, &authorities, &paths.ca);
-    let of_ca = damage(&trust_pem)
+    let served = served_certificate(&paths.certificate, &chain[0])?;
+    let authorities = ca_certificates(&paths.ca, &trust_pem)?;
+    let validity = ChainValidity::of_peer(&chain, &authorities, &paths.ca);
+    let of_ca = find_malformed(&trust_pem)
         .map(|damage| format!("depends on {}, which {damage}", paths.ca.display()));
-    let standing = standing.or_flawed(damage(&chain_pem).or(of_ca));
+    let validity = validity.with_partial_defect(find_malformed(&chain_pem).or(of_ca));
     let mut tls = PeerTls::new(chain.clone(), key, &authorities).map_err(|error| match error {
         PeerTlsError::Pair(fault) => TlsError::Pair {
             certificate: paths.certificate.clone(),
@@ -254,8 +262,8 @@ pub(super) fn read_peer(
         },
         PeerTlsError::Anchors(reason) => TlsError::Anchor { path: paths.ca.clone(), reason },
     })?;
-    Arc::make_mut(&mut tls.client).time_provider = surroundings.clock.clone();
-    Arc::make_mut(&mut tls.server).time_provider = surroundings.clock.clone();
+    Arc::make_mut(&mut tls.client).time_provider = tls_context.clock.clone();
+    Arc::make_mut(&mut tls.server).time_provider = tls_context.clock.clone();
     let trust_digest = Digest::of(&trust_pem).to_string();
-    Ok(PeerSide { tls, served, trust_digest, standing, chain, authorities })
+    Ok(PeerSide { tls, served, trust_digest, validity, chain, authorities })
 }

@@ -13,22 +13,22 @@ use super::identity_provider_cas::ExternalCa;
 use super::load::{BrokerMode, ListenerTls, read_server};
 use super::revocation_checks::RevocationChecker;
 use super::server_certs::ServerCerts;
-use super::store::report;
+use super::store::log_error;
 use broker_process::poison_free_lock::lock;
 
 /// The active TLS state of a listener with its own files.
 pub(super) struct PerListenerTls {
     pub(super) listener: u8,
     files: TlsPaths,
-    is_alone: bool,
+    is_standalone: bool,
     in_use: ArcSwap<ListenerTls>,
     state: Mutex<State>,
 }
 
 struct State {
-    mark: FilesMark,
+    snapshot: FilesMark,
     error: Option<ReloadError>,
-    shown: ServerCerts,
+    certs: ServerCerts,
 }
 
 impl PerListenerTls {
@@ -39,17 +39,17 @@ impl PerListenerTls {
         surroundings: &TlsContext,
         outside: &[Arc<ExternalCa>],
     ) -> Result<Self, TlsError> {
-        let mark = FilesMark::of(paths_of(&files));
-        let is_alone = surroundings.is_alone;
-        let (shown, error) = ServerCerts::load(&files, format!("listener {name}"), surroundings)?;
-        let server = read_server(&files, serves(is_alone), outside, &shown)?;
-        let error = error.map(|error| report("listener", &error, surroundings.now()));
+        let snapshot = FilesMark::of(paths_of(&files));
+        let is_standalone = surroundings.is_standalone;
+        let (certs, error) = ServerCerts::load(&files, format!("listener {name}"), surroundings)?;
+        let server = read_server(&files, broker_mode(is_standalone), outside, &certs)?;
+        let error = error.map(|error| log_error("listener", &error, surroundings.now()));
         Ok(Self {
             listener,
             files,
-            is_alone,
+            is_standalone,
             in_use: ArcSwap::from_pointee(server.listeners),
-            state: Mutex::new(State { mark, error, shown }),
+            state: Mutex::new(State { snapshot, error, certs }),
         })
     }
 
@@ -58,7 +58,7 @@ impl PerListenerTls {
     }
 
     pub(super) fn checker(&self) -> Arc<RevocationChecker> {
-        Arc::clone(&lock(&self.state).shown.checker)
+        Arc::clone(&lock(&self.state).certs.checker)
     }
 
     pub(super) fn error(&self) -> Option<ReloadError> {
@@ -66,10 +66,10 @@ impl PerListenerTls {
     }
 
     /// Returns a snapshot of the files, and whether they need reloading.
-    pub(super) fn look(&self) -> (FilesMark, bool) {
+    pub(super) fn poll_files(&self) -> (FilesMark, bool) {
         let mark = FilesMark::of(paths_of(&self.files));
         let state = lock(&self.state);
-        let is_new = mark != state.mark || state.shown.is_due();
+        let is_new = mark != state.snapshot || state.certs.is_rejected_now_valid();
         (mark, is_new)
     }
 
@@ -77,28 +77,30 @@ impl PerListenerTls {
     pub(super) fn reload(&self, force: bool, outside: &[Arc<ExternalCa>]) {
         let mark = FilesMark::of(paths_of(&self.files));
         let mut state = lock(&self.state);
-        if !force && mark == state.mark && !state.shown.is_due() {
+        if !force && mark == state.snapshot && !state.certs.is_rejected_now_valid() {
             return;
         }
-        state.mark = mark;
-        let shown = state.shown.reload(&self.files);
-        let trusted = read_server(&self.files, serves(self.is_alone), outside, &state.shown);
+        state.snapshot = mark;
+        let shown = state.certs.reload(&self.files);
+        let trusted =
+            read_server(&self.files, broker_mode(self.is_standalone), outside, &state.certs);
         let trusted = trusted.map(|server| self.in_use.store(Arc::new(server.listeners)));
-        let now = state.shown.surroundings.now();
-        let errors = [shown, trusted].map(|read| read.err().map(|e| report("listener", &e, now)));
+        let now = state.certs.tls_context.now();
+        let errors =
+            [shown, trusted].map(|read| read.err().map(|e| log_error("listener", &e, now)));
         state.error = errors.into_iter().flatten().next();
         if state.error.is_none() {
             tracing::info!(
                 listener = self.listener,
-                fingerprint = state.shown.served().fingerprint,
-                not_after = state.shown.served().not_after,
+                fingerprint = state.certs.served().fingerprint,
+                not_after = state.certs.served().not_after,
                 "a listener's own certificate and trust anchors are in use"
             );
         }
     }
 }
 
-const fn serves(is_alone: bool) -> BrokerMode<'static> {
+const fn broker_mode(is_alone: bool) -> BrokerMode<'static> {
     match is_alone {
         true => BrokerMode::Alone,
         false => BrokerMode::Member { admin_ca: None },

@@ -82,7 +82,7 @@ fn a_listener_serves_trusts_and_automatically_reloads_its_own_files() {
     let dir = tempfile::tempdir().unwrap();
     let (base, own) = (Ca::new(dir.path(), "base"), Ca::new(dir.path(), "own"));
     let files = TlsFiles::new(Some(&base.paths(false)), None, "alone").unwrap();
-    let store = TlsStore::load(files.with_own([(1, own.paths(false))])).unwrap();
+    let store = TlsStore::load(files.with_listener_files([(1, own.paths(false))])).unwrap();
     let shakes = |listener: u8, client: &Arc<ClientConfig>| {
         shake(store.listener(listener, REQUIRED).unwrap(), client)
     };
@@ -93,11 +93,11 @@ fn a_listener_serves_trusts_and_automatically_reloads_its_own_files() {
         assert_eq!(shakes(listener, client), expected, "{listener}");
     }
     let (first, second) = (store.listener(0, NONE).unwrap(), store.listener(1, NONE).unwrap());
-    assert!(store.pending().is_none());
+    assert!(store.pending_file_changes().is_none());
     own.issue_server();
-    assert!(store.pending().is_some());
+    assert!(store.pending_file_changes().is_some());
     store.reload(false);
-    assert!(store.pending().is_none());
+    assert!(store.pending_file_changes().is_none());
     let is_same = |one: &rustls::ServerConfig, other: &rustls::ServerConfig| {
         Arc::ptr_eq(&one.cert_resolver, &other.cert_resolver)
     };
@@ -116,7 +116,8 @@ fn a_listener_serves_trusts_and_automatically_reloads_its_own_files() {
 fn listeners_with_files_of_their_own_need_no_others_and_a_missing_one_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let own = Ca::new(dir.path(), "own");
-    let files = || TlsFiles::new(None, None, "alone").unwrap().with_own([(3, own.paths(true))]);
+    let files =
+        || TlsFiles::new(None, None, "alone").unwrap().with_listener_files([(3, own.paths(true))]);
     let error = TlsStore::load(files()).unwrap_err().to_string();
     assert!(error.contains("own/crl"), "{error}");
     own.revoke(9, ALWAYS.1);

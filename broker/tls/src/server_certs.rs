@@ -8,9 +8,9 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use broker_admin_api::ServedCertificate;
 use broker_certificates::certified_key;
-use broker_certificates::chain::{complete, drops_intermediate};
-use broker_certificates::hosts::{covers, dns_names, lost_names};
-use broker_certificates::pem::{certificates, damage, private_key};
+use broker_certificates::chain::{add_intermediates, drops_intermediate};
+use broker_certificates::hosts::{dns_names, lost_names, matches_name};
+use broker_certificates::pem::{certificates, find_malformed, private_key};
 use broker_config::{NamedCertificate, TlsPaths};
 use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
@@ -20,7 +20,7 @@ use super::chain_reload_check::ChainValidity;
 use super::context::TlsContext;
 use super::error::TlsError;
 use super::files::read;
-use super::load::served;
+use super::load::served_certificate;
 use super::revocation_checks::RevocationChecker;
 use super::sni::{Chains, Resolver};
 use super::tickets::{KeyShare, TicketKeys};
@@ -32,7 +32,7 @@ pub(super) struct Pair {
     /// The chain without intermediates added from other files.
     in_file: Vec<CertificateDer<'static>>,
     served: ServedCertificate,
-    standing: ChainValidity,
+    validity: ChainValidity,
     share: KeyShare,
     /// The SNI names that it is served for; empty for the main certificate.
     names: Vec<String>,
@@ -49,7 +49,7 @@ pub(super) struct ServerCerts {
     refused: Vec<(ChainValidity, ChainValidity)>,
     chains: Arc<ArcSwap<Chains>>,
     pub(super) tickets: Arc<TicketKeys>,
-    pub(super) surroundings: TlsContext,
+    pub(super) tls_context: TlsContext,
     /// The staples of these certificates, and the revocation checks of their listeners.
     pub(super) checker: Arc<RevocationChecker>,
 }
@@ -67,16 +67,16 @@ impl ServerCerts {
         surroundings: &TlsContext,
     ) -> Result<(Self, Option<TlsError>), TlsError> {
         let reading = Loader::new(files, surroundings.now());
-        let main = reading.pair(&files.server_certificate, &files.server_key, None)?;
+        let main = reading.load_pair(&files.server_certificate, &files.server_key, None)?;
         reading.warn(&files.server_certificate, &main);
         let (mut named, mut first_error) = (Vec::new(), None);
         for entry in &files.named_certificates {
-            match reading.named(entry, None, surroundings.is_alone) {
+            match reading.load_named(entry, None, surroundings.is_standalone) {
                 Ok(pair) => {
                     reading.warn(&entry.certificate, &pair);
                     named.push(Some(pair));
                 }
-                Err(error) if surroundings.is_alone => return Err(error),
+                Err(error) if surroundings.is_standalone => return Err(error),
                 Err(error) => {
                     first_error.get_or_insert(error);
                     named.push(None);
@@ -89,11 +89,11 @@ impl ServerCerts {
             main,
             named,
             refused: Vec::new(),
-            surroundings: surroundings.clone(),
+            tls_context: surroundings.clone(),
             checker: RevocationChecker::of_files(scope, files),
         };
-        this.staple(&reading.issuers);
-        this.note_dates(files);
+        this.start_stapling(&reading.issuers);
+        this.track_expiry(files);
         Ok((this, first_error))
     }
 
@@ -102,45 +102,49 @@ impl ServerCerts {
     /// # Errors
     /// The first rejected certificate. Its predecessor stays active.
     pub(super) fn reload(&mut self, files: &TlsPaths) -> Result<(), TlsError> {
-        let mut reading = Loader::new(files, self.surroundings.now());
+        let mut reading = Loader::new(files, self.tls_context.now());
         let (path, old) = (&files.server_certificate, Some(&self.main));
-        let new = reading.pair(path, &files.server_key, old);
-        let new = new.map(|new| reading.with_intermediate(new, old));
-        let new = new.and_then(|new| reading.evaluate(path, new, old));
+        let new = reading.load_pair(path, &files.server_key, old);
+        let new = new.map(|new| reading.flag_missing_intermediate(new, old));
+        let new = new.and_then(|new| reading.check_replacement(path, new, old));
         let mut outcome = new.map(|new| self.main = new);
         for (entry, slot) in files.named_certificates.iter().zip(&mut self.named) {
-            let new = reading.named(entry, slot.as_ref(), self.surroundings.is_alone);
-            let new = new.and_then(|new| reading.evaluate(&entry.certificate, new, slot.as_ref()));
+            let new = reading.load_named(entry, slot.as_ref(), self.tls_context.is_standalone);
+            let new = new
+                .and_then(|new| reading.check_replacement(&entry.certificate, new, slot.as_ref()));
             outcome = outcome.and(new.map(|new| *slot = Some(new)));
         }
-        self.staple(&reading.issuers);
-        self.note_dates(files);
+        self.start_stapling(&reading.issuers);
+        self.track_expiry(files);
         self.refused = reading.refused;
-        self.tickets.follow(&self.main.share);
+        self.tickets.set_key_share(&self.main.share);
         self.chains.store(Arc::new(chains(&self.main, &self.named)));
         outcome
     }
 
-    fn note_dates(&self, files: &TlsPaths) {
-        let expiry = &self.surroundings.expiry;
-        expiry.note(&files.server_certificate, &self.main.in_file);
+    fn track_expiry(&self, files: &TlsPaths) {
+        let expiry = &self.tls_context.expiry;
+        expiry.track(&files.server_certificate, &self.main.in_file);
         for (entry, pair) in files.named_certificates.iter().zip(&self.named) {
             if let Some(pair) = pair {
-                expiry.note(&entry.certificate, &pair.in_file);
+                expiry.track(&entry.certificate, &pair.in_file);
             }
         }
     }
 
     /// Starts OCSP stapling for the active certificates, if configured.
-    fn staple(&self, issuers: &[CertificateDer<'static>]) {
+    fn start_stapling(&self, issuers: &[CertificateDer<'static>]) {
         let Some(stapler) = &self.checker.stapler else { return };
         let pairs = std::iter::once(&self.main).chain(self.named.iter().flatten());
-        stapler.serve(&pairs.map(|pair| Arc::clone(&pair.certified)).collect::<Vec<_>>(), issuers);
+        stapler.set_certificates(
+            &pairs.map(|pair| Arc::clone(&pair.certified)).collect::<Vec<_>>(),
+            issuers,
+        );
     }
 
     /// Whether a previously rejected certificate is now acceptable.
-    pub(super) fn is_due(&self) -> bool {
-        self.refused.iter().any(|(new, old)| new.replaces(old, self.surroundings.now()))
+    pub(super) fn is_rejected_now_valid(&self) -> bool {
+        self.refused.iter().any(|(new, old)| new.should_replace(old, self.tls_context.now()))
     }
 
     /// The main certificate.
@@ -149,9 +153,9 @@ impl ServerCerts {
     }
 
     /// Returns a certificate resolver that reflects every reload.
-    pub(super) fn resolver(&self, goes_by_name: bool) -> Arc<Resolver> {
-        let (stapler, clock) = (self.checker.stapler.clone(), Arc::clone(&self.surroundings.clock));
-        Arc::new(Resolver { chains: Arc::clone(&self.chains), goes_by_name, stapler, clock })
+    pub(super) fn resolver(&self, uses_sni: bool) -> Arc<Resolver> {
+        let (stapler, clock) = (self.checker.stapler.clone(), Arc::clone(&self.tls_context.clock));
+        Arc::new(Resolver { chains: Arc::clone(&self.chains), uses_sni, stapler, clock })
     }
 }
 
@@ -181,7 +185,7 @@ impl Loader {
     }
 
     /// Reads a chain and its key, to replace `old`.
-    pub(super) fn pair(
+    pub(super) fn load_pair(
         &self,
         certificate: &Path,
         key: &Path,
@@ -191,24 +195,24 @@ impl Loader {
         let mut chain = certificates(certificate, &text)?;
         let key_der = private_key(key, &read(key)?)?;
         let in_file = chain.clone();
-        complete(&mut chain, &self.issuers, self.now);
+        add_intermediates(&mut chain, &self.issuers, self.now);
         let in_use = old.map_or(&[][..], |old| &old.certified.cert[..]);
-        let (standing, share) = (ChainValidity::of_server(&chain, in_use), KeyShare::of(&key_der));
-        let damage = damage(&text);
+        let (validity, share) = (ChainValidity::of_server(&chain, in_use), KeyShare::of(&key_der));
+        let damage = find_malformed(&text);
         let is_damaged = damage.is_some();
-        let standing =
-            standing.or_flawed(damage.filter(|_| old.is_some_and(|old| !old.is_damaged)));
+        let validity =
+            validity.with_partial_defect(damage.filter(|_| old.is_some_and(|old| !old.is_damaged)));
         let certified = certified_key(chain, key_der).map_err(|fault| TlsError::Pair {
             certificate: certificate.to_owned(),
             key: key.to_owned(),
             reason: fault.to_string(),
         })?;
-        let served = served(certificate, &certified.cert[0])?;
+        let served = served_certificate(certificate, &certified.cert[0])?;
         Ok(Pair {
             certified: Arc::new(certified),
             in_file,
             served,
-            standing,
+            validity,
             share,
             names: Vec::new(),
             is_damaged,
@@ -216,36 +220,36 @@ impl Loader {
     }
 
     /// Marks `new` as defective if it has no intermediate although `old` has one.
-    fn with_intermediate(&self, new: Pair, old: Option<&Pair>) -> Pair {
+    fn flag_missing_intermediate(&self, new: Pair, old: Option<&Pair>) -> Pair {
         let Some(old) = old else { return new };
         let flaw = drops_intermediate(&new.certified.cert, &old.certified.cert, &self.issuers);
-        Pair { standing: new.standing.or_flawed(flaw), ..new }
+        Pair { validity: new.validity.with_partial_defect(flaw), ..new }
     }
 
     /// A cluster member accepts a change of issuer or names. The operator has checked the names
     /// against the spec, and writes the file before it restarts the brokers with the new names.
-    fn named(
+    fn load_named(
         &self,
         entry: &NamedCertificate,
         old: Option<&Pair>,
         is_alone: bool,
     ) -> Result<Pair, TlsError> {
-        let mut pair = self.pair(&entry.certificate, &entry.key, old)?;
+        let mut pair = self.load_pair(&entry.certificate, &entry.key, old)?;
         let own = dns_names(&pair.certified.cert[0]);
         if let Some(old) = old.filter(|_| is_alone) {
             let before = dns_names(&old.certified.cert[0]);
             let mut names = entry.server_names.iter();
-            let lost = names.find(|name| covers(&before, name) && !covers(&own, name));
-            pair.standing = pair.standing.or_flawed(lost.map(|name| {
+            let lost = names.find(|name| matches_name(&before, name) && !matches_name(&own, name));
+            pair.validity = pair.validity.with_partial_defect(lost.map(|name| {
                 format!(
                     "is not valid for {name}: issue one with that name, or remove the name from \
                      server_names and restart the broker"
                 )
             }));
-            pair = self.with_intermediate(pair, Some(old));
+            pair = self.flag_missing_intermediate(pair, Some(old));
         }
         for name in &entry.server_names {
-            if !covers(&own, name) {
+            if !matches_name(&own, name) {
                 let file = entry.certificate.display();
                 tracing::warn!(%file, name, "a certificate is served for a name that it does not cover");
             }
@@ -259,11 +263,16 @@ impl Loader {
     }
 
     /// Returns `new` if it may replace `old`.
-    fn evaluate(&mut self, path: &Path, new: Pair, old: Option<&Pair>) -> Result<Pair, TlsError> {
+    fn check_replacement(
+        &mut self,
+        path: &Path,
+        new: Pair,
+        old: Option<&Pair>,
+    ) -> Result<Pair, TlsError> {
         if let Some(old) = old
-            && let Err(error) = new.standing.check(path, &old.standing, self.now)
+            && let Err(error) = new.validity.check_replacement(path, &old.validity, self.now)
         {
-            self.refused.push((new.standing, old.standing.clone()));
+            self.refused.push((new.validity, old.validity.clone()));
             return Err(error);
         }
         self.warn(path, &new);
@@ -280,7 +289,7 @@ impl Loader {
     }
 
     fn warn(&self, path: &Path, taken: &Pair) {
-        if let Some(reason) = taken.standing.fault(self.now) {
+        if let Some(reason) = taken.validity.invalid_reason(self.now) {
             let file = path.display();
             tracing::warn!(%file, "clients will reject a listener's certificate, which {reason}");
         }

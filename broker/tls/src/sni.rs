@@ -10,7 +10,7 @@ use broker_certificates::hosts::wildcard_of;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
-use super::client_hello::note_server_key;
+use super::client_hello::record_server_key;
 use super::clock::TlsClock;
 use super::ocsp::Stapler;
 
@@ -53,7 +53,7 @@ impl Chains {
 pub(super) struct Resolver {
     pub(super) chains: Arc<ArcSwap<Chains>>,
     /// `false` for the admin API, which ignores SNI and serves the main chain.
-    pub(super) goes_by_name: bool,
+    pub(super) uses_sni: bool,
     /// `None`: no OCSP response is stapled.
     pub(super) stapler: Option<Arc<Stapler>>,
     /// Determines staple expiry.
@@ -62,9 +62,9 @@ pub(super) struct Resolver {
 
 impl ResolvesServerCert for Resolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let name = hello.server_name().filter(|_| self.goes_by_name);
+        let name = hello.server_name().filter(|_| self.uses_sni);
         let chain = Arc::clone(self.chains.load().choose(name));
-        note_server_key(chain.key.algorithm());
+        record_server_key(chain.key.algorithm());
         Some(match &self.stapler {
             None => chain,
             Some(stapler) => stapler.staple(chain, self.clock.unix()),

@@ -68,11 +68,11 @@ fn replaced_files_are_used_after_a_reload() {
     store.reload(false);
     assert_eq!(fingerprint(&store), before, "nothing has changed");
     dir.pki.issue_server();
-    assert!(store.pending().is_some());
+    assert!(store.pending_file_changes().is_some());
     store.reload(false);
     assert_ne!(fingerprint(&store), before);
     assert!(!std::sync::Arc::ptr_eq(&any(&store).cert_resolver, &config.cert_resolver));
-    assert!(store.pending().is_none());
+    assert!(store.pending_file_changes().is_none());
 }
 
 #[test]

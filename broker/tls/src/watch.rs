@@ -21,8 +21,8 @@ pub async fn watch(store: Arc<TlsStore>) {
     let mut seen = None;
     loop {
         interval.tick().await;
-        store.look_at_dates();
-        let pending = store.pending();
+        store.warn_about_expiry();
+        let pending = store.pending_file_changes();
         // The certificate and key may be written separately, so wait until both are stable.
         if pending.is_some() && pending == seen {
             store.reload(false);

@@ -15,7 +15,7 @@ impl<'a> WireReader<'a> {
     }
 
     /// Reads a length-prefixed vector.
-    pub(super) fn counted(&mut self, length_bytes: usize) -> Option<&'a [u8]> {
+    pub(super) fn prefixed(&mut self, length_bytes: usize) -> Option<&'a [u8]> {
         let length = self.number(length_bytes)?;
         self.take(length)
     }

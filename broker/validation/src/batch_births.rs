@@ -14,7 +14,7 @@ pub(crate) struct BatchBirths {
 }
 
 impl BatchBirths {
-    pub(crate) fn over(stored: Arc<dyn Births>) -> Self {
+    pub(crate) fn layered_over(stored: Arc<dyn Births>) -> Self {
         Self { stored, by_topic: Mutex::default() }
     }
 
@@ -29,7 +29,7 @@ impl BatchBirths {
 
 impl Births for BatchBirths {
     fn with_birth(&self, certificate: &str, read: &mut dyn FnMut(&[u8])) {
-        match self.by_topic().get(certificate).and_then(Message::publish) {
+        match self.by_topic().get(certificate).and_then(Message::as_publish) {
             Some(birth) => read(birth.payload),
             None => self.stored.with_birth(certificate, read),
         }

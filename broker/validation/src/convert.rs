@@ -11,7 +11,7 @@ use broker_sql::Properties;
 use crate::ValidatorContext;
 
 /// Builds a transformation's input. `user` contains the User Properties.
-pub(crate) fn for_sql<'a>(
+pub(crate) fn to_sql_message<'a>(
     arrival: &ValidationInput<'a>,
     user: &'a [(&'a str, &'a str)],
     site: &'a ValidatorContext,
@@ -43,7 +43,7 @@ pub(crate) fn for_sql<'a>(
 }
 
 /// Converts a schema's output to an engine message; `None` if it cannot be encoded as a packet.
-pub(crate) fn for_engine(made: &OwnedMessage, arrival: &ValidationInput<'_>) -> Option<Message> {
+pub(crate) fn into_message(made: &OwnedMessage, arrival: &ValidationInput<'_>) -> Option<Message> {
     let user = made.user_pairs();
     let publish = Publish {
         retain: made.retain,

@@ -24,9 +24,9 @@ pub struct ValidationStats(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     schemas: Mutex<BTreeMap<String, SchemaStats>>,
-    gates: AtomicU64,
-    /// The failures since the last [`ValidationStats::take_news`].
-    untold: AtomicU64,
+    validator_ids: AtomicU64,
+    /// The failures since the last [`ValidationStats::take_new_failures`].
+    unreported_failures: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -86,7 +86,7 @@ impl ValidCounts {
 impl ValidationStats {
     /// The counters of a schema, with an entry for each version of this spec.
     #[must_use]
-    pub fn of(&self, spec: &SchemaSpec) -> SchemaTally {
+    pub fn counters(&self, spec: &SchemaSpec) -> SchemaTally {
         let (schemas, none) = (self.schemas(), SchemaStats::default());
         let tally = schemas.get(&spec.name).unwrap_or(&none);
         let versions = spec.versions.iter().map(|version| {
@@ -108,8 +108,8 @@ impl ValidationStats {
 
     /// Returns the failure count since the last call, and the latest failure with its schema name.
     #[must_use]
-    pub fn take_news(&self) -> Option<(u64, String, SchemaFailure)> {
-        let count = NonZero::new(self.0.untold.swap(0, Relaxed))?;
+    pub fn take_new_failures(&self) -> Option<(u64, String, SchemaFailure)> {
+        let count = NonZero::new(self.0.unreported_failures.swap(0, Relaxed))?;
         let schemas = self.schemas();
         let newest =
             schemas.iter().filter_map(|(name, it)| Some((name, it.last_failures.front()?)));
@@ -123,8 +123,8 @@ impl ValidationStats {
     }
 
     /// Allocates a validator ID that is unique on this broker.
-    pub(crate) fn next_gate(&self) -> u64 {
-        self.0.gates.fetch_add(1, Relaxed)
+    pub(crate) fn next_validator_id(&self) -> u64 {
+        self.0.validator_ids.fetch_add(1, Relaxed)
     }
 
     #[cold]
@@ -139,7 +139,13 @@ impl ValidationStats {
             .new_counter()
     }
 
-    pub(crate) fn fail(&self, now: Millis, failure: &Failure, topic: &str, client_id: &str) {
+    pub(crate) fn record_failure(
+        &self,
+        now: Millis,
+        failure: &Failure,
+        topic: &str,
+        client_id: &str,
+    ) {
         let cut = |name: &str| name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned();
         let last = SchemaFailure {
             at_ms: now.0.cast_signed(),
@@ -151,7 +157,7 @@ impl ValidationStats {
         let (name, mut schemas) = (failure.schema.clone(), self.schemas());
         let tally = schemas.entry(name).or_default();
         tally.failed += 1;
-        self.0.untold.fetch_add(1, Relaxed);
+        self.0.unreported_failures.fetch_add(1, Relaxed);
         tally.last_failures.truncate(LAST_FAILURES_MAX - 1);
         tally.last_failures.push_front(last);
     }

@@ -70,8 +70,8 @@ fn decide(gate: &mut SchemaValidator, payload: &str) -> Option<Box<Decision>> {
 }
 
 fn changed(decision: &Decision) -> Publish<'_> {
-    let MessageAction::Changed(message) = &decision.verdict else { panic!("{decision:?}") };
-    message.publish().unwrap()
+    let MessageAction::Changed(message) = &decision.action else { panic!("{decision:?}") };
+    message.as_publish().unwrap()
 }
 
 #[test]
@@ -85,12 +85,12 @@ fn version_counts_include_all_validators_even_dropped_ones() {
         assert_eq!(decide(&mut gate(&[&spec], &tallies), FINE), None);
     }
     assert_eq!(decide(&mut lasting, r#"{"temperature":150}"#), None);
-    let tally = tallies.of(&spec);
+    let tally = tallies.counters(&spec);
     let versions = tally.versions.iter().map(|it| (it.version, it.passed, it.last_seen));
     assert!(versions.eq([(1, 0, None), (2, 1, Some(7)), (3, 6, Some(7))]), "{tally:?}");
     assert_eq!((tally.passed, tally.failed), (7, 0));
     tallies.retain(|name| name != "s");
-    assert_eq!(tallies.of(&spec).passed, 0);
+    assert_eq!(tallies.counters(&spec).passed, 0);
 }
 
 #[test]
@@ -102,13 +102,13 @@ fn the_last_failures_are_few_and_short_and_the_newest_comes_first() {
         let publish = Publish { topic: &topic, ..publish(HOT) };
         let decision =
             gate.decide(&ValidationInput { client_id: &topic, ..arrival(&publish) }).unwrap();
-        assert_eq!(decision.verdict, MessageAction::Refuse);
+        assert_eq!(decision.action, MessageAction::Refuse);
         assert!(
             decision.reason().to_string().starts_with("schema s: temperature "),
             "{decision:?}"
         );
     }
-    let tally = tallies.of(&spec);
+    let tally = tallies.counters(&spec);
     assert_eq!((tally.passed, tally.failed, tally.last_failures.len()), (0, 30, 20));
     let last = &tally.last_failures[0];
     assert!(last.topic.starts_with("t/29/") && last.topic.len() + last.client_id.len() <= 400);
@@ -124,7 +124,7 @@ fn a_dry_run_counts_nothing_and_a_delay_counts_only_a_refusal() {
             assert!(gate.decide(&ValidationInput { purpose, ..arrival(&publish(FINE)) }).is_none());
             assert!(gate.decide(&ValidationInput { purpose, ..arrival(&publish(HOT)) }).is_some());
         }
-        assert_eq!((tallies.of(&spec).passed, tallies.of(&spec).failed), (0, failed));
+        assert_eq!((tallies.counters(&spec).passed, tallies.counters(&spec).failed), (0, failed));
     }
 }
 
@@ -144,7 +144,7 @@ fn the_failure_that_decides_comes_first_and_a_diverted_message_keeps_its_propert
     assert_eq!(made.properties.user_properties, UserProperties::from_pairs(&user));
     assert_eq!(made.properties.correlation_data, publish.properties.correlation_data);
     assert!(
-        matches!(&decision.verdict, MessageAction::Changed(it) if it.expires_at() == Millis(10_000))
+        matches!(&decision.action, MessageAction::Changed(it) if it.expires_at() == Millis(10_000))
     );
 }
 
@@ -170,7 +170,7 @@ fn a_transformation_reads_the_publisher_and_draws_new_random_numbers_each_time()
         assert!(payloads[0].contains(part), "{payloads:?}");
     }
     assert!(payloads[0] != payloads[1] && payloads[0] != payloads[2], "{payloads:?}");
-    assert_eq!(tallies.of(&spec).passed, 3);
+    assert_eq!(tallies.counters(&spec).passed, 3);
 }
 
 #[test]
@@ -186,12 +186,12 @@ fn only_failure_markers_may_grow_a_packet_beyond_the_maximum_size() {
     let transform = Some("SELECT payload.note AS a, payload.note AS b".to_owned());
     let doubling = SchemaSpec { transform, versions: vec![], ..spec("d", FailureAction::Flag) };
     let refused = decide(&mut gate(&[&doubling], &tallies), &payload).unwrap();
-    assert_eq!(refused.verdict, MessageAction::Refuse);
+    assert_eq!(refused.action, MessageAction::Refuse);
     assert_eq!(
         refused.reason().to_string(),
         "schema d: the transformed message is larger than 200 bytes"
     );
-    assert_eq!((tallies.of(&doubling).passed, tallies.of(&doubling).failed), (0, 1));
+    assert_eq!((tallies.counters(&doubling).passed, tallies.counters(&doubling).failed), (0, 1));
 }
 
 #[test]
@@ -207,7 +207,7 @@ fn connection_behaviour_state_outlives_a_validator_and_is_evaluated_on_disconnec
     assert_eq!(refused, [false, true]);
     let failures = gate(&[&spec], &tallies).part(NOW, "pump", memory);
     assert!(failures.iter().map(|failure| failure.outcome).eq([Noted]));
-    assert_eq!(tallies.of(&spec).failed, 2);
+    assert_eq!(tallies.counters(&spec).failed, 2);
 }
 
 #[test]
@@ -217,6 +217,6 @@ fn the_guides_transform_decodes_a_binary_frame() {
     let spec = SchemaSpec { transform, versions: Vec::new(), ..spec("a", FailureAction::Refuse) };
     let frame = Publish { payload: &[87, 0xc9, 0xff], ..publish("") };
     let decision = gate(&[&spec], &ValidationStats::default()).decide(&arrival(&frame)).unwrap();
-    let MessageAction::Changed(message) = decision.verdict else { panic!("{decision:?}") };
-    assert_eq!(message.publish().unwrap().payload, br#"{"battery":87,"celsius":-5.5}"#);
+    let MessageAction::Changed(message) = decision.action else { panic!("{decision:?}") };
+    assert_eq!(message.as_publish().unwrap().payload, br#"{"battery":87,"celsius":-5.5}"#);
 }

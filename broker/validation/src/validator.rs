@@ -14,13 +14,13 @@ use broker_core::validation::{
 };
 use broker_schema::{
     CheckInput, CheckResults, FAILURE_PROPERTY, OwnedMessage, Passed, PublishHistory, SchemaReport,
-    Schemas, is_mark,
+    Schemas, is_reserved_property,
 };
 use broker_sql::Context;
 use foldhash::fast::FixedState;
 
 use crate::batch_births::BatchBirths;
-use crate::convert::{for_engine, for_sql};
+use crate::convert::{into_message, to_sql_message};
 use crate::stats::{Counter, ValidationStats};
 
 /// Bytes by which a flagged message's User Property may exceed the maximum packet size.
@@ -43,10 +43,10 @@ pub struct ValidatorContext {
 #[derive(Debug)]
 pub struct SchemaValidator {
     schemas: Schemas,
-    tallies: ValidationStats,
-    site: ValidatorContext,
+    stats: ValidationStats,
+    context: ValidatorContext,
     /// The validator ID in the high bits and a counter below: unique per SQL run on a broker.
-    draws: u128,
+    run_id: u128,
     /// Keyed by schema index and version.
     counters: HashMap<(usize, Option<u32>), Arc<Counter>, FixedState>,
     /// Set by the first birth of a batch. `schemas` then reads it.
@@ -65,31 +65,35 @@ impl Gate for SchemaValidator {
         memory: Option<&mut Memory>,
     ) -> ValidationResult {
         let Some(checks) = checks.downcast_ref::<broker_schema::Checks>() else {
-            let decision = Decision { verdict: MessageAction::Refuse, ..Decision::default() };
+            let decision = Decision { action: MessageAction::Refuse, ..Decision::default() };
             return ValidationResult { steps: 0, decision: Some(decision.into()) };
         };
-        let habits = memory.filter(|_| checks.needs_habits()).and_then(|memory| {
-            let key = self.site.seed as u64;
+        let history = memory.filter(|_| checks.needs_publish_history()).and_then(|memory| {
+            let key = self.context.seed as u64;
             memory.get_or_insert_with(|| Box::new(PublishHistory::new(key))).downcast_mut()
         });
         let publish = arrival.publish;
         let user = &publish.properties.user_properties;
-        let glance = CheckInput {
+        let input = CheckInput {
             topic: publish.topic,
             payload: publish.payload,
             retain: publish.retain,
-            has_marks: !user.is_empty() && user.iter().any(|(name, _)| is_mark(name)),
+            has_reserved_properties: !user.is_empty()
+                && user.iter().any(|(name, _)| is_reserved_property(name)),
         };
-        let examination = checks.examine(glance, habits);
+        let examination = checks.validate(input, history);
         if !examination.is_clean() {
-            return self.conclude(examination, arrival);
+            return self.decide_outcome(examination, arrival);
         }
         self.count_passed(examination.passed(), arrival);
         ValidationResult { steps: examination.steps() as u64, decision: None }
     }
 
     fn retract(&mut self, memory: &mut Memory) {
-        memory.iter_mut().filter_map(|it| it.downcast_mut()).for_each(PublishHistory::retract);
+        memory
+            .iter_mut()
+            .filter_map(|it| it.downcast_mut())
+            .for_each(PublishHistory::undo_last_message);
     }
 
     fn note_copies(&mut self, copies: &[Message]) {
@@ -98,7 +102,8 @@ impl Gate for SchemaValidator {
             return;
         };
         let births = self.births.get_or_insert_with(|| {
-            let (births, all) = (Arc::new(BatchBirths::over(stored)), self.schemas.all().to_vec());
+            let (births, all) =
+                (Arc::new(BatchBirths::layered_over(stored)), self.schemas.all().to_vec());
             self.schemas = Schemas::with_births(all, Some(births.clone()));
             births
         });
@@ -108,16 +113,19 @@ impl Gate for SchemaValidator {
     fn check_moved(&mut self, arrival: &ValidationInput<'_>, from: &str) -> Option<Box<Decision>> {
         let Publish { topic, payload, retain, .. } = *arrival.publish;
         let mut checks = self.schemas.for_topic(topic)?;
-        let examination =
-            checks.examine_moved(CheckInput { topic, payload, retain, has_marks: false }, from);
-        self.conclude(examination, arrival).decision
+        let examination = checks.validate_moved(
+            CheckInput { topic, payload, retain, has_reserved_properties: false },
+            from,
+        );
+        self.decide_outcome(examination, arrival).decision
     }
 
     fn part(&mut self, now: Millis, client_id: &str, memory: Memory) -> Vec<Failure> {
-        let habits = memory.and_then(|memory| memory.downcast::<PublishHistory>().ok());
-        let failures = habits.map(|habits| habits.at_end(&self.schemas)).unwrap_or_default();
+        let history = memory.and_then(|memory| memory.downcast::<PublishHistory>().ok());
+        let failures =
+            history.map(|history| history.check_minimum_counts(&self.schemas)).unwrap_or_default();
         let failures: Vec<_> = failures.into_iter().map(failure_of).collect();
-        failures.iter().for_each(|failure| self.tallies.fail(now, failure, "", client_id));
+        failures.iter().for_each(|failure| self.stats.record_failure(now, failure, "", client_id));
         failures
     }
 }
@@ -125,9 +133,9 @@ impl Gate for SchemaValidator {
 impl SchemaValidator {
     /// Creates a validator that records its statistics in `tallies`.
     #[must_use]
-    pub fn new(schemas: Schemas, tallies: ValidationStats, site: ValidatorContext) -> Self {
-        let draws = u128::from(tallies.next_gate()) << 64;
-        Self { schemas, tallies, site, draws, counters: HashMap::default(), births: None }
+    pub fn new(schemas: Schemas, stats: ValidationStats, context: ValidatorContext) -> Self {
+        let run_id = u128::from(stats.next_validator_id()) << 64;
+        Self { schemas, stats, context, run_id, counters: HashMap::default(), births: None }
     }
 
     #[inline]
@@ -136,55 +144,55 @@ impl SchemaValidator {
             return;
         }
         for &Passed { schema, version } in passed {
-            let new = || self.tallies.new_counter(self.schemas.all()[schema].name(), version);
+            let new = || self.stats.new_counter(self.schemas.all()[schema].name(), version);
             self.counters.entry((schema, version)).or_insert_with(new).add(arrival.date);
         }
     }
 
     /// Decides and counts the outcome of a message that does not pass unchanged.
     #[inline(never)]
-    fn conclude(
+    fn decide_outcome(
         &mut self,
         examination: CheckResults<'_>,
         arrival: &ValidationInput<'_>,
     ) -> ValidationResult {
         let user: Vec<_> = arrival.publish.properties.user_properties.iter().collect();
-        self.draws += 1;
+        self.run_id += 1;
         let context = Context {
             now_ns: arrival.date.0.cast_signed().saturating_mul(1_000_000),
-            seed: self.site.seed ^ self.draws,
+            seed: self.context.seed ^ self.run_id,
             ..Context::default()
         };
-        let SchemaReport { verdict, mut passed, mut failures, also, steps, .. } =
-            examination.conclude(&for_sql(arrival, &user, &self.site), &context);
+        let SchemaReport { disposition, mut passed, mut failures, extras, steps, .. } =
+            examination.into_report(&to_sql_message(arrival, &user, &self.context), &context);
         if let Some(broken) =
             failures.iter().find(|it| self.schemas.all()[it.schema].problem().is_some())
         {
-            let remark = Some(HookReason {
+            let hook_reason = Some(HookReason {
                 is_dead_letter: false,
                 text: broken.reveal().into(),
                 code: ReasonCode::ImplementationSpecificError,
             });
             let decision =
-                Decision { verdict: MessageAction::Retry, remark, ..Decision::default() };
+                Decision { action: MessageAction::Retry, hook_reason, ..Decision::default() };
             return ValidationResult { steps: steps as u64, decision: Some(decision.into()) };
         }
-        let reason = reason_of(&verdict);
+        let reason = reason_of(&disposition);
         failures.sort_by_cached_key(|failure| Some(&*failure.reveal()) != reason);
         let mut decision = Decision {
-            verdict: MessageAction::Pass,
+            action: MessageAction::Pass,
             failures: failures.into_iter().map(failure_of).collect(),
-            also: also.iter().filter_map(|made| for_engine(made, arrival)).collect(),
-            remark: None,
+            extras: extras.iter().filter_map(|made| into_message(made, arrival)).collect(),
+            hook_reason: None,
         };
-        match verdict {
+        match disposition {
             broker_schema::Disposition::Pass => {}
-            broker_schema::Disposition::Refuse(_) => decision.verdict = MessageAction::Refuse,
+            broker_schema::Disposition::Refuse(_) => decision.action = MessageAction::Refuse,
             broker_schema::Disposition::Disconnect(_) => {
-                decision.verdict = MessageAction::Disconnect
+                decision.action = MessageAction::Disconnect
             }
             broker_schema::Disposition::Changed(made) => {
-                self.change(&made, arrival, &mut decision, &mut passed);
+                self.apply_modified_message(&made, arrival, &mut decision, &mut passed);
             }
         }
         self.count_passed(&passed, arrival);
@@ -194,21 +202,26 @@ impl SchemaValidator {
             Purpose::DryRun => false,
         };
         for failure in decision.failures.iter().filter(|_| is_counted) {
-            self.tallies.fail(arrival.date, failure, arrival.publish.topic, arrival.client_id);
+            self.stats.record_failure(
+                arrival.date,
+                failure,
+                arrival.publish.topic,
+                arrival.client_id,
+            );
         }
-        let is_plain = decision.verdict == MessageAction::Pass && decision.also.is_empty();
+        let is_plain = decision.action == MessageAction::Pass && decision.extras.is_empty();
         ValidationResult { steps: steps as u64, decision: (!is_plain).then(|| decision.into()) }
     }
 
     /// Stores the modified message in the decision, or rejects it if it became too large.
-    fn change(
+    fn apply_modified_message(
         &self,
         made: &OwnedMessage,
         arrival: &ValidationInput<'_>,
         decision: &mut Decision,
         passed: &mut Vec<Passed>,
     ) {
-        let (all, max) = (self.schemas.all(), self.site.packet_bytes_max);
+        let (all, max) = (self.schemas.all(), self.context.packet_bytes_max);
         let transformer = passed.iter().rposition(|it| all[it.schema].spec().transform.is_some());
         let bytes_max = match (transformer, decision.failures.first().map(|it| it.outcome)) {
             (Some(_), None) => max,
@@ -216,11 +229,11 @@ impl SchemaValidator {
             // It is the publisher's message with two more properties at most.
             _ => usize::MAX,
         };
-        if let Some(message) = for_engine(made, arrival).filter(|it| it.bytes() <= bytes_max) {
-            decision.verdict = MessageAction::Changed(message);
+        if let Some(message) = into_message(made, arrival).filter(|it| it.bytes() <= bytes_max) {
+            decision.action = MessageAction::Changed(message);
             return;
         }
-        (decision.verdict, decision.also) = (MessageAction::Refuse, Vec::new());
+        (decision.action, decision.extras) = (MessageAction::Refuse, Vec::new());
         if let Some(at) = transformer {
             let schema = all[passed.remove(at).schema].name().to_owned();
             let reason = format!("the transformed message is larger than {max} bytes").into();

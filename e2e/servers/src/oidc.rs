@@ -42,12 +42,12 @@ impl Oidc {
 
     /// An access token whose `claims` replace the provider's own.
     pub fn token_with(&self, algorithm: &str, claims: &Value, seconds: u32) -> String {
-        let wish = json!({"algorithm": algorithm, "claims": claims, "seconds": seconds});
+        let desired = json!({"algorithm": algorithm, "claims": claims, "seconds": seconds});
         let arguments = format!(
             "-sS --noproxy 127.0.0.1 --cacert ca.pem -u test:test -d grant_type=client_credentials
              https://{}/token?wish={}",
             self.server.address(),
-            BASE64_URL_SAFE_NO_PAD.encode(wish.to_string())
+            BASE64_URL_SAFE_NO_PAD.encode(desired.to_string())
         );
         let text = run(&mut self.server.site.command("curl", &arguments), "");
         let response: Value = serde_json::from_str(&text).unwrap_or_default();

@@ -112,7 +112,7 @@ async fn serve(feeds: Feeds<Simulated>, name: &str, history: History, seen: Arc<
 impl Seen {
     /// Checks that each ID identifies one message, and that a QoS 2 message has only one ID.
     fn check(&mut self, queued: &Queued) -> Result<MessageId, String> {
-        let (id, publish) = (queued.stamp.id, queued.message.publish().ok_or("no PUBLISH")?);
+        let (id, publish) = (queued.stamp.id, queued.message.as_publish().ok_or("no PUBLISH")?);
         let seq = String::from_utf8_lossy(publish.payload).parse().map_err(|_| "no number")?;
         let message = MessageId { topic: publish.topic.into(), seq };
         if *self.messages.entry(id).or_insert_with(|| message.clone()) != message {

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use broker_admin_api::RepairState;
 use broker_cluster::hub::{Hub, HubParts};
-use broker_cluster::inter_thread::{Gate, GateHandle, HUB_QUEUE_MESSAGES_MAX, ToHub, WorkerHandle};
+use broker_cluster::inter_thread::{
+    Gate, HUB_QUEUE_MESSAGES_MAX, ReadinessGateHandle, ToHub, WorkerHandle,
+};
 use broker_cluster::raft::{
-    COMMAND_BYTES_MAX, RaftConfig, RaftGroup, RaftRole, RaftTiming, identify,
+    COMMAND_BYTES_MAX, RaftConfig, RaftGroup, RaftRole, RaftTiming, load_identity,
 };
 use broker_cluster::storage::DataDirectory;
 use broker_config::Config;
@@ -159,9 +161,9 @@ async fn try_start(
         let random = Random::new(host.random.number(), "process");
         (host.name.clone(), host.disk.clone(), host.clock, random)
     });
-    let directory = DataDirectory::unlocked(disk.mount(&life))?;
+    let directory = DataDirectory::open_unlocked(disk.mount(&life))?;
     let has_cluster = !cluster.features.standalone;
-    let id = identify(&directory, has_cluster.then_some(CLUSTER_ID), &name)?.node_id;
+    let id = load_identity(&directory, has_cluster.then_some(CLUSTER_ID), &name)?.node_id;
     let start = cluster.place(place, |host| {
         (host.id, host.starts) = (id, host.starts + 1);
         host.starts
@@ -175,7 +177,7 @@ async fn try_start(
     let meta = RaftGroup::<Simulated>::start(config, links.clone(), &directory, clock).await;
     let meta = meta.inspect_err(|_| cluster.network.leave(id, true))?;
     let (to_hub, queue) = mpsc::channel(HUB_QUEUE_MESSAGES_MAX);
-    let (gate_handle, gate) = GateHandle::closed("the broker starts");
+    let (gate_handle, gate) = ReadinessGateHandle::closed("the broker starts");
     let process = Process { node: id, life: &life, clock };
     let (handles, workers) = start_workers(cluster, process, &meta, &to_hub, &mut random);
     let durability = if cluster.features.in_memory { "memory" } else { "quorum" };
@@ -185,7 +187,7 @@ async fn try_start(
         config: Arc::new(config),
         has_cluster,
         links,
-        meta: meta.clone(),
+        raft: meta.clone(),
         clock,
         workers: handles,
         queue,
@@ -194,7 +196,7 @@ async fn try_start(
     let node = Arc::new(Node { id, name, life, disk, meta, hub, gate, workers });
     cluster.place(place, |place| place.node = Some(Arc::clone(&node)));
     cluster.network.open(id);
-    let (evaluating, life) = (entry_of(cluster, &node).evaluate_due(), node.life.clone());
+    let (evaluating, life) = (entry_of(cluster, &node).validate_due_messages(), node.life.clone());
     spawn(async move { life.during(evaluating).await });
     spawn(watch(cluster.clone(), place, node));
     Ok(())
@@ -216,7 +218,7 @@ fn start_workers(
     random: &mut Random,
 ) -> (Arc<[WorkerHandle]>, Vec<mpsc::Sender<FromClient>>) {
     let Process { node, life, clock } = process;
-    let (handles, inboxes) = WorkerHandle::queues(WORKERS);
+    let (handles, inboxes) = WorkerHandle::create_queues(WORKERS);
     let policy = meta.policy().borrow().policy.clone();
     let mut workers = Vec::new();
     for (handle, inbox) in handles.iter().zip(inboxes) {
@@ -273,7 +275,7 @@ fn meta_config(random: &mut Random, features: Features, directory: &DataDirector
         cache_bytes_max: 2_000,
         feature_level_max: FEATURE_LEVEL_MAX,
         command_bytes_max: COMMAND_BYTES_MAX,
-        is_view_followed: !features.standalone,
+        uses_read_leases: !features.standalone,
         timing,
     }
 }
@@ -315,8 +317,8 @@ async fn watch(cluster: Cluster, place: usize, node: Arc<Node>) {
     let error = tokio::select! {
         biased;
         () = node.life.ended() => String::new(),
-        error = node.meta.failure() => error,
-        error = node.meta.messages().failure() => error,
+        error = node.meta.wait_for_failure() => error,
+        error = node.meta.messages().wait_for_failure() => error,
         never = leadership => never,
     };
     if cluster.node(place).is_some_and(|running| Arc::ptr_eq(&running, &node)) {

@@ -80,11 +80,11 @@ impl Oracle {
                 continue;
             }
             for ((client, prefix), since) in &self.subscriptions {
-                let is_meant = message.topic.starts_with(prefix)
+                let is_match = message.topic.starts_with(prefix)
                     && *since < fate.sent
                     && crate::policy::may_receive(client, &message.topic);
                 let received = (Arc::clone(client), message.clone());
-                if is_meant && !self.received.contains(&received) {
+                if is_match && !self.received.contains(&received) {
                     missing.push(received);
                 }
             }

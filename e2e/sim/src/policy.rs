@@ -128,7 +128,7 @@ pub(crate) async fn commit(cluster: &Cluster, edit: &Edit) {
             let actor = Actor::new(Via::Object, "editor");
             let Ok(edited) = records.edit(&actor, plan).await else { continue };
             let mut members = node.meta.status().members;
-            let silent = records.enforced(edited.serial).await;
+            let silent = records.wait_enforced(edited.serial).await;
             members.retain(|member| !silent.contains(&member.name));
             let confirmed: Vec<_> = members.iter().map(|member| member.node).collect();
             return enforced(cluster, edited.policy.revision(), &confirmed).await;
@@ -143,7 +143,8 @@ async fn enforced(cluster: &Cluster, revision: Revision, confirmed: &[NodeId]) {
     loop {
         let now = crate::environment::elapsed();
         let nodes = cluster.nodes();
-        let holds = |node: &Arc<crate::node::Node>| *node.hub.enforced().borrow() == Some(revision);
+        let holds =
+            |node: &Arc<crate::node::Node>| *node.hub.watch_enforced().borrow() == Some(revision);
         since.retain(|id, _| nodes.iter().any(|node| node.id == *id && !node.gate.is_open()));
         let are_all = nodes.iter().all(|node| {
             let closed = (!node.gate.is_open())

@@ -156,7 +156,7 @@ async fn applied_everywhere(cluster: &Cluster, nodes: &[Arc<Node>]) -> Duration 
     let now = cluster.place(0, |place| place.clock).now();
     let proposed = nodes[0].meta.propose_sessions(now, Bytes::new()).await.unwrap();
     let since = elapsed();
-    nodes[0].meta.applied_everywhere(proposed.log_index).await;
+    nodes[0].meta.wait_applied_everywhere(proposed.log_index).await;
     elapsed() - since
 }
 
@@ -190,7 +190,7 @@ fn a_suback_waits_for_the_state_copy_on_a_broker_that_only_the_leader_reaches() 
         let now = cluster.place(1, |place| place.clock).now();
         for _ in 0..5 {
             let proposed = nodes[1].meta.propose_sessions(now, Bytes::new()).await.unwrap();
-            nodes[1].meta.applied_everywhere(proposed.log_index).await;
+            nodes[1].meta.wait_applied_everywhere(proposed.log_index).await;
             let applied = nodes[2].meta.status().last_applied_index;
             assert!(applied >= Some(proposed.log_index) || !counts(&cluster, 2), "{applied:?}");
         }

@@ -77,8 +77,8 @@ struct Node {
 
 impl Node {
     fn start(disk: &Disk) -> io::Result<Self> {
-        let directory =
-            DataDirectory::unlocked(disk.mount(&Default::default())).map_err(io::Error::other)?;
+        let directory = DataDirectory::open_unlocked(disk.mount(&Default::default()))
+            .map_err(io::Error::other)?;
         let access = SnapshotStore::new(&directory.snapshots_path());
         let segments =
             Arc::new(Segments::open(&directory.segments_path(), SIZES.message_segment_bytes)?);
@@ -87,7 +87,7 @@ impl Node {
             state.install(segments.read_state(&segments.recover(file.content)?)?);
             applied = file.meta[0].into();
         }
-        segments.sweep()?;
+        segments.remove_unused_files()?;
         Ok(Self { access, segments, state, applied })
     }
 
@@ -100,7 +100,7 @@ impl Node {
 
     /// Takes a snapshot while further entries are applied.
     fn snapshot(&mut self) -> io::Result<SnapshotContent> {
-        let (copy, moment) = (self.state.snapshot(), self.segments.moment());
+        let (copy, moment) = (self.state.snapshot(), self.segments.watermark());
         let file =
             self.access.begin(GroupId::META, &[self.applied as u8]).map_err(io::Error::other)?;
         if self.applied < ENTRIES {
@@ -108,9 +108,9 @@ impl Node {
         }
         let content = self.segments.write_snapshot(&copy, moment, file)?;
         drop(copy);
-        self.segments.sweep()?;
+        self.segments.remove_unused_files()?;
         self.segments.commit(&content)?;
-        self.segments.sweep().map(|()| content)
+        self.segments.remove_unused_files().map(|()| content)
     }
 
     fn run_to(&mut self, last: u64) -> io::Result<()> {
@@ -132,17 +132,17 @@ impl Node {
                 offset = self.segments.receive(listed.id, offset, &part)?;
                 *came += part.len() as u64;
             }
-            self.segments.sweep()?;
+            self.segments.remove_unused_files()?;
         }
         let mut file =
             self.access.begin(GroupId::META, &[ENTRIES as u8]).map_err(io::Error::other)?;
         file.write_all(&peer.range().read(0, usize::MAX)?)?;
-        let content = self.segments.complete(file.finish().map_err(io::Error::other)?)?;
+        let content = self.segments.attach_segments(file.finish().map_err(io::Error::other)?)?;
         let state = self.segments.read_state(&content)?;
         self.segments.commit(&content)?;
         self.state.install(state);
         self.applied = ENTRIES;
-        self.segments.sweep()
+        self.segments.remove_unused_files()
     }
 
     fn queue(&self) -> Result<Vec<String>, MessageLost> {
@@ -152,7 +152,8 @@ impl Node {
             .sessions()
             .read(SESSION.client_id, 1, 0, usize::MAX, &mut waiting)
             .unwrap();
-        let text = |it: Arc<Message>| String::from_utf8_lossy(it.publish().unwrap().payload).into();
+        let text =
+            |it: Arc<Message>| String::from_utf8_lossy(it.as_publish().unwrap().payload).into();
         waiting.into_iter().map(|one| one.message.unwrap().load().map(text)).collect()
     }
 
@@ -215,7 +216,7 @@ fn no_message_is_lost_by_a_crash_at_any_write_of_a_join() {
 fn a_join_resumes_where_it_stopped_and_fetches_no_byte_twice() {
     let (peer, disk) = (finished(&disk(1)).snapshot().unwrap(), disk(2));
     let (mut node, mut came) = (Node::start(&disk).unwrap(), 0);
-    assert!(node.segments.complete(peer.clone()).is_err(), "segments are missing");
+    assert!(node.segments.attach_segments(peer.clone()).is_err(), "segments are missing");
     for writes in [2, 3, u64::MAX, u64::MAX] {
         disk.volume().failure = Some((Failure::Full, writes));
         assert_eq!(node.join(&peer, &mut came).is_ok(), writes == u64::MAX);

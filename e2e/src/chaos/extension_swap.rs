@@ -41,7 +41,8 @@ pub(super) fn records(version: u64) -> Result<Vec<Record>> {
     }
     let module = module.bytes();
     let facts = ModuleMetadata::of(&module, HOOKS.map(str::to_owned).to_vec());
-    let mut records: Vec<_> = facts.pieces(&module)?.into_iter().map(Record::Other).collect();
+    let mut records: Vec<_> =
+        facts.chunk_records(&module)?.into_iter().map(Record::Other).collect();
     // A call must outlast a broker that is stopped.
     let spec = json!({"name": "marks", "topics": [TOPICS], "limits": {"timeout_ms": 120_000}});
     records.push(Record::of(&ExtensionRecord::new(&from_value(spec)?, facts))?);

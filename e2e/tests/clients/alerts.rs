@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use e2e::subprocess::run;
-use operator_core::monitoring::alerts::{Subject, of_cluster, of_operator};
+use operator_core::monitoring::alerts::{Subject, cluster_rules, operator_rules};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -33,7 +33,8 @@ pub(crate) fn rules(lifetime_days: u64) -> Vec<Value> {
         leaf_lifetime: Duration::from_hours(24 * lifetime_days),
         volume_bytes: 10_000,
     };
-    let specs = [of_cluster(&subject, "alerts.md"), of_operator("dunlin-system", "alerts.md")];
+    let specs =
+        [cluster_rules(&subject, "alerts.md"), operator_rules("dunlin-system", "alerts.md")];
     specs.iter().flat_map(|spec| items(&spec["groups"][0]["rules"])).cloned().collect()
 }
 

@@ -62,7 +62,7 @@ async fn to_the_end(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> Result<
     }
 }
 
-fn is_a_farewell(bytes: &[u8]) -> Result<()> {
+fn is_a_disconnect(bytes: &[u8]) -> Result<()> {
     // DISCONNECT, a short body, Not authorized or Administrative action. Spec: MQTT 5.0 section 3.14.
     let is_disconnect =
         matches!(bytes, [0xE0, length, 0x87 | 0x98, ..] if bytes.len() == usize::from(*length) + 2);
@@ -110,7 +110,7 @@ async fn is_told(running: &Running, file: &Path, publishes: bool) -> Result<()> 
                 bytes = to_the_end(&mut read) => bytes?,
                 () = talks => bail!("it never ends"),
             };
-            is_a_farewell(&bytes).with_context(|| format!("broker {broker}"))
+            is_a_disconnect(&bytes).with_context(|| format!("broker {broker}"))
         });
     }
     std::fs::remove_file(file)?;

@@ -31,11 +31,12 @@ pub(crate) struct Grantee {
 }
 
 /// The objects for these groups. Groups with equal rules share an object, which has the name of the first.
-pub(crate) fn build(holders: &[Grantee], cluster: &str) -> Result<Vec<MqttAcl>, Problem> {
+pub(crate) fn build_acls(holders: &[Grantee], cluster: &str) -> Result<Vec<MqttAcl>, Problem> {
     let mut acls: Vec<MqttAcl> = Vec::new();
     let mut open: BTreeMap<(usize, BTreeSet<Right>), usize> = BTreeMap::new();
     for Grantee { group, name, permissions } in holders {
-        let steps = [permissions.denied.clone(), permissions.allowed.clone(), rest(permissions)];
+        let steps =
+            [permissions.denied.clone(), permissions.allowed.clone(), uncovered(permissions)];
         for key in steps.into_iter().enumerate().filter(|(_, permissions)| !permissions.is_empty())
         {
             let subject = Subject::group(group);
@@ -45,8 +46,11 @@ pub(crate) fn build(holders: &[Grantee], cluster: &str) -> Result<Vec<MqttAcl>, 
                 continue;
             }
             let (end, priority) = STEPS[key.0];
-            let rules =
-                if priority == 0 { allowing(&key.1) } else { rules(&key.1, Effect::Deny, 0) };
+            let rules = if priority == 0 {
+                allow_rules(&key.1)
+            } else {
+                group_into_rules(&key.1, Effect::Deny, 0)
+            };
             if rules.len() > RULES_MAX {
                 return Err(Problem::TooLarge);
             }
@@ -59,21 +63,21 @@ pub(crate) fn build(holders: &[Grantee], cluster: &str) -> Result<Vec<MqttAcl>, 
 }
 
 /// A filter of [`Form::Below`] is allowed after all others, behind a Deny for its parent.
-fn allowing(allowed: &BTreeSet<Right>) -> Vec<AclRule> {
+fn allow_rules(allowed: &BTreeSet<Right>) -> Vec<AclRule> {
     let (below, plain): (BTreeSet<Right>, BTreeSet<Right>) =
         allowed.iter().cloned().partition(|(form, ..)| *form == Form::Below);
     let parents = below.iter().map(|(_, action, topic)| {
         (Form::Pattern, *action, topic.strip_suffix("/#").unwrap_or(topic).to_owned())
     });
     let parents = parents.filter(|parent| !plain.contains(parent)).collect();
-    let mut all = rules(&plain, Effect::Allow, 0);
-    all.extend(rules(&parents, Effect::Deny, -1));
-    all.extend(rules(&below, Effect::Allow, -2));
+    let mut all = group_into_rules(&plain, Effect::Allow, 0);
+    all.extend(group_into_rules(&parents, Effect::Deny, -1));
+    all.extend(group_into_rules(&below, Effect::Allow, -2));
     all
 }
 
 /// The actions that would fall through to the default access, which allows receiving.
-fn rest(permissions: &Permissions) -> BTreeSet<Right> {
+fn uncovered(permissions: &Permissions) -> BTreeSet<Right> {
     let actions = [RuleAction::Publish, RuleAction::Receive, RuleAction::Subscribe];
     let all = actions.map(|action| EVERYTHING.map(|all| (Form::Pattern, action, all.to_owned())));
     let is_open =
@@ -82,7 +86,7 @@ fn rest(permissions: &Permissions) -> BTreeSet<Right> {
 }
 
 /// Topics with the same actions share a rule.
-fn rules(permissions: &BTreeSet<Right>, effect: Effect, priority: i32) -> Vec<AclRule> {
+fn group_into_rules(permissions: &BTreeSet<Right>, effect: Effect, priority: i32) -> Vec<AclRule> {
     let mut actions: BTreeMap<(bool, &str), Vec<RuleAction>> = BTreeMap::new();
     for (form, action, topic) in permissions {
         actions.entry((*form == Form::Literal, topic)).or_default().push(*action);

@@ -40,8 +40,8 @@ impl<'a> Arn<'a> {
     }
 
     /// The names that the ARN matches for one resource type.
-    pub(crate) fn names(self, kind: &str) -> Names<'a> {
-        if !is_glob_of(self.service, "iot") {
+    pub(crate) fn matched_names(self, kind: &str) -> Names<'a> {
+        if !matches_glob(self.service, "iot") {
             return Names::Nothing;
         }
         let prefix = format!("{kind}/");
@@ -57,7 +57,7 @@ impl<'a> Arn<'a> {
 }
 
 /// Whether `text` matches `glob`, where `*` is any text and `?` any character.
-pub(crate) fn is_glob_of(glob: &str, text: &str) -> bool {
+pub(crate) fn matches_glob(glob: &str, text: &str) -> bool {
     let text: Vec<char> = text.chars().collect();
     // Whether the glob so far matches the first 0, 1, 2 … characters.
     let mut matches: Vec<bool> = (0..=text.len()).map(|length| length == 0).collect();

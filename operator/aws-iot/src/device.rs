@@ -9,10 +9,10 @@ use operator_migration::{Difference, Report};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::arn::is_glob_of;
-use crate::connect::{allowed, is_listed, may_deny};
+use crate::arn::matches_glob;
+use crate::connect::{allowed_ids, is_literal_client_id, may_deny};
 use crate::document::{Effect, Policy, Statement};
-use crate::pattern::{escaped, filled};
+use crate::pattern::{escape_literal, substitute_variables};
 use crate::{PolicyFile, Problem};
 
 /// The longest name. A certificate's common name has 64 characters, and a thing's name 128.
@@ -45,7 +45,7 @@ struct Thing {
 }
 
 /// The devices in a file.
-pub(crate) fn read(file: &PolicyFile<'_>) -> Result<Vec<Device>, Problem> {
+pub(crate) fn parse_devices(file: &PolicyFile<'_>) -> Result<Vec<Device>, Problem> {
     let text = broker_config::text_decoding::decode(file.content.to_vec());
     let devices: Vec<Device> = serde_json::from_str(&text)
         .map_err(|error| Problem::Devices(format!("{error}: provide a JSON array of devices")))?;
@@ -65,7 +65,7 @@ pub(crate) fn read(file: &PolicyFile<'_>) -> Result<Vec<Device>, Problem> {
 
 impl Device {
     /// Builds the device's combined policy, which is empty if no client ID may connect.
-    pub(crate) fn policy(
+    pub(crate) fn combined_policy(
         &self,
         policies: &[Policy],
         report: &mut Report,
@@ -88,7 +88,7 @@ impl Device {
         let Some(id) = self.client_id(&attached) else {
             let text = "No permissions: the policies allow none of the device's client IDs to \
                 connect. Set its `clientId`";
-            report.about(Difference::Gap, text, &name);
+            report.entry_for(Difference::Gap, text, &name);
             return Ok(Policy { name, statements: Vec::new() });
         };
         let statements = self.statements(&attached, &id, report);
@@ -102,10 +102,13 @@ impl Device {
         let own = [thing, Some(&self.name), self.certificate_id.as_ref()].into_iter().flatten();
         let mut ids: Vec<String> = own.cloned().collect();
         let named = under(thing.unwrap_or(&self.name));
-        ids.extend(allowed(&named).filter(|name| is_listed(name)).map(str::to_owned));
+        ids.extend(
+            allowed_ids(&named).filter(|name| is_literal_client_id(name)).map(str::to_owned),
+        );
         self.client_id.clone().map_or(ids, |id| vec![id]).into_iter().find(|id| {
             let statements = under(id);
-            allowed(&statements).any(|name| is_glob_of(name, id)) && !may_deny(&statements, id)
+            allowed_ids(&statements).any(|name| matches_glob(name, id))
+                && !may_deny(&statements, id)
         })
     }
 
@@ -113,17 +116,19 @@ impl Device {
     /// omitted and a Deny keeps the variable, which widens it.
     fn statements(&self, attached: &[Statement], id: &str, report: &mut Report) -> Vec<Statement> {
         let own = attached.iter().cloned().filter_map(|mut statement| {
-            match self.meets(&statement, id) {
+            match self.meets_condition(&statement, id) {
                 Some(true) => statement.condition.clear(),
                 Some(false) => return None,
                 None => {}
             }
             let allows = statement.effect == Effect::Allow;
             statement.replace_resources(|resource| {
-                let own = filled(&resource, |name| self.value(name, id).map(escaped));
+                let own = substitute_variables(&resource, |name| {
+                    self.variable_value(name, id).map(escape_literal)
+                });
                 if allows && own.contains("${iot:") {
                     let text = "Omitted: the device list has no value for a variable";
-                    report.about(Difference::Gap, text, format!("device {}: {own}", self.name));
+                    report.entry_for(Difference::Gap, text, format!("device {}: {own}", self.name));
                     return Vec::new();
                 }
                 vec![own]
@@ -133,7 +138,7 @@ impl Device {
         own.collect()
     }
 
-    fn value<'a>(&'a self, variable: &str, id: &'a str) -> Option<&'a str> {
+    fn variable_value<'a>(&'a self, variable: &str, id: &'a str) -> Option<&'a str> {
         // AWS looks up the thing by client ID, unless the certificate is attached exclusively.
         let thing = self.thing.as_ref().filter(|thing| self.exclusive || thing.thing_name == id);
         match variable {
@@ -154,11 +159,14 @@ impl Device {
     }
 
     /// Whether the device meets the statement's Condition; `None` if the list lacks the data.
-    fn meets(&self, statement: &Statement, id: &str) -> Option<bool> {
+    fn meets_condition(&self, statement: &Statement, id: &str) -> Option<bool> {
         let mut verdict = Some(true);
         for (operator, tests) in &statement.condition {
             for (variable, wanted) in tests.as_object()? {
-                match self.value(variable, id).and_then(|value| passes(operator, value, wanted)) {
+                match self
+                    .variable_value(variable, id)
+                    .and_then(|value| evaluate_operator(operator, value, wanted))
+                {
                     Some(true) => {}
                     Some(false) => return Some(false),
                     None => verdict = None,
@@ -170,7 +178,7 @@ impl Device {
 }
 
 /// Evaluates one Condition operator; `None` if the operator is unsupported.
-fn passes(operator: &str, value: &str, wanted: &Value) -> Option<bool> {
+fn evaluate_operator(operator: &str, value: &str, wanted: &Value) -> Option<bool> {
     // Both prefixes make no difference for a single value.
     let operator = operator.trim_start_matches("ForAllValues:").trim_start_matches("ForAnyValue:");
     let mut is_passed = false;
@@ -180,7 +188,7 @@ fn passes(operator: &str, value: &str, wanted: &Value) -> Option<bool> {
             _ if text.contains("${") => return None,
             "StringEquals" => text == value,
             "Bool" => text.eq_ignore_ascii_case(value),
-            "StringLike" => is_glob_of(&text, value),
+            "StringLike" => matches_glob(&text, value),
             _ => return None,
         };
     }

@@ -9,7 +9,7 @@ use serde::de::{self, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
-use crate::arn::is_glob_of;
+use crate::arn::matches_glob;
 use crate::{PolicyFile, Problem};
 
 /// The only policy language version that AWS IoT Core accepts.
@@ -73,10 +73,10 @@ pub(crate) enum Condition {
 
 impl Statement {
     /// Whether the statement applies to an action, such as `iot:Publish`. Case-insensitive.
-    pub(crate) fn covers(&self, action: &str) -> bool {
+    pub(crate) fn covers_action(&self, action: &str) -> bool {
         let action = action.to_ascii_lowercase();
         let names = |list: &List<String>| {
-            list.0.iter().any(|named| is_glob_of(&named.to_ascii_lowercase(), &action))
+            list.0.iter().any(|named| matches_glob(&named.to_ascii_lowercase(), &action))
         };
         self.action.as_ref().is_some_and(names)
             || self.not_action.as_ref().is_some_and(|excepted| !names(excepted))
@@ -118,7 +118,7 @@ impl Statement {
         Problem::Statement { statement: self.label.clone(), problem: problem.into() }
     }
 
-    fn check(&self) -> Result<(), Problem> {
+    fn validate(&self) -> Result<(), Problem> {
         for (key, one, other) in [
             ("Action", &self.action, &self.not_action),
             ("Resource", &self.resource, &self.not_resource),
@@ -133,7 +133,7 @@ impl Statement {
 }
 
 /// The policy in a file.
-pub(crate) fn read(file: &PolicyFile<'_>) -> Result<Policy, Problem> {
+pub(crate) fn parse_policy(file: &PolicyFile<'_>) -> Result<Policy, Problem> {
     let text = broker_config::text_decoding::decode(file.content.to_vec());
     let unreadable = |error: serde_json::Error| Problem::Unreadable(error.to_string());
     if !text.trim_start().starts_with('{') {
@@ -149,7 +149,7 @@ pub(crate) fn read(file: &PolicyFile<'_>) -> Result<Policy, Problem> {
     for (number, statement) in (1..).zip(&mut statements) {
         let sid = statement.sid.as_ref().map(|sid| format!(" {sid:?}")).unwrap_or_default();
         statement.label = format!("statement {number}{sid}");
-        statement.check()?;
+        statement.validate()?;
     }
     let base = file.name.rsplit('/').next().unwrap_or(file.name);
     let stem = base.rsplit_once('.').map_or(base, |(stem, _)| stem);

@@ -111,14 +111,15 @@ pub fn import(
     cluster: &str,
 ) -> Result<Imported, Error> {
     let failed = |file: &PolicyFile<'_>, problem| Error { file: file.name.to_owned(), problem };
-    let policies =
-        files.iter().map(|file| document::read(file).map_err(|problem| failed(file, problem)));
+    let policies = files
+        .iter()
+        .map(|file| document::parse_policy(file).map_err(|problem| failed(file, problem)));
     let mut policies = policies.collect::<Result<Vec<_>, _>>()?;
     let mut report = Report::default();
     let of_devices = devices.map(|file| {
         device_acls(file, &policies, cluster, &mut report).map_err(|problem| failed(file, problem))
     });
-    connect::spell_out_listed(&mut policies, &mut report);
+    connect::expand_client_ids(&mut policies, &mut report);
     let (mut all, mut taken) = (Vec::new(), BTreeMap::<String, &str>::new());
     for (file, policy) in files.iter().zip(&policies) {
         let failed = |problem| failed(file, problem);
@@ -127,10 +128,10 @@ pub fn import(
         if let Some(other) = taken.insert(name.clone(), file.name) {
             return Err(failed(Problem::SameName { name, other: other.to_owned() }));
         }
-        let permissions = permissions::of(policy, &mut report).map_err(failed)?;
-        report.carried.push(format!("the policy {:?}, for the group `{name}`", policy.name));
+        let permissions = permissions::translate(policy, &mut report).map_err(failed)?;
+        report.imported.push(format!("the policy {:?}, for the group `{name}`", policy.name));
         let holder = Grantee { group: name.clone(), name, permissions };
-        all.extend(acls::build(&[holder], cluster).map_err(failed)?);
+        all.extend(acls::build_acls(&[holder], cluster).map_err(failed)?);
     }
     all.extend(of_devices.transpose()?.unwrap_or_default());
     Ok(Imported { acls: all, groups: taken.into_keys().collect(), report })
@@ -143,9 +144,9 @@ fn device_acls(
     report: &mut Report,
 ) -> Result<Vec<MqttAcl>, Problem> {
     let (mut holders, mut namesakes) = (Vec::new(), BTreeMap::<String, u32>::new());
-    for device in device::read(file)? {
-        let policy = device.policy(policies, report)?;
-        let permissions = permissions::of(&policy, report)?;
+    for device in device::parse_devices(file)? {
+        let policy = device.combined_policy(policies, report)?;
+        let permissions = permissions::translate(&policy, report)?;
         // No policy name has a dot and a number. The number separates `pump_1` from `pump-1`.
         let name = object_name(&policy.name, DEVICE_NAME_LENGTH_MAX).ok_or(Problem::Nameless)?;
         let number = namesakes.entry(name.clone()).or_default();
@@ -153,8 +154,8 @@ fn device_acls(
         let (group, name) = (format!("$user:{}", device.name), format!("{name}.{number}"));
         holders.push(Grantee { group, name, permissions });
     }
-    report.carried.push(format!("listed devices, each under its own name: {}", holders.len()));
-    acls::build(&holders, cluster)
+    report.imported.push(format!("listed devices, each under its own name: {}", holders.len()));
+    acls::build_acls(&holders, cluster)
 }
 
 /// The prefix keeps an import from granting anything to a group that exists already.

@@ -57,12 +57,12 @@ enum Level {
     Other(&'static str),
 }
 
-fn level(text: &str, target: Target) -> Level {
+fn parse_level(text: &str, target: Target) -> Level {
     if text == "*" {
         return Level::Star;
     }
     if let Some(start) = text.strip_suffix('*').filter(|start| !start.ends_with('*'))
-        && let Level::Plain(start) = level(start, target)
+        && let Level::Plain(start) = parse_level(start, target)
     {
         return Level::Prefix(start);
     }
@@ -91,13 +91,13 @@ fn level(text: &str, target: Target) -> Level {
 }
 
 /// Escapes a value so that a resource matches it literally.
-pub(crate) fn escaped(value: &str) -> String {
+pub(crate) fn escape_literal(value: &str) -> String {
     let each = |c| if matches!(c, '*' | '?' | '$') { format!("${{{c}}}") } else { c.to_string() };
     value.chars().map(each).collect()
 }
 
 /// Substitutes values for variables. Variables without a value are left unchanged.
-pub(crate) fn filled(text: &str, value: impl Fn(&str) -> Option<String>) -> String {
+pub(crate) fn substitute_variables(text: &str, value: impl Fn(&str) -> Option<String>) -> String {
     let (mut done, mut rest) = (String::new(), text);
     while let Some((before, after)) = rest.split_once("${")
         && let Some((name, after)) = after.split_once('}')
@@ -113,7 +113,7 @@ fn has_wildcard(text: &str) -> bool {
     text.contains(['+', '#'])
 }
 
-fn has_name(topic: &str) -> bool {
+fn has_placeholder(topic: &str) -> bool {
     topic.split('/').any(|level| level == "%u" || level == "%c")
 }
 
@@ -137,21 +137,21 @@ impl Topics {
 
     /// Adds all topics at least one level below `start`. `named` is the form for the filter
     /// `start/#` if it contains a placeholder.
-    fn add_below(&mut self, start: &str, target: Target, named: Form) {
+    fn add_subtree(&mut self, start: &str, target: Target, named: Form) {
         self.topics.push((Form::Pattern, format!("{start}/+/#")));
         if target.is_filter {
-            let form = if has_name(start) { named } else { Form::Literal };
+            let form = if has_placeholder(start) { named } else { Form::Literal };
             self.topics.push((form, format!("{start}/#")));
         }
     }
 }
 
 /// Topics that allow no more than `name` matches.
-pub(crate) fn allowing(name: &str, target: Target) -> Topics {
+pub(crate) fn topics_for_allow(name: &str, target: Target) -> Topics {
     if name == "*" {
         return Topics::everything();
     }
-    let levels: Vec<Level> = name.split('/').map(|text| level(text, target)).collect();
+    let levels: Vec<Level> = name.split('/').map(|text| parse_level(text, target)).collect();
     let (mut found, mut texts) = (Topics::default(), Vec::new());
     for (number, level) in (1..).zip(&levels) {
         let is_last = number == levels.len();
@@ -178,37 +178,37 @@ pub(crate) fn allowing(name: &str, target: Target) -> Topics {
         if !target.is_filter {
             return Topics::none(NEVER_MATCHES);
         }
-        if !is_plain || has_name(&topic) {
+        if !is_plain || has_placeholder(&topic) {
             return Topics::none(
                 "a rule that combines + or # with a placeholder or * would allow narrower filters too",
             );
         }
         found.topics.push((Form::Literal, topic));
     } else if matches!(levels.last(), Some(Level::Star)) {
-        found.add_below(&topic, target, Form::Below);
+        found.add_subtree(&topic, target, Form::Below);
     } else {
         found.topics.push((Form::Pattern, topic));
     }
     let is_sound = found.topics.iter().all(|(_, topic)| is_valid(topic));
-    if !is_sound || found.topics.iter().any(|(_, t)| t.starts_with('$') && !is_of_aws(t)) {
+    if !is_sound || found.topics.iter().any(|(_, t)| t.starts_with('$') && !is_aws_topic(t)) {
         return Topics::none("no ACL rule can express this topic");
     }
     found
 }
 
-fn is_of_aws(topic: &str) -> bool {
+fn is_aws_topic(topic: &str) -> bool {
     topic.split('/').next() == Some("$aws")
 }
 
 /// Topics that deny at least what `name` matches; `None` if no rule can.
-pub(crate) fn denying(name: &str, target: Target) -> Option<Topics> {
+pub(crate) fn topics_for_deny(name: &str, target: Target) -> Option<Topics> {
     if name == "*" {
         return Some(Topics::everything());
     }
     if !target.is_filter && has_wildcard(name) && !name.contains("${") {
         return Some(Topics::none(NEVER_MATCHES));
     }
-    let levels: Vec<Level> = name.split('/').map(|text| level(text, target)).collect();
+    let levels: Vec<Level> = name.split('/').map(|text| parse_level(text, target)).collect();
     if levels.first().is_some_and(is_reserved) {
         return None;
     }
@@ -221,7 +221,7 @@ pub(crate) fn denying(name: &str, target: Target) -> Option<Topics> {
     let open = "it covers all topics from its first wildcard or variable on";
     let mut found = Topics::default();
     match &levels[plain.len()..] {
-        [] if target.is_filter && has_wildcard(&start) && !has_name(&start) => {
+        [] if target.is_filter && has_wildcard(&start) && !has_placeholder(&start) => {
             found.topics.push((Form::Literal, start));
         }
         [] => {
@@ -232,10 +232,10 @@ pub(crate) fn denying(name: &str, target: Target) -> Option<Topics> {
         rest => {
             if !matches!(rest, [Level::Star]) || has_wildcard(&start) {
                 found.difference = Some(open);
-            } else if target.is_filter && has_name(&start) {
+            } else if target.is_filter && has_placeholder(&start) {
                 found.difference = Some("it covers the filter without its last level too");
             }
-            found.add_below(&start, target, Form::Pattern);
+            found.add_subtree(&start, target, Form::Pattern);
         }
     }
     found.topics.iter().all(|(_, topic)| is_valid(topic)).then_some(found)

@@ -6,10 +6,10 @@ use operator_api::acl::RuleAction;
 use operator_migration::{Difference, Report};
 
 use crate::Problem;
-use crate::arn::{Arn, Names, is_glob_of};
-use crate::connect::{CONNECT, ClientIds, client_ids};
+use crate::arn::{Arn, Names, matches_glob};
+use crate::connect::{CONNECT, ClientIds, allowed_client_ids};
 use crate::document::{Condition, Effect, Policy, Statement};
-use crate::pattern::{Form, Target, Topics, USER_VARIABLES, allowing, denying};
+use crate::pattern::{Form, Target, Topics, USER_VARIABLES, topics_for_allow, topics_for_deny};
 
 const PUBLISH: &str = "iot:Publish";
 const RETAIN: &str = "iot:RetainPublish";
@@ -32,10 +32,10 @@ pub(crate) struct Permissions {
 }
 
 /// Translates a policy, and reports each difference.
-pub(crate) fn of(policy: &Policy, report: &mut Report) -> Result<Permissions, Problem> {
+pub(crate) fn translate(policy: &Policy, report: &mut Report) -> Result<Permissions, Problem> {
     let mut translation = Translation {
         policy,
-        client_ids: client_ids(policy, report),
+        client_ids: allowed_client_ids(policy, report),
         report,
         permissions: Permissions::default(),
         published: BTreeSet::new(),
@@ -43,7 +43,7 @@ pub(crate) fn of(policy: &Policy, report: &mut Report) -> Result<Permissions, Pr
         accounts: BTreeSet::new(),
     };
     for statement in &policy.statements {
-        translation.statement(statement)?;
+        translation.add_statement(statement)?;
     }
     Ok(translation.finish())
 }
@@ -61,47 +61,51 @@ struct Translation<'a> {
 }
 
 impl<'a> Translation<'a> {
-    fn statement(&mut self, statement: &'a Statement) -> Result<(), Problem> {
+    fn add_statement(&mut self, statement: &'a Statement) -> Result<(), Problem> {
         let allows = statement.effect == Effect::Allow;
-        for action in statement.actions().iter().filter(|action| allows && !is_of_mqtt(action)) {
+        for action in statement.actions().iter().filter(|action| allows && !is_mqtt_action(action))
+        {
             let text = "Omitted: these are not MQTT actions";
-            self.note(Difference::Gap, text, statement, action);
+            self.differs(Difference::Gap, text, statement, action);
         }
-        if !ACTIONS.iter().any(|(action, ..)| statement.covers(action)) {
+        if !ACTIONS.iter().any(|(action, ..)| statement.covers_action(action)) {
             return Ok(());
         }
         match (allows, statement.condition()) {
             (_, Condition::Nothing) => {}
-            (true, Condition::Attached) => self.assume_thing(statement, "IsAttached"),
+            (true, Condition::Attached) => self.report_thing_name(statement, "IsAttached"),
             (true, Condition::Other) => {
                 let text = "Omitted: ACL rules do not support conditions";
-                self.note(Difference::Gap, text, statement, "Condition");
+                self.differs(Difference::Gap, text, statement, "Condition");
                 return Ok(());
             }
             (false, _) => {
                 let text = "Denies more: ACL rules do not support conditions";
-                self.note(Difference::Gap, text, statement, "Condition");
+                self.differs(Difference::Gap, text, statement, "Condition");
             }
         }
         let Some(resources) = statement.resources() else {
             let text = if allows { "Omitted" } else { "Denies everything" };
             let text = format!("{text}: ACL rules do not support exceptions");
-            self.note(Difference::Gap, &text, statement, "NotResource");
-            return if allows { Ok(()) } else { self.resource(statement, "*") };
+            self.differs(Difference::Gap, &text, statement, "NotResource");
+            return if allows { Ok(()) } else { self.add_resource(statement, "*") };
         };
-        resources.iter().try_for_each(|resource| self.resource(statement, resource))
+        resources.iter().try_for_each(|resource| self.add_resource(statement, resource))
     }
 
-    fn resource(&mut self, statement: &Statement, resource: &'a str) -> Result<(), Problem> {
+    fn add_resource(&mut self, statement: &Statement, resource: &'a str) -> Result<(), Problem> {
         let Some(arn) = Arn::parse(resource) else {
             return Err(statement.problem(format!(
                 "{resource:?} is not an ARN: use arn:aws:iot:REGION:ACCOUNT:topic/NAME, and fill \
                  in any template placeholders"
             )));
         };
-        let mut is_used = statement.covers(CONNECT) && arn.names("client") != Names::Nothing;
-        for (action, kind, counterpart) in ACTIONS.into_iter().filter(|a| statement.covers(a.0)) {
-            let names = arn.names(kind);
+        let mut is_used =
+            statement.covers_action(CONNECT) && arn.matched_names("client") != Names::Nothing;
+        for (action, kind, counterpart) in
+            ACTIONS.into_iter().filter(|a| statement.covers_action(a.0))
+        {
+            let names = arn.matched_names(kind);
             is_used |= names != Names::Nothing;
             let why = "the resource type contains a wildcard or a variable";
             match (statement.effect, names) {
@@ -111,25 +115,25 @@ impl<'a> Translation<'a> {
                     self.allow(statement, action, counterpart, name);
                 }
                 (Effect::Allow, Names::Unclear) => {
-                    self.note(Difference::Gap, &format!("Omitted: {why}"), statement, resource);
+                    self.differs(Difference::Gap, &format!("Omitted: {why}"), statement, resource);
                 }
                 (Effect::Deny, Names::Matching(name)) => self.deny(statement, counterpart, name)?,
                 (Effect::Deny, Names::Unclear) => {
                     let text = format!("Denies everything: {why}");
-                    self.note(Difference::Gap, &text, statement, resource);
+                    self.differs(Difference::Gap, &text, statement, resource);
                     self.deny(statement, counterpart, "*")?;
                 }
             }
         }
         if !is_used {
             let text = "No effect, as in AWS: no MQTT action of the statement applies to this resource type";
-            self.note(Difference::Note, text, statement, resource);
+            self.differs(Difference::Note, text, statement, resource);
         } else if statement.effect == Effect::Deny
-            && statement.covers(RETAIN)
-            && !statement.covers(PUBLISH)
+            && statement.covers_action(RETAIN)
+            && !statement.covers_action(PUBLISH)
         {
             let text = "Denies more: ACL rules cannot distinguish retained messages from others";
-            self.note(Difference::Gap, text, statement, resource);
+            self.differs(Difference::Gap, text, statement, resource);
         }
         Ok(())
     }
@@ -147,11 +151,11 @@ impl<'a> Translation<'a> {
             ClientIds::Limited => None,
         };
         let target = Target { is_filter: right == RuleAction::Subscribe, client };
-        let Topics { topics, difference } = allowing(name, target);
+        let Topics { topics, difference } = topics_for_allow(name, target);
         if let Some(why) = difference {
             let what = if topics.is_empty() { "Omitted" } else { "Allows less" };
             let item = format!("{action} {name}");
-            self.note(Difference::Gap, &format!("{what}: {why}"), statement, &item);
+            self.differs(Difference::Gap, &format!("{what}: {why}"), statement, &item);
         }
         if topics.is_empty() {
             return;
@@ -159,7 +163,7 @@ impl<'a> Translation<'a> {
         if action == PUBLISH {
             self.published.insert(name);
         }
-        self.note_names(statement, name, &topics);
+        self.report_assumptions(statement, name, &topics);
         self.permissions
             .allowed
             .extend(topics.into_iter().map(|(form, topic)| (form, right, topic)));
@@ -175,7 +179,7 @@ impl<'a> Translation<'a> {
             if self.client_ids == ClientIds::OwnName { &["%c", "%u"] } else { &["%c"] };
         for client in clients {
             let target = Target { is_filter: right == RuleAction::Subscribe, client: Some(client) };
-            let Some(Topics { topics, difference }) = denying(name, target) else {
+            let Some(Topics { topics, difference }) = topics_for_deny(name, target) else {
                 return Err(statement.problem(format!(
                     "no rule can deny {name:?}: remove this resource, or specify a topic that covers it"
                 )));
@@ -185,9 +189,14 @@ impl<'a> Translation<'a> {
                     true => (Difference::Note, "No effect, as in AWS"),
                     false => (Difference::Gap, "Denies more"),
                 };
-                self.note(kind, &format!("{what}: {why}"), statement, &format!("{right:?} {name}"));
+                self.differs(
+                    kind,
+                    &format!("{what}: {why}"),
+                    statement,
+                    &format!("{right:?} {name}"),
+                );
             }
-            self.note_names(statement, name, &topics);
+            self.report_assumptions(statement, name, &topics);
             self.permissions
                 .denied
                 .extend(topics.into_iter().map(|(form, topic)| (form, right, topic)));
@@ -196,26 +205,30 @@ impl<'a> Translation<'a> {
     }
 
     /// Reports a rule's assumptions about things and AWS services.
-    fn note_names(&mut self, statement: &Statement, name: &str, topics: &[(Form, String)]) {
+    fn report_assumptions(&mut self, statement: &Statement, name: &str, topics: &[(Form, String)]) {
         let [_, common_name] = USER_VARIABLES;
         let is_of_user = topics.iter().any(|(_, topic)| topic.contains("%u"));
         if is_of_user && name.replace(common_name, "").contains("${iot:") {
-            self.assume_thing(statement, name);
+            self.report_thing_name(statement, name);
         }
         if name.starts_with("$aws/") && statement.effect == Effect::Allow {
             let text = "Topics below `$aws/` are ordinary topics here: no shadow, job or rule service responds";
-            self.note(Difference::Gap, text, statement, name);
+            self.differs(Difference::Gap, text, statement, name);
         }
     }
 
-    fn assume_thing(&mut self, statement: &Statement, item: &str) {
+    fn report_thing_name(&mut self, statement: &Statement, item: &str) {
         let text = "There is no thing registry: the username is used as the thing name. Each \
             certificate's common name must be its thing name";
-        self.note(Difference::Wider, text, statement, item);
+        self.differs(Difference::Wider, text, statement, item);
     }
 
-    fn note(&mut self, kind: Difference, text: &str, statement: &Statement, item: &str) {
-        self.report.about(kind, text, format!("{}, {}: {item}", self.policy.name, statement.label));
+    fn differs(&mut self, kind: Difference, text: &str, statement: &Statement, item: &str) {
+        self.report.entry_for(
+            kind,
+            text,
+            format!("{}, {}: {item}", self.policy.name, statement.label),
+        );
     }
 
     /// Reports the limits that no rule can impose.
@@ -224,26 +237,30 @@ impl<'a> Translation<'a> {
         if !self.retained.contains("*") {
             for name in self.published.difference(&self.retained) {
                 let text = "A client that may publish may also retain, without `iot:RetainPublish`";
-                self.report.about(Difference::Wider, text, format!("{policy}: {name}"));
+                self.report.entry_for(Difference::Wider, text, format!("{policy}: {name}"));
             }
         }
         let allowed = || self.permissions.allowed.iter();
         let subscribed = || allowed().filter(|(_, action, _)| *action == RuleAction::Subscribe);
         if subscribed().next().is_some() && subscribed().all(|(.., topic)| topic != "#") {
             let text = "A client that may subscribe to a filter may also use it in a `$share/` subscription";
-            self.report.about(Difference::Wider, text, policy);
+            self.report.entry_for(Difference::Wider, text, policy);
         }
         if self.accounts.len() > 1 {
             for (region, account) in &self.accounts {
                 let text = "Permissions from several regions or accounts all apply in one cluster";
-                self.report.about(Difference::Wider, text, format!("{policy}: {region} {account}"));
+                self.report.entry_for(
+                    Difference::Wider,
+                    text,
+                    format!("{policy}: {region} {account}"),
+                );
             }
         }
         self.permissions
     }
 }
 
-fn is_of_mqtt(named: &str) -> bool {
+fn is_mqtt_action(named: &str) -> bool {
     let mut all = ACTIONS.iter().map(|(action, ..)| *action).chain([CONNECT]);
-    all.any(|action| is_glob_of(&named.to_ascii_lowercase(), &action.to_ascii_lowercase()))
+    all.any(|action| matches_glob(&named.to_ascii_lowercase(), &action.to_ascii_lowercase()))
 }

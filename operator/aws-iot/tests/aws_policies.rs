@@ -99,7 +99,7 @@ impl Device {
 
     #[track_caller]
     fn says(&self, kind: Difference, parts: &[&str]) {
-        let list = self.imported.report.list(kind, usize::MAX);
+        let list = self.imported.report.bullets(kind, usize::MAX);
         for part in parts {
             assert!(list.contains(part), "{part:?} in\n{}", self.imported.report.render(99));
         }
@@ -133,7 +133,7 @@ fn a_policy_that_acl_rules_can_express_is_imported_without_findings() {
         device.decides(action, "a a/b $aws/a", "");
     }
     let report = &device.imported.report;
-    assert_eq!([Wider, Gap, Note].map(|kind| report.list(kind, 9)).concat(), "");
+    assert_eq!([Wider, Gap, Note].map(|kind| report.bullets(kind, 9)).concat(), "");
 }
 
 #[test]
@@ -412,7 +412,7 @@ proptest! {
         });
         let written: Vec<_> = written.collect();
         let device = Device::with(&written.iter().map(Vec::as_slice).collect::<Vec<_>>());
-        let gaps = device.imported.report.list(Gap, 99);
+        let gaps = device.imported.report.bullets(Gap, 99);
         let is_exact = ["Omitted", "Allows less", "Denies"].iter().all(|gap| !gaps.contains(gap));
         let any = |effect: bool, name: &str| {
             policies.iter().flatten().any(|(allows, glob)| {

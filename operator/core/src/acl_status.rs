@@ -4,9 +4,9 @@ use jiff::Timestamp;
 use operator_api::MqttAclStatus;
 use operator_api::latest::MqttAcl;
 
-use crate::condition::{Finding, set_conditions, stall};
+use crate::condition::{Finding, mark_stalled, set_conditions};
 use crate::policy::{AclFacts, Enforcement, Problem};
-use crate::user::status::enforced;
+use crate::user::status::enforced_condition;
 
 /// The inputs for an MqttAcl's status.
 #[derive(Clone, Debug)]
@@ -25,14 +25,14 @@ pub struct AclStatusInput<'a> {
 
 /// The new status of an MqttAcl; `None` if it is unchanged.
 #[must_use]
-pub fn changed(input: &AclStatusInput<'_>) -> Option<MqttAclStatus> {
+pub fn changed_status(input: &AclStatusInput<'_>) -> Option<MqttAclStatus> {
     let status = status(input);
     (input.before != Some(&status)).then_some(status)
 }
 
 /// The status of an MqttAcl whose cluster is missing or unusable.
 #[must_use]
-pub fn refused(
+pub fn rejected_status(
     acl: &MqttAcl,
     before: Option<&MqttAclStatus>,
     problem: &Problem,
@@ -58,12 +58,12 @@ pub fn status(input: &AclStatusInput<'_>) -> MqttAclStatus {
         status.revision = None;
     }
     status.observed_generation = generation;
-    let compiled = compiled(input);
-    let enforced = enforced(input.enforcement);
+    let compiled = compiled_condition(input);
+    let enforced = enforced_condition(input.enforcement);
     if let Enforcement::Enforced { revision } = input.enforcement {
         status.revision.get_or_insert_with(|| revision.clone());
     }
-    let ready = if compiled.verdict == true.into() {
+    let ready = if compiled.status == true.into() {
         Finding { type_: "Ready", ..enforced.clone() }
     } else {
         Finding { type_: "Ready", ..compiled.clone() }
@@ -71,15 +71,15 @@ pub fn status(input: &AclStatusInput<'_>) -> MqttAclStatus {
     if let Some(facts) = input.facts {
         status.subjects = i64::try_from(facts.subjects).ok();
     }
-    let findings = [ready, compiled, enforced, conflicts(input)];
+    let findings = [ready, compiled, enforced, conflicts_condition(input)];
     set_conditions(&mut status.conditions, &findings, generation, input.now);
     if input.facts.iter().flat_map(|facts| &facts.problems).any(|it| it.reason.needs_edit()) {
-        stall(&mut status.conditions);
+        mark_stalled(&mut status.conditions);
     }
     status
 }
 
-fn compiled(input: &AclStatusInput<'_>) -> Finding {
+fn compiled_condition(input: &AclStatusInput<'_>) -> Finding {
     let type_ = "Compiled";
     let Some(facts) = input.facts else {
         let message = "not yet compiled into the cluster's access policy";
@@ -94,7 +94,7 @@ fn compiled(input: &AclStatusInput<'_>) -> Finding {
     }
 }
 
-fn conflicts(input: &AclStatusInput<'_>) -> Finding {
+fn conflicts_condition(input: &AclStatusInput<'_>) -> Finding {
     let conflicts = input.facts.map(|facts| facts.conflicts.as_slice()).unwrap_or_default();
     if conflicts.is_empty() {
         return Finding::new("Conflicts", false, "NoConflicts", "");

@@ -58,7 +58,7 @@ pub enum Denial {
 
 /// Builds a user's CertificateSigningRequest. `pem` is a PKCS#10 request.
 #[must_use]
-pub fn request(namespace: &str, cluster: &str, pem: &str) -> CertificateSigningRequest {
+pub fn build_csr(namespace: &str, cluster: &str, pem: &str) -> CertificateSigningRequest {
     let labels = [(NAMESPACE_LABEL, namespace), (CLUSTER_LABEL, cluster)];
     CertificateSigningRequest {
         metadata: ObjectMeta {
@@ -78,7 +78,7 @@ pub fn request(namespace: &str, cluster: &str, pem: &str) -> CertificateSigningR
 
 /// The certificate chain or the denial message; `None` while the request is pending.
 #[must_use]
-pub fn outcome(request: &CertificateSigningRequest) -> Option<Result<&[u8], &str>> {
+pub fn csr_outcome(request: &CertificateSigningRequest) -> Option<Result<&[u8], &str>> {
     let status = request.status.as_ref()?;
     let mut conditions = status.conditions.iter().flatten();
     match conditions.find(|condition| matches!(&*condition.type_, "Denied" | "Failed")) {
@@ -103,7 +103,7 @@ impl<'a> Requester<'a> {
     pub fn of(request: &'a CertificateSigningRequest) -> Option<Self> {
         let (labels, spec) = (request.metadata.labels.as_ref()?, &request.spec);
         let (namespace, cluster) = (labels.get(NAMESPACE_LABEL)?, labels.get(CLUSTER_LABEL)?);
-        let is_open = spec.signer_name == SIGNER && outcome(request).is_none();
+        let is_open = spec.signer_name == SIGNER && csr_outcome(request).is_none();
         is_open.then_some(Self { namespace, cluster, spec })
     }
 
@@ -119,13 +119,13 @@ impl<'a> Requester<'a> {
     /// An hour, or the shorter time that the request asks for.
     #[must_use]
     pub fn lifetime(&self) -> Duration {
-        let wish = self.spec.expiration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
-        wish.map_or(LIFETIME_MAX, Duration::from_secs).min(LIFETIME_MAX)
+        let desired = self.spec.expiration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
+        desired.map_or(LIFETIME_MAX, Duration::from_secs).min(LIFETIME_MAX)
     }
 
     /// The access reviews to run, each with the role that it grants, highest role first.
     #[must_use]
-    pub fn reviews(&self) -> Vec<(AdminRole, SubjectAccessReview)> {
+    pub fn access_reviews(&self) -> Vec<(AdminRole, SubjectAccessReview)> {
         // Anyone who can read this Secret already has anonymous administrator access.
         let secret = ResourceAttributes {
             verb: Some("get".to_owned()),
@@ -144,10 +144,10 @@ impl<'a> Requester<'a> {
         };
         let roles = AdminRole::ALL.into_iter().rev().map(|role| (role, virtual_resource(role)));
         let all = std::iter::once((AdminRole::Administrator, secret)).chain(roles);
-        all.map(|(role, attributes)| (role, self.review(attributes))).collect()
+        all.map(|(role, attributes)| (role, self.access_review(attributes))).collect()
     }
 
-    fn review(&self, attributes: ResourceAttributes) -> SubjectAccessReview {
+    fn access_review(&self, attributes: ResourceAttributes) -> SubjectAccessReview {
         let namespace = Some(self.namespace.to_owned());
         let spec = SubjectAccessReviewSpec {
             user: self.spec.username.clone(),
@@ -192,10 +192,10 @@ mod tests {
     #[test]
     fn a_login_request_gets_neither_the_operators_name_nor_more_than_an_hour() {
         let granted = |name: &str, seconds| {
-            let mut request = request("iot", "fleet", "");
+            let mut request = build_csr("iot", "fleet", "");
             (request.spec.username, request.spec.expiration_seconds) = (Some(name.into()), seconds);
-            let applicant = Requester::of(&request).unwrap();
-            (applicant.common_name(), applicant.lifetime().as_secs())
+            let requester = Requester::of(&request).unwrap();
+            (requester.common_name(), requester.lifetime().as_secs())
         };
         assert_eq!(granted("mqtt-operator", Some(600)), (Ok("k8s:mqtt-operator".into()), 600));
         assert_eq!(granted("a\nb", Some(i32::MAX)), (Err(Denial::UnusableName), 3_600));

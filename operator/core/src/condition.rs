@@ -47,7 +47,7 @@ pub struct Finding {
     /// The condition, such as `Ready`.
     pub type_: &'static str,
     /// The status.
-    pub verdict: ConditionStatus,
+    pub status: ConditionStatus,
     /// The reason, in CamelCase.
     pub reason: String,
     /// The human-readable cause, with a remedy if there is one.
@@ -62,7 +62,7 @@ impl Finding {
         reason: impl Into<String>,
         message: impl Into<String>,
     ) -> Self {
-        Self { type_, verdict: verdict.into(), reason: reason.into(), message: message.into() }
+        Self { type_, status: verdict.into(), reason: reason.into(), message: message.into() }
     }
 }
 
@@ -92,7 +92,7 @@ pub fn set_conditions(
             let end = (0..=MESSAGE_LENGTH_MAX).rev().find(|at| message.is_char_boundary(*at));
             message.truncate(end.unwrap_or(0));
         }
-        let status = finding.verdict.as_str();
+        let status = finding.status.as_str();
         let at = conditions.iter().position(|condition| condition.type_ == finding.type_);
         let last_transition_time = match at.map(|at| &conditions[at]) {
             Some(before) if before.status == status => before.last_transition_time.clone(),
@@ -114,7 +114,7 @@ pub fn set_conditions(
 }
 
 /// Marks the object as failed rather than progressing. Does nothing unless `Ready` is False.
-pub fn stall(conditions: &mut Vec<Condition>) {
+pub fn mark_stalled(conditions: &mut Vec<Condition>) {
     conditions.retain(|condition| condition.type_ != STALLED);
     let ready =
         conditions.iter().find(|one| one.type_ == "Ready" && one.status == "False").cloned();
@@ -125,7 +125,7 @@ pub fn stall(conditions: &mut Vec<Condition>) {
     }));
 }
 
-/// Whether [`stall`] has marked the object.
+/// Whether [`mark_stalled`] has marked the object.
 #[must_use]
 pub fn is_stalled(conditions: &[Condition]) -> bool {
     conditions.iter().any(|condition| condition.type_ == STALLED && condition.status == "True")
@@ -195,15 +195,15 @@ mod tests {
         };
         let mut conditions = Vec::new();
         say(&mut conditions, false, 1);
-        stall(&mut conditions);
+        mark_stalled(&mut conditions);
         let first = conditions.clone();
         assert!(is_stalled(&first) && first[1].message == "mend it");
         say(&mut conditions, false, 2);
         assert!(!is_stalled(&conditions));
-        stall(&mut conditions);
+        mark_stalled(&mut conditions);
         assert_eq!(conditions, first);
         say(&mut conditions, true, 3);
-        stall(&mut conditions);
+        mark_stalled(&mut conditions);
         assert!(!is_stalled(&conditions));
     }
 

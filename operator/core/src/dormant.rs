@@ -10,10 +10,10 @@ impl ReportedDormant {
     /// Returns a message whenever more subscriptions have become dormant.
     pub fn update(&mut self, brokers: &[Observed]) -> Option<String> {
         let statuses = brokers.iter().flat_map(|broker| &broker.status);
-        self.count(statuses.filter_map(|it| it.dormant_subscriptions).map(u64::from).sum())
+        self.update_count(statuses.filter_map(|it| it.dormant_subscriptions).map(u64::from).sum())
     }
 
-    fn count(&mut self, count: u64) -> Option<String> {
+    fn update_count(&mut self, count: u64) -> Option<String> {
         (count > std::mem::replace(&mut self.0, count)).then(|| {
             format!(
                 "ACLs now deny existing subscriptions (count: {count}). They are dormant, and work \
@@ -30,7 +30,7 @@ mod tests {
     #[test]
     fn a_count_is_reported_whenever_it_rises() {
         let mut reported = ReportedDormant::default();
-        let news = [0, 1, 1, 40, 39, 41, 0, 3].map(|it| reported.count(it).is_some());
+        let news = [0, 1, 1, 40, 39, 41, 0, 3].map(|it| reported.update_count(it).is_some());
         assert_eq!(news, [false, true, false, true, false, true, false, true]);
     }
 }

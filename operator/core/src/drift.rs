@@ -13,26 +13,26 @@ const TRUE_BY_DEFAULT: [&str; 2] = ["allowPrivilegeEscalation", "automountServic
 ///
 /// Extra fields in the live object are ignored, but extra list items are not.
 #[must_use]
-pub fn difference(live: &Value, built: &Value) -> Option<String> {
-    differing(live, built, false)
+pub fn first_difference(live: &Value, built: &Value) -> Option<String> {
+    differing_path(live, built, false)
 }
 
-fn differing(live: &Value, built: &Value, is_quantity: bool) -> Option<String> {
+fn differing_path(live: &Value, built: &Value, is_quantity: bool) -> Option<String> {
     match (live, built) {
         // A null value places no constraint.
         (_, Value::Null) => None,
         (Value::Object(live), Value::Object(built)) => built.iter().find_map(|(key, built)| {
             let is_quantity = is_quantity || QUANTITIES.contains(&&**key);
             let rest = match live.get(key).filter(|live| !live.is_null()) {
-                Some(live) => differing(live, built, is_quantity)?,
-                None if is_left_out(key, built) => return None,
+                Some(live) => differing_path(live, built, is_quantity)?,
+                None if is_omitted(key, built) => return None,
                 None => String::new(),
             };
             Some(format!(".{key}{rest}"))
         }),
         (Value::Array(live), Value::Array(built)) if live.len() == built.len() => {
             live.iter().zip(built).enumerate().find_map(|(at, (live, built))| {
-                differing(live, built, is_quantity).map(|rest| format!("[{at}]{rest}"))
+                differing_path(live, built, is_quantity).map(|rest| format!("[{at}]{rest}"))
             })
         }
         (live, built) => (!is_same(live, built, is_quantity)).then(String::new),
@@ -40,11 +40,11 @@ fn differing(live: &Value, built: &Value, is_quantity: bool) -> Option<String> {
 }
 
 /// Whether the API server omits a field with this value.
-fn is_left_out(key: &str, value: &Value) -> bool {
+fn is_omitted(key: &str, value: &Value) -> bool {
     match value {
         Value::Null => true,
         Value::Array(items) => items.is_empty(),
-        Value::Object(fields) => fields.iter().all(|(key, value)| is_left_out(key, value)),
+        Value::Object(fields) => fields.iter().all(|(key, value)| is_omitted(key, value)),
         Value::Bool(flag) => !flag && !TRUE_BY_DEFAULT.contains(&key),
         Value::String(text) => text.is_empty(),
         Value::Number(number) => number.as_f64() == Some(0.0),
@@ -77,14 +77,14 @@ fn quantity(value: &Value) -> Option<i128> {
 
 /// The compared part of a live object. The difference can change only if this does.
 #[must_use]
-pub fn compared(live: &Value, built: &Value) -> Value {
+pub fn compared_fields(live: &Value, built: &Value) -> Value {
     match (live, built) {
         (Value::Object(live), Value::Object(built)) => {
             let both = built.iter().filter_map(|(key, built)| Some((key, live.get(key)?, built)));
-            both.map(|(key, live, built)| (key.clone(), compared(live, built))).collect()
+            both.map(|(key, live, built)| (key.clone(), compared_fields(live, built))).collect()
         }
         (Value::Array(live), Value::Array(built)) if live.len() == built.len() => {
-            live.iter().zip(built).map(|(live, built)| compared(live, built)).collect()
+            live.iter().zip(built).map(|(live, built)| compared_fields(live, built)).collect()
         }
         (live, _) => live.clone(),
     }
@@ -101,11 +101,11 @@ mod tests {
         let built = json!({"spec": {"ports": [{"port": 1}], "type": "ClusterIP", "a": {}}});
         let live = json!({"spec": {"ports": [{"port": 1, "protocol": "TCP"}], "type": "ClusterIP",
             "clusterIP": "10.0.0.1"}});
-        assert_eq!(difference(&live, &built), None);
+        assert_eq!(first_difference(&live, &built), None);
         let edited = json!({"spec": {"ports": [{"port": 2}], "type": "ClusterIP"}});
-        assert_eq!(difference(&edited, &built).unwrap(), ".spec.ports[0].port");
+        assert_eq!(first_difference(&edited, &built).unwrap(), ".spec.ports[0].port");
         let longer = json!({"spec": {"ports": [{"port": 1}, {"port": 2}], "type": "ClusterIP"}});
-        assert_eq!(difference(&longer, &built).unwrap(), ".spec.ports");
+        assert_eq!(first_difference(&longer, &built).unwrap(), ".spec.ports");
     }
 
     #[test]
@@ -113,17 +113,17 @@ mod tests {
         let limits = |memory: Value| json!({"spec": {"containers": [{"resources": {"limits": {"memory": memory}}}]}});
         for built in [json!("1.5Gi"), json!("1536Mi"), json!(1_610_612_736), json!("1610612736")] {
             assert_eq!(
-                difference(&limits(json!("1536Mi")), &limits(built.clone())),
+                first_difference(&limits(json!("1536Mi")), &limits(built.clone())),
                 None,
                 "{built}"
             );
         }
-        let differs = difference(&limits(json!("1536Mi")), &limits(json!("1.5G"))).unwrap();
+        let differs = first_difference(&limits(json!("1536Mi")), &limits(json!("1.5G"))).unwrap();
         assert_eq!(differs, ".spec.containers[0].resources.limits.memory");
         let volume = |size: &str| json!({"emptyDir": {"sizeLimit": size}});
-        assert_eq!(difference(&volume("512Mi"), &volume("0.5Gi")), None);
+        assert_eq!(first_difference(&volume("512Mi"), &volume("0.5Gi")), None);
         let label = |version: &str| json!({"labels": {"version": version}});
-        assert!(difference(&label("1.1"), &label("1.10")).is_some());
+        assert!(first_difference(&label("1.1"), &label("1.10")).is_some());
     }
 
     #[test]
@@ -132,20 +132,24 @@ mod tests {
             json!({"a": null, "b": [], "c": {}, "d": "", "e": false, "minReadySeconds": 0}),
             json!({"securityContext": {"capabilities": {"add": []}}}),
         ] {
-            assert_eq!(difference(&json!({}), &built), None, "{built}");
+            assert_eq!(first_difference(&json!({}), &built), None, "{built}");
         }
-        assert_eq!(difference(&json!({"a": 30}), &json!({"a": null})), None, "a default came in");
-        assert_eq!(difference(&json!({"a": 30}), &json!({"a": 30.0})), None);
-        assert!(difference(&json!({"a": 30}), &json!({"a": 31})).is_some());
-        assert!(difference(&json!({}), &json!({"a": 1})).is_some());
+        assert_eq!(
+            first_difference(&json!({"a": 30}), &json!({"a": null})),
+            None,
+            "a default came in"
+        );
+        assert_eq!(first_difference(&json!({"a": 30}), &json!({"a": 30.0})), None);
+        assert!(first_difference(&json!({"a": 30}), &json!({"a": 31})).is_some());
+        assert!(first_difference(&json!({}), &json!({"a": 1})).is_some());
         let safe = json!({"allowPrivilegeEscalation": false});
-        assert!(difference(&json!({}), &safe).is_some(), "missing, it means true");
+        assert!(first_difference(&json!({}), &safe).is_some(), "missing, it means true");
     }
 
     #[test]
     fn only_generated_fields_are_compared() {
         let built = json!({"a": [{"b": 1}], "c": [1], "d": 2});
         let live = json!({"a": [{"b": 3, "x": 0}], "c": [1, 2], "y": 0});
-        assert_eq!(compared(&live, &built), json!({"a": [{"b": 3}], "c": [1, 2]}));
+        assert_eq!(compared_fields(&live, &built), json!({"a": [{"b": 3}], "c": [1, 2]}));
     }
 }

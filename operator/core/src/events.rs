@@ -69,7 +69,7 @@ impl<'a> From<&'a Status> for StatusView<'a> {
 impl<'a> StatusView<'a> {
     /// Whether the operator has written no status yet.
     #[must_use]
-    pub fn is_nothing(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.conditions.is_empty()
     }
 
@@ -87,7 +87,7 @@ impl<'a> StatusView<'a> {
 /// The Event for a status change: a problem appeared or cleared, or a generation is enforced for
 /// the first time. Transient states cause none.
 #[must_use]
-pub fn news(before: StatusView<'_>, after: StatusView<'_>) -> Option<StatusEvent> {
+pub fn event_for_change(before: StatusView<'_>, after: StatusView<'_>) -> Option<StatusEvent> {
     if let Some(warning) = after.warning()
         && before.warning().is_none_or(|was| was.reason != warning.reason)
     {
@@ -126,38 +126,38 @@ fn is_problem(ready: &Condition) -> bool {
 /// Events.
 #[derive(Clone, Debug)]
 pub struct EventBudget {
-    left: f64,
+    tokens: f64,
 }
 
 impl Default for EventBudget {
     fn default() -> Self {
-        Self { left: BURST }
+        Self { tokens: BURST }
     }
 }
 
 impl EventBudget {
     /// Adds tokens for the elapsed time.
     pub fn refill(&mut self, elapsed: Duration) {
-        self.left = (self.left + elapsed.as_secs_f64() * PER_SECOND).min(BURST);
+        self.tokens = (self.tokens + elapsed.as_secs_f64() * PER_SECOND).min(BURST);
     }
 
     /// Splits a reconcile's Events into individual ones, problems first, and per-reason summaries
     /// of the rest for the MqttCluster.
-    pub fn divide<T>(
+    pub fn split_batch<T>(
         &mut self,
         news: Vec<(T, StatusEvent)>,
         name: fn(&T) -> String,
     ) -> EventBatch<T> {
-        let mut divided = EventBatch { single: Vec::new(), sums: Vec::new() };
+        let mut divided = EventBatch { individual: Vec::new(), summaries: Vec::new() };
         let (problems, others): (Vec<_>, Vec<_>) =
             news.into_iter().partition(|(_, news)| news.is_problem);
         let mut sums: BTreeMap<(bool, String), (usize, String)> = BTreeMap::new();
         for group in [problems, others] {
-            let is_within = group.len() as f64 <= self.left;
+            let is_within = group.len() as f64 <= self.tokens;
             for (object, news) in group {
                 if is_within {
-                    self.left -= 1.0;
-                    divided.single.push((object, news));
+                    self.tokens -= 1.0;
+                    divided.individual.push((object, news));
                     continue;
                 }
                 let first = || (0, format!("for example {}: {}", name(&object), news.note));
@@ -165,7 +165,7 @@ impl EventBudget {
                 sums.entry(key).or_insert_with(first).0 += 1;
             }
         }
-        divided.sums = sums
+        divided.summaries = sums
             .into_iter()
             .map(|((is_good, reason), (count, example))| StatusEvent {
                 is_problem: !is_good,
@@ -182,9 +182,9 @@ impl EventBudget {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EventBatch<T> {
     /// Events on individual objects.
-    pub single: Vec<(T, StatusEvent)>,
+    pub individual: Vec<(T, StatusEvent)>,
     /// Summary Events on the MqttCluster, problems first.
-    pub sums: Vec<StatusEvent>,
+    pub summaries: Vec<StatusEvent>,
 }
 
 #[cfg(test)]
@@ -207,7 +207,7 @@ mod tests {
     }
 
     fn reasons(before: &MqttUserStatus, after: &MqttUserStatus) -> Option<(bool, String)> {
-        news(before.into(), after.into()).map(|news| (news.is_problem, news.reason))
+        event_for_change(before.into(), after.into()).map(|news| (news.is_problem, news.reason))
     }
 
     #[test]
@@ -215,7 +215,7 @@ mod tests {
         let new = status(1, "Propagating", None);
         let first = status(1, "Enforced", Some("r1"));
         let good = Some((false, "Enforced".to_owned()));
-        assert_eq!(news(StatusView::default(), (&new).into()), None);
+        assert_eq!(event_for_change(StatusView::default(), (&new).into()), None);
         assert_eq!(reasons(&new, &first), good);
         // Another record of the same generation propagates and is enforced.
         let again = status(1, "Propagating", Some("r1"));
@@ -251,9 +251,11 @@ mod tests {
         let mut budget = EventBudget::default();
         let mut all = some(10_000, false);
         all.extend(some(3, true));
-        let told = budget.divide(all, usize::to_string);
-        assert!(told.single.len() == 3 && told.single.iter().all(|(_, news)| news.is_problem));
-        let sums = told.sums.iter().map(|news| (news.reason.as_str(), news.note.as_str()));
+        let told = budget.split_batch(all, usize::to_string);
+        assert!(
+            told.individual.len() == 3 && told.individual.iter().all(|(_, news)| news.is_problem)
+        );
+        let sums = told.summaries.iter().map(|news| (news.reason.as_str(), news.note.as_str()));
         let sum = ("ManyEnforced", "10000 users and rules, for example 0: note");
         assert_eq!(sums.collect::<Vec<_>>(), [sum]);
     }
@@ -263,11 +265,11 @@ mod tests {
         let mut budget = EventBudget::default();
         let mut told = 0;
         for _ in 0..1_000 {
-            told += budget.divide(some(10, false), usize::to_string).single.len();
+            told += budget.split_batch(some(10, false), usize::to_string).individual.len();
             budget.refill(Duration::from_millis(100));
         }
         assert!((50..100).contains(&told), "{told}");
         budget.refill(Duration::from_secs(3_600));
-        assert_eq!(budget.divide(some(50, false), usize::to_string).single.len(), 50);
+        assert_eq!(budget.split_batch(some(50, false), usize::to_string).individual.len(), 50);
     }
 }

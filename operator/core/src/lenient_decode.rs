@@ -48,18 +48,20 @@ pub(crate) fn mark_readable(metadata: &mut ObjectMeta) {
 /// # Errors
 /// It is no Kubernetes object at all.
 pub fn decode<K: DeserializeOwned>(object: &Value) -> Result<K> {
-    if too_deep(object, DEPTH_MAX).is_none()
+    if find_too_deep(object, DEPTH_MAX).is_none()
         && let Ok(typed) = K::deserialize(object)
     {
         return Ok(typed);
     }
-    K::deserialize(&repaired(object.clone(), |text| serde_json::from_str::<K>(text).map(drop))?)
+    K::deserialize(&drop_invalid_fields(object.clone(), |text| {
+        serde_json::from_str::<K>(text).map(drop)
+    })?)
 }
 
-fn repaired(mut object: Value, parse: fn(&str) -> Result<()>) -> Result<Value> {
+fn drop_invalid_fields(mut object: Value, parse: fn(&str) -> Result<()>) -> Result<Value> {
     let mut dropped = Vec::<String>::new();
     for round in 0.. {
-        let Some((mut path, cause)) = first_fault(&object, parse)? else { break };
+        let Some((mut path, cause)) = first_invalid_value(&object, parse)? else { break };
         if round >= DROPS_MAX {
             path.truncate(2);
         }
@@ -100,11 +102,11 @@ fn insert(parent: &mut Value, field: &str) -> bool {
 }
 
 /// The path of the first value that doesn't fit, and why. The value isn't quoted: it may be a secret.
-fn first_fault(
+fn first_invalid_value(
     object: &Value,
     parse: fn(&str) -> Result<()>,
 ) -> Result<Option<(Vec<String>, String)>> {
-    if let Some(mut path) = too_deep(object, DEPTH_MAX) {
+    if let Some(mut path) = find_too_deep(object, DEPTH_MAX) {
         path.truncate(2);
         return Ok(Some((path, format!("nested more than {DEPTH_MAX} levels deep"))));
     }
@@ -121,11 +123,11 @@ fn first_fault(
         None if message.starts_with("missing field ") => message.to_owned(),
         None => "invalid value".to_owned(),
     };
-    Ok(Some((on_line(object, &mut error.line()).unwrap_or_default(), cause)))
+    Ok(Some((path_on_line(object, &mut error.line()).unwrap_or_default(), cause)))
 }
 
 /// The first path that `find` gives for a child of a map or list, with that child's key in front.
-fn in_children(
+fn find_in_children(
     value: &Value,
     find: &mut dyn FnMut(&Value) -> Option<Vec<String>>,
 ) -> Option<Vec<String>> {
@@ -140,19 +142,20 @@ fn in_children(
     Some(path)
 }
 
-fn too_deep(value: &Value, levels: usize) -> Option<Vec<String>> {
+fn find_too_deep(value: &Value, levels: usize) -> Option<Vec<String>> {
     let Some(levels) = levels.checked_sub(1) else { return Some(Vec::new()) };
-    in_children(value, &mut |child| too_deep(child, levels))
+    find_in_children(value, &mut |child| find_too_deep(child, levels))
 }
 
 /// The path of the value that opens or closes on a line of the pretty text. Counts `line` down.
-fn on_line(value: &Value, line: &mut usize) -> Option<Vec<String>> {
+fn path_on_line(value: &Value, line: &mut usize) -> Option<Vec<String>> {
     let step = |line: &mut usize| {
         *line = line.saturating_sub(1);
         (*line == 0).then(Vec::new)
     };
     let start = *line;
-    let found = step(line).or_else(|| in_children(value, &mut |child| on_line(child, line)));
+    let found =
+        step(line).or_else(|| find_in_children(value, &mut |child| path_on_line(child, line)));
     let has_children = start - *line > 1;
     if found.is_none() && has_children { step(line) } else { found }
 }

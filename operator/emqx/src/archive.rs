@@ -19,14 +19,14 @@ pub(crate) fn is_export(name: &str) -> bool {
 }
 
 /// Rejects an input with a second export, which may have newer users, bans and retained messages.
-pub(crate) fn check_only(input: &Input<'_>, name: &str) -> Result<(), Error> {
+pub(crate) fn check_single_export(input: &Input<'_>, name: &str) -> Result<(), Error> {
     let other = input.names().find(|other| is_export(other) && file_name(other) != file_name(name));
     other.map_or(Ok(()), |other| Err(Error::ambiguous(name, other)))
 }
 
 /// Adds the archive's regular files to the input, and returns the name of their directory.
 pub(crate) fn unpack(input: &mut Input<'_>, name: &str) -> Result<String, Error> {
-    let (bytes, at) = (input.bytes(name)?, Location::of(name));
+    let (bytes, at) = (input.bytes(name)?, Location::of_file(name));
     let damaged = |_| at.error("it is damaged, or not a .tar.gz file: export again");
     let too_large = || at.error(format!("it has more than {ENTRIES_MAX} files or 1 GiB"));
     let mut archive = tar::Archive::new(GzDecoder::new(&bytes[..]).take(2 * BYTES_MAX));

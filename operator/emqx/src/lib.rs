@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
 use operator_migration::{Error, Imported, Input, Node, Options, Plan, Setting};
 
-pub use config::is_source;
+pub use config::is_emqx_input;
 pub use erlang::{Term, binary::table_rows, text::parse as parse_terms};
 
 /// Sections that configure the process or its administration, and affect no client.
@@ -58,11 +58,11 @@ struct Source<'a> {
     /// EMQX's major version, if an image or an export shows it.
     version: Option<u32>,
     /// The configuration and deployment files that were parsed.
-    read: BTreeSet<String>,
+    parsed_files: BTreeSet<String>,
     /// The directory of the export's tables.
     tables: Option<String>,
     /// The files that were matched to a configured path only by its end.
-    guesses: RefCell<BTreeSet<String>>,
+    guessed_files: RefCell<BTreeSet<String>>,
 }
 
 /// Imports EMQX's files. `users` names further user files of the input.
@@ -73,25 +73,25 @@ pub fn import(input: Input<'_>, users: &[String], options: Options<'_>) -> Resul
     let mut plan = Plan::new(options);
     let (source, service) = config::load(input, &mut plan)?;
     let root = source.config.root();
-    plan.set("brokerConfig.mqtt.emqx_compatibility", true);
-    let listeners = listeners::add(&source, &service, &mut plan)?;
-    limits::add(&source, &mut plan)?;
-    access::add(&source, users, &listeners, &mut plan)?;
-    integrations::add(&source, &mut plan)?;
-    state::add(&source, &mut plan)?;
-    access::note_username_restrictions(&mut plan);
-    note_hooks(&root, &mut plan)?;
+    plan.set_spec("brokerConfig.mqtt.emqx_compatibility", true);
+    let listeners = listeners::import_listeners(&source, &service, &mut plan)?;
+    limits::import_limits(&source, &mut plan)?;
+    access::import_access(&source, users, &listeners, &mut plan)?;
+    integrations::import_integrations(&source, &mut plan)?;
+    state::import_state(&source, &mut plan)?;
+    access::report_username_rules(&mut plan);
+    report_hooks(&root, &mut plan)?;
     let text = "Cluster links are omitted. Replace each with an MqttBridge";
-    plan.note_unused(Unsupported, text, &root.get("cluster.links"));
+    plan.report_unused(Unsupported, text, &root.get("cluster.links"));
     for section in OPERATIONAL {
         let text = "The operator manages the brokers, their logs, metrics and console. See the production guide";
-        plan.note_unused(Different, text, &root.get(section));
+        plan.report_unused(Different, text, &root.get(section));
     }
-    for guess in source.guesses.take() {
+    for guess in source.guessed_files.take() {
         let text = "These files were read in place of another path. Check that each is the file that EMQX uses";
-        plan.report.about(Different, text, guess);
+        plan.report.entry_for(Different, text, guess);
     }
-    plan.note_rest(&root)?;
+    plan.report_remaining(&root)?;
     plan.finish()
 }
 
@@ -99,8 +99,8 @@ fn is_enabled(setting: &Setting<'_>) -> Result<bool, Error> {
     setting.get("enable").flag(true)
 }
 
-fn note_disabled(setting: &Setting<'_>, plan: &mut Plan<'_>) {
-    plan.note(Translated, "Disabled, and therefore omitted", setting);
+fn report_disabled(setting: &Setting<'_>, plan: &mut Plan<'_>) {
+    plan.remark(Translated, "Disabled, and therefore omitted", setting);
 }
 
 /// Whether these TLS options verify the other side's certificate.
@@ -109,7 +109,7 @@ fn verifies_peer(tls: &Setting<'_>) -> Result<bool, Error> {
 }
 
 /// Reports the code and validations that can reject a client or a message.
-fn note_hooks(root: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
+fn report_hooks(root: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     let hooks = [
         ("exhook.servers", "a WebAssembly extension"),
         ("plugins.states", "a WebAssembly extension"),
@@ -119,7 +119,7 @@ fn note_hooks(root: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     for (path, replacement) in hooks {
         for hook in root.get(path).items() {
             if is_enabled(&hook)? {
-                plan.note(
+                plan.remark(
                     Wider,
                     &format!(
                         "These may reject clients or messages. Replace them with {replacement}"

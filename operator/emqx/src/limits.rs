@@ -5,7 +5,7 @@ use operator_migration::{Error, Plan, QOS0_ADVICE, Setting};
 use serde_json::json;
 
 use crate::Source;
-use crate::units::{bytes, millis};
+use crate::units::{duration_millis, size_bytes};
 
 /// Settings that forbid something, and the value that does not.
 const RESTRICTIONS: [(&str, &str); 5] = [
@@ -26,19 +26,23 @@ const STRATEGIES: [(&str, &str); 7] = [
 ];
 
 fn seconds(setting: &Setting<'_>) -> Result<Option<u64>, Error> {
-    Ok(millis(setting)?.map(|millis| (millis / 1_000).min(u32::MAX.into())))
+    Ok(duration_millis(setting)?.map(|millis| (millis / 1_000).min(u32::MAX.into())))
 }
 
 /// A limit that 0 turns off, up to Dunlin's maximum.
-fn limit(setting: &Setting<'_>, max: u64, plan: &mut Plan<'_>) -> Result<Option<u64>, Error> {
+fn optional_limit(
+    setting: &Setting<'_>,
+    max: u64,
+    plan: &mut Plan<'_>,
+) -> Result<Option<u64>, Error> {
     let value = setting.number()?.map(|it| if it == 0 { u64::MAX } else { it });
     Ok(value.map(|it| plan.clamp(it, 1..=max, setting)))
 }
 
-pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
-    let (root, mqtt) = (&source.config.root(), |key| source.mqtt(key));
+pub(crate) fn import_limits(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
+    let (root, mqtt) = (&source.config.root(), |key| source.mqtt_setting(key));
     plan.limit_packets(
-        bytes(&mqtt("max_packet_size"))?.unwrap_or(1 << 20),
+        size_bytes(&mqtt("max_packet_size"))?.unwrap_or(1 << 20),
         &mqtt("max_packet_size"),
     );
     plan.limit_client_ids(&mqtt("max_clientid_len"))?;
@@ -49,52 +53,52 @@ pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error>
     let is_durable = durable.flag(false)?;
     if is_durable {
         let text = "EMQX does not limit a durable session's queue, but Dunlin drops messages beyond 64 MiB. Raise sessions.queuedBytesMax, or use a stream";
-        plan.note(Different, text, &durable);
+        plan.remark(Different, text, &durable);
     }
     let queued = if is_durable { u64::MAX } else { queued };
     let inflight = mqtt("max_inflight");
     let inflight = plan.clamp(inflight.number()?.unwrap_or(32), 1..=u16::MAX.into(), &inflight);
     plan.limit_queues(inflight, queued, &mqtt("max_mqueue_len"));
-    plan.note_drops_oldest(&mqtt("max_mqueue_len"));
+    plan.report_drops_oldest(&mqtt("max_mqueue_len"));
     if mqtt("mqueue_store_qos0").flag(true)? {
-        plan.note(Different, QOS0_ADVICE, &mqtt("mqueue_store_qos0"));
+        plan.remark(Different, QOS0_ADVICE, &mqtt("mqueue_store_qos0"));
     }
     let expiry = mqtt("session_expiry_interval");
     let expiry = plan.clamp(seconds(&expiry)?.unwrap_or(7_200), 1..=u64::MAX, &expiry);
-    plan.set("brokerConfig.sessions.mqtt3_expiry_seconds", expiry);
+    plan.set_spec("brokerConfig.sessions.mqtt3_expiry_seconds", expiry);
     let longest = mqtt("max_session_expiry_interval");
     let longest =
         plan.clamp(seconds(&longest)?.unwrap_or(u32::MAX.into()), expiry..=u64::MAX, &longest);
-    plan.set("sessions.expiryMax", format!("{longest}s"));
-    let subscriptions = limit(&mqtt("max_subscriptions"), 1_000_000, plan)?;
-    plan.set("brokerConfig.sessions.subscriptions_max", subscriptions.unwrap_or(1_000_000));
+    plan.set_spec("sessions.expiryMax", format!("{longest}s"));
+    let subscriptions = optional_limit(&mqtt("max_subscriptions"), 1_000_000, plan)?;
+    plan.set_spec("brokerConfig.sessions.subscriptions_max", subscriptions.unwrap_or(1_000_000));
     for (key, _) in root.get("zones.default.mqtt").members() {
-        plan.note_unused(
+        plan.report_unused(
             Different,
             "The default zone overrides these settings",
             &root.get("mqtt").member(key),
         );
     }
-    add_protocol(source, plan)?;
-    add_retained(root, plan)?;
+    add_protocol_limits(source, plan)?;
+    add_retained_limits(root, plan)?;
     add_features(root, plan)
 }
 
-fn add_protocol(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
-    let (root, mqtt) = (&source.config.root(), |key| source.mqtt(key));
-    let keep_alive = mqtt("server_keepalive").parsed("seconds or disabled", |it| {
+fn add_protocol_limits(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
+    let (root, mqtt) = (&source.config.root(), |key| source.mqtt_setting(key));
+    let keep_alive = mqtt("server_keepalive").parse_with("seconds or disabled", |it| {
         if it == "disabled" { Some(0) } else { it.parse::<u16>().ok() }
     })?;
     let strategy =
         mqtt("shared_subscription_strategy").or(root.get("broker.shared_subscription_strategy"));
-    let strategy = strategy.parsed("a strategy such as round_robin", |it| {
+    let strategy = strategy.parse_with("a strategy such as round_robin", |it| {
         Some(STRATEGIES.iter().find(|(own, _)| *own == it)?.1)
     })?;
     let [timeout, aliases] = ["idle_timeout", "max_topic_alias"].map(mqtt);
     // EMQX's default would let one client fill gigabytes with topics.
     if !aliases.is_set() {
         let text = "A client can set 32 topic aliases instead of 65,535. If devices ignore the limit in CONNACK, raise brokerConfig.mqtt.topic_alias_maximum";
-        plan.note(Different, text, &aliases);
+        plan.remark(Different, text, &aliases);
     }
     let settings = [
         ("keep_alive_max_seconds", json!(keep_alive.unwrap_or(0))),
@@ -102,7 +106,7 @@ fn add_protocol(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
             "connect_timeout_seconds",
             json!(plan.clamp(seconds(&timeout)?.unwrap_or(15), 1..=600, &timeout)),
         ),
-        ("topic_levels_max", json!(limit(&mqtt("max_topic_levels"), 201, plan)?)),
+        ("topic_levels_max", json!(optional_limit(&mqtt("max_topic_levels"), 201, plan)?)),
         (
             "topic_alias_maximum",
             json!(aliases.number()?.map(|it| plan.clamp(it, 0..=u16::MAX.into(), &aliases))),
@@ -115,55 +119,47 @@ fn add_protocol(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
         ("shared_subscription_strategy", json!(strategy)),
     ];
     for (key, value) in settings.into_iter().filter(|(_, value)| !value.is_null()) {
-        plan.set(&format!("brokerConfig.mqtt.{key}"), value);
+        plan.set_spec(&format!("brokerConfig.mqtt.{key}"), value);
     }
-    note_default_expiry(&mqtt("message_expiry_interval"), "mqtt.message_expiry_max_seconds", plan)?;
+    report_expiry(&mqtt("message_expiry_interval"), "mqtt.message_expiry_max_seconds", plan)?;
     if mqtt("upgrade_qos").flag(false)? {
         let text = "QoS 0 messages are upgraded only for clients without a persistent session, and are never queued";
-        plan.note(Different, text, &mqtt("upgrade_qos"));
+        plan.remark(Different, text, &mqtt("upgrade_qos"));
     }
     if mqtt("exclusive_subscription").flag(false)? {
-        plan.note(Unsupported, "$exclusive/ subscriptions receive nothing. Use a shared subscription with the sticky strategy", &mqtt("exclusive_subscription"));
+        plan.remark(Unsupported, "$exclusive/ subscriptions receive nothing. Use a shared subscription with the sticky strategy", &mqtt("exclusive_subscription"));
     }
     for (key, harmless) in RESTRICTIONS {
         if mqtt(key).text()?.is_some_and(|value| value != harmless) {
-            plan.note(Wider, "An MqttCluster cannot enforce these limits on packets and client IDs. Use an extension, or an MqttUser's clientIDs", &mqtt(key));
+            plan.remark(Wider, "An MqttCluster cannot enforce these limits on packets and client IDs. Use an extension, or an MqttUser's clientIDs", &mqtt(key));
         }
     }
     Ok(())
 }
 
 /// EMQX's expiry is only a default, so Dunlin's limit would delete messages that EMQX keeps.
-fn note_default_expiry(
-    setting: &Setting<'_>,
-    limit: &str,
-    plan: &mut Plan<'_>,
-) -> Result<(), Error> {
+fn report_expiry(setting: &Setting<'_>, limit: &str, plan: &mut Plan<'_>) -> Result<(), Error> {
     if seconds(setting)?.is_some_and(|it| (1..u32::MAX.into()).contains(&it)) {
         let text = format!(
             "Messages without a Message Expiry Interval do not expire. If no publisher sets a longer one, set brokerConfig.{limit}"
         );
-        plan.note(Unsupported, &text, setting);
+        plan.remark(Unsupported, &text, setting);
     }
     Ok(())
 }
 
-fn add_retained(root: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
+fn add_retained_limits(root: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     let limit = root.get("retainer.backend.max_retained_messages");
     if let Some(count @ 1..) = limit.number()? {
         let count = plan.clamp(count, 1..=1_000_000_000, &limit);
-        plan.set("retained.messagesMax", count);
+        plan.set_spec("retained.messagesMax", count);
     } else {
         let text = "The cluster keeps up to a million retained messages. For more, raise spec.retained.messagesMax";
-        plan.note(Different, text, &limit);
+        plan.remark(Different, text, &limit);
     }
-    note_default_expiry(
-        &root.get("retainer.msg_expiry_interval"),
-        "retained.expiry_max_seconds",
-        plan,
-    )?;
+    report_expiry(&root.get("retainer.msg_expiry_interval"), "retained.expiry_max_seconds", plan)?;
     if !root.get("retainer.enable").flag(true)? {
-        plan.note(Wider, "Dunlin always stores retained messages", &root.get("retainer.enable"));
+        plan.remark(Wider, "Dunlin always stores retained messages", &root.get("retainer.enable"));
     }
     Ok(())
 }
@@ -175,16 +171,16 @@ fn add_features(root: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
         .filter(|it| *it > 0)
         .unwrap_or(1_000_000);
     let count = if root.get("delayed.enable").flag(true)? { count.min(u32::MAX.into()) } else { 0 };
-    plan.set("brokerConfig.delayed", json!({"messages_max": count, "seconds_max": 4_294_967}));
+    plan.set_spec("brokerConfig.delayed", json!({"messages_max": count, "seconds_max": 4_294_967}));
     if count > 0 {
         let text = "A Unix time in $delayed/TIME/TOPIC is rejected, which an MQTT 3 client cannot notice. Publish with the delay in seconds. A will to a $delayed/ topic is dropped, so use a Will Delay Interval";
         plan.report.add(Different, text);
     }
     for entry in root.get("auto_subscribe.topics").items() {
         let filter =
-            entry.required("topic")?.replace("${clientid}", "%c").replace("${username}", "%u");
+            entry.required_text("topic")?.replace("${clientid}", "%c").replace("${username}", "%u");
         if filter.contains("${") {
-            plan.note(
+            plan.remark(
                 Unsupported,
                 "An automatic subscription can only use the client ID and username",
                 &entry,
@@ -200,23 +196,23 @@ fn add_features(root: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
             "retain_as_published": option("rap")? == 1,
             "send_retained": option("rh")? != 2,
         });
-        plan.push("brokerConfig.auto_subscriptions", subscription);
-        plan.note(Different, "Automatic subscriptions need an ACL that allows them", &entry);
+        plan.push_spec("brokerConfig.auto_subscriptions", subscription);
+        plan.remark(Different, "Automatic subscriptions need an ACL that allows them", &entry);
     }
     for event in ["client_connected", "client_disconnected"] {
         let setting = root.get("sys_topics.sys_event_messages").get(event);
         if !setting.flag(true)? {
             let text = "These events are published under $SYS/brokers/ to the clients that an ACL allows to subscribe";
-            plan.note(Different, text, &setting);
+            plan.remark(Different, text, &setting);
         }
     }
     let text = "Rewrites use wildcards instead of regular expressions, and come before ACLs. Write them in spec.brokerConfig.rewrites";
-    plan.note_unused(Unsupported, text, &root.get("rewrite"));
+    plan.report_unused(Unsupported, text, &root.get("rewrite"));
     for section in ["gateway", "psk_authentication"] {
         let text = "Dunlin has no gateways for other protocols, and no TLS-PSK";
-        plan.note_unused(Unsupported, text, &root.get(section));
+        plan.report_unused(Unsupported, text, &root.get(section));
     }
-    plan.note_unused(
+    plan.report_unused(
         Different,
         "Persistent sessions are always replicated and stored on disk",
         &root.get("durable_sessions"),

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::server_certificates::ServerCertificates;
 use crate::units::parse_millis;
-use crate::{Source, is_enabled, note_disabled, verifies_peer};
+use crate::{Source, is_enabled, report_disabled, verifies_peer};
 
 /// A listener type of EMQX, with Dunlin's protocol and the port of the listener `default`.
 type Type = (&'static str, &'static str, u16);
@@ -42,7 +42,7 @@ fn is_listening(listener: &Setting<'_>) -> Result<bool, Error> {
 }
 
 /// The configured and the default listeners, each with its type and name.
-fn all<'a>(root: &Setting<'a>) -> Vec<(Type, &'a str, Setting<'a>)> {
+fn all_listeners<'a>(root: &Setting<'a>) -> Vec<(Type, &'a str, Setting<'a>)> {
     let mut all = Vec::new();
     for kind @ (name, ..) in TYPES {
         let of_type = root.get("listeners").get(name);
@@ -54,20 +54,20 @@ fn all<'a>(root: &Setting<'a>) -> Vec<(Type, &'a str, Setting<'a>)> {
     all
 }
 
-pub(crate) fn add(
+pub(crate) fn import_listeners(
     source: &Source<'_>,
     service: &Value,
     plan: &mut Plan<'_>,
 ) -> Result<Listeners, Error> {
     let (root, mut listeners) = (source.config.root(), Listeners::default());
     let (mut by_ca, mut served) = (BTreeMap::new(), ServerCertificates::default());
-    for ((kind, protocol, port), name, setting) in all(&root) {
+    for ((kind, protocol, port), name, setting) in all_listeners(&root) {
         if !is_listening(&setting)? {
-            note_disabled(&setting, plan);
+            report_disabled(&setting, plan);
             continue;
         }
         let bind = setting.get("bind");
-        let address = bind.parsed("PORT or ADDRESS:PORT", |text| {
+        let address = bind.parse_with("PORT or ADDRESS:PORT", |text| {
             let (host, port) = text.rsplit_once(':').unwrap_or(("", text));
             Some((host.to_owned(), port.parse().ok()?))
         })?;
@@ -81,13 +81,13 @@ pub(crate) fn add(
         } else {
             ClientCertificates::Ignored
         };
-        let restrictions = restrictions(source, &setting, certificates, plan)?;
-        if !plan.keeps_without_settings(restrictions, "these listeners are") {
-            plan.note(Unsupported, "These listeners are omitted", &setting);
+        let restrictions = lost_restrictions(source, &setting, certificates, plan)?;
+        if !plan.may_drop_restrictions(restrictions, "these listeners are") {
+            plan.remark(Unsupported, "These listeners are omitted", &setting);
             continue;
         }
         let (has_proxy, limits) =
-            (setting.get("proxy_protocol").flag(false)?, limits(&setting, plan)?);
+            (setting.get("proxy_protocol").flag(false)?, connection_limits(&setting, plan)?);
         let listener = Listener {
             name: &name,
             protocol,
@@ -112,11 +112,11 @@ pub(crate) fn add(
                 listeners.authenticated.push(name);
             }
         }
-        note_differences(&setting, certificates, plan)?;
+        report_differences(&setting, certificates, plan)?;
     }
-    served.store(plan);
+    served.store_in_secrets(plan);
     by_ca.into_iter().for_each(|(pem, names)| add_certificate_provider(pem, &names, plan));
-    note_quic(&root.get("listeners.quic"), plan);
+    report_quic(&root.get("listeners.quic"), plan);
     for listener in plan.spec["listeners"].as_array_mut().into_iter().flatten() {
         listener["service"] = service.clone();
     }
@@ -129,43 +129,47 @@ pub(crate) fn add(
     Ok(listeners)
 }
 
-fn note_quic(section: &Setting<'_>, plan: &mut Plan<'_>) {
+fn report_quic(section: &Setting<'_>, plan: &mut Plan<'_>) {
     for (_, listener) in
         section.members().iter().filter(|(_, it)| is_listening(it).is_ok_and(|is| !is))
     {
-        note_disabled(listener, plan);
+        report_disabled(listener, plan);
     }
     if section.is_set() {
-        plan.note(Unsupported, "Dunlin has no MQTT over QUIC. Move these clients to TLS", section);
+        plan.remark(
+            Unsupported,
+            "Dunlin has no MQTT over QUIC. Move these clients to TLS",
+            section,
+        );
     }
 }
 
-fn note_differences(
+fn report_differences(
     listener: &Setting<'_>,
     certificates: ClientCertificates,
     plan: &mut Plan<'_>,
 ) -> Result<(), Error> {
     if !listener.is_set() {
         let text = "These default listeners are assumed, because the input does not configure them. Remove those that EMQX does not have";
-        plan.note(Different, text, listener);
+        plan.remark(Different, text, listener);
     }
     let text = "Rate limits apply per user. Set an MqttUser's quotas, or return them from the identity provider";
     for key in ["messages_rate", "bytes_rate"] {
-        plan.note_unused(Unsupported, text, &listener.get(key));
+        plan.report_unused(Unsupported, text, &listener.get(key));
     }
     let text = "WebSocket listeners accept every path";
-    plan.note_unused(Different, text, &listener.get("websocket.mqtt_path"));
-    plan.note_tls_versions(&listener.get("ssl_options.versions"));
+    plan.report_unused(Different, text, &listener.get("websocket.mqtt_path"));
+    plan.report_tls_versions(&listener.get("ssl_options.versions"));
     let verify = listener.get("ssl_options.verify");
     if certificates == ClientCertificates::Ignored && verifies_peer(&listener.get("ssl_options"))? {
-        plan.note_optional_certificate(&verify);
+        plan.report_optional_cert(&verify);
     }
     Ok(())
 }
 
-fn limits(listener: &Setting<'_>, plan: &mut Plan<'_>) -> Result<Value, Error> {
+fn connection_limits(listener: &Setting<'_>, plan: &mut Plan<'_>) -> Result<Value, Error> {
     let [per_second, total] = ["max_conn_rate", "max_connections"].map(|key| listener.get(key));
-    let rate = per_second.parsed("a rate such as 1000/s", |text| {
+    let rate = per_second.parse_with("a rate such as 1000/s", |text| {
         let (count, period) = text.split_once('/').unwrap_or((text, "s"));
         let millis = parse_millis(period).or_else(|| parse_millis(&format!("1{period}")))?;
         let Ok(count) = count.parse::<u64>() else { return (count == "infinity").then_some(0) };
@@ -178,7 +182,7 @@ fn limits(listener: &Setting<'_>, plan: &mut Plan<'_>) -> Result<Value, Error> {
 }
 
 fn username_field<'a>(source: &'a Source<'_>) -> Result<Option<&'a str>, Error> {
-    Ok(source.mqtt("peer_cert_as_username").text()?.filter(|field| *field != "disabled"))
+    Ok(source.mqtt_setting("peer_cert_as_username").text()?.filter(|field| *field != "disabled"))
 }
 
 fn has_authenticators(source: &Source<'_>) -> Result<bool, Error> {
@@ -204,7 +208,7 @@ fn client_certificates(
 }
 
 /// What an MqttCluster's listener cannot enforce: whether this one does, and through which setting.
-fn restrictions<'a>(
+fn lost_restrictions<'a>(
     source: &'a Source<'_>,
     listener: &Setting<'a>,
     certificates: ClientCertificates,
@@ -214,7 +218,7 @@ fn restrictions<'a>(
     let versions = tls.get("versions").items();
     let versions = versions.iter().map(|it| it.text_or("")).collect::<Result<Vec<_>, _>>()?;
     let has_other_ca = certificates == ClientCertificates::WithPassword
-        && plan.adopts_other_ca(source.pem(&tls.get("cacertfile"))?.as_deref());
+        && plan.adopts_other_ca(source.read_pem(&tls.get("cacertfile"))?.as_deref());
     let mut filters_addresses = false;
     for rule in listener.get("access_rules").items() {
         filters_addresses |= !rule.text_or("")?.starts_with("allow all")
@@ -223,7 +227,7 @@ fn restrictions<'a>(
     let is_login = certificates == ClientCertificates::Login;
     let authenticates = listener.get("enable_authn").text_or("true")? != "false";
     let has_proxy = listener.get("proxy_protocol").flag(false)?;
-    let (username, field) = (source.mqtt("peer_cert_as_username"), username_field(source)?);
+    let (username, field) = (source.mqtt_setting("peer_cert_as_username"), username_field(source)?);
     let [mount, chain, zone, origin] =
         ["mountpoint", "authentication", "zone", "websocket.check_origin_enable"]
             .map(|key| listener.get(key));
@@ -264,7 +268,7 @@ fn add_client_ca(
         .value()
         .is_some_and(|it| !matches!(it, NodeValue::Text(text) if text == "false"));
     // Unlike EMQX, Dunlin trusts an expired CA, and an intermediate without its root.
-    let pem = source.pem(&setting)?.map(|pem| without_expired(&pem, plan.options.now));
+    let pem = source.read_pem(&setting)?.map(|pem| without_expired(&pem, plan.options.now));
     let pem = pem.map(|pem| if is_partial { pem } else { with_complete_chains(&pem) });
     let pem = pem.filter(|pem| CertificateFacts::from_pem(pem.as_bytes()).is_ok());
     if !plan.adopts_other_ca(pem.as_deref()) {
@@ -275,14 +279,14 @@ fn add_client_ca(
         (ClientCertificates::Login, Some(pem)) => {
             by_ca.entry(pem).or_default().push(name.to_owned());
             let text = "These listeners require a certificate, whose Common Name is the username. Clients must send that username or none, and it must not be an MqttUser's";
-            plan.report.about(Different, text, listener.describe());
+            plan.report.entry_for(Different, text, listener.describe());
             let text = "Expired CAs are omitted. Brokers trust the others until you remove them from the Secret, so remove each after it has expired";
-            plan.note(Different, text, &setting);
+            plan.remark(Different, text, &setting);
         }
         (ClientCertificates::WithPassword, Some(_)) if plan.options.ca.is_some() => {}
         _ => {
             let text = "These listeners accept only client certificates of the cluster's CA. Add your CA's certificate to the input, and its key with --ca-key";
-            plan.report.about(Unsupported, text, listener.describe());
+            plan.report.entry_for(Unsupported, text, listener.describe());
         }
     }
     Ok(())
@@ -290,11 +294,11 @@ fn add_client_ca(
 
 /// One provider serves all listeners of a CA, so that a client can resume its session on each.
 fn add_certificate_provider(pem: String, listeners: &[String], plan: &mut Plan<'_>) {
-    let secret = plan.secret(&format!("{}-clients", listeners[0]), [("ca.crt", pem.into())]);
+    let secret = plan.add_secret(&format!("{}-clients", listeners[0]), [("ca.crt", pem.into())]);
     let provider = json!({
         "name": format!("certificates-{}", listeners[0]),
         "listeners": listeners,
         "certificates": {"caSecretRef": {"name": secret}, "identity": {"field": "AllCommonNames"}},
     });
-    plan.push("authentication", provider);
+    plan.push_spec("authentication", provider);
 }

@@ -18,21 +18,29 @@ struct Certificate {
 pub(crate) struct ServerCertificates(Vec<Certificate>);
 
 /// The PEM text of a setting, or else of its default file in `etc/certs`.
-fn pem(source: &Source<'_>, setting: &Setting<'_>, file: &str) -> Result<Option<String>, Error> {
+fn read_pem(
+    source: &Source<'_>,
+    setting: &Setting<'_>,
+    file: &str,
+) -> Result<Option<String>, Error> {
     if setting.is_set() {
-        return source.pem(setting);
+        return source.read_pem(setting);
     }
-    source.find(&format!("etc/certs/{file}"))?.map(|name| source.input.text(&name)).transpose()
+    source.find_file(&format!("etc/certs/{file}"))?.map(|name| source.input.text(&name)).transpose()
 }
 
 /// Adds a certificate's names to those of the cluster's own. Returns its DNS names.
-fn add_names(setting: &Setting<'_>, chain: Option<&String>, plan: &mut Plan<'_>) -> Vec<String> {
+fn add_server_names(
+    setting: &Setting<'_>,
+    chain: Option<&String>,
+    plan: &mut Plan<'_>,
+) -> Vec<String> {
     let chain = chain.cloned().ok_or_else(|| "it is not in the input".to_owned());
     let mut names =
         host_names([(setting.describe().as_str(), chain)].into_iter(), &mut plan.report);
     for name in names.iter().map(|name| json!(name)) {
         if !plan.spec["tls"]["subjectAltNames"].as_array().is_some_and(|all| all.contains(&name)) {
-            plan.push("tls.subjectAltNames", name);
+            plan.push_spec("tls.subjectAltNames", name);
         }
     }
     names.retain(|name| name.parse::<std::net::IpAddr>().is_err());
@@ -49,14 +57,14 @@ impl ServerCertificates {
     ) -> Result<(), Error> {
         let [certfile, keyfile, cacertfile] =
             ["certfile", "keyfile", "cacertfile"].map(|key| listener.get("ssl_options").get(key));
-        let chain = pem(source, &certfile, "cert.pem")?;
+        let chain = read_pem(source, &certfile, "cert.pem")?;
         if chain.is_none() && !certfile.is_set() {
             return Ok(());
         }
-        let names = add_names(&certfile, chain.as_ref(), plan);
-        let bundle = pem(source, &cacertfile, "cacert.pem")?.unwrap_or_default();
+        let names = add_server_names(&certfile, chain.as_ref(), plan);
+        let bundle = read_pem(source, &cacertfile, "cacert.pem")?.unwrap_or_default();
         let chain = with_intermediates(&chain.unwrap_or_default(), &bundle, plan.options.now);
-        let key = pem(source, &keyfile, "key.pem")?.unwrap_or_default();
+        let key = read_pem(source, &keyfile, "key.pem")?.unwrap_or_default();
         let data = [("tls.crt".to_owned(), chain.into()), ("tls.key".to_owned(), key.into())];
         let checked = check_server_chain(&data.into(), &[], plan.options.now)
             .and_then(|data| Ok((CertificateFacts::from_pem(&data["tls.crt"])?, data)));
@@ -66,7 +74,7 @@ impl ServerCertificates {
                 let text = format!(
                     "These server certificates are omitted, because spec.tls.serverCertificates would reject their Secret: {reason}"
                 );
-                [certfile, keyfile].iter().for_each(|it| plan.note(Unsupported, &text, it));
+                [certfile, keyfile].iter().for_each(|it| plan.remark(Unsupported, &text, it));
                 return Ok(());
             }
         };
@@ -74,7 +82,7 @@ impl ServerCertificates {
         let mut earlier = self.0.iter().take_while(|it| !is_same(it));
         if earlier.any(|it| names.iter().any(|name| it.facts.names.contains(name))) {
             let text = "These server certificates share a name with an earlier one, which all listeners send instead. Give their clients a name of their own, or reorder spec.tls.serverCertificates";
-            plan.note(Different, text, &certfile);
+            plan.remark(Different, text, &certfile);
         }
         match self.0.iter_mut().find(|it| is_same(it)) {
             Some(known) if known.data["tls.crt"].len() < data["tls.crt"].len() => known.data = data,
@@ -85,11 +93,11 @@ impl ServerCertificates {
     }
 
     /// Puts each certificate into a Secret that the MqttCluster refers to.
-    pub(crate) fn store(self, plan: &mut Plan<'_>) {
+    pub(crate) fn store_in_secrets(self, plan: &mut Plan<'_>) {
         for Certificate { facts, data } in self.0 {
             let data = data.iter().map(|(key, value)| (key.as_str(), value.clone()));
-            let name = plan.secret(&format!("server-{}", facts.serial_number), data);
-            plan.push("tls.serverCertificates", json!({"secretRef": {"name": name}}));
+            let name = plan.add_secret(&format!("server-{}", facts.serial_number), data);
+            plan.push_spec("tls.serverCertificates", json!({"secretRef": {"name": name}}));
         }
     }
 }

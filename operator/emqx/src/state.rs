@@ -34,55 +34,57 @@ const KNOWN_TABLES: [&str; 8] = [
 
 impl Source<'_> {
     /// The file of an exported table. An export can leave tables out.
-    pub(crate) fn table(&self, table: &str) -> Option<String> {
+    pub(crate) fn table_file(&self, table: &str) -> Option<String> {
         Some(format!("{}/{table}", self.tables.as_ref()?)).filter(|name| self.input.has(name))
     }
 
     /// The rows of an exported table. Their line is their number.
-    pub(crate) fn rows(&self, table: &str) -> Result<Vec<(Vec<Term>, Location)>, Error> {
-        let Some(name) = self.table(table) else { return Ok(Vec::new()) };
-        let file = Location::of(&name);
+    pub(crate) fn exported_rows(&self, table: &str) -> Result<Vec<(Vec<Term>, Location)>, Error> {
+        let Some(name) = self.table_file(table) else { return Ok(Vec::new()) };
+        let file = Location::of_file(&name);
         let rows = table_rows(&self.input.bytes(&name)?, table).map_err(|offset| {
             file.error(format!("it is damaged or too large at byte {offset}: export again"))
         })?;
-        Ok(rows.into_iter().zip(1..).map(|(row, number)| (row, file.plus(number))).collect())
+        Ok(rows.into_iter().zip(1..).map(|(row, number)| (row, file.plus_lines(number))).collect())
     }
 }
 
 /// EMQX takes a WebSocket client's address from `X-Forwarded-For`, whoever sends it.
-fn note_forwarded_address(source: &Source<'_>, ban: &Location, plan: &mut Plan<'_>) {
+fn report_forwarded_address(source: &Source<'_>, ban: &Location, plan: &mut Plan<'_>) {
     let listeners =
         ["ws", "wss"].map(|kind| source.config.root().get("listeners").get(kind).members());
     let is_explicit =
         listeners.iter().flatten().any(|(_, it)| it.get("websocket.proxy_address_header").is_set());
     let text = "These bans miss WebSocket clients behind a proxy until you set the listener's proxy.forwardedHeader";
-    plan.note_line(if is_explicit { Wider } else { Different }, text, ban);
+    plan.report_line(if is_explicit { Wider } else { Different }, text, ban);
 }
 
-pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
+pub(crate) fn import_state(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     if source.tables.is_none() {
         let text = "The input has no export, so retained messages, bans and all that was added in the dashboard are missing. Add the archive of `emqx ctl data export`";
         plan.report.add(Unsupported, text);
     }
     for table in ["emqx_retainer_message", "emqx_banned"] {
-        if source.tables.is_some() && source.table(table).is_none() {
+        if source.tables.is_some() && source.table_file(table).is_none() {
             let text = "The export lacks these tables, so their retained messages or bans are missing. Export all tables";
-            plan.report.about(Unsupported, text, table);
+            plan.report.entry_for(Unsupported, text, table);
         }
     }
-    let is_table = |name: &&str| source.table(file_name(name)).is_some_and(|it| it == *name);
+    let is_table = |name: &&str| source.table_file(file_name(name)).is_some_and(|it| it == *name);
     for name in
         source.input.names().filter(is_table).map(file_name).filter(|it| !KNOWN_TABLES.contains(it))
     {
         let text = "These tables of the export are not read. They may have dashboard accounts, or SCRAM, PSK or namespaced users";
-        plan.report.about(Unsupported, text, name);
+        plan.report.entry_for(Unsupported, text, name);
     }
     plan.report.add(
         Different,
         "Sessions and their queues are not imported. Let consumers drain them before they move",
     );
     let now = plan.options.now;
-    for (row, at) in [source.rows("emqx_banned")?, source.rows("emqx_banned_rules")?].concat() {
+    for (row, at) in
+        [source.exported_rows("emqx_banned")?, source.exported_rows("emqx_banned_rules")?].concat()
+    {
         let until = row.get(4).and_then(Term::integer).unwrap_or(i64::MAX).min(u32::MAX.into());
         if until <= now.as_second() {
             continue;
@@ -94,17 +96,17 @@ pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error>
             .chars()
             .take(REASON_CHARACTERS_MAX)
             .collect();
-        let subject = row.first().and_then(banned);
+        let subject = row.first().and_then(parse_ban_subject);
         match subject.and_then(|(kind, value)| Ban::new(kind, &value, until, reason, now.as_second()).ok()) {
             Some(ban) => {
                 match ban.kind {
                     BanKind::Username => plan.username_restrictions.push(at.to_string()),
-                    BanKind::Address => note_forwarded_address(source, &at, plan),
+                    BanKind::Address => report_forwarded_address(source, &at, plan),
                     BanKind::ClientId => {}
                 }
                 plan.bans.push(ban);
             }
-            None => plan.note_line(Wider, "Dunlin bans only exact names, addresses and networks. Ban these clients individually", &at),
+            None => plan.report_line(Wider, "Dunlin bans only exact names, addresses and networks. Ban these clients individually", &at),
         }
     }
     add_retained(source, plan)?;
@@ -127,13 +129,13 @@ fn add_retained(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     let banned = plan.bans.iter().filter(|ban| ban.kind == BanKind::ClientId);
     let banned = BTreeSet::from_iter(banned.map(|ban| ban.value.clone()));
     let now = plan.options.now;
-    for (row, at) in source.rows("emqx_retainer_message")? {
-        let message = retained(&row)
+    for (row, at) in source.exported_rows("emqx_retainer_message")? {
+        let message = parse_retained(&row)
             .ok_or_else(|| at.error("this retained message has an unknown format"))?;
         let publisher = row.get(1).and_then(|message| message.tuple().get(3)?.text());
         if publisher.is_some_and(|id| banned.contains(id)) {
             let text = "These retained messages are omitted, because EMQX withholds them while their publisher is banned";
-            plan.note_line(Different, text, &at);
+            plan.report_line(Different, text, &at);
         } else if !message.topic().starts_with("$SYS/")
             && message.expires_at().0 > now.as_millisecond().unsigned_abs()
         {
@@ -143,20 +145,20 @@ fn add_retained(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-fn banned(subject: &Term) -> Option<(BanKind, String)> {
+fn parse_ban_subject(subject: &Term) -> Option<(BanKind, String)> {
     let (tag, value) = subject.tagged()?;
     Some(match (tag, value.tuple()) {
         ("clientid", _) => (BanKind::ClientId, value.text()?.to_owned()),
         ("username", _) => (BanKind::Username, value.text()?.to_owned()),
-        ("peerhost", _) => (BanKind::Address, address(value)?.to_string()),
+        ("peerhost", _) => (BanKind::Address, parse_address(value)?.to_string()),
         ("peerhost_net", [first, _, length]) => {
-            (BanKind::Address, format!("{}/{}", address(first)?, length.integer()?))
+            (BanKind::Address, format!("{}/{}", parse_address(first)?, length.integer()?))
         }
         _ => return None,
     })
 }
 
-fn address(term: &Term) -> Option<IpAddr> {
+fn parse_address(term: &Term) -> Option<IpAddr> {
     let parts: Vec<u16> =
         term.tuple().iter().map(|part| part.integer()?.try_into().ok()).collect::<Option<_>>()?;
     match <[u16; 4]>::try_from(parts) {
@@ -165,7 +167,7 @@ fn address(term: &Term) -> Option<IpAddr> {
     }
 }
 
-fn retained(row: &[Term]) -> Option<Message> {
+fn parse_retained(row: &[Term]) -> Option<Message> {
     let [_levels, message, expiry] = row else { return None };
     let [_, _id, qos, _from, _flags, headers, topic, payload, ..] = message.tuple() else {
         return None;
@@ -178,7 +180,7 @@ fn retained(row: &[Term]) -> Option<Message> {
         }));
     TopicName::parse(topic.text()?, LEVELS_MAX).ok()?;
     let mut bytes = Vec::new();
-    flatten(payload, &mut bytes)?;
+    flatten_iolist(payload, &mut bytes)?;
     let publish = Publish {
         dup: false,
         qos: QoS::from_u8(qos.integer()?.try_into().ok()?)?,
@@ -197,13 +199,13 @@ fn retained(row: &[Term]) -> Option<Message> {
     };
     let expires_at =
         expiry.integer().filter(|at| *at > 0).map_or(Millis::NEVER, |at| Millis(at.unsigned_abs()));
-    Message::new(&publish, expires_at).ok().filter(|message| message.publish().is_some())
+    Message::new(&publish, expires_at).ok().filter(|message| message.as_publish().is_some())
 }
 
 /// A rule's payload may be a nested list of bytes and binaries.
-fn flatten(data: &Term, bytes: &mut Vec<u8>) -> Option<()> {
+fn flatten_iolist(data: &Term, bytes: &mut Vec<u8>) -> Option<()> {
     match data {
-        Term::List(items) => items.iter().try_for_each(|item| flatten(item, bytes)),
+        Term::List(items) => items.iter().try_for_each(|item| flatten_iolist(item, bytes)),
         Term::Integer(byte) => u8::try_from(*byte).ok().map(|byte| bytes.push(byte)),
         _ => data.bytes().map(|more| bytes.extend(more)),
     }

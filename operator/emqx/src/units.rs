@@ -3,8 +3,8 @@
 use operator_migration::{Error, Setting};
 
 /// A duration such as `1h30m`, in milliseconds.
-pub(crate) fn millis(setting: &Setting<'_>) -> Result<Option<u64>, Error> {
-    setting.parsed("a duration such as 15s or 2h", parse_millis)
+pub(crate) fn duration_millis(setting: &Setting<'_>) -> Result<Option<u64>, Error> {
+    setting.parse_with("a duration such as 15s or 2h", parse_millis)
 }
 
 pub(crate) fn parse_millis(text: &str) -> Option<u64> {
@@ -17,11 +17,11 @@ pub(crate) fn parse_millis(text: &str) -> Option<u64> {
         ("w", 604_800_000),
         ("", 1),
     ];
-    measure(text, &units)
+    parse_with_units(text, &units)
 }
 
 /// A size such as `1MB`, in bytes.
-pub(crate) fn bytes(setting: &Setting<'_>) -> Result<Option<u64>, Error> {
+pub(crate) fn size_bytes(setting: &Setting<'_>) -> Result<Option<u64>, Error> {
     let units = [
         ("kb", 1 << 10),
         ("mb", 1 << 20),
@@ -31,10 +31,10 @@ pub(crate) fn bytes(setting: &Setting<'_>) -> Result<Option<u64>, Error> {
         ("b", 1),
         ("", 1),
     ];
-    setting.parsed("a size such as 1MB", |text| measure(text, &units))
+    setting.parse_with("a size such as 1MB", |text| parse_with_units(text, &units))
 }
 
-fn measure(mut text: &str, units: &[(&str, u32)]) -> Option<u64> {
+fn parse_with_units(mut text: &str, units: &[(&str, u32)]) -> Option<u64> {
     if text == "infinity" {
         return Some(u64::MAX);
     }

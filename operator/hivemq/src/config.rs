@@ -49,7 +49,7 @@ fn listeners<'a>(config: &Setting<'a>) -> Vec<(&'static str, &'static str, Setti
 
 /// A listener's port, and the name that it has in HiveMQ unless that is taken.
 fn port_and_name(kind: &str, setting: &Setting<'_>) -> Result<(u16, String), Error> {
-    let port = setting.get("port").parsed("a port", |text| text.parse().ok())?.unwrap_or(1883);
+    let port = setting.get("port").parse_with("a port", |text| text.parse().ok())?.unwrap_or(1883);
     let name = setting.get("name").text()?.filter(|name| !name.trim().is_empty());
     Ok((port, name.map_or_else(|| format!("{kind}-{port}"), str::to_owned)))
 }
@@ -60,7 +60,7 @@ fn may_be_renamed(name: &str, shared: &BTreeSet<&str>) -> bool {
 }
 
 /// Returns the names of the listeners. `secured`: those that file RBAC serves, if not all.
-pub(crate) fn add(
+pub(crate) fn import_listeners(
     config: &Setting<'_>,
     secured: &Setting<'_>,
     plan: &mut Plan<'_>,
@@ -100,8 +100,8 @@ pub(crate) fn add(
                 setting.get("tls.protocols"),
             ),
         ];
-        if !plan.keeps_without_settings(restrictions, "these listeners are") {
-            plan.note(Unsupported, "These listeners are omitted", &setting);
+        if !plan.may_drop_restrictions(restrictions, "these listeners are") {
+            plan.remark(Unsupported, "These listeners are omitted", &setting);
             continue;
         }
         let bind = setting.get("bind-address");
@@ -111,8 +111,12 @@ pub(crate) fn add(
             Listener { name, protocol, host, bind, port, has_proxy, certificates, limits },
             &setting,
         ));
-        note_tls(&setting.get("tls"), plan)?;
-        plan.note_unused(Different, "WebSocket listeners accept every path", &setting.get("path"));
+        report_tls(&setting.get("tls"), plan)?;
+        plan.report_unused(
+            Different,
+            "WebSocket listeners accept every path",
+            &setting.get("path"),
+        );
         if certificates == ClientCertificates::WithPassword {
             plan.client_ca =
                 plan.options.ca.and_then(|(given, _)| String::from_utf8(given?.to_vec()).ok());
@@ -121,7 +125,7 @@ pub(crate) fn add(
     add_limits(config, plan)?;
     for section in OPERATIONAL {
         let text = "The operator manages the brokers, their storage, metrics and console. See the production guide";
-        plan.note_unused(Different, text, &config.get(section));
+        plan.report_unused(Different, text, &config.get(section));
     }
     Ok(names)
 }
@@ -130,9 +134,9 @@ fn client_authentication(tls: &Setting<'_>) -> Result<&'static str, Error> {
     tls.get("client-authentication-mode").one_of(&["NONE", "OPTIONAL", "REQUIRED"])
 }
 
-fn note_tls(tls: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
+fn report_tls(tls: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     let text = "Java keystores are not read. Convert one with `keytool -importkeystore -deststoretype PKCS12` and `openssl pkcs12 -nodes`, and add it to spec.tls.serverCertificates";
-    plan.note_unused(Unsupported, text, &tls.get("keystore"));
+    plan.report_unused(Unsupported, text, &tls.get("keystore"));
     let text = "These listeners accept only client certificates of the cluster's CA. Export your CA from the truststore, and add --ca-certificate and --ca-key";
     let (kind, advice) = match plan.options.ca {
         Some(_) => (
@@ -141,12 +145,12 @@ fn note_tls(tls: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
         ),
         None => (Unsupported, text),
     };
-    plan.note_unused(kind, advice, &tls.get("truststore"));
-    plan.note_tls_versions(&tls.get("protocols.protocol"));
+    plan.report_unused(kind, advice, &tls.get("truststore"));
+    plan.report_tls_versions(&tls.get("protocols.protocol"));
     let mode = tls.get("client-authentication-mode");
     match client_authentication(tls)? {
-        "OPTIONAL" => plan.note_optional_certificate(&mode),
-        "REQUIRED" if plan.options.ca.is_none() => plan.note(Unsupported, text, &mode),
+        "OPTIONAL" => plan.report_optional_cert(&mode),
+        "REQUIRED" if plan.options.ca.is_none() => plan.remark(Unsupported, text, &mode),
         _ => {}
     }
     Ok(())
@@ -169,18 +173,18 @@ fn add_limits(config: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     if length.number()?.is_some_and(|it| it < u16::MAX.into()) {
         let text =
             "This limit counts bytes instead of characters. Raise it if client IDs are not ASCII";
-        plan.note(Different, text, &length);
+        plan.remark(Different, text, &length);
     }
     let queue = mqtt.get("queued-messages.max-queue-size");
     plan.limit_queues(50, queue.number()?.unwrap_or(1_000), &queue);
     let strategy = mqtt.get("queued-messages.strategy");
     if strategy.text_or("discard")? != "discard" {
-        plan.note_drops_oldest(&strategy);
+        plan.report_drops_oldest(&strategy);
     }
     plan.report.add(Different, QOS0_ADVICE);
     let seconds =
         |path| Ok::<_, Error>(mqtt.get(path).number()?.filter(|it| *it < u32::MAX.into()));
-    plan.set(
+    plan.set_spec(
         "sessions.expiryMax",
         format!("{}s", seconds("session-expiry.max-interval")?.unwrap_or(u32::MAX.into()).max(1)),
     );
@@ -206,19 +210,19 @@ fn add_limits(config: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
         ("connect_timeout_seconds", json!(timeout)),
     ];
     for (key, value) in settings.into_iter().filter(|(_, value)| !value.is_null()) {
-        plan.set(&format!("brokerConfig.mqtt.{key}"), value);
+        plan.set_spec(&format!("brokerConfig.mqtt.{key}"), value);
     }
     let connections = config.get("restrictions.max-connections");
     if let Some(count) = connections.number()?.filter(|it| (1..u64::MAX).contains(it)) {
         let count = plan.clamp(count, 1..=10_000_000, &connections);
-        plan.set("brokerConfig.limits.connections_max", count);
+        plan.set_spec("brokerConfig.limits.connections_max", count);
     }
-    plan.set("brokerConfig.sessions.subscriptions_max", 1_000_000);
+    plan.set_spec("brokerConfig.sessions.subscriptions_max", 1_000_000);
     // HiveMQ has no delayed messages, so no permission is meant to allow them.
-    plan.set("brokerConfig.delayed.messages_max", 0);
+    plan.set_spec("brokerConfig.delayed.messages_max", 0);
     for (path, harmless) in RESTRICTIONS {
         if config.get(path).text_or(harmless)? != harmless {
-            plan.note(
+            plan.remark(
                 Wider,
                 "An MqttCluster cannot enforce these limits on packets. Use an extension",
                 &config.get(path),

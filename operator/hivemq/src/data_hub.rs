@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use data_encoding::BASE64;
 use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
 use operator_migration::{
-    Error, Input, Location, Plan, beside, file_name, has_suffix, object_name,
+    Error, Input, Location, Plan, file_name, has_suffix, object_name, resolve,
 };
 use serde_json::{Value, json};
 
@@ -23,15 +23,15 @@ pub(crate) fn is_policy(text: &str) -> bool {
         && (text.contains("\"topicFilter\"") || text.contains("\"clientIdRegex\""))
 }
 
-fn list(value: &Value) -> &[Value] {
+fn array_items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
 /// The objects of a file: one, an array, or the REST API's `items`.
-fn objects(name: &str, text: &str) -> Result<Vec<(Value, Location)>, Error> {
-    let file = Location::of(name);
+fn parse_objects(name: &str, text: &str) -> Result<Vec<(Value, Location)>, Error> {
+    let file = Location::of_file(name);
     let mut document: Value = serde_json::from_str(text)
-        .map_err(|error| file.plus(error.line()).error("this is not valid JSON"))?;
+        .map_err(|error| file.plus_lines(error.line()).error("this is not valid JSON"))?;
     let all = match document.get_mut("items").map(Value::take).unwrap_or(document) {
         Value::Array(all) => all,
         one => vec![one],
@@ -42,14 +42,14 @@ fn objects(name: &str, text: &str) -> Result<Vec<(Value, Location)>, Error> {
     Ok(all
         .into_iter()
         .map(|object| {
-            let at = file.plus(line(&object));
+            let at = file.plus_lines(line(&object));
             (object, at)
         })
         .collect())
 }
 
 /// A schema in the format of the REST API.
-fn version(schema: &Value) -> Option<Value> {
+fn schema_version(schema: &Value) -> Option<Value> {
     let definition = schema["schemaDefinition"].as_str()?.split_whitespace().collect::<String>();
     let arguments = &schema["arguments"];
     Some(match schema["type"].as_str()?.to_ascii_uppercase().as_str() {
@@ -65,7 +65,7 @@ fn version(schema: &Value) -> Option<Value> {
     })
 }
 
-pub(crate) fn add(input: &Input<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
+pub(crate) fn import_policies(input: &Input<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     let (mut schemas, mut policies) = (Schemas::new(), Vec::new());
     let mut definitions = Vec::new();
     let is_other_policy = |name: &str| {
@@ -80,17 +80,17 @@ pub(crate) fn add(input: &Input<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
         {
             let advice =
                 "These responses have more pages. Add those pages, and remove _links from each";
-            plan.report.about(Wider, advice, name);
+            plan.report.entry_for(Wider, advice, name);
         }
         if has_policies {
-            policies.extend(objects(name, &text)?);
+            policies.extend(parse_objects(name, &text)?);
         } else if has_schemas {
-            for (schema, at) in objects(name, &text)? {
+            for (schema, at) in parse_objects(name, &text)? {
                 let unknown = || {
                     at.error("a schema needs an id, the type JSON or PROTOBUF, and a schemaDefinition in Base64")
                 };
                 let (id, entry) =
-                    schema["id"].as_str().zip(version(&schema)).ok_or_else(unknown)?;
+                    schema["id"].as_str().zip(schema_version(&schema)).ok_or_else(unknown)?;
                 let versions = schemas.entry(id.to_owned()).or_default();
                 let number = schema["version"].as_u64().unwrap_or(1);
                 if versions.insert(number, entry.clone()).is_some_and(|other| other != entry) {
@@ -102,13 +102,14 @@ pub(crate) fn add(input: &Input<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
             }
         }
     }
-    note_embedded_policies(input, plan);
-    let validators = policies.iter().flat_map(|(it, _)| list(&it["validation"]["validators"]));
-    let used = Vec::from_iter(validators.flat_map(|it| list(&it["arguments"]["schemas"])));
+    report_embedded_policies(input, plan);
+    let validators =
+        policies.iter().flat_map(|(it, _)| array_items(&it["validation"]["validators"]));
+    let used = Vec::from_iter(validators.flat_map(|it| array_items(&it["arguments"]["schemas"])));
     for (id, at) in definitions {
         match used.iter().any(|it| it["schemaId"] == id) {
-            true => plan.note_line(Translated, "Schemas", &at),
-            false => plan.note_line(Unsupported, UNUSED_SCHEMAS, &at),
+            true => plan.report_line(Translated, "Schemas", &at),
+            false => plan.report_line(Unsupported, UNUSED_SCHEMAS, &at),
         }
     }
     if !policies.is_empty() {
@@ -117,8 +118,8 @@ pub(crate) fn add(input: &Input<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     }
     for (policy, at) in policies {
         match add_policy(input, &schemas, (&policy, &at), plan) {
-            Ok(()) => plan.note_line(Translated, "Data policies", &at),
-            Err(reason) => plan.report.about(
+            Ok(()) => plan.report_line(Translated, "Data policies", &at),
+            Err(reason) => plan.report.entry_for(
                 Wider,
                 "These policies are omitted, so nothing validates their messages",
                 format!("{at}: {reason}"),
@@ -129,13 +130,13 @@ pub(crate) fn add(input: &Input<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
 }
 
 /// Reports the manifests and scripts that contain a policy, possibly with escaped quotes.
-fn note_embedded_policies(input: &Input<'_>, plan: &mut Plan<'_>) {
+fn report_embedded_policies(input: &Input<'_>, plan: &mut Plan<'_>) {
     let is_read =
         |name: &str| has_suffix(name, ".json") && input.text(name).is_ok_and(|it| is_policy(&it));
     let files = input.deployment_files(|text| is_policy(&text.replace('\\', "")));
     for name in files.filter(|name| !is_read(name)) {
         let advice = "The policies in these files were not read. Replace the files with the REST API's JSON responses";
-        plan.report.about(Wider, advice, name);
+        plan.report.entry_for(Wider, advice, name);
     }
 }
 
@@ -160,7 +161,7 @@ fn schema_file(
 }
 
 /// Finds a schema by its ID, or else as the file `ID.json` or the `schema.json` beside its policy.
-fn resolve(
+fn resolve_schema(
     input: &Input<'_>,
     schemas: &Schemas,
     reference: &Value,
@@ -174,18 +175,18 @@ fn resolve(
             wanted.map_or(versions.values().next_back(), |it| versions.get(&it)).cloned()
         }
         None => {
-            let fallback = beside(&policy.file, "schema.json").filter(|_| is_only);
+            let fallback = resolve(&policy.file, "schema.json").filter(|_| is_only);
             schema_file(input, id, fallback)?.map(|text| json!({"jsonSchema": text}))
         }
     };
     found.ok_or_else(|| format!("add the schema {id:?} to the input, as the REST API returns it"))
 }
 
-fn on_failure(policy: &Value, at: &Location, plan: &mut Plan<'_>) -> Result<Value, String> {
+fn failure_action(policy: &Value, at: &Location, plan: &mut Plan<'_>) -> Result<Value, String> {
     let mut action = None;
     for (step, has_failed) in
         [("onSuccess", false), ("onFailure", true)].into_iter().flat_map(|(key, has_failed)| {
-            list(&policy[key]["pipeline"]).iter().map(move |step| (step, has_failed))
+            array_items(&policy[key]["pipeline"]).iter().map(move |step| (step, has_failed))
         })
     {
         let function = step["functionId"].as_str().unwrap_or_default();
@@ -195,7 +196,7 @@ fn on_failure(policy: &Value, at: &Location, plan: &mut Plan<'_>) -> Result<Valu
         match function {
             _ if OBSERVING.contains(&function) => {
                 let text = "Steps that log, count or add a property are omitted. Use the MqttSchema's status, its metrics or the event schema_validation_failed";
-                plan.note_line(Different, text, at);
+                plan.report_line(Different, text, at);
                 // The versions that call this function `log` drop an invalid message by default.
                 if has_failed && function == "log" {
                     action = action.or(Some(json!({"action": "Refuse"})));
@@ -207,25 +208,25 @@ fn on_failure(policy: &Value, at: &Location, plan: &mut Plan<'_>) -> Result<Valu
             "Delivery.redirectTo" | "to" if has_failed => {
                 if step["arguments"]["applyPolicies"] != true {
                     let text = "A redirected message is rejected if it fails an MqttSchema of its new topic, as with applyPolicies. Redirect to topics that no policy covers";
-                    plan.note_line(Different, text, at);
+                    plan.report_line(Different, text, at);
                 }
                 action = Some(json!({"action": "Divert", "topic": topic}))
             }
             _ if has_failed => {
                 let text =
                     "Scripts for invalid messages are omitted, and the messages are rejected";
-                plan.note_line(Unsupported, text, at);
+                plan.report_line(Unsupported, text, at);
                 action = action.or(Some(json!({"action": "Refuse"})));
             }
             _ => {
                 let text = "These policies have steps for valid messages, which an MqttSchema delivers unchanged. Add a transform or an extension";
-                plan.note_line(Wider, text, at);
+                plan.report_line(Wider, text, at);
             }
         }
     }
     Ok(action.unwrap_or_else(|| {
         let text = "These policies have no terminal step, so invalid messages are flagged and delivered. If your HiveMQ drops them, set onFailure.action to Refuse";
-        plan.note_line(Different, text, at);
+        plan.report_line(Different, text, at);
         json!({"action": "Flag"})
     }))
 }
@@ -240,15 +241,16 @@ fn add_policy(
         .as_str()
         .ok_or("write a behavior policy as an MqttSchema's behaviour")?;
     let id = policy["id"].as_str().unwrap_or("policy");
-    let on_failure = on_failure(policy, at, plan)?;
-    let validators = list(&policy["validation"]["validators"]);
-    let count: usize = validators.iter().map(|it| list(&it["arguments"]["schemas"]).len()).sum();
+    let on_failure = failure_action(policy, at, plan)?;
+    let validators = array_items(&policy["validation"]["validators"]);
+    let count: usize =
+        validators.iter().map(|it| array_items(&it["arguments"]["schemas"]).len()).sum();
     // A message must pass each MqttSchema, and any one of its versions.
     let mut sets = Vec::new();
     for arguments in validators.iter().map(|validator| &validator["arguments"]) {
-        let versions = list(&arguments["schemas"])
+        let versions = array_items(&arguments["schemas"])
             .iter()
-            .map(|it| resolve(input, schemas, it, (at, count == 1)))
+            .map(|it| resolve_schema(input, schemas, it, (at, count == 1)))
             .collect::<Result<Vec<_>, _>>()?;
         match arguments["strategy"].as_str() {
             _ if versions.is_empty() => return Err("a validator has no schemas".to_owned()),
@@ -256,10 +258,13 @@ fn add_policy(
             _ => sets.extend(versions.into_iter().map(|version| vec![version])),
         }
     }
-    if list(&policy["onSuccess"]["pipeline"]).iter().any(|step| step["functionId"] == "Mqtt.drop") {
+    if array_items(&policy["onSuccess"]["pipeline"])
+        .iter()
+        .any(|step| step["functionId"] == "Mqtt.drop")
+    {
         let spec = json!({"topics": [filter], "versions": [{"version": 1, "jsonSchema": {"not": {}}}], "required": true});
         plan.add_object("MqttSchema", &object_name(&format!("{id}/drop")), spec, at.to_string());
-        plan.note_line(
+        plan.report_line(
             Different,
             "These policies also drop valid messages, so a second MqttSchema rejects all",
             at,

@@ -56,12 +56,12 @@ fn is_known(extension: &str) -> bool {
 }
 
 /// Whether a character can be part of an extension's ID.
-fn is_in_id(next: char) -> bool {
+fn is_id_char(next: char) -> bool {
     next.is_alphanumeric() || "-_".contains(next)
 }
 
 /// The lines that are not comments.
-fn code(text: &str) -> impl Iterator<Item = &str> {
+fn code_lines(text: &str) -> impl Iterator<Item = &str> {
     text.lines().filter(|line| !line.trim_start().starts_with('#'))
 }
 
@@ -78,27 +78,28 @@ fn disables_allow_all(text: &str) -> bool {
         line.contains("allow-all") && ["rm ", "DISABLED"].iter().any(|it| line.contains(it))
     };
     // The image's own entrypoint removes the extension, but only if the variable says so.
-    text.split(VARIABLE).skip(1).any(is_off) || !text.contains(VARIABLE) && code(text).any(removes)
+    text.split(VARIABLE).skip(1).any(is_off)
+        || !text.contains(VARIABLE) && code_lines(text).any(removes)
 }
 
 /// For each line with a path to HiveMQ's extensions, the directories or archives that it puts there.
-fn installations(text: &str) -> impl Iterator<Item = Vec<&str>> {
+fn installed_paths(text: &str) -> impl Iterator<Item = Vec<&str>> {
     let lower = text.to_ascii_lowercase();
     // The image's working directory is HiveMQ's home.
     let sets_home = |line: &str| {
         (line.starts_with("from ") && !line.contains(" import ") || line.starts_with("workdir "))
             && (line.contains("hivemq") || line.contains('$'))
     };
-    let is_image = lower.contains("hivemq") && code(&lower).any(sets_home);
+    let is_image = lower.contains("hivemq") && code_lines(&lower).any(sets_home);
     let has_path = move |line: &&str| {
         (line.contains("/extensions") && line.to_ascii_lowercase().contains("hivemq")
             || is_image && line.contains("extensions/"))
             && !line.contains("hivemq.com/")
     };
-    code(text).filter(has_path).map(|line| {
+    code_lines(text).filter(has_path).map(|line| {
         let parent = if line.contains("/extensions") { "/extensions/" } else { "extensions/" };
         let paths = line.split(parent).skip(1);
-        let dirs = paths.filter_map(|rest| rest.split(|it| !is_in_id(it)).next());
+        let dirs = paths.filter_map(|rest| rest.split(|it| !is_id_char(it)).next());
         let dirs = Vec::from_iter(dirs.filter(|it| !it.is_empty()));
         let words = line.split(|it: char| it.is_whitespace() || "\"',;".contains(it));
         let is_archive = |word: &&str| has_suffix(word, ".jar") || has_suffix(word, ".zip");
@@ -110,8 +111,8 @@ fn installations(text: &str) -> impl Iterator<Item = Vec<&str>> {
 }
 
 /// Whether a deployment file may add extensions without naming them.
-fn adds_unnamed(text: &str) -> bool {
-    installations(text).any(|names| names.is_empty())
+fn may_add_unnamed(text: &str) -> bool {
+    installed_paths(text).any(|names| names.is_empty())
 }
 
 /// Whether this is one of the operators' resources or charts, with its list of extensions.
@@ -124,10 +125,10 @@ fn lists_extensions(text: &str) -> bool {
 fn added_extensions(text: &str) -> impl Iterator<Item = &str> {
     let is_id =
         |word: &&str| word.strip_prefix("hivemq-").is_some_and(|it| it.ends_with("-extension"));
-    let words = code(text).flat_map(|line| line.split(|it| !is_in_id(it)));
+    let words = code_lines(text).flat_map(|line| line.split(|it| !is_id_char(it)));
     let unversioned =
         words.map(|word| word.trim_end_matches(|it: char| it == '-' || it.is_ascii_digit()));
-    installations(text).flatten().chain(unversioned.filter(is_id))
+    installed_paths(text).flatten().chain(unversioned.filter(is_id))
 }
 
 /// What may reject clients unseen: unknown extensions, the files that add one, and unreadable files.
@@ -141,11 +142,11 @@ pub(crate) fn unknown_extensions<'a>(input: &'a Input<'_>) -> Vec<&'a str> {
 }
 
 /// Reports the known extensions that are not imported, and the files that may add unknown ones.
-pub(crate) fn note_omitted(input: &Input<'_>, plan: &mut Plan<'_>) {
+pub(crate) fn report_omitted(input: &Input<'_>, plan: &mut Plan<'_>) {
     let note = |extension: &str, item: &str, plan: &mut Plan<'_>| {
         if let Some(advice) = replacement(extension) {
             let text = format!("These extensions are not imported. {advice}");
-            plan.report.about(Unsupported, &text, item);
+            plan.report.entry_for(Unsupported, &text, item);
         }
     };
     for name in input.names().filter(|name| !is_disabled(input, name)) {
@@ -154,9 +155,9 @@ pub(crate) fn note_omitted(input: &Input<'_>, plan: &mut Plan<'_>) {
         } else if may_deploy(name) {
             let text = input.text(name).unwrap_or_default();
             added_extensions(&text).for_each(|it| note(it, &format!("{name} {it}"), plan));
-            if adds_unnamed(&text) || lists_extensions(&text) {
+            if may_add_unnamed(&text) || lists_extensions(&text) {
                 let text = "These files may add extensions that are not in the input";
-                plan.report.about(Different, text, name);
+                plan.report.entry_for(Different, text, name);
             }
         }
     }
@@ -164,7 +165,7 @@ pub(crate) fn note_omitted(input: &Input<'_>, plan: &mut Plan<'_>) {
 
 /// Whether the allow-all extension is absent or turned off, or a deployment adds or configures
 /// extensions that could reject clients.
-pub(crate) fn may_reject(input: &Input<'_>) -> bool {
+pub(crate) fn may_reject_clients(input: &Input<'_>) -> bool {
     let installed = Vec::from_iter(input.names().filter(|name| extension_of(name).is_some()));
     let restricts = |text: String| {
         disables_allow_all(&text)
@@ -172,7 +173,7 @@ pub(crate) fn may_reject(input: &Input<'_>) -> bool {
             || added_extensions(&text).any(|it| it.contains("file-rbac") || !is_known(it))
             || lists_extensions(&text)
             // The whole directory comes from elsewhere.
-            || installed.is_empty() && adds_unnamed(&text)
+            || installed.is_empty() && may_add_unnamed(&text)
     };
     let mut files = input.names().filter(|name| may_deploy(name) && !is_disabled(input, name));
     !installed.is_empty()

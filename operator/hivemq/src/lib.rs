@@ -16,7 +16,7 @@ use operator_migration::{
     has_suffix,
 };
 
-use extensions::{is_disabled, may_reject, unknown_extensions};
+use extensions::{is_disabled, may_reject_clients, unknown_extensions};
 
 // The root elements of HiveMQ's files.
 const CONFIG: &str = "hivemq";
@@ -40,24 +40,24 @@ fn has_element(text: &str, name: &str) -> bool {
 
 /// Reports the templates and deployment files that satisfy `has`, since HiveMQ may run with the
 /// configuration in them.
-fn note_unread(input: &Input<'_>, has: impl Fn(&str) -> bool, advice: &str, plan: &mut Plan<'_>) {
+fn report_unread(input: &Input<'_>, has: impl Fn(&str) -> bool, advice: &str, plan: &mut Plan<'_>) {
     let is_unread = |name: &&str| {
         !is_example(name)
             && !is_disabled(input, name)
             && (is_template(name) || !has_suffix(name, ".xml"))
     };
     for name in input.deployment_files(has).filter(is_unread) {
-        plan.report.about(Wider, advice, name);
+        plan.report.entry_for(Wider, advice, name);
     }
 }
 
 /// Reports the files that contain another `config.xml`. If the input has none, it also reports
 /// those that install one.
-fn note_unread_configs(input: &Input<'_>, has_config: bool, plan: &mut Plan<'_>) {
+fn report_unread_configs(input: &Input<'_>, has_config: bool, plan: &mut Plan<'_>) {
     let has_one =
         |text: &str| has_element(text, CONFIG) || !has_config && text.contains("conf/config.xml");
     let advice = "These files contain or install listeners and limits that were not read. Save the configuration that HiveMQ runs with as config.xml, and remove other copies";
-    note_unread(input, has_one, advice, plan);
+    report_unread(input, has_one, advice, plan);
     if !has_config {
         let text = "The input has no config.xml, so the cluster has HiveMQ's default limits, and its plaintext listener on port 1883";
         plan.report.add(Different, text);
@@ -65,29 +65,29 @@ fn note_unread_configs(input: &Input<'_>, has_config: bool, plan: &mut Plan<'_>)
 }
 
 /// Reports what could restrict the users of `credentials.xml`, but was not read.
-fn note_unread_restrictions(input: &Input<'_>, rbac_config: Option<&str>, plan: &mut Plan<'_>) {
+fn report_unread_restrictions(input: &Input<'_>, rbac_config: Option<&str>, plan: &mut Plan<'_>) {
     let has_one =
         |text: &str| [CREDENTIALS, RBAC_CONFIG, SECURITY].iter().any(|it| has_element(text, it));
     let advice = "These files contain credentials or an extension's configuration that were not read. Save each as the XML file that HiveMQ runs with, and remove other copies";
-    note_unread(input, has_one, advice, plan);
+    report_unread(input, has_one, advice, plan);
     let text = "File RBAC's listener-names can keep its users off a listener. Check that the input has the configuration that file RBAC runs with, which a volume may replace";
-    plan.report.about(Different, text, rbac_config.unwrap_or("The input has none"));
+    plan.report.entry_for(Different, text, rbac_config.unwrap_or("The input has none"));
     let text = "Another extension could deny what file RBAC allows. Unless the input has a running broker's whole extensions directory, add it and import again";
     plan.report.add(Different, text);
 }
 
 /// Reports the files that declare shared subscriptions.
-fn note_declared_subscriptions(input: &Input<'_>, plan: &mut Plan<'_>) {
+fn report_declared_shares(input: &Input<'_>, plan: &mut Plan<'_>) {
     let is_declaration =
         |name: &&str| file_name(name) == "declared-shared-subscriptions.xml" && !is_example(name);
     for name in input.names().filter(is_declaration) {
         let text = "A shared subscription queues messages only while it has a member. Give a member a persistent session, or use a stream's consumer group";
-        plan.report.about(Unsupported, text, name);
+        plan.report.entry_for(Unsupported, text, name);
     }
 }
 
 /// The file whose root element has this name.
-fn find(input: &Input<'_>, root: &str) -> Result<Option<String>, Error> {
+fn find_by_root(input: &Input<'_>, root: &str) -> Result<Option<String>, Error> {
     let has_root =
         |name: &&str| input.text(name).is_ok_and(|text| xml::root_name(&text) == Some(root));
     if let Some(main) = input.main.as_deref().filter(has_root) {
@@ -97,17 +97,17 @@ fn find(input: &Input<'_>, root: &str) -> Result<Option<String>, Error> {
     let is_in_use =
         |name: &&str| has_suffix(name, ".xml") && !is_copy(name) && !is_disabled(input, name);
     let all = Vec::from_iter(input.names().filter(is_in_use).filter(has_root));
-    let found = input.only(all.iter().copied())?;
+    let found = input.topmost(all.iter().copied())?;
     // A deployment may mount any of them.
     if let Some(name) = &found {
-        input.check_same(name, all.into_iter())?;
+        input.check_same_text(name, all.into_iter())?;
     }
     Ok(found)
 }
 
 /// Whether the input is HiveMQ's.
 #[must_use]
-pub fn is_source(input: &Input<'_>) -> bool {
+pub fn is_hivemq_input(input: &Input<'_>) -> bool {
     let is_own = |name: &str| {
         let text = || input.text(name).unwrap_or_default();
         has_suffix(name, ".xml") && matches!(xml::root_name(&text()), Some(CONFIG | CREDENTIALS))
@@ -122,10 +122,14 @@ pub fn is_source(input: &Input<'_>) -> bool {
 /// A file is damaged or ambiguous, or the result would allow more than HiveMQ does.
 pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error> {
     let mut plan = Plan::new(options);
-    let files = [find(input, CONFIG)?, find(input, CREDENTIALS)?, find(input, RBAC_CONFIG)?];
+    let files = [
+        find_by_root(input, CONFIG)?,
+        find_by_root(input, CREDENTIALS)?,
+        find_by_root(input, RBAC_CONFIG)?,
+    ];
     let read = |name: &Option<String>| match name {
         Some(name) => xml::parse(name, &input.text(name)?),
-        None => Ok(Node::map(Location::of("(default)"))),
+        None => Ok(Node::empty_map(Location::of_file("(default)"))),
     };
     let (mut config, credentials, extension) =
         (read(&files[0])?, read(&files[1])?, read(&files[2])?);
@@ -134,16 +138,16 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
     }
     // A named file excludes its alternatives.
     if files[0].is_none() || files[0] != input.main {
-        note_unread_configs(input, files[0].is_some(), &mut plan);
+        report_unread_configs(input, files[0].is_some(), &mut plan);
     }
     let mut unknown = unknown_extensions(input);
-    let security = find(input, SECURITY)?;
+    let security = find_by_root(input, SECURITY)?;
     unknown.extend(security.as_deref());
     unknown.dedup();
     let has_rbac = files[1].is_some()
         || files[2].is_some()
         || input.names().any(|name| name.contains("file-rbac") && !is_disabled(input, name));
-    let listeners = config::add(
+    let listeners = config::import_listeners(
         &config.root(),
         &extension.root().get("listener-names.listener-name"),
         &mut plan,
@@ -151,25 +155,25 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
     // A missing extension may reject what the others allow.
     let mut is_complete = true;
     for name in unknown {
-        plan.report.about(Unsupported, "These extensions and unreadable files are omitted. Copy linked files into the input, and replace extensions with an identity provider or a WebAssembly extension", name);
-        is_complete &= plan.keeps_without(
+        plan.report.entry_for(Unsupported, "These extensions and unreadable files are omitted. Copy linked files into the input, and replace extensions with an identity provider or a WebAssembly extension", name);
+        is_complete &= plan.may_omit_limit(
             "what these extensions may reject",
             "all users and permissions are",
             name,
         );
     }
     if is_complete && files[1].is_some() {
-        rbac::add(&credentials.root(), &extension.root(), &mut plan)?;
-        note_unread_restrictions(input, files[2].as_deref(), &mut plan);
+        rbac::import_rbac(&credentials.root(), &extension.root(), &mut plan)?;
+        report_unread_restrictions(input, files[2].as_deref(), &mut plan);
     } else if is_complete
         && files[0].is_some()
         && !has_rbac
-        && !may_reject(input)
+        && !may_reject_clients(input)
         && !listeners.is_empty()
     {
         let text = "Any client can connect and use every topic that does not start with $, because the input has no security extension. If you use one, add HiveMQ's extensions directory and import again";
         plan.report.add(Different, text);
-        plan.accept_all(&listeners);
+        plan.accept_all_clients(&listeners);
         // Default access would also allow `$` topics, which HiveMQ rejects.
         let topics =
             [RuleTopic::Publish, RuleTopic::Subscribe].map(|action| action("#".to_owned()));
@@ -178,13 +182,15 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
     } else if !listeners.is_empty() {
         plan.report.add(Unsupported, "No client can connect yet. Add the allow-all extension or file RBAC's credentials.xml to the input, or create MqttUsers");
     }
-    extensions::note_omitted(input, &mut plan);
-    data_hub::add(input, &mut plan)?;
-    note_declared_subscriptions(input, &mut plan);
+    extensions::report_omitted(input, &mut plan);
+    data_hub::import_policies(input, &mut plan)?;
+    report_declared_shares(input, &mut plan);
     plan.report.add(
         Different,
         "Sessions, queues and retained messages are not imported. Let consumers drain their queues, and copy retained messages through a bridge",
     );
-    [config, credentials, extension].iter().try_for_each(|file| plan.note_rest(&file.root()))?;
+    [config, credentials, extension]
+        .iter()
+        .try_for_each(|file| plan.report_remaining(&file.root()))?;
     plan.finish()
 }

@@ -15,7 +15,7 @@ const GROUPS_MAX: usize = 64;
 type Action = fn(String) -> RuleTopic;
 
 /// Parses `SALT:ITERATIONS:HASH`, which is PBKDF2 with SHA-512.
-fn hash(text: &str) -> Result<Password, String> {
+fn parse_password_hash(text: &str) -> Result<Password, String> {
     let [salt, iterations, key] = text.split(':').collect::<Vec<_>>()[..] else {
         return Err("the password is not SALT:ITERATIONS:HASH: add extension-config.xml if its password-type is PLAIN".to_owned());
     };
@@ -26,19 +26,19 @@ fn hash(text: &str) -> Result<Password, String> {
     ))
 }
 
-pub(crate) fn add(
+pub(crate) fn import_rbac(
     credentials: &Setting<'_>,
     extension: &Setting<'_>,
     plan: &mut Plan<'_>,
 ) -> Result<(), Error> {
     let is_plain = extension.get("password-type").one_of(&["HASHED", "PLAIN"])? == "PLAIN";
-    plan.note_unused(
+    plan.report_unused(
         Different,
         "Edit the MqttUsers instead: the change applies at once",
         &extension.get("credentials-reload-interval"),
     );
     for user in credentials.get("users.user").items() {
-        let (name, text) = (user.required("name")?, user.required("password")?);
+        let (name, text) = (user.required_text("name")?, user.required_text("password")?);
         let roles = user.get("roles.id").items();
         let groups = roles
             .iter()
@@ -49,7 +49,7 @@ pub(crate) fn add(
                 Err(format!("an MqttUser has at most {GROUPS_MAX} groups"))
             }
             true => Ok(Password::Plain(text.into())),
-            false => hash(text),
+            false => parse_password_hash(text),
         };
         plan.add_user(
             name,
@@ -68,7 +68,7 @@ pub(crate) fn add(
     plan.report.add(Different, text);
     let mut ids = BTreeSet::new();
     for role in credentials.get("roles.role").items() {
-        let id = role.required("id")?;
+        let id = role.required_text("id")?;
         if !ids.insert(id.to_owned()) {
             return Err(role
                 .get("id")
@@ -83,7 +83,7 @@ pub(crate) fn add(
 }
 
 /// The actions that a permission grants. One with a condition needs the user's consent.
-fn actions(permission: &Setting<'_>, plan: &mut Plan<'_>) -> Result<Vec<Action>, Error> {
+fn granted_actions(permission: &Setting<'_>, plan: &mut Plan<'_>) -> Result<Vec<Action>, Error> {
     let parse = |text: &str| {
         [("publish", [true, false]), ("subscribe", [false, true]), ("all", [true; 2])]
             .into_iter()
@@ -91,7 +91,7 @@ fn actions(permission: &Setting<'_>, plan: &mut Plan<'_>) -> Result<Vec<Action>,
     };
     let activity = permission
         .get("activity")
-        .parsed("PUBLISH, SUBSCRIBE or ALL", parse)?
+        .parse_with("PUBLISH, SUBSCRIBE or ALL", parse)?
         .map_or([true; 2], |(_, both)| both);
     let limits = |key, any| Ok::<_, Error>(permission.get(key).text_or(any)? != any);
     let is_unshared = permission.get("shared-subscription").text_or("ALL")? == "NOT_SHARED";
@@ -108,8 +108,8 @@ fn actions(permission: &Setting<'_>, plan: &mut Plan<'_>) -> Result<Vec<Action>,
         let what = format!("these permissions to {name} are");
         let restriction = "qos, retain, shared-subscription or shared-group";
         let condition = (is_granted && has_condition, restriction, permission.clone());
-        if !plan.keeps_without_settings([condition], &what) {
-            plan.note(Unsupported, &format!("The permission to {name} is omitted"), permission);
+        if !plan.may_drop_restrictions([condition], &what) {
+            plan.remark(Unsupported, &format!("The permission to {name} is omitted"), permission);
         } else if is_granted {
             granted.push(action);
         }
@@ -118,7 +118,7 @@ fn actions(permission: &Setting<'_>, plan: &mut Plan<'_>) -> Result<Vec<Action>,
 }
 
 /// The filter in an MqttAcl's syntax; `None` if an MqttAcl would read it differently.
-fn filter(topic: &str) -> Option<String> {
+fn translate_filter(topic: &str) -> Option<String> {
     let levels = topic.split('/').map(|level| match level {
         "${username}" => Some("%u"),
         "${clientid}" => Some("%c"),
@@ -129,19 +129,19 @@ fn filter(topic: &str) -> Option<String> {
 }
 
 fn add_permission(group: &str, permission: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
-    let written = permission.required("topic")?;
+    let written = permission.required_text("topic")?;
     // A single pair of braces is no placeholder in HiveMQ.
     let topic = written
         .replace("${username}", "%")
         .replace("${clientid}", "%")
         .replace("${{username}}", "${username}")
         .replace("${{clientid}}", "${clientid}");
-    let actions = actions(permission, plan)?;
-    let grants = match filter(&topic) {
+    let actions = granted_actions(permission, plan)?;
+    let grants = match translate_filter(&topic) {
         Some(filter) => vec![(Audience::Group(group.to_owned()), Some(filter))],
         None => {
             if topic.contains("${username}") {
-                plan.report.about(Different, EXPANSION_ADVICE, permission.describe());
+                plan.report.entry_for(Different, EXPANSION_ADVICE, permission.describe());
             }
             let members =
                 plan.users().iter().filter(|(_, user)| user.groups.iter().any(|own| own == group));
@@ -149,7 +149,7 @@ fn add_permission(group: &str, permission: &Setting<'_>, plan: &mut Plan<'_>) ->
                 .map(|(name, _)| {
                     (
                         Audience::User(name.clone()),
-                        expand_username(&topic, name).and_then(|it| filter(&it)),
+                        expand_username(&topic, name).and_then(|it| translate_filter(&it)),
                     )
                 })
                 .collect()
@@ -161,7 +161,7 @@ fn add_permission(group: &str, permission: &Setting<'_>, plan: &mut Plan<'_>) ->
                 let topics = actions.iter().map(|action| action(filter.clone())).collect();
                 plan.add_rule(AclRule { allows: true, audience: [who].into(), topics });
             }
-            None => plan.note(Unsupported, "An MqttAcl cannot express these topics, so they are omitted. Make the client ID a whole level", permission),
+            None => plan.remark(Unsupported, "An MqttAcl cannot express these topics, so they are omitted. Make the client ID a whole level", permission),
         }
     }
     Ok(())

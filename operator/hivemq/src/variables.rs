@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use operator_migration::Difference::Different;
-use operator_migration::yaml::{Lines, documents, environment, is_yaml, list, scalar};
+use operator_migration::yaml::{Lines, as_items, documents, environment, is_yaml, scalar_text};
 use operator_migration::{Input, Node, Plan, has_suffix, may_deploy};
 use serde_json::Value;
 
@@ -12,8 +12,9 @@ type Assignments = BTreeMap<String, BTreeSet<Option<String>>>;
 
 /// Adds the variables of all containers and services in a document.
 fn collect(value: &Value, found: &mut Assignments) {
-    let of_container = |it: &Value| Some((scalar(&it["name"])?, scalar(&it["value"])));
-    for (name, value) in list(&value["env"]).filter_map(of_container).chain(environment(value)) {
+    let of_container = |it: &Value| Some((scalar_text(&it["name"])?, scalar_text(&it["value"])));
+    for (name, value) in as_items(&value["env"]).filter_map(of_container).chain(environment(value))
+    {
         // Such a value refers to another variable or a template, or HiveMQ parses it as XML.
         let value = value.filter(|it| !it.contains(['$', '{', '<', '&']));
         found.entry(name).or_default().insert(value);
@@ -50,13 +51,13 @@ pub(crate) fn resolve(config: &mut Node, text: &str, input: &Input<'_>, plan: &m
         for name in mentioned {
             let values = own.remove(*name).unwrap_or_else(|| [None].into());
             all.entry((*name).to_owned()).or_default().extend(values);
-            places.push((*name, lines.of(name)));
+            places.push((*name, lines.locate(name)));
         }
     }
     let find = |name: &str| all.get(name).filter(|it| it.len() == 1)?.first()?.clone();
     config.substitute(&|name| find(name.trim_start_matches("ENV:")));
     for (name, at) in places.into_iter().filter(|(name, _)| find(name).is_some()) {
         let text = "config.xml was read with these variables. If production sets other values, change them and import again";
-        plan.report.about(Different, text, format!("{at} {name}"));
+        plan.report.entry_for(Different, text, format!("{at} {name}"));
     }
 }

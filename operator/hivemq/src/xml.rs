@@ -18,21 +18,22 @@ pub(crate) fn root_name(mut text: &str) -> Option<&str> {
 
 /// The root element's content. Repeated elements become an array.
 pub(crate) fn parse(name: &str, text: &str) -> Result<Node, Error> {
-    let file = Location::of(name);
+    let file = Location::of_file(name);
     check_depth(text).map_err(|line| {
-        file.plus(line).error(format!("elements are nested more than {DEPTH_MAX} levels deep"))
+        file.plus_lines(line)
+            .error(format!("elements are nested more than {DEPTH_MAX} levels deep"))
     })?;
     let document = Document::parse(text).map_err(|error| match error {
         roxmltree::Error::DtdDetected => {
             file.error("remove the DOCTYPE, and write the values of its entities in place")
         }
-        error => {
-            file.plus(error.pos().row as usize).error(format!("this is not valid XML: {error}"))
-        }
+        error => file
+            .plus_lines(error.pos().row as usize)
+            .error(format!("this is not valid XML: {error}")),
     })?;
     let line_ends = Vec::from_iter(text.match_indices('\n').map(|(at, _)| at));
-    Ok(node(document.root_element(), &|offset| {
-        file.plus(line_ends.partition_point(|end| *end < offset) + 1)
+    Ok(element_to_node(document.root_element(), &|offset| {
+        file.plus_lines(line_ends.partition_point(|end| *end < offset) + 1)
     }))
 }
 
@@ -71,10 +72,13 @@ fn check_depth(text: &str) -> Result<(), usize> {
     Ok(())
 }
 
-fn node(element: roxmltree::Node<'_, '_>, locate: &dyn Fn(usize) -> Location) -> Node {
+fn element_to_node(element: roxmltree::Node<'_, '_>, locate: &dyn Fn(usize) -> Location) -> Node {
     let mut children: IndexMap<String, Vec<Node>> = IndexMap::new();
     for child in element.children().filter(roxmltree::Node::is_element) {
-        children.entry(child.tag_name().name().to_owned()).or_default().push(node(child, locate));
+        children
+            .entry(child.tag_name().name().to_owned())
+            .or_default()
+            .push(element_to_node(child, locate));
     }
     let text: String =
         element.children().filter(roxmltree::Node::is_text).filter_map(|it| it.text()).collect();

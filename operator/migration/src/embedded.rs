@@ -9,21 +9,21 @@ use crate::yaml::documents;
 
 /// The texts inside a file, apart from its own `text`.
 #[must_use]
-pub fn texts(input: &Input<'_>, name: &str, text: &str) -> Vec<String> {
+pub fn embedded_texts(input: &Input<'_>, name: &str, text: &str) -> Vec<String> {
     let mut all = base64_texts(text);
     if text.contains("\\n") {
         let documents = documents(input, name).unwrap_or_default();
-        let files = documents.iter().flat_map(strings).filter(|it| it.contains('\n'));
+        let files = documents.iter().flat_map(string_values).filter(|it| it.contains('\n'));
         all.extend(files.map(|it| it.replace("\r\n", "\n")));
     }
     all
 }
 
-fn strings(value: &Value) -> Vec<&str> {
+fn string_values(value: &Value) -> Vec<&str> {
     match value {
         Value::String(text) => vec![text],
-        Value::Array(items) => items.iter().flat_map(strings).collect(),
-        Value::Object(members) => members.values().flat_map(strings).collect(),
+        Value::Array(items) => items.iter().flat_map(string_values).collect(),
+        Value::Object(members) => members.values().flat_map(string_values).collect(),
         _ => Vec::new(),
     }
 }

@@ -48,13 +48,13 @@ impl Error {
     /// The error for two files of which either could be the one in use.
     #[must_use]
     pub fn ambiguous(one: &str, other: &str) -> Self {
-        Self::file(one)(format!(
+        Self::for_file(one)(format!(
             "{other} could be meant as well: remove one of them from the input"
         ))
     }
 
     /// Turns a reason into the error of a file.
-    pub fn file(path: &str) -> impl FnOnce(String) -> Self {
+    pub fn for_file(path: &str) -> impl FnOnce(String) -> Self {
         move |reason| Self::File { path: path.to_owned(), reason }
     }
 
@@ -64,7 +64,7 @@ impl Error {
     }
 
     /// The error of an invalid object.
-    pub fn refused(kind: &str, name: &str, reasons: &[impl ToString]) -> Self {
+    pub fn invalid_object(kind: &str, name: &str, reasons: &[impl ToString]) -> Self {
         let reasons: Vec<String> = reasons.iter().map(ToString::to_string).collect();
         Self::Refused { object: format!("{kind} {name}"), reason: reasons.join("; ") }
     }

@@ -23,13 +23,13 @@ pub struct Location {
 impl Location {
     /// A file as a whole.
     #[must_use]
-    pub fn of(file: &str) -> Self {
+    pub fn of_file(file: &str) -> Self {
         Self { file: file.into(), line: 0 }
     }
 
     /// The location that many lines further down.
     #[must_use]
-    pub fn plus(&self, lines: usize) -> Self {
+    pub fn plus_lines(&self, lines: usize) -> Self {
         Self { file: Arc::clone(&self.file), line: self.line + lines }
     }
 
@@ -90,7 +90,7 @@ pub fn has_suffix(name: &str, suffix: &str) -> bool {
 
 /// Resolves a path against a file's directory; `None` if it leaves the input.
 #[must_use]
-pub fn beside(file: &str, path: &str) -> Option<String> {
+pub fn resolve(file: &str, path: &str) -> Option<String> {
     let mut parts: Vec<&str> = file.split('/').collect();
     parts.pop();
     for part in path.split(['/', '\\']).filter(|part| !["", "."].contains(part)) {
@@ -153,8 +153,8 @@ impl<'a> Input<'a> {
     pub fn bytes(&self, name: &str) -> Result<Vec<u8>, Error> {
         match self.files.get(name) {
             Some(Some(content)) => Ok(content.clone()),
-            Some(None) => (self.read)(name).map_err(Error::file(name)),
-            None => Err(Location::of(name).error("it is not in the input: copy it there")),
+            Some(None) => (self.read)(name).map_err(Error::for_file(name)),
+            None => Err(Location::of_file(name).error("it is not in the input: copy it there")),
         }
     }
 
@@ -167,7 +167,7 @@ impl<'a> Input<'a> {
     }
 
     /// A container path's name in each mount that covers it. The first mount hides the others.
-    fn covering(&self, path: &str) -> impl Iterator<Item = Option<String>> {
+    fn names_in_mounts(&self, path: &str) -> impl Iterator<Item = Option<String>> {
         self.mounts.iter().rev().filter_map(move |(target, name)| {
             let rest =
                 path.strip_prefix(target).filter(|it| it.is_empty() || it.starts_with('/'))?;
@@ -177,25 +177,25 @@ impl<'a> Input<'a> {
 
     /// The path at which a container sees a file of the input, if it is mounted.
     #[must_use]
-    pub fn mounted_at(&self, name: &str) -> Option<String> {
+    pub fn container_path_of(&self, name: &str) -> Option<String> {
         let mut paths = self.mounts.iter().filter_map(|(target, source)| {
             let rest = name.strip_prefix(source.as_deref()?)?.trim_start_matches('/');
             Some(format!("{target}/{rest}").trim_end_matches('/').to_owned())
         });
-        paths.rfind(|path| self.mounted(path).as_deref() == Some(name))
+        paths.rfind(|path| self.mounted_name(path).as_deref() == Some(name))
     }
 
     /// Whether a mount covers a container's path.
     #[must_use]
     pub fn is_mounted(&self, path: &str) -> bool {
-        self.covering(path).next().is_some()
+        self.names_in_mounts(path).next().is_some()
     }
 
     /// The name that a container's path has in the input, if it is mounted from there. The file may
     /// be missing.
     #[must_use]
-    pub fn mounted(&self, path: &str) -> Option<String> {
-        self.covering(path).next().flatten()
+    pub fn mounted_name(&self, path: &str) -> Option<String> {
+        self.names_in_mounts(path).next().flatten()
     }
 
     /// Finds the file that a configuration refers to: through a mount, or else the candidate
@@ -203,23 +203,23 @@ impl<'a> Input<'a> {
     ///
     /// # Errors
     /// Several files match equally well.
-    pub fn find(
+    pub fn find_referenced(
         &self,
         path: &str,
         is_candidate: impl Fn(&str) -> bool,
     ) -> Result<Option<String>, Error> {
-        if let Some(name) = self.mounted(path) {
+        if let Some(name) = self.mounted_name(path) {
             return Ok(self.has(&name).then_some(name));
         }
         let common = |name: &str| {
             name.rsplit('/').zip(path.rsplit(['/', '\\'])).take_while(|(a, b)| a == b).count()
         };
-        let hidden = Vec::from_iter(self.covering(path).flatten());
+        let hidden = Vec::from_iter(self.names_in_mounts(path).flatten());
         let names = || {
             self.names().filter(|name| is_candidate(name) && !hidden.iter().any(|it| it == name))
         };
         let best = names().map(common).max().filter(|best| *best > 0);
-        self.only(names().filter(|name| Some(common(name)) == best))
+        self.topmost(names().filter(|name| Some(common(name)) == best))
     }
 
     /// The files that [`may_deploy`], and whose own or [`embedded`] text satisfies `has`.
@@ -227,7 +227,8 @@ impl<'a> Input<'a> {
         self.names().filter(move |name| {
             may_deploy(name)
                 && self.text(name).is_ok_and(|text| {
-                    has(&text) || embedded::texts(self, name, &text).iter().any(|it| has(it))
+                    has(&text)
+                        || embedded::embedded_texts(self, name, &text).iter().any(|it| has(it))
                 })
         })
     }
@@ -236,7 +237,7 @@ impl<'a> Input<'a> {
     ///
     /// # Errors
     /// One of them differs.
-    pub fn check_same<'n>(
+    pub fn check_same_text<'n>(
         &self,
         name: &str,
         mut others: impl Iterator<Item = &'n str>,
@@ -250,7 +251,10 @@ impl<'a> Input<'a> {
     ///
     /// # Errors
     /// Several are equally near.
-    pub fn only<'n>(&self, names: impl Iterator<Item = &'n str>) -> Result<Option<String>, Error> {
+    pub fn topmost<'n>(
+        &self,
+        names: impl Iterator<Item = &'n str>,
+    ) -> Result<Option<String>, Error> {
         let mut names: Vec<_> = names.map(|name| (name.matches('/').count(), name)).collect();
         names.sort_unstable();
         match names[..] {

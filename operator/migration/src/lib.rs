@@ -16,7 +16,7 @@ pub mod yaml;
 
 pub use backup::write_backup;
 pub use error::Error;
-pub use input::{Input, Location, ReadFile, beside, file_name, has_suffix, may_deploy};
+pub use input::{Input, Location, ReadFile, file_name, has_suffix, may_deploy, resolve};
 pub use manifests::{Manifests, name};
 pub use names::object_name;
 pub use placeholders::{is_secret_reference, is_variable};

@@ -8,7 +8,7 @@ use operator_api::latest::{MqttAcl, MqttCluster, MqttUser};
 use operator_core::cluster::{ClusterFacts, ValidatedCluster, validate};
 use operator_core::kinds::Object;
 use operator_core::policy::{
-    CompiledPolicy, PolicyInput, UserCredential, UserInput, compile, given_hash, salt_of_user,
+    CompiledPolicy, PolicyInput, UserCredential, UserInput, compile, provided_hash, salt_of_user,
 };
 use operator_core::user::SecretData;
 use operator_core::user::credentials::stored_password;
@@ -71,15 +71,16 @@ impl Manifests {
         if user.spec.authentication.x509.is_some() {
             return UserCredential::Certificate;
         }
-        self.hash(user).map_or(UserCredential::Missing, |hash| UserCredential::Password(hash, None))
+        self.password_hash(user)
+            .map_or(UserCredential::Missing, |hash| UserCredential::Password(hash, None))
     }
 
-    fn hash(&self, user: &MqttUser) -> Option<PasswordHash> {
+    fn password_hash(&self, user: &MqttUser) -> Option<PasswordHash> {
         let own = self.secrets.get(&user.secret_name());
         let given = user.spec.authentication.password.as_ref()?.given().and_then(|given| {
             self.secrets.get(&given.name)?.get(given.key.as_deref().unwrap_or("password"))
         });
-        match given_hash(user, given.map(Vec::as_slice)) {
+        match provided_hash(user, given.map(Vec::as_slice)) {
             Ok(Some(hash)) => Some(hash),
             Ok(None) => {
                 let password =
@@ -96,13 +97,13 @@ impl Manifests {
     ///
     /// # Errors
     /// The operator would reject it.
-    pub fn validated(&self) -> Result<ValidatedCluster, Error> {
+    pub fn validated_cluster(&self) -> Result<ValidatedCluster, Error> {
         let mut cluster = self.cluster.clone();
         cluster.metadata.namespace = Some(self.namespace().to_owned());
         let cluster_id = broker_backup::IMPORTED_CLUSTER_ID.to_owned();
         let facts =
             ClusterFacts { cluster_id, has_authority_secret: true, ..ClusterFacts::default() };
         validate(&cluster, &facts)
-            .map_err(|problems| Error::refused("MqttCluster", self.name(), &problems))
+            .map_err(|problems| Error::invalid_object("MqttCluster", self.name(), &problems))
     }
 }

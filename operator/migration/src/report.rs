@@ -23,7 +23,7 @@ pub enum Difference {
 #[derive(Debug, Clone, Default)]
 pub struct Report {
     /// Counts of the things that were carried over.
-    pub carried: Vec<String>,
+    pub imported: Vec<String>,
     findings: BTreeMap<Difference, BTreeMap<String, BTreeSet<String>>>,
 }
 
@@ -34,23 +34,28 @@ impl Report {
     }
 
     /// Records a difference that concerns `item`.
-    pub fn about(&mut self, kind: Difference, text: &str, item: impl ToString) {
+    pub fn entry_for(&mut self, kind: Difference, text: &str, item: impl ToString) {
         let items = self.findings.entry(kind).or_default().entry(text.to_owned()).or_default();
         items.insert(item.to_string().replace(char::is_control, "?"));
     }
 
     /// Moves the translated items that turn out to be omitted to another difference.
-    pub(crate) fn retract(&mut self, kind: Difference, text: &str, is_lost: impl Fn(&str) -> bool) {
+    pub(crate) fn reclassify(
+        &mut self,
+        kind: Difference,
+        text: &str,
+        is_lost: impl Fn(&str) -> bool,
+    ) {
         let translated = self.findings.entry(Difference::Translated).or_default();
         let lost = translated.values_mut().flat_map(|items| items.extract_if(.., |it| is_lost(it)));
         let lost = Vec::from_iter(lost);
         translated.retain(|_, items| !items.is_empty());
-        lost.into_iter().for_each(|item| self.about(kind, text, item));
+        lost.into_iter().for_each(|item| self.entry_for(kind, text, item));
     }
 
     /// The differences of one kind as a Markdown list, with at most `items_max` items below each.
     #[must_use]
-    pub fn list(&self, kind: Difference, items_max: usize) -> String {
+    pub fn bullets(&self, kind: Difference, items_max: usize) -> String {
         let mut text = String::new();
         for (finding, items) in self.findings.get(&kind).into_iter().flatten() {
             text += &format!("- {finding}\n");
@@ -66,13 +71,13 @@ impl Report {
     #[must_use]
     pub fn render(&self, items_max: usize) -> String {
         let sections = [
-            ("Carried over", self.carried.iter().map(|line| format!("- {line}\n")).collect()),
-            ("Allows more than before", self.list(Difference::Wider, items_max)),
-            ("Gaps", self.list(Difference::Gap, items_max)),
-            ("Unsupported", self.list(Difference::Unsupported, items_max)),
-            ("Different", self.list(Difference::Different, items_max)),
-            ("Notes", self.list(Difference::Note, items_max)),
-            ("Translated", self.list(Difference::Translated, items_max)),
+            ("Carried over", self.imported.iter().map(|line| format!("- {line}\n")).collect()),
+            ("Allows more than before", self.bullets(Difference::Wider, items_max)),
+            ("Gaps", self.bullets(Difference::Gap, items_max)),
+            ("Unsupported", self.bullets(Difference::Unsupported, items_max)),
+            ("Different", self.bullets(Difference::Different, items_max)),
+            ("Notes", self.bullets(Difference::Note, items_max)),
+            ("Translated", self.bullets(Difference::Translated, items_max)),
         ];
         let filled = sections.iter().filter(|(_, list)| !list.is_empty());
         filled.map(|(title, list)| format!("## {title}\n\n{list}\n")).collect()
@@ -81,7 +86,7 @@ impl Report {
     /// Adds the counts of retained messages and sessions.
     pub fn count_state(&mut self, state: &broker_core::cluster_state::PlainState) {
         let sessions = || state.sessions.iter().map(|session| &session.state);
-        self.carried.push(format!(
+        self.imported.push(format!(
             "retained messages: {}, sessions: {}, subscriptions: {}, queued messages: {}",
             state.retained.len(),
             state.sessions.len(),

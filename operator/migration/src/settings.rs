@@ -79,7 +79,7 @@ impl Node {
 
     /// An empty object.
     #[must_use]
-    pub fn map(at: Location) -> Self {
+    pub fn empty_map(at: Location) -> Self {
         Self::new(NodeValue::Map(IndexMap::new()), at)
     }
 
@@ -128,7 +128,7 @@ impl<'a> Setting<'a> {
         Self { node, path: format!("{}{dot}{key}", self.path) }
     }
 
-    fn note_read_as(&self, shape: Shape) {
+    fn mark_read_as(&self, shape: Shape) {
         if let Some(node) = self.node.filter(|node| node.read_as.get() != Some(Shape::Own)) {
             node.read_as.set(Some(shape));
         }
@@ -137,7 +137,7 @@ impl<'a> Setting<'a> {
     /// The member with this key, which may contain dots.
     #[must_use]
     pub fn member(&self, key: &str) -> Self {
-        self.note_read_as(Shape::Object);
+        self.mark_read_as(Shape::Object);
         match self.value() {
             Some(NodeValue::Map(members)) => self.child(key, members.get(key)),
             // Its members are as unknown as it is.
@@ -179,7 +179,7 @@ impl<'a> Setting<'a> {
     /// Where it is set.
     #[must_use]
     pub fn location(&self) -> Location {
-        self.node.map_or_else(|| Location::of("(default)"), |node| node.at.clone())
+        self.node.map_or_else(|| Location::of_file("(default)"), |node| node.at.clone())
     }
 
     /// Its location and path, for the report.
@@ -196,7 +196,7 @@ impl<'a> Setting<'a> {
     /// An object's members.
     #[must_use]
     pub fn members(&self) -> Vec<(&'a str, Self)> {
-        self.note_read_as(Shape::Object);
+        self.mark_read_as(Shape::Object);
         let Some(NodeValue::Map(members)) = self.value() else { return Vec::new() };
         members.iter().map(|(key, node)| (key.as_str(), self.child(key, Some(node)))).collect()
     }
@@ -206,7 +206,7 @@ impl<'a> Setting<'a> {
     pub fn items(&self) -> Vec<Self> {
         match self.value() {
             Some(NodeValue::List(_)) => {
-                self.note_read_as(Shape::Own);
+                self.mark_read_as(Shape::Own);
                 self.children()
             }
             Some(NodeValue::Map(own)) if own.keys().all(|key| key.parse::<u32>().is_ok()) => {
@@ -226,7 +226,7 @@ impl<'a> Setting<'a> {
     /// It is not a scalar, or its value is unknown.
     pub fn text(&self) -> Result<Option<&'a str>, Error> {
         let Some(node) = self.node else { return Ok(None) };
-        self.note_read_as(Shape::Own);
+        self.mark_read_as(Shape::Own);
         node.usage.set(if node.usage.get() == Usage::Unread {
             Usage::Read
         } else {
@@ -264,7 +264,7 @@ impl<'a> Setting<'a> {
     ///
     /// # Errors
     /// As [`Self::text`], or it is absent from `parent`.
-    pub fn required(&self, key: &str) -> Result<&'a str, Error> {
+    pub fn required_text(&self, key: &str) -> Result<&'a str, Error> {
         self.get(key).text()?.ok_or_else(|| self.error(&format!("needs {key}")))
     }
 
@@ -272,7 +272,7 @@ impl<'a> Setting<'a> {
     ///
     /// # Errors
     /// As [`Self::text`], or it is not what `expected` describes.
-    pub fn parsed<T>(
+    pub fn parse_with<T>(
         &self,
         expected: &str,
         parse: impl Fn(&str) -> Option<T>,
@@ -286,34 +286,34 @@ impl<'a> Setting<'a> {
     /// The one of `words` that it is, in any case. The first is the default.
     ///
     /// # Errors
-    /// As [`Self::parsed`].
+    /// As [`Self::parse_with`].
     pub fn one_of(&self, words: &[&'static str]) -> Result<&'static str, Error> {
         let find = |text: &str| words.iter().copied().find(|it| it.eq_ignore_ascii_case(text));
-        Ok(self.parsed(&words.join(" or "), find)?.unwrap_or(words[0]))
+        Ok(self.parse_with(&words.join(" or "), find)?.unwrap_or(words[0]))
     }
 
     /// Its value as a boolean, or a default.
     ///
     /// # Errors
-    /// As [`Self::parsed`].
+    /// As [`Self::parse_with`].
     pub fn flag(&self, default: bool) -> Result<bool, Error> {
         let parse = |text: &str| match text {
             "true" | "on" | "yes" => Some(true),
             "false" | "off" | "no" => Some(false),
             _ => None,
         };
-        Ok(self.parsed("true or false", parse)?.unwrap_or(default))
+        Ok(self.parse_with("true or false", parse)?.unwrap_or(default))
     }
 
     /// Its value as a number. `infinity` and -1 are the largest one.
     ///
     /// # Errors
-    /// As [`Self::parsed`].
+    /// As [`Self::parse_with`].
     pub fn number(&self) -> Result<Option<u64>, Error> {
         let parse = |text: &str| {
             if matches!(text, "infinity" | "-1") { Some(u64::MAX) } else { text.parse().ok() }
         };
-        self.parsed("a whole number", parse)
+        self.parse_with("a whole number", parse)
     }
 
     /// An object's members or an array's items.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
-use operator_pki::{CertificateFacts, ForeignRoot, adopt_root};
+use operator_pki::{CertificateFacts, ExternalRoot, adopt_root};
 
 use crate::Difference::{Gap, Note};
 use crate::{Error, Manifests, Report};
@@ -17,7 +17,7 @@ const NAMES_MAX: usize = 64;
 /// The certificate or key is unusable.
 pub fn adopt_ca(
     manifests: &mut Manifests,
-    root: ForeignRoot<'_>,
+    root: ExternalRoot<'_>,
     now: Timestamp,
     report: &mut Report,
 ) -> Result<(), Error> {
@@ -25,7 +25,7 @@ pub fn adopt_ca(
     let data =
         adopt_root(root, manifests.name(), now).map_err(|reason| Error::Authority { reason })?;
     let name = format!("{}-authority", manifests.name());
-    report.carried.push("the certificate authority".to_owned());
+    report.imported.push("the certificate authority".to_owned());
     report.add(Note, format!("TLS: the intermediates in the Secret {name} expire in five years. The operator does not renew them"));
     if signs_clients {
         report.add(Note, format!("TLS: the Secret {name} contains your CA's key, because it signs client certificates"));
@@ -47,13 +47,13 @@ pub fn host_names<'a>(
             Ok(facts) => names.extend(facts.names),
             Err(reason) => {
                 let text = "TLS: these certificates can't be read. Add their names to spec.tls.subjectAltNames";
-                report.about(Gap, text, format!("{path}: {reason}"));
+                report.entry_for(Gap, text, format!("{path}: {reason}"));
             }
         }
     }
     let (mut hosts, others): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| is_host(name));
     for name in hosts.drain(hosts.len().min(NAMES_MAX)..).chain(others) {
-        report.about(Gap, "TLS: the new server certificate lacks these names", name);
+        report.entry_for(Gap, "TLS: the new server certificate lacks these names", name);
     }
     hosts
 }

@@ -20,7 +20,7 @@ pub fn documents(input: &Input<'_>, name: &str) -> Result<Vec<Value>, Error> {
     let options = serde_saphyr::options! { with_snippet: false };
     let all: Vec<Value> = serde_saphyr::from_str_multiple_with_options(&input.text(name)?, options)
         .map_err(|error| {
-            Location::of(name).error(broker_redact::parser_message(&error.to_string()))
+            Location::of_file(name).error(broker_redact::parser_message(&error.to_string()))
         })?;
     Ok(all
         .into_iter()
@@ -47,12 +47,13 @@ impl<'a> Lines<'a> {
     pub fn new(file: &str, text: &'a str) -> Self {
         let has_content = |line: &str| line.trim_start().starts_with(|it| it != '#');
         let all = (1..).zip(text.lines()).filter(|(_, line)| has_content(line)).collect();
-        Self { file: Location::of(file), part: Vec::new(), numbers: BTreeMap::new() }.prefer(all)
+        Self { file: Location::of_file(file), part: Vec::new(), numbers: BTreeMap::new() }
+            .prefer_part(all)
     }
 
     /// Prefers the words of `part`: its outermost keys, and then the first occurrence. Other words
     /// keep their lines, because an alias can bring them in.
-    fn prefer(&self, part: Vec<(usize, &'a str)>) -> Self {
+    fn prefer_part(&self, part: Vec<(usize, &'a str)>) -> Self {
         let mut numbers = self.numbers.clone();
         for (number, line) in part.iter().rev() {
             let words = line.split(|it: char| !it.is_alphanumeric() && it != '_');
@@ -74,7 +75,7 @@ impl<'a> Lines<'a> {
             line.strip_prefix("kind:").is_some_and(|it| it.trim_matches([' ', '"', '\'']) == kind)
         };
         let mut documents = self.part.split(|(_, line)| line.starts_with("---"));
-        self.prefer(documents.find(|it| it.iter().any(is_kind)).unwrap_or(&self.part).to_vec())
+        self.prefer_part(documents.find(|it| it.iter().any(is_kind)).unwrap_or(&self.part).to_vec())
     }
 
     /// Narrows the part to the value at a path such as `/spec/config`.
@@ -85,25 +86,25 @@ impl<'a> Lines<'a> {
             let mut rest = outer.part.iter().copied().skip_while(|(at, _)| Some(at) != number);
             let Some(first) = rest.next() else { return outer };
             let block = Vec::from_iter(rest.take_while(|(_, line)| indent(line) > indent(first.1)));
-            outer.prefer(if block.is_empty() { vec![first] } else { block })
+            outer.prefer_part(if block.is_empty() { vec![first] } else { block })
         })
     }
 
     /// The word's line, or else the file as a whole.
     #[must_use]
-    pub fn of(&self, word: &str) -> Location {
-        self.file.plus(self.numbers.get(word).copied().unwrap_or(0))
+    pub fn locate(&self, word: &str) -> Location {
+        self.file.plus_lines(self.numbers.get(word).copied().unwrap_or(0))
     }
 }
 
 /// A value as text, unless it is null.
 #[must_use]
-pub fn scalar(value: &Value) -> Option<String> {
+pub fn scalar_text(value: &Value) -> Option<String> {
     (!value.is_null()).then(|| value.as_str().map_or_else(|| value.to_string(), str::to_owned))
 }
 
 /// An array's items, or any other value as the only item. Nulls are skipped.
-pub fn list(value: &Value) -> impl Iterator<Item = &Value> {
+pub fn as_items(value: &Value) -> impl Iterator<Item = &Value> {
     value
         .as_array()
         .map_or(std::slice::from_ref(value), Vec::as_slice)
@@ -116,10 +117,10 @@ pub fn list(value: &Value) -> impl Iterator<Item = &Value> {
 pub fn environment(service: &Value) -> Vec<(String, Option<String>)> {
     match &service["environment"] {
         Value::Object(pairs) => {
-            pairs.iter().map(|(name, value)| (name.clone(), scalar(value))).collect()
+            pairs.iter().map(|(name, value)| (name.clone(), scalar_text(value))).collect()
         }
-        lines => list(lines)
-            .filter_map(scalar)
+        lines => as_items(lines)
+            .filter_map(scalar_text)
             .map(|line| match line.split_once('=') {
                 Some((name, value)) => (name.to_owned(), Some(value.to_owned())),
                 None => (line, None),

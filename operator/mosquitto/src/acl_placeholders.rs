@@ -1,7 +1,7 @@
 //! Helpers for the `%u` and `%c` placeholders in ACL topics.
 
 /// Whether the text contains `%u` or `%c`.
-pub(crate) fn has_name(text: &str) -> bool {
+pub(crate) fn has_placeholder(text: &str) -> bool {
     text.contains("%u") || text.contains("%c")
 }
 

@@ -22,15 +22,15 @@ pub enum Error {
 }
 
 impl Error {
-    pub(crate) fn file(path: &str) -> impl FnOnce(String) -> Self {
-        move |reason| operator_migration::Error::file(path)(reason).into()
+    pub(crate) fn for_file(path: &str) -> impl FnOnce(String) -> Self {
+        move |reason| operator_migration::Error::for_file(path)(reason).into()
     }
 
     pub(crate) fn backup(error: impl ToString) -> Self {
         operator_migration::Error::backup(error).into()
     }
 
-    pub(crate) fn refused(kind: &str, name: &str, reasons: &[impl ToString]) -> Self {
-        operator_migration::Error::refused(kind, name, reasons).into()
+    pub(crate) fn invalid_object(kind: &str, name: &str, reasons: &[impl ToString]) -> Self {
+        operator_migration::Error::invalid_object(kind, name, reasons).into()
     }
 }

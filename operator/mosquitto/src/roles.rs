@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use broker_policy::{Client, Policy, Record, Role};
 
 /// The clients by name.
-pub(crate) fn clients(policy: &Policy) -> Vec<&Client> {
+pub(crate) fn sorted_clients(policy: &Policy) -> Vec<&Client> {
     let clients = policy.records().records().filter_map(|record| match &**record {
         Record::Client(client) => Some(client),
         _ => None,
@@ -16,7 +16,7 @@ pub(crate) fn clients(policy: &Policy) -> Vec<&Client> {
 }
 
 /// The roles of a user, or of anonymous clients, in the order of their evaluation.
-pub(crate) fn in_order<'a>(policy: &'a Policy, username: Option<&str>) -> Vec<&'a Role> {
+pub(crate) fn ordered_roles<'a>(policy: &'a Policy, username: Option<&str>) -> Vec<&'a Role> {
     let client = username.and_then(|name| policy.client(name));
     let anonymous = policy.settings().anonymous_group.as_ref().filter(|_| username.is_none());
     let groups = client.into_iter().flat_map(|client| &client.groups).map(|group| &group.name);

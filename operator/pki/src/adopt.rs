@@ -2,14 +2,14 @@
 
 use jiff::Timestamp;
 
-use crate::ca_set::generate;
+use crate::ca_set::generate_key;
 use crate::ca_signing::Signer;
 use crate::certificate::{first_certificate, is_signed_by, parse, read_pair};
-use crate::{PkiError, Purpose, SecretData, given_authority};
+use crate::{PkiError, Purpose, SecretData, read_external_ca};
 
 /// An external root CA.
 #[derive(Clone, Copy)]
-pub struct ForeignRoot<'a> {
+pub struct ExternalRoot<'a> {
     /// Its certificate, PEM.
     pub certificate: &'a [u8],
     /// Its key, PEM of PKCS#8.
@@ -19,12 +19,12 @@ pub struct ForeignRoot<'a> {
     pub signs_clients: bool,
 }
 
-/// Signs new intermediates with the root. Returns the Secret that [`given_authority`] reads.
+/// Signs new intermediates with the root. Returns the Secret that [`read_external_ca`] reads.
 ///
 /// # Errors
 /// A message that explains why the root is unusable.
 pub fn adopt_root(
-    root: ForeignRoot<'_>,
+    root: ExternalRoot<'_>,
     cluster_name: &str,
     now: Timestamp,
 ) -> Result<SecretData, String> {
@@ -45,13 +45,13 @@ pub fn adopt_root(
         let (certificate, key) = if purpose == Purpose::Client && root.signs_clients {
             (pem.certificate.clone(), pem.key.to_string())
         } else {
-            let key = generate("intermediate key").map_err(words)?;
+            let key = generate_key("intermediate key").map_err(words)?;
             let name = format!("{cluster_name} {purpose} CA");
             (signer.intermediate(&name, purpose, &key, now).map_err(words)?, key.serialize_pem())
         };
         data.insert(format!("{purpose}.crt"), certificate.into_bytes());
         data.insert(format!("{purpose}.key"), key.into_bytes());
     }
-    given_authority(&data, now).map_err(words)?;
+    read_external_ca(&data, now).map_err(words)?;
     Ok(data)
 }

@@ -13,11 +13,11 @@ use crate::rotation::RotationEvent;
 #[derive(Clone, Copy, Default)]
 pub struct CasInUse<'a> {
     /// Whether certificates from these CAs may be in use.
-    pub is_any: bool,
+    pub may_be_in_use: bool,
     /// The CAs as last listed; empty if unknown. The list may lag by several rotation steps.
     pub cas: &'a [ListedCa],
     /// Whether the user has confirmed the replacement with the [`loss_id`].
-    pub is_given_up: bool,
+    pub is_loss_confirmed: bool,
 }
 
 /// The token that confirms replacing these lost CAs. It matches no later loss, so it may stay in a
@@ -30,33 +30,40 @@ pub fn loss_id(cluster: &str, cas: &[ListedCa]) -> String {
 
 impl CasInUse<'_> {
     /// Treats a damaged Secret as absent once its replacement is confirmed.
-    pub(crate) fn usable<T>(
+    pub(crate) fn discard_if_confirmed<T>(
         &self,
         read: Option<Result<T, PkiError>>,
     ) -> Result<Option<T>, PkiError> {
-        read.filter(|read| read.is_ok() || !self.is_given_up).transpose()
+        read.filter(|read| read.is_ok() || !self.is_loss_confirmed).transpose()
     }
 
     /// Checks that the `stored` CAs lock out no device. Returns an event for a confirmed loss.
-    pub(crate) fn check(
+    pub(crate) fn check_for_loss(
         &self,
         stored: Option<Vec<ListedCa>>,
         retire: &[String],
         now: Timestamp,
     ) -> Result<Option<RotationEvent>, PkiError> {
         let loss = match stored {
-            None => self.is_any.then_some(PkiError::CaGone),
-            Some(stored) => self.lacking(&stored, retire, now).map(|id| PkiError::CaLacking { id }),
+            None => self.may_be_in_use.then_some(PkiError::CaGone),
+            Some(stored) => {
+                self.find_missing(&stored, retire, now).map(|id| PkiError::CaLacking { id })
+            }
         };
         match loss {
-            Some(loss) if !self.is_given_up => Err(loss),
+            Some(loss) if !self.is_loss_confirmed => Err(loss),
             loss => Ok(loss.map(|_| RotationEvent::Replaced)),
         }
     }
 
     /// An in-use CA that is missing from `stored`, and that no rotation step can have removed.
-    fn lacking(&self, stored: &[ListedCa], retire: &[String], now: Timestamp) -> Option<String> {
-        let is_current = |ca: &&ListedCa| ca.standing == CaStage::Current;
+    fn find_missing(
+        &self,
+        stored: &[ListedCa],
+        retire: &[String],
+        now: Timestamp,
+    ) -> Option<String> {
+        let is_current = |ca: &&ListedCa| ca.stage == CaStage::Current;
         let named = || self.cas.iter().filter(|ca| retire.contains(&ca.id));
         // Retiring a root also removes other CAs.
         if named().any(|ca| !is_current(&ca)) {
@@ -71,7 +78,7 @@ impl CasInUse<'_> {
         let is_needed = |ca: &&ListedCa| {
             let is_for_devices =
                 [ROOT, Purpose::Client.as_str()].contains(&ca.role()) || ca.is_for_enrolment();
-            let stays = match ca.standing {
+            let stays = match ca.stage {
                 CaStage::Next => false,
                 CaStage::Current => true,
                 CaStage::Retiring => !old_ones_leave,

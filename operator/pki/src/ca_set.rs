@@ -7,7 +7,9 @@ use rcgen::{Issuer, KeyPair};
 
 use crate::certificate::KeyPairPem;
 use crate::error::PkiError;
-use crate::hierarchy::{Ca, Counters, Hierarchy, Names, ROOT, each_certificate, id, not_after};
+use crate::hierarchy::{
+    Ca, Counters, Hierarchy, Names, ROOT, ca_id, not_after, split_certificates,
+};
 use crate::issue_outcome::{Ensured, IssueReason, SecretData};
 use crate::purpose::Purpose;
 use crate::retired_ca::Retired;
@@ -37,7 +39,7 @@ pub struct Authority {
 }
 
 impl Authority {
-    pub(crate) fn of(current: Hierarchy) -> Self {
+    pub(crate) fn from_hierarchy(current: Hierarchy) -> Self {
         Self { current, next: None, retired: Vec::new(), revision: 0 }
     }
 
@@ -57,27 +59,27 @@ impl Authority {
     /// The bundle that devices verify brokers with (`ca.crt`): old, current and next roots, PEM.
     #[must_use]
     pub fn root_bundle_pem(&self) -> String {
-        self.bundle(ROOT, |hierarchy| &hierarchy.root)
+        self.build_bundle(ROOT, |hierarchy| &hierarchy.root)
     }
 
     /// The trust anchors of the side that checks leaves of `purpose`: the old, current and next
     /// intermediates, PEM.
     #[must_use]
     pub fn trust_bundle_pem(&self, purpose: Purpose) -> String {
-        self.bundle(purpose.as_str(), |hierarchy| hierarchy.intermediate(purpose))
+        self.build_bundle(purpose.as_str(), |hierarchy| hierarchy.intermediate(purpose))
     }
 
     /// Oldest first, so that no bundle changes when the next CAs begin to issue.
-    fn bundle(&self, role: &str, of: impl Fn(&Hierarchy) -> &Ca) -> String {
+    fn build_bundle(&self, role: &str, of: impl Fn(&Hierarchy) -> &Ca) -> String {
         let old = self.retired.iter().filter(|old| old.role() == role && !old.record.is_cross_only);
         let new = std::iter::once(&self.current).chain(&self.next).map(of);
         let mut all: Vec<&str> =
             old.map(|old| &old.ca).chain(new).map(|ca| &*ca.certificate).collect();
         if all.len() > 1 {
             let mut seen = BTreeSet::new();
-            all.retain(|pem| seen.insert(id(role, pem)));
+            all.retain(|pem| seen.insert(ca_id(role, pem)));
         }
-        joined(all)
+        join_pem(all)
     }
 
     /// The chain appended to a leaf of `purpose`, PEM. Only the server certificate is verified up
@@ -87,9 +89,11 @@ impl Authority {
         let mut chain = vec![self.trust_anchor_pem(purpose)];
         if purpose == Purpose::Server {
             chain.push(self.upper_chain_pem());
-            chain.extend(self.retired.iter().rev().filter_map(|old| old.cross.as_deref()));
+            chain.extend(
+                self.retired.iter().rev().filter_map(|old| old.cross_certificate.as_deref()),
+            );
         }
-        joined(chain)
+        join_pem(chain)
     }
 
     /// The certificates between the intermediates and the root, PEM; empty if the root signed them.
@@ -112,13 +116,13 @@ impl Authority {
 
     /// A marker that changes whenever the users' Secrets need updating.
     #[must_use]
-    pub fn mark_for_users(&self) -> String {
+    pub fn user_secret_marker(&self) -> String {
         self.root_bundle_pem() + self.trust_anchor_pem(Purpose::Client)
     }
 
     /// Whether the CAs are operator-managed and no rotation was ever requested.
     #[must_use]
-    pub fn is_plain(&self) -> bool {
+    pub fn is_managed_unrotated(&self) -> bool {
         self.revision == 0 && self.current.counters == Counters::default()
     }
 
@@ -132,8 +136,10 @@ impl Authority {
     /// `chain.crt` if there are CAs in between.
     #[must_use]
     pub fn certificates(&self) -> BTreeMap<String, String> {
-        let all =
-            self.current.all().map(|(role, ca)| (format!("{role}.crt"), ca.certificate.clone()));
+        let all = self
+            .current
+            .cas_with_roles()
+            .map(|(role, ca)| (format!("{role}.crt"), ca.certificate.clone()));
         let chain = Some(&self.current.chain).filter(|chain| !chain.is_empty());
         all.chain(chain.map(|chain| (secret_layout::CHAIN.to_owned(), chain.clone()))).collect()
     }
@@ -147,7 +153,7 @@ impl Authority {
     pub fn without_keys(certificates: &BTreeMap<String, String>) -> Result<Self, PkiError> {
         let data =
             certificates.iter().map(|(name, text)| (name.clone(), text.clone().into_bytes()));
-        secret_layout::read(&data.collect(), Keys::Ignored)
+        secret_layout::read_authority(&data.collect(), Keys::Ignored)
     }
 
     /// Serialises everything but the keys, for [`Authority::from_public_record`]; `None` if the
@@ -174,20 +180,20 @@ impl Authority {
     /// purpose. A rotation adds entries.
     #[must_use]
     pub fn secret_data(&self) -> SecretData {
-        secret_layout::write(self)
+        secret_layout::write_authority(self)
     }
 
     /// The inverse of [`Self::secret_data`]; `None` unless the certificates and keys fit together.
     #[must_use]
     pub fn from_secret_data(data: &SecretData) -> Option<Self> {
-        read(data).ok()
+        read_authority(data).ok()
     }
 
     /// The earliest expiry among the issuing CAs and their chain.
     #[must_use]
     pub fn not_after(&self) -> Timestamp {
-        let chain = each_certificate(&self.current.chain);
-        let all = self.current.all().map(|(_, ca)| &ca.certificate).chain(&chain);
+        let chain = split_certificates(&self.current.chain);
+        let all = self.current.cas_with_roles().map(|(_, ca)| &ca.certificate).chain(&chain);
         all.map(|pem| not_after(pem)).min().unwrap_or(Timestamp::MIN)
     }
 
@@ -202,15 +208,15 @@ impl Authority {
 }
 
 /// Concatenates PEM texts. External CA files may lack a trailing newline.
-fn joined(texts: Vec<&str>) -> String {
+fn join_pem(texts: Vec<&str>) -> String {
     let mut all = String::new();
     for text in texts.into_iter().filter(|text| !text.is_empty()) {
         if !all.is_empty() && !all.ends_with('\n') {
             all.push('\n');
         }
-        match is_regular(text) {
+        match is_well_formed_pem(text) {
             true => all.push_str(text),
-            false => all.extend(each_certificate(text)),
+            false => all.extend(split_certificates(text)),
         }
     }
     all
@@ -218,7 +224,7 @@ fn joined(texts: Vec<&str>) -> String {
 
 /// Whether brokers read this PEM text unchanged. They reject partial PEM blocks, and exclude
 /// byte-order marks from the digest that a rotation waits for.
-fn is_regular(text: &str) -> bool {
+fn is_well_formed_pem(text: &str) -> bool {
     let edges: Vec<_> = text.split(['\r', '\n']).filter(|line| line.starts_with('-')).collect();
     let is_block = |pair: &[&str]| {
         matches!(pair, [begin, end] if begin.starts_with("-----BEGIN ")
@@ -243,20 +249,24 @@ pub fn ensure_authority(
     now: Timestamp,
 ) -> Result<Ensured<Authority>, PkiError> {
     let Some(data) = existing else {
-        let made = Hierarchy::make(Names::First(&wanted.cluster_name), Counters::default(), now)?;
-        return Ok(Ensured::Issued { value: Authority::of(made), reason: IssueReason::Missing });
+        let made =
+            Hierarchy::generate(Names::First(&wanted.cluster_name), Counters::default(), now)?;
+        return Ok(Ensured::Issued {
+            value: Authority::from_hierarchy(made),
+            reason: IssueReason::Missing,
+        });
     };
-    let mut authority = read(data)?;
+    let mut authority = read_authority(data)?;
     Ok(match authority.current.renew(now)? {
         None => Ensured::Unchanged(authority),
         Some(reason) => Ensured::Issued { value: authority, reason },
     })
 }
 
-pub(crate) fn read(data: &SecretData) -> Result<Authority, PkiError> {
-    secret_layout::read(data, Keys::Needed)
+pub(crate) fn read_authority(data: &SecretData) -> Result<Authority, PkiError> {
+    secret_layout::read_authority(data, Keys::Needed)
 }
 
-pub(crate) fn generate(what: &str) -> Result<KeyPair, PkiError> {
+pub(crate) fn generate_key(what: &str) -> Result<KeyPair, PkiError> {
     KeyPair::generate().map_err(|source| PkiError::Issue { what: what.to_owned(), source })
 }

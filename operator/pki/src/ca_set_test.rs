@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::{
     Authority, AuthorityRequest, CertificateFacts, Ensured, IssueReason, LeafRequest, PkiError,
-    Purpose, SecretData, ensure_authority, ensure_leaf, given_authority,
+    Purpose, SecretData, ensure_authority, ensure_leaf, read_external_ca,
 };
 
 const YEAR: SignedDuration = SignedDuration::from_hours(365 * 24);
@@ -164,14 +164,14 @@ fn a_debug_text_shows_no_key() {
 fn an_external_ca_is_used_unchanged_until_it_expires() {
     let given = made();
     for at in [now(), now() + YEAR * 4] {
-        assert_eq!(given_authority(&given.secret_data(), at).unwrap(), given, "at {at}");
+        assert_eq!(read_external_ca(&given.secret_data(), at).unwrap(), given, "at {at}");
     }
-    let ended = given_authority(&given.secret_data(), now() + YEAR * 6).unwrap_err();
+    let ended = read_external_ca(&given.secret_data(), now() + YEAR * 6).unwrap_err();
     assert!(matches!(ended, PkiError::GivenAuthorityEnded { .. }), "{ended}");
     assert!(ended.to_string().contains("replace it with a renewed certificate"), "{ended}");
     let mut damaged = given.secret_data();
     damaged.remove("peer.key");
-    let broken = given_authority(&damaged, now()).unwrap_err();
+    let broken = read_external_ca(&damaged, now()).unwrap_err();
     assert!(matches!(broken, PkiError::AuthorityBroken { .. }), "{broken}");
 }
 
@@ -188,7 +188,7 @@ fn brokers_get_an_external_intermediate_without_the_stray_lines_around_it() {
     ] {
         let mut data = made.secret_data();
         data.insert("client.crt".to_owned(), given.into_bytes());
-        let authority = given_authority(&data, now()).unwrap();
+        let authority = read_external_ca(&data, now()).unwrap();
         assert_eq!(authority.trust_bundle_pem(Purpose::Client), passed_on);
         assert_eq!(authority.chain_pem(Purpose::Client), passed_on);
     }

@@ -37,20 +37,20 @@ impl Signer {
         now: Timestamp,
     ) -> Result<String, PkiError> {
         let mut params =
-            params(name, BasicConstraints::Constrained(0), now, INTERMEDIATE_LIFETIME)?;
+            ca_params(name, BasicConstraints::Constrained(0), now, INTERMEDIATE_LIFETIME)?;
         params.extended_key_usages = purpose.extended_key_usages();
         self.sign(params, key)
             .map_err(|source| PkiError::Issue { what: format!("{purpose} intermediate"), source })
     }
 
     /// Cross-signs another root, for devices that trust only this one.
-    pub(crate) fn cross_certificate(
+    pub(crate) fn cross_sign(
         &self,
         name: &str,
         key: &KeyPair,
         now: Timestamp,
     ) -> Result<String, PkiError> {
-        self.sign(params(name, BasicConstraints::Unconstrained, now, ROOT_LIFETIME)?, key)
+        self.sign(ca_params(name, BasicConstraints::Unconstrained, now, ROOT_LIFETIME)?, key)
             .map_err(|source| PkiError::Issue { what: "cross-certificate".to_owned(), source })
     }
 
@@ -66,20 +66,24 @@ impl Signer {
             }
         }
         let draft = params.signed_by(key, &Issuer::new(issuer, &self.key))?;
-        let signed = der::with_issuer(draft.der(), own.subject().as_raw(), &self.key);
+        let signed = der::resign_with_issuer(draft.der(), own.subject().as_raw(), &self.key);
         Ok(der::certificate_pem(&signed.ok_or_else(damaged)?))
     }
 }
 
 /// The certificate of a root.
-pub(crate) fn root(name: &str, key: &KeyPair, now: Timestamp) -> Result<String, PkiError> {
-    params(name, BasicConstraints::Unconstrained, now, ROOT_LIFETIME)?
+pub(crate) fn self_sign_root(
+    name: &str,
+    key: &KeyPair,
+    now: Timestamp,
+) -> Result<String, PkiError> {
+    ca_params(name, BasicConstraints::Unconstrained, now, ROOT_LIFETIME)?
         .self_signed(key)
         .map(|certificate| certificate.pem())
         .map_err(|source| PkiError::Issue { what: "root certificate".to_owned(), source })
 }
 
-fn params(
+fn ca_params(
     name: &str,
     constraints: BasicConstraints,
     now: Timestamp,

@@ -24,7 +24,7 @@ pub(crate) struct ChainLink {
     pub(crate) is_above_server: bool,
 }
 
-pub(crate) fn unfit(entry: &str, problem: impl Into<String>) -> PkiError {
+pub(crate) fn bad_ca(entry: &str, problem: impl Into<String>) -> PkiError {
     PkiError::GivenAuthorityUnfit { entry: entry.to_owned(), problem: problem.into() }
 }
 
@@ -33,30 +33,31 @@ impl ChainLink {
     ///
     /// # Errors
     /// [`PkiError::GivenAuthorityUnfit`], with what to do.
-    pub(crate) fn check(&self, server_names: &[String], now: Timestamp) -> Result<(), PkiError> {
-        let damaged = |problem| unfit(&self.entry, problem);
+    pub(crate) fn validate(&self, server_names: &[String], now: Timestamp) -> Result<(), PkiError> {
+        let damaged = |problem| bad_ca(&self.entry, problem);
         let der = first_certificate(self.pem.as_bytes()).map_err(damaged)?;
         let ca = parse(&der).map_err(damaged)?;
         let names = if self.is_above_server { server_names } else { &[] };
         let problem = signing_problem(&ca, self.tiers_below)
             .or_else(|| usage_problem(&ca, self.purpose?))
             .or_else(|| name_problem(&ca, names))
-            .or_else(|| start_problem(&ca, now));
+            .or_else(|| not_before_problem(&ca, now));
         match problem {
             None => Ok(()),
             Some(problem) => {
-                Err(unfit(&self.entry, format!("\"{}\" {problem}", printable(ca.subject()))))
+                Err(bad_ca(&self.entry, format!("\"{}\" {problem}", printable(ca.subject()))))
             }
         }
     }
 
     /// Finds a property of this CA that may explain why a test certificate was rejected.
-    pub(crate) fn obstacle(&self) -> Option<PkiError> {
+    pub(crate) fn rejection_cause(&self) -> Option<PkiError> {
         let der = first_certificate(self.pem.as_bytes()).ok()?;
         let ca = parse(&der).ok()?;
-        let problem = self.purpose.and_then(|_| extension_problem(&CertificateFields::of(&der)?));
+        let problem =
+            self.purpose.and_then(|_| extension_problem(&CertificateFields::parse(&der)?));
         let problem = problem.or_else(|| constraint_problem(&ca, self.purpose))?;
-        Some(unfit(&self.entry, format!("\"{}\" {problem}", printable(ca.subject()))))
+        Some(bad_ca(&self.entry, format!("\"{}\" {problem}", printable(ca.subject()))))
     }
 }
 
@@ -153,7 +154,7 @@ fn name_problem(ca: &X509Certificate<'_>, names: &[String]) -> Option<String> {
     ))
 }
 
-fn start_problem(ca: &X509Certificate<'_>, now: Timestamp) -> Option<String> {
+fn not_before_problem(ca: &X509Certificate<'_>, now: Timestamp) -> Option<String> {
     let begins = Timestamp::from_second(ca.validity().not_before.timestamp()).ok()?;
     (now < begins).then(|| {
         format!(

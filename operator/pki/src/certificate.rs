@@ -110,7 +110,7 @@ pub(crate) fn is_signed_by(pem: &[u8], issuer: &[u8]) -> Result<bool, String> {
 }
 
 /// Splits PEM text after each certificate.
-fn blocks(pem: &str) -> impl Iterator<Item = &str> {
+fn pem_blocks(pem: &str) -> impl Iterator<Item = &str> {
     pem.split_inclusive("-----END CERTIFICATE-----")
 }
 
@@ -119,7 +119,7 @@ fn blocks(pem: &str) -> impl Iterator<Item = &str> {
 pub fn without_expired(bundle: &str, now: Timestamp) -> String {
     let is_expired =
         |pem: &str| CertificateFacts::from_pem(pem.as_bytes()).is_ok_and(|it| it.not_after <= now);
-    blocks(bundle).filter(|it| !is_expired(it)).collect()
+    pem_blocks(bundle).filter(|it| !is_expired(it)).collect()
 }
 
 /// Appends the intermediates that `chain` lacks from `bundle`, apart from expired ones.
@@ -128,8 +128,9 @@ pub fn with_intermediates(chain: &str, bundle: &str, now: Timestamp) -> String {
     let signs =
         |issuer: &str, pem: &str| is_signed_by(pem.as_bytes(), issuer.as_bytes()) == Ok(true);
     let bundle = without_expired(bundle, now);
-    let mut rest = Vec::from_iter(blocks(&bundle).filter(|it| !signs(it, it)));
-    let mut last = blocks(chain).filter(|it| it.contains("BEGIN CERT")).last().unwrap_or_default();
+    let mut rest = Vec::from_iter(pem_blocks(&bundle).filter(|it| !signs(it, it)));
+    let mut last =
+        pem_blocks(chain).filter(|it| it.contains("BEGIN CERT")).last().unwrap_or_default();
     let mut chain = chain.to_owned();
     while let Some(at) = rest.iter().position(|issuer| signs(issuer, last)) {
         last = rest.remove(at);
@@ -141,7 +142,7 @@ pub fn with_intermediates(chain: &str, bundle: &str, now: Timestamp) -> String {
 /// The certificates of a bundle that chain to a self-signed one in it, in their order.
 #[must_use]
 pub fn with_complete_chains(bundle: &str) -> String {
-    let all = Vec::from_iter(blocks(bundle));
+    let all = Vec::from_iter(pem_blocks(bundle));
     let signs = |issuer: usize, at: usize| {
         is_signed_by(all[at].as_bytes(), all[issuer].as_bytes()) == Ok(true)
     };
@@ -154,7 +155,7 @@ pub fn with_complete_chains(bundle: &str) -> String {
 }
 
 /// Whether the first certificate of `pem` may sign others.
-pub(crate) fn is_authority(pem: &[u8]) -> Result<bool, String> {
+pub(crate) fn is_ca(pem: &[u8]) -> Result<bool, String> {
     let der = first_certificate(pem)?;
     Ok(parse(&der)?.is_ca())
 }

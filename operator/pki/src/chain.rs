@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use broker_certificates::chain::{drops_intermediate, intermediate, lacks_intermediate};
-use broker_certificates::hosts::covers;
+use broker_certificates::hosts::matches_name;
 use broker_certificates::name::common_name;
-use broker_certificates::pem::{self, without_marks};
+use broker_certificates::pem::{self, strip_boms};
 use broker_certificates::{
     CertificateFields, ChainError, KeyPairError, Purpose, Trust, certified_key, is_anchor,
 };
@@ -27,8 +27,8 @@ pub fn public_key_of(pem: &[u8]) -> Option<Vec<u8>> {
 }
 
 pub(crate) fn certificates(content: &[u8]) -> Result<Vec<CertificateDer<'static>>, &'static str> {
-    let text = without_marks(content);
-    match pem::blocks(&text).ok().filter(|_| pem::is_whole(&text)) {
+    let text = strip_boms(content);
+    match pem::parse_blocks(&text).ok().filter(|_| pem::is_complete(&text)) {
         None => Err("is truncated or damaged"),
         Some(all) if all.is_empty() => Err("contains no PEM certificate"),
         Some(all) => Ok(all.into_iter().map(|(der, _)| der).collect()),
@@ -46,7 +46,7 @@ pub fn check_server_chain(
     now: Timestamp,
 ) -> Result<SecretData, String> {
     let entry = |name: &str| {
-        let content = data.get(name).map(|content| without_marks(content));
+        let content = data.get(name).map(|content| strip_boms(content));
         content.filter(|content| !content.trim_ascii().is_empty()).ok_or_else(|| {
             format!("{name} is missing or empty: write tls.crt and tls.key together")
         })
@@ -55,7 +55,7 @@ pub fn check_server_chain(
     let chain = certificates(&chain_pem)
         .map_err(|problem| format!("tls.crt {problem}: write the whole chain again"))?;
     check_key(&chain, &key_pem)?;
-    check_links(&chain, now)?;
+    check_chain_validity(&chain, now)?;
     let facts = CertificateFacts::from_pem(&chain_pem).map_err(|why| format!("tls.crt: {why}"))?;
     check_names(&facts.names, server_names)?;
     let entries = [("tls.crt", chain_pem), ("tls.key", key_pem)];
@@ -63,11 +63,13 @@ pub fn check_server_chain(
 }
 
 pub(crate) fn check_key(chain: &[CertificateDer<'static>], content: &[u8]) -> Result<(), String> {
-    let text = without_marks(content);
+    let text = strip_boms(content);
     let key =
-        pem::private_key(Path::new("tls.key"), &text).map_err(|_| match pem::is_whole(&text) {
-            true => "tls.key contains no unencrypted PEM private key: provide one",
-            false => "tls.key is truncated or damaged: write it again",
+        pem::private_key(Path::new("tls.key"), &text).map_err(|_| {
+            match pem::is_complete(&text) {
+                true => "tls.key contains no unencrypted PEM private key: provide one",
+                false => "tls.key is truncated or damaged: write it again",
+            }
         })?;
     certified_key(chain.to_vec(), key).map(drop).map_err(|fault| match fault {
         KeyPairError::Unusable(_) => "brokers can't use tls.key: use ECDSA P-256 or P-384, Ed25519, or RSA \
@@ -81,15 +83,15 @@ pub(crate) fn check_key(chain: &[CertificateDer<'static>], content: &[u8]) -> Re
 }
 
 /// Checks the dates and the purpose of the server's certificate, and the dates of its intermediate.
-fn check_links(chain: &[CertificateDer<'static>], now: Timestamp) -> Result<(), String> {
-    let all: Option<Vec<_>> = chain.iter().map(CertificateFields::of).collect();
+fn check_chain_validity(chain: &[CertificateDer<'static>], now: Timestamp) -> Result<(), String> {
+    let all: Option<Vec<_>> = chain.iter().map(CertificateFields::parse).collect();
     let all = all.ok_or("tls.crt: the certificate is damaged: write it again")?;
     let Some(own) = all.first() else { return Ok(()) };
     check_dates("the certificate", own, now)?;
     if let Some((_, issuer)) = intermediate(chain) {
         check_dates("the intermediate", &issuer, now)?;
     }
-    if !own.is_for(Purpose::Server) {
+    if !own.is_usable_for(Purpose::Server) {
         return Err("the certificate in tls.crt is not for servers: get one with the key usage \
                     digitalSignature and the extended key usage serverAuth"
             .to_owned());
@@ -130,7 +132,7 @@ pub fn check_renewed_chain(
 ) -> Result<(), String> {
     let [new, roots, old] = [pem, roots, last].map(|pem| certificates(pem).unwrap_or_default());
     let is_valid = |own: CertificateFields| check_dates("", &own, now).is_ok();
-    let was_good = old.first().and_then(CertificateFields::of).is_some_and(is_valid)
+    let was_good = old.first().and_then(CertificateFields::parse).is_some_and(is_valid)
         && lacks_intermediate(&old, &[]).is_none();
     let flaw = lacks_intermediate(&new, &old).or_else(|| drops_intermediate(&new, &old, &roots));
     if was_good && flaw.is_some() {
@@ -150,7 +152,7 @@ fn check_names(certified: &[String], wanted: &[String]) -> Result<(), String> {
             "the certificate in tls.crt has no DNS name: get one with a subjectAltName".into()
         );
     }
-    match wanted.iter().find(|name| !covers(certified, &name.to_ascii_lowercase())) {
+    match wanted.iter().find(|name| !matches_name(certified, &name.to_ascii_lowercase())) {
         None => Ok(()),
         Some(name) => Err(format!(
             "the certificate in tls.crt is for {}, not for {name}: change it or serverNames",
@@ -187,12 +189,12 @@ pub fn check_client_chain(
     let trust = Trust::strict(&anchors).ok().filter(|_| !anchors.is_empty());
     let trust = trust.ok_or("caSecretRef contains no CA certificate")?;
     let verdict = trust.verify(own, issuers, Purpose::Client, now.as_second());
-    verdict.map_err(|fault| refusal(&fault, &facts))?;
+    verdict.map_err(|fault| rejection_reason(&fault, &facts))?;
     Ok(facts)
 }
 
 /// The rejection reason without the current time, so that the status is stable across reconciles.
-fn refusal(fault: &ChainError, facts: &CertificateFacts) -> String {
+fn rejection_reason(fault: &ChainError, facts: &CertificateFacts) -> String {
     match fault {
         ChainError::UnknownIssuer | ChainError::BadSignature => {
             "it does not chain to a CA in caSecretRef: add the issuer's root there".to_owned()

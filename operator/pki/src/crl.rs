@@ -88,7 +88,7 @@ pub fn ensure_crls(
             |problem| PkiError::AuthorityBroken { entry: "client.crt".to_owned(), problem };
         let der = first_certificate(pair.certificate.as_bytes()).map_err(broken)?;
         let certificate = parse(&der).map_err(broken)?;
-        let (block, before) = find(published, &certificate).unwrap_or_default();
+        let (block, before) = find_crl(published, &certificate).unwrap_or_default();
         let mut rows = Rows::new();
         for CrlEntry { serial, reason, revoked_at } in entries(certificate.subject().as_raw()) {
             let at = revoked_at.or_else(|| Some(before.rows.get(&serial)?.1)).unwrap_or(second);
@@ -104,23 +104,23 @@ pub fn ensure_crls(
         let number = before.number.saturating_add(1).max(now.as_millisecond().unsigned_abs());
         let next = Published { rows, number, signed_at: second, next_update: second + lifetime };
         let what = "revocation list".to_owned();
-        let signed = sign(&next, pair, &certificate);
+        let signed = sign_crl(&next, pair, &certificate);
         pem.push_str(&signed.map_err(|source| PkiError::Issue { what, source })?);
     }
     Ok(Crls { pem, renew_at: Timestamp::from_second(renew_at).map_err(|_| out_of_bounds())? })
 }
 
 /// Finds and parses the PEM block that this intermediate signed.
-fn find<'a>(pem: &'a str, issuer: &X509Certificate<'_>) -> Option<(&'a str, Published)> {
+fn find_crl<'a>(pem: &'a str, issuer: &X509Certificate<'_>) -> Option<(&'a str, Published)> {
     pem.split_inclusive("-----END X509 CRL-----").find_map(|block| {
         let der = CertificateRevocationListDer::from_pem_slice(block.as_bytes()).ok()?;
         let (_, list) = x509_parser::parse_x509_crl(&der).ok()?;
         list.verify_signature(issuer.public_key()).ok()?;
-        Some((block, read(&list).filter(|_| list.issuer() == issuer.subject())?))
+        Some((block, parse_crl(&list).filter(|_| list.issuer() == issuer.subject())?))
     })
 }
 
-fn read(list: &CertificateRevocationList<'_>) -> Option<Published> {
+fn parse_crl(list: &CertificateRevocationList<'_>) -> Option<Published> {
     let rows = list.iter_revoked_certificates().map(|entry| {
         let reason = entry.reason_code().map_or(0, |(_, code)| code.0);
         (entry.serial().to_bytes_be(), (reason, entry.revocation_date.timestamp()))
@@ -133,7 +133,7 @@ fn read(list: &CertificateRevocationList<'_>) -> Option<Published> {
     })
 }
 
-fn sign(
+fn sign_crl(
     list: &Published,
     pair: &KeyPairPem,
     certificate: &X509Certificate<'_>,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_certificates::name::{first_common_name, printable};
-use broker_certificates::pem::without_marks;
+use broker_certificates::pem::strip_boms;
 use data_encoding::HEXLOWER;
 use jiff::Timestamp;
 use rustls_pki_types::CertificateDer;
@@ -39,13 +39,17 @@ pub struct CertificateDates {
 /// Parses PEM certificates, or one DER certificate. Keys and damaged blocks are skipped.
 #[must_use]
 pub fn certificate_dates(content: &[u8]) -> Vec<CertificateDates> {
-    let text = without_marks(content);
+    let text = strip_boms(content);
     let blocks = CertificateDer::pem_slice_iter(&text).filter_map(Result::ok);
-    let found: Vec<_> = blocks.filter_map(|der| dates(&der)).collect();
-    if found.is_empty() { dates(&content.to_vec().into()).into_iter().collect() } else { found }
+    let found: Vec<_> = blocks.filter_map(|der| parse_dates(&der)).collect();
+    if found.is_empty() {
+        parse_dates(&content.to_vec().into()).into_iter().collect()
+    } else {
+        found
+    }
 }
 
-fn dates(der: &CertificateDer<'static>) -> Option<CertificateDates> {
+fn parse_dates(der: &CertificateDer<'static>) -> Option<CertificateDates> {
     let parsed = parse(der).ok()?;
     let subject = parsed.subject();
     let name = first_common_name(subject).unwrap_or_else(|| printable(subject));
@@ -65,14 +69,14 @@ fn dates(der: &CertificateDer<'static>) -> Option<CertificateDates> {
 /// the start of a list, which may have megabytes or be cut into parts.
 #[must_use]
 pub fn revocation_list_dates(text: &str) -> Vec<(Timestamp, Timestamp)> {
-    pem_heads(text).filter_map(|head| Some((head.this_update, head.next_update?))).collect()
+    pem_crl_headers(text).filter_map(|head| Some((head.this_update, head.next_update?))).collect()
 }
 
 /// `nextUpdate` of the newest revocation list of each issuer in PEM text, or of the one in DER.
 #[must_use]
 pub fn next_updates(content: &[u8]) -> Vec<Timestamp> {
-    let mut heads: Vec<_> = pem_heads(&String::from_utf8_lossy(content)).collect();
-    heads.extend(list_head(content));
+    let mut heads: Vec<_> = pem_crl_headers(&String::from_utf8_lossy(content)).collect();
+    heads.extend(parse_crl_header(content));
     heads.sort_by_key(|head| head.this_update);
     let mut newest = BTreeMap::new();
     newest.extend(heads.into_iter().map(|head| (head.issuer, head.next_update)));
@@ -80,21 +84,21 @@ pub fn next_updates(content: &[u8]) -> Vec<Timestamp> {
 }
 
 /// The start of a revocation list.
-struct ListHead {
+struct CrlHeader {
     issuer: Vec<u8>,
     this_update: Timestamp,
     next_update: Option<Timestamp>,
 }
 
-fn pem_heads(text: &str) -> impl Iterator<Item = ListHead> {
+fn pem_crl_headers(text: &str) -> impl Iterator<Item = CrlHeader> {
     text.split("-----BEGIN X509 CRL-----").skip(1).filter_map(|block| {
         let lines = block.split_ascii_whitespace().take_while(|line| !line.starts_with('-'));
-        list_head(&STANDARD.decode(lines.take(LIST_HEAD_LINES).collect::<String>()).ok()?)
+        parse_crl_header(&STANDARD.decode(lines.take(LIST_HEAD_LINES).collect::<String>()).ok()?)
     })
 }
 
 /// Spec: RFC 5280 section 5.1.
-fn list_head(der: &[u8]) -> Option<ListHead> {
+fn parse_crl_header(der: &[u8]) -> Option<CrlHeader> {
     let (signed, _) = Header::from_der(der).ok()?;
     let (fields, _) = Header::from_der(signed).ok()?;
     // The version and the algorithm come first. Version 1 has the algorithm alone.
@@ -106,5 +110,5 @@ fn list_head(der: &[u8]) -> Option<ListHead> {
     let (fields, start) = ASN1Time::from_der(fields).ok()?;
     let time = |time: ASN1Time| Timestamp::from_second(time.timestamp()).ok();
     let next_update = ASN1Time::from_der(fields).ok().and_then(|(_, end)| time(end));
-    Some(ListHead { issuer: issuer.data.to_vec(), this_update: time(start)?, next_update })
+    Some(CrlHeader { issuer: issuer.data.to_vec(), this_update: time(start)?, next_update })
 }

@@ -21,7 +21,7 @@ pub(crate) fn certificate_pem(der: &[u8]) -> String {
 }
 
 /// Reads a key as PKCS#8, or as PKCS#1 or SEC 1, which cert-manager writes by default; PEM or DER.
-pub(crate) fn any_key(content: &[u8]) -> Option<KeyPair> {
+pub(crate) fn parse_private_key(content: &[u8]) -> Option<KeyPair> {
     let key = PrivateKeyDer::from_pem_slice(content).ok();
     let key = Zeroizing::new(key.or_else(|| PrivateKeyDer::try_from(content.to_vec()).ok())?);
     let read = |der: &[u8]| KeyPair::try_from(&PrivatePkcs8KeyDer::from(der)).ok();
@@ -41,9 +41,13 @@ pub(crate) fn any_key(content: &[u8]) -> Option<KeyPair> {
 
 /// Signs a certificate again with `issuer` as its issuer's name. rcgen keeps one attribute of each
 /// type, and so can't write a name such as `DC=com, DC=example, CN=Plant CA`.
-pub(crate) fn with_issuer(certificate: &[u8], issuer: &[u8], key: &KeyPair) -> Option<Vec<u8>> {
-    let [signed, algorithm, _] = elements(certificate)?[..] else { return None };
-    let mut fields = elements(signed)?;
+pub(crate) fn resign_with_issuer(
+    certificate: &[u8],
+    issuer: &[u8],
+    key: &KeyPair,
+) -> Option<Vec<u8>> {
+    let [signed, algorithm, _] = sequence_elements(certificate)?[..] else { return None };
+    let mut fields = sequence_elements(signed)?;
     // Version, serial number and algorithm come first. Spec: RFC 5280 section 4.1.
     *fields.get_mut(3)? = issuer;
     let signed = element(SEQUENCE, &fields.concat());
@@ -52,7 +56,7 @@ pub(crate) fn with_issuer(certificate: &[u8], issuer: &[u8], key: &KeyPair) -> O
 }
 
 /// The elements of a sequence, each with its header.
-fn elements(sequence: &[u8]) -> Option<Vec<&[u8]>> {
+fn sequence_elements(sequence: &[u8]) -> Option<Vec<&[u8]>> {
     let mut rest = Any::from_der(sequence).ok()?.1.data;
     let mut found = Vec::new();
     while !rest.is_empty() {

@@ -3,7 +3,7 @@
 use broker_certificates::der::is_der;
 use broker_certificates::is_signed_by;
 use broker_certificates::name::first_common_name;
-use broker_certificates::pem::without_marks;
+use broker_certificates::pem::strip_boms;
 use jiff::Timestamp;
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, SubjectPublicKeyInfo};
 use rustls_pki_types::CertificateSigningRequestDer;
@@ -46,7 +46,7 @@ impl Curve {
 
     /// Whether a private key in PEM is of this kind.
     #[must_use]
-    pub fn has(self, key: &[u8]) -> bool {
+    pub fn matches_key(self, key: &[u8]) -> bool {
         let key = std::str::from_utf8(key).ok().and_then(|pem| KeyPair::from_pem(pem).ok());
         key.is_some_and(|key| key.is_compatible(self.algorithm()))
     }
@@ -104,7 +104,7 @@ impl DeviceRequest {
 
     /// The request of a private key for a common name; `None` if the key can't be read.
     #[must_use]
-    pub fn of_key(key: &[u8], common_name: &str) -> Option<Self> {
+    pub fn from_key(key: &[u8], common_name: &str) -> Option<Self> {
         let key = KeyPair::from_pem(std::str::from_utf8(key).ok()?).ok()?;
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
@@ -126,7 +126,7 @@ impl DeviceRequest {
 
     /// Whether it asks for this common name, and for no other name or extension.
     #[must_use]
-    pub fn asks_only_for(&self, common_name: &str) -> bool {
+    pub fn requests_only(&self, common_name: &str) -> bool {
         self.only_name.as_deref() == Some(common_name)
     }
 }
@@ -139,7 +139,7 @@ fn decode(content: &[u8]) -> Result<Vec<u8>, String> {
         return Ok(content.to_vec());
     }
     // Windows and Java write another label.
-    let text = String::from_utf8_lossy(&without_marks(content))
+    let text = String::from_utf8_lossy(&strip_boms(content))
         .replace("NEW CERTIFICATE REQUEST-----", "CERTIFICATE REQUEST-----");
     if text.contains("PRIVATE KEY-----") {
         return Err(
@@ -162,14 +162,14 @@ fn decode(content: &[u8]) -> Result<Vec<u8>, String> {
 ///
 /// # Errors
 /// As [`crate::ensure_leaf`].
-pub fn ensure_requested_leaf(
+pub fn ensure_leaf_for_csr(
     existing: Option<&SecretData>,
     authority: &Authority,
     wanted: &LeafRequest,
     request: &DeviceRequest,
     now: Timestamp,
 ) -> Result<(SecretData, CertificateFacts), PkiError> {
-    leaf::check(wanted)?;
+    leaf::validate_request(wanted)?;
     let issuer = authority.trust_anchor_pem(wanted.purpose);
     let failed = |source| {
         let what = format!("{} certificate of {}", wanted.purpose, wanted.common_name);
@@ -179,7 +179,7 @@ pub fn ensure_requested_leaf(
         public_key_of(stored).is_some_and(|key| key == request.public_key)
             && certificate::is_signed_by(stored, issuer.as_bytes()) == Ok(true)
             && CertificateFacts::from_pem(stored).is_ok_and(|facts| {
-                leaf::difference(&facts, wanted).is_none() && now < facts.renew_at()
+                leaf::describe_mismatch(&facts, wanted).is_none() && now < facts.renew_at()
             })
     });
     let own = match stored {
@@ -187,7 +187,7 @@ pub fn ensure_requested_leaf(
         None => {
             let key = SubjectPublicKeyInfo::from_der(&request.public_key).map_err(failed)?;
             let signer = authority.issuer(wanted.purpose)?;
-            leaf::params(wanted, now)?.signed_by(&key, &signer).map_err(failed)?.pem()
+            leaf::leaf_params(wanted, now)?.signed_by(&key, &signer).map_err(failed)?.pem()
         }
     };
     let facts = CertificateFacts::from_pem(own.as_bytes())

@@ -24,14 +24,14 @@ use serde::{Deserialize, Serialize};
 use crate::ca_loss::CasInUse;
 use crate::certificate::{self, CertificateFacts, KeyPairPem};
 use crate::error::PkiError;
-use crate::hierarchy::{each_certificate, id};
+use crate::hierarchy::{ca_id, split_certificates};
 use crate::issue_outcome::{IssueReason, SecretData};
 use crate::reconcile_ca::ReconciledCa;
 use crate::retired_ca::{CaStage, ListedCa, MARGIN};
 use crate::rotation::{
-    Broker, BrokerTlsState, OLD_CAS_STAY, Phase, Progress, RotationEvent, must_retire,
+    Broker, BrokerTlsState, OLD_CAS_STAY, Phase, Progress, RotationEvent, retire_instruction,
 };
-use crate::secret_layout::{STATE, broken, is_authority_entry, read_certificate};
+use crate::secret_layout::{STATE, broken_entry_error, is_authority_entry, read_certificate};
 
 /// The prefix of enrolment CA IDs.
 pub(crate) const ENROLMENT: &str = "enrolment";
@@ -93,58 +93,62 @@ pub struct EnrolmentCa {
 /// Renewal keeps the key and name, so device certificates stay valid.
 ///
 /// # Errors
-/// [`PkiError::is_loss`], [`PkiError::Issue`] and [`PkiError::TimeOutOfBounds`].
-pub fn keep_enrolment_ca(
+/// [`PkiError::is_ca_loss`], [`PkiError::Issue`] and [`PkiError::TimeOutOfBounds`].
+pub fn reconcile_enrolment_ca(
     stored: Option<&SecretData>,
-    wish: &EnrolmentCaSpec<'_>,
+    desired: &EnrolmentCaSpec<'_>,
     now: Timestamp,
 ) -> Result<ReconciledCa<EnrolmentCa>, PkiError> {
     let stored = stored.filter(|data| !data.is_empty());
-    let stored = wish.in_use.usable(stored.map(EnrolmentCa::read))?;
-    let replaced = wish.in_use.check(stored.as_ref().map(EnrolmentCa::listed), wish.retire, now)?;
-    let mut news = Vec::from_iter(replaced);
+    let stored = desired.in_use.discard_if_confirmed(stored.map(EnrolmentCa::read))?;
+    let replaced = desired.in_use.check_for_loss(
+        stored.as_ref().map(EnrolmentCa::list_cas),
+        desired.retire,
+        now,
+    )?;
+    let mut events = Vec::from_iter(replaced);
     let mut issued = stored.is_none().then_some(IssueReason::Missing);
     let mut ca = match stored {
         Some(stored) => stored,
         None => EnrolmentCa {
-            current: make(wish.cluster_name, now)?,
+            current: generate_ca(desired.cluster_name, now)?,
             next: None,
-            state: State { counter: wish.counter, ..State::default() },
+            state: State { counter: desired.counter, ..State::default() },
             previous: String::new(),
         },
     };
     let facts = CertificateFacts::from_pem(ca.current.certificate.as_bytes());
-    let facts = facts.map_err(|problem| broken("tls.crt", problem))?;
+    let facts = facts.map_err(|problem| broken_entry_error("tls.crt", problem))?;
     if now >= facts.renew_at() {
-        let key = KeyPair::from_pem(&ca.current.key).map_err(failed)?;
-        ca.current = sign(&facts.common_name, &key, now)?;
+        let key = KeyPair::from_pem(&ca.current.key).map_err(issue_error)?;
+        ca.current = self_sign(&facts.common_name, &key, now)?;
         issued = Some(IssueReason::RenewalDue { not_after: facts.not_after });
     }
-    if wish.is_bootstrapped && wish.counter > ca.state.counter && !ca.is_rotating() {
-        let next = make(wish.cluster_name, now)?;
-        news.push(RotationEvent::Started(vec![id(ENROLMENT, &next.certificate)]));
-        (ca.next, ca.state.next) = (Some(next), Some(wish.counter));
+    if desired.is_bootstrapped && desired.counter > ca.state.counter && !ca.is_rotating() {
+        let next = generate_ca(desired.cluster_name, now)?;
+        events.push(RotationEvent::Started(vec![ca_id(ENROLMENT, &next.certificate)]));
+        (ca.next, ca.state.next) = (Some(next), Some(desired.counter));
     }
-    ca.state.lifetime_seconds = ca.state.lifetime_seconds.max(wish.lifetime.as_secs());
+    ca.state.lifetime_seconds = ca.state.lifetime_seconds.max(desired.lifetime.as_secs());
     let leaves = |old: &mut Retired| {
-        old.until.is_some_and(|until| until <= now.as_second() || wish.retire.contains(&old.id))
+        old.until.is_some_and(|until| until <= now.as_second() || desired.retire.contains(&old.id))
     };
     let dropped: Vec<_> = ca.state.retired.extract_if(.., leaves).map(|old| old.id).collect();
-    news.extend((!dropped.is_empty()).then_some(RotationEvent::Retired(dropped)));
-    Ok(ReconciledCa { authority: ca, issued, news, problem: None })
+    events.extend((!dropped.is_empty()).then_some(RotationEvent::Retired(dropped)));
+    Ok(ReconciledCa { authority: ca, issued, events, problem: None })
 }
 
 impl EnrolmentCa {
     fn read(data: &SecretData) -> Result<Self, PkiError> {
         let state = data.get(STATE).map(|json| serde_json::from_slice(json)).transpose();
         let mut state: State =
-            state.map_err(|_| broken(STATE, "it is damaged"))?.unwrap_or_default();
+            state.map_err(|_| broken_entry_error(STATE, "it is damaged"))?.unwrap_or_default();
         let pair = |stem: &str| {
             let certificate = read_certificate(data, &format!("{stem}.crt"))?;
             let entry = format!("{stem}.key");
             let key = data.get(&entry).map_or(&[][..], Vec::as_slice);
             let read = certificate::read_pair(certificate.as_bytes(), key);
-            read.map(|(pair, _)| pair).map_err(|problem| broken(&entry, problem))
+            read.map(|(pair, _)| pair).map_err(|problem| broken_entry_error(&entry, problem))
         };
         for old in &mut state.retired {
             old.certificate = read_certificate(data, &format!("old.{}.crt", old.id))?;
@@ -176,26 +180,26 @@ impl EnrolmentCa {
 
     /// The brokers' files: `tls.crt`, `tls.key`, and all other CAs in `previous.crt`.
     #[must_use]
-    pub fn for_brokers(&self) -> SecretData {
+    pub fn broker_files(&self) -> SecretData {
         let mut data = self.secret_data();
         data.retain(|entry, _| !is_authority_entry(entry));
-        data.insert(PREVIOUS.into(), self.others().concat().into_bytes());
+        data.insert(PREVIOUS.into(), self.non_issuing_pems().concat().into_bytes());
         data
     }
 
     /// The certificates that are trusted and issue nothing.
-    fn others(&self) -> Vec<String> {
+    fn non_issuing_pems(&self) -> Vec<String> {
         let old = self.state.retired.iter().map(|old| &old.certificate);
         let all = old.chain(self.next.iter().map(|next| &next.certificate)).chain([&self.previous]);
-        all.flat_map(|pem| each_certificate(pem.trim_start_matches('\u{feff}'))).collect()
+        all.flat_map(|pem| split_certificates(pem.trim_start_matches('\u{feff}'))).collect()
     }
 
     /// All CAs: next, issuing and retired.
     #[must_use]
-    pub fn listed(&self) -> Vec<ListedCa> {
-        let list = |pair: &KeyPairPem, standing, counter| ListedCa {
-            id: id(ENROLMENT, &pair.certificate),
-            standing,
+    pub fn list_cas(&self) -> Vec<ListedCa> {
+        let list = |pair: &KeyPairPem, stage, counter| ListedCa {
+            id: ca_id(ENROLMENT, &pair.certificate),
+            stage,
             counter,
             until: None,
         };
@@ -203,7 +207,7 @@ impl EnrolmentCa {
         let current = list(&self.current, CaStage::Current, Some(self.state.counter));
         let old = self.state.retired.iter().map(|old| ListedCa {
             id: old.id.clone(),
-            standing: CaStage::Retiring,
+            stage: CaStage::Retiring,
             counter: None,
             until: old.until.and_then(|at| Timestamp::from_second(at).ok()),
         });
@@ -227,10 +231,10 @@ impl EnrolmentCa {
 
     /// Advances the rotation if every broker is ready; otherwise reports what it is waiting for.
     #[must_use]
-    pub fn advance(&self, brokers: &[Broker], now: Timestamp) -> Progress<Self> {
+    pub fn advance_rotation(&self, brokers: &[Broker], now: Timestamp) -> Progress<Self> {
         let phase = self.phase();
-        let behind = brokers.iter().filter_map(|Broker { name, seen }| {
-            Some((name.clone(), format!("{name} {}", self.lack_of(seen.as_ref())?)))
+        let behind = brokers.iter().filter_map(|Broker { name, tls_state }| {
+            Some((name.clone(), format!("{name} {}", self.not_ready_reason(tls_state.as_ref())?)))
         });
         let (waiting_for, mut waits): (Vec<_>, Vec<_>) = behind.unzip();
         match (phase, &self.state.retired[..]) {
@@ -238,17 +242,17 @@ impl EnrolmentCa {
             (Phase::Retiring, _) => waits.push(OLD_CAS_STAY.into()),
             _ if brokers.is_empty() => waits.push("no broker is running".into()),
             (Phase::Trusting, old @ [first, ..]) if old.len() >= RETIRED_MAX => {
-                waits.push(must_retire(&first.id));
+                waits.push(retire_instruction(&first.id));
             }
             _ => {}
         }
-        let step = (self.is_rotating() && waits.is_empty()).then(|| self.step(now));
+        let step = (self.is_rotating() && waits.is_empty()).then(|| self.apply_next_step(now));
         let message = step.as_ref().map_or_else(|| waits.join("; "), |(_, news)| news.to_string());
         Progress { phase, message, waiting_for, step }
     }
 
     /// Why a broker is not ready for the next step.
-    fn lack_of(&self, seen: Option<&BrokerTlsState>) -> Option<&'static str> {
+    fn not_ready_reason(&self, seen: Option<&BrokerTlsState>) -> Option<&'static str> {
         let Some(seen) = seen else { return self.is_rotating().then_some("does not answer") };
         if seen.enrolment_ca.is_none() {
             let lack =
@@ -257,7 +261,7 @@ impl EnrolmentCa {
         }
         let fingerprint =
             |pem: &String| Some(CertificateFacts::from_pem(pem.as_bytes()).ok()?.fingerprint);
-        let (own, others) = (fingerprint(&self.current.certificate), self.others());
+        let (own, others) = (fingerprint(&self.current.certificate), self.non_issuing_pems());
         let trusted: BTreeSet<_> =
             others.iter().filter_map(fingerprint).chain(own.clone()).collect();
         if seen.enrolment_trust != trusted {
@@ -266,12 +270,12 @@ impl EnrolmentCa {
         (seen.enrolment_ca != own).then_some("does not enrol with the new CA yet")
     }
 
-    fn step(&self, now: Timestamp) -> (Self, RotationEvent) {
+    fn apply_next_step(&self, now: Timestamp) -> (Self, RotationEvent) {
         let mut after = self.clone();
         if let Some((next, counter)) = after.next.take().zip(after.state.next.take()) {
-            let news = RotationEvent::Switched(vec![id(ENROLMENT, &next.certificate)]);
+            let news = RotationEvent::Switched(vec![ca_id(ENROLMENT, &next.certificate)]);
             let certificate = std::mem::replace(&mut after.current, next).certificate;
-            let old = Retired { id: id(ENROLMENT, &certificate), until: None, certificate };
+            let old = Retired { id: ca_id(ENROLMENT, &certificate), until: None, certificate };
             after.state.retired.push(old);
             after.state.counter = counter;
             return (after, news);
@@ -285,13 +289,17 @@ impl EnrolmentCa {
     }
 }
 
-fn make(cluster_name: &str, now: Timestamp) -> Result<KeyPairPem, PkiError> {
+fn generate_ca(cluster_name: &str, now: Timestamp) -> Result<KeyPairPem, PkiError> {
     // Revocations are keyed by issuer name, so each new CA needs a unique name.
     let mark = HEXLOWER.encode(&certificate::random_serial_number()?.to_bytes()[..4]);
-    sign(&format!("{cluster_name} enrolment CA {mark}"), &KeyPair::generate().map_err(failed)?, now)
+    self_sign(
+        &format!("{cluster_name} enrolment CA {mark}"),
+        &KeyPair::generate().map_err(issue_error)?,
+        now,
+    )
 }
 
-fn sign(name: &str, key: &KeyPair, now: Timestamp) -> Result<KeyPairPem, PkiError> {
+fn self_sign(name: &str, key: &KeyPair, now: Timestamp) -> Result<KeyPairPem, PkiError> {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, "Dunlin");
@@ -301,10 +309,10 @@ fn sign(name: &str, key: &KeyPair, now: Timestamp) -> Result<KeyPairPem, PkiErro
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
     params.serial_number = Some(certificate::random_serial_number()?);
     certificate::set_validity(&mut params, now, LIFETIME)?;
-    let certificate = params.self_signed(key).map_err(failed)?.pem();
+    let certificate = params.self_signed(key).map_err(issue_error)?.pem();
     Ok(KeyPairPem { certificate, key: key.serialize_pem().into() })
 }
 
-fn failed(source: rcgen::Error) -> PkiError {
+fn issue_error(source: rcgen::Error) -> PkiError {
     PkiError::Issue { what: "enrolment CA".to_owned(), source }
 }

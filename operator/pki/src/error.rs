@@ -93,13 +93,13 @@ pub enum PkiError {
 impl PkiError {
     /// Whether an operator-managed Secret has lost a CA, which the user must restore or replace.
     #[must_use]
-    pub fn is_loss(&self) -> bool {
+    pub fn is_ca_loss(&self) -> bool {
         matches!(self, Self::CaGone | Self::CaLacking { .. } | Self::AuthorityBroken { .. })
     }
 
     /// Whether the error concerns the user's Secret rather than an operator-managed one.
     #[must_use]
-    pub fn is_of_given_authority(&self) -> bool {
+    pub fn is_external_ca_error(&self) -> bool {
         matches!(self, Self::GivenAuthorityEnded { .. } | Self::GivenAuthorityUnfit { .. })
     }
 }

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 
 use crate::ca_set::{self, Authority};
-use crate::ca_validation::{ChainLink, unfit};
+use crate::ca_validation::{ChainLink, bad_ca};
 use crate::error::PkiError;
 use crate::external_ca_trial;
-use crate::hierarchy::{Ca, Counters, Hierarchy, Names, each_certificate, id, not_after};
+use crate::hierarchy::{Ca, Counters, Hierarchy, Names, ca_id, not_after, split_certificates};
 use crate::issue_outcome::SecretData;
 use crate::parent_ca::{self, ParentCa};
 use crate::purpose::Purpose;
@@ -20,33 +20,35 @@ use crate::secret_layout::{self, Keys, Marks};
 /// # Errors
 /// [`PkiError::AuthorityBroken`] if an entry is missing, damaged or inconsistent,
 /// [`PkiError::GivenAuthorityEnded`] if one has expired.
-pub fn given_authority(data: &SecretData, now: Timestamp) -> Result<Authority, PkiError> {
-    let authority = ca_set::read(data)?;
-    check_ends(&places(&authority.current), now)?;
+pub fn read_external_ca(data: &SecretData, now: Timestamp) -> Result<Authority, PkiError> {
+    let authority = ca_set::read_authority(data)?;
+    check_not_expired(&hierarchy_links(&authority.current), now)?;
     Ok(authority)
 }
 
 /// Whether two Secrets, user-provided or operator-managed, derive from the same external CA.
 #[must_use]
-pub fn have_one_source(one: &SecretData, other: &SecretData) -> bool {
-    let others = sources(other);
-    sources(one).iter().any(|source| others.contains(source))
+pub fn share_external_ca(one: &SecretData, other: &SecretData) -> bool {
+    let others = external_ca_ids(other);
+    external_ca_ids(one).iter().any(|source| others.contains(source))
 }
 
-fn sources(data: &SecretData) -> Vec<String> {
-    if !has_four(data) {
+fn external_ca_ids(data: &SecretData) -> Vec<String> {
+    if !has_intermediates(data) {
         // Every reissue of a CA has the same ID, so any time will do.
         return ParentCa::read(data, Timestamp::MIN).iter().map(ParentCa::id).collect();
     }
-    let Ok(authority) = secret_layout::read(data, Keys::Ignored) else { return Vec::new() };
+    let Ok(authority) = secret_layout::read_authority(data, Keys::Ignored) else {
+        return Vec::new();
+    };
     let source = |hierarchy: &Hierarchy| {
         let client = &hierarchy.intermediate(Purpose::Client).certificate;
-        hierarchy.signer.clone().unwrap_or_else(|| id(Purpose::Client.as_str(), client))
+        hierarchy.signer.clone().unwrap_or_else(|| ca_id(Purpose::Client.as_str(), client))
     };
     std::iter::once(&authority.current).chain(&authority.next).map(source).collect()
 }
 
-fn has_four(data: &SecretData) -> bool {
+fn has_intermediates(data: &SecretData) -> bool {
     let has_one = data.contains_key(parent_ca::CERTIFICATE) || data.contains_key(parent_ca::KEY);
     Purpose::ALL.iter().any(|purpose| data.contains_key(&format!("{purpose}.crt")))
         || !has_one && data.contains_key("root.crt")
@@ -62,11 +64,11 @@ impl ExternalCa {
     /// # Errors
     /// [`PkiError::GivenAuthorityUnfit`], [`PkiError::GivenAuthorityEnded`].
     pub(crate) fn read(data: &SecretData, now: Timestamp) -> Result<Self, PkiError> {
-        let given = if has_four(data) {
+        let given = if has_intermediates(data) {
             let read = secret_layout::read_hierarchy(data, "", Marks::default(), Keys::Needed);
             let mut four = read.map_err(|error| match error {
                 PkiError::AuthorityBroken { entry, problem } => {
-                    unfit(&entry, problem + "; correct the Secret, all entries in one edit")
+                    bad_ca(&entry, problem + "; correct the Secret, all entries in one edit")
                 }
                 other => other,
             })?;
@@ -76,14 +78,14 @@ impl ExternalCa {
         } else {
             Self::One(Box::new(ParentCa::read(data, now)?))
         };
-        check_ends(&given.places(), now)?;
+        check_not_expired(&given.chain_links(), now)?;
         Ok(given)
     }
 
-    fn places(&self) -> Vec<ChainLink> {
+    fn chain_links(&self) -> Vec<ChainLink> {
         match self {
-            Self::Four(four) => places(four),
-            Self::One(one) => one.places(),
+            Self::Four(four) => hierarchy_links(four),
+            Self::One(one) => one.chain_links(),
         }
     }
 
@@ -91,13 +93,13 @@ impl ExternalCa {
     ///
     /// # Errors
     /// [`PkiError::GivenAuthorityUnfit`].
-    pub(crate) fn check(
+    pub(crate) fn validate(
         &self,
         in_use: Option<&Hierarchy>,
         server_names: &[String],
         now: Timestamp,
     ) -> Result<(), PkiError> {
-        self.new_places(in_use).iter().try_for_each(|place| place.check(server_names, now))
+        self.new_chain_links(in_use).iter().try_for_each(|place| place.validate(server_names, now))
     }
 
     /// Verifies test leaves of the `wanted` CAs, on each path with a certificate that is not yet
@@ -105,53 +107,54 @@ impl ExternalCa {
     ///
     /// # Errors
     /// [`PkiError::GivenAuthorityUnfit`].
-    pub(crate) fn try_out(
+    pub(crate) fn verify_test_leaves(
         &self,
         wanted: &Hierarchy,
         in_use: Option<&Hierarchy>,
-        wish: &CaSpec<'_>,
+        desired: &CaSpec<'_>,
         now: Timestamp,
     ) -> Result<(), PkiError> {
-        let new = self.new_places(in_use);
+        let new = self.new_chain_links(in_use);
         for purpose in Purpose::ALL {
-            let path = external_ca_trial::path(wanted, purpose);
+            let path = external_ca_trial::verification_path(wanted, purpose);
             let suspects: Vec<&ChainLink> =
                 new.iter().filter(|new| path.contains(&new.pem)).collect();
             let Some(lowest) = suspects.first() else { continue };
-            if let Some(fault) = external_ca_trial::refusal(wanted, purpose, wish, now) {
-                return Err(suspects.iter().find_map(|place| place.obstacle()).unwrap_or_else(
-                    || {
+            if let Some(fault) = external_ca_trial::test_leaf_error(wanted, purpose, desired, now) {
+                return Err(suspects
+                    .iter()
+                    .find_map(|place| place.rejection_cause())
+                    .unwrap_or_else(|| {
                         let problem = format!(
                             "a {purpose} certificate issued under it would be rejected: it {fault}"
                         );
-                        unfit(&lowest.entry, problem)
-                    },
-                ));
+                        bad_ca(&lowest.entry, problem)
+                    }));
             }
         }
         Ok(())
     }
 
-    fn new_places(&self, in_use: Option<&Hierarchy>) -> Vec<ChainLink> {
-        let known = in_use.map(places).unwrap_or_default();
+    fn new_chain_links(&self, in_use: Option<&Hierarchy>) -> Vec<ChainLink> {
+        let known = in_use.map(hierarchy_links).unwrap_or_default();
         let is_new = |place: &ChainLink| {
             let is_same =
                 |known: &ChainLink| known.pem == place.pem && known.purpose == place.purpose;
             !known.iter().any(is_same)
         };
-        self.places().into_iter().filter(is_new).collect()
+        self.chain_links().into_iter().filter(is_new).collect()
     }
 
     /// The desired issuing CAs. Intermediates `kept` under the same CA are reused, so reissuing
     /// that CA with the same key changes no intermediate or leaf.
-    pub(crate) fn wanted(
+    pub(crate) fn desired_hierarchy(
         &self,
         kept: Option<&Authority>,
-        wish: &CaSpec<'_>,
+        desired: &CaSpec<'_>,
         now: Timestamp,
     ) -> Result<Hierarchy, PkiError> {
         let reached = kept.map_or_else(Counters::default, |kept| kept.current.counters);
-        let counters = wish.counters.at_least(reached);
+        let counters = desired.counters.max_each(reached);
         let mut known = kept.into_iter().flat_map(|kept| kept.next.iter().chain([&kept.current]));
         let one = match self {
             Self::Four(four) => {
@@ -166,23 +169,25 @@ impl ExternalCa {
         let Some(same) = known.find(|known| known.signer == signer) else {
             let mut made =
                 Hierarchy { root, chain, intermediates: BTreeMap::new(), signer, counters };
-            made.replace(&Purpose::ALL, &one.signer, Names::Later(wish.cluster_name), now)?;
+            made.replace(&Purpose::ALL, &one.signer, Names::Later(desired.cluster_name), now)?;
             return Ok(made);
         };
         let mut same = Hierarchy { root, chain, ..same.clone() };
         same.renew_intermediates(Some(&one.signer), now)?;
-        if !wish.is_bootstrapped || kept.is_some_and(|kept| kept.next.is_some()) {
+        if !desired.is_bootstrapped || kept.is_some_and(|kept| kept.next.is_some()) {
             return Ok(same);
         }
-        Ok(same.rotated(wish.counters, &one.signer, wish.cluster_name, now)?.unwrap_or(same))
+        Ok(same
+            .with_rotated_cas(desired.counters, &one.signer, desired.cluster_name, now)?
+            .unwrap_or(same))
     }
 
     /// Updates the issuing CAs' chain with reissued certificates, so that it does not expire while
     /// a rotation is waiting.
-    pub(crate) fn refresh(&self, current: &mut Hierarchy) {
+    pub(crate) fn refresh_chain(&self, current: &mut Hierarchy) {
         if let Self::One(one) = self
             && current.signer == Some(one.id())
-            && current.root_id() == id(crate::hierarchy::ROOT, one.root_pem())
+            && current.root_id() == ca_id(crate::hierarchy::ROOT, one.root_pem())
         {
             current.root = Ca::without_key(one.root_pem().to_owned());
             current.chain = one.chain_pem();
@@ -190,7 +195,7 @@ impl ExternalCa {
     }
 }
 
-fn places(hierarchy: &Hierarchy) -> Vec<ChainLink> {
+fn hierarchy_links(hierarchy: &Hierarchy) -> Vec<ChainLink> {
     let mut all: Vec<ChainLink> = Purpose::ALL
         .map(|purpose| ChainLink {
             entry: format!("{purpose}.crt"),
@@ -200,7 +205,7 @@ fn places(hierarchy: &Hierarchy) -> Vec<ChainLink> {
             is_above_server: purpose == Purpose::Server,
         })
         .into();
-    let chain = each_certificate(&hierarchy.chain).into_iter();
+    let chain = split_certificates(&hierarchy.chain).into_iter();
     let chain = chain.map(|pem| (secret_layout::CHAIN, pem, Some(Purpose::Peer)));
     let above = chain.chain([("root.crt", hierarchy.root.certificate.clone(), None)]);
     all.extend(above.enumerate().map(|(at, (entry, pem, purpose))| ChainLink {
@@ -213,7 +218,7 @@ fn places(hierarchy: &Hierarchy) -> Vec<ChainLink> {
     all
 }
 
-fn check_ends(places: &[ChainLink], now: Timestamp) -> Result<(), PkiError> {
+fn check_not_expired(places: &[ChainLink], now: Timestamp) -> Result<(), PkiError> {
     for place in places {
         let not_after = not_after(&place.pem);
         if now >= not_after {

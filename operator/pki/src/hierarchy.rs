@@ -10,7 +10,7 @@ use rustls_pki_types::pem::PemObject as _;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::ca_set::generate;
+use crate::ca_set::generate_key;
 use crate::ca_signing::{self, Signer};
 use crate::certificate::{CertificateFacts, first_certificate, parse};
 use crate::der;
@@ -38,7 +38,7 @@ pub struct Counters {
 }
 
 impl Counters {
-    pub(crate) fn of(self, purpose: Purpose) -> u32 {
+    pub(crate) fn for_purpose(self, purpose: Purpose) -> u32 {
         match purpose {
             Purpose::Server => self.server,
             Purpose::Peer => self.peer,
@@ -51,12 +51,12 @@ impl Counters {
     pub(crate) fn raised_above(self, reached: Self) -> Vec<Purpose> {
         Purpose::ALL
             .into_iter()
-            .filter(|purpose| self.of(*purpose) > reached.of(*purpose))
+            .filter(|purpose| self.for_purpose(*purpose) > reached.for_purpose(*purpose))
             .collect()
     }
 
     /// The element-wise maximum, so that lowering and raising a counter does not rotate twice.
-    pub(crate) fn at_least(self, other: Self) -> Self {
+    pub(crate) fn max_each(self, other: Self) -> Self {
         Self {
             root: self.root.max(other.root),
             server: self.server.max(other.server),
@@ -97,7 +97,7 @@ impl Ca {
 
 /// A CA's ID, such as `client-3fa2b1c4d5e6f708`. It depends only on subject and key, so it is
 /// stable across renewals.
-pub(crate) fn id(role: &str, pem: &str) -> String {
+pub(crate) fn ca_id(role: &str, pem: &str) -> String {
     let der = first_certificate(pem.as_bytes()).ok();
     let parsed = der.as_ref().and_then(|der| parse(der).ok());
     let identity = parsed.map(|ca| [ca.subject().as_raw(), ca.public_key().raw].concat());
@@ -114,7 +114,7 @@ pub(crate) fn not_after(pem: &str) -> Timestamp {
 }
 
 /// Each certificate of a PEM text.
-pub(crate) fn each_certificate(pem: &str) -> Vec<String> {
+pub(crate) fn split_certificates(pem: &str) -> Vec<String> {
     let all = CertificateDer::pem_slice_iter(pem.as_bytes());
     all.map_while(Result::ok).map(|one| der::certificate_pem(&one)).collect()
 }
@@ -130,7 +130,7 @@ pub(crate) enum Names<'a> {
 }
 
 impl Names<'_> {
-    fn of(self, role: &str, key: &KeyPair) -> String {
+    fn common_name(self, role: &str, key: &KeyPair) -> String {
         match self {
             Self::First(cluster) => format!("{cluster} {role} CA"),
             Self::Later(cluster) => {
@@ -156,13 +156,14 @@ pub(crate) struct Hierarchy {
 
 impl Hierarchy {
     /// A new root with new intermediates.
-    pub(crate) fn make(
+    pub(crate) fn generate(
         names: Names<'_>,
         counters: Counters,
         now: Timestamp,
     ) -> Result<Self, PkiError> {
-        let key = generate("root key")?;
-        let root = Ca::new(ca_signing::root(&names.of(ROOT, &key), &key, now)?, &key);
+        let key = generate_key("root key")?;
+        let root =
+            Ca::new(ca_signing::self_sign_root(&names.common_name(ROOT, &key), &key, now)?, &key);
         let signer = Signer { certificate: root.certificate.clone(), key };
         let (chain, intermediates) = (String::new(), BTreeMap::new());
         let mut made = Self { root, chain, intermediates, signer: None, counters };
@@ -179,8 +180,8 @@ impl Hierarchy {
         now: Timestamp,
     ) -> Result<(), PkiError> {
         for &purpose in purposes {
-            let key = generate("intermediate key")?;
-            let name = names.of(purpose.as_str(), &key);
+            let key = generate_key("intermediate key")?;
+            let name = names.common_name(purpose.as_str(), &key);
             let certificate = signer.intermediate(&name, purpose, &key, now)?;
             self.intermediates.insert(purpose, Ca::new(certificate, &key));
         }
@@ -188,7 +189,7 @@ impl Hierarchy {
     }
 
     /// A copy with new intermediates for the incremented counters; `None` if there are none.
-    pub(crate) fn rotated(
+    pub(crate) fn with_rotated_cas(
         &self,
         wanted: Counters,
         signer: &Signer,
@@ -199,7 +200,7 @@ impl Hierarchy {
         if raised.is_empty() {
             return Ok(None);
         }
-        let counters = Counters { root: self.counters.root, ..wanted.at_least(self.counters) };
+        let counters = Counters { root: self.counters.root, ..wanted.max_each(self.counters) };
         let mut next = Self { counters, ..self.clone() };
         next.replace(&raised, signer, Names::Later(cluster_name), now)?;
         Ok(Some(next))
@@ -210,24 +211,24 @@ impl Hierarchy {
     }
 
     pub(crate) fn root_id(&self) -> String {
-        id(ROOT, &self.root.certificate)
+        ca_id(ROOT, &self.root.certificate)
     }
 
     /// The root and the intermediates, each with its role.
-    pub(crate) fn all(&self) -> impl Iterator<Item = (&'static str, &Ca)> {
+    pub(crate) fn cas_with_roles(&self) -> impl Iterator<Item = (&'static str, &Ca)> {
         let intermediates = self.intermediates.iter().map(|(purpose, ca)| (purpose.as_str(), ca));
         std::iter::once((ROOT, &self.root)).chain(intermediates)
     }
 
     pub(crate) fn ids(&self) -> Vec<String> {
-        self.all().map(|(role, ca)| id(role, &ca.certificate)).collect()
+        self.cas_with_roles().map(|(role, ca)| ca_id(role, &ca.certificate)).collect()
     }
 
     /// Whether the server certificate's chain has expired, so that no broker can be verified.
-    pub(crate) fn has_ended(&self, now: Timestamp) -> bool {
+    pub(crate) fn has_expired(&self, now: Timestamp) -> bool {
         let ends =
             [&self.root, self.intermediate(Purpose::Server)].map(|ca| ca.certificate.clone());
-        ends.into_iter().chain(each_certificate(&self.chain)).any(|pem| not_after(&pem) <= now)
+        ends.into_iter().chain(split_certificates(&self.chain)).any(|pem| not_after(&pem) <= now)
     }
 
     /// Re-signs the CAs that are due for renewal, keeping their keys and names.
@@ -237,7 +238,7 @@ impl Hierarchy {
         if now >= facts.renew_at()
             && let Some(root) = self.root.signer()
         {
-            self.root.certificate = ca_signing::root(&facts.common_name, &root.key, now)?;
+            self.root.certificate = ca_signing::self_sign_root(&facts.common_name, &root.key, now)?;
             renewed = Some(IssueReason::RenewalDue { not_after: facts.not_after });
         }
         Ok(self.renew_intermediates(self.root.signer().as_ref(), now)?.or(renewed))

@@ -30,7 +30,7 @@ impl<'a> InternalCertificates<'a> {
 
     /// The purpose and the common name of a certificate; `None` if it may be an MQTT client's.
     #[must_use]
-    pub fn find(&self, der: &CertificateDer<'static>) -> Option<(Purpose, String)> {
+    pub fn identify(&self, der: &CertificateDer<'static>) -> Option<(Purpose, String)> {
         let leaf = parse(der).ok()?;
         let name = common_name(leaf.subject());
         let names = leaf.subject_alternative_name().ok().flatten();

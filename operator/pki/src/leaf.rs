@@ -111,10 +111,10 @@ pub fn ensure_leaf(
     wanted: &LeafRequest,
     now: Timestamp,
 ) -> Result<Ensured<Leaf>, PkiError> {
-    check(wanted)?;
+    validate_request(wanted)?;
     let reason = match existing {
         None => IssueReason::Missing,
-        Some(data) => match stored(data, authority, wanted, now) {
+        Some(data) => match reusable_leaf(data, authority, wanted, now) {
             Ok(leaf) => return Ok(with_current_chain(leaf, data, authority, wanted.purpose)),
             Err(reason) => reason,
         },
@@ -123,7 +123,7 @@ pub fn ensure_leaf(
     Ok(Ensured::Issued { value, reason })
 }
 
-pub(crate) fn check(wanted: &LeafRequest) -> Result<(), PkiError> {
+pub(crate) fn validate_request(wanted: &LeafRequest) -> Result<(), PkiError> {
     if wanted.common_name.is_empty() {
         return Err(PkiError::EmptyCommonName);
     }
@@ -133,7 +133,7 @@ pub(crate) fn check(wanted: &LeafRequest) -> Result<(), PkiError> {
     Ok(())
 }
 
-fn stored(
+fn reusable_leaf(
     data: &SecretData,
     authority: &Authority,
     wanted: &LeafRequest,
@@ -153,24 +153,24 @@ fn stored(
         }
         return Err(IssueReason::ForeignIssuer);
     }
-    if let Some(what) = difference(&facts, wanted) {
+    if let Some(what) = describe_mismatch(&facts, wanted) {
         return Err(IssueReason::Changed { what });
     }
     if now >= facts.renew_at() {
         return Err(IssueReason::RenewalDue { not_after: facts.not_after });
     }
-    Ok(Leaf { pair, ca: ca(authority, wanted.purpose), facts })
+    Ok(Leaf { pair, ca: trust_anchors_pem(authority, wanted.purpose), facts })
 }
 
 /// Describes how the stored leaf's names or lifetime differ from the desired ones.
-pub(crate) fn difference(facts: &CertificateFacts, wanted: &LeafRequest) -> Option<String> {
+pub(crate) fn describe_mismatch(facts: &CertificateFacts, wanted: &LeafRequest) -> Option<String> {
     if facts.common_name != wanted.common_name {
         return Some(format!(
             "the common name is now {:?}, it was {:?}",
             wanted.common_name, facts.common_name
         ));
     }
-    let names = normalised(&wanted.names);
+    let names = normalise_names(&wanted.names);
     if facts.names != names {
         return Some(format!("the names are now {names:?}, they were {:?}", facts.names));
     }
@@ -187,7 +187,7 @@ pub(crate) fn difference(facts: &CertificateFacts, wanted: &LeafRequest) -> Opti
 }
 
 /// Normalises names as parsing does: lower case, IP addresses in short form, sorted.
-fn normalised(names: &[String]) -> Vec<String> {
+fn normalise_names(names: &[String]) -> Vec<String> {
     let mut names: Vec<String> = names
         .iter()
         .map(|name| match name.parse::<std::net::IpAddr>() {
@@ -226,9 +226,12 @@ pub(crate) fn first_block(pem: &str) -> String {
     }
 }
 
-pub(crate) fn params(wanted: &LeafRequest, now: Timestamp) -> Result<CertificateParams, PkiError> {
+pub(crate) fn leaf_params(
+    wanted: &LeafRequest,
+    now: Timestamp,
+) -> Result<CertificateParams, PkiError> {
     let mut params = CertificateParams::default();
-    for name in normalised(&wanted.names) {
+    for name in normalise_names(&wanted.names) {
         params.subject_alt_names.push(alternative_name(&name)?);
     }
     params.distinguished_name = DistinguishedName::new();
@@ -243,8 +246,8 @@ pub(crate) fn params(wanted: &LeafRequest, now: Timestamp) -> Result<Certificate
 
 fn issue(authority: &Authority, wanted: &LeafRequest, now: Timestamp) -> Result<Leaf, PkiError> {
     let what = || format!("{} certificate of {}", wanted.purpose, wanted.common_name);
-    let key = ca_set::generate("leaf key")?;
-    let certificate = params(wanted, now)?
+    let key = ca_set::generate_key("leaf key")?;
+    let certificate = leaf_params(wanted, now)?
         .signed_by(&key, &authority.issuer(wanted.purpose)?)
         .map_err(|source| PkiError::Issue { what: what(), source })?;
     let chain = format!("{}{}", certificate.pem(), authority.chain_pem(wanted.purpose));
@@ -254,7 +257,7 @@ fn issue(authority: &Authority, wanted: &LeafRequest, now: Timestamp) -> Result<
     })?;
     Ok(Leaf {
         pair: KeyPairPem { certificate: chain, key: Zeroizing::new(key.serialize_pem()) },
-        ca: ca(authority, wanted.purpose),
+        ca: trust_anchors_pem(authority, wanted.purpose),
         facts,
     })
 }
@@ -272,7 +275,7 @@ fn alternative_name(name: &str) -> Result<rcgen::SanType, PkiError> {
     Ok(rcgen::SanType::DnsName(name.try_into().map_err(|_| invalid())?))
 }
 
-fn ca(authority: &Authority, purpose: Purpose) -> String {
+fn trust_anchors_pem(authority: &Authority, purpose: Purpose) -> String {
     match purpose {
         Purpose::Peer => authority.trust_bundle_pem(Purpose::Peer),
         Purpose::Server | Purpose::Client | Purpose::Admin => authority.root_bundle_pem(),

@@ -44,7 +44,7 @@ mod rotation;
 mod secret_layout;
 mod secret_validation;
 
-pub use adopt::{ForeignRoot, adopt_root};
+pub use adopt::{ExternalRoot, adopt_root};
 pub use ca_loss::{CasInUse, loss_id};
 pub use ca_set::{Authority, AuthorityRequest, ensure_authority};
 pub use certificate::{
@@ -53,17 +53,17 @@ pub use certificate::{
 pub use chain::{check_client_chain, check_renewed_chain, check_server_chain, public_key_of};
 pub use crl::{CrlEntry, Crls, ensure_crls};
 pub use dates::{CertificateDates, certificate_dates, next_updates, revocation_list_dates};
-pub use device_csr::{Curve, DeviceRequest, ensure_requested_leaf};
-pub use enrolment::{EnrolmentCa, EnrolmentCaSpec, keep_enrolment_ca};
+pub use device_csr::{Curve, DeviceRequest, ensure_leaf_for_csr};
+pub use enrolment::{EnrolmentCa, EnrolmentCaSpec, reconcile_enrolment_ca};
 pub use error::PkiError;
-pub use external_ca::{given_authority, have_one_source};
+pub use external_ca::{read_external_ca, share_external_ca};
 pub use hierarchy::Counters;
 pub use internal_certificates::InternalCertificates;
 pub use issue_outcome::{Ensured, IssueReason, SecretData};
 pub use leaf::{Leaf, LeafRequest, ensure_leaf};
 pub use personal_certificate::{Holder, SigningRequest, sign_personal};
 pub use purpose::Purpose;
-pub use reconcile_ca::{CaSecrets, CaSpec, ReconciledCa, Source, keep_authority};
+pub use reconcile_ca::{CaSecrets, CaSpec, ReconciledCa, Source, reconcile_authority};
 pub use renewal::renew_at;
 pub use retired_ca::{CaStage, ListedCa};
 pub use rotation::{

@@ -1,7 +1,7 @@
 //! Reads a single external CA in cert-manager's format: `tls.crt`, `tls.key` and `ca.crt`. Pure.
 
 use broker_certificates::name::printable;
-use broker_certificates::pem::without_marks;
+use broker_certificates::pem::strip_boms;
 use jiff::Timestamp;
 use rcgen::PublicKeyData as _;
 use rustls_pki_types::CertificateDer;
@@ -9,11 +9,11 @@ use rustls_pki_types::pem::PemObject as _;
 use zeroize::Zeroizing;
 
 use crate::ca_signing::Signer;
-use crate::ca_validation::{ChainLink, unfit};
+use crate::ca_validation::{ChainLink, bad_ca};
 use crate::certificate::{first_certificate, is_signed_by, parse};
-use crate::der::{any_key, certificate_pem};
+use crate::der::{certificate_pem, parse_private_key};
 use crate::error::PkiError;
-use crate::hierarchy::id;
+use crate::hierarchy::ca_id;
 use crate::issue_outcome::SecretData;
 use crate::purpose::Purpose;
 
@@ -43,37 +43,38 @@ impl ParentCa {
     /// [`PkiError::GivenAuthorityUnfit`].
     pub(crate) fn read(data: &SecretData, now: Timestamp) -> Result<Self, PkiError> {
         let missing = |entry: &str| {
-            unfit(entry, "it is missing or empty: the Secret needs tls.crt, tls.key and ca.crt")
+            bad_ca(entry, "it is missing or empty: the Secret needs tls.crt, tls.key and ca.crt")
         };
-        let mut known = certificates(data, CERTIFICATE)?;
+        let mut known = entry_certificates(data, CERTIFICATE)?;
         if known.is_empty() {
             return Err(missing(CERTIFICATE));
         }
-        let key = any_key(&content(data, KEY).ok_or_else(|| missing(KEY))?).ok_or_else(|| {
-            let kinds = "ECDSA P-256 or P-384, Ed25519, or RSA of 2048 to 4096 bits";
-            unfit(KEY, format!("it contains no readable key: use {kinds}, not encrypted"))
-        })?;
+        let key = parse_private_key(&entry_content(data, KEY).ok_or_else(|| missing(KEY))?)
+            .ok_or_else(|| {
+                let kinds = "ECDSA P-256 or P-384, Ed25519, or RSA of 2048 to 4096 bits";
+                bad_ca(KEY, format!("it contains no readable key: use {kinds}, not encrypted"))
+            })?;
         let public = key.subject_public_key_info();
         let is_of_key = |found: &&Found| {
             let der = first_certificate(found.1.as_bytes());
             der.is_ok_and(|der| parse(&der).is_ok_and(|ca| ca.public_key().raw == public))
         };
-        let mut top = best(known.iter().filter(is_of_key), now).ok_or_else(|| {
-            unfit(KEY, "the key matches no certificate in tls.crt: update both entries together")
+        let mut top = select(known.iter().filter(is_of_key), now).ok_or_else(|| {
+            bad_ca(KEY, "the key matches no certificate in tls.crt: update both entries together")
         })?;
         let signer = Signer { certificate: top.1.clone(), key };
         // ca.crt comes first, because it determines which root devices trust.
-        known.splice(0..0, certificates(data, ROOTS)?);
+        known.splice(0..0, entry_certificates(data, ROOTS)?);
         let signs =
             |issuer: &str, pem: &str| is_signed_by(pem.as_bytes(), issuer.as_bytes()) == Ok(true);
         let mut chain = Vec::new();
         while !signs(&top.1, &top.1) {
-            let issuer = best(known.iter().filter(|issuer| signs(&issuer.1, &top.1)), now);
-            let issuer = issuer.ok_or_else(|| no_issuer(&top.1))?;
+            let issuer = select(known.iter().filter(|issuer| signs(&issuer.1, &top.1)), now);
+            let issuer = issuer.ok_or_else(|| missing_issuer_error(&top.1))?;
             chain.push(std::mem::replace(&mut top, issuer));
             if chain.len() >= PATH_MAX {
                 let problem = format!("more than {PATH_MAX} certificates lead to the root");
-                return Err(unfit(CERTIFICATE, problem + ": provide a CA closer to the root"));
+                return Err(bad_ca(CERTIFICATE, problem + ": provide a CA closer to the root"));
             }
         }
         Ok(Self { signer, chain, root: top })
@@ -81,7 +82,7 @@ impl ParentCa {
 
     /// An ID that is stable when the CA is reissued with the same key.
     pub(crate) fn id(&self) -> String {
-        id("signer", &self.signer.certificate)
+        ca_id("signer", &self.signer.certificate)
     }
 
     pub(crate) fn root_pem(&self) -> &str {
@@ -92,7 +93,7 @@ impl ParentCa {
         self.chain.iter().map(|(_, pem)| pem.as_str()).collect()
     }
 
-    pub(crate) fn places(&self) -> Vec<ChainLink> {
+    pub(crate) fn chain_links(&self) -> Vec<ChainLink> {
         let path = self.chain.iter().chain([&self.root]).enumerate();
         let place = |(at, (entry, pem)): (usize, &Found)| ChainLink {
             entry: (*entry).to_owned(),
@@ -108,7 +109,7 @@ impl ParentCa {
 
 /// Selects the first unexpired match, or its currently valid reissue with the latest expiry. A
 /// certificate for the same key from another issuer does not count: it chains to another root.
-fn best<'a>(matches: impl Iterator<Item = &'a Found>, now: Timestamp) -> Option<Found> {
+fn select<'a>(matches: impl Iterator<Item = &'a Found>, now: Timestamp) -> Option<Found> {
     let read = |found: &'a Found| {
         let der = first_certificate(found.1.as_bytes()).ok()?;
         let ca = parse(&der).ok()?;
@@ -123,7 +124,7 @@ fn best<'a>(matches: impl Iterator<Item = &'a Found>, now: Timestamp) -> Option<
     Some(Found::clone(found))
 }
 
-fn no_issuer(pem: &str) -> PkiError {
+fn missing_issuer_error(pem: &str) -> PkiError {
     let der = first_certificate(pem.as_bytes()).ok();
     let issuer = der.as_ref().and_then(|der| Some(printable(parse(der).ok()?.issuer())));
     let problem = format!(
@@ -131,18 +132,18 @@ fn no_issuer(pem: &str) -> PkiError {
          below it into tls.crt",
         issuer.unwrap_or_default()
     );
-    unfit(ROOTS, problem)
+    bad_ca(ROOTS, problem)
 }
 
 /// An entry without byte-order marks; `None` if it is missing or blank.
-fn content(data: &SecretData, entry: &str) -> Option<Zeroizing<Vec<u8>>> {
-    Some(without_marks(data.get(entry)?)).filter(|content| !content.trim_ascii().is_empty())
+fn entry_content(data: &SecretData, entry: &str) -> Option<Zeroizing<Vec<u8>>> {
+    Some(strip_boms(data.get(entry)?)).filter(|content| !content.trim_ascii().is_empty())
 }
 
 /// The certificates of an entry, which is PEM or DER.
-fn certificates(data: &SecretData, entry: &'static str) -> Result<Vec<Found>, PkiError> {
-    let Some(content) = content(data, entry) else { return Ok(Vec::new()) };
-    let damaged = || unfit(entry, "it is damaged or truncated: write the whole certificate again");
+fn entry_certificates(data: &SecretData, entry: &'static str) -> Result<Vec<Found>, PkiError> {
+    let Some(content) = entry_content(data, entry) else { return Ok(Vec::new()) };
+    let damaged = || bad_ca(entry, "it is damaged or truncated: write the whole certificate again");
     let all = CertificateDer::pem_slice_iter(&content).take(CERTIFICATES_MAX);
     let mut all = all.collect::<Result<Vec<_>, _>>().map_err(|_| damaged())?;
     if all.is_empty() {

@@ -21,7 +21,7 @@ impl SigningRequest {
     /// # Errors
     /// [`PkiError::Issue`].
     pub fn new() -> Result<Self, PkiError> {
-        let key = ca_set::generate("personal key")?;
+        let key = ca_set::generate_key("personal key")?;
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "kubectl-mqtt");
         let pem = params.serialize_request(&key).and_then(|request| request.pem());
@@ -68,7 +68,8 @@ pub fn sign_personal(
     let failed =
         |source| PkiError::Issue { what: format!("certificate of {}", holder.common_name), source };
     let key = CertificateSigningRequestParams::from_pem(request).map_err(failed)?.public_key;
-    let mut params = leaf::params(&LeafRequest::admin(&holder.common_name, holder.lifetime), now)?;
+    let mut params =
+        leaf::leaf_params(&LeafRequest::admin(&holder.common_name, holder.lifetime), now)?;
     params.distinguished_name.push(DnType::OrganizationalUnitName, holder.unit.as_str());
     params.distinguished_name.push(DnType::OrganizationName, holder.organisation.as_str());
     let leaf = params.signed_by(&key, &authority.issuer(Purpose::Admin)?).map_err(failed)?.pem();
@@ -98,10 +99,10 @@ mod tests {
 
     #[test]
     fn a_csr_determines_only_the_key_of_the_certificate() {
-        let mut wish = CertificateParams::new(["fleet.example".to_owned()]).unwrap();
-        wish.distinguished_name.push(DnType::CommonName, "mqtt-operator");
-        wish.distinguished_name.push(DnType::OrganizationalUnitName, "dunlin:administrator");
-        let request = wish.serialize_request(&ca_set::generate("key").unwrap()).unwrap();
+        let mut desired = CertificateParams::new(["fleet.example".to_owned()]).unwrap();
+        desired.distinguished_name.push(DnType::CommonName, "mqtt-operator");
+        desired.distinguished_name.push(DnType::OrganizationalUnitName, "dunlin:administrator");
+        let request = desired.serialize_request(&ca_set::generate_key("key").unwrap()).unwrap();
         let der = first_certificate(sign(&request.pem().unwrap()).unwrap().as_bytes()).unwrap();
         let leaf = parse(&der).unwrap();
         assert_eq!(leaf.subject().to_string(), "CN=ada, OU=dunlin:viewer, O=dunlin:01K");

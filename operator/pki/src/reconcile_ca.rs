@@ -6,11 +6,11 @@
 use jiff::Timestamp;
 
 use crate::ca_loss::CasInUse;
-use crate::ca_set::{Authority, read};
+use crate::ca_set::{Authority, read_authority};
 use crate::certificate::is_signed_by;
 use crate::error::PkiError;
 use crate::external_ca::ExternalCa;
-use crate::external_ca_trial::refusal;
+use crate::external_ca_trial::test_leaf_error;
 use crate::hierarchy::{Counters, Hierarchy, Names};
 use crate::issue_outcome::{IssueReason, SecretData};
 use crate::purpose::Purpose;
@@ -20,9 +20,9 @@ use crate::rotation::RotationEvent;
 #[derive(Clone, Copy, Default)]
 pub struct CaSecrets<'a> {
     /// The operator-managed CAs.
-    pub own: Option<&'a SecretData>,
+    pub managed: Option<&'a SecretData>,
     /// The active CAs derived from an external CA.
-    pub in_effect: Option<&'a SecretData>,
+    pub active_external: Option<&'a SecretData>,
     /// The operator's admin API certificate. Its issuer identifies the CA that brokers trust.
     pub admin: Option<&'a SecretData>,
 }
@@ -59,8 +59,8 @@ pub struct CaSpec<'a> {
     pub in_use: CasInUse<'a>,
 }
 
-/// The active CAs. Store them before any leaf: as [`CaSecrets::own`] for [`Source::Own`], then delete
-/// the other Secret; otherwise as [`CaSecrets::in_effect`].
+/// The active CAs. Store them before any leaf: as [`CaSecrets::managed`] for [`Source::Own`], then delete
+/// the other Secret; otherwise as [`CaSecrets::active_external`].
 #[derive(Debug)]
 pub struct ReconciledCa<T = Authority> {
     /// The CAs.
@@ -68,7 +68,7 @@ pub struct ReconciledCa<T = Authority> {
     /// Why the operator-managed CAs were created or renewed.
     pub issued: Option<IssueReason>,
     /// The steps of a rotation that were taken.
-    pub news: Vec<RotationEvent>,
+    pub events: Vec<RotationEvent>,
     /// Why the user's Secret was rejected.
     pub problem: Option<PkiError>,
 }
@@ -77,29 +77,30 @@ pub struct ReconciledCa<T = Authority> {
 /// due. [`crate::advance_rotation`] performs the steps in between.
 ///
 /// # Errors
-/// No CA is usable: the stored one is lost ([`PkiError::is_loss`]), or none is stored and the
-/// external one is invalid ([`PkiError::is_of_given_authority`]).
-pub fn keep_authority(
+/// No CA is usable: the stored one is lost ([`PkiError::is_ca_loss`]), or none is stored and the
+/// external one is invalid ([`PkiError::is_external_ca_error`]).
+pub fn reconcile_authority(
     stored: CaSecrets<'_>,
-    wish: &CaSpec<'_>,
+    desired: &CaSpec<'_>,
     now: Timestamp,
 ) -> Result<ReconciledCa, PkiError> {
-    let (before, mut kept) = match wish.source {
+    let (before, mut kept) = match desired.source {
         Source::Own => {
-            let own = wish.in_use.usable(stored.own.map(read))?;
-            let left = stored.in_effect.and_then(|data| read(data).ok());
-            (own.clone(), keep_own(own, left, wish, now)?)
+            let own = desired.in_use.discard_if_confirmed(stored.managed.map(read_authority))?;
+            let left = stored.active_external.and_then(|data| read_authority(data).ok());
+            (own.clone(), reconcile_managed(own, left, desired, now)?)
         }
         Source::Given(_) | Source::Missing => {
-            let in_effect = wish.in_use.usable(stored.in_effect.map(read))?;
-            (in_effect.clone(), keep_given(in_effect, stored, wish, now)?)
+            let in_effect =
+                desired.in_use.discard_if_confirmed(stored.active_external.map(read_authority))?;
+            (in_effect.clone(), reconcile_external(in_effect, stored, desired, now)?)
         }
     };
     let authority = &mut kept.authority;
-    let dropped = authority.drop_retired(wish.retire, now);
-    kept.news.extend((!dropped.is_empty()).then_some(RotationEvent::Retired(dropped)));
-    let is_untouched = authority.revision == 0 && kept.news.is_empty();
-    let stays_plain = is_untouched && matches!(wish.source, Source::Own);
+    let dropped = authority.drop_retired(desired.retire, now);
+    kept.events.extend((!dropped.is_empty()).then_some(RotationEvent::Retired(dropped)));
+    let is_untouched = authority.revision == 0 && kept.events.is_empty();
+    let stays_plain = is_untouched && matches!(desired.source, Source::Own);
     if !stays_plain && before.as_ref() != Some(&*authority) {
         authority.revision = authority.revision.saturating_add(1);
     }
@@ -107,16 +108,16 @@ pub fn keep_authority(
 }
 
 /// `left`: the CAs that were active while the spec referenced an external CA.
-fn keep_own(
+fn reconcile_managed(
     own: Option<Authority>,
     left: Option<Authority>,
-    wish: &CaSpec<'_>,
+    desired: &CaSpec<'_>,
     now: Timestamp,
 ) -> Result<ReconciledCa, PkiError> {
-    let (first, later) = (Names::First(wish.cluster_name), Names::Later(wish.cluster_name));
+    let (first, later) = (Names::First(desired.cluster_name), Names::Later(desired.cluster_name));
     let left = left.filter(|left| own.as_ref().is_none_or(|own| left.revision > own.revision));
-    let stored = left.as_ref().or(own.as_ref()).map(Authority::listed);
-    let replaced = wish.in_use.check(stored, wish.retire, now)?;
+    let stored = left.as_ref().or(own.as_ref()).map(Authority::list_cas);
+    let replaced = desired.in_use.check_for_loss(stored, desired.retire, now)?;
     let mut kept = match (own, left) {
         (own, Some(left)) => {
             // Devices may still trust the operator's previous root.
@@ -124,48 +125,52 @@ fn keep_own(
                 own.into_iter().flat_map(|own| own.next.into_iter().chain([own.current]));
             let mut wanted = match earlier.find(|earlier| earlier.root.key.is_some()) {
                 Some(earlier) => earlier,
-                None => Hierarchy::make(later, wish.counters, now)?,
+                None => Hierarchy::generate(later, desired.counters, now)?,
             };
             wanted.renew(now)?;
-            let mut kept = ReconciledCa::of(left);
-            kept.aim_at(wanted, wish);
+            let mut kept = ReconciledCa::from_authority(left);
+            kept.start_rotation_to(wanted, desired);
             kept
         }
-        (Some(own), None) => ReconciledCa::of(own),
+        (Some(own), None) => ReconciledCa::from_authority(own),
         (None, None) => {
             let names = if replaced.is_some() { later } else { first };
-            let made = Authority::of(Hierarchy::make(names, wish.counters, now)?);
-            ReconciledCa { issued: Some(IssueReason::Missing), ..ReconciledCa::of(made) }
+            let made =
+                Authority::from_hierarchy(Hierarchy::generate(names, desired.counters, now)?);
+            ReconciledCa {
+                issued: Some(IssueReason::Missing),
+                ..ReconciledCa::from_authority(made)
+            }
         }
     };
-    kept.news.extend(replaced);
-    if wish.is_bootstrapped && kept.authority.next.is_none() {
+    kept.events.extend(replaced);
+    if desired.is_bootstrapped && kept.authority.next.is_none() {
         let current = &kept.authority.current;
-        let wanted = if wish.counters.root > current.counters.root {
-            Some(Hierarchy::make(later, wish.counters.at_least(current.counters), now)?)
+        let wanted = if desired.counters.root > current.counters.root {
+            Some(Hierarchy::generate(later, desired.counters.max_each(current.counters), now)?)
         } else if let Some(root) = current.root.signer() {
-            current.rotated(wish.counters, &root, wish.cluster_name, now)?
+            current.with_rotated_cas(desired.counters, &root, desired.cluster_name, now)?
         } else {
             None
         };
         if let Some(wanted) = wanted {
-            kept.aim_at(wanted, wish);
+            kept.start_rotation_to(wanted, desired);
         }
     }
     if kept.authority.current.root.key.is_none() {
-        kept.switch_if_unverifiable(wish, now)?;
+        kept.switch_if_unverifiable(desired, now)?;
     }
     kept.issued = kept.authority.current.renew(now)?.or(kept.issued);
     Ok(kept)
 }
 
-fn keep_given(
+fn reconcile_external(
     in_effect: Option<Authority>,
     stored: CaSecrets<'_>,
-    wish: &CaSpec<'_>,
+    desired: &CaSpec<'_>,
     now: Timestamp,
 ) -> Result<ReconciledCa, PkiError> {
-    let own = stored.own.and_then(|data| read(data).ok());
+    let own = stored.managed.and_then(|data| read_authority(data).ok());
     let own_revision = own.as_ref().map_or(0, |own| own.revision);
     let base = match in_effect {
         Some(in_effect) if in_effect.revision >= own_revision => Some(in_effect),
@@ -176,7 +181,7 @@ fn keep_given(
             retired || is_known_to_brokers(&own.current, stored)
         }),
     };
-    let given = match wish.source {
+    let given = match desired.source {
         Source::Given(data) => ExternalCa::read(data, now).and_then(|given| {
             let in_use = match (&base, &given) {
                 (Some(base), _) => Some(&base.current),
@@ -185,35 +190,36 @@ fn keep_given(
                 }
                 (None, _) => None,
             };
-            given.check(in_use, wish.server_names, now)?;
-            let wanted = given.wanted(base.as_ref(), wish, now)?;
-            given.try_out(&wanted, in_use, wish, now)?;
+            given.validate(in_use, desired.server_names, now)?;
+            let wanted = given.desired_hierarchy(base.as_ref(), desired, now)?;
+            given.verify_test_leaves(&wanted, in_use, desired, now)?;
             Ok((wanted, given))
         }),
         Source::Own | Source::Missing => {
-            Err(crate::ca_validation::unfit("the Secret", "it does not exist: create it"))
+            Err(crate::ca_validation::bad_ca("the Secret", "it does not exist: create it"))
         }
     };
-    let found = base.as_ref().map(Authority::listed);
+    let found = base.as_ref().map(Authority::list_cas);
     let mut kept = match (base, given) {
-        (None, given) => {
-            ReconciledCa::of(Authority { revision: own_revision, ..Authority::of(given?.0) })
-        }
+        (None, given) => ReconciledCa::from_authority(Authority {
+            revision: own_revision,
+            ..Authority::from_hierarchy(given?.0)
+        }),
         (Some(base), Err(problem)) => {
-            ReconciledCa { problem: Some(problem), ..ReconciledCa::of(base) }
+            ReconciledCa { problem: Some(problem), ..ReconciledCa::from_authority(base) }
         }
         (Some(mut base), Ok((wanted, given))) => {
-            given.refresh(&mut base.current);
-            let mut kept = ReconciledCa::of(base);
-            kept.aim_at(wanted, wish);
-            kept.switch_if_unverifiable(wish, now)?;
+            given.refresh_chain(&mut base.current);
+            let mut kept = ReconciledCa::from_authority(base);
+            kept.start_rotation_to(wanted, desired);
+            kept.switch_if_unverifiable(desired, now)?;
             kept
         }
     };
     // Four external intermediates can be re-read. Those under a single CA cannot be recreated.
-    let four = || kept.authority.has_foreign_intermediates().then(|| kept.authority.listed());
-    let replaced = wish.in_use.check(found.or_else(four), wish.retire, now)?;
-    kept.news.extend(replaced);
+    let four = || kept.authority.has_foreign_intermediates().then(|| kept.authority.list_cas());
+    let replaced = desired.in_use.check_for_loss(found.or_else(four), desired.retire, now)?;
+    kept.events.extend(replaced);
     Ok(kept)
 }
 
@@ -227,25 +233,26 @@ fn is_known_to_brokers(hierarchy: &Hierarchy, stored: CaSecrets<'_>) -> bool {
 }
 
 impl ReconciledCa {
-    fn of(authority: Authority) -> Self {
-        Self { authority, issued: None, news: Vec::new(), problem: None }
+    fn from_authority(authority: Authority) -> Self {
+        Self { authority, issued: None, events: Vec::new(), problem: None }
     }
 
     /// Makes `wanted` the next CAs, unless they are the current ones.
-    fn aim_at(&mut self, wanted: Hierarchy, wish: &CaSpec<'_>) {
+    fn start_rotation_to(&mut self, wanted: Hierarchy, desired: &CaSpec<'_>) {
         let authority = &mut self.authority;
         let (ids, current) = (wanted.ids(), authority.current.ids());
         if ids == current {
             authority.current = wanted;
-            self.news.extend(authority.next.take().map(|_| RotationEvent::Cancelled));
+            self.events.extend(authority.next.take().map(|_| RotationEvent::Cancelled));
         } else if authority.next.as_ref().is_some_and(|next| next.ids() == ids) {
             authority.next = Some(wanted);
-        } else if wish.is_bootstrapped {
+        } else if desired.is_bootstrapped {
             authority.next = Some(wanted);
             let new = ids.into_iter().filter(|id| !current.contains(id));
-            self.news.push(RotationEvent::Started(new.collect()));
+            self.events.push(RotationEvent::Started(new.collect()));
         } else {
-            *authority = Authority { revision: authority.revision, ..Authority::of(wanted) };
+            *authority =
+                Authority { revision: authority.revision, ..Authority::from_hierarchy(wanted) };
         }
     }
 
@@ -253,13 +260,14 @@ impl ReconciledCa {
     /// cannot be queried, so the rotation would wait forever.
     fn switch_if_unverifiable(
         &mut self,
-        wish: &CaSpec<'_>,
+        desired: &CaSpec<'_>,
         now: Timestamp,
     ) -> Result<(), PkiError> {
         let Authority { current, next: Some(next), .. } = &self.authority else { return Ok(()) };
-        let is_refused = |cas: &Hierarchy| refusal(cas, Purpose::Server, wish, now).is_some();
-        if current.has_ended(now) || is_refused(current) && !is_refused(next) {
-            self.news.push(RotationEvent::Switched(self.authority.switch(now)?));
+        let is_refused =
+            |cas: &Hierarchy| test_leaf_error(cas, Purpose::Server, desired, now).is_some();
+        if current.has_expired(now) || is_refused(current) && !is_refused(next) {
+            self.events.push(RotationEvent::Switched(self.authority.activate_next(now)?));
         }
         Ok(())
     }

@@ -12,14 +12,14 @@ const JITTER_PERCENT: i64 = 5;
 #[must_use]
 pub fn renew_at(not_before: Timestamp, not_after: Timestamp, seed: &[u8]) -> Timestamp {
     let life = not_after.duration_since(not_before).as_secs().max(0);
-    let share = i64::from(fraction(seed));
+    let share = i64::from(jitter_permille(seed));
     let jitter = life / 100 * JITTER_PERCENT / 1000 * share;
     let after = SignedDuration::from_secs((life / 3 * 2 - jitter).max(0));
     not_before.checked_add(after).unwrap_or(not_after)
 }
 
 /// A number in 0..=999 that depends on every byte of `seed` (FNV-1a).
-fn fraction(seed: &[u8]) -> u16 {
+fn jitter_permille(seed: &[u8]) -> u16 {
     let hash = seed.iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
     });

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::ca_set::Authority;
 use crate::certificate::{first_certificate, is_signed_by, parse};
 use crate::error::PkiError;
-use crate::hierarchy::{Ca, Hierarchy, ROOT, id, not_after};
+use crate::hierarchy::{Ca, Hierarchy, ROOT, ca_id, not_after};
 use crate::purpose::Purpose;
 
 /// Maximum number of old roots that a broker's chain leads to. Verifiers limit path length.
@@ -43,7 +43,7 @@ pub(crate) struct Retired {
     /// Only a client intermediate keeps its key, to sign its revocation list.
     pub(crate) ca: Ca,
     /// For a root: the cross-certificate that it signed for its successor.
-    pub(crate) cross: Option<String>,
+    pub(crate) cross_certificate: Option<String>,
 }
 
 impl Retired {
@@ -71,7 +71,7 @@ pub struct ListedCa {
     /// The ID used in the spec, such as `root-3fa2b1c4d5e6f708`.
     pub id: String,
     /// Its lifecycle state.
-    pub standing: CaStage,
+    pub stage: CaStage,
     /// The rotation counter that it was created for; `None` for a retired CA.
     pub counter: Option<u32>,
     /// When a retired CA will be removed automatically, if known.
@@ -93,25 +93,26 @@ impl ListedCa {
 impl Authority {
     /// All CAs: next, issuing and retired.
     #[must_use]
-    pub fn listed(&self) -> Vec<ListedCa> {
-        let list = |hierarchy: &Hierarchy, standing: CaStage| -> Vec<ListedCa> {
+    pub fn list_cas(&self) -> Vec<ListedCa> {
+        let list = |hierarchy: &Hierarchy, stage: CaStage| -> Vec<ListedCa> {
             let reached = hierarchy.counters;
-            let counters = [reached.root].into_iter().chain(Purpose::ALL.map(|p| reached.of(p)));
+            let counters =
+                [reached.root].into_iter().chain(Purpose::ALL.map(|p| reached.for_purpose(p)));
             let all = hierarchy.ids().into_iter().zip(counters);
-            all.map(|(id, at)| ListedCa { id, standing, counter: Some(at), until: None }).collect()
+            all.map(|(id, at)| ListedCa { id, stage, counter: Some(at), until: None }).collect()
         };
         let mut all = self.next.as_ref().map(|next| list(next, CaStage::Next)).unwrap_or_default();
         let current = list(&self.current, CaStage::Current);
         all.retain(|next| current.iter().all(|current| current.id != next.id));
         all.extend(current);
         all.extend(self.retired.iter().map(|old| {
-            let (standing, until) = if old.record.is_cross_only {
+            let (stage, until) = if old.record.is_cross_only {
                 (CaStage::CrossSigning, Some(not_after(&old.ca.certificate)))
             } else {
                 let until = old.record.until.and_then(|at| Timestamp::from_second(at).ok());
                 (CaStage::Retiring, until)
             };
-            ListedCa { id: old.record.id.clone(), standing, counter: None, until }
+            ListedCa { id: old.record.id.clone(), stage, counter: None, until }
         }));
         all
     }
@@ -142,9 +143,9 @@ impl Authority {
     }
 
     /// The old CA that must be removed before `next` can issue.
-    pub(crate) fn in_the_way_of(&self, next: &Hierarchy) -> Option<&str> {
+    pub(crate) fn retired_ca_blocking(&self, next: &Hierarchy) -> Option<&str> {
         let crosses: Vec<&Retired> =
-            self.retired.iter().filter(|old| old.cross.is_some()).collect();
+            self.retired.iter().filter(|old| old.cross_certificate.is_some()).collect();
         let adds_cross = next.root_id() != self.current.root_id() && self.can_cross_sign(next);
         let oldest = if adds_cross && crosses.len() >= CROSS_CERTIFICATES_MAX {
             crosses.first().copied()
@@ -155,7 +156,7 @@ impl Authority {
     }
 
     /// Activates the next CAs and retires those that they replace. Returns the new CAs' IDs.
-    pub(crate) fn switch(&mut self, now: Timestamp) -> Result<Vec<String>, PkiError> {
+    pub(crate) fn activate_next(&mut self, now: Timestamp) -> Result<Vec<String>, PkiError> {
         let Some(next) = self.next.clone() else { return Ok(Vec::new()) };
         let (before, after) = (self.current.ids(), next.ids());
         let (below, is_foreign) = (self.current.root_id(), self.has_foreign_intermediates());
@@ -164,12 +165,11 @@ impl Authority {
             && self.can_cross_sign(&next)
             && let (Some(old), Some(new)) = (self.current.root.signer(), next.root.signer())
         {
-            cross =
-                Some(old.cross_certificate(&next.root.facts(ROOT)?.common_name, &new.key, now)?);
+            cross = Some(old.cross_sign(&next.root.facts(ROOT)?.common_name, &new.key, now)?);
         }
         // A CA that the user has reinstated is no longer retired.
         self.retired.retain(|old| !after.contains(&old.record.id));
-        for ((role, ca), id) in self.current.all().zip(before.clone()) {
+        for ((role, ca), id) in self.current.cas_with_roles().zip(before.clone()) {
             if after.contains(&id) {
                 continue;
             }
@@ -178,17 +178,17 @@ impl Authority {
             self.retired.push(Retired {
                 record: Record { id, below, is_foreign, until: None, is_cross_only: false },
                 ca: Ca { certificate: ca.certificate.clone(), key },
-                cross: cross.take_if(|_| role == ROOT),
+                cross_certificate: cross.take_if(|_| role == ROOT),
             });
         }
         (self.current, self.next) = (next, None);
-        self.forget_broken_crosses();
+        self.prune_cross_certificates();
         Ok(after.into_iter().filter(|id| !before.contains(id)).collect())
     }
 
     /// Records that no broker still serves a leaf of a retired CA. Only brokers have server and
     /// peer leaves, so those intermediates are removed. `lifetime` is the longest leaf lifetime.
-    pub(crate) fn end_reissue(&mut self, lifetime: Duration, now: Timestamp) {
+    pub(crate) fn finish_reissue(&mut self, lifetime: Duration, now: Timestamp) {
         let gone = [Purpose::Server, Purpose::Peer].map(Purpose::as_str);
         self.retired.retain(|old| !gone.contains(&old.role()));
         let after = |time: Duration| now.checked_add(time).unwrap_or(Timestamp::MAX);
@@ -219,26 +219,28 @@ impl Authority {
                 return true;
             }
             // The roots that devices trust are unknown, so a valid cross-certificate is kept.
-            let stays = !is_named && old.cross.is_some() && now < not_after(&old.ca.certificate);
+            let stays = !is_named
+                && old.cross_certificate.is_some()
+                && now < not_after(&old.ca.certificate);
             if !stays || !record.is_cross_only {
                 dropped.push(record.id.clone());
             }
             record.is_cross_only = true;
             stays
         });
-        self.forget_broken_crosses();
+        self.prune_cross_certificates();
         dropped
     }
 
     /// Each cross-certificate continues the path of the one after it, and is useless without that.
-    fn forget_broken_crosses(&mut self) {
+    fn prune_cross_certificates(&mut self) {
         let mut top = self.current.root_id();
         for old in self.retired.iter_mut().rev() {
-            old.cross.take_if(|cross| id(ROOT, cross) != top);
-            if old.cross.is_some() {
+            old.cross_certificate.take_if(|cross| ca_id(ROOT, cross) != top);
+            if old.cross_certificate.is_some() {
                 top.clone_from(&old.record.id);
             }
         }
-        self.retired.retain(|old| old.cross.is_some() || !old.record.is_cross_only);
+        self.retired.retain(|old| old.cross_certificate.is_some() || !old.record.is_cross_only);
     }
 }

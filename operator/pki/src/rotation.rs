@@ -51,7 +51,7 @@ pub struct Broker {
     /// Its name.
     pub name: String,
     /// `None` if the broker is unreachable.
-    pub seen: Option<BrokerTlsState>,
+    pub tls_state: Option<BrokerTlsState>,
 }
 
 /// The inputs to a rotation step, other than the CAs.
@@ -165,9 +165,9 @@ pub fn advance_rotation(
         None => Phase::Stable,
     };
     let (waiting_for, mut waits): (Vec<_>, Vec<_>) =
-        behind(authority, facts, phase).into_iter().unzip();
+        lagging_brokers(authority, facts, phase).into_iter().unzip();
     if !authority.is_rotating() {
-        waits.extend(at_rest(authority, facts, phase));
+        waits.extend(idle_messages(authority, facts, phase));
         return Ok(Progress { phase, message: waits.join("; "), waiting_for, step: None });
     }
     let is_published = facts.leaves.is_some_and(|leaves| {
@@ -181,7 +181,7 @@ pub fn advance_rotation(
         waits.push("no broker is running".into());
     }
     if let (Phase::Trusting, Some(next)) = (phase, &authority.next) {
-        waits.extend(user_must(authority, next, facts));
+        waits.extend(required_user_action(authority, next, facts));
     }
     if !waits.is_empty() {
         return Ok(Progress { phase, message: waits.join("; "), waiting_for, step: None });
@@ -189,16 +189,16 @@ pub fn advance_rotation(
     let mut after = authority.clone();
     after.revision = after.revision.saturating_add(1);
     let news = if phase == Phase::Trusting {
-        RotationEvent::Switched(after.switch(now)?)
+        RotationEvent::Switched(after.activate_next(now)?)
     } else {
-        after.end_reissue(facts.leaf_lifetime_max, now);
+        after.finish_reissue(facts.leaf_lifetime_max, now);
         RotationEvent::Served
     };
     Ok(Progress { phase, message: news.to_string(), waiting_for, step: Some((after, news)) })
 }
 
 /// The brokers that are not ready for the next step, each with the reason.
-fn behind(
+fn lagging_brokers(
     authority: &Authority,
     facts: &RotationInputs<'_>,
     phase: Phase,
@@ -213,19 +213,20 @@ fn behind(
                 && is_issued_by(authority, purpose, leaf)
         })
     };
-    let lacks = |seen: Option<&BrokerTlsState>| {
-        let Some(seen) = seen.filter(|seen| seen.peer_trust.is_some()) else {
+    let lacks = |tls_state: Option<&BrokerTlsState>| {
+        let Some(tls_state) = tls_state.filter(|tls_state| tls_state.peer_trust.is_some()) else {
             return authority.is_rotating().then_some("does not answer");
         };
-        let trusts_clients = seen.client_trust.is_none() || seen.client_trust == client;
-        if !trusts_clients || seen.admin_trust != admin || seen.peer_trust != peer {
+        let trusts_clients = tls_state.client_trust.is_none() || tls_state.client_trust == client;
+        if !trusts_clients || tls_state.admin_trust != admin || tls_state.peer_trust != peer {
             return Some("has not loaded the CA bundles yet");
         }
-        let serves = || is_new(Purpose::Server, &seen.server) && is_new(Purpose::Peer, &seen.peer);
+        let serves =
+            || is_new(Purpose::Server, &tls_state.server) && is_new(Purpose::Peer, &tls_state.peer);
         (phase == Phase::Issuing && !serves()).then_some("does not serve its new certificates yet")
     };
-    let behind = facts.brokers.iter().filter_map(|Broker { name, seen }| {
-        Some((name.clone(), format!("{name} {}", lacks(seen.as_ref())?)))
+    let behind = facts.brokers.iter().filter_map(|Broker { name, tls_state }| {
+        Some((name.clone(), format!("{name} {}", lacks(tls_state.as_ref())?)))
     });
     behind.collect()
 }
@@ -235,7 +236,7 @@ fn is_issued_by(authority: &Authority, purpose: Purpose, leaf: &str) -> bool {
 }
 
 /// The user action required before the next CAs can issue.
-fn user_must(
+fn required_user_action(
     authority: &Authority,
     next: &Hierarchy,
     facts: &RotationInputs<'_>,
@@ -250,15 +251,15 @@ fn user_must(
              spec.tls.authority.rotation.trustedRoot to {root}"
         ));
     }
-    authority.in_the_way_of(next).map(must_retire)
+    authority.retired_ca_blocking(next).map(retire_instruction)
 }
 
-pub(crate) fn must_retire(oldest: &str) -> String {
+pub(crate) fn retire_instruction(oldest: &str) -> String {
     format!("too many old CAs are in use: add {oldest} to spec.tls.authority.rotation.retire")
 }
 
 /// The status messages while no step is pending.
-fn at_rest(authority: &Authority, facts: &RotationInputs<'_>, phase: Phase) -> Vec<String> {
+fn idle_messages(authority: &Authority, facts: &RotationInputs<'_>, phase: Phase) -> Vec<String> {
     let mut said = Vec::new();
     if phase == Phase::Retiring {
         said.push(OLD_CAS_STAY.to_owned());

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 use crate::ca_set::Authority;
 use crate::certificate;
 use crate::error::PkiError;
-use crate::hierarchy::{Ca, Counters, Hierarchy, ROOT, each_certificate};
+use crate::hierarchy::{Ca, Counters, Hierarchy, ROOT, split_certificates};
 use crate::issue_outcome::SecretData;
 use crate::purpose::Purpose;
 use crate::retired_ca::{Record, Retired};
@@ -56,14 +56,18 @@ pub fn is_authority_entry(name: &str) -> bool {
         || [CHAIN, STATE, "root.key"].contains(&name)
 }
 
-pub(crate) fn write(authority: &Authority) -> SecretData {
+pub(crate) fn write_authority(authority: &Authority) -> SecretData {
     let mut data = SecretData::new();
     let current = write_hierarchy(&mut data, "", &authority.current);
     let next = authority.next.as_ref().map(|next| write_hierarchy(&mut data, NEXT, next));
     for old in &authority.retired {
         let stem = format!("old.{}", old.record.id);
         write_ca(&mut data, &stem, &old.ca);
-        data.extend(old.cross.clone().map(|pem| (format!("{stem}.cross.crt"), pem.into_bytes())));
+        data.extend(
+            old.cross_certificate
+                .clone()
+                .map(|pem| (format!("{stem}.cross.crt"), pem.into_bytes())),
+        );
     }
     let retired = authority.retired.iter().map(|old| old.record.clone()).collect();
     let state = State { revision: authority.revision, current, next, retired };
@@ -74,7 +78,7 @@ pub(crate) fn write(authority: &Authority) -> SecretData {
 }
 
 fn write_hierarchy(data: &mut SecretData, prefix: &str, hierarchy: &Hierarchy) -> Marks {
-    for (role, ca) in hierarchy.all() {
+    for (role, ca) in hierarchy.cas_with_roles() {
         write_ca(data, &format!("{prefix}{role}"), ca);
     }
     if !hierarchy.chain.is_empty() {
@@ -92,17 +96,19 @@ fn write_ca(data: &mut SecretData, stem: &str, ca: &Ca) {
 
 /// # Errors
 /// [`PkiError::AuthorityBroken`] with the first entry that is missing, damaged or does not match.
-pub(crate) fn read(data: &SecretData, keys: Keys) -> Result<Authority, PkiError> {
+pub(crate) fn read_authority(data: &SecretData, keys: Keys) -> Result<Authority, PkiError> {
     let state: State = match data.get(STATE) {
         None => State::default(),
-        Some(json) => serde_json::from_slice(json).map_err(|_| broken(STATE, "it is damaged"))?,
+        Some(json) => {
+            serde_json::from_slice(json).map_err(|_| broken_entry_error(STATE, "it is damaged"))?
+        }
     };
     let current = read_hierarchy(data, "", state.current, keys)?;
     let next = state.next.map(|marks| read_hierarchy(data, NEXT, marks, keys)).transpose()?;
     let retired = state.retired.into_iter().map(|record| {
         let stem = format!("old.{}", record.id);
-        let cross = optional_certificate(data, &format!("{stem}.cross.crt"))?;
-        Ok(Retired { ca: read_ca(data, &stem, keys)?, cross, record })
+        let cross_certificate = optional_certificate(data, &format!("{stem}.cross.crt"))?;
+        Ok(Retired { ca: read_ca(data, &stem, keys)?, cross_certificate, record })
     });
     let retired = retired.collect::<Result<_, PkiError>>()?;
     Ok(Authority { current, next, retired, revision: state.revision })
@@ -118,7 +124,7 @@ pub(crate) fn read_hierarchy(
     let mut above = (format!("{prefix}{ROOT}.crt"), root.certificate.clone());
     let entry = format!("{prefix}{CHAIN}");
     let chain = optional_certificate(data, &entry)?.unwrap_or_default();
-    for link in each_certificate(&chain).into_iter().rev() {
+    for link in split_certificates(&chain).into_iter().rev() {
         check_signed(&entry, &link, &above)?;
         above = (entry.clone(), link);
     }
@@ -130,7 +136,7 @@ pub(crate) fn read_hierarchy(
         check_signed(&entry, &certificate, &above)?;
         let key = read_key(data, &stem, &certificate, keys)?;
         if keys == Keys::Needed && key.is_none() {
-            return Err(broken(&format!("{stem}.key"), MISSING));
+            return Err(broken_entry_error(&format!("{stem}.key"), MISSING));
         }
         intermediates.insert(purpose, Ca { certificate, key });
     }
@@ -151,7 +157,7 @@ fn read_key(
     let entry = format!("{stem}.key");
     let Some(key) = data.get(&entry).filter(|_| keys == Keys::Needed) else { return Ok(None) };
     let read = certificate::read_pair(certificate.as_bytes(), key);
-    Ok(Some(read.map_err(|problem| broken(&entry, problem))?.0.key))
+    Ok(Some(read.map_err(|problem| broken_entry_error(&entry, problem))?.0.key))
 }
 
 fn optional_certificate(data: &SecretData, entry: &str) -> Result<Option<String>, PkiError> {
@@ -160,22 +166,22 @@ fn optional_certificate(data: &SecretData, entry: &str) -> Result<Option<String>
 
 /// Reads a CA certificate as text.
 pub(crate) fn read_certificate(data: &SecretData, entry: &str) -> Result<String, PkiError> {
-    let content = data.get(entry).ok_or_else(|| broken(entry, MISSING))?;
-    if !certificate::is_authority(content).map_err(|problem| broken(entry, problem))? {
-        return Err(broken(entry, "it is not a CA certificate"));
+    let content = data.get(entry).ok_or_else(|| broken_entry_error(entry, MISSING))?;
+    if !certificate::is_ca(content).map_err(|problem| broken_entry_error(entry, problem))? {
+        return Err(broken_entry_error(entry, "it is not a CA certificate"));
     }
-    String::from_utf8(content.clone()).map_err(|_| broken(entry, "it is not text"))
+    String::from_utf8(content.clone()).map_err(|_| broken_entry_error(entry, "it is not text"))
 }
 
 /// `above`: the entry and the certificate of its issuer.
 fn check_signed(entry: &str, pem: &str, above: &(String, String)) -> Result<(), PkiError> {
     match certificate::is_signed_by(pem.as_bytes(), above.1.as_bytes()) {
         Ok(true) => Ok(()),
-        Ok(false) => Err(broken(entry, format!("{} did not sign it", above.0))),
-        Err(problem) => Err(broken(entry, problem)),
+        Ok(false) => Err(broken_entry_error(entry, format!("{} did not sign it", above.0))),
+        Err(problem) => Err(broken_entry_error(entry, problem)),
     }
 }
 
-pub(crate) fn broken(entry: &str, problem: impl Into<String>) -> PkiError {
+pub(crate) fn broken_entry_error(entry: &str, problem: impl Into<String>) -> PkiError {
     PkiError::AuthorityBroken { entry: entry.to_owned(), problem: problem.into() }
 }

@@ -3,7 +3,7 @@
 //!
 //! Each error message is appended to the entry's name, and includes the remedy.
 
-use broker_certificates::pem::{self, is_whole, without_marks};
+use broker_certificates::pem::{self, is_complete, strip_boms};
 use broker_certificates::{CertificateFields, Purpose};
 use jiff::Timestamp;
 use rustls_pki_types::CertificateDer;
@@ -18,7 +18,7 @@ const DAMAGED: &str = "is truncated or damaged: write the whole file again";
 
 fn certificates(content: &[u8]) -> Result<Vec<CertificateDer<'static>>, &'static str> {
     check_pem(content)?;
-    let all = pem::blocks(&without_marks(content)).map_err(|_| DAMAGED)?;
+    let all = pem::parse_blocks(&strip_boms(content)).map_err(|_| DAMAGED)?;
     let all: Vec<_> = all.into_iter().map(|(der, _)| der).collect();
     if all.is_empty() {
         return Err("contains no PEM certificate: provide one");
@@ -33,7 +33,7 @@ fn certificates(content: &[u8]) -> Result<Vec<CertificateDer<'static>>, &'static
 /// # Errors
 /// A message to append to the entry's name.
 pub fn check_pem(content: &[u8]) -> Result<(), &'static str> {
-    if is_whole(&without_marks(content)) { Ok(()) } else { Err(DAMAGED) }
+    if is_complete(&strip_boms(content)) { Ok(()) } else { Err(DAMAGED) }
 }
 
 /// Checks that a PEM text contains complete certificates, including a CA if the text that it
@@ -43,7 +43,7 @@ pub fn check_pem(content: &[u8]) -> Result<(), &'static str> {
 /// A message to append to the entry's name.
 pub fn check_certificates(content: &[u8], replaces: Option<&[u8]>) -> Result<(), &'static str> {
     let has_ca = |all: &[CertificateDer<'static>]| {
-        all.iter().filter_map(CertificateFields::of).any(|ca| ca.is_authority())
+        all.iter().filter_map(CertificateFields::parse).any(|ca| ca.is_ca())
     };
     let had_ca = || replaces.is_some_and(|old| certificates(old).is_ok_and(|old| has_ca(&old)));
     if !has_ca(&certificates(content)?) && had_ca() {
@@ -58,7 +58,7 @@ pub fn check_certificates(content: &[u8], replaces: Option<&[u8]>) -> Result<(),
 /// A message to append to the entry's name.
 pub fn check_revocation_lists(content: &[u8]) -> Result<(), &'static str> {
     check_pem(content)?;
-    let lists = pem::lists(&without_marks(content)).ok_or(DAMAGED)?;
+    let lists = pem::parse_crls(&strip_boms(content)).ok_or(DAMAGED)?;
     if lists.is_empty() {
         return Err("contains no CRL in PEM or DER: provide one");
     }
@@ -74,15 +74,15 @@ pub fn check_enrolment_ca(data: &SecretData, now: Timestamp) -> Result<(), Strin
     let entry = |name: &str| data.get(name).map_or(&[][..], Vec::as_slice);
     let chain = certificates(entry("tls.crt")).map_err(|problem| format!("tls.crt {problem}"))?;
     check_key(&chain, entry("tls.key"))?;
-    let own = chain.first().and_then(|der| parse(der).ok().zip(CertificateFields::of(der)));
+    let own = chain.first().and_then(|der| parse(der).ok().zip(CertificateFields::parse(der)));
     let (own, facts) = own.ok_or_else(|| format!("tls.crt {DAMAGED}"))?;
     check_dates("the CA", &facts, now)?;
     let mut attributes: Vec<_> =
         own.subject().iter_attributes().map(|part| part.attr_type().as_bytes()).collect();
     attributes.sort_unstable();
-    let problem = if !facts.is_authority() {
+    let problem = if !facts.is_ca() {
         "is not a CA: have it issued with CA:TRUE and the key usage keyCertSign"
-    } else if !facts.allows(Purpose::Client) {
+    } else if !facts.eku_allows(Purpose::Client) {
         "is for another purpose: have it issued with the extended key usage clientAuth, or with none"
     } else if attributes.windows(2).any(|pair| pair[0] == pair[1]) {
         "has a subject that brokers can't copy: use one in which no attribute repeats"

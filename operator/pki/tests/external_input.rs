@@ -8,7 +8,7 @@ use operator_pki::{
     Authority, AuthorityRequest, CertificateFacts, DeviceRequest, LeafRequest, SecretData,
     check_certificates, check_client_chain, check_enrolment_ca, check_pem, check_renewed_chain,
     check_revocation_lists, check_server_chain, ensure_authority, ensure_crls, ensure_leaf,
-    ensure_requested_leaf, public_key_of,
+    ensure_leaf_for_csr, public_key_of,
 };
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
@@ -39,7 +39,7 @@ fn request(key: &str, more: &str) -> Vec<u8> {
 
 fn sign(authority: &Authority, stored: Option<&SecretData>, csr: &[u8], on: u64) -> SecretData {
     let (wanted, request) = (LeafRequest::client("pump", LIFETIME), DeviceRequest::read(csr));
-    ensure_requested_leaf(stored, authority, &wanted, &request.unwrap(), day(on)).unwrap().0
+    ensure_leaf_for_csr(stored, authority, &wanted, &request.unwrap(), day(on)).unwrap().0
 }
 
 fn as_client(data: &SecretData, name: &str, trusted: &Authority, on: u64) -> Result<(), String> {
@@ -87,7 +87,7 @@ fn a_csr_determines_only_the_key_of_the_certificate() {
     let (_, leaf) = x509_parser::parse_x509_certificate(&der).unwrap();
     assert_eq!(leaf.subject().to_string(), "CN=pump");
     assert!(!leaf.is_ca() && leaf.subject_alternative_name().unwrap().is_none());
-    let is_plain = |more| DeviceRequest::read(&request(P256, more)).unwrap().asks_only_for("pump");
+    let is_plain = |more| DeviceRequest::read(&request(P256, more)).unwrap().requests_only("pump");
     assert!(is_plain(""));
     for more in ["-subj /CN=admin", "-subj /CN=pump/O=boss", "-addext subjectAltName=DNS:a.example"]
     {

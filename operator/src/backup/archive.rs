@@ -36,33 +36,33 @@ const PACKED_BYTES_MAX: usize = 128 << 20;
 const UNPACKED_BYTES_MAX: u64 = 512 << 20;
 
 /// Gzipped JSON.
-pub(crate) fn pack(value: &impl Serialize) -> Vec<u8> {
+pub(crate) fn gzip(value: &impl Serialize) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
     // Writing into memory does not fail.
     let _ = serde_json::to_writer(BufWriter::new(&mut encoder), value);
     encoder.finish().unwrap_or_default()
 }
 
-/// The reverse of [`pack`]; `None` for damaged bytes. Bytes after the end are ignored.
-pub(crate) fn unpack<T: DeserializeOwned>(packed: &[u8]) -> Option<T> {
+/// The reverse of [`gzip`]; `None` for damaged bytes. Bytes after the end are ignored.
+pub(crate) fn from_gzipped_json<T: DeserializeOwned>(packed: &[u8]) -> Option<T> {
     serde_json::from_reader(BufReader::new(GzDecoder::new(packed).take(UNPACKED_BYTES_MAX))).ok()
 }
 
 /// Builds an archive from identities and a broker backup.
-pub(super) fn join(identities: &Identities, state: ByteStream) -> ByteStream {
-    with_front(SELF_CONTAINED_FORMAT, &pack(identities), state)
+pub(super) fn assemble(identities: &Identities, state: ByteStream) -> ByteStream {
+    with_header(SELF_CONTAINED_FORMAT, &gzip(identities), state)
 }
 
-/// Like [`join`], for an incremental backup whose packs are in the directory `packs`.
-pub(super) fn join_incremental(
+/// Like [`assemble`], for an incremental backup whose packs are in the directory `packs`.
+pub(super) fn assemble_incremental(
     identities: &Identities,
     packs: &str,
     state: ByteStream,
 ) -> ByteStream {
-    with_front(FORMAT, &pack(&(identities, packs)), state)
+    with_header(FORMAT, &gzip(&(identities, packs)), state)
 }
 
-fn with_front(format: u16, packed: &[u8], state: ByteStream) -> ByteStream {
+fn with_header(format: u16, packed: &[u8], state: ByteStream) -> ByteStream {
     let length = u32::try_from(packed.len()).unwrap_or(u32::MAX);
     let mut front = [MAGIC, &format.to_le_bytes(), &length.to_le_bytes(), packed].concat();
     front.extend_from_slice(digest(&SHA256, &front).as_ref());
@@ -73,13 +73,13 @@ pub(super) fn prepend(first: Bytes, rest: ByteStream) -> ByteStream {
     futures::stream::iter([Ok(first)]).chain(rest).boxed()
 }
 
-pub(super) fn damaged(how: &str) -> Failure {
+pub(super) fn damaged_error(how: &str) -> Failure {
     let message = format!("the archive is damaged: {how}; use another copy or an older archive");
-    Reason::ArchiveDamaged.because(message)
+    Reason::ArchiveDamaged.with_message(message)
 }
 
-pub(super) fn invalid(error: broker_backup::BackupError) -> Failure {
-    Reason::ArchiveDamaged.because(error.to_string())
+pub(super) fn invalid_backup_error(error: broker_backup::BackupError) -> Failure {
+    Reason::ArchiveDamaged.with_message(error.to_string())
 }
 
 struct Sections {
@@ -90,10 +90,10 @@ struct Sections {
     state: ByteStream,
 }
 
-/// The reverse of [`join`], after decryption.
-async fn split(pieces: ByteStream, keys: &PrivateKeys) -> Result<Sections, Failure> {
-    let (mut read, mut pieces) = (BytesMut::new(), encryption::open(pieces, keys).await?);
-    fill(&mut read, &mut pieces, FRONT_BYTES).await?;
+/// The reverse of [`assemble`], after decryption.
+async fn split_sections(pieces: ByteStream, keys: &PrivateKeys) -> Result<Sections, Failure> {
+    let (mut read, mut pieces) = (BytesMut::new(), encryption::decrypt_any(pieces, keys).await?);
+    fill_buffer(&mut read, &mut pieces, FRONT_BYTES).await?;
     let Some(mut numbers) = read.strip_prefix(MAGIC) else {
         return Ok(Sections {
             identities: None,
@@ -103,36 +103,36 @@ async fn split(pieces: ByteStream, keys: &PrivateKeys) -> Result<Sections, Failu
     };
     let (format, length) = (numbers.get_u16_le(), numbers.get_u32_le() as usize);
     if format > FORMAT {
-        return Err(Reason::ArchiveDamaged.because(format!(
+        return Err(Reason::ArchiveDamaged.with_message(format!(
             "the archive has format {format}, but this operator supports up to {FORMAT}: upgrade it"
         )));
     }
     if length > PACKED_BYTES_MAX {
-        return Err(damaged("the identities section is too large"));
+        return Err(damaged_error("the identities section is too large"));
     }
-    fill(&mut read, &mut pieces, FRONT_BYTES + length + SHA256_OUTPUT_LEN).await?;
+    fill_buffer(&mut read, &mut pieces, FRONT_BYTES + length + SHA256_OUTPUT_LEN).await?;
     let front = read.split_to(FRONT_BYTES + length);
     if read.split_to(SHA256_OUTPUT_LEN) != digest(&SHA256, &front).as_ref() {
-        return Err(damaged("its checksum is wrong"));
+        return Err(damaged_error("its checksum is wrong"));
     }
     let unpacked = match format {
-        FORMAT => unpack::<(Identities, String)>(&front[FRONT_BYTES..])
+        FORMAT => from_gzipped_json::<(Identities, String)>(&front[FRONT_BYTES..])
             .filter(|(_, packs)| !packs.contains('/') && !packs.starts_with('.'))
             .map(|(identities, packs)| (identities, Some(packs))),
-        _ => unpack(&front[FRONT_BYTES..]).map(|identities| (identities, None)),
+        _ => from_gzipped_json(&front[FRONT_BYTES..]).map(|identities| (identities, None)),
     };
     let (identities, packs) =
-        unpacked.ok_or_else(|| damaged("cannot parse the identities section"))?;
+        unpacked.ok_or_else(|| damaged_error("cannot parse the identities section"))?;
     Ok(Sections { identities: Some(identities), packs, state: prepend(read.freeze(), pieces) })
 }
 
-pub(super) async fn fill(
+pub(super) async fn fill_buffer(
     read: &mut BytesMut,
     pieces: &mut ByteStream,
     bytes: usize,
 ) -> Result<(), Failure> {
     while read.len() < bytes {
-        let piece = pieces.try_next().await?.ok_or_else(|| damaged("its end is missing"))?;
+        let piece = pieces.try_next().await?.ok_or_else(|| damaged_error("its end is missing"))?;
         read.extend_from_slice(&piece);
     }
     Ok(())
@@ -145,40 +145,45 @@ pub(crate) async fn open(
     pieces: ByteStream,
     keys: &PrivateKeys,
 ) -> Result<(Option<Identities>, ByteStream), Failure> {
-    let Sections { identities, packs, state } = split(pieces, keys).await?;
+    let Sections { identities, packs, state } = split_sections(pieces, keys).await?;
     let Some(packs) = packs else { return Ok((identities, state)) };
     let name = Path::new(name).with_file_name(packs).to_string_lossy().into_owned();
-    Ok((identities, PackDirectory { store: store.clone(), name }.expand(state, keys).await?))
+    Ok((
+        identities,
+        PackDirectory { store: store.clone(), name }.expand_to_full(state, keys).await?,
+    ))
 }
 
 /// Verifies an archive and all its packs, and returns its identities.
-pub(super) async fn check_with_packs(
+pub(super) async fn verify_with_packs(
     store: &ArchiveStore,
     name: &str,
     keys: &PrivateKeys,
 ) -> Result<Option<Identities>, Failure> {
     let (identities, state) = open(store, name, store.read(name).await?, keys).await?;
-    Ok(check_sections(Sections { identities, packs: None, state }).await?.0)
+    Ok(verify_sections(Sections { identities, packs: None, state }).await?.0)
 }
 
 /// Reads an archive to its end and verifies both checksums.
-pub(super) async fn check(
+pub(super) async fn verify(
     pieces: ByteStream,
     keys: &PrivateKeys,
 ) -> Result<(Option<Identities>, BackupHeader), Failure> {
-    check_sections(split(pieces, keys).await?).await
+    verify_sections(split_sections(pieces, keys).await?).await
 }
 
-async fn check_sections(sections: Sections) -> Result<(Option<Identities>, BackupHeader), Failure> {
+async fn verify_sections(
+    sections: Sections,
+) -> Result<(Option<Identities>, BackupHeader), Failure> {
     let Sections { identities, packs, mut state } = sections;
-    let mut reader = packs.map_or_else(BackupReader::checking, |_| BackupReader::incremental());
+    let mut reader = packs.map_or_else(BackupReader::verify_only, |_| BackupReader::incremental());
     while let Some(piece) = state.try_next().await? {
-        reader.push(&piece).map_err(invalid)?;
+        reader.push(&piece).map_err(invalid_backup_error)?;
         reader.take_parts();
     }
-    let (header, _) = reader.finish().map_err(invalid)?;
+    let (header, _) = reader.finish().map_err(invalid_backup_error)?;
     if identities.as_ref().is_some_and(|identities| identities.cluster_id != header.cluster_id) {
-        return Err(damaged("the identities and the state belong to different clusters"));
+        return Err(damaged_error("the identities and the state belong to different clusters"));
     }
     Ok((identities, header))
 }
@@ -195,7 +200,7 @@ mod tests {
     }
 
     async fn check(pieces: ByteStream) -> Result<(Option<Identities>, BackupHeader), Failure> {
-        super::check(pieces, &PrivateKeys::in_files(&[])).await
+        super::verify(pieces, &PrivateKeys::from_files(&[])).await
     }
 
     #[tokio::test]
@@ -213,7 +218,7 @@ mod tests {
         writer.write_all(b"state").unwrap();
         let (bare, identities) = (writer.finish().unwrap(), Identities::default());
         assert_eq!(check(pieces(&bare)).await, Ok((None, header.clone())));
-        let whole: Vec<Bytes> = join(&identities, pieces(&bare)).try_collect().await.unwrap();
+        let whole: Vec<Bytes> = assemble(&identities, pieces(&bare)).try_collect().await.unwrap();
         let whole = whole.concat();
         assert_eq!(check(pieces(&whole)).await, Ok((Some(identities), header)));
         for at in 0..whole.len() {

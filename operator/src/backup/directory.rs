@@ -15,7 +15,7 @@ use super::ByteStream;
 pub(super) const PARTIAL: &str = ".partial";
 const PIECE_BYTES: usize = 256 << 10;
 
-fn failure(act: &str, path: &Path, error: &io::Error) -> Failure {
+fn io_failure(act: &str, path: &Path, error: &io::Error) -> Failure {
     let (reason, advice) = match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge => (
             Reason::DestinationFull,
@@ -26,11 +26,11 @@ fn failure(act: &str, path: &Path, error: &io::Error) -> Failure {
         }
         _ => (Reason::DestinationFailed, "check the path and its volume"),
     };
-    reason.because(format!("cannot {act} {}: {error}: {advice}", path.display()))
+    reason.with_message(format!("cannot {act} {}: {error}: {advice}", path.display()))
 }
 
 pub(super) async fn list(dir: &Path) -> Result<Vec<String>, Failure> {
-    let failed = |error| failure("list", dir, &error);
+    let failed = |error| io_failure("list", dir, &error);
     let mut entries = fs::read_dir(dir).await.map_err(failed)?;
     let mut names = Vec::new();
     while let Some(entry) = entries.next_entry().await.map_err(failed)? {
@@ -50,29 +50,29 @@ pub(super) async fn list_if_exists(dir: &Path) -> Result<Vec<String>, Failure> {
 /// Creates a directory with mode 0700, unless it exists.
 pub(super) async fn create(dir: &Path) -> Result<(), Failure> {
     let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).await;
-    created.map_err(|error| failure("create", dir, &error))
+    created.map_err(|error| io_failure("create", dir, &error))
 }
 
 pub(super) async fn read(path: &Path) -> Result<ByteStream, Failure> {
-    let file = File::open(path).await.map_err(|error| failure("read", path, &error))?;
+    let file = File::open(path).await.map_err(|error| io_failure("read", path, &error))?;
     let pieces = futures::stream::try_unfold(file, |mut file| async move {
         let mut piece = BytesMut::with_capacity(PIECE_BYTES);
         Ok((file.read_buf(&mut piece).await? > 0).then(|| (piece.freeze(), file)))
     });
     let path = path.to_owned();
-    Ok(pieces.map_err(move |error: io::Error| failure("read", &path, &error)).boxed())
+    Ok(pieces.map_err(move |error: io::Error| io_failure("read", &path, &error)).boxed())
 }
 
 /// Atomically writes a file with mode 0600.
 pub(super) async fn write(path: &Path, pieces: ByteStream) -> Result<(), Failure> {
-    let failed = |error| failure("write", path, &error);
+    let failed = |error| io_failure("write", path, &error);
     let mut partial = path.as_os_str().to_owned();
     partial.push(PARTIAL);
     // A leftover file may have different permissions.
     let _ = fs::remove_file(&partial).await;
     let written = async {
         let file = File::options().write(true).create_new(true).mode(0o600).open(&partial).await;
-        fill(file.map_err(failed)?, path, pieces).await?;
+        write_stream(file.map_err(failed)?, path, pieces).await?;
         fs::rename(&partial, path).await.map_err(failed)
     };
     if let Err(failure) = written.await {
@@ -86,8 +86,8 @@ pub(super) async fn write(path: &Path, pieces: ByteStream) -> Result<(), Failure
     Ok(())
 }
 
-async fn fill(mut file: File, path: &Path, mut pieces: ByteStream) -> Result<(), Failure> {
-    let failed = |error| failure("write", path, &error);
+async fn write_stream(mut file: File, path: &Path, mut pieces: ByteStream) -> Result<(), Failure> {
+    let failed = |error| io_failure("write", path, &error);
     while let Some(piece) = pieces.try_next().await? {
         file.write_all(&piece).await.map_err(failed)?;
     }
@@ -98,7 +98,9 @@ async fn fill(mut file: File, path: &Path, mut pieces: ByteStream) -> Result<(),
 
 pub(super) async fn remove(path: &Path) -> Result<(), Failure> {
     match fs::remove_file(path).await {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(failure("remove", path, &error)),
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            Err(io_failure("remove", path, &error))
+        }
         _ => Ok(()),
     }
 }

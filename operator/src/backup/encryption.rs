@@ -10,7 +10,7 @@ use operator_core::backup::{Failure, Reason};
 use parking_lot::Mutex;
 
 use super::ByteStream;
-use super::archive::{damaged, fill, prepend};
+use super::archive::{damaged_error, fill_buffer, prepend};
 use super::keys::{EncryptionKeys, PrivateKeys};
 
 const MAGIC: &[u8] = b"age-encryption.org/";
@@ -37,7 +37,7 @@ impl Write for Written {
 
 /// Encrypts `plain`. If that stream fails, the final chunk is never written.
 pub(super) fn encrypt(plain: ByteStream, seal: &EncryptionKeys) -> Result<ByteStream, Failure> {
-    let failed = |error| Reason::JobFailed.because(format!("cannot encrypt: {error}"));
+    let failed = |error| Reason::JobFailed.with_message(format!("cannot encrypt: {error}"));
     let written = Written::default();
     let writer = seal.encryptor()?.wrap_output(written.clone()).map_err(failed)?;
     let pieces = futures::stream::try_unfold(Some((plain, writer)), move |open| {
@@ -56,12 +56,15 @@ pub(super) fn encrypt(plain: ByteStream, seal: &EncryptionKeys) -> Result<ByteSt
 }
 
 /// Returns the plaintext of an archive, decrypting it if necessary.
-pub(super) async fn open(pieces: ByteStream, keys: &PrivateKeys) -> Result<ByteStream, Failure> {
+pub(super) async fn decrypt_any(
+    pieces: ByteStream,
+    keys: &PrivateKeys,
+) -> Result<ByteStream, Failure> {
     let (mut read, mut pieces) = (BytesMut::new(), pieces.fuse().boxed());
-    fill(&mut read, &mut pieces, MAGIC.len()).await?;
+    fill_buffer(&mut read, &mut pieces, MAGIC.len()).await?;
     if read.starts_with(ARMOR) {
         let message = "ASCII-armoured archives are not supported: encrypt it without --armor";
-        return Err(Reason::ArchiveDamaged.because(message));
+        return Err(Reason::ArchiveDamaged.with_message(message));
     }
     if !read.starts_with(MAGIC) {
         return Ok(prepend(read.freeze(), pieces));
@@ -73,19 +76,19 @@ pub(super) async fn open(pieces: ByteStream, keys: &PrivateKeys) -> Result<ByteS
     }
     let mut header = read.windows(HEADER_END.len()).take(HEADER_BYTES_MAX);
     if !header.any(|bytes| bytes == HEADER_END) {
-        return Err(damaged("its header is unterminated"));
+        return Err(damaged_error("its header is unterminated"));
     }
     let input = prepend(read.freeze(), pieces).map_err(io::Error::other).into_async_read();
     let refused = |error| match error {
-        DecryptError::NoMatchingKeys => keys.none_fits(),
-        DecryptError::Io(error) => unread(error),
-        _ => damaged("its header is invalid"),
+        DecryptError::NoMatchingKeys => keys.no_match_error(),
+        DecryptError::Io(error) => read_failure(error),
+        _ => damaged_error("its header is invalid"),
     };
     let file = Decryptor::new_async_buffered(input).await.map_err(refused)?;
-    let reader = file.decrypt_async(keys.all()?).map_err(refused)?;
+    let reader = file.decrypt_async(keys.identities()?).map_err(refused)?;
     let plain = futures::stream::try_unfold(reader, |mut reader| async move {
         let mut piece = vec![0; CHUNK_BYTES];
-        let length = reader.read(&mut piece).await.map_err(unread)?;
+        let length = reader.read(&mut piece).await.map_err(read_failure)?;
         piece.truncate(length);
         Ok((length > 0).then(|| (piece.into(), reader)))
     });
@@ -93,6 +96,8 @@ pub(super) async fn open(pieces: ByteStream, keys: &PrivateKeys) -> Result<ByteS
 }
 
 /// Extracts the destination's error. Any other error means that the archive is damaged.
-fn unread(error: io::Error) -> Failure {
-    error.downcast().unwrap_or_else(|_| damaged("its encrypted data is modified or truncated"))
+fn read_failure(error: io::Error) -> Failure {
+    error
+        .downcast()
+        .unwrap_or_else(|_| damaged_error("its encrypted data is modified or truncated"))
 }

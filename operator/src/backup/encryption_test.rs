@@ -15,7 +15,7 @@ use operator_core::user::SecretData;
 use serde_json::json;
 
 use super::ByteStream;
-use super::encryption::{encrypt, open};
+use super::encryption::{decrypt_any, encrypt};
 use super::keys::{EncryptionKeys, PrivateKeys};
 
 /// One whole chunk and a little.
@@ -38,11 +38,11 @@ fn secret(files: &[&[u8]]) -> Option<SecretData> {
 }
 
 pub(super) fn keys(files: &[&[u8]]) -> PrivateKeys {
-    PrivateKeys::of(Some(&spec(&[], Some("keys"))), |_| secret(files))
+    PrivateKeys::from_spec(Some(&spec(&[], Some("keys"))), |_| secret(files))
 }
 
 pub(super) fn seal(recipients: &[&str]) -> Result<EncryptionKeys, Failure> {
-    EncryptionKeys::of(Some(&spec(recipients, None)), |_| None).map(Option::unwrap)
+    EncryptionKeys::from_spec(Some(&spec(recipients, None)), |_| None).map(Option::unwrap)
 }
 
 fn pieces(bytes: &[u8]) -> ByteStream {
@@ -59,7 +59,7 @@ async fn sealed(plain: &[u8], seal: &EncryptionKeys) -> Vec<u8> {
 }
 
 async fn opened(file: &[u8], keys: &PrivateKeys) -> Result<Vec<u8>, Failure> {
-    whole(open(pieces(file), keys).await?).await
+    whole(decrypt_any(pieces(file), keys).await?).await
 }
 
 #[tokio::test]
@@ -75,10 +75,10 @@ async fn each_recipient_and_the_seal_itself_open_an_archive_and_no_other_key_doe
     for (keys, advice) in [
         (keys(&[other.1.as_bytes()]), "add its key file to Secret keys"),
         (keys(&[]), "Secret keys is missing"),
-        (PrivateKeys::of(None, |_| None), "encryption.privateKeysSecretRef"),
-        (PrivateKeys::in_files(&[]), "--key-file"),
-        (PrivateKeys::in_files(&["no/such/file".into()]), "no/such/file"),
-        (PrivateKeys::in_files(&[first.1.clone().into()]), "but got a private key"),
+        (PrivateKeys::from_spec(None, |_| None), "encryption.privateKeysSecretRef"),
+        (PrivateKeys::from_files(&[]), "--key-file"),
+        (PrivateKeys::from_files(&["no/such/file".into()]), "no/such/file"),
+        (PrivateKeys::from_files(&[first.1.clone().into()]), "but got a private key"),
     ] {
         let failure = opened(&file, &keys).await.unwrap_err();
         assert!(!failure.message.contains(&first.1[20..40]));
@@ -124,9 +124,11 @@ async fn key_files_may_have_comments_marks_and_any_line_ends() {
 fn a_malformed_or_mismatched_key_is_rejected_and_not_echoed() {
     let ((public, private), dir) = (pair(), tempfile::tempdir().unwrap());
     let named = |file: &str| {
-        EncryptionKeys::of(Some(&spec(&[&public], Some("keys"))), |_| secret(&[file.as_bytes()]))
+        EncryptionKeys::from_spec(Some(&spec(&[&public], Some("keys"))), |_| {
+            secret(&[file.as_bytes()])
+        })
     };
-    let given = |value: &str| EncryptionKeys::for_arguments(&[value.to_owned()]);
+    let given = |value: &str| EncryptionKeys::from_arguments(&[value.to_owned()]);
     let in_file = |text: &str| {
         let path = dir.path().join("recipients");
         std::fs::write(&path, text).unwrap();
@@ -161,9 +163,9 @@ async fn damage_is_detected_and_distinguished_from_a_destination_failure() {
     for bad in [&file[..end - 1], &file[..end - 116], &file[..60], &changed, &endless, &longer] {
         assert_eq!(opened(bad, &seal.reader).await.unwrap_err().reason, Reason::ArchiveDamaged);
     }
-    let gone = Reason::DestinationFailed.because("gone");
+    let gone = Reason::DestinationFailed.with_message("gone");
     let broken = |bytes| pieces(bytes).chain(futures::stream::iter([Err(gone.clone())])).boxed();
-    let read = open(broken(&file[..end - 1]), &seal.reader).await.unwrap();
+    let read = decrypt_any(broken(&file[..end - 1]), &seal.reader).await.unwrap();
     assert_eq!(whole(read).await.unwrap_err(), gone);
     assert_eq!(whole(encrypt(broken(PLAIN), &seal).unwrap()).await.unwrap_err(), gone);
 }
@@ -172,7 +174,7 @@ async fn damage_is_detected_and_distinguished_from_a_destination_failure() {
 async fn an_endless_archive_is_streamed_in_chunks() {
     let seal = seal(&[&pair().0]).unwrap();
     let endless = futures::stream::repeat(Ok(Bytes::from_static(PLAIN))).boxed();
-    let plain = open(encrypt(endless, &seal).unwrap(), &seal.reader).await.unwrap();
+    let plain = decrypt_any(encrypt(endless, &seal).unwrap(), &seal.reader).await.unwrap();
     assert_eq!(whole(plain.take(2).boxed()).await.unwrap().len(), 128 << 10);
 }
 
@@ -189,7 +191,7 @@ async fn the_age_program_opens_our_archives_and_we_open_its_output() {
     };
     run("age-keygen", &["-o", "key"]);
     let public = String::from_utf8(run("age-keygen", &["-y", "key"])).unwrap();
-    let keys = PrivateKeys::in_files(&[dir.path().join("key")]);
+    let keys = PrivateKeys::from_files(&[dir.path().join("key")]);
     for plain in [PLAIN, &PLAIN[..64 << 10]] {
         let ours = sealed(plain, &seal(&[&public]).unwrap()).await;
         std::fs::write(dir.path().join("ours"), ours).unwrap();

@@ -38,13 +38,13 @@ pub(super) struct Issuer {
 
 impl Issuer {
     /// Reads and validates the environment variables set by the platform.
-    pub(super) fn of_pod(variable: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
+    pub(super) fn from_pod_env(variable: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
         let variable = |name: &str| variable(name).filter(|value| !value.is_empty());
         let web = variable("AWS_ROLE_ARN").zip(variable("AWS_WEB_IDENTITY_TOKEN_FILE"));
         let agent = variable("AWS_CONTAINER_CREDENTIALS_FULL_URI")
             .zip(variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"));
         let (url, token_file, arn) = match (web, agent) {
-            (Some((arn, token_file)), _) => (sts(variable), token_file, Some(arn)),
+            (Some((arn, token_file)), _) => (sts_endpoint(variable), token_file, Some(arn)),
             (None, Some((url, token_file))) => (url, token_file, None),
             (None, None) => {
                 return Err(
@@ -54,14 +54,14 @@ impl Issuer {
                 );
             }
         };
-        let url = Url::parse(&url).ok().filter(is_private).ok_or(
+        let url = Url::parse(&url).ok().filter(is_secure_url).ok_or(
             "the platform's token endpoint is insecure: it must use https, the Pod Identity agent \
              or loopback",
         )?;
         Ok(Self { url, token_file, arn })
     }
 
-    fn request(&self, token: &str) -> Result<Request<Full<Bytes>>, http::Error> {
+    fn build_request(&self, token: &str) -> Result<Request<Full<Bytes>>, http::Error> {
         let Some(arn) = &self.arn else {
             let request = Request::get(self.url.as_str());
             return request.header(header::AUTHORIZATION, token).body(Full::default());
@@ -78,9 +78,9 @@ impl Issuer {
     }
 
     /// Parses credentials and their expiry from an STS (XML) or agent (JSON) response.
-    fn lease(&self, answer: &str) -> Option<(Credentials, Timestamp)> {
+    fn parse_credentials(&self, answer: &str) -> Option<(Credentials, Timestamp)> {
         let json: Value = serde_json::from_str(answer).unwrap_or_default();
-        let field = |name| s3_http_retry::element(answer, name).or(json[name].as_str());
+        let field = |name| s3_http_retry::xml_element_text(answer, name).or(json[name].as_str());
         let token = field(if self.arn.is_some() { "SessionToken" } else { "Token" })?;
         let keys =
             Credentials::new_with_token(field("AccessKeyId")?, field("SecretAccessKey")?, token);
@@ -88,7 +88,7 @@ impl Issuer {
     }
 }
 
-fn sts(variable: impl Fn(&str) -> Option<String>) -> String {
+fn sts_endpoint(variable: impl Fn(&str) -> Option<String>) -> String {
     let is_global = variable("AWS_STS_REGIONAL_ENDPOINTS").is_some_and(|mode| mode == "legacy");
     let usual = match variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION")) {
         Some(region) if region.starts_with("cn-") => {
@@ -104,7 +104,7 @@ fn sts(variable: impl Fn(&str) -> Option<String>) -> String {
 }
 
 /// Whether requests to `url` are safe from eavesdropping.
-fn is_private(url: &Url) -> bool {
+fn is_secure_url(url: &Url) -> bool {
     let is_on_node = |address: IpAddr| address.is_loopback() || AGENT.contains(&address);
     match (url.scheme(), url.host()) {
         ("https", _) | ("http", Some(Host::Domain("localhost"))) => true,
@@ -124,12 +124,12 @@ pub(crate) struct Role {
 
 impl Role {
     /// The role of a pod that runs as `account` and has these variables.
-    pub(super) fn of_pod(
+    pub(super) fn from_pod_env(
         account: &str,
         variable: impl Fn(&str) -> Option<String>,
     ) -> Result<Self, Failure> {
-        let missing = |cause| failure(Reason::CredentialsMissing, account, cause);
-        let issuer = Issuer::of_pod(variable).map_err(missing)?;
+        let missing = |cause| role_failure(Reason::CredentialsMissing, account, cause);
+        let issuer = Issuer::from_pod_env(variable).map_err(missing)?;
         let client = HttpClient::external(issuer.url.as_str(), None, |_| None).map_err(missing)?;
         Ok(Self { account: account.to_owned(), issuer, client, lease: Mutex::default() })
     }
@@ -145,7 +145,7 @@ impl Role {
         }
         let mut pauses = s3_http_retry::RETRIES.into_iter();
         loop {
-            let failure = match self.ask().await {
+            let failure = match self.fetch_credentials().await {
                 Ok(lease) => return Ok(self.lease.lock().insert(lease).0.clone()),
                 Err(failure) => failure,
             };
@@ -158,29 +158,30 @@ impl Role {
         }
     }
 
-    async fn ask(&self) -> Result<(Credentials, Timestamp), Failure> {
+    async fn fetch_credentials(&self) -> Result<(Credentials, Timestamp), Failure> {
         let Issuer { url, token_file, .. } = &self.issuer;
         let service = url.origin().ascii_serialization();
-        let missing = |cause| failure(Reason::CredentialsMissing, &self.account, cause);
+        let missing = |cause| role_failure(Reason::CredentialsMissing, &self.account, cause);
         let broken =
             |cause| missing(format!("{service}: {cause}: allow the Job's pod to reach it"));
         // The kubelet replaces the token before it expires.
         let token = tokio::fs::read_to_string(token_file).await;
         let token = token.map_err(|error| missing(format!("cannot read {token_file}: {error}")))?;
-        let response = s3_http_retry::send(&self.client, self.issuer.request(token.trim()))
-            .await
-            .map_err(broken)?;
+        let response =
+            s3_http_retry::send_with_retry(&self.client, self.issuer.build_request(token.trim()))
+                .await
+                .map_err(broken)?;
         let (status, answer) =
-            (response.status(), s3_http_retry::text(response).await.map_err(broken)?);
+            (response.status(), s3_http_retry::read_body(response).await.map_err(broken)?);
         if status.is_client_error() {
             let cause = format!(
                 "{service} keeps returning {status} ({}). If this is a permission error, allow the \
                  account in the role's trust policy",
-                own_words(&answer, token.trim())
+                redacted_message(&answer, token.trim())
             );
-            return Err(failure(Reason::AccessDenied, &self.account, cause));
+            return Err(role_failure(Reason::AccessDenied, &self.account, cause));
         }
-        let lease = self.issuer.lease(&answer).filter(|_| status.is_success());
+        let lease = self.issuer.parse_credentials(&answer).filter(|_| status.is_success());
         lease.ok_or_else(|| {
             missing(format!("the response from {service} ({status}) contains no credentials"))
         })
@@ -188,10 +189,10 @@ impl Role {
 }
 
 /// Returns the start of a service's error message as one line, with the token redacted.
-fn own_words(answer: &str, token: &str) -> String {
+fn redacted_message(answer: &str, token: &str) -> String {
     let parts: Vec<_> = ["Code", "Message"]
         .iter()
-        .filter_map(|name| s3_http_retry::element(answer, name))
+        .filter_map(|name| s3_http_retry::xml_element_text(answer, name))
         .collect();
     let text = if parts.is_empty() { answer.to_owned() } else { parts.join(": ") };
     let words = text.split(|c: char| c.is_whitespace() || c.is_control()).filter(|w| !w.is_empty());
@@ -204,7 +205,8 @@ fn own_words(answer: &str, token: &str) -> String {
     }
 }
 
-fn failure(reason: Reason, account: &str, cause: String) -> Failure {
-    reason
-        .because(format!("ServiceAccount {account} cannot get credentials for the bucket: {cause}"))
+fn role_failure(reason: Reason, account: &str, cause: String) -> Failure {
+    reason.with_message(format!(
+        "ServiceAccount {account} cannot get credentials for the bucket: {cause}"
+    ))
 }

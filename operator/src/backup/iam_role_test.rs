@@ -102,7 +102,7 @@ impl Pod {
             "sts" => vec![WEB[0], (WEB[1].0, file), ("AWS_ENDPOINT_URL_STS", &url)],
             _ => vec![(AGENT_TOKEN.0, file), (AGENT_URL, &url)],
         };
-        let role = Role::of_pod("backups", among(&variables)).unwrap();
+        let role = Role::from_pod_env("backups", among(&variables)).unwrap();
         let s3 =
             json!({"s3": {"endpoint": endpoint, "bucket": "b", "serviceAccountName": "backups"}});
         let store = ArchiveStore::open(
@@ -205,7 +205,7 @@ async fn a_job_signs_with_the_role_of_its_pod_and_rejects_a_task_that_it_cannot_
 
 /// The address that these variables lead to. Nothing connects to it.
 fn address(variables: &[(&str, &str)]) -> Result<String, String> {
-    Issuer::of_pod(among(variables)).map(|issuer| issuer.url.into())
+    Issuer::from_pod_env(among(variables)).map(|issuer| issuer.url.into())
 }
 
 #[test]

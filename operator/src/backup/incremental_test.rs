@@ -17,7 +17,7 @@ use super::archive;
 use super::encryption_test::{keys, pair, seal};
 use super::keys::{EncryptionKeys, PrivateKeys};
 use super::memory_store::MemoryStore;
-use super::packs::{collect, once};
+use super::packs::{once, read_to_end};
 use super::store::ArchiveStore;
 use super::tasks::BackUp;
 
@@ -114,7 +114,7 @@ impl Site {
     fn restore_with(&self, name: &str, keys: &PrivateKeys) -> Result<Bytes, Failure> {
         let (store, mut reader) = (self.store(), BackupReader::default());
         let (_, full) = block_on(archive::open(&store, name, block_on(store.read(name))?, keys))?;
-        reader.push(&block_on(collect(full))?).unwrap();
+        reader.push(&block_on(read_to_end(full))?).unwrap();
         Ok(reader.finish().unwrap().1)
     }
 
@@ -358,7 +358,7 @@ fn a_terabyte_of_packs_is_verified_over_four_backups() {
         let (index, text) = PackIndex { round, files }.encode(1, 0);
         let mut catalogue = Catalogue::new(&[1], &listing);
         catalogue.add_index(&index, text.as_bytes());
-        verified.extend(catalogue.reusable().into_iter().filter(|(_, is_due)| *is_due));
+        verified.extend(catalogue.reusable_packs().into_iter().filter(|(_, is_due)| *is_due));
         assert_eq!(verified.len() as u64, (round - 6) * 256);
     }
 }

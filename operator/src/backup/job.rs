@@ -13,13 +13,13 @@ use operator_core::backup::job::{
 use operator_core::backup::{Failure, Reason, Series};
 use serde::{Deserialize, Serialize};
 
-use super::archive::unpack;
+use super::archive::from_gzipped_json;
 use super::iam_role::Role;
 use super::keys::{EncryptionKeys, PrivateKeys};
 use super::store::ArchiveStore;
 use super::tasks::{self, BackUp};
 use crate::broker_admin::{AdminIdentity, BrokerEndpoint, HttpsAdmin};
-use crate::error_chain::chain;
+use crate::error_chain::with_causes;
 use crate::kubernetes::backup::job_secret_transfer;
 use crate::local::backup_request_files::read_secret;
 
@@ -80,7 +80,7 @@ pub(super) async fn run(
     args: &JobArgs,
     variable: impl Fn(&str) -> Option<String>,
 ) -> Result<Option<ArchiveReport>, Failure> {
-    let failed = |cause: String| Reason::JobFailed.because(cause);
+    let failed = |cause: String| Reason::JobFailed.with_message(cause);
     let order: JobInput = serde_json::from_str(&args.order).map_err(|error| {
         failed(format!("cannot parse the task ({error}): Jobs must use the operator's own image"))
     })?;
@@ -90,32 +90,32 @@ pub(super) async fn run(
     let mounted = |name: &str| read_secret(&args.mounts.join(name)).unwrap_or_default();
     let admin = || {
         let identity = AdminIdentity::from_secret_data(&mounted(ADMIN_MOUNT));
-        identity.map(HttpsAdmin::new).map_err(|error| failed(chain(&error)))
+        identity.map(HttpsAdmin::new).map_err(|error| failed(with_causes(&error)))
     };
     let dir = args.mounts.join(DESTINATION_MOUNT);
     let account = order.destination.service_account();
-    let role = account.map(|name| Role::of_pod(name, variable)).transpose()?;
+    let role = account.map(|name| Role::from_pod_env(name, variable)).transpose()?;
     let store =
         ArchiveStore::open(&order.destination, dir, |_| Some(mounted(DESTINATION_MOUNT)), role)?;
     let (encryption, key_files) = (order.encryption.as_ref(), |_: &str| Some(mounted(KEYS_MOUNT)));
     match order.task {
         Task::BackUp(backup) => {
             let packed: Vec<u8> = mounted(IDENTITIES_MOUNT).into_values().flatten().collect();
-            let identities = unpack(&packed);
+            let identities = from_gzipped_json(&packed);
             let identities =
                 identities.ok_or_else(|| failed("the identities are unreadable".into()))?;
-            let seal = EncryptionKeys::of(encryption, key_files)?;
+            let seal = EncryptionKeys::from_spec(encryption, key_files)?;
             backup.run(&store, seal.as_ref(), &admin()?, &identities).await.map(Some)
         }
         Task::Fetch { series, source, namespace, cluster } => {
-            let keys = PrivateKeys::of(encryption, key_files);
-            let fetched = tasks::fetch(&store, &keys, &series, &source).await?;
+            let keys = PrivateKeys::from_spec(encryption, key_files);
+            let fetched = tasks::fetch_identities(&store, &keys, &series, &source).await?;
             let client =
-                kube::Client::try_default().await.map_err(|error| failed(chain(&error)))?;
+                kube::Client::try_default().await.map_err(|error| failed(with_causes(&error)))?;
             job_secret_transfer::write(&client, &namespace, &cluster, &fetched).await.map(|()| None)
         }
         Task::Restore { archive, broker } => {
-            let keys = PrivateKeys::of(encryption, key_files);
+            let keys = PrivateKeys::from_spec(encryption, key_files);
             tasks::restore(&store, &keys, &archive, &admin()?, &broker, Arc::new(drop))
                 .await
                 .map(|_| None)

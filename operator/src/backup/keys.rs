@@ -22,7 +22,7 @@ const PRIVATE_START: &str = "AGE-SECRET-KEY-";
 const RECIPIENTS_MAX: usize = 16;
 
 /// Returns the numbered lines of a key file, skipping comments and blank lines.
-fn lines(file: &[u8]) -> Vec<(usize, String)> {
+fn key_lines(file: &[u8]) -> Vec<(usize, String)> {
     let text = match file {
         // Windows PowerShell redirects output as UTF-16.
         [0xff, 0xfe, rest @ ..] => {
@@ -39,7 +39,7 @@ fn lines(file: &[u8]) -> Vec<(usize, String)> {
 fn read(path: &Path) -> Result<Vec<u8>, Failure> {
     std::fs::read(path).map_err(|error| {
         let path = path.display().to_string();
-        Reason::KeyMissing.because(match path.to_uppercase().contains(PRIVATE_START) {
+        Reason::KeyMissing.with_message(match path.to_uppercase().contains(PRIVATE_START) {
             true => "expected the path of a key file, but got a private key".to_owned(),
             false => format!("cannot read the key file {path}: {error}"),
         })
@@ -56,7 +56,7 @@ pub struct PrivateKeys {
 
 impl PrivateKeys {
     /// The keys of an MqttBackup. `secret` reads a Secret by its name.
-    pub(crate) fn of(
+    pub(crate) fn from_spec(
         encryption: Option<&Encryption>,
         secret: impl FnOnce(&str) -> Option<SecretData>,
     ) -> Self {
@@ -77,19 +77,19 @@ impl PrivateKeys {
 
     /// The keys in the files of `--key-file`.
     #[must_use]
-    pub fn in_files(paths: &[PathBuf]) -> Self {
+    pub fn from_files(paths: &[PathBuf]) -> Self {
         let files = paths.iter().map(|path| Ok((path.display().to_string(), read(path)?)));
         Self { keys: private_keys(files), advice: "specify its key file with --key-file".into() }
     }
 
-    pub(super) fn all(&self) -> Result<impl Iterator<Item = &dyn Identity>, Failure> {
+    pub(super) fn identities(&self) -> Result<impl Iterator<Item = &dyn Identity>, Failure> {
         Ok(self.keys.as_ref().map_err(Failure::clone)?.iter().map(|key| &**key as &dyn Identity))
     }
 
-    pub(super) fn none_fits(&self) -> Failure {
+    pub(super) fn no_match_error(&self) -> Failure {
         let advice = &self.advice;
         Reason::KeyMissing
-            .because(format!("the archive is encrypted, and no private key matches: {advice}"))
+            .with_message(format!("the archive is encrypted, and no private key matches: {advice}"))
     }
 }
 
@@ -100,12 +100,13 @@ fn private_keys(
     for file in files {
         let (place, file) = file?;
         // Key files often contain the public key too.
-        for (number, line) in lines(&file).iter().filter(|(_, l)| !l.starts_with(PUBLIC_START)) {
+        for (number, line) in key_lines(&file).iter().filter(|(_, l)| !l.starts_with(PUBLIC_START))
+        {
             let classic = line.parse::<x25519::Identity>().map(|key| Arc::new(key) as Private);
             let key =
                 classic.or_else(|_| line.parse::<pq::Identity>().map(|key| Arc::new(key) as _));
             keys.push(key.map_err(|_| {
-                Reason::InvalidKey.because(format!(
+                Reason::InvalidKey.with_message(format!(
                     "line {number} of {place} is not a private key: use an age-keygen file, whose \
                      key starts with AGE-SECRET-KEY-. Passphrases, plugins and SSH keys are not \
                      supported"
@@ -126,7 +127,7 @@ pub struct EncryptionKeys {
 
 impl EncryptionKeys {
     /// Loads the keys of an MqttBackup; `None` only if encryption is disabled.
-    pub(crate) fn of(
+    pub(crate) fn from_spec(
         encryption: Option<&Encryption>,
         secret: impl FnOnce(&str) -> Option<SecretData>,
     ) -> Result<Option<Self>, Failure> {
@@ -135,7 +136,7 @@ impl EncryptionKeys {
             (format!("encryption.recipients[{index}]"), key.trim().to_owned())
         };
         let is_named = spec.private_keys_secret_ref.is_some();
-        let reader = is_named.then(|| PrivateKeys::of(encryption, secret));
+        let reader = is_named.then(|| PrivateKeys::from_spec(encryption, secret));
         Self::new(&spec.recipients.iter().enumerate().map(place).collect::<Vec<_>>(), reader)
             .map(Some)
     }
@@ -144,7 +145,7 @@ impl EncryptionKeys {
     ///
     /// # Errors
     /// A file can't be read or holds no key, or a key is malformed.
-    pub fn for_arguments(values: &[String]) -> Result<Option<Self>, Failure> {
+    pub fn from_arguments(values: &[String]) -> Result<Option<Self>, Failure> {
         let mut keys = Vec::new();
         for value in values {
             let is_key = value.starts_with(PUBLIC_START) || value.contains(PRIVATE_START);
@@ -152,10 +153,10 @@ impl EncryptionKeys {
                 keys.push(("the value of --encrypt-to".to_owned(), value.trim().to_owned()));
                 continue;
             }
-            let found = lines(&read(value.as_ref())?);
+            let found = key_lines(&read(value.as_ref())?);
             if found.is_empty() {
                 let message = format!("{value} contains no public key: list one per line");
-                return Err(Reason::InvalidKey.because(message));
+                return Err(Reason::InvalidKey.with_message(message));
             }
             keys.extend(found.into_iter().map(|(n, key)| (format!("line {n} of {value}"), key)));
         }
@@ -166,11 +167,10 @@ impl EncryptionKeys {
     /// so that the archive can be verified.
     fn new(keys: &[(String, String)], reader: Option<PrivateKeys>) -> Result<Self, Failure> {
         if !(1..=RECIPIENTS_MAX).contains(&keys.len()) {
-            return Err(
-                Reason::InvalidKey.because(format!("specify 1 to {RECIPIENTS_MAX} public keys"))
-            );
+            return Err(Reason::InvalidKey
+                .with_message(format!("specify 1 to {RECIPIENTS_MAX} public keys")));
         }
-        let recipients = keys.iter().map(|(place, key)| public_key(place, key));
+        let recipients = keys.iter().map(|(place, key)| parse_public_key(place, key));
         let mut recipients = recipients.collect::<Result<Vec<_>, _>>()?;
         let reader = reader.unwrap_or_else(|| {
             let (public, private): (Public, Private) = if keys[0].1.parse::<pq::Recipient>().is_ok()
@@ -188,17 +188,17 @@ impl EncryptionKeys {
         let hash = digest(&SHA256, String::from_iter(sorted).as_bytes());
         let fingerprint = std::array::from_fn(|at| hash.as_ref()[at]);
         let seal = Self { recipients, reader, fingerprint };
-        seal.try_out().map(|()| seal)
+        seal.check_round_trip().map(|()| seal)
     }
 
     /// Encrypts and decrypts an empty file, to detect a wrong key before anything is written.
-    fn try_out(&self) -> Result<(), Failure> {
+    fn check_round_trip(&self) -> Result<(), Failure> {
         let file = self.encryptor()?.wrap_output(Vec::new()).and_then(|writer| writer.finish());
-        let (file, keys) = (file.unwrap_or_default(), self.reader.all()?);
+        let (file, keys) = (file.unwrap_or_default(), self.reader.identities()?);
         Decryptor::new(&file[..]).and_then(|file| file.decrypt(keys)).map(drop).map_err(|_| {
             let advice = &self.reader.advice;
             Reason::KeyMissing
-                .because(format!("no private key matches encryption.recipients: {advice}"))
+                .with_message(format!("no private key matches encryption.recipients: {advice}"))
         })
     }
 
@@ -207,15 +207,15 @@ impl EncryptionKeys {
         Encryptor::with_recipients(recipients).map_err(|_| {
             let message = "incompatible public keys: post-quantum keys (age1pq1…) cannot be mixed \
                 with other keys";
-            Reason::InvalidKey.because(message)
+            Reason::InvalidKey.with_message(message)
         })
     }
 }
 
-fn public_key(place: &str, key: &str) -> Result<Public, Failure> {
+fn parse_public_key(place: &str, key: &str) -> Result<Public, Failure> {
     let classic = key.parse::<x25519::Recipient>().map(|key| Box::new(key) as Public);
     classic.or_else(|_| key.parse::<pq::Recipient>().map(|key| Box::new(key) as _)).map_err(|_| {
-        Reason::InvalidKey.because(format!(
+        Reason::InvalidKey.with_message(format!(
             "{place} is not a public key: use the output of `age-keygen -y KEY-FILE`"
         ))
     })

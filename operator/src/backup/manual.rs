@@ -55,7 +55,7 @@ impl Platform {
             Self::Local(state) => local::backup(state, namespace, name)?,
         };
         let missing = format!("namespace {namespace} has no MqttBackup {name}: apply one first");
-        found.ok_or_else(|| Reason::InvalidSource.because(missing))
+        found.ok_or_else(|| Reason::InvalidSource.with_message(missing))
     }
 }
 
@@ -64,17 +64,20 @@ fn full_name(cluster: &MqttCluster) -> String {
 }
 
 /// A store whose names are paths.
-fn files() -> ArchiveStore {
+fn file_store() -> ArchiveStore {
     ArchiveStore::Directory(PathBuf::new())
 }
 
 /// The operator's active copy of an external CA; empty if there is none.
-async fn in_effect(platform: &Platform, cluster: &MqttCluster) -> Result<SecretData, Failure> {
+async fn active_external_ca(
+    platform: &Platform,
+    cluster: &MqttCluster,
+) -> Result<SecretData, Failure> {
     let authority = &cluster.spec.tls.authority;
     if authority.secret_name.is_none() && authority.issuer_ref.is_none() {
         return Ok(SecretData::new());
     }
-    let name = ClusterNames::new(cluster.name_any()).ca_in_effect_secret();
+    let name = ClusterNames::new(cluster.name_any()).active_ca_secret();
     platform.secret(&cluster.namespace().unwrap_or_default(), &name).await
 }
 
@@ -82,13 +85,13 @@ async fn identities(platform: &Platform, cluster: &MqttCluster) -> Result<Identi
     let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
     let given = cluster.spec.tls.authority.secret_name.clone();
     let secret = given.unwrap_or_else(|| ClusterNames::new(&*name).ca_secret());
-    let mut authority = in_effect(platform, cluster).await?;
+    let mut authority = active_external_ca(platform, cluster).await?;
     if authority.is_empty() {
         authority = platform.secret(&namespace, &secret).await?;
     }
     if authority.is_empty() {
         let message = format!("cannot read the CA in Secret {secret}: see the cluster's status");
-        return Err(Reason::ClusterNotReady.because(message));
+        return Err(Reason::ClusterNotReady.with_message(message));
     }
     let (teams, home, mut users) = (Teams::of(cluster), (&*namespace, &*name), Vec::new());
     for of in teams.namespaces().filter(|it| *it != namespace).chain([&*namespace]) {
@@ -112,7 +115,7 @@ pub struct NewFile<'a> {
     /// The file path.
     pub path: &'a Path,
     /// Its keys; `None` leaves it unencrypted.
-    pub seal: Option<&'a EncryptionKeys>,
+    pub encryption: Option<&'a EncryptionKeys>,
 }
 
 /// Archives `cluster`, including private keys, to a new file with mode 0600, and verifies it.
@@ -130,12 +133,14 @@ pub async fn save(
     let name = file.path.to_string_lossy();
     if file.path.exists() {
         let message = format!("{name} already exists: remove it, or choose another name");
-        return Err(Reason::DestinationFailed.because(message));
+        return Err(Reason::DestinationFailed.with_message(message));
     }
     let identities = identities(platform, cluster).await?;
-    let (revision, state) = tasks::open_state(admin, std::slice::from_ref(broker), None).await?;
-    let pieces = tasks::counted(archive::join(&identities, state), progress);
-    tasks::write(&files(), file.seal, &name, pieces, revision, Timestamp::now()).await
+    let (revision, state) =
+        tasks::download_state(admin, std::slice::from_ref(broker), None).await?;
+    let pieces = tasks::with_progress(archive::assemble(&identities, state), progress);
+    tasks::write_verified(&file_store(), file.encryption, &name, pieces, revision, Timestamp::now())
+        .await
 }
 
 /// Fails if the operator has reported a permanent error in the spec.
@@ -148,7 +153,7 @@ fn check_spec(backup: &MqttBackup) -> Result<(), Failure> {
             "UnknownCluster" => Reason::UnknownCluster,
             _ => continue,
         };
-        return Err(reason.because(&ready.message).within("cannot start the backup"));
+        return Err(reason.with_message(&ready.message).with_context("cannot start the backup"));
     }
     Ok(())
 }
@@ -165,8 +170,10 @@ pub async fn run_now(
     check_spec(&platform.backup(namespace, name).await?)?;
     let request = Timestamp::now().to_string();
     match platform {
-        Platform::Kubernetes(client) => manual::request(client, namespace, name, &request).await?,
-        Platform::Local(state) => local::request(state, namespace, name, &request)?,
+        Platform::Kubernetes(client) => {
+            manual::request_run(client, namespace, name, &request).await?
+        }
+        Platform::Local(state) => local::request_run(state, namespace, name, &request)?,
     }
     let mut deadline = Instant::now() + REACTS_WITHIN;
     loop {
@@ -181,27 +188,29 @@ pub async fn run_now(
         });
         if let Some(attempt) = own {
             let archive = found.last.clone().filter(|_| attempt.failures == 0);
-            return archive.ok_or_else(|| Reason::JobFailed.because(cause));
+            return archive.ok_or_else(|| Reason::JobFailed.with_message(cause));
         } else if status::running(&found).is_some() && !is_stuck {
             deadline = Instant::now() + REACTS_WITHIN;
         } else if Instant::now() > deadline {
-            return Err(Reason::JobPending.because(cause).within("the backup has not started"));
+            return Err(Reason::JobPending
+                .with_message(cause)
+                .with_context("the backup has not started"));
         }
     }
 }
 
 /// Verifies an archive of `cluster`, and returns its identities.
-pub(crate) async fn identities_in(
+pub(crate) async fn archive_identities(
     cluster: &MqttCluster,
     file: &Path,
     keys: &PrivateKeys,
 ) -> Result<Identities, Failure> {
     let (own, archive) = (full_name(cluster), file.display().to_string());
-    let checked = archive::check(files().read(&archive).await?, keys).await;
-    let (identities, _) = checked.map_err(|failure| failure.within(&archive))?;
+    let checked = archive::verify(file_store().read(&archive).await?, keys).await;
+    let (identities, _) = checked.map_err(|failure| failure.with_context(&archive))?;
     identities.filter(|identities| identities.cluster == own).ok_or_else(|| {
         let message = format!("{archive} has no credentials of cluster {own}: choose another file");
-        Reason::ForeignArchive.because(message)
+        Reason::ForeignArchive.with_message(message)
     })
 }
 
@@ -219,19 +228,19 @@ pub async fn prepare_restore(
     allow_foreign: bool,
 ) -> Result<(), Failure> {
     let (own, archive) = (full_name(cluster), file.display().to_string());
-    let checked = archive::check_with_packs(&files(), &archive, keys).await;
-    let identities = checked.map_err(|failure| failure.within(&archive))?;
+    let checked = archive::verify_with_packs(&file_store(), &archive, keys).await;
+    let identities = checked.map_err(|failure| failure.with_context(&archive))?;
     let is_awaited =
-        cluster.status.as_ref().is_some_and(operator_core::backup::restore::is_awaited);
+        cluster.status.as_ref().is_some_and(operator_core::backup::restore::is_awaiting_backup);
     if cluster.spec.founded_from != FoundedFrom::Backup || !is_awaited {
-        return Err(Reason::ClusterNotReady.because(format!(
+        return Err(Reason::ClusterNotReady.with_message(format!(
             "MqttCluster {own} is not awaiting a backup, and a restore never replaces data: create \
              a cluster with foundedFrom: Backup, and wait until it reports BackupAwaited"
         )));
     }
     let Some(identities) = identities else { return Ok(()) };
     if identities.cluster != own && !allow_foreign {
-        return Err(Reason::ForeignArchive.because(format!(
+        return Err(Reason::ForeignArchive.with_message(format!(
             "{archive} is an archive of cluster {}, not of {own}: choose another file, or add \
              --allow-foreign",
             identities.cluster
@@ -239,23 +248,23 @@ pub async fn prepare_restore(
     }
     let handover = IdentityImport { source: None, archive, identities, restored_at: None };
     match platform {
-        Platform::Kubernetes(client) => manual::hand_over(client, cluster, &handover).await?,
-        Platform::Local(state) => local::hand_over(state, cluster, &handover)?,
+        Platform::Kubernetes(client) => manual::submit_import(client, cluster, &handover).await?,
+        Platform::Local(state) => local::submit_import(state, cluster, &handover)?,
     }
     let (names, in_effect) =
-        (ClusterNames::new(cluster.name_any()), in_effect(platform, cluster).await?);
+        (ClusterNames::new(cluster.name_any()), active_external_ca(platform, cluster).await?);
     let secret = if in_effect.is_empty() && cluster.spec.tls.authority.secret_name.is_none() {
         names.ca_secret()
-    } else if operator_pki::have_one_source(&in_effect, &handover.identities.authority()) {
-        names.ca_in_effect_secret()
+    } else if operator_pki::share_external_ca(&in_effect, &handover.identities.authority()) {
+        names.active_ca_secret()
     } else {
         // The cluster keeps its user-provided CA.
         return Ok(());
     };
-    until_authority_is_used(platform, cluster, &secret, &handover.identities).await
+    wait_until_ca_active(platform, cluster, &secret, &handover.identities).await
 }
 
-async fn until_authority_is_used(
+async fn wait_until_ca_active(
     platform: &Platform,
     cluster: &MqttCluster,
     secret: &str,
@@ -269,7 +278,7 @@ async fn until_authority_is_used(
         let admin = platform.secret(&namespace, &names.admin_secret()).await?;
         let bundle = platform.secret(&namespace, &names.ca_bundle_secret()).await?;
         let is_used =
-            operator_pki::given_authority(&authority, Timestamp::now()).is_ok_and(|whole| {
+            operator_pki::read_external_ca(&authority, Timestamp::now()).is_ok_and(|whole| {
                 let issuer = whole.trust_anchor_pem(operator_pki::Purpose::Admin).as_bytes();
                 bundle.get("ca.crt") == Some(&whole.root_bundle_pem().into_bytes())
                     && admin.get("tls.crt").is_some_and(|chain| chain.ends_with(issuer))
@@ -281,7 +290,7 @@ async fn until_authority_is_used(
     }
     let message =
         "the operator has not loaded the archive's CA: check that it is running, and try again";
-    Err(Reason::ClusterNotReady.because(message))
+    Err(Reason::ClusterNotReady.with_message(message))
 }
 
 /// Sends the state in `file` to the cluster's first broker. Create `admin` after
@@ -296,5 +305,5 @@ pub async fn restore(
     keys: &PrivateKeys,
     progress: Progress,
 ) -> Result<Restored, Failure> {
-    tasks::restore(&files(), keys, &file.to_string_lossy(), admin, broker, progress).await
+    tasks::restore(&file_store(), keys, &file.to_string_lossy(), admin, broker, progress).await
 }

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::task::yield_now;
 
 use super::ByteStream;
-use super::packs::{collect, once};
+use super::packs::{once, read_to_end};
 
 #[derive(Default)]
 pub(crate) struct MemoryStore {
@@ -25,7 +25,7 @@ impl MemoryStore {
     fn inject_failure(&self) -> Result<(), Failure> {
         let left = self.fails_in.load(Relaxed);
         self.fails_in.store(left.saturating_sub(1), Relaxed);
-        if left == 1 { Err(Reason::DestinationFailed.because("injected")) } else { Ok(()) }
+        if left == 1 { Err(Reason::DestinationFailed.with_message("injected")) } else { Ok(()) }
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -44,15 +44,15 @@ impl MemoryStore {
         yield_now().await;
         self.inject_failure()?;
         let content = self.files.lock().get(name).cloned();
-        content.map(once).ok_or_else(|| Reason::DestinationFailed.because("no such file"))
+        content.map(once).ok_or_else(|| Reason::DestinationFailed.with_message("no such file"))
     }
 
     pub(super) async fn write(&self, name: &str, pieces: ByteStream) -> Result<(), Failure> {
-        let content = collect(pieces).await?;
+        let content = read_to_end(pieces).await?;
         yield_now().await;
         self.inject_failure()?;
         if (1..self.bytes() + content.len()).contains(&self.bytes_max.load(Relaxed)) {
-            return Err(Reason::DestinationFull.because("full"));
+            return Err(Reason::DestinationFull.with_message("full"));
         }
         self.written.fetch_add(content.len(), Relaxed);
         self.files.lock().insert(name.to_owned(), content);

@@ -11,7 +11,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use operator_core::backup::pack_retention::{Catalogue, PackFile, file_time};
 use operator_core::backup::{Failure, Reason, Series};
 
-use super::archive::{damaged, invalid};
+use super::archive::{damaged_error, invalid_backup_error};
 use super::directory::PARTIAL;
 use super::keys::PrivateKeys;
 use super::store::ArchiveStore;
@@ -25,11 +25,11 @@ pub(super) fn once(bytes: impl Into<Bytes>) -> ByteStream {
 }
 
 /// Reads a pack or index into memory.
-pub(super) async fn collect(mut pieces: ByteStream) -> Result<Vec<u8>, Failure> {
+pub(super) async fn read_to_end(mut pieces: ByteStream) -> Result<Vec<u8>, Failure> {
     let mut content = Vec::new();
     while let Some(piece) = pieces.try_next().await? {
         if content.len() + piece.len() > FILE_BYTES_MAX {
-            return Err(damaged("a pack is too large"));
+            return Err(damaged_error("a pack is too large"));
         }
         content.extend_from_slice(&piece);
     }
@@ -48,7 +48,7 @@ impl PackDirectory {
     }
 
     pub(super) async fn read(&self, file: &str) -> Result<Vec<u8>, Failure> {
-        collect(self.store.read(&format!("{}/{file}", self.name)).await?).await
+        read_to_end(self.store.read(&format!("{}/{file}", self.name)).await?).await
     }
 
     /// Like [`Self::read`], but an unreadable file is empty unless the whole destination fails.
@@ -60,7 +60,7 @@ impl PackDirectory {
     }
 
     /// Returns the verified and decrypted chunks of a pack.
-    pub(super) async fn open(
+    pub(super) async fn read_pack(
         &self,
         file: PackFile,
         reference: PackReference,
@@ -68,21 +68,21 @@ impl PackDirectory {
     ) -> Result<Bytes, Failure> {
         let content = self.read(&file.to_string()).await?;
         if file.matches(&content) {
-            let plain = collect(encryption::open(once(content), keys).await?).await?;
+            let plain = read_to_end(encryption::decrypt_any(once(content), keys).await?).await?;
             if plain.starts_with(&reference.0) {
                 return Ok(Bytes::from(plain).slice(reference.0.len()..));
             }
         }
-        Err(damaged(&format!("{}/{file} is modified or truncated", self.name)))
+        Err(damaged_error(&format!("{}/{file} is modified or truncated", self.name)))
     }
 
     /// Reads the catalogue, and removes the partial files of backups before the time `before`.
-    pub(super) async fn catalogue(
+    pub(super) async fn load_catalogue(
         &self,
         series: &Series,
         before: i64,
     ) -> Result<Catalogue, Failure> {
-        let archives = series.times(&self.store.list().await?);
+        let archives = series.archive_times(&self.store.list().await?);
         let listing = match self.list().await {
             // A series without packs needs no permission for the directory.
             Err(failure) if failure.reason == Reason::AccessDenied => Vec::new(),
@@ -102,7 +102,7 @@ impl PackDirectory {
     }
 
     pub(super) async fn remove_garbage(&self, catalogue: &Catalogue) -> Result<(), Failure> {
-        for name in catalogue.garbage() {
+        for name in catalogue.files_to_delete() {
             self.remove(&name).await?;
         }
         Ok(())
@@ -113,7 +113,7 @@ impl PackDirectory {
     }
 
     /// Converts an incremental backup to a full one, reading one pack at a time.
-    pub(super) async fn expand(
+    pub(super) async fn expand_to_full(
         self,
         state: ByteStream,
         keys: &PrivateKeys,
@@ -126,8 +126,10 @@ impl PackDirectory {
             let Some((directory, files, keys, mut backup)) = next else { return Ok(None) };
             let bytes = match backup.next().await? {
                 Some(Part::State(bytes)) => bytes,
-                Some(Part::Reference(pack)) => directory.resolve(&files, pack, &keys).await?,
-                Some(Part::PackData(_)) => return Err(damaged("it contains an unexpected part")),
+                Some(Part::Reference(pack)) => directory.read_any_copy(&files, pack, &keys).await?,
+                Some(Part::PackData(_)) => {
+                    return Err(damaged_error("it contains an unexpected part"));
+                }
                 None => return Ok(Some((backup.finish()?, None))),
             };
             Ok(Some((backup.put_state(&bytes)?, Some((directory, files, keys, backup)))))
@@ -136,20 +138,20 @@ impl PackDirectory {
     }
 
     /// Opens any intact copy of a pack among the sorted `files`.
-    async fn resolve(
+    async fn read_any_copy(
         &self,
         files: &[PackFile],
         pack: PackReference,
         keys: &PrivateKeys,
     ) -> Result<Bytes, Failure> {
         let (id, name) = (pack.id(), &self.name);
-        let mut failure = damaged(&format!(
+        let mut failure = damaged_error(&format!(
             "pack {} is missing from {name}, the directory that must be next to the archive",
             data_encoding::HEXLOWER.encode(&id)
         ));
         let copies = files.partition_point(|f| f.id < id)..files.partition_point(|f| f.id <= id);
         for file in &files[copies] {
-            match self.open(*file, pack, keys).await {
+            match self.read_pack(*file, pack, keys).await {
                 Ok(chunks) => return Ok(chunks),
                 Err(latest) => failure = latest,
             }
@@ -167,8 +169,8 @@ pub(super) struct Rewriter {
     writer: BackupWriter<Vec<u8>>,
 }
 
-fn unwritten(error: io::Error) -> Failure {
-    Reason::JobFailed.because(format!("cannot encode the backup: {error}"))
+fn write_failure(error: io::Error) -> Failure {
+    Reason::JobFailed.with_message(format!("cannot encode the backup: {error}"))
 }
 
 impl Rewriter {
@@ -185,18 +187,19 @@ impl Rewriter {
                 Some(header) => break BackupWriter::new(Vec::new(), header),
                 None => {}
             }
-            let piece = input.try_next().await?.ok_or_else(|| damaged("its end is missing"))?;
-            reader.push(&piece).map_err(invalid)?;
+            let piece =
+                input.try_next().await?.ok_or_else(|| damaged_error("its end is missing"))?;
+            reader.push(&piece).map_err(invalid_backup_error)?;
         };
         let parts = reader.take_parts().into();
-        Ok(Self { input, reader, parts, writer: writer.map_err(unwritten)? })
+        Ok(Self { input, reader, parts, writer: writer.map_err(write_failure)? })
     }
 
     pub(super) async fn next(&mut self) -> Result<Option<Part>, Failure> {
         while self.parts.is_empty()
             && let Some(piece) = self.input.try_next().await?
         {
-            self.reader.push(&piece).map_err(invalid)?;
+            self.reader.push(&piece).map_err(invalid_backup_error)?;
             self.parts = self.reader.take_parts().into();
         }
         Ok(self.parts.pop_front())
@@ -204,17 +207,17 @@ impl Rewriter {
 
     /// Returns the output that is ready, as do the methods below.
     pub(super) fn put_state(&mut self, bytes: &[u8]) -> Result<Bytes, Failure> {
-        self.writer.write_all(bytes).map_err(unwritten)?;
+        self.writer.write_all(bytes).map_err(write_failure)?;
         Ok(std::mem::take(self.writer.output()).into())
     }
 
     pub(super) fn put_reference(&mut self, pack: &PackReference) -> Result<Bytes, Failure> {
-        self.writer.put_reference(pack).map_err(unwritten)?;
+        self.writer.put_reference(pack).map_err(write_failure)?;
         self.put_state(&[])
     }
 
     pub(super) fn finish(self) -> Result<Bytes, Failure> {
-        self.reader.finish().map_err(invalid)?;
-        self.writer.finish().map(Bytes::from).map_err(unwritten)
+        self.reader.finish().map_err(invalid_backup_error)?;
+        self.writer.finish().map(Bytes::from).map_err(write_failure)
     }
 }

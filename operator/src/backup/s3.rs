@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use super::ByteStream;
 use super::iam_role::Role;
 use super::s3_http_retry::{self, ANSWER_WITHIN};
-use crate::error_chain::chain;
+use crate::error_chain::with_causes;
 use crate::http_client::HttpClient;
 
 /// Maximum pages per listing, each with up to 1,000 names.
@@ -48,7 +48,7 @@ enum Access {
 /// A signed request.
 struct Call {
     /// The permission that it needs.
-    right: &'static str,
+    permission: &'static str,
     method: &'static str,
     url: String,
 }
@@ -65,14 +65,14 @@ impl Call {
 }
 
 /// Rewrites a response to the AWS XML namespace, which the parser requires. Google's differs.
-fn as_aws(xml: &str) -> String {
+fn with_aws_namespace(xml: &str) -> String {
     let Some((before, rest)) = xml.split_once(" xmlns=") else { return xml.to_owned() };
     let after = rest.splitn(3, ['"', '\'']).nth(2).unwrap_or_default();
     format!(r#"{before} xmlns="http://s3.amazonaws.com/doc/2006-03-01/"{after}"#)
 }
 
-fn call<'a, A: S3Action<'a>>(right: &'static str, action: &A) -> Call {
-    Call { right, method: A::METHOD.to_str(), url: action.sign(SIGNED_FOR).into() }
+fn signed_call<'a, A: S3Action<'a>>(permission: &'static str, action: &A) -> Call {
+    Call { permission, method: A::METHOD.to_str(), url: action.sign(SIGNED_FOR).into() }
 }
 
 impl Bucket {
@@ -85,14 +85,14 @@ impl Bucket {
             Some(role) => Access::Role(Box::new(role)),
             None => Access::Keys(credentials(spec, secret)?),
         };
-        let endpoint = spec.endpoint.parse().map_err(|error| broken(spec, error))?;
+        let endpoint = spec.endpoint.parse().map_err(|error| connection_failure(spec, error))?;
         let region = spec.region.as_deref().or(aws_region(&spec.endpoint)).unwrap_or("us-east-1");
         let (name, region) = (spec.bucket.clone(), region.to_owned());
         let signer = rusty_s3::Bucket::new(endpoint, UrlStyle::Path, name, region)
-            .map_err(|error| broken(spec, error))?;
+            .map_err(|error| connection_failure(spec, error))?;
         let client =
             HttpClient::external(&spec.endpoint, secret.get("ca.crt").map(Vec::as_slice), |_| None);
-        let client = client.map_err(|cause| broken(spec, cause))?;
+        let client = client.map_err(|cause| connection_failure(spec, cause))?;
         Ok(Self { spec: spec.clone(), signer, access, client })
     }
 
@@ -117,8 +117,10 @@ impl Bucket {
             if let Some(token) = next {
                 action.with_continuation_token(token);
             }
-            let text = self.ask(call("s3:ListBucket", &action), Bytes::new()).await?;
-            let page = ListObjectsV2::parse_response(&as_aws(&text)).map_err(|_| self.no_s3())?;
+            let text =
+                self.send_for_text(signed_call("s3:ListBucket", &action), Bytes::new()).await?;
+            let page = ListObjectsV2::parse_response(&with_aws_namespace(&text))
+                .map_err(|_| self.not_s3_error())?;
             let keys = page.contents.iter().filter_map(|object| object.key.strip_prefix(&dir));
             names.extend(keys.map(str::to_owned));
             next = page.next_continuation_token;
@@ -127,36 +129,37 @@ impl Bucket {
             }
         }
         let message = format!("{} holds too many objects: choose another prefix", self.spec);
-        Err(Reason::DestinationFailed.because(message))
+        Err(Reason::DestinationFailed.with_message(message))
     }
 
     pub(super) async fn read(&self, name: &str) -> Result<ByteStream, Failure> {
         let (key, credentials) = (self.spec.folder() + name, self.credentials().await?);
         let action = self.signer.get_object(Some(&credentials), &key);
-        let response = self.send(call("s3:GetObject", &action), Bytes::new()).await?;
+        let response = self.send(signed_call("s3:GetObject", &action), Bytes::new()).await?;
         let body = response.into_body().into_data_stream();
         let pieces = futures::stream::try_unfold(body, |mut body| async move {
-            let piece = timeout(ANSWER_WITHIN, body.try_next()).await.map_err(|e| chain(&e))?;
-            Ok(piece.map_err(|error| chain(&error))?.map(|piece| (piece, body)))
+            let piece =
+                timeout(ANSWER_WITHIN, body.try_next()).await.map_err(|e| with_causes(&e))?;
+            Ok(piece.map_err(|error| with_causes(&error))?.map(|piece| (piece, body)))
         });
         let spec = self.spec.clone();
-        Ok(pieces.map_err(move |cause: String| broken(&spec, cause)).boxed())
+        Ok(pieces.map_err(move |cause: String| connection_failure(&spec, cause)).boxed())
     }
 
     pub(super) async fn write(&self, name: &str, pieces: ByteStream) -> Result<(), Failure> {
         let (key, credentials) = (self.spec.folder() + name, self.credentials().await?);
         let action = self.signer.create_multipart_upload(Some(&credentials), &key);
-        let text = self.ask(call("s3:PutObject", &action), Bytes::new()).await?;
-        let upload =
-            CreateMultipartUpload::parse_response(&as_aws(&text)).map_err(|_| self.no_s3())?;
-        let written = self.upload(&key, upload.upload_id(), pieces).await;
+        let text = self.send_for_text(signed_call("s3:PutObject", &action), Bytes::new()).await?;
+        let upload = CreateMultipartUpload::parse_response(&with_aws_namespace(&text))
+            .map_err(|_| self.not_s3_error())?;
+        let written = self.upload_parts(&key, upload.upload_id(), pieces).await;
         if written.is_err()
             && let Ok(credentials) = self.credentials().await
         {
             let action =
                 self.signer.abort_multipart_upload(Some(&credentials), &key, upload.upload_id());
             // The first failure is the one to report.
-            let _ = self.send(call("s3:AbortMultipartUpload", &action), Bytes::new()).await;
+            let _ = self.send(signed_call("s3:AbortMultipartUpload", &action), Bytes::new()).await;
         }
         written
     }
@@ -165,10 +168,10 @@ impl Bucket {
     pub(super) async fn put(&self, name: &str, content: Bytes) -> Result<(), Failure> {
         let (key, credentials) = (self.spec.folder() + name, self.credentials().await?);
         let action = self.signer.put_object(Some(&credentials), &key);
-        self.send(call("s3:PutObject", &action), content).await.map(drop)
+        self.send(signed_call("s3:PutObject", &action), content).await.map(drop)
     }
 
-    async fn upload(&self, key: &str, id: &str, pieces: ByteStream) -> Result<(), Failure> {
+    async fn upload_parts(&self, key: &str, id: &str, pieces: ByteStream) -> Result<(), Failure> {
         let (mut pieces, mut pending, mut etags) = (pieces.fuse(), BytesMut::new(), Vec::new());
         for number in 1..u16::MAX {
             while pending.len() < part_bytes(number)
@@ -182,25 +185,25 @@ impl Bucket {
             if number > PARTS_MAX {
                 let message =
                     "the archive is too large for S3: shorten the queues, or use a volume";
-                return Err(Reason::DestinationFailed.because(message));
+                return Err(Reason::DestinationFailed.with_message(message));
             }
             let part = pending.split_to(pending.len().min(part_bytes(number))).freeze();
             let credentials = self.credentials().await?;
             let action = self.signer.upload_part(Some(&credentials), key, number, id);
-            let response = self.send(call("s3:PutObject", &action), part).await?;
+            let response = self.send(signed_call("s3:PutObject", &action), part).await?;
             let etag = response.headers().get(header::ETAG).and_then(|etag| etag.to_str().ok());
-            etags.push(etag.ok_or_else(|| self.no_s3())?.to_owned());
+            etags.push(etag.ok_or_else(|| self.not_s3_error())?.to_owned());
         }
         let credentials = self.credentials().await?;
         let (complete, body) = {
             let etags = etags.iter().map(String::as_str);
             let action = self.signer.complete_multipart_upload(Some(&credentials), key, id, etags);
-            (call("s3:PutObject", &action), action.body())
+            (signed_call("s3:PutObject", &action), action.body())
         };
         // S3 can report a failure of this request under status 200.
-        let text = self.ask(complete, body.into()).await?;
+        let text = self.send_for_text(complete, body.into()).await?;
         match text.contains("<Error>") {
-            true => Err(self.refusal("s3:PutObject", StatusCode::OK, &text)),
+            true => Err(self.status_error("s3:PutObject", StatusCode::OK, &text)),
             false => Ok(()),
         }
     }
@@ -208,31 +211,35 @@ impl Bucket {
     pub(super) async fn remove(&self, name: &str) -> Result<(), Failure> {
         let (key, credentials) = (self.spec.folder() + name, self.credentials().await?);
         let action = self.signer.delete_object(Some(&credentials), &key);
-        self.send(call("s3:DeleteObject", &action), Bytes::new()).await.map(drop)
+        self.send(signed_call("s3:DeleteObject", &action), Bytes::new()).await.map(drop)
     }
 
-    async fn ask(&self, call: Call, body: Bytes) -> Result<String, Failure> {
-        self.text(self.send(call, body).await?).await
+    async fn send_for_text(&self, call: Call, body: Bytes) -> Result<String, Failure> {
+        self.read_body(self.send(call, body).await?).await
     }
 
     async fn send(&self, call: Call, body: Bytes) -> Result<Response<Incoming>, Failure> {
-        let answer = s3_http_retry::send(&self.client, call.request(body)).await;
-        let response = answer.map_err(|cause| broken(&self.spec, cause))?;
+        let answer = s3_http_retry::send_with_retry(&self.client, call.request(body)).await;
+        let response = answer.map_err(|cause| connection_failure(&self.spec, cause))?;
         match response.status() {
             status if status.is_success() => Ok(response),
-            status => Err(self.refusal(call.right, status, &self.text(response).await?)),
+            status => {
+                Err(self.status_error(call.permission, status, &self.read_body(response).await?))
+            }
         }
     }
 
-    async fn text(&self, response: Response<Incoming>) -> Result<String, Failure> {
-        s3_http_retry::text(response).await.map_err(|cause| broken(&self.spec, cause))
+    async fn read_body(&self, response: Response<Incoming>) -> Result<String, Failure> {
+        s3_http_retry::read_body(response)
+            .await
+            .map_err(|cause| connection_failure(&self.spec, cause))
     }
 
-    fn no_s3(&self) -> Failure {
-        broken(&self.spec, "the response is not a valid S3 response")
+    fn not_s3_error(&self) -> Failure {
+        connection_failure(&self.spec, "the response is not a valid S3 response")
     }
 
-    fn refusal(&self, right: &str, status: StatusCode, answer: &str) -> Failure {
+    fn status_error(&self, right: &str, status: StatusCode, answer: &str) -> Failure {
         let code = s3_http_retry::error_code(answer);
         let grant = match &self.access {
             Access::Keys(_) => {
@@ -256,12 +263,13 @@ impl Bucket {
             }
             _ => (Reason::DestinationFailed, "check the endpoint and the region".into()),
         };
-        reason.because(format!("{} refused {right} with {status} ({code}): {advice}", self.spec))
+        reason
+            .with_message(format!("{} refused {right} with {status} ({code}): {advice}", self.spec))
     }
 }
 
-fn broken(spec: &S3, cause: impl std::fmt::Display) -> Failure {
-    Reason::DestinationFailed.because(format!(
+fn connection_failure(spec: &S3, cause: impl std::fmt::Display) -> Failure {
+    Reason::DestinationFailed.with_message(format!(
         "cannot access {spec}: {cause}: check the endpoint; add a private CA to {} as ca.crt",
         spec.secret().map_or("a credentialsSecretRef".into(), |name| format!("Secret {name}"))
     ))
@@ -273,10 +281,10 @@ fn credentials(spec: &S3, secret: &SecretData) -> Result<Credentials, Failure> {
     match (pair.or(entry("username").zip(entry("password"))), entry("AWS_SESSION_TOKEN")) {
         (Some((id, key)), Some(token)) => Ok(Credentials::new_with_token(id, key, token)),
         (Some((id, key)), None) => Ok(Credentials::new(id, key)),
-        (None, _) if spec.secret().is_none() => Err(Reason::CredentialsMissing.because(
+        (None, _) if spec.secret().is_none() => Err(Reason::CredentialsMissing.with_message(
             "local mode has no ServiceAccounts: specify a Secret with keys in credentialsSecretRef",
         )),
-        (None, _) => Err(Reason::CredentialsMissing.because(format!(
+        (None, _) => Err(Reason::CredentialsMissing.with_message(format!(
             "Secret {} is missing or incomplete: create it with AWS_ACCESS_KEY_ID and \
              AWS_SECRET_ACCESS_KEY",
             spec.credentials_secret_ref.name
@@ -308,7 +316,7 @@ mod tests {
 
     #[test]
     fn an_upload_includes_its_checksum() {
-        let call = Call { right: "", method: "PUT", url: "http://store/a".into() };
+        let call = Call { permission: "", method: "PUT", url: "http://store/a".into() };
         let request = call.request("a".into()).unwrap();
         assert_eq!(request.headers()["content-md5"], "DMF1ucDxtqgxw5niaXcmYQ==");
     }
@@ -318,7 +326,10 @@ mod tests {
         let listing = "<?xml version='1.0'?><ListBucketResult \
             xmlns='http://doc.s3.amazonaws.com/2006-03-01'><Contents><Key>a</Key><ETag>e</ETag>\
             <LastModified>2026-01-01T00:00:00Z</LastModified><Size>1</Size></Contents></ListBucketResult>";
-        assert_eq!(ListObjectsV2::parse_response(&as_aws(listing)).unwrap().contents[0].key, "a");
+        assert_eq!(
+            ListObjectsV2::parse_response(&with_aws_namespace(listing)).unwrap().contents[0].key,
+            "a"
+        );
     }
 
     #[test]

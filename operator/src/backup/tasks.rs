@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::directory::PARTIAL;
-use super::incremental::{PackUpload, overlap};
+use super::incremental::{PackUpload, concurrent_backup_error};
 use super::keys::{EncryptionKeys, PrivateKeys};
 use super::manual::Progress;
 use super::store::ArchiveStore;
@@ -66,11 +66,11 @@ impl BackUp {
         admin: &HttpsAdmin,
         identities: &Identities,
     ) -> Result<ArchiveReport, Failure> {
-        let open = |known: Option<Bytes>| open_state(admin, &self.brokers, known);
+        let open = |known: Option<Bytes>| download_state(admin, &self.brokers, known);
         self.run_with(store, seal, identities, open).await
     }
 
-    /// Like [`Self::run`], with `open` in place of [`open_state`].
+    /// Like [`Self::run`], with `open` in place of [`download_state`].
     pub(super) async fn run_with<F: Future<Output = Result<(String, ByteStream), Failure>>>(
         &self,
         store: &ArchiveStore,
@@ -88,26 +88,28 @@ impl BackUp {
             }
         }
         let mut packs = PackUpload::start(store, series, seal).await?;
-        let known = (!self.is_self_contained).then(|| packs.known().encode().into());
+        let known = (!self.is_self_contained).then(|| packs.known_packs().encode().into());
         let (revision, mut state) = open(known).await?;
         let at = Timestamp::now();
         let earliest = Timestamp::from_second(packs.time).unwrap_or(at).max(at);
         let name = series.next_name(&listing, id, predecessor, earliest)?
             + seal.map_or("", |_| ENCRYPTED_SUFFIX);
         listing.push(name.clone());
-        packs.time = series.times(&listing).pop().unwrap_or(packs.time);
+        packs.time = series.archive_times(&listing).pop().unwrap_or(packs.time);
 
         let mut start = BytesMut::new();
-        archive::fill(&mut start, &mut state, INCREMENTAL_MAGIC.len()).await?;
+        archive::fill_buffer(&mut start, &mut state, INCREMENTAL_MAGIC.len()).await?;
         let is_incremental = start.starts_with(INCREMENTAL_MAGIC);
         let (out, mut received) = tokio::sync::mpsc::channel(1);
         let rest = futures::stream::poll_fn(move |context| received.poll_recv(context)).boxed();
         let pieces = match is_incremental {
-            true => archive::join_incremental(identities, &series.pack_directory(), rest),
-            false => archive::join(identities, rest),
+            true => archive::assemble_incremental(identities, &series.pack_directory(), rest),
+            false => archive::assemble(identities, rest),
         };
-        let extracted = packs.extract(archive::prepend(start.freeze(), state), is_incremental, out);
-        let ((), written) = join(extracted, write(store, seal, &name, pieces, revision, at)).await;
+        let extracted =
+            packs.extract_packs(archive::prepend(start.freeze(), state), is_incremental, out);
+        let ((), written) =
+            join(extracted, write_verified(store, seal, &name, pieces, revision, at)).await;
         let mut report = match written {
             Err(failure) if failure.reason == Reason::DestinationFull => {
                 // The first failure is the one to report.
@@ -116,22 +118,22 @@ impl BackUp {
             }
             written => written?,
         };
-        report.bytes += packs.bytes();
+        report.bytes += packs.written_bytes();
         // A later backup that finished first may have deleted packs of this one.
-        if is_incremental && series.times(&store.list().await?).pop() > Some(packs.time) {
-            return store.remove(&name).await.and(Err(overlap()));
+        if is_incremental && series.archive_times(&store.list().await?).pop() > Some(packs.time) {
+            return store.remove(&name).await.and(Err(concurrent_backup_error()));
         }
         let context = format!("{name} was saved, but an old archive could not be removed");
-        for expired in series.expired(&listing, self.keep) {
-            store.remove(expired).await.map_err(|failure| failure.within(&context))?;
+        for expired in series.expired_archives(&listing, self.keep) {
+            store.remove(expired).await.map_err(|failure| failure.with_context(&context))?;
         }
-        packs.remove_garbage().await.map_err(|failure| failure.within(context))?;
+        packs.remove_garbage().await.map_err(|failure| failure.with_context(context))?;
         Ok(report)
     }
 }
 
 /// Writes an archive and reads it back. An archive that fails the check is removed.
-pub(super) async fn write(
+pub(super) async fn write_verified(
     store: &ArchiveStore,
     seal: Option<&EncryptionKeys>,
     name: &str,
@@ -141,22 +143,22 @@ pub(super) async fn write(
 ) -> Result<ArchiveReport, Failure> {
     let (pieces, keys) = match seal {
         Some(seal) => (encryption::encrypt(pieces, seal)?, &seal.reader),
-        None => (pieces, &PrivateKeys::in_files(&[])),
+        None => (pieces, &PrivateKeys::from_files(&[])),
     };
     let bytes = Arc::new(AtomicU64::new(0));
     let total = Arc::clone(&bytes);
     store
-        .write(name, counted(pieces, Arc::new(move |n| total.store(n, Ordering::Relaxed))))
+        .write(name, with_progress(pieces, Arc::new(move |n| total.store(n, Ordering::Relaxed))))
         .await?;
-    if let Err(failure) = async { archive::check(store.read(name).await?, keys).await }.await {
+    if let Err(failure) = async { archive::verify(store.read(name).await?, keys).await }.await {
         let _ = store.remove(name).await;
-        return Err(failure.within("cannot verify the new archive"));
+        return Err(failure.with_context("cannot verify the new archive"));
     }
     let (at, bytes) = (Time(whole_seconds(at)), bytes.load(Ordering::Relaxed));
     Ok(ArchiveReport { name: name.to_owned(), at, bytes, revision })
 }
 
-pub(super) fn counted(pieces: ByteStream, progress: Progress) -> ByteStream {
+pub(super) fn with_progress(pieces: ByteStream, progress: Progress) -> ByteStream {
     let mut bytes = 0;
     let count = move |piece: &Bytes| {
         bytes += piece.len() as u64;
@@ -165,11 +167,11 @@ pub(super) fn counted(pieces: ByteStream, progress: Progress) -> ByteStream {
     pieces.inspect_ok(count).boxed()
 }
 
-fn broker_failed(error: AdminError) -> Failure {
-    Reason::BrokerFailed.because(error.chain())
+fn broker_failure(error: AdminError) -> Failure {
+    Reason::BrokerFailed.with_message(error.with_causes())
 }
 
-async fn patiently<T, F>(within: Duration, attempt: impl Fn() -> F) -> Result<T, Failure>
+async fn retry_for<T, F>(within: Duration, attempt: impl Fn() -> F) -> Result<T, Failure>
 where
     F: Future<Output = Result<T, Failure>>,
 {
@@ -185,7 +187,7 @@ where
 
 /// The policy revision and the state. The leader is preferred, because a follower may lack the
 /// last acknowledged messages. With the encoded `known` packs, the state may be incremental.
-pub(super) async fn open_state(
+pub(super) async fn download_state(
     admin: &HttpsAdmin,
     brokers: &[BrokerEndpoint],
     known: Option<Bytes>,
@@ -197,42 +199,42 @@ pub(super) async fn open_state(
         let answers = futures::future::join_all(questions).await.into_iter().zip(brokers);
         let best = answers.max_by_key(|(status, _)| status.as_ref().ok().map(rank));
         let (status, broker) =
-            best.ok_or_else(|| Reason::BrokerFailed.because("no broker is running"))?;
-        let status = status.map_err(broker_failed)?;
+            best.ok_or_else(|| Reason::BrokerFailed.with_message("no broker is running"))?;
+        let status = status.map_err(broker_failure)?;
         let revision = short_revision(&status.policy.enforced_revision);
         let known = known.filter(|_| status.cluster_feature_level >= INCREMENTAL_LEVEL).cloned();
-        let state = admin.backup(broker, known).await.map_err(broker_failed)?;
-        Ok((revision, state.map_err(broker_failed).boxed()))
+        let state = admin.download_backup(broker, known).await.map_err(broker_failure)?;
+        Ok((revision, state.map_err(broker_failure).boxed()))
     };
-    patiently(BACKUP_STARTS_WITHIN, attempt).await
+    retry_for(BACKUP_STARTS_WITHIN, attempt).await
 }
 
 /// Selects and verifies an archive, and returns its identities.
-pub(crate) async fn fetch(
+pub(crate) async fn fetch_identities(
     store: &ArchiveStore,
     keys: &PrivateKeys,
     series: &Series,
     source: &BackupSource,
 ) -> Result<IdentityImport, Failure> {
     let (at, listing) = (ArchiveSelector::parse(source.at.as_deref())?, store.list().await?);
-    let name = series.pick(&listing, &at)?;
+    let name = series.select_archive(&listing, &at)?;
     let identities =
-        archive::check_with_packs(store, name, keys).await.map_err(|mut failure| {
+        archive::verify_with_packs(store, name, keys).await.map_err(|mut failure| {
             if let (Reason::ArchiveDamaged, Some(older)) =
-                (failure.reason, series.before(&listing, name))
+                (failure.reason, series.previous_archive(&listing, name))
             {
                 failure.message += &format!(": set foundedFrom.backup.at to {older}");
             }
-            failure.within(name)
+            failure.with_context(name)
         })?;
     let identities = identities.ok_or_else(|| {
-        Reason::InvalidSource.because(format!(
+        Reason::InvalidSource.with_message(format!(
             "{name} holds no identities: set foundedFrom to Backup and use `kubectl mqtt restore`"
         ))
     })?;
     let (found, wanted) = (&identities.cluster, &series.cluster);
     if found != wanted {
-        return Err(Reason::ForeignArchive.because(format!(
+        return Err(Reason::ForeignArchive.with_message(format!(
             "{name} is an archive of cluster {found}, not of {wanted}: choose another, or set \
              foundedFrom.backup.cluster to {found}"
         )));
@@ -254,16 +256,16 @@ pub(crate) async fn restore(
     broker: &BrokerEndpoint,
     progress: Progress,
 ) -> Result<Restored, Failure> {
-    let answers = || async move { admin.status(broker).await.map_err(broker_failed) };
-    patiently(RESTORE_STARTS_WITHIN, answers).await?;
+    let answers = || async move { admin.status(broker).await.map_err(broker_failure) };
+    retry_for(RESTORE_STARTS_WITHIN, answers).await?;
     let (_, state) = archive::open(store, name, store.read(name).await?, keys).await?;
-    let state = counted(state, progress);
+    let state = with_progress(state, progress);
     let unread = Arc::new(OnceLock::new());
     let noted = Arc::clone(&unread);
     let state = state.map_err(move |f| std::io::Error::other(noted.get_or_init(|| f).clone()));
     // A new cluster has a new clusterID, so every backup is foreign to its brokers.
     let restored = admin.restore(broker, true, state).await;
-    restored.map_err(|error| unread.get().cloned().unwrap_or_else(|| broker_failed(error)))
+    restored.map_err(|error| unread.get().cloned().unwrap_or_else(|| broker_failure(error)))
 }
 
 #[cfg(test)]
@@ -274,12 +276,13 @@ mod tests {
     async fn a_failed_or_truncated_state_stream_leaves_no_archive() {
         let dir = tempfile::tempdir().unwrap();
         let store = ArchiveStore::Directory(dir.path().to_owned());
-        let broken = (Err(Reason::BrokerFailed.because("gone")), Reason::BrokerFailed);
+        let broken = (Err(Reason::BrokerFailed.with_message("gone")), Reason::BrokerFailed);
         for (piece, reason) in [broken, (Ok("DUNLIN-BACKUP\n".into()), Reason::ArchiveDamaged)] {
             let pieces =
-                archive::join(&Identities::default(), futures::stream::iter([piece]).boxed());
+                archive::assemble(&Identities::default(), futures::stream::iter([piece]).boxed());
             let written =
-                write(&store, None, "a.backup", pieces, String::new(), Timestamp::now()).await;
+                write_verified(&store, None, "a.backup", pieces, String::new(), Timestamp::now())
+                    .await;
             assert_eq!(written.unwrap_err().reason, reason);
             assert!(store.list().await.unwrap().is_empty());
         }

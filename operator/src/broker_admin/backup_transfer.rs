@@ -34,7 +34,7 @@ impl HttpsAdmin {
     ///
     /// # Errors
     /// [`AdminError`]: the broker can't be reached, or it refuses.
-    pub async fn backup(
+    pub async fn download_backup(
         &self,
         broker: &BrokerEndpoint,
         known: Option<Bytes>,
@@ -45,27 +45,29 @@ impl HttpsAdmin {
             None => (Method::GET, format!("{}{query}", path::BACKUP)),
         };
         let question = AdminRequest::new(broker, method, path, BACKUP_STALLED_MAX);
-        let request = question.request(OCTETS, Full::new(known.unwrap_or_default()))?;
-        let mut connection = self.client.connect(broker).await.map_err(|it| question.broken(it))?;
+        let request = question.build(OCTETS, Full::new(known.unwrap_or_default()))?;
+        let mut connection =
+            self.client.connect(broker).await.map_err(|it| question.transport_error(it))?;
         let started = async {
             let response = question.send(&mut connection, request).await?;
             if response.status().is_success() {
                 return Ok(response.into_body().into_data_stream());
             }
-            Err(question.refused(&question.read(response).await?))
+            Err(question.status_error(&question.read_body(response).await?))
         };
-        let body = timeout(question.timeout, started).await.map_err(|_| question.timed_out())??;
+        let body =
+            timeout(question.timeout, started).await.map_err(|_| question.timeout_error())??;
         let pieces = futures::stream::try_unfold((body, question), |(mut body, question)| async {
             match timeout(question.timeout, body.next()).await {
                 Ok(Some(Ok(piece))) => Ok(Some((piece, (body, question)))),
-                Ok(Some(Err(error))) => Err(match question.broken(error) {
+                Ok(Some(Err(error))) => Err(match question.transport_error(error) {
                     AdminError::Http { broker, source } => {
                         AdminError::BackupAborted { broker, source }
                     }
                     other => other,
                 }),
                 Ok(None) => Ok(None),
-                Err(_) => Err(question.timed_out()),
+                Err(_) => Err(question.timeout_error()),
             }
         });
         Ok(pieces.boxed())
@@ -89,23 +91,23 @@ impl HttpsAdmin {
             sent.send_modify(|bytes| *bytes += piece.as_ref().map_or(0, Bytes::len) as u64);
             piece.map(Frame::data)
         });
-        let mut request =
-            question.request(OCTETS, axum::body::Body::new(StreamBody::new(frames)))?;
+        let mut request = question.build(OCTETS, axum::body::Body::new(StreamBody::new(frames)))?;
         request.headers_mut().insert(path::AWAIT_POLICY_HEADER, 1.into());
-        let mut connection = self.client.connect(broker).await.map_err(|it| question.broken(it))?;
+        let mut connection =
+            self.client.connect(broker).await.map_err(|it| question.transport_error(it))?;
         let answered = async {
             let response = question.send(&mut connection, request).await?;
-            question.decode(&question.read(response).await?)
+            question.decode(&question.read_body(response).await?)
         };
         tokio::select! {
             answer = answered => answer,
-            () = stalled(progress) => Err(question.timed_out()),
+            () = wait_for_stall(progress) => Err(question.timeout_error()),
         }
     }
 }
 
 /// Completes when a restore times out. `sent` counts the uploaded bytes, and closes after the last.
-async fn stalled(mut sent: watch::Receiver<u64>) {
+async fn wait_for_stall(mut sent: watch::Receiver<u64>) {
     while let Ok(changed) = timeout(RESTORE_STALLED_MAX, sent.changed()).await {
         if changed.is_err() {
             let storing = Duration::from_secs(*sent.borrow() / RESTORE_BYTES_PER_SECOND_MIN);
@@ -125,7 +127,7 @@ mod tests {
         {
             let (sent, progress) = watch::channel(bytes);
             let _upload = (!is_complete).then_some(sent);
-            let waited = timeout(Duration::from_hours(8), stalled(progress)).await;
+            let waited = timeout(Duration::from_hours(8), wait_for_stall(progress)).await;
             assert_eq!(waited.is_err(), is_extended, "{bytes} {is_complete}");
         }
     }

@@ -2,7 +2,7 @@
 
 use broker_admin_api::{ErrorBody, Reason};
 
-/// Why a call to a broker's admin API failed. Classify by variant or by [`AdminError::refusal`], never by text.
+/// Why a call to a broker's admin API failed. Classify by variant or by [`AdminError::error_body`], never by text.
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {
     /// The connection failed, or the host name does not resolve.
@@ -85,7 +85,7 @@ pub enum AdminError {
 impl AdminError {
     /// The broker's error response, if any.
     #[must_use]
-    pub fn refusal(&self) -> Option<&ErrorBody> {
+    pub fn error_body(&self) -> Option<&ErrorBody> {
         match self {
             Self::Refused { body, .. } => Some(body),
             _ => None,
@@ -95,7 +95,7 @@ impl AdminError {
     /// The reason in the broker's error response, if any.
     #[must_use]
     pub fn reason(&self) -> Option<Reason> {
-        self.refusal().map(|body| body.reason)
+        self.error_body().map(|body| body.reason)
     }
 
     /// The error kind as a metric label value.
@@ -114,7 +114,7 @@ impl AdminError {
 
     /// Formats the error with its causes.
     #[must_use]
-    pub fn chain(&self) -> String {
-        crate::error_chain::chain(self)
+    pub fn with_causes(&self) -> String {
+        crate::error_chain::with_causes(self)
     }
 }

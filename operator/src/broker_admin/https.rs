@@ -59,7 +59,7 @@ impl HttpsAdmin {
     ) -> Result<T, AdminError> {
         let question =
             AdminRequest::new(broker, Method::GET, path, READ_TIMEOUT + self.client.dial.detour());
-        question.decode(&self.ask(&question, Bytes::new()).await?)
+        question.decode(&self.send_with_timeout(&question, Bytes::new()).await?)
     }
 
     /// Sends a `POST` to one of the [`path`]s.
@@ -74,9 +74,9 @@ impl HttpsAdmin {
     ) -> Result<T, AdminError> {
         let timeout = CHANGE_TIMEOUT + self.client.dial.detour();
         let question = AdminRequest::new(broker, Method::POST, path, timeout);
-        let body =
-            serde_json::to_vec(body).map_err(|error| question.malformed(error.to_string()))?;
-        question.decode(&self.ask(&question, body.into()).await?)
+        let body = serde_json::to_vec(body)
+            .map_err(|error| question.malformed_error(error.to_string()))?;
+        question.decode(&self.send_with_timeout(&question, body.into()).await?)
     }
 
     /// Proxies a request with all its headers. Error responses are returned unchanged.
@@ -85,7 +85,7 @@ impl HttpsAdmin {
         let path = request.uri().to_string();
         let mut question = AdminRequest::new(broker, request.method().clone(), path, timeout);
         question.headers.clone_from(request.headers());
-        self.ask(&question, request.body().clone()).await
+        self.send_with_timeout(&question, request.body().clone()).await
     }
 
     /// The broker's metrics in the Prometheus text format.
@@ -95,21 +95,22 @@ impl HttpsAdmin {
     pub async fn metrics(&self, broker: &BrokerEndpoint) -> Result<String, AdminError> {
         let timeout = READ_TIMEOUT + self.client.dial.detour();
         let question = AdminRequest::new(broker, Method::GET, path::METRICS, timeout);
-        let answer = self.ask(&question, Bytes::new()).await?;
+        let answer = self.send_with_timeout(&question, Bytes::new()).await?;
         if !answer.status().is_success() {
-            return Err(question.refused(&answer));
+            return Err(question.status_error(&answer));
         }
         Ok(String::from_utf8_lossy(answer.body()).into_owned())
     }
 
-    async fn ask(&self, question: &AdminRequest, body: Bytes) -> Outcome {
-        let answered = tokio::time::timeout(question.timeout, self.exchange(question, body)).await;
-        answered.map_err(|_| question.timed_out())?
+    async fn send_with_timeout(&self, question: &AdminRequest, body: Bytes) -> Outcome {
+        let answered =
+            tokio::time::timeout(question.timeout, self.round_trip(question, body)).await;
+        answered.map_err(|_| question.timeout_error())?
     }
 
-    async fn exchange(&self, question: &AdminRequest, body: Bytes) -> Outcome {
-        let request = question.request("application/json", Full::new(body))?;
+    async fn round_trip(&self, question: &AdminRequest, body: Bytes) -> Outcome {
+        let request = question.build("application/json", Full::new(body))?;
         let response = self.client.send(&question.broker, request).await;
-        question.read(response.map_err(|error| question.broken(error))?).await
+        question.read_body(response.map_err(|error| question.transport_error(error))?).await
     }
 }

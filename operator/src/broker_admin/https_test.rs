@@ -175,7 +175,7 @@ async fn a_broker_that_rejects_the_certificates_validity_dates_gives_a_distinct_
     let server = Server::start(&authority, 200, accepted(), true).await;
     let early = ensure_leaf(None, &authority, &wanted, Timestamp::now() + 9 * LIFETIME).unwrap();
     let identity = AdminIdentity::from_secret_data(&early.value().secret_data()).unwrap();
-    let error = HttpsAdmin::new(identity).status(&server.endpoint).await.unwrap_err().chain();
+    let error = HttpsAdmin::new(identity).status(&server.endpoint).await.unwrap_err().with_causes();
     assert!(error.ends_with("by the broker's clock"), "{error}");
 }
 

@@ -44,14 +44,14 @@ impl AdminRequest {
         }
     }
 
-    pub(super) fn request<B>(&self, content_type: &str, body: B) -> Result<Request<B>, AdminError> {
+    pub(super) fn build<B>(&self, content_type: &str, body: B) -> Result<Request<B>, AdminError> {
         let mut request = Request::builder()
             .method(self.method.clone())
             .uri(&self.path)
             .header(header::HOST, &self.broker.server_name)
             .header(header::CONTENT_TYPE, content_type)
             .body(body)
-            .map_err(|error| self.malformed(error.to_string()))?;
+            .map_err(|error| self.malformed_error(error.to_string()))?;
         request.headers_mut().extend(self.headers.clone());
         Ok(request)
     }
@@ -61,11 +61,11 @@ impl AdminRequest {
         connection: &mut SendRequest<B>,
         request: Request<B>,
     ) -> Result<Response<Incoming>, AdminError> {
-        connection.ready().await.map_err(|error| self.broken(error))?;
-        connection.send_request(request).await.map_err(|error| self.broken(error))
+        connection.ready().await.map_err(|error| self.transport_error(error))?;
+        connection.send_request(request).await.map_err(|error| self.transport_error(error))
     }
 
-    pub(super) async fn read(
+    pub(super) async fn read_body(
         &self,
         response: Response<Incoming>,
     ) -> Result<Response<Bytes>, AdminError> {
@@ -73,7 +73,7 @@ impl AdminRequest {
         let body = Limited::new(body, ANSWER_BYTES_MAX)
             .collect()
             .await
-            .map_err(|error| self.unexpected(error.to_string()))?;
+            .map_err(|error| self.unexpected_error(error.to_string()))?;
         Ok(Response::from_parts(head, body.to_bytes()))
     }
 
@@ -82,23 +82,24 @@ impl AdminRequest {
         answer: &Response<Bytes>,
     ) -> Result<T, AdminError> {
         if !answer.status().is_success() {
-            return Err(self.refused(answer));
+            return Err(self.status_error(answer));
         }
-        serde_json::from_slice(answer.body()).map_err(|error| self.unexpected(error.to_string()))
+        serde_json::from_slice(answer.body())
+            .map_err(|error| self.unexpected_error(error.to_string()))
     }
 
-    pub(super) fn refused(&self, answer: &Response<Bytes>) -> AdminError {
+    pub(super) fn status_error(&self, answer: &Response<Bytes>) -> AdminError {
         match serde_json::from_slice::<ErrorBody>(answer.body()) {
             Ok(refusal) => AdminError::Refused {
                 broker: self.broker.name.clone(),
                 path: self.path.clone(),
                 body: Box::new(refusal),
             },
-            Err(_) => self.unexpected(format!("HTTP status {}", answer.status())),
+            Err(_) => self.unexpected_error(format!("HTTP status {}", answer.status())),
         }
     }
 
-    pub(super) fn timed_out(&self) -> AdminError {
+    pub(super) fn timeout_error(&self) -> AdminError {
         AdminError::TimedOut {
             broker: self.broker.name.clone(),
             path: self.path.clone(),
@@ -106,7 +107,7 @@ impl AdminRequest {
         }
     }
 
-    pub(super) fn broken(&self, error: impl Into<HttpError>) -> AdminError {
+    pub(super) fn transport_error(&self, error: impl Into<HttpError>) -> AdminError {
         let broker = self.broker.name.clone();
         let expired = rustls::Error::AlertReceived(rustls::AlertDescription::CertificateExpired);
         match error.into() {
@@ -120,11 +121,11 @@ impl AdminRequest {
         }
     }
 
-    pub(super) fn malformed(&self, problem: String) -> AdminError {
+    pub(super) fn malformed_error(&self, problem: String) -> AdminError {
         AdminError::Request { broker: self.broker.name.clone(), path: self.path.clone(), problem }
     }
 
-    fn unexpected(&self, problem: String) -> AdminError {
+    fn unexpected_error(&self, problem: String) -> AdminError {
         let (broker, path) = (self.broker.name.clone(), self.path.clone());
         AdminError::Unexpected { broker, path, problem }
     }

@@ -25,18 +25,18 @@ struct Source {
     rule: Option<AclRule>,
 }
 
-pub(super) async fn can(session: &Session, args: &CanArgs) -> Result<CommandOutput> {
+pub(super) async fn check_access(session: &Session, args: &CanArgs) -> Result<CommandOutput> {
     let user = session.user(&args.user).await?;
-    let session = &session.at_cluster_of(user.as_ref());
+    let session = &session.in_cluster_namespace(user.as_ref());
     let cluster = session.cluster(user.as_ref().map(|user| &*user.spec.cluster_ref.name)).await?;
-    let request = request(args, user.as_ref());
-    let decision = explain(session, &cluster, &request).await?;
-    let is_yes = decision.refusal.is_none() && decision.explanation.is_allowed;
+    let request = build_request(args, user.as_ref());
+    let decision = query_decision(session, &cluster, &request).await?;
+    let is_success = decision.refusal.is_none() && decision.explanation.is_allowed;
     let source = match &decision.refusal {
         Some(refusal) => {
             Source { because: format!("the user cannot connect: {refusal}"), ..Source::default() }
         }
-        None => source(session, args.action, &decision.explanation).await?,
+        None => decision_source(session, args.action, &decision.explanation).await?,
     };
     let mut lines = vec![("Because", source.because.clone())];
     lines.extend(source.rule.iter().map(|rule| {
@@ -52,23 +52,23 @@ pub(super) async fn can(session: &Session, args: &CanArgs) -> Result<CommandOutp
     }
     lines.push(("Client ID", request.client_id.clone()));
     lines.push(("Revision", short_revision(&decision.revision)));
-    let text = format!("{}\n{}", if is_yes { "yes" } else { "no" }, facts(lines));
-    let json = json!({"allowed": is_yes, "decided_by": source, "question": request, "identity": decision.identity, "revision": decision.revision});
-    Ok(CommandOutput { text, json, is_yes })
+    let text = format!("{}\n{}", if is_success { "yes" } else { "no" }, facts(lines));
+    let json = json!({"allowed": is_success, "decided_by": source, "question": request, "identity": decision.identity, "revision": decision.revision});
+    Ok(CommandOutput { text, json, is_success })
 }
 
 /// Queries all brokers that have the replicated state.
-pub(super) async fn explain(
+pub(super) async fn query_decision(
     session: &Session,
     cluster: &MqttCluster,
     request: &AccessRequest,
 ) -> Result<AccessDecision<Explanation>> {
-    let brokers = Brokers::of(session, cluster).await?;
-    let current = brokers.current().await?;
+    let brokers = Brokers::for_cluster(session, cluster).await?;
+    let current = brokers.with_cluster_state().await?;
     let asked =
-        current.iter().map(|(broker, _)| brokers.ask(broker, path::POLICY_EXPLAIN, request));
+        current.iter().map(|(broker, _)| brokers.post_json(broker, path::POLICY_EXPLAIN, request));
     let mut decisions: Vec<AccessDecision<Explanation>> =
-        Responses::of(join_all(asked).await)?.given;
+        Responses::from_results(join_all(asked).await)?.received;
     AccessDecision::rank(&mut decisions);
     let decision = decisions.remove(0);
     if decisions.iter().any(|other| other.revision != decision.revision) {
@@ -83,7 +83,7 @@ pub(super) fn identity_facts(identity: &OutsideIdentity) -> [(&'static str, Stri
     [("Source", identity.source.clone()), ("Groups", or_dash(groups))]
 }
 
-fn request(args: &CanArgs, user: Option<&MqttUser>) -> AccessRequest {
+fn build_request(args: &CanArgs, user: Option<&MqttUser>) -> AccessRequest {
     let username = user.map_or_else(|| args.user.clone(), MqttUser::username);
     let allowed = user.and_then(|user| user.spec.client_ids.first());
     let ids =
@@ -111,7 +111,11 @@ fn request(args: &CanArgs, user: Option<&MqttUser>) -> AccessRequest {
     }
 }
 
-async fn source(session: &Session, action: Action, explanation: &Explanation) -> Result<Source> {
+async fn decision_source(
+    session: &Session,
+    action: Action,
+    explanation: &Explanation,
+) -> Result<Source> {
     let verb = if explanation.is_allowed { "allows" } else { "denies" };
     let mut source = Source { because: explanation.to_string(), ..Source::default() };
     if let Because::Default { .. } = explanation.because {
@@ -123,7 +127,7 @@ async fn source(session: &Session, action: Action, explanation: &Explanation) ->
     if let Because::Acl { role, acl: entry } = &explanation.because
         && let Some((namespace, name)) = acl_of_role(role)
     {
-        let acl = session.within(Some(namespace)).get::<MqttAcl>(name).await?;
+        let acl = session.in_namespace(Some(namespace)).get::<MqttAcl>(name).await?;
         let is_here = namespace == session.namespace;
         let name = if is_here { name.to_owned() } else { format!("{namespace}/{name}") };
         source.acl = Some(name.clone());

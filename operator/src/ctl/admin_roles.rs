@@ -25,10 +25,10 @@ pub(super) enum TokenCommand {
         /// The token name, shown in lists and the audit trail.
         name: String,
         /// The role that the token grants.
-        #[arg(long, value_parser = role())]
+        #[arg(long, value_parser = role_parser())]
         role: AdminRole,
         /// The time until it expires, such as 12h or 365d [default: 90d].
-        #[arg(long, value_name = "DURATION", value_parser = crate::args::seconds)]
+        #[arg(long, value_name = "DURATION", value_parser = crate::args::parse_seconds)]
         lifetime: Option<u64>,
     },
     /// List the tokens, without their secrets.
@@ -47,7 +47,7 @@ pub(super) enum BindingCommand {
         /// The common name; k8s:NAME for a Kubernetes user.
         name: String,
         /// The maximum role.
-        #[arg(long, value_parser = role(), required_unless_present = "lock_out")]
+        #[arg(long, value_parser = role_parser(), required_unless_present = "lock_out")]
         role: Option<AdminRole>,
         /// Deny all access.
         #[arg(long, conflicts_with = "role")]
@@ -62,43 +62,50 @@ pub(super) enum BindingCommand {
     },
 }
 
-pub(super) fn role() -> impl TypedValueParser<Value = AdminRole> {
+pub(super) fn role_parser() -> impl TypedValueParser<Value = AdminRole> {
     let names = PossibleValuesParser::new(AdminRole::ALL.map(AdminRole::as_str));
     names.try_map(|name| name.parse::<AdminRole>())
 }
 
 pub(super) async fn whoami(session: &Session) -> Result<CommandOutput> {
-    let caller: WhoAmI = read(session, path::WHOAMI).await?;
+    let caller: WhoAmI = get_json(session, path::WHOAMI).await?;
     let text = facts([("Name", caller.name.clone()), ("Role", caller.role.to_string())]);
-    Ok(CommandOutput { text, json: json!(caller), is_yes: true })
+    Ok(CommandOutput { text, json: json!(caller), is_success: true })
 }
 
-pub(super) async fn token(session: &Session, command: &TokenCommand) -> Result<CommandOutput> {
+pub(super) async fn run_token(session: &Session, command: &TokenCommand) -> Result<CommandOutput> {
     match command {
         TokenCommand::Create { name, role, lifetime } => {
             let request =
                 TokenRequest { name: name.clone(), role: *role, lifetime_seconds: *lifetime };
-            let created: TokenCreated = ask(session, path::TOKENS, &request).await?;
+            let created: TokenCreated = post_json(session, path::TOKENS, &request).await?;
             let end = relative(created.summary.expires_at);
             session.progress.note(&format!("the token expires {end}, and can't be shown again"));
-            Ok(CommandOutput::done(&created.token, json!(created)))
+            Ok(CommandOutput::success(&created.token, json!(created)))
         }
         TokenCommand::List => {
-            let tokens: Vec<TokenSummary> = read(session, path::TOKENS).await?;
+            let tokens: Vec<TokenSummary> = get_json(session, path::TOKENS).await?;
             let rows = tokens.iter().map(|TokenSummary { name, role, created_at, expires_at }| {
                 [name.clone(), role.to_string(), relative(*created_at), relative(*expires_at)]
             });
-            Ok(list("tokens", columns(["NAME", "ROLE", "CREATED", "EXPIRES"], rows), &tokens))
+            Ok(list_output(
+                "tokens",
+                columns(["NAME", "ROLE", "CREATED", "EXPIRES"], rows),
+                &tokens,
+            ))
         }
         TokenCommand::Revoke { name } => {
             let request = NameRequest { name: name.clone() };
-            change(session, path::TOKENS_REVOKE, &request, format!("revoked the token {name}"))
+            post_change(session, path::TOKENS_REVOKE, &request, format!("revoked the token {name}"))
                 .await
         }
     }
 }
 
-pub(super) async fn binding(session: &Session, command: &BindingCommand) -> Result<CommandOutput> {
+pub(super) async fn run_binding(
+    session: &Session,
+    command: &BindingCommand,
+) -> Result<CommandOutput> {
     let word = |role: Option<AdminRole>| role.map_or(NO_ROLE, AdminRole::as_str);
     match command {
         BindingCommand::Set { name, role, lock_out } => {
@@ -109,50 +116,51 @@ pub(super) async fn binding(session: &Session, command: &BindingCommand) -> Resu
                 }
             };
             let request = CertificateBinding { name: name.clone(), role: *role };
-            change(session, path::BINDINGS, &request, line).await
+            post_change(session, path::BINDINGS, &request, line).await
         }
         BindingCommand::List => {
-            let all: Vec<CertificateBinding> = read(session, path::BINDINGS).await?;
+            let all: Vec<CertificateBinding> = get_json(session, path::BINDINGS).await?;
             let rows = all.iter().map(|bound| [bound.name.clone(), word(bound.role).to_owned()]);
-            Ok(list("bindings", columns(["NAME", "ROLE"], rows), &all))
+            Ok(list_output("bindings", columns(["NAME", "ROLE"], rows), &all))
         }
         BindingCommand::Remove { name } => {
             let line = format!("the certificates of {name} have their original role again");
-            change(session, path::BINDINGS_REMOVE, &NameRequest { name: name.clone() }, line).await
+            post_change(session, path::BINDINGS_REMOVE, &NameRequest { name: name.clone() }, line)
+                .await
         }
     }
 }
 
-fn list(what: &str, table: String, items: &[impl Serialize]) -> CommandOutput {
+fn list_output(what: &str, table: String, items: &[impl Serialize]) -> CommandOutput {
     let text = if items.is_empty() { format!("there are no {what}\n") } else { table };
-    CommandOutput { text, json: json!({"items": items}), is_yes: true }
+    CommandOutput { text, json: json!({"items": items}), is_success: true }
 }
 
-async fn change(
+async fn post_change(
     session: &Session,
     path: &str,
     body: &(impl Serialize + Sync),
     line: String,
 ) -> Result<CommandOutput> {
-    let changed: RoleChanged = ask(session, path, body).await?;
+    let changed: RoleChanged = post_json(session, path, body).await?;
     if !changed.enforced {
         session
             .progress
             .note("a broker has not confirmed the change; it will apply it when it catches up");
     }
-    Ok(CommandOutput::done(&line, json!(changed)))
+    Ok(CommandOutput::success(&line, json!(changed)))
 }
 
-async fn read<T: DeserializeOwned>(session: &Session, path: &str) -> Result<T> {
-    let brokers = Brokers::of(session, &session.cluster(None).await?).await?;
-    brokers.read(brokers.newest().await?, path).await
+async fn get_json<T: DeserializeOwned>(session: &Session, path: &str) -> Result<T> {
+    let brokers = Brokers::for_cluster(session, &session.cluster(None).await?).await?;
+    brokers.get_json(brokers.most_up_to_date().await?, path).await
 }
 
-async fn ask<T: DeserializeOwned>(
+async fn post_json<T: DeserializeOwned>(
     session: &Session,
     path: &str,
     body: &(impl Serialize + Sync),
 ) -> Result<T> {
-    let brokers = Brokers::of(session, &session.cluster(None).await?).await?;
-    brokers.ask(brokers.newest().await?, path, body).await
+    let brokers = Brokers::for_cluster(session, &session.cluster(None).await?).await?;
+    brokers.post_json(brokers.most_up_to_date().await?, path, body).await
 }

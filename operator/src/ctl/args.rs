@@ -7,7 +7,7 @@ use broker_admin_api::DrainRequest;
 use clap::{Args, Parser, Subcommand, ValueEnum, value_parser};
 
 use super::admin_roles::{BindingCommand, TokenCommand};
-use crate::args::duration;
+use crate::args::parse_duration;
 
 const AFTER_HELP: &str = "Examples:
   kubectl mqtt status -A
@@ -40,10 +40,10 @@ pub struct CtlArgs {
 #[command(next_help_heading = "Global options")]
 pub(super) struct GlobalArgs {
     /// The namespace [default: the context's namespace].
-    #[arg(short, long, global = true, value_parser = name)]
+    #[arg(short, long, global = true, value_parser = parse_object_name)]
     pub(super) namespace: Option<String>,
     /// The MqttCluster [default: the only one in the namespace].
-    #[arg(short, long, global = true, value_parser = name)]
+    #[arg(short, long, global = true, value_parser = parse_object_name)]
     pub(super) cluster: Option<String>,
     /// The kubeconfig context.
     #[arg(long, global = true)]
@@ -162,7 +162,7 @@ pub(super) enum Command {
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
     /// The MqttCluster. If omitted, multiple clusters are summarised one per line.
-    #[arg(value_name = "CLUSTER", value_parser = name)]
+    #[arg(value_name = "CLUSTER", value_parser = parse_object_name)]
     pub(super) name: Option<String>,
     /// Summarise the clusters in all namespaces, least healthy first.
     #[arg(short = 'A', long, conflicts_with = "name")]
@@ -173,7 +173,7 @@ pub(super) struct StatusArgs {
 pub(super) struct WhyArgs {
     #[arg(num_args = 0..=2, help = format!(
         "NAME, KIND/NAME or KIND NAME. The kinds are {}. Use device/CLIENT_ID for a device [default: the cluster]",
-        super::why_not_ready::kind_words("and")
+        super::why_not_ready::format_kinds("and")
     ))]
     pub(super) object: Vec<String>,
 }
@@ -220,7 +220,7 @@ pub(super) struct ClientsArgs {
     #[arg(short, long)]
     pub(super) user: Option<String>,
     /// Only the clients of this broker.
-    #[arg(long, value_parser = broker)]
+    #[arg(long, value_parser = parse_broker_name)]
     pub(super) broker: Option<String>,
     /// Only connected clients.
     #[arg(long, conflicts_with = "offline")]
@@ -255,7 +255,7 @@ pub(super) struct LoginArgs {
     #[arg(short = 'i', long)]
     pub(super) client_id: Option<String>,
     /// The broker to connect to [default: any].
-    #[arg(long, value_parser = broker)]
+    #[arg(long, value_parser = parse_broker_name)]
     pub(super) broker: Option<String>,
     /// The QoS. Brokers do not report denied QoS 0 messages.
     #[arg(short, long, default_value_t = 1, value_parser = value_parser!(u8).range(0..=2))]
@@ -288,7 +288,7 @@ pub(super) struct SubscribeArgs {
     #[arg(short = 'C', long, value_parser = value_parser!(u64).range(1..))]
     pub(super) count: Option<u64>,
     /// Exit after this time, such as 30s. Fails if --count is not reached.
-    #[arg(long, value_name = "TIME", value_parser = duration)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(super) timeout: Option<Duration>,
     /// Print only the raw payloads.
     #[arg(long)]
@@ -300,7 +300,7 @@ pub(super) struct SubscribeArgs {
 #[derive(Debug, Args)]
 pub(super) struct DrainArgs {
     /// The broker, such as fleet-1.
-    #[arg(value_parser = broker)]
+    #[arg(value_parser = parse_broker_name)]
     pub(super) broker: String,
     /// Let the broker accept clients again.
     #[arg(long, conflicts_with_all = ["rate", "server_reference"])]
@@ -322,7 +322,7 @@ pub(super) struct DrainArgs {
 #[derive(Debug, Args)]
 pub(super) struct RebalanceArgs {
     /// The MqttCluster.
-    #[arg(value_name = "CLUSTER", value_parser = name)]
+    #[arg(value_name = "CLUSTER", value_parser = parse_object_name)]
     pub(super) name: Option<String>,
     /// Clients moved per second [default: spec.rollout.clientsMovedPerSecond].
     #[arg(long, value_parser = value_parser!(u32).range(1..=i64::from(DrainRequest::CLIENTS_PER_SECOND_MAX)))]
@@ -339,26 +339,26 @@ pub(super) struct RebalanceArgs {
 #[derive(Debug, Args)]
 pub(super) struct BackupArgs {
     /// The MqttCluster.
-    #[arg(value_name = "CLUSTER", value_parser = name)]
+    #[arg(value_name = "CLUSTER", value_parser = parse_object_name)]
     pub(super) name: Option<String>,
     /// The archive to write [default: CLUSTER-TIME.backup].
-    #[arg(short, long, value_parser = archive)]
+    #[arg(short, long, value_parser = parse_archive_path)]
     pub(super) file: Option<PathBuf>,
     /// Encrypt the archive for this age public key, or the keys in this file. May be repeated.
     #[arg(long, value_name = "KEY-or-FILE", conflicts_with = "run")]
     pub(super) encrypt_to: Vec<String>,
     /// Run this MqttBackup now instead of writing a file.
-    #[arg(long, value_name = "BACKUP", value_parser = name, conflicts_with_all = ["file", "name"])]
+    #[arg(long, value_name = "BACKUP", value_parser = parse_object_name, conflicts_with_all = ["file", "name"])]
     pub(super) run: Option<String>,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
     /// The new MqttCluster.
-    #[arg(value_name = "CLUSTER", value_parser = name)]
+    #[arg(value_name = "CLUSTER", value_parser = parse_object_name)]
     pub(super) name: Option<String>,
     /// The archive.
-    #[arg(short, long, value_parser = archive)]
+    #[arg(short, long, value_parser = parse_archive_path)]
     pub(super) file: PathBuf,
     /// An age-keygen private key file for an encrypted archive. May be repeated.
     #[arg(long, value_name = "FILE")]
@@ -371,10 +371,10 @@ pub(super) struct RestoreArgs {
 #[derive(Debug, Args)]
 pub(super) struct ReportArgs {
     /// The MqttCluster.
-    #[arg(value_name = "CLUSTER", value_parser = name)]
+    #[arg(value_name = "CLUSTER", value_parser = parse_object_name)]
     pub(super) name: Option<String>,
     /// The archive to write [default: CLUSTER-TIME.report.tar.gz].
-    #[arg(short, long, value_parser = archive)]
+    #[arg(short, long, value_parser = parse_archive_path)]
     pub(super) file: Option<PathBuf>,
     /// Omit the logs, which contain client IDs, addresses and topics.
     #[arg(long)]
@@ -384,7 +384,7 @@ pub(super) struct ReportArgs {
 #[derive(Debug, Args)]
 pub(super) struct LogsArgs {
     /// One broker, or an MqttCluster [default: all brokers].
-    #[arg(value_name = "BROKER", value_parser = broker)]
+    #[arg(value_name = "BROKER", value_parser = parse_broker_name)]
     pub(super) name: Option<String>,
     /// Print the operator's log instead.
     #[arg(long, conflicts_with = "name")]
@@ -396,7 +396,7 @@ pub(super) struct LogsArgs {
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     pub(super) tail: Option<i64>,
     /// Only lines newer than this, such as 10m.
-    #[arg(long, value_name = "TIME", value_parser = duration)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(super) since: Option<Duration>,
     /// Only lines that contain this text.
     #[arg(long, value_name = "TEXT")]
@@ -407,17 +407,17 @@ pub(super) struct LogsArgs {
 }
 
 /// `backup -f - | gpg` must not leave the keys in a file with the name `-`.
-fn archive(text: &str) -> Result<PathBuf, &'static str> {
+fn parse_archive_path(text: &str) -> Result<PathBuf, &'static str> {
     (text != "-").then(|| text.into()).ok_or("an archive cannot be piped: specify a file")
 }
 
 /// Parses a broker name, including the forms that `status` and kubectl print.
-fn broker(text: &str) -> Result<String, &'static str> {
-    name(text.strip_prefix("broker/").or(text.strip_prefix("pod/")).unwrap_or(text))
+fn parse_broker_name(text: &str) -> Result<String, &'static str> {
+    parse_object_name(text.strip_prefix("broker/").or(text.strip_prefix("pod/")).unwrap_or(text))
 }
 
 /// Checks the name of an object, which becomes part of a URL or a path.
-pub(super) fn name(text: &str) -> Result<String, &'static str> {
+pub(super) fn parse_object_name(text: &str) -> Result<String, &'static str> {
     let is_letter = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     match text.starts_with(is_letter) && text.chars().all(|c| is_letter(c) || "-.".contains(c)) {
         true => Ok(text.to_owned()),

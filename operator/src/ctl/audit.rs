@@ -10,7 +10,7 @@ use serde_json::json;
 use super::broker_connections::Brokers;
 use super::command_context::Session;
 use super::output::{CommandOutput, write_entry};
-use crate::args::duration;
+use crate::args::parse_duration;
 use crate::broker_admin::BrokerEndpoint;
 
 /// Polling interval of `--follow`.
@@ -29,7 +29,7 @@ pub(super) struct AuditArgs {
     #[arg(long)]
     changes: bool,
     /// Only entries newer than this, such as 10m.
-    #[arg(long, value_name = "TIME", value_parser = duration)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     since: Option<Duration>,
     /// Only entries after this sequence number.
     #[arg(long, value_name = "NUMBER")]
@@ -53,7 +53,7 @@ pub(super) async fn audit(session: &Session, args: &AuditArgs) -> Result<Command
         refused: (args.refused || args.changes).then_some(args.refused),
         limit: None,
     };
-    let mut page = read(&source.0, &source.1, &query).await?;
+    let mut page = read_all_pages(&source.0, &source.1, &query).await?;
     let tail =
         args.tail.unwrap_or(if args.since.is_some() || args.after.is_some() { -1 } else { 100 });
     let older = page.entries.len().saturating_sub(usize::try_from(tail).unwrap_or(usize::MAX));
@@ -64,11 +64,11 @@ pub(super) async fn audit(session: &Session, args: &AuditArgs) -> Result<Command
     } else if page.entries.is_empty() && !args.follow {
         session.progress.note("no audit entries found");
     }
-    while print(session, &page)? && args.follow {
+    while print_page(session, &page)? && args.follow {
         query.after = Some(page.next);
         tokio::time::sleep(POLL).await;
         page = loop {
-            match read(&source.0, &source.1, &query).await {
+            match read_all_pages(&source.0, &source.1, &query).await {
                 Ok(page) => break page,
                 Err(error) => session.progress.note(&format!("{error:#}; trying again")),
             }
@@ -80,13 +80,13 @@ pub(super) async fn audit(session: &Session, args: &AuditArgs) -> Result<Command
 }
 
 async fn connect(session: &Session) -> Result<(Brokers, BrokerEndpoint)> {
-    let brokers = Brokers::of(session, &session.cluster(None).await?).await?;
-    let broker = brokers.newest().await?.clone();
+    let brokers = Brokers::for_cluster(session, &session.cluster(None).await?).await?;
+    let broker = brokers.most_up_to_date().await?.clone();
     Ok((brokers, broker))
 }
 
 /// Returns all matching entries as one page, bounded by the audit trail's size limit.
-pub(super) async fn read(
+pub(super) async fn read_all_pages(
     brokers: &Brokers,
     broker: &BrokerEndpoint,
     query: &AuditQuery,
@@ -101,7 +101,7 @@ pub(super) async fn read(
     let mut all = AuditPage { next: query.after.unwrap_or(0), ..AuditPage::default() };
     loop {
         let path = format!("{}?after={}{filters}", path::AUDIT, all.next);
-        let page: AuditPage = brokers.read(broker, &path).await?;
+        let page: AuditPage = brokers.get_json(broker, &path).await?;
         all.entries.extend(page.entries);
         (all.next, all.missed) = (page.next, all.missed + page.missed);
         if page.more == 0 {
@@ -111,7 +111,7 @@ pub(super) async fn read(
 }
 
 /// Returns false once standard output is closed.
-fn print(session: &Session, page: &AuditPage) -> Result<bool> {
+fn print_page(session: &Session, page: &AuditPage) -> Result<bool> {
     if page.missed > 0 {
         let note = format!(
             "{} entries were evicted from the audit trail; see the broker logs",
@@ -120,7 +120,7 @@ fn print(session: &Session, page: &AuditPage) -> Result<bool> {
         session.progress.note(&note);
     }
     for line in &page.entries {
-        if !write_entry(session.is_json, &text(line), &json!(line))? {
+        if !write_entry(session.is_json, &format_line(line), &json!(line))? {
             return Ok(false);
         }
     }
@@ -128,7 +128,7 @@ fn print(session: &Session, page: &AuditPage) -> Result<bool> {
 }
 
 /// Names are quoted, so that a client cannot forge other parts of the line.
-fn text(line: &AuditLine) -> String {
+fn format_line(line: &AuditLine) -> String {
     let given = |text: &&String| !text.is_empty();
     let time = Timestamp::from_second(line.time).unwrap_or_default();
     let mut text = format!("{time} #{} {}", line.number, line.event);

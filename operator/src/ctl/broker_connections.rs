@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 
 use super::admin_certificate;
 use super::command_context::Session;
-use super::object_source::{Platform, in_time};
+use super::object_source::{Platform, with_timeout};
 use crate::broker_admin::{
     AdminError, AdminIdentity, BrokerAdmin as _, BrokerEndpoint, Dial, HttpsAdmin, Tcp, Wire,
 };
@@ -38,7 +38,7 @@ struct PortForward(Api<Pod>);
 impl Dial for PortForward {
     fn dial<'a>(&'a self, broker: &'a BrokerEndpoint) -> BoxFuture<'a, io::Result<Box<dyn Wire>>> {
         Box::pin(async move {
-            let forward = in_time(self.0.portforward(&broker.name, &[broker.port])).await;
+            let forward = with_timeout(self.0.portforward(&broker.name, &[broker.port])).await;
             // The forward's task lives until the stream is dropped.
             let stream = forward.map_err(io::Error::other)?.take_stream(broker.port);
             Ok(Box::new(stream.ok_or(io::ErrorKind::NotConnected)?) as Box<dyn Wire>)
@@ -50,13 +50,13 @@ impl Dial for PortForward {
     }
 }
 
-pub(super) fn dial(session: &Session) -> Result<Arc<dyn Dial>> {
+pub(super) fn build_dialer(session: &Session) -> Result<Arc<dyn Dial>> {
     match &session.platform {
         Platform::Kubernetes(client) => {
             Ok(Arc::new(PortForward(Api::namespaced(client.clone(), &session.namespace))))
         }
         // Another process may have reused a stopped cluster's ports.
-        Platform::Local(dir) => match dir.stopped() {
+        Platform::Local(dir) => match dir.not_running_message() {
             Some(stopped) => bail!(stopped),
             None => Ok(Arc::new(Tcp)),
         },
@@ -80,7 +80,7 @@ pub(super) fn broker_names(cluster: &MqttCluster) -> Vec<String> {
 }
 
 /// Whether the broker is a leader with a quorum.
-pub(super) fn leads(raft: &RaftStatus) -> bool {
+pub(super) fn is_quorate_leader(raft: &RaftStatus) -> bool {
     raft.quorum_acknowledged_ms_ago.is_some_and(|ago| ago <= QUORUM_SILENT_MS_MAX)
 }
 
@@ -92,17 +92,22 @@ pub(super) struct Brokers {
 }
 
 impl Brokers {
-    pub(super) async fn of(session: &Session, cluster: &MqttCluster) -> Result<Self> {
-        Self::with(session, cluster, admin_certificate::best(session, &cluster.name_any())).await
+    pub(super) async fn for_cluster(session: &Session, cluster: &MqttCluster) -> Result<Self> {
+        Self::with_certificate(
+            session,
+            cluster,
+            admin_certificate::preferred_certificate(session, &cluster.name_any()),
+        )
+        .await
     }
 
-    pub(super) async fn with(
+    pub(super) async fn with_certificate(
         session: &Session,
         cluster: &MqttCluster,
         certificate: impl Future<Output = Result<SecretData>>,
     ) -> Result<Self> {
         let (namespace, name) = (&session.namespace, cluster.name_any());
-        let dial = dial(session)?;
+        let dial = build_dialer(session)?;
         let identity = AdminIdentity::from_secret_data(&certificate.await?)?;
         let admin = HttpsAdmin::with_dial(identity, dial);
         let all = broker_names(cluster).into_iter().filter_map(|broker| {
@@ -115,19 +120,22 @@ impl Brokers {
         Ok(Self { admin, all: all.collect() })
     }
 
-    pub(super) fn named(&self, name: &str) -> Result<&BrokerEndpoint> {
+    pub(super) fn by_name(&self, name: &str) -> Result<&BrokerEndpoint> {
         let found = self.all.iter().find(|broker| broker.name == name);
         found.with_context(|| format!("{name} has not been started yet"))
     }
 
     pub(super) async fn statuses(&self) -> Vec<(&BrokerEndpoint, Result<BrokerStatus>)> {
         let answers = join_all(self.all.iter().map(|broker| self.admin.status(broker))).await;
-        self.all.iter().zip(answers.into_iter().map(|answer| answer.map_err(plain))).collect()
+        self.all
+            .iter()
+            .zip(answers.into_iter().map(|answer| answer.map_err(readable_error)))
+            .collect()
     }
 
     /// The brokers that have the cluster's state, the newest copy first. There is at least one.
     /// `caught_up` alone would not do: it is false without a quorum, and often under load.
-    pub(super) async fn current(&self) -> Result<Vec<(&BrokerEndpoint, RaftStatus)>> {
+    pub(super) async fn with_cluster_state(&self) -> Result<Vec<(&BrokerEndpoint, RaftStatus)>> {
         let answers = self.statuses().await.into_iter().map(|(broker, status)| {
             let BrokerStatus { state, raft, ready_message, .. } = status?;
             let has_joined = matches!(state, BrokerState::Serving | BrokerState::Draining);
@@ -138,73 +146,74 @@ impl Brokers {
             );
             Ok((broker, raft))
         });
-        let mut current = Responses::of(answers)?.given;
-        current.sort_by_key(|(_, raft)| Reverse((leads(raft), raft.last_applied_index)));
+        let mut current = Responses::from_results(answers)?.received;
+        current
+            .sort_by_key(|(_, raft)| Reverse((is_quorate_leader(raft), raft.last_applied_index)));
         Ok(current)
     }
 
     /// The broker with the newest copy of the cluster's state.
-    pub(super) async fn newest(&self) -> Result<&BrokerEndpoint> {
-        Ok(self.current().await?[0].0)
+    pub(super) async fn most_up_to_date(&self) -> Result<&BrokerEndpoint> {
+        Ok(self.with_cluster_state().await?[0].0)
     }
 
-    pub(super) async fn read<T: DeserializeOwned>(
+    pub(super) async fn get_json<T: DeserializeOwned>(
         &self,
         broker: &BrokerEndpoint,
         path: &str,
     ) -> Result<T> {
-        self.admin.get(broker, path).await.map_err(plain)
+        self.admin.get(broker, path).await.map_err(readable_error)
     }
 
-    pub(super) async fn ask<T: DeserializeOwned>(
+    pub(super) async fn post_json<T: DeserializeOwned>(
         &self,
         broker: &BrokerEndpoint,
         path: &str,
         body: &(impl Serialize + Sync),
     ) -> Result<T> {
-        self.admin.post(broker, path, body).await.map_err(plain)
+        self.admin.post(broker, path, body).await.map_err(readable_error)
     }
 
     /// Queries all brokers concurrently. Returns each response with its broker's name.
-    pub(super) async fn ask_all<T: DeserializeOwned>(
+    pub(super) async fn post_to_all<T: DeserializeOwned>(
         &self,
         path: &str,
         body: &(impl Serialize + Sync),
     ) -> Result<Responses<(String, T)>> {
         let asked = self.all.iter().map(|broker| async move {
-            Ok((broker.name.clone(), self.ask(broker, path, body).await?))
+            Ok((broker.name.clone(), self.post_json(broker, path, body).await?))
         });
-        Responses::of(join_all(asked).await)
+        Responses::from_results(join_all(asked).await)
     }
 }
 
 /// Responses from several brokers.
 pub(super) struct Responses<T> {
-    pub(super) given: Vec<T>,
+    pub(super) received: Vec<T>,
     /// The errors of the brokers that did not respond.
-    pub(super) missing: Vec<String>,
+    pub(super) errors: Vec<String>,
 }
 
 impl<T> Responses<T> {
     /// Fails if no broker answered.
-    pub(super) fn of(all: impl IntoIterator<Item = Result<T>>) -> Result<Self> {
-        let (mut given, mut missing) = (Vec::new(), Vec::new());
+    pub(super) fn from_results(all: impl IntoIterator<Item = Result<T>>) -> Result<Self> {
+        let (mut received, mut errors) = (Vec::new(), Vec::new());
         for answer in all {
             match answer {
-                Ok(answer) => given.push(answer),
-                Err(error) => missing.push(format!("{error:#}")),
+                Ok(answer) => received.push(answer),
+                Err(error) => errors.push(format!("{error:#}")),
             }
         }
-        missing.dedup();
-        match (&*given, &*missing) {
+        errors.dedup();
+        match (&*received, &*errors) {
             ([], []) => bail!("no broker has been started yet"),
-            ([], _) => bail!(missing.join("\n")),
-            _ => Ok(Self { given, missing }),
+            ([], _) => bail!(errors.join("\n")),
+            _ => Ok(Self { received, errors }),
         }
     }
 }
 
-fn plain(error: AdminError) -> anyhow::Error {
+fn readable_error(error: AdminError) -> anyhow::Error {
     match error {
         AdminError::Refused { broker, body, .. } if body.reason == Reason::NotFound => anyhow!(
             "broker {broker} is too old for this command: upgrade the cluster (spec.version)"
@@ -212,7 +221,7 @@ fn plain(error: AdminError) -> anyhow::Error {
         AdminError::Refused { body, .. } if ALIKE_EVERYWHERE.contains(&body.reason) => {
             anyhow!(body.message)
         }
-        error => anyhow!(error.chain()),
+        error => anyhow!(error.with_causes()),
     }
 }
 
@@ -227,7 +236,7 @@ mod tests {
         let (message, path) = ("no such route".to_owned(), "/v1/clients".to_owned());
         let body = ErrorBody { reason: Reason::NotFound, message, leader: None, revision: None };
         let error = AdminError::Refused { broker: "fleet-0".into(), path, body: Box::new(body) };
-        let said = plain(error).to_string();
+        let said = readable_error(error).to_string();
         assert!(said.contains("fleet-0 is too old for this command: upgrade"), "{said}");
     }
 }

@@ -12,15 +12,15 @@ use serde_json::json;
 use super::args::{ClientsArgs, DisconnectArgs};
 use super::broker_connections::{Brokers, Responses};
 use super::command_context::Session;
-use super::devices::ago;
+use super::devices::format_age;
 use super::output::{
-    CommandOutput, abbreviated, columns, facts, or_dash, printable, relative, sections,
+    CommandOutput, abbreviated, columns, facts, join_sections, or_dash, printable, relative,
 };
-use crate::local::table::span;
+use crate::local::table::format_duration;
 
-pub(super) async fn clients(session: &Session, args: &ClientsArgs) -> Result<CommandOutput> {
-    let cluster = session.cluster_of(args.broker.as_deref()).await?;
-    let mut brokers = Brokers::of(session, &cluster).await?;
+pub(super) async fn run_clients(session: &Session, args: &ClientsArgs) -> Result<CommandOutput> {
+    let cluster = session.cluster_of_broker(args.broker.as_deref()).await?;
+    let mut brokers = Brokers::for_cluster(session, &cluster).await?;
     if let Some(client_id) = &args.client_id {
         return describe(session, &brokers, client_id).await;
     }
@@ -38,11 +38,11 @@ pub(super) async fn clients(session: &Session, args: &ClientsArgs) -> Result<Com
         ..ClientQuery::default()
     };
     let limit = if args.limit == 0 { usize::MAX } else { args.limit };
-    let (list, gaps) = list(session, &mut brokers, query, limit).await?;
+    let (list, gaps) = list_clients(session, &mut brokers, query, limit).await?;
     gaps.iter().for_each(|gap| session.progress.note(&format!("the list is incomplete: {gap}")));
     let heads =
         ["CLIENT ID", "USER", "STATE", "BROKER", "ADDRESS", "SESSION", "SUBSCRIPTIONS", "QUEUED"];
-    let mut text = columns(heads, list.clients.iter().map(row));
+    let mut text = columns(heads, list.clients.iter().map(client_row));
     if list.clients.is_empty() {
         text += "no clients found\n";
     } else if list.more > 0 {
@@ -51,27 +51,27 @@ pub(super) async fn clients(session: &Session, args: &ClientsArgs) -> Result<Com
     Ok(CommandOutput {
         text,
         json: json!({"clients": list.clients, "more": list.more, "gaps": gaps}),
-        is_yes: true,
+        is_success: true,
     })
 }
 
 /// Drops brokers that cannot list clients, and moves an up-to-date broker to the front.
-async fn keep_able(brokers: &mut Brokers) -> Result<Vec<String>> {
+async fn retain_capable(brokers: &mut Brokers) -> Result<Vec<String>> {
     let nobody = ClientRequest { client_id: String::new() };
-    let able = brokers.ask_all::<Option<ClientDetail>>(path::CLIENTS_DESCRIBE, &nobody).await?;
-    brokers.all.retain(|broker| able.given.iter().any(|(name, _)| *name == broker.name));
-    let current = brokers.current().await.ok().map(|current| current[0].0.name.clone());
+    let able = brokers.post_to_all::<Option<ClientDetail>>(path::CLIENTS_DESCRIBE, &nobody).await?;
+    brokers.all.retain(|broker| able.received.iter().any(|(name, _)| *name == broker.name));
+    let current = brokers.with_cluster_state().await.ok().map(|current| current[0].0.name.clone());
     brokers.all.sort_by_key(|broker| Some(&broker.name) != current.as_ref());
-    Ok(able.missing)
+    Ok(able.errors)
 }
 
-async fn list(
+async fn list_clients(
     session: &Session,
     brokers: &mut Brokers,
     mut query: ClientQuery,
     limit: usize,
 ) -> Result<(ClientList, Vec<String>)> {
-    let mut gaps = keep_able(brokers).await?;
+    let mut gaps = retain_capable(brokers).await?;
     let (brokers, mut clients) = (&*brokers, Vec::new());
     loop {
         query.limit = (limit - clients.len()).min(ClientQuery::LIMIT_MAX);
@@ -79,24 +79,24 @@ async fn list(
             // Every broker has all durable sessions, so one lists them.
             let query =
                 ClientQuery { offline_durable: query.offline_durable && at == 0, ..query.clone() };
-            async move { brokers.ask(broker, path::CLIENTS_LIST, &query).await }
+            async move { brokers.post_json(broker, path::CLIENTS_LIST, &query).await }
         });
-        let answers = Responses::of(join_all(asked).await)?;
-        gaps.extend(answers.missing);
+        let answers = Responses::from_results(join_all(asked).await)?;
+        gaps.extend(answers.errors);
         gaps.dedup();
         let mut page = ClientPage::new(&query);
-        answers.given.into_iter().for_each(|list| page.merge(list));
+        answers.received.into_iter().for_each(|list| page.merge(list));
         let ClientList { clients: next, more } = page.finish();
         query.after = next.last().cloned();
         clients.extend(next);
         if more == 0 || clients.len() >= limit || query.after.is_none() {
             return Ok((ClientList { clients, more }, gaps));
         }
-        session.progress.say(&format!("listed {} clients, {more} to go", clients.len()));
+        session.progress.set_message(&format!("listed {} clients, {more} to go", clients.len()));
     }
 }
 
-fn row(client: &ClientSummary) -> [String; 8] {
+fn client_row(client: &ClientSummary) -> [String; 8] {
     [
         abbreviated(&client.client_id),
         or_dash(client.username.as_deref().map(abbreviated)),
@@ -110,7 +110,7 @@ fn row(client: &ClientSummary) -> [String; 8] {
 }
 
 /// The error for a client that was not found. It may be on an unreachable broker.
-fn absent(fact: &str, missing: &[String]) -> anyhow::Error {
+fn not_found_error(fact: &str, missing: &[String]) -> anyhow::Error {
     match missing {
         [] => anyhow!("{fact}: use `clients --search TEXT` to match part of a client ID"),
         _ => anyhow!("{fact} on the brokers that responded\n{}", missing.join("\n")),
@@ -120,18 +120,19 @@ fn absent(fact: &str, missing: &[String]) -> anyhow::Error {
 async fn describe(session: &Session, brokers: &Brokers, client_id: &str) -> Result<CommandOutput> {
     let request = ClientRequest { client_id: client_id.to_owned() };
     let mut answers =
-        brokers.ask_all::<Option<ClientDetail>>(path::CLIENTS_DESCRIBE, &request).await?;
+        brokers.post_to_all::<Option<ClientDetail>>(path::CLIENTS_DESCRIBE, &request).await?;
     // A broker that lags has an old copy of a durable session.
-    if let Ok(current) = brokers.current().await {
-        answers.given.sort_by_key(|(name, _)| {
+    if let Ok(current) = brokers.with_cluster_state().await {
+        answers.received.sort_by_key(|(name, _)| {
             current.iter().rev().position(|(broker, _)| broker.name == *name)
         });
     }
-    let found = answers.given.into_iter().filter_map(|(_, detail)| detail);
+    let found = answers.received.into_iter().filter_map(|(_, detail)| detail);
     let detail = found.max_by_key(|detail| detail.connection.is_some());
-    let detail =
-        detail.ok_or_else(|| absent(&format!("{client_id:?} has no session"), &answers.missing))?;
-    answers.missing.iter().for_each(|gap| session.progress.note(gap));
+    let detail = detail.ok_or_else(|| {
+        not_found_error(&format!("{client_id:?} has no session"), &answers.errors)
+    })?;
+    answers.errors.iter().for_each(|gap| session.progress.note(gap));
     let filters = detail.filters.iter().map(|one| {
         [
             abbreviated(&one.filter),
@@ -149,35 +150,38 @@ async fn describe(session: &Session, brokers: &Brokers, client_id: &str) -> Resu
             or_dash(one.expires_at.map(relative)),
         ]
     });
-    let [refusal, timeline] = history(brokers, request).await;
-    let text = sections([
+    let [refusal, timeline] = connection_history(brokers, request).await;
+    let text = join_sections([
         refusal,
         session_facts(&detail),
         timeline,
         columns(["SUBSCRIPTION", "QOS", "NO LOCAL", "RETAIN AS PUBLISHED"], filters),
         columns(["OLDEST QUEUED", "QOS", "PAYLOAD", "EXPIRES"], queue),
     ]);
-    Ok(CommandOutput { text, json: json!(detail), is_yes: true })
+    Ok(CommandOutput { text, json: json!(detail), is_success: true })
 }
 
 /// The client's latest refusal, and its last connection events. Older brokers have neither.
-async fn history(brokers: &Brokers, request: ClientRequest) -> [String; 2] {
-    let Ok(broker) = brokers.newest().await else { return Default::default() };
+async fn connection_history(brokers: &Brokers, request: ClientRequest) -> [String; 2] {
+    let Ok(broker) = brokers.most_up_to_date().await else { return Default::default() };
     let client_id = Some(request.client_id.clone());
     let query = ClientEventQuery { client_id, limit: Some(5), ..ClientEventQuery::default() };
     let (diagnosis, page) = futures::join!(
-        brokers.ask::<DeviceDiagnosis>(broker, path::DEVICES_DESCRIBE, &request),
-        brokers.ask::<ClientEventPage>(broker, path::CLIENTS_EVENTS, &query),
+        brokers.post_json::<DeviceDiagnosis>(broker, path::DEVICES_DESCRIBE, &request),
+        brokers.post_json::<ClientEventPage>(broker, path::CLIENTS_EVENTS, &query),
     );
     let refusal = diagnosis.ok().and_then(|it| it.refusal);
-    let refusal = refusal.map(|it| format!("{} ({})\n", printable(&it.summary()), ago(it.at_ms)));
+    let refusal =
+        refusal.map(|it| format!("{} ({})\n", printable(&it.summary()), format_age(it.at_ms)));
     let events = page.into_iter().flat_map(|it| it.events);
-    let rows = events.map(|it| [ago(it.at_ms), format!("{:?}", it.kind), it.broker, it.reason]);
+    let rows =
+        events.map(|it| [format_age(it.at_ms), format!("{:?}", it.kind), it.broker, it.reason]);
     [refusal.unwrap_or_default(), columns(["WHEN", "EVENT", "BROKER", "REASON"], rows)]
 }
 
 fn session_facts(detail: &ClientDetail) -> String {
-    let [id, user, state, broker, address, kind, subscriptions, queued] = row(&detail.summary);
+    let [id, user, state, broker, address, kind, subscriptions, queued] =
+        client_row(&detail.summary);
     let mut lines = vec![("Client ID", id), ("User", user)];
     lines.extend(detail.summary.source.clone().map(|source| ("Source", source)));
     lines.push(("State", state));
@@ -192,7 +196,7 @@ fn session_facts(detail: &ClientDetail) -> String {
                 format!(
                     "{}s, last packet {} ago",
                     link.keep_alive_seconds,
-                    span(link.idle_seconds)
+                    format_duration(link.idle_seconds)
                 ),
             ),
             (
@@ -206,7 +210,7 @@ fn session_facts(detail: &ClientDetail) -> String {
         (Some(at), _) => format!("expires {}", relative(at)),
         (None, 0) => "ends with the connection".to_owned(),
         (None, u32::MAX) => "never expires".to_owned(),
-        (None, seconds) => format!("expires {} after disconnect", span(seconds.into())),
+        (None, seconds) => format!("expires {} after disconnect", format_duration(seconds.into())),
     };
     lines.extend([
         ("Session", format!("{kind}, {end}")),
@@ -219,14 +223,14 @@ fn session_facts(detail: &ClientDetail) -> String {
 }
 
 pub(super) async fn disconnect(session: &Session, args: &DisconnectArgs) -> Result<CommandOutput> {
-    let brokers = Brokers::of(session, &session.cluster(None).await?).await?;
+    let brokers = Brokers::for_cluster(session, &session.cluster(None).await?).await?;
     let id = &args.client_id;
     let request = DisconnectRequest { client_id: id.clone(), drop_will: args.no_will };
-    let answers = brokers.ask_all::<Disconnected>(path::CLIENTS_DISCONNECT, &request).await?;
-    let found = answers.given.iter().find(|(_, answer)| answer.disconnected);
-    let (broker, _) =
-        found.ok_or_else(|| absent(&format!("{id:?} is not connected"), &answers.missing))?;
+    let answers = brokers.post_to_all::<Disconnected>(path::CLIENTS_DISCONNECT, &request).await?;
+    let found = answers.received.iter().find(|(_, answer)| answer.disconnected);
+    let (broker, _) = found
+        .ok_or_else(|| not_found_error(&format!("{id:?} is not connected"), &answers.errors))?;
     let line =
         format!("disconnected {id:?} from {broker}; to prevent reconnects, suspend its MqttUser");
-    Ok(CommandOutput::done(&line, json!({"client_id": id, "broker": broker})))
+    Ok(CommandOutput::success(&line, json!({"client_id": id, "broker": broker})))
 }

@@ -23,7 +23,7 @@ pub(super) struct Session {
     pub(super) platform: Platform,
     pub(super) namespace: String,
     /// The value of `--cluster`.
-    pub(super) chosen: Option<String>,
+    pub(super) cluster_flag: Option<String>,
     /// The binary name and the flags that select this platform.
     pub(super) program: String,
     pub(super) is_json: bool,
@@ -48,25 +48,25 @@ impl Session {
         Ok(Self {
             platform,
             namespace: args.namespace.clone().unwrap_or(namespace),
-            chosen: args.cluster.clone(),
-            program: as_typed(args, program),
+            cluster_flag: args.cluster.clone(),
+            program: command_with_flags(args, program),
             is_json: args.output == Format::Json,
             progress: Progress::start(),
         })
     }
 
     /// The same session in another namespace, if one is given.
-    pub(super) fn within(&self, namespace: Option<&str>) -> Self {
+    pub(super) fn in_namespace(&self, namespace: Option<&str>) -> Self {
         Self { namespace: namespace.unwrap_or(&self.namespace).to_owned(), ..self.clone() }
     }
 
     /// The same session in the namespace of a user's cluster.
-    pub(super) fn at_cluster_of(&self, user: Option<&MqttUser>) -> Self {
-        self.within(user.and_then(AccessObject::cluster_namespace))
+    pub(super) fn in_cluster_namespace(&self, user: Option<&MqttUser>) -> Self {
+        self.in_namespace(user.and_then(AccessObject::cluster_namespace))
     }
 
     /// The prefix for suggested commands.
-    pub(super) fn command(&self) -> String {
+    pub(super) fn command_prefix(&self) -> String {
         match self.platform {
             Platform::Local(_) if self.namespace == "default" => self.program.clone(),
             _ => format!("{} -n {}", self.program, self.namespace),
@@ -81,19 +81,19 @@ impl Session {
         self.platform.list(Some(&self.namespace), labels).await
     }
 
-    pub(super) async fn values(&self, kind: &ApiResource, labels: &str) -> Result<Vec<Value>> {
-        self.platform.values(kind, Some(&self.namespace), labels).await
+    pub(super) async fn list_raw(&self, kind: &ApiResource, labels: &str) -> Result<Vec<Value>> {
+        self.platform.list_raw(kind, Some(&self.namespace), labels).await
     }
 
     /// The cluster of this name, or that of `--cluster`, or the only one.
     pub(super) async fn cluster(&self, name: Option<&str>) -> Result<MqttCluster> {
-        if let (Some(name), Some(chosen)) = (name, &self.chosen) {
+        if let (Some(name), Some(chosen)) = (name, &self.cluster_flag) {
             ensure!(
                 name == chosen,
                 "the command targets cluster {name}, but --cluster is {chosen}"
             );
         }
-        let name = name.or(self.chosen.as_deref());
+        let name = name.or(self.cluster_flag.as_deref());
         if let Some(name) = name
             && let Some(cluster) = self.get(name).await?
         {
@@ -117,7 +117,7 @@ impl Session {
     }
 
     /// The cluster that has this broker; without a broker, as [`Self::cluster`].
-    pub(super) async fn cluster_of(&self, broker: Option<&str>) -> Result<MqttCluster> {
+    pub(super) async fn cluster_of_broker(&self, broker: Option<&str>) -> Result<MqttCluster> {
         let Some(broker) = broker else { return self.cluster(None).await };
         let cluster = self.cluster(broker.rsplit_once('-').map(|(cluster, _)| cluster)).await?;
         let names = broker_names(&cluster);
@@ -132,7 +132,7 @@ impl Session {
     /// The MqttUser with this name, or else with this username.
     pub(super) async fn user(&self, name: &str) -> Result<Option<MqttUser>> {
         let is_ours = |user: &MqttUser| {
-            self.chosen.as_ref().is_none_or(|chosen| *chosen == user.spec.cluster_ref.name)
+            self.cluster_flag.as_ref().is_none_or(|chosen| *chosen == user.spec.cluster_ref.name)
         };
         if let Some(user) = self.get(name).await?.filter(is_ours) {
             return Ok(Some(user));
@@ -152,7 +152,7 @@ pub(super) fn kubeconfig(args: &GlobalArgs) -> Result<Kubeconfig> {
     Ok(kubeconfig::read(args.kubeconfig.as_deref())?)
 }
 
-fn as_typed(args: &GlobalArgs, program: Program) -> String {
+fn command_with_flags(args: &GlobalArgs, program: Program) -> String {
     let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
     let flags = [
         ("state", path(&args.state)),

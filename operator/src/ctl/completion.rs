@@ -16,8 +16,8 @@ use super::Program;
 use super::args::{self, GlobalArgs, PluginArgs, Shell};
 use super::broker_connections::broker_names;
 use super::command_context::{Session, kubeconfig};
-use super::object_source::{Kind, is_optional, resource};
-use super::output::write;
+use super::object_source::{Kind, api_resource, is_optional};
+use super::output::write_stdout;
 
 const SCRIPT: &str = "#!/bin/sh\nexec kubectl-mqtt __complete \"$@\"\n";
 /// Directives that enable or disable file name completion.
@@ -28,7 +28,7 @@ const NAMES_WITHIN: Duration = Duration::from_secs(3);
 
 pub(super) fn print_script(shell: Shell, program: Program) -> Result<bool> {
     let shell = match shell {
-        Shell::Kubectl => return write(SCRIPT.as_bytes()).map(|_| true),
+        Shell::Kubectl => return write_stdout(SCRIPT.as_bytes()).map(|_| true),
         Shell::Bash => clap_complete::Shell::Bash,
         Shell::Zsh => clap_complete::Shell::Zsh,
         Shell::Fish => clap_complete::Shell::Fish,
@@ -39,7 +39,7 @@ pub(super) fn print_script(shell: Shell, program: Program) -> Result<bool> {
     };
     let (name, mut script) = (command.get_name().to_owned(), Vec::new());
     clap_complete::generate(shell, &mut command, name, &mut script);
-    write(&script).map(|_| true)
+    write_stdout(&script).map(|_| true)
 }
 
 /// The words to complete, if this process was started by the script or by a link of its name.
@@ -62,7 +62,7 @@ impl Position<'_> {
     fn advance(&mut self, word: &str) {
         if let Some(flag) = self.flag.take() {
             match flag.get_id().as_str() {
-                "namespace" => self.global.namespace = args::name(word).ok(),
+                "namespace" => self.global.namespace = args::parse_object_name(word).ok(),
                 "context" => self.global.context = Some(word.into()),
                 "kubeconfig" => self.global.kubeconfig = Some(word.into()),
                 "state" => self.global.state = Some(word.into()),
@@ -123,18 +123,18 @@ pub(super) async fn print_candidates(words: &[String]) -> Result<bool> {
             directive = WITH_FILES;
         }
         // A completion shows no errors.
-        let found = tokio::time::timeout(NAMES_WITHIN, values(&at.global, kind)).await;
+        let found = tokio::time::timeout(NAMES_WITHIN, candidate_values(&at.global, kind)).await;
         let fixed = arg.get_possible_values().into_iter().map(|value| value.get_name().to_owned());
         fixed.chain(found.ok().and_then(Result::ok).unwrap_or_default()).collect()
     } else {
         at.command.get_subcommands().map(|one| described(one.get_name(), one.get_about())).collect()
     };
     let lines = candidates.into_iter().filter(|one| one.starts_with(begun)).map(|one| one + "\n");
-    write((lines.collect::<String>() + directive).as_bytes()).map(|_| true)
+    write_stdout((lines.collect::<String>() + directive).as_bytes()).map(|_| true)
 }
 
 /// Returns the candidates for a value of this kind.
-async fn values(global: &GlobalArgs, kind: &str) -> Result<Vec<String>> {
+async fn candidate_values(global: &GlobalArgs, kind: &str) -> Result<Vec<String>> {
     let open = async || {
         Session::open(global, Program::Plugin).await.inspect(|session| session.progress.stop())
     };
@@ -142,25 +142,25 @@ async fn values(global: &GlobalArgs, kind: &str) -> Result<Vec<String>> {
         "CONTEXT" => {
             Ok(kubeconfig(global)?.contexts.into_iter().map(|context| context.name).collect())
         }
-        "NAMESPACE" => {
-            Ok(names_of(&open().await?.platform.values(&resource::<Namespace>(), None, "").await?))
-        }
-        "CLUSTER" => names::<MqttCluster>(&open().await?).await,
-        "USER" => names::<MqttUser>(&open().await?).await,
-        "BACKUP" => names::<MqttBackup>(&open().await?).await,
-        "RULE" => names::<MqttRule>(&open().await?).await,
-        "SCHEMA" => names::<MqttSchema>(&open().await?).await,
-        "EXTENSION" => names::<MqttExtension>(&open().await?).await,
-        "STREAM" => names::<MqttStream>(&open().await?).await,
-        "BROKER" => brokers(&open().await?).await,
+        "NAMESPACE" => Ok(names_of(
+            &open().await?.platform.list_raw(&api_resource::<Namespace>(), None, "").await?,
+        )),
+        "CLUSTER" => object_names::<MqttCluster>(&open().await?).await,
+        "USER" => object_names::<MqttUser>(&open().await?).await,
+        "BACKUP" => object_names::<MqttBackup>(&open().await?).await,
+        "RULE" => object_names::<MqttRule>(&open().await?).await,
+        "SCHEMA" => object_names::<MqttSchema>(&open().await?).await,
+        "EXTENSION" => object_names::<MqttExtension>(&open().await?).await,
+        "STREAM" => object_names::<MqttStream>(&open().await?).await,
+        "BROKER" => broker_candidates(&open().await?).await,
         "OBJECT" => {
             let session = open().await?;
             let mut kinds = vec![
-                ("cluster".to_owned(), names::<MqttCluster>(&session).await?),
-                ("broker".to_owned(), brokers(&session).await?),
+                ("cluster".to_owned(), object_names::<MqttCluster>(&session).await?),
+                ("broker".to_owned(), broker_candidates(&session).await?),
             ];
             for kind in Dependent::kinds() {
-                match session.values(&kind.resource, "").await {
+                match session.list_raw(&kind.resource, "").await {
                     Err(_) if is_optional(kind) => {}
                     found => kinds.push((kind.word(), names_of(&found?))),
                 }
@@ -174,12 +174,12 @@ async fn values(global: &GlobalArgs, kind: &str) -> Result<Vec<String>> {
     }
 }
 
-async fn brokers(session: &Session) -> Result<Vec<String>> {
+async fn broker_candidates(session: &Session) -> Result<Vec<String>> {
     Ok(session.list::<MqttCluster>("").await?.iter().flat_map(broker_names).collect())
 }
 
-async fn names<K: Kind>(session: &Session) -> Result<Vec<String>> {
-    Ok(names_of(&session.values(&resource::<K>(), "").await?))
+async fn object_names<K: Kind>(session: &Session) -> Result<Vec<String>> {
+    Ok(names_of(&session.list_raw(&api_resource::<K>(), "").await?))
 }
 
 fn names_of(objects: &[serde_json::Value]) -> Vec<String> {

@@ -11,7 +11,7 @@ pub(super) fn is_toml(path: &Path) -> bool {
 }
 
 /// Also accepts a file that contains only rule, sink and schema tables.
-pub(super) fn tables(text: &str) -> Result<RawConfig> {
+pub(super) fn parse_tables(text: &str) -> Result<RawConfig> {
     // Only the first error has the correct line number.
     Ok(RawConfig::parse(text).or_else(|error| {
         RawConfig::parse(&format!("data_dir = ''\nlisteners = []\n{text}")).or(Err(error))
@@ -19,7 +19,7 @@ pub(super) fn tables(text: &str) -> Result<RawConfig> {
 }
 
 /// Parses the objects of all documents, including List items.
-pub(super) fn objects(text: &str) -> Result<Vec<Value>> {
+pub(super) fn parse_objects(text: &str) -> Result<Vec<Value>> {
     // A snippet could quote a Secret of the same file.
     let documents: Vec<Value> = serde_saphyr::from_multiple(text).map_err(|error| {
         let words =

@@ -24,36 +24,37 @@ use crate::kubernetes::pod_failure;
 pub(super) struct Gaps(pub(super) Vec<String>);
 
 impl Gaps {
-    pub(super) fn note<T>(&mut self, part: &str, read: Result<T>) -> Option<T> {
+    pub(super) fn ok_or_record<T>(&mut self, part: &str, read: Result<T>) -> Option<T> {
         read.inspect_err(|error| self.0.push(format!("skipped {part}: {error:#}"))).ok()
     }
 
-    fn all<T>(&mut self, part: &str, read: Result<Vec<T>>) -> std::vec::IntoIter<T> {
-        self.note(part, read).unwrap_or_default().into_iter()
+    fn items_or_record<T>(&mut self, part: &str, read: Result<Vec<T>>) -> std::vec::IntoIter<T> {
+        self.ok_or_record(part, read).unwrap_or_default().into_iter()
     }
 
-    pub(super) fn tell(&self, session: &Session) {
+    pub(super) fn print(&self, session: &Session) {
         self.0.iter().for_each(|gap| session.progress.note(gap));
     }
 }
 
 /// The diagnostic data available from the object alone.
-pub(super) fn of_object(session: &Session, cluster: MqttCluster) -> Evidence {
-    let mut evidence = Evidence::new(cluster, session.command(), Timestamp::now());
+pub(super) fn evidence_from_object(session: &Session, cluster: MqttCluster) -> Evidence {
+    let mut evidence = Evidence::new(cluster, session.command_prefix(), Timestamp::now());
     if let Platform::Local(dir) = &session.platform {
-        (evidence.stopped, evidence.refusals) = (dir.stopped(), dir.refusals());
+        (evidence.stopped_message, evidence.manifest_errors) =
+            (dir.not_running_message(), dir.manifest_errors());
     }
     evidence
 }
 
-pub(super) async fn collect(session: &Session, cluster: MqttCluster) -> (Evidence, Gaps) {
+pub(super) async fn collect_evidence(session: &Session, cluster: MqttCluster) -> (Evidence, Gaps) {
     let (name, mut gaps) = (cluster.name_any(), Gaps::default());
-    session.progress.say(&format!("querying the brokers of {name}"));
+    session.progress.set_message(&format!("querying the brokers of {name}"));
     let (kinds, here) = (Dependent::kinds(), Some(&*session.namespace));
     let lists = join_all(kinds.iter().map(|kind| session.platform.dependents(kind, here)));
-    let (asked, lists) = tokio::join!(ask(session, &cluster), lists);
-    let mut evidence = of_object(session, cluster);
-    evidence.brokers = gaps.note("the live broker status", asked).unwrap_or_else(|| {
+    let (asked, lists) = tokio::join!(query_brokers(session, &cluster), lists);
+    let mut evidence = evidence_from_object(session, cluster);
+    evidence.brokers = gaps.ok_or_record("the live broker status", asked).unwrap_or_else(|| {
         let names = broker_names(&evidence.cluster).into_iter();
         names.map(|name| BrokerEvidence { name, ..Default::default() }).collect()
     });
@@ -63,20 +64,21 @@ pub(super) async fn collect(session: &Session, cluster: MqttCluster) -> (Evidenc
         let is_shown = |one: &Dependent| {
             one.refers_to(&evidence.cluster.metadata) || one.lacks_cluster() && one.backup.is_none()
         };
-        evidence.dependents.extend(gaps.all(&part, list).filter(is_shown));
+        evidence.dependents.extend(gaps.items_or_record(&part, list).filter(is_shown));
     }
     if matches!(session.platform, Platform::Kubernetes(_)) {
         add_pods(session, &mut evidence, &mut gaps).await;
     }
-    add_operators(session, std::slice::from_mut(&mut evidence), &mut gaps).await;
+    check_operators(session, std::slice::from_mut(&mut evidence), &mut gaps).await;
     (evidence, gaps)
 }
 
 /// Notes which of these clusters have no operator. Each Lease is read once for all its clusters.
-pub(super) async fn add_operators(session: &Session, all: &mut [Evidence], gaps: &mut Gaps) {
+pub(super) async fn check_operators(session: &Session, all: &mut [Evidence], gaps: &mut Gaps) {
     let namespaces = all.iter().filter_map(|seen| Some(seen.operator_namespace()?.to_owned()));
     for namespace in namespaces.collect::<BTreeSet<_>>() {
-        let runs = gaps.note("the operator's Lease", operator_runs(session, &namespace).await);
+        let runs = gaps
+            .ok_or_record("the operator's Lease", is_operator_running(session, &namespace).await);
         for seen in all.iter_mut().filter(|seen| seen.operator_namespace() == Some(&namespace)) {
             seen.lacks_operator = runs == Some(false);
             seen.is_operator_unchecked = runs.is_none();
@@ -84,23 +86,23 @@ pub(super) async fn add_operators(session: &Session, all: &mut [Evidence], gaps:
     }
 }
 
-async fn operator_runs(session: &Session, namespace: &str) -> Result<bool> {
+async fn is_operator_running(session: &Session, namespace: &str) -> Result<bool> {
     let read = || session.platform.get::<Lease>(namespace, LEASE);
     let Some(first) = read().await? else { return Ok(false) };
     if is_held(&first, Timestamp::now()) {
         return Ok(true);
     }
     // The local clock may be ahead, or a standby may be about to take over.
-    session.progress.say("waiting for the operator to renew its Lease");
+    session.progress.set_message("waiting for the operator to renew its Lease");
     tokio::time::sleep(LEASE_DURATION / 3).await;
     Ok(read().await?.is_some_and(|second| second.spec != first.spec))
 }
 
-async fn ask(session: &Session, cluster: &MqttCluster) -> Result<Vec<BrokerEvidence>> {
-    let brokers = Brokers::of(session, cluster).await?;
+async fn query_brokers(session: &Session, cluster: &MqttCluster) -> Result<Vec<BrokerEvidence>> {
+    let brokers = Brokers::for_cluster(session, cluster).await?;
     let seen = brokers.statuses().await.into_iter().map(|(broker, answer)| BrokerEvidence {
         name: broker.name.clone(),
-        answer: Some(answer.map_err(|error| error.to_string())),
+        response: Some(answer.map_err(|error| error.to_string())),
         pod: None,
     });
     Ok(seen.collect())
@@ -108,11 +110,11 @@ async fn ask(session: &Session, cluster: &MqttCluster) -> Result<Vec<BrokerEvide
 
 async fn add_pods(session: &Session, evidence: &mut Evidence, gaps: &mut Gaps) {
     let labels = ClusterNames::new(evidence.cluster.name_any()).selector();
-    let Some(pods) = gaps.note("pods", session.list::<Pod>(&labels).await) else { return };
+    let Some(pods) = gaps.ok_or_record("pods", session.list::<Pod>(&labels).await) else { return };
     let (mut claims, mut events) = (Vec::<PersistentVolumeClaim>::new(), Vec::<Event>::new());
     if evidence.brokers.iter().any(|broker| broker.status().is_none()) {
-        claims.extend(gaps.all("volumes", session.list(&labels).await));
-        events.extend(gaps.all("Events", session.list("").await));
+        claims.extend(gaps.items_or_record("volumes", session.list(&labels).await));
+        events.extend(gaps.items_or_record("Events", session.list("").await));
     }
     evidence.add_pods(&pods, claims, &events, pod_failure);
 }

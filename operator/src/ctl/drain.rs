@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use broker_admin_api::{DrainRequest, DrainStatus, path};
-use operator_core::rollout::pace;
+use operator_core::rollout::drain_rate;
 use serde_json::json;
 
 use super::args::DrainArgs;
@@ -17,24 +17,26 @@ const LOOK: Duration = Duration::from_millis(250);
 
 pub(super) async fn drain(session: &Session, args: &DrainArgs) -> Result<CommandOutput> {
     let name = &args.broker;
-    let cluster = session.cluster_of(Some(name)).await?;
-    let brokers = Brokers::of(session, &cluster).await?;
-    let broker = brokers.named(name)?;
+    let cluster = session.cluster_of_broker(Some(name)).await?;
+    let brokers = Brokers::for_cluster(session, &cluster).await?;
+    let broker = brokers.by_name(name)?;
     if !args.force {
-        check(&brokers, args).await?;
+        check_can_drain(&brokers, args).await?;
     }
     let before = brokers.admin.status(broker).await?;
-    let usual = pace(cluster.spec.rollout.clients_moved_per_second, before.connections);
+    let usual = drain_rate(cluster.spec.rollout.clients_moved_per_second, before.connections);
     let request = DrainRequest {
         enabled: !args.undo,
         clients_per_second: args.rate.unwrap_or(usual),
         server_reference: args.server_reference.clone(),
         requested_by: Some("kubectl-mqtt".to_owned()),
     };
-    let mut status: DrainStatus = brokers.ask(broker, path::DRAIN, &request).await?;
+    let mut status: DrainStatus = brokers.post_json(broker, path::DRAIN, &request).await?;
     while !args.undo && !args.no_wait && status.connections > 0 {
         let (left, seconds) = (status.connections, or_dash(status.seconds_left));
-        session.progress.say(&format!("draining {name}: {left} clients left, about {seconds} s"));
+        session
+            .progress
+            .set_message(&format!("draining {name}: {left} clients left, about {seconds} s"));
         tokio::time::sleep(LOOK).await;
         let asked = brokers.admin.get(broker, path::DRAIN).await;
         status = asked.context("the drain has started, but its progress is unknown")?;
@@ -46,13 +48,13 @@ pub(super) async fn drain(session: &Session, args: &DrainArgs) -> Result<Command
             "{name} has {} clients and accepts no new ones. Rollouts are paused until you run: {} \
              drain {name} --undo",
             status.connections,
-            session.command()
+            session.command_prefix()
         ),
     };
-    Ok(CommandOutput::done(&line, json!({"broker": name, "drain": status})))
+    Ok(CommandOutput::success(&line, json!({"broker": name, "drain": status})))
 }
 
-async fn check(brokers: &Brokers, args: &DrainArgs) -> Result<()> {
+async fn check_can_drain(brokers: &Brokers, args: &DrainArgs) -> Result<()> {
     let (name, mut has_other) = (&args.broker, false);
     for (broker, status) in brokers.statuses().await {
         if broker.name == *name {

@@ -21,7 +21,7 @@ use operator_pki::SecretData;
 use parking_lot::Mutex;
 
 use super::admin_certificate;
-use super::broker_connections::{Brokers, Responses, dial};
+use super::broker_connections::{Brokers, Responses, build_dialer};
 use super::command_context::Session;
 use crate::broker_admin::{AdminError, AdminIdentity, HttpsAdmin};
 
@@ -50,31 +50,36 @@ struct Clients {
 /// A failover client for one cluster's brokers.
 pub(super) struct FailoverClient {
     cluster: String,
-    way: Mutex<Arc<Clients>>,
+    clients: Mutex<Arc<Clients>>,
     /// The broker to try first.
     current: AtomicUsize,
     /// Whether all brokers failed with this certificate. Renewal may help.
-    is_troubled: AtomicBool,
+    all_brokers_failed: AtomicBool,
 }
 
 impl Clients {
     async fn open(session: &Session, cluster: &MqttCluster) -> Result<Self> {
-        let data = admin_certificate::best(session, &cluster.name_any()).await?;
-        let anonymous = HttpsAdmin::with_dial(AdminIdentity::anonymous(&data)?, dial(session)?);
-        let renew_at = renew_at(end_of(&data), Timestamp::now().as_second());
-        let brokers = Brokers::with(session, cluster, async { Ok(data) }).await?;
+        let data = admin_certificate::preferred_certificate(session, &cluster.name_any()).await?;
+        let anonymous =
+            HttpsAdmin::with_dial(AdminIdentity::anonymous(&data)?, build_dialer(session)?);
+        let renew_at = renew_at(certificate_expiry(&data), Timestamp::now().as_second());
+        let brokers = Brokers::with_certificate(session, cluster, async { Ok(data) }).await?;
         Ok(Self { brokers, anonymous, renew_at })
     }
 
     /// Selects a broker that supports the console, preferably a ready one.
-    async fn best(&self) -> Result<usize> {
+    async fn select_broker(&self) -> Result<usize> {
         let brokers = &self.brokers;
         let asked = brokers.all.iter().enumerate().map(|(at, broker)| async move {
-            brokers.read::<LoginMethods>(broker, path::LOGIN_METHODS).await?;
-            let status: BrokerStatus = brokers.read(broker, path::STATUS).await?;
+            brokers.get_json::<LoginMethods>(broker, path::LOGIN_METHODS).await?;
+            let status: BrokerStatus = brokers.get_json(broker, path::STATUS).await?;
             Ok((!status.ready, at))
         });
-        Ok(Responses::of(join_all(asked).await)?.given.into_iter().min().map_or(0, |(_, at)| at))
+        Ok(Responses::from_results(join_all(asked).await)?
+            .received
+            .into_iter()
+            .min()
+            .map_or(0, |(_, at)| at))
     }
 }
 
@@ -84,26 +89,26 @@ impl FailoverClient {
         let way = Clients::open(session, cluster).await?;
         Ok(Self {
             cluster: cluster.name_any(),
-            current: way.best().await?.into(),
-            way: Mutex::new(Arc::new(way)),
-            is_troubled: false.into(),
+            current: way.select_broker().await?.into(),
+            clients: Mutex::new(Arc::new(way)),
+            all_brokers_failed: false.into(),
         })
     }
 
     /// Periodically renews the certificate and refreshes the broker list.
-    pub(super) async fn keep(&self, session: &Session) -> Infallible {
+    pub(super) async fn refresh_loop(&self, session: &Session) -> Infallible {
         let mut told = String::new();
         loop {
             tokio::time::sleep(LOOK_EVERY).await;
-            let is_due = Timestamp::now().as_second() >= self.way.lock().renew_at;
-            if !self.is_troubled.swap(false, Relaxed) && !is_due {
+            let is_due = Timestamp::now().as_second() >= self.clients.lock().renew_at;
+            if !self.all_brokers_failed.swap(false, Relaxed) && !is_due {
                 continue;
             }
             let renewed = async {
                 Clients::open(session, &session.cluster(Some(&self.cluster)).await?).await
             };
             match renewed.await.map_err(|error| format!("{error:#}")) {
-                Ok(way) => (*self.way.lock(), told) = (Arc::new(way), String::new()),
+                Ok(way) => (*self.clients.lock(), told) = (Arc::new(way), String::new()),
                 Err(problem) if problem == told => {}
                 Err(problem) => {
                     session.progress.note(&format!("cannot renew your certificate: {problem}"));
@@ -116,17 +121,19 @@ impl FailoverClient {
     /// Tries each broker in turn. Never retries a request that may have taken effect.
     pub(super) async fn send(
         &self,
-        asker: Requester,
+        requester: Requester,
         request: &Request<Bytes>,
     ) -> Result<Response<Bytes>> {
-        let way = Arc::clone(&self.way.lock());
-        let admin = if asker == Requester::Caller { &way.brokers.admin } else { &way.anonymous };
+        let way = Arc::clone(&self.clients.lock());
+        let admin =
+            if requester == Requester::Caller { &way.brokers.admin } else { &way.anonymous };
         let (all, first, mut failures) = (&way.brokers.all, self.current.load(Relaxed), Vec::new());
         for at in (first..first + all.len()).map(|at| at % all.len()) {
             let error = match admin.relay(&all[at], request).await {
                 Ok(answer) => {
                     let is_refused = answer.status() == StatusCode::UNAUTHORIZED;
-                    self.is_troubled.fetch_or(is_refused && asker == Requester::Caller, Relaxed);
+                    self.all_brokers_failed
+                        .fetch_or(is_refused && requester == Requester::Caller, Relaxed);
                     return Ok(answer);
                 }
                 Err(error) => error,
@@ -135,19 +142,19 @@ impl FailoverClient {
             let is_unsent =
                 matches!(error, AdminError::Connect { .. } | AdminError::Handshake { .. });
             if !is_unsent && request.method() != Method::GET {
-                return Err(anyhow!("{}; the request may have taken effect", error.chain()));
+                return Err(anyhow!("{}; the request may have taken effect", error.with_causes()));
             }
-            failures.push(error.chain());
+            failures.push(error.with_causes());
         }
-        self.is_troubled.store(true, Relaxed);
+        self.all_brokers_failed.store(true, Relaxed);
         Err(anyhow!("no broker is reachable: {}", failures.join("; ")))
     }
 }
 
 /// The certificate's expiry, in Unix seconds.
-fn end_of(data: &SecretData) -> Option<i64> {
+fn certificate_expiry(data: &SecretData) -> Option<i64> {
     let chain = pem::certificates(Path::new("tls.crt"), data.get("tls.crt")?).ok()?;
-    Some(CertificateFields::of(chain.first()?)?.not_after)
+    Some(CertificateFields::parse(chain.first()?)?.not_after)
 }
 
 /// Reserves half of the remaining lifetime for retries.

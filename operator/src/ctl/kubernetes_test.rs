@@ -22,13 +22,13 @@ async fn run(api: &MockApi, line: &str) -> anyhow::Result<CommandOutput> {
     let session = Session {
         platform: Platform::Kubernetes(api.client()),
         namespace: "iot".into(),
-        chosen: args.global.cluster,
+        cluster_flag: args.global.cluster,
         program: "kubectl mqtt".into(),
         is_json: false,
         progress: Progress::start(),
     };
     session.progress.stop();
-    super::answer(&session, &command).await
+    super::dispatch(&session, &command).await
 }
 
 fn put(api: &MockApi, path: &str, mut object: Value) {
@@ -65,14 +65,14 @@ async fn the_why_command_traces_a_cluster_to_its_volumes_and_pods() {
     let event = json!({"type": "Warning", "reason": "ProvisioningFailed", "message": "no class",
         "involvedObject": {"kind": "PersistentVolumeClaim", "name": "data-fleet-1"}});
     put(&api, &format!("{CORE}/events/a"), event);
-    let CommandOutput { text, is_yes, .. } = run(&api, "why mqc fleet").await.unwrap();
+    let CommandOutput { text, is_success, .. } = run(&api, "why mqc fleet").await.unwrap();
     for line in [
         "1. broker/fleet-1: its volume is not bound: ProvisioningFailed: no class",
         "Next: kubectl -n iot describe pvc data-fleet-1",
         "2. broker/fleet-0: its pod does not start: ErrImagePull",
         "3. broker/fleet-2: its pod does not exist",
     ] {
-        assert!(!is_yes && text.contains(line), "{line} in\n{text}");
+        assert!(!is_success && text.contains(line), "{line} in\n{text}");
     }
 }
 
@@ -88,11 +88,11 @@ async fn a_user_who_may_only_read_our_kinds_gets_the_whole_status() {
         json!({"spec": spec, "status": {"last": last}}),
     );
     api.refuse("GET /api/v1");
-    let CommandOutput { text, json, is_yes } = run(&api, "status").await.unwrap();
+    let CommandOutput { text, json, is_success } = run(&api, "status").await.unwrap();
     for part in
         ["iot/fleet is Healthy", "Leader", "queues 40%", "VersionChanged", "d ago (2.00 KiB)"]
     {
-        assert!(is_yes && text.contains(part), "{part} in\n{text}");
+        assert!(is_success && text.contains(part), "{part} in\n{text}");
     }
     assert!(json["gaps"][0].as_str().unwrap().contains("docs/reference/plugin.md"), "{json}");
 }
@@ -113,8 +113,12 @@ async fn a_cluster_is_not_healthy_while_the_operators_lease_is_not_renewed() {
     for (holder, year, runs) in [("a", 9000, true), ("a", 2000, false), ("", 9000, false)] {
         renew(holder, year);
         for line in ["status", "status -A"] {
-            let CommandOutput { text, is_yes, .. } = run(&api, line).await.unwrap();
-            assert_eq!((is_yes, text.contains("no operator is running")), (runs, !runs), "{text}");
+            let CommandOutput { text, is_success, .. } = run(&api, line).await.unwrap();
+            assert_eq!(
+                (is_success, text.contains("no operator is running")),
+                (runs, !runs),
+                "{text}"
+            );
         }
     }
     // The operator's clock is far behind, and it renews while the command waits.
@@ -123,14 +127,14 @@ async fn a_cluster_is_not_healthy_while_the_operators_lease_is_not_renewed() {
         tokio::time::sleep(std::time::Duration::from_secs(3)).await;
         renew("a", 2001);
     };
-    assert!(tokio::join!(run(&api, "status"), renews).0.unwrap().is_yes);
+    assert!(tokio::join!(run(&api, "status"), renews).0.unwrap().is_success);
     api.refuse("GET /apis/coordination.k8s.io");
     for (line, part) in [
         ("status", "is Healthy (the operator was not checked)"),
         ("status -A", "the operator was not checked"),
     ] {
-        let CommandOutput { text, is_yes, .. } = run(&api, line).await.unwrap();
-        assert!(is_yes && text.contains(part), "{text}");
+        let CommandOutput { text, is_success, .. } = run(&api, line).await.unwrap();
+        assert!(is_success && text.contains(part), "{text}");
     }
 }
 
@@ -145,8 +149,8 @@ async fn of_several_clusters_the_worst_comes_first_and_none_is_guessed() {
         put_cluster(&api, namespace, name, ready);
     }
     let all = run(&api, "status -A").await.unwrap();
-    assert!(!all.is_yes && all.json["items"][0]["name"] == "c", "{}", all.text);
-    assert!(run(&api, "status").await.unwrap().is_yes);
+    assert!(!all.is_success && all.json["items"][0]["name"] == "c", "{}", all.text);
+    assert!(run(&api, "status").await.unwrap().is_success);
     assert!(error("disconnect x").await.contains("a, b: choose one with -c"));
     assert!(error("drain a-0 -c b").await.contains("--cluster is b"));
     assert!(error("status ../secrets").await.contains("lower-case letters"));

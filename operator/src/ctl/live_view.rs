@@ -16,9 +16,9 @@ pub(super) const POLL_EVERY: Duration = Duration::from_millis(500);
 pub(super) struct View<F> {
     pub(super) path: &'static str,
     /// The note printed when the view starts, such as `tracing`.
-    pub(super) doing: String,
+    pub(super) start_message: String,
     /// The name of its entries, such as `events`.
-    pub(super) entries: &'static str,
+    pub(super) entry_noun: &'static str,
     /// Builds a poll request from the view ID and the last cursor.
     pub(super) request: F,
 }
@@ -35,25 +35,26 @@ struct Page<E> {
 
 impl<R: Serialize, F: Fn(String, Option<String>) -> R> View<F> {
     /// Passes each entry to `take` until it returns false.
-    pub(super) async fn follow<E: DeserializeOwned>(
+    pub(super) async fn stream_entries<E: DeserializeOwned>(
         &self,
         session: &Session,
         brokers: &FailoverClient,
         take: impl FnMut(E) -> Result<bool>,
     ) -> Result<()> {
         tokio::select! {
-            followed = self.poll_on(session, brokers, take) => followed,
-            never = brokers.keep(session) => match never {},
+            followed = self.poll_loop(session, brokers, take) => followed,
+            never = brokers.refresh_loop(session) => match never {},
         }
     }
 
-    async fn poll_on<E: DeserializeOwned>(
+    async fn poll_loop<E: DeserializeOwned>(
         &self,
         session: &Session,
         brokers: &FailoverClient,
         mut take: impl FnMut(E) -> Result<bool>,
     ) -> Result<()> {
-        let new_id = || format!("kubectl-mqtt-{:016x}", u64::from_le_bytes(crate::random::bytes()));
+        let new_id =
+            || format!("kubectl-mqtt-{:016x}", u64::from_le_bytes(crate::random::secure_bytes()));
         let (mut id, mut cursor, mut told) = (new_id(), None, String::new());
         let mut tell = |state: String| {
             if state != told {
@@ -68,8 +69,8 @@ impl<R: Serialize, F: Fn(String, Option<String>) -> R> View<F> {
                 Ok(Gathered { answer: page, silent }) => {
                     let silent =
                         silent.iter().map(|it| format!(", without {} ({})", it.broker, it.reason));
-                    tell(format!("{}{}", self.doing, silent.collect::<String>()));
-                    if let (dropped @ 1.., entries) = (page.dropped, self.entries) {
+                    tell(format!("{}{}", self.start_message, silent.collect::<String>()));
+                    if let (dropped @ 1.., entries) = (page.dropped, self.entry_noun) {
                         let note = format!("{dropped} {entries} arrived too fast to be shown");
                         session.progress.note(&note);
                     }

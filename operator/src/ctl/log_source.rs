@@ -13,7 +13,7 @@ use kube::{Api, ResourceExt as _};
 use operator_core::cluster::names::{MANAGER, NAME_LABEL};
 
 use super::command_context::Session;
-use super::object_source::{Platform, in_time};
+use super::object_source::{Platform, with_timeout};
 
 /// Maximum bytes read from the end of a file.
 const FILE_BYTES_MAX: u64 = 32 << 20;
@@ -46,20 +46,20 @@ enum Origin {
 }
 
 impl LogSource {
-    pub(super) fn of_broker(session: &Session, name: String) -> Self {
+    pub(super) fn for_broker(session: &Session, name: String) -> Self {
         let origin = match &session.platform {
             Platform::Kubernetes(client) => Origin::Container {
                 pods: Api::namespaced(client.clone(), &session.namespace).into(),
                 container: Some("broker".to_owned()),
             },
             Platform::Local(dir) => {
-                Origin::File { path: dir.log(&session.namespace, &name), offset: 0 }
+                Origin::File { path: dir.log_path(&session.namespace, &name), offset: 0 }
             }
         };
         Self { name, origin, latest: Timestamp::now() }
     }
 
-    pub(super) async fn of_operator(session: &Session) -> Result<Vec<Self>> {
+    pub(super) async fn for_operator(session: &Session) -> Result<Vec<Self>> {
         let Platform::Kubernetes(client) = &session.platform else {
             bail!("without Kubernetes, the operator's log is the output of `local up`");
         };
@@ -88,7 +88,7 @@ impl LogSource {
     }
 
     /// Streams further lines until the container exits or the file ends.
-    pub(super) async fn resume(&mut self) -> Result<LocalBoxStream<'_, Result<Line>>> {
+    pub(super) async fn stream_new_lines(&mut self) -> Result<LocalBoxStream<'_, Result<Line>>> {
         // The API server takes whole seconds, so it repeats some lines.
         let seen = matches!(self.origin, Origin::Container { .. }).then_some(self.latest);
         let since = Timestamp::from_second(self.latest.as_second()).ok();
@@ -112,27 +112,27 @@ impl LogSource {
                     timestamps: true,
                     ..LogParams::default()
                 };
-                in_time(pods.log_stream(&self.name, &params)).await?.lines().boxed_local()
+                with_timeout(pods.log_stream(&self.name, &params)).await?.lines().boxed_local()
             }
             Origin::File { path, offset } => {
-                let lines = whole_lines(path, offset);
+                let lines = read_complete_lines(path, offset);
                 let lines = lines.with_context(|| format!("cannot read {}", path.display()))?;
                 futures::stream::iter(lines).map(Ok).boxed_local()
             }
         };
-        Ok(lines.map(|line| Ok(stamped(&line?, &mut self.latest))).boxed_local())
+        Ok(lines.map(|line| Ok(parse_line(&line?, &mut self.latest))).boxed_local())
     }
 }
 
 /// Parses a line's timestamp. A line without one inherits the previous timestamp.
-fn stamped(line: &str, latest: &mut Timestamp) -> Line {
+fn parse_line(line: &str, latest: &mut Timestamp) -> Line {
     let split = line.split_once(' ').and_then(|(time, text)| Some((time.parse().ok()?, text)));
     let (at, text) = split.unwrap_or((*latest, line));
     *latest = at;
     Line { at, text: text.to_owned() }
 }
 
-fn whole_lines(path: &Path, offset: &mut u64) -> std::io::Result<Vec<String>> {
+fn read_complete_lines(path: &Path, offset: &mut u64) -> std::io::Result<Vec<String>> {
     let mut file = std::fs::File::open(path)?;
     let length = file.metadata()?.len();
     // A file that has shrunk was rotated.

@@ -70,7 +70,7 @@ enum Program {
 /// Runs `mqtt-operator ctl`.
 #[must_use]
 pub fn main(args: &CtlArgs) -> ExitCode {
-    finish(run(args, Program::Operator))
+    run_to_exit_code(run(args, Program::Operator))
 }
 
 /// Runs `kubectl-mqtt` with the arguments of this process.
@@ -79,19 +79,19 @@ pub fn plugin_main() -> ExitCode {
     // The whole process uses one provider, and this is the first call.
     let _ = rustls::crypto::ring::default_provider().install_default();
     match completion::requested_words() {
-        Some(words) => finish(completion::print_candidates(&words)),
-        None => finish(run(&PluginArgs::parse().ctl, Program::Plugin)),
+        Some(words) => run_to_exit_code(completion::print_candidates(&words)),
+        None => run_to_exit_code(run(&PluginArgs::parse().ctl, Program::Plugin)),
     }
 }
 
-fn finish(command: impl Future<Output = Result<bool>>) -> ExitCode {
+fn run_to_exit_code(command: impl Future<Output = Result<bool>>) -> ExitCode {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
     match runtime.map_err(Into::into).and_then(|runtime| runtime.block_on(command)) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            progress::write_error(printable_lines(&format!("error: {error:#}")).trim_end());
+            progress::write_stderr(printable_lines(&format!("error: {error:#}")).trim_end());
             ExitCode::from(FAILED)
         }
     }
@@ -101,39 +101,39 @@ async fn run(args: &CtlArgs, program: Program) -> Result<bool> {
     let command = match &args.command {
         args::TopCommand::Completion { shell } => return completion::print_script(*shell, program),
         args::TopCommand::Rule(command) => {
-            let answer = rule::rule(Session::open(&args.global, program), command).await?;
+            let answer = rule::run_rule(Session::open(&args.global, program), command).await?;
             return answer.print(args.global.output == args::Format::Json);
         }
         args::TopCommand::Schema(command) => {
-            let answer = schema::schema(Session::open(&args.global, program), command).await?;
+            let answer = schema::run_schema(Session::open(&args.global, program), command).await?;
             return answer.print(args.global.output == args::Format::Json);
         }
         args::TopCommand::Extension(command) => {
             let is_json = args.global.output == args::Format::Json;
             let session = Session::open(&args.global, program);
-            return extension::extension(session, command, is_json).await;
+            return extension::run_extension(session, command, is_json).await;
         }
         args::TopCommand::Cluster(command) => command,
     };
     let session = Session::open(&args.global, program).await?;
-    let answer = answer(&session, command).await;
+    let answer = dispatch(&session, command).await;
     session.progress.stop();
     answer?.print(session.is_json)
 }
 
 /// Boxed, because the commands' futures are too large for a thread's stack in debug builds.
-fn answer<'a>(
+fn dispatch<'a>(
     session: &'a Session,
     command: &'a Command,
 ) -> LocalBoxFuture<'a, Result<CommandOutput>> {
     match command {
         Command::Status(args) => status::status(session, args).boxed_local(),
-        Command::Why(args) => why_not_ready::why(session, args).boxed_local(),
-        Command::Can(args) => access_check::can(session, args).boxed_local(),
-        Command::Console(args) => console::console(session, args).boxed_local(),
+        Command::Why(args) => why_not_ready::explain_readiness(session, args).boxed_local(),
+        Command::Can(args) => access_check::check_access(session, args).boxed_local(),
+        Command::Console(args) => console::run_console(session, args).boxed_local(),
         Command::Trace(args) => trace::trace(session, args).boxed_local(),
-        Command::Clients(args) => clients::clients(session, args).boxed_local(),
-        Command::Devices(args) => devices::devices(session, args).boxed_local(),
+        Command::Clients(args) => clients::run_clients(session, args).boxed_local(),
+        Command::Devices(args) => devices::run_devices(session, args).boxed_local(),
         Command::Disconnect(args) => clients::disconnect(session, args).boxed_local(),
         Command::Revoke(args) => revoke::revoke(session, args).boxed_local(),
         Command::Publish(args) => pub_sub::publish(session, args).boxed_local(),
@@ -143,16 +143,16 @@ fn answer<'a>(
         Command::Backup(args) => backup::backup(session, args).boxed_local(),
         Command::Restore(args) => backup::restore(session, args).boxed_local(),
         Command::Recover(args) => recover::recover(session, args).boxed_local(),
-        Command::Report(args) => bug_report::report(session, args).boxed_local(),
+        Command::Report(args) => bug_report::create_report(session, args).boxed_local(),
         Command::Audit(args) => audit::audit(session, args).boxed_local(),
         Command::Export(args) => personal_data::export(session, args).boxed_local(),
         Command::Forget(args) => personal_data::forget(session, args).boxed_local(),
-        Command::Logs(args) => logs::logs(session, args).boxed_local(),
-        Command::DeadLetters(command) => rule::dead_letters(session, command).boxed_local(),
-        Command::Stream(command) => stream::stream(session, command).boxed_local(),
-        Command::Orphans(command) => orphans::orphans(session, command).boxed_local(),
+        Command::Logs(args) => logs::run_logs(session, args).boxed_local(),
+        Command::DeadLetters(command) => rule::run_dead_letters(session, command).boxed_local(),
+        Command::Stream(command) => stream::run_stream(session, command).boxed_local(),
+        Command::Orphans(command) => orphans::run_orphans(session, command).boxed_local(),
         Command::Whoami => admin_roles::whoami(session).boxed_local(),
-        Command::Token(command) => admin_roles::token(session, command).boxed_local(),
-        Command::Binding(command) => admin_roles::binding(session, command).boxed_local(),
+        Command::Token(command) => admin_roles::run_token(session, command).boxed_local(),
+        Command::Binding(command) => admin_roles::run_binding(session, command).boxed_local(),
     }
 }

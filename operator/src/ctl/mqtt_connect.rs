@@ -12,7 +12,7 @@ use operator_api::latest::{AccessObject as _, Listener, MqttCluster, MqttUser};
 use tokio_rustls::TlsConnector;
 
 use super::args::LoginArgs;
-use super::broker_connections::{broker_names, dial, endpoint};
+use super::broker_connections::{broker_names, build_dialer, endpoint};
 use super::command_context::Session;
 use super::object_source::Platform;
 use crate::broker_admin::{BrokerEndpoint, Dial, Wire, tls_config};
@@ -30,17 +30,17 @@ pub(super) async fn connect(session: &Session, args: &LoginArgs) -> Result<Link>
         format!("namespace {} has no MqttUser {:?}", session.namespace, args.user)
     })?;
     let secret = session.platform.secret(&session.namespace, &user.secret_name()).await?;
-    let session = &session.at_cluster_of(Some(&user));
+    let session = &session.in_cluster_namespace(Some(&user));
     let cluster = session.cluster(Some(&user.spec.cluster_ref.name)).await?;
     let has_certificate = user.spec.authentication.x509.is_some();
-    let listener = listener(&cluster.spec.listeners, has_certificate)?;
+    let listener = select_listener(&cluster.spec.listeners, has_certificate)?;
     let tls = listener.protocol.is_tls().then(|| tls_config(&secret, has_certificate)).transpose();
     let tls = tls
         .ok()
         .with_context(|| format!("the Secret {} has no usable certificate", user.secret_name()))?;
     let tls = tls.map(|config| TlsConnector::from(std::sync::Arc::new(config)));
     let (username, id) =
-        (user.username(), args.client_id.clone().map_or_else(|| client_id(&user), Ok)?);
+        (user.username(), args.client_id.clone().map_or_else(|| generate_client_id(&user), Ok)?);
     let mut options = Options::new(&id).keep_alive(KEEP_ALIVE_SECONDS);
     if !has_certificate {
         let password = secret.get("password").with_context(|| {
@@ -55,12 +55,14 @@ pub(super) async fn connect(session: &Session, args: &LoginArgs) -> Result<Link>
     brokers.retain(|broker| args.broker.as_ref().is_none_or(|name| *name == broker.name));
     ensure!(!brokers.is_empty(), "cluster {} has no such broker", cluster.name_any());
     // Try serving brokers first, because a hung broker costs a full timeout.
-    brokers.sort_by_key(|broker| !is_said_to_serve(&cluster, &broker.name));
-    let (dial, mut failures) = (dial(session)?, Vec::new());
+    brokers.sort_by_key(|broker| !is_reported_serving(&cluster, &broker.name));
+    let (dial, mut failures) = (build_dialer(session)?, Vec::new());
     for broker in &brokers {
-        session.progress.say(&format!("connecting to {}", broker.name));
-        let attempt =
-            tokio::time::timeout(CONNECT_WITHIN, attempt(&*dial, broker, tls.as_ref(), &options));
+        session.progress.set_message(&format!("connecting to {}", broker.name));
+        let attempt = tokio::time::timeout(
+            CONNECT_WITHIN,
+            try_connect(&*dial, broker, tls.as_ref(), &options),
+        );
         let error = match attempt.await.unwrap_or_else(|_| Err(anyhow!("timed out"))) {
             Ok(link) => return Ok(link),
             Err(error) => error,
@@ -72,8 +74,8 @@ pub(super) async fn connect(session: &Session, args: &LoginArgs) -> Result<Link>
             bail!(
                 "{} refused the login with {}: see `{} why user/{}`",
                 broker.name,
-                named(reason),
-                session.command(),
+                format_reason(reason),
+                session.command_prefix(),
                 user.name_any()
             );
         }
@@ -82,7 +84,7 @@ pub(super) async fn connect(session: &Session, args: &LoginArgs) -> Result<Link>
     bail!("no broker accepted the connection\n{}", failures.join("\n"))
 }
 
-fn is_said_to_serve(cluster: &MqttCluster, broker: &str) -> bool {
+fn is_reported_serving(cluster: &MqttCluster, broker: &str) -> bool {
     let mut reports = cluster.status.iter().flat_map(|status| &status.brokers);
     reports.any(|one| {
         one.name == broker && one.state.as_deref() == Some(BrokerState::Serving.as_str())
@@ -90,11 +92,11 @@ fn is_said_to_serve(cluster: &MqttCluster, broker: &str) -> bool {
 }
 
 /// A Reason Code with its name.
-pub(super) fn named(reason: ReasonCode) -> String {
+pub(super) fn format_reason(reason: ReasonCode) -> String {
     format!("{:#04x} ({reason:?})", reason.as_u8())
 }
 
-async fn attempt(
+async fn try_connect(
     dial: &dyn Dial,
     broker: &BrokerEndpoint,
     tls: Option<&TlsConnector>,
@@ -103,7 +105,7 @@ async fn attempt(
     let mut wire = dial.dial(broker).await?;
     if let Some(tls) = tls {
         let stream = tls.connect(broker.server_name.clone().try_into()?, wire).await;
-        wire = Box::new(stream.map_err(broker_certificates::explained)?);
+        wire = Box::new(stream.map_err(broker_certificates::explain_io_error)?);
     }
     let mut link = Connection::new(wire, VERSION);
     link.connect(options).await?;
@@ -111,7 +113,7 @@ async fn attempt(
 }
 
 /// The first listener that accepts the user's credentials, preferring TLS.
-fn listener(listeners: &[Listener], has_certificate: bool) -> Result<&Listener> {
+fn select_listener(listeners: &[Listener], has_certificate: bool) -> Result<&Listener> {
     let method =
         if has_certificate { AuthenticationMethod::X509 } else { AuthenticationMethod::Password };
     let suitable = listeners.iter().filter(|listener| {
@@ -126,7 +128,7 @@ fn listener(listeners: &[Listener], has_certificate: bool) -> Result<&Listener> 
 }
 
 /// Generates a client ID that the user may use and that collides with no device.
-fn client_id(user: &MqttUser) -> Result<String> {
+fn generate_client_id(user: &MqttUser) -> Result<String> {
     let allowed = &user.spec.client_ids;
     let prefix = allowed.iter().find_map(|id| id.strip_suffix('*'));
     ensure!(
@@ -134,7 +136,7 @@ fn client_id(user: &MqttUser) -> Result<String> {
         "this user may only connect as {allowed:?}. Choose one with --client-id; a device with \
          that ID will lose its connection and queued messages"
     );
-    let random = u32::from_le_bytes(crate::random::bytes());
+    let random = u32::from_le_bytes(crate::random::secure_bytes());
     let prefix = prefix.map(str::to_owned).or_else(|| user.team().map(prefix_of));
     Ok(format!("{}kubectl-mqtt-{random:08x}", prefix.unwrap_or_default()))
 }
@@ -165,7 +167,7 @@ mod tests {
     fn a_devices_own_client_id_is_never_used_unless_requested() {
         let of = |ids: &str| {
             let spec = format!("{{clusterRef: {{name: fleet}}, clientIDs: {ids}}}");
-            client_id(&MqttUser::new("pump", serde_yaml::from_str(&spec).unwrap()))
+            generate_client_id(&MqttUser::new("pump", serde_yaml::from_str(&spec).unwrap()))
         };
         assert!(of("[]").unwrap().starts_with("kubectl-mqtt-"));
         assert!(of("[pump, pump-*]").unwrap().starts_with("pump-kubectl-mqtt-"));
@@ -179,8 +181,8 @@ mod tests {
             listener.protocol = protocol;
             listener
         });
-        assert_eq!(listener(&all, false).unwrap().protocol, Protocol::Mqtts);
-        assert_eq!(listener(&all[..2], false).unwrap().protocol, Protocol::Mqtt);
-        assert!(listener(&all[..2], true).is_err());
+        assert_eq!(select_listener(&all, false).unwrap().protocol, Protocol::Mqtts);
+        assert_eq!(select_listener(&all[..2], false).unwrap().protocol, Protocol::Mqtt);
+        assert!(select_listener(&all[..2], true).is_err());
     }
 }

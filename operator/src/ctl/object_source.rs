@@ -30,7 +30,7 @@ pub(super) trait Kind: Resource<DynamicType = ()> + DeserializeOwned {}
 impl<K: Resource<DynamicType = ()> + DeserializeOwned> Kind for K {}
 
 /// The names of `K` in the API.
-pub(super) fn resource<K: Kind>() -> ApiResource {
+pub(super) fn api_resource<K: Kind>() -> ApiResource {
     ApiResource::erase::<K>(&())
 }
 
@@ -44,7 +44,7 @@ pub(super) enum Platform {
 
 impl Platform {
     /// Lists raw objects by kind and labels. Empty if the CRD is not installed.
-    pub(super) async fn values(
+    pub(super) async fn list_raw(
         &self,
         kind: &ApiResource,
         namespace: Option<&str>,
@@ -63,7 +63,11 @@ impl Platform {
         namespace: Option<&str>,
         labels: &str,
     ) -> Result<Vec<K>> {
-        self.values(&resource::<K>(), namespace, labels).await?.into_iter().map(typed).collect()
+        self.list_raw(&api_resource::<K>(), namespace, labels)
+            .await?
+            .into_iter()
+            .map(typed)
+            .collect()
     }
 
     pub(super) async fn dependents(
@@ -71,14 +75,14 @@ impl Platform {
         kind: &'static kinds::Kind,
         namespace: Option<&str>,
     ) -> Result<Vec<Dependent>> {
-        let all = self.values(&kind.resource, namespace, "").await?;
-        all.iter().map(|object| dependent(kind, object)).collect()
+        let all = self.list_raw(&kind.resource, namespace, "").await?;
+        all.iter().map(|object| parse_dependent(kind, object)).collect()
     }
 
     /// One object. `name` may be any text.
     pub(super) async fn get<K: Kind>(&self, namespace: &str, name: &str) -> Result<Option<K>> {
-        let kind = resource::<K>();
-        let found = self.value(&kind, namespace, name).await?.map(typed::<K>).transpose()?;
+        let kind = api_resource::<K>();
+        let found = self.get_raw(&kind, namespace, name).await?.map(typed::<K>).transpose()?;
         // Commands test the spec of declared objects, but need little more than names otherwise.
         if operator_core::kinds::Kind::named(&kind.kind).is_some()
             && let Some(problem) =
@@ -90,14 +94,14 @@ impl Platform {
     }
 
     /// Like [`Self::get`], but returns raw JSON.
-    pub(super) async fn value(
+    pub(super) async fn get_raw(
         &self,
         kind: &ApiResource,
         namespace: &str,
         name: &str,
     ) -> Result<Option<Value>> {
         Ok(match self {
-            _ if args::name(name).is_err() => None,
+            _ if args::parse_object_name(name).is_err() => None,
             Self::Local(dir) => {
                 let all = dir.objects(Some(namespace), &kind.plural);
                 all.into_iter().find(|object| object["metadata"]["name"] == name)
@@ -131,11 +135,11 @@ impl Platform {
 }
 
 fn typed<K: Kind>(object: Value) -> Result<K> {
-    decode(&object).with_context(|| unreadable(&K::kind(&())))
+    decode(&object).with_context(|| unreadable_message(&K::kind(&())))
 }
 
-pub(super) fn dependent(kind: &'static kinds::Kind, object: &Value) -> Result<Dependent> {
-    Dependent::parse(kind, object).with_context(|| unreadable(kind.name()))
+pub(super) fn parse_dependent(kind: &'static kinds::Kind, object: &Value) -> Result<Dependent> {
+    Dependent::parse(kind, object).with_context(|| unreadable_message(kind.name()))
 }
 
 /// Whether a command can continue without this kind. RBAC may deny all declared kinds.
@@ -143,7 +147,7 @@ pub(super) fn is_optional(kind: &kinds::Kind) -> bool {
     operator_core::kinds::Kind::named(kind.name()).is_some()
 }
 
-fn unreadable(kind: &str) -> String {
+fn unreadable_message(kind: &str) -> String {
     format!("cannot parse a {kind}; use the plugin version that matches the operator")
 }
 
@@ -164,7 +168,7 @@ async fn list(client: &Client, path: String, labels: &str) -> Result<Vec<Value>>
 }
 
 async fn read(client: &Client, request: http::Request<Vec<u8>>) -> Result<Option<Value>> {
-    in_time(async {
+    with_timeout(async {
         match client.request::<RawObject>(request).await {
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
             answer => answer.map(|stored| Some(stored.json)),
@@ -174,7 +178,7 @@ async fn read(client: &Client, request: http::Request<Vec<u8>>) -> Result<Option
 }
 
 /// Applies the timeout to an API server call, and makes its errors readable.
-pub(super) async fn in_time<T>(call: impl Future<Output = kube::Result<T>>) -> Result<T> {
+pub(super) async fn with_timeout<T>(call: impl Future<Output = kube::Result<T>>) -> Result<T> {
     let answer = tokio::time::timeout(ANSWER_WITHIN, call).await;
     let silent = |_| anyhow!("the API server did not respond within {} s", ANSWER_WITHIN.as_secs());
     answer.map_err(silent)?.map_err(|error| match error {
@@ -185,6 +189,8 @@ pub(super) async fn in_time<T>(call: impl Future<Output = kube::Result<T>>) -> R
             )
         }
         kube::Error::Api(status) => anyhow!("{}", status.message),
-        error => anyhow!("cannot query the API server: {}", crate::error_chain::chain(&error)),
+        error => {
+            anyhow!("cannot query the API server: {}", crate::error_chain::with_causes(&error))
+        }
     })
 }

@@ -16,28 +16,29 @@ pub(super) struct CommandOutput {
     /// `Null` if the command has printed its output already.
     pub(super) json: Value,
     /// Whether the exit status is 0.
-    pub(super) is_yes: bool,
+    pub(super) is_success: bool,
 }
 
 impl CommandOutput {
-    pub(super) const STREAMED: Self = Self { text: String::new(), json: Value::Null, is_yes: true };
+    pub(super) const STREAMED: Self =
+        Self { text: String::new(), json: Value::Null, is_success: true };
 
     /// A success in one line.
-    pub(super) fn done(line: &str, json: Value) -> Self {
-        Self { text: printable(line) + "\n", json, is_yes: true }
+    pub(super) fn success(line: &str, json: Value) -> Self {
+        Self { text: printable(line) + "\n", json, is_success: true }
     }
 
     pub(super) fn print(&self, is_json: bool) -> Result<bool> {
         match is_json && !self.json.is_null() {
-            true => write(printable_json(&format!("{:#}\n", self.json)).as_bytes())?,
-            false => write(self.text.as_bytes())?,
+            true => write_stdout(printable_json(&format!("{:#}\n", self.json)).as_bytes())?,
+            false => write_stdout(self.text.as_bytes())?,
         };
-        Ok(self.is_yes)
+        Ok(self.is_success)
     }
 }
 
 /// Writes to standard output. Returns false once a reader such as `head` has closed the pipe.
-pub(super) fn write(bytes: &[u8]) -> Result<bool> {
+pub(super) fn write_stdout(bytes: &[u8]) -> Result<bool> {
     let mut out = std::io::stdout().lock();
     match out.write_all(bytes).and_then(|()| out.flush()) {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
@@ -45,29 +46,29 @@ pub(super) fn write(bytes: &[u8]) -> Result<bool> {
     }
 }
 
-/// Writes one entry of a stream as one line. Returns as [`write`] does.
+/// Writes one entry of a stream as one line. Returns as [`write_stdout`] does.
 pub(super) fn write_entry(is_json: bool, text: &str, json: &Value) -> Result<bool> {
     let line = if is_json { printable_json(&json.to_string()) } else { printable(text) };
-    write((line + "\n").as_bytes())
+    write_stdout((line + "\n").as_bytes())
 }
 
 /// Control characters, and those that break a line or reverse its direction.
-fn steers_terminal(c: char) -> bool {
+fn is_terminal_control(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-fn escaped(text: &str, escape: impl Fn(char) -> String) -> String {
+fn escape_controls(text: &str, escape: impl Fn(char) -> String) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
-        if steers_terminal(c) { out.push_str(&escape(c)) } else { out.push(c) }
+        if is_terminal_control(c) { out.push_str(&escape(c)) } else { out.push(c) }
     }
     out
 }
 
 /// Escapes text into a single terminal-safe line.
 pub(super) fn printable(text: &str) -> String {
-    escaped(text, |c| c.escape_default().to_string())
+    escape_controls(text, |c| c.escape_default().to_string())
 }
 
 pub(super) fn printable_lines(text: &str) -> String {
@@ -76,13 +77,13 @@ pub(super) fn printable_lines(text: &str) -> String {
 
 /// Escapes the control characters that JSON allows in strings, preserving the value.
 fn printable_json(json: &str) -> String {
-    escaped(json, |c| if c == '\n' { c.into() } else { format!("\\u{:04x}", u32::from(c)) })
+    escape_controls(json, |c| if c == '\n' { c.into() } else { format!("\\u{:04x}", u32::from(c)) })
 }
 
 /// Formats a value as YAML. Falls back to JSON, which is valid YAML, if a string needs escaping.
-pub(super) fn yaml(value: &Value) -> Result<String> {
+pub(super) fn format_yaml(value: &Value) -> Result<String> {
     let text = serde_saphyr::to_string(value)?;
-    Ok(match text.contains(|c| c != '\n' && steers_terminal(c)) {
+    Ok(match text.contains(|c| c != '\n' && is_terminal_control(c)) {
         true => printable_json(&format!("{value:#}\n")),
         false => text,
     })
@@ -95,7 +96,11 @@ pub(super) fn columns<const N: usize>(
 ) -> String {
     let cells = |row: [String; N]| row.iter().map(|cell| printable(cell)).collect();
     let rows: Vec<Vec<String>> = rows.into_iter().map(cells).collect();
-    if rows.is_empty() { String::new() } else { table::text(&heads.map(str::to_owned), &rows) }
+    if rows.is_empty() {
+        String::new()
+    } else {
+        table::format_table(&heads.map(str::to_owned), &rows)
+    }
 }
 
 /// `Label:   value`, one to a line.
@@ -107,7 +112,7 @@ pub(super) fn facts<'a>(facts: impl IntoIterator<Item = (&'a str, String)>) -> S
 }
 
 /// The parts that are not empty, with a blank line between them.
-pub(super) fn sections(parts: impl IntoIterator<Item = String>) -> String {
+pub(super) fn join_sections(parts: impl IntoIterator<Item = String>) -> String {
     parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
 }
 
@@ -128,13 +133,13 @@ pub(super) fn or_dash(value: Option<impl ToString>) -> String {
 /// Unix seconds as `in 3d` or `5m ago`.
 pub(super) fn relative(at: i64) -> String {
     match at.saturating_sub(Timestamp::now().as_second()) {
-        ahead @ 1.. => format!("in {}", table::span(ahead.unsigned_abs())),
-        past => format!("{} ago", table::span(past.unsigned_abs())),
+        ahead @ 1.. => format!("in {}", table::format_duration(ahead.unsigned_abs())),
+        past => format!("{} ago", table::format_duration(past.unsigned_abs())),
     }
 }
 
 /// The default name of an archive.
-pub(super) fn file_name(cluster: &str, ending: &str) -> std::path::PathBuf {
+pub(super) fn default_file_name(cluster: &str, ending: &str) -> std::path::PathBuf {
     format!("{cluster}-{}.{ending}", Timestamp::now().strftime("%Y%m%dT%H%M%SZ")).into()
 }
 
@@ -158,7 +163,7 @@ mod tests {
     fn client_text_cannot_inject_terminal_control_sequences() {
         assert_eq!(columns(["ID"], [[HOSTILE.into()]]), "ID\nä\\u{1b}[2J\\n\\u{9b}\\u{202e}\n");
         let json = printable_json(&Value::from(HOSTILE).to_string());
-        assert!(!json.contains(steers_terminal), "{json:?}");
+        assert!(!json.contains(is_terminal_control), "{json:?}");
         assert_eq!(serde_json::from_str::<Value>(&json).unwrap(), HOSTILE);
     }
 
@@ -166,13 +171,13 @@ mod tests {
     fn a_devices_field_names_stay_the_same_in_yaml() {
         for name in [HOSTILE, "\u{202e}", "a: #b", "null", "010"] {
             let value = serde_json::json!({"required": [name], "properties": {name: {}}});
-            let text = yaml(&value).unwrap();
-            assert!(!text.replace('\n', "").contains(steers_terminal), "{text:?}");
+            let text = format_yaml(&value).unwrap();
+            assert!(!text.replace('\n', "").contains(is_terminal_control), "{text:?}");
             assert_eq!(serde_saphyr::from_str::<Value>(&text).unwrap(), value);
         }
         // Kubernetes reads YAML 1.1, where these words are booleans.
         assert!(
-            !yaml(&serde_json::json!({"y": 1, "on": 2}))
+            !format_yaml(&serde_json::json!({"y": 1, "on": 2}))
                 .unwrap()
                 .lines()
                 .any(|line| { line.starts_with(['y', 'o']) })

@@ -22,29 +22,29 @@ impl Progress {
         let style = ProgressStyle::with_template("{spinner} {msg} ({elapsed})");
         let style = style.unwrap_or_else(|_| ProgressStyle::default_spinner());
         let progress = Self(ProgressBar::hidden().with_style(style));
-        progress.say("querying the cluster");
+        progress.set_message("querying the cluster");
         match std::io::stderr().is_terminal() {
-            true => tokio::spawn(progress.clone().spin()),
-            false => tokio::spawn(progress.clone().print_lines(write_error)),
+            true => tokio::spawn(progress.clone().run_spinner()),
+            false => tokio::spawn(progress.clone().print_lines(write_stderr)),
         };
         progress
     }
 
     /// Sets the progress message.
-    pub(super) fn say(&self, step: &str) {
+    pub(super) fn set_message(&self, step: &str) {
         self.0.set_message(printable(step));
     }
 
     /// Prints a note to standard error.
     pub(super) fn note(&self, text: &str) {
-        self.0.suspend(|| write_error(&format!("note: {}", printable(text))));
+        self.0.suspend(|| write_stderr(&format!("note: {}", printable(text))));
     }
 
     pub(super) fn stop(&self) {
         self.0.finish_and_clear();
     }
 
-    async fn spin(self) {
+    async fn run_spinner(self) {
         sleep(SHOWN_AFTER).await;
         self.0.set_draw_target(ProgressDrawTarget::stderr());
         while !self.0.is_finished() {
@@ -62,7 +62,7 @@ impl Progress {
     }
 }
 
-pub(super) fn write_error(line: &str) {
+pub(super) fn write_stderr(line: &str) {
     // A closed standard error must not fail the command.
     let _ = writeln!(std::io::stderr(), "{line}");
 }
@@ -76,7 +76,7 @@ mod tests {
         for (millis, count) in [(900, 0), (1_100, 1), (7_000, 2)] {
             let (progress, mut lines) = (Progress(ProgressBar::hidden()), Vec::new());
             let command = async {
-                progress.say("saving");
+                progress.set_message("saving");
                 sleep(Duration::from_millis(millis)).await;
                 progress.stop();
             };

@@ -14,8 +14,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::args::{LoginArgs, PublishArgs, SubscribeArgs};
 use super::command_context::Session;
-use super::mqtt_connect::{KEEP_ALIVE_SECONDS, Link, VERSION, connect, named};
-use super::output::{CommandOutput, printable, write, write_entry};
+use super::mqtt_connect::{KEEP_ALIVE_SECONDS, Link, VERSION, connect, format_reason};
+use super::output::{CommandOutput, printable, write_entry, write_stdout};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 const PING_EVERY: Duration = Duration::from_secs(KEEP_ALIVE_SECONDS as u64 / 2);
@@ -27,7 +27,7 @@ fn qos(login: &LoginArgs) -> QoS {
 }
 
 /// Suggests `can` only for ACL denials, because it cannot explain an extension's decision.
-fn refused(
+fn refusal_error(
     login: &LoginArgs,
     action: &str,
     topic: &str,
@@ -40,25 +40,26 @@ fn refused(
         }
         _ => words,
     };
-    anyhow!("the broker refused {topic:?} with {}{hint}", named(reason))
+    anyhow!("the broker refused {topic:?} with {}{hint}", format_reason(reason))
 }
 
 /// Formats a Reason String as a message suffix.
-fn words(reason_string: Option<&str>) -> String {
+fn reason_suffix(reason_string: Option<&str>) -> String {
     reason_string.map(|text| format!(": {}", printable(text))).unwrap_or_default()
 }
 
-fn unexpected(packet: &Packet<'_>) -> anyhow::Error {
+fn unexpected_packet(packet: &Packet<'_>) -> anyhow::Error {
     match packet {
         Packet::Disconnect(end) => {
-            let (reason, words) = (named(end.reason_code), words(end.reason_string));
+            let (reason, words) =
+                (format_reason(end.reason_code), reason_suffix(end.reason_string));
             anyhow!("the broker closed the connection with {reason}{words}")
         }
         _ => Error::unexpected(packet).into(),
     }
 }
 
-async fn leave(mut link: Link) {
+async fn disconnect(mut link: Link) {
     link.output().extend(request::DISCONNECT);
     // Best effort: the command has already succeeded.
     let _ = timeout(Duration::from_secs(1), link.receive()).await;
@@ -68,8 +69,8 @@ pub(super) async fn publish(session: &Session, args: &PublishArgs) -> Result<Com
     let topic = &args.topic;
     TopicName::parse(topic, LEVELS_MAX)
         .with_context(|| format!("{topic:?} is not a valid topic"))?;
-    session.progress.say("reading the payload");
-    let payload = payload(args)?;
+    session.progress.set_message("reading the payload");
+    let payload = read_payload(args)?;
     let mut link = connect(session, &args.login).await?;
     let message =
         Message { retain: args.retain, ..Message::new(topic, &payload, qos(&args.login)) };
@@ -78,14 +79,14 @@ pub(super) async fn publish(session: &Session, args: &PublishArgs) -> Result<Com
         // The PINGRESP confirms that the broker has read the message.
         link.output().extend(request::PINGREQ);
     }
-    session.progress.say("waiting for the acknowledgement");
-    let reason = timeout(ANSWER_WITHIN, acknowledged(&mut link)).await;
+    session.progress.set_message("waiting for the acknowledgement");
+    let reason = timeout(ANSWER_WITHIN, wait_for_ack(&mut link)).await;
     let (reason, words) = reason.map_err(|_| {
         anyhow!("timed out waiting for the acknowledgement; the message may still arrive")
     })??;
-    leave(link).await;
+    disconnect(link).await;
     if reason.is_error() {
-        return Err(refused(&args.login, "publish", topic, reason, words));
+        return Err(refusal_error(&args.login, "publish", topic, reason, words));
     }
     let note = match (message.qos, reason) {
         (QoS::AtMostOnce, _) => "; at QoS 0 the broker does not report a denial",
@@ -93,10 +94,10 @@ pub(super) async fn publish(session: &Session, args: &PublishArgs) -> Result<Com
         _ => "",
     };
     let json = json!({"topic": topic, "bytes": payload.len(), "reason_code": reason.as_u8()});
-    Ok(CommandOutput::done(&format!("published {} bytes to {topic}{note}", payload.len()), json))
+    Ok(CommandOutput::success(&format!("published {} bytes to {topic}{note}", payload.len()), json))
 }
 
-fn payload(args: &PublishArgs) -> Result<Vec<u8>> {
+fn read_payload(args: &PublishArgs) -> Result<Vec<u8>> {
     let Some(path) = &args.file else { return Ok(args.message.clone().unwrap_or_default().into()) };
     read_file(path)
 }
@@ -115,21 +116,21 @@ pub(super) fn read_file(path: &std::path::Path) -> Result<Vec<u8>> {
     Ok(payload)
 }
 
-/// Completes the QoS handshake, and returns the Reason Code with its [`words`].
-async fn acknowledged(link: &mut Link) -> Result<(ReasonCode, String)> {
+/// Completes the QoS handshake, and returns the Reason Code with its [`reason_suffix`].
+async fn wait_for_ack(link: &mut Link) -> Result<(ReasonCode, String)> {
     let mut verdict = None;
     loop {
         let frame = link.receive().await?;
         let packet = frame.packet()?;
         let words = match &packet {
-            Packet::PubAck(ack) | Packet::PubRec(ack) => words(ack.reason_string),
+            Packet::PubAck(ack) | Packet::PubRec(ack) => reason_suffix(ack.reason_string),
             _ => String::new(),
         };
         let ack = match packet {
             Packet::PingResp => return Ok((ReasonCode::Success, words)),
             // The cluster may have automatic subscriptions.
             Packet::Publish(_) => continue,
-            packet => Ack::from_packet(&packet).ok_or_else(|| unexpected(&packet))?,
+            packet => Ack::from_packet(&packet).ok_or_else(|| unexpected_packet(&packet))?,
         };
         let verdict = verdict.get_or_insert((ack.reason, words));
         let Some(reply) = ack.reply() else { return Ok(verdict.clone()) };
@@ -146,9 +147,9 @@ pub(super) async fn subscribe(session: &Session, args: &SubscribeArgs) -> Result
     request::subscribe(VERSION, PacketId::MIN, &args.filters, qos(&args.login), link.output())?;
     session.progress.stop();
     let mut count = 0;
-    let listening = listen(session, args, &mut link, &mut count);
+    let listening = receive_messages(session, args, &mut link, &mut count);
     let ended = timeout(args.timeout.unwrap_or(Duration::MAX), listening).await;
-    leave(link).await;
+    disconnect(link).await;
     match (ended, args.count) {
         (Ok(ended), _) => ended?,
         (Err(_), Some(wanted)) => {
@@ -159,7 +160,7 @@ pub(super) async fn subscribe(session: &Session, args: &SubscribeArgs) -> Result
     Ok(CommandOutput::STREAMED)
 }
 
-async fn listen(
+async fn receive_messages(
     session: &Session,
     args: &SubscribeArgs,
     link: &mut Link,
@@ -178,7 +179,7 @@ async fn listen(
             Packet::Publish(got) => {
                 let message =
                     Message { retain: got.retain, ..Message::new(got.topic, got.payload, got.qos) };
-                if !print(session, args, message)? {
+                if !print_message(session, args, message)? {
                     break;
                 }
                 *count += 1;
@@ -187,14 +188,14 @@ async fn listen(
             Packet::SubAck(ack) => {
                 let mut verdicts = args.filters.iter().zip(ack.reason_codes.iter());
                 if let Some((filter, reason)) = verdicts.find(|(_, reason)| reason.is_error()) {
-                    let words = words(ack.reason_string);
-                    return Err(refused(&args.login, "subscribe", filter, reason, words));
+                    let words = reason_suffix(ack.reason_string);
+                    return Err(refusal_error(&args.login, "subscribe", filter, reason, words));
                 }
                 session.progress.note(&format!("subscribed to {}", args.filters.join(", ")));
                 None
             }
             Packet::PingResp => None,
-            packet => Ack::from_packet(&packet).ok_or_else(|| unexpected(&packet))?.reply(),
+            packet => Ack::from_packet(&packet).ok_or_else(|| unexpected_packet(&packet))?.reply(),
         };
         if let Some(reply) = reply {
             reply.encode(link.output());
@@ -203,10 +204,10 @@ async fn listen(
     Ok(())
 }
 
-fn print(session: &Session, args: &SubscribeArgs, message: Message<'_>) -> Result<bool> {
+fn print_message(session: &Session, args: &SubscribeArgs, message: Message<'_>) -> Result<bool> {
     let Message { topic, payload, qos, retain, .. } = message;
     if args.raw {
-        return write(payload);
+        return write_stdout(payload);
     }
     let mut json = json!({"topic": topic, "qos": qos.as_u8(), "retain": retain});
     let line = if let Ok(text) = std::str::from_utf8(payload) {

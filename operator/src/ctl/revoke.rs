@@ -43,11 +43,11 @@ pub(super) struct RevokeArgs {
     #[arg(long, conflicts_with = "reason")]
     list: bool,
     /// The reason on the CRL and in the audit trail [default: unspecified].
-    #[arg(long, ignore_case = true, value_parser = reason())]
+    #[arg(long, ignore_case = true, value_parser = reason_parser())]
     reason: Option<Reason>,
 }
 
-fn reason() -> impl TypedValueParser<Value = Reason> {
+fn reason_parser() -> impl TypedValueParser<Value = Reason> {
     PossibleValuesParser::new(Reason::FINAL.map(Reason::as_str)).map(|name| {
         let mut all = Reason::FINAL.into_iter();
         all.find(|reason| reason.as_str().eq_ignore_ascii_case(&name)).unwrap_or_default()
@@ -65,7 +65,7 @@ pub(super) async fn revoke(session: &Session, args: &RevokeArgs) -> Result<Comma
     let mut files = Vec::new();
     let mut keys = vec![None; certificates.len()];
     for file in &args.certificate {
-        let read = of_file(file, reason);
+        let read = file_revocations(file, reason);
         let (entries, blocks) = read.with_context(|| format!("cannot use {}", file.display()))?;
         certificates.extend(entries);
         keys.extend(blocks.iter().map(|der| KeyId::of_certificate(der)));
@@ -81,7 +81,7 @@ pub(super) async fn revoke(session: &Session, args: &RevokeArgs) -> Result<Comma
             "{name} is outside the cluster's namespace, where its Secret could name any certificate: \
              delete and recreate the MqttUser, or revoke by --serial or --certificate"
         );
-        let (all, key) = of_user(session, &found, reason).await;
+        let (all, key) = user_revocations(session, &found, reason).await;
         (certificates, keys) = (all, vec![key]);
         ensure!(
             !certificates.is_empty(),
@@ -92,24 +92,25 @@ pub(super) async fn revoke(session: &Session, args: &RevokeArgs) -> Result<Comma
     }
     let cluster = session.cluster(user.as_ref().map(|user| &*user.spec.cluster_ref.name)).await?;
     let name = cluster.name_any();
-    let identity = admin_certificate::best(session, &name).await?;
+    let identity = admin_certificate::preferred_certificate(session, &name).await?;
     let own =
         InternalCertificates::new(&name, identity.get("tls.crt").map_or(&[][..], Vec::as_slice));
     for (file, blocks) in &files {
-        if let Some((purpose, holder)) = blocks.iter().find_map(|der| own.find(der)) {
-            bail!("cannot use {}: {}", file.display(), instead(purpose, &holder, &name));
+        if let Some((purpose, holder)) = blocks.iter().find_map(|der| own.identify(der)) {
+            bail!("cannot use {}: {}", file.display(), alternative_advice(purpose, &holder, &name));
         }
     }
-    let brokers = Brokers::with(session, &cluster, std::future::ready(Ok(identity))).await?;
-    let revoked = send(session, &brokers, &certificates, &keys).await?;
+    let brokers =
+        Brokers::with_certificate(session, &cluster, std::future::ready(Ok(identity))).await?;
+    let revoked = send_revocations(session, &brokers, &certificates, &keys).await?;
     let mut json = json!(revoked);
     json["certificates"] = json!(certificates);
     let text = summary(&certificates, revoked, user.as_ref());
-    Ok(CommandOutput { is_yes: revoked.enforced, ..CommandOutput::done(&text, json) })
+    Ok(CommandOutput { is_success: revoked.enforced, ..CommandOutput::success(&text, json) })
 }
 
 /// Advice for a compromised certificate that is not subject to revocation checks.
-fn instead(purpose: Purpose, holder: &str, cluster: &str) -> String {
+fn alternative_advice(purpose: Purpose, holder: &str, cluster: &str) -> String {
     let rotate = |ca: &str| format!("Rotate the {ca} CA (spec.tls.authority.rotation.{ca})");
     let advice = match purpose {
         Purpose::Admin if holder == "mqtt-operator" => rotate("admin") + ", and retire the old one",
@@ -131,22 +132,23 @@ fn instead(purpose: Purpose, holder: &str, cluster: &str) -> String {
 
 /// `keys` belong to the first certificates, where known. Only the last batch waits for enforcement,
 /// which implies the earlier batches.
-pub(super) async fn send(
+pub(super) async fn send_revocations(
     session: &Session,
     brokers: &Brokers,
     all: &[Revocation],
     keys: &[Option<KeyId>],
 ) -> Result<Revoked> {
-    let (broker, mut total) = (brokers.newest().await?, Revoked { added: 0, enforced: false });
+    let (broker, mut total) =
+        (brokers.most_up_to_date().await?, Revoked { added: 0, enforced: false });
     for (number, batch) in all.chunks(BATCH).enumerate() {
         let sent = number * BATCH;
-        session.progress.say(&format!("revoking: {sent} of {}", all.len()));
+        session.progress.set_message(&format!("revoking: {sent} of {}", all.len()));
         let no_wait = sent + batch.len() < all.len();
         let pairs = batch.iter().zip(keys.iter().skip(sent));
         let keys = pairs.filter_map(|(certificate, key)| certificate.with_key((*key)?));
         let certificates = batch.iter().cloned().chain(keys).collect();
         let request = RevokeRequest { certificates, no_wait };
-        let revoked: Revoked = brokers.ask(broker, path::REVOCATIONS, &request).await?;
+        let revoked: Revoked = brokers.post_json(broker, path::REVOCATIONS, &request).await?;
         // An older broker counts the keys too.
         total = Revoked { added: total.added + revoked.added.min(batch.len()), ..revoked };
     }
@@ -181,7 +183,7 @@ fn summary(certificates: &[Revocation], revoked: Revoked, user: Option<&MqttUser
 }
 
 /// The certificates of a user, and the key of the first.
-async fn of_user(
+async fn user_revocations(
     session: &Session,
     user: &MqttUser,
     reason: Reason,
@@ -195,7 +197,10 @@ async fn of_user(
 }
 
 /// Reads a file's certificates as revocation entries and as DER. Skips CA certificates.
-fn of_file(file: &Path, reason: Reason) -> Result<(Vec<Revocation>, Vec<CertificateDer<'static>>)> {
+fn file_revocations(
+    file: &Path,
+    reason: Reason,
+) -> Result<(Vec<Revocation>, Vec<CertificateDer<'static>>)> {
     let mut bytes = Vec::new();
     std::fs::File::open(file)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     ensure!(bytes.len() as u64 <= FILE_BYTES_MAX, "the file exceeds 256 MiB: split it");
@@ -219,10 +224,10 @@ fn of_file(file: &Path, reason: Reason) -> Result<(Vec<Revocation>, Vec<Certific
 }
 
 async fn list(session: &Session) -> Result<CommandOutput> {
-    let brokers = Brokers::of(session, &session.cluster(None).await?).await?;
-    let (broker, mut list) = (brokers.newest().await?, List::default());
+    let brokers = Brokers::for_cluster(session, &session.cluster(None).await?).await?;
+    let (broker, mut list) = (brokers.most_up_to_date().await?, List::default());
     loop {
-        let changes = brokers.ask(broker, path::REVOCATIONS_LIST, &list.query()).await?;
+        let changes = brokers.post_json(broker, path::REVOCATIONS_LIST, &list.query()).await?;
         if list.apply(changes) {
             break;
         }
@@ -247,5 +252,5 @@ async fn list(session: &Session) -> Result<CommandOutput> {
         0 => text,
         count => format!("{text}revoked keys, which are not signed again: {count}\n"),
     };
-    Ok(CommandOutput { text, json: json!({"items": entries, "keys": keys}), is_yes: true })
+    Ok(CommandOutput { text, json: json!({"items": entries, "keys": keys}), is_success: true })
 }

@@ -14,8 +14,8 @@ use serde_json::json;
 use super::args::StatusArgs;
 use super::command_context::Session;
 use super::diagnostics::{self, Gaps};
-use super::output::{CommandOutput, columns, facts, or_dash, printable, relative, sections};
-use crate::local::table::span;
+use super::output::{CommandOutput, columns, facts, join_sections, or_dash, printable, relative};
+use crate::local::table::format_duration;
 
 /// Symptoms that fit on the screen.
 const SYMPTOMS_SHOWN: usize = 4;
@@ -25,38 +25,38 @@ const MESSAGE_SHOWN: usize = 80;
 const UNCHECKED: &str = "the operator was not checked";
 
 pub(super) async fn status(session: &Session, args: &StatusArgs) -> Result<CommandOutput> {
-    if args.all_namespaces || args.name.is_none() && session.chosen.is_none() {
+    if args.all_namespaces || args.name.is_none() && session.cluster_flag.is_none() {
         let namespace = (!args.all_namespaces).then_some(&*session.namespace);
         let clusters = session.platform.list::<MqttCluster>(namespace, "").await?;
         if args.all_namespaces || clusters.len() > 1 {
-            return Ok(overview(session, namespace, clusters).await);
+            return Ok(render_overview(session, namespace, clusters).await);
         }
     }
     let cluster = session.cluster(args.name.as_deref()).await?;
-    let (evidence, gaps) = diagnostics::collect(session, cluster).await;
-    gaps.tell(session);
-    Ok(screen(&evidence, &gaps))
+    let (evidence, gaps) = diagnostics::collect_evidence(session, cluster).await;
+    gaps.print(session);
+    Ok(render_cluster(&evidence, &gaps))
 }
 
 /// Queries no broker, so even a hundred clusters need only three API calls.
-async fn overview(
+async fn render_overview(
     session: &Session,
     namespace: Option<&str>,
     clusters: Vec<MqttCluster>,
 ) -> CommandOutput {
     let mut gaps = Gaps::default();
     let all_backups = session.platform.dependents(Kind::of::<MqttBackup>(), namespace).await;
-    let all_backups = gaps.note("backups", all_backups).unwrap_or_default();
+    let all_backups = gaps.ok_or_record("backups", all_backups).unwrap_or_default();
     let mut all = Vec::new();
     for cluster in clusters {
         let own = all_backups.iter().filter(|backup| {
             backup.metadata.namespace == cluster.namespace() && backup.cluster == cluster.name_any()
         });
         let dependents = own.cloned().collect();
-        all.push(Evidence { dependents, ..diagnostics::of_object(session, cluster) });
+        all.push(Evidence { dependents, ..diagnostics::evidence_from_object(session, cluster) });
     }
-    diagnostics::add_operators(session, &mut all, &mut gaps).await;
-    gaps.tell(session);
+    diagnostics::check_operators(session, &mut all, &mut gaps).await;
+    gaps.print(session);
     let mut all: Vec<_> = all.iter().map(|seen| (Overview::of(seen, &gaps.0), seen)).collect();
     all.sort_by_key(|(it, _)| (it.diagnosis.health, it.diagnosis.symptoms.is_empty()));
     let rows = all.iter().map(|(Overview { diagnosis, .. }, evidence)| {
@@ -85,7 +85,7 @@ async fn overview(
             columns(heads, rows)
         },
         json: json!({"items": items}),
-        is_yes: items.iter().all(|it| it.diagnosis.health == Health::Healthy),
+        is_success: items.iter().all(|it| it.diagnosis.health == Health::Healthy),
     }
 }
 
@@ -94,27 +94,28 @@ pub(super) fn shortened(text: &str) -> String {
     end.map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
 }
 
-pub(super) fn screen(evidence: &Evidence, gaps: &Gaps) -> CommandOutput {
+pub(super) fn render_cluster(evidence: &Evidence, gaps: &Gaps) -> CommandOutput {
     let overview = Overview::of(evidence, &gaps.0);
     let Overview { namespace, name, diagnosis, status, .. } = &overview;
-    let mut symptoms = numbered(diagnosis.symptoms.iter().take(SYMPTOMS_SHOWN));
+    let mut symptoms = format_symptoms(diagnosis.symptoms.iter().take(SYMPTOMS_SHOWN));
     if let more @ 1.. = diagnosis.symptoms.len().saturating_sub(SYMPTOMS_SHOWN) {
-        symptoms += &format!("… and {more} more: {} why {}\n", evidence.command, evidence.object());
+        symptoms +=
+            &format!("… and {more} more: {} why {}\n", evidence.command, evidence.object_name());
     }
     let caveat =
         if evidence.is_operator_unchecked { format!(" ({UNCHECKED})") } else { String::new() };
-    let text = sections([
+    let text = join_sections([
         format!("{}/{name} is {:?}{caveat}\n", or_dash(*namespace), diagnosis.health),
         symptoms,
         summary(evidence),
         broker_table(evidence, &evidence.brokers),
         plan_table(status.iter().flat_map(|status| &status.plan)),
     ]);
-    let is_yes = diagnosis.health == Health::Healthy;
-    CommandOutput { text, json: json!(overview), is_yes }
+    let is_success = diagnosis.health == Health::Healthy;
+    CommandOutput { text, json: json!(overview), is_success }
 }
 
-pub(super) fn numbered<'a>(symptoms: impl Iterator<Item = &'a Symptom>) -> String {
+pub(super) fn format_symptoms<'a>(symptoms: impl Iterator<Item = &'a Symptom>) -> String {
     let lines = (1..).zip(symptoms).map(|(number, symptom)| {
         let weight = if symptom.is_problem() { "" } else { "Warning: " };
         let (message, advice) = (printable(&symptom.message), printable(&symptom.advice));
@@ -141,8 +142,8 @@ pub(super) fn summary(evidence: &Evidence) -> String {
     let endpoints: Vec<_> = status.endpoints.iter().map(|endpoint| &*endpoint.address).collect();
     let mut lines = vec![
         ("Version", version),
-        ("Feature level", or_dash(evidence.feature_level())),
-        ("Quorum", or_dash(evidence.quorum())),
+        ("Feature level", or_dash(evidence.describe_feature_level())),
+        ("Quorum", or_dash(evidence.describe_quorum())),
         ("Policy", or_dash(permissions)),
         ("Capacity", or_dash(status.capacity)),
         ("Endpoints", endpoints.join(", ")),
@@ -182,7 +183,7 @@ pub(super) fn broker_table(evidence: &Evidence, brokers: &[BrokerEvidence]) -> S
         // For an unreachable broker, fall back to the operator's last report.
         let mut reports = evidence.cluster.status.iter().flat_map(|status| &status.brokers);
         let said = reports.find(|report| report.name == broker.name);
-        let said = said.filter(|_| broker.answer.is_none() && evidence.stopped.is_none());
+        let said = said.filter(|_| broker.response.is_none() && evidence.stopped_message.is_none());
         let said = said.cloned().unwrap_or_default();
         let expires = live.and_then(|live| Some(live.certificates.server.as_ref()?.not_after));
         let expires = expires.or(said.certificate_not_after.map(|end| end.0.as_second()));
@@ -200,7 +201,7 @@ pub(super) fn broker_table(evidence: &Evidence, brokers: &[BrokerEvidence]) -> S
                     .or(said.policy_revision),
             ),
             or_dash(expires.map(relative)),
-            or_dash(live.map(|live| span(live.uptime_seconds))),
+            or_dash(live.map(|live| format_duration(live.uptime_seconds))),
             or_dash(node),
         ]
     };

@@ -31,7 +31,7 @@ pub(super) struct TraceArgs {
     #[arg(short = 'C', long, value_parser = value_parser!(u64).range(1..))]
     count: Option<u64>,
     /// Exit after this time, such as 30s. Fails if --count is not reached.
-    #[arg(long, value_name = "TIME", value_parser = crate::args::duration)]
+    #[arg(long, value_name = "TIME", value_parser = crate::args::parse_duration)]
     timeout: Option<Duration>,
 }
 
@@ -40,8 +40,8 @@ pub(super) async fn trace(session: &Session, args: &TraceArgs) -> Result<Command
     session.progress.stop();
     let view = View {
         path: path::TRACES_POLL,
-        doing: "tracing".to_owned(),
-        entries: "events",
+        start_message: "tracing".to_owned(),
+        entry_noun: "events",
         request: |id, cursor| TraceRequest {
             id,
             client_id: args.client.clone(),
@@ -51,9 +51,10 @@ pub(super) async fn trace(session: &Session, args: &TraceArgs) -> Result<Command
         },
     };
     let mut count = 0;
-    let followed = view.follow(session, &brokers, |event: TraceEvent| {
+    let followed = view.stream_entries(session, &brokers, |event: TraceEvent| {
         count += 1;
-        Ok(write_entry(session.is_json, &line(&event), &json!(event))? && Some(count) != args.count)
+        Ok(write_entry(session.is_json, &format_event(&event), &json!(event))?
+            && Some(count) != args.count)
     });
     match (timeout(args.timeout.unwrap_or(Duration::MAX), followed).await, args.count) {
         (Ok(followed), _) => followed?,
@@ -66,7 +67,7 @@ pub(super) async fn trace(session: &Session, args: &TraceArgs) -> Result<Command
 }
 
 /// Formats an event. Client-supplied text is not yet escaped.
-fn line(event: &TraceEvent) -> String {
+fn format_event(event: &TraceEvent) -> String {
     let TraceEvent { broker, packet, why, .. } = event;
     let at = i64::try_from(event.at_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     let at = at.unwrap_or_default().strftime("%H:%M:%S%.3fZ");
@@ -83,14 +84,14 @@ fn line(event: &TraceEvent) -> String {
         verdict,
         (!why.is_empty()).then(|| format!("({why})")),
         event.origin.as_ref().map(|origin| format!("[{origin}]")),
-        event.payload.as_ref().map(payload),
+        event.payload.as_ref().map(format_payload),
     ];
     let parts: String = parts.into_iter().flatten().map(|part| format!(" {part}")).collect();
     format!("{at} {broker} {} {way} {packet}{parts}", or_dash(event.client_id.as_ref()))
 }
 
 /// Formats a payload as text, escaping binary data.
-pub(super) fn payload(payload: &Payload) -> String {
+pub(super) fn format_payload(payload: &Payload) -> String {
     let bytes = STANDARD.decode(&payload.base64).unwrap_or_default();
     let cut = if payload.bytes > bytes.len() as u64 { "…" } else { "" };
     match std::str::from_utf8(&bytes) {

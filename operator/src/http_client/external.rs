@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_certificates::{ServerCheck, Trust, client_config, in_words, is_anchor, pem};
+use broker_certificates::{ServerCheck, Trust, client_config, describe_tls_error, is_anchor, pem};
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt as _, select_ok};
 use http::{HeaderValue, Request, Response, Uri, header};
@@ -16,7 +16,7 @@ use tokio::net::{TcpStream, lookup_host};
 
 use super::HttpClient;
 use super::dial::{Dial, Endpoint, Wire};
-use crate::error_chain::chain;
+use crate::error_chain::with_causes;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay before a host's next address is tried in parallel, as in RFC 8305.
@@ -44,14 +44,14 @@ impl HttpClient {
         let uri = request.uri().clone();
         let host = uri.host().unwrap_or_default();
         let name = uri.port_u16().map_or(host.to_owned(), |port| format!("{host}:{port}"));
-        let value = HeaderValue::from_str(&name).map_err(|error| chain(&error))?;
+        let value = HeaderValue::from_str(&name).map_err(|error| with_causes(&error))?;
         request.headers_mut().insert(header::HOST, value);
         *request.uri_mut() = uri.path_and_query().cloned().map(Uri::from).unwrap_or_default();
         let host = host.trim_matches(['[', ']']).to_owned();
         let port = uri.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
         let endpoint = Endpoint { name, server_name: host.clone(), host, port };
         let response = self.send(&endpoint, request).await;
-        response.map_err(|error| in_words(&error).unwrap_or_else(|| chain(&error)))
+        response.map_err(|error| describe_tls_error(&error).unwrap_or_else(|| with_causes(&error)))
     }
 }
 
@@ -85,8 +85,8 @@ impl Dial for Filtered {
 fn tls_config(ca: Option<&[u8]>) -> Result<ClientConfig, String> {
     let trust = match ca {
         Some(text) => {
-            let anchors = pem::authorities("ca.crt".as_ref(), &pem::without_marks(text));
-            Trust::of_servers(&anchors.map_err(|error| error.to_string())?)
+            let anchors = pem::ca_certificates("ca.crt".as_ref(), &pem::strip_boms(text));
+            Trust::for_servers(&anchors.map_err(|error| error.to_string())?)
         }
         None => {
             let mut anchors = rustls_native_certs::load_native_certs().certs;

@@ -86,12 +86,12 @@ impl HttpClient {
         B: Body<Data = Bytes> + Send + 'static,
         B::Error: std::error::Error + Send + Sync + 'static,
     {
-        let mut stream = self.in_time(self.dial.dial(to)).await.map_err(HttpError::Connect)?;
+        let mut stream = self.with_timeout(self.dial.dial(to)).await.map_err(HttpError::Connect)?;
         if let Some(tls) = self.tls.clone() {
-            let failed = |error| HttpError::Handshake(broker_certificates::explained(error));
+            let failed = |error| HttpError::Handshake(broker_certificates::explain_io_error(error));
             let name = ServerName::try_from(to.server_name.clone()).map_err(io::Error::other);
             let secure = TlsConnector::from(tls).connect(name.map_err(failed)?, stream);
-            stream = Box::new(self.in_time(secure).await.map_err(failed)?);
+            stream = Box::new(self.with_timeout(secure).await.map_err(failed)?);
         }
         let (sender, connection) = handshake(TokioIo::new(stream)).await?;
         // The task ends with the connection or the sender, and the sender receives its error.
@@ -99,7 +99,7 @@ impl HttpClient {
         Ok(sender)
     }
 
-    async fn in_time<T>(&self, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    async fn with_timeout<T>(&self, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
         tokio::time::timeout(self.timeout, step).await.map_err(|_| {
             let message = format!("no response within {} s", self.timeout.as_secs());
             io::Error::new(io::ErrorKind::TimedOut, message)

@@ -44,12 +44,12 @@ pub fn clients(config: &Config) -> Result<Clients, kube::Error> {
     anew.headers.push((CONNECTION, HeaderValue::from_static("close")));
     let mut lease = anew.clone();
     lease.default_retry = false;
-    let work = in_time(Client::try_from(requests)?, Client::try_from(anew)?);
+    let work = with_timeouts(Client::try_from(requests)?, Client::try_from(anew)?);
     Ok(Clients { work, lease: Client::try_from(lease)? })
 }
 
 /// Routes watches and other requests to separate clients, and applies a timeout to both.
-fn in_time(requests: Client, watches: Client) -> Client {
+fn with_timeouts(requests: Client, watches: Client) -> Client {
     let namespace = requests.default_namespace().to_owned();
     let service = service_fn(move |request: Request<Body>| {
         let (requests, watches) = (requests.clone(), watches.clone());
@@ -113,7 +113,7 @@ mod tests {
     async fn an_unanswered_request_times_out_before_a_leader_would_lose_its_lease() {
         for client in [silent(), stopping()] {
             let started = Instant::now();
-            let api: Api<ConfigMap> = Api::default_namespaced(in_time(client, silent()));
+            let api: Api<ConfigMap> = Api::default_namespaced(with_timeouts(client, silent()));
             let listed = timeout(grace() * 9, api.list(&ListParams::default())).await;
             let error = listed.expect("an end").unwrap_err();
             assert!(started.elapsed() < grace());
@@ -124,7 +124,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_watch_must_start_in_time_but_may_then_stay_idle() {
         let begun = async |watches: Client| {
-            let api: Api<ConfigMap> = Api::default_namespaced(in_time(silent(), watches));
+            let api: Api<ConfigMap> = Api::default_namespaced(with_timeouts(silent(), watches));
             let watched = api.watch(&WatchParams::default(), "0").await;
             watched.map(|events| events.into_stream().boxed())
         };

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::fmt::Debug;
 
-use super::error::{Error, kubernetes, of_kind};
+use super::error::{Error, api_error, api_error_for_kind};
 use super::scope::Scope;
 
 /// The annotation with the digest of the applied object.
@@ -63,7 +63,7 @@ where
 {
     let name = built.name_any();
     let namespace = built.namespace().unwrap_or_default();
-    let failed = |action| of_kind(action, kind, &namespace, &name);
+    let failed = |action| api_error_for_kind(action, kind, &namespace, &name);
     let mut body = serde_json::to_value(built).unwrap_or_default();
     let digest = digest(&body);
     body["metadata"]["annotations"][APPLIED_ANNOTATION] = digest.into();
@@ -88,18 +88,18 @@ where
         }
         let uid = live.uid().unwrap_or_default();
         let live = serde_json::to_value(live).unwrap_or_default();
-        let Some(difference) = drift::difference(&live, &body) else {
+        let Some(difference) = drift::first_difference(&live, &body) else {
             return Ok(Applied::Unchanged);
         };
-        let before = drift::compared(&live, &body);
-        if scope.unchangeable.knows(&uid, &before, &body) {
+        let before = drift::compared_fields(&live, &body);
+        if scope.no_op_applies.is_no_op(&uid, &before, &body) {
             return Ok(Applied::Unchanged);
         }
         tracing::debug!(namespace, name, difference, "applying");
         let after = write().await?;
-        if drift::compared(&after, &body) == before {
+        if drift::compared_fields(&after, &body) == before {
             tracing::debug!(namespace, name, difference, "applying the object has no effect");
-            scope.unchangeable.note(uid, &before, &body);
+            scope.no_op_applies.record(uid, &before, &body);
             return Ok(Applied::Unchanged);
         }
         return Ok(Applied::Written);
@@ -122,7 +122,7 @@ pub(crate) async fn adopt<K: Namespaced>(
     let metadata = json!({"ownerReferences": owners, "resourceVersion": orphan.resource_version()});
     let patch = Patch::Merge(json!({"metadata": metadata}));
     let adopted = scope.api::<K>(&namespace).patch(&name, &PatchParams::default(), &patch).await;
-    let adopted = adopted.map_err(kubernetes::<K>("adopt", &namespace, &name))?;
+    let adopted = adopted.map_err(api_error::<K>("adopt", &namespace, &name))?;
     scope.metrics.writes.with_label_values(&[K::kind(&()).as_ref()]).inc();
     Ok(adopted)
 }
@@ -136,12 +136,12 @@ pub(crate) struct NoOpApplies {
 }
 
 impl NoOpApplies {
-    fn knows(&self, uid: &str, found: &Value, built: &Value) -> bool {
+    fn is_no_op(&self, uid: &str, found: &Value, built: &Value) -> bool {
         let known = self.known.lock();
         known.get(uid).is_some_and(|known| *known == digest(&json!([found, built])))
     }
 
-    fn note(&self, uid: String, found: &Value, built: &Value) {
+    fn record(&self, uid: String, found: &Value, built: &Value) {
         let mut known = self.known.lock();
         if known.len() >= UNCHANGEABLE_MAX {
             known.clear();
@@ -166,7 +166,7 @@ pub(crate) async fn delete<K: Namespaced>(scope: &Scope, live: &K) -> Result<(),
             Ok(())
         }
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
-        Err(error) => Err(kubernetes::<K>("delete", &namespace, &name)(error)),
+        Err(error) => Err(api_error::<K>("delete", &namespace, &name)(error)),
     }
 }
 
@@ -188,7 +188,7 @@ pub(crate) async fn write_status<K: Namespaced>(
             Ok(())
         }
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
-        Err(error) => Err(kubernetes::<K>("write the status of", &namespace, &name)(error)),
+        Err(error) => Err(api_error::<K>("write the status of", &namespace, &name)(error)),
     }
 }
 

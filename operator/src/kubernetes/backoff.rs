@@ -19,12 +19,12 @@ pub(crate) struct Backoff {
 
 impl Backoff {
     /// Records a failure and returns the delay.
-    pub(crate) fn next(&self, object: &str) -> Duration {
-        self.next_within(object, LONGEST)
+    pub(crate) fn next_delay(&self, object: &str) -> Duration {
+        self.next_delay_capped(object, LONGEST)
     }
 
-    /// Like [`Backoff::next`], capped at `longest` before jitter.
-    pub(crate) fn next_within(&self, object: &str, longest: Duration) -> Duration {
+    /// Like [`Backoff::next_delay`], capped at `longest` before jitter.
+    pub(crate) fn next_delay_capped(&self, object: &str, longest: Duration) -> Duration {
         let mut failures = self.failures.lock();
         let count = failures.entry(object.to_owned()).or_default();
         let earlier = std::mem::replace(count, count.saturating_add(1));
@@ -37,7 +37,7 @@ impl Backoff {
     }
 
     /// Resets the failure count.
-    pub(crate) fn succeeded(&self, object: &str) {
+    pub(crate) fn reset(&self, object: &str) {
         self.failures.lock().remove(object);
     }
 }
@@ -49,14 +49,14 @@ mod tests {
     #[test]
     fn delays_grow_to_a_bound_and_start_anew_after_a_success() {
         let backoff = Backoff::default();
-        let first = backoff.next("a");
+        let first = backoff.next_delay("a");
         assert!(first < Duration::from_secs(1));
-        let last = (0..20).map(|_| backoff.next("a")).last().unwrap();
+        let last = (0..20).map(|_| backoff.next_delay("a")).last().unwrap();
         assert!(last >= LONGEST.mul_f64(0.7) && last <= LONGEST.mul_f64(1.3));
-        assert!(backoff.next("b") < Duration::from_secs(1));
-        let within = backoff.next_within("a", Duration::from_secs(4));
+        assert!(backoff.next_delay("b") < Duration::from_secs(1));
+        let within = backoff.next_delay_capped("a", Duration::from_secs(4));
         assert!(within >= Duration::from_secs(3) && within <= Duration::from_secs(5));
-        backoff.succeeded("a");
-        assert!(backoff.next("a") < Duration::from_secs(1));
+        backoff.reset("a");
+        assert!(backoff.next_delay("a") < Duration::from_secs(1));
     }
 }

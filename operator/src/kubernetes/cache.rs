@@ -10,7 +10,7 @@ use operator_api::kinds::Namespaced;
 use operator_core::policy::Editor;
 use tokio::task::JoinSet;
 
-use super::error::{CRDS_MISSING, is_crd_missing, watch_told};
+use super::error::{CRDS_MISSING, format_watch_error, is_crd_missing};
 use super::watch::watch;
 
 /// The annotation that kubectl writes, as large as the object itself.
@@ -79,8 +79,8 @@ impl Watches {
                 }
                 match event {
                     Ok(event) => {
-                        let event = event.modify(prune);
-                        writer.apply_watcher_event(&kept(&event, &mut keep));
+                        let event = event.modify(strip_unused_fields);
+                        writer.apply_watcher_event(&map_event(&event, &mut keep));
                         notify(&event, &on_event);
                     }
                     Err(error) if is_crd_missing::<K>(&error) && is_optional(&kind) => {
@@ -90,7 +90,7 @@ impl Watches {
                         tracing::warn!(kind, "{CRDS_MISSING}");
                     }
                     Err(error) => {
-                        let error = watch_told(&error);
+                        let error = format_watch_error(&error);
                         tracing::warn!(kind, error, "watch failed; retrying");
                     }
                 }
@@ -111,7 +111,7 @@ fn is_declared(kind: &str) -> bool {
 }
 
 /// Maps an event's object through `keep`.
-fn kept<K, P>(event: &Event<K>, keep: &mut impl FnMut(&K) -> P) -> Event<P> {
+fn map_event<K, P>(event: &Event<K>, keep: &mut impl FnMut(&K) -> P) -> Event<P> {
     match event {
         Event::Apply(object) => Event::Apply(keep(object)),
         Event::Delete(object) => Event::Delete(keep(object)),
@@ -144,7 +144,7 @@ fn notify<K>(event: &Event<K>, on_event: &impl Fn(&Change<'_, K>)) {
 }
 
 /// Removes unused fields, which account for most of an object's size.
-fn prune<K: Namespaced>(object: &mut K) {
+fn strip_unused_fields<K: Namespaced>(object: &mut K) {
     if K::group(&()) == operator_api::GROUP {
         Editor::condense(object.meta_mut());
     } else {
@@ -165,7 +165,7 @@ impl<K: Resource<DynamicType = ()>> ChangeFilter<K> {
     }
 
     /// Whether a change affects more than the status.
-    pub(super) fn is_news(&self, change: &Change<'_, K>) -> bool {
+    pub(super) fn is_relevant(&self, change: &Change<'_, K>) -> bool {
         use std::hash::{DefaultHasher, Hasher as _};
         let mut known = self.known.lock();
         let key = |object: &K| {

@@ -26,7 +26,11 @@ pub(super) struct CertificateRequestSpec(pub(super) Value);
 
 /// An issuer as JSON, or `null` if it does not exist. `None` if that is unknown: the issuer is
 /// external, or the operator may not read it.
-pub(super) async fn issuer(scope: &Scope, namespace: &str, issuer: &IssuerRef) -> Option<Value> {
+pub(super) async fn fetch_issuer(
+    scope: &Scope,
+    namespace: &str,
+    issuer: &IssuerRef,
+) -> Option<Value> {
     let kind = ApiResource::from_gvk(&GroupVersionKind::gvk(IssuerRef::GROUP, "v1", issuer.kind()));
     let client = scope.kube_client.clone();
     let api: Api<DynamicObject> = match (issuer.group(), issuer.kind()) {
@@ -39,7 +43,7 @@ pub(super) async fn issuer(scope: &Scope, namespace: &str, issuer: &IssuerRef) -
 }
 
 /// Formats a failed request, with the remedy.
-pub(super) fn told(error: &Error) -> String {
+pub(super) fn format_error(error: &Error) -> String {
     let code = match error {
         Error::Kubernetes { source, .. } => match &**source {
             kube::Error::Api(status) => status.code,
@@ -49,7 +53,7 @@ pub(super) fn told(error: &Error) -> String {
     };
     match advice_for_status(code) {
         Some(advice) if code == 404 => advice.to_owned(),
-        Some(advice) => format!("{}; {advice}", error.chain()),
-        None => error.chain(),
+        Some(advice) => format!("{}; {advice}", error.causes()),
+        None => error.causes(),
     }
 }

@@ -17,10 +17,10 @@ use operator_pki::{Holder, sign_personal};
 
 use super::cache::watch_config;
 use super::cluster::admin_client_registry::endpoint;
-use super::error::{told, watch_told};
+use super::error::{format_error, format_watch_error};
 use super::scope::{ClusterKey, Scope};
 use super::watch::watch;
-use crate::policy_sync::survey;
+use crate::policy_sync::poll_statuses;
 
 /// The number of requests processed concurrently. The rest wait in the watch stream.
 const ANSWERS_MAX: usize = 8;
@@ -40,13 +40,13 @@ pub(super) async fn run(scope: Arc<Scope>, namespace: Option<String>) {
         .boxed();
     let answers = requests.for_each_concurrent(ANSWERS_MAX, |request| async move {
         let error = match request {
-            Ok(request) => match answer(scope, api, request).await {
+            Ok(request) => match handle_request(scope, api, request).await {
                 Ok(()) => return,
                 // The watch will deliver the newer version.
                 Err(kube::Error::Api(status)) if status.code == 409 => return,
-                Err(error) => told(&error),
+                Err(error) => format_error(&error),
             },
-            Err(error) => watch_told(&error),
+            Err(error) => format_watch_error(&error),
         };
         tracing::warn!(error, "cannot process personal certificate requests");
     });
@@ -55,26 +55,26 @@ pub(super) async fn run(scope: Arc<Scope>, namespace: Option<String>) {
 
 /// Approves or signs a request. RBAC is checked before each step, so a third party's approval
 /// grants nothing.
-async fn answer(
+async fn handle_request(
     scope: &Scope,
     api: &Requests,
     mut request: CertificateSigningRequest,
 ) -> kube::Result<()> {
-    let Some(applicant) = Requester::of(&request) else { return Ok(()) };
-    let role = role_of(scope, applicant).await?.ok_or(Denial::NoRole);
+    let Some(requester) = Requester::of(&request) else { return Ok(()) };
+    let role = role_of(scope, requester).await?.ok_or(Denial::NoRole);
     let mut conditions =
         request.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let is_approved = conditions.any(|condition| condition.type_ == "Approved");
     let step = match (role, is_approved) {
         (Ok(role), false) => Step::Condition("Approved", format!("RBAC grants the role {role}")),
         (Err(denial), false) => Step::Condition("Denied", denial.to_string()),
-        (role, true) => match sign(scope, applicant, role, &request.spec.request.0).await {
+        (role, true) => match sign(scope, requester, role, &request.spec.request.0).await {
             Ok(chain) => Step::Certificate(chain),
             Err(denial) => Step::Condition("Failed", denial.to_string()),
         },
     };
     let (name, user) = (request.name_any(), &request.spec.username);
-    let cluster = key_of(applicant);
+    let cluster = key_of(requester);
     let status = request.status.get_or_insert_default();
     match step {
         Step::Certificate(chain) => status.certificate = Some(ByteString(chain.into())),
@@ -100,13 +100,13 @@ enum Step {
     Certificate(String),
 }
 
-fn key_of(applicant: Requester<'_>) -> ClusterKey {
-    ClusterKey { namespace: applicant.namespace.to_owned(), name: applicant.cluster.to_owned() }
+fn key_of(requester: Requester<'_>) -> ClusterKey {
+    ClusterKey { namespace: requester.namespace.to_owned(), name: requester.cluster.to_owned() }
 }
 
-async fn role_of(scope: &Scope, applicant: Requester<'_>) -> kube::Result<Option<AdminRole>> {
+async fn role_of(scope: &Scope, requester: Requester<'_>) -> kube::Result<Option<AdminRole>> {
     let reviews = Api::all(scope.kube_client.clone());
-    for (role, review) in applicant.reviews() {
+    for (role, review) in requester.access_reviews() {
         let review = reviews.create(&PostParams::default(), &review).await?;
         if review.status.is_some_and(|status| status.allowed) {
             return Ok(Some(role));
@@ -117,26 +117,26 @@ async fn role_of(scope: &Scope, applicant: Requester<'_>) -> kube::Result<Option
 
 async fn sign(
     scope: &Scope,
-    applicant: Requester<'_>,
+    requester: Requester<'_>,
     role: Result<AdminRole, Denial>,
     request: &[u8],
 ) -> Result<String, Denial> {
     let role = role?;
-    let prepared = scope.brokers.get(&key_of(applicant)).ok_or(Denial::NoAuthority)?;
+    let prepared = scope.brokers.get(&key_of(requester)).ok_or(Denial::NoAuthority)?;
     let cluster = &prepared.cluster;
     if role < AdminRole::Administrator {
         let brokers: Vec<_> =
             (0..REPLICAS_MAX).filter_map(|n| endpoint(scope, cluster, n)).collect();
-        let answers = survey(&*prepared.admin, &brokers, |_| false).await.answers;
+        let answers = poll_statuses(&*prepared.admin, &brokers, |_| false).await.by_broker;
         let levels = answers.values().map(|of| (of.feature_level, of.cluster_feature_level));
         check_levels(&levels.collect::<Vec<_>>())?;
     }
     let holder = Holder {
-        common_name: applicant.common_name()?,
+        common_name: requester.common_name()?,
         unit: role.unit(),
         organisation: cluster_organisation(&cluster.cluster_id),
-        lifetime: applicant.lifetime(),
+        lifetime: requester.lifetime(),
     };
     sign_personal(&prepared.authority, &String::from_utf8_lossy(request), &holder, scope.now())
-        .map_err(|error| Denial::NotSigned(crate::error_chain::chain(&error)))
+        .map_err(|error| Denial::NotSigned(crate::error_chain::with_causes(&error)))
 }

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::error::told;
+use super::error::format_error;
 
 /// How long a response is shared by all clusters.
 const FRESH: Duration = Duration::from_secs(5);
@@ -127,13 +127,14 @@ enum Response {
 async fn fetch(client: &Client, path: &str, tag: Option<HeaderValue>) -> Result<Response, String> {
     let mut request = Request::get(path).body(Body::empty()).map_err(|error| error.to_string())?;
     request.headers_mut().extend(tag.map(|tag| (IF_NONE_MATCH, tag)));
-    let (head, body) = client.send(request).await.map_err(|error| told(&error))?.into_parts();
+    let (head, body) =
+        client.send(request).await.map_err(|error| format_error(&error))?.into_parts();
     match head.status {
         StatusCode::NOT_MODIFIED => Ok(Response::Unchanged),
         StatusCode::NOT_FOUND => Ok(Response::New(Ok(Bytes::new()), None)),
         StatusCode::FORBIDDEN => Ok(Response::New(Err(head.status.to_string()), None)),
         StatusCode::OK => {
-            let body = body.collect().await.map_err(|error| told(&error))?.to_bytes();
+            let body = body.collect().await.map_err(|error| format_error(&error))?.to_bytes();
             Ok(Response::New(Ok(body), head.headers.get(ETAG).cloned()))
         }
         other => Err(other.to_string()),

@@ -48,7 +48,7 @@ async fn serve(args: &RunArgs) -> anyhow::Result<()> {
                 runbook_url: args.runbook_url.clone(),
             },
             concurrency: args.concurrency,
-            fleet: super::RolloutLimiter::new(args.concurrent_rollouts),
+            rollout_limiter: super::RolloutLimiter::new(args.concurrent_rollouts),
             signs_personal_certificates: args.personal_certificates,
             assigns_users: args.assigned_users,
             clock: super::Clock::system(),
@@ -87,10 +87,10 @@ async fn wait_for_signal(stop: watch::Sender<bool>) -> anyhow::Result<()> {
 /// The Kubernetes cluster domain, from the pod's DNS search domains; empty if unknown.
 fn cluster_domain() -> String {
     let resolver = std::fs::read_to_string(RESOLVER).unwrap_or_default();
-    domain_of(&resolver).unwrap_or_default().to_owned()
+    parse_cluster_domain(&resolver).unwrap_or_default().to_owned()
 }
 
-fn domain_of(resolver: &str) -> Option<&str> {
+fn parse_cluster_domain(resolver: &str) -> Option<&str> {
     let searched = resolver.lines().filter_map(|line| line.trim().strip_prefix("search "));
     searched.flat_map(str::split_whitespace).find_map(|name| name.strip_prefix("svc."))
 }
@@ -102,7 +102,7 @@ mod tests {
     #[test]
     fn the_domain_is_read_from_the_resolver() {
         let resolver = "nameserver 10.96.0.10\nsearch iot.svc.example.org svc.example.org lan\n";
-        assert_eq!(domain_of(resolver), Some("example.org"));
-        assert_eq!(domain_of("nameserver 192.0.2.1\nsearch lan\n"), None);
+        assert_eq!(parse_cluster_domain(resolver), Some("example.org"));
+        assert_eq!(parse_cluster_domain("nameserver 192.0.2.1\nsearch lan\n"), None);
     }
 }

@@ -10,7 +10,7 @@ use kube::runtime::watcher;
 use operator_api::latest::MqttCluster;
 use operator_pki::PkiError;
 
-use crate::error_chain::chain;
+use crate::error_chain::with_causes;
 
 /// A controller error. The object is retried later.
 #[derive(Debug, thiserror::Error)]
@@ -111,7 +111,7 @@ pub enum Error {
 }
 
 /// Turns a panic in the reconciliation of one object into an error, so that the others go on.
-pub(super) async fn isolated<T>(work: BoxFuture<'_, Result<T, Error>>) -> Result<T, Error> {
+pub(super) async fn catch_panic<T>(work: BoxFuture<'_, Result<T, Error>>) -> Result<T, Error> {
     AssertUnwindSafe(work).catch_unwind().await.unwrap_or(Err(Error::Panicked))
 }
 
@@ -136,7 +136,7 @@ impl Error {
 
     /// Whether to retry the request, rather than wait for an object to change.
     #[must_use]
-    pub(super) fn is_tried_again(&self) -> bool {
+    pub(super) fn is_retryable(&self) -> bool {
         matches!(self, Self::Kubernetes { .. } | Self::NameTaken { .. })
     }
 
@@ -147,32 +147,32 @@ impl Error {
 
     /// The message, followed by those of its sources.
     #[must_use]
-    pub fn chain(&self) -> String {
+    pub fn causes(&self) -> String {
         match self {
-            Self::Kubernetes { source, .. } => format!("{self}: {}", told(source)),
-            _ => chain(self),
+            Self::Kubernetes { source, .. } => format!("{self}: {}", format_error(source)),
+            _ => with_causes(self),
         }
     }
 }
 
 /// Formats an API or transport error. `kube::Error` would print it twice, the second time in
 /// `Debug` form.
-pub(super) fn told(error: &kube::Error) -> String {
+pub(super) fn format_error(error: &kube::Error) -> String {
     match error {
-        kube::Error::Api(status) => status_told(status),
-        kube::Error::Service(cause) => chain(&**cause),
-        kube::Error::HyperError(cause) => chain(cause),
-        other => chain(other),
+        kube::Error::Api(status) => format_status(status),
+        kube::Error::Service(cause) => with_causes(&**cause),
+        kube::Error::HyperError(cause) => with_causes(cause),
+        other => with_causes(other),
     }
 }
 
 /// Formats a watch error.
-pub(super) fn watch_told(error: &watcher::Error) -> String {
+pub(super) fn format_watch_error(error: &watcher::Error) -> String {
     match error {
         watcher::Error::InitialListFailed(cause)
         | watcher::Error::WatchStartFailed(cause)
-        | watcher::Error::WatchFailed(cause) => told(cause),
-        watcher::Error::WatchError(status) => status_told(status),
+        | watcher::Error::WatchFailed(cause) => format_error(cause),
+        watcher::Error::WatchError(status) => format_status(status),
         watcher::Error::NoResourceVersion => error.to_string(),
     }
 }
@@ -194,7 +194,7 @@ pub(super) fn is_crd_missing<K: Resource<DynamicType = ()>>(error: &watcher::Err
     status.code == 404 && K::group(&()) == MqttCluster::group(&())
 }
 
-fn status_told(status: &Status) -> String {
+fn format_status(status: &Status) -> String {
     if status.message.is_empty() {
         return format!("the API server answered {} {}", status.code, status.reason);
     }
@@ -202,7 +202,7 @@ fn status_told(status: &Status) -> String {
 }
 
 /// Adds the object's identity to an API server error.
-pub(super) fn kubernetes<K: Resource>(
+pub(super) fn api_error<K: Resource>(
     action: &'static str,
     namespace: &str,
     name: &str,
@@ -210,11 +210,11 @@ pub(super) fn kubernetes<K: Resource>(
 where
     K::DynamicType: Default,
 {
-    of_kind(action, &K::kind(&K::DynamicType::default()), namespace, name)
+    api_error_for_kind(action, &K::kind(&K::DynamicType::default()), namespace, name)
 }
 
-/// Like [`kubernetes`], for a kind that is known only at run time.
-pub(super) fn of_kind(
+/// Like [`api_error`], for a kind that is known only at run time.
+pub(super) fn api_error_for_kind(
     action: &'static str,
     kind: &str,
     namespace: &str,
@@ -232,7 +232,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_panic_fails_only_its_own_reconciliation() {
-        let outcome = isolated::<()>(async { panic!("a bug") }.boxed()).await;
+        let outcome = catch_panic::<()>(async { panic!("a bug") }.boxed()).await;
         assert_eq!(outcome.unwrap_err().as_str(), "InternalError");
     }
 
@@ -251,14 +251,14 @@ mod tests {
     fn an_api_server_error_is_quoted_verbatim_and_once() {
         let refusal = "StatefulSet.apps \"fleet\" is invalid: spec: Forbidden";
         let status = || Status::failure(refusal, "Invalid").with_code(422).boxed();
-        let error = kubernetes::<MqttUser>("apply", "iot", "pump")(kube::Error::Api(status()));
-        assert_eq!(error.chain(), format!("could not apply MqttUser iot/pump: {refusal}"));
+        let error = api_error::<MqttUser>("apply", "iot", "pump")(kube::Error::Api(status()));
+        assert_eq!(error.causes(), format!("could not apply MqttUser iot/pump: {refusal}"));
         let list = watcher::Error::InitialListFailed(kube::Error::Api(status()));
-        assert_eq!(watch_told(&list), refusal);
-        assert_eq!(watch_told(&watcher::Error::WatchError(status())), refusal);
+        assert_eq!(format_watch_error(&list), refusal);
+        assert_eq!(format_watch_error(&watcher::Error::WatchError(status())), refusal);
         let silent = kube::Error::Api(Status::failure("", "Gone").with_code(410).boxed());
-        assert_eq!(told(&silent), "the API server answered 410 Gone");
+        assert_eq!(format_error(&silent), "the API server answered 410 Gone");
         let broken = std::io::Error::other("connection refused");
-        assert_eq!(told(&kube::Error::Service(broken.into())), "connection refused");
+        assert_eq!(format_error(&kube::Error::Service(broken.into())), "connection refused");
     }
 }

@@ -8,7 +8,7 @@ use operator_core::cluster::ValidatedCluster;
 use operator_core::events::StatusEvent;
 use operator_pki::IssueReason;
 
-use super::error::told;
+use super::error::format_error;
 use super::scope::Scope;
 
 /// The longest note that Kubernetes accepts, in bytes.
@@ -18,7 +18,7 @@ const NOTE_LENGTH_MAX: usize = 1024;
 ///
 /// Events with the same object, reason and related object are merged for a few minutes, and keep
 /// the first note. So set `related` to keep Events about different objects apart.
-pub(super) async fn normal(
+pub(super) async fn publish_normal(
     scope: &Scope,
     object: &impl Resource<DynamicType = ()>,
     related: Option<ObjectReference>,
@@ -29,8 +29,8 @@ pub(super) async fn normal(
     publish(scope, &object.object_ref(&()), event).await;
 }
 
-/// Publishes a Warning Event; `related` as for [`normal`].
-pub(super) async fn warning(
+/// Publishes a Warning Event; `related` as for [`publish_normal`].
+pub(super) async fn publish_warning(
     scope: &Scope,
     object: &impl Resource<DynamicType = ()>,
     related: Option<ObjectReference>,
@@ -42,7 +42,11 @@ pub(super) async fn warning(
 }
 
 /// Publishes the Event for a status change.
-pub(super) async fn about(scope: &Scope, reference: &ObjectReference, news: &StatusEvent) {
+pub(super) async fn publish_status_event(
+    scope: &Scope,
+    reference: &ObjectReference,
+    news: &StatusEvent,
+) {
     let type_ = if news.is_problem { EventType::Warning } else { EventType::Normal };
     publish(scope, reference, event(type_, None, &news.reason, &news.note)).await;
 }
@@ -59,11 +63,11 @@ pub(super) async fn certificate_issued(
     let event = event(EventType::Normal, Some(related), "CertificateIssued", &note);
     // Keep the initial issue and a replacement as separate Events.
     let event = Event { action: reason.as_str().to_owned(), ..event };
-    publish(scope, &regarding(cluster), event).await;
+    publish(scope, &cluster_reference(cluster), event).await;
 }
 
 /// Publishes the Event for a CA rotation step.
-pub(super) async fn rotation(
+pub(super) async fn ca_rotation_step(
     scope: &Scope,
     cluster: &ValidatedCluster,
     news: &operator_pki::RotationEvent,
@@ -73,7 +77,7 @@ pub(super) async fn rotation(
     let event = event(EventType::Normal, None, news.reason(), &note);
     // The same step for other CAs is another Event.
     let action = format!("Rotate {:.8}", super::apply::digest(&note.into()));
-    publish(scope, &regarding(cluster), Event { action, ..event }).await;
+    publish(scope, &cluster_reference(cluster), Event { action, ..event }).await;
 }
 
 /// Publishes a Warning about a cluster. Each note is a separate Event.
@@ -89,11 +93,11 @@ pub(super) async fn cluster_warning(
 }
 
 /// Publishes the Event for data whose definition was removed.
-pub(super) async fn orphaned(scope: &Scope, cluster: &ValidatedCluster, note: &str) {
+pub(super) async fn data_orphaned(scope: &Scope, cluster: &ValidatedCluster, note: &str) {
     let event = event(EventType::Warning, None, "DataOrphaned", note);
     // Each orphan has its own Event.
     let action = format!("Orphan {:.8}", super::apply::digest(&note.into()));
-    publish(scope, &regarding(cluster), Event { action, ..event }).await;
+    publish(scope, &cluster_reference(cluster), Event { action, ..event }).await;
 }
 
 /// Publishes one Event for a batch of replaced credentials, which starts with `user`.
@@ -105,17 +109,17 @@ pub(super) async fn credentials_replaced(
 ) {
     let related = reference::<operator_api::latest::MqttUser>(&cluster.namespace, user);
     let event = event(EventType::Warning, Some(related), "CredentialsReplaced", note);
-    publish(scope, &regarding(cluster), event).await;
+    publish(scope, &cluster_reference(cluster), event).await;
 }
 
 /// Publishes the Event for a batch of restored credentials.
 pub(super) async fn credentials_restored(scope: &Scope, cluster: &ValidatedCluster, note: &str) {
     let event = event(EventType::Normal, None, "CredentialsRestored", note);
     let action = format!("Restore {:.8}", super::apply::digest(&note.into()));
-    publish(scope, &regarding(cluster), Event { action, ..event }).await;
+    publish(scope, &cluster_reference(cluster), Event { action, ..event }).await;
 }
 
-fn regarding(cluster: &ValidatedCluster) -> ObjectReference {
+fn cluster_reference(cluster: &ValidatedCluster) -> ObjectReference {
     ObjectReference {
         uid: Some(cluster.uid.clone()),
         ..reference::<MqttCluster>(&cluster.namespace, &cluster.name)
@@ -149,7 +153,7 @@ fn event(type_: EventType, related: Option<ObjectReference>, reason: &str, note:
 
 async fn publish(scope: &Scope, regarding: &ObjectReference, event: Event) {
     if let Err(error) = scope.recorder.publish(&event, regarding).await {
-        let error = told(&error);
+        let error = format_error(&error);
         tracing::warn!(reason = event.reason, error, "could not write an Event");
     }
 }

@@ -94,9 +94,9 @@ pub(super) fn watch_dependents<K: Namespaced>(
             } else {
                 Listing::Done
             });
-            return permissions.wake_known();
+            return permissions.wake_all_workers();
         };
-        if seen.is_news(change)
+        if seen.is_relevant(change)
             && let Some(key) = cluster(object)
         {
             permissions.wake(&key);

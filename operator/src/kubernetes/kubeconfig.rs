@@ -25,7 +25,7 @@ pub(crate) fn read(path: Option<&Path>) -> Result<Kubeconfig, KubeconfigError> {
 pub(crate) async fn load(path: Option<&Path>, context: Option<&str>) -> Result<Config> {
     let loaded = async {
         let file = read(path)?;
-        let proxy = names_proxy(&file, context);
+        let proxy = configured_proxy_url(&file, context);
         let options =
             KubeConfigOptions { context: context.map(str::to_owned), ..Default::default() };
         Ok((Config::from_custom_kubeconfig(file, &options).await?, proxy))
@@ -36,7 +36,7 @@ pub(crate) async fn load(path: Option<&Path>, context: Option<&str>) -> Result<C
             Ok(config)
         }
         Ok((mut config, None)) => {
-            config.proxy_url = proxy_for(&config.cluster_url, variable)?;
+            config.proxy_url = proxy_for(&config.cluster_url, env_var)?;
             Ok(config)
         }
         Err(error @ KubeconfigError::ParseNoProxy(_)) => Err(restart_with_tidy_no_proxy(error)),
@@ -46,23 +46,23 @@ pub(crate) async fn load(path: Option<&Path>, context: Option<&str>) -> Result<C
 }
 
 /// The `proxy-url` of the context's cluster, which overrides the environment.
-fn names_proxy(file: &Kubeconfig, context: Option<&str>) -> Option<String> {
+fn configured_proxy_url(file: &Kubeconfig, context: Option<&str>) -> Option<String> {
     let name = context.or(file.current_context.as_deref())?;
     let context = file.contexts.iter().find(|it| it.name == name)?.context.as_ref()?;
     let cluster = file.clusters.iter().find(|it| it.name == context.cluster)?.cluster.as_ref()?;
     cluster.proxy_url.clone().filter(|url| !url.is_empty())
 }
 
-fn variable(name: &str) -> Option<String> {
+fn env_var(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 /// kube rejects empty and malformed entries, which kubectl skips. Changing this process's own
 /// environment would not be thread-safe, so it is replaced. Returns only on failure.
 fn restart_with_tidy_no_proxy(error: KubeconfigError) -> anyhow::Error {
-    let list = NO_PROXY.into_iter().find_map(variable).unwrap_or_default();
+    let list = NO_PROXY.into_iter().find_map(env_var).unwrap_or_default();
     let is_valid = |entry: &&str| {
-        network(entry).is_some() || entry.parse::<Uri>().is_ok_and(|uri| uri.host().is_some())
+        parse_network(entry).is_some() || entry.parse::<Uri>().is_ok_and(|uri| uri.host().is_some())
     };
     let entries = Vec::from_iter(list.split(',').map(str::trim).filter(is_valid));
     let tidy =
@@ -76,7 +76,7 @@ fn restart_with_tidy_no_proxy(error: KubeconfigError) -> anyhow::Error {
     anyhow::Error::new(again.envs(NO_PROXY.map(|name| (name, &tidy))).exec()).context(error)
 }
 
-fn network(text: &str) -> Option<IpNet> {
+fn parse_network(text: &str) -> Option<IpNet> {
     text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
 }
 
@@ -90,7 +90,7 @@ fn proxy_for(server: &Uri, variable: impl Fn(&str) -> Option<String>) -> Result<
     let list = NO_PROXY.into_iter().find_map(&variable).unwrap_or_default().to_ascii_lowercase();
     let is_direct = host == "localhost"
         || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
-        || list.split(',').any(|entry| excludes(entry.trim(), &host, port));
+        || list.split(',').any(|entry| matches_no_proxy(entry.trim(), &host, port));
     let Some(proxy) = names.into_iter().find_map(&variable).filter(|_| !is_direct) else {
         return Ok(None);
     };
@@ -100,12 +100,12 @@ fn proxy_for(server: &Uri, variable: impl Fn(&str) -> Option<String>) -> Result<
 }
 
 /// Whether one entry of `NO_PROXY` matches a server.
-fn excludes(entry: &str, host: &str, port: u16) -> bool {
-    let (name, wanted) = match entry.rsplit_once(':').filter(|_| network(entry).is_none()) {
+fn matches_no_proxy(entry: &str, host: &str, port: u16) -> bool {
+    let (name, wanted) = match entry.rsplit_once(':').filter(|_| parse_network(entry).is_none()) {
         Some((name, wanted)) => (name.trim_matches(['[', ']']), Some(wanted)),
         None => (entry, None),
     };
-    let is_host = match (network(name), host.parse::<IpAddr>()) {
+    let is_host = match (parse_network(name), host.parse::<IpAddr>()) {
         _ if name == "*" => true,
         (Some(network), Ok(address)) => network.contains(&address),
         (None, Err(_)) if !name.is_empty() => match name.trim_start_matches('*') {

@@ -16,7 +16,7 @@ use kube::Api;
 use kube::api::PostParams;
 use tokio::time::Instant;
 
-use super::error::told;
+use super::error::format_error;
 
 /// The name of the leader election Lease.
 pub const LEASE: &str = "mqtt-operator";
@@ -32,7 +32,7 @@ pub struct Election {
     /// The last observed holder and renew time, and when they were first observed.
     seen: Option<(String, Option<MicroTime>, Instant)>,
     /// The start time of the last successful attempt.
-    held: Option<Instant>,
+    renewed_at: Option<Instant>,
     /// The Lease as this identity wrote it last. A renewal starts from it and saves a read.
     written: Option<Lease>,
 }
@@ -74,16 +74,16 @@ impl Election {
     #[must_use]
     pub fn new(api: Api<Lease>, name: &str, identity: &str, duration: Duration) -> Self {
         let (name, identity) = (name.to_owned(), identity.to_owned());
-        Self { api, name, identity, duration, seen: None, held: None, written: None }
+        Self { api, name, identity, duration, seen: None, renewed_at: None, written: None }
     }
 
     /// How often the Lease is renewed.
-    fn every(&self) -> Duration {
+    fn renew_interval(&self) -> Duration {
         self.duration / 5
     }
 
     /// How long one attempt may take.
-    fn attempt_within(&self) -> Duration {
+    fn attempt_timeout(&self) -> Duration {
         self.duration / 4
     }
 
@@ -93,7 +93,7 @@ impl Election {
         loop {
             // A standby polls less often than the leader renews, to limit idle requests.
             let next = Instant::now() + self.duration / 3;
-            match self.attempt_in_time(self.attempt_within()).await {
+            match self.attempt_with_timeout(self.attempt_timeout()).await {
                 Some(Attempt::Held) => return,
                 Some(Attempt::Other | Attempt::Contended) => on_other(),
                 None => {}
@@ -107,30 +107,30 @@ impl Election {
 
     /// Renews until another replica holds the Lease or renewal has failed for two thirds of the
     /// duration. The process must then stop reconciling.
-    pub async fn hold(&mut self) -> Lost {
-        let mut next = self.held.unwrap_or_else(Instant::now) + self.every();
+    pub async fn renew_until_lost(&mut self) -> Lost {
+        let mut next = self.renewed_at.unwrap_or_else(Instant::now) + self.renew_interval();
         loop {
             tokio::time::sleep_until(next).await;
             let now = Instant::now();
-            let left = (self.held.unwrap_or(now) + self.duration * 2 / 3).duration_since(now);
+            let left = (self.renewed_at.unwrap_or(now) + self.duration * 2 / 3).duration_since(now);
             if left.is_zero() {
                 return Lost::NotRenewed;
             }
-            next = now + self.every().min(left);
-            match self.attempt_in_time(self.attempt_within().min(left)).await {
+            next = now + self.renew_interval().min(left);
+            match self.attempt_with_timeout(self.attempt_timeout().min(left)).await {
                 Some(Attempt::Other) => return Lost::Taken,
-                Some(Attempt::Contended) => next = now + self.every() / 10,
+                Some(Attempt::Contended) => next = now + self.renew_interval() / 10,
                 Some(Attempt::Held) | None => {}
             }
         }
     }
 
     /// Makes one attempt with a timeout, and logs any failure.
-    async fn attempt_in_time(&mut self, within: Duration) -> Option<Attempt> {
+    async fn attempt_with_timeout(&mut self, within: Duration) -> Option<Attempt> {
         match tokio::time::timeout(within, self.attempt()).await {
             Ok(Ok(attempt)) => return Some(attempt),
             Ok(Err(error)) => {
-                let error = told(&error);
+                let error = format_error(&error);
                 tracing::warn!(lease = self.name, error, "could not read or write the lease");
             }
             Err(_) => {
@@ -153,10 +153,10 @@ impl Election {
             spec.holder_identity = Some(String::new());
             self.api.replace(&self.name, &PostParams::default(), &lease).await.map(drop)
         };
-        match tokio::time::timeout(self.attempt_within(), released).await {
+        match tokio::time::timeout(self.attempt_timeout(), released).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                let error = told(&error);
+                let error = format_error(&error);
                 tracing::warn!(lease = self.name, error, "could not release the lease");
             }
             Err(_) => tracing::warn!(lease = self.name, "releasing the lease took too long"),
@@ -177,7 +177,7 @@ impl Election {
             }
         }
         match self.api.get_opt(&self.name).await? {
-            Some(lease) if !self.may_take(&lease) => Ok(Attempt::Other),
+            Some(lease) if !self.can_acquire(&lease) => Ok(Attempt::Other),
             found => self.write(found, started).await,
         }
     }
@@ -203,7 +203,7 @@ impl Election {
         match written {
             Ok(lease) => {
                 self.written = Some(lease);
-                self.held = Some(started);
+                self.renewed_at = Some(started);
                 Ok(Attempt::Held)
             }
             Err(kube::Error::Api(status)) if status.code == 409 => Ok(Attempt::Contended),
@@ -211,7 +211,7 @@ impl Election {
         }
     }
 
-    fn may_take(&mut self, lease: &Lease) -> bool {
+    fn can_acquire(&mut self, lease: &Lease) -> bool {
         let holder = holder(lease);
         if holder == self.identity || holder.is_empty() {
             return true;

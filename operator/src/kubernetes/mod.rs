@@ -34,7 +34,7 @@ pub use apply::APPLIED_ANNOTATION;
 pub(crate) use apply::ensure_controlled_by;
 pub use clock::Clock;
 pub(crate) use cluster::data_of;
-pub(crate) use cluster::observe::failure as pod_failure;
+pub(crate) use cluster::observe::start_failure as pod_failure;
 pub use entry::main;
 pub use error::Error;
 pub(crate) use raw_object::RawObject;

@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::RawObject;
 use super::access_control::FINALIZER;
-use super::error::told;
+use super::error::format_error;
 
 /// The namespace poll interval, well within the 5 s.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -39,9 +39,9 @@ enum State {
 }
 
 /// Waits until a namespace was deleted.
-pub(super) async fn begins(client: &Client, namespace: &str) {
+pub(super) async fn wait_for_deletion(client: &Client, namespace: &str) {
     loop {
-        let pause = match look(client, namespace).await {
+        let pause = match fetch_state(client, namespace).await {
             State::Ending => return,
             State::There | State::Unknown => LOOK_EVERY,
             State::Hidden => REFUSED_EVERY,
@@ -51,16 +51,16 @@ pub(super) async fn begins(client: &Client, namespace: &str) {
 }
 
 /// Removes the users' finalizers, then waits until the namespace is recreated.
-pub(super) async fn see_off(client: &Client, namespace: &str) {
+pub(super) async fn finalise_and_wait(client: &Client, namespace: &str) {
     tracing::info!(namespace, "the namespace was deleted: removing the finalizers of its users");
     loop {
-        match look(client, namespace).await {
+        match fetch_state(client, namespace).await {
             State::There => return,
             State::Ending => {
-                if let Err(error) = let_users_go(client, namespace).await {
+                if let Err(error) = remove_user_finalizers(client, namespace).await {
                     tracing::warn!(
                         namespace,
-                        error = told(&error),
+                        error = format_error(&error),
                         "cannot remove the users' finalizers"
                     );
                 }
@@ -71,7 +71,7 @@ pub(super) async fn see_off(client: &Client, namespace: &str) {
     }
 }
 
-async fn look(client: &Client, namespace: &str) -> State {
+async fn fetch_state(client: &Client, namespace: &str) -> State {
     match Api::<Namespace>::all(client.clone()).get(namespace).await {
         Ok(found) if found.metadata.deletion_timestamp.is_some() => State::Ending,
         Ok(_) => State::There,
@@ -81,14 +81,14 @@ async fn look(client: &Client, namespace: &str) -> State {
 }
 
 /// Removes the finalizer from every user in a namespace.
-async fn let_users_go(client: &Client, namespace: &str) -> Result<(), kube::Error> {
+async fn remove_user_finalizers(client: &Client, namespace: &str) -> Result<(), kube::Error> {
     let users = RawObject::api::<MqttUser>(client, Some(namespace));
     let mut page = ListParams::default().limit(PAGE);
     loop {
         let found = users.list(&page).await?;
         let next = found.metadata.continue_.filter(|token| !token.is_empty());
         futures::stream::iter(found.items)
-            .for_each_concurrent(WRITES_AT_ONCE, |user| let_go(&users, user))
+            .for_each_concurrent(WRITES_AT_ONCE, |user| remove_finalizer(&users, user))
             .await;
         match next {
             Some(token) => page = page.continue_token(&token),
@@ -97,7 +97,7 @@ async fn let_users_go(client: &Client, namespace: &str) -> Result<(), kube::Erro
     }
 }
 
-async fn let_go(users: &Api<RawObject>, user: RawObject) {
+async fn remove_finalizer(users: &Api<RawObject>, user: RawObject) {
     let Ok(user) = decode::<MqttUser>(&user.json) else { return };
     let others: Vec<_> = user.finalizers().iter().filter(|name| *name != FINALIZER).collect();
     if others.len() == user.finalizers().len() {
@@ -109,6 +109,6 @@ async fn let_go(users: &Api<RawObject>, user: RawObject) {
     let (name, params) = (user.name_any(), PatchParams::default());
     if let Err(error) = users.patch(&name, &params, &Patch::Merge(&patch)).await {
         // Retried at the next poll.
-        tracing::debug!(name, error = told(&error), "cannot remove a user's finalizer");
+        tracing::debug!(name, error = format_error(&error), "cannot remove a user's finalizer");
     }
 }

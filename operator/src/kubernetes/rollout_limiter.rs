@@ -54,7 +54,7 @@ impl RolloutLimiter {
     }
 
     /// Reads the histories of a scope whose caches have filled.
-    pub(super) fn recall(&self, caches: &Caches) {
+    pub(super) fn load_histories(&self, caches: &Caches) {
         let mut state = self.0.lock();
         for cluster in caches.clusters.state() {
             let Some(key) = ClusterKey::of(&cluster) else { continue };
@@ -78,7 +78,7 @@ impl RolloutLimiter {
     }
 
     /// Updates one cluster's history while all histories are locked.
-    pub(super) fn with<T>(
+    pub(super) fn update_history<T>(
         &self,
         key: &ClusterKey,
         uid: &str,

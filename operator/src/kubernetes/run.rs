@@ -72,8 +72,8 @@ pub async fn run(
         tracing::info!(lease = options.lease, "waiting for the lease");
         tokio::select! {
             // A replica that waits for the Lease is ready to take over.
-            () = election.acquire(|| readiness.ready()) => {}
-            () = stopped(&mut shutdown) => return Ok(()),
+            () = election.acquire(|| readiness.set_ready()) => {}
+            () = wait_for_shutdown(&mut shutdown) => return Ok(()),
         }
     }
     metrics.leader.set(1);
@@ -84,8 +84,8 @@ pub async fn run(
         [] => vec![None],
         some => some.iter().cloned().map(Some).collect(),
     };
-    settings.fleet.await_scopes(namespaces.len());
-    readiness.await_parts(namespaces.len());
+    settings.rollout_limiter.await_scopes(namespaces.len());
+    readiness.expect_parts(namespaces.len());
     for namespace in namespaces {
         let (client, settings) = (clients.work.clone(), settings.clone());
         let process = Process {
@@ -96,8 +96,8 @@ pub async fn run(
         scopes.spawn(run_scope(client, namespace, settings, process, shutdown.clone()));
     }
     let outcome = tokio::select! {
-        lost = hold(&mut election) => Err(anyhow::anyhow!("{lost}")),
-        () = stopped(&mut shutdown) => {
+        lost = hold_lease(&mut election) => Err(anyhow::anyhow!("{lost}")),
+        () = wait_for_shutdown(&mut shutdown) => {
             // Let the controllers finish their work in progress.
             while scopes.join_next().await.is_some() {}
             Ok(())
@@ -115,13 +115,13 @@ pub async fn run(
 }
 
 /// Waits until shutdown is signalled or the sender is dropped.
-async fn stopped(shutdown: &mut watch::Receiver<bool>) {
+async fn wait_for_shutdown(shutdown: &mut watch::Receiver<bool>) {
     let _ = shutdown.wait_for(|stop| *stop).await;
 }
 
-async fn hold(election: &mut Option<Election>) -> Lost {
+async fn hold_lease(election: &mut Option<Election>) -> Lost {
     match election {
-        Some(election) => election.hold().await,
+        Some(election) => election.renew_until_lost().await,
         None => std::future::pending().await,
     }
 }
@@ -146,24 +146,24 @@ pub async fn run_scope(
     process: Process,
     mut shutdown: watch::Receiver<bool>,
 ) {
-    let fleet = &settings.fleet;
+    let fleet = &settings.rollout_limiter;
     loop {
         let (client, settings) = (kube_client.clone(), settings.clone());
         let work =
-            look_after(client, namespace.clone(), settings, process.clone(), shutdown.clone());
+            run_controllers(client, namespace.clone(), settings, process.clone(), shutdown.clone());
         let Some(namespace) = &namespace else { return work.await };
         tokio::select! {
             () = work => return,
-            () = namespace_deletion::begins(&kube_client, namespace) => fleet.forget_namespace(namespace),
+            () = namespace_deletion::wait_for_deletion(&kube_client, namespace) => fleet.forget_namespace(namespace),
         }
         tokio::select! {
-            () = namespace_deletion::see_off(&kube_client, namespace) => {}
-            () = stopped(&mut shutdown) => return,
+            () = namespace_deletion::finalise_and_wait(&kube_client, namespace) => {}
+            () = wait_for_shutdown(&mut shutdown) => return,
         }
     }
 }
 
-async fn look_after(
+async fn run_controllers(
     kube_client: Client,
     namespace: Option<String>,
     settings: Settings,
@@ -173,15 +173,15 @@ async fn look_after(
     let clusters = DirtySet::default();
     let permissions = Arc::new(AccessControl::new(clusters.clone()));
     let mut watches = Watches::new(kube_client.clone(), namespace.clone());
-    let caches = caches(&mut watches, &clusters, &permissions);
+    let caches = start_caches(&mut watches, &clusters, &permissions);
     let _watching = watches.into_tasks();
     let ready = wait_until_ready(&caches);
     tokio::select! {
         () = ready => {}
-        () = stopped(&mut shutdown) => return,
+        () = wait_for_shutdown(&mut shutdown) => return,
     }
-    settings.fleet.recall(&caches);
-    readiness.part_is_ready();
+    settings.rollout_limiter.load_histories(&caches);
+    readiness.mark_part_ready();
     count_objects(&metrics, &caches);
     let concurrency = settings.concurrency;
     let mut scope = Scope::new(kube_client, caches, settings, metrics, factory, permissions);
@@ -208,7 +208,7 @@ async fn look_after(
             .reconcile_on(triggers)
             .with_config(Config::default().concurrency(concurrency.max(1)))
             .graceful_shutdown_on(async move {
-                stopped(&mut shutdown).await;
+                wait_for_shutdown(&mut shutdown).await;
             })
             .run(cluster::reconcile, cluster::on_error, Arc::clone(&scope))
             // The error policy reports failures.
@@ -231,14 +231,14 @@ fn wake_all(scope: &Scope) {
         .filter_map(|user| ClusterKey::of_reference(&**user))
         .chain(acls.iter().filter_map(|acl| ClusterKey::of_reference(&**acl)));
     for key in keys {
-        scope.permissions.wake(&key);
+        scope.access_control.wake(&key);
     }
 }
 
 fn count_objects(metrics: &Metrics, caches: &Caches) {
     let (clusters, users) = (caches.clusters.clone(), caches.users.clone());
     let (acls, integrations) = (caches.acls.clone(), caches.integrations.clone());
-    metrics.count_objects(move || {
+    metrics.add_object_source(move || {
         let counts =
             [("MqttCluster", clusters.len()), ("MqttUser", users.len()), ("MqttAcl", acls.len())];
         counts.into_iter().chain(integrations.counts()).collect()
@@ -248,21 +248,21 @@ fn count_objects(metrics: &Metrics, caches: &Caches) {
 async fn wait_until_ready(caches: &Caches) {
     let all = async {
         // Never act on partial caches: unlisted users would lose their permissions.
-        ready(&caches.clusters).await;
-        ready(&caches.users).await;
-        ready(&caches.acls).await;
-        ready(caches.own_secrets.store()).await;
-        ready(&caches.given_secrets).await;
-        ready(&caches.pods).await;
-        ready(&caches.stateful_sets).await;
-        ready(&caches.config_maps).await;
-        ready(&caches.services).await;
-        ready(&caches.service_accounts).await;
-        ready(&caches.roles).await;
-        ready(&caches.role_bindings).await;
-        ready(&caches.pod_disruption_budgets).await;
-        ready(&caches.network_policies).await;
-        ready(&caches.volume_claims).await;
+        wait_for_cache(&caches.clusters).await;
+        wait_for_cache(&caches.users).await;
+        wait_for_cache(&caches.acls).await;
+        wait_for_cache(caches.own_secrets.store()).await;
+        wait_for_cache(&caches.given_secrets).await;
+        wait_for_cache(&caches.pods).await;
+        wait_for_cache(&caches.stateful_sets).await;
+        wait_for_cache(&caches.config_maps).await;
+        wait_for_cache(&caches.services).await;
+        wait_for_cache(&caches.service_accounts).await;
+        wait_for_cache(&caches.roles).await;
+        wait_for_cache(&caches.role_bindings).await;
+        wait_for_cache(&caches.pod_disruption_budgets).await;
+        wait_for_cache(&caches.network_policies).await;
+        wait_for_cache(&caches.volume_claims).await;
     };
     tokio::pin!(all);
     loop {
@@ -275,7 +275,7 @@ async fn wait_until_ready(caches: &Caches) {
     }
 }
 
-async fn ready<K>(store: &Store<K>)
+async fn wait_for_cache<K>(store: &Store<K>)
 where
     K: reflector::Lookup<DynamicType = ()> + Clone + 'static,
 {
@@ -285,7 +285,11 @@ where
     }
 }
 
-fn caches(watches: &mut Watches, clusters: &DirtySet, permissions: &Arc<AccessControl>) -> Caches {
+fn start_caches(
+    watches: &mut Watches,
+    clusters: &DirtySet,
+    permissions: &Arc<AccessControl>,
+) -> Caches {
     let label = format!("{MANAGED_BY_LABEL}={MANAGER}");
     let own = Some(label.as_str());
     let given = format!("{WATCH_LABEL}=true");
@@ -298,8 +302,8 @@ fn caches(watches: &mut Watches, clusters: &DirtySet, permissions: &Arc<AccessCo
         own_secrets: {
             let (clusters, permissions) = (clusters.clone(), Arc::clone(permissions));
             Secrets::watch(watches, &label, move |change| {
-                let Some(key) = instance_of(change) else { return };
-                if is_of_user(change) {
+                let Some(key) = owning_cluster(change) else { return };
+                if is_user_secret(change) {
                     permissions.wake_for_user_secret(&key.namespace, Some(&key.name));
                 } else {
                     permissions.wake(&key);
@@ -329,21 +333,21 @@ fn watch_owned<K: Namespaced>(
 ) -> Store<K> {
     let clusters = clusters.clone();
     watches.cache(own, move |change| {
-        if let Some(key) = instance_of(change) {
+        if let Some(key) = owning_cluster(change) {
             clusters.mark(key);
         }
     })
 }
 
 /// The cluster that an object of ours belongs to, by its label.
-fn instance_of<K: Resource<DynamicType = ()>>(change: &Change<'_, K>) -> Option<ClusterKey> {
+fn owning_cluster<K: Resource<DynamicType = ()>>(change: &Change<'_, K>) -> Option<ClusterKey> {
     let (Change::Seen(object) | Change::Gone(object)) = change else { return None };
     let name = object.labels().get(INSTANCE_LABEL)?.clone();
     Some(ClusterKey { namespace: object.namespace()?, name })
 }
 
 /// Whether a Secret holds the credentials of a user: no cluster depends on it.
-fn is_of_user(change: &Change<'_, Secret>) -> bool {
+fn is_user_secret(change: &Change<'_, Secret>) -> bool {
     let (Change::Seen(secret) | Change::Gone(secret)) = change else { return false };
     secret.labels().get(NAME_LABEL).is_some_and(|name| name == USER_APP)
 }
@@ -357,13 +361,13 @@ fn watch_clusters(
         (clusters.clone(), Arc::clone(permissions), ChangeFilter::new());
     watches.cache(None, move |change: &Change<'_, MqttCluster>| {
         let (Change::Seen(cluster) | Change::Gone(cluster)) = change else {
-            for key in permissions.known() {
+            for key in permissions.known_clusters() {
                 permissions.wake(&key);
                 clusters.mark(key);
             }
             return;
         };
-        if seen.is_news(change)
+        if seen.is_relevant(change)
             && let Some(key) = ClusterKey::of(cluster)
         {
             permissions.wake(&key);
@@ -384,7 +388,8 @@ fn watch_given_secrets(
         let (Change::Seen(secret) | Change::Gone(secret)) = change else { return };
         let namespace = secret.namespace().unwrap_or_default();
         permissions.wake_for_user_secret(&namespace, None);
-        for key in permissions.known().into_iter().filter(|key| key.namespace == namespace) {
+        for key in permissions.known_clusters().into_iter().filter(|key| key.namespace == namespace)
+        {
             clusters.mark(key);
         }
     })

@@ -30,7 +30,7 @@ use super::cluster::admin_client_registry::Brokers;
 use super::secret_cache::Secrets;
 use crate::broker_admin::{AdminIdentity, BrokerAdmin};
 use crate::metrics::Metrics;
-use crate::reconcile::push_diagnosis::Diagnosed;
+use crate::reconcile::push_diagnosis::DiagnosisState;
 
 /// Creates a cluster's admin API client from the operator's certificate.
 pub type AdminFactory = Arc<dyn Fn(AdminIdentity) -> Arc<dyn BrokerAdmin> + Send + Sync>;
@@ -79,7 +79,7 @@ pub struct Settings {
     /// The number of concurrent reconciles per kind.
     pub concurrency: u16,
     /// The limit on rollouts, which all scopes share.
-    pub fleet: super::RolloutLimiter,
+    pub rollout_limiter: super::RolloutLimiter,
     /// Whether to sign personal certificates, which requires cluster-wide permissions.
     pub signs_personal_certificates: bool,
     /// Whether Kubernetes assigns each pod's user and group IDs.
@@ -144,17 +144,17 @@ pub(crate) struct Scope {
     /// The prepared clusters and their admin API clients.
     pub brokers: Brokers,
     /// Wakes the access control workers.
-    pub permissions: Arc<AccessControl>,
+    pub access_control: Arc<AccessControl>,
     /// Per-object retry backoff.
     pub backoff: Backoff,
     /// Objects that applying does not change.
-    pub unchangeable: NoOpApplies,
+    pub no_op_applies: NoOpApplies,
     /// The state of cert-manager Certificates.
-    pub orders: super::cluster::cert_manager::Orders,
+    pub orders: super::cluster::cert_manager::CertificateTracker,
     /// Writes statuses.
     pub status_writer: super::StatusWriter,
     /// The console diagnosis last sent to each cluster.
-    pub diagnosed: Mutex<HashMap<ClusterKey, Diagnosed>>,
+    pub diagnosed: Mutex<HashMap<ClusterKey, DiagnosisState>>,
     /// The API server's CRD schemas and signing keys.
     pub discovered: super::discovery::Discovered,
     /// The clusters that may have Gateway API routes.
@@ -173,7 +173,7 @@ impl Scope {
         settings: Settings,
         metrics: Metrics,
         factory: AdminFactory,
-        permissions: Arc<AccessControl>,
+        access_control: Arc<AccessControl>,
     ) -> Self {
         let reporter =
             Reporter { controller: MANAGER.into(), instance: Some(settings.identity.clone()) };
@@ -187,9 +187,9 @@ impl Scope {
             settings,
             metrics,
             brokers,
-            permissions,
+            access_control,
             backoff: Backoff::default(),
-            unchangeable: NoOpApplies::default(),
+            no_op_applies: NoOpApplies::default(),
             orders: Default::default(),
             status_writer: super::StatusWriter::default(),
             diagnosed: Mutex::default(),
@@ -215,21 +215,24 @@ impl Scope {
     }
 
     /// The cluster, with its last accepted spec if its own is unreadable; `None` if it has neither.
-    pub(super) fn complete(&self, cluster: &Arc<MqttCluster>) -> Option<Arc<MqttCluster>> {
+    pub(super) fn with_readable_spec(
+        &self,
+        cluster: &Arc<MqttCluster>,
+    ) -> Option<Arc<MqttCluster>> {
         if unreadable(&cluster.metadata).is_none() {
             return Some(Arc::clone(cluster));
         }
         let kept = super::rollout_limiter::config_map(&self.caches, &ClusterKey::of(cluster)?)?;
-        accepted_spec::complete(cluster, &kept).map(Arc::new)
+        accepted_spec::with_accepted_spec(cluster, &kept).map(Arc::new)
     }
 
     /// Drops all state of a deleted cluster.
     pub(super) fn forget(&self, key: &ClusterKey) {
         self.brokers.forget(key);
-        self.settings.fleet.forget(key);
+        self.settings.rollout_limiter.forget(key);
         self.orders.forget(key);
         self.metrics.forget_certificates(&key.namespace, &key.name);
-        self.backoff.succeeded(&key.to_string());
+        self.backoff.reset(&key.to_string());
         self.diagnosed.lock().remove(key);
         self.routed.lock().remove(key);
         self.reconciled.lock().remove(key);
@@ -237,7 +240,7 @@ impl Scope {
     }
 
     /// Whether a cluster's client counts are due to be written. True at most once per `every`.
-    pub(super) fn counters_due(&self, key: &ClusterKey, every: Duration) -> bool {
+    pub(super) fn should_write_counters(&self, key: &ClusterKey, every: Duration) -> bool {
         let mut written = self.counters_written.lock();
         let now = Instant::now();
         // The first time only starts the clock: a restarted operator writes nothing.

@@ -155,11 +155,11 @@ impl Shared {
                 .filter(|_| is_orphan(metadata))
                 .map(|name| name.as_str().into()),
             rest: serde_json::to_vec(&rest).unwrap_or_default().into(),
-            ca: ca.map(|ca| self.share(ca.0)),
+            ca: ca.map(|ca| self.intern(ca.0)),
         }
     }
 
-    fn share(&mut self, bytes: Vec<u8>) -> Arc<[u8]> {
+    fn intern(&mut self, bytes: Vec<u8>) -> Arc<[u8]> {
         if let Some(known) = self.0.get(bytes.as_slice()) {
             return Arc::clone(known);
         }

@@ -49,7 +49,8 @@ impl StatusWriter {
         });
         let known = self.undeclared.lock().get(&kind).cloned().unwrap_or_default();
         if !known.is_empty()
-            && without(body.clone(), &known)["status"] == without(json!(object), &known)["status"]
+            && without_fields(body.clone(), &known)["status"]
+                == without_fields(json!(object), &known)["status"]
         {
             return Ok(false);
         }
@@ -68,7 +69,7 @@ impl StatusWriter {
             if refused.len() == count {
                 return Err(error);
             }
-            body = without(body, &refused);
+            body = without_fields(body, &refused);
         }
         for field in refused.difference(&known) {
             tracing::warn!(
@@ -95,7 +96,7 @@ fn undeclared_field(line: &str) -> Option<String> {
     Some(format!("status.{path}"))
 }
 
-fn without(mut object: Value, fields: &Fields) -> Value {
+fn without_fields(mut object: Value, fields: &Fields) -> Value {
     for field in fields {
         remove(&mut object, field);
     }

@@ -19,10 +19,10 @@ where
     K: Resource<DynamicType = ()> + DeserializeOwned + Send + 'static,
 {
     let typed = |event: Event<RawObject>| match event {
-        Event::Apply(object) => decoded::<K>(&object).map(Event::Apply),
-        Event::Delete(object) => decoded(&object).map(Event::Delete),
+        Event::Apply(object) => decode_object::<K>(&object).map(Event::Apply),
+        Event::Delete(object) => decode_object(&object).map(Event::Delete),
         Event::Init => Some(Event::Init),
-        Event::InitApply(object) => decoded(&object).map(Event::InitApply),
+        Event::InitApply(object) => decode_object(&object).map(Event::InitApply),
         Event::InitDone => Some(Event::InitDone),
     };
     let events = watch_any(RawObject::api::<K>(client, namespace), config);
@@ -35,7 +35,9 @@ fn watch_any(api: Api<RawObject>, config: Config) -> Events<RawObject> {
 }
 
 /// Never `None` for an object of our own kinds.
-fn decoded<K: Resource<DynamicType = ()> + DeserializeOwned>(object: &RawObject) -> Option<K> {
+fn decode_object<K: Resource<DynamicType = ()> + DeserializeOwned>(
+    object: &RawObject,
+) -> Option<K> {
     let typed = decode::<K>(&object.json);
     let problem = typed.as_ref().map_or_else(|it| Some(it.to_string()), |it| unreadable(it.meta()));
     if let Some(problem) = problem {

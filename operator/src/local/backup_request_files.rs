@@ -8,20 +8,20 @@ use operator_api::latest::{AccessObject as _, MqttCluster, MqttUser};
 use operator_core::backup::{Failure, IdentityImport, Reason};
 use operator_core::user::SecretData;
 
-use super::manifest::{Identity, Inputs, Kind, Loader, ManifestObject, Objects, scoped};
+use super::manifest::{Identity, Inputs, Kind, Loader, ManifestObject, Objects, scoped_name};
 use super::state_directory::{Session, StateDir, StateError, write_private};
 use super::store::Store;
 pub(crate) use super::store::read_secret;
-use crate::backup::archive::pack;
+use crate::backup::archive::gzip;
 
 impl From<StateError> for Failure {
     fn from(error: StateError) -> Self {
-        Reason::DestinationFailed.because(error.to_string())
+        Reason::DestinationFailed.with_message(error.to_string())
     }
 }
 
 /// The file with a cluster's handover, or its receipt.
-pub(super) fn handover_path(state: &StateDir, scoped_name: &str) -> PathBuf {
+pub(super) fn import_path(state: &StateDir, scoped_name: &str) -> PathBuf {
     state.path(format!("clusters/{scoped_name}/restored"))
 }
 
@@ -32,7 +32,7 @@ pub(super) fn reread_path(state: &StateDir, scoped_name: &str) -> PathBuf {
 
 /// The file that replaces an MqttBackup's `run` annotation in local mode.
 pub(super) fn request_path(state: &StateDir, namespace: &str, name: &str) -> PathBuf {
-    state.path("backup-requests").join(scoped(namespace, name))
+    state.path("backup-requests").join(scoped_name(namespace, name))
 }
 
 pub(super) fn identity(kind: Kind, namespace: &str, name: &str) -> Identity {
@@ -83,7 +83,7 @@ pub(crate) fn users(
 }
 
 /// Asks the operator for one run of an MqttBackup.
-pub(crate) fn request(
+pub(crate) fn request_run(
     state: &Path,
     namespace: &str,
     name: &str,
@@ -92,11 +92,11 @@ pub(crate) fn request(
     Ok(write_private(&request_path(&StateDir::new(state)?, namespace, name), request.as_bytes())?)
 }
 
-pub(crate) fn hand_over(
+pub(crate) fn submit_import(
     state: &Path,
     cluster: &MqttCluster,
     handover: &IdentityImport,
 ) -> Result<(), Failure> {
-    let name = scoped(&cluster.namespace().unwrap_or_default(), &cluster.name_any());
-    Ok(write_private(&handover_path(&StateDir::new(state)?, &name), &pack(handover))?)
+    let name = scoped_name(&cluster.namespace().unwrap_or_default(), &cluster.name_any());
+    Ok(write_private(&import_path(&StateDir::new(state)?, &name), &gzip(handover))?)
 }

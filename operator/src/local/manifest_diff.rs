@@ -20,7 +20,7 @@ pub(super) fn edits(before: &Objects, after: &Objects) -> Vec<(Identity, Option<
     for (identity, stored) in after {
         match before.get(identity) {
             None => edits.push(edit("created", identity, &stored.object, &stored.source)),
-            Some(old) if !old.object.is_same(&stored.object) => {
+            Some(old) if !old.object.ptr_eq(&stored.object) => {
                 edits.push(edit("changed", identity, &stored.object, &stored.source));
             }
             Some(_) => {}

@@ -25,7 +25,7 @@ pub(crate) struct BrokerPorts {
 
 impl BrokerPorts {
     /// All ports except the client listeners.
-    pub(crate) fn on_loopback(&self) -> impl Iterator<Item = u16> {
+    pub(crate) fn loopback_ports(&self) -> impl Iterator<Item = u16> {
         [self.peer, self.admin].into_iter().chain(self.console)
     }
 
@@ -35,9 +35,9 @@ impl BrokerPorts {
     }
 
     /// Returns a port that another process is using, if any.
-    pub(crate) fn occupied(&self, listeners_at: IpAddr) -> Option<u16> {
+    pub(crate) fn find_port_in_use(&self, listeners_at: IpAddr) -> Option<u16> {
         let listeners = self.listeners.values().map(|port| (listeners_at, *port));
-        let own = self.on_loopback().map(|port| (Ipv4Addr::LOCALHOST.into(), port));
+        let own = self.loopback_ports().map(|port| (Ipv4Addr::LOCALHOST.into(), port));
         let mut all = listeners.chain(own);
         all.find(|(address, port)| !is_free(*address, *port)).map(|(_, port)| port)
     }
@@ -63,22 +63,23 @@ impl PortAllocator {
     }
 
     /// `remembered` when it is free, otherwise the first free one from `wanted` upwards, otherwise any.
-    pub(crate) fn listener(&mut self, remembered: Option<u16>, wanted: u16) -> Option<u16> {
+    pub(crate) fn add_listener(&mut self, remembered: Option<u16>, wanted: u16) -> Option<u16> {
         let following = (0..TRIES).map_while(|step| wanted.checked_add(step));
         let port = remembered
             .into_iter()
             .chain(following)
             .find(|port| self.is_free(*port))
-            .or_else(any)?;
+            .or_else(ephemeral_port)?;
         self.taken.push(port);
         Some(port)
     }
 
     /// `remembered` when it is free, otherwise any.
-    pub(crate) fn any(&mut self, remembered: Option<u16>) -> Option<u16> {
+    pub(crate) fn allocate_any(&mut self, remembered: Option<u16>) -> Option<u16> {
         let port = remembered.filter(|port| self.is_free(*port));
-        let port =
-            port.or_else(|| (0..TRIES).find_map(|_| any().filter(|p| !self.taken.contains(p))))?;
+        let port = port.or_else(|| {
+            (0..TRIES).find_map(|_| ephemeral_port().filter(|p| !self.taken.contains(p)))
+        })?;
         self.taken.push(port);
         Some(port)
     }
@@ -97,7 +98,7 @@ fn is_free(address: IpAddr, port: u16) -> bool {
 
 /// An ephemeral port. A closed connection leaves it in TIME_WAIT for a minute, so the kernel does
 /// not reassign it before the broker binds it.
-fn any() -> Option<u16> {
+fn ephemeral_port() -> Option<u16> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).ok()?;
     let address = listener.local_addr().ok()?;
     // The side that closes first enters TIME_WAIT.
@@ -118,34 +119,44 @@ mod tests {
     #[test]
     fn a_port_in_use_is_skipped() {
         let (_listener, port) = occupied();
-        let given = PortAllocator::new(Ipv4Addr::LOCALHOST.into()).listener(None, port).unwrap();
+        let given =
+            PortAllocator::new(Ipv4Addr::LOCALHOST.into()).add_listener(None, port).unwrap();
         assert_ne!(given, port);
     }
 
     #[test]
     fn a_remembered_port_stays_while_it_is_free() {
-        let port = any().unwrap();
+        let port = ephemeral_port().unwrap();
         assert_eq!(
-            PortAllocator::new(Ipv4Addr::LOCALHOST.into()).listener(Some(port), 8_883),
+            PortAllocator::new(Ipv4Addr::LOCALHOST.into()).add_listener(Some(port), 8_883),
             Some(port)
         );
-        assert_eq!(PortAllocator::new(Ipv4Addr::LOCALHOST.into()).any(Some(port)), Some(port));
+        assert_eq!(
+            PortAllocator::new(Ipv4Addr::LOCALHOST.into()).allocate_any(Some(port)),
+            Some(port)
+        );
         let (_listener, other) = occupied();
-        assert_ne!(PortAllocator::new(Ipv4Addr::LOCALHOST.into()).any(Some(other)), Some(other));
+        assert_ne!(
+            PortAllocator::new(Ipv4Addr::LOCALHOST.into()).allocate_any(Some(other)),
+            Some(other)
+        );
     }
 
     #[test]
     fn a_brokers_port_that_another_program_has_is_named() {
         let (_listener, port) = occupied();
-        let free = any().unwrap();
+        let free = ephemeral_port().unwrap();
         let ports = |admin| BrokerPorts { peer: free, admin, ..BrokerPorts::default() };
-        assert_eq!(ports(port).occupied(Ipv4Addr::LOCALHOST.into()), Some(port));
-        assert_eq!(ports(any().unwrap()).occupied(Ipv4Addr::LOCALHOST.into()), None);
+        assert_eq!(ports(port).find_port_in_use(Ipv4Addr::LOCALHOST.into()), Some(port));
+        assert_eq!(
+            ports(ephemeral_port().unwrap()).find_port_in_use(Ipv4Addr::LOCALHOST.into()),
+            None
+        );
     }
 
     #[test]
     fn a_chosen_port_waits_for_its_broker() {
-        let address = std::net::SocketAddr::from((Ipv4Addr::LOCALHOST, any().unwrap()));
+        let address = std::net::SocketAddr::from((Ipv4Addr::LOCALHOST, ephemeral_port().unwrap()));
         // The system's own choice of a port fails where a plain bind does.
         let other = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None);
         assert!(other.unwrap().bind(&address.into()).is_err(), "any program may get it");
@@ -155,10 +166,10 @@ mod tests {
     #[test]
     fn no_port_is_given_twice() {
         let mut ports = PortAllocator::new(Ipv4Addr::LOCALHOST.into());
-        let first = ports.listener(None, 20_000).unwrap();
-        let second = ports.listener(None, 20_000).unwrap();
+        let first = ports.add_listener(None, 20_000).unwrap();
+        let second = ports.add_listener(None, 20_000).unwrap();
         assert_ne!(first, second);
         ports.reserve(second + 1);
-        assert_ne!(ports.listener(None, 20_000), Some(second + 1));
+        assert_ne!(ports.add_listener(None, 20_000), Some(second + 1));
     }
 }

@@ -34,7 +34,7 @@ pub(crate) struct Exited {
     pub(crate) name: String,
     pub(crate) pid: u32,
     /// A description of the exit status.
-    pub(crate) how: String,
+    pub(crate) description: String,
 }
 
 /// A running broker, stopped gracefully on drop.
@@ -77,12 +77,12 @@ impl Launch {
         let (kill, killed) = oneshot::channel();
         let (end, ended) = watch::channel(false);
         let name = self.name.clone();
-        let rotation = tokio::spawn(keep_rotating(self.log.clone()));
+        let rotation = tokio::spawn(rotate_periodically(self.log.clone()));
         tokio::spawn(async move {
-            let how = wait(&mut child, killed).await;
+            let description = wait(&mut child, killed).await;
             rotation.abort();
             let _ = end.send(true);
-            let _ = exits.send(Exited { name, pid, how }).await;
+            let _ = exits.send(Exited { name, pid, description }).await;
         });
         Ok(BrokerProcess { pid, stdin, kill: Some(kill), ended })
     }
@@ -153,7 +153,7 @@ fn open_log(path: &Path) -> Result<std::fs::File, StateError> {
     std::fs::File::options().create(true).append(true).open(path).map_err(failed)
 }
 
-async fn keep_rotating(log: PathBuf) {
+async fn rotate_periodically(log: PathBuf) {
     loop {
         tokio::time::sleep(LOG_CHECK_INTERVAL).await;
         let log = log.clone();

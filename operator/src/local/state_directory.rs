@@ -95,12 +95,12 @@ impl StateDir {
     }
 
     /// Formats a path for display.
-    pub(crate) fn shown(&self, below: impl AsRef<Path>) -> String {
+    pub(crate) fn display_path(&self, below: impl AsRef<Path>) -> String {
         self.path(below).display().to_string()
     }
 
     /// The error message for when no operator is running.
-    pub(crate) fn nothing_runs(&self) -> String {
+    pub(crate) fn not_running_message(&self) -> String {
         format!(
             "no operator is running with state {self}: start it with `mqtt-operator local up -f \
              DIR`, or select another state directory with --state or DUNLIN_STATE"
@@ -125,7 +125,7 @@ impl StateDir {
             .write(true)
             .open(&path)
             .map_err(failed("open"))?;
-        match take(&file, || std::thread::sleep(LOCK_PAUSE)) {
+        match lock_with_retries(&file, || std::thread::sleep(LOCK_PAUSE)) {
             Ok(()) => {}
             Err(std::fs::TryLockError::WouldBlock) => {
                 let mut pid = String::new();
@@ -162,7 +162,7 @@ impl StateDir {
     }
 
     /// The errors of rejected manifests.
-    pub(crate) fn refusals(&self) -> Vec<String> {
+    pub(crate) fn manifest_errors(&self) -> Vec<String> {
         let complaints = self.session().unwrap_or_default().complaints;
         complaints.iter().filter(|one| one.is_refusal).map(ToString::to_string).collect()
     }
@@ -194,7 +194,7 @@ impl StateDir {
 }
 
 /// Acquires the lock with retries, because processes that probe it hold it briefly.
-fn take(file: &File, mut pause: impl FnMut()) -> Result<(), std::fs::TryLockError> {
+fn lock_with_retries(file: &File, mut pause: impl FnMut()) -> Result<(), std::fs::TryLockError> {
     for _ in 0..LOCK_ATTEMPTS {
         match file.try_lock() {
             Err(std::fs::TryLockError::WouldBlock) => pause(),
@@ -269,7 +269,7 @@ mod tests {
         let mut looking = Some(File::open(state.path(LOCK)).unwrap());
         looking.as_ref().unwrap().try_lock_shared().unwrap();
         let lock = File::open(state.path(LOCK)).unwrap();
-        take(&lock, || looking = None).unwrap();
+        lock_with_retries(&lock, || looking = None).unwrap();
         assert!(looking.is_none(), "it was waited for");
     }
 

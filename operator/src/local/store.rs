@@ -16,7 +16,7 @@ use operator_core::user::orphaned::{Orphan, Orphans, name_prefix};
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use super::manifest::{Identity, Kind, ManifestObject, Objects, Stored, scoped};
+use super::manifest::{Identity, Kind, ManifestObject, Objects, Stored, scoped_name};
 use super::state_directory::{StateDir, StateError, write_private};
 
 const OBJECTS: &str = "objects";
@@ -30,12 +30,12 @@ pub(crate) struct Store {
     /// The content hash of each object's file.
     written: Arc<Mutex<HashMap<PathBuf, u64>>>,
     /// The thread that empties the trash.
-    emptying: Arc<Mutex<Option<JoinHandle<()>>>>,
+    trash_thread: Arc<Mutex<Option<JoinHandle<()>>>>,
 }
 
 impl Store {
     pub(crate) fn new(state: &StateDir) -> Self {
-        Self { state: state.clone(), written: Arc::default(), emptying: Arc::default() }
+        Self { state: state.clone(), written: Arc::default(), trash_thread: Arc::default() }
     }
 
     /// Loads the objects that the last operator applied, skipping unreadable ones.
@@ -50,7 +50,7 @@ impl Store {
             for path in entries(&namespace.join(kind.plural())) {
                 let Ok(text) = std::fs::read(&path) else { continue };
                 let Some(object) = parse(kind, &text) else { continue };
-                self.note(&path, &text);
+                self.record_hash(&path, &text);
                 insert(&mut objects, kind, object);
             }
         }
@@ -69,7 +69,7 @@ impl Store {
         let path = self.path(identity);
         let mut text = serde_json::to_vec_pretty(object).unwrap_or_default();
         text.push(b'\n');
-        if !self.note(&path, &text) {
+        if !self.record_hash(&path, &text) {
             return Ok(false);
         }
         write_private(&path, &text)?;
@@ -102,19 +102,20 @@ impl Store {
     pub(crate) fn remove(&self, identity: &Identity) {
         let path = self.path(identity);
         self.written.lock().remove(&path);
-        self.discard(&path);
+        self.move_to_trash(&path);
     }
 
     /// Moves a file or directory to the trash. Deleting it can wait milliseconds for the disk.
-    fn discard(&self, path: &Path) {
-        let (trash, name) = (self.state.path(TRASH), u128::from_le_bytes(crate::random::bytes()));
+    fn move_to_trash(&self, path: &Path) {
+        let (trash, name) =
+            (self.state.path(TRASH), u128::from_le_bytes(crate::random::secure_bytes()));
         let _ = std::fs::create_dir(&trash);
         let _ = std::fs::rename(path, trash.join(name.to_string())).or_else(|_| delete(path));
     }
 
     /// Starts deleting the removed objects and Secrets in the background.
     pub(crate) fn empty_trash(&self) {
-        let mut thread = self.emptying.lock();
+        let mut thread = self.trash_thread.lock();
         if thread.as_ref().is_none_or(JoinHandle::is_finished)
             && let paths = entries(&self.state.path(TRASH))
             && !paths.is_empty()
@@ -133,7 +134,7 @@ impl Store {
     }
 
     /// Caches a file's content hash. Returns whether it changed.
-    fn note(&self, path: &Path, text: &[u8]) -> bool {
+    fn record_hash(&self, path: &Path, text: &[u8]) -> bool {
         let mut hasher = DefaultHasher::new();
         text.hash(&mut hasher);
         let hash = hasher.finish();
@@ -187,24 +188,24 @@ impl Store {
             }
         }
         for key in before.keys().filter(|key| !data.contains_key(*key)) {
-            self.discard(&dir.join(key));
+            self.move_to_trash(&dir.join(key));
         }
         Ok(true)
     }
 
     /// Removes a Secret if it exists.
     pub(crate) fn remove_secret(&self, namespace: &str, name: &str) {
-        self.discard(&self.secret_dir(namespace, name));
+        self.move_to_trash(&self.secret_dir(namespace, name));
     }
 
     /// The directory of a Secret.
     pub(crate) fn secret_dir(&self, namespace: &str, name: &str) -> PathBuf {
-        self.state.path(SECRETS).join(scoped(namespace, name))
+        self.state.path(SECRETS).join(scoped_name(namespace, name))
     }
 
     /// The directory of a Secret, for display.
-    pub(crate) fn shown_secret_dir(&self, namespace: &str, name: &str) -> String {
-        self.state.shown(Path::new(SECRETS).join(scoped(namespace, name)))
+    pub(crate) fn display_secret_dir(&self, namespace: &str, name: &str) -> String {
+        self.state.display_path(Path::new(SECRETS).join(scoped_name(namespace, name)))
     }
 
     /// The namespaces and names of all generated Secrets, sorted.

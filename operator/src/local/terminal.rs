@@ -18,13 +18,13 @@ impl Terminal {
     }
 
     /// `[  1.23s] subject: text`
-    pub(crate) fn step(&self, subject: &str, text: &str) {
+    pub(crate) fn print_step(&self, subject: &str, text: &str) {
         let seconds = self.started.elapsed().as_secs_f64();
         write_out(&format!("[{seconds:7.2}s] {subject}: {text}\n"));
     }
 
     /// Prints text without a prefix.
-    pub(crate) fn text(&self, text: &str) {
+    pub(crate) fn print_text(&self, text: &str) {
         write_out(&format!("{text}\n"));
     }
 }
@@ -36,7 +36,7 @@ pub(crate) fn write_out(text: &str) {
 }
 
 /// Formats a duration as `43 ms` or `2.1 s`.
-pub(crate) fn human(duration: std::time::Duration) -> String {
+pub(crate) fn format_duration(duration: std::time::Duration) -> String {
     if duration.as_millis() < 1_000 {
         format!("{} ms", duration.as_millis())
     } else {

@@ -21,7 +21,7 @@ fn id(kind: Kind, object: &impl ResourceExt) -> Identity {
 }
 
 /// The objects that no cluster accepts, each with the reason.
-pub(super) fn rejected(objects: &Objects) -> Vec<(&Identity, &ManifestObject, Problem)> {
+pub(super) fn rejected_objects(objects: &Objects) -> Vec<(&Identity, &ManifestObject, Problem)> {
     let mut problems = BTreeMap::new();
     for (identity, stored) in objects {
         let ManifestObject::Cluster(cluster) = &stored.object else { continue };
@@ -33,7 +33,7 @@ pub(super) fn rejected(objects: &Objects) -> Vec<(&Identity, &ManifestObject, Pr
                 _ => {}
             }
         }
-        let rejected = Teams::of(cluster).admit(&mut users, &mut acls);
+        let rejected = Teams::of(cluster).retain_admitted(&mut users, &mut acls);
         problems.extend(rejected.users.into_iter().map(|(it, why)| (id(Kind::User, &*it), why)));
         problems.extend(rejected.acls.into_iter().map(|(it, why)| (id(Kind::Acl, &*it), why)));
     }
@@ -59,27 +59,27 @@ pub(super) fn write(
     let written = match object {
         ManifestObject::User(user) => {
             let before = store.read::<MqttUser>(identity).and_then(|before| before.status);
-            let status = Some(user_status::refused(user, before.as_ref(), problem, now));
+            let status = Some(user_status::rejected_status(user, before.as_ref(), problem, now));
             store.write(identity, &MqttUser { status, ..MqttUser::clone(user) })
         }
         ManifestObject::Acl(acl) => {
             let before = store.read::<MqttAcl>(identity).and_then(|before| before.status);
-            let status = Some(acl_status::refused(acl, before.as_ref(), problem, now));
+            let status = Some(acl_status::rejected_status(acl, before.as_ref(), problem, now));
             store.write(identity, &MqttAcl { status, ..MqttAcl::clone(acl) })
         }
         ManifestObject::Backup(backup) => {
             let before = store.read::<MqttBackup>(identity).and_then(|before| before.status);
             let (mut status, gone) =
-                (before.unwrap_or_default(), Reason::UnknownCluster.because(&problem.message));
+                (before.unwrap_or_default(), Reason::UnknownCluster.with_message(&problem.message));
             backup_status::advance(&mut status, backup, Some(&gone), now);
             if backup_status::running(&status).is_some() {
-                backup_status::finish(&mut status, backup, Err(gone), now);
+                backup_status::finish_attempt(&mut status, backup, Err(gone), now);
             }
             store.write(identity, &MqttBackup { status: Some(status), ..MqttBackup::clone(backup) })
         }
         ManifestObject::Declared(object) => {
             let before = store.integration_status(identity);
-            let status = kinds::refused(object, before.as_ref(), problem, now);
+            let status = kinds::rejected_status(object, before.as_ref(), problem, now);
             store.write_integration(identity, object.clone(), &status)
         }
         _ => Ok(false),

@@ -17,7 +17,8 @@ use super::address::ClientAddress;
 use super::cluster::desired_state::{Desired, Edit, Statuses};
 use super::cluster::{ClusterTask, Platform, Shutdown};
 use super::manifest::{
-    BELIEVED_AFTER, Diagnostic, Identity, Inputs, Kind, Loader, ManifestObject, Objects, scoped,
+    BELIEVED_AFTER, Diagnostic, Identity, Inputs, Kind, Loader, ManifestObject, Objects,
+    scoped_name,
 };
 use super::manifest_diff::{edits, statuses_of, without_statuses};
 use super::process;
@@ -44,7 +45,7 @@ pub(crate) async fn up(args: &UpArgs) -> anyhow::Result<()> {
     let console = Terminal::new();
     let state = StateDir::new(&args.state.state)?;
     let lock = state.lock()?;
-    let binary = binary(args.broker_binary.as_deref())?;
+    let binary = find_broker_binary(args.broker_binary.as_deref())?;
     let version = process::version(&binary).await.map_err(anyhow::Error::msg)?;
     let metrics = Metrics::new().context("cannot register the metrics")?;
     let readiness = Readiness::default();
@@ -58,11 +59,11 @@ pub(crate) async fn up(args: &UpArgs) -> anyhow::Result<()> {
         write_private(&copy, piped.join("\n---\n").as_bytes())?;
         inputs.piped = Some(copy);
     }
-    let shown = crate::manifest_files::display(&inputs.paths());
+    let shown = crate::manifest_files::format_paths(&inputs.paths());
     let text = format!("manifests {shown}, state {state}, broker {version}");
-    console.step("local up", &text);
+    console.print_step("local up", &text);
     let store = Store::new(&state);
-    super::cluster_metrics::report(&metrics, Store::new(&state));
+    super::cluster_metrics::register(&metrics, Store::new(&state));
     let platform = Platform {
         state,
         store,
@@ -77,13 +78,13 @@ pub(crate) async fn up(args: &UpArgs) -> anyhow::Result<()> {
     };
     let mut dir = Loader::new(inputs);
     if lock.manifests_before.as_ref() == Some(&platform.manifests) {
-        dir = dir.read_before();
+        dir = dir.mark_previously_read();
     }
     Up::new(platform, dir).run(readiness).await
 }
 
 /// The specified broker binary, or the one next to this executable.
-fn binary(named: Option<&Path>) -> anyhow::Result<PathBuf> {
+fn find_broker_binary(named: Option<&Path>) -> anyhow::Result<PathBuf> {
     if let Some(named) = named {
         anyhow::ensure!(named.is_file(), "--broker-binary {} is not a file", named.display());
         return Ok(std::path::absolute(named)?);
@@ -99,7 +100,7 @@ fn binary(named: Option<&Path>) -> anyhow::Result<PathBuf> {
 }
 
 /// Sleeps until `at`, or forever if it is `None`.
-async fn until(at: Option<Instant>) {
+async fn sleep_until_or_forever(at: Option<Instant>) {
     match at {
         Some(at) => tokio::time::sleep_until(at.into()).await,
         None => std::future::pending().await,
@@ -108,20 +109,20 @@ async fn until(at: Option<Instant>) {
 
 struct Up {
     platform: Platform,
-    dir: Loader,
+    loader: Loader,
     objects: Objects,
-    complaints: Vec<Diagnostic>,
+    diagnostics: Vec<Diagnostic>,
     tasks: JoinSet<Identity>,
     clusters: HashMap<Identity, Running>,
     started: (mpsc::Sender<()>, mpsc::Receiver<()>),
     /// The number of tasks that have completed their first reconcile.
-    passes: usize,
-    tasks_ever: usize,
-    hurry: watch::Sender<bool>,
+    tasks_reconciled: usize,
+    tasks_spawned: usize,
+    kill: watch::Sender<bool>,
     session: Session,
     statuses: BTreeMap<Identity, Statuses>,
     /// When to reload the manifests to confirm a deletion.
-    again_at: Option<Instant>,
+    reload_at: Option<Instant>,
     /// Shared with each desired state that is not enforced yet.
     receipts: Arc<()>,
     /// Whether a task has exited unexpectedly.
@@ -130,24 +131,24 @@ struct Up {
 
 /// A cluster's task.
 struct Running {
-    wishes: mpsc::Sender<Desired>,
+    updates: mpsc::Sender<Desired>,
     stop: watch::Sender<bool>,
 }
 
 impl Up {
-    fn new(platform: Platform, dir: Loader) -> Self {
+    fn new(platform: Platform, loader: Loader) -> Self {
         let objects = platform.store.load();
         let statuses = statuses_of(&objects);
         Self {
-            dir,
+            loader,
             objects: without_statuses(objects),
-            complaints: Vec::new(),
+            diagnostics: Vec::new(),
             tasks: JoinSet::new(),
             clusters: HashMap::new(),
             started: mpsc::channel(WISHES_MAX),
-            passes: 0,
-            tasks_ever: 0,
-            hurry: watch::channel(false).0,
+            tasks_reconciled: 0,
+            tasks_spawned: 0,
+            kill: watch::channel(false).0,
             session: Session {
                 pid: std::process::id(),
                 manifests: platform.manifests.clone(),
@@ -156,7 +157,7 @@ impl Up {
                 ..Session::default()
             },
             statuses,
-            again_at: None,
+            reload_at: None,
             receipts: Arc::default(),
             is_faulty: false,
             platform,
@@ -164,32 +165,33 @@ impl Up {
     }
 
     /// Reloads the manifests and sends the changes to the tasks.
-    fn read(&mut self) {
+    fn reload_manifests(&mut self) {
         let noticed = Instant::now();
         self.session.files = Some(self.platform.inputs.version());
-        let reading = self.dir.read(&self.objects, Timestamp::now());
-        self.again_at = reading.is_doubtful.then(|| Instant::now() + BELIEVED_AFTER.unsigned_abs());
-        for complaint in &reading.complaints {
-            if !self.complaints.contains(complaint) {
-                self.platform.console.step("manifests", &complaint.to_string());
+        let reading = self.loader.read(&self.objects, Timestamp::now());
+        self.reload_at =
+            reading.is_deleting.then(|| Instant::now() + BELIEVED_AFTER.unsigned_abs());
+        for complaint in &reading.diagnostics {
+            if !self.diagnostics.contains(complaint) {
+                self.platform.console.print_step("manifests", &complaint.to_string());
             }
         }
-        let is_repaired = !self.complaints.is_empty() && reading.complaints.is_empty();
+        let is_repaired = !self.diagnostics.is_empty() && reading.diagnostics.is_empty();
         if is_repaired {
-            self.platform.console.step("manifests", "all errors are resolved");
+            self.platform.console.print_step("manifests", "all errors are resolved");
         }
-        let is_first = self.tasks_ever == 0 && self.complaints.is_empty();
-        self.complaints = reading.complaints;
+        let is_first = self.tasks_spawned == 0 && self.diagnostics.is_empty();
+        self.diagnostics = reading.diagnostics;
         let edits = edits(&self.objects, &reading.objects);
         self.objects = reading.objects;
-        self.count();
+        self.update_object_metrics();
         if !edits.is_empty() || is_first {
             self.apply(edits, noticed);
         }
-        self.tell_session();
+        self.write_session();
     }
 
-    fn count(&self) {
+    fn update_object_metrics(&self) {
         for kind in Kind::all() {
             let count = self.objects.keys().filter(|identity| identity.kind == kind).count();
             let gauge = self.platform.metrics.objects.with_label_values(&[kind.as_str()]);
@@ -216,7 +218,7 @@ impl Up {
             if !stays {
                 let _ = running.stop.send(true);
                 let text = "deleted: stopping its brokers; data, keys and passwords remain in the state directory";
-                self.platform.console.step(&scoped(&identity.namespace, &identity.name), text);
+                self.platform.console.print_step(&scoped_name(&identity.namespace, &identity.name), text);
             }
             stays
         });
@@ -235,26 +237,26 @@ impl Up {
                 continue;
             }
             let Some(desired) = self.desired(cluster, own, noticed) else { continue };
-            self.hand_over(cluster, desired);
+            self.send_desired(cluster, desired);
         }
         // After notifying the tasks, which would otherwise run a backup without a status as new.
         for (identity, ..) in of_backups.iter().filter(|(_, _, edit)| edit.verb == "deleted") {
             self.platform.store.remove(identity);
         }
-        self.refuse_orphans();
+        self.report_rejected_objects();
     }
 
-    fn hand_over(&mut self, cluster: &Identity, desired: Desired) {
+    fn send_desired(&mut self, cluster: &Identity, desired: Desired) {
         if let Some(running) = self.clusters.get(cluster) {
-            if let Err(error) = running.wishes.try_send(desired) {
+            if let Err(error) = running.updates.try_send(desired) {
                 // Nothing is lost: the next update contains the full desired state.
                 tracing::warn!(%cluster, %error, "the cluster's task is behind");
             }
             return;
         }
-        let (wishes, received) = mpsc::channel(WISHES_MAX);
+        let (updates, received) = mpsc::channel(WISHES_MAX);
         let (stop, stopped) = watch::channel(false);
-        let ending = Shutdown { stop: stopped, hurry: self.hurry.subscribe() };
+        let ending = Shutdown { stop: stopped, kill: self.kill.subscribe() };
         let statuses = self.statuses.remove(cluster).unwrap_or_default();
         let task = ClusterTask::new(
             self.platform.clone(),
@@ -265,15 +267,20 @@ impl Up {
             statuses,
         );
         let identity = cluster.clone();
-        self.tasks_ever += 1;
+        self.tasks_spawned += 1;
         self.tasks.spawn(async move {
             task.run().await;
             identity
         });
-        self.clusters.insert(cluster.clone(), Running { wishes, stop });
+        self.clusters.insert(cluster.clone(), Running { updates, stop });
     }
 
-    fn desired(&self, cluster: &Identity, edits: Vec<Edit>, noticed: Instant) -> Option<Desired> {
+    fn desired(
+        &self,
+        cluster: &Identity,
+        edits: Vec<Edit>,
+        detected_at: Instant,
+    ) -> Option<Desired> {
         let ManifestObject::Cluster(object) = &self.objects.get(cluster)?.object else {
             return None;
         };
@@ -286,7 +293,7 @@ impl Up {
             secrets: BTreeMap::new(),
             config_maps: BTreeMap::new(),
             edits,
-            noticed,
+            detected_at,
             receipt: Some(Arc::clone(&self.receipts)),
         };
         for (identity, stored) in &self.objects {
@@ -308,7 +315,7 @@ impl Up {
                 _ => {}
             }
         }
-        self.teams(cluster).admit(&mut desired.users, &mut desired.acls);
+        self.teams(cluster).retain_admitted(&mut desired.users, &mut desired.acls);
         Some(desired)
     }
 
@@ -320,25 +327,25 @@ impl Up {
     }
 
     /// Reports the objects that no cluster accepts.
-    fn refuse_orphans(&self) {
-        for (identity, object, problem) in super::unknown_cluster::rejected(&self.objects) {
+    fn report_rejected_objects(&self) {
+        for (identity, object, problem) in super::unknown_cluster::rejected_objects(&self.objects) {
             if super::unknown_cluster::write(&self.platform.store, identity, object, &problem) {
                 self.platform
                     .console
-                    .step("manifests", &format!("{identity} is not applied: {problem}"));
+                    .print_step("manifests", &format!("{identity} is not applied: {problem}"));
             }
         }
     }
 
     /// Whether a deletion is in its grace period, or the brokers do not enforce an edit yet.
     fn is_applying(&self) -> bool {
-        self.again_at.is_some() || Arc::strong_count(&self.receipts) > 1
+        self.reload_at.is_some() || Arc::strong_count(&self.receipts) > 1
     }
 
-    fn tell_session(&mut self) {
+    fn write_session(&mut self) {
         self.session.is_applying = self.is_applying();
-        self.session.complaints.clone_from(&self.complaints);
-        self.session.is_started = self.passes >= self.tasks_ever;
+        self.session.complaints.clone_from(&self.diagnostics);
+        self.session.is_started = self.tasks_reconciled >= self.tasks_spawned;
         if let Err(error) = self.platform.state.set_session(&self.session) {
             tracing::error!(%error, "cannot write session.json");
         }
@@ -349,26 +356,26 @@ impl Up {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut watch = ManifestWatch::new(self.platform.inputs.paths());
         // This starts brokers, so signal handlers and the watcher must already be in place.
-        self.read();
+        self.reload_manifests();
         let mut look = tokio::time::interval(LOOK_FOR_STOP);
         loop {
             tokio::select! {
                 _ = interrupt.recv() => break,
                 _ = terminate.recv() => break,
-                () = watch.changed() => self.read(),
-                () = until(self.again_at) => self.read(),
+                () = watch.changed() => self.reload_manifests(),
+                () = sleep_until_or_forever(self.reload_at) => self.reload_manifests(),
                 Some(()) = self.started.1.recv() => {
-                    self.passes += 1;
-                    self.tell_session();
-                    readiness.ready();
+                    self.tasks_reconciled += 1;
+                    self.write_session();
+                    readiness.set_ready();
                 }
-                Some(ended) = self.tasks.join_next() => self.ended(ended),
+                Some(ended) = self.tasks.join_next() => self.on_task_ended(ended),
                 _ = look.tick() => {
                     if self.platform.state.is_stop_requested() {
                         break;
                     }
                     if self.session.is_applying != self.is_applying() {
-                        self.tell_session();
+                        self.write_session();
                     }
                 }
             }
@@ -376,37 +383,39 @@ impl Up {
                 break;
             }
         }
-        self.platform.console.step("local up", "stopping the brokers; press Ctrl-C again to force");
+        self.platform
+            .console
+            .print_step("local up", "stopping the brokers; press Ctrl-C again to force");
         for running in self.clusters.values() {
             let _ = running.stop.send(true);
         }
         loop {
             tokio::select! {
-                _ = interrupt.recv() => drop(self.hurry.send(true)),
-                _ = terminate.recv() => drop(self.hurry.send(true)),
+                _ = interrupt.recv() => drop(self.kill.send(true)),
+                _ = terminate.recv() => drop(self.kill.send(true)),
                 ended = self.tasks.join_next() => match ended {
-                    Some(ended) => self.ended(ended),
+                    Some(ended) => self.on_task_ended(ended),
                     None => break,
                 },
             }
         }
         let text = format!("stopped; everything is kept in {}", self.platform.state);
-        self.platform.console.step("local up", &text);
+        self.platform.console.print_step("local up", &text);
         anyhow::ensure!(!self.is_faulty, "a cluster's task exited unexpectedly");
         Ok(())
     }
 
-    fn ended(&mut self, ended: Result<Identity, tokio::task::JoinError>) {
+    fn on_task_ended(&mut self, ended: Result<Identity, tokio::task::JoinError>) {
         match ended {
             // A cluster that was deleted and recreated in the meantime has a new task.
             Ok(identity) => {
-                let is_over = self.clusters.get(&identity).is_none_or(|r| r.wishes.is_closed());
+                let is_over = self.clusters.get(&identity).is_none_or(|r| r.updates.is_closed());
                 if is_over {
                     self.clusters.remove(&identity);
                 }
             }
             Err(error) => {
-                self.platform.console.step("local up", &format!("internal error: {error}"));
+                self.platform.console.print_step("local up", &format!("internal error: {error}"));
                 self.is_faulty = true;
             }
         }

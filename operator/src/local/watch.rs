@@ -26,11 +26,11 @@ type Listing = BTreeSet<(PathBuf, FileVersion)>;
 #[derive(Debug)]
 pub(crate) struct ManifestWatch {
     paths: Vec<PathBuf>,
-    told: mpsc::Receiver<()>,
+    notifications: mpsc::Receiver<()>,
     /// Whether a change is being debounced.
-    is_settling: bool,
+    is_debouncing: bool,
     /// Stored, because callers cancel their wait more often than the polling interval.
-    look_at: Instant,
+    poll_at: Instant,
     /// The listing at the last change.
     seen: Listing,
     watcher: Option<RecommendedWatcher>,
@@ -38,7 +38,7 @@ pub(crate) struct ManifestWatch {
 
 impl ManifestWatch {
     pub(crate) fn new(paths: Vec<PathBuf>) -> Self {
-        let (tell, told) = mpsc::channel(CHANGES_MAX);
+        let (tell, notifications) = mpsc::channel(CHANGES_MAX);
         let watched = paths.clone();
         let is_watched = move |path: &PathBuf| {
             path.ancestors().take(2).any(|it| watched.iter().any(|one| one == it))
@@ -53,9 +53,15 @@ impl ManifestWatch {
                 let _ = tell.try_send(());
             }
         });
-        let (watcher, look_at) = (watcher.ok(), Instant::now() + LOOK);
-        let mut this =
-            Self { paths, told, is_settling: false, look_at, seen: Listing::new(), watcher };
+        let (watcher, poll_at) = (watcher.ok(), Instant::now() + LOOK);
+        let mut this = Self {
+            paths,
+            notifications,
+            is_debouncing: false,
+            poll_at,
+            seen: Listing::new(),
+            watcher,
+        };
         if !this.subscribe() {
             tracing::warn!(
                 "file notifications are unavailable; polling manifests every two seconds"
@@ -76,21 +82,21 @@ impl ManifestWatch {
 
     /// Waits until the manifests should be reloaded. Cancel-safe: no change is lost.
     pub(crate) async fn changed(&mut self) {
-        while !self.is_settling {
+        while !self.is_debouncing {
             tokio::select! {
-                Some(()) = self.told.recv() => self.is_settling = true,
-                () = tokio::time::sleep_until(self.look_at) => {
-                    self.look_at = Instant::now() + LOOK;
-                    self.is_settling = listing(&self.paths) != self.seen;
+                Some(()) = self.notifications.recv() => self.is_debouncing = true,
+                () = tokio::time::sleep_until(self.poll_at) => {
+                    self.poll_at = Instant::now() + LOOK;
+                    self.is_debouncing = listing(&self.paths) != self.seen;
                 }
             }
         }
         tokio::time::sleep(SETTLE).await;
         // A directory may have been replaced. If it is missing, polling finds its successor.
         self.subscribe();
-        while self.told.try_recv().is_ok() {}
+        while self.notifications.try_recv().is_ok() {}
         self.seen = listing(&self.paths);
-        self.is_settling = false;
+        self.is_debouncing = false;
     }
 }
 
@@ -98,7 +104,7 @@ fn listing(paths: &[PathBuf]) -> Listing {
     let entries = paths.iter().flat_map(std::fs::read_dir).flatten().flatten();
     let files = entries.map(|entry| entry.path()).chain(paths.to_vec()).filter_map(|path| {
         let file = path.metadata().ok().filter(std::fs::Metadata::is_file)?;
-        Some((path, FileVersion::of(&file)))
+        Some((path, FileVersion::from_metadata(&file)))
     });
     files.collect()
 }
@@ -114,13 +120,13 @@ mod tests {
         let mut watch = ManifestWatch::new(vec![dir.path().into()]);
         std::fs::write(dir.path().join("a.yaml"), "x").unwrap();
         let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
-        while !watch.is_settling {
+        while !watch.is_debouncing {
             assert!(tokio::time::Instant::now() < deadline);
             // Cancelled while the change settles.
             let _ = tokio::time::timeout(Duration::from_millis(5), watch.changed()).await;
         }
         watch.changed().await;
-        assert!(!watch.is_settling);
+        assert!(!watch.is_debouncing);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use operator_aws_iot::{Imported, PolicyFile, import, is_policy};
 use operator_migration::Difference;
 
 use super::{manifests, output};
-use crate::shell_quoting::quoted;
+use crate::shell_quoting::quote;
 
 /// Maximum file size. A policy is a few kilobytes.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -27,15 +27,16 @@ pub(super) struct Request<'a> {
 }
 
 /// Whether `source` is a policy, or a directory with a policy and no `mosquitto.conf`.
-pub(super) fn is_source(source: &Path) -> bool {
+pub(super) fn is_aws_iot_input(source: &Path) -> bool {
     let holds_one = |path: &PathBuf| path.is_file() && read(path).is_ok_and(|one| is_policy(&one));
-    !source.join("mosquitto.conf").exists() && paths(source).is_ok_and(|p| p.iter().any(holds_one))
+    !source.join("mosquitto.conf").exists()
+        && policy_paths(source).is_ok_and(|p| p.iter().any(holds_one))
 }
 
 /// Imports, and returns the text to print.
 pub(super) fn run(request: &Request<'_>) -> Result<String> {
     let cluster = request.cluster.context("specify the target MqttCluster with --name")?;
-    let mut paths = paths(request.source)?;
+    let mut paths = policy_paths(request.source)?;
     let list = request.devices.and_then(|path| path.canonicalize().ok());
     paths.retain(|path| list.is_none() || path.canonicalize().ok() != list);
     ensure!(!paths.is_empty(), "{} has no .json file", request.source.display());
@@ -49,7 +50,7 @@ pub(super) fn run(request: &Request<'_>) -> Result<String> {
     let devices = devices.transpose()?;
     let devices = devices.as_ref().map(|(name, content)| PolicyFile { name, content });
     let Imported { mut acls, groups, report } = import(&files, devices.as_ref(), cluster)?;
-    let wider = report.list(Difference::Wider, NAMED_ITEMS_MAX);
+    let wider = report.bullets(Difference::Wider, NAMED_ITEMS_MAX);
     ensure!(
         wider.is_empty() || request.accepts_wider,
         "an MqttAcl cannot express these policy restrictions:\n\n\
@@ -63,16 +64,16 @@ pub(super) fn run(request: &Request<'_>) -> Result<String> {
         "1. `kubectl apply -f {}`\n\
          2. Assign the {} to their policies' groups, using `groups` in an identity provider or an \
          MqttUser: {}\n",
-        quoted(&request.output.to_string_lossy()),
+        quote(&request.output.to_string_lossy()),
         if devices.is_some() { "devices that are not in the list" } else { "devices" },
         groups.join(", "),
     );
-    output::write(request.output, vec![("acls.yaml", manifests::yaml(&acls)?)], &report, &steps)
+    output::write(request.output, vec![("acls.yaml", manifests::to_yaml(&acls)?)], &report, &steps)
 }
 
 /// The file itself, or the `.json` files in a directory.
-fn paths(source: &Path) -> Result<Vec<PathBuf>> {
-    manifests::files(source, |name| name.to_ascii_lowercase().ends_with(".json"))
+fn policy_paths(source: &Path) -> Result<Vec<PathBuf>> {
+    manifests::list_files(source, |name| name.to_ascii_lowercase().ends_with(".json"))
 }
 
 fn read(path: &Path) -> Result<Vec<u8>> {

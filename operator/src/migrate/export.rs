@@ -65,9 +65,9 @@ impl ExportArgs {
         let mut manifests = manifests::read(&self.sources, self.cluster.as_deref())?;
         let (mut state, mut foreign) = (None, None);
         if let Some(path) = &self.backup {
-            let keys = PrivateKeys::in_files(&self.key_file);
+            let keys = PrivateKeys::from_files(&self.key_file);
             let runtime = tokio::runtime::Builder::new_current_thread().build()?;
-            let opened = runtime.block_on(open(path, read(path)?, &keys));
+            let opened = runtime.block_on(open_archive(path, read(path)?, &keys));
             let (identities, content) = opened.with_context(|| path.display().to_string())?;
             foreign = identities.and_then(|own| add_secrets(&mut manifests, own).err());
             state = Some(content);
@@ -86,7 +86,7 @@ impl ExportArgs {
         if let Some(cluster) = foreign {
             let text = "The backup belongs to another cluster. Its messages and sessions are \
                 exported, but not its keys and passwords";
-            report.about(Difference::Gap, text, cluster);
+            report.entry_for(Difference::Gap, text, cluster);
         }
         let prefix = prefix.display();
         let steps = format!(
@@ -98,7 +98,7 @@ impl ExportArgs {
 }
 
 /// The identities and the state of an archive, or the state of a broker's backup.
-async fn open(
+async fn open_archive(
     path: &Path,
     file: Vec<u8>,
     keys: &PrivateKeys,

@@ -10,7 +10,7 @@ use operator_mosquitto::ImportOptions;
 use super::mosquitto_files::Disk;
 use super::source_tree::SourceTree;
 use super::{aws_iot, manifests, output, read};
-use crate::shell_quoting::quoted;
+use crate::shell_quoting::quote;
 
 const BACKUP: &str = "state.backup";
 
@@ -27,7 +27,7 @@ pub struct ImportArgs {
     #[arg(long)]
     name: Option<String>,
     /// The namespace of the objects. Default: unset.
-    #[arg(short, long, value_parser = namespace)]
+    #[arg(short, long, value_parser = parse_namespace)]
     namespace: Option<String>,
     /// The number of brokers: 1, or 3 to 15. An EMQX resource supplies its own count. [default: 3]
     #[arg(long, value_name = "COUNT")]
@@ -61,7 +61,7 @@ pub struct ImportArgs {
     users: Vec<PathBuf>,
 }
 
-fn namespace(text: &str) -> Result<String, &'static str> {
+fn parse_namespace(text: &str) -> Result<String, &'static str> {
     let is_plain = text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
     let is_name = is_plain && (1..=63).contains(&text.len()) && text.trim_matches('-') == text;
     is_name.then(|| text.to_owned()).ok_or("must be at most 63 lower-case letters, digits and -")
@@ -73,7 +73,7 @@ impl ImportArgs {
     /// # Errors
     /// A file can't be used, or the output exists. Nothing is written then.
     pub fn run(&self) -> Result<String> {
-        if self.aws_iot || self.devices.is_some() || aws_iot::is_source(&self.source) {
+        if self.aws_iot || self.devices.is_some() || aws_iot::is_aws_iot_input(&self.source) {
             return self.run_aws_iot();
         }
         let ca_key = self.ca_key.as_deref().map(read).transpose()?;
@@ -88,23 +88,23 @@ impl ImportArgs {
             without_retained: self.without_database,
             now: Timestamp::now(),
         };
-        let imported = match self.import_tree(options)? {
+        let imported = match self.import_emqx_or_hivemq(options)? {
             Some(imported) => imported,
-            None => self.import_mosquitto(self.named(options, "mosquitto"))?,
+            None => self.import_mosquitto(self.with_cluster_name(options, "mosquitto"))?,
         };
         let Imported { manifests, backup, report } = imported;
-        let steps = self.steps(manifests.name(), backup.is_some());
+        let steps = self.next_steps(manifests.name(), backup.is_some());
         let mut files = manifests::render(&manifests)?;
         files.extend(backup.map(|backup| (BACKUP, backup)));
         output::write(&self.output, files, &report, &steps)
     }
 
-    fn named<'a>(&'a self, options: Options<'a>, default: &'a str) -> Options<'a> {
+    fn with_cluster_name<'a>(&'a self, options: Options<'a>, default: &'a str) -> Options<'a> {
         Options { name: self.name.as_deref().unwrap_or(default), ..options }
     }
 
     /// Imports EMQX's or HiveMQ's files; `None` if the source is neither.
-    fn import_tree(&self, options: Options<'_>) -> Result<Option<Imported>> {
+    fn import_emqx_or_hivemq(&self, options: Options<'_>) -> Result<Option<Imported>> {
         if self.database.is_some() || Disk::has_conf(&self.source) {
             return Ok(None);
         }
@@ -113,7 +113,7 @@ impl ImportArgs {
         let read = |name: &str| tree.read(name);
         let input = Input::new(tree.names(), tree.main.clone(), &read);
         let (is_emqx, is_hivemq) =
-            (operator_emqx::is_source(&input), operator_hivemq::is_source(&input));
+            (operator_emqx::is_emqx_input(&input), operator_hivemq::is_hivemq_input(&input));
         let source = self.source.display();
         ensure!(
             !(is_emqx && is_hivemq),
@@ -133,8 +133,12 @@ impl ImportArgs {
             "--in-place is for Mosquitto's files: remove it"
         );
         Ok(match (is_emqx, is_hivemq) {
-            (true, _) => Some(operator_emqx::import(input, &users, self.named(options, "emqx"))?),
-            (_, true) => Some(operator_hivemq::import(&input, self.named(options, "hivemq"))?),
+            (true, _) => {
+                Some(operator_emqx::import(input, &users, self.with_cluster_name(options, "emqx"))?)
+            }
+            (_, true) => {
+                Some(operator_hivemq::import(&input, self.with_cluster_name(options, "hivemq"))?)
+            }
             _ => None,
         })
     }
@@ -155,7 +159,7 @@ impl ImportArgs {
         };
         let mut imported = operator_mosquitto::import(&disk.main.clone(), &mut disk, &options)?;
         for path in &disk.used {
-            imported.report.about(Difference::Note, "These files were read", path.display());
+            imported.report.entry_for(Difference::Note, "These files were read", path.display());
         }
         Ok(imported)
     }
@@ -166,7 +170,7 @@ impl ImportArgs {
             "--database and --ca-key are for Mosquitto's files, not for AWS IoT Core policies"
         );
         if let Some(name) = &self.name {
-            namespace(name).map_err(|advice| anyhow::anyhow!("--name {name:?}: {advice}"))?;
+            parse_namespace(name).map_err(|advice| anyhow::anyhow!("--name {name:?}: {advice}"))?;
         }
         aws_iot::run(&aws_iot::Request {
             source: &self.source,
@@ -178,8 +182,8 @@ impl ImportArgs {
         })
     }
 
-    fn steps(&self, name: &str, has_backup: bool) -> String {
-        let dir = quoted(&self.output.to_string_lossy());
+    fn next_steps(&self, name: &str, has_backup: bool) -> String {
+        let dir = quote(&self.output.to_string_lossy());
         let mut steps = format!(
             "1. `kubectl apply -f {dir}`, or on this machine `mqtt-operator local up -f {dir}`\n"
         );

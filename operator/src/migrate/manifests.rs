@@ -44,23 +44,23 @@ pub(super) fn render(manifests: &Manifests) -> Result<Vec<(&'static str, Vec<u8>
         secret
     });
     let of_kind = |kind| {
-        yaml(manifests.integrations.iter().filter(|it| it.kind() == kind).map(|it| it.to_json()))
+        to_yaml(manifests.integrations.iter().filter(|it| it.kind() == kind).map(|it| it.to_json()))
     };
     let mut files = vec![
-        ("acls.yaml", yaml(&manifests.acls)?),
+        ("acls.yaml", to_yaml(&manifests.acls)?),
         ("bridges.yaml", of_kind("MqttBridge")?),
-        ("cluster.yaml", yaml([cluster])?),
+        ("cluster.yaml", to_yaml([cluster])?),
         ("rules.yaml", of_kind("MqttRule")?),
         ("schemas.yaml", of_kind("MqttSchema")?),
-        ("secrets.yaml", yaml(secrets)?),
+        ("secrets.yaml", to_yaml(secrets)?),
         ("sinks.yaml", of_kind("MqttSink")?),
-        ("users.yaml", yaml(&manifests.users)?),
+        ("users.yaml", to_yaml(&manifests.users)?),
     ];
     files.retain(|(_, content)| !content.is_empty());
     Ok(files)
 }
 
-pub(super) fn yaml(objects: impl IntoIterator<Item = impl Serialize>) -> Result<Vec<u8>> {
+pub(super) fn to_yaml(objects: impl IntoIterator<Item = impl Serialize>) -> Result<Vec<u8>> {
     let mut text = String::new();
     for object in objects {
         let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
@@ -76,8 +76,9 @@ type Objects = BTreeMap<[String; 3], Value>;
 /// Reads one cluster, plus the objects in its namespace or without a namespace.
 pub(super) fn read(sources: &[PathBuf], wanted: Option<&str>) -> Result<Manifests> {
     let mut objects = Objects::new();
-    for path in crate::manifest_files::expand(sources)? {
-        add(&path, &mut objects).with_context(|| format!("cannot read {}", path.display()))?;
+    for path in crate::manifest_files::expand_paths(sources)? {
+        load_objects(&path, &mut objects)
+            .with_context(|| format!("cannot read {}", path.display()))?;
     }
     let clusters = || objects.iter().filter(|([kind, ..], _)| kind == "MqttCluster");
     let full = |[_, namespace, name]: &[String; 3]| {
@@ -138,7 +139,7 @@ fn typed<T: DeserializeOwned>(([kind, _, name], object): (&[String; 3], &Value))
 }
 
 /// The file itself, or a directory's non-hidden files whose names satisfy `wanted`.
-pub(super) fn files(source: &Path, wanted: fn(&str) -> bool) -> Result<Vec<PathBuf>> {
+pub(super) fn list_files(source: &Path, wanted: fn(&str) -> bool) -> Result<Vec<PathBuf>> {
     if !source.is_dir() {
         return Ok(vec![source.to_owned()]);
     }
@@ -154,7 +155,7 @@ pub(super) fn files(source: &Path, wanted: fn(&str) -> bool) -> Result<Vec<PathB
     Ok(paths)
 }
 
-fn add(path: &Path, objects: &mut Objects) -> Result<()> {
+fn load_objects(path: &Path, objects: &mut Objects) -> Result<()> {
     let mut bytes = Vec::new();
     match path == Path::new("-") {
         true => std::io::stdin().read_to_end(&mut bytes)?,

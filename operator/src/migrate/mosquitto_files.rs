@@ -32,7 +32,7 @@ pub(super) struct Disk {
     /// Whether absolute paths are local. In a copy, they could point to another installation.
     is_in_place: bool,
     /// Paths from the command line, which are used verbatim.
-    given: Vec<PathBuf>,
+    argument_paths: Vec<PathBuf>,
 }
 
 impl Disk {
@@ -57,7 +57,7 @@ impl Disk {
         Ok(Self {
             is_in_place: is_in_place || INSTALLED.iter().any(|own| dir == Path::new(own)),
             main: main.to_string_lossy().into_owned(),
-            given: database.map(Path::to_owned).into_iter().chain([main]).collect(),
+            argument_paths: database.map(Path::to_owned).into_iter().chain([main]).collect(),
             used: BTreeSet::new(),
             dir,
             root,
@@ -68,7 +68,7 @@ impl Disk {
     fn locate(&self, written: &str) -> Result<Option<PathBuf>, String> {
         let path = PathBuf::from(written.replace('\\', "/"));
         let is_here = path.is_absolute() && (self.is_in_place || path.starts_with(&self.root));
-        if is_here || self.given.contains(&path) {
+        if is_here || self.argument_paths.contains(&path) {
             return Ok(path.try_exists().map_err(|error| error.to_string())?.then_some(path));
         }
         let parts: Vec<_> = path.components().filter(|part| *part != Component::RootDir).collect();
@@ -90,7 +90,7 @@ impl Disk {
         }
     }
 
-    fn missing(&self) -> String {
+    fn not_found(&self) -> String {
         match self.is_in_place {
             true => "it does not exist: correct the path".to_owned(),
             false => format!(
@@ -115,11 +115,11 @@ impl Files for Disk {
 
 impl ConfSource for Disk {
     fn read(&mut self, path: &str) -> Result<String, String> {
-        self.bytes(path)?.map(decode).ok_or_else(|| self.missing())
+        self.bytes(path)?.map(decode).ok_or_else(|| self.not_found())
     }
 
     fn list(&mut self, dir: &str) -> Result<Vec<String>, String> {
-        let dir = self.locate(dir)?.ok_or_else(|| self.missing())?;
+        let dir = self.locate(dir)?.ok_or_else(|| self.not_found())?;
         let name = |entry: std::fs::DirEntry| entry.file_name().to_string_lossy().into_owned();
         let names =
             std::fs::read_dir(dir).and_then(|all| all.map(|entry| entry.map(name)).collect());

@@ -25,7 +25,7 @@ pub(super) fn write(
     let text = |items_max| format!("{}## Next steps\n\n{steps}", report.render(items_max));
     files.push((REPORT, text(usize::MAX).into()));
     let mut created = Vec::new();
-    if let Err(error) = create(dir, &files, &mut created) {
+    if let Err(error) = create_files(dir, &files, &mut created) {
         // A partial set of ACLs could allow more than the full set.
         created.iter().for_each(|path| drop(fs::remove_file(path)));
         return Err(error)
@@ -35,7 +35,11 @@ pub(super) fn write(
     Ok(format!("{}\nWritten to {shown}: {}\n", text(PRINTED_ITEMS_MAX), names.join(", ")))
 }
 
-fn create(dir: &Path, files: &[(&str, Vec<u8>)], created: &mut Vec<PathBuf>) -> io::Result<()> {
+fn create_files(
+    dir: &Path,
+    files: &[(&str, Vec<u8>)],
+    created: &mut Vec<PathBuf>,
+) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     for (name, content) in files {
         let path = dir.join(name);

@@ -10,8 +10,8 @@ mod push;
 mod push_test;
 mod status_poll;
 
-pub use push::{PolicySync, Pushed, SyncError, recall_access};
-pub use status_poll::{survey, wait_until_enforced};
+pub use push::{PolicySync, Pushed, SyncError, fetch_access_records};
+pub use status_poll::{poll_statuses, wait_until_enforced};
 
 /// The time for the access control driver, from the runtime's clock, which tests can pause.
 pub(crate) fn now() -> std::time::Instant {

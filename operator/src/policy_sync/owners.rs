@@ -17,7 +17,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The state of ownership tracking.
 #[derive(Debug, Default)]
 pub(super) struct Owners {
-    next_look: Option<Instant>,
+    next_check: Option<Instant>,
     /// Whether all origins were sent. Records from before an upgrade have none.
     has_sent_origins: bool,
 }
@@ -25,7 +25,7 @@ pub(super) struct Owners {
 impl PolicySync {
     /// Checks whether other writers have released names, and sends all origins once. May change the
     /// desired revision. Does nothing while a push is pending.
-    pub async fn tend_owners(
+    pub async fn sync_ownership(
         &mut self,
         driver: &mut Driver,
         admin: &dyn BrokerAdmin,
@@ -33,30 +33,30 @@ impl PolicySync {
         survey: &BrokerStatuses,
     ) {
         let owners = &mut self.owners;
-        let leader = survey.leader_first().first().copied();
+        let leader = survey.names_leader_first().first().copied();
         let Some(leader) = brokers.iter().find(|broker| Some(&*broker.name) == leader) else {
             return;
         };
-        let mut levels = survey.answers.values().map(|status| status.cluster_feature_level);
+        let mut levels = survey.by_broker.values().map(|status| status.cluster_feature_level);
         if !levels.all(|level| level >= OWNED_RECORDS_LEVEL)
-            || driver.revision().is_none_or(|wanted| survey.applied() != Some(wanted))
-            || owners.next_look.is_some_and(|at| now() < at)
+            || driver.revision().is_none_or(|wanted| survey.applied_revision() != Some(wanted))
+            || owners.next_check.is_some_and(|at| now() < at)
         {
             return;
         }
         let log = |error: AdminError| {
-            tracing::warn!(error = error.chain(), "cannot update record ownership");
+            tracing::warn!(error = error.with_causes(), "cannot update record ownership");
         };
         if !owners.has_sent_origins {
             owners.has_sent_origins =
                 send_origins(driver, admin, leader).await.map_err(log).is_ok();
         }
-        let asked = driver.foreign();
+        let asked = driver.foreign_keys();
         match owned_by_others(admin, leader, &asked).await {
-            Ok(owned) => driver.learn_owners(&asked, &owned),
+            Ok(owned) => driver.record_owners(&asked, &owned),
             Err(error) => log(error),
         }
-        owners.next_look = Some(now() + LOOK_EVERY);
+        owners.next_check = Some(now() + LOOK_EVERY);
     }
 }
 

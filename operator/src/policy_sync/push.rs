@@ -10,7 +10,7 @@ use broker_policy::{
 };
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use operator_core::access_control::{BrokerStatuses, Driver, FailureKind, PushFailure};
-use operator_core::kinds::{Kind, is_of_module};
+use operator_core::kinds::{Kind, is_module_record};
 use operator_core::policy::Provenances;
 
 use super::now;
@@ -85,7 +85,7 @@ impl SyncError {
         }
     }
 
-    /// The message for each pending object. Unlike [`chain`](Self::chain), it is stable across
+    /// The message for each pending object. Unlike [`with_causes`](Self::with_causes), it is stable across
     /// retries, so that ten thousand statuses are not rewritten each time.
     #[must_use]
     pub fn summary(&self) -> String {
@@ -94,17 +94,17 @@ impl SyncError {
                 format!("{self} now; see the cluster's PolicyInSync condition")
             }
             Self::Refused { .. } | Self::Contended | Self::Owned(_) | Self::Unseen(_) => {
-                self.chain()
+                self.with_causes()
             }
         }
     }
 
     /// The message, followed by those of its sources.
     #[must_use]
-    pub fn chain(&self) -> String {
+    pub fn with_causes(&self) -> String {
         match self {
             Self::NoBroker { source: Some(source) } | Self::Refused { source } => {
-                format!("{self}: {}", source.chain())
+                format!("{self}: {}", source.with_causes())
             }
             _ => self.to_string(),
         }
@@ -120,7 +120,7 @@ impl From<&SyncError> for PushFailure {
                 FailureKind::Contended
             }
         };
-        Self { kind, reason: error.reason(), summary: error.summary(), detail: error.chain() }
+        Self { kind, reason: error.reason(), summary: error.summary(), detail: error.with_causes() }
     }
 }
 
@@ -132,7 +132,7 @@ pub struct PolicySync {
     /// The records that differed when the brokers were asked.
     differing: Option<HashSet<RecordKey>>,
     /// The integrations that the driver has seen during this push.
-    recalled: HashSet<RecordKey>,
+    loaded_integrations: HashSet<RecordKey>,
     pub(super) owners: Owners,
 }
 
@@ -154,7 +154,7 @@ impl PolicySync {
     /// Pushes the driver's policy through the `brokers` that answered `survey`, and gives the driver the result.
     ///
     /// Returns `None` if no push is due, or if it failed: see [`Driver::failure`] and [`Driver::retry_in`].
-    pub async fn push_due(
+    pub async fn push_if_pending(
         &mut self,
         driver: &mut Driver,
         admin: &dyn BrokerAdmin,
@@ -162,28 +162,28 @@ impl PolicySync {
         survey: &BrokerStatuses,
     ) -> Option<Pushed> {
         let endpoint = |name: &str| brokers.iter().find(|broker| broker.name == name).cloned();
-        let order: Vec<_> = survey.leader_first().into_iter().filter_map(endpoint).collect();
-        let (mut applied, mut attempts) = (survey.applied(), 1..ATTEMPTS);
-        self.recalled.clear();
+        let order: Vec<_> = survey.names_leader_first().into_iter().filter_map(endpoint).collect();
+        let (mut applied, mut attempts) = (survey.applied_revision(), 1..ATTEMPTS);
+        self.loaded_integrations.clear();
         let result = loop {
-            let (records, provenances) = (driver.due(now())?, driver.provenances());
+            let (records, provenances) = (driver.records_to_push(now())?, driver.provenances());
             match self.push(admin, &order, records, provenances.as_ref(), applied.take()).await {
                 Err(SyncError::Owned(owned)) if attempts.next().is_some() => {
-                    driver.learn_owners(&[], &owned)
+                    driver.record_owners(&[], &owned)
                 }
                 Err(SyncError::Unseen(running)) if attempts.next().is_some() => {
-                    self.recalled.extend(running.iter().map(Record::key));
-                    driver.recall(running);
+                    self.loaded_integrations.extend(running.iter().map(Record::key));
+                    driver.load_integrations(running);
                 }
                 result => break result,
             }
         };
-        if let Some(differing) = self.differing() {
-            driver.compared(survey, differing);
+        if let Some(differing) = self.differing_keys() {
+            driver.record_differences(survey, differing);
         }
         match &result {
-            Ok(_) => driver.pushed(),
-            Err(error) => driver.push_failed(error.into(), now(), random::fraction()),
+            Ok(_) => driver.on_pushed(),
+            Err(error) => driver.on_push_failed(error.into(), now(), random::fraction()),
         }
         result.ok()
     }
@@ -239,12 +239,12 @@ impl PolicySync {
     /// The keys of all records found to differ since the brokers were last in sync; `None` if they
     /// have not been compared.
     #[must_use]
-    pub const fn differing(&self) -> Option<&HashSet<RecordKey>> {
+    pub const fn differing_keys(&self) -> Option<&HashSet<RecordKey>> {
         self.differing.as_ref()
     }
 
     /// Reads the integrations that the changes would remove or must follow, with their modules, unless the driver has seen them.
-    async fn check_unseen(
+    async fn fetch_unseen_records(
         &self,
         admin: &dyn BrokerAdmin,
         broker: &BrokerEndpoint,
@@ -254,13 +254,13 @@ impl PolicySync {
             changes.iter().flat_map(|change| change.removals.clone()).collect();
         let replaced = changes.iter().flat_map(|change| &change.upserts).map(Record::key);
         let follows =
-            |key: &RecordKey| Kind::of_record(key).is_some_and(|it| it.traits.follows_record);
+            |key: &RecordKey| Kind::of_record(key).is_some_and(|it| it.traits.needs_active_record);
         unseen.extend(replaced.filter(follows));
-        let is_declared = |key: &RecordKey| Kind::of_record(key).is_some() || is_of_module(key);
-        unseen.retain(|key| is_declared(key) && !self.recalled.contains(key));
+        let is_declared = |key: &RecordKey| Kind::of_record(key).is_some() || is_module_record(key);
+        unseen.retain(|key| is_declared(key) && !self.loaded_integrations.contains(key));
         let mut running = Vec::new();
         for keys in unseen.chunks(RECORDS_PER_READ) {
-            running.extend(admin.policy_records(broker, keys).await.map_err(classified)?);
+            running.extend(admin.policy_records(broker, keys).await.map_err(classify_error)?);
         }
         if running.is_empty() { Ok(()) } else { Err(Attempt::Unseen(running)) }
     }
@@ -274,10 +274,10 @@ impl PolicySync {
     ) -> Result<Pushed, Attempt> {
         let known = self.known.take();
         let changes = match &known {
-            Some(known) => changes_from(desired, known)?,
+            Some(known) => changes_from_known(desired, known)?,
             None => {
-                let changes = changes_by_asking(admin, broker, desired).await?;
-                self.check_unseen(admin, broker, &changes).await?;
+                let changes = changes_from_broker(admin, broker, desired).await?;
+                self.fetch_unseen_records(admin, broker, &changes).await?;
                 let differing = self.differing.get_or_insert_default();
                 differing.extend(changes.iter().flat_map(keys_of));
                 changes
@@ -290,11 +290,11 @@ impl PolicySync {
             change.provenance = keys_of(&change).filter_map(trace).collect();
             if let Err(error) = admin.change_policy(broker, &change).await {
                 if error.reason() != Some(Reason::OwnedByAnother) {
-                    return Err(classified(error));
+                    return Err(classify_error(error));
                 }
                 let unsent = changes.as_slice().iter().chain([&change]);
                 let keys: Vec<RecordKey> = unsent.flat_map(keys_of).collect();
-                let owned = owned_by_others(admin, broker, &keys).await.map_err(classified)?;
+                let owned = owned_by_others(admin, broker, &keys).await.map_err(classify_error)?;
                 return Err(if owned.is_empty() { Attempt::Moved } else { Attempt::Owned(owned) });
             }
             pushed.upserts += change.upserts.len();
@@ -306,21 +306,21 @@ impl PolicySync {
     }
 }
 
-/// Reads the input of [`Driver::recall_access`] from the leader. A failure counts as a failed push.
-pub async fn recall_access(
+/// Reads the input of [`Driver::load_access_records`] from the leader. A failure counts as a failed push.
+pub async fn fetch_access_records(
     driver: &mut Driver,
     admin: &dyn BrokerAdmin,
     brokers: &[BrokerEndpoint],
     survey: &BrokerStatuses,
 ) -> bool {
-    let Some(desired) = driver.due(now()) else { return false };
+    let Some(desired) = driver.records_to_push(now()) else { return false };
     // A follower may lack the last records.
-    let leader = survey.applied().and(survey.leader_first().first().copied());
+    let leader = survey.applied_revision().and(survey.names_leader_first().first().copied());
     let error = match brokers.iter().find(|broker| Some(&*broker.name) == leader) {
         None => SyncError::NoBroker { source: None },
         Some(leader) => match differing_access(admin, leader, desired).await {
             Ok(running) => {
-                driver.recall_access(running);
+                driver.load_access_records(running);
                 return true;
             }
             Err(Attempt::NextBroker(source) | Attempt::Refused(source)) => {
@@ -329,7 +329,7 @@ pub async fn recall_access(
             Err(_) => SyncError::Contended,
         },
     };
-    driver.push_failed((&error).into(), now(), random::fraction());
+    driver.on_push_failed((&error).into(), now(), random::fraction());
     false
 }
 
@@ -338,7 +338,7 @@ async fn differing_access(
     broker: &BrokerEndpoint,
     desired: &RecordSet,
 ) -> Result<Vec<(RecordKey, Option<RightsRecord>)>, Attempt> {
-    let changes = changes_by_asking(admin, broker, desired).await?;
+    let changes = changes_from_broker(admin, broker, desired).await?;
     let (keys, mut running) = (Vec::from_iter(changes.iter().flat_map(keys_of)), Vec::new());
     for key in keys {
         let kind = match key.kind() {
@@ -351,26 +351,29 @@ async fn differing_access(
             Ok(record) => running.push((key, Some(record))),
             // Brokers of version 0.1.0 lack the route, and answer the same.
             Err(error) if error.reason() == Some(Reason::NotFound) => running.push((key, None)),
-            Err(error) => return Err(classified(error)),
+            Err(error) => return Err(classify_error(error)),
         }
     }
     Ok(running)
 }
 
 /// Computes the changes from the brokers' known records, without a request.
-fn changes_from(desired: &RecordSet, known: &RecordSet) -> Result<Vec<PolicyChange>, Attempt> {
+fn changes_from_known(
+    desired: &RecordSet,
+    known: &RecordSet,
+) -> Result<Vec<PolicyChange>, Attempt> {
     let theirs = known.digests();
     let buckets = desired.differing_buckets(&theirs).map_err(|_| Attempt::Moved)?;
     let keys: Vec<BucketKeys> = buckets.into_iter().map(|index| known.bucket_keys(index)).collect();
-    changes(desired, &theirs, &keys)
+    changes_from_digests(desired, &theirs, &keys)
 }
 
-async fn changes_by_asking(
+async fn changes_from_broker(
     admin: &dyn BrokerAdmin,
     broker: &BrokerEndpoint,
     desired: &RecordSet,
 ) -> Result<Vec<PolicyChange>, Attempt> {
-    let theirs = admin.policy_digests(broker).await.map_err(classified)?;
+    let theirs = admin.policy_digests(broker).await.map_err(classify_error)?;
     if theirs.revision == desired.revision() {
         return Ok(Vec::new());
     }
@@ -380,11 +383,11 @@ async fn changes_by_asking(
         .buffer_unordered(BUCKETS_AT_ONCE)
         .try_collect()
         .await
-        .map_err(classified)?;
-    changes(desired, &theirs, &keys)
+        .map_err(classify_error)?;
+    changes_from_digests(desired, &theirs, &keys)
 }
 
-fn changes(
+fn changes_from_digests(
     desired: &RecordSet,
     theirs: &PolicyDigests,
     keys: &[BucketKeys],
@@ -400,7 +403,7 @@ fn keys_of(change: &PolicyChange) -> impl Iterator<Item = RecordKey> {
     change.upserts.iter().map(Record::key).chain(change.removals.iter().cloned())
 }
 
-fn classified(error: AdminError) -> Attempt {
+fn classify_error(error: AdminError) -> Attempt {
     match error.reason() {
         Some(Reason::RevisionMismatch) => Attempt::Moved,
         Some(Reason::BadRequest | Reason::InvalidField | Reason::PayloadTooLarge) => {

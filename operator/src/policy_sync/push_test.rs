@@ -5,7 +5,7 @@ use std::time::Duration;
 use broker_policy::{Client, Record, RecordKey, RecordSet};
 use tokio::time::Instant;
 
-use super::{PolicySync, Pushed, SyncError, survey, wait_until_enforced};
+use super::{PolicySync, Pushed, SyncError, poll_statuses, wait_until_enforced};
 use crate::broker_admin::BrokerAdmin as _;
 use crate::test_support::FakeBrokers;
 
@@ -129,7 +129,7 @@ async fn the_failure_summary_is_the_same_whichever_broker_does_not_respond() {
         let desired = records(&["a"]);
         let failed = PolicySync::default().push(&fake, &endpoints, &desired, None, None).await;
         let failed = failed.unwrap_err();
-        assert!(failed.chain().contains(name), "{}", failed.chain());
+        assert!(failed.with_causes().contains(name), "{}", failed.with_causes());
         summaries.push(failed.summary());
     }
     assert_eq!(summaries[0], summaries[1]);
@@ -140,14 +140,15 @@ async fn a_restarted_operator_knows_which_records_the_brokers_lacked() {
     let fake = brokers();
     fake.set_policy(&records(&["a", "b", "c"]));
     let mut sync = PolicySync::default();
-    assert_eq!(sync.differing(), None);
+    assert_eq!(sync.differing_keys(), None);
     push(&mut sync, &fake, &records(&["a", "b", "x"])).await;
-    let mut keys: Vec<&str> = sync.differing().unwrap().iter().map(RecordKey::as_str).collect();
+    let mut keys: Vec<&str> =
+        sync.differing_keys().unwrap().iter().map(RecordKey::as_str).collect();
     keys.sort_unstable();
     assert_eq!(keys, ["client/c", "client/x"]);
     // Once the brokers are in sync, no record is missing.
     push(&mut sync, &fake, &records(&["a", "b", "x"])).await;
-    assert_eq!(sync.differing(), None);
+    assert_eq!(sync.differing_keys(), None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -156,7 +157,7 @@ async fn a_change_counts_as_enforced_when_every_serving_broker_enforces_it() {
     fake.set_lag("fleet-2", 3);
     let desired = records(&["a"]);
     push(&mut PolicySync::default(), &fake, &desired).await;
-    let before = survey(&fake, &fake.endpoints(), |_| true).await;
+    let before = poll_statuses(&fake, &fake.endpoints(), |_| true).await;
     assert_eq!(before.coverage(desired.revision()).pending, ["fleet-2"]);
     let deadline = Instant::now() + Duration::from_secs(1);
     let found =
@@ -193,7 +194,7 @@ async fn a_broker_that_serves_but_does_not_answer_is_waited_for_and_named() {
         .await
         .coverage(desired.revision());
     assert!(!found.is_complete());
-    assert_eq!((found.enforced.len(), &found.silent[..]), (2, &["fleet-2".to_owned()][..]));
+    assert_eq!((found.enforced.len(), &found.unreachable[..]), (2, &["fleet-2".to_owned()][..]));
     let gone = |name: &str| name != "fleet-2";
     let found = wait_until_enforced(&fake, &endpoints, desired.revision(), deadline, gone)
         .await

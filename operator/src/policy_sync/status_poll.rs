@@ -18,24 +18,24 @@ const SLOW_POLL: Duration = Duration::from_millis(250);
 
 /// Queries all brokers concurrently. An unreachable broker counts as silent if `may_have_clients`
 /// is true for its name.
-pub async fn survey(
+pub async fn poll_statuses(
     admin: &dyn BrokerAdmin,
     brokers: &[BrokerEndpoint],
     may_have_clients: impl Fn(&str) -> bool,
 ) -> BrokerStatuses {
     let answers = join_all(brokers.iter().map(|broker| admin.status(broker))).await;
-    let mut survey = BrokerStatuses::default();
+    let mut observation = BrokerStatuses::default();
     for (broker, answer) in brokers.iter().zip(answers) {
         if let Ok(status) = answer {
-            survey.answers.insert(broker.name.clone(), status);
+            observation.by_broker.insert(broker.name.clone(), status);
         } else if may_have_clients(&broker.name) {
-            survey.silent.push(broker.name.clone());
+            observation.unreachable.push(broker.name.clone());
         }
     }
-    survey
+    observation
 }
 
-/// Repeats a [`survey`] until every serving broker enforces `revision`, or until `deadline`. Returns the last one.
+/// Repeats a [`poll_statuses`] until every serving broker enforces `revision`, or until `deadline`. Returns the last one.
 pub async fn wait_until_enforced(
     admin: &dyn BrokerAdmin,
     brokers: &[BrokerEndpoint],
@@ -45,7 +45,7 @@ pub async fn wait_until_enforced(
 ) -> BrokerStatuses {
     let started = Instant::now();
     loop {
-        let found = survey(admin, brokers, &may_have_clients).await;
+        let found = poll_statuses(admin, brokers, &may_have_clients).await;
         if found.coverage(revision).is_complete() || Instant::now() >= deadline {
             return found;
         }

@@ -15,7 +15,7 @@ const STATES: [(CaStage, &str); 4] = [
 ];
 
 /// Describes a lost CA and both remedies. The platform supplies `put_back` and `confirm`.
-pub(crate) fn loss_told(problem: &PkiError, put_back: &str, confirm: &str) -> String {
+pub(crate) fn describe_loss(problem: &PkiError, put_back: &str, confirm: &str) -> String {
     format!(
         "{problem}. The current certificates remain in use until they expire. Put your newest copy \
          {put_back}. Or confirm a new CA, which locks out the devices of the lost one: {confirm}"
@@ -27,12 +27,16 @@ pub(super) struct RecordedCas {
     pub(super) cas: Vec<ListedCa>,
     is_any: bool,
     loss_id: String,
-    is_given_up: bool,
+    is_loss_confirmed: bool,
 }
 
 impl RecordedCas {
     pub(super) fn in_use(&self) -> CasInUse<'_> {
-        CasInUse { is_any: self.is_any, cas: &self.cas, is_given_up: self.is_given_up }
+        CasInUse {
+            may_be_in_use: self.is_any,
+            cas: &self.cas,
+            is_loss_confirmed: self.is_loss_confirmed,
+        }
     }
 
     /// The error for a problem of their Secret.
@@ -42,7 +46,7 @@ impl RecordedCas {
         secret: &str,
         source: PkiError,
     ) -> B::Error {
-        match source.is_loss() {
+        match source.is_ca_loss() {
             true => backend.lost(secret, &source, &self.loss_id),
             false => backend.unusable(secret, source),
         }
@@ -50,18 +54,20 @@ impl RecordedCas {
 }
 
 impl<B: Backend> Reconcile<'_, B> {
-    pub(super) fn remembered_authority(&self) -> RecordedCas {
+    pub(super) fn recorded_authority(&self) -> RecordedCas {
         let is_own = self.cluster.authority_secret.is_none();
         let is_any = self.is_bootstrapped || is_own && self.backend.has_volumes_of_a_ca();
-        RecordedCas { is_any, ..self.remembered("", |ca| !ca.is_for_enrolment()) }
+        RecordedCas { is_any, ..self.recorded_cas("", |ca| !ca.is_for_enrolment()) }
     }
 
-    pub(super) fn remembered_enrolment_ca(&self) -> RecordedCas {
-        let remembered = self.remembered(" enrolment", ListedCa::is_for_enrolment);
+    pub(super) fn recorded_enrolment_ca(&self) -> RecordedCas {
+        let remembered = self.recorded_cas(" enrolment", ListedCa::is_for_enrolment);
         // The status of an earlier operator does not list it, and that of an earlier cluster is gone.
         let is_copied = || {
             let name = self.cluster.names.enrolment_ca_secret();
-            SecretFiles::of(self.cluster).copy_in(&self.seen_copies(), &name, "tls.key").is_some()
+            SecretFiles::of(self.cluster)
+                .find_copy(&self.current_copies(), &name, "tls.key")
+                .is_some()
         };
         let is_any = remembered.is_any
             || self.backend.has_volumes_of_an_enrolment_ca()
@@ -70,23 +76,23 @@ impl<B: Backend> Reconcile<'_, B> {
     }
 
     /// `kind` keeps the losses of two Secrets apart while the status lists no CA.
-    fn remembered(&self, kind: &str, is_meant: impl Fn(&ListedCa) -> bool) -> RecordedCas {
+    fn recorded_cas(&self, kind: &str, is_match: impl Fn(&ListedCa) -> bool) -> RecordedCas {
         // Until the bootstrap, an archive may still replace the CAs.
         let status =
             self.object.status.as_ref().filter(|status| status.founded && self.is_bootstrapped);
         let reports = status.and_then(|status| status.authority.as_ref());
         let reports = reports.iter().flat_map(|report| &report.certificates);
-        let cas: Vec<ListedCa> = reports.filter_map(listed).filter(is_meant).collect();
+        let cas: Vec<ListedCa> = reports.filter_map(from_report).filter(is_match).collect();
         let cluster = self.cluster;
         let loss_id = loss_id(&format!("{} {}{kind}", cluster.cluster_id, cluster.uid), &cas);
-        let is_given_up = cluster.rotation.replace_lost.as_ref() == Some(&loss_id);
-        RecordedCas { is_any: !cas.is_empty(), cas, loss_id, is_given_up }
+        let is_loss_confirmed = cluster.rotation.replace_lost.as_ref() == Some(&loss_id);
+        RecordedCas { is_any: !cas.is_empty(), cas, loss_id, is_loss_confirmed }
     }
 }
 
 /// Converts a CA to its status entry.
-pub(super) fn report(listed: ListedCa) -> CaReport {
-    let state = STATES.iter().find(|(standing, _)| *standing == listed.standing);
+pub(super) fn to_report(listed: ListedCa) -> CaReport {
+    let state = STATES.iter().find(|(standing, _)| *standing == listed.stage);
     CaReport {
         id: listed.id,
         state: state.map(|(_, name)| (*name).to_owned()).unwrap_or_default(),
@@ -95,10 +101,10 @@ pub(super) fn report(listed: ListedCa) -> CaReport {
     }
 }
 
-fn listed(report: &CaReport) -> Option<ListedCa> {
+fn from_report(report: &CaReport) -> Option<ListedCa> {
     Some(ListedCa {
         id: report.id.clone(),
-        standing: STATES.iter().find(|(_, name)| *name == report.state)?.0,
+        stage: STATES.iter().find(|(_, name)| *name == report.state)?.0,
         counter: report.rotation.and_then(|counter| u32::try_from(counter).ok()),
         until: report.until.as_ref().map(|until| until.0),
     })

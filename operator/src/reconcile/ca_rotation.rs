@@ -14,13 +14,13 @@ use operator_pki::{
     RotationEvent, RotationInputs, SecretData, Source, advance_rotation,
 };
 
-use super::certificates::holds;
+use super::certificates::contains_entries;
 use super::{
     Backend, Certificates, Content, Event, Freshness, Reconcile, authority_secret, ca_loss,
 };
 
 /// The desired CA state. `given` is the external CA's Secret, if it exists.
-pub(super) fn wish<'a>(
+pub(super) fn desired_ca_state<'a>(
     cluster: &'a ValidatedCluster,
     given: Option<&'a SecretData>,
     is_bootstrapped: bool,
@@ -63,7 +63,7 @@ pub(crate) struct Rotation<E> {
     /// `status.authority`.
     pub(crate) report: Option<AuthorityReport>,
     /// The reachable brokers that have not loaded their new files yet.
-    pub(crate) behind: Vec<String>,
+    pub(crate) lagging_brokers: Vec<String>,
     /// Whether a step was due.
     pub(crate) is_due: bool,
     /// Whether it was taken.
@@ -103,7 +103,7 @@ impl<B: Backend> Reconcile<'_, B> {
     ///
     /// `users` is used only during a rotation. `issued` returns a user's current and earlier
     /// certificates.
-    pub(crate) async fn rotate(
+    pub(crate) async fn rotate_ca(
         &self,
         certificates: &Certificates<B::Error>,
         brokers: &[Observed],
@@ -116,31 +116,34 @@ impl<B: Backend> Reconcile<'_, B> {
             (Both { phase: Phase::Stable, messages, waiting_for, steps }, None);
         // The fallback for a damaged CA Secret has no counters, unless it was rotating.
         let is_asked = !self.cluster.rotation.is_unset() && certificates.is_stored;
-        if let Some(from) = certificates.authority.as_ref().filter(|it| is_asked || !it.is_plain())
+        if let Some(from) =
+            certificates.authority.as_ref().filter(|it| is_asked || !it.is_managed_unrotated())
         {
             let users = if from.is_rotating() { users() } else { Vec::new() };
-            let planned = self.plan(from, certificates.leaves.as_deref(), &seen, &users, issued);
+            let planned =
+                self.plan_rotation(from, certificates.leaves.as_deref(), &seen, &users, issued);
             match planned.map(|progress| both.add(progress)) {
                 Ok(None) => {}
                 Ok(Some((to, news))) => {
                     let (name, from) = (authority_secret(self.cluster), from.secret_data());
-                    both.steps.push(self.step(&name, &from, Content::Authority(&to), &news).await);
+                    both.steps
+                        .push(self.store_step(&name, &from, Content::Authority(&to), &news).await);
                 }
                 Err(source) => problem = Some(self.authority_error(source)),
             }
         }
         if let Some(from) = &certificates.enrolment
-            && let Some((to, news)) = both.add(from.advance(&seen, self.now))
+            && let Some((to, news)) = both.add(from.advance_rotation(&seen, self.now))
         {
             let name = self.cluster.names.enrolment_ca_secret();
             let (from, to) = (from.secret_data(), to.secret_data());
-            both.steps.push(self.step(&name, &from, Content::EnrolmentCa(&to), &news).await);
+            both.steps.push(self.store_step(&name, &from, Content::EnrolmentCa(&to), &news).await);
         }
         let answering = brokers.iter().filter(|broker| broker.status.is_ok());
         let names = answering.map(|broker| broker.name.clone());
         Rotation {
             report: self.authority_report(certificates, &both),
-            behind: names.filter(|name| both.waiting_for.contains(name)).collect(),
+            lagging_brokers: names.filter(|name| both.waiting_for.contains(name)).collect(),
             is_due: !both.steps.is_empty(),
             is_taken: both.steps.iter().any(|taken| matches!(taken, Ok(true))),
             problem: problem.or(both.steps.into_iter().find_map(Result::err)),
@@ -154,12 +157,12 @@ impl<B: Backend> Reconcile<'_, B> {
         both: &Both<B::Error>,
     ) -> Option<AuthorityReport> {
         let stored = certificates.authority.as_ref().filter(|_| certificates.is_stored);
-        let mut cas = stored.map_or_else(|| self.remembered_authority().cas, |it| it.listed());
+        let mut cas = stored.map_or_else(|| self.recorded_authority().cas, |it| it.list_cas());
         let mut messages = both.messages.clone();
         match (&certificates.enrolment, &self.cluster.enrolment) {
-            (Some(ca), _) => cas.extend(ca.listed()),
+            (Some(ca), _) => cas.extend(ca.list_cas()),
             (None, Some(spec)) if spec.ca_secret_ref.is_none() => {
-                cas.extend(self.remembered_enrolment_ca().cas);
+                cas.extend(self.recorded_enrolment_ca().cas);
             }
             (None, Some(_)) if counter(self.cluster.rotation.enrolment) > 0 => {
                 let advice =
@@ -178,12 +181,12 @@ impl<B: Backend> Reconcile<'_, B> {
             phase: phase.to_owned(),
             message: messages.join("; "),
             waiting_for: both.waiting_for.clone(),
-            certificates: cas.into_iter().map(ca_loss::report).collect(),
+            certificates: cas.into_iter().map(ca_loss::to_report).collect(),
         })
     }
 
     /// Runs the planner.
-    fn plan(
+    fn plan_rotation(
         &self,
         authority: &Authority,
         leaves: Option<&[String]>,
@@ -214,7 +217,7 @@ impl<B: Backend> Reconcile<'_, B> {
     }
 
     /// Stores a step; returns whether it did.
-    async fn step(
+    async fn store_step(
         &self,
         name: &str,
         from: &SecretData,
@@ -222,7 +225,7 @@ impl<B: Backend> Reconcile<'_, B> {
         news: &RotationEvent,
     ) -> Result<bool, B::Error> {
         // If the Secret changed while the brokers were queried, leave it to a later reconcile.
-        let is_unchanged = |found: SecretData| holds(&found, from);
+        let is_unchanged = |found: SecretData| contains_entries(&found, from);
         if !self.is_bootstrapped
             || !self.backend.read(name, Freshness::Fresh).await?.is_some_and(is_unchanged)
         {
@@ -235,7 +238,7 @@ impl<B: Backend> Reconcile<'_, B> {
 }
 
 fn broker(observed: &Observed) -> Broker {
-    let seen = observed.status.as_ref().ok().map(|status| {
+    let tls_state = observed.status.as_ref().ok().map(|status| {
         let reported = &status.certificates;
         BrokerTlsState {
             server: reported.server.as_ref().map(|served| served.fingerprint.clone()),
@@ -251,7 +254,7 @@ fn broker(observed: &Observed) -> Broker {
                 .collect(),
         }
     });
-    Broker { name: observed.name.clone(), seen }
+    Broker { name: observed.name.clone(), tls_state }
 }
 
 /// Whether a rotation is waiting for brokers or the user. `Retiring` ends automatically.

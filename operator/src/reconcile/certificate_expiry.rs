@@ -33,22 +33,22 @@ pub(crate) struct CertificateSources<'a> {
 
 impl CertificateSources<'_> {
     /// Evaluates the expiry of all certificates and CRLs.
-    pub(crate) fn outlook(&self, cluster: &ValidatedCluster, now: Timestamp) -> Forecast {
-        let mut inventory = gather(cluster, self);
+    pub(crate) fn forecast(&self, cluster: &ValidatedCluster, now: Timestamp) -> Forecast {
+        let mut inventory = build_inventory(cluster, self);
         for (user, status) in &self.users {
             inventory.add_user(user, *status);
         }
         for (not_before, not_after) in self.crl.iter().flat_map(|it| revocation_list_dates(it)) {
             inventory.add_revocation_list(Validity { not_before, not_after });
         }
-        inventory.outlook(now)
+        inventory.forecast(now)
     }
 }
 
 impl<B: Backend> Reconcile<'_, B> {
     /// Writes a status with expiry information, and emits an event for each newly crossed
     /// threshold.
-    pub(crate) async fn report(
+    pub(crate) async fn write_status_with_expiry(
         &self,
         status: &mut MqttClusterStatus,
         outlook: &Forecast,
@@ -56,7 +56,7 @@ impl<B: Backend> Reconcile<'_, B> {
         outlook.report(status, self.object.metadata.generation, self.now);
         self.backend.write_status(status).await?;
         let before = self.object.status.clone().unwrap_or_default();
-        for warning in outlook.news(&before).collect::<Vec<_>>() {
+        for warning in outlook.new_warnings(&before).collect::<Vec<_>>() {
             self.backend.tell(Event::Expiring(warning)).await;
         }
         Ok(())
@@ -64,7 +64,7 @@ impl<B: Backend> Reconcile<'_, B> {
 }
 
 /// All certificates but those of MqttUsers, and the revocation lists that brokers need.
-fn gather(cluster: &ValidatedCluster, holders: &CertificateSources<'_>) -> Inventory {
+fn build_inventory(cluster: &ValidatedCluster, holders: &CertificateSources<'_>) -> Inventory {
     let names = &cluster.names;
     let (name, authority) = match &cluster.authority_secret {
         Some(given) => (given.clone(), (holders.given)(given)),
@@ -72,11 +72,12 @@ fn gather(cluster: &ValidatedCluster, holders: &CertificateSources<'_>) -> Inven
     };
     let authority = authority.unwrap_or_default();
     let is_managed = cluster.authority_secret.is_none() && authority.contains_key("root.key");
-    let owners_secret = (!is_managed).then(|| name.clone());
-    let mut search = Search { inventory: Inventory::default(), owners_secret, own: holders.own };
+    let external_ca_secret = (!is_managed).then(|| name.clone());
+    let mut search =
+        Search { inventory: Inventory::default(), external_ca_secret, own: holders.own };
     // Messages report the first location of a certificate.
     search.add(Role::Authority, &authority, |entry| Place::secret(&name, entry));
-    let in_effect = names.ca_in_effect_secret();
+    let in_effect = names.active_ca_secret();
     let kept = (holders.own)(&in_effect).unwrap_or_default();
     search.add(Role::Authority, &kept, |entry| Place::secret(&in_effect, entry));
     search.add(Role::Authority, &holders.config_map, |entry| Place {
@@ -99,9 +100,9 @@ fn gather(cluster: &ValidatedCluster, holders: &CertificateSources<'_>) -> Inven
         });
     }
     let copies = (holders.own)(&names.copies_secret()).unwrap_or_default();
-    for list in cluster.needed_lists() {
+    for list in cluster.required_crls() {
         for next_update in copies.get(&list.copy).into_iter().flat_map(|copy| next_updates(copy)) {
-            search.inventory.add_needed_list(list.clone(), next_update);
+            search.inventory.add_required_crl(list.clone(), next_update);
         }
     }
     search.inventory
@@ -111,7 +112,7 @@ struct Search<'a> {
     own: FindSecret<'a>,
     inventory: Inventory,
     /// The CA Secret, if the operator cannot renew its certificates.
-    owners_secret: Option<String>,
+    external_ca_secret: Option<String>,
 }
 
 impl Search<'_> {
@@ -126,18 +127,18 @@ impl Search<'_> {
         }
     }
 
-    fn certificate(&self, role: Role, place: Place, dates: CertificateDates) -> Certificate {
+    fn certificate(&self, role: Role, location: Place, dates: CertificateDates) -> Certificate {
         let CertificateDates { name, identity, is_authority, not_before, not_after } = dates;
         let (role, is_managed) = match role {
             // A copy may be of a Secret that the operator made.
-            Role::Given | Role::Integration => (role, (self.own)(&place.name).is_some()),
+            Role::Given | Role::Integration => (role, (self.own)(&location.name).is_some()),
             // The Secret of a leaf holds its chain too.
             _ if is_authority => {
-                (Role::Authority, self.owners_secret.as_ref() != Some(&place.name))
+                (Role::Authority, self.external_ca_secret.as_ref() != Some(&location.name))
             }
             _ => (role, true),
         };
         let validity = Validity { not_before, not_after };
-        Certificate { role, place, name, identity, is_authority, is_managed, validity }
+        Certificate { role, location, name, identity, is_authority, is_managed, validity }
     }
 }

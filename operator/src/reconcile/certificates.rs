@@ -6,10 +6,10 @@ use operator_core::cluster::ValidatedCluster;
 use operator_core::rollout::Observed;
 use operator_pki::{
     Authority, CaSecrets, CertificateFacts, EnrolmentCa, IssueReason, LeafRequest, PkiError,
-    ReconciledCa, RotationEvent, SecretData, ensure_leaf, have_one_source, keep_authority,
+    ReconciledCa, RotationEvent, SecretData, ensure_leaf, reconcile_authority, share_external_ca,
 };
 
-use super::ca_rotation::wish;
+use super::ca_rotation::desired_ca_state;
 use super::{Backend, Content, Event, Freshness, Reconcile};
 
 /// The certificates of a cluster.
@@ -46,20 +46,20 @@ impl<E> Default for Certificates<E> {
 pub(crate) fn authority_secret(cluster: &ValidatedCluster) -> String {
     match cluster.authority_secret {
         None => cluster.names.ca_secret(),
-        Some(_) => cluster.names.ca_in_effect_secret(),
+        Some(_) => cluster.names.active_ca_secret(),
     }
 }
 
 impl<B: Backend> Reconcile<'_, B> {
     /// Reconciles the certificates for this number of brokers, as far as possible. `recall` returns
     /// the CAs that the brokers trust, in case the CA Secret is unusable.
-    pub(crate) async fn issue(
+    pub(crate) async fn issue_certificates(
         &self,
         brokers: u16,
         recall: impl FnOnce() -> Option<Arc<Authority>>,
     ) -> Certificates<B::Error> {
         let (names, lifetime) = (&self.cluster.names, self.cluster.leaf_lifetime);
-        let (authority, of_given, mut problems) = match self.keep_authority().await {
+        let (authority, of_given, mut problems) = match self.reconcile_ca().await {
             Ok(kept) => (Some(Arc::new(kept.authority)), kept.problem, Vec::new()),
             Err(problem) => (recall(), None, vec![problem]),
         };
@@ -69,14 +69,14 @@ impl<B: Backend> Reconcile<'_, B> {
             return Certificates { admin, problems, ..Certificates::default() };
         };
         let mut leaves = Vec::new();
-        for (secret, request) in of_brokers(self.cluster, brokers) {
-            match self.leaf(&authority, &secret, &request).await {
+        for (secret, request) in broker_leaf_requests(self.cluster, brokers) {
+            match self.reconcile_leaf(&authority, &secret, &request).await {
                 Ok(data) => leaves.push(certificate_in(&data)),
                 Err(problem) => problems.push(problem),
             }
         }
         let request = LeafRequest::admin("mqtt-operator", lifetime);
-        let admin = match self.leaf(&authority, &secret, &request).await {
+        let admin = match self.reconcile_leaf(&authority, &secret, &request).await {
             Ok(admin) => Some(admin),
             Err(problem) => {
                 problems.push(problem);
@@ -87,7 +87,7 @@ impl<B: Backend> Reconcile<'_, B> {
         let roots = SecretData::from([("ca.crt".into(), authority.root_bundle_pem().into_bytes())]);
         let written = self.backend.write(&names.ca_bundle_secret(), Content::Copies(&roots)).await;
         problems.extend(written.err());
-        let enrolment = self.keep_enrolment_ca().await;
+        let enrolment = self.reconcile_enrolment_ca().await;
         // A restore must not go on without the archive's enrolment CA, or its devices are locked out.
         let is_whole = problems.is_empty() && (self.is_bootstrapped || enrolment.is_ok());
         let enrolment = enrolment.map_err(|problem| problems.push(problem)).ok().flatten();
@@ -97,7 +97,7 @@ impl<B: Backend> Reconcile<'_, B> {
     }
 
     /// The brokers that serve an earlier server certificate than the one in its Secret.
-    pub(crate) fn outdated(
+    pub(crate) fn brokers_with_old_cert(
         &self,
         certificates: &Certificates<B::Error>,
         brokers: &[Observed],
@@ -113,29 +113,30 @@ impl<B: Backend> Reconcile<'_, B> {
     }
 
     /// Reconciles the CA Secret.
-    async fn keep_authority(&self) -> Result<ReconciledCa, B::Error> {
+    async fn reconcile_ca(&self) -> Result<ReconciledCa, B::Error> {
         let (backend, name) = (&self.backend, authority_secret(self.cluster));
         let found = backend.read(&name, Freshness::Cached).await?;
-        let mut kept = self.decide(found.as_ref()).await;
+        let mut kept = self.decide_ca(found.as_ref()).await;
         let is_at_rest = |found: &SecretData| {
             let authority = kept.as_ref().map(|kept| &kept.authority);
-            authority.is_ok_and(|it| !it.is_rotating() && holds(found, &it.secret_data()))
+            authority
+                .is_ok_and(|it| !it.is_rotating() && contains_entries(found, &it.secret_data()))
         };
         // The cache may lack the last step, and acting on stale data would undo it.
         if found.is_some_and(|found| !is_at_rest(&found)) {
-            kept = self.decide(backend.read(&name, Freshness::Fresh).await?.as_ref()).await;
+            kept = self.decide_ca(backend.read(&name, Freshness::Fresh).await?.as_ref()).await;
         }
         let kept = kept?;
         backend.write(&name, Content::Authority(&kept.authority)).await?;
-        self.tell_kept(&name, kept.issued.as_ref(), &kept.news).await;
+        self.emit_ca_events(&name, kept.issued.as_ref(), &kept.events).await;
         if self.cluster.authority_secret.is_none() {
-            backend.remove(&self.cluster.names.ca_in_effect_secret()).await?;
+            backend.remove(&self.cluster.names.active_ca_secret()).await?;
         }
         Ok(kept)
     }
 
     /// Emits events for changes to a CA Secret.
-    pub(super) async fn tell_kept(
+    pub(super) async fn emit_ca_events(
         &self,
         name: &str,
         issued: Option<&IssueReason>,
@@ -150,7 +151,7 @@ impl<B: Backend> Reconcile<'_, B> {
     }
 
     /// Determines the active CAs, given that their Secret contains `found`.
-    async fn decide(&self, found: Option<&SecretData>) -> Result<ReconciledCa, B::Error> {
+    async fn decide_ca(&self, found: Option<&SecretData>) -> Result<ReconciledCa, B::Error> {
         let (backend, names) = (&self.backend, &self.cluster.names);
         let found = found.filter(|found| !found.is_empty());
         let given = self.cluster.authority_secret.as_ref().and_then(|name| backend.given(name));
@@ -161,8 +162,8 @@ impl<B: Backend> Reconcile<'_, B> {
         let retained = may_inherit.then(|| backend.retained_external_ca()).flatten();
         // Devices depend on a predecessor's CAs, so only a rotation may replace them.
         let is_in_use = self.is_bootstrapped || retained.is_some();
-        let (other, mut admin) = (self.other_authority().or(retained), None);
-        let (own, in_effect) = if self.cluster.authority_secret.is_none() {
+        let (other, mut admin) = (self.previous_ca_secret().or(retained), None);
+        let (managed, active_external) = if self.cluster.authority_secret.is_none() {
             (archived.as_ref().or(found), other.as_ref())
         } else {
             if found.is_none() {
@@ -170,32 +171,33 @@ impl<B: Backend> Reconcile<'_, B> {
             }
             // An archive restores the intermediates under the same CA, and replaces no other CA.
             let both = archived.as_ref().zip(given.as_ref());
-            let fitting = both.filter(|(archived, given)| have_one_source(archived, given));
+            let fitting = both.filter(|(archived, given)| share_external_ca(archived, given));
             (other.as_ref(), fitting.map(|(archived, _)| archived).or(found))
         };
-        let stored = CaSecrets { own, in_effect, admin: admin.as_ref() };
-        let remembered = self.remembered_authority();
-        let wish = wish(self.cluster, given.as_ref(), is_in_use, remembered.in_use());
-        keep_authority(stored, &wish, self.now).map_err(|source| self.authority_error(source))
+        let stored = CaSecrets { managed, active_external, admin: admin.as_ref() };
+        let remembered = self.recorded_authority();
+        let desired =
+            desired_ca_state(self.cluster, given.as_ref(), is_in_use, remembered.in_use());
+        reconcile_authority(stored, &desired, self.now)
+            .map_err(|source| self.authority_error(source))
     }
 
     /// The CA Secret left over from before the spec switched to or from an external CA.
-    fn other_authority(&self) -> Option<SecretData> {
+    fn previous_ca_secret(&self) -> Option<SecretData> {
         self.backend.seen(&match self.cluster.authority_secret {
-            None => self.cluster.names.ca_in_effect_secret(),
+            None => self.cluster.names.active_ca_secret(),
             Some(_) => self.cluster.names.ca_secret(),
         })
     }
 
     /// Attributes a CA error to the Secret that caused it.
     pub(super) fn authority_error(&self, source: PkiError) -> B::Error {
-        let given =
-            self.cluster.authority_secret.clone().filter(|_| source.is_of_given_authority());
+        let given = self.cluster.authority_secret.clone().filter(|_| source.is_external_ca_error());
         let secret = given.unwrap_or_else(|| authority_secret(self.cluster));
-        self.remembered_authority().error(&self.backend, &secret, source)
+        self.recorded_authority().error(&self.backend, &secret, source)
     }
 
-    async fn leaf(
+    async fn reconcile_leaf(
         &self,
         authority: &Authority,
         secret: &str,
@@ -214,12 +216,12 @@ impl<B: Backend> Reconcile<'_, B> {
 }
 
 /// Whether a Secret contains these entries. Extra entries are ignored.
-pub(super) fn holds(found: &SecretData, entries: &SecretData) -> bool {
+pub(super) fn contains_entries(found: &SecretData, entries: &SecretData) -> bool {
     entries.iter().all(|(entry, content)| found.get(entry) == Some(content))
 }
 
 /// The certificates that brokers present, with the names of their Secrets.
-fn of_brokers(cluster: &ValidatedCluster, brokers: u16) -> Vec<(String, LeafRequest)> {
+fn broker_leaf_requests(cluster: &ValidatedCluster, brokers: u16) -> Vec<(String, LeafRequest)> {
     let (names, lifetime) = (&cluster.names, cluster.leaf_lifetime);
     let server = LeafRequest::server(&cluster.name, cluster.server_names.clone(), lifetime);
     let peers = (0..brokers).map(|ordinal| {

@@ -17,16 +17,16 @@ use operator_core::user::credentials::{
 use operator_core::user::orphaned::RESTORED;
 use operator_core::user::{PasswordRequest, SecretData, password_secret, x509_secret};
 use operator_pki::{
-    Authority, CertificateFacts, DeviceRequest, LeafRequest, ensure_leaf, ensure_requested_leaf,
+    Authority, CertificateFacts, DeviceRequest, LeafRequest, ensure_leaf, ensure_leaf_for_csr,
 };
 
-use super::revocation::{is_revoked_key, note_earlier, without_revoked_key};
+use super::revocation::{is_revoked_key, record_replaced, without_revoked_key};
 use crate::cert_manager_user::pinned_key;
-use crate::error_chain::chain;
+use crate::error_chain::with_causes;
 use crate::random;
 
 /// The recheck interval for a Secret that needs manual repair, if no change is observed.
-pub(crate) const LOOK_AGAIN: Duration = Duration::from_secs(60);
+pub(crate) const RECHECK_AFTER: Duration = Duration::from_secs(60);
 
 /// The inputs for issuing credentials.
 #[derive(Clone, Copy)]
@@ -57,7 +57,7 @@ pub(crate) struct Issued {
 }
 
 /// A user's existing credentials, from its `stored` Secret or an archive, minus any revoked key.
-pub(crate) fn existing(
+pub(crate) fn existing_credentials(
     user: &MqttUser,
     stored: Option<SecretData>,
     handover: Option<&IdentityImport>,
@@ -96,7 +96,7 @@ impl IssueRequest<'_> {
 
     /// The Secret's desired data after an attempt to issue. An existing certificate is kept if an
     /// external dependency fails.
-    pub(crate) fn conclude(
+    pub(crate) fn finish_issuance(
         &self,
         made: Result<Issued, Problem>,
         now: Timestamp,
@@ -106,26 +106,26 @@ impl IssueRequest<'_> {
             .is_some_and(|spec| spec.issuer_ref.is_some() || self.user.given_secret().is_some());
         let mut issued = match (made, self.existing.filter(|_| depends_on_others)) {
             (Err(problem), Some(existing)) => {
-                let again = now.checked_add(LOOK_AGAIN).unwrap_or(now);
-                unchanged(self, existing.clone(), Some(problem), again)
+                let again = now.checked_add(RECHECK_AFTER).unwrap_or(now);
+                keep_credentials(self, existing.clone(), Some(problem), again)
             }
             (made, _) => made?,
         };
-        note_earlier(self.existing, &mut issued.data, now);
+        record_replaced(self.existing, &mut issued.data, now);
         Ok(issued)
     }
 }
 
 /// Returns the `chosen` password, the existing one, or a new one.
-fn issue_password(request: &IssueRequest<'_>, chosen: Option<&[u8]>) -> Result<Issued, Problem> {
+fn issue_password(request: &IssueRequest<'_>, provided: Option<&[u8]>) -> Result<Issued, Problem> {
     let data = password_secret(&PasswordRequest {
         user: request.user,
         cluster_id: request.cluster_id,
         uri: request.uri,
         ca: &request.authority.root_bundle_pem(),
         existing: request.existing,
-        chosen,
-        random: random::bytes(),
+        provided,
+        random: random::secure_bytes(),
     })?;
     Ok(Issued { credential: stored(&data), data, certificate: None, renew_at: None, problem: None })
 }
@@ -139,19 +139,20 @@ fn issue_certificate(
 ) -> Result<Issued, Problem> {
     let IssueRequest { user, authority, uri, existing, .. } = *request;
     let wanted = LeafRequest::client(&user.username(), lifetime_of(user));
-    let ensured = match given.map(|given| read_request(request, given)).transpose()? {
-        Some(device) => ensure_requested_leaf(existing, authority, &wanted, &device, now),
+    let ensured = match given.map(|given| parse_csr(request, given)).transpose()? {
+        Some(device) => ensure_leaf_for_csr(existing, authority, &wanted, &device, now),
         None => ensure_leaf(existing, authority, &wanted, now)
             .map(|leaf| (leaf.value().secret_data(), leaf.into_value().facts)),
     };
-    let (entries, facts) = ensured
-        .map_err(|error| missing(format!("the certificate can't be issued: {}", chain(&error))))?;
+    let (entries, facts) = ensured.map_err(|error| {
+        missing(format!("the certificate can't be issued: {}", with_causes(&error)))
+    })?;
     let since = certificates_since(existing, facts.not_before);
     Ok(Issued {
         renew_at: Some(facts.renew_at()),
         data: x509_secret(user, uri, entries, since),
         credential: UserCredential::certificate_since(since),
-        certificate: Some(report(&facts)),
+        certificate: Some(certificate_report(&facts)),
         problem: None,
     })
 }
@@ -171,7 +172,7 @@ fn given_key(user: &MqttUser) -> &str {
 }
 
 /// Reads the content of `csrSecretRef`.
-pub(crate) fn read_request(of: &IssueRequest<'_>, given: &[u8]) -> Result<DeviceRequest, Problem> {
+pub(crate) fn parse_csr(of: &IssueRequest<'_>, given: &[u8]) -> Result<DeviceRequest, Problem> {
     let user = of.user;
     let read = DeviceRequest::read(given).and_then(|request| {
         let key = request.public_key();
@@ -191,7 +192,7 @@ pub(crate) fn read_request(of: &IssueRequest<'_>, given: &[u8]) -> Result<Device
 }
 
 /// Summarises a certificate for the status.
-pub(crate) fn report(facts: &CertificateFacts) -> CertificateReport {
+pub(crate) fn certificate_report(facts: &CertificateFacts) -> CertificateReport {
     CertificateReport {
         serial_number: Some(facts.serial_number.clone()),
         not_before: Some(Time(facts.not_before)),
@@ -200,7 +201,7 @@ pub(crate) fn report(facts: &CertificateFacts) -> CertificateReport {
 }
 
 /// Keeps the credentials in `data`, but still updates the CA bundle and the URI.
-pub(crate) fn unchanged(
+pub(crate) fn keep_credentials(
     request: &IssueRequest<'_>,
     mut data: SecretData,
     problem: Option<Problem>,
@@ -210,8 +211,8 @@ pub(crate) fn unchanged(
     data.insert("uri".into(), request.uri.as_bytes().to_vec());
     let facts = data.get("tls.crt").and_then(|pem| CertificateFacts::from_pem(pem).ok());
     Issued {
-        credential: kept(request.user, None, Some(&data)),
-        certificate: facts.as_ref().map(report),
+        credential: fallback_credential(request.user, None, Some(&data)),
+        certificate: facts.as_ref().map(certificate_report),
         renew_at: Some(look_again_at),
         data,
         problem,
@@ -220,7 +221,7 @@ pub(crate) fn unchanged(
 
 /// The credential that stays valid while a user's Secret cannot be updated: the one from `before`,
 /// or the one in the Secret.
-pub(crate) fn kept(
+pub(crate) fn fallback_credential(
     user: &MqttUser,
     before: Option<UserCredential>,
     existing: Option<&SecretData>,

@@ -5,7 +5,7 @@
 //! Secret must not overwrite it.
 
 use jiff::Timestamp;
-use operator_core::cert_manager::cluster::pending;
+use operator_core::cert_manager::cluster::pending_problem;
 use operator_core::cluster::names::WATCH_LABEL;
 use operator_core::cluster::{
     PkiContent, PkiEntry, Problem, ProblemReason, SecretFiles, ServerChain, ValidatedCluster,
@@ -36,7 +36,7 @@ impl<'a, F: Fn(&str) -> Option<SecretData>> ExternalCertificates<'a, F> {
     }
 
     /// A Secret as it may be copied; `None` if a part of it can't be used.
-    pub(super) fn usable(&self, name: &str) -> Option<SecretData> {
+    pub(super) fn usable_secret(&self, name: &str) -> Option<SecretData> {
         let mut data = (self.secret)(name)?;
         let mut entries = self.files.pki_entries().filter(|entry| entry.secret == name);
         entries.try_for_each(|entry| self.check_entry(&entry, &data)).ok()?;
@@ -52,19 +52,20 @@ impl<'a, F: Fn(&str) -> Option<SecretData>> ExternalCertificates<'a, F> {
     /// # Errors
     /// The problems of the unavailable files, which block the spec.
     pub(super) fn check(&self) -> Result<(), Vec<Problem>> {
-        let lacking = self.refused().into_iter().filter(|(secret, _)| !self.is_copied(secret));
+        let lacking =
+            self.rejected_secrets().into_iter().filter(|(secret, _)| !self.is_copied(secret));
         let problems: Vec<Problem> = lacking.map(|(_, problem)| problem).collect();
         if problems.is_empty() { Ok(()) } else { Err(problems) }
     }
 
     /// Messages that explain why copies are not being updated.
     pub(super) fn problems(&self) -> Vec<String> {
-        let problems = self.refused().into_iter();
+        let problems = self.rejected_secrets().into_iter();
         problems.map(|(_, problem)| format!("{problem}. The brokers keep the last copy")).collect()
     }
 
     /// Each distinct problem, with the name of its Secret.
-    fn refused(&self) -> Vec<(&str, Problem)> {
+    fn rejected_secrets(&self) -> Vec<(&str, Problem)> {
         let chains = self.cluster.server_chains.iter();
         let chains = chains.filter_map(|chain| Some((&*chain.secret, self.chain_problem(chain)?)));
         let entries = self.files.pki_entries().filter_map(|entry| {
@@ -82,7 +83,7 @@ impl<'a, F: Fn(&str) -> Option<SecretData>> ExternalCertificates<'a, F> {
     fn chain_problem(&self, chain: &ServerChain) -> Option<Problem> {
         let ServerChain { field, secret, .. } = chain;
         let (reason, why) = match (self.secret)(secret) {
-            None if chain.is_ordered => return Some(pending(field, secret)),
+            None if chain.is_from_cert_manager => return Some(pending_problem(field, secret)),
             None => (
                 ProblemReason::SecretMissing,
                 format!("it does not exist: create it, with the label {WATCH_LABEL}=true"),
@@ -96,9 +97,11 @@ impl<'a, F: Fn(&str) -> Option<SecretData>> ExternalCertificates<'a, F> {
 
     fn check_chain(&self, chain: &ServerChain, data: &SecretData) -> Result<SecretData, String> {
         let checked = check_server_chain(data, &chain.server_names, self.now)?;
-        let last = self.files.copy_in(&self.copies, &chain.secret, "tls.crt");
+        let last = self.files.find_copy(&self.copies, &chain.secret, "tls.crt");
         // Users cannot add to a Secret that cert-manager writes.
-        if let (Some(new), Some(last), false) = (checked.get("tls.crt"), last, chain.is_ordered) {
+        if let (Some(new), Some(last), false) =
+            (checked.get("tls.crt"), last, chain.is_from_cert_manager)
+        {
             let roots = data.get("ca.crt").map(Vec::as_slice).unwrap_or_default();
             check_renewed_chain(new, roots, last, self.now)?;
         }
@@ -108,7 +111,7 @@ impl<'a, F: Fn(&str) -> Option<SecretData>> ExternalCertificates<'a, F> {
     /// Accepts content that brokers already have. [`SecretFiles::check`] reports missing entries.
     fn check_entry(&self, entry: &PkiEntry<'_>, data: &SecretData) -> Result<(), String> {
         let PkiEntry { secret, key, content, .. } = *entry;
-        let copy = |key: &str| self.files.copy_in(&self.copies, secret, key);
+        let copy = |key: &str| self.files.find_copy(&self.copies, secret, key);
         let is_same = |key: &str| data.get(key).map(Vec::as_slice) == copy(key);
         if content == PkiContent::EnrolmentCas
             && !(copy(key).is_some() && is_same("tls.crt") && is_same("tls.key"))
@@ -135,7 +138,7 @@ impl<'a, F: Fn(&str) -> Option<SecretData>> ExternalCertificates<'a, F> {
 
 /// An expired copy counts, so that it does not block other spec edits.
 fn has_copy(chain: &ServerChain, copies: &SecretData) -> bool {
-    chain.copy_in(copies).is_some_and(|copy| {
+    chain.find_copy(copies).is_some_and(|copy| {
         let facts = copy.get("tls.crt").and_then(|pem| CertificateFacts::from_pem(pem).ok());
         facts.is_some_and(|facts| {
             check_server_chain(&copy, &chain.server_names, facts.renew_at()).is_ok()

@@ -2,12 +2,12 @@
 //!
 //! A platform determines the effective spec, and then runs these steps in order:
 //!
-//! 1. [`Reconcile::issue`] reconciles the CAs, and issues the certificates that are due.
+//! 1. [`Reconcile::issue_certificates`] reconciles the CAs, and issues the certificates that are due.
 //! 2. [`Reconcile::copy`] copies the entries that brokers need from user-provided Secrets.
 //! 3. The platform runs its brokers, as pods or processes, and queries their status.
-//! 4. [`Reconcile::rotate`] advances a CA rotation if the brokers are ready.
+//! 4. [`Reconcile::rotate_ca`] advances a CA rotation if the brokers are ready.
 //! 5. The platform executes the planned step, with [`membership_change`] or [`balance`].
-//! 6. [`Reconcile::report`] writes the status, and warns about expiring certificates.
+//! 6. [`Reconcile::write_status_with_expiry`] writes the status, and warns about expiring certificates.
 //! 7. The brokers receive the [`push_diagnosis`] for their console.
 //!
 //! No step is repeated: certificates that step 4 requires are issued by the next reconcile.
@@ -40,7 +40,7 @@ use operator_core::certificate_expiry::Warning;
 use operator_core::cluster::ValidatedCluster;
 use operator_pki::{Authority, IssueReason, PkiError, RotationEvent, SecretData};
 
-pub(crate) use ca_loss::loss_told;
+pub(crate) use ca_loss::describe_loss;
 pub(crate) use certificates::{Certificates, authority_secret};
 
 /// A platform's storage for one cluster's Secrets and status, and its event output.
@@ -141,7 +141,7 @@ pub(crate) struct Reconcile<'a, B> {
     pub(crate) cluster: &'a ValidatedCluster,
     pub(crate) is_bootstrapped: bool,
     /// The identities from an archive, or their receipt.
-    pub(crate) handover: Option<Arc<IdentityImport>>,
+    pub(crate) identity_import: Option<Arc<IdentityImport>>,
     pub(crate) now: Timestamp,
 }
 
@@ -149,6 +149,6 @@ impl<B> Reconcile<'_, B> {
     /// The archive that the cluster is bootstrapping from. Its CAs replace any existing ones.
     fn archive(&self) -> Option<&IdentityImport> {
         let is_awaited = self.cluster.awaits_backup && !self.is_bootstrapped;
-        self.handover.as_deref().filter(|handover| is_awaited && handover.is_open())
+        self.identity_import.as_deref().filter(|handover| is_awaited && handover.is_unfinished())
     }
 }

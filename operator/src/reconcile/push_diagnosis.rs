@@ -22,28 +22,28 @@ const SEND_WITHIN: Duration = Duration::from_secs(1);
 
 /// The diagnosis last sent to a cluster's brokers.
 #[derive(Debug, Default)]
-pub(crate) struct Diagnosed {
-    looked_at: Timestamp,
+pub(crate) struct DiagnosisState {
+    diagnosed_at: Timestamp,
     /// Whether the cluster was not Ready then.
-    blames_cluster: bool,
+    was_not_ready: bool,
     report: DiagnosisReport,
     /// The brokers that received it, and when the first one did.
-    told: Vec<String>,
-    told_at: Timestamp,
+    sent_to: Vec<String>,
+    sent_at: Timestamp,
     pub(crate) orphans: ReportedOrphans,
     pub(crate) dormant: ReportedDormant,
 }
 
-impl Diagnosed {
-    /// Whether it is time for [`Self::tell`]. A cluster that has recovered doesn't wait.
+impl DiagnosisState {
+    /// Whether it is time for [`Self::push_findings`]. A cluster that has recovered doesn't wait.
     pub(crate) fn is_due(&self, status: &MqttClusterStatus, now: Timestamp) -> bool {
         let has_recovered =
-            self.blames_cluster && is_true(&status.conditions, "Ready", status.observed_generation);
-        has_recovered || now.duration_since(self.looked_at).abs() >= LOOK_EVERY
+            self.was_not_ready && is_true(&status.conditions, "Ready", status.observed_generation);
+        has_recovered || now.duration_since(self.diagnosed_at).abs() >= LOOK_EVERY
     }
 
     /// Sends the findings to those of the `answering` brokers that lack them.
-    pub(crate) async fn tell(
+    pub(crate) async fn push_findings(
         &mut self,
         admin: &dyn BrokerAdmin,
         answering: &[BrokerEndpoint],
@@ -51,21 +51,21 @@ impl Diagnosed {
         now: Timestamp,
     ) {
         let (blames_cluster, report) = (!findings.is_cluster_ready(), findings.report());
-        if report != self.report || now.duration_since(self.told_at).abs() >= REPEAT_EVERY {
-            (self.report, self.told, self.told_at) = (report, Vec::new(), now);
+        if report != self.report || now.duration_since(self.sent_at).abs() >= REPEAT_EVERY {
+            (self.report, self.sent_to, self.sent_at) = (report, Vec::new(), now);
         }
-        (self.looked_at, self.blames_cluster) = (now, blames_cluster);
-        self.told.retain(|name| answering.iter().any(|broker| broker.name == *name));
+        (self.diagnosed_at, self.was_not_ready) = (now, blames_cluster);
+        self.sent_to.retain(|name| answering.iter().any(|broker| broker.name == *name));
         let (report, lacking) =
-            (&self.report, answering.iter().filter(|it| !self.told.contains(&it.name)));
+            (&self.report, answering.iter().filter(|it| !self.sent_to.contains(&it.name)));
         let sent = lacking.map(|broker| async move {
             let answer = tokio::time::timeout(SEND_WITHIN, admin.diagnosis(broker, report)).await;
             // An older broker lacks the route, so a retry would fail too.
-            let is_told = answer.ok()?.err().is_none_or(|error| error.refusal().is_some());
+            let is_told = answer.ok()?.err().is_none_or(|error| error.error_body().is_some());
             is_told.then(|| broker.name.clone())
         });
         let told = join_all(sent).await;
-        self.told.extend(told.into_iter().flatten());
+        self.sent_to.extend(told.into_iter().flatten());
     }
 }
 
@@ -80,7 +80,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_report_is_sent_when_it_changes_or_ages_and_to_a_broker_that_returns() {
-        let (fake, mut diagnosed) = (FakeBrokers::formed("", &["a", "b"]), Diagnosed::default());
+        let (fake, mut diagnosed) =
+            (FakeBrokers::formed("", &["a", "b"]), DiagnosisState::default());
         let spec = serde_json::from_value(serde_json::json!({"version": "0.2.0"})).unwrap();
         let cluster = MqttCluster::new("fleet", spec);
         let (unready, mut ready) = (MqttClusterStatus::default(), MqttClusterStatus::default());
@@ -98,9 +99,11 @@ mod tests {
         ] {
             let now = Timestamp::from_second(second).unwrap();
             let mut evidence = Evidence::new(cluster.clone(), String::new(), now);
-            evidence.refusals = vec!["a.yaml is no YAML".to_owned(); findings];
+            evidence.manifest_errors = vec!["a.yaml is no YAML".to_owned(); findings];
             assert!(diagnosed.is_due(&unready, now));
-            diagnosed.tell(&fake, &fake.endpoints()[..brokers], Findings::of(&evidence), now).await;
+            diagnosed
+                .push_findings(&fake, &fake.endpoints()[..brokers], Findings::of(&evidence), now)
+                .await;
             assert!(!diagnosed.is_due(&unready, now) && diagnosed.is_due(&ready, now));
             assert_eq!(fake.diagnoses().len(), calls, "at {second}");
         }

@@ -11,36 +11,36 @@ impl<B: Backend> Reconcile<'_, B> {
     /// Checks that every file that the spec references is available. Otherwise the spec must wait.
     pub(crate) fn check_secrets(&self) -> Result<(), Vec<Problem>> {
         SecretFiles::of(self.cluster).check(|name| self.backend.given(name))?;
-        self.given_certificates(self.seen_copies()).check()
+        self.external_certificates(self.current_copies()).check()
     }
 
     /// Why copies of certificates, keys or CRLs are not being updated.
-    pub(crate) fn refused_copies(&self) -> Vec<String> {
-        self.given_certificates(self.seen_copies()).problems()
+    pub(crate) fn copy_problems(&self) -> Vec<String> {
+        self.external_certificates(self.current_copies()).problems()
     }
 
     /// Updates the copies, before any configuration references them. If `enrolment` is `None`, its
     /// last copy is kept.
     pub(crate) async fn copy(&self, enrolment: Option<&EnrolmentCa>) -> Result<(), B::Error> {
-        let (files, own) = (SecretFiles::of(self.cluster), self.cluster.own_enrolment_ca());
+        let (files, own) = (SecretFiles::of(self.cluster), self.cluster.managed_enrolment_ca());
         let copy = |before: SecretData| {
-            let given = self.given_certificates(before.clone());
+            let given = self.external_certificates(before.clone());
             files.copy(&self.object, before, |name| match own.as_deref() == Some(name) {
-                true => enrolment.map(EnrolmentCa::for_brokers),
-                false => given.usable(name),
+                true => enrolment.map(EnrolmentCa::broker_files),
+                false => given.usable_secret(name),
             })
         };
-        self.update(&self.cluster.names.copies_secret(), files.is_empty(), copy).await
+        self.update_secret(&self.cluster.names.copies_secret(), files.is_empty(), copy).await
     }
 
     /// Brings the copies for sinks and bridges up to date.
     pub(crate) async fn copy_for_integrations(&self, copies: &Copies) -> Result<(), B::Error> {
         let name = self.cluster.names.integration_secret();
-        self.update(&name, copies.is_empty(), |before| copies.update(before)).await
+        self.update_secret(&name, copies.is_empty(), |before| copies.update(before)).await
     }
 
     /// Replaces the entries of a Secret. A cluster that needs none has no such Secret.
-    async fn update(
+    async fn update_secret(
         &self,
         name: &str,
         needs_none: bool,
@@ -57,11 +57,11 @@ impl<B: Backend> Reconcile<'_, B> {
         }
     }
 
-    pub(super) fn seen_copies(&self) -> SecretData {
+    pub(super) fn current_copies(&self) -> SecretData {
         self.backend.seen(&self.cluster.names.copies_secret()).unwrap_or_default()
     }
 
-    fn given_certificates(
+    fn external_certificates(
         &self,
         copies: SecretData,
     ) -> ExternalCertificates<'_, impl Fn(&str) -> Option<SecretData>> {

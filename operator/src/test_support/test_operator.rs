@@ -23,7 +23,7 @@ pub fn settings() -> Settings {
         assigns_users: false,
         monitoring: Default::default(),
         concurrency: 4,
-        fleet: Default::default(),
+        rollout_limiter: Default::default(),
         clock: Clock::system(),
     }
 }
@@ -55,7 +55,7 @@ impl Running {
 
     /// The sum of the counters with this prefix.
     fn count(&self, start: &str) -> u64 {
-        let text = self.metrics.text().expect("metrics");
+        let text = self.metrics.encode_text().expect("metrics");
         let lines = text.lines().filter(|line| line.starts_with(start));
         let counts = lines.filter_map(|line| line.rsplit(' ').next());
         counts.map(|count| count.parse::<u64>().expect("a count")).sum()

@@ -389,7 +389,7 @@ async fn on_a_real_api_server_manifests_become_ready_restarts_write_nothing_and_
     assert!(before.contains_key("Role fleet-peer-discovery"));
     let restarted = world.start();
     world.until_at_rest(&restarted).await;
-    assert_eq!(restarted.writes(), 0, "{}", restarted.metrics.text().unwrap());
+    assert_eq!(restarted.writes(), 0, "{}", restarted.metrics.encode_text().unwrap());
     restarted.stop().await;
     let after = world.snapshot().await;
     let changed: Vec<_> =

@@ -269,7 +269,7 @@ async fn restore_from_file(world: &World, archive: &Path) {
     let platform = Platform::Kubernetes(world.client.clone());
     let file = archive.with_file_name("key.txt");
     write(file.clone(), KEY.to_string().expose_secret());
-    let keys = PrivateKeys::in_files(&[file]);
+    let keys = PrivateKeys::from_files(&[file]);
     let foreign =
         prepare_restore(&platform, &cluster, archive, &keys, false).await.expect_err("foreign");
     assert!(foreign.message.contains("--allow-foreign"), "{foreign}");

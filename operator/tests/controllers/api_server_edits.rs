@@ -28,7 +28,7 @@ async fn on_a_real_api_server_foreign_list_items_do_not_cause_endless_writes() {
     let mut quiet = 0;
     // A write triggers another reconcile, so ten without a write mean a steady state.
     while quiet < 10 {
-        assert!(started.elapsed() < DEADLINE, "{}", running.metrics.text().unwrap());
+        assert!(started.elapsed() < DEADLINE, "{}", running.metrics.encode_text().unwrap());
         let (passes, writes) = (running.passes("cluster"), running.writes());
         world.touch(&format!("{started:?} {passes}")).await;
         test_kit::soon("another pass", || running.passes("cluster") != passes).await;

@@ -48,6 +48,6 @@ async fn on_a_real_api_server_the_enrolment_ca_stays_with_retained_volumes() {
     running.stop().await;
     let restarted = world.start();
     world.until_at_rest(&restarted).await;
-    assert_eq!(restarted.writes(), 0, "{}", restarted.metrics.text().unwrap());
+    assert_eq!(restarted.writes(), 0, "{}", restarted.metrics.encode_text().unwrap());
     restarted.stop().await;
 }

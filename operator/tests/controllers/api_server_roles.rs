@@ -51,16 +51,16 @@ async fn send(namespace: &str, cluster: &str, group: &str) -> String {
     let config = Config::from_custom_kubeconfig(kubeconfig(group), &Default::default()).await;
     let api = Requests::all(Client::try_from(config.expect("config")).expect("client"));
     let request =
-        admin_login::request(namespace, cluster, &SigningRequest::new().expect("key").pem);
+        admin_login::build_csr(namespace, cluster, &SigningRequest::new().expect("key").pem);
     api.create(&PostParams::default(), &request).await.expect("created").name_any()
 }
 
 /// The texts in the certificate, or the refusal.
 async fn answer(api: &Requests, name: &str) -> String {
-    let is_answered = |request: Option<&_>| request.and_then(admin_login::outcome).is_some();
+    let is_answered = |request: Option<&_>| request.and_then(admin_login::csr_outcome).is_some();
     let wait = tokio::time::timeout(DEADLINE, await_condition(api.clone(), name, is_answered));
     let request = wait.await.expect("in time").expect("watch").expect("request");
-    admin_login::outcome(&request).expect("answered").map_or_else(str::to_owned, |chain| {
+    admin_login::csr_outcome(&request).expect("answered").map_or_else(str::to_owned, |chain| {
         String::from_utf8_lossy(&CertificateDer::from_pem_slice(chain).expect("PEM")).into_owned()
     })
 }

@@ -68,10 +68,10 @@ async fn a_failing_backup_is_a_metric_while_its_schedule_is_in_effect() {
         spec["destination"] = json!({"volumeClaim": {"name": "b"}});
         world.server.put(NIGHTLY, |backup| fill(backup, "MqttBackup", spec));
         let line = format!("{series} {value}");
-        world.until(&line, |_| running.metrics.text().unwrap().contains(&line)).await;
+        world.until(&line, |_| running.metrics.encode_text().unwrap().contains(&line)).await;
     }
     world.delete(NIGHTLY);
-    world.until("it is gone", |_| !running.metrics.text().unwrap().contains(series)).await;
+    world.until("it is gone", |_| !running.metrics.encode_text().unwrap().contains(series)).await;
     running.stop().await;
 }
 

@@ -132,7 +132,7 @@ async fn stuck_renewals_of_brokers_and_of_a_user_are_reported_at_30_14_and_7_day
         line.contains(r#"certificates_expiring{certificate="user",days="7","#)
             && line.ends_with("} 1")
     };
-    let metrics = || running.metrics.text().unwrap();
+    let metrics = || running.metrics.encode_text().unwrap();
     world.until("the alert has its series", |_| metrics().lines().any(is_counted)).await;
 
     world.restore("fleet-ca", "server.key", &key);

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use operator_pki::{
     Authority, AuthorityRequest, DeviceRequest, LeafRequest, SecretData, ensure_authority,
-    ensure_leaf, ensure_requested_leaf,
+    ensure_leaf, ensure_leaf_for_csr,
 };
 use serde_json::{Value, json};
 
@@ -38,7 +38,7 @@ impl Company {
     pub(crate) fn client(&self, name: &str, request: &[u8], age: u64) -> Vec<u8> {
         let request = DeviceRequest::read(request).expect("a request");
         let wanted = LeafRequest::client(name, LIFETIME);
-        let issued = ensure_requested_leaf(None, &self.0, &wanted, &request, days_ago(age));
+        let issued = ensure_leaf_for_csr(None, &self.0, &wanted, &request, days_ago(age));
         issued.expect("a leaf").0["tls.crt"].clone()
     }
 }
@@ -46,7 +46,7 @@ impl Company {
 /// The signing request of a new key, DER.
 pub(crate) fn signing_request(common_name: &str) -> Vec<u8> {
     let key = DeviceRequest::new_key(operator_pki::Curve::P256).expect("a key");
-    DeviceRequest::of_key(key.as_bytes(), common_name).expect("a request").der().to_vec()
+    DeviceRequest::from_key(key.as_bytes(), common_name).expect("a request").der().to_vec()
 }
 
 pub(crate) fn encoded(content: &[u8]) -> Value {

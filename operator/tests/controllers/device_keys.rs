@@ -135,7 +135,7 @@ async fn an_issuer_is_used_once_the_cluster_offers_it_and_brokers_pin_the_key() 
     answer(&world, json!({"certificate": encoded(&company.client("valve", &request, 0))}));
     until_certified(&world, &request).await;
     assert_eq!(pinned(&world), Some(Digest::of(&key_of(&request))));
-    let own = DeviceRequest::of_key(&entry(&world, "tls.key"), "valve").expect("a key");
+    let own = DeviceRequest::from_key(&entry(&world, "tls.key"), "valve").expect("a key");
     assert_eq!(own.public_key(), key_of(&request));
     assert!(entry(&world, "pending.key").is_empty());
     assert_eq!(
@@ -236,7 +236,7 @@ async fn a_key_follows_the_chosen_algorithm_until_it_has_a_certificate() {
     };
     choose("EcdsaP384");
     asked(&world).await;
-    assert!(operator_pki::Curve::P384.has(&entry(&world, "pending.key")));
+    assert!(operator_pki::Curve::P384.matches_key(&entry(&world, "pending.key")));
     let order = |world: &World| Some(world.server.object(&request_path())?["spec"].take());
     let first = order(&world);
     choose("Ed25519");
@@ -246,6 +246,6 @@ async fn a_key_follows_the_chosen_algorithm_until_it_has_a_certificate() {
     until_certified(&world, &request).await;
     choose("EcdsaP256");
     until_certified(&world, &request).await;
-    assert!(operator_pki::Curve::Ed25519.has(&entry(&world, "tls.key")));
+    assert!(operator_pki::Curve::Ed25519.matches_key(&entry(&world, "tls.key")));
     running.stop().await;
 }

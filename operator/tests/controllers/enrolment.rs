@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_admin_api::{CertificateStatus, EnrolmentCas};
 use jiff::Timestamp;
-use operator_pki::{CertificateFacts, EnrolmentCaSpec, ensure_crls, keep_enrolment_ca};
+use operator_pki::{CertificateFacts, EnrolmentCaSpec, ensure_crls, reconcile_enrolment_ca};
 use serde_json::{Value, json};
 
 use super::corporate_pki::Company;
@@ -167,10 +167,11 @@ async fn an_invalid_ca_or_crl_secret_replaces_no_copy() {
 #[test]
 fn the_ca_is_renewed_with_its_key_and_its_name() {
     let year = |years: u64| Timestamp::UNIX_EPOCH + Duration::from_hours(years * 365 * 24);
-    let wish = EnrolmentCaSpec { cluster_name: "fleet", ..EnrolmentCaSpec::default() };
-    let made = keep_enrolment_ca(None, &wish, year(60)).unwrap().authority.secret_data();
-    let at =
-        |years| keep_enrolment_ca(Some(&made), &wish, year(years)).unwrap().authority.secret_data();
+    let desired = EnrolmentCaSpec { cluster_name: "fleet", ..EnrolmentCaSpec::default() };
+    let made = reconcile_enrolment_ca(None, &desired, year(60)).unwrap().authority.secret_data();
+    let at = |years| {
+        reconcile_enrolment_ca(Some(&made), &desired, year(years)).unwrap().authority.secret_data()
+    };
     assert_eq!(at(72), made);
     let renewed = at(74);
     let [old, new] =

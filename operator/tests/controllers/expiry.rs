@@ -8,12 +8,12 @@ use jiff::Timestamp;
 use operator_api::latest::MqttUser;
 use operator_api::{MqttClusterStatus, MqttUserStatus};
 use operator_core::certificate_expiry::{Certificate, Inventory, Place, Role, Stage, Validity};
-use operator_core::events::news;
+use operator_core::events::event_for_change;
 use operator_core::policy::{Enforcement, Problem, ProblemReason, UserFacts};
-use operator_core::user::status::{UserStatusInput, changed};
+use operator_core::user::status::{UserStatusInput, changed_status};
 use operator_pki::{
     Authority, AuthorityRequest, LeafRequest, Purpose, certificate_dates, ensure_authority,
-    ensure_crls, ensure_leaf, given_authority, renew_at,
+    ensure_crls, ensure_leaf, read_external_ca, renew_at,
 };
 use rustls_pki_types::CertificateRevocationListDer;
 use rustls_pki_types::pem::PemObject as _;
@@ -37,7 +37,7 @@ fn valid(from: i64, to: i64) -> Validity {
 fn certificate(role: Role, secret: &str, validity: Validity) -> Certificate {
     Certificate {
         role,
-        place: Place::secret(secret, "tls.crt"),
+        location: Place::secret(secret, "tls.crt"),
         name: "name".into(),
         identity: format!("{validity:?}"),
         is_authority: false,
@@ -59,18 +59,19 @@ fn a_status_changes_and_causes_an_event_exactly_at_30_14_and_7_days_and_at_expir
     let mut inventory = Inventory::default();
     inventory.add(vec![certificate(Role::Given, "own", valid(0, 365 * DAY))]);
     let mut status = MqttClusterStatus::default();
-    inventory.outlook(at(0)).report(&mut status, None, at(0));
+    inventory.forecast(at(0)).report(&mut status, None, at(0));
     let mut told = Vec::new();
     for now in (1..400 * 24).map(|hour| at(hour * HOUR)) {
-        let (before, outlook) = (status.clone(), inventory.outlook(now));
-        outlook.report(&mut status, None, now);
-        let news: Vec<_> = outlook.news(&before).collect();
+        let (before, forecast) = (status.clone(), inventory.forecast(now));
+        forecast.report(&mut status, None, now);
+        let news: Vec<_> = forecast.new_warnings(&before).collect();
         assert_eq!(status != before, !news.is_empty(), "{now}");
         for warning in news {
             assert!(warning.message.contains("Secret own, entry tls.crt"), "{warning:?}");
             assert!(warning.message.contains("put a renewed certificate"), "{warning:?}");
             let second_before = now - Duration::from_secs(1);
-            let pause = inventory.outlook(second_before).shorten(Duration::MAX, second_before);
+            let pause =
+                inventory.forecast(second_before).cap_requeue_delay(Duration::MAX, second_before);
             assert_eq!(pause, Duration::from_secs(1));
             told.push((365 * DAY - now.as_second(), warning.stage));
         }
@@ -100,7 +101,7 @@ fn a_reissued_ca_counts_by_its_newer_certificate_and_a_trust_store_by_its_last()
     let warnings = |entry: Vec<Certificate>| {
         let mut inventory = Inventory::default();
         inventory.add(entry);
-        inventory.outlook(at(200 * DAY)).warnings.len()
+        inventory.forecast(at(200 * DAY)).warnings.len()
     };
     assert_eq!(warnings(vec![given(201), given(900)]), 1);
     let again = Certificate { identity: given(201).identity, ..given(900) };
@@ -121,7 +122,7 @@ fn the_budget_names_the_next_expiry_and_is_stable_while_25000_users_are_renewed(
             report.not_after.as_mut().unwrap().0 = at(start + 90 * DAY);
             inventory.add_user(&user, Some(&status));
         }
-        inventory.outlook(at(58 * DAY)).budget.unwrap().to_string()
+        inventory.forecast(at(58 * DAY)).budget.unwrap().to_string()
     };
     let users = "lasts until 1970-04-01T00:00:00Z; then brokers refuse MqttUsers";
     assert!(budget(1, 120 * DAY).starts_with(users));
@@ -150,8 +151,8 @@ fn a_user_whose_renewal_is_stuck_is_reported_at_each_threshold_until_it_is_renew
     let mut told = Vec::new();
     for day in 300..370 {
         let next = UserStatusInput { before: Some(&status), now: at(day * DAY), ..input.clone() };
-        let Some(after) = changed(&next) else { continue };
-        let news = news((&status).into(), (&after).into()).unwrap();
+        let Some(after) = changed_status(&next) else { continue };
+        let news = event_for_change((&status).into(), (&after).into()).unwrap();
         assert!(day == 300 || news.note.contains("Secret pump-mqtt, entry tls.crt"), "{news:?}");
         told.push(format!("{} {}", 365 - day, news.reason));
         status = after;
@@ -161,7 +162,8 @@ fn a_user_whose_renewal_is_stuck_is_reported_at_each_threshold_until_it_is_renew
     assert_eq!(told.join(", "), expected);
     let renewed = user_with(valid(370 * DAY, 700 * DAY)).1.certificate;
     let (before, certificate, now) = (Some(&status), renewed.as_ref(), at(370 * DAY));
-    let after = changed(&UserStatusInput { before, certificate, credentials: None, now, ..input });
+    let after =
+        changed_status(&UserStatusInput { before, certificate, credentials: None, now, ..input });
     assert!(after.unwrap().conditions.iter().all(|condition| condition.status == "True"));
 }
 
@@ -221,7 +223,7 @@ async fn a_providers_ca_is_named_by_its_own_secret_and_reported_once_across_a_re
     assert!(budget["breaksFirst"].as_str().unwrap().contains(place), "{budget}");
     let until: Timestamp = budget["until"].as_str().unwrap().parse().unwrap();
     let cluster = r#"mqtt_cluster="fleet",mqtt_namespace="iot""#;
-    let text = running.metrics.text().unwrap();
+    let text = running.metrics.encode_text().unwrap();
     for line in [
         format!(
             r#"certificate="given",days="14",entry="my_ca.crt",{cluster},secret="factory.ca"}} 1"#
@@ -239,7 +241,7 @@ async fn a_providers_ca_is_named_by_its_own_secret_and_reported_once_across_a_re
     let replaced = world.deleted_pods();
     put_ca(1000);
     until_reason(&world, "InTime").await;
-    let text = restarted.metrics.text().unwrap();
+    let text = restarted.metrics.encode_text().unwrap();
     let expiring: Vec<_> =
         text.lines().filter(|it| it.contains("certificates_expiring{")).collect();
     assert!(matches!(expiring[..], [only] if only.ends_with("} 0")), "{expiring:?}");
@@ -285,7 +287,7 @@ async fn a_certificate_past_two_thirds_is_renewed_without_a_restart_or_a_warning
     };
     let facts = operator_pki::CertificateFacts::from_pem(&stored()).unwrap();
     let wanted = LeafRequest::server("fleet", facts.names, Duration::from_hours(90 * 24));
-    let authority = given_authority(&authority, Timestamp::now()).unwrap();
+    let authority = read_external_ca(&authority, Timestamp::now()).unwrap();
     let old = ensure_leaf(None, &authority, &wanted, days_ago(60)).unwrap().into_value();
     world.server.put("/api/v1/namespaces/iot/secrets/fleet-server", |secret| {
         for (key, value) in old.secret_data() {

@@ -204,7 +204,7 @@ fn compile(object: &Value, cluster: &ValidatedCluster, driver: &mut Driver) {
         module: &|_| Ok(Module::new(b"module", Vec::new()).expect("a module")),
     };
     let objects = [(kind.parse)(object.clone()).expect("readable")];
-    driver.integrate(DesiredRecords::of(cluster, &objects, "/etc".as_ref(), find));
+    driver.compile_integrations(DesiredRecords::of(cluster, &objects, "/etc".as_ref(), find));
 }
 
 #[test]
@@ -321,7 +321,7 @@ async fn the_operator_reports_on_all_generated_objects_and_keeps_enforcing() {
             world.edit_rule(&topic);
             world.until(&format!("{topic} of seed {seed}"), |it| it.is_enforced(&topic)).await;
         }
-        running.metrics.text().unwrap();
+        running.metrics.encode_text().unwrap();
         running.stop().await;
         assert_eq!(PANICS.get(), 0, "seed {seed}");
     }

@@ -104,7 +104,7 @@ async fn count(
     tokio::select! {
         biased;
         () = sleep(Duration::from_secs(PERIOD)) => {}
-        lost = leader.hold() => panic!("{lost}"),
+        lost = leader.renew_until_lost() => panic!("{lost}"),
         () = standby.acquire(|| ()) => panic!("the standby leads"),
     }
     let calls = calls.lock().expect("lock").clone();

@@ -78,7 +78,7 @@ async fn manifests_become_ready_and_their_owned_objects_exist() {
     }
     let restarts = &running.metrics.disruptions;
     assert_eq!(restarts.with_label_values(&["Promote"]).get(), 0, "nobody was disturbed");
-    let text = running.metrics.text().unwrap();
+    let text = running.metrics.encode_text().unwrap();
     for line in [r#"{kind="MqttCluster"} 1"#, r#"{kind="MqttUser"} 2"#, r#"{kind="MqttAcl"} 1"#] {
         assert!(text.contains(&format!("mqtt_operator_objects{line}")), "{text}");
     }

@@ -191,7 +191,7 @@ async fn clusters_share_one_set_of_dashboards_which_outlives_its_owner() {
 #[tokio::test]
 async fn the_operators_metrics_follow_a_cluster_and_end_with_it() {
     let (world, running) = ready(|_| {}).await;
-    let text = || running.metrics.text().unwrap();
+    let text = || running.metrics.encode_text().unwrap();
     let cluster = r#"mqtt_cluster="fleet",mqtt_namespace="iot""#;
     let serving = format!(r#"{{condition="Ready",{cluster},reason="Serving",status="True"}} 1"#);
     world.until("Ready is reported", |_| text().contains(&serving)).await;

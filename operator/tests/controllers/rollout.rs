@@ -135,7 +135,7 @@ async fn a_bad_image_reaches_two_of_three_namespaces_although_the_operator_resta
         let fleet = RolloutLimiter::new(1);
         fleet.await_scopes(3);
         [("lab", &lab), ("plant", &plant), ("iot", &world.brokers)].map(|(namespace, brokers)| {
-            let settings = Settings { fleet: fleet.clone(), ..settings() };
+            let settings = Settings { rollout_limiter: fleet.clone(), ..settings() };
             Running::start(world.server.client(), Some(namespace), brokers, settings)
         })
     };

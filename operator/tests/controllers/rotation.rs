@@ -82,7 +82,7 @@ pub(super) async fn until_phase(world: &World, phase: &str, loading: &[u16]) {
 async fn until_waiting(world: &World, running: &Running, value: u8) {
     let labels = r#"{mqtt_cluster="fleet",mqtt_namespace="iot"}"#;
     let line = format!("mqtt_operator_rotation_waiting{labels} {value}");
-    world.until(&line, |_| running.metrics.text().expect("metrics").contains(&line)).await;
+    world.until(&line, |_| running.metrics.encode_text().expect("metrics").contains(&line)).await;
 }
 
 /// Kills the operator when `cause` has made it write the first broker's Secret and not the second's.

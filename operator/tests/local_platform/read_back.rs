@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use operator::broker_admin::{AdminIdentity, BrokerEndpoint, HttpsAdmin};
-use operator::policy_sync::{recall_access, survey};
+use operator::policy_sync::{fetch_access_records, poll_statuses};
 use operator_api::latest::{MqttAcl, MqttUser};
 use operator_core::access_control::{Driver, RetrySchedule};
 use operator_core::cluster::{ClusterFacts, validate};
@@ -66,7 +66,7 @@ async fn unreadable_users_and_acls_keep_the_records_of_a_real_broker_including_q
     assert_ne!(compile(&mut restarted, &user, &acl), intact);
     let (admin, broker) = connect(&env);
     let brokers = [broker];
-    let survey = survey(&admin, &brokers, |_| true).await;
-    assert!(recall_access(&mut restarted, &admin, &brokers, &survey).await);
+    let observation = poll_statuses(&admin, &brokers, |_| true).await;
+    assert!(fetch_access_records(&mut restarted, &admin, &brokers, &observation).await);
     assert_eq!(compile(&mut restarted, &user, &acl), intact);
 }

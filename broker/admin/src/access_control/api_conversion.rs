@@ -21,17 +21,19 @@ pub(super) fn key(kind: RightsKind, name: &str) -> RecordKey {
 }
 
 /// Formats a key for messages, such as `user "pump"`.
-pub(super) fn named(key: &RecordKey) -> String {
+pub(super) fn key_name(key: &RecordKey) -> String {
     let kind = if key.kind() == RecordKind::Client { "user" } else { key.kind_name() };
     format!("{kind} {:?}", key.name())
 }
 
-pub(super) fn missing(key: &RecordKey) -> ApiError {
-    ApiError::new(Reason::NotFound, format!("there is no {}", named(key)))
+pub(super) fn not_found(key: &RecordKey) -> ApiError {
+    ApiError::new(Reason::NotFound, format!("there is no {}", key_name(key)))
 }
 
 /// Converts the record to a user, group or role spec.
-pub(super) fn specs(record: &Record) -> (Option<UserSpec>, Option<GroupSpec>, Option<RoleSpec>) {
+pub(super) fn record_specs(
+    record: &Record,
+) -> (Option<UserSpec>, Option<GroupSpec>, Option<RoleSpec>) {
     match record {
         Record::Client(client) => (Some(user_spec(client)), None, None),
         Record::Group(group) => (None, Some(group_spec(group)), None),
@@ -42,10 +44,10 @@ pub(super) fn specs(record: &Record) -> (Option<UserSpec>, Option<GroupSpec>, Op
 
 /// Excludes credentials, so it cannot be used to test password guesses.
 pub(super) fn version(record: &Record) -> String {
-    Digest::of(&serde_json::to_vec(&specs(record)).unwrap_or_default()).to_string()
+    Digest::of(&serde_json::to_vec(&record_specs(record)).unwrap_or_default()).to_string()
 }
 
-pub(super) fn logins(record: &Record) -> Vec<UserCredential> {
+pub(super) fn credential_kinds(record: &Record) -> Vec<UserCredential> {
     let Record::Client(client) = record else { return Vec::new() };
     let all = [
         client.password.is_some().then_some(UserCredential::Password),
@@ -55,15 +57,15 @@ pub(super) fn logins(record: &Record) -> Vec<UserCredential> {
     all.into_iter().flatten().collect()
 }
 
-fn ranked(name: &str, priority: i32) -> RankedName {
+fn ranked_name(name: &str, priority: i32) -> RankedName {
     RankedName { name: name.to_owned(), priority: Some(priority).filter(|p| *p != PRIORITY_UNSET) }
 }
 
-fn held(roles: &[RoleAssignment]) -> Vec<RankedName> {
-    roles.iter().map(|role| ranked(&role.name, role.priority)).collect()
+fn to_ranked_names(roles: &[RoleAssignment]) -> Vec<RankedName> {
+    roles.iter().map(|role| ranked_name(&role.name, role.priority)).collect()
 }
 
-fn assigned(roles: &[RankedName]) -> Vec<RoleAssignment> {
+fn to_assignments(roles: &[RankedName]) -> Vec<RoleAssignment> {
     let priority = |role: &RankedName| role.priority.unwrap_or(PRIORITY_UNSET);
     roles.iter().map(|role| RoleAssignment::with_priority(&role.name, priority(role))).collect()
 }
@@ -75,27 +77,31 @@ fn user_spec(client: &Client) -> UserSpec {
         description: client.text_description.clone(),
         disabled: client.disabled,
         client_ids: client.client_ids.iter().map(ToString::to_string).collect(),
-        roles: held(&client.roles),
-        groups: client.groups.iter().map(|group| ranked(&group.name, group.priority)).collect(),
+        roles: to_ranked_names(&client.roles),
+        groups: client
+            .groups
+            .iter()
+            .map(|group| ranked_name(&group.name, group.priority))
+            .collect(),
     }
 }
 
 /// Fields that the spec omits keep their values from `old`.
-pub(super) fn client(spec: &UserSpec, old: Client) -> Client {
+pub(super) fn client_from_spec(spec: &UserSpec, old: Client) -> Client {
     // Dynamic security can bind a user to an identifier that ends in `*`. That must not become a prefix.
     let pattern = |text: &String| {
         let literal = ClientIdPattern::Literal(text.clone());
         let is_kept = old.client_ids.binary_search(&literal).is_ok();
         if is_kept { literal } else { ClientIdPattern::parse(text) }
     };
-    let groups = assigned(&spec.groups).into_iter();
+    let groups = to_assignments(&spec.groups).into_iter();
     Client {
         username: spec.name.clone(),
         text_name: spec.title.clone(),
         text_description: spec.description.clone(),
         disabled: spec.disabled,
         client_ids: spec.client_ids.iter().map(pattern).collect(),
-        roles: assigned(&spec.roles),
+        roles: to_assignments(&spec.roles),
         groups: groups.map(|of| GroupMembership { name: of.name, priority: of.priority }).collect(),
         ..old
     }
@@ -106,16 +112,16 @@ fn group_spec(group: &Group) -> GroupSpec {
         name: group.name.clone(),
         title: group.text_name.clone(),
         description: group.text_description.clone(),
-        roles: held(&group.roles),
+        roles: to_ranked_names(&group.roles),
     }
 }
 
-pub(super) fn group(spec: &GroupSpec) -> Group {
+pub(super) fn group_from_spec(spec: &GroupSpec) -> Group {
     Group {
         name: spec.name.clone(),
         text_name: spec.title.clone(),
         text_description: spec.description.clone(),
-        roles: assigned(&spec.roles),
+        roles: to_assignments(&spec.roles),
     }
 }
 
@@ -130,13 +136,13 @@ fn role_spec(role: &Role) -> RoleSpec {
 }
 
 /// Fields that the spec omits keep their values from `old`.
-pub(super) fn role(spec: &RoleSpec, old: Role) -> Role {
+pub(super) fn role_from_spec(spec: &RoleSpec, old: Role) -> Role {
     Role {
         name: spec.name.clone(),
         text_name: spec.title.clone(),
         text_description: spec.description.clone(),
         allow_wildcard_subscriptions: !spec.denies_wildcards,
-        acls: spec.acls.iter().map(acl).collect(),
+        acls: spec.acls.iter().map(acl_from_spec).collect(),
         ..old
     }
 }
@@ -154,7 +160,7 @@ pub(super) fn acl_spec(acl: &Acl) -> AclSpec {
     AclSpec { action, topic: acl.topic.clone(), allow: acl.allow, priority: acl.priority }
 }
 
-fn acl(spec: &AclSpec) -> Acl {
+fn acl_from_spec(spec: &AclSpec) -> Acl {
     let acl_type = match spec.action {
         AclAction::Publish => AclType::PublishClientSend,
         AclAction::Receive => AclType::PublishClientReceive,

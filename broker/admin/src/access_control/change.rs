@@ -8,14 +8,14 @@ use broker_policy::bad_placeholders::PlaceholderError;
 use broker_policy::{Edit, PasswordHash, Policy, Record, RecordKey, RecordKind, Role};
 use broker_records::Owner;
 
-use super::api_conversion::{self, missing, named};
-use super::read::holders;
+use super::api_conversion::{self, key_name, not_found};
+use super::read::referrers;
 use super::record_snapshot::View;
 use crate::api_error::ApiError;
 use crate::record_edits::invalid;
 
 pub(super) struct Change {
-    pub(super) wish: DesiredRecord,
+    pub(super) desired: DesiredRecord,
     /// The version that the caller has read; empty if it expects no record.
     pub(super) version: Option<String>,
 }
@@ -30,7 +30,7 @@ pub(super) enum DesiredRecord {
 
 impl Change {
     pub(super) fn key(&self) -> RecordKey {
-        match &self.wish {
+        match &self.desired {
             DesiredRecord::User(user, _) => RecordKey::client(&user.name),
             DesiredRecord::Group(group) => RecordKey::group(&group.name),
             DesiredRecord::Role(role) => RecordKey::role(&role.name),
@@ -39,19 +39,19 @@ impl Change {
     }
 
     /// The desired record; `None` for a removal.
-    fn record(&self, policy: &Policy) -> Option<Record> {
-        Some(match &self.wish {
+    fn desired_record(&self, policy: &Policy) -> Option<Record> {
+        Some(match &self.desired {
             DesiredRecord::User(user, password) => {
                 let mut old = policy.client(&user.name).cloned().unwrap_or_default();
                 if let Some(password) = password {
                     (old.password, old.scram) = (password.clone(), None);
                 }
-                Record::Client(api_conversion::client(user, old))
+                Record::Client(api_conversion::client_from_spec(user, old))
             }
-            DesiredRecord::Group(group) => Record::Group(api_conversion::group(group)),
+            DesiredRecord::Group(group) => Record::Group(api_conversion::group_from_spec(group)),
             DesiredRecord::Role(role) => {
                 let old = policy.role(&role.name).cloned().unwrap_or_else(|| Role::new(""));
-                Record::Role(api_conversion::role(role, old))
+                Record::Role(api_conversion::role_from_spec(role, old))
             }
             DesiredRecord::Removal(_) => return None,
         })
@@ -62,11 +62,11 @@ impl Change {
         match self.version.as_deref().filter(|read| *read != now) {
             None => Ok(()),
             Some("") => {
-                let message = format!("the {} already exists: choose another name", named(key));
+                let message = format!("the {} already exists: choose another name", key_name(key));
                 Err(ApiError::new(Reason::AlreadyExists, message))
             }
             Some(_) => {
-                let message = format!("the {} was modified concurrently: reload it", named(key));
+                let message = format!("the {} was modified concurrently: reload it", key_name(key));
                 Err(ApiError::revision_mismatch(message, now))
             }
         }
@@ -76,7 +76,7 @@ impl Change {
 impl View {
     /// Builds an edit of `document`, if any, or else of the `enforced` records. Preserves the
     /// owner.
-    pub(super) fn plan(
+    pub(super) fn plan_edit(
         &self,
         change: &Change,
         enforced: &Policy,
@@ -88,12 +88,12 @@ impl View {
             (_, Some(_)) if old.is_some() => Owner::File,
             (None, Some(_)) => Owner::File,
             (None, None) => Owner::Console,
-            (Some(held), None) if !held.owner.declares() => held.owner,
+            (Some(held), None) if !held.owner.is_declarative() => held.owner,
             (Some(held), _) => return Err(ApiError::new(Reason::OwnedByAnother, held.to_string())),
         };
         change.check_version(&key, old)?;
         let mut edit = Edit::new(owner);
-        if let Some(record) = change.record(target) {
+        if let Some(record) = change.desired_record(target) {
             if old.is_none() {
                 self.check_new(&key)?;
             }
@@ -105,28 +105,36 @@ impl View {
             }
             edit.upserts.push(record);
         } else {
-            old.ok_or_else(|| missing(&key))?;
+            old.ok_or_else(|| not_found(&key))?;
             [target, enforced].into_iter().try_for_each(|policy| check_unused(&key, policy))?;
             edit.removals.push(key);
         }
         if owner != Owner::Console {
             // Dynamic security tools detect changes by this counter.
-            let mut state = State::of(target);
+            let mut state = State::from_policy(target);
             state.change_index = state.change_index.saturating_add(1);
-            edit.upserts.push(state.record());
+            edit.upserts.push(state.to_record());
         }
         Ok(edit)
     }
 
     fn check_new(&self, key: &RecordKey) -> Result<(), ApiError> {
-        if let Some(why) = &self.terms.cannot_create {
+        if let Some(why) = &self.constraints.cannot_create {
             return Err(ApiError::new(Reason::Forbidden, why));
         }
         // A NUL would address a user of another listener or of an identity provider.
         if key.name().contains(char::is_control) {
-            return Err(invalid(format!("the {} has a control character: remove it", named(key))));
+            return Err(invalid(format!(
+                "the {} has a control character: remove it",
+                key_name(key)
+            )));
         }
-        match self.terms.reserved.iter().find(|prefix| key.name().starts_with(prefix.as_str())) {
+        match self
+            .constraints
+            .reserved
+            .iter()
+            .find(|prefix| key.name().starts_with(prefix.as_str()))
+        {
             Some(prefix) => {
                 Err(invalid(format!("names with {prefix:?} are reserved: use another")))
             }
@@ -166,7 +174,7 @@ fn check_record(record: &Record, old: Option<&Record>, policy: &Policy) -> Resul
             let advice = keys
                 .find(|it| it.name().ends_with(&suffix))
                 .map_or("create it first".to_owned(), |it| format!("use {:?}", it.name()));
-            Err(invalid(format!("there is no {}: {advice}", named(key))))
+            Err(invalid(format!("there is no {}: {advice}", key_name(key))))
         }
         None => Ok(()),
     }
@@ -174,16 +182,16 @@ fn check_record(record: &Record, old: Option<&Record>, policy: &Policy) -> Resul
 
 /// A removed role may have denied access, and its name could be reused later.
 fn check_unused(key: &RecordKey, policy: &Policy) -> Result<(), ApiError> {
-    let (mut users, mut groups) = holders(policy, key);
+    let (mut users, mut groups) = referrers(policy, key);
     let holder = users.next().map(RecordKey::client).or(groups.next().map(RecordKey::group));
     let settings = policy.settings();
-    let mut strangers = settings.anonymous_group.iter().chain(&settings.guest_group);
+    let mut unknown_users = settings.anonymous_group.iter().chain(&settings.guest_group);
     let holder = match holder {
-        Some(holder) => format!("the {}", named(&holder)),
-        None if key.kind() == RecordKind::Group && strangers.any(|name| name == key.name()) => {
+        Some(holder) => format!("the {}", key_name(&holder)),
+        None if key.kind() == RecordKind::Group && unknown_users.any(|name| name == key.name()) => {
             "the setting for anonymous clients".to_owned()
         }
         None => return Ok(()),
     };
-    Err(invalid(format!("{holder} still references the {}: change that first", named(key))))
+    Err(invalid(format!("{holder} still references the {}: change that first", key_name(key))))
 }

@@ -3,7 +3,7 @@
 use broker_control::OPERATOR_PREFIX;
 use broker_policy::{AclType, Client, Digest, Group, Record, RecordKey, Role, realm};
 
-use super::read::holders;
+use super::read::referrers;
 use super::record_snapshot::View;
 
 /// Maximum subjects or rules per `MqttAcl`, and maximum manifests rendered.
@@ -14,16 +14,16 @@ const NAME_CHARACTERS_MAX: usize = 63;
 impl View {
     pub(super) fn manifest(&self, record: &Record) -> String {
         let lines = match record {
-            Record::Client(client) => self.user(client),
-            Record::Group(group) => self.group(group),
+            Record::Client(client) => self.user_lines(client),
+            Record::Group(group) => self.group_lines(group),
             Record::Role(role) => {
                 let key = RecordKey::role(&role.name);
-                let (users, groups) = holders(&self.policy, &key);
+                let (users, groups) = referrers(&self.policy, &key);
                 let users =
                     users.map(|name| format!("{{user: {}}}", quoted(&self.user_name(name))));
                 let subjects = groups.map(|name| self.group_subject(name)).chain(users);
                 let subjects: Vec<_> = subjects.take(ITEMS_MAX + 1).collect();
-                self.acl(&self.object_name(&key, &role.name), role, &subjects, 0)
+                self.acl_lines(&self.object_name(&key, &role.name), role, &subjects, 0)
             }
             Record::Settings(_) | Record::Other(_) => Vec::new(),
         };
@@ -34,11 +34,11 @@ impl View {
     pub(super) fn object_name(&self, key: &RecordKey, name: &str) -> String {
         let held = self.policy.records().ownership(key).filter(|_| self.cluster.is_some());
         let origin = held.map(|held| held.origin).unwrap_or_default();
-        label(origin.rsplit_once('/').map_or(name, |(_, object)| object))
+        kubernetes_name(origin.rsplit_once('/').map_or(name, |(_, object)| object))
     }
 
     fn user_name(&self, username: &str) -> String {
-        let name = realm::name_of(Some(username)).unwrap_or_default();
+        let name = realm::login_name(Some(username)).unwrap_or_default();
         self.object_name(&RecordKey::client(username), name)
     }
 
@@ -49,7 +49,7 @@ impl View {
         }
     }
 
-    pub(super) fn head(&self, kind: &str, name: &str) -> Vec<String> {
+    pub(super) fn header_lines(&self, kind: &str, name: &str) -> Vec<String> {
         let cluster = match &self.cluster {
             Some(name) => format!("{{name: {}}}", quoted(name)),
             None => "{name: fleet} # Name your MqttCluster.".to_owned(),
@@ -63,9 +63,9 @@ impl View {
         ]
     }
 
-    fn user(&self, client: &Client) -> Vec<String> {
-        let mut lines = self.head("MqttUser", &self.user_name(&client.username));
-        let name = realm::name_of(Some(&client.username)).unwrap_or_default();
+    fn user_lines(&self, client: &Client) -> Vec<String> {
+        let mut lines = self.header_lines("MqttUser", &self.user_name(&client.username));
+        let name = realm::login_name(Some(&client.username)).unwrap_or_default();
         lines.push(format!("  username: {}", quoted(name)));
         lines.push(match (client.certificate && client.password.is_none(), &client.scram) {
             (true, _) => "  authentication: {x509: {}}".to_owned(),
@@ -78,7 +78,7 @@ impl View {
         let groups = groups.filter(|name| !name.starts_with(OPERATOR_PREFIX)).collect();
         let client_ids: Vec<_> = client.client_ids.iter().map(ToString::to_string).collect();
         for (key, names) in [("clientIDs", client_ids), ("groups", groups)] {
-            lines.extend((!names.is_empty()).then(|| format!("  {key}: {}", list(&names))));
+            lines.extend((!names.is_empty()).then(|| format!("  {key}: {}", yaml_list(&names))));
         }
         let quotas = [
             client.quotas.connections.map(|most| format!("connections: {most}")),
@@ -89,43 +89,50 @@ impl View {
         lines.extend((!quotas.is_empty()).then(|| format!("  quotas: {{{quotas}}}")));
         lines.extend(client.disabled.then(|| "  suspended: true".to_owned()));
         let roles: Vec<_> = client.roles.iter().map(|role| &role.name).collect();
-        let advice = || format!("# Its ACLs are in the manifests of its roles: {}", list(&roles));
+        let advice =
+            || format!("# Its ACLs are in the manifests of its roles: {}", yaml_list(&roles));
         lines.extend((!roles.is_empty()).then(advice));
         lines
     }
 
     /// An `MqttAcl` for each role, with priorities that keep their order.
-    fn group(&self, group: &Group) -> Vec<String> {
+    fn group_lines(&self, group: &Group) -> Vec<String> {
         let mut lines =
             vec!["# A group is not a resource: MqttUsers and MqttAcls reference it.".to_owned()];
         let roles = group.roles.iter().filter_map(|role| self.record(&RecordKey::role(&role.name)));
         let subjects = [self.group_subject(&group.name)];
         for (place, role) in roles.take(ITEMS_MAX).enumerate() {
             let Record::Role(role) = role else { continue };
-            let name = label(&format!("{}-{}", group.name, role.name));
+            let name = kubernetes_name(&format!("{}-{}", group.name, role.name));
             lines.push("---".to_owned());
-            lines.extend(self.acl(
+            lines.extend(self.acl_lines(
                 &name,
                 role,
                 &subjects,
                 group.roles.len().min(ITEMS_MAX) - 1 - place,
             ));
         }
-        lines.extend(cut(group.roles.len(), "roles"));
+        lines.extend(truncation_comment(group.roles.len(), "roles"));
         lines
     }
 
-    fn acl(&self, name: &str, role: &Role, subjects: &[String], priority: usize) -> Vec<String> {
-        let mut lines = self.head("MqttAcl", name);
+    fn acl_lines(
+        &self,
+        name: &str,
+        role: &Role,
+        subjects: &[String],
+        priority: usize,
+    ) -> Vec<String> {
+        let mut lines = self.header_lines("MqttAcl", name);
         lines.extend((priority > 0).then(|| format!("  priority: {priority}")));
         let (shown, advice) = (&subjects[..subjects.len().min(ITEMS_MAX)], " # Add at least one.");
         let advice = if shown.is_empty() { advice } else { "" };
         lines.push(format!("  subjects: [{}]{advice}", shown.join(", ")));
-        lines.extend(cut(subjects.len(), "subjects"));
+        lines.extend(truncation_comment(subjects.len(), "subjects"));
         lines.push("  rules:".to_owned());
-        let rules = rules(role);
+        let rules = rule_lines(role);
         lines.extend(rules.iter().take(ITEMS_MAX).cloned());
-        lines.extend(cut(rules.len(), "rules"));
+        lines.extend(truncation_comment(rules.len(), "rules"));
         let advice =
             "# The role also denies subscriptions with wildcards. An MqttAcl cannot express that.";
         lines.extend((!role.allow_wildcard_subscriptions).then(|| advice.to_owned()));
@@ -135,7 +142,7 @@ impl View {
 
 /// In a role the first matching ACL wins, but in an `MqttAcl` a `Deny` wins. Each run of ACLs with
 /// the same effect therefore gets a higher priority than later runs.
-fn rules(role: &Role) -> Vec<String> {
+fn rule_lines(role: &Role) -> Vec<String> {
     let action = |acl_type| match acl_type {
         AclType::PublishClientSend => "Publish",
         AclType::PublishClientReceive => "Receive",
@@ -155,7 +162,7 @@ fn rules(role: &Role) -> Vec<String> {
                     "    - {{effect: {}, actions: [{}], topics: {}{}{}}}",
                     if first.allow { "Allow" } else { "Deny" },
                     action(first.acl_type),
-                    list(&Vec::from_iter(acls.iter().map(|acl| &acl.topic))),
+                    yaml_list(&Vec::from_iter(acls.iter().map(|acl| &acl.topic))),
                     if first.acl_type.is_literal() { ", match: Literal" } else { "" },
                     if priority > 0 { rank.as_str() } else { "" },
                 )
@@ -165,13 +172,13 @@ fn rules(role: &Role) -> Vec<String> {
     lines
 }
 
-fn cut(count: usize, what: &str) -> Option<String> {
+fn truncation_comment(count: usize, what: &str) -> Option<String> {
     (count > ITEMS_MAX)
         .then(|| format!("# Incomplete: only the first {ITEMS_MAX} {what} are here."))
 }
 
 /// A valid Kubernetes name. Altered names get a digest suffix to stay unique.
-fn label(name: &str) -> String {
+fn kubernetes_name(name: &str) -> String {
     let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' };
     let all: String = name.chars().map(plain).collect();
     let all = all.trim_matches('-');
@@ -182,7 +189,7 @@ fn label(name: &str) -> String {
     format!("{all:.56}-{digest:.6}").trim_start_matches('-').to_owned()
 }
 
-pub(super) fn list(texts: &[impl AsRef<str>]) -> String {
+pub(super) fn yaml_list(texts: &[impl AsRef<str>]) -> String {
     format!("[{}]", Vec::from_iter(texts.iter().map(|text| quoted(text.as_ref()))).join(", "))
 }
 

@@ -59,7 +59,7 @@ async fn put_user(Call(context, actor, body): Call<UserEdit>) -> Answer<RightsCh
         PasswordEdit::Remove => Some(None),
         PasswordEdit::Set(text) => Some(Some(spawn_blocking(move || hash(&text)).await??)),
     };
-    commit(context, actor, Change { wish: DesiredRecord::User(user, password), version }).await
+    commit(context, actor, Change { desired: DesiredRecord::User(user, password), version }).await
 }
 
 fn hash(password: &str) -> Result<PasswordHash, ApiError> {
@@ -75,37 +75,38 @@ fn hash(password: &str) -> Result<PasswordHash, ApiError> {
 
 async fn put_group(Call(context, actor, body): Call<GroupEdit>) -> Answer<RightsChanged> {
     let GroupEdit { group, version } = body;
-    commit(context, actor, Change { wish: DesiredRecord::Group(group), version }).await
+    commit(context, actor, Change { desired: DesiredRecord::Group(group), version }).await
 }
 
 async fn put_role(Call(context, actor, body): Call<RoleEdit>) -> Answer<RightsChanged> {
     let RoleEdit { role, version } = body;
-    commit(context, actor, Change { wish: DesiredRecord::Role(role), version }).await
+    commit(context, actor, Change { desired: DesiredRecord::Role(role), version }).await
 }
 
 async fn remove(Call(context, actor, body): Call<RightsName>) -> Answer<RightsChanged> {
     let RightsName { kind, name } = body;
-    let wish = DesiredRecord::Removal(api_conversion::key(kind, &name));
-    commit(context, actor, Change { wish, version: None }).await
+    let desired = DesiredRecord::Removal(api_conversion::key(kind, &name));
+    commit(context, actor, Change { desired, version: None }).await
 }
 
 /// Writes the change to the record's store and waits until it is enforced. The commit audits it.
 async fn commit(context: AdminContext, actor: Actor, change: Change) -> Answer<RightsChanged> {
     let (records, files) = (context.records.clone(), context.files.clone());
     let store = move |view: View| {
-        view.check_switch()?;
+        view.check_writable()?;
         if let Some(files) = files.filter(|_| view.belongs_in_document(&change.key())) {
-            let plan = |document: &Policy| view.plan(&change, &records.current(), Some(document));
+            let plan =
+                |document: &Policy| view.plan_edit(&change, &records.current(), Some(document));
             return files.edit(&actor, &plan).map(|()| Vec::new());
         }
-        let plan = |policy: &Policy| match view.plan(&change, policy, None) {
+        let plan = |policy: &Policy| match view.plan_edit(&change, policy, None) {
             Ok(edit) => (edit, Ok(())),
             Err(refusal) => (Edit::new(Owner::Console), Err(refusal)),
         };
         Handle::current().block_on(async {
             let edited = records.edit(&actor, plan).await?;
             edited.value?;
-            Ok(records.enforced(edited.serial).await)
+            Ok(records.wait_enforced(edited.serial).await)
         })
     };
     Ok(Json(RightsChanged { unconfirmed_brokers: with_view(&context, store).await? }))

@@ -6,7 +6,7 @@ use broker_admin_api::{
 };
 use broker_policy::{DefaultAccess, Policy, Record, RecordKey, RecordKind, Role, realm};
 
-use super::api_conversion::{self, missing};
+use super::api_conversion::{self, not_found};
 use super::record_snapshot::View;
 use crate::api_error::ApiError;
 use crate::paging;
@@ -18,7 +18,7 @@ const HOLDERS_MAX: usize = 100;
 const EFFECTIVE_ACLS_MAX: usize = 1_000;
 
 /// The users and groups that reference this group or role.
-pub(super) fn holders<'a>(
+pub(super) fn referrers<'a>(
     policy: &'a Policy,
     key: &'a RecordKey,
 ) -> (impl Iterator<Item = &'a str>, impl Iterator<Item = &'a str>) {
@@ -41,7 +41,7 @@ fn name_and_title(record: &Record) -> (&str, &str) {
 impl View {
     /// A page starts at its cursor, so only a search reads more records than it returns.
     pub(super) fn list(&self, query: &RightsQuery) -> Result<RightsList, ApiError> {
-        let limit = paging::limit(query.limit.map(|limit| limit as usize))?;
+        let limit = paging::page_size(query.limit.map(|limit| limit as usize))?;
         let after = query.after.as_deref().unwrap_or_default();
         let all = self.policy.records().of_kind(api_conversion::key(query.kind, after));
         let names = all.map(|record| name_and_title(record).0);
@@ -62,7 +62,7 @@ impl View {
             RightsKind::Group => counts.groups,
             RightsKind::Role => counts.roles,
         };
-        let (more, cannot_create) = (found.next().is_some(), self.cannot_create());
+        let (more, cannot_create) = (found.next().is_some(), self.why_not_creatable());
         Ok(RightsList { rows, more, total: total as u64, cannot_create })
     }
 
@@ -75,7 +75,7 @@ impl View {
             title: title.to_owned(),
             source: self.source(key)?,
             disabled: matches!(record, Record::Client(client) if client.disabled),
-            logins: api_conversion::logins(self.policy.records().get(key)?),
+            logins: api_conversion::credential_kinds(self.policy.records().get(key)?),
             groups: groups.iter().take(NAMES_IN_ROW_MAX).map(|of| of.name.clone()).collect(),
             roles: roles.iter().take(NAMES_IN_ROW_MAX).map(|of| of.name.clone()).collect(),
             acls: if let Record::Role(role) = record { role.acls.len() as u64 } else { 0 },
@@ -83,11 +83,11 @@ impl View {
     }
 
     pub(super) fn read(&self, key: &RecordKey) -> Result<RightsRecord, ApiError> {
-        let (record, row) = self.record(key).zip(self.row(key)).ok_or_else(|| missing(key))?;
-        let (user, group, role) = api_conversion::specs(record);
-        let (mut users, mut groups) = holders(&self.policy, key);
+        let (record, row) = self.record(key).zip(self.row(key)).ok_or_else(|| not_found(key))?;
+        let (user, group, role) = api_conversion::record_specs(record);
+        let (mut users, mut groups) = referrers(&self.policy, key);
         Ok(RightsRecord {
-            cannot_edit: (!row.source.editable).then(|| self.cannot_edit(key)),
+            cannot_edit: (!row.source.editable).then(|| self.why_not_editable(key)),
             source: row.source,
             version: api_conversion::version(record),
             user,
@@ -103,13 +103,13 @@ impl View {
 
     /// The roles and defaults for a stored username. The caller checks whether it can connect.
     pub(crate) fn effective(&self, username: Option<&str>) -> EffectiveRights {
-        let anonymous = realm::user_in("", None);
+        let anonymous = realm::qualify_username("", None);
         let (mut left, mut more) = (EFFECTIVE_ACLS_MAX, false);
         let one = |role: Role| {
             let mut all = role
                 .evaluated_acls()
                 .map(|(_, acl)| api_conversion::acl_spec(acl))
-                .chain(rest_of(&role));
+                .chain(implicit_acls(&role));
             let acls: Vec<_> = all.by_ref().take(left).collect();
             (left, more) = (left - acls.len(), more || all.next().is_some());
             EffectiveRole {
@@ -123,13 +123,14 @@ impl View {
         let roles = roles.into_iter().map(one).collect();
         let settings = self.policy.settings();
         let own = realm::split(username).realm.and_then(|realm| settings.realms.get(realm));
-        let defaults = allowed(own.map_or(settings.default_access, |own| own.default_access));
+        let defaults =
+            allowed_actions(own.map_or(settings.default_access, |own| own.default_access));
         let allowed_by_default = defaults.map(|(action, _)| action).collect();
         EffectiveRights { refusal: None, identity: None, roles, more, allowed_by_default }
     }
 }
 
-fn allowed(access: DefaultAccess) -> impl Iterator<Item = (AccessAction, AclAction)> {
+fn allowed_actions(access: DefaultAccess) -> impl Iterator<Item = (AccessAction, AclAction)> {
     let all = [
         access.publish_client_send.then_some((AccessAction::Publish, AclAction::Publish)),
         access.publish_client_receive.then_some((AccessAction::Receive, AclAction::Receive)),
@@ -140,7 +141,7 @@ fn allowed(access: DefaultAccess) -> impl Iterator<Item = (AccessAction, AclActi
 }
 
 /// A role's implicit permissions, expressed as additional ACLs.
-fn rest_of(role: &Role) -> impl Iterator<Item = AclSpec> {
-    let all = role.allows_rest.into_iter().flat_map(allowed);
+fn implicit_acls(role: &Role) -> impl Iterator<Item = AclSpec> {
+    let all = role.allows_rest.into_iter().flat_map(allowed_actions);
     all.map(|(_, action)| AclSpec { action, topic: "#".to_owned(), allow: true, priority: 0 })
 }

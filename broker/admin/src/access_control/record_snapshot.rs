@@ -45,7 +45,7 @@ pub(crate) struct View {
     /// `None` in a stand-alone broker.
     pub(super) cluster: Option<String>,
     pub(super) is_read_only: bool,
-    pub(super) terms: EditConstraints,
+    pub(super) constraints: EditConstraints,
 }
 
 /// Runs `act` on a thread that may block.
@@ -60,7 +60,7 @@ pub(crate) async fn with_view<T: Send + 'static>(
             ..EditConstraints::default()
         };
         View {
-            terms: context.files.as_ref().map_or_else(of_cluster, |files| files.terms()),
+            constraints: context.files.as_ref().map_or_else(of_cluster, |files| files.terms()),
             policy: context.records.current(),
             cluster: context.config.cluster.as_ref().map(|cluster| cluster.name.clone()),
             is_read_only: context.config.console.read_only,
@@ -71,27 +71,27 @@ pub(crate) async fn with_view<T: Send + 'static>(
 
 impl View {
     /// The document's path and its form of a record. The enforced form has additions.
-    fn in_document(&self, key: &RecordKey) -> Option<(&String, &Record)> {
-        let (path, document) = self.terms.document.as_ref()?;
-        let is_declared = self.policy.records().check(Owner::File, key).is_ok();
+    fn document_record(&self, key: &RecordKey) -> Option<(&String, &Record)> {
+        let (path, document) = self.constraints.document.as_ref()?;
+        let is_declared = self.policy.records().check_ownership(Owner::File, key).is_ok();
         Some((path, &**document.records().get(key).filter(|_| is_declared)?))
     }
 
     /// A record as its owner has written it.
     pub(super) fn record(&self, key: &RecordKey) -> Option<&Record> {
         let enforced = self.policy.records().get(key)?;
-        Some(self.in_document(key).map_or(enforced, |(_, record)| record))
+        Some(self.document_record(key).map_or(enforced, |(_, record)| record))
     }
 
     pub(super) fn belongs_in_document(&self, key: &RecordKey) -> bool {
         let is_new = self.policy.records().get(key).is_none();
-        self.terms.document.is_some() && (is_new || self.in_document(key).is_some())
+        self.constraints.document.is_some() && (is_new || self.document_record(key).is_some())
     }
 
     /// Where a record comes from; `None` if there is no such record.
     pub(crate) fn source(&self, key: &RecordKey) -> Option<RecordSource> {
         let held = self.policy.records().ownership(key)?;
-        let (owner, origin) = match (self.in_document(key), held.owner) {
+        let (owner, origin) = match (self.document_record(key), held.owner) {
             (Some((path, _)), _) => (RecordOwner::Dynsec, path.clone()),
             (None, Owner::Dynsec) => (RecordOwner::Dynsec, held.origin),
             (None, Owner::Console) => (RecordOwner::Console, held.origin),
@@ -103,18 +103,19 @@ impl View {
         Some(RecordSource { owner, origin, editable })
     }
 
-    pub(super) fn check_switch(&self) -> Result<(), ApiError> {
+    pub(super) fn check_writable(&self) -> Result<(), ApiError> {
         if self.is_read_only { Err(ApiError::new(Reason::Forbidden, READ_ONLY)) } else { Ok(()) }
     }
 
-    pub(super) fn cannot_create(&self) -> Option<String> {
-        self.is_read_only.then(|| READ_ONLY.to_owned()).or(self.terms.cannot_create.clone())
+    pub(super) fn why_not_creatable(&self) -> Option<String> {
+        self.is_read_only.then(|| READ_ONLY.to_owned()).or(self.constraints.cannot_create.clone())
     }
 
     /// Explains why a record is not editable.
-    pub(super) fn cannot_edit(&self, key: &RecordKey) -> String {
-        let declared = self.policy.records().ownership(key).filter(|held| held.owner.declares());
-        let declared = declared.filter(|_| self.in_document(key).is_none());
+    pub(super) fn why_not_editable(&self, key: &RecordKey) -> String {
+        let declared =
+            self.policy.records().ownership(key).filter(|held| held.owner.is_declarative());
+        let declared = declared.filter(|_| self.document_record(key).is_none());
         declared.map_or(READ_ONLY.to_owned(), |held| held.to_string())
     }
 }

@@ -4,22 +4,22 @@ use broker_config::{Behaviour, ProtobufSchema, SchemaSpec, SchemaVersion};
 use broker_records::RecordKey;
 use broker_schema::SchemaRecord;
 
-use super::manifest::{list, quoted};
+use super::manifest::{quoted, yaml_list};
 use super::record_snapshot::View;
 
 impl View {
     pub(crate) fn schema_manifest(&self, spec: &SchemaSpec) -> String {
         let name = self.object_name(&RecordKey::of::<SchemaRecord>(&spec.name), &spec.name);
-        let mut lines = self.head("MqttSchema", &name);
+        let mut lines = self.header_lines("MqttSchema", &name);
         let advice = if spec.topics.is_empty() { " # Add the topics to check." } else { "" };
-        lines.push(format!("  topics: {}{advice}", list(&spec.topics)));
+        lines.push(format!("  topics: {}{advice}", yaml_list(&spec.topics)));
         lines.extend((!spec.versions.is_empty()).then(|| "  versions:".to_owned()));
-        lines.extend(spec.versions.iter().flat_map(version));
+        lines.extend(spec.versions.iter().flat_map(version_lines));
         lines.push(format!("  compatibility: {:?}", spec.compatibility));
         let topic = spec.on_failure.topic.as_ref().map(|it| format!(", topic: {}", quoted(it)));
         let action = spec.on_failure.action;
         lines.push(format!("  onFailure: {{action: {action:?}{}}}", topic.unwrap_or_default()));
-        lines.extend(spec.transform.as_ref().map(|sql| text(2, "transform", sql)));
+        lines.extend(spec.transform.as_ref().map(|sql| yaml_entry(2, "transform", sql)));
         let Behaviour { forbid_repeats, messages_min, messages_max } = spec.behaviour;
         let checks = [
             forbid_repeats.then(|| "forbidRepeats: true".to_owned()),
@@ -32,12 +32,12 @@ impl View {
     }
 }
 
-fn version(version: &SchemaVersion) -> Vec<String> {
+fn version_lines(version: &SchemaVersion) -> Vec<String> {
     let SchemaVersion { version, retired, json_schema, protobuf, avro, sparkplug_b } = version;
     let mut lines = vec![format!("  - version: {version}")];
     lines.extend(retired.then(|| "    retired: true".to_owned()));
-    lines.extend(json_schema.iter().map(|it| text(4, "jsonSchema", &it.source)));
-    lines.extend(avro.iter().map(|it| text(4, "avro", &it.source)));
+    lines.extend(json_schema.iter().map(|it| yaml_entry(4, "jsonSchema", &it.source)));
+    lines.extend(avro.iter().map(|it| yaml_entry(4, "avro", &it.source)));
     lines.extend(protobuf.iter().flat_map(protobuf_lines));
     lines.extend(sparkplug_b.iter().map(|_| "    sparkplugB: {}".to_owned()));
     lines
@@ -48,16 +48,16 @@ fn protobuf_lines(schema: &ProtobufSchema) -> Vec<String> {
     let mut lines = vec!["    protobuf:".to_owned()];
     let texts = [("message", message), ("source", source), ("descriptorSet", descriptor_set)];
     let given = texts.into_iter().filter(|(_, value)| !value.is_empty());
-    lines.extend(given.map(|(key, value)| text(6, key, value)));
+    lines.extend(given.map(|(key, value)| yaml_entry(6, key, value)));
     lines.extend(schema.allow_unknown_fields.then(|| "      allowUnknownFields: true".to_owned()));
     lines.extend((!imports.is_empty()).then(|| "      imports:".to_owned()));
-    lines.extend(imports.iter().map(|(name, source)| text(8, &quoted(name), source)));
+    lines.extend(imports.iter().map(|(name, source)| yaml_entry(8, &quoted(name), source)));
     lines
 }
 
 /// Renders a key and string, using a block scalar for multi-line text where possible. Spec: YAML
 /// 1.2 section 8.1.
-fn text(indent: usize, key: &str, value: &str) -> String {
+fn yaml_entry(indent: usize, key: &str, value: &str) -> String {
     let (margin, value) = (" ".repeat(indent), value.replace("\r\n", "\n"));
     let is_plain = |c: char| matches!(c, '\n' | '\t' | ' '..='~') || c.is_alphanumeric();
     let value = value.trim_end();
@@ -76,8 +76,8 @@ mod tests {
 
     #[test]
     fn multiline_text_cannot_escape_its_yaml_key() {
-        assert_eq!(text(2, "a", "x: 1\r\n---\n"), "  a: |\n    x: 1\n    ---");
-        assert_eq!(text(0, "a", " x\ny"), "a: |2\n   x\n  y");
-        assert_eq!(text(0, "a", "x\ry: \"1\"\nz"), r#"a: "x\U0000000dy: \"1\"\U0000000az""#);
+        assert_eq!(yaml_entry(2, "a", "x: 1\r\n---\n"), "  a: |\n    x: 1\n    ---");
+        assert_eq!(yaml_entry(0, "a", " x\ny"), "a: |2\n   x\n  y");
+        assert_eq!(yaml_entry(0, "a", "x\ry: \"1\"\nz"), r#"a: "x\U0000000dy: \"1\"\U0000000az""#);
     }
 }

@@ -15,8 +15,9 @@ fn view(owner: Owner, records: Value) -> View {
     View { policy, cluster: Some("fleet".to_owned()), ..View::default() }
 }
 
-fn plan(view: &View, wish: DesiredRecord) -> Result<Edit, String> {
-    view.plan(&Change { wish, version: None }, &view.policy, None).map_err(|it| it.into_message())
+fn plan(view: &View, desired: DesiredRecord) -> Result<Edit, String> {
+    view.plan_edit(&Change { desired, version: None }, &view.policy, None)
+        .map_err(|it| it.into_message())
 }
 
 #[test]
@@ -46,7 +47,7 @@ fn saving_an_unchanged_user_preserves_its_owner_and_hidden_fields() {
     let stored: Client = from_value(user).unwrap();
     assert_eq!(stored.client_ids, [ClientIdPattern::Literal("a*".to_owned())]);
     assert_eq!((edit.owner, &edit.upserts[0]), (Owner::Dynsec, &Record::Client(stored)));
-    assert_eq!(State::of(&view.policy.edited(&edit).unwrap()).change_index, 1);
+    assert_eq!(State::from_policy(&view.policy.edited(&edit).unwrap()).change_index, 1);
 }
 
 #[test]

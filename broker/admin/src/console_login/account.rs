@@ -7,14 +7,16 @@ use broker_admin_api::{
     AccountRequest, AccountSummary, NameRequest, PasswordRequest, Reason, RoleChanged, path,
 };
 use broker_policy::{Edit, PasswordHash, Policy, Record};
-use broker_records::audit::cut;
+use broker_records::audit::truncate;
 use broker_records::{Actor, Kind, Owner};
 use serde::{Deserialize, Serialize};
 
 use super::audit_quota::ViewerAction;
 use super::cookies_and_origin::Page;
 use super::rate_limit::LoginSource;
-use super::{BODY_BYTES_MAX, Basis, Grant, Source, fingerprint, invalid, now, refuse, session};
+use super::{
+    BODY_BYTES_MAX, Basis, Grant, Source, fingerprint, invalid, now, reject_login, session,
+};
 use crate::api_error::ApiError;
 use crate::caller::{AuthResult, Caller, Denial};
 use crate::route_definition::{Answer, Body, Call, Route, get, post};
@@ -52,13 +54,13 @@ impl Kind for Account {
 
 impl Account {
     /// Changes with the password, but reveals nothing about it because the salt is secret.
-    pub(super) fn stamp(&self) -> String {
+    pub(super) fn fingerprint(&self) -> String {
         fingerprint(self.password.as_str())
     }
 }
 
 /// Authenticates a username and password.
-pub(super) async fn claim(
+pub(super) async fn authenticate(
     context: &AdminContext,
     party: LoginSource,
     name: &str,
@@ -69,18 +71,18 @@ pub(super) async fn claim(
     // Audit only existing account names: other text could be a password.
     let shown = account.as_ref().map(|_| format!("{ACCOUNT_PREFIX}{name}")).unwrap_or_default();
     if let Err(denial) = login_state.failures.count(party, Some(name)) {
-        return Ok(AuthResult { name: shown, ..AuthResult::nameless(denial) });
+        return Ok(AuthResult { name: shown, ..AuthResult::unnamed_denial(denial) });
     }
     let fits =
         login_state.hashes.verify(account.as_ref().map(|it| it.password.clone()), password).await;
     if !matches!(fits, Ok(false)) {
-        login_state.failures.take_back(party, Some(name));
+        login_state.failures.refund_attempt(party, Some(name));
     }
     let (true, Some(account)) = (fits?, account) else {
-        return Ok(AuthResult { name: shown, ..AuthResult::nameless(Denial::WrongPassword) });
+        return Ok(AuthResult { name: shown, ..AuthResult::unnamed_denial(Denial::WrongPassword) });
     };
-    let basis = Basis::new(Source::Account(account.stamp()), i64::MAX);
-    Ok(session::claim_of(context, Grant { name: shown, role: account.summary.role, basis }))
+    let basis = Basis::new(Source::Account(account.fingerprint()), i64::MAX);
+    Ok(session::revalidate_grant(context, Grant { name: shown, role: account.summary.role, basis }))
 }
 
 pub(super) fn routes() -> Vec<Route> {
@@ -103,7 +105,7 @@ async fn set(Call(context, actor, body): Call<AccountRequest>) -> Answer<RoleCha
         let with_role = |old: Account| {
             Ok(Account { summary: AccountSummary { role, ..old.summary }, password: old.password })
         };
-        return change(&context, &actor, &name, with_role).await.map(Json);
+        return update_account(&context, &actor, &name, with_role).await.map(Json);
     };
     let password = new_hash(&context, "password", password).await?;
     let (old, now) = (context.records.current().get::<Account>(&name), now());
@@ -129,29 +131,32 @@ async fn change_password(
     else {
         return Err(invalid("only a local account has a password: log in with it first"));
     };
-    let party = LoginSource::of(caller.address, &headers);
-    if let Err(denial) = claim(&context, party, name, old_password).await?.role {
-        let refusal = refuse(&caller.name, caller.address, path::PASSWORD, denial);
+    let party = LoginSource::from_request(caller.address, &headers);
+    if let Err(denial) = authenticate(&context, party, name, old_password).await?.role {
+        let refusal = reject_login(&caller.name, caller.address, path::PASSWORD, denial);
         // The console would treat a 401 as an expired session.
         let is_wrong = denial == Denial::WrongPassword;
         return Err(if is_wrong { invalid("old_password: incorrect") } else { refusal });
     }
     let (password, now) = (new_hash(&context, "new_password", new_password).await?, now());
-    if !context.login_state.shares.take(ViewerAction::NewPassword, name) {
+    if !context.login_state.audit_quotas.try_consume(ViewerAction::NewPassword, name) {
         let message = "this password has been changed too often: wait ten minutes";
         return Err(ApiError::new(Reason::Overloaded, message));
     }
-    let with_password = |old: Account| match old.stamp() == *stamp {
+    let with_password = |old: Account| match old.fingerprint() == *stamp {
         true => {
             let summary = AccountSummary { password_changed_at: now, ..old.summary };
             Ok(Account { summary, password: password.clone() })
         }
         false => Err(invalid("old_password: it was changed concurrently")),
     };
-    let changed = change(&context, &caller.actor(), name, with_password).await?;
+    let changed = update_account(&context, &caller.actor(), name, with_password).await?;
     let basis = Basis::new(Source::Account(fingerprint(password.as_str())), i64::MAX);
     let caller = Caller { basis, ..caller.clone() };
-    Ok((session::begin(&context, &caller, &Page::of(&headers)).await?, Json(changed)))
+    Ok((
+        session::start_session(&context, &caller, &Page::from_headers(&headers)).await?,
+        Json(changed),
+    ))
 }
 
 async fn new_hash(
@@ -167,14 +172,14 @@ async fn new_hash(
 }
 
 /// Updates the account as of the commit, so a concurrent removal is not undone.
-async fn change(
+async fn update_account(
     context: &AdminContext,
     actor: &Actor,
     name: &str,
     changed: impl Fn(Account) -> Result<Account, ApiError>,
 ) -> Result<RoleChanged, ApiError> {
     let missing =
-        || invalid(format!("there is no account {:?}: a new one needs a password", cut(name)));
+        || invalid(format!("there is no account {:?}: a new one needs a password", truncate(name)));
     let plan = |policy: &Policy| {
         let new = changed(policy.get(name).ok_or_else(missing)?)?;
         let record = Record::of(&new).map_err(|error| invalid(error.to_string()))?;

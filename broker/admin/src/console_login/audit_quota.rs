@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use broker_admin_api::AdminRole;
 use broker_process::poison_free_lock::lock;
-use broker_records::audit::AuditNote;
+use broker_records::audit::PendingAuditEntry;
 
 use crate::caller::Caller;
-use broker_services::audit::{acted, log_unnumbered};
+use broker_services::audit::{log_unstored, record_action};
 use broker_services::rate_limit::RateLimit;
 
 /// Burst size and entries per period, for each name and [`ViewerAction`].
@@ -37,22 +37,24 @@ impl Default for AuditQuotas {
 
 impl AuditQuotas {
     /// Counts an entry; `false` if the name has none left.
-    pub(super) fn take(&self, deed: ViewerAction, name: &str) -> bool {
+    pub(super) fn try_consume(&self, deed: ViewerAction, name: &str) -> bool {
         let (key, now) = ((deed, name.to_owned()), self.started.elapsed());
         let mut limit = lock(&self.limit);
-        let is_left = limit.wait(&key, now).is_none();
+        let is_left = limit.wait_time(&key, now).is_none();
         if is_left {
-            limit.count(key, now);
+            limit.record_event(key, now);
         }
         is_left
     }
 
     /// Audits a login, link or logout. Beyond a viewer's quota, it is only logged.
     pub(super) fn audit(&self, caller: &Caller, deed: String) {
-        let note = AuditNote::action(caller.actor(), deed);
-        match caller.role > AdminRole::Viewer || self.take(ViewerAction::Session, &caller.name) {
-            true => acted(note),
-            false => log_unnumbered(vec![note.bounded()]),
+        let note = PendingAuditEntry::action(caller.actor(), deed);
+        match caller.role > AdminRole::Viewer
+            || self.try_consume(ViewerAction::Session, &caller.name)
+        {
+            true => record_action(note),
+            false => log_unstored(vec![note.truncated()]),
         }
     }
 }

@@ -26,14 +26,14 @@ pub(super) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> 
 }
 
 /// Whether the browser marked the request as cross-origin.
-pub(crate) fn is_foreign(headers: &HeaderMap) -> bool {
+pub(crate) fn is_cross_origin(headers: &HeaderMap) -> bool {
     headers.get(FETCH_SITE).is_some_and(|site| site != "same-origin" && site != "none")
 }
 
 /// Rejects a cross-origin login or logout. Another origin can add a header only if CORS allows it,
 /// which the broker never does.
-pub(super) fn check_login(headers: &HeaderMap) -> Result<(), Denial> {
-    if is_foreign(headers) {
+pub(super) fn check_login_origin(headers: &HeaderMap) -> Result<(), Denial> {
+    if is_cross_origin(headers) {
         return Err(Denial::ForeignPage);
     }
     headers.contains_key(CONSOLE_HEADER).then_some(()).ok_or(Denial::NoConsoleHeader)
@@ -41,8 +41,8 @@ pub(super) fn check_login(headers: &HeaderMap) -> Result<(), Denial> {
 
 /// Rejects a cross-origin change authenticated by cookie. `own` is the origin at login, used
 /// instead of `Host`, which a proxy may rewrite.
-pub(super) fn check_change(headers: &HeaderMap, own: Option<&str>) -> Result<(), Denial> {
-    check_login(headers)?;
+pub(super) fn check_change_origin(headers: &HeaderMap, own: Option<&str>) -> Result<(), Denial> {
+    check_login_origin(headers)?;
     let Some(origin) = headers.get(ORIGIN).filter(|_| !headers.contains_key(FETCH_SITE)) else {
         return Ok(());
     };
@@ -63,14 +63,14 @@ pub(super) struct Page {
 
 impl Page {
     /// The page that has sent a `POST` to a path directly below `/v1`.
-    pub(super) fn of(headers: &HeaderMap) -> Self {
+    pub(super) fn from_headers(headers: &HeaderMap) -> Self {
         let is_origin = |it: &&str| it.contains("://") && it.len() <= ORIGIN_BYTES_MAX;
         let origin = header(headers, ORIGIN).filter(is_origin).map(str::to_owned);
         Self { origin, path: None, same_site: "Strict" }
     }
 
     /// The page at a URL that ends with `/`.
-    pub(super) fn at(base: &str) -> Self {
+    pub(super) fn from_url(base: &str) -> Self {
         let slash = base.match_indices('/').nth(2).map_or(base.len(), |(at, _)| at);
         let (origin, path) = base.split_at(slash);
         let default_port = if origin.starts_with("https:") { ":443" } else { ":80" };
@@ -79,12 +79,12 @@ impl Page {
     }
 
     /// Allows the cookie on a redirect back from another site.
-    pub(super) fn after_detour(self) -> Self {
+    pub(super) fn allow_cross_site(self) -> Self {
         Self { same_site: "Lax", ..self }
     }
 
     /// Headers that set a cookie for `seconds`; 0 removes it.
-    pub(super) fn set(&self, name: &str, value: &str, seconds: i64) -> HeaderMap {
+    pub(super) fn set_cookie(&self, name: &str, value: &str, seconds: i64) -> HeaderMap {
         let is_secure = self.origin.as_ref().is_some_and(|origin| origin.starts_with("https:"));
         let cookie = format!(
             "{name}={value}; Max-Age={seconds}; HttpOnly; SameSite={}{}{}",
@@ -121,20 +121,24 @@ mod tests {
             ("origin: http://ops, sec-fetch-site: same-site", foreign),
         ] {
             let all = headers(&format!("host: pod:8080, x-dunlin-console: 1, {lines}"));
-            assert_eq!(check_change(&all, Some("http://ops")), verdict, "{lines}");
+            assert_eq!(check_change_origin(&all, Some("http://ops")), verdict, "{lines}");
         }
         let plain = headers("origin: http://ops");
-        assert_eq!(check_change(&plain, Some("http://ops")), Err(Denial::NoConsoleHeader));
+        assert_eq!(check_change_origin(&plain, Some("http://ops")), Err(Denial::NoConsoleHeader));
     }
 
     #[test]
     fn a_cookie_is_found_among_others_and_is_secure_on_https_pages() {
         assert_eq!(cookie(&headers("cookie: xa=1; é=2, cookie: b=; a=3=; a=4"), "a"), Some("3="));
-        let set = |page: Page| page.set("a", "b", 9)[SET_COOKIE].to_str().unwrap().to_owned();
+        let set =
+            |page: Page| page.set_cookie("a", "b", 9)[SET_COOKIE].to_str().unwrap().to_owned();
         let common = "a=b; Max-Age=9; HttpOnly; SameSite=Strict";
-        assert_eq!(set(Page::of(&headers("origin: http://ops"))), common);
-        assert_eq!(set(Page::of(&headers("origin: https://ops"))), format!("{common}; Secure"));
-        let page = Page::at("https://Ops:443/Mqtt/");
+        assert_eq!(set(Page::from_headers(&headers("origin: http://ops"))), common);
+        assert_eq!(
+            set(Page::from_headers(&headers("origin: https://ops"))),
+            format!("{common}; Secure")
+        );
+        let page = Page::from_url("https://Ops:443/Mqtt/");
         assert_eq!(page.origin.as_deref(), Some("https://ops"));
         assert_eq!(set(page), format!("{common}; Path=/Mqtt/v1; Secure"));
     }

@@ -5,7 +5,7 @@ use broker_policy::Policy;
 use serde::{Deserialize, Serialize};
 
 use super::account::{ACCOUNT_PREFIX, Account};
-use crate::caller::{AuthResult, Caller, Denial, TOKEN_PREFIX, bound};
+use crate::caller::{AuthResult, Caller, Denial, TOKEN_PREFIX, cap_by_binding};
 use crate::token::Token;
 
 /// Maximum session lifetime.
@@ -48,7 +48,7 @@ pub(super) struct Grant {
 }
 
 impl Grant {
-    pub(super) fn of(caller: &Caller) -> Self {
+    pub(super) fn from_caller(caller: &Caller) -> Self {
         Self { name: caller.name.clone(), role: caller.role, basis: caller.basis.clone() }
     }
 
@@ -60,25 +60,30 @@ impl Grant {
     }
 
     /// Revalidates the grant at `now`. `provider` is the stamp of the current `[console.oidc]`.
-    pub(super) fn claim(self, policy: &Policy, provider: Option<&str>, now: i64) -> AuthResult {
-        let role = match self.role_of_source(policy, provider) {
+    pub(super) fn revalidate(
+        self,
+        policy: &Policy,
+        provider: Option<&str>,
+        now: i64,
+    ) -> AuthResult {
+        let role = match self.current_role(policy, provider) {
             _ if now >= self.basis.ends_at => Err(Denial::SessionEnded),
             None => Err(Denial::SessionEnded),
-            Some(role) => bound(&self.name, role.min(self.role), policy),
+            Some(role) => cap_by_binding(&self.name, role.min(self.role), policy),
         };
         AuthResult { name: self.name, role, basis: self.basis }
     }
 
-    fn role_of_source(&self, policy: &Policy, provider: Option<&str>) -> Option<AdminRole> {
+    fn current_role(&self, policy: &Policy, provider: Option<&str>) -> Option<AdminRole> {
         match &self.basis.source {
             Source::Connection => Some(self.role),
             Source::Token(stamp) => {
                 let token = policy.get::<Token>(self.name.strip_prefix(TOKEN_PREFIX)?)?;
-                (token.stamp() == *stamp).then_some(token.summary.role)
+                (token.fingerprint() == *stamp).then_some(token.summary.role)
             }
             Source::Account(stamp) => {
                 let account = policy.get::<Account>(self.name.strip_prefix(ACCOUNT_PREFIX)?)?;
-                (account.stamp() == *stamp).then_some(account.summary.role)
+                (account.fingerprint() == *stamp).then_some(account.summary.role)
             }
             Source::Provider(stamp) => (provider == Some(stamp.as_str())).then_some(self.role),
         }
@@ -101,7 +106,7 @@ mod tests {
     #[test]
     fn a_session_expires_with_its_credential_and_no_later_login_extends_it() {
         let brief = grant("ada", Source::Connection, 60).in_session("a".into(), 0);
-        let role = |now| brief.clone().claim(&Policy::default(), None, now).role;
+        let role = |now| brief.clone().revalidate(&Policy::default(), None, now).role;
         assert_eq!([role(59), role(60)], [Ok(Operator), Err(Denial::SessionEnded)]);
         let first = grant("ada", Source::Connection, i64::MAX).in_session("a".into(), 0);
         assert_eq!(first.basis.ends_at, SESSION_SECONDS);
@@ -119,10 +124,10 @@ mod tests {
             };
             Token::new(summary, [secret; 32]).0
         };
-        let session = grant("token:ci", Source::Token(token(1).stamp()), 9);
+        let session = grant("token:ci", Source::Token(token(1).fingerprint()), 9);
         let role = |token| {
             let policy = Policy::from_records([Record::of(&token).unwrap()]).unwrap();
-            session.clone().claim(&policy, None, 0).role
+            session.clone().revalidate(&policy, None, 0).role
         };
         assert_eq!([role(token(1)), role(token(2))], [Ok(Operator), Err(Denial::SessionEnded)]);
     }
@@ -132,7 +137,7 @@ mod tests {
         let session = grant("oidc:ada", Source::Provider("now".into()), 9);
         let binding = Binding { name: "oidc:ada".into(), role: Some(Viewer) };
         let policy = Policy::from_records([Record::of(&binding).unwrap()]).unwrap();
-        let role = |provider| session.clone().claim(&policy, provider, 0).role;
+        let role = |provider| session.clone().revalidate(&policy, provider, 0).role;
         assert_eq!(role(Some("now")), Ok(Viewer));
         assert_eq!([role(Some("then")), role(None)], [Err(Denial::SessionEnded); 2]);
     }

@@ -49,7 +49,7 @@ pub(super) enum CookieError {
 
 impl Keyring {
     /// Adds a key that signs for as long as one session lasts, and verifies for twice as long.
-    pub(super) fn add(&mut self, secret: String, now: i64) {
+    pub(super) fn add_key(&mut self, secret: String, now: i64) {
         let id = fingerprint(&secret)[..12].to_owned();
         let key = Key { secret, ends_at: now.saturating_add(2 * SESSION_SECONDS) };
         self.merge(Self { keys: [(id, key)].into(), ended: BTreeMap::new() }, now);
@@ -73,13 +73,13 @@ impl Keyring {
     }
 
     /// Revokes a session; `false` if the list is full.
-    pub(super) fn end(&mut self, session: &str, ends_at: i64, now: i64) -> bool {
+    pub(super) fn revoke_session(&mut self, session: &str, ends_at: i64, now: i64) -> bool {
         let ended = [(session.to_owned(), ends_at)].into();
         self.merge(Self { keys: BTreeMap::new(), ended }, now);
-        self.has_ended(session)
+        self.is_revoked(session)
     }
 
-    pub(super) fn has_ended(&self, session: &str) -> bool {
+    pub(super) fn is_revoked(&self, session: &str) -> bool {
         self.ended.contains_key(session)
     }
 
@@ -92,7 +92,7 @@ impl Keyring {
     }
 
     /// Verifies a signed text and returns its content.
-    pub(super) fn open(&self, text: &str, now: i64) -> Result<Vec<u8>, CookieError> {
+    pub(super) fn verify(&self, text: &str, now: i64) -> Result<Vec<u8>, CookieError> {
         let decode = |part| URL_SAFE_NO_PAD.decode(part).map_err(|_| CookieError::Invalid);
         let (signed, signature) = text.rsplit_once('.').ok_or(CookieError::Invalid)?;
         let (id, content) = signed.split_once('.').ok_or(CookieError::Invalid)?;
@@ -111,24 +111,24 @@ mod tests {
     #[test]
     fn only_untampered_text_is_unsealed_and_only_while_its_key_is_valid() {
         let (mut one, mut other) = (Keyring::default(), Keyring::default());
-        one.add("secret".into(), 0);
+        one.add_key("secret".into(), 0);
         let text = one.sign(b"viewer", SESSION_SECONDS).unwrap();
-        assert_eq!(other.open(&text, 0), Err(CookieError::UnknownKey));
+        assert_eq!(other.verify(&text, 0), Err(CookieError::UnknownKey));
         other.merge(one, 0);
-        assert_eq!(other.open(&text, 0).unwrap(), b"viewer");
+        assert_eq!(other.verify(&text, 0).unwrap(), b"viewer");
         let [viewer, operator] = ["viewer", "operator"].map(|role| URL_SAFE_NO_PAD.encode(role));
-        assert_eq!(other.open(&text.replace(&viewer, &operator), 0), Err(CookieError::Invalid));
-        assert_eq!(other.open(&text, 2 * SESSION_SECONDS), Err(CookieError::Invalid));
+        assert_eq!(other.verify(&text.replace(&viewer, &operator), 0), Err(CookieError::Invalid));
+        assert_eq!(other.verify(&text, 2 * SESSION_SECONDS), Err(CookieError::Invalid));
         assert_eq!(other.sign(b"viewer", 2 * SESSION_SECONDS + 1), None);
     }
 
     #[test]
     fn many_logouts_revive_no_session_and_many_keys_keep_the_newest() {
         let mut ring = Keyring::default();
-        assert!((0..ENDED_MAX).all(|number| ring.end(&number.to_string(), 10, 0)));
-        assert!(!ring.end("late", 20, 9) && ring.has_ended("0"));
-        assert!(ring.end("late", 20, 10));
-        (0..100).for_each(|now| ring.add(now.to_string(), now));
+        assert!((0..ENDED_MAX).all(|number| ring.revoke_session(&number.to_string(), 10, 0)));
+        assert!(!ring.revoke_session("late", 20, 9) && ring.is_revoked("0"));
+        assert!(ring.revoke_session("late", 20, 10));
+        (0..100).for_each(|now| ring.add_key(now.to_string(), now));
         assert_eq!(ring.keys.len(), KEYS_MAX);
         assert!(ring.sign(b"", 99 + 2 * SESSION_SECONDS).is_some());
     }

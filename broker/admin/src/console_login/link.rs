@@ -13,11 +13,11 @@ use broker_records::{Actor, Via};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
-use super::{Grant, fingerprint, now, random, session};
+use super::{Grant, fingerprint, now, random_secret, session};
 use crate::AdminContext;
 use crate::api_error::ApiError;
 use crate::caller::{AuthResult, Caller, Denial};
-use crate::peer_query::{PeerQuery, everywhere};
+use crate::peer_query::{PeerQuery, query_all};
 use crate::route_definition::{Answer, Call, Route, post};
 
 const LINK_SECONDS: i64 = 15 * 60;
@@ -75,7 +75,7 @@ impl Unused {
 pub(super) struct Redeem(String);
 
 impl Redeem {
-    fn here(&self, context: &AdminContext) -> Option<Grant> {
+    fn redeem_locally(&self, context: &AdminContext) -> Option<Grant> {
         lock(&context.login_state.links.unused).take(&self.0, now())
     }
 }
@@ -85,20 +85,22 @@ impl PeerQuery for Redeem {
     type Part = Option<Grant>;
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
-        Ok(self.here(context))
+        Ok(self.redeem_locally(context))
     }
 }
 
 /// Redeems a link issued by any broker.
 pub(super) async fn redeem(context: &AdminContext, secret: &str) -> Result<AuthResult, ApiError> {
     let question = Redeem(fingerprint(secret));
-    let mut grant = question.here(context);
+    let mut grant = question.redeem_locally(context);
     if grant.is_none() {
         let _turn = context.login_state.links.searches.acquire().await;
-        let parts = everywhere(context, &Actor::new(Via::Broker, ""), question).await?;
-        grant = parts.given.into_values().flatten().next();
+        let parts = query_all(context, &Actor::new(Via::Broker, ""), question).await?;
+        grant = parts.by_broker.into_values().flatten().next();
     }
-    Ok(grant.map_or(AuthResult::nameless(Denial::WrongLink), |it| session::claim_of(context, it)))
+    Ok(grant.map_or(AuthResult::unnamed_denial(Denial::WrongLink), |it| {
+        session::revalidate_grant(context, it)
+    }))
 }
 
 pub(super) fn routes() -> Vec<Route> {
@@ -110,18 +112,18 @@ async fn create(Call(context, caller, body): Call<LinkRequest, Caller>) -> Answe
     if role > caller.role {
         return Err(super::invalid(format!("role: must not exceed your own, {}", caller.role)));
     }
-    let (secret, expires_at) = (random()?, caller.basis.ends_at.min(now + LINK_SECONDS));
-    let grant = Grant { role, ..Grant::of(&caller) };
+    let (secret, expires_at) = (random_secret()?, caller.basis.ends_at.min(now + LINK_SECONDS));
+    let grant = Grant { role, ..Grant::from_caller(&caller) };
     let link = Link { fingerprint: fingerprint(&secret), grant, expires_at };
     if !lock(&login_state.links.unused).add(link, now) {
         let message = format!("{LINKS_MAX} links are unused: wait until some have expired");
         return Err(ApiError::new(Reason::Overloaded, message));
     }
-    login_state.shares.audit(&caller, format!("made a login link for the role {role}"));
+    login_state.audit_quotas.audit(&caller, format!("made a login link for the role {role}"));
     let link = LoginLink { secret, url: None, expires_at };
     let address = login_state.address.get().copied();
-    let url =
-        base_url(&login_state.console, address, login_state.is_alone).map(|base| link.at(&base));
+    let url = base_url(&login_state.console, address, login_state.is_standalone)
+        .map(|base| link.at(&base));
     Ok(Json(LoginLink { url, ..link }))
 }
 

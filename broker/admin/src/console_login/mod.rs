@@ -33,13 +33,13 @@ use super::peer_query::QueryHandler;
 use super::record_edits::invalid;
 use super::route_definition::{Body, Route, get, post};
 use super::{AdminContext, AdminParts};
-use broker_services::audit::{Attempt, Refused, refused};
+use broker_services::audit::{Attempt, Refused, record_rejection};
 use grant::Grant;
 use rate_limit::{Failures, LoginSource};
 
-pub(super) use cookies_and_origin::is_foreign;
+pub(super) use cookies_and_origin::is_cross_origin;
 pub(super) use grant::{Basis, Source};
-pub(super) use session::{catch_up, claim_of_cookie};
+pub(super) use session::{authenticate_cookie, sync_keyring_at_start};
 
 /// Maximum size of a body that contains a password or other secret.
 const BODY_BYTES_MAX: usize = 16 * 1024;
@@ -47,7 +47,7 @@ const BODY_BYTES_MAX: usize = 16 * 1024;
 /// A broker's console login state.
 pub(super) struct LoginState {
     console: Console,
-    is_alone: bool,
+    is_standalone: bool,
     /// The cookie name. It differs per cluster, because cookies are not scoped by port.
     cookie: String,
     /// The console's address, once bound.
@@ -56,35 +56,36 @@ pub(super) struct LoginState {
     links: link::Links,
     failures: Failures,
     hashes: password_hashing::Hashes,
-    shares: audit_quota::AuditQuotas,
+    audit_quotas: audit_quota::AuditQuotas,
     provider: Option<oidc::Provider>,
 }
 
 impl LoginState {
     pub(super) fn of(parts: &AdminParts) -> Self {
-        let (console, is_alone) = (parts.config.console.clone(), parts.config.cluster.is_none());
-        let owner = match is_alone {
+        let (console, is_standalone) =
+            (parts.config.console.clone(), parts.config.cluster.is_none());
+        let owner = match is_standalone {
             true => format!("{:?}", parts.links.node_id()),
             false => parts.identity.cluster_id.clone(),
         };
         Self {
             cookie: format!("dunlin-{}", &fingerprint(&owner)[..12]),
-            provider: oidc::Provider::of(&console),
+            provider: oidc::Provider::from_config(&console),
             console,
-            is_alone,
+            is_standalone,
             address: OnceLock::new(),
             sessions: session::Sessions::default(),
             links: link::Links::default(),
             failures: Failures::default(),
             hashes: password_hashing::Hashes::default(),
-            shares: audit_quota::AuditQuotas::default(),
+            audit_quotas: audit_quota::AuditQuotas::default(),
         }
     }
 }
 
 impl AdminContext {
     /// Records the console's bound address, for link URLs.
-    pub fn console_listens_at(&self, address: SocketAddr) {
+    pub fn set_console_address(&self, address: SocketAddr) {
         self.login_state.address.get_or_init(|| address);
     }
 }
@@ -99,7 +100,7 @@ pub(super) fn routes() -> Vec<Route> {
     [own, link::routes(), account::routes(), oidc::routes()].into_iter().flatten().collect()
 }
 
-pub(super) fn questions() -> Vec<QueryHandler> {
+pub(super) fn query_handlers() -> Vec<QueryHandler> {
     vec![QueryHandler::of::<keyring::Keyring>(), QueryHandler::of::<link::Redeem>()]
 }
 
@@ -114,10 +115,10 @@ async fn log_in(
     headers: HeaderMap,
     body: Body<LoginRequest>,
 ) -> Result<(HeaderMap, Json<WhoAmI>), ApiError> {
-    let deny = |name: &str, denial| refuse(name, peer.address(), path::LOGIN, denial);
-    cookies_and_origin::check_login(&headers).map_err(|denial| deny("", denial))?;
+    let deny = |name: &str, denial| reject_login(name, peer.address(), path::LOGIN, denial);
+    cookies_and_origin::check_login_origin(&headers).map_err(|denial| deny("", denial))?;
     let Json(LoginRequest { link, token, username, password }) = body?;
-    let party = LoginSource::of(peer.address(), &headers);
+    let party = LoginSource::from_request(peer.address(), &headers);
     // Links and tokens are unguessable, so valid ones bypass the failure limit.
     let counted = |mut claim: AuthResult| {
         claim.role = claim
@@ -129,18 +130,23 @@ async fn log_in(
         (Some(link), None, None, None) => ("a link", counted(link::redeem(&context, &link).await?)),
         (None, Some(token), None, None) => (
             "a token",
-            counted(AuthResult::of_token(token.trim(), &context.records.current(), now())),
+            counted(AuthResult::from_token(token.trim(), &context.records.current(), now())),
         ),
         (None, None, Some(name), Some(password)) => {
-            ("a password", account::claim(&context, party, &name, password).await?)
+            ("a password", account::authenticate(&context, party, &name, password).await?)
         }
         _ => return Err(invalid("specify either link, token, or username and password")),
     };
     let AuthResult { name, role, basis } = claim;
     let role = role.map_err(|denial| deny(&name, denial))?;
     let caller = Caller { name, role, address: peer.address(), basis };
-    let cookie = session::begin(&context, &caller, &cookies_and_origin::Page::of(&headers)).await?;
-    context.login_state.shares.audit(&caller, format!("logged in with {way} as {role}"));
+    let cookie = session::start_session(
+        &context,
+        &caller,
+        &cookies_and_origin::Page::from_headers(&headers),
+    )
+    .await?;
+    context.login_state.audit_quotas.audit(&caller, format!("logged in with {way} as {role}"));
     Ok((cookie, Json(WhoAmI { name: caller.name, role })))
 }
 
@@ -149,19 +155,23 @@ async fn log_out(
     Extension(peer): Extension<Arc<Peer>>,
     headers: HeaderMap,
 ) -> Result<(HeaderMap, Json<LoggedOut>), ApiError> {
-    let deny = |denial| refuse("", peer.address(), path::LOGOUT, denial);
-    cookies_and_origin::check_login(&headers).map_err(deny)?;
-    let ended = session::end(&context, &headers, peer.address()).await;
-    let cookie = cookies_and_origin::Page::of(&headers).set(&context.login_state.cookie, "", 0);
+    let deny = |denial| reject_login("", peer.address(), path::LOGOUT, denial);
+    cookies_and_origin::check_login_origin(&headers).map_err(deny)?;
+    let ended = session::revoke_session(&context, &headers, peer.address()).await;
+    let cookie = cookies_and_origin::Page::from_headers(&headers).set_cookie(
+        &context.login_state.cookie,
+        "",
+        0,
+    );
     Ok((cookie, Json(LoggedOut { ended })))
 }
 
 fn audit_failure(name: &str, address: Option<IpAddr>, target: &str, reason: &str) {
     let (attempt, name) = (Attempt::AdminApi, Some(name));
-    refused(Refused { attempt, name, client_id: None, address, target, reason });
+    record_rejection(Refused { attempt, name, client_id: None, address, target, reason });
 }
 
-fn refuse(name: &str, address: Option<IpAddr>, path: &str, denial: Denial) -> ApiError {
+fn reject_login(name: &str, address: Option<IpAddr>, path: &str, denial: Denial) -> ApiError {
     let message = denial.to_string();
     audit_failure(name, address, &format!("POST {path}"), &message);
     ApiError::new(denial.reason(), message)
@@ -173,7 +183,7 @@ fn now() -> i64 {
 }
 
 /// 256 random bits, as text for URLs and cookies.
-fn random() -> Result<String, ApiError> {
+fn random_secret() -> Result<String, ApiError> {
     let bytes = ring::rand::generate::<[u8; 32]>(&SystemRandom::new())
         .map_err(|_| ApiError::new(Reason::Internal, "cannot generate random bytes"))?;
     Ok(URL_SAFE_NO_PAD.encode(bytes.expose()))

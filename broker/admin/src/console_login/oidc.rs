@@ -18,7 +18,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::cookies_and_origin::{self, Page};
 use super::rate_limit::LoginSource;
-use super::{Basis, Grant, Source, audit_failure, fingerprint, now, random, session};
+use super::{Basis, Grant, Source, audit_failure, fingerprint, now, random_secret, session};
 use crate::AdminContext;
 use crate::api_error::ApiError;
 use crate::auth_guard::Peer;
@@ -46,11 +46,11 @@ pub(super) struct Provider {
     groups: OidcRoles,
     users: OidcRoles,
     /// Changes with any setting that affects role mapping.
-    pub(super) stamp: String,
+    pub(super) fingerprint: String,
 }
 
 impl Provider {
-    pub(super) fn of(console: &Console) -> Option<Self> {
+    pub(super) fn from_config(console: &Console) -> Option<Self> {
         let (oidc, base) = (console.oidc.as_ref()?, console.base_url()?);
         let deciding = (&oidc.issuer, &oidc.client_id, &oidc.groups_claim, &oidc.roles);
         let mut deciding = serde_json::to_string(&deciding).ok()?;
@@ -58,10 +58,10 @@ impl Provider {
         if oidc.users.names().next().is_some() {
             deciding += &serde_json::to_string(&(&oidc.username_claim, &oidc.users)).ok()?;
         }
-        let (stamp, groups, users) =
+        let (fingerprint, groups, users) =
             (fingerprint(&deciding), oidc.roles.clone(), oidc.users.clone());
         let callback = format!("{}{}", base.trim_end_matches('/'), path::OIDC_CALLBACK);
-        Some(Self { flow: CodeFlow::new(oidc, callback), base, groups, users, stamp })
+        Some(Self { flow: CodeFlow::new(oidc, callback), base, groups, users, fingerprint })
     }
 
     /// The highest role mapped to the user or their groups, or the reason there is none.
@@ -73,7 +73,7 @@ impl Provider {
             (Viewer, &users.viewer, &groups.viewer),
         ]
         .into_iter()
-        .find_map(|(role, users, groups)| user.is_among(users, groups).then_some(role));
+        .find_map(|(role, users, groups)| user.is_listed_in(users, groups).then_some(role));
         role.ok_or_else(|| {
             let name = match user.has_unverified_email {
                 true => "the provider has not verified your email address".to_owned(),
@@ -86,14 +86,18 @@ impl Provider {
     }
 
     /// Sends the browser to the login page, which shows the message.
-    fn back_with(&self, message: &str) -> Redirect {
+    fn redirect_with_error(&self, message: &str) -> Redirect {
         let message = utf8_percent_encode(message, NON_ALPHANUMERIC);
         Redirect::to(&format!("{}#/login?error={message}", self.base))
     }
 
     /// Sets the cookie with an attempt's secret.
-    fn remember(&self, context: &AdminContext, secret: &str, seconds: i64) -> HeaderMap {
-        Page::at(&self.base).after_detour().set(&attempt_cookie(context), secret, seconds)
+    fn set_attempt_cookie(&self, context: &AdminContext, secret: &str, seconds: i64) -> HeaderMap {
+        Page::from_url(&self.base).allow_cross_site().set_cookie(
+            &attempt_cookie(context),
+            secret,
+            seconds,
+        )
     }
 }
 
@@ -102,7 +106,7 @@ fn attempt_cookie(context: &AdminContext) -> String {
 }
 
 /// None of the three values can be derived from another.
-fn attempt_of(secret: &str) -> CodeAttempt {
+fn derive_attempt(secret: &str) -> CodeAttempt {
     let [state, nonce, verifier] =
         ["state", "nonce", "verifier"].map(|purpose| fingerprint(&format!("{purpose} {secret}")));
     CodeAttempt { state, nonce, verifier }
@@ -121,10 +125,14 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn start(context: AdminContext) -> Result<(HeaderMap, Redirect), ApiError> {
-    let (provider, secret) = (provider(&context)?, random()?);
-    Ok(match provider.flow.begin(&attempt_of(&secret), now().unsigned_abs()).await {
-        Ok(url) => (provider.remember(&context, &secret, ATTEMPT_SECONDS), Redirect::to(&url)),
-        Err(why) => (HeaderMap::new(), provider.back_with(&format!("provider error: {why}"))),
+    let (provider, secret) = (provider(&context)?, random_secret()?);
+    Ok(match provider.flow.begin_login(&derive_attempt(&secret), now().unsigned_abs()).await {
+        Ok(url) => {
+            (provider.set_attempt_cookie(&context, &secret, ATTEMPT_SECONDS), Redirect::to(&url))
+        }
+        Err(why) => {
+            (HeaderMap::new(), provider.redirect_with_error(&format!("provider error: {why}")))
+        }
     })
 }
 
@@ -135,18 +143,22 @@ async fn callback(
     query: Result<Query<Callback>, QueryRejection>,
 ) -> Result<(HeaderMap, Redirect), ApiError> {
     let (provider, query) = (provider(&context)?, query.map(|it| it.0).unwrap_or_default());
-    let caller = match finish(&context, provider, peer.address(), &headers, query).await {
+    let caller = match finish_login(&context, provider, peer.address(), &headers, query).await {
         Ok(caller) => caller,
         Err(Failed { name, why }) => {
             audit_failure(&name, peer.address(), &format!("GET {}", path::OIDC_CALLBACK), &why);
-            return Ok((HeaderMap::new(), provider.back_with(&why)));
+            return Ok((HeaderMap::new(), provider.redirect_with_error(&why)));
         }
     };
-    let mut cookies = session::begin(&context, &caller, &Page::at(&provider.base)).await?;
-    for removal in provider.remember(&context, "", 0).get_all(SET_COOKIE) {
+    let mut cookies =
+        session::start_session(&context, &caller, &Page::from_url(&provider.base)).await?;
+    for removal in provider.set_attempt_cookie(&context, "", 0).get_all(SET_COOKIE) {
         cookies.append(SET_COOKIE, removal.clone());
     }
-    context.login_state.shares.audit(&caller, format!("logged in with OIDC as {}", caller.role));
+    context
+        .login_state
+        .audit_quotas
+        .audit(&caller, format!("logged in with OIDC as {}", caller.role));
     Ok((cookies, Redirect::to(&provider.base)))
 }
 
@@ -160,14 +172,14 @@ fn failed(why: impl ToString) -> Failed {
     Failed { name: String::new(), why: why.to_string() }
 }
 
-async fn finish(
+async fn finish_login(
     context: &AdminContext,
     provider: &Provider,
     address: Option<IpAddr>,
     headers: &HeaderMap,
     Callback { response: query, error_description }: Callback,
 ) -> Result<Caller, Failed> {
-    let attempt = cookies_and_origin::cookie(headers, &attempt_cookie(context)).map(attempt_of);
+    let attempt = cookies_and_origin::cookie(headers, &attempt_cookie(context)).map(derive_attempt);
     let attempt =
         attempt.filter(|it| query.state.as_ref() == Some(&it.state)).ok_or_else(|| {
             failed("this login took too long, or began in another tab or at another URL: try again")
@@ -176,9 +188,10 @@ async fn finish(
         let error = oauth_error(&query.error.unwrap_or_default(), error_description.as_deref());
         return Err(failed(format!("the provider refused: {error}")));
     };
-    let (failures, party) = (&context.login_state.failures, LoginSource::of(address, headers));
+    let (failures, party) =
+        (&context.login_state.failures, LoginSource::from_request(address, headers));
     failures.count(party, None).map_err(failed)?;
-    let person = provider.flow.finish(&code, &attempt, now().unsigned_abs()).await;
+    let person = provider.flow.finish_login(&code, &attempt, now().unsigned_abs()).await;
     let person =
         person.map_err(|why| failed(format!("the login at the provider failed: {why}")))?;
     let name = format!("{PREFIX}{}", person.name);
@@ -186,9 +199,10 @@ async fn finish(
         return Err(failed("the provider returned no valid username; check username_claim"));
     }
     let role = provider.role_of(&person).map_err(|why| Failed { name: name.clone(), why })?;
-    let basis = Basis::new(Source::Provider(provider.stamp.clone()), i64::MAX);
-    let AuthResult { name, role, basis } = session::claim_of(context, Grant { name, role, basis });
+    let basis = Basis::new(Source::Provider(provider.fingerprint.clone()), i64::MAX);
+    let AuthResult { name, role, basis } =
+        session::revalidate_grant(context, Grant { name, role, basis });
     let role = role.map_err(|denial| Failed { name: name.clone(), ..failed(denial) })?;
-    failures.take_back(party, None);
+    failures.refund_attempt(party, None);
     Ok(Caller { name, role, address, basis })
 }

@@ -16,19 +16,19 @@ use crate::api_error::ApiError;
 const WAITING_MAX: usize = 16;
 
 pub(super) struct Hashes {
-    places: Semaphore,
-    turn: Arc<Semaphore>,
+    queue_slots: Semaphore,
+    hash_permit: Arc<Semaphore>,
 }
 
 impl Default for Hashes {
     fn default() -> Self {
-        Self { places: Semaphore::new(WAITING_MAX), turn: Arc::new(Semaphore::new(1)) }
+        Self { queue_slots: Semaphore::new(WAITING_MAX), hash_permit: Arc::new(Semaphore::new(1)) }
     }
 }
 
 impl Hashes {
     pub(super) async fn create(&self, password: String) -> Result<PasswordHash, ApiError> {
-        let (password, salt) = (Zeroizing::new(password), super::random()?);
+        let (password, salt) = (Zeroizing::new(password), super::random_secret()?);
         let create = move || {
             PasswordHash::argon2id(password.as_bytes(), salt.as_bytes(), Argon2Cost::default())
         };
@@ -51,9 +51,9 @@ impl Hashes {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {
         let busy = |_| ApiError::new(Reason::Overloaded, "password queue is full: try again");
-        let _place = self.places.try_acquire().map_err(busy)?;
+        let _place = self.queue_slots.try_acquire().map_err(busy)?;
         // The task holds the permit even if the caller disconnects.
-        let turn = Arc::clone(&self.turn).acquire_owned().await;
+        let turn = Arc::clone(&self.hash_permit).acquire_owned().await;
         Ok(spawn_blocking(move || (work(), turn).0).await?)
     }
 }

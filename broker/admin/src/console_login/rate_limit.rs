@@ -27,7 +27,7 @@ pub(super) struct LoginSource {
 }
 
 impl LoginSource {
-    pub(super) fn of(address: Option<IpAddr>, headers: &HeaderMap) -> Self {
+    pub(super) fn from_request(address: Option<IpAddr>, headers: &HeaderMap) -> Self {
         let last = headers.get_all("x-forwarded-for").iter().next_back();
         let last =
             last.and_then(|list| list.to_str().ok()?.rsplit(',').next()?.trim().parse().ok());
@@ -44,7 +44,7 @@ pub(super) struct Failures {
 
 struct Limits {
     by_name: RateLimit<u64>,
-    by_party: RateLimit<LoginSource>,
+    by_source: RateLimit<LoginSource>,
     by_address: RateLimit<Option<IpAddr>>,
 }
 
@@ -52,7 +52,7 @@ impl Default for Failures {
     fn default() -> Self {
         let limits = Limits {
             by_name: RateLimit::new(OF_NAME_MAX, PERIOD),
-            by_party: RateLimit::new(OF_PARTY_MAX, PERIOD),
+            by_source: RateLimit::new(OF_PARTY_MAX, PERIOD),
             by_address: RateLimit::new(OF_ADDRESS_MAX, PERIOD),
         };
         Self { started: Instant::now(), names: RandomState::new(), limits: Mutex::new(limits) }
@@ -65,25 +65,25 @@ impl Failures {
         let (name, now) = (name.map(|name| self.names.hash_one(name)), self.started.elapsed());
         let mut limits = lock(&self.limits);
         let waits = [
-            name.and_then(|name| limits.by_name.wait(&name, now)),
-            limits.by_party.wait(&party, now),
-            limits.by_address.wait(&party.address, now),
+            name.and_then(|name| limits.by_name.wait_time(&name, now)),
+            limits.by_source.wait_time(&party, now),
+            limits.by_address.wait_time(&party.address, now),
         ];
         if waits.iter().any(Option::is_some) {
             return Err(Denial::TooManyFailures);
         }
-        name.into_iter().for_each(|name| limits.by_name.count(name, now));
-        limits.by_party.count(party, now);
-        limits.by_address.count(party.address, now);
+        name.into_iter().for_each(|name| limits.by_name.record_event(name, now));
+        limits.by_source.record_event(party, now);
+        limits.by_address.record_event(party.address, now);
         Ok(())
     }
 
     /// Refunds an attempt that did not fail.
-    pub(super) fn take_back(&self, party: LoginSource, name: Option<&str>) {
+    pub(super) fn refund_attempt(&self, party: LoginSource, name: Option<&str>) {
         let mut limits = lock(&self.limits);
-        name.into_iter().for_each(|name| limits.by_name.take_back(&self.names.hash_one(name)));
-        limits.by_party.take_back(&party);
-        limits.by_address.take_back(&party.address);
+        name.into_iter().for_each(|name| limits.by_name.refund(&self.names.hash_one(name)));
+        limits.by_source.refund(&party);
+        limits.by_address.refund(&party.address);
     }
 }
 
@@ -95,7 +95,7 @@ mod tests {
         let list = format!("192.0.2.1, {}", IpAddr::from(forwarded_for.to_be_bytes()));
         let mut headers = HeaderMap::new();
         headers.insert("x-forwarded-for", list.parse().unwrap());
-        LoginSource::of(Some([10, 0, 0, address].into()), &headers)
+        LoginSource::from_request(Some([10, 0, 0, address].into()), &headers)
     }
 
     #[test]
@@ -103,7 +103,7 @@ mod tests {
         let failures = Failures::default();
         for _ in 0..2 * OF_ADDRESS_MAX {
             failures.count(party(1, 1), Some("ada")).unwrap();
-            failures.take_back(party(1, 1), Some("ada"));
+            failures.refund_attempt(party(1, 1), Some("ada"));
         }
         let passed = |attempt: &dyn Fn(u32) -> Result<(), Denial>| {
             (0..1_000).take_while(|number| attempt(*number).is_ok()).count() as u32

@@ -20,7 +20,9 @@ type Reports = BTreeMap<String, Vec<IntegrationStatus>>;
 
 /// All extensions, in the order in which they run.
 pub(super) fn summaries(view: &View, reports: &Reports) -> Vec<ExtensionSummary> {
-    let row = |record: &Opaque| summary(view, record, &read(record), &on_brokers(reports, record));
+    let row = |record: &Opaque| {
+        summary(view, record, &decode_record(record), &status_by_broker(reports, record))
+    };
     let mut rows: Vec<_> = records::<ExtensionRecord>(&view.policy).filter_map(row).collect();
     rows.sort_by(|one, other| (one.order, &one.name).cmp(&(other.order, &other.name)));
     rows
@@ -29,7 +31,7 @@ pub(super) fn summaries(view: &View, reports: &Reports) -> Vec<ExtensionSummary>
 /// Returns only allowlisted fields: setting values and secret paths may be sensitive.
 pub(super) fn detail(view: &View, reports: &Reports, name: &str) -> Option<ExtensionDetail> {
     let record = records::<ExtensionRecord>(&view.policy).find(|record| record.name == name)?;
-    let (extension, statuses) = (read(record), on_brokers(reports, record));
+    let (extension, statuses) = (decode_record(record), status_by_broker(reports, record));
     let summary = summary(view, record, &extension, &statuses)?;
     let ExtensionRecord { spec, module } = extension;
     let ExtensionLimits { memory_bytes, fuel, timeout_ms, concurrency } = spec.limits;
@@ -54,7 +56,7 @@ pub(super) fn detail(view: &View, reports: &Reports, name: &str) -> Option<Exten
 }
 
 /// The extensions whose `deliver` hook applies to a topic, in execution order.
-pub(crate) fn at_delivery(policy: &Policy, topic: &str) -> Vec<String> {
+pub(crate) fn deliver_hook_names(policy: &Policy, topic: &str) -> Vec<String> {
     let sees = |ExtensionRecord { spec, module }: &ExtensionRecord| {
         let is_covered = match spec.topics.is_empty() {
             true => matches("#", topic),
@@ -62,7 +64,7 @@ pub(crate) fn at_delivery(policy: &Policy, topic: &str) -> Vec<String> {
         };
         is_covered && module.known_hooks().has(Hook::Deliver)
     };
-    let found = records::<ExtensionRecord>(policy).map(read).filter(sees);
+    let found = records::<ExtensionRecord>(policy).map(decode_record).filter(sees);
     let mut found: Vec<_> = found.map(|it| (it.spec.order, it.spec.name)).collect();
     found.sort();
     found.into_iter().map(|(_, name)| name).collect()
@@ -92,7 +94,10 @@ fn summary(
 }
 
 /// Each broker's status; `Starting` if its record is missing or differs.
-fn on_brokers<'a>(reports: &'a Reports, record: &Opaque) -> BTreeMap<&'a str, IntegrationStatus> {
+fn status_by_broker<'a>(
+    reports: &'a Reports,
+    record: &Opaque,
+) -> BTreeMap<&'a str, IntegrationStatus> {
     let version = Digest::of(record.body.as_bytes()).to_string();
     let absent = IntegrationStatus {
         kind: IntegrationKind::Extension,
@@ -111,7 +116,7 @@ fn on_brokers<'a>(reports: &'a Reports, record: &Opaque) -> BTreeMap<&'a str, In
 }
 
 /// An undecodable record shows only its name and the error.
-fn read(record: &Opaque) -> ExtensionRecord {
+fn decode_record(record: &Opaque) -> ExtensionRecord {
     record.read().unwrap_or_else(|| ExtensionRecord {
         spec: ExtensionSpec { name: record.name.clone(), ..ExtensionSpec::default() },
         ..ExtensionRecord::default()

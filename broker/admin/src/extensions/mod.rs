@@ -10,7 +10,7 @@ use broker_admin_api::{
 };
 use broker_extension::ExtensionRecord;
 use broker_process::blocking::spawn_blocking;
-use broker_records::audit::{AuditNote, cut};
+use broker_records::audit::{PendingAuditEntry, truncate};
 use broker_records::{Actor, RecordKey, Via};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
@@ -20,10 +20,10 @@ use super::access_control::with_view;
 use super::api_error::ApiError;
 use super::caller::Caller;
 use super::clients::Disconnect;
-use super::peer_query::{PeerQuery, QueryHandler, everywhere};
+use super::peer_query::{PeerQuery, QueryHandler, query_all};
 use super::route_definition::{Answer, Call, Route, get, post};
 
-pub(super) use describe::at_delivery;
+pub(super) use describe::deliver_hook_names;
 
 /// Maximum concurrent disconnects. Others wait in the extensions' queue.
 const DISCONNECTS_MAX: usize = 8;
@@ -35,7 +35,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-pub(super) fn questions() -> Vec<QueryHandler> {
+pub(super) fn query_handlers() -> Vec<QueryHandler> {
     vec![QueryHandler::of::<Statuses>()]
 }
 
@@ -59,8 +59,8 @@ async fn list(
     context: AdminContext,
     Extension(actor): Extension<Actor>,
 ) -> Answer<Gathered<ExtensionList>> {
-    let parts = everywhere(&context, &actor, Statuses { only: None }).await?;
-    let (given, silent) = (parts.given, parts.silent);
+    let parts = query_all(&context, &actor, Statuses { only: None }).await?;
+    let (given, silent) = (parts.by_broker, parts.unresponsive);
     let join = move |view| Ok(ExtensionList { extensions: describe::summaries(&view, &given) });
     Ok(Json(Gathered { answer: with_view(&context, join).await?, silent }))
 }
@@ -71,12 +71,12 @@ async fn read(
 ) -> Answer<Gathered<ExtensionDetail>> {
     let ExtensionRequest { name, without_log } = body;
     if context.records.current().records().get(&RecordKey::of::<ExtensionRecord>(&name)).is_none() {
-        return Err(missing(&name));
+        return Err(not_found(&name));
     }
     let actor = caller.actor();
-    let parts = everywhere(&context, &actor, Statuses { only: Some(name.clone()) }).await?;
-    let (given, silent) = (parts.given, parts.silent);
-    let join = move |view| describe::detail(&view, &given, &name).ok_or_else(|| missing(&name));
+    let parts = query_all(&context, &actor, Statuses { only: Some(name.clone()) }).await?;
+    let (given, silent) = (parts.by_broker, parts.unresponsive);
+    let join = move |view| describe::detail(&view, &given, &name).ok_or_else(|| not_found(&name));
     let mut answer = with_view(&context, join).await?;
     answer.is_log_withheld = caller.role < Operator;
     if answer.is_log_withheld || without_log {
@@ -84,17 +84,17 @@ async fn read(
     }
     if !answer.summary.tally.log.is_empty() {
         let detail = format!("read the log of the extension {}", answer.summary.name);
-        broker_services::audit::acted(AuditNote::action(actor, detail));
+        broker_services::audit::record_action(PendingAuditEntry::action(actor, detail));
     }
     Ok(Json(Gathered { answer, silent }))
 }
 
-fn missing(name: &str) -> ApiError {
-    ApiError::new(Reason::NotFound, format!("there is no extension {:?}", cut(name)))
+fn not_found(name: &str) -> ApiError {
+    ApiError::new(Reason::NotFound, format!("there is no extension {:?}", truncate(name)))
 }
 
 /// Executes disconnect requests from local extensions until dropped.
-pub(crate) async fn disconnect_for(context: AdminContext) {
+pub(crate) async fn serve_disconnects(context: AdminContext) {
     let mut under_way = JoinSet::new();
     loop {
         if under_way.len() >= DISCONNECTS_MAX {
@@ -116,8 +116,10 @@ async fn disconnect(context: &AdminContext, extension: &str, client_id: String) 
     if !matches!(Disconnect(request.clone()).answer(context, &actor).await, Ok(false)) {
         return;
     }
-    let Ok(parts) = everywhere(context, &actor, Disconnect(request)).await else { return };
-    if let Some(silent) = parts.silent.first().filter(|_| !parts.given.values().any(|had| *had)) {
+    let Ok(parts) = query_all(context, &actor, Disconnect(request)).await else { return };
+    if let Some(silent) =
+        parts.unresponsive.first().filter(|_| !parts.by_broker.values().any(|had| *had))
+    {
         let (broker, reason) = (&silent.broker, &silent.reason);
         tracing::debug!(%extension, %broker, %reason, "a broker did not confirm a disconnect");
     }

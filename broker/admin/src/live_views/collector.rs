@@ -9,7 +9,7 @@ use broker_cluster::raft::RaftGroup;
 use broker_core::capture::{Subject, TapSpec};
 use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
-use broker_records::audit::AuditNote;
+use broker_records::audit::PendingAuditEntry;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -51,7 +51,7 @@ pub(crate) struct CollectorHandle(Arc<OnceLock<mpsc::Sender<Job>>>);
 
 impl CollectorHandle {
     /// Starts the view or renews its lease, and reads it.
-    pub(super) async fn ask(
+    pub(super) async fn poll_view(
         &self,
         context: &AdminContext,
         actor: &Actor,
@@ -60,9 +60,9 @@ impl CollectorHandle {
     ) -> Result<Part, ApiError> {
         let jobs = self.0.get_or_init(|| {
             let (sender, jobs) = mpsc::channel(POLLS_MAX);
-            let (workers, meta) = (Arc::clone(&context.workers), context.meta.clone());
+            let (workers, raft) = (Arc::clone(&context.workers), context.raft.clone());
             tokio::spawn(
-                Collector { workers, views: Views::default(), tree: None, meta }.run(jobs),
+                Collector { workers, views: Views::default(), tree: None, raft }.run(jobs),
             );
             sender
         });
@@ -79,7 +79,7 @@ struct Collector {
     views: Views,
     /// `None` while no view uses it.
     tree: Option<Tree>,
-    meta: RaftGroup,
+    raft: RaftGroup,
 }
 
 impl Collector {
@@ -101,13 +101,16 @@ impl Collector {
     }
 
     async fn serve(&mut self, actor: Actor, wish: ViewSpec, read: Read) -> Result<Part, ApiError> {
-        let lease = self.views.renew(self.meta.now(), &actor.name, &wish);
+        let lease = self.views.renew(self.raft.now(), &actor.name, &wish);
         let lease = lease.map_err(|full| ApiError::new(Reason::Overloaded, full.to_string()))?;
         let mut part =
             Part { ends_at_ms: lease.ends_at.0, has_ended: lease.has_ended, ..Part::default() };
         match read {
             Read::Nothing if lease.is_new && wish.has_payloads => {
-                broker_services::audit::acted(AuditNote::action(actor, look_at(&wish.subject)));
+                broker_services::audit::record_action(PendingAuditEntry::action(
+                    actor,
+                    audit_text(&wish.subject),
+                ));
             }
             Read::Nothing => {}
             Read::From(from) => {
@@ -125,16 +128,16 @@ impl Collector {
 
     /// Sends the active taps to the workers and collects their captures.
     async fn collect(&mut self) -> Result<(), ApiError> {
-        let specs: Arc<[TapSpec]> = self.views.taps(self.meta.now()).into();
+        let specs: Arc<[TapSpec]> = self.views.taps(self.raft.now()).into();
         let (mut catches, mut tallies) = (Vec::new(), Vec::new());
         for worker in self.workers.iter() {
             let specs = Arc::clone(&specs);
-            let harvest = command(worker, move |it, now, _| it.exchange_taps(now, &specs)).await?;
-            catches.extend(harvest.catches);
-            tallies.extend(harvest.tally);
+            let harvest = command(worker, move |it, now, _| it.swap_taps(now, &specs)).await?;
+            catches.extend(harvest.by_tap);
+            tallies.extend(harvest.topic_stats);
         }
-        catches.into_iter().for_each(|(number, catch)| self.views.add(number, catch));
-        let now = self.meta.now();
+        catches.into_iter().for_each(|(number, catch)| self.views.add_capture(number, catch));
+        let now = self.raft.now();
         if specs.iter().any(|spec| spec.subject == Subject::AllTopics) {
             self.tree.get_or_insert_with(|| Tree::new(now));
             self.with_tree(move |tree| tree.add(now, tallies)).await?;
@@ -157,7 +160,7 @@ impl Collector {
 }
 
 /// The audit text for a view with payloads.
-fn look_at(subject: &Subject) -> String {
+fn audit_text(subject: &Subject) -> String {
     match subject {
         Subject::Client(client_id) => format!("traced the client {client_id} with payloads"),
         Subject::Topic(filter) => format!("traced the topics {filter} with payloads"),

@@ -34,7 +34,7 @@ use views::ViewSpec;
 use super::AdminContext;
 use super::api_error::ApiError;
 use super::caller::Caller;
-use super::peer_query::{PeerQuery, PeerResponses, QueryHandler, everywhere};
+use super::peer_query::{PeerQuery, PeerResponses, QueryHandler, query_all};
 use super::record_edits::invalid;
 use super::route_definition::{Answer, Call, Route, post};
 
@@ -49,7 +49,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-pub(super) fn questions() -> Vec<QueryHandler> {
+pub(super) fn query_handlers() -> Vec<QueryHandler> {
     vec![QueryHandler::of::<Poll>()]
 }
 
@@ -70,7 +70,7 @@ impl PeerQuery for Poll {
     async fn answer(self, context: &AdminContext, actor: &Actor) -> Result<Part, ApiError> {
         let from = self.cursor.get(context.links.name()).copied();
         let read = self.tree.map_or(Read::From(from), Read::Tree);
-        context.live.ask(context, actor, self.wish, read).await
+        context.live.poll_view(context, actor, self.wish, read).await
     }
 }
 
@@ -90,11 +90,11 @@ async fn poll(
         return Err(ApiError::new(Reason::Forbidden, message));
     }
     let actor = caller.actor();
-    context.live.ask(context, &actor, poll.wish.clone(), Read::Nothing).await?;
-    everywhere(context, &actor, poll).await
+    context.live.poll_view(context, &actor, poll.wish.clone(), Read::Nothing).await?;
+    query_all(context, &actor, poll).await
 }
 
-fn checked_filter(filter: String) -> Result<String, ApiError> {
+fn validated_filter(filter: String) -> Result<String, ApiError> {
     validate_filter(&filter).map_err(|problem| invalid(problem.to_string()))?;
     match is_shared(&filter) {
         true => Err(invalid("no topic begins with $share: use the filter after the share name")),
@@ -103,13 +103,13 @@ fn checked_filter(filter: String) -> Result<String, ApiError> {
 }
 
 /// When the view ends, in Unix seconds, and whether it has ended.
-fn end_of(parts: &BTreeMap<String, Part>) -> (u64, bool) {
-    let ends_at = parts.values().map(|part| wall_clock::of(part.ends_at_ms) / 1000).min();
+fn view_expiry(parts: &BTreeMap<String, Part>) -> (u64, bool) {
+    let ends_at = parts.values().map(|part| wall_clock::to_unix_ms(part.ends_at_ms) / 1000).min();
     (ends_at.unwrap_or_default(), parts.values().any(|part| part.has_ended))
 }
 
 /// Entries from all brokers, oldest first, with the page metadata.
-async fn read_on(
+async fn read_next_page(
     context: &AdminContext,
     caller: &Caller,
     wish: ViewSpec,
@@ -120,9 +120,9 @@ async fn read_on(
     let mut cursor = cursor.unwrap_or_default();
     let parts = poll(context, caller, Poll { wish, cursor: cursor.clone(), tree: None }).await?;
     // Keep an unresponsive broker's position, to resume when it recovers.
-    cursor.retain(|broker, _| parts.silent.iter().any(|silent| silent.broker == *broker));
-    Ok(parts.joined(|given| {
-        let ((ends_at, ended), mut entries, mut dropped) = (end_of(&given), Vec::new(), 0);
+    cursor.retain(|broker, _| parts.unresponsive.iter().any(|silent| silent.broker == *broker));
+    Ok(parts.merge_with(|given| {
+        let ((ends_at, ended), mut entries, mut dropped) = (view_expiry(&given), Vec::new(), 0);
         for (broker, Part { page, .. }) in given {
             entries.extend(page.seen.into_iter().map(|seen| (broker.clone(), seen)));
             dropped += page.dropped;
@@ -141,17 +141,17 @@ async fn trace(
     let subject = match (client_id, topic) {
         (Some(id), None) if (1..=usize::from(u16::MAX)).contains(&id.len()) => Subject::Client(id),
         (Some(_), None) => return Err(invalid("client_id: must be 1 to 65,535 bytes")),
-        (None, Some(filter)) => Subject::Topic(checked_filter(filter)?),
+        (None, Some(filter)) => Subject::Topic(validated_filter(filter)?),
         _ => return Err(invalid("specify either client_id or topic")),
     };
     let wish = ViewSpec { id, subject, has_payloads: payloads };
     let Gathered { answer: (entries, page), silent } =
-        read_on(&context, &caller, wish, cursor).await?;
+        read_next_page(&context, &caller, wish, cursor).await?;
     let policy = context.records.current();
     let event = |(broker, seen)| match seen {
         TapEntry::Event(event) => {
             let origin = event.role.as_deref().and_then(|role| origin_of(&policy, role));
-            Some(TraceEvent { broker, origin, at_ms: wall_clock::of(event.at_ms), ..event })
+            Some(TraceEvent { broker, origin, at_ms: wall_clock::to_unix_ms(event.at_ms), ..event })
         }
         TapEntry::Message(_) => None,
     };
@@ -170,12 +170,12 @@ async fn watch(
 ) -> Answer<Gathered<WatchPage>> {
     let WatchRequest { id, filter, cursor } = body;
     let wish =
-        ViewSpec { id, subject: Subject::Messages(checked_filter(filter)?), has_payloads: true };
+        ViewSpec { id, subject: Subject::Messages(validated_filter(filter)?), has_payloads: true };
     let Gathered { answer: (entries, page), silent } =
-        read_on(&context, &caller, wish, cursor).await?;
+        read_next_page(&context, &caller, wish, cursor).await?;
     let message = |(broker, seen)| match seen {
         TapEntry::Message(message) => {
-            Some(WatchedMessage { broker, at_ms: wall_clock::of(message.at_ms), ..message })
+            Some(WatchedMessage { broker, at_ms: wall_clock::to_unix_ms(message.at_ms), ..message })
         }
         TapEntry::Event(_) => None,
     };
@@ -197,15 +197,17 @@ async fn topics(
     let question = Poll { wish, cursor: Cursor::new(), tree: Some(query.clone()) };
     let parts = poll(&context, &caller, question).await?;
     let joined = move || {
-        parts.joined(|given| {
-            let (ends_at, ended) = end_of(&given);
+        parts.merge_with(|given| {
+            let (ends_at, ended) = view_expiry(&given);
             let trees = given.into_values().filter_map(|part| part.tree).filter(|_| !ended);
-            let mut tree = tree::join(trees, &query);
+            let mut tree = tree::merge_trees(trees, &query);
             for node in &mut tree.nodes {
-                node.last_at_ms = wall_clock::of(node.last_at_ms);
-                node.last.iter_mut().for_each(|last| last.at_ms = wall_clock::of(last.at_ms));
+                node.last_at_ms = wall_clock::to_unix_ms(node.last_at_ms);
+                node.last
+                    .iter_mut()
+                    .for_each(|last| last.at_ms = wall_clock::to_unix_ms(last.at_ms));
             }
-            TopicTree { ends_at, ended, since_ms: wall_clock::of(tree.since_ms), ..tree }
+            TopicTree { ends_at, ended, since_ms: wall_clock::to_unix_ms(tree.since_ms), ..tree }
         })
     };
     Ok(Json(spawn_blocking(joined).await?))

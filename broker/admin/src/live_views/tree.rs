@@ -57,7 +57,7 @@ impl Sample {
     }
 
     /// The size of the union. It is exact for small, equal or disjoint sets.
-    fn union<'a>(sets: impl Iterator<Item = &'a Self> + Clone) -> u64 {
+    fn union_size<'a>(sets: impl Iterator<Item = &'a Self> + Clone) -> u64 {
         let partial = sets.clone().filter(|set| set.0 > set.1.len() as u64);
         let known_to = partial.filter_map(|set| set.1.last().copied()).min().unwrap_or(u32::MAX);
         let hashes = sets.clone().flat_map(|set| set.1.range(..=known_to));
@@ -73,12 +73,12 @@ impl Sample {
 struct DecayingSum(f64, Millis);
 
 impl DecayingSum {
-    fn at(self, now: Millis) -> f64 {
+    fn value_at(self, now: Millis) -> f64 {
         self.0 * (-(now.since(self.1) as f64) / RATE_MILLIS).exp()
     }
 
     fn add(&mut self, now: Millis, amount: f64) {
-        *self = Self(self.at(now) + amount, now);
+        *self = Self(self.value_at(now) + amount, now);
     }
 }
 
@@ -96,13 +96,13 @@ struct Node {
 }
 
 impl Node {
-    fn below(&self, level: &str) -> Box<Self> {
+    fn new_child(&self, level: &str) -> Box<Self> {
         let mut hasher = DefaultHasher::new();
         (self.hash, level).hash(&mut hasher);
         Box::new(Self { hash: hasher.finish() as u32, ..Self::default() })
     }
 
-    fn count(&mut self, now: Millis, count: Count) {
+    fn add_count(&mut self, now: Millis, count: Count) {
         self.messages += count.messages;
         self.recent_messages.add(now, count.messages as f64);
         self.recent_bytes.add(now, count.bytes as f64);
@@ -158,26 +158,26 @@ impl Tree {
     pub(super) fn add(&mut self, now: Millis, tallies: Vec<TopicStats>) {
         self.recent_seconds.add(now, now.since(self.recent_seconds.1) as f64 / 1000.0);
         for tally in tallies {
-            self.root.count(now, Count { messages: tally.messages, bytes: 0 });
+            self.root.add_count(now, Count { messages: tally.messages, bytes: 0 });
             self.cut.sampled |= tally.is_sampled();
             self.cut.unlisted_messages += tally.unlisted;
             for (topic, (count, last)) in tally.topics {
-                self.count(now, &topic, count, Some(last));
+                self.add_count(now, &topic, count, Some(last));
             }
             tally
                 .others
                 .into_iter()
-                .for_each(|(level, count)| self.count(now, &level, count, None));
+                .for_each(|(level, count)| self.add_count(now, &level, count, None));
         }
     }
 
-    fn count(&mut self, now: Millis, topic: &str, count: Count, last: Option<LastSeen>) {
+    fn add_count(&mut self, now: Millis, topic: &str, count: Count, last: Option<LastSeen>) {
         let at_ms = last.as_ref().map_or(now.0, |last| last.at_ms);
         let mut node = &mut self.root;
         for (depth, level) in topic.split('/').enumerate() {
             let has_room = self.nodes < NODES_MAX && self.bytes < BYTES_MAX && depth < LEVELS_MAX;
             if has_room && !node.children.contains_key(level) {
-                node.children.insert(level.into(), node.below(level));
+                node.children.insert(level.into(), node.new_child(level));
                 (self.nodes, self.bytes) = (self.nodes + 1, self.bytes + level.len());
             }
             let Some(child) = node.children.get_mut(level) else {
@@ -185,7 +185,7 @@ impl Tree {
                 return;
             };
             node = child;
-            node.count(now, count);
+            node.add_count(now, count);
             node.last_at_ms = node.last_at_ms.max(at_ms);
         }
         let Some(mut last) = last else { return };
@@ -224,16 +224,16 @@ impl Tree {
             ..TopicTree::default()
         };
         let listed = lists.into_iter().flat_map(|list| list.into_iter().take(count_max));
-        let nodes = listed.map(|(topic, node)| self.show(topic, node, has_payloads)).collect();
+        let nodes = listed.map(|(topic, node)| self.describe(topic, node, has_payloads)).collect();
         TreePart { totals, nodes }
     }
 
     fn rate(&self, recent: DecayingSum) -> f64 {
         let DecayingSum(seconds, now) = self.recent_seconds;
-        if seconds > 0.0 { recent.at(now) / seconds } else { 0.0 }
+        if seconds > 0.0 { recent.value_at(now) / seconds } else { 0.0 }
     }
 
-    fn show(&self, topic: String, node: &Node, has_payloads: bool) -> (TopicNode, [Sample; 2]) {
+    fn describe(&self, topic: String, node: &Node, has_payloads: bool) -> (TopicNode, [Sample; 2]) {
         let [mut children, mut topics] = <[Sample; 2]>::default();
         node.children.values().for_each(|child| children.add(child.hash));
         node.add_topics(&mut topics);
@@ -259,7 +259,7 @@ impl Tree {
 
 /// Merges the brokers' trees. Each contains the first nodes of every list, so the first nodes of
 /// the union have complete counts.
-pub(super) fn join(parts: impl Iterator<Item = TreePart>, query: &TreeQuery) -> TopicTree {
+pub(super) fn merge_trees(parts: impl Iterator<Item = TreePart>, query: &TreeQuery) -> TopicTree {
     let (mut tree, mut nodes) = (TopicTree::default(), Vec::new());
     for TreePart { totals, nodes: more } in parts {
         tree.since_ms = tree.since_ms.max(totals.since_ms);
@@ -278,15 +278,15 @@ pub(super) fn join(parts: impl Iterator<Item = TreePart>, query: &TreeQuery) -> 
         *count += 1;
         match *count > query.list_nodes_max() {
             true => tree.cut.more = true,
-            false => tree.nodes.push(sum(same)),
+            false => tree.nodes.push(sum_nodes(same)),
         }
     }
     tree
 }
 
-fn sum(same: &[(TopicNode, [Sample; 2])]) -> TopicNode {
+fn sum_nodes(same: &[(TopicNode, [Sample; 2])]) -> TopicNode {
     let nodes = || same.iter().map(|(node, _)| node);
-    let union = |which: usize| Sample::union(same.iter().map(move |(_, sets)| &sets[which]));
+    let union = |which: usize| Sample::union_size(same.iter().map(move |(_, sets)| &sets[which]));
     TopicNode {
         topic: same[0].0.topic.clone(),
         children: union(0),

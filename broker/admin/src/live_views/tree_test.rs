@@ -4,7 +4,7 @@ use broker_admin_api::TopicTree;
 use broker_core::capture::{Count, LastSeen, TopicStats};
 use broker_core::types::Millis;
 
-use super::tree::{Tree, TreeQuery, join};
+use super::tree::{Tree, TreeQuery, merge_trees};
 
 /// One message of ten bytes on each topic.
 fn tally<T: AsRef<str>>(at_ms: u64, topics: impl IntoIterator<Item = T>) -> Vec<TopicStats> {
@@ -26,7 +26,7 @@ fn tree<T: AsRef<str>>(at_ms: u64, topics: impl IntoIterator<Item = T>) -> Tree 
 fn shown(trees: &[Tree], open: &[&str], search: Option<&str>) -> TopicTree {
     let open = open.iter().map(ToString::to_string).collect();
     let query = TreeQuery { open, search: search.map(str::to_owned) };
-    join(trees.iter().map(|tree| tree.read(&query, false)), &query)
+    merge_trees(trees.iter().map(|tree| tree.read(&query, false)), &query)
 }
 
 #[test]

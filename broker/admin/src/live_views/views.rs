@@ -53,7 +53,7 @@ pub(super) struct Page {
 struct View {
     number: u64,
     owner: String,
-    wish: ViewSpec,
+    spec: ViewSpec,
     ends_at: Millis,
     polled_at: Millis,
     /// Dropped entries have numbers too, so a reader can tell how many it has missed.
@@ -66,7 +66,7 @@ struct View {
 #[derive(Debug, Default)]
 pub(super) struct Views {
     views: Vec<View>,
-    begun: u64,
+    started_count: u64,
 }
 
 impl Views {
@@ -82,27 +82,27 @@ impl Views {
         wish: &ViewSpec,
     ) -> Result<Lease, Full> {
         self.expire(now);
-        let known = self.views.iter().position(|view| view.owner == owner && view.wish == *wish);
-        let position = known.map_or_else(|| self.begin(now, owner, wish), Ok)?;
+        let known = self.views.iter().position(|view| view.owner == owner && view.spec == *wish);
+        let position = known.map_or_else(|| self.start_view(now, owner, wish), Ok)?;
         let view = &mut self.views[position];
         view.polled_at = now;
         let (number, ends_at) = (view.number, view.ends_at);
         Ok(Lease { number, is_new: known.is_none(), ends_at, has_ended: ends_at <= now })
     }
 
-    fn begin(&mut self, now: Millis, owner: &str, wish: &ViewSpec) -> Result<usize, Full> {
+    fn start_view(&mut self, now: Millis, owner: &str, wish: &ViewSpec) -> Result<usize, Full> {
         if self.views.iter().filter(|view| view.owner == owner).count() >= VIEWS_OF_ONE_MAX {
-            self.end_idle(now, Some(owner)).ok_or(Full::OfCaller)?;
+            self.evict_idle(now, Some(owner)).ok_or(Full::OfCaller)?;
         } else if self.views.len() >= TAPS_MAX {
-            self.end_idle(now, None).ok_or(Full::OfBroker)?;
+            self.evict_idle(now, None).ok_or(Full::OfBroker)?;
         }
-        self.begun += 1;
+        self.started_count += 1;
         // Cursors from an earlier view or process then precede all new sequence numbers.
         let first = now.0.saturating_mul(100_000);
         self.views.push(View {
-            number: self.begun,
+            number: self.started_count,
             owner: owner.to_owned(),
-            wish: wish.clone(),
+            spec: wish.clone(),
             ends_at: now.plus(TIME_LIMIT_MILLIS),
             polled_at: now,
             ring: VecDeque::new(),
@@ -113,7 +113,7 @@ impl Views {
         Ok(self.views.len() - 1)
     }
 
-    fn end_idle(&mut self, now: Millis, owner: Option<&str>) -> Option<View> {
+    fn evict_idle(&mut self, now: Millis, owner: Option<&str>) -> Option<View> {
         let views = self.views.iter().enumerate();
         let owned = views.filter(|(_, view)| owner.is_none_or(|owner| view.owner == owner));
         let (position, oldest) = owned.min_by_key(|(_, view)| view.polled_at)?;
@@ -127,17 +127,17 @@ impl Views {
     /// The active taps. A view past its time limit has none.
     pub(super) fn taps(&mut self, now: Millis) -> Vec<TapSpec> {
         self.expire(now);
-        let tap = |View { number, wish, .. }: &View| TapSpec {
+        let tap = |View { number, spec, .. }: &View| TapSpec {
             number: *number,
-            subject: wish.subject.clone(),
-            has_payloads: wish.has_payloads,
+            subject: spec.subject.clone(),
+            has_payloads: spec.has_payloads,
         };
         self.views.iter().filter(|view| view.ends_at > now).map(tap).collect()
     }
 
-    pub(super) fn add(&mut self, number: u64, catch: Capture) {
+    pub(super) fn add_capture(&mut self, number: u64, catch: Capture) {
         let Some(view) = self.views.iter_mut().find(|view| view.number == number) else { return };
-        for seen in catch.seen {
+        for seen in catch.entries {
             view.bytes += seen.bytes();
             view.ring.push_back((view.next, seen));
             view.next += 1;
@@ -187,7 +187,7 @@ mod tests {
             properties: Default::default(),
         });
         let mut catch = Capture::default();
-        (catch.seen, catch.dropped) = (vec![message; messages], dropped);
+        (catch.entries, catch.dropped) = (vec![message; messages], dropped);
         catch
     }
 
@@ -228,15 +228,15 @@ mod tests {
         let mut views = Views::default();
         let number = views.renew(START, "ada", &wish(0)).unwrap().number;
         let counts = |page: &Page| (page.seen.len(), page.dropped);
-        views.add(number, catch(3, 1, 2));
+        views.add_capture(number, catch(3, 1, 2));
         let first = views.read(number, None);
         assert_eq!(counts(&first), (3, 2));
         assert_eq!(counts(&views.read(number, Some(u64::MAX))), (3, 2), "a foreign cursor");
         assert_eq!(counts(&views.read(number, Some(first.next))), (0, 0));
-        views.add(number, catch(RING_ENTRIES_MAX + 5, 1, 0));
+        views.add_capture(number, catch(RING_ENTRIES_MAX + 5, 1, 0));
         let second = views.read(number, Some(first.next));
         assert_eq!(counts(&second), (RING_ENTRIES_MAX, 5));
-        views.add(number, catch(4, RING_BYTES_MAX / 3, 0));
+        views.add_capture(number, catch(4, RING_BYTES_MAX / 3, 0));
         assert_eq!(counts(&views.read(number, Some(second.next))), (2, 2));
     }
 }

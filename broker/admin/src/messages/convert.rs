@@ -22,13 +22,13 @@ pub(crate) fn summary(message: &Message) -> MessageSummary {
         topic: message.topic().to_owned(),
         qos: message.qos().as_u8(),
         retain: message.retain(),
-        payload_bytes: message.publish().map_or(0, |publish| publish.payload.len() as u64),
-        expires_at: expires_at.map(|at| (wall_clock::of(at.0) / 1_000).cast_signed()),
+        payload_bytes: message.as_publish().map_or(0, |publish| publish.payload.len() as u64),
+        expires_at: expires_at.map(|at| (wall_clock::to_unix_ms(at.0) / 1_000).cast_signed()),
     }
 }
 
 pub(crate) fn content(message: &Message) -> Option<MessageContent> {
-    let Publish { payload, properties, .. } = message.publish()?;
+    let Publish { payload, properties, .. } = message.as_publish()?;
     let shown = |bytes| Payload::of(bytes, PAYLOAD_BYTES_MAX);
     Some(MessageContent {
         summary: summary(message),
@@ -50,16 +50,21 @@ pub(crate) fn user_properties(properties: &PublishProperties<'_>) -> Vec<Message
 }
 
 /// A PUBLISH without properties.
-pub(super) fn packet<'a>(topic: &'a str, qos: QoS, retain: bool, payload: &'a [u8]) -> Publish<'a> {
+pub(super) fn plain_publish<'a>(
+    topic: &'a str,
+    qos: QoS,
+    retain: bool,
+    payload: &'a [u8],
+) -> Publish<'a> {
     let properties = PublishProperties::default();
     Publish { dup: false, qos, retain, topic, packet_id: None, properties, payload }
 }
 
-pub(super) fn payload(base64: &str) -> Result<Vec<u8>, ApiError> {
+pub(super) fn decode_payload(base64: &str) -> Result<Vec<u8>, ApiError> {
     STANDARD.decode(base64).map_err(|error| invalid(format!("payload_base64 is invalid: {error}")))
 }
 
-pub(super) fn qos(number: u8) -> Result<QoS, ApiError> {
+pub(super) fn parse_qos(number: u8) -> Result<QoS, ApiError> {
     QoS::from_u8(number).ok_or_else(|| invalid(format!("qos {number}: must be 0, 1 or 2")))
 }
 
@@ -74,6 +79,6 @@ pub(crate) fn check_filter(filter: Option<&str>) -> Result<(), ApiError> {
 }
 
 /// Whether any of the texts contains the search term.
-pub(super) fn is_found(search: Option<&str>, texts: &[&str]) -> bool {
+pub(super) fn matches_search(search: Option<&str>, texts: &[&str]) -> bool {
     search.is_none_or(|part| texts.iter().any(|text| contains_term(text, part)))
 }

@@ -8,23 +8,23 @@ use broker_admin_api::{
     MessageContent, Reason,
 };
 use broker_cluster::inter_thread::WorkerHandle;
-use broker_core::admin_scan::{DelayedKey, HeldMessage};
+use broker_core::admin_scan::{DelayedKey, DelayedMessageInfo};
 use broker_core::router::Message;
 use broker_core::state::Operation;
 use broker_core::topic::matches;
 use broker_core::types::Millis;
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 use broker_process::blocking::spawn_blocking;
 use broker_process::wall_clock;
 use broker_records::Actor;
-use broker_records::audit::cut;
+use broker_records::audit::truncate;
 use serde::{Deserialize, Serialize};
 
-use super::convert::{check_filter, content, is_found, summary};
+use super::convert::{check_filter, content, matches_search, summary};
 use super::page::{Page, Row};
-use super::{AdminContext, ApiError, audit, check_removals, commit};
-use crate::paging::limit;
-use crate::peer_query::{PeerQuery, everywhere};
+use super::{AdminContext, ApiError, audit, commit, require_deletion_level};
+use crate::paging::page_size;
+use crate::peer_query::{PeerQuery, query_all};
 use crate::route_definition::{Answer, Call};
 use crate::worker_queries::{command, inspect, scan};
 
@@ -55,32 +55,42 @@ impl Search {
         Self { query: query.clone(), broker, worker, page: Page::new(limit) }
     }
 
-    fn visit(&mut self, HeldMessage { key, message, client_id, username }: HeldMessage<'_>) {
+    fn visit(
+        &mut self,
+        DelayedMessageInfo { key, message, client_id, username }: DelayedMessageInfo<'_>,
+    ) {
         let (DelayedQuery { filter, search, after, .. }, topic) = (&self.query, message.topic());
         if !filter.as_ref().is_none_or(|filter| matches(filter, topic))
-            || !is_found(search.as_deref(), &[topic, client_id])
+            || !matches_search(search.as_deref(), &[topic, client_id])
         {
             return;
         }
         let (broker, worker) = (self.broker.clone(), self.worker);
-        let id = DelayedId { due_at_ms: wall_clock::of(key.0.0), number: key.1, broker, worker };
+        let id =
+            DelayedId { due_at_ms: wall_clock::to_unix_ms(key.0.0), number: key.1, broker, worker };
         if after.as_ref().is_none_or(|after| id > *after) {
-            let (client_id, username) = (client_id.to_owned(), name_of(username).map(Into::into));
-            self.page.offer(DelayedSummary { id, message: summary(message), client_id, username });
+            let (client_id, username) =
+                (client_id.to_owned(), login_name(username).map(Into::into));
+            self.page.insert_if_fits(DelayedSummary {
+                id,
+                message: summary(message),
+                client_id,
+                username,
+            });
         }
     }
 
     /// Messages come in order, so a full page ends the search.
-    fn goes_on(&self, next: Option<DelayedKey>) -> Option<DelayedKey> {
+    fn next_cursor(&self, next: Option<DelayedKey>) -> Option<DelayedKey> {
         next.filter(|_| self.page.end().is_none())
     }
 }
 
 fn key_of(id: &DelayedId) -> DelayedKey {
-    (Millis(wall_clock::time_of(id.due_at_ms)), id.number)
+    (Millis(wall_clock::to_cluster_time(id.due_at_ms)), id.number)
 }
 
-fn start_of(query: &DelayedQuery) -> DelayedKey {
+fn start_key(query: &DelayedQuery) -> DelayedKey {
     query.after.as_ref().map_or((Millis(0), 0), key_of)
 }
 
@@ -92,12 +102,12 @@ impl PeerQuery for List {
     type Part = Listing<DelayedSummary>;
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
-        let limit = limit(self.0.limit)?;
+        let limit = page_size(self.0.limit)?;
         let new = |worker| Search::new(&self.0, limit, Some(context.links.name()), worker);
         let searches =
-            scan(&context.workers, start_of(&self.0), new, |inspector, _, search, first| {
-                let next = inspector.show_delayed(first, &mut |held| search.visit(held));
-                search.goes_on(next)
+            scan(&context.workers, start_key(&self.0), new, |inspector, _, search, first| {
+                let next = inspector.visit_delayed(first, &mut |held| search.visit(held));
+                search.next_cursor(next)
             });
         Ok(Page::merged(limit, searches.await?.into_iter().map(|search| search.page.finish())))
     }
@@ -107,16 +117,16 @@ pub(super) async fn list(
     Call(context, actor, query): Call<DelayedQuery>,
 ) -> Answer<Gathered<Listing<DelayedSummary>>> {
     check_filter(query.filter.as_deref())?;
-    let (limit, store) = (limit(query.limit)?, context.meta.state());
-    let (mut search, mut next) = (Search::new(&query, limit, None, 0), Some(start_of(&query)));
+    let (limit, store) = (page_size(query.limit)?, context.raft.state());
+    let (mut search, mut next) = (Search::new(&query, limit, None, 0), Some(start_key(&query)));
     let kept = spawn_blocking(move || {
-        while let Some(first) = search.goes_on(next) {
-            next = store.show_delayed(first, &mut |held| search.visit(held));
+        while let Some(first) = search.next_cursor(next) {
+            next = store.visit_delayed(first, &mut |held| search.visit(held));
         }
         search.page.finish()
     });
-    let (parts, kept) = (everywhere(&context, &actor, List(query)).await?, kept.await?);
-    Ok(Json(parts.joined(|parts| Page::merged(limit, parts.into_values().chain([kept])))))
+    let (parts, kept) = (query_all(&context, &actor, List(query)).await?, kept.await?);
+    Ok(Json(parts.merge_with(|parts| Page::merged(limit, parts.into_values().chain([kept])))))
 }
 
 /// The worker that holds the message, if it is one of this broker's.
@@ -125,19 +135,19 @@ fn worker_of<'a>(context: &'a AdminContext, id: &DelayedId) -> Option<&'a Worker
 }
 
 /// Queries the broker that holds an in-memory message; `None` if there is no such broker.
-async fn ask_holder<T, Q: PeerQuery<Part = Option<T>>>(
+async fn query_owner<T, Q: PeerQuery<Part = Option<T>>>(
     context: &AdminContext,
     actor: &Actor,
     broker: &str,
     question: Q,
 ) -> Result<Option<T>, ApiError> {
-    let mut parts = everywhere(context, actor, question).await?;
-    if let Some(silent) = parts.silent.iter().find(|silent| silent.broker == broker) {
+    let mut parts = query_all(context, actor, question).await?;
+    if let Some(silent) = parts.unresponsive.iter().find(|silent| silent.broker == broker) {
         let message =
             format!("the message is stored on the broker {broker}, but {}", silent.reason);
         return Err(ApiError::new(Reason::Unavailable, message));
     }
-    Ok(parts.given.remove(broker).flatten())
+    Ok(parts.by_broker.remove(broker).flatten())
 }
 
 #[derive(Serialize, Deserialize)]
@@ -162,18 +172,21 @@ pub(super) async fn read(
 ) -> Answer<Option<MessageContent>> {
     let DelayedRequest { id } = body;
     let found = match &id.broker {
-        Some(broker) => ask_holder(&context, &actor, broker, Read(id.clone())).await?,
-        None => kept(&context, &id).await?.as_deref().and_then(content),
+        Some(broker) => query_owner(&context, &actor, broker, Read(id.clone())).await?,
+        None => read_replicated(&context, &id).await?.as_deref().and_then(content),
     };
     if let Some(found) = &found {
-        audit(&actor, format!("read a delayed message to {}", cut(&found.summary.topic)));
+        audit(&actor, format!("read a delayed message to {}", truncate(&found.summary.topic)));
     }
     Ok(Json(found))
 }
 
 /// Reads the message from the replicated state, which is locked while an entry is applied.
-async fn kept(context: &AdminContext, id: &DelayedId) -> Result<Option<Arc<Message>>, ApiError> {
-    let (store, key) = (context.meta.state(), key_of(id));
+async fn read_replicated(
+    context: &AdminContext,
+    id: &DelayedId,
+) -> Result<Option<Arc<Message>>, ApiError> {
+    let (store, key) = (context.raft.state(), key_of(id));
     Ok(spawn_blocking(move || store.delayed_message(key)).await?)
 }
 
@@ -200,11 +213,11 @@ pub(super) async fn delete(
     let DelayedRequest { id } = body;
     let nothing = EntryDeleted { deleted: false };
     if let Some(broker) = &id.broker {
-        let answer = ask_holder(&context, &actor, broker, Delete(id.clone())).await?;
+        let answer = query_owner(&context, &actor, broker, Delete(id.clone())).await?;
         return Ok(Json(answer.unwrap_or(nothing)));
     }
-    let Some(message) = kept(&context, &id).await? else { return Ok(Json(nothing)) };
-    check_removals(&context)?;
+    let Some(message) = read_replicated(&context, &id).await? else { return Ok(Json(nothing)) };
+    require_deletion_level(&context)?;
     audit_deletion(&actor, &message);
     let (due_at, number) = key_of(&id);
     let deleted = commit(&context, &Operation::DeleteDelayed { due_at, number }).await?;
@@ -212,5 +225,5 @@ pub(super) async fn delete(
 }
 
 fn audit_deletion(actor: &Actor, message: &Message) {
-    audit(actor, format!("deleted a delayed message to {}", cut(message.topic())));
+    audit(actor, format!("deleted a delayed message to {}", truncate(message.topic())));
 }

@@ -17,15 +17,15 @@ use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
 
-use super::convert::{check_topic, packet, payload, qos};
+use super::convert::{check_topic, decode_payload, parse_qos, plain_publish};
 use super::receivers::Receivers;
 use super::{AdminContext, ApiError, invalid};
-use crate::explain_acls::{Login, login, on_listener};
-use crate::extensions::at_delivery;
-use crate::paging::limit;
-use crate::peer_query::{PeerQuery, everywhere};
+use crate::explain_acls::{Login, simulate_login, username_on_listener};
+use crate::extensions::deliver_hook_names;
+use crate::paging::page_size;
+use crate::peer_query::{PeerQuery, query_all};
 use crate::route_definition::{Answer, Call};
-use crate::rule_dry_run::in_turn;
+use crate::rule_dry_run::run_with_permit;
 use crate::worker_queries::{any_worker, command, inspect};
 
 /// Placeholder for an omitted payload. An empty one would delete the retained message.
@@ -60,37 +60,39 @@ pub(super) async fn explain(
     Call(context, actor, request): Call<WayRequest>,
 ) -> Answer<Gathered<MessageWay>> {
     check_topic("topic", Some(&request.topic))?;
-    let (qos, limit) = (qos(request.qos)?, limit(request.limit)?);
-    let bytes = request.payload_base64.as_deref().map_or(Ok(SOME_PAYLOAD.into()), payload)?;
+    let (qos, limit) = (parse_qos(request.qos)?, page_size(request.limit)?);
+    let bytes =
+        request.payload_base64.as_deref().map_or(Ok(SOME_PAYLOAD.into()), decode_payload)?;
     let (request, bytes) = (Arc::new(request), Arc::<[u8]>::from(bytes));
     let (policy, username) = (context.records.current(), request.username.clone());
     let Login { username, refusal, .. } =
-        login(&context, &policy, username, &request.client_id, None).await?;
+        simulate_login(&context, &policy, username, &request.client_id, None).await?;
     let (number, listener) =
-        listener(&context, &actor, request.listener.as_ref(), &request.client_id).await?;
-    let username = on_listener(&context, number, username);
+        resolve_listener(&context, &actor, request.listener.as_ref(), &request.client_id).await?;
+    let username = username_on_listener(&context, number, username);
     let (asked, user, sent) = (Arc::clone(&request), username.clone(), Arc::clone(&bytes));
     let admission = inspect(any_worker(&context)?, move |inspector, now, _| {
         let author = Author { client_id: &asked.client_id, username: user.as_deref() };
-        let publish = packet(&asked.topic, qos, asked.retain, &sent);
-        inspector.try_admission(now, author, number, &publish)
+        let publish = plain_publish(&asked.topic, qos, asked.retain, &sent);
+        inspector.simulate_admission(now, author, number, &publish)
     });
     let admission = admission.await?;
-    let mut way = MessageWay { listener, ..admitted(&request, &admission, refusal) };
+    let mut way = MessageWay { listener, ..explain_admission(&request, &admission, refusal) };
     if way.drop_reason.is_some() {
         return Ok(Json(Gathered { answer: way, silent: Vec::new() }));
     }
     let message =
-        Message::new(&packet(&admission.topic, qos, request.retain, &bytes), Millis::NEVER);
+        Message::new(&plain_publish(&admission.topic, qos, request.retain, &bytes), Millis::NEVER);
     let message = message.map_err(|error| invalid(error.to_string()))?;
-    let message = match at_gate(&context, &request, username.clone(), message, &mut way).await? {
-        Some(it) => at_extensions(&context, &request, username.as_deref(), it, &mut way).await,
-        None => None,
-    };
+    let message =
+        match explain_validation(&context, &request, username.clone(), message, &mut way).await? {
+            Some(it) => explain_hooks(&context, &request, username.as_deref(), it, &mut way).await,
+            None => None,
+        };
     let Some(message) = message else {
         return Ok(Json(Gathered { answer: way, silent: Vec::new() }));
     };
-    let stamp = Stamp::of(context.meta.now(), &request.client_id, username.as_deref());
+    let stamp = Stamp::of(context.raft.now(), &request.client_id, username.as_deref());
     let stamp = Stamp { node: context.links.node_id(), ..stamp };
     let can_be_told = request.qos > 0 && way.delay_seconds.is_none();
     way.integrations = context.kinds.integrations.explain_streams(&stamp, &message, can_be_told);
@@ -98,9 +100,9 @@ pub(super) async fn explain(
         way.drop_reason = Some(REFUSED_BY_STREAM.to_owned());
         return Ok(Json(Gathered { answer: way, silent: Vec::new() }));
     }
-    let bytes = message.publish().map_or(&[][..], |publish| publish.payload);
+    let bytes = message.as_publish().map_or(&[][..], |publish| publish.payload);
     let author = Author { client_id: &request.client_id, username: username.as_deref() };
-    way.retained = message.retain().then(|| retained(&context, author, &message, bytes));
+    way.retained = message.retain().then(|| explain_retained(&context, author, &message, bytes));
     let receivers = Receivers {
         topic: message.topic().to_owned(),
         qos: request.qos,
@@ -115,19 +117,20 @@ pub(super) async fn explain(
     (way.receivers, way.more, way.counts) = (found.items, found.more, counts);
     if counts.delivered + counts.queued > 0 {
         let topic = message.topic().to_owned();
-        way.deliver_hooks = spawn_blocking(move || at_delivery(&policy, &topic)).await?;
+        way.deliver_hooks = spawn_blocking(move || deliver_hook_names(&policy, &topic)).await?;
     }
     let (integrations, runs_sql) =
         (context.kinds.integrations.clone(), request.payload_base64.is_some());
     let explain = move || integrations.explain(&stamp, &message, runs_sql);
-    let readers = if runs_sql { in_turn(explain).await? } else { spawn_blocking(explain).await? };
+    let readers =
+        if runs_sql { run_with_permit(explain).await? } else { spawn_blocking(explain).await? };
     way.integrations.extend(readers);
-    way.drop_reason = lost(&way).filter(|_| silent.is_empty()).map(str::to_owned);
+    way.drop_reason = no_effect_reason(&way).filter(|_| silent.is_empty()).map(str::to_owned);
     Ok(Json(Gathered { answer: way, silent }))
 }
 
 /// Adds the schema validation result to the route. Returns the message to forward.
-async fn at_gate(
+async fn explain_validation(
     context: &AdminContext,
     request: &WayRequest,
     username: Option<impl AsRef<str> + Send + 'static>,
@@ -138,7 +141,8 @@ async fn at_gate(
     let evaluated = command(any_worker(context)?, move |engine, now, _| {
         let author =
             Author { client_id: &client_id, username: username.as_ref().map(AsRef::as_ref) };
-        let Some(publish) = message.publish().filter(|it| engine.inspect().is_checked(it.topic))
+        let Some(publish) =
+            message.as_publish().filter(|it| engine.inspect().is_validated(it.topic))
         else {
             return (None, Some(message));
         };
@@ -149,8 +153,8 @@ async fn at_gate(
             );
         }
         // The payload is the caller's own.
-        let decision = engine.try_gate(now, author, &publish);
-        match decision.map(|it| (it.words(publish.topic).reveal().to_owned(), it.verdict)) {
+        let decision = engine.dry_run_validation(now, author, &publish);
+        match decision.map(|it| (it.describe(publish.topic).reveal().to_owned(), it.action)) {
             None | Some((_, MessageAction::Pass)) => (Some("it passes".to_owned()), Some(message)),
             Some((words, MessageAction::Changed(made))) => (Some(words), Some(made)),
             Some((words, MessageAction::Refuse | MessageAction::Retry)) => (Some(words), None),
@@ -166,7 +170,7 @@ async fn at_gate(
 }
 
 /// Adds the `publish` hook results to the route. Returns the message to forward.
-async fn at_extensions(
+async fn explain_hooks(
     context: &AdminContext,
     request: &WayRequest,
     username: Option<&str>,
@@ -174,8 +178,12 @@ async fn at_extensions(
     way: &mut MessageWay,
 ) -> Option<Message> {
     let has_payload = request.payload_base64.is_some();
-    let tried =
-        context.kinds.extensions.try_publish(&request.client_id, username, message, has_payload);
+    let tried = context.kinds.extensions.dry_run_publish(
+        &request.client_id,
+        username,
+        message,
+        has_payload,
+    );
     let (steps, message) = tried.await;
     let steps = steps.into_iter().map(|(name, why)| WayExtension { name, passes: true, why });
     way.extensions = steps.collect();
@@ -187,7 +195,7 @@ async fn at_extensions(
 }
 
 /// The index and name of the publisher's listener.
-pub(crate) async fn listener(
+pub(crate) async fn resolve_listener(
     context: &AdminContext,
     actor: &Actor,
     name: Option<&String>,
@@ -204,42 +212,46 @@ pub(crate) async fn listener(
             invalid(format!("there is no listener {name:?}: the listeners are {names:?}"))
         })?,
         None => {
-            let parts = everywhere(context, actor, ListenerOf(client_id.to_owned())).await?;
-            parts.given.values().flatten().find_map(number_of).unwrap_or(0)
+            let parts = query_all(context, actor, ListenerOf(client_id.to_owned())).await?;
+            parts.by_broker.values().flatten().find_map(number_of).unwrap_or(0)
         }
     };
     Ok((number, names.get(usize::from(number)).cloned()))
 }
 
 /// The route up to admission. `refusal` is the reason the client cannot connect.
-fn admitted(request: &WayRequest, admission: &Admission, refusal: Option<String>) -> MessageWay {
-    let Admission { topic, right, delay_seconds, obstacle, .. } = admission;
+fn explain_admission(
+    request: &WayRequest,
+    admission: &Admission,
+    refusal: Option<String>,
+) -> MessageWay {
+    let Admission { topic, acl_decision, delay_seconds, error, .. } = admission;
     let refusal = refusal.map(|reason| format!("the client can't connect: {reason}"));
     MessageWay {
         rewritten_topic: (*topic != request.topic).then(|| topic.clone()),
         right: WayRight {
-            allowed: right.is_allowed && refusal.is_none(),
-            why: refusal.clone().unwrap_or_else(|| right.to_string()),
+            allowed: acl_decision.is_allowed && refusal.is_none(),
+            why: refusal.clone().unwrap_or_else(|| acl_decision.to_string()),
         },
-        drop_reason: refusal.or_else(|| obstacle.as_ref().map(ToString::to_string)),
+        drop_reason: refusal.or_else(|| error.as_ref().map(ToString::to_string)),
         delay_seconds: *delay_seconds,
         ..MessageWay::default()
     }
 }
 
-fn retained(
+fn explain_retained(
     context: &AdminContext,
     author: Author<'_>,
     message: &Message,
     payload: &[u8],
 ) -> WayRetained {
-    let meta = &context.meta;
+    let raft = &context.raft;
     let policy = context.records.current();
-    let owner = meta.state().has_feature(Feature::Reserves).then(|| (author, policy.team_quotas()));
+    let owner = raft.state().has_feature(Feature::Reserves).then(|| (author, policy.team_quotas()));
     if payload.is_empty() {
         WayRetained::Removed
-    } else if meta.state().is_disk_low()
-        || !meta.retained().has_room(message, meta.retained_limits(), owner)
+    } else if raft.state().is_disk_low()
+        || !raft.retained().has_capacity(message, raft.retained_limits(), owner)
     {
         WayRetained::Refused
     } else {
@@ -248,7 +260,7 @@ fn retained(
 }
 
 /// Why an admitted message has no effect at all.
-fn lost(way: &MessageWay) -> Option<&'static str> {
+fn no_effect_reason(way: &MessageWay) -> Option<&'static str> {
     use WayIntegrationOutcome::{Dropped, NotMatched};
     let is_used = way.counts.delivered + way.counts.queued > 0
         || way.integrations.iter().any(|one| !matches!(one.outcome, Dropped | NotMatched))

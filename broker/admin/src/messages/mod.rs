@@ -17,9 +17,9 @@ use broker_admin_api::{Reason, path};
 use broker_core::cluster_state::Feature;
 use broker_core::state::{Operation, OperationOutcome};
 use broker_records::Actor;
-use broker_records::audit::AuditNote;
+use broker_records::audit::PendingAuditEntry;
 
-pub(super) use explain_routing::listener;
+pub(super) use explain_routing::resolve_listener;
 
 use super::AdminContext;
 use super::api_error::ApiError;
@@ -54,7 +54,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-pub(super) fn questions() -> Vec<QueryHandler> {
+pub(super) fn query_handlers() -> Vec<QueryHandler> {
     vec![
         QueryHandler::of::<delayed::List>(),
         QueryHandler::of::<delayed::Read>(),
@@ -68,8 +68,8 @@ pub(super) fn questions() -> Vec<QueryHandler> {
 }
 
 /// Checks that the feature level supports individual deletions from the replicated state.
-pub(super) fn check_removals(context: &AdminContext) -> Result<(), ApiError> {
-    if context.meta.state().has_feature(Feature::SingleRemovals) {
+pub(super) fn require_deletion_level(context: &AdminContext) -> Result<(), ApiError> {
+    if context.raft.state().has_feature(Feature::SingleRemovals) {
         return Ok(());
     }
     let level = Feature::SingleRemovals.level();
@@ -84,12 +84,12 @@ pub(super) async fn commit(
 ) -> Result<bool, ApiError> {
     let mut encoded = Vec::new();
     let _ = operation.encode(&mut encoded);
-    let proposed = context.meta.propose_sessions(context.meta.now(), encoded.into()).await?;
-    context.meta.applied_everywhere(proposed.log_index).await;
+    let proposed = context.raft.propose_sessions(context.raft.now(), encoded.into()).await?;
+    context.raft.wait_applied_everywhere(proposed.log_index).await;
     Ok(proposed.outcomes == [OperationOutcome::Done])
 }
 
 /// Changes are audited before the commit, which may succeed even if the response is lost.
 pub(super) fn audit(actor: &Actor, detail: String) {
-    broker_services::audit::acted(AuditNote::action(actor.clone(), detail));
+    broker_services::audit::record_action(PendingAuditEntry::action(actor.clone(), detail));
 }

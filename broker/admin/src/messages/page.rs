@@ -42,7 +42,7 @@ impl<T: Row> Page<T> {
             if let Some(last) = part.items.last().filter(|_| part.more).map(Row::key) {
                 page.end = page.end.take().into_iter().chain([last]).min();
             }
-            part.items.into_iter().for_each(|row| page.offer(row));
+            part.items.into_iter().for_each(|row| page.insert_if_fits(row));
         }
         page.finish()
     }
@@ -52,7 +52,7 @@ impl<T: Row> Page<T> {
         self.end.as_ref()
     }
 
-    pub(super) fn offer(&mut self, row: T) {
+    pub(super) fn insert_if_fits(&mut self, row: T) {
         let kept = match self.rows.entry(row.key()) {
             Entry::Vacant(place) => place.insert(row),
             Entry::Occupied(place) => {
@@ -120,7 +120,7 @@ mod tests {
             let mut page = Page::new(20);
             let keys = (0..300).map(|n| n * 7 % 300).filter(|key| *key >= first);
             keys.filter(|key| key % 3 == broker || key % 2 == 0 && (key + 1) % 3 == broker)
-                .for_each(|key| page.offer((key, [200_000, 1, 1][broker], 1)));
+                .for_each(|key| page.insert_if_fits((key, [200_000, 1, 1][broker], 1)));
             page.finish()
         };
         let (mut listed, mut more) = (Vec::new(), true);

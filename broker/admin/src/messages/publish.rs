@@ -7,9 +7,9 @@ use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::engine::AdmissionError;
 use broker_core::feed::{FeedError, Publication, PublishOutcome, Stamp};
 use broker_core::router::Message;
-use broker_records::audit::cut;
+use broker_records::audit::truncate;
 
-use super::convert::{check_topic, packet, payload, qos};
+use super::convert::{check_topic, decode_payload, parse_qos, plain_publish};
 use super::{AdminContext, ApiError, audit, invalid};
 use crate::route_definition::{Answer, Call};
 use crate::worker_queries::{any_worker, command};
@@ -22,15 +22,16 @@ pub(super) async fn publish(
 ) -> Answer<PublishAnswer> {
     let message = admit(&context, request).await?;
     // Rules may use the reserved disk space, because they drain their queues.
-    let is_deletion = message.retain() && message.publish().is_some_and(|it| it.payload.is_empty());
-    if context.meta.state().is_disk_low() && !is_deletion {
-        return Err(refusal(FeedError::DiskFull));
+    let is_deletion =
+        message.retain() && message.as_publish().is_some_and(|it| it.payload.is_empty());
+    if context.raft.state().is_disk_low() && !is_deletion {
+        return Err(to_api_error(FeedError::DiskFull));
     }
     let kind = if message.retain() { "retained message" } else { "message" };
-    audit(&actor, format!("published a {kind} to {}", cut(message.topic())));
-    let stamp = Stamp::of(context.meta.now(), PUBLISHER, None);
+    audit(&actor, format!("published a {kind} to {}", truncate(message.topic())));
+    let stamp = Stamp::of(context.raft.now(), PUBLISHER, None);
     let publication = Publication { feed: None, stamp, message };
-    match &context.kinds.integrations.publish(publication).await.map_err(refusal)?[..] {
+    match &context.kinds.integrations.publish(publication).await.map_err(to_api_error)?[..] {
         [PublishOutcome::Yes] => Ok(Json(PublishAnswer { warning: None })),
         [PublishOutcome::Marked(reason)] => {
             let warning = format!("the message is diverted or flagged by the {}", reason.reveal());
@@ -50,13 +51,13 @@ pub(super) async fn publish(
         [PublishOutcome::Retry(reason)] => {
             Err(ApiError::new(Reason::Unavailable, format!("{reason}: try again")))
         }
-        [PublishOutcome::QueueFull] => Err(refusal(FeedError::QueueFull)),
+        [PublishOutcome::QueueFull] => Err(to_api_error(FeedError::QueueFull)),
         _ => Err(ApiError::new(Reason::PayloadTooLarge, "the message is too large: send less")),
     }
 }
 
 async fn admit(context: &AdminContext, request: PublishRequest) -> Result<Message, ApiError> {
-    let (qos, payload) = (qos(request.qos)?, payload(&request.payload_base64)?);
+    let (qos, payload) = (parse_qos(request.qos)?, decode_payload(&request.payload_base64)?);
     check_topic("response topic", request.response_topic.as_deref())?;
     let texts = request.user_properties.iter().flat_map(|pair| [&pair.name, &pair.value]);
     if texts.chain(&request.content_type).any(|text| text.contains('\0')) {
@@ -72,8 +73,8 @@ async fn admit(context: &AdminContext, request: PublishRequest) -> Result<Messag
             message_expiry_seconds: request.expiry_seconds,
             ..PublishProperties::default()
         };
-        let publish = packet(&request.topic, qos, request.retain, &payload);
-        engine.admit_for_administrator(now, &Publish { properties, ..publish })
+        let publish = plain_publish(&request.topic, qos, request.retain, &payload);
+        engine.admit_admin_publish(now, &Publish { properties, ..publish })
     });
     admitted.await?.map_err(|obstacle| match obstacle {
         AdmissionError::PacketTooLarge { .. } | AdmissionError::PayloadTooLarge => {
@@ -83,7 +84,7 @@ async fn admit(context: &AdminContext, request: PublishRequest) -> Result<Messag
     })
 }
 
-fn refusal(error: FeedError) -> ApiError {
+fn to_api_error(error: FeedError) -> ApiError {
     match error {
         FeedError::TooOld => ApiError::new(
             Reason::FeatureLevelTooLow,

@@ -11,13 +11,13 @@ use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
 
-use super::convert::{is_found, packet, qos};
+use super::convert::{matches_search, parse_qos, plain_publish};
 use super::page::{Page, Row};
 use super::shared_subscriptions::share_name;
 use super::subscriptions::Brokers;
 use super::{AdminContext, ApiError, invalid};
 use crate::paging::LIMIT_MAX;
-use crate::peer_query::{PeerQuery, everywhere};
+use crate::peer_query::{PeerQuery, query_all};
 use crate::worker_queries::scan;
 
 /// An admitted message. Its payload stays on the broker that was called.
@@ -58,7 +58,7 @@ impl Row for WayReceiver {
 
     /// A group keeps its eligible members and their best outcome.
     fn absorb(&mut self, other: Self) {
-        match standing(&other).cmp(&standing(self)) {
+        match member_rank(&other).cmp(&member_rank(self)) {
             Ordering::Greater => *self = other,
             Ordering::Equal if self.group.is_some() => {
                 let candidates = self.candidates + other.candidates;
@@ -74,7 +74,7 @@ impl Row for WayReceiver {
 
 /// Only the highest-ranked members are eligible. An engine prefers connected members even if their
 /// queues are full, whereas the replicated state skips them.
-fn standing(member: &WayReceiver) -> u8 {
+fn member_rank(member: &WayReceiver) -> u8 {
     match member.outcome {
         WayOutcome::Denied => 0,
         WayOutcome::Dropped if member.durable || !member.connected => 1,
@@ -83,7 +83,7 @@ fn standing(member: &WayReceiver) -> u8 {
     }
 }
 
-const fn count(counts: &mut WayCounts, outcome: WayOutcome) {
+const fn count_outcome(counts: &mut WayCounts, outcome: WayOutcome) {
     *match outcome {
         WayOutcome::Delivered => &mut counts.delivered,
         WayOutcome::Queued => &mut counts.queued,
@@ -101,28 +101,28 @@ struct Search {
 }
 
 impl Search {
-    fn visit(&mut self, RouteReceiver { holder, filter, qos, fate }: RouteReceiver<'_>) {
-        let (group, outcome) = (share_name(filter), fate.outcome());
+    fn visit(&mut self, RouteReceiver { session, filter, qos, outcome: fate }: RouteReceiver<'_>) {
+        let (group, outcome) = (share_name(filter), fate.to_api_outcome());
         let page = match group {
             Some(_) => &mut self.groups,
             None => {
-                count(&mut self.counts, outcome);
-                let key = (Some(outcome), holder.client_id);
+                count_outcome(&mut self.counts, outcome);
+                let key = (Some(outcome), session.client_id);
                 let is_past = self.sessions.end().is_some_and(|end| key > (end.0, &*end.1));
-                if is_past || !is_found(self.search.as_deref(), &[holder.client_id]) {
+                if is_past || !matches_search(self.search.as_deref(), &[session.client_id]) {
                     return;
                 }
                 &mut self.sessions
             }
         };
-        page.offer(WayReceiver {
-            client_id: Some(holder.client_id.to_owned()),
-            broker: self.brokers.holding(holder),
+        page.insert_if_fits(WayReceiver {
+            client_id: Some(session.client_id.to_owned()),
+            broker: self.brokers.session_owner(session),
             filter: filter.to_owned(),
             group: group.map(str::to_owned),
             candidates: 1,
-            connected: holder.is_connected,
-            durable: holder.is_durable,
+            connected: session.is_connected,
+            durable: session.is_durable,
             qos: qos.as_u8(),
             outcome,
             why: fate.to_string(),
@@ -142,22 +142,23 @@ impl Receivers {
         context: &AdminContext,
         actor: &Actor,
     ) -> Result<Gathered<(Listing<WayReceiver>, WayCounts)>, ApiError> {
-        let (probe, mut search) = (self.probe(context)?, self.new_search(context));
-        let (store, policy) = (context.meta.state(), context.meta.policy().borrow().policy.clone());
-        let now = context.meta.now();
+        let (probe, mut search) = (self.build_probe(context)?, self.new_search(context));
+        let (store, policy) = (context.raft.state(), context.raft.policy().borrow().policy.clone());
+        let now = context.raft.now();
         let absent = spawn_blocking(move || {
-            store.show_absent_receivers(now, &probe, &policy, &mut |one| search.visit(one));
+            store.visit_offline_receivers(now, &probe, &policy, &mut |one| search.visit(one));
             search.finish()
         });
-        let (parts, absent) = (everywhere(context, actor, self.clone()).await?, absent.await?);
-        Ok(parts.joined(|parts| self.shown(self.merged(parts.into_values().chain([absent])))))
+        let (parts, absent) = (query_all(context, actor, self.clone()).await?, absent.await?);
+        Ok(parts
+            .merge_with(|parts| self.to_listing(self.merged(parts.into_values().chain([absent])))))
     }
 
-    fn shown(&self, found: Found) -> (Listing<WayReceiver>, WayCounts) {
+    fn to_listing(&self, found: Found) -> (Listing<WayReceiver>, WayCounts) {
         let Found { sessions, groups, mut counts } = found;
         let mut items = groups.items;
         for group in &mut items {
-            count(&mut counts, group.outcome);
+            count_outcome(&mut counts, group.outcome);
             group.why = match (group.outcome >= WayOutcome::Queued, group.candidates) {
                 (false, _) => format!("no member receives it: {}", group.why),
                 (true, 1) => format!("this member is the only choice: {}", group.why),
@@ -166,19 +167,19 @@ impl Receivers {
         }
         items.retain(|group| {
             let client_id = group.client_id.as_deref().unwrap_or_default();
-            is_found(self.search.as_deref(), &[&group.filter, client_id])
+            matches_search(self.search.as_deref(), &[&group.filter, client_id])
         });
         items.extend(sessions.items);
         (Listing { items, more: groups.more || sessions.more }, counts)
     }
 
-    fn probe(&self, context: &AdminContext) -> Result<Probe, ApiError> {
+    fn build_probe(&self, context: &AdminContext) -> Result<Probe, ApiError> {
         let payload = vec![0; self.payload_bytes];
-        let publish = packet(&self.topic, qos(self.qos)?, false, &payload);
+        let publish = plain_publish(&self.topic, parse_qos(self.qos)?, false, &payload);
         Ok(Probe {
             message: Message::new(&publish, Millis::NEVER).map_err(|e| invalid(e.to_string()))?,
             publisher: self.publisher.clone(),
-            limits: context.meta.session_limits(),
+            limits: context.raft.session_limits(),
             is_state_full: self.is_state_full,
         })
     }
@@ -213,10 +214,10 @@ impl PeerQuery for Receivers {
     type Part = Found;
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Found, ApiError> {
-        let probe = Arc::new(self.probe(context)?);
+        let probe = Arc::new(self.build_probe(context)?);
         let new = |_| (Arc::clone(&probe), self.new_search(context));
         let searches = scan(&context.workers, 0, new, |inspector, now, (probe, search), from| {
-            inspector.show_receivers(now, probe, from, &mut |one| search.visit(one))
+            inspector.visit_receivers(now, probe, from, &mut |one| search.visit(one))
         });
         Ok(self.merged(searches.await?.into_iter().map(|(_, search)| search.finish())))
     }

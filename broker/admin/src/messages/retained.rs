@@ -10,12 +10,12 @@ use broker_core::router::Message;
 use broker_core::topic::matches;
 use broker_core::types::Millis;
 use broker_process::blocking::spawn_blocking;
-use broker_records::audit::cut;
+use broker_records::audit::truncate;
 
 use super::audit;
-use super::convert::{check_filter, content, is_found, summary};
+use super::convert::{check_filter, content, matches_search, summary};
 use super::page::{Page, Row};
-use crate::paging::limit;
+use crate::paging::page_size;
 use crate::route_definition::{Answer, Call};
 
 impl Row for MessageSummary {
@@ -34,7 +34,8 @@ pub(super) async fn list(
     Call(context, _, query): Call<RetainedQuery>,
 ) -> Answer<Listing<MessageSummary>> {
     check_filter(query.filter.as_deref())?;
-    let (limit, store, now) = (limit(query.limit)?, context.meta.retained(), context.meta.now());
+    let (limit, store, now) =
+        (page_size(query.limit)?, context.raft.retained(), context.raft.now());
     Ok(Json(spawn_blocking(move || search(&store, query, limit, now)).await?))
 }
 
@@ -46,7 +47,7 @@ fn search(
 ) -> Listing<MessageSummary> {
     let (terms, mut page) = ((query.filter.as_deref(), query.search.as_deref()), Page::new(limit));
     matching(store, terms, query.after, now, |message| {
-        page.offer(summary(message));
+        page.insert_if_fits(summary(message));
         page.end().is_none()
     });
     page.finish()
@@ -63,12 +64,14 @@ pub(crate) fn matching(
 ) {
     let mut wants_more = true;
     while wants_more {
-        let portion = store.portion(filter, after.as_deref());
+        let portion = store.page_after(filter, after.as_deref());
         let Some(last) = portion.last() else { break };
         after = Some(last.topic().to_owned());
         for message in portion.iter().filter(|message| message.expires_at() > now) {
             let topic = message.topic();
-            if filter.is_none_or(|filter| matches(filter, topic)) && is_found(search, &[topic]) {
+            if filter.is_none_or(|filter| matches(filter, topic))
+                && matches_search(search, &[topic])
+            {
                 wants_more &= visit(message);
             }
         }
@@ -79,11 +82,11 @@ pub(super) async fn read(
     Call(context, actor, body): Call<RetainedRequest>,
 ) -> Answer<Option<MessageContent>> {
     let RetainedRequest { topic } = body;
-    let message = context.meta.retained().message(&topic);
-    let Some(message) = message.filter(|message| message.expires_at() > context.meta.now()) else {
+    let message = context.raft.retained().message(&topic);
+    let Some(message) = message.filter(|message| message.expires_at() > context.raft.now()) else {
         return Ok(Json(None));
     };
-    audit(&actor, format!("read the retained message of {}", cut(&topic)));
+    audit(&actor, format!("read the retained message of {}", truncate(&topic)));
     Ok(Json(spawn_blocking(move || content(&message)).await?))
 }
 
@@ -92,16 +95,16 @@ pub(super) async fn delete(
     Call(context, actor, body): Call<RetainedRequest>,
 ) -> Answer<EntryDeleted> {
     let RetainedRequest { topic } = body;
-    let deleted = context.meta.retained().message(&topic).is_some();
+    let deleted = context.raft.retained().message(&topic).is_some();
     if deleted {
-        audit(&actor, format!("deleted the retained message of {}", cut(&topic)));
-        let removal = match context.meta.state().has_feature(Feature::SingleRemovals) {
+        audit(&actor, format!("deleted the retained message of {}", truncate(&topic)));
+        let removal = match context.raft.state().has_feature(Feature::SingleRemovals) {
             true => Command::DeleteRetained(topic.into()),
             // A subscription in its first seconds gets this as an empty message.
             false => Command::Retain(RetainedChange { topic: topic.into(), message: None }),
         };
-        let proposed = context.meta.propose(&removal).await?;
-        context.meta.applied_everywhere(proposed.log_index).await;
+        let proposed = context.raft.propose(&removal).await?;
+        context.raft.wait_applied_everywhere(proposed.log_index).await;
     }
     Ok(Json(EntryDeleted { deleted }))
 }

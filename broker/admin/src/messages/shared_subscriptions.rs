@@ -4,18 +4,18 @@ use std::cmp::Reverse;
 
 use axum::Json;
 use broker_admin_api::{Gathered, Listing, SharedGroup, SharedGroupMember, SharedGroupQuery};
-use broker_core::admin_scan::{HeldSubscription, SubscriptionVisitor};
+use broker_core::admin_scan::{SubscriptionInfo, SubscriptionVisitor};
 use broker_core::topic::{TopicFilter, is_shared};
 use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
 
-use super::convert::is_found;
+use super::convert::matches_search;
 use super::page::{Page, Row};
 use super::subscriptions::{Brokers, text_bytes};
 use super::{AdminContext, ApiError};
-use crate::paging::limit;
-use crate::peer_query::{PeerQuery, everywhere};
+use crate::paging::page_size;
+use crate::peer_query::{PeerQuery, query_all};
 use crate::route_definition::{Answer, Call};
 use crate::worker_queries::scan;
 
@@ -76,19 +76,19 @@ impl Search {
 impl SubscriptionVisitor for Search {
     const COUNTS_BACKLOG: bool = true;
 
-    fn visit(&mut self, held: HeldSubscription<'_>) {
-        let HeldSubscription { holder, filter, options, backlog } = held;
+    fn visit(&mut self, held: SubscriptionInfo<'_>) {
+        let SubscriptionInfo { session, filter, options, backlog } = held;
         if let Some(name) = share_name(filter)
             && self.query.after.as_deref().is_none_or(|after| filter > after)
             && self.page.end().is_none_or(|end| filter <= end.as_str())
-            && is_found(self.query.search.as_deref(), &[filter])
+            && matches_search(self.query.search.as_deref(), &[filter])
         {
-            let (subscriber, qos) = (self.brokers.subscriber(holder), options.qos.as_u8());
-            self.page.offer(SharedGroup {
+            let (subscriber, qos) = (self.brokers.subscriber(session), options.qos.as_u8());
+            self.page.insert_if_fits(SharedGroup {
                 filter: filter.to_owned(),
                 name: name.to_owned(),
                 member_count: 1,
-                connected_count: holder.is_connected.into(),
+                connected_count: session.is_connected.into(),
                 backlog,
                 members: vec![SharedGroupMember { subscriber, qos, backlog }],
             });
@@ -104,10 +104,10 @@ impl PeerQuery for List {
     type Part = Listing<SharedGroup>;
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
-        let limit = limit(self.0.limit)?;
+        let limit = page_size(self.0.limit)?;
         let new = |_| Search::new(context, &self.0, limit);
         let searches = scan(&context.workers, 0, new, |inspector, _, search, from| {
-            inspector.show_subscriptions(from, search)
+            inspector.visit_subscriptions(from, search)
         });
         Ok(Page::merged(limit, searches.await?.into_iter().map(|search| search.page.finish())))
     }
@@ -116,12 +116,12 @@ impl PeerQuery for List {
 pub(super) async fn list(
     Call(context, actor, query): Call<SharedGroupQuery>,
 ) -> Answer<Gathered<Listing<SharedGroup>>> {
-    let (limit, store) = (limit(query.limit)?, context.meta.state());
+    let (limit, store) = (page_size(query.limit)?, context.raft.state());
     let mut search = Search::new(&context, &query, limit);
     let durable = spawn_blocking(move || {
-        store.show_subscriptions("", &mut search);
+        store.visit_subscriptions("", &mut search);
         search.page.finish()
     });
-    let (parts, durable) = (everywhere(&context, &actor, List(query)).await?, durable.await?);
-    Ok(Json(parts.joined(|parts| Page::merged(limit, parts.into_values().chain([durable])))))
+    let (parts, durable) = (query_all(&context, &actor, List(query)).await?, durable.await?);
+    Ok(Json(parts.merge_with(|parts| Page::merged(limit, parts.into_values().chain([durable])))))
 }

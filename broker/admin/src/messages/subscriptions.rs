@@ -8,20 +8,20 @@ use broker_admin_api::{
     EntryDeleted, Gathered, Listing, Reason, SubscriberSummary, SubscriptionDetail,
     SubscriptionKey, SubscriptionQuery, SubscriptionSummary,
 };
-use broker_core::admin_scan::{HeldSubscription, SessionInfo, SubscriptionVisitor, covers_topic};
+use broker_core::admin_scan::{SessionInfo, SubscriptionInfo, SubscriptionVisitor, covers_topic};
 use broker_core::state::Operation;
 use broker_core::types::NodeId;
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
-use broker_records::audit::cut;
+use broker_records::audit::truncate;
 use serde::{Deserialize, Serialize};
 
-use super::convert::{check_topic, is_found};
+use super::convert::{check_topic, matches_search};
 use super::page::{Page, Row};
-use super::{AdminContext, ApiError, audit, check_removals, commit};
-use crate::paging::limit;
-use crate::peer_query::{PeerQuery, everywhere};
+use super::{AdminContext, ApiError, audit, commit, require_deletion_level};
+use crate::paging::page_size;
+use crate::peer_query::{PeerQuery, query_all};
 use crate::route_definition::{Answer, Call};
 use crate::worker_queries::{command, scan};
 
@@ -38,12 +38,12 @@ pub(super) struct Brokers {
 
 impl Brokers {
     pub(super) fn of(context: &AdminContext) -> Self {
-        let members = context.meta.status().members.into_iter().map(|one| (one.node, one.name));
+        let members = context.raft.status().members.into_iter().map(|one| (one.node, one.name));
         Self { own: context.links.name().to_owned(), members: members.collect() }
     }
 
     /// The broker that has a session's connection, or the session in its memory.
-    pub(super) fn holding(&self, holder: SessionInfo<'_>) -> Option<String> {
+    pub(super) fn session_owner(&self, holder: SessionInfo<'_>) -> Option<String> {
         match holder.node {
             Some(node) => self.members.get(&node).cloned(),
             None => (holder.is_connected || !holder.is_durable).then(|| self.own.clone()),
@@ -53,8 +53,8 @@ impl Brokers {
     pub(super) fn subscriber(&self, holder: SessionInfo<'_>) -> SubscriberSummary {
         SubscriberSummary {
             client_id: holder.client_id.to_owned(),
-            username: name_of(holder.username).map(str::to_owned),
-            broker: self.holding(holder),
+            username: login_name(holder.username).map(str::to_owned),
+            broker: self.session_owner(holder),
             connected: holder.is_connected,
             durable: holder.is_durable,
         }
@@ -90,12 +90,12 @@ impl Search {
 }
 
 impl SubscriptionVisitor for Search {
-    fn visit(&mut self, HeldSubscription { holder, filter, options, .. }: HeldSubscription<'_>) {
+    fn visit(&mut self, SubscriptionInfo { session, filter, options, .. }: SubscriptionInfo<'_>) {
         let SubscriptionQuery { search, topic, after, .. } = &self.query;
-        let (key, username) = ((holder.client_id, filter), name_of(holder.username));
+        let (key, username) = ((session.client_id, filter), login_name(session.username));
         if after.as_ref().is_none_or(|after| key > (&*after.client_id, &*after.filter))
             && topic.as_ref().is_none_or(|topic| covers_topic(filter, topic))
-            && is_found(search.as_deref(), &[filter, key.0, username.unwrap_or_default()])
+            && matches_search(search.as_deref(), &[filter, key.0, username.unwrap_or_default()])
         {
             let subscription = SubscriptionDetail {
                 filter: filter.to_owned(),
@@ -103,8 +103,8 @@ impl SubscriptionVisitor for Search {
                 no_local: options.no_local,
                 retain_as_published: options.retain_as_published,
             };
-            let subscriber = self.brokers.subscriber(holder);
-            self.page.offer(SubscriptionSummary { subscriber, subscription });
+            let subscriber = self.brokers.subscriber(session);
+            self.page.insert_if_fits(SubscriptionSummary { subscriber, subscription });
         }
     }
 
@@ -121,10 +121,10 @@ impl PeerQuery for List {
     type Part = Listing<SubscriptionSummary>;
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
-        let limit = limit(self.0.limit)?;
+        let limit = page_size(self.0.limit)?;
         let new = |_| Search::new(context, &self.0, limit);
         let searches = scan(&context.workers, 0, new, |inspector, _, search, from| {
-            inspector.show_subscriptions(from, search)
+            inspector.visit_subscriptions(from, search)
         });
         Ok(Page::merged(limit, searches.await?.into_iter().map(|search| search.page.finish())))
     }
@@ -134,15 +134,15 @@ pub(super) async fn list(
     Call(context, actor, query): Call<SubscriptionQuery>,
 ) -> Answer<Gathered<Listing<SubscriptionSummary>>> {
     check_topic("topic", query.topic.as_deref())?;
-    let (limit, store) = (limit(query.limit)?, context.meta.state());
+    let (limit, store) = (page_size(query.limit)?, context.raft.state());
     let first = query.after.as_ref().map(|after| after.client_id.clone()).unwrap_or_default();
     let mut search = Search::new(&context, &query, limit);
     let durable = spawn_blocking(move || {
-        store.show_subscriptions(&first, &mut search);
+        store.visit_subscriptions(&first, &mut search);
         search.page.finish()
     });
-    let (parts, durable) = (everywhere(&context, &actor, List(query)).await?, durable.await?);
-    Ok(Json(parts.joined(|parts| Page::merged(limit, parts.into_values().chain([durable])))))
+    let (parts, durable) = (query_all(&context, &actor, List(query)).await?, durable.await?);
+    Ok(Json(parts.merge_with(|parts| Page::merged(limit, parts.into_values().chain([durable])))))
 }
 
 /// Peer query that deletes a subscription of a session held by an engine.
@@ -173,15 +173,15 @@ impl PeerQuery for Delete {
 pub(super) async fn delete(
     Call(context, actor, key): Call<SubscriptionKey>,
 ) -> Answer<EntryDeleted> {
-    let (client_id, filter, store) = (&*key.client_id, &*key.filter, context.meta.state());
-    let parts = everywhere(&context, &actor, Delete(key.clone())).await?;
-    let deleted = parts.given.values().any(|deleted| *deleted);
+    let (client_id, filter, store) = (&*key.client_id, &*key.filter, context.raft.state());
+    let parts = query_all(&context, &actor, Delete(key.clone())).await?;
+    let deleted = parts.by_broker.values().any(|deleted| *deleted);
     let unavailable = |why: String| Err(ApiError::new(Reason::Unavailable, why));
     for _ in 0..LOOKS_MAX {
-        match (store.is_subscriber_connected(client_id, filter), parts.silent.first()) {
+        match (store.is_subscriber_connected(client_id, filter), parts.unresponsive.first()) {
             (Some(true), _) if deleted => tokio::time::sleep(LOOK_PAUSE).await,
             (Some(false), _) => {
-                check_removals(&context)?;
+                require_deletion_level(&context)?;
                 if !deleted {
                     audit_deletion(&actor, &key);
                 }
@@ -210,5 +210,8 @@ pub(super) async fn delete(
 }
 
 fn audit_deletion(actor: &Actor, SubscriptionKey { client_id, filter }: &SubscriptionKey) {
-    audit(actor, format!("deleted the subscription of {} to {}", cut(client_id), cut(filter)));
+    audit(
+        actor,
+        format!("deleted the subscription of {} to {}", truncate(client_id), truncate(filter)),
+    );
 }

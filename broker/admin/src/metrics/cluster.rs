@@ -8,22 +8,22 @@ use broker_cluster::RefusalKind;
 use broker_cluster::raft::RaftRole;
 
 impl Metrics {
-    pub(super) fn cluster(&self, page: &mut Page) -> Written {
-        self.raft(page)?;
-        self.turns(page)?;
-        self.peers(page)?;
-        self.log(page)?;
-        self.proposals(page)?;
-        self.durable_sessions(page)?;
-        self.kept_wills(page)?;
-        self.queue_ages(page)?;
-        self.storage(page)?;
-        self.policy(page)
+    pub(super) fn write_cluster(&self, page: &mut Page) -> Written {
+        self.write_raft(page)?;
+        self.write_loop_latency(page)?;
+        self.write_peers(page)?;
+        self.write_raft_log(page)?;
+        self.write_proposals(page)?;
+        self.write_durable_sessions(page)?;
+        self.write_stored_wills(page)?;
+        self.write_queue_ages(page)?;
+        self.write_storage(page)?;
+        self.write_policy(page)
     }
 
-    fn raft(&self, page: &mut Page) -> Written {
-        let meta = self.parts.meta.status();
-        let is = |role: RaftRole| u64::from(meta.role == role);
+    fn write_raft(&self, page: &mut Page) -> Written {
+        let raft = self.parts.raft.status();
+        let is = |role: RaftRole| u64::from(raft.role == role);
         page.family(
             Kind::Gauge,
             "raft_role",
@@ -35,39 +35,39 @@ impl Metrics {
                 ("learner", is(RaftRole::Learner)),
             ],
         )?;
-        let voters = meta.members.iter().filter(|member| member.is_voter).count() as u64;
+        let voters = raft.members.iter().filter(|member| member.is_voter).count() as u64;
         page.family(
             Kind::Gauge,
             "raft_members",
             "Members of the Raft group.",
             "part",
-            &[("voter", voters), ("learner", meta.members.len() as u64 - voters)],
+            &[("voter", voters), ("learner", raft.members.len() as u64 - voters)],
         )?;
-        page.single(Kind::Gauge, "raft_term", "Current Raft term.", meta.term)?;
+        page.metric(Kind::Gauge, "raft_term", "Current Raft term.", raft.term)?;
         let index = |index: Option<u64>| index.unwrap_or(0);
-        let last = index(meta.last_log_index);
-        page.single(
+        let last = index(raft.last_log_index);
+        page.metric(
             Kind::Gauge,
             "raft_last_log_index",
             "Index of the last local Raft log entry.",
             last,
         )?;
-        let applied = index(meta.last_applied_index);
-        page.single(Kind::Gauge, "raft_applied_index", "Last applied Raft index.", applied)?;
+        let applied = index(raft.last_applied_index);
+        page.metric(Kind::Gauge, "raft_applied_index", "Last applied Raft index.", applied)?;
         let help = "1 while this node is in contact with a leader that has a quorum.";
-        page.single(Kind::Gauge, "raft_hears_leader", help, u64::from(meta.hears_leader))?;
-        let has_leader = u64::from(meta.leader.is_some());
-        page.single(Kind::Gauge, "raft_has_leader", "1 while a leader is known.", has_leader)
+        page.metric(Kind::Gauge, "raft_hears_leader", help, u64::from(raft.has_leader_contact))?;
+        let has_leader = u64::from(raft.leader.is_some());
+        page.metric(Kind::Gauge, "raft_has_leader", "1 while a leader is known.", has_leader)
     }
 
-    fn turns(&self, page: &mut Page) -> Written {
+    fn write_loop_latency(&self, page: &mut Page) -> Written {
         let help = "Duration of cluster thread iterations, which delay heartbeats.";
-        page.seconds("cluster_turn_seconds", help, &self.parts.turns.wall.read())?;
+        page.histogram("cluster_turn_seconds", help, &self.parts.loop_latency.wall.snapshot())?;
         let help = "CPU time of cluster thread iterations.";
-        page.seconds("cluster_turn_cpu_seconds", help, &self.parts.turns.cpu.read())
+        page.histogram("cluster_turn_cpu_seconds", help, &self.parts.loop_latency.cpu.snapshot())
     }
 
-    fn peers(&self, page: &mut Page) -> Written {
+    fn write_peers(&self, page: &mut Page) -> Written {
         let links = self.parts.links.status();
         page.family(
             Kind::Gauge,
@@ -76,28 +76,28 @@ impl Metrics {
             "direction",
             &[("dialled", links.live.len() as u64), ("accepted", links.accepted.len() as u64)],
         )?;
-        page.single(
+        page.metric(
             Kind::Gauge,
             "peer_discovery_problems",
             "Unresolvable peer names and failed discovery watches.",
             links.discovery_problems,
         )?;
         let dropped = links.frames_dropped;
-        page.single(
+        page.metric(
             Kind::Counter,
             "peer_frames_dropped_total",
             "Frames dropped for a slow peer.",
             dropped,
         )?;
         let overloaded = links.links_overloaded;
-        page.single(
+        page.metric(
             Kind::Counter,
             "peer_links_overloaded_total",
             "Links closed due to a slow peer.",
             overloaded,
         )?;
         let help = "Peer links that have closed.";
-        page.single(Kind::Counter, "peer_links_closed_total", help, links.links_closed)?;
+        page.metric(Kind::Counter, "peer_links_closed_total", help, links.links_closed)?;
         let refused: Vec<_> = RefusalKind::ALL
             .into_iter()
             .zip(links.refused)
@@ -110,34 +110,34 @@ impl Metrics {
             "reason",
             &refused,
         )?;
-        let level = u64::from(*self.parts.meta.feature_level().borrow());
-        page.single(Kind::Gauge, "feature_level", "The cluster's feature level.", level)
+        let level = u64::from(*self.parts.raft.feature_level().borrow());
+        page.metric(Kind::Gauge, "feature_level", "The cluster's feature level.", level)
     }
 
-    fn log(&self, page: &mut Page) -> Written {
-        let log = self.parts.meta.log_stats();
+    fn write_raft_log(&self, page: &mut Page) -> Written {
+        let log = self.parts.raft.log_stats();
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        page.single(
+        page.metric(
             Kind::Counter,
             "log_syncs_total",
             "Fsyncs of the write-ahead log.",
             read(&log.syncs),
         )?;
-        page.single(
+        page.metric(
             Kind::Counter,
             "log_records_total",
             "Write-ahead log records written.",
             read(&log.records),
         )?;
-        page.single(Kind::Counter, "log_bytes_total", "WAL bytes written.", read(&log.bytes))?;
+        page.metric(Kind::Counter, "log_bytes_total", "WAL bytes written.", read(&log.bytes))?;
         let help = "Time to write and sync a write-ahead log batch.";
-        page.seconds("log_sync_seconds", help, &log.sync.read())
+        page.histogram("log_sync_seconds", help, &log.sync.snapshot())
     }
 
-    fn proposals(&self, page: &mut Page) -> Written {
-        let stats = self.parts.meta.proposal_stats();
+    fn write_proposals(&self, page: &mut Page) -> Written {
+        let stats = self.parts.raft.proposal_stats();
         let help = "Time to commit and apply a Raft proposal from this broker.";
-        page.seconds("proposal_seconds", help, &stats.committed.read())?;
+        page.histogram("proposal_seconds", help, &stats.committed.snapshot())?;
         page.family(
             Kind::Counter,
             "proposals_failed_total",
@@ -148,9 +148,9 @@ impl Metrics {
     }
 
     /// Totals over all reachable brokers, so any broker reports on the whole cluster.
-    pub(super) fn cluster_totals(&self, page: &mut Page) -> Written {
+    pub(super) fn write_cluster_totals(&self, page: &mut Page) -> Written {
         let all = self.parts.totals.cluster();
-        let members = self.parts.meta.status().members.len() as u64;
+        let members = self.parts.raft.status().members.len() as u64;
         page.family(
             Kind::Gauge,
             "cluster_nodes",
@@ -159,15 +159,15 @@ impl Metrics {
             &[("member", members), ("heard", all.nodes)],
         )?;
         let clients = all.sum.clients_connected;
-        page.single(Kind::Gauge, "cluster_clients_connected", "Clients on all brokers.", clients)?;
-        let away = self.parts.meta.state().totals().away;
-        page.single(
+        page.metric(Kind::Gauge, "cluster_clients_connected", "Clients on all brokers.", clients)?;
+        let away = self.parts.raft.state().totals().offline;
+        page.metric(
             Kind::Gauge,
             "cluster_sessions",
             "Sessions on all brokers, including offline sessions.",
             all.sum.sessions + away.sessions,
         )?;
-        page.single(
+        page.metric(
             Kind::Gauge,
             "cluster_subscriptions",
             "Subscriptions on all brokers.",
@@ -175,8 +175,8 @@ impl Metrics {
         )
     }
 
-    fn kept_wills(&self, page: &mut Page) -> Written {
-        let (wills, bytes) = self.parts.meta.state().wills().totals();
+    fn write_stored_wills(&self, page: &mut Page) -> Written {
+        let (wills, bytes) = self.parts.raft.state().wills().totals();
         page.family(
             Kind::Gauge,
             "kept_wills",
@@ -186,9 +186,9 @@ impl Metrics {
         )
     }
 
-    fn durable_sessions(&self, page: &mut Page) -> Written {
-        let totals = self.parts.meta.state().totals();
-        page.single(
+    fn write_durable_sessions(&self, page: &mut Page) -> Written {
+        let totals = self.parts.raft.state().totals();
+        page.metric(
             Kind::Gauge,
             "durable_sessions",
             "Durable sessions, online and offline.",
@@ -208,13 +208,13 @@ impl Metrics {
             "unit",
             &[("messages", totals.delayed_messages), ("bytes", totals.delayed_bytes)],
         )?;
-        page.single(
+        page.metric(
             Kind::Counter,
             "durable_operations_total",
             "Durable session operations applied on this broker.",
             totals.operations,
         )?;
-        page.single(
+        page.metric(
             Kind::Counter,
             "durable_full_total",
             "Messages that did not fit in a durable session's queue.",
@@ -222,9 +222,9 @@ impl Metrics {
         )
     }
 
-    fn policy(&self, page: &mut Page) -> Written {
-        let policy = self.parts.meta.policy().borrow().policy.clone();
-        let enforced = *self.parts.hub.enforced().borrow();
+    fn write_policy(&self, page: &mut Page) -> Written {
+        let policy = self.parts.raft.policy().borrow().policy.clone();
+        let enforced = *self.parts.hub.watch_enforced().borrow();
         let counts = policy.counts();
         page.family(
             Kind::Gauge,
@@ -247,7 +247,7 @@ impl Metrics {
             &[(revision.as_str(), 1)],
         )?;
         let is_behind = u64::from(enforced != Some(policy.revision()));
-        page.single(
+        page.metric(
             Kind::Gauge,
             "policy_behind",
             "1 while a worker enforces an older revision.",

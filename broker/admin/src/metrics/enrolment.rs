@@ -4,10 +4,10 @@ use super::exposition::{Kind, Page, Written};
 use broker_services::enrolment::{Report, report};
 
 pub(super) fn write(page: &mut Page) -> Written {
-    report().map_or(Ok(()), |report| numbers(page, &report))
+    report().map_or(Ok(()), |report| write_report(page, &report))
 }
 
-fn numbers(page: &mut Page, report: &Report) -> Written {
+fn write_report(page: &mut Page, report: &Report) -> Written {
     let results = [
         ("enrolled", report.enrolled),
         ("renewed", report.renewed),
@@ -18,9 +18,9 @@ fn numbers(page: &mut Page, report: &Report) -> Written {
     let help = "Certificate enrolment requests.";
     page.family(Kind::Counter, "enrolment_requests_total", help, "result", &results)?;
     let help = "Names and addresses tracked by the rate limiters.";
-    page.single(Kind::Gauge, "enrolment_limit_entries", help, report.remembered)?;
+    page.metric(Kind::Gauge, "enrolment_limit_entries", help, report.tracked)?;
     let help = "Expiry of the enrolment CA, Unix time.";
-    page.single(Kind::Gauge, "enrolment_ca_not_after_seconds", help, report.ca_not_after)?;
+    page.metric(Kind::Gauge, "enrolment_ca_not_after_seconds", help, report.ca_not_after)?;
     let help = "1 while the latest enrolment files are not applied.";
-    page.single(Kind::Gauge, "enrolment_reload_failed", help, report.reload_error.is_some().into())
+    page.metric(Kind::Gauge, "enrolment_reload_failed", help, report.reload_error.is_some().into())
 }

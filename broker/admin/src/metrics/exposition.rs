@@ -34,7 +34,7 @@ impl Page {
     }
 
     /// Adds a metric without labels.
-    pub(super) fn single(&mut self, kind: Kind, name: &str, help: &str, value: u64) -> Written {
+    pub(super) fn metric(&mut self, kind: Kind, name: &str, help: &str, value: u64) -> Written {
         let name = format!("{PREFIX}{name}");
         match kind {
             Kind::Counter => {
@@ -44,7 +44,7 @@ impl Page {
             }
             Kind::Gauge => {
                 let gauge = IntGauge::new(name, help)?;
-                gauge.set(signed(value));
+                gauge.set(to_i64(value));
                 self.add(gauge)
             }
         }
@@ -72,11 +72,17 @@ impl Page {
         labels: [&str; N],
         values: impl Iterator<Item = ([&'a str; N], u64)>,
     ) -> Written {
-        self.real(kind, name, help, labels, values.map(|(at, number)| (at, signed(number) as f64)))
+        self.add_float(
+            kind,
+            name,
+            help,
+            labels,
+            values.map(|(at, number)| (at, to_i64(number) as f64)),
+        )
     }
 
     /// Adds a metric family with fractional or negative values.
-    pub(super) fn real<'a, const N: usize>(
+    pub(super) fn add_float<'a, const N: usize>(
         &mut self,
         kind: Kind,
         name: &str,
@@ -104,14 +110,14 @@ impl Page {
     }
 
     /// Adds a duration histogram, in seconds.
-    pub(super) fn seconds(&mut self, name: &str, help: &str, read: &LatencyCounts) -> Written {
+    pub(super) fn histogram(&mut self, name: &str, help: &str, read: &LatencyCounts) -> Written {
         let name = format!("{PREFIX}{name}");
         let desc = Desc::new(name, help.to_owned(), Vec::new(), HashMap::new())?;
         self.add(Times { desc, read: *read })
     }
 
     /// The page in Prometheus' text format.
-    pub(super) fn text(&self) -> Result<String, prometheus::Error> {
+    pub(super) fn render(&self) -> Result<String, prometheus::Error> {
         TextEncoder::new().encode_to_string(&self.registry.gather())
     }
 
@@ -153,7 +159,7 @@ impl Collector for Times {
     }
 }
 
-fn signed(number: u64) -> i64 {
+fn to_i64(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
@@ -170,12 +176,12 @@ mod tests {
         let workers = &[("0", 3), ("1", 4)];
         page.family(Kind::Gauge, "connections", "Open.", "worker", workers).unwrap();
         page.family(Kind::Counter, "bytes_total", "Bytes.", "direction", &[("sent", 9)]).unwrap();
-        page.single(Kind::Counter, "log_syncs_total", "Fsyncs.", 5).unwrap();
+        page.metric(Kind::Counter, "log_syncs_total", "Fsyncs.", 5).unwrap();
         let latency = Latency::default();
-        latency.note(Duration::from_micros(1_500));
-        latency.note(Duration::from_secs(9));
-        page.seconds("log_sync_seconds", "Time.", &latency.read()).unwrap();
-        let text = page.text().unwrap();
+        latency.record(Duration::from_micros(1_500));
+        latency.record(Duration::from_secs(9));
+        page.histogram("log_sync_seconds", "Time.", &latency.snapshot()).unwrap();
+        let text = page.render().unwrap();
         for line in [
             "# TYPE mqtt_broker_log_sync_seconds histogram",
             "mqtt_broker_log_sync_seconds_bucket{le=\"0.001\"} 0",

@@ -9,7 +9,7 @@ use super::exposition::{Page, Written};
 const LABEL: [&str; 1] = ["extension"];
 
 impl Metrics {
-    pub(super) fn extensions(&self, page: &mut Page) -> Written {
+    pub(super) fn write_extensions(&self, page: &mut Page) -> Written {
         let all = self.parts.kinds.status(broker_admin_api::IntegrationKind::Extension, None);
         let tallies = || all.iter().filter_map(|s| Some((s.name.as_str(), s.extension.as_ref()?)));
         let mut family = |kind, name: &str, help: &str, value: fn(&ExtensionTally) -> u64| {
@@ -35,11 +35,11 @@ impl Metrics {
         page.labelled(Gauge, "extension_queued_events", help, LABEL, waiting)?;
         let help = "Total duration of hook calls, including waits.";
         let seconds = tallies().map(|(of, it)| ([of], it.micros as f64 / 1e6));
-        page.real(Counter, "extension_call_seconds_total", help, LABEL, seconds)?;
+        page.add_float(Counter, "extension_call_seconds_total", help, LABEL, seconds)?;
         let own = tallies().flat_map(|(of, it)| {
             it.metrics.iter().map(move |(name, value)| ([of, name.as_str()], *value as f64))
         });
         let help = "A counter or gauge defined by the extension.";
-        page.real(Gauge, "extension_value", help, ["extension", "name"], own)
+        page.add_float(Gauge, "extension_value", help, ["extension", "name"], own)
     }
 }

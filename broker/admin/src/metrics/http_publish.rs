@@ -6,7 +6,7 @@ use super::Metrics;
 use super::exposition::{Kind, Page, Written};
 
 impl Metrics {
-    pub(super) fn http(&self, page: &mut Page) -> Written {
+    pub(super) fn write_http(&self, page: &mut Page) -> Written {
         if !self.parts.config.listeners.iter().any(|listener| listener.http_publish) {
             return Ok(());
         }
@@ -17,7 +17,7 @@ impl Metrics {
         let help = "Messages in HTTP publish requests.";
         let messages = Vec::from_iter(lock(&self.parts.http.messages).clone());
         page.family(Kind::Counter, "http_messages_total", help, "result", &messages)?;
-        let keys = self.parts.meta.state().totals().idempotency_keys;
-        page.single(Kind::Gauge, "idempotency_keys", "Stored idempotency keys.", keys)
+        let keys = self.parts.raft.state().totals().idempotency_keys;
+        page.metric(Kind::Gauge, "idempotency_keys", "Stored idempotency keys.", keys)
     }
 }

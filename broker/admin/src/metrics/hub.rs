@@ -5,8 +5,8 @@ use super::exposition::{Kind, Page, Written};
 use broker_cluster::hub::HubReading;
 
 impl Metrics {
-    pub(super) fn hub(&self, page: &mut Page) -> Written {
-        self.draining(page)?;
+    pub(super) fn write_hub(&self, page: &mut Page) -> Written {
+        self.write_drain(page)?;
         let hub = self.parts.hub.read();
         page.family(
             Kind::Gauge,
@@ -30,22 +30,22 @@ impl Metrics {
             &[("own", hub.local_filters), ("peers", hub.peer_filters)],
         )?;
         let given_up = hub.interest_given_up;
-        page.single(
+        page.metric(
             Kind::Counter,
             "interest_given_up_total",
             "Timeouts waiting for an unresponsive peer.",
             given_up,
         )?;
-        handovers(page, &hub)?;
+        write_handovers(page, &hub)?;
         let malformed = hub.malformed_frames;
-        page.single(
+        page.metric(
             Kind::Counter,
             "peer_frames_malformed_total",
             "Malformed frames from peers.",
             malformed,
         )?;
         let waiting = hub.messages_waiting;
-        page.single(Kind::Gauge, "hub_messages_waiting", "Messages waiting for workers.", waiting)?;
+        page.metric(Kind::Gauge, "hub_messages_waiting", "Messages waiting for workers.", waiting)?;
         page.family(
             Kind::Counter,
             "forward_bytes_total",
@@ -66,21 +66,21 @@ impl Metrics {
         )
     }
 
-    fn draining(&self, page: &mut Page) -> Written {
+    fn write_drain(&self, page: &mut Page) -> Written {
         let is_draining = u64::from(self.parts.hub.drain().borrow().is_some());
         let help = "1 while this broker is draining.";
-        page.single(Kind::Gauge, "draining", help, is_draining)
+        page.metric(Kind::Gauge, "draining", help, is_draining)
     }
 }
 
-fn handovers(page: &mut Page, hub: &HubReading) -> Written {
-    page.single(
+fn write_handovers(page: &mut Page, hub: &HubReading) -> Written {
+    page.metric(
         Kind::Counter,
         "handover_messages_dropped_total",
         "Messages dropped in the handover of oversized sessions.",
         hub.dropped_in_handover,
     )?;
-    page.single(
+    page.metric(
         Kind::Counter,
         "handovers_incomplete_total",
         "Session handovers that may have lost concurrent messages.",

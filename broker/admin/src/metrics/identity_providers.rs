@@ -5,8 +5,8 @@ use super::exposition::{Kind, Page, Written};
 use broker_services::login::ProviderStats;
 
 impl Metrics {
-    pub(super) fn login_sources(&self, page: &mut Page) -> Written {
-        let sources = self.parts.logins.read();
+    pub(super) fn write_providers(&self, page: &mut Page) -> Written {
+        let sources = self.parts.logins.stats();
         let mut family = |kind: Kind, name: &str, help: &str, value: fn(&ProviderStats) -> u64| {
             let values: Vec<_> =
                 sources.iter().map(|(source, read)| (*source, value(read))).collect();
@@ -18,7 +18,9 @@ impl Metrics {
         family(Kind::Counter, "identity_unavailable_total", help, |s| s.unavailable)?;
         let help = "Connections closed by login expiry or revalidation.";
         family(Kind::Counter, "identity_disconnects_total", help, |s| s.disconnects)?;
-        family(Kind::Counter, "identity_questions_total", "Requests sent.", |s| s.load.questions)?;
+        family(Kind::Counter, "identity_questions_total", "Requests sent.", |s| {
+            s.load.requests_sent
+        })?;
         family(Kind::Counter, "identity_failures_total", "Failed requests.", |s| s.load.failures)?;
         family(Kind::Counter, "identity_cache_hits_total", "Cache hits.", |s| s.load.cache_hits)?;
         let help = "Cached responses, including rejections.";

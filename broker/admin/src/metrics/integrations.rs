@@ -13,7 +13,7 @@ pub(super) fn seconds_since(at: Option<i64>) -> u64 {
 }
 
 impl Metrics {
-    pub(super) fn forwarded(&self, page: &mut Page) -> Written {
+    pub(super) fn write_integrations(&self, page: &mut Page) -> Written {
         let all = self.parts.kinds.integrations.status();
         let mut family =
             |kind, name: &str, help: &str, value: fn(&IntegrationStatus) -> Option<u64>| {

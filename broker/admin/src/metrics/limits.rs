@@ -7,8 +7,8 @@ use super::exposition::{Kind, Page, Written};
 use broker_cluster::inter_thread::{AdmissionReading, WorkerReading};
 
 impl Metrics {
-    pub(super) fn limits(&self, page: &mut Page) -> Written {
-        let readings = self.readings();
+    pub(super) fn write_limits(&self, page: &mut Page) -> Written {
+        let readings = self.worker_readings();
         let sum = |get: fn(&WorkerReading) -> u64| readings.iter().map(get).sum::<u64>();
         let mut limits =
             readings.iter().fold(Limits::default(), |sum, one| sum + one.engine.limits);
@@ -19,7 +19,7 @@ impl Metrics {
             "limits_applied_total",
             "Times that a limit rejected or reduced a request.",
             "limit",
-            &applied(&self.parts.admission.read(), &limits, sum(|r| r.origins_refused)),
+            &limit_hits(&self.parts.admission.read(), &limits, sum(|r| r.origins_refused)),
         )?;
         page.family(
             Kind::Counter,
@@ -34,14 +34,14 @@ impl Metrics {
         )
     }
 
-    pub(super) fn memory(&self, page: &mut Page) -> Written {
-        let readings = self.readings();
+    pub(super) fn write_memory(&self, page: &mut Page) -> Written {
+        let readings = self.worker_readings();
         let sum = |get: fn(&WorkerReading) -> u64| readings.iter().map(get).sum::<u64>();
         let memory = self.parts.memory.read();
-        let retained = self.parts.meta.retained().totals();
-        let durable = self.parts.meta.state().totals();
+        let retained = self.parts.raft.retained().totals();
+        let durable = self.parts.raft.state().totals();
         let durable =
-            self.parts.meta.messages().stats().memory_bytes(durable.messages, durable.bytes);
+            self.parts.raft.messages().stats().memory_bytes(durable.messages, durable.bytes);
         page.family(
             Kind::Gauge,
             "memory_bytes",
@@ -57,25 +57,25 @@ impl Metrics {
                 ("durable", durable),
             ],
         )?;
-        page.single(
+        page.metric(
             Kind::Gauge,
             "retained_messages",
             "Retained messages in the cluster.",
             retained.messages,
         )?;
         let help = "Memory pressure: 0 none, 1 heaviest publishers paused, 2 new clients refused.";
-        page.single(Kind::Gauge, "memory_pressure", help, memory.pressure)?;
+        page.metric(Kind::Gauge, "memory_pressure", help, memory.pressure)?;
         let help = "Changes of the memory pressure level.";
-        page.single(Kind::Counter, "memory_pressure_changes_total", help, memory.changes)?;
+        page.metric(Kind::Counter, "memory_pressure_changes_total", help, memory.changes)?;
         let help = "Open file limit of the process; 0 if unlimited.";
-        page.single(Kind::Gauge, "open_files_max", help, memory.open_files)?;
+        page.metric(Kind::Gauge, "open_files_max", help, memory.open_files)?;
         let help = "Directories of quarantined damaged data in the data directory.";
-        page.single(Kind::Gauge, "damaged_set_aside", help, memory.damaged_set_aside)
+        page.metric(Kind::Gauge, "damaged_set_aside", help, memory.quarantine_dirs)
     }
 }
 
 /// How often each limit was applied, by its label.
-const fn applied(
+const fn limit_hits(
     admission: &AdmissionReading,
     limits: &Limits,
     origins: u64,
@@ -137,8 +137,8 @@ mod tests {
         set(&mut limits.retained_expiry, "retained_expiry");
         let mut origins = 0;
         set(&mut origins, "websocket_origin");
-        assert_eq!(applied(&admission, &limits, origins).to_vec(), expected);
-        let twice = applied(&admission, &(limits + limits), origins);
+        assert_eq!(limit_hits(&admission, &limits, origins).to_vec(), expected);
+        let twice = limit_hits(&admission, &(limits + limits), origins);
         assert!(twice[5..18].iter().zip(&expected[5..]).all(|(sum, one)| sum.1 == one.1 * 2));
     }
 }

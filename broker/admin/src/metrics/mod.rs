@@ -45,45 +45,45 @@ impl Metrics {
 
     /// Renders all metrics in Prometheus text format, or a comment with the error.
     #[must_use]
-    pub(crate) fn text(&self) -> String {
-        let written = self.write().and_then(|page| page.text());
+    pub(crate) fn render(&self) -> String {
+        let written = self.collect_page().and_then(|page| page.render());
         written.unwrap_or_else(|error| format!("# {error}\n"))
     }
 
-    fn write(&self) -> Result<Page, prometheus::Error> {
+    fn collect_page(&self) -> Result<Page, prometheus::Error> {
         let mut page = Page::new();
-        self.build(&mut page)?;
-        self.traffic(&mut page)?;
-        self.messages(&mut page)?;
-        self.publishes(&mut page)?;
-        self.workers(&mut page)?;
-        self.listeners(&mut page)?;
-        self.http(&mut page)?;
-        self.limits(&mut page)?;
-        self.memory(&mut page)?;
-        self.cluster(&mut page)?;
-        self.cluster_totals(&mut page)?;
-        self.hub(&mut page)?;
-        self.certificates(&mut page)?;
-        self.login_sources(&mut page)?;
-        self.revocation_checks(&mut page)?;
-        self.forwarded(&mut page)?;
-        self.streams(&mut page)?;
-        self.schemas(&mut page)?;
-        self.extensions(&mut page)?;
+        self.write_build_info(&mut page)?;
+        self.write_traffic(&mut page)?;
+        self.write_messages(&mut page)?;
+        self.write_publishes(&mut page)?;
+        self.write_workers(&mut page)?;
+        self.write_listeners(&mut page)?;
+        self.write_http(&mut page)?;
+        self.write_limits(&mut page)?;
+        self.write_memory(&mut page)?;
+        self.write_cluster(&mut page)?;
+        self.write_cluster_totals(&mut page)?;
+        self.write_hub(&mut page)?;
+        self.write_certificates(&mut page)?;
+        self.write_providers(&mut page)?;
+        self.write_revocation_checks(&mut page)?;
+        self.write_integrations(&mut page)?;
+        self.write_streams(&mut page)?;
+        self.write_schemas(&mut page)?;
+        self.write_extensions(&mut page)?;
         enrolment::write(&mut page)?;
         Ok(page)
     }
 
-    fn build(&self, page: &mut Page) -> Written {
+    fn write_build_info(&self, page: &mut Page) -> Written {
         let version = self.parts.version;
         page.family(Kind::Gauge, "build_info", "Build information.", "version", &[(version, 1)])?;
         let cpu = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
         let (help, seconds) = ("CPU time of the process.", [([], cpu.as_secs_f64())]);
-        page.real(Kind::Counter, "cpu_seconds_total", help, [], seconds.into_iter())
+        page.add_float(Kind::Counter, "cpu_seconds_total", help, [], seconds.into_iter())
     }
 
-    fn certificates(&self, page: &mut Page) -> Written {
+    fn write_certificates(&self, page: &mut Page) -> Written {
         let status = self.parts.tls.status();
         let end = |served: Option<&broker_admin_api::ServedCertificate>| {
             served.and_then(|served| u64::try_from(served.not_after).ok()).unwrap_or(0)
@@ -95,19 +95,19 @@ impl Metrics {
             "certificate",
             &[("server", end(status.server.as_ref())), ("peer", end(status.peer.as_ref()))],
         )?;
-        let revoked = self.parts.tls.revoked().listed().own_entries() as u64;
-        page.single(
+        let revoked = self.parts.tls.revoked().snapshot().cluster_entry_count() as u64;
+        page.metric(
             Kind::Gauge,
             "revoked_certificates",
             "Entries in the cluster's revocation list.",
             revoked,
         )?;
-        let files = self.parts.tls.file_ends();
+        let files = self.parts.tls.earliest_expiries();
         let files: Vec<_> = files.iter().map(|(file, end)| (file.as_str(), *end)).collect();
         let help = "Earliest expiry in a certificate file, Unix time.";
         page.family(Kind::Gauge, "certificate_file_not_after_seconds", help, "file", &files)?;
         let failed = u64::from(status.last_reload_error.is_some());
-        page.single(
+        page.metric(
             Kind::Gauge,
             "tls_reload_failed",
             "1 while the latest TLS files are not applied.",

@@ -31,15 +31,15 @@ impl Default for Sampler {
 }
 
 impl Metrics {
-    pub(super) fn queue_ages(&self, page: &mut Page) -> Written {
+    pub(super) fn write_queue_ages(&self, page: &mut Page) -> Written {
         let mut sampler = lock(&self.sampler);
         let now = sampler.started.elapsed();
         if now >= sampler.next {
-            sampler.oldest = sampler.ages.sample(&self.parts.meta.state(), now);
+            sampler.oldest = sampler.ages.sample(&self.parts.raft.state(), now);
             sampler.next = now + SAMPLE_EVERY;
         }
         let (limits, state, (messages, bytes)) =
-            (self.parts.meta.session_limits(), self.parts.meta.state(), sampler.ages.longest);
+            (self.parts.raft.session_limits(), self.parts.raft.state(), sampler.ages.longest);
         let percent = |used: u64, limit: u64| used.saturating_mul(100) / limit.max(1);
         let session = percent(messages, limits.messages_max).max(percent(bytes, limits.bytes_max));
         let messages_total_max = self.parts.config.sessions.queued_messages_total_max;
@@ -52,7 +52,7 @@ impl Metrics {
             "limit",
             &[("session", session), ("total", total)],
         )?;
-        let workers = self.readings();
+        let workers = self.worker_readings();
         let fullest =
             |at: usize| workers.iter().map(|it| it.engine.queue_used_percent[at]).fold(0, u64::max);
         page.family(
@@ -62,13 +62,13 @@ impl Metrics {
             "limit",
             &[("session", fullest(0)), ("total", fullest(1))],
         )?;
-        let OldestQueued { connected, away } = sampler.oldest;
+        let OldestQueued { connected, offline } = sampler.oldest;
         page.family(
             Kind::Gauge,
             "durable_queue_age_seconds",
             "Lower bound on the age of the oldest message queued for a durable session.",
             "client",
-            &[("connected", connected.as_secs()), ("away", away.as_secs())],
+            &[("connected", connected.as_secs()), ("away", offline.as_secs())],
         )
     }
 }

@@ -8,7 +8,7 @@ use super::Metrics;
 use super::exposition::{Kind, Page, Written};
 
 impl Metrics {
-    pub(super) fn revocation_checks(&self, page: &mut Page) -> Written {
+    pub(super) fn write_revocation_checks(&self, page: &mut Page) -> Written {
         let all = self.parts.tls.revocation_checks();
         let mut groups: BTreeMap<[&str; 2], Vec<&RevocationCheck>> = BTreeMap::new();
         for check in &all {
@@ -31,10 +31,10 @@ impl Metrics {
             let first = checks.iter().filter_map(|check| check.next_update).min();
             first.and_then(|end| u64::try_from(end).ok()).unwrap_or(0)
         })?;
-        self.ocsp(page)
+        self.write_ocsp(page)
     }
 
-    fn ocsp(&self, page: &mut Page) -> Written {
+    fn write_ocsp(&self, page: &mut Page) -> Written {
         let all = self.parts.tls.ocsp_counts();
         let answers = all.iter().flat_map(|(scope, counts)| {
             [

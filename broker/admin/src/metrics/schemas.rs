@@ -7,7 +7,7 @@ use super::exposition::Kind::{Counter, Gauge};
 use super::exposition::{Page, Written};
 
 impl Metrics {
-    pub(super) fn schemas(&self, page: &mut Page) -> Written {
+    pub(super) fn write_schemas(&self, page: &mut Page) -> Written {
         let all = self.parts.kinds.status(broker_admin_api::IntegrationKind::Schema, None);
         let mut family =
             |kind, name: &str, help: &str, value: fn(&IntegrationStatus) -> Option<u64>| {

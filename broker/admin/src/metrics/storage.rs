@@ -9,43 +9,43 @@ use super::Metrics;
 use super::exposition::{Kind, Page, Written};
 
 impl Metrics {
-    pub(super) fn storage(&self, page: &mut Page) -> Written {
-        let meta = &self.parts.meta;
-        let spill = meta.messages().stats();
+    pub(super) fn write_storage(&self, page: &mut Page) -> Written {
+        let raft = &self.parts.raft;
+        let spill = raft.messages().stats();
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        page.single(
+        page.metric(
             Kind::Gauge,
             "durable_cache_bytes",
             "Memory used by queued messages of durable sessions.",
             read(&spill.cached_bytes),
         )?;
-        page.single(
+        page.metric(
             Kind::Counter,
             "durable_spilled_bytes_total",
             "Message bytes written to segment files, including compaction.",
             read(&spill.spilled_bytes),
         )?;
-        page.single(
+        page.metric(
             Kind::Gauge,
             "durable_spill_segments",
             "Number of segment files.",
             read(&spill.segments),
         )?;
-        page.single(
+        page.metric(
             Kind::Gauge,
             "durable_spill_bytes",
             "Total size of segment files.",
             read(&spill.disk_bytes),
         )?;
-        page.single(
+        page.metric(
             Kind::Counter,
             "durable_spill_failures_total",
             "Failed segment file writes; the messages stay in memory.",
             read(&spill.failures),
         )?;
-        health(page, &meta.health_report())?;
-        match meta.disk_free_bytes() {
-            Some(free) => page.single(
+        write_health(page, &raft.health_report())?;
+        match raft.disk_free_bytes() {
+            Some(free) => page.metric(
                 Kind::Gauge,
                 "disk_free_bytes",
                 "Free space on the data volume at the last check.",
@@ -56,7 +56,7 @@ impl Metrics {
     }
 }
 
-fn health(page: &mut Page, health: &BrokerHealth) -> Written {
+fn write_health(page: &mut Page, health: &BrokerHealth) -> Written {
     use RepairState::{Lost, Repaired, Repairing};
     let states = [(Repairing, "repairing"), (Repaired, "repaired"), (Lost, "lost")];
     let repairs = Part::ALL.map(Part::as_str).into_iter().flat_map(|part| {
@@ -69,9 +69,9 @@ fn health(page: &mut Page, health: &BrokerHealth) -> Written {
     page.labelled(Kind::Gauge, "storage_repairs", help, ["part", "state"], repairs)?;
     let help = "This broker's clock minus the cluster time.";
     let offset = std::iter::once(([], health.clock_offset_ms as f64 / 1e3));
-    page.real(Kind::Gauge, "clock_offset_seconds", help, [], offset)?;
+    page.add_float(Kind::Gauge, "clock_offset_seconds", help, [], offset)?;
     let help = "1 while this broker's clock offset exceeds the tolerance.";
-    page.single(Kind::Gauge, "clock_skewed", help, health.clock_skewed.into())?;
+    page.metric(Kind::Gauge, "clock_skewed", help, health.clock_skewed.into())?;
     let help = "1 while this broker's disk is nearly full.";
-    page.single(Kind::Gauge, "disk_low", help, health.disk_pressure.into())
+    page.metric(Kind::Gauge, "disk_low", help, health.disk_pressure.into())
 }

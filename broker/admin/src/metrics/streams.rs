@@ -10,7 +10,7 @@ use super::integrations::seconds_since;
 type Named<'a> = (&'a str, &'a StreamStatus);
 
 impl Metrics {
-    pub(super) fn streams(&self, page: &mut Page) -> Written {
+    pub(super) fn write_streams(&self, page: &mut Page) -> Written {
         let all = self.parts.kinds.integrations.stream_status();
         if all.is_empty() {
             return Ok(());
@@ -19,26 +19,26 @@ impl Metrics {
         let help = "0 while the stream's latest definition cannot be applied.";
         page.labelled(Gauge, "stream_up", help, ["stream"], up)?;
         let all = Vec::from_iter(all.iter().filter_map(|s| Some((&*s.name, s.stream.as_ref()?))));
-        contents(page, &all)?;
-        groups(page, &all)?;
-        let readings = self.readings();
+        write_contents(page, &all)?;
+        write_groups(page, &all)?;
+        let readings = self.worker_readings();
         let engines = || readings.iter().map(|reading| &reading.engine);
         let help = "Stream subscriptions on this broker.";
-        page.single(Gauge, "stream_readers", help, engines().map(|e| e.stream_readers).sum())?;
+        page.metric(Gauge, "stream_readers", help, engines().map(|e| e.stream_readers).sum())?;
         let sent = engines().map(|e| e.stream_messages_sent).sum();
-        page.single(Counter, "stream_messages_sent_total", "Messages sent to readers.", sent)?;
+        page.metric(Counter, "stream_messages_sent_total", "Messages sent to readers.", sent)?;
         let overtaken = engines().map(|e| e.stream_readers_overtaken).sum();
         let help = "Times that retention removed a reader's unread messages.";
-        page.single(Counter, "stream_readers_overtaken_total", help, overtaken)?;
-        let state = self.parts.meta.state();
+        page.metric(Counter, "stream_readers_overtaken_total", help, overtaken)?;
+        let state = self.parts.raft.state();
         let help = "Chunks that this broker can't read.";
-        page.single(Gauge, "stream_chunks_damaged", help, state.streams().damaged())?;
+        page.metric(Gauge, "stream_chunks_damaged", help, state.streams().damaged_count())?;
         let help = "Damaged chunks repaired from a peer.";
-        page.single(Counter, "stream_chunks_repaired_total", help, state.streams().repaired())
+        page.metric(Counter, "stream_chunks_repaired_total", help, state.streams().repaired_count())
     }
 }
 
-fn contents(page: &mut Page, all: &[Named<'_>]) -> Written {
+fn write_contents(page: &mut Page, all: &[Named<'_>]) -> Written {
     let mut family = |kind, name: &str, help: &str, value: fn(&StreamStatus) -> u64| {
         let values = all.iter().map(|(stream, status)| ([*stream], value(status)));
         page.labelled(kind, name, help, ["stream"], values)
@@ -52,7 +52,7 @@ fn contents(page: &mut Page, all: &[Named<'_>]) -> Written {
     family(Counter, "stream_refused_total", "Messages rejected when full.", |s| s.refused)
 }
 
-fn groups(page: &mut Page, all: &[Named<'_>]) -> Written {
+fn write_groups(page: &mut Page, all: &[Named<'_>]) -> Written {
     let mut family = |kind, name: &str, help: &str, value: fn(&StreamGroupStatus) -> u64| {
         let values = all.iter().flat_map(|(stream, status)| {
             status.groups.iter().map(move |group| ([*stream, &group.name], value(group)))

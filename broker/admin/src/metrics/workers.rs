@@ -24,12 +24,12 @@ pub(crate) const DROPS: [(&str, Count); 13] = [
 ];
 
 impl Metrics {
-    pub(super) fn readings(&self) -> Vec<WorkerReading> {
+    pub(super) fn worker_readings(&self) -> Vec<WorkerReading> {
         self.parts.workers.iter().map(|worker| worker.counters.read()).collect()
     }
 
-    pub(super) fn traffic(&self, page: &mut Page) -> Written {
-        let readings = self.readings();
+    pub(super) fn write_traffic(&self, page: &mut Page) -> Written {
+        let readings = self.worker_readings();
         let sum = |get: fn(&WorkerReading) -> u64| readings.iter().map(get).sum::<u64>();
         page.family(
             Kind::Counter,
@@ -73,8 +73,8 @@ impl Metrics {
         )
     }
 
-    pub(super) fn messages(&self, page: &mut Page) -> Written {
-        let readings = self.readings();
+    pub(super) fn write_messages(&self, page: &mut Page) -> Written {
+        let readings = self.worker_readings();
         let sum = |get: fn(&WorkerReading) -> u64| readings.iter().map(get).sum::<u64>();
         page.family(
             Kind::Counter,
@@ -83,13 +83,13 @@ impl Metrics {
             "reason",
             &DROPS.map(|(reason, get)| (reason, sum(get))),
         )?;
-        page.single(
+        page.metric(
             Kind::Counter,
             "shared_messages_redispatched_total",
             "Shared subscription messages reassigned after their member left.",
             sum(|r| r.engine.shared_redispatched),
         )?;
-        page.single(
+        page.metric(
             Kind::Counter,
             "subscriptions_denied_total",
             "Subscriptions denied by access control.",
@@ -117,8 +117,8 @@ impl Metrics {
         )
     }
 
-    pub(super) fn publishes(&self, page: &mut Page) -> Written {
-        let readings = self.readings();
+    pub(super) fn write_publishes(&self, page: &mut Page) -> Written {
+        let readings = self.worker_readings();
         let sum = |get: fn(&WorkerReading) -> u64| readings.iter().map(get).sum::<u64>();
         page.family(
             Kind::Counter,
@@ -144,8 +144,8 @@ impl Metrics {
         )
     }
 
-    pub(super) fn workers(&self, page: &mut Page) -> Written {
-        let readings = self.readings();
+    pub(super) fn write_workers(&self, page: &mut Page) -> Written {
+        let readings = self.worker_readings();
         let names: Vec<String> = self.parts.workers.iter().map(|w| w.id.to_string()).collect();
         let each = |get: fn(&WorkerReading) -> u64| -> Vec<(&str, u64)> {
             names.iter().map(String::as_str).zip(readings.iter().map(get)).collect()
@@ -159,13 +159,13 @@ impl Metrics {
             &each(|r| r.sockets),
         )?;
         page.family(Kind::Gauge, "sessions", "Sessions.", "worker", &each(|r| r.engine.sessions))?;
-        page.single(
+        page.metric(
             Kind::Gauge,
             "clients_connected",
             "Connected clients.",
             sum(|r| r.engine.clients_connected),
         )?;
-        page.single(
+        page.metric(
             Kind::Counter,
             "sessions_expired_total",
             "Sessions that expired.",
@@ -213,7 +213,7 @@ impl Metrics {
         )
     }
 
-    pub(super) fn listeners(&self, page: &mut Page) -> Written {
+    pub(super) fn write_listeners(&self, page: &mut Page) -> Written {
         let readings: Vec<_> = self
             .parts
             .listeners

@@ -27,7 +27,7 @@ impl HistoryFile {
         let path = dir.join(FILE_NAME);
         let place = match allocate(&path, size) {
             Ok(file) => Place::Disk(file),
-            Err(error) => in_memory(&path, size, &error),
+            Err(error) => fall_back_to_memory(&path, size, &error),
         };
         Self { path, size, place }
     }
@@ -47,7 +47,7 @@ impl HistoryFile {
         if let Place::Disk(file) = &self.place
             && let Err(error) = file.write_all_at(new, offset as u64)
         {
-            self.place = in_memory(&self.path, self.size, &error);
+            self.place = fall_back_to_memory(&self.path, self.size, &error);
         }
         let Place::Memory { bytes, writes } = &mut self.place else { return };
         bytes[offset..offset + new.len()].copy_from_slice(new);
@@ -76,7 +76,7 @@ fn allocate(path: &Path, size: usize) -> io::Result<File> {
     Ok(file)
 }
 
-fn in_memory(path: &Path, size: usize, error: &io::Error) -> Place {
+fn fall_back_to_memory(path: &Path, size: usize, error: &io::Error) -> Place {
     let file = path.display();
     tracing::warn!(%file, %error, "cannot write the metrics history; keeping it in memory");
     let mut bytes = vec![0; size];

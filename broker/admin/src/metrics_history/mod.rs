@@ -19,7 +19,7 @@ use file::HistoryFile;
 use ring_buffers::SAMPLE_SECONDS;
 
 pub(crate) use ring_buffers::{RANGE_SECONDS, Window};
-pub(crate) use routes::{questions, routes};
+pub(crate) use routes::{query_handlers, routes};
 pub(crate) use sample::Row;
 
 /// Waking slightly late keeps a sample out of the previous interval.
@@ -47,19 +47,19 @@ impl History {
     }
 
     /// A stand-alone broker without a console writes nothing, which spares an SD card.
-    pub(crate) fn is_on(&self) -> bool {
+    pub(crate) fn is_enabled(&self) -> bool {
         let config = &self.parts.config;
         config.cluster.is_some() || config.console.listen.is_some()
     }
 
     /// Current gauges with the latest rates, and whether rates are available yet.
-    pub(crate) fn now(&self) -> (Row, bool) {
+    pub(crate) fn current_sample(&self) -> (Row, bool) {
         let sample = lock(&self.latest).sample.clone();
         (Row::read(&self.parts).with_rates_of(sample.as_ref()), sample.is_some())
     }
 
     /// Whether a capacity limit caused message loss in the last minute.
-    pub(crate) fn is_losing(&self) -> bool {
+    pub(crate) fn has_recent_loss(&self) -> bool {
         lock(&self.latest).lost_at.is_some_and(|at| at.elapsed() < LOSS_MEMORY)
     }
 
@@ -70,7 +70,7 @@ impl History {
 
     fn with_file<T>(&self, act: impl FnOnce(&mut HistoryFile) -> T) -> Option<T> {
         let open = || HistoryFile::open(&self.parts.config.data_dir, ring_buffers::BYTES);
-        self.is_on().then(|| act(lock(&self.file).get_or_insert_with(open)))
+        self.is_enabled().then(|| act(lock(&self.file).get_or_insert_with(open)))
     }
 
     /// Samples until dropped. Timestamps use the wall clock, so they align across brokers. Rates
@@ -79,16 +79,16 @@ impl History {
         let step = Duration::from_secs(SAMPLE_SECONDS.into());
         let (mut before, mut read_at, mut last) = (Row::read(&self.parts), Instant::now(), 0);
         loop {
-            let into_step = since_1970().as_millis() % step.as_millis();
+            let into_step = unix_time().as_millis() % step.as_millis();
             let rest = step.saturating_sub(Duration::from_millis(into_step as u64));
             tokio::time::sleep(rest + WAKE_MARGIN).await;
-            let tick = ring_buffers::tick_at(since_1970());
+            let tick = ring_buffers::tick_at(unix_time());
             // A rate over a very short interval would be a spike.
             if tick == last || read_at.elapsed() < step / 5 {
                 continue;
             }
             let (counters, now) = (Row::read(&self.parts), Instant::now());
-            let sample = counters.since(&before, now - read_at);
+            let sample = counters.sample_since(&before, now - read_at);
             (before, read_at, last) = (counters, now, tick);
             {
                 let mut latest = lock(&self.latest);
@@ -96,7 +96,8 @@ impl History {
                 latest.sample = Some(sample.clone());
             }
             let this = Arc::clone(&self);
-            let store = move || this.with_file(|file| ring_buffers::add(file, tick, &sample));
+            let store =
+                move || this.with_file(|file| ring_buffers::add_sample(file, tick, &sample));
             // A sample that is not stored is a gap.
             let _ = spawn_blocking(store).await;
         }
@@ -104,7 +105,7 @@ impl History {
 }
 
 /// The wall clock.
-pub(crate) fn since_1970() -> Duration {
+pub(crate) fn unix_time() -> Duration {
     broker_process::wall_clock::now()
 }
 

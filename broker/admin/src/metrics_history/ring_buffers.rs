@@ -65,7 +65,7 @@ impl Slot {
         let mut bytes = Vec::with_capacity(SLOT_BYTES);
         bytes.put_u32_le(self.tick);
         bytes.put_u32_le(self.samples);
-        (0..COLUMNS).for_each(|index| bytes.put_f32_le(self.means.at(index) as f32));
+        (0..COLUMNS).for_each(|index| bytes.put_f32_le(self.means.value_at(index) as f32));
         bytes.resize(CHECKED_BYTES, 0);
         bytes.put_u32_le(crc32fast::hash(&bytes));
         bytes
@@ -73,7 +73,7 @@ impl Slot {
 }
 
 /// Adds a sample to a slot of each ring.
-pub(super) fn add(file: &mut HistoryFile, tick: u32, sample: &Row) {
+pub(super) fn add_sample(file: &mut HistoryFile, tick: u32, sample: &Row) {
     for (ring, seconds) in STEPS.into_iter().enumerate() {
         let step = step_of(tick, seconds);
         let offset = ring * RING_BYTES + offset_in_ring(step);
@@ -82,8 +82,10 @@ pub(super) fn add(file: &mut HistoryFile, tick: u32, sample: &Row) {
             .filter(|slot| slot.tick < tick && step_of(slot.tick, seconds) == step);
         let (samples, means) = earlier.map_or((0, Row::default()), |of| (of.samples, of.means));
         let samples = samples.saturating_add(1);
-        let mean = |at| means.at(at) + (sample.at(at) - means.at(at)) / f64::from(samples);
-        file.write(offset, &Slot { tick, samples, means: Row::of(mean) }.encode());
+        let mean = |at| {
+            means.value_at(at) + (sample.value_at(at) - means.value_at(at)) / f64::from(samples)
+        };
+        file.write(offset, &Slot { tick, samples, means: Row::from_fn(mean) }.encode());
     }
 }
 
@@ -97,7 +99,7 @@ pub(crate) struct Window {
 
 impl Window {
     /// The highest-resolution window that covers the range up to `now`.
-    pub(crate) fn until(now: Duration, range_seconds: u32) -> Self {
+    pub(crate) fn ending_at(now: Duration, range_seconds: u32) -> Self {
         let covers = |step: &u32| step * POINTS_MAX >= range_seconds;
         let step_seconds = STEPS.into_iter().find(covers).unwrap_or(STEPS[STEPS.len() - 1]);
         let last_step = step_of(tick_at(now.saturating_sub(SETTLING)), step_seconds);

@@ -9,17 +9,17 @@ use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
 
-use super::{RANGE_SECONDS, Row, Window, since_1970};
+use super::{RANGE_SECONDS, Row, Window, unix_time};
 use crate::AdminContext;
 use crate::api_error::ApiError;
-use crate::peer_query::{PeerQuery, QueryHandler, everywhere};
+use crate::peer_query::{PeerQuery, QueryHandler, query_all};
 use crate::route_definition::{Answer, Call, Route, post};
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![post(Viewer, path::METRICS_HISTORY, history, "Returns up to 7 days of metrics.")]
 }
 
-pub(crate) fn questions() -> Vec<QueryHandler> {
+pub(crate) fn query_handlers() -> Vec<QueryHandler> {
     vec![QueryHandler::of::<Samples>()]
 }
 
@@ -51,16 +51,16 @@ async fn history(
         let message = format!("range_seconds must be from {least} to {most}");
         return Err(ApiError::new(Reason::InvalidField, message));
     }
-    let window = Window::until(since_1970(), range_seconds);
-    let mut parts =
-        everywhere(&context, &actor, Samples { window, broker: broker.clone() }).await?;
+    let window = Window::ending_at(unix_time(), range_seconds);
+    let mut parts = query_all(&context, &actor, Samples { window, broker: broker.clone() }).await?;
     if let Some(name) = broker {
-        parts.silent.retain(|silent| silent.broker == name);
-        if parts.silent.is_empty() && !parts.given.contains_key(&name) {
+        parts.unresponsive.retain(|silent| silent.broker == name);
+        if parts.unresponsive.is_empty() && !parts.by_broker.contains_key(&name) {
             let message = format!("there is no broker {name:?}: the overview lists the brokers");
             return Err(ApiError::new(Reason::InvalidField, message));
         }
     }
-    let join = move || parts.joined(|given| window.join(&Vec::from_iter(given.into_values())));
+    let join =
+        move || parts.merge_with(|given| window.merge_rows(&Vec::from_iter(given.into_values())));
     Ok(Json(spawn_blocking(join).await?))
 }

@@ -48,17 +48,17 @@ impl Row {
     pub(super) fn read(parts: &AdminParts) -> Self {
         let readings: Vec<_> = parts.workers.iter().map(|worker| worker.counters.read()).collect();
         let sum = |get: fn(&WorkerReading) -> u64| readings.iter().map(get).sum::<u64>();
-        let durable = parts.meta.state().totals();
+        let durable = parts.raft.state().totals();
         let numbers: [u64; Column::Drops as usize] = [
             sum(|r| r.engine.clients_connected),
             sum(|r| r.engine.sessions),
             sum(|r| r.engine.subscriptions),
             sum(|r| r.engine.queued_messages),
             parts.memory.read().resident,
-            durable.away.sessions,
-            durable.away.subscriptions,
+            durable.offline.sessions,
+            durable.offline.subscriptions,
             durable.messages,
-            parts.meta.retained().totals().messages,
+            parts.raft.retained().totals().messages,
             sum(|r| r.engine.publishes_received.iter().sum()),
             sum(|r| r.engine.publishes_sent.iter().sum()),
             sum(|r| r.engine.bytes_received),
@@ -70,36 +70,38 @@ impl Row {
         Self(numbers.into_iter().chain(drops).map(|number| number as f64).collect())
     }
 
-    pub(super) fn of(number: impl Fn(usize) -> f64) -> Self {
+    pub(super) fn from_fn(number: impl Fn(usize) -> f64) -> Self {
         Self((0..COLUMNS).map(number).collect())
     }
 
-    pub(super) fn at(&self, index: usize) -> f64 {
+    pub(super) fn value_at(&self, index: usize) -> f64 {
         self.0.get(index).copied().unwrap_or(0.0)
     }
 
     fn get(&self, column: Column) -> f64 {
-        self.at(column as usize)
+        self.value_at(column as usize)
     }
 
     /// The sample between an earlier reading and this one.
-    pub(super) fn since(&self, before: &Self, elapsed: Duration) -> Self {
-        Self::of(|index| match COUNTED.contains(&index) {
-            true => (self.at(index) - before.at(index)).max(0.0) / elapsed.as_secs_f64(),
-            false => self.at(index),
+    pub(super) fn sample_since(&self, before: &Self, elapsed: Duration) -> Self {
+        Self::from_fn(|index| match COUNTED.contains(&index) {
+            true => {
+                (self.value_at(index) - before.value_at(index)).max(0.0) / elapsed.as_secs_f64()
+            }
+            false => self.value_at(index),
         })
     }
 
     pub(super) fn with_rates_of(&self, sample: Option<&Self>) -> Self {
-        Self::of(|index| match COUNTED.contains(&index) {
-            true => sample.map_or(0.0, |sample| sample.at(index)),
-            false => self.at(index),
+        Self::from_fn(|index| match COUNTED.contains(&index) {
+            true => sample.map_or(0.0, |sample| sample.value_at(index)),
+            false => self.value_at(index),
         })
     }
 
     fn drops(&self) -> impl Iterator<Item = (&'static str, f64)> {
         let places = DROPS.into_iter().zip(Column::Drops as usize..);
-        places.map(|((reason, _), index)| (reason, self.at(index)))
+        places.map(|((reason, _), index)| (reason, self.value_at(index)))
     }
 
     /// Whether authorised deliveries were dropped for lack of capacity.
@@ -110,9 +112,9 @@ impl Row {
     /// Aggregates the rows of several brokers; `None` if there are no rows.
     pub(crate) fn sum<'a>(rows: impl IntoIterator<Item = &'a Self>) -> Option<Self> {
         rows.into_iter().cloned().reduce(|sum, row| {
-            Self::of(|index| match REPLICATED.contains(&index) {
-                true => sum.at(index).max(row.at(index)),
-                false => sum.at(index) + row.at(index),
+            Self::from_fn(|index| match REPLICATED.contains(&index) {
+                true => sum.value_at(index).max(row.value_at(index)),
+                false => sum.value_at(index) + row.value_at(index),
             })
         })
     }
@@ -158,7 +160,7 @@ fn rounded(number: f64) -> f64 {
 
 impl Window {
     /// Merges the brokers' rows for this window.
-    pub(crate) fn join(self, brokers: &[Vec<Option<Row>>]) -> MetricsHistory {
+    pub(crate) fn merge_rows(self, brokers: &[Vec<Option<Row>>]) -> MetricsHistory {
         let times = self.times();
         let given = |point: usize| brokers.iter().filter_map(move |rows| rows.get(point)?.as_ref());
         let mut sums: Vec<_> = (0..times.len()).map(|point| Row::sum(given(point))).collect();
@@ -173,7 +175,8 @@ impl Window {
         };
         let column = |column| list(&|row| row.get(column));
         let drops = DROPS.into_iter().zip(Column::Drops as usize..);
-        let drops = drops.map(|((reason, _), index)| (reason.to_owned(), list(&|r| r.at(index))));
+        let drops =
+            drops.map(|((reason, _), index)| (reason.to_owned(), list(&|r| r.value_at(index))));
         MetricsHistory {
             step_seconds: self.step_seconds(),
             series: HistorySeries {

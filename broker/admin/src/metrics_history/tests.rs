@@ -5,7 +5,7 @@ use std::time::Duration;
 use broker_admin_api::MetricsHistory;
 
 use super::file::{FILE_NAME, HistoryFile, WRITES_BEFORE_RETRY};
-use super::ring_buffers::{BYTES, add};
+use super::ring_buffers::{BYTES, add_sample};
 use super::sample::Column;
 use super::{Row, Window};
 
@@ -15,7 +15,7 @@ const WEEK: u32 = 604_800;
 
 fn row(numbers: &[(Column, f64)]) -> Row {
     let of = |index| numbers.iter().find(|(column, _)| *column as usize == index);
-    Row::of(|index| of(index).map_or(0.0, |(_, number)| *number))
+    Row::from_fn(|index| of(index).map_or(0.0, |(_, number)| *number))
 }
 
 fn connected(clients: f64) -> Row {
@@ -23,11 +23,11 @@ fn connected(clients: f64) -> Row {
 }
 
 fn window(tick: u32, range: u32) -> Window {
-    Window::until(Duration::from_secs(u64::from(tick) * 5 + 2), range)
+    Window::ending_at(Duration::from_secs(u64::from(tick) * 5 + 2), range)
 }
 
 fn history(file: &HistoryFile, tick: u32, range: u32) -> MetricsHistory {
-    window(tick, range).join(&[window(tick, range).read(file)])
+    window(tick, range).merge_rows(&[window(tick, range).read(file)])
 }
 
 fn connections(file: &HistoryFile, tick: u32, range: u32) -> Vec<Option<f64>> {
@@ -41,9 +41,9 @@ fn open(dir: &Path) -> HistoryFile {
 #[test]
 fn samples_survive_a_restart_with_gaps_and_coarse_steps_store_the_mean() {
     let dir = tempfile::tempdir().unwrap();
-    add(&mut open(dir.path()), START + 1, &connected(10.0));
+    add_sample(&mut open(dir.path()), START + 1, &connected(10.0));
     let mut file = open(dir.path());
-    add(&mut file, START + 3, &connected(20.0));
+    add_sample(&mut file, START + 3, &connected(20.0));
     let fine = history(&file, START + 3, 20);
     assert_eq!(fine.series.connections, [None, Some(10.0), None, Some(20.0)]);
     assert_eq!((fine.step_seconds, fine.times[3]), (5, u64::from(START + 3) * 5));
@@ -60,16 +60,16 @@ fn samples_survive_a_restart_with_gaps_and_coarse_steps_store_the_mean() {
 fn after_a_jump_of_the_clock_no_sample_shows_at_another_time() {
     let dir = tempfile::tempdir().unwrap();
     let mut file = open(dir.path());
-    add(&mut file, START + 9, &connected(90.0));
+    add_sample(&mut file, START + 9, &connected(90.0));
     for later in [736, 736 * 24, 736 * 180] {
         for range in [20, 86_400, WEEK].into_iter().filter(|range| range / 5 < later) {
             assert!(connections(&file, START + 9 + later, range).iter().all(Option::is_none));
         }
     }
-    add(&mut file, START + 1, &connected(10.0));
+    add_sample(&mut file, START + 1, &connected(10.0));
     assert_eq!(connections(&file, START + 1, WEEK).pop(), Some(Some(10.0)));
     // A board without a clock starts in 1970.
-    add(&mut file, 1, &connected(1.0));
+    add_sample(&mut file, 1, &connected(1.0));
     assert_eq!(connections(&file, 1, 3_600), [None, Some(1.0)]);
 }
 
@@ -77,8 +77,8 @@ fn after_a_jump_of_the_clock_no_sample_shows_at_another_time() {
 fn corruption_loses_only_the_affected_samples() {
     let dir = tempfile::tempdir().unwrap();
     let (mut file, path) = (open(dir.path()), dir.path().join(FILE_NAME));
-    add(&mut file, START + 1, &connected(1.0));
-    add(&mut file, START + 2, &connected(2.0));
+    add_sample(&mut file, START + 1, &connected(1.0));
+    add_sample(&mut file, START + 2, &connected(2.0));
     let mut bytes = fs::read(&path).unwrap();
     let first = bytes.iter().position(|byte| *byte != 0).unwrap();
     bytes[first + 10] ^= 1;
@@ -86,7 +86,7 @@ fn corruption_loses_only_the_affected_samples() {
     assert_eq!(connections(&open(dir.path()), START + 2, 10), [None, Some(2.0)]);
     fs::write(&path, vec![0xa5; BYTES + 7]).unwrap();
     let mut file = open(dir.path());
-    add(&mut file, START + 2, &connected(3.0));
+    add_sample(&mut file, START + 2, &connected(3.0));
     assert_eq!(connections(&file, START + 2, 10), [None, Some(3.0)]);
     assert_eq!(fs::metadata(&path).unwrap().len(), BYTES as u64);
 }
@@ -97,10 +97,11 @@ fn samples_are_buffered_in_memory_until_the_disk_write_succeeds() {
     let obstacle = dir.path().join(FILE_NAME);
     fs::create_dir(&obstacle).unwrap();
     let mut file = open(dir.path());
-    add(&mut file, START, &connected(7.0));
+    add_sample(&mut file, START, &connected(7.0));
     assert_eq!(connections(&file, START, 10), [None, Some(7.0)]);
     fs::remove_dir(&obstacle).unwrap();
-    (1..WRITES_BEFORE_RETRY / 3).for_each(|more| add(&mut file, START + more, &connected(0.0)));
+    (1..WRITES_BEFORE_RETRY / 3)
+        .for_each(|more| add_sample(&mut file, START + more, &connected(0.0)));
     assert_eq!(connections(&open(dir.path()), START, 10), [None, Some(7.0)]);
 }
 
@@ -108,7 +109,7 @@ fn samples_are_buffered_in_memory_until_the_disk_write_succeeds() {
 fn counters_become_rates_and_gauges_stay() {
     let before = row(&[(Column::Connections, 9.0), (Column::MessagesIn, 100.0)]);
     let after = row(&[(Column::Connections, 3.0), (Column::MessagesIn, 150.0)]);
-    let totals = after.since(&before, Duration::from_secs(4)).totals();
+    let totals = after.sample_since(&before, Duration::from_secs(4)).totals();
     assert_eq!((totals.connections, totals.rates.messages_in), (3, 12.5));
 }
 
@@ -117,7 +118,7 @@ fn brokers_add_up_but_replicated_state_counts_once() {
     use Column::{AwaySessions, Drops, Retained, Sessions};
     let one = Some(row(&[(Sessions, 2.0), (AwaySessions, 100.0), (Retained, 50.0), (Drops, 0.5)]));
     let (all, late) = (vec![None, one.clone(), one.clone(), one.clone()], vec![None, None, one]);
-    let joined = window(START, 20).join(&[all, late]);
+    let joined = window(START, 20).merge_rows(&[all, late]);
     // The second broker has no sample for the last point yet.
     assert_eq!(joined.series.sessions, [None, Some(102.0), Some(104.0), None]);
     assert_eq!(joined.series.retained_messages, [None, Some(50.0), Some(50.0), None]);

@@ -19,10 +19,10 @@ use broker_records::Actor;
 use serde::{Deserialize, Serialize};
 
 use super::api_error::ApiError;
-use super::peer_query::{PeerQuery, QueryHandler, everywhere};
+use super::peer_query::{PeerQuery, QueryHandler, query_all};
 use super::route_definition::{Answer, Call, Route, get, post};
 use super::{AdminContext, status};
-use crate::metrics_history::{Row, since_1970};
+use crate::metrics_history::{Row, unix_time};
 
 /// Longer finding texts are truncated.
 const TEXT_BYTES_MAX: usize = 2_000;
@@ -30,11 +30,11 @@ const TEXT_BYTES_MAX: usize = 2_000;
 pub(super) fn routes() -> Vec<Route> {
     vec![
         get(Viewer, path::OVERVIEW, overview, "Returns cluster health and prioritised problems."),
-        post(Administrator, path::DIAGNOSIS, diagnose, "Stores the operator's findings."),
+        post(Administrator, path::DIAGNOSIS, receive_diagnosis, "Stores the operator's findings."),
     ]
 }
 
-pub(super) fn questions() -> Vec<QueryHandler> {
+pub(super) fn query_handlers() -> Vec<QueryHandler> {
     vec![QueryHandler::of::<Reports>()]
 }
 
@@ -62,9 +62,9 @@ impl PeerQuery for Reports {
     type Part = Report;
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Report, ApiError> {
-        let (numbers, has_rates) = context.history.now();
+        let (numbers, has_rates) = context.history.current_sample();
         let diagnosis = lock(&context.diagnosis.0).clone();
-        let (mut status, policy) = (status::read(context), context.records.current());
+        let (mut status, policy) = (status::collect_status(context), context.records.current());
         for bridge in status.integrations.iter_mut().filter(|of| of.kind == IntegrationKind::Bridge)
         {
             // A suspended bridge is not expected to be connected.
@@ -76,10 +76,10 @@ impl PeerQuery for Reports {
         }
         Ok(Report {
             status,
-            hears_leader: context.meta.status().hears_leader,
+            hears_leader: context.raft.status().has_leader_contact,
             numbers,
             has_rates,
-            is_losing: context.history.is_losing(),
+            is_losing: context.history.has_recent_loss(),
             diagnosis: diagnosis.map(|(at, findings)| ReceivedDiagnosis {
                 age_seconds: at.elapsed().as_secs(),
                 findings,
@@ -92,45 +92,45 @@ async fn overview(
     context: AdminContext,
     Extension(actor): Extension<Actor>,
 ) -> Answer<Gathered<Overview>> {
-    let parts = everywhere(&context, &actor, Reports).await?;
-    let (reports, silent) = (Vec::from_iter(parts.given.into_values()), parts.silent);
+    let parts = query_all(&context, &actor, Reports).await?;
+    let (reports, silent) = (Vec::from_iter(parts.by_broker.into_values()), parts.unresponsive);
     let (Config { cluster, console, .. }, broker) = (&*context.config, context.links.name());
-    let now = i64::try_from(since_1970().as_secs()).unwrap_or(i64::MAX);
-    let facts = facts(&reports, &silent, cluster.is_none(), now);
+    let now = i64::try_from(unix_time().as_secs()).unwrap_or(i64::MAX);
+    let facts = health_inputs(&reports, &silent, cluster.is_none(), now);
     let [failures, mut warnings] = problems(&facts);
-    warnings.extend(super::orphans::recent(&context).iter().map(super::orphans::problem));
+    warnings.extend(super::orphans::recent(&context).iter().map(super::orphans::orphan_warning));
     let (health, problems) = facts.evaluate([failures, warnings]);
-    let feature_level = (*context.meta.feature_level().borrow()).into();
+    let feature_level = (*context.raft.feature_level().borrow()).into();
     let answer = Overview {
         cluster: cluster.as_ref().map_or(broker, |cluster| &cluster.name).to_owned(),
         broker: broker.to_owned(),
-        standalone: facts.is_alone,
+        standalone: facts.is_standalone,
         read_only: console.read_only,
         feature_level,
         has_quorum: facts.has_quorum,
         health,
         problems,
-        brokers: reports.iter().map(load).collect(),
+        brokers: reports.iter().map(broker_load).collect(),
         totals: Row::sum(reports.iter().map(|of| &of.numbers)).unwrap_or_default().totals(),
         diagnosis: facts.diagnosis.cloned(),
     };
     Ok(Json(Gathered { answer, silent }))
 }
 
-fn facts<'a>(
+fn health_inputs<'a>(
     reports: &'a [Report],
-    silent: &'a [SilentBroker],
-    is_alone: bool,
+    unresponsive: &'a [SilentBroker],
+    is_standalone: bool,
     now: i64,
 ) -> HealthInputs<'a> {
     let statuses = reports.iter().map(|it| &it.status).collect();
     let has_quorum = reports.iter().any(|it| it.hears_leader);
-    let is_losing = reports.iter().any(|it| it.is_losing);
+    let is_dropping = reports.iter().any(|it| it.is_losing);
     let diagnosis = reports.iter().flat_map(|it| &it.diagnosis).min_by_key(|it| it.age_seconds);
-    HealthInputs { statuses, silent, has_quorum, is_losing, diagnosis, is_alone, now }
+    HealthInputs { statuses, unresponsive, has_quorum, is_dropping, diagnosis, is_standalone, now }
 }
 
-fn load(Report { status, numbers, has_rates, .. }: &Report) -> BrokerLoad {
+fn broker_load(Report { status, numbers, has_rates, .. }: &Report) -> BrokerLoad {
     BrokerLoad {
         name: status.name.clone(),
         role: status.raft.role,
@@ -147,7 +147,9 @@ fn load(Report { status, numbers, has_rates, .. }: &Report) -> BrokerLoad {
 }
 
 /// Not audited: reports arrive every few minutes and change no persistent state.
-async fn diagnose(Call(context, _, body): Call<DiagnosisReport>) -> Answer<ReceivedDiagnosis> {
+async fn receive_diagnosis(
+    Call(context, _, body): Call<DiagnosisReport>,
+) -> Answer<ReceivedDiagnosis> {
     let DiagnosisReport { mut findings } = body;
     findings.truncate(DiagnosisReport::FINDINGS_MAX);
     for OperatorFinding { object, message, next_step } in &mut findings {

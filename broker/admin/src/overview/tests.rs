@@ -5,7 +5,7 @@ use broker_admin_api::{
 };
 use serde_json::json;
 
-use super::{Report, facts, problems};
+use super::{Report, health_inputs, problems};
 
 const NOW: i64 = 1_800_000_000;
 
@@ -48,7 +48,7 @@ fn silence(reports: &mut Vec<Report>, is_down: bool) -> SilentBroker {
 
 fn evaluate(reports: &[Report], silent: &[SilentBroker]) -> (Health, Vec<String>) {
     let is_alone = reports.len() + silent.len() == 1;
-    let facts = facts(reports, silent, is_alone, NOW);
+    let facts = health_inputs(reports, silent, is_alone, NOW);
     let (health, problems) = facts.evaluate(problems(&facts));
     assert!(problems.iter().all(|problem| problem.next_step.ends_with('.')));
     (health, problems.into_iter().map(|problem| problem.title).collect())
@@ -178,7 +178,7 @@ fn a_failing_rule_is_critical_once_its_queue_drops_messages() {
             Some(QueueStatus { messages, messages_max: 100, dropped, ..Default::default() });
         let rule = IntegrationStatus { queue, ..disconnected(IntegrationKind::Rule, "store") };
         reports[0].status.integrations = vec![rule];
-        problems(&facts(&reports, &[], true, NOW))[0][0].severity
+        problems(&health_inputs(&reports, &[], true, NOW))[0][0].severity
     };
     assert_eq!(severity(10, 5), ProblemSeverity::Warning);
     assert_eq!(severity(100, 5), ProblemSeverity::Critical);

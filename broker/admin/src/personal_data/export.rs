@@ -7,9 +7,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_admin_api::{MessagePlace, PersonCursor, PersonMessage, PersonMessages, PersonRequest};
 use broker_core::router::Message;
-use broker_records::audit::{AuditNote, cut};
+use broker_records::audit::{PendingAuditEntry, truncate};
 
-use super::{Answer, Call, checked, search};
+use super::{Answer, Call, search, validate_request};
 
 /// Size limit for a multi-message page and for a text payload. JSON may expand it sixfold, and
 /// callers read up to 16 MiB.
@@ -22,11 +22,12 @@ const KEY_BYTES: usize = 100;
 pub(crate) async fn export(
     Call(context, actor, body): Call<PersonRequest>,
 ) -> Answer<PersonMessages> {
-    let (request, started) = (checked(&context, body)?, Instant::now());
-    let mut page = PersonMessages { messages: Vec::new(), next: Some(search::start(&request)) };
+    let (request, started) = (validate_request(&context, body)?, Instant::now());
+    let mut page =
+        PersonMessages { messages: Vec::new(), next: Some(search::initial_cursor(&request)) };
     let mut bytes = 0;
     'page: while let Some(PersonCursor { step, skip }) = page.next.take() {
-        let (found, next) = search::step(&context, &request, step.clone()).await?;
+        let (found, next) = search::search_step(&context, &request, step.clone()).await?;
         for (skip, (place, message)) in found.iter().enumerate().skip(skip) {
             let has_content = !request.without_content && message.bytes() <= CONTENT_BYTES_MAX;
             bytes += KEY_BYTES + if has_content { message.bytes() } else { message.topic().len() };
@@ -34,7 +35,7 @@ pub(crate) async fn export(
                 page.next = Some(PersonCursor { step, skip });
                 break 'page;
             }
-            page.messages.extend(shown(*place, message, has_content));
+            page.messages.extend(export_message(*place, message, has_content));
         }
         page.next = next.map(|step| PersonCursor { step, skip: 0 });
         if started.elapsed() > search::PAGE_TIME {
@@ -44,16 +45,20 @@ pub(crate) async fn export(
     // Audit every non-empty page, because a caller may start at any cursor.
     let is_first = request.after.is_none() && !request.local_only;
     if !request.without_content && (is_first || !page.messages.is_empty()) {
-        broker_services::audit::acted(AuditNote::action(
+        broker_services::audit::record_action(PendingAuditEntry::action(
             actor,
-            format!("exported {}", cut(&request.username)),
+            format!("exported {}", truncate(&request.username)),
         ));
     }
     Ok(Json(page))
 }
 
-fn shown(place: MessagePlace, message: &Message, has_content: bool) -> Option<PersonMessage> {
-    let publish = message.publish()?;
+fn export_message(
+    place: MessagePlace,
+    message: &Message,
+    has_content: bool,
+) -> Option<PersonMessage> {
+    let publish = message.as_publish()?;
     let content = has_content.then_some(publish.payload);
     let text =
         content.filter(|all| all.len() <= PAGE_BYTES).and_then(|all| str::from_utf8(all).ok());

@@ -12,28 +12,29 @@ use broker_core::state::{Operation, OperationOutcome};
 use broker_policy::{Edit, Policy, RecordKey};
 use broker_process::blocking::spawn_blocking;
 use broker_records::Owner;
-use broker_records::audit::{AuditNote, Erasure, cut};
+use broker_records::audit::{Erasure, PendingAuditEntry, truncate};
 use futures::future::try_join_all;
 
-use super::{AdminContext, Answer, ApiError, Call, checked, search};
+use super::{AdminContext, Answer, ApiError, Call, search, validate_request};
 use crate::worker_queries::command;
 use broker_services::audit;
 
 pub(crate) async fn forget(Call(context, actor, body): Call<PersonRequest>) -> Answer<Forgotten> {
-    let (request, started) = (checked(&context, body)?, Instant::now());
+    let (request, started) = (validate_request(&context, body)?, Instant::now());
     let name = &request.username;
-    let (shown, broker) = (cut(name), context.links.name());
-    audit::acted(AuditNote::action(
+    let (shown, broker) = (truncate(name), context.links.name());
+    audit::record_action(PendingAuditEntry::action(
         actor.clone(),
         format!("{} {shown} on {broker}", Erasure::NOTE),
     ));
     if request.after.is_none() {
-        let edited = context.records.edit(&actor, |policy| (removal(policy, name), ())).await?;
-        context.records.enforced(edited.serial).await;
-        context.logins.forget(name);
+        let edited =
+            context.records.edit(&actor, |policy| (removal_edit(policy, name), ())).await?;
+        context.records.wait_enforced(edited.serial).await;
+        context.logins.evict_user(name);
     }
-    let mut step = search::start(&request).step;
-    while let Some(next) = erase(&context, &request, step).await? {
+    let mut step = search::initial_cursor(&request).step;
+    while let Some(next) = erase_step(&context, &request, step).await? {
         step = next;
         if started.elapsed() > search::PAGE_TIME {
             return Ok(Json(Forgotten { next: Some(PersonCursor { step, skip: 0 }) }));
@@ -42,12 +43,12 @@ pub(crate) async fn forget(Call(context, actor, body): Call<PersonRequest>) -> A
     let term = request.audit_term_seconds.unwrap_or(PersonRequest::AUDIT_TERM_SECONDS);
     let erasure = Erasure { name: shown, term_millis: term.saturating_mul(1_000) };
     audit::erase(&context.records, erasure).await?;
-    context.meta.await_erasure_snapshot().await;
+    context.raft.await_erasure_snapshot().await;
     Ok(Json(Forgotten { next: None }))
 }
 
 /// Records from a resource or file are kept, because their owner would recreate them.
-fn removal(policy: &Policy, name: &str) -> Edit {
+fn removal_edit(policy: &Policy, name: &str) -> Edit {
     let key = RecordKey::client(name);
     match policy.records().ownership(&key).map(|ownership| ownership.owner) {
         Some(owner @ (Owner::Dynsec | Owner::Console)) => Edit::new(owner).remove(key),
@@ -56,7 +57,7 @@ fn removal(policy: &Policy, name: &str) -> Edit {
 }
 
 /// Erases the data of one step, and returns the next step.
-async fn erase(
+async fn erase_step(
     context: &AdminContext,
     request: &Arc<PersonRequest>,
     step: PersonStep,
@@ -67,11 +68,11 @@ async fn erase(
                 return Ok((!request.local_only).then_some(PersonStep::Pending));
             };
             let person = Arc::clone(request);
-            let next = command(worker, move |it, now, _| it.forget(now, &person, from)).await?;
+            let next = command(worker, move |it, now, _| it.erase_user(now, &person, from)).await?;
             Ok(Some(search::next_in_memory(number, next)))
         }
         PersonStep::Pending => {
-            let (store, person) = (context.meta.state(), Arc::clone(request));
+            let (store, person) = (context.raft.state(), Arc::clone(request));
             let find = move || {
                 let entries = [store.wills().erasures(&person), store.device_erasures(&person)];
                 (entries.concat(), store.delayed_erasures(&person))
@@ -95,16 +96,17 @@ async fn erase(
             }))
         }
         PersonStep::Queues(shard, ref client_id, seq) => {
-            let search = search::queues(context, request, shard, client_id.clone(), seq).await?;
+            let search =
+                search::search_queues(context, request, shard, client_id.clone(), seq).await?;
             // A client that connected meanwhile has its queue searched again.
-            Ok(if commit(context, search.withdrawals).await? { search.next } else { Some(step) })
+            Ok(if commit(context, search.removals).await? { search.next } else { Some(step) })
         }
         PersonStep::Retained(..) => {
-            let (found, next) = search::step(context, request, step).await?;
+            let (found, next) = search::search_step(context, request, step).await?;
             let mut removals = Vec::new();
             for (_, message) in found {
                 let change = RetainedChange { topic: message.topic().into(), message: None };
-                removals.push(context.meta.propose(&Command::Retain(change)));
+                removals.push(context.raft.propose(&Command::Retain(change)));
             }
             try_join_all(removals).await?;
             Ok(next)
@@ -117,7 +119,7 @@ async fn commit(context: &AdminContext, operations: Vec<u8>) -> Result<bool, Api
     if operations.is_empty() {
         return Ok(true);
     }
-    let proposed = context.meta.propose_sessions(context.meta.now(), operations.into()).await?;
-    context.meta.applied_here(proposed.log_index).await;
+    let proposed = context.raft.propose_sessions(context.raft.now(), operations.into()).await?;
+    context.raft.wait_applied(proposed.log_index).await;
     Ok(!proposed.outcomes.contains(&OperationOutcome::Stale))
 }

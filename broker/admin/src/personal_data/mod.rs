@@ -25,11 +25,11 @@ pub(super) use self::export::export;
 pub(super) use self::forget::forget;
 use super::AdminContext;
 use super::api_error::ApiError;
-use super::audit::audited_records;
-use super::clients::{dated, list_of};
+use super::audit::records_with_audit;
+use super::clients::{list_from_workers, with_dates};
 use super::route_definition::{Answer, Call, Route, post};
 use crate::worker_queries::inspect;
-use broker_cluster::records::facts_of;
+use broker_cluster::records::record_facts;
 
 /// Maximum sessions per user. With more, the request is rejected.
 const SESSIONS_MAX: usize = 10_000;
@@ -43,25 +43,25 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn find(Call(context, _, body): Call<PersonRequest>) -> Answer<Person> {
-    let request = checked(&context, body)?;
-    let policy = context.records.fresh().await?;
+    let request = validate_request(&context, body)?;
+    let policy = context.records.read_latest().await?;
     let mut sessions = sessions_in_memory(&context, &request).await?;
-    let events = super::client_timeline::of_user(&context, &request.username).await?;
+    let events = super::client_timeline::user_events(&context, &request.username).await?;
     let (source, looked_up) = match request.local_only || policy.client(&request.username).is_some()
     {
         true => (None, None),
-        false => look_up(&context, &request.username).await,
+        false => look_up_user(&context, &request.username).await,
     };
     let describe = move || {
-        let (name, store) = (&request.username, context.meta.state());
-        let mut stored: BTreeSet<_> = context.logins.cached(name).into_iter().collect();
-        let outside = stored.iter().filter_map(|stored| ExternalUser::of(stored));
+        let (name, store) = (&request.username, context.raft.state());
+        let mut stored: BTreeSet<_> = context.logins.cached_names(name).into_iter().collect();
+        let outside = stored.iter().filter_map(|stored| ExternalUser::parse(stored));
         let cached = outside.map(|user| (user.source, user.groups)).collect();
         stored.extend(looked_up);
         let durable = if request.local_only { Vec::new() } else { store.sessions_of(&request) };
         for (client_id, username) in durable {
             stored.insert(username);
-            add(&mut sessions, store.client(client_id.as_str(), &policy))?;
+            add_session(&mut sessions, store.client_detail(client_id.as_str(), &policy))?;
         }
         let mut person = Person {
             cached,
@@ -75,7 +75,8 @@ async fn find(Call(context, _, body): Call<PersonRequest>) -> Answer<Person> {
             person.named_in = topics::records_naming(&policy, name);
         }
         let ids: Vec<_> = person.sessions.iter().map(|one| &*one.summary.client_id).collect();
-        (person.topics, person.uncertain_topics) = topics::of(&policy, name, &stored, &ids);
+        (person.topics, person.uncertain_topics) =
+            topics::user_filters(&policy, name, &stored, &ids);
         Ok(Json(person))
     };
     spawn_blocking(describe).await?
@@ -83,21 +84,24 @@ async fn find(Call(context, _, body): Call<PersonRequest>) -> Answer<Person> {
 
 /// Queries the identity providers, because an offline user's groups are not cached. Returns the
 /// provider and stored name, and caches nothing about the user.
-async fn look_up(context: &AdminContext, name: &str) -> (Option<String>, Option<Arc<str>>) {
-    let was_cached = !context.logins.cached(name).is_empty();
+async fn look_up_user(context: &AdminContext, name: &str) -> (Option<String>, Option<Arc<str>>) {
+    let was_cached = !context.logins.cached_names(name).is_empty();
     let question = ProviderRequest { username: name.to_owned(), ..ProviderRequest::default() };
     let found = context.logins.look_up(&question).await;
     if !was_cached {
-        context.logins.forget(name);
+        context.logins.evict_user(name);
     }
     match found {
-        Ok(stored) => (ExternalUser::of(&stored).map(|user| user.source), Some(stored)),
+        Ok(stored) => (ExternalUser::parse(&stored).map(|user| user.source), Some(stored)),
         Err(None | Some((RefusalReason::SourceUnavailable, _))) => (None, None),
         Err(Some((_, source))) => (Some(source.to_owned()), None),
     }
 }
 
-fn checked(context: &AdminContext, request: PersonRequest) -> Result<Arc<PersonRequest>, ApiError> {
+fn validate_request(
+    context: &AdminContext,
+    request: PersonRequest,
+) -> Result<Arc<PersonRequest>, ApiError> {
     let invalid = |message: String| ApiError::new(Reason::InvalidField, message);
     let name = &request.username;
     if name.is_empty() || name.len() > u16::MAX.into() || name.contains('\0') {
@@ -116,7 +120,7 @@ fn checked(context: &AdminContext, request: PersonRequest) -> Result<Arc<PersonR
             )));
         }
     }
-    audited_records(context)?;
+    records_with_audit(context)?;
     Ok(Arc::new(request))
 }
 
@@ -133,11 +137,11 @@ async fn sessions_in_memory(
         let mut query = ClientQuery { username, limit, ..ClientQuery::default() };
         loop {
             let ClientList { clients, more } =
-                list_of(std::slice::from_ref(worker), &query).await?;
+                list_from_workers(std::slice::from_ref(worker), &query).await?;
             query.after = clients.last().cloned();
             for client in clients {
                 let detail = inspect(worker, move |it, _, view| view.client(it, &client.client_id));
-                add(&mut sessions, detail.await?)?;
+                add_session(&mut sessions, detail.await?)?;
             }
             if more == 0 {
                 break;
@@ -148,8 +152,8 @@ async fn sessions_in_memory(
     Ok(sessions)
 }
 
-fn add(sessions: &mut Sessions, detail: Option<ClientDetail>) -> Result<(), ApiError> {
-    if let Some(detail) = detail.map(dated) {
+fn add_session(sessions: &mut Sessions, detail: Option<ClientDetail>) -> Result<(), ApiError> {
+    if let Some(detail) = detail.map(with_dates) {
         let client_id = detail.summary.client_id.clone();
         sessions.entry(client_id).or_insert_with(|| ClientDetail { queue: Vec::new(), ..detail });
     }
@@ -164,6 +168,6 @@ fn add(sessions: &mut Sessions, detail: Option<ClientDetail>) -> Result<(), ApiE
 
 fn record(policy: &Policy, name: &str) -> Option<PersonRecord> {
     let (records, key) = (policy.records(), RecordKey::client(name));
-    let (facts, ownership) = (facts_of(records.get(&key)?), records.ownership(&key)?);
+    let (facts, ownership) = (record_facts(records.get(&key)?), records.ownership(&key)?);
     Some(PersonRecord { owner: ownership.owner.to_string(), origin: ownership.origin, facts })
 }

@@ -19,17 +19,17 @@ use crate::worker_queries::inspect;
 pub(super) const PAGE_TIME: Duration = Duration::from_secs(1);
 
 /// The request's initial cursor.
-pub(super) fn start(request: &PersonRequest) -> PersonCursor {
+pub(super) fn initial_cursor(request: &PersonRequest) -> PersonCursor {
     request.after.clone().unwrap_or(PersonCursor { step: PersonStep::Memory(0, 0), skip: 0 })
 }
 
 /// The messages of a step, and the next step.
-pub(super) async fn step(
+pub(super) async fn search_step(
     context: &AdminContext,
     request: &Arc<PersonRequest>,
     step: PersonStep,
 ) -> Result<(Found, Option<PersonStep>), ApiError> {
-    let (person, store) = (Arc::clone(request), context.meta.state());
+    let (person, store) = (Arc::clone(request), context.raft.state());
     Ok(match step {
         PersonStep::Memory(number, from) => match context.workers.get(number) {
             Some(worker) => {
@@ -40,16 +40,16 @@ pub(super) async fn step(
             None => (Found::new(), (!request.local_only).then_some(PersonStep::Pending)),
         },
         PersonStep::Pending => {
-            (spawn_blocking(move || store.pending_of(&person)).await?, Some(FIRST_QUEUE))
+            (spawn_blocking(move || store.deferred_messages_of(&person)).await?, Some(FIRST_QUEUE))
         }
         PersonStep::Queues(shard, client_id, seq) => {
-            let search = queues(context, request, shard, client_id, seq).await?;
+            let search = search_queues(context, request, shard, client_id, seq).await?;
             (search.found, search.next)
         }
         PersonStep::Retained(position, after) => {
             // Nothing else in this step lets other tasks run.
             tokio::task::yield_now().await;
-            retained(context, request, position, after.as_deref())
+            search_retained(context, request, position, after.as_deref())
         }
     })
 }
@@ -64,14 +64,14 @@ pub(super) const fn next_in_memory(worker: usize, next: Option<usize>) -> Person
     }
 }
 
-pub(super) async fn queues(
+pub(super) async fn search_queues(
     context: &AdminContext,
     request: &Arc<PersonRequest>,
     shard: usize,
     client_id: String,
     seq: u64,
 ) -> Result<QueueSearch, ApiError> {
-    let (person, store) = (Arc::clone(request), context.meta.state());
+    let (person, store) = (Arc::clone(request), context.raft.state());
     let search = spawn_blocking(move || store.search_queues(&person, shard, &client_id, seq));
     let mut search = search.await?.map_err(|lost| match shard == STREAMS_SHARD {
         true => ApiError::new(Reason::Unavailable, "a stream is being repaired: try again"),
@@ -81,14 +81,14 @@ pub(super) async fn queues(
     Ok(search)
 }
 
-fn retained(
+fn search_retained(
     context: &AdminContext,
     request: &PersonRequest,
     position: usize,
     after: Option<&str>,
 ) -> (Found, Option<PersonStep>) {
     let Some(filter) = request.topics.iter().nth(position) else { return (Found::new(), None) };
-    let (store, mut topics, mut budget) = (context.meta.retained(), Vec::new(), STEP_WORK / 4);
+    let (store, mut topics, mut budget) = (context.raft.retained(), Vec::new(), STEP_WORK / 4);
     let mut visit = |message: &RetainedMessage| {
         topics.push(message.topic().to_owned());
         ControlFlow::Continue(())

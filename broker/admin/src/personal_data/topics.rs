@@ -18,7 +18,7 @@ const CLIENT_IDS_MAX: usize = 64;
 type Filters = BTreeSet<String>;
 
 /// The user's own filters, and the uncertain ones. `stored` has its names in sessions and caches.
-pub(super) fn of(
+pub(super) fn user_filters(
     policy: &Policy,
     name: &str,
     stored: &BTreeSet<Arc<str>>,
@@ -36,20 +36,19 @@ pub(super) fn of(
     });
     let pinned: Vec<_> = pinned.collect();
     let ids = pinned.iter().chain(session_ids).take(CLIENT_IDS_MAX);
-    let ids: Vec<_> = ids
-        .map(|id| (*id, pinned.contains(id) && !is_pinned_by_another(policy, name, id)))
-        .collect();
+    let ids: Vec<_> =
+        ids.map(|id| (*id, pinned.contains(id) && !is_other_users_id(policy, name, id))).collect();
 
     let (mut own, mut uncertain) = (Filters::new(), Filters::new());
     for (role, acl) in roles.iter().flat_map(|role| role.acls.iter().map(move |acl| (role, acl))) {
-        let pattern = plain(&acl.topic);
+        let pattern = without_share(&acl.topic);
         let ids = if pattern.contains("%c") { &ids[..] } else { &[("", false)] };
         for &(id, is_own_id) in ids.iter().filter(|_| acl.allow) {
-            let Some(filter) = filled(role, acl, name, id) else { continue };
+            let Some(filter) = expand_acl(role, acl, name, id) else { continue };
             let mut fixed = pattern.split('/').take_while(|level| *level != "+");
             let is_by_name =
                 filter != pattern && fixed.any(|level| level == "%u" || level == "%c" && is_own_id);
-            if is_known && is_by_name && !is_spelt_out(&held, &filter) {
+            if is_known && is_by_name && !covers_any_acl(&held, &filter) {
                 own.insert(filter);
             } else if filter != pattern || has_level(pattern, name) {
                 uncertain.insert(filter);
@@ -65,7 +64,7 @@ pub(super) fn records_naming(policy: &Policy, name: &str) -> BTreeSet<String> {
         |role: &&Role| role.name == name || role.acls.iter().any(|acl| has_level(&acl.topic, name));
     let roles = policy.roles().filter(names_it).map(|role| RecordKey::role(&role.name));
     let keys = roles.chain([RecordKey::group(name), RecordKey::group(&group_of_user(name))]);
-    let ban = Ban::name_of(BanKind::Username, name).map(|ban| RecordKey::of::<Ban>(&ban));
+    let ban = Ban::record_name(BanKind::Username, name).map(|ban| RecordKey::of::<Ban>(&ban));
     let found = keys.chain(ban).filter_map(|key| policy.records().ownership(&key));
     found
         .map(|one| match one.origin.is_empty() {
@@ -76,14 +75,14 @@ pub(super) fn records_naming(policy: &Policy, name: &str) -> BTreeSet<String> {
 }
 
 /// The filter without `$share/GROUP/`.
-fn plain(filter: &str) -> &str {
+fn without_share(filter: &str) -> &str {
     let shared = filter.strip_prefix("$share/").and_then(|rest| rest.split_once('/'));
     shared.map_or(filter, |(_, filter)| filter)
 }
 
 /// Expands the ACL's placeholders; `None` if a name would add a wildcard or level.
-fn filled(role: &Role, acl: &Acl, name: &str, client_id: &str) -> Option<String> {
-    let levels = plain(&acl.topic).split('/').map(|level| {
+fn expand_acl(role: &Role, acl: &Acl, name: &str, client_id: &str) -> Option<String> {
+    let levels = without_share(&acl.topic).split('/').map(|level| {
         let is_pattern = match role.substitution {
             Substitution::Nowhere => false,
             Substitution::WholeLevels => matches!(level, "%u" | "%c"),
@@ -100,11 +99,11 @@ fn filled(role: &Role, acl: &Acl, name: &str, client_id: &str) -> Option<String>
 }
 
 /// Finds the user `all` whose role has both `fleet/%u/#` and `fleet/all/news`.
-fn is_spelt_out(roles: &[Role], filter: &str) -> bool {
-    roles.iter().flat_map(|role| &role.acls).any(|acl| covers(filter, plain(&acl.topic)))
+fn covers_any_acl(roles: &[Role], filter: &str) -> bool {
+    roles.iter().flat_map(|role| &role.acls).any(|acl| covers(filter, without_share(&acl.topic)))
 }
 
-fn is_pinned_by_another(policy: &Policy, name: &str, id: &str) -> bool {
+fn is_other_users_id(policy: &Policy, name: &str, id: &str) -> bool {
     let others = policy.clients().filter(|client| client.username != name);
     others.flat_map(|client| &client.client_ids).any(|pattern| pattern.matches(id))
 }
@@ -131,7 +130,7 @@ mod tests {
             Record::Client(Client { username: name.into(), client_ids, roles, ..Client::default() })
         });
         let policy = Policy::from_records(clients.into_iter().chain([Record::Role(role)])).unwrap();
-        let (own, uncertain) = of(&policy, name, &BTreeSet::new(), &["web"]);
+        let (own, uncertain) = user_filters(&policy, name, &BTreeSet::new(), &["web"]);
         [own, uncertain].map(|filters| Vec::from_iter(filters).join(" "))
     }
 

@@ -40,13 +40,13 @@ impl<'a> Reports<'a> {
     pub(super) fn detail(&self, view: &View, name: &str) -> Option<SchemaDetail> {
         let record = records::<SchemaRecord>(&view.policy).find(|record| record.name == name)?;
         let spec = spec_of(record);
-        let mut versions: Vec<_> = spec.versions.iter().map(version).collect();
+        let mut versions: Vec<_> = spec.versions.iter().map(version_detail).collect();
         versions.sort_by_key(|version| version.version);
         Some(SchemaDetail {
             summary: self.summary(view, record, &spec)?,
             versions,
             compatibility: format!("{:?}", spec.compatibility),
-            behaviour: behaviour(spec.behaviour),
+            behaviour: describe_behaviour(spec.behaviour),
             manifest: view.schema_manifest(&spec),
             transform: spec.transform,
         })
@@ -83,7 +83,7 @@ fn spec_of(record: &Opaque) -> SchemaSpec {
     record.read().map_or_else(unknown, |SchemaRecord(spec)| spec)
 }
 
-fn version(version: &SchemaVersion) -> VersionDetail {
+fn version_detail(version: &SchemaVersion) -> VersionDetail {
     let SchemaVersion { json_schema, protobuf, avro, .. } = version;
     let text = json_schema.as_ref().or(avro.as_ref()).map(|text| &text.source);
     let source = text.or(protobuf.as_ref().map(|protobuf| &protobuf.source));
@@ -95,7 +95,9 @@ fn version(version: &SchemaVersion) -> VersionDetail {
     VersionDetail { version: version.version, retired: version.retired, definition }
 }
 
-fn behaviour(Behaviour { forbid_repeats, messages_min, messages_max }: Behaviour) -> Vec<String> {
+fn describe_behaviour(
+    Behaviour { forbid_repeats, messages_min, messages_max }: Behaviour,
+) -> Vec<String> {
     let sentences = [
         forbid_repeats.then(|| "A message must differ from the one before it.".to_owned()),
         messages_min.map(|least| format!("Minimum messages per connection: {least}.")),

@@ -12,12 +12,12 @@ use broker_schema::dry_run::{next_version, try_draft};
 use broker_schema::{CompileError, format_name};
 use broker_sql::Meter;
 
-use super::missing;
+use super::not_found;
 use crate::access_control::with_view;
 use crate::api_error::ApiError;
 use crate::record_edits::invalid;
 use crate::route_definition::{Answer, Body, Call};
-use crate::rule_dry_run::in_turn;
+use crate::rule_dry_run::run_with_permit;
 
 const MESSAGES_MAX: usize = 100;
 /// The name of a schema that doesn't exist yet.
@@ -31,7 +31,7 @@ pub(super) async fn test(
 ) -> Answer<SchemaTestResult> {
     let SchemaTestRequest { name, topics, definition, messages } = body;
     let (samples, schemas) = (samples(messages)?, context.kinds.schemas.current());
-    let before = name.map(|name| schemas.get(&name).cloned().ok_or_else(|| missing(&name)));
+    let before = name.map(|name| schemas.get(&name).cloned().ok_or_else(|| not_found(&name)));
     let before = before.transpose()?;
     let new = || SchemaSpec { name: NEW_NAME.to_owned(), ..SchemaSpec::default() };
     let mut spec = before.as_ref().map_or_else(new, |before| before.spec().clone());
@@ -40,13 +40,13 @@ pub(super) async fn test(
     }
     spec.versions.push(next_version(&spec, definition));
     let trial = move || (try_draft(&spec, before.as_deref(), &samples), spec);
-    match in_turn(trial).await? {
+    match run_with_permit(trial).await? {
         (Ok(result), spec) => {
             let manifest = with_view(&context, move |view| Ok(view.schema_manifest(&spec))).await?;
             Ok(Json(SchemaTestResult { manifest, ..result }))
         }
-        (Err(CompileError { place, message }), _) => {
-            let (line, column) = place.unzip();
+        (Err(CompileError { position, message }), _) => {
+            let (line, column) = position.unzip();
             let error = Some(SchemaMistake { line, column, message });
             Ok(Json(SchemaTestResult { error, ..SchemaTestResult::default() }))
         }
@@ -56,24 +56,24 @@ pub(super) async fn test(
 pub(super) async fn infer(body: Body<InferRequest>) -> Answer<Inferred> {
     let Json(InferRequest { messages }) = body?;
     let samples = samples(messages)?;
-    let inferred = in_turn(move || broker_schema::infer(samples)).await?;
+    let inferred = run_with_permit(move || broker_schema::infer(samples)).await?;
     inferred.map(Json).ok_or_else(|| invalid("send at least one JSON or Sparkplug B message"))
 }
 
 pub(super) async fn decode(Call(context, _, body): Call<DecodeRequest>) -> Answer<Option<Decoded>> {
     let DecodeRequest { topic, payload_base64 } = body;
-    let (payload, schemas) = (payload(&payload_base64)?, context.kinds.schemas.current());
+    let (payload, schemas) = (decode_payload(&payload_base64)?, context.kinds.schemas.current());
     let read = move || {
         let Ok(read) = schemas.decode(&topic, &payload) else {
-            return sparkplug(&topic, &payload);
+            return decode_sparkplug(&topic, &payload);
         };
         (read.format != SchemaFormat::JsonSchema).then(|| read.into())
     };
-    in_turn(read).await.map(Json)
+    run_with_permit(read).await.map(Json)
 }
 
 /// Sparkplug B is recognised by topic, without a schema. Non-conforming payloads are decoded too.
-fn sparkplug(topic: &str, payload: &[u8]) -> Option<Decoded> {
+fn decode_sparkplug(topic: &str, payload: &[u8]) -> Option<Decoded> {
     topic.strip_prefix("spBv1.0/")?;
     let value = broker_sql::sparkplug::decode(payload, &Meter::for_rule(payload.len(), 1)).ok()?;
     let read_by = format_name(SchemaFormat::SparkplugB).to_owned();
@@ -84,9 +84,9 @@ fn samples(messages: Vec<RuleSample>) -> Result<Samples, ApiError> {
     if messages.len() > MESSAGES_MAX {
         return Err(invalid(format!("send at most {MESSAGES_MAX} messages at a time")));
     }
-    messages.into_iter().map(|it| Ok((it.topic, payload(&it.payload_base64)?))).collect()
+    messages.into_iter().map(|it| Ok((it.topic, decode_payload(&it.payload_base64)?))).collect()
 }
 
-fn payload(base64: &str) -> Result<Vec<u8>, ApiError> {
+fn decode_payload(base64: &str) -> Result<Vec<u8>, ApiError> {
     STANDARD.decode(base64).map_err(|why| invalid(format!("payload_base64 is not Base64: {why}")))
 }

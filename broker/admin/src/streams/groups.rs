@@ -5,7 +5,7 @@ use broker_admin_api::{
     EntryDeleted, Reason, StreamGroupRequest, StreamGroupStatus, StreamRewindRequest,
 };
 use broker_core::state::{ConsumerOperation, Operation};
-use broker_records::audit::cut;
+use broker_records::audit::truncate;
 
 use super::scan::Scan;
 use crate::AdminContext;
@@ -20,9 +20,12 @@ pub(super) async fn rewind(
     let scan = Scan::of(&context, &name, None)?;
     let (ids, end) = (scan.range(Some(&start), None)?, scan.stats.bounds.end);
     find(&context, &name, &group)?;
-    let first = scan.aside(move |scan| scan.walk(&ids, None, |_| false)).await?;
+    let first = scan.run_blocking(move |scan| scan.visit_messages(&ids, None, |_| false)).await?;
     let offset = first.map_or(end, |(_, offset)| offset);
-    audit(&actor, format!("rewound the group {} of the stream {name} to {start}", cut(&group)));
+    audit(
+        &actor,
+        format!("rewound the group {} of the stream {name} to {start}", truncate(&group)),
+    );
     let rewind = ConsumerOperation::Rewind { stream: &name, group: &group, offset };
     let is_done = commit(&context, &Operation::Reading(rewind)).await?;
     let status = find(&context, &name, &group)?;
@@ -41,7 +44,7 @@ pub(super) async fn delete(
         let message = format!("the stream's definition lists {group:?}: remove it there first");
         return Err(ApiError::new(Reason::OwnedByAnother, message));
     }
-    audit(&actor, format!("deleted the group {} of the stream {name}", cut(&group)));
+    audit(&actor, format!("deleted the group {} of the stream {name}", truncate(&group)));
     let deletion = ConsumerOperation::DeleteGroup { stream: &name, group: &group };
     Ok(Json(EntryDeleted { deleted: commit(&context, &Operation::Reading(deletion)).await? }))
 }
@@ -50,6 +53,9 @@ fn find(context: &AdminContext, name: &str, group: &str) -> Result<StreamGroupSt
     let found =
         context.kinds.integrations.stream_groups(name).into_iter().find(|it| it.name == group);
     found.ok_or_else(|| {
-        ApiError::new(Reason::NotFound, format!("the stream {name} has no group {:?}", cut(group)))
+        ApiError::new(
+            Reason::NotFound,
+            format!("the stream {name} has no group {:?}", truncate(group)),
+        )
     })
 }

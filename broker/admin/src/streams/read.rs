@@ -10,7 +10,7 @@ use broker_core::state::streams::Item;
 use super::scan::Scan;
 use crate::caller::Caller;
 use crate::messages::convert::{summary, user_properties};
-use crate::paging::limit;
+use crate::paging::page_size;
 use crate::route_definition::{Answer, Call};
 
 /// A page ends with the message that reaches this size.
@@ -21,16 +21,16 @@ pub(super) const SEARCH_TIME: Duration = Duration::from_secs(2);
 pub(super) async fn read(
     Call(context, caller, query): Call<StreamQuery, Caller>,
 ) -> Answer<StreamPage> {
-    let (limit, scan) = (limit(query.limit)?, Scan::of(&context, &query.name, query.filter)?);
+    let (limit, scan) = (page_size(query.limit)?, Scan::of(&context, &query.name, query.filter)?);
     let ids = scan.range(query.start.as_deref(), query.end.as_deref())?;
     let may_look = caller.role > AdminRole::Viewer;
     let shown_bytes = may_look.then_some(query.payload_bytes_max.unwrap_or(usize::MAX));
     if may_look {
         scan.audit(caller.actor(), "the messages");
     }
-    let page = scan.aside(move |scan| {
+    let page = scan.run_blocking(move |scan| {
         let (mut messages, mut bytes) = (Vec::new(), 0);
-        let stop = scan.walk(&ids, Some(Instant::now() + SEARCH_TIME), |item| {
+        let stop = scan.visit_messages(&ids, Some(Instant::now() + SEARCH_TIME), |item| {
             let has_room = messages.len() < limit && bytes < PAGE_BYTES;
             if has_room {
                 let message = message(item, shown_bytes);
@@ -56,13 +56,13 @@ pub(super) fn name_bytes(message: &StreamMessage) -> usize {
 /// Without `shown_bytes` it has neither payload nor properties.
 pub(super) fn message(item: Item<'_>, shown_bytes: Option<usize>) -> StreamMessage {
     let Stamp { client_id, username, .. } = item.stamp();
-    let publish = item.publish();
+    let publish = item.as_publish();
     let shown = publish.as_ref().zip(shown_bytes);
     StreamMessage {
         id: item.id,
         client_id,
         username,
-        summary: summary(&item.message()),
+        summary: summary(&item.to_message()),
         payload: shown.map(|(it, bytes)| Payload::of(it.payload, bytes)),
         content_type: shown.and_then(|(it, _)| it.properties.content_type).map(str::to_owned),
         user_properties: shown.map(|(it, _)| user_properties(&it.properties)).unwrap_or_default(),

@@ -12,7 +12,7 @@ use broker_core::topic::matches;
 use broker_core::types::Millis;
 use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
-use broker_records::audit::{AuditNote, cut};
+use broker_records::audit::{PendingAuditEntry, truncate};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -45,8 +45,8 @@ impl Scan {
         filter: Option<String>,
     ) -> Result<Self, ApiError> {
         check_filter(filter.as_deref())?;
-        let (streams, now) = (context.kinds.integrations.streams(), context.meta.now());
-        let stats = streams.store().stats(name).ok_or_else(|| unknown(name))?;
+        let (streams, now) = (context.kinds.integrations.streams(), context.raft.now());
+        let stats = streams.store().stats(name).ok_or_else(|| not_found(name))?;
         Ok(Self { streams, runtime: Handle::current(), name: name.to_owned(), filter, stats, now })
     }
 
@@ -61,7 +61,7 @@ impl Scan {
         let start = start.map_err(|error| invalid(format!("the start is invalid: {error}")))?;
         let end = end.map_or(Ok(Start::New), str::parse);
         let end = end.map_err(|error| invalid(format!("the end is invalid: {error}")))?;
-        let id = |start| time.least_id(start, now).unwrap_or(new);
+        let id = |start| time.start_id(start, now).unwrap_or(new);
         Ok(id(start)..id(end).min(new))
     }
 
@@ -71,13 +71,13 @@ impl Scan {
 
     /// Notes in the audit trail that the caller reads `what`.
     pub(super) fn audit(&self, actor: Actor, what: &str) {
-        let (name, filter) = (&self.name, cut(self.filter.as_deref().unwrap_or("#")));
+        let (name, filter) = (&self.name, truncate(self.filter.as_deref().unwrap_or("#")));
         let detail = format!("read {what} of {filter} in the stream {name}");
-        broker_services::audit::looked(AuditNote::action(actor, detail));
+        broker_services::audit::record_read(PendingAuditEntry::action(actor, detail));
     }
 
     /// Runs a scan on another thread once a permit is available.
-    pub(super) async fn aside<T: Send + 'static>(
+    pub(super) async fn run_blocking<T: Send + 'static>(
         self,
         search: impl FnOnce(&Self) -> Result<T, ApiError> + Send + 'static,
     ) -> Result<T, ApiError> {
@@ -91,7 +91,7 @@ impl Scan {
 
     /// Passes messages to `take` until it declines one or `deadline` passes. Returns the ID and
     /// offset at which it stopped, if before the end of `ids`.
-    pub(super) fn walk(
+    pub(super) fn visit_messages(
         &self,
         ids: &Range<u64>,
         deadline: Option<Instant>,
@@ -101,7 +101,7 @@ impl Scan {
         loop {
             let page = match self.read(offset)? {
                 Read::Page(page) if page.incarnation() == self.stats.bounds.incarnation => page,
-                Read::Page(_) | Read::Gone => return Err(unknown(&self.name)),
+                Read::Page(_) | Read::Gone => return Err(not_found(&self.name)),
                 Read::End | Read::Loading => return Ok(None),
                 Read::Overtaken(next) => {
                     offset = next;
@@ -113,7 +113,7 @@ impl Scan {
                 if item.id >= ids.end {
                     return Ok(None);
                 }
-                if is_late || self.selects(item) && !take(item) {
+                if is_late || self.matches_filter(item) && !take(item) {
                     return Ok(Some((item.id, item.offset)));
                 }
                 has_moved = true;
@@ -132,7 +132,7 @@ impl Scan {
     }
 
     /// Estimates the number of messages in this ID range, on any topic.
-    pub(super) fn count_near(&self, ids: &Range<u64>) -> u64 {
+    pub(super) fn estimate_count(&self, ids: &Range<u64>) -> u64 {
         self.seek(ids.end).saturating_sub(self.seek(ids.start))
     }
 
@@ -140,7 +140,7 @@ impl Scan {
         self.streams.store().seek(&self.name, id).unwrap_or(0)
     }
 
-    fn selects(&self, item: Item<'_>) -> bool {
+    fn matches_filter(&self, item: Item<'_>) -> bool {
         item.expires_at > self.now
             && self.filter.as_ref().is_none_or(|filter| matches(filter, item.topic()))
     }
@@ -152,6 +152,6 @@ impl Scan {
     }
 }
 
-fn unknown(name: &str) -> ApiError {
-    ApiError::new(Reason::NotFound, format!("there is no stream {:?}", cut(name)))
+fn not_found(name: &str) -> ApiError {
+    ApiError::new(Reason::NotFound, format!("there is no stream {:?}", truncate(name)))
 }

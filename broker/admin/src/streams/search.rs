@@ -13,7 +13,7 @@ use super::read::{PAGE_BYTES, SEARCH_TIME, message, name_bytes};
 use super::scan::Scan;
 use crate::api_error::ApiError;
 use crate::caller::Caller;
-use crate::paging::limit;
+use crate::paging::page_size;
 use crate::route_definition::{Answer, Call};
 
 /// The approximate size of a window, within [`WINDOW_MESSAGES`].
@@ -35,14 +35,14 @@ pub(super) async fn search(
         let message = "searching payloads requires the operator role";
         return Err(ApiError::new(Reason::Forbidden, message));
     }
-    let (limit, scan) = (limit(query.limit)?, Scan::of(&context, &query.name, query.filter)?);
+    let (limit, scan) = (page_size(query.limit)?, Scan::of(&context, &query.name, query.filter)?);
     let ids = scan.range(query.start.as_deref(), query.end.as_deref())?;
     let shown_bytes = may_look.then_some(query.payload_bytes_max.unwrap_or(usize::MAX));
     if may_look {
         scan.audit(caller.actor(), "the messages");
     }
     let search = Search { text: query.text, limit, shown_bytes };
-    scan.aside(move |scan| search.run(scan, ids)).await.map(Json)
+    scan.run_blocking(move |scan| search.run(scan, ids)).await.map(Json)
 }
 
 impl Search {
@@ -54,8 +54,8 @@ impl Search {
             let window = scan.window_start(&ids, count)..ids.end;
             // The window's newest matches that fit, and the newest one that does not.
             let (mut newest, mut omitted) = (VecDeque::new(), None);
-            scan.walk(&window, None, |item| {
-                if self.selects(item) {
+            scan.visit_messages(&window, None, |item| {
+                if self.matches_text(item) {
                     let message = message(item, self.shown_bytes);
                     let size = item.bytes() + name_bytes(&message);
                     bytes += size;
@@ -78,8 +78,8 @@ impl Search {
         Ok(StreamMatches { messages, next: (!ids.is_empty()).then(|| (ids.end - 1).to_string()) })
     }
 
-    fn selects(&self, item: Item<'_>) -> bool {
+    fn matches_text(&self, item: Item<'_>) -> bool {
         let has_text = |payload| contains_term(&String::from_utf8_lossy(payload), &self.text);
-        self.text.is_empty() || item.publish().is_some_and(|it| has_text(it.payload))
+        self.text.is_empty() || item.as_publish().is_some_and(|it| has_text(it.payload))
     }
 }

@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::scan::Scan;
 use crate::api_error::ApiError;
-use crate::paging::limit;
+use crate::paging::page_size;
 use crate::record_edits::invalid;
 use crate::route_definition::{Answer, Call};
 use crate::rule_dry_run::with_rule;
@@ -29,7 +29,7 @@ const OVERTIME: Duration = Duration::from_secs(2);
 pub(super) async fn series(
     Call(context, actor, query): Call<StreamSeriesQuery>,
 ) -> Answer<StreamSeries> {
-    let (limit, scan) = (limit(query.limit)?, Scan::of(&context, &query.name, query.filter)?);
+    let (limit, scan) = (page_size(query.limit)?, Scan::of(&context, &query.name, query.filter)?);
     let ids = scan.range(query.start.as_deref(), query.end.as_deref())?;
     let ids = ids.start.max(scan.stats.oldest_id.unwrap_or(ids.end))..ids.end;
     scan.audit(actor, "numbers");
@@ -42,12 +42,12 @@ pub(super) async fn series(
         let now_ns = scan.time().date(scan.now).0.cast_signed().saturating_mul(1_000_000);
         let context =
             Context { rule: "series", now_ns, schemas: Some(&schemas), ..Context::default() };
-        sum_up(&scan, &ids, limit, |item| number(&rule.query, &context, item))
+        aggregate(&scan, &ids, limit, |item| numeric_value(&rule.query, &context, item))
     });
     series.await?.map(Json)
 }
 
-fn sum_up(
+fn aggregate(
     scan: &Scan,
     ids: &Range<u64>,
     limit: usize,
@@ -68,13 +68,14 @@ fn sum_up(
         }
         // Messages come in bursts, so allot time by the share of the remaining messages.
         let own = first..ids.end.min(first + step);
-        let share = scan.count_near(&own) as f64 / scan.count_near(&(first..ids.end)).max(1) as f64;
+        let share =
+            scan.estimate_count(&own) as f64 / scan.estimate_count(&(first..ids.end)).max(1) as f64;
         let share = share.clamp(1.0 / (intervals - at) as f64, 1.0);
         let deadline = now + end.saturating_duration_since(now).mul_f64(share);
         let at_ms = scan.time().date_of_id(first).0;
         let mut point = StreamPoint { at_ms, ..StreamPoint::default() };
         let mut has_time = true;
-        let stop = scan.walk(&own, Some(deadline), |item| {
+        let stop = scan.visit_messages(&own, Some(deadline), |item| {
             if !has_time {
                 return false;
             }
@@ -91,13 +92,13 @@ fn sum_up(
     Ok(series)
 }
 
-fn number(query: &Query, context: &Context<'_>, item: Item<'_>) -> Option<f64> {
+fn numeric_value(query: &Query, context: &Context<'_>, item: Item<'_>) -> Option<f64> {
     #[derive(Deserialize)]
     struct Selected {
         number: Value,
     }
     let run = |message: &broker_sql::Message<'_>| query.run(message, context);
-    let rows = with_sql_message(&item.stamp(), &item.message(), "", run)?.ok()?;
+    let rows = with_sql_message(&item.stamp(), &item.to_message(), "", run)?.ok()?;
     match serde_json::from_str::<Selected>(&rows.first()?.to_json()).ok()?.number {
         Value::Bool(is_set) => Some(u8::from(is_set).into()),
         Value::String(text) => text.parse().ok().filter(|it: &f64| it.is_finite()),

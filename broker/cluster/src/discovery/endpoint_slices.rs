@@ -59,8 +59,8 @@ pub(super) struct Slices {
 
 impl Slices {
     /// Parses a list response.
-    pub(super) fn of_list(json: &[u8]) -> Result<Self, SliceError> {
-        let list: List = serde_json::from_slice(json).map_err(malformed)?;
+    pub(super) fn from_list(json: &[u8]) -> Result<Self, SliceError> {
+        let list: List = serde_json::from_slice(json).map_err(malformed_error)?;
         let mut slices = Self { version: list.metadata.resource_version, ..Self::default() };
         for slice in list.items {
             slices.put(slice);
@@ -69,13 +69,13 @@ impl Slices {
     }
 
     /// Applies one watch event.
-    pub(super) fn take(&mut self, json: &[u8]) -> Result<(), SliceError> {
-        let Event { kind, object } = serde_json::from_slice(json).map_err(malformed)?;
+    pub(super) fn apply_event(&mut self, json: &[u8]) -> Result<(), SliceError> {
+        let Event { kind, object } = serde_json::from_slice(json).map_err(malformed_error)?;
         if kind == "ERROR" {
             let message = object["message"].as_str().unwrap_or("no reason given");
             return Err(SliceError::Ended(message.to_owned()));
         }
-        let slice: Slice = serde_json::from_value(object).map_err(malformed)?;
+        let slice: Slice = serde_json::from_value(object).map_err(malformed_error)?;
         self.version.clone_from(&slice.metadata.resource_version);
         match kind.as_str() {
             "ADDED" | "MODIFIED" => self.put(slice),
@@ -101,7 +101,7 @@ impl Slices {
     }
 }
 
-fn malformed(error: serde_json::Error) -> SliceError {
+fn malformed_error(error: serde_json::Error) -> SliceError {
     SliceError::Malformed(error.to_string())
 }
 
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn ready_and_unready_endpoints_are_discovered_and_updated_by_a_watch() {
-        let mut slices = Slices::of_list(LIST).unwrap();
+        let mut slices = Slices::from_list(LIST).unwrap();
         assert_eq!(slices.targets(7), ["10.0.0.1:7", "10.0.0.2:7"].map(str::to_owned).into());
         let event = |kind: &str, name: &str, address: &str| {
             format!(
@@ -125,15 +125,15 @@ mod tests {
                 "endpoints":[{{"addresses":["{address}"]}}]}}}}"#
             )
         };
-        slices.take(event("ADDED", "d", "fd00::1").as_bytes()).unwrap();
-        slices.take(event("DELETED", "a", "10.0.0.1").as_bytes()).unwrap();
+        slices.apply_event(event("ADDED", "d", "fd00::1").as_bytes()).unwrap();
+        slices.apply_event(event("DELETED", "a", "10.0.0.1").as_bytes()).unwrap();
         assert_eq!(slices.targets(7), ["[fd00::1]:7".to_owned()].into());
         assert_eq!(slices.version, "9");
         let bookmark = br#"{"type":"BOOKMARK","object":{"metadata":{"resourceVersion":"12"}}}"#;
-        slices.take(bookmark).unwrap();
+        slices.apply_event(bookmark).unwrap();
         assert_eq!((slices.version.as_str(), slices.targets(7).len()), ("12", 1));
         let gone = br#"{"type":"ERROR","object":{"code":410,"message":"too old"}}"#;
-        assert_eq!(slices.take(gone), Err(SliceError::Ended("too old".to_owned())));
-        assert!(slices.take(b"{").is_err() && Slices::of_list(b"[]").is_err());
+        assert_eq!(slices.apply_event(gone), Err(SliceError::Ended("too old".to_owned())));
+        assert!(slices.apply_event(b"{").is_err() && Slices::from_list(b"[]").is_err());
     }
 }

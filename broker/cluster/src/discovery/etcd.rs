@@ -26,10 +26,10 @@ impl Discovery {
         let name = name.to_owned();
         tokio::spawn(async move {
             let mut at = 0;
-            while !finder.is_unwanted() {
+            while !finder.is_closed() {
                 let endpoint = &peers.endpoints[at % peers.endpoints.len()];
                 if let Err(problem) = serve(&peers, endpoint, &name, &mut finder).await {
-                    finder.failed(problem).await;
+                    finder.report_failure(problem).await;
                     at += 1;
                 }
             }
@@ -48,7 +48,7 @@ async fn serve(
     let client = Client::new(endpoint.clone(), peers.ca_file.clone(), peers.identity.clone());
     let mut etcd = Etcd(client.await?);
     etcd.log_in(peers).await?;
-    let grant = etcd.ask("/v3/lease/grant", &json!({ "TTL": peers.lease_seconds })).await?;
+    let grant = etcd.request("/v3/lease/grant", &json!({ "TTL": peers.lease_seconds })).await?;
     let lease = grant["ID"].as_str().ok_or("etcd did not grant a lease")?.to_owned();
     let value = peers.advertise.replace("{name}", name);
     let put = json!({
@@ -56,10 +56,10 @@ async fn serve(
         "value": encode(&value),
         "lease": lease,
     });
-    etcd.ask("/v3/kv/put", &put).await?;
+    etcd.request("/v3/kv/put", &put).await?;
     tokio::select! {
-        ended = etcd.renew(&lease, peers.lease_seconds) => ended,
-        ended = etcd.follow(&peers.prefix, finder) => ended,
+        ended = etcd.keep_lease_alive(&lease, peers.lease_seconds) => ended,
+        ended = etcd.list_and_watch(&peers.prefix, finder) => ended,
     }
 }
 
@@ -67,12 +67,12 @@ struct Etcd(Client);
 
 impl Etcd {
     async fn open(&self, path: &str, body: &Value) -> Result<StreamingResponse, String> {
-        self.0.call(path, Some(body.to_string())).await.map_err(|error| explain(&error))
+        self.0.call(path, Some(body.to_string())).await.map_err(|error| explain_error(&error))
     }
 
-    async fn ask(&self, path: &str, body: &Value) -> Result<Value, String> {
-        let whole = self.open(path, body).await?.whole().await;
-        let whole = whole.map_err(|error| explain(&error))?;
+    async fn request(&self, path: &str, body: &Value) -> Result<Value, String> {
+        let whole = self.open(path, body).await?.read_to_end().await;
+        let whole = whole.map_err(|error| explain_error(&error))?;
         serde_json::from_slice(&whole).map_err(|e| format!("invalid etcd response to {path}: {e}"))
     }
 
@@ -81,17 +81,17 @@ impl Etcd {
         let password = std::fs::read_to_string(file)
             .map_err(|error| format!("cannot read {}: {error}", file.display()))?;
         let login = json!({ "name": username, "password": password.trim_end_matches('\n') });
-        let answer = self.ask("/v3/auth/authenticate", &login).await?;
+        let answer = self.request("/v3/auth/authenticate", &login).await?;
         let token = answer["token"].as_str().ok_or("etcd returned no token for the user")?;
         self.0.authorization = Some(token.to_owned());
         Ok(())
     }
 
     /// Renews the lease until a renewal fails.
-    async fn renew(&self, lease: &str, seconds: u32) -> Result<(), String> {
+    async fn keep_lease_alive(&self, lease: &str, seconds: u32) -> Result<(), String> {
         loop {
             tokio::time::sleep(Duration::from_secs(seconds.into()) / RENEWALS).await;
-            let answer = self.ask("/v3/lease/keepalive", &json!({ "ID": lease })).await?;
+            let answer = self.request("/v3/lease/keepalive", &json!({ "ID": lease })).await?;
             // A missing TTL means that the lease has expired.
             if answer["result"]["TTL"].as_str().is_none() {
                 return Err("the lease has expired: registering this broker again".to_owned());
@@ -100,16 +100,20 @@ impl Etcd {
     }
 
     /// Lists and watches the registrations in a loop.
-    async fn follow(&self, prefix: &str, finder: &mut DiscoveryReporter) -> Result<(), String> {
-        let (key, end) = (encode(prefix), encode(&end_of(prefix)));
+    async fn list_and_watch(
+        &self,
+        prefix: &str,
+        finder: &mut DiscoveryReporter,
+    ) -> Result<(), String> {
+        let (key, end) = (encode(prefix), encode(&prefix_range_end(prefix)));
         loop {
             let range = json!({ "key": key, "range_end": end });
-            let found = self.ask("/v3/kv/range", &range).await?;
+            let found = self.request("/v3/kv/range", &range).await?;
             let mut registered = Registered::default();
             for kv in found["kvs"].as_array().into_iter().flatten() {
                 registered.put(kv);
             }
-            finder.listed(registered.targets());
+            finder.report_listed(registered.targets());
             let revision: u64 = found["header"]["revision"]
                 .as_str()
                 .and_then(|revision| revision.parse().ok())
@@ -131,20 +135,20 @@ async fn watch(
     registered: &mut Registered,
     finder: &mut DiscoveryReporter,
 ) -> Result<(), String> {
-    while let Some(line) = events.line().await.map_err(|error| explain(&error))? {
+    while let Some(line) = events.next_line().await.map_err(|error| explain_error(&error))? {
         let event: Value = serde_json::from_slice(&line)
             .map_err(|error| format!("invalid etcd watch event: {error}"))?;
-        if let Some(ended) = ended(&event) {
+        if let Some(ended) = watch_end_result(&event) {
             return ended;
         }
-        registered.take(&event["result"]["events"]);
-        finder.found(registered.targets());
+        registered.apply_events(&event["result"]["events"]);
+        finder.report_watched(registered.targets());
     }
     Err("etcd ended the watch".to_owned())
 }
 
 /// Returns the watch's result if this event terminates it.
-fn ended(event: &Value) -> Option<Result<(), String>> {
+fn watch_end_result(event: &Value) -> Option<Result<(), String>> {
     if let Some(error) = event.get("error") {
         return Some(Err(format!("etcd ended the watch: {error}")));
     }
@@ -161,7 +165,7 @@ fn ended(event: &Value) -> Option<Result<(), String>> {
 }
 
 /// Adds configuration advice to TLS errors.
-fn explain(error: &HttpError) -> String {
+fn explain_error(error: &HttpError) -> String {
     match error.0 {
         Cause::Untrusted => format!(
             "cannot verify etcd's certificate: set peers.discovery.etcd.ca_file to its CA, and use \
@@ -187,7 +191,7 @@ impl Registered {
         }
     }
 
-    fn take(&mut self, events: &Value) {
+    fn apply_events(&mut self, events: &Value) {
         for event in events.as_array().into_iter().flatten() {
             match event["type"].as_str() {
                 Some("DELETE") => {
@@ -213,7 +217,7 @@ fn decode(text: &str) -> Option<String> {
 }
 
 /// The exclusive end of the key range for `prefix`, which ends with a slash.
-fn end_of(prefix: &str) -> String {
+fn prefix_range_end(prefix: &str) -> String {
     format!("{}0", prefix.trim_end_matches('/'))
 }
 
@@ -226,32 +230,32 @@ mod tests {
         let kv = |key: &str, value: &str| json!({ "key": encode(key), "value": encode(value) });
         let mut registered = Registered::default();
         registered.put(&kv("/d/a", "a:1"));
-        registered.take(&json!([
+        registered.apply_events(&json!([
             { "kv": kv("/d/b", "b:1") },
             { "type": "PUT", "kv": kv("/d/a", "a:2") },
             { "type": "DELETE", "kv": { "key": encode("/d/b") } },
             { "kv": { "key": "%", "value": "%" } },
         ]));
         assert_eq!(registered.targets(), ["a:2".to_owned()].into());
-        registered.take(&Value::Null);
+        registered.apply_events(&Value::Null);
     }
 
     #[test]
     fn a_watch_relists_only_if_its_start_revision_is_compacted() {
-        assert_eq!(ended(&json!({ "result": { "created": true } })), None);
+        assert_eq!(watch_end_result(&json!({ "result": { "created": true } })), None);
         let compacted = json!({ "result": { "canceled": true, "compact_revision": "7" } });
-        assert_eq!(ended(&compacted), Some(Ok(())));
+        assert_eq!(watch_end_result(&compacted), Some(Ok(())));
         let denied = json!({ "result": { "created": true, "canceled": true,
             "cancel_reason": "permission denied" } });
-        let reason = ended(&denied).unwrap().unwrap_err();
+        let reason = watch_end_result(&denied).unwrap().unwrap_err();
         assert!(reason.contains("permission denied"), "{reason}");
-        assert!(ended(&json!({ "error": { "message": "gone" } })).unwrap().is_err());
+        assert!(watch_end_result(&json!({ "error": { "message": "gone" } })).unwrap().is_err());
     }
 
     #[test]
     fn the_key_range_covers_exactly_the_prefix() {
         let prefix = "/dunlin/fleet/brokers/";
-        let end = end_of(prefix);
+        let end = prefix_range_end(prefix);
         for (key, is_within) in [("a", true), ("zz", true), ("\u{7f}", true)] {
             let key = format!("{prefix}{key}");
             assert_eq!(key.as_str() >= prefix && key < end, is_within, "{key}");

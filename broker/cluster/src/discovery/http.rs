@@ -84,31 +84,33 @@ impl Client {
         json: Option<String>,
     ) -> Result<StreamingResponse, HttpError> {
         let asked = async {
-            let (status, mut answer) =
-                self.ask(path, json).await.map_err(|error| ended(&self.address, &*error))?;
+            let (status, mut answer) = self
+                .send_request(path, json)
+                .await
+                .map_err(|error| classify_error(&self.address, &*error))?;
             if status == StatusCode::OK {
                 return Ok(answer);
             }
-            let (status, body) = (status.as_u16(), answer.whole().await.unwrap_or_default());
+            let (status, body) = (status.as_u16(), answer.read_to_end().await.unwrap_or_default());
             let body = String::from_utf8_lossy(&body);
             let text = format!("{} returned {status}: {body:.500}", self.address);
             Err(HttpError(Cause::Refused(status), text))
         };
         let asked = tokio::time::timeout(HEAD_TIMEOUT, asked).await;
-        asked.unwrap_or_else(|_| Err(broken(&self.address, "request timed out")))
+        asked.unwrap_or_else(|_| Err(broken_error(&self.address, "request timed out")))
     }
 
-    async fn ask(
+    async fn send_request(
         &self,
         path: &str,
         json: Option<String>,
     ) -> Result<(StatusCode, StreamingResponse), Box<dyn Error + Send + Sync>> {
-        let tcp = net::tcp(&self.server.host, self.server.port).await?;
+        let tcp = net::connect_tcp(&self.server.host, self.server.port).await?;
         let stream = match &self.tls {
-            Some(config) => net::secure(tcp, &self.server.host, Arc::clone(config)).await?,
+            Some(config) => net::tls_handshake(tcp, &self.server.host, Arc::clone(config)).await?,
             None => Box::new(tcp),
         };
-        let (mut sender, _socket) = http_client::speak(stream).await?;
+        let (mut sender, _socket) = http_client::start_http1(stream).await?;
         let mut request = Request::builder()
             .method(if json.is_some() { Method::POST } else { Method::GET })
             .uri(path)
@@ -125,21 +127,23 @@ impl Client {
     }
 }
 
-fn broken(address: &str, reason: &str) -> HttpError {
+fn broken_error(address: &str, reason: &str) -> HttpError {
     HttpError(Cause::Broken, format!("{address}: {reason}"))
 }
 
 /// Classifies a connection error. TLS 1.3 rejects client certificates after the handshake.
-fn ended(address: &str, error: &(dyn Error + 'static)) -> HttpError {
+fn classify_error(address: &str, error: &(dyn Error + 'static)) -> HttpError {
     let cause = match tls_error(error) {
         Some(rustls::Error::InvalidCertificate(_)) => Cause::Untrusted,
-        Some(rustls::Error::AlertReceived(alert)) if is_of_certificate(*alert) => Cause::Distrusts,
+        Some(rustls::Error::AlertReceived(alert)) if is_certificate_alert(*alert) => {
+            Cause::Distrusts
+        }
         _ => Cause::Broken,
     };
-    HttpError(cause, Failure::of(error).at(address).text())
+    HttpError(cause, Failure::from_error(error).context(address).text())
 }
 
-const fn is_of_certificate(alert: AlertDescription) -> bool {
+const fn is_certificate_alert(alert: AlertDescription) -> bool {
     matches!(
         alert,
         AlertDescription::CertificateRequired
@@ -155,41 +159,41 @@ const fn is_of_certificate(alert: AlertDescription) -> bool {
 
 impl StreamingResponse {
     /// Reads the whole body, with a timeout.
-    pub(super) async fn whole(&mut self) -> Result<Vec<u8>, HttpError> {
+    pub(super) async fn read_to_end(&mut self) -> Result<Vec<u8>, HttpError> {
         let read = async {
-            while self.more().await? {}
+            while self.read_chunk().await? {}
             Ok(())
         };
         match tokio::time::timeout(BODY_TIMEOUT, read).await {
             Ok(read) => read?,
-            Err(_) => return Err(broken(&self.address, "timed out reading the response")),
+            Err(_) => return Err(broken_error(&self.address, "timed out reading the response")),
         }
         Ok(std::mem::take(&mut self.received).to_vec())
     }
 
     /// Returns the next line without its terminator; `None` at the end of the response.
-    pub(super) async fn line(&mut self) -> Result<Option<Bytes>, HttpError> {
+    pub(super) async fn next_line(&mut self) -> Result<Option<Bytes>, HttpError> {
         loop {
             if let Some(end) = self.received.iter().position(|byte| *byte == b'\n') {
                 let mut line = self.received.split_to(end + 1);
                 line.truncate(end);
                 return Ok(Some(line.freeze()));
             }
-            if !self.more().await? {
+            if !self.read_chunk().await? {
                 let rest = std::mem::take(&mut self.received);
                 return Ok((!rest.is_empty()).then(|| rest.freeze()));
             }
         }
     }
 
-    async fn more(&mut self) -> Result<bool, HttpError> {
+    async fn read_chunk(&mut self) -> Result<bool, HttpError> {
         match self.body.frame().await {
             None => Ok(false),
-            Some(Err(error)) => Err(ended(&self.address, &error)),
+            Some(Err(error)) => Err(classify_error(&self.address, &error)),
             Some(Ok(frame)) => {
                 if let Some(data) = frame.data_ref() {
                     if self.received.len() + data.len() > BYTES_MAX {
-                        return Err(broken(&self.address, "the response is too large"));
+                        return Err(broken_error(&self.address, "the response is too large"));
                     }
                     self.received.extend_from_slice(data);
                 }
@@ -220,7 +224,7 @@ mod tests {
         let _client = half.await.unwrap();
         // The paused clock auto-advances when the runtime is idle.
         tokio::time::pause();
-        let error = answer.whole().await.unwrap_err().to_string();
+        let error = answer.read_to_end().await.unwrap_err().to_string();
         assert!(error.ends_with("timed out reading the response"), "{error}");
     }
 

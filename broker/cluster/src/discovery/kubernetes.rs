@@ -25,10 +25,10 @@ impl Discovery {
     pub fn kubernetes(peers: KubernetesPeers) -> Self {
         let (mut finder, found) = DiscoveryReporter::new("the Kubernetes API server");
         tokio::spawn(async move {
-            while !finder.is_unwanted() {
+            while !finder.is_closed() {
                 match watch(&peers, &mut finder).await {
                     Ok(()) => DiscoveryReporter::pause().await,
-                    Err(problem) => finder.failed(problem).await,
+                    Err(problem) => finder.report_failure(problem).await,
                 }
             }
         });
@@ -40,7 +40,7 @@ impl Discovery {
 async fn watch(peers: &KubernetesPeers, finder: &mut DiscoveryReporter) -> Result<(), String> {
     let namespace = match &peers.namespace {
         Some(namespace) => namespace.clone(),
-        None => text(&Path::new(MOUNTED).join("namespace"))?,
+        None => read_text(&Path::new(MOUNTED).join("namespace"))?,
     };
     let client = client(peers).await?;
     let path = format!(
@@ -48,21 +48,24 @@ async fn watch(peers: &KubernetesPeers, finder: &mut DiscoveryReporter) -> Resul
          kubernetes.io%2Fservice-name%3D{}",
         peers.service
     );
-    let mut listed = client.call(&path, None).await.map_err(|e| explain(&e, "list", &namespace))?;
-    let listed = listed.whole().await.map_err(|e| explain(&e, "list", &namespace))?;
-    let mut slices = Slices::of_list(&listed).map_err(|error| error.to_string())?;
-    finder.listed(slices.targets(peers.port));
+    let mut listed =
+        client.call(&path, None).await.map_err(|e| explain_error(&e, "list", &namespace))?;
+    let listed = listed.read_to_end().await.map_err(|e| explain_error(&e, "list", &namespace))?;
+    let mut slices = Slices::from_list(&listed).map_err(|error| error.to_string())?;
+    finder.report_listed(slices.targets(peers.port));
     let path = format!(
         "{path}&watch=true&allowWatchBookmarks=true&timeoutSeconds={WATCH_SECONDS}&resourceVersion={}",
         slices.version
     );
     let mut events =
-        client.call(&path, None).await.map_err(|e| explain(&e, "watch", &namespace))?;
-    finder.found(slices.targets(peers.port));
+        client.call(&path, None).await.map_err(|e| explain_error(&e, "watch", &namespace))?;
+    finder.report_watched(slices.targets(peers.port));
     let follow = async {
-        while let Some(line) = events.line().await.map_err(|e| explain(&e, "watch", &namespace))? {
-            slices.take(&line).map_err(|error| error.to_string())?;
-            finder.found(slices.targets(peers.port));
+        while let Some(line) =
+            events.next_line().await.map_err(|e| explain_error(&e, "watch", &namespace))?
+        {
+            slices.apply_event(&line).map_err(|error| error.to_string())?;
+            finder.report_watched(slices.targets(peers.port));
         }
         Ok(())
     };
@@ -72,19 +75,20 @@ async fn watch(peers: &KubernetesPeers, finder: &mut DiscoveryReporter) -> Resul
 }
 
 async fn client(peers: &KubernetesPeers) -> Result<Client, String> {
-    let server = peers.server.clone().map_or_else(in_cluster, Ok)?;
+    let server = peers.server.clone().map_or_else(in_cluster_server, Ok)?;
     let file =
         |given: &Option<PathBuf>, name| given.clone().unwrap_or(Path::new(MOUNTED).join(name));
     let is_tls = server.is_tls;
     let mut client = Client::new(server, Some(file(&peers.ca_file, "ca.crt")), None).await?;
     // A plaintext proxy adds its own credentials.
     if is_tls {
-        client.authorization = Some(format!("Bearer {}", text(&file(&peers.token_file, "token"))?));
+        client.authorization =
+            Some(format!("Bearer {}", read_text(&file(&peers.token_file, "token"))?));
     }
     Ok(client)
 }
 
-fn in_cluster() -> Result<Server, String> {
+fn in_cluster_server() -> Result<Server, String> {
     let variable = |name: &str| {
         std::env::var(name).map_err(|_| {
             format!(
@@ -98,7 +102,7 @@ fn in_cluster() -> Result<Server, String> {
     Ok(Server { is_tls: true, host: variable("KUBERNETES_SERVICE_HOST")?, port })
 }
 
-fn text(path: &Path) -> Result<String, String> {
+fn read_text(path: &Path) -> Result<String, String> {
     let read = std::fs::read_to_string(path);
     read.map(|text| text.trim().to_owned()).map_err(|error| {
         format!(
@@ -109,7 +113,7 @@ fn text(path: &Path) -> Result<String, String> {
 }
 
 /// Adds configuration advice to API server errors.
-fn explain(error: &HttpError, verb: &str, namespace: &str) -> String {
+fn explain_error(error: &HttpError, verb: &str, namespace: &str) -> String {
     match error.0 {
         Cause::Refused(403) => format!(
             "the broker's service account may not {verb} endpointslices.discovery.k8s.io in namespace \
@@ -147,7 +151,7 @@ mod tests {
                 "watch endpointslices.discovery.k8s.io in namespace iot: give it a Role",
             ),
         ] {
-            let explained = explain(&HttpError(cause, "api:443: no".into()), "watch", "iot");
+            let explained = explain_error(&HttpError(cause, "api:443: no".into()), "watch", "iot");
             assert!(explained.contains(said) && explained.contains("api:443"), "{explained}");
         }
     }

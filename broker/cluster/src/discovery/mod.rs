@@ -44,7 +44,7 @@ impl Discovery {
             Self::Static { peers } => peers.clone(),
             Self::Dns { host, port } => vec![format!("{host}:{port}")],
             Self::Watched(found) => {
-                let (targets, problem) = found.now();
+                let (targets, problem) = found.current();
                 unresolved.extend(problem.map(|problem| ("the watch".to_owned(), problem)));
                 targets.into_iter().collect()
             }

@@ -23,10 +23,12 @@ impl Discovery {
     pub fn srv(peers: SrvPeers) -> Self {
         let (mut finder, found) = DiscoveryReporter::new("DNS");
         tokio::spawn(async move {
-            while !finder.is_unwanted() {
+            while !finder.is_closed() {
                 if let Err(problem) = poll(&peers, &mut finder).await {
                     let name = &peers.name;
-                    finder.failed(format!("peers.discovery.srv.name {name}: {problem}")).await;
+                    finder
+                        .report_failure(format!("peers.discovery.srv.name {name}: {problem}"))
+                        .await;
                 }
             }
         });
@@ -55,9 +57,9 @@ fn resolver(nameservers: &[SocketAddr]) -> Result<TokioResolver, NetError> {
 
 /// Every broker connects to all others, so priorities and weights don't matter.
 async fn poll(peers: &SrvPeers, finder: &mut DiscoveryReporter) -> Result<(), String> {
-    let resolver = resolver(&peers.nameservers).map_err(describe)?;
-    while !finder.is_unwanted() {
-        let response = resolver.srv_lookup(peers.name.as_str()).await.map_err(describe)?;
+    let resolver = resolver(&peers.nameservers).map_err(describe_error)?;
+    while !finder.is_closed() {
+        let response = resolver.srv_lookup(peers.name.as_str()).await.map_err(describe_error)?;
         let (mut records, mut lookups) = (Vec::new(), Vec::new());
         for record in response.answers().iter().take(ADDRESSES_MAX) {
             if let RData::SRV(record) = &record.data {
@@ -72,20 +74,20 @@ async fn poll(peers: &SrvPeers, finder: &mut DiscoveryReporter) -> Result<(), St
                 Ok(ips) => addresses
                     .extend(ips.iter().map(|ip| SocketAddr::new(ip, record.port).to_string())),
                 Err(error) => {
-                    problems.insert(format!("target {}: {}", record.target, describe(error)));
+                    problems.insert(format!("target {}: {}", record.target, describe_error(error)));
                 }
             }
         }
         if let Some(problem) = problems.pop_first() {
-            finder.listed(addresses);
+            finder.report_listed(addresses);
             return Err(problem);
         }
-        finder.found(addresses);
+        finder.report_watched(addresses);
         DiscoveryReporter::pause().await;
     }
     Ok(())
 }
 
-fn describe(error: NetError) -> String {
+fn describe_error(error: NetError) -> String {
     if error.is_no_records_found() { "no such DNS record".to_owned() } else { error.to_string() }
 }

@@ -26,7 +26,7 @@ pub struct DiscoveredPeers(watch::Receiver<State>);
 impl DiscoveredPeers {
     /// Returns the current addresses, and why they may be stale.
     #[must_use]
-    pub fn now(&mut self) -> (BTreeSet<String>, Option<String>) {
+    pub fn current(&mut self) -> (BTreeSet<String>, Option<String>) {
         let State { targets, problem } = self.0.borrow_and_update().clone();
         (targets, problem)
     }
@@ -43,24 +43,24 @@ impl DiscoveredPeers {
 #[derive(Debug)]
 pub(super) struct DiscoveryReporter {
     /// Name of the discovery source, for log messages.
-    what: &'static str,
+    source_name: &'static str,
     state: watch::Sender<State>,
     backoff: Backoff,
 }
 
 impl DiscoveryReporter {
     /// Creates both halves, with no addresses.
-    pub(super) fn new(what: &'static str) -> (Self, DiscoveredPeers) {
-        let problem = Some(format!("{what} has not responded yet"));
+    pub(super) fn new(source_name: &'static str) -> (Self, DiscoveredPeers) {
+        let problem = Some(format!("{source_name} has not responded yet"));
         let (state, receiver) = watch::channel(State { problem, ..State::default() });
         (
-            Self { what, state, backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX) },
+            Self { source_name, state, backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX) },
             DiscoveredPeers(receiver),
         )
     }
 
     /// Publishes the result of a list. Keeps any error, because the watch may still fail.
-    pub(super) fn listed(&self, targets: BTreeSet<String>) {
+    pub(super) fn report_listed(&self, targets: BTreeSet<String>) {
         self.state.send_if_modified(|state| {
             let is_new = state.targets != targets;
             state.targets = targets;
@@ -69,11 +69,15 @@ impl DiscoveryReporter {
     }
 
     /// Publishes the addresses once the watch is established.
-    pub(super) fn found(&mut self, targets: BTreeSet<String>) {
+    pub(super) fn report_watched(&mut self, targets: BTreeSet<String>) {
         self.backoff.failures = 0;
         self.state.send_if_modified(|state| {
             if state.problem.take().is_some() {
-                tracing::info!(brokers = targets.len(), "discovered brokers through {}", self.what);
+                tracing::info!(
+                    brokers = targets.len(),
+                    "discovered brokers through {}",
+                    self.source_name
+                );
             } else if state.targets == targets {
                 return false;
             }
@@ -83,7 +87,7 @@ impl DiscoveryReporter {
     }
 
     /// Reports a failed watch and keeps the known addresses. Logs each reason once.
-    pub(super) async fn failed(&mut self, problem: String) {
+    pub(super) async fn report_failure(&mut self, problem: String) {
         self.state.send_if_modified(|state| {
             let is_new = state.problem.as_ref() != Some(&problem);
             if is_new {
@@ -91,13 +95,13 @@ impl DiscoveryReporter {
                     problem,
                     known = state.targets.len(),
                     "cannot discover brokers through {}: keeping the known addresses",
-                    self.what
+                    self.source_name
                 );
                 state.problem = Some(problem);
             }
             is_new
         });
-        tokio::time::sleep(self.backoff.pause()).await;
+        tokio::time::sleep(self.backoff.next_delay()).await;
     }
 
     /// Delays a relist, to avoid a busy loop if the server ends each watch immediately.
@@ -106,7 +110,7 @@ impl DiscoveryReporter {
     }
 
     /// Whether all receivers have been dropped.
-    pub(super) fn is_unwanted(&self) -> bool {
+    pub(super) fn is_closed(&self) -> bool {
         self.state.receiver_count() == 0
     }
 }

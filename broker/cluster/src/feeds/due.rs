@@ -45,8 +45,8 @@ impl<E: Environment> Feeds<E> {
     /// Validates due wills and delayed messages while this broker is leader. Runs until dropped.
     ///
     /// A message without a verdict stays pending. Retries run separately, and delay only its client.
-    pub async fn evaluate_due(self) {
-        while self.meta.time_known().await.is_err() {}
+    pub async fn validate_due_messages(self) {
+        while self.raft.wait_time_known().await.is_err() {}
         let (visited, retries) = watch::channel(0);
         futures::future::join(self.validate_new(visited), self.retry_pending(retries)).await;
     }
@@ -54,7 +54,7 @@ impl<E: Environment> Feeds<E> {
     /// Visits each message once, and publishes the last number in `visited`.
     async fn validate_new(&self, visited: watch::Sender<u64>) {
         loop {
-            self.lead().await;
+            self.wait_until_leader().await;
             let after = *visited.borrow();
             let due = poll_fn(|context| {
                 let due = self.pending(after, Some(context.waker()));
@@ -63,7 +63,7 @@ impl<E: Environment> Feeds<E> {
             .await;
             let last = due.last().map_or(after, |it| it.number);
             match self
-                .settle_all(
+                .validate_all(
                     due.into_iter().filter(|it| !it.has_predecessor).collect(),
                     &mut Blocked::new(),
                 )
@@ -82,15 +82,15 @@ impl<E: Environment> Feeds<E> {
     async fn retry_pending(&self, mut visited: watch::Receiver<u64>) {
         let mut retry = Retry::default();
         loop {
-            self.lead().await;
+            self.wait_until_leader().await;
             let (end, mut after, mut blocked) = (*visited.borrow_and_update(), 0, Blocked::new());
-            while self.store.unjudged_numbers().is_some_and(|(first, _)| first <= end) {
+            while self.store.unvalidated_numbers().is_some_and(|(first, _)| first <= end) {
                 let due = VecDeque::from_iter(
                     self.pending(after, None).into_iter().take_while(|it| it.number <= end),
                 );
                 let Some(last) = due.back() else { break };
                 after = last.number;
-                if self.settle_all(due, &mut blocked).await.is_err() {
+                if self.validate_all(due, &mut blocked).await.is_err() {
                     break;
                 }
             }
@@ -98,17 +98,17 @@ impl<E: Environment> Feeds<E> {
                 retry = Retry::default();
                 let _ = visited.changed().await;
             }
-            retry.fail(self.meta.now());
-            E::Runtime::sleep(Duration::from_millis(retry.due.since(self.meta.now()))).await;
+            retry.record_failure(self.raft.now());
+            E::Runtime::sleep(Duration::from_millis(retry.due.since(self.raft.now()))).await;
         }
     }
 
     /// Waits until this broker is leader.
-    async fn lead(&self) {
+    async fn wait_until_leader(&self) {
         if self
-            .meta
+            .raft
             .leadership()
-            .wait_for(|it| it.leader == Some(self.meta.node_id()))
+            .wait_for(|it| it.leader == Some(self.raft.node_id()))
             .await
             .is_err()
         {
@@ -118,23 +118,23 @@ impl<E: Environment> Feeds<E> {
     }
 
     fn pending(&self, after: u64, waker: Option<&Waker>) -> Vec<Unvalidated> {
-        self.store.unjudged(self.meta.now(), after, (DUE_AT_ONCE, BATCH_BYTES), waker)
+        self.store.unvalidated(self.raft.now(), after, (DUE_AT_ONCE, BATCH_BYTES), waker)
     }
 
     /// Validates messages in order. If that is slow, those of different clients run concurrently.
-    async fn settle_all(
+    async fn validate_all(
         &self,
         mut due: VecDeque<Unvalidated>,
         blocked: &mut Blocked,
     ) -> Result<(), FeedError> {
         while !due.is_empty() {
-            (due, *blocked) = self.settle(due, std::mem::take(blocked)).await?;
+            (due, *blocked) = self.validate_batch(due, std::mem::take(blocked)).await?;
             due.retain(|it| !is_blocked(blocked, it));
             let (mut clients, mut calls) = (BTreeSet::new(), Vec::new());
             while calls.len() < CONCURRENT_BATCH
                 && let Some(one) = due.pop_front_if(|it| clients.insert(it.stamp.client_id.clone()))
             {
-                calls.push(self.settle([one].into(), Blocked::new()));
+                calls.push(self.validate_batch([one].into(), Blocked::new()));
             }
             let mut calls = futures::stream::iter(calls).buffer_unordered(CONCURRENCY);
             while let Some(settled) = calls.next().await {
@@ -145,38 +145,39 @@ impl<E: Environment> Feeds<E> {
     }
 
     /// Validates the first messages, and returns the rest.
-    async fn settle(
+    async fn validate_batch(
         &self,
         mut due: VecDeque<Unvalidated>,
         mut blocked: Blocked,
     ) -> Result<(VecDeque<Unvalidated>, Blocked), FeedError> {
-        if self.meta.leadership().borrow().leader != Some(self.meta.node_id()) {
+        if self.raft.leadership().borrow().leader != Some(self.raft.node_id()) {
             return Err(FeedError::Unavailable);
         }
         let feeds = self.clone();
         let visited =
-            E::blocking(move || Ok((feeds.visit(&mut due, &mut blocked), due, blocked))).await;
+            E::blocking(move || Ok((feeds.collect_verdicts(&mut due, &mut blocked), due, blocked)))
+                .await;
         let (verdicts, due, blocked) = visited.map_err(|_| FeedError::Unavailable)?;
         self.commit_verdicts(verdicts?).await.map(|()| (due, blocked))
     }
 
     /// May block on an extension.
-    fn visit(
+    fn collect_verdicts(
         &self,
         due: &mut VecDeque<Unvalidated>,
         blocked: &mut Blocked,
     ) -> Result<Verdicts, FeedError> {
-        let mut gate = self.gates.as_ref().map_or(Ok(None), |gates| gates())?;
-        let (mut verdicts, end) = (Vec::new(), self.meta.now().plus(BATCH_MILLIS_MAX));
-        while let Some(one) = due.pop_front_if(|_| self.meta.now() < end) {
+        let mut gate = self.validators.as_ref().map_or(Ok(None), |gates| gates())?;
+        let (mut verdicts, end) = (Vec::new(), self.raft.now().plus(BATCH_MILLIS_MAX));
+        while let Some(one) = due.pop_front_if(|_| self.raft.now() < end) {
             if is_blocked(blocked, &one) {
                 continue;
             }
-            let result = gate
-                .as_mut()
-                .and_then(|gate| self.evaluate_one(gate, Purpose::Due, (&one.stamp, &one.message)));
+            let result = gate.as_mut().and_then(|gate| {
+                self.validate_message(gate, Purpose::Due, (&one.stamp, &one.message))
+            });
             if result.as_ref().is_some_and(Validated::must_retry)
-                && one.message.expires_at() > self.meta.now()
+                && one.message.expires_at() > self.raft.now()
             {
                 blocked.insert((
                     one.stamp.client_id,
@@ -193,10 +194,11 @@ impl<E: Environment> Feeds<E> {
         let (mut operations, mut places) = (Vec::new(), Vec::new());
         for &(number, ref result) in &verdicts {
             places.push((number, operations.len()));
-            let is_passed = result.as_ref().is_none_or(Validated::is_passed);
-            let others = result.iter().flat_map(Validated::others).map(MessageForm::of).collect();
+            let is_passed = result.as_ref().is_none_or(Validated::is_accepted);
+            let others =
+                result.iter().flat_map(Validated::derived_messages).map(MessageForm::of).collect();
             operations.push(Operation::Validated { number, is_passed, others });
-            operations.extend(result.iter().flat_map(Validated::notes));
+            operations.extend(result.iter().flat_map(Validated::report_operations));
         }
         let outcomes = self.propose_operations(operations, CommitLevel::AppliedHere).await?;
         for (number, place) in places {

@@ -14,7 +14,7 @@ use openraft::AsyncRuntime;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, oneshot};
 
-use super::{Feeds, removals};
+use super::{Feeds, removal_operations};
 use crate::{Environment, Process, spawn};
 use broker_process::poison_free_lock::lock;
 
@@ -83,7 +83,7 @@ impl<E: Environment> Feeds<E> {
     }
 
     /// Proposes operations until they are committed.
-    async fn insist(&self, operations: Vec<FeedOperation<'_>>, reach: CommitLevel) {
+    async fn commit(&self, operations: Vec<FeedOperation<'_>>, reach: CommitLevel) {
         while self.propose(operations.clone(), reach).await.is_err() {
             E::Runtime::sleep(RETRY_PAUSE).await;
         }
@@ -98,7 +98,7 @@ impl<E: Environment> Member<E> {
             feeds: feeds.clone(),
             feed: feed.clone(),
             attachment,
-            joined_at: feeds.meta.now(),
+            joined_at: feeds.raft.now(),
             cursor: Mutex::default(),
             changes: Arc::default(),
             acknowledged: Arc::clone(&acknowledged),
@@ -108,10 +108,10 @@ impl<E: Environment> Member<E> {
         member.feeds.spawn(async move {
             while asked.recv().await.is_some() {
                 let numbers = std::mem::take(&mut *lock(&acknowledged));
-                feeds.insist(removals(&feed, &numbers), CommitLevel::Later).await;
+                feeds.commit(removal_operations(&feed, &numbers), CommitLevel::Later).await;
             }
             let leave = FeedOperation::Leave { feed: &feed, attachment };
-            feeds.insist(vec![leave], CommitLevel::AppliedHere).await;
+            feeds.commit(vec![leave], CommitLevel::AppliedHere).await;
             drop(has_left);
         });
         member
@@ -128,26 +128,29 @@ impl<E: Environment> Member<E> {
         self.feeds.store.feeds().next_after(&self.feed, self.attachment, after).ok().flatten()
     }
 
-    fn is_cut_off(&self) -> bool {
-        let since = Millis(self.feeds.meta.now().0.saturating_sub(CUT_OFF_MILLIS));
+    fn has_lost_contact(&self) -> bool {
+        let since = Millis(self.feeds.raft.now().0.saturating_sub(CUT_OFF_MILLIS));
         since > self.joined_at && !self.feeds.store.is_confirmed_at(since)
     }
 
     /// Calls `look` after each change until it finds something, or the membership ends.
-    async fn wait<T>(&self, mut look: impl FnMut(MemberRole) -> Option<T>) -> Result<T, FeedError> {
+    async fn wait_until<T>(
+        &self,
+        mut look: impl FnMut(MemberRole) -> Option<T>,
+    ) -> Result<T, FeedError> {
         let (store, waker) = (&self.feeds.store, Waker::from(Arc::clone(&self.changes)));
         loop {
             let mut changed = pin!(self.changes.0.notified());
             // Register before checking, so that no wake-up is missed.
             changed.as_mut().enable();
-            let standing = store.feeds().watch(&self.feed, self.attachment, &waker);
-            if standing == MemberRole::Gone || self.is_cut_off() {
+            let standing = store.feeds().watch_role(&self.feed, self.attachment, &waker);
+            if standing == MemberRole::Gone || self.has_lost_contact() {
                 return Err(FeedError::Lost);
             }
             if let Some(found) = look(standing) {
                 return Ok(found);
             }
-            if store.is_alone() {
+            if store.is_only_replica() {
                 changed.await;
             } else {
                 let _ = E::Runtime::timeout(CUT_OFF_CHECK, changed).await;
@@ -158,7 +161,7 @@ impl<E: Environment> Member<E> {
 
 impl<E: Environment> FeedMember for Member<E> {
     async fn turn(&self) -> Result<(), FeedError> {
-        self.wait(|standing| (standing == MemberRole::First).then_some(())).await?;
+        self.wait_until(|standing| (standing == MemberRole::First).then_some(())).await?;
         self.feeds.queue_newly_retained(&self.feed).await
     }
 
@@ -167,12 +170,12 @@ impl<E: Environment> FeedMember for Member<E> {
     }
 
     async fn lost(&self) {
-        let _ = self.wait(|_| None::<()>).await;
+        let _ = self.wait_until(|_| None::<()>).await;
     }
 
     async fn read(&self, count_max: usize, bytes_max: usize) -> Result<Vec<Queued>, FeedError> {
         let store = self.feeds.store.feeds();
-        let read = self.wait(|_| {
+        let read = self.wait_until(|_| {
             let cursor = &mut lock(&self.cursor);
             let read = store.read(&self.feed, self.attachment, cursor, count_max, bytes_max);
             // A damaged message is read again after its repair.

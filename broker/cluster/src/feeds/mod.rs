@@ -55,7 +55,7 @@ struct Part {
 /// The feeds of the cluster. Cheap to clone, and usable from any thread with a runtime.
 #[derive(Clone)]
 pub struct Feeds<E: Environment = Process> {
-    meta: RaftGroup<E>,
+    raft: RaftGroup<E>,
     store: Arc<ReplicatedState>,
     /// Runs the members' commits, which must outlast a member's own thread.
     runtime: Option<Handle>,
@@ -63,33 +63,33 @@ pub struct Feeds<E: Environment = Process> {
     reserve: Arc<AtomicUsize>,
     /// Whether a new filter skips retained messages whose publishers are no longer authorised.
     checks_retained_source: bool,
-    gates: Option<ValidatorFactory>,
+    validators: Option<ValidatorFactory>,
 }
 
 impl<E: Environment> Feeds<E> {
     /// Starts nothing. The caller's runtime later commits the members' acknowledgements.
     #[must_use]
-    pub fn new(meta: RaftGroup<E>) -> Self {
+    pub fn new(raft: RaftGroup<E>) -> Self {
         let (runtime, reserve) = (Handle::try_current().ok(), Arc::new(RESERVE_BYTES.into()));
         Self {
-            store: meta.state(),
-            meta,
+            store: raft.state(),
+            raft,
             runtime,
             reserve,
             checks_retained_source: false,
-            gates: None,
+            validators: None,
         }
     }
 
     /// The streams of the same cluster.
     #[must_use]
     pub fn streams(&self) -> Streams<E> {
-        Streams::new(self.meta.clone())
+        Streams::new(self.raft.clone())
     }
 
     /// Applies `retained.check_source`.
     #[must_use]
-    pub const fn checking_retained_source(mut self, is_checked: bool) -> Self {
+    pub const fn with_retained_source_check(mut self, is_checked: bool) -> Self {
         self.checks_retained_source = is_checked;
         self
     }
@@ -125,8 +125,8 @@ impl<E: Environment> Feeds<E> {
 
     /// This cluster's ID for bridge loop detection; 0 before the first feed is declared.
     #[must_use]
-    pub fn site(&self) -> u64 {
-        self.store.feeds().site()
+    pub fn site_id(&self) -> u64 {
+        self.store.feeds().site_id()
     }
 
     /// All feeds, including orphans, sorted by name.
@@ -137,8 +137,8 @@ impl<E: Environment> Feeds<E> {
 
     /// Counts the feeds that match `topic` and whose names start with `prefix`.
     #[must_use]
-    pub fn count_wanting(&self, prefix: &str, topic: &str) -> usize {
-        self.store.feeds().count_wanting(prefix, topic)
+    pub fn count_matching(&self, prefix: &str, topic: &str) -> usize {
+        self.store.feeds().count_matching(prefix, topic)
     }
 
     /// A feed's cluster-wide lag; `None` if it does not exist.
@@ -162,7 +162,7 @@ impl<E: Environment> Feeds<E> {
     /// # Errors
     /// `TooOld`, `Unavailable`.
     pub async fn remove(&self, feed: &str, numbers: &[u64]) -> Result<(), FeedError> {
-        self.propose(removals(feed, numbers), CommitLevel::AppliedHere).await.map(drop)
+        self.propose(removal_operations(feed, numbers), CommitLevel::AppliedHere).await.map(drop)
     }
 
     /// Validates and proposes messages immediately, in call order. Only a large call that a queue
@@ -174,22 +174,22 @@ impl<E: Environment> Feeds<E> {
         publications: impl IntoIterator<Item = &'a Publication, IntoIter: Clone>,
     ) -> Publishing {
         let mut publications = publications.into_iter();
-        if !self.take_room(&publications) {
+        if !self.reserve_space(&publications) {
             return Box::pin(std::future::ready(Err(FeedError::DiskFull)));
         }
         let entering = |it: &'a Publication| it.feed.is_none().then_some((&it.stamp, &it.message));
-        let evaluated = match self.evaluate(publications.clone().map(entering)) {
+        let evaluated = match self.validate_messages(publications.clone().map(entering)) {
             Ok(evaluated) => evaluated,
             Err(error) => return Box::pin(std::future::ready(Err(error))),
         };
         let count = evaluated.len();
-        let mut parts = self.parts(publications.clone().zip(&evaluated)).into_iter();
+        let mut parts = self.encode_parts(publications.clone().zip(&evaluated)).into_iter();
         let propose = |feeds: &Self, Part { batches, results }| {
             (feeds.propose_batches(batches, CommitLevel::AppliedHere), results)
         };
         let mut next = parts.next().map(|part| propose(self, part));
         let is_routed = publications.any(|publication| publication.feed.is_none());
-        let (feeds, events) = (self.clone(), self.meta.session_events());
+        let (feeds, events) = (self.clone(), self.raft.session_events());
         Box::pin(async move {
             let mut answers = Vec::with_capacity(count);
             while let Some((proposed, results)) = next {
@@ -201,13 +201,13 @@ impl<E: Environment> Feeds<E> {
                         break;
                     }
                 };
-                answers.extend(results.into_iter().map(|result| result.given(&outcomes)));
+                answers.extend(results.into_iter().map(|result| result.resolve(&outcomes)));
                 let is_refused = outcomes.contains(&OperationOutcome::QueueFull);
                 next = parts.next().filter(|_| !is_refused).map(|part| propose(&feeds, part));
             }
             answers.resize(count, PublishOutcome::QueueFull);
             if is_routed {
-                events.routed().await;
+                events.wait_routed().await;
             }
             Ok(answers)
         })
@@ -215,11 +215,11 @@ impl<E: Environment> Feeds<E> {
 
     /// Encodes publications. If a queue can refuse them, a part fits in one batch, within which no
     /// message overtakes a refused one on its topic.
-    fn parts<'a, 'b>(
+    fn encode_parts<'a, 'b>(
         &self,
         publications: impl Iterator<Item = (&'a Publication, &'b Option<Validated>)>,
     ) -> Vec<Part> {
-        let can_refuse = self.meta.session_limits().refuses || self.store.feeds().can_refuse();
+        let can_refuse = self.raft.session_limits().refuses || self.store.feeds().can_refuse();
         let (mut parts, mut refused, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
         let (mut operations, mut results) = (Vec::new(), Vec::new());
         for (publication, evaluated) in publications {
@@ -231,12 +231,12 @@ impl<E: Environment> Feeds<E> {
                 results.push(PendingResult::Given(PublishOutcome::QueueFull));
                 continue;
             }
-            let made = evaluated.into_iter().flat_map(Validated::others);
+            let made = evaluated.into_iter().flat_map(Validated::derived_messages);
             let size: usize =
                 made.chain([&publication.message]).map(|it| it.bytes() + STAMP_BYTES).sum();
             if can_refuse && bytes > 0 && bytes + size > BATCH_BYTES / 2 {
                 parts.push(Part {
-                    batches: batches(take(&mut operations)),
+                    batches: encode_batches(take(&mut operations)),
                     results: take(&mut results),
                 });
                 bytes = 0;
@@ -244,12 +244,12 @@ impl<E: Environment> Feeds<E> {
             bytes += size;
             results.push(PendingResult::prepare(publication, evaluated, &mut operations));
         }
-        parts.push(Part { batches: batches(operations), results });
+        parts.push(Part { batches: encode_batches(operations), results });
         parts
     }
 
     /// Whether there is disk space for these messages, using the reserve if necessary.
-    fn take_room<'a>(
+    fn reserve_space<'a>(
         &self,
         publications: &(impl Iterator<Item = &'a Publication> + Clone),
     ) -> bool {
@@ -289,7 +289,7 @@ impl<E: Environment> Feeds<E> {
         operations: Vec<Operation<'_>>,
         reach: CommitLevel,
     ) -> impl Future<Output = Result<Vec<OperationOutcome>, FeedError>> + Send + use<E> {
-        self.propose_batches(batches(operations), reach)
+        self.propose_batches(encode_batches(operations), reach)
     }
 
     fn propose_batches(
@@ -297,7 +297,7 @@ impl<E: Environment> Feeds<E> {
         batches: Vec<Vec<u8>>,
         reach: CommitLevel,
     ) -> impl Future<Output = Result<Vec<OperationOutcome>, FeedError>> + Send + use<E> {
-        let (meta, now) = (self.meta.clone(), self.meta.now());
+        let (meta, now) = (self.raft.clone(), self.raft.now());
         let proposed = self.store.has_feature(Feature::Feeds).then(|| {
             join_all(
                 batches.into_iter().map(|batch| meta.propose_operations(now, batch.into(), reach)),
@@ -309,7 +309,7 @@ impl<E: Environment> Feeds<E> {
                 match answer {
                     // A batch is stale if a later one of this process has overtaken it.
                     Ok(proposed) if !proposed.outcomes.contains(&OperationOutcome::Stale) => {
-                        meta.applied_here(proposed.log_index).await;
+                        meta.wait_applied(proposed.log_index).await;
                         outcomes.extend(proposed.outcomes);
                     }
                     Err(ProposeError::TooLong { .. }) => outcomes.push(OperationOutcome::Malformed),
@@ -321,17 +321,21 @@ impl<E: Environment> Feeds<E> {
     }
 }
 
-fn removals<'a>(feed: &'a str, numbers: &'a [u64]) -> Vec<FeedOperation<'a>> {
+fn removal_operations<'a>(feed: &'a str, numbers: &'a [u64]) -> Vec<FeedOperation<'a>> {
     let parts = numbers.chunks(REMOVALS_MAX);
     parts.map(|numbers| FeedOperation::Remove { feed, numbers: numbers.into() }).collect()
 }
 
-fn published<'a>(feed: Option<&'a str>, stamp: &'a Stamp, message: &'a Message) -> Operation<'a> {
+fn publish_operation<'a>(
+    feed: Option<&'a str>,
+    stamp: &'a Stamp,
+    message: &'a Message,
+) -> Operation<'a> {
     let (stamp, message) = (Cow::Borrowed(stamp), MessageForm::of(message));
     Operation::Feed(FeedOperation::Publish { feed, stamp, message })
 }
 
-fn batches(operations: Vec<Operation<'_>>) -> Vec<Vec<u8>> {
+fn encode_batches(operations: Vec<Operation<'_>>) -> Vec<Vec<u8>> {
     let (mut batches, mut open) = (Vec::new(), Vec::new());
     for operation in operations {
         let start = open.len();
@@ -346,7 +350,7 @@ fn batches(operations: Vec<Operation<'_>>) -> Vec<Vec<u8>> {
     batches
 }
 
-fn accepted(outcome: OperationOutcome) -> PublishOutcome {
+fn publish_outcome(outcome: OperationOutcome) -> PublishOutcome {
     match outcome {
         OperationOutcome::Done => PublishOutcome::Yes,
         OperationOutcome::Full => PublishOutcome::Full,

@@ -59,8 +59,8 @@ impl<E: Environment> Feeds<E> {
             let mut found = Vec::new();
             search = self.find_retained(filter, after.as_deref(), &mut found);
             if self.checks_retained_source {
-                let policy = self.meta.policy().borrow().policy.clone();
-                found.retain(|message| !message.has_outlived_right(&policy));
+                let policy = self.raft.policy().borrow().policy.clone();
+                found.retain(|message| !message.has_lost_permission(&policy));
             }
             found.retain(|message| {
                 let topic = message.topic();
@@ -82,8 +82,8 @@ impl<E: Environment> Feeds<E> {
         after: Option<&str>,
         into: &mut Vec<Message>,
     ) -> RetainedSearch {
-        let (mut budget, mut bytes, now) = (STEP_TOPICS, 0, self.meta.now());
-        self.meta.retained().for_each_match(filter, after, now, &mut budget, &mut |message| {
+        let (mut budget, mut bytes, now) = (STEP_TOPICS, 0, self.raft.now());
+        self.raft.retained().for_each_match(filter, after, now, &mut budget, &mut |message| {
             if bytes >= BATCH_BYTES {
                 return ControlFlow::Break(());
             }

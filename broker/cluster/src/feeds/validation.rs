@@ -11,7 +11,7 @@ use broker_core::state::{MessageForm, Operation, OperationOutcome};
 use broker_core::types::QoS;
 use broker_core::validation::{Decision, FAILURE_TOPIC, MessageAction, Purpose, ValidationInput};
 
-use super::{Feeds, accepted, published};
+use super::{Feeds, publish_operation, publish_outcome};
 use crate::Environment;
 
 /// After this many failures and this much time, only the last message of a batch is still tried.
@@ -29,35 +29,35 @@ pub type ValidatorFactory = Arc<dyn Fn() -> Result<Option<Validator>, FeedError>
 pub(super) struct Validated {
     decision: Box<Decision>,
     /// Review copies and failure events. Events have no target feed.
-    notes: Vec<Publication>,
+    reports: Vec<Publication>,
 }
 
 impl Validated {
     /// Whether the message itself is published.
-    pub(super) fn is_passed(&self) -> bool {
-        self.decision.verdict == MessageAction::Pass
+    pub(super) fn is_accepted(&self) -> bool {
+        self.decision.action == MessageAction::Pass
     }
 
     /// Whether there is no verdict.
     pub(super) fn must_retry(&self) -> bool {
-        self.decision.verdict == MessageAction::Retry
+        self.decision.action == MessageAction::Retry
     }
 
     /// The replacement messages and follow-up messages.
-    pub(super) fn others(&self) -> impl Iterator<Item = &Message> {
-        let changed = match &self.decision.verdict {
+    pub(super) fn derived_messages(&self) -> impl Iterator<Item = &Message> {
+        let changed = match &self.decision.action {
             MessageAction::Changed(message) => Some(message),
             MessageAction::Pass
             | MessageAction::Refuse
             | MessageAction::Disconnect
             | MessageAction::Retry => None,
         };
-        changed.into_iter().chain(&self.decision.also)
+        changed.into_iter().chain(&self.decision.extras)
     }
 
-    pub(super) fn notes(&self) -> impl Iterator<Item = Operation<'_>> {
-        self.notes.iter().map(|Publication { feed, stamp, message }| match feed {
-            Some(feed) => published(Some(feed), stamp, message),
+    pub(super) fn report_operations(&self) -> impl Iterator<Item = Operation<'_>> {
+        self.reports.iter().map(|Publication { feed, stamp, message }| match feed {
+            Some(feed) => publish_operation(Some(feed), stamp, message),
             None => {
                 let (stamp, message) = (stamp.clone(), MessageForm::of(message));
                 Operation::Feed(FeedOperation::Offer { stamp, message })
@@ -82,14 +82,16 @@ impl PendingResult {
         operations: &mut Vec<Operation<'a>>,
     ) -> Self {
         let place = operations.len();
-        if evaluated.is_none_or(Validated::is_passed) {
-            operations.push(published(feed.as_deref(), stamp, message));
+        if evaluated.is_none_or(Validated::is_accepted) {
+            operations.push(publish_operation(feed.as_deref(), stamp, message));
         }
         let Some(evaluated) = evaluated else { return Self::At(place, None) };
-        operations.extend(evaluated.others().map(|other| published(None, stamp, other)));
-        operations.extend(evaluated.notes());
+        operations.extend(
+            evaluated.derived_messages().map(|other| publish_operation(None, stamp, other)),
+        );
+        operations.extend(evaluated.report_operations());
         let decision = &evaluated.decision;
-        match decision.verdict {
+        match decision.action {
             MessageAction::Pass | MessageAction::Changed(_) => Self::At(
                 place,
                 decision.failures.first().map(|it| PublishOutcome::Marked(it.text())),
@@ -104,13 +106,15 @@ impl PendingResult {
         }
     }
 
-    pub(super) fn given(self, outcomes: &[OperationOutcome]) -> PublishOutcome {
+    pub(super) fn resolve(self, outcomes: &[OperationOutcome]) -> PublishOutcome {
         match self {
             Self::Given(accepted) => accepted,
-            Self::At(place, marked) => match (outcomes.get(place).copied().map(accepted), marked) {
-                (Some(PublishOutcome::Yes), Some(marked)) => marked,
-                (answer, _) => answer.unwrap_or(PublishOutcome::Invalid),
-            },
+            Self::At(place, marked) => {
+                match (outcomes.get(place).copied().map(publish_outcome), marked) {
+                    (Some(PublishOutcome::Yes), Some(marked)) => marked,
+                    (answer, _) => answer.unwrap_or(PublishOutcome::Invalid),
+                }
+            }
         }
     }
 }
@@ -118,8 +122,8 @@ impl PendingResult {
 impl<E: Environment> Feeds<E> {
     /// Validates every message for subscribers on the publishing thread.
     #[must_use]
-    pub fn with_gates(mut self, gates: ValidatorFactory) -> Self {
-        self.gates = Some(gates);
+    pub fn with_validators(mut self, gates: ValidatorFactory) -> Self {
+        self.validators = Some(gates);
         self
     }
 
@@ -129,12 +133,12 @@ impl<E: Environment> Feeds<E> {
         publication: &Publication,
         evaluated: Option<&Validated>,
     ) -> bool {
-        let is_passed = publication.feed.is_none() && evaluated.is_none_or(Validated::is_passed);
+        let is_passed = publication.feed.is_none() && evaluated.is_none_or(Validated::is_accepted);
         let mut messages = evaluated
             .into_iter()
-            .flat_map(Validated::others)
+            .flat_map(Validated::derived_messages)
             .chain(is_passed.then_some(&publication.message));
-        self.meta.session_limits().refuses
+        self.raft.session_limits().refuses
             && messages.any(|it| {
                 it.qos() != QoS::AtMostOnce && self.store.is_refused_in_memory(it.topic())
             })
@@ -142,24 +146,24 @@ impl<E: Environment> Feeds<E> {
 
     /// Returns one result per message; `None` if it is accepted unchanged or exempt. A message
     /// without a verdict also holds back the later ones on its topic, which only probe the hooks.
-    pub(super) fn evaluate<'a>(
+    pub(super) fn validate_messages<'a>(
         &self,
         messages: impl Iterator<Item = Option<(&'a Stamp, &'a Message)>> + Clone,
     ) -> Result<Vec<Option<Validated>>, FeedError> {
-        let gates = self.gates.as_ref().filter(|_| messages.clone().any(|it| it.is_some()));
+        let gates = self.validators.as_ref().filter(|_| messages.clone().any(|it| it.is_some()));
         let Some(mut gate) = gates.map_or(Ok(None), |gates| gates())? else {
             return Ok(messages.map(|_| None).collect());
         };
-        let (now, last) = (self.meta.now(), messages.clone().count() - 1);
+        let (now, last) = (self.raft.now(), messages.clone().count() - 1);
         // Each held topic, and whether a probe has passed.
         let (mut held, mut failures, mut retry) = (BTreeMap::new(), 0, None);
         let evaluate = |(index, message): (usize, Option<(&'a Stamp, &'a Message)>)| {
             let topic = message?.1.topic();
             let is_slow =
-                failures >= FAILURES_MAX && self.meta.now().since(now) > FAILING_MILLIS_MAX;
+                failures >= FAILURES_MAX && self.raft.now().since(now) > FAILING_MILLIS_MAX;
             let mut has_passed = held.get(topic) == Some(&true);
             if !has_passed && (!is_slow || index == last) {
-                match self.evaluate_one(&mut gate, Purpose::Publish, message?) {
+                match self.validate_message(&mut gate, Purpose::Publish, message?) {
                     Some(failed) if failed.must_retry() => {
                         (failures, retry) = (failures + 1, Some(failed.decision))
                     }
@@ -169,19 +173,19 @@ impl<E: Environment> Feeds<E> {
                 }
             }
             held.insert(topic, has_passed);
-            retry.clone().map(|decision| Validated { decision, notes: Vec::new() })
+            retry.clone().map(|decision| Validated { decision, reports: Vec::new() })
         };
         Ok(messages.enumerate().map(evaluate).collect())
     }
 
-    pub(super) fn evaluate_one(
+    pub(super) fn validate_message(
         &self,
         gate: &mut Validator,
         purpose: Purpose,
         (stamp, message): (&Stamp, &Message),
     ) -> Option<Validated> {
-        let now = self.meta.now();
-        let publish = message.publish_at(now)?;
+        let now = self.raft.now();
+        let publish = message.to_publish_at(now)?;
         let arrival = ValidationInput {
             publish: &publish,
             client_id: &stamp.client_id,
@@ -192,19 +196,19 @@ impl<E: Environment> Feeds<E> {
             purpose,
         };
         let decision = gate(&arrival, stamp)?;
-        let mut notes = Vec::new();
+        let mut reports = Vec::new();
         for failure in &decision.failures {
-            if let Some((feed, stamp)) = failure.review(stamp) {
-                notes.push(Publication { feed: Some(feed), stamp, message: message.clone() });
+            if let Some((feed, stamp)) = failure.review_target(stamp) {
+                reports.push(Publication { feed: Some(feed), stamp, message: message.clone() });
             }
             // The event keeps the hop count, which breaks loops through a republishing rule.
-            if self.store.feeds().want(FAILURE_TOPIC)
+            if self.store.feeds().matches_topic(FAILURE_TOPIC)
                 && let Some(message) =
                     failure.event(stamp, arrival.date, Some(&decision.for_events(now, &publish)))
             {
-                notes.push(Publication { feed: None, stamp: stamp.clone(), message });
+                reports.push(Publication { feed: None, stamp: stamp.clone(), message });
             }
         }
-        Some(Validated { decision, notes })
+        Some(Validated { decision, reports })
     }
 }

@@ -26,9 +26,9 @@ pub struct HubCounters {
     pub(super) peer_filters: AtomicU64,
     pub(super) messages_waiting: AtomicU64,
     /// Times that the workers started disconnecting all clients.
-    pub(super) absences: AtomicU64,
+    pub(super) mass_disconnects: AtomicU64,
     /// Time of the hub's last periodic check, in Unix milliseconds.
-    pub(super) looked_at: AtomicU64,
+    pub(super) last_poll_at: AtomicU64,
 }
 
 /// A snapshot of [`HubCounters`].
@@ -81,12 +81,12 @@ impl HubCounters {
         counter.store(value as u64, Ordering::Relaxed);
     }
 
-    pub(super) fn looked(&self, now: Millis) {
-        self.looked_at.store(now.0, Ordering::Relaxed);
+    pub(super) fn record_poll(&self, now: Millis) {
+        self.last_poll_at.store(now.0, Ordering::Relaxed);
     }
 
-    pub(super) fn looked_at(&self) -> Millis {
-        Millis(self.looked_at.load(Ordering::Relaxed))
+    pub(super) fn last_poll_at(&self) -> Millis {
+        Millis(self.last_poll_at.load(Ordering::Relaxed))
     }
 
     /// Reads all counters, not atomically.

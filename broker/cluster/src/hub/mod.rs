@@ -26,7 +26,7 @@ use tokio::sync::{mpsc, watch};
 
 pub use counters::{HubCounters, HubReading};
 
-use crate::inter_thread::{GateHandle, ToHub, WorkerHandle};
+use crate::inter_thread::{ReadinessGateHandle, ToHub, WorkerHandle};
 use crate::raft::RaftGroup;
 use crate::{Environment, Process, WallClock};
 
@@ -39,7 +39,7 @@ pub struct HubParts<E: Environment = Process> {
     /// The peer links; not started yet, so that no frame is missed.
     pub links: E::Links,
     /// The Raft group.
-    pub meta: RaftGroup<E>,
+    pub raft: RaftGroup<E>,
     /// The process's clock.
     pub clock: E::Clock,
     /// The workers, indexed by ID.
@@ -47,7 +47,7 @@ pub struct HubParts<E: Environment = Process> {
     /// Receives the workers' messages.
     pub queue: mpsc::Receiver<ToHub>,
     /// Opened and closed by the hub.
-    pub gate: GateHandle,
+    pub gate: ReadinessGateHandle,
 }
 
 /// A handle to the hub for other threads. Cheap to clone.
@@ -84,7 +84,7 @@ impl<E: Environment> Hub<E> {
 
     /// Watches the policy revision that all workers enforce; `None` before the first.
     #[must_use]
-    pub fn enforced(&self) -> watch::Receiver<Option<Revision>> {
+    pub fn watch_enforced(&self) -> watch::Receiver<Option<Revision>> {
         self.enforced.clone()
     }
 
@@ -96,14 +96,14 @@ impl<E: Environment> Hub<E> {
 
     /// Times that draining or fencing has started to disconnect all clients.
     #[must_use]
-    pub fn absences(&self) -> u64 {
-        self.counters.absences.load(std::sync::atomic::Ordering::Relaxed)
+    pub fn mass_disconnects(&self) -> u64 {
+        self.counters.mass_disconnects.load(std::sync::atomic::Ordering::Relaxed)
     }
 
     /// Whether the hub's thread was active recently.
     #[must_use]
     pub fn is_alive(&self) -> bool {
-        self.clock.now().since(self.counters.looked_at()) < SILENT_MILLIS_MAX
+        self.clock.now().since(self.counters.last_poll_at()) < SILENT_MILLIS_MAX
     }
 
     /// Counters for `/metrics`.

@@ -63,16 +63,16 @@ pub(super) struct HubService<E: Environment> {
 
 impl<E: Environment> PeerHandler for HubService<E> {
     fn peer_frame(&self, from: NodeId, kind: u8, body: Bytes, _replier: Replier) {
-        lock(&self.core).peer_frame(from, kind, body);
+        lock(&self.core).handle_peer_frame(from, kind, body);
     }
 
     fn link_event(&self, event: &LinkEvent) {
         let mut core = lock(&self.core);
         match event {
-            LinkEvent::Up { node, .. } => core.link_up(*node),
-            LinkEvent::Down { node, .. } => core.link_down(*node),
-            LinkEvent::Accepted { node, .. } => core.begins_anew(*node),
-            LinkEvent::AcceptedClosed { node, .. } => core.silent(*node),
+            LinkEvent::Up { node, .. } => core.on_link_up(*node),
+            LinkEvent::Down { node, .. } => core.on_link_down(*node),
+            LinkEvent::Accepted { node, .. } => core.on_inbound_link_up(*node),
+            LinkEvent::AcceptedClosed { node, .. } => core.on_inbound_link_down(*node),
         }
     }
 }
@@ -87,7 +87,7 @@ pub(super) struct Departures {
 
 impl Departures {
     /// Updates the members. Returns each former member once, after its inbound link has closed.
-    pub(super) fn gone(
+    pub(super) fn update_members(
         &mut self,
         members: BTreeSet<NodeId>,
         linked: &BTreeSet<NodeId>,

@@ -34,12 +34,12 @@ impl Enforcement {
     }
 
     /// Records that a policy was sent to every worker.
-    pub(super) fn sent(&mut self, serial: u64, revision: Revision) {
+    pub(super) fn record_sent(&mut self, serial: u64, revision: Revision) {
         self.sent.push_back((serial, revision));
     }
 
     /// Records that a worker enforces a policy.
-    pub(super) fn enforced(&mut self, worker: WorkerId, serial: u64) {
+    pub(super) fn record_enforced(&mut self, worker: WorkerId, serial: u64) {
         let Some(own) = self.workers.get_mut(usize::from(worker.0)) else { return };
         *own = Some(serial);
         let everywhere = self.serial();
@@ -64,12 +64,12 @@ mod tests {
         let [one, two] = [b"1", b"2"].map(|content| Revision::of_buckets(&[Digest::of(content)]));
         let policies = [(0, one), (5, two), (6, two), (9, one)];
         for (serial, revision) in policies {
-            enforcement.sent(serial, revision);
-            enforcement.enforced(WorkerId(0), serial);
+            enforcement.record_sent(serial, revision);
+            enforcement.record_enforced(WorkerId(0), serial);
         }
         assert_eq!((*watched.borrow(), enforcement.serial()), (None, None));
         for (serial, revision) in policies {
-            enforcement.enforced(WorkerId(1), serial);
+            enforcement.record_enforced(WorkerId(1), serial);
             assert!(watched.has_changed().unwrap());
             assert_eq!(*watched.borrow_and_update(), Some(revision));
             assert_eq!(enforcement.serial(), Some(serial));

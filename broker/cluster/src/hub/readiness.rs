@@ -3,7 +3,7 @@
 use broker_config::PartitionPolicy;
 use broker_core::types::Millis;
 
-use crate::inter_thread::GateState;
+use crate::inter_thread::ReadinessGateState;
 use crate::raft::{LEADERLESS_MILLIS_MAX, RaftPhase, RaftRole};
 
 /// How long a serving node may continuously lag the commit index while in contact with a leader, in
@@ -20,9 +20,9 @@ pub(super) struct ReadinessInputs {
     pub(super) phase: RaftPhase,
     pub(super) role: RaftRole,
     /// Whether this node is in contact with a leader, or is leader with a quorum.
-    pub(super) hears_leader: bool,
+    pub(super) has_leader_contact: bool,
     /// Whether the cluster has other members.
-    pub(super) has_others: bool,
+    pub(super) has_other_members: bool,
     pub(super) is_draining: bool,
     /// Whether every worker enforces the newest policy that this node has applied.
     pub(super) is_policy_enforced: bool,
@@ -31,9 +31,9 @@ pub(super) struct ReadinessInputs {
     /// Whether a reachable member has yet to send its interest.
     pub(super) is_interest_awaited: bool,
     /// Whether a member's initial interest transfer is still in progress.
-    pub(super) is_interest_coming: bool,
+    pub(super) is_receiving_interest: bool,
     /// Whether this node has caught up since its last process freeze.
-    pub(super) has_made_up: bool,
+    pub(super) has_caught_up: bool,
     /// Whether client IDs can be claimed: the leader is reachable, or this leader has a quorum.
     pub(super) has_arbiter: bool,
     /// Whether this node has caught up on durable subscriptions since it regained a leader.
@@ -45,11 +45,11 @@ pub(super) struct ReadinessInputs {
 /// The readiness decision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ReadinessDecision {
-    pub(super) gate: GateState,
+    pub(super) gate: ReadinessGateState,
     /// The node must disconnect its clients, because it cannot act for the cluster.
     pub(super) is_fenced: bool,
     /// The node serves clients without a leader.
-    pub(super) is_alone: bool,
+    pub(super) is_leaderless: bool,
 }
 
 /// Readiness state, including when contact with the cluster was lost.
@@ -58,7 +58,7 @@ pub(super) struct Readiness {
     policy: PartitionPolicy,
     has_served: bool,
     /// The node was serving, and is no longer a member.
-    is_expelled: bool,
+    is_removed: bool,
     /// When contact with the leader was lost. Kept while a fenced node catches up.
     lost_since: Option<Millis>,
     /// When the serving node was last fully caught up.
@@ -70,7 +70,7 @@ pub(super) struct Readiness {
     lease_end: Millis,
     evaluated_at: Millis,
     /// The process was frozen, so its access policy may be stale.
-    is_waking: bool,
+    was_frozen: bool,
 }
 
 impl Readiness {
@@ -78,20 +78,20 @@ impl Readiness {
         Self {
             policy,
             has_served: false,
-            is_expelled: false,
+            is_removed: false,
             lost_since: None,
             served_at: Millis(0),
             waits_since: None,
             is_open: false,
             lease_end: Millis::NEVER,
             evaluated_at: Millis::NEVER,
-            is_waking: false,
+            was_frozen: false,
         }
     }
 
     pub(super) fn evaluate(&mut self, now: Millis, facts: ReadinessInputs) -> ReadinessDecision {
-        let verdict = self.verdict(now, facts);
-        self.is_open = verdict.gate == GateState::Open;
+        let verdict = self.decide(now, facts);
+        self.is_open = verdict.gate == ReadinessGateState::Open;
         self.lease_end = match (verdict.is_fenced, self.can_be_left_behind(facts)) {
             (true, _) => now,
             (_, true) => self.lost_since.unwrap_or(now).plus(LEADERLESS_MILLIS_MAX),
@@ -107,82 +107,98 @@ impl Readiness {
     }
 
     /// Detects a freeze long enough for the access policy to have changed without this node. It is
-    /// then fenced until it [has caught up](ReadinessInputs::has_made_up). Call before each decision.
-    pub(super) fn wakes(&mut self, now: Millis) -> bool {
+    /// then fenced until it [has caught up](ReadinessInputs::has_caught_up). Call before each decision.
+    pub(super) fn detect_freeze(&mut self, now: Millis) -> bool {
         let was_frozen = now.since(self.evaluated_at) >= LEADERLESS_MILLIS_MAX;
-        self.is_waking |= was_frozen;
+        self.was_frozen |= was_frozen;
         was_frozen
     }
 
     fn can_be_left_behind(&self, facts: ReadinessInputs) -> bool {
-        self.policy == PartitionPolicy::Fence && self.has_served && facts.has_others
+        self.policy == PartitionPolicy::Fence && self.has_served && facts.has_other_members
     }
 
-    fn verdict(&mut self, now: Millis, facts: ReadinessInputs) -> ReadinessDecision {
-        let mut cluster = self.cluster(now, facts);
+    fn decide(&mut self, now: Millis, facts: ReadinessInputs) -> ReadinessDecision {
+        let mut cluster = self.check_cluster(now, facts);
         if facts.is_replica_stale {
-            cluster = Err(closed(
+            cluster = Err(not_ready(
                 "this broker's disk is too full to follow the Raft log: enlarge the volume",
                 true,
             ));
         }
-        let is_alone = match cluster {
-            Ok(is_alone) => is_alone,
+        let is_leaderless = match cluster {
+            Ok(is_leaderless) => is_leaderless,
             Err(verdict) => {
                 self.waits_since = None;
                 return verdict;
             }
         };
-        self.is_waking &= !(facts.has_made_up && facts.is_policy_enforced);
-        if self.is_waking {
-            return closed("this broker was frozen, so it is fenced until it has caught up", true);
+        self.was_frozen &= !(facts.has_caught_up && facts.is_policy_enforced);
+        if self.was_frozen {
+            return not_ready(
+                "this broker was frozen, so it is fenced until it has caught up",
+                true,
+            );
         }
         if facts.is_draining {
-            return closed("the broker is being drained", false);
+            return not_ready("the broker is being drained", false);
         }
         // A broker that has just caught up must not admit clients under its startup policy.
         if !self.is_open && !facts.is_policy_enforced {
-            return closed("not every worker enforces the policy yet", false);
+            return not_ready("not every worker enforces the policy yet", false);
         }
         if !self.is_open && !facts.is_state_current {
-            return closed("this broker has not caught up with the cluster's sessions yet", false);
+            return not_ready(
+                "this broker has not caught up with the cluster's sessions yet",
+                false,
+            );
         }
-        if !self.is_open && !is_alone && !facts.has_arbiter {
-            return closed("this broker has no link to the leader yet", false);
+        if !self.is_open && !is_leaderless && !facts.has_arbiter {
+            return not_ready("this broker has no link to the leader yet", false);
         }
         // A new client may immediately publish to sessions on other brokers.
         let since = *self.waits_since.get_or_insert(now);
         let has_waited = now.since(since) >= INTEREST_MILLIS_MAX && !facts.is_interest_awaited;
-        if !facts.is_interest_coming && (self.is_open || facts.is_interest_known || has_waited) {
-            return ReadinessDecision { gate: GateState::Open, is_fenced: false, is_alone };
+        if !facts.is_receiving_interest && (self.is_open || facts.is_interest_known || has_waited) {
+            return ReadinessDecision {
+                gate: ReadinessGateState::Open,
+                is_fenced: false,
+                is_leaderless,
+            };
         }
-        closed("waiting to learn which topics the other brokers' clients subscribe to", false)
+        not_ready("waiting to learn which topics the other brokers' clients subscribe to", false)
     }
 
     /// Checks that this node may act for the cluster. `Ok(true)` means serving without a leader.
-    fn cluster(&mut self, now: Millis, facts: ReadinessInputs) -> Result<bool, ReadinessDecision> {
+    fn check_cluster(
+        &mut self,
+        now: Millis,
+        facts: ReadinessInputs,
+    ) -> Result<bool, ReadinessDecision> {
         match (facts.phase, facts.role) {
-            (RaftPhase::Uninitialised, _) => Err(self.expel(
+            (RaftPhase::Uninitialised, _) => Err(self.fence_non_member(
                 "the data directory is empty: bootstrap the cluster here or add this broker to it",
             )),
-            (_, RaftRole::None) => Err(self.expel("this broker is not a member of the cluster")),
+            (_, RaftRole::None) => {
+                Err(self.fence_non_member("this broker is not a member of the cluster"))
+            }
             (RaftPhase::Serving, _) => {
                 self.has_served = true;
-                self.is_expelled = false;
+                self.is_removed = false;
                 self.lost_since = None;
                 self.served_at = now;
                 Ok(false)
             }
             (RaftPhase::Joining, _) if !self.has_served => {
                 let reason = "this broker has not caught up with the cluster yet";
-                Err(closed(reason, self.is_expelled))
+                Err(not_ready(reason, self.is_removed))
             }
-            (RaftPhase::Joining, _) => self.without_the_newest(now, facts.hears_leader),
+            (RaftPhase::Joining, _) => self.decide_while_stale(now, facts.has_leader_contact),
         }
     }
 
     /// Handles a previously serving node that is lagging or has lost the leader.
-    fn without_the_newest(
+    fn decide_while_stale(
         &mut self,
         now: Millis,
         hears_leader: bool,
@@ -192,7 +208,7 @@ impl Readiness {
             self.lost_since = None;
             return match now.since(self.served_at) < BEHIND_MILLIS_MAX {
                 true => Ok(false),
-                false => Err(closed("this broker cannot keep up with the Raft log", true)),
+                false => Err(not_ready("this broker cannot keep up with the Raft log", true)),
             };
         }
         if !was_lost(*self.lost_since.get_or_insert(now)) {
@@ -202,27 +218,27 @@ impl Readiness {
             (PartitionPolicy::Serve, _) => Ok(true),
             (PartitionPolicy::Fence, false) => {
                 let reason = "no leader is reachable, so this broker is fenced (partition_policy)";
-                Err(closed(reason, true))
+                Err(not_ready(reason, true))
             }
             (PartitionPolicy::Fence, true) => {
                 let reason =
                     "this broker has reached a leader again and is catching up with the cluster";
-                Err(closed(reason, true))
+                Err(not_ready(reason, true))
             }
         }
     }
 
     /// Handles a non-member: its clients are disconnected without a grace period.
-    fn expel(&mut self, reason: &str) -> ReadinessDecision {
-        self.is_expelled |= std::mem::take(&mut self.has_served);
+    fn fence_non_member(&mut self, reason: &str) -> ReadinessDecision {
+        self.is_removed |= std::mem::take(&mut self.has_served);
         self.lost_since = None;
-        closed(reason, self.is_expelled)
+        not_ready(reason, self.is_removed)
     }
 }
 
-fn closed(reason: &str, is_fenced: bool) -> ReadinessDecision {
-    let gate = GateState::Closed { reason: reason.to_owned() };
-    ReadinessDecision { gate, is_fenced, is_alone: false }
+fn not_ready(reason: &str, is_fenced: bool) -> ReadinessDecision {
+    let gate = ReadinessGateState::Closed { reason: reason.to_owned() };
+    ReadinessDecision { gate, is_fenced, is_leaderless: false }
 }
 
 #[cfg(test)]
@@ -232,11 +248,11 @@ mod tests {
     const SERVING: ReadinessInputs = ReadinessInputs {
         phase: RaftPhase::Serving,
         role: RaftRole::Follower,
-        hears_leader: true,
-        has_others: true,
+        has_leader_contact: true,
+        has_other_members: true,
         is_interest_awaited: false,
-        is_interest_coming: false,
-        has_made_up: true,
+        is_receiving_interest: false,
+        has_caught_up: true,
         is_draining: false,
         is_policy_enforced: true,
         is_interest_known: true,
@@ -245,21 +261,21 @@ mod tests {
         is_replica_stale: false,
     };
     const BEHIND: ReadinessInputs = ReadinessInputs { phase: RaftPhase::Joining, ..SERVING };
-    const LOST: ReadinessInputs = ReadinessInputs { hears_leader: false, ..BEHIND };
+    const LOST: ReadinessInputs = ReadinessInputs { has_leader_contact: false, ..BEHIND };
 
     #[test]
     fn a_policy_not_yet_enforced_by_workers_delays_readiness_but_closes_no_connection() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
         let on_its_way = ReadinessInputs { is_policy_enforced: false, ..SERVING };
-        assert_ne!(readiness.evaluate(Millis(0), on_its_way).gate, GateState::Open);
-        assert_eq!(readiness.evaluate(Millis(1), SERVING).gate, GateState::Open);
-        assert_eq!(readiness.evaluate(Millis(2), on_its_way).gate, GateState::Open);
+        assert_ne!(readiness.evaluate(Millis(0), on_its_way).gate, ReadinessGateState::Open);
+        assert_eq!(readiness.evaluate(Millis(1), SERVING).gate, ReadinessGateState::Open);
+        assert_eq!(readiness.evaluate(Millis(2), on_its_way).gate, ReadinessGateState::Open);
     }
 
     fn reason(verdict: &ReadinessDecision) -> &str {
         match &verdict.gate {
-            GateState::Open => "",
-            GateState::Closed { reason } => reason,
+            ReadinessGateState::Open => "",
+            ReadinessGateState::Closed { reason } => reason,
         }
     }
 
@@ -267,30 +283,33 @@ mod tests {
     fn an_election_closes_nothing_and_a_partition_fences() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
         assert!(reason(&readiness.evaluate(Millis(0), LOST)).contains("caught up"));
-        assert_eq!(readiness.evaluate(Millis(1), SERVING).gate, GateState::Open);
-        assert_eq!(readiness.evaluate(Millis(1_000), LOST).gate, GateState::Open);
-        assert_eq!(readiness.evaluate(Millis(5_999), LOST).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(1), SERVING).gate, ReadinessGateState::Open);
+        assert_eq!(readiness.evaluate(Millis(1_000), LOST).gate, ReadinessGateState::Open);
+        assert_eq!(readiness.evaluate(Millis(5_999), LOST).gate, ReadinessGateState::Open);
         let fenced = readiness.evaluate(Millis(6_000), LOST);
         assert!(fenced.is_fenced && reason(&fenced).contains("partition_policy"));
-        assert_eq!(readiness.evaluate(Millis(7_000), SERVING).gate, GateState::Open);
-        assert_eq!(readiness.evaluate(Millis(7_001), LOST).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(7_000), SERVING).gate, ReadinessGateState::Open);
+        assert_eq!(readiness.evaluate(Millis(7_001), LOST).gate, ReadinessGateState::Open);
     }
 
     #[test]
     fn a_node_that_hears_a_leader_is_fenced_only_for_persistent_lag() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
-        assert_eq!(readiness.evaluate(Millis(1_000), SERVING).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(1_000), SERVING).gate, ReadinessGateState::Open);
         for second in 2..31 {
-            assert_eq!(readiness.evaluate(Millis(second * 1_000), BEHIND).gate, GateState::Open);
+            assert_eq!(
+                readiness.evaluate(Millis(second * 1_000), BEHIND).gate,
+                ReadinessGateState::Open
+            );
         }
         let slow = readiness.evaluate(Millis(31_000), BEHIND);
         assert!(slow.is_fenced && reason(&slow).contains("keep up"), "{slow:?}");
-        assert_eq!(readiness.evaluate(Millis(31_001), SERVING).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(31_001), SERVING).gate, ReadinessGateState::Open);
         // The timeout runs from the last contact with the leader.
-        assert_eq!(readiness.evaluate(Millis(32_000), LOST).gate, GateState::Open);
-        assert_eq!(readiness.evaluate(Millis(36_000), BEHIND).gate, GateState::Open);
-        assert_eq!(readiness.evaluate(Millis(37_500), LOST).gate, GateState::Open);
-        assert_eq!(readiness.evaluate(Millis(42_499), LOST).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(32_000), LOST).gate, ReadinessGateState::Open);
+        assert_eq!(readiness.evaluate(Millis(36_000), BEHIND).gate, ReadinessGateState::Open);
+        assert_eq!(readiness.evaluate(Millis(37_500), LOST).gate, ReadinessGateState::Open);
+        assert_eq!(readiness.evaluate(Millis(42_499), LOST).gate, ReadinessGateState::Open);
         assert!(readiness.evaluate(Millis(42_500), LOST).is_fenced);
         let catching_up = readiness.evaluate(Millis(43_000), BEHIND);
         assert!(catching_up.is_fenced && reason(&catching_up).contains("catching up"));
@@ -301,8 +320,12 @@ mod tests {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
         let apart = ReadinessInputs { has_arbiter: false, ..SERVING };
         assert!(reason(&readiness.evaluate(Millis(0), apart)).contains("no link to the leader"));
-        assert_eq!(readiness.evaluate(Millis(1), SERVING).gate, GateState::Open);
-        assert_eq!(readiness.evaluate(Millis(2), apart).gate, GateState::Open, "an election");
+        assert_eq!(readiness.evaluate(Millis(1), SERVING).gate, ReadinessGateState::Open);
+        assert_eq!(
+            readiness.evaluate(Millis(2), apart).gate,
+            ReadinessGateState::Open,
+            "an election"
+        );
     }
 
     #[test]
@@ -313,9 +336,13 @@ mod tests {
         let verdict = readiness.evaluate(Millis(1_000_000), LOST);
         assert_eq!(
             verdict,
-            ReadinessDecision { gate: GateState::Open, is_fenced: false, is_alone: true }
+            ReadinessDecision {
+                gate: ReadinessGateState::Open,
+                is_fenced: false,
+                is_leaderless: true
+            }
         );
-        assert!(!readiness.evaluate(Millis(1_000_001), SERVING).is_alone);
+        assert!(!readiness.evaluate(Millis(1_000_001), SERVING).is_leaderless);
     }
 
     #[test]
@@ -338,7 +365,7 @@ mod tests {
         assert!(verdict.is_fenced && reason(&verdict).contains("not a member"));
         assert!(readiness.evaluate(Millis(2), removed).is_fenced);
         assert!(readiness.evaluate(Millis(3), LOST).is_fenced, "added again, but behind");
-        assert_eq!(readiness.evaluate(Millis(4), SERVING).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(4), SERVING).gate, ReadinessGateState::Open);
     }
 
     #[test]
@@ -367,18 +394,22 @@ mod tests {
         let deaf = ReadinessInputs { is_interest_known: false, ..SERVING };
         assert!(reason(&readiness.evaluate(Millis(0), deaf)).contains("subscribe"));
         assert!(reason(&readiness.evaluate(Millis(2_999), deaf)).contains("subscribe"));
-        assert_eq!(readiness.evaluate(Millis(3_000), deaf).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(3_000), deaf).gate, ReadinessGateState::Open);
 
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
-        assert_eq!(readiness.evaluate(Millis(0), SERVING).gate, GateState::Open);
-        assert_eq!(readiness.evaluate(Millis(1), deaf).gate, GateState::Open, "a new member");
+        assert_eq!(readiness.evaluate(Millis(0), SERVING).gate, ReadinessGateState::Open);
+        assert_eq!(
+            readiness.evaluate(Millis(1), deaf).gate,
+            ReadinessGateState::Open,
+            "a new member"
+        );
     }
 
     #[test]
     fn a_node_stays_unready_while_it_lacks_the_interest_of_a_live_peer() {
         let deaf = ReadinessInputs { is_interest_known: false, ..SERVING };
         for facts in [
-            ReadinessInputs { is_interest_coming: true, ..deaf },
+            ReadinessInputs { is_receiving_interest: true, ..deaf },
             ReadinessInputs { is_interest_awaited: true, ..deaf },
         ] {
             let mut readiness = Readiness::new(PartitionPolicy::Fence);
@@ -386,7 +417,7 @@ mod tests {
                 let verdict = readiness.evaluate(Millis(now), facts);
                 assert!(!verdict.is_fenced && reason(&verdict).contains("subscribe"));
             }
-            assert_eq!(readiness.evaluate(Millis(60_001), SERVING).gate, GateState::Open);
+            assert_eq!(readiness.evaluate(Millis(60_001), SERVING).gate, ReadinessGateState::Open);
         }
     }
 
@@ -395,17 +426,17 @@ mod tests {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
         readiness.evaluate(Millis(1_000), SERVING);
         assert_eq!(readiness.lease_end(), Millis(6_000));
-        assert!(!readiness.wakes(Millis(5_999)) && readiness.wakes(Millis(6_000)));
+        assert!(!readiness.detect_freeze(Millis(5_999)) && readiness.detect_freeze(Millis(6_000)));
         for facts in [
-            ReadinessInputs { has_made_up: false, ..SERVING },
+            ReadinessInputs { has_caught_up: false, ..SERVING },
             ReadinessInputs { is_policy_enforced: false, ..SERVING },
         ] {
             assert!(readiness.evaluate(Millis(6_000), facts).is_fenced);
             assert_eq!(readiness.lease_end(), Millis(6_000));
         }
-        assert_eq!(readiness.evaluate(Millis(6_100), SERVING).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(6_100), SERVING).gate, ReadinessGateState::Open);
 
-        readiness.evaluate(Millis(6_200), ReadinessInputs { has_others: false, ..SERVING });
-        assert!(!readiness.wakes(Millis(99_000)) && readiness.lease_end() == Millis::NEVER);
+        readiness.evaluate(Millis(6_200), ReadinessInputs { has_other_members: false, ..SERVING });
+        assert!(!readiness.detect_freeze(Millis(99_000)) && readiness.lease_end() == Millis::NEVER);
     }
 }

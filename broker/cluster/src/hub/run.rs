@@ -22,11 +22,13 @@ use super::readiness::{Readiness, ReadinessInputs};
 use super::sessions::CatchUp;
 use super::wire;
 use super::{Drain, Hub, HubParts, sessions};
-use crate::inter_thread::{GateHandle, GateState, ToHub, ToWorker, WorkerHandle, WorkerId};
+use crate::inter_thread::{
+    ReadinessGateHandle, ReadinessGateState, ToHub, ToWorker, WorkerHandle, WorkerId,
+};
 use crate::raft::{ProposeError, Proposed, RaftGroup, RaftPhase};
 use crate::{Environment, FrameKind, PeerLinks, WallClock, spawn};
 use broker_process::poison_free_lock::lock;
-use broker_process::wake_batching::gathered;
+use broker_process::wake_batching::with_batched_wakes;
 
 /// Maximum worker messages per batch, so that peer frames are not starved.
 const BATCH_MESSAGES_MAX: usize = 256;
@@ -48,21 +50,21 @@ const FENCE_CLIENTS_PER_SECOND: u32 = 10_000;
 
 pub(super) fn start<E: Environment>(parts: HubParts<E>) -> Hub<E> {
     let counters = Arc::<HubCounters>::default();
-    counters.looked(parts.clock.now());
+    counters.record_poll(parts.clock.now());
     let strategy = parts.config.mqtt.shared_subscription_strategy;
     let core = Core::new(CoreParts {
         is_sticky: strategy == SharedSubscriptionStrategy::Sticky,
         this: parts.links.node_id(),
-        start: parts.meta.process_start(),
+        start: parts.raft.process_start(),
         clock: parts.clock,
-        carrier: Box::new(parts.links.clone()),
+        transport: Box::new(parts.links.clone()),
         workers: &parts.workers,
         counters: Arc::clone(&counters),
     });
     if parts.has_cluster {
-        parts.meta.state().wills().set_keeping(WillStorage::Replicated);
-        lock(&core).meta = Some(parts.meta.clone());
-        spawn::<E>(parts.meta.clone().publish_orphans());
+        parts.raft.state().wills().set_storage(WillStorage::Replicated);
+        lock(&core).raft = Some(parts.raft.clone());
+        spawn::<E>(parts.raft.clone().publish_orphaned_wills());
     }
     let service = HubService { core: Arc::clone(&core) };
     parts.links.serve(FrameKind::HUB_FIRST..=wire::LAST, Arc::new(service));
@@ -71,7 +73,7 @@ pub(super) fn start<E: Environment>(parts: HubParts<E>) -> Hub<E> {
     let task = HubTask {
         core,
         clock: parts.clock,
-        meta: Arc::new(parts.meta),
+        raft: Arc::new(parts.raft),
         last_change: None,
         has_cluster: parts.has_cluster,
         queue: parts.queue,
@@ -80,12 +82,12 @@ pub(super) fn start<E: Environment>(parts: HubParts<E>) -> Hub<E> {
         enforced: enforced.clone(),
         drain: drain.subscribe(),
         is_fenced: false,
-        is_alone: false,
-        look_interval: LOOK_INTERVAL,
-        currency: CatchUp::new(parts.config.durability != Durability::Memory),
+        is_leaderless: false,
+        poll_interval: LOOK_INTERVAL,
+        catch_up: CatchUp::new(parts.config.durability != Durability::Memory),
         workers: parts.workers,
-        making_up: None,
-        told: (0, None),
+        freeze_catch_up: None,
+        sent_drain: (0, None),
         filters_taken: 0,
     };
     spawn::<E>(task.run());
@@ -96,46 +98,46 @@ struct HubTask<E: Environment> {
     core: Arc<Mutex<Core<E>>>,
     clock: E::Clock,
     /// In an `Arc`, because each proposal needs it and the handle has dozens of fields.
-    meta: Arc<RaftGroup<E>>,
+    raft: Arc<RaftGroup<E>>,
     /// Closes when the latest batch of subscription changes has its outcome.
     last_change: Option<oneshot::Receiver<()>>,
     has_cluster: bool,
     queue: mpsc::Receiver<ToHub>,
-    gate: GateHandle,
+    gate: ReadinessGateHandle,
     readiness: Readiness,
     enforced: watch::Receiver<Option<broker_policy::Revision>>,
     drain: watch::Receiver<Option<Drain>>,
     is_fenced: bool,
-    is_alone: bool,
+    is_leaderless: bool,
     /// The current polling interval.
-    look_interval: Duration,
-    currency: CatchUp,
+    poll_interval: Duration,
+    catch_up: CatchUp,
     workers: Arc<[WorkerHandle]>,
     /// Closed once this node has caught up after its last freeze.
-    making_up: Option<oneshot::Sender<()>>,
+    freeze_catch_up: Option<oneshot::Sender<()>>,
     /// The drain rate and Server Reference last sent to the workers.
-    told: (u32, Option<Arc<str>>),
+    sent_drain: (u32, Option<Arc<str>>),
     /// Filter and claim changes since the task last yielded for them.
     filters_taken: usize,
 }
 
 impl<E: Environment> HubTask<E> {
     async fn run(mut self) {
-        let mut leadership = self.meta.leadership();
-        let mut policy = self.meta.policy();
+        let mut leadership = self.raft.leadership();
+        let mut policy = self.raft.policy();
         let (wake, counters) = {
             let core = lock(&self.core);
             (Arc::clone(&core.wake), Arc::clone(&core.counters))
         };
         let mut look = Box::pin(E::Runtime::sleep(Duration::ZERO));
         let mut batch = Vec::with_capacity(BATCH_MESSAGES_MAX);
-        let events = self.meta.session_events();
+        let events = self.raft.session_events();
         // The workers started with this policy or an older one, and report which they enforce.
         policy.mark_changed();
         loop {
             let (due, takes) = {
                 let mut core = lock(&self.core);
-                (core.arm(), !core.is_backed_up())
+                (core.arm_timer(), !core.is_backed_up())
             };
             // The busiest source comes last, so that it cannot starve the others.
             tokio::select! {
@@ -146,162 +148,167 @@ impl<E: Environment> HubTask<E> {
                     tokio::task::yield_now().await;
                 }
                 () = wake.notified() => {}
-                () = events.wait() => sessions::tell_workers(&self.core, &self.meta, events.take()),
-                Ok(()) = leadership.changed() => self.look(),
+                () = events.wait() => sessions::dispatch_session_updates(&self.core, &self.raft, events.take()),
+                Ok(()) = leadership.changed() => self.poll_leadership(),
                 Ok(()) = policy.changed() => {
                     let policy = policy.borrow_and_update().policy.clone();
                     lock(&self.core).set_policy(&policy);
                 }
-                Ok(()) = self.enforced.changed() => self.evaluate(),
-                Ok(()) = self.drain.changed() => self.evaluate(),
-                () = self.currency.changed() => self.evaluate(),
+                Ok(()) = self.enforced.changed() => self.update_readiness(),
+                Ok(()) = self.drain.changed() => self.update_readiness(),
+                () = self.catch_up.changed() => self.update_readiness(),
                 () = look.as_mut() => {
-                    self.evaluate();
-                    look = Box::pin(E::Runtime::sleep(self.look_interval));
+                    self.update_readiness();
+                    look = Box::pin(E::Runtime::sleep(self.poll_interval));
                     lock(&self.core).publish_counters();
-                    counters.looked(self.clock.now());
+                    counters.record_poll(self.clock.now());
                 }
-                count = gathered(receive(&mut self.queue, &self.meta, &self.workers, &mut batch)), if takes => {
+                count = with_batched_wakes(receive(&mut self.queue, &self.raft, &self.workers, &mut batch)), if takes => {
                     if count == 0 {
                         return;
                     }
-                    self.take_in_slices(&mut batch).await;
+                    self.handle_in_slices(&mut batch).await;
                 }
             }
         }
     }
 
     /// Yields after each batch of filter and claim changes.
-    async fn take_in_slices(&mut self, batch: &mut Vec<ToHub>) {
+    async fn handle_in_slices(&mut self, batch: &mut Vec<ToHub>) {
         while let Some(count) = fill_slice(&mut self.filters_taken, batch) {
-            self.take_in(batch.drain(..count));
+            self.handle_batch(batch.drain(..count));
             tokio::task::yield_now().await;
         }
-        self.take_in(batch.drain(..));
+        self.handle_batch(batch.drain(..));
     }
 
-    fn take_in(&mut self, batch: impl Iterator<Item = ToHub>) {
+    fn handle_batch(&mut self, batch: impl Iterator<Item = ToHub>) {
         let core = &self.core;
         let rest = batch.filter_map(|message| match message {
             ToHub::Propose { worker, proposal, change } => {
                 // Queue synchronously, so that a worker's proposals are committed in order.
-                let proposed = self.meta.propose(&Command::Retain(*change));
-                self.meta.note_retained();
+                let proposed = self.raft.propose(&Command::Retain(*change));
+                self.raft.record_retained_proposal();
                 let core = Arc::downgrade(core);
                 spawn::<E>(async move {
                     let outcome = commit_outcome(proposed.await);
                     if let Some(core) = core.upgrade() {
-                        answer(&core, worker, ToWorker::Committed { proposal, outcome });
+                        reply_to_worker(&core, worker, ToWorker::Committed { proposal, outcome });
                     }
                 });
                 None
             }
             ToHub::ProposeSessions { worker, proposal, operations, reach, is_fleet } => {
                 if is_fleet && reach <= CommitLevel::Committed {
-                    self.meta.intake().note_fleet();
+                    self.raft.intake().mark_fleet_round();
                 }
-                let now = self.meta.now();
-                let proposed = self.meta.propose_operations(now, operations, reach);
+                let now = self.raft.now();
+                let proposed = self.raft.propose_operations(now, operations, reach);
                 if reach == CommitLevel::Retained {
-                    self.meta.note_retained();
+                    self.raft.record_retained_proposal();
                 }
-                let (core, meta) = (Arc::downgrade(core), Arc::clone(&self.meta));
+                let (core, meta) = (Arc::downgrade(core), Arc::clone(&self.raft));
                 // Engines must change their subscriptions in the order of the log.
                 let (done, next) =
                     (reach == CommitLevel::AppliedEverywhere).then(oneshot::channel).unzip();
                 let previous = next.and_then(|it| self.last_change.replace(it));
                 spawn::<E>(async move {
-                    let outcome = sessions::outcome(&meta, reach, proposed).await;
+                    let outcome = sessions::await_outcome(&meta, reach, proposed).await;
                     if let Some(previous) = previous {
                         let _ = previous.await;
                     }
                     if let Some(core) = core.upgrade() {
                         let message = ToWorker::SessionsCommitted { proposal, outcome };
-                        answer(&core, worker, message);
+                        reply_to_worker(&core, worker, message);
                     }
                     drop(done);
                 });
                 None
             }
             ToHub::Barrier { worker, barrier } => {
-                let (core, meta) = (Arc::downgrade(core), Arc::clone(&self.meta));
+                let (core, meta) = (Arc::downgrade(core), Arc::clone(&self.raft));
                 spawn::<E>(async move {
-                    meta.barrier(barrier.kind).await;
+                    meta.wait_barrier(barrier.kind).await;
                     if let Some(core) = core.upgrade() {
-                        sessions::tell_workers(&core, &meta, meta.session_events().take());
-                        answer(&core, worker, ToWorker::BarrierPassed(barrier));
+                        sessions::dispatch_session_updates(
+                            &core,
+                            &meta,
+                            meta.session_events().take(),
+                        );
+                        reply_to_worker(&core, worker, ToWorker::BarrierPassed(barrier));
                     }
                 });
                 None
             }
             message => Some(message),
         });
-        lock(core).handle_workers(rest);
+        lock(core).handle_worker_messages(rest);
     }
 
     /// Checks Raft leadership, and whether this node still has a quorum.
-    fn look(&self) {
-        let leadership = *self.meta.leadership().borrow();
-        let quorum = self.meta.status().quorum_acknowledged;
+    fn poll_leadership(&self) {
+        let leadership = *self.raft.leadership().borrow();
+        let quorum = self.raft.status().quorum_acknowledged;
         let is_quorum_fresh = quorum.is_some_and(|silent| silent < QUORUM_SILENT_MAX);
         lock(&self.core).set_leadership(leadership, is_quorum_fresh);
     }
 
     /// Decides whether to accept clients.
-    fn evaluate(&mut self) {
-        self.look();
-        if self.readiness.wakes(self.clock.now()) {
-            self.making_up = Some(make_up(Arc::clone(&self.meta)));
+    fn update_readiness(&mut self) {
+        self.poll_leadership();
+        if self.readiness.detect_freeze(self.clock.now()) {
+            self.freeze_catch_up = Some(catch_up_after_freeze(Arc::clone(&self.raft)));
         }
-        let status = self.meta.status();
-        self.currency.follow(status.phase == RaftPhase::Serving, &self.meta);
+        let status = self.raft.status();
+        self.catch_up.update(status.phase == RaftPhase::Serving, &self.raft);
         let members = status.members.iter().map(|member| member.node);
         self.enforced.mark_unchanged();
-        let (is_interest_known, is_interest_awaited, is_interest_coming, has_arbiter, enforced) = {
+        let (is_interest_known, is_interest_awaited, is_receiving_interest, has_arbiter, enforced) = {
             let mut core = lock(&self.core);
             core.set_members(members.clone().collect());
             (
-                core.has_heard(members.clone()),
-                core.awaits(members.clone()),
-                core.is_hearing(members),
+                core.has_filters_from(members.clone()),
+                core.awaits_filters_from(members.clone()),
+                core.is_receiving_filters(members),
                 core.has_arbiter(),
                 core.enforcement.serial(),
             )
         };
-        let applied = self.meta.policy().borrow().policy.serial();
+        let applied = self.raft.policy().borrow().policy.serial();
         let facts = ReadinessInputs {
             phase: status.phase,
             role: status.role,
-            hears_leader: status.hears_leader,
+            has_leader_contact: status.has_leader_contact,
             is_draining: self.drain.borrow_and_update().is_some(),
-            is_policy_enforced: enforced >= Some(applied.max(self.meta.promised_serial())),
+            is_policy_enforced: enforced >= Some(applied.max(self.raft.promised_serial())),
             is_interest_known,
             is_interest_awaited,
-            is_interest_coming,
-            has_others: status.members.len() > 1,
-            has_made_up: self.making_up.as_ref().is_none_or(oneshot::Sender::is_closed),
+            is_receiving_interest,
+            has_other_members: status.members.len() > 1,
+            has_caught_up: self.freeze_catch_up.as_ref().is_none_or(oneshot::Sender::is_closed),
             has_arbiter,
-            is_replica_stale: self.meta.is_replica_stale(),
-            is_state_current: self.currency.is_current(),
+            is_replica_stale: self.raft.is_replica_stale(),
+            is_state_current: self.catch_up.is_current(),
         };
         let verdict = self.readiness.evaluate(self.clock.now(), facts);
-        let lease_end = self.meta.state().time().at(self.readiness.lease_end());
+        let lease_end = self.raft.state().time().at(self.readiness.lease_end());
         self.workers.iter().for_each(|worker| worker.lease.set_end(lease_end));
-        let is_settled = status.phase == RaftPhase::Serving && verdict.gate == GateState::Open;
-        self.look_interval =
+        let is_settled =
+            status.phase == RaftPhase::Serving && verdict.gate == ReadinessGateState::Open;
+        self.poll_interval =
             if is_settled && !self.has_cluster { LOOK_INTERVAL_ALONE } else { LOOK_INTERVAL };
-        if let GateState::Closed { reason } = &verdict.gate {
+        if let ReadinessGateState::Closed { reason } = &verdict.gate {
             tracing::debug!(reason, "not accepting clients");
         }
-        self.meta.set_enforced(enforced, verdict.gate == GateState::Open);
+        self.raft.set_enforced(enforced, verdict.gate == ReadinessGateState::Open);
         self.gate.set(verdict.gate);
-        lock(&self.core).set_alone(verdict.is_alone);
-        if verdict.is_alone != self.is_alone && self.has_cluster {
+        lock(&self.core).set_leaderless(verdict.is_leaderless);
+        if verdict.is_leaderless != self.is_leaderless && self.has_cluster {
             let keeping =
-                if verdict.is_alone { WillStorage::CutOff } else { WillStorage::Replicated };
-            self.meta.state().wills().set_keeping(keeping);
+                if verdict.is_leaderless { WillStorage::CutOff } else { WillStorage::Replicated };
+            self.raft.state().wills().set_storage(keeping);
 
-            match verdict.is_alone {
+            match verdict.is_leaderless {
                 true => tracing::warn!(
                     "no leader is reachable: serving only operations that need no quorum \
                      (partition_policy)"
@@ -309,16 +316,16 @@ impl<E: Environment> HubTask<E> {
                 false => tracing::info!("this broker has rejoined the cluster"),
             }
         }
-        self.is_alone = verdict.is_alone;
+        self.is_leaderless = verdict.is_leaderless;
         if verdict.is_fenced && !self.is_fenced {
             tracing::warn!("this broker is fenced: disconnecting its clients");
         }
         self.is_fenced = verdict.is_fenced;
-        self.set_pace();
+        self.update_drain_rate();
     }
 
     /// Starts or stops draining, dividing the rate among the workers.
-    fn set_pace(&mut self) {
+    fn update_drain_rate(&mut self) {
         let workers = u32::try_from(self.workers.len()).unwrap_or(u32::MAX).max(1);
         let share = |pace: u32| pace.div_ceil(workers).max(1);
         let told = match &*self.drain.borrow() {
@@ -327,19 +334,19 @@ impl<E: Environment> HubTask<E> {
             Some(drain) => (share(drain.clients_per_second), drain.server_reference.clone()),
             None => (0, None),
         };
-        if self.told == told {
+        if self.sent_drain == told {
             return;
         }
-        if self.told.0 == 0 {
-            HubCounters::add(&lock(&self.core).counters.absences, 1);
+        if self.sent_drain.0 == 0 {
+            HubCounters::add(&lock(&self.core).counters.mass_disconnects, 1);
         }
-        self.told = told;
-        let (clients_per_second, server_reference) = &self.told;
+        self.sent_drain = told;
+        let (clients_per_second, server_reference) = &self.sent_drain;
         let drain = || ToWorker::Drain {
             clients_per_second: *clients_per_second,
             server_reference: server_reference.clone(),
         };
-        lock(&self.core).tell_workers(drain);
+        lock(&self.core).broadcast_to_workers(drain);
     }
 }
 
@@ -384,7 +391,7 @@ pub(super) fn fill_slice(taken: &mut usize, batch: &[ToHub]) -> Option<usize> {
 }
 
 /// Catches up to the current commit index, then closes the returned sender.
-fn make_up<E: Environment>(meta: Arc<RaftGroup<E>>) -> oneshot::Sender<()> {
+fn catch_up_after_freeze<E: Environment>(meta: Arc<RaftGroup<E>>) -> oneshot::Sender<()> {
     let (sender, mut is_wanted) = oneshot::channel();
     spawn::<E>(async move {
         while meta.catch_up().await.is_err() && is_wanted.try_recv() == Err(TryRecvError::Empty) {}
@@ -392,8 +399,8 @@ fn make_up<E: Environment>(meta: Arc<RaftGroup<E>>) -> oneshot::Sender<()> {
     sender
 }
 
-fn answer<E: Environment>(core: &Mutex<Core<E>>, worker: WorkerId, message: ToWorker) {
-    lock(core).answer(worker, message);
+fn reply_to_worker<E: Environment>(core: &Mutex<Core<E>>, worker: WorkerId, message: ToWorker) {
+    lock(core).reply_to_worker(worker, message);
 }
 
 fn commit_outcome(proposed: Result<Proposed, ProposeError>) -> CommitOutcome {

@@ -23,7 +23,7 @@ const ANNOUNCE_PAUSE: Duration = Duration::from_millis(200);
 const LIVE_AT_ONCE: usize = 16;
 
 /// Returns the outcome of a worker's operations once they have the requested `CommitLevel`.
-pub(super) async fn outcome<E: Environment>(
+pub(super) async fn await_outcome<E: Environment>(
     meta: &RaftGroup<E>,
     reach: CommitLevel,
     proposed: impl Future<Output = Result<SessionsProposed, ProposeError>>,
@@ -41,57 +41,57 @@ pub(super) async fn outcome<E: Environment>(
     };
     if reach >= CommitLevel::AppliedHere {
         // Boxed, because this future is large and a publish task does not need it.
-        Box::pin(applied(meta, reach, log_index)).await;
+        Box::pin(wait_applied(meta, reach, log_index)).await;
     }
     SessionsOutcome::Applied(outcomes)
 }
 
-async fn applied<E: Environment>(meta: &RaftGroup<E>, reach: CommitLevel, log_index: u64) {
+async fn wait_applied<E: Environment>(meta: &RaftGroup<E>, reach: CommitLevel, log_index: u64) {
     match reach {
-        CommitLevel::AppliedEverywhere => meta.applied_everywhere(log_index).await,
-        _ => meta.applied_here(log_index).await,
+        CommitLevel::AppliedEverywhere => meta.wait_applied_everywhere(log_index).await,
+        _ => meta.wait_applied(log_index).await,
     }
     // A reconnecting client's "online" message must not overtake its previous will.
-    meta.wills_passed().await;
+    meta.wait_wills_delivered().await;
 }
 
 /// Dispatches the effects of applied entries to the workers.
-pub(super) fn tell_workers<E: Environment>(
+pub(super) fn dispatch_session_updates<E: Environment>(
     core: &Mutex<Core<E>>,
     meta: &RaftGroup<E>,
     mut news: SessionUpdates,
 ) {
-    meta.set_late_wills_aside(&mut news.live);
+    meta.defer_late_wills(&mut news.live);
     let mut core = lock(core);
-    if news.is_everything {
-        core.tell_workers(|| ToWorker::SessionsReady { sessions: None });
+    if news.are_all_ready {
+        core.broadcast_to_workers(|| ToWorker::SessionsReady { sessions: None });
     }
     for (worker, sessions) in news.ready {
         let sessions = Some(sessions.into_iter().collect());
-        core.answer(WorkerId(worker), ToWorker::SessionsReady { sessions });
+        core.reply_to_worker(WorkerId(worker), ToWorker::SessionsReady { sessions });
     }
     if news.drops != Drops::default() {
-        core.answer(WorkerId(0), ToWorker::SessionDrops(news.drops));
+        core.reply_to_worker(WorkerId(0), ToWorker::SessionDrops(news.drops));
     }
     let local = Vec::from_iter(news.live.iter().filter(|it| it.local_number.is_some()).cloned());
     for messages in local.chunks(LIVE_AT_ONCE).map(Arc::<[_]>::from) {
-        core.tell_workers(|| ToWorker::PublishLocal(Arc::clone(&messages)));
+        core.broadcast_to_workers(|| ToWorker::PublishLocal(Arc::clone(&messages)));
     }
     news.live.retain(|it| (it.node, it.start) == (meta.node_id(), meta.process_start()));
     let mut live = news.live.into_iter();
     while !live.as_slice().is_empty() {
         let messages = live.by_ref().take(LIVE_AT_ONCE).collect();
-        core.answer(WorkerId(0), ToWorker::PublishLive(messages));
+        core.reply_to_worker(WorkerId(0), ToWorker::PublishLive(messages));
     }
-    if !news.echoes.is_empty() {
-        core.answer(WorkerId(0), ToWorker::Echo(news.echoes.into()));
+    if !news.forwarded.is_empty() {
+        core.reply_to_worker(WorkerId(0), ToWorker::Echo(news.forwarded.into()));
     }
     if !news.flushes.is_empty() {
         let senders = Arc::<[_]>::from(news.flushes);
-        core.tell_workers(|| ToWorker::Echo(Arc::clone(&senders)));
+        core.broadcast_to_workers(|| ToWorker::Echo(Arc::clone(&senders)));
     }
     for sender in news.routed {
-        core.answer(WorkerId(0), ToWorker::Pace(sender));
+        core.reply_to_worker(WorkerId(0), ToWorker::Pace(sender));
     }
 }
 
@@ -114,9 +114,9 @@ impl CatchUp {
     }
 
     /// Checks whether contact with a leader has been regained.
-    pub(super) fn follow<E: Environment>(&mut self, is_serving: bool, meta: &RaftGroup<E>) {
+    pub(super) fn update<E: Environment>(&mut self, is_serving: bool, meta: &RaftGroup<E>) {
         let may_have_orphans = || {
-            meta.state().wills().keeping() != WillStorage::StandAlone
+            meta.state().wills().storage() != WillStorage::StandAlone
                 || meta.state().devices().has_online()
         };
         if is_serving && !self.was_serving && (self.is_wanted || may_have_orphans()) {
@@ -144,7 +144,7 @@ async fn announce_process<E: Environment>(meta: RaftGroup<E>, reached: watch::Se
     loop {
         match meta.propose_sessions(meta.now(), Bytes::new()).await {
             Ok(proposed) => {
-                meta.applied_here(proposed.log_index).await;
+                meta.wait_applied(proposed.log_index).await;
                 // A newer attempt may have replaced this one.
                 let _ = reached.send(true);
                 return;

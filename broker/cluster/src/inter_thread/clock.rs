@@ -25,7 +25,7 @@ impl Clock {
     /// Reads the system's clock once.
     #[must_use]
     pub fn start() -> Self {
-        let since_epoch = broker_process::wall_clock::system();
+        let since_epoch = broker_process::wall_clock::system_time();
         Self {
             started: Instant::now(),
             started_unix: u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX),

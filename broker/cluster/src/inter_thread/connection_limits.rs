@@ -15,12 +15,12 @@ use broker_process::poison_free_lock::lock;
 
 /// Maximum connections kept open only to send a rejecting CONNACK. Further ones are closed
 /// immediately, which bounds the cost of a flood.
-const TOLD_MAX: u64 = 256;
+const REJECTING_MAX: u64 = 256;
 
 /// Maximum connecting clients that wait for a thread, a password check or the cluster. High enough
 /// to saturate the cores and the disk; low enough not to delay connected clients or overflow the
 /// password queue.
-const COMING_IN_MAX: u64 = 256;
+const CONNECTING_MAX: u64 = 256;
 
 /// Connection limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,8 +81,8 @@ impl Drop for Hold {
 pub struct Admission {
     limits: AdmissionLimits,
     connections: AtomicU64,
-    told: AtomicU64,
-    coming_in: AtomicU64,
+    rejecting: AtomicU64,
+    connecting: AtomicU64,
     is_held: AtomicBool,
     pressure: AtomicU8,
     addresses: Mutex<HashMap<IpAddr, u32>>,
@@ -98,8 +98,8 @@ impl Admission {
         Arc::new(Self {
             limits,
             connections: AtomicU64::new(0),
-            told: AtomicU64::new(0),
-            coming_in: AtomicU64::new(0),
+            rejecting: AtomicU64::new(0),
+            connecting: AtomicU64::new(0),
             is_held: AtomicBool::new(false),
             pressure: AtomicU8::new(0),
             addresses: Mutex::default(),
@@ -133,7 +133,7 @@ impl Admission {
     }
 
     /// Pauses new clients until the guard is dropped, while the rules for them change.
-    pub fn hold(self: &Arc<Self>) -> Hold {
+    pub fn pause_admission(self: &Arc<Self>) -> Hold {
         self.is_held.store(true, Ordering::Relaxed);
         Hold(Arc::clone(self))
     }
@@ -143,13 +143,13 @@ impl Admission {
     #[must_use]
     pub fn is_busy(&self, others: u64) -> bool {
         self.is_held.load(Ordering::Relaxed)
-            || self.coming_in.load(Ordering::Relaxed) + others >= COMING_IN_MAX
+            || self.connecting.load(Ordering::Relaxed) + others >= CONNECTING_MAX
     }
 
     /// Registers a new connection, with its address, if known, and whether its listener is full.
     /// `None` means close it immediately, because too many rejections are pending.
     #[must_use]
-    pub fn enter(
+    pub fn admit(
         self: &Arc<Self>,
         address: Option<IpAddr>,
         is_listener_full: bool,
@@ -158,25 +158,26 @@ impl Admission {
             admission: Arc::clone(self),
             is_counted: false,
             refusal: None,
-            is_in: Cell::new(false),
+            is_admitted: Cell::new(false),
             waits: Cell::new(false),
             counted: RefCell::default(),
         };
-        place.waits_for_broker();
+        place.mark_waiting_for_broker();
         if self.pressure.load(Ordering::Relaxed) != 0 {
-            place.refuse(ReasonCode::ServerBusy, &self.refused.memory);
+            place.reject(ReasonCode::ServerBusy, &self.refused.memory);
         } else if is_listener_full {
-            place.refuse(ReasonCode::QuotaExceeded, &self.refused.per_listener);
-        } else if !place.is_one_of(self.limits.connections) {
-            place.refuse(ReasonCode::QuotaExceeded, &self.refused.connections);
+            place.reject(ReasonCode::QuotaExceeded, &self.refused.per_listener);
+        } else if !place.count_if_below(self.limits.connections) {
+            place.reject(ReasonCode::QuotaExceeded, &self.refused.connections);
         } else if let Some(address) = address {
-            place.came_from(address);
+            place.count_address(address);
         }
-        let is_too_many = place.refusal.is_some() && self.told.load(Ordering::Relaxed) > TOLD_MAX;
+        let is_too_many =
+            place.refusal.is_some() && self.rejecting.load(Ordering::Relaxed) > REJECTING_MAX;
         (!is_too_many).then_some(place)
     }
 
-    fn leave_address(&self, address: IpAddr) {
+    fn release_address(&self, address: IpAddr) {
         let mut addresses = lock(&self.addresses);
         if let Some(count) = addresses.get_mut(&address) {
             *count -= 1;
@@ -186,7 +187,7 @@ impl Admission {
         }
     }
 
-    fn log_out(&self, username: &Arc<str>, client_id: &ClientId) {
+    fn release_user(&self, username: &Arc<str>, client_id: &ClientId) {
         let mut users = lock(&self.users);
         let Some(clients) = users.get_mut(username) else { return };
         if let Some(count) = clients.get_mut(client_id) {
@@ -209,7 +210,7 @@ pub struct ConnectionPermit {
     is_counted: bool,
     refusal: Option<ReasonCode>,
     /// Whether the client was admitted. Re-authentication does not evict it.
-    is_in: Cell<bool>,
+    is_admitted: Cell<bool>,
     /// Whether connection setup is waiting for the broker.
     waits: Cell<bool>,
     /// Boxed, because most connections have none of these keys.
@@ -238,7 +239,7 @@ impl ConnectionPermit {
             admission: Arc::clone(&self.admission),
             is_counted: false,
             refusal: None,
-            is_in: Cell::new(false),
+            is_admitted: Cell::new(false),
             waits: Cell::new(false),
             counted: RefCell::new(Some(Box::new(Counted {
                 proxied: address,
@@ -254,42 +255,42 @@ impl ConnectionPermit {
     }
 
     /// Marks connection setup as waiting for the broker.
-    pub fn waits_for_broker(&self) {
+    pub fn mark_waiting_for_broker(&self) {
         if !self.waits.replace(true) {
-            self.admission.coming_in.fetch_add(1, Ordering::Relaxed);
+            self.admission.connecting.fetch_add(1, Ordering::Relaxed);
         }
     }
 
     /// Marks connection setup as waiting for the client, or as complete.
     #[inline]
-    pub fn waits_for_client(&self) {
+    pub fn mark_waiting_for_client(&self) {
         if self.waits.get() {
             self.waits.set(false);
-            self.admission.coming_in.fetch_sub(1, Ordering::Relaxed);
+            self.admission.connecting.fetch_sub(1, Ordering::Relaxed);
         }
     }
 
     /// Counts it, if there are fewer than `max`.
-    fn is_one_of(&mut self, max: u64) -> bool {
+    fn count_if_below(&mut self, max: u64) -> bool {
         let count = self.admission.connections.fetch_add(1, Ordering::Relaxed);
         self.is_counted = true;
         if count >= max {
-            self.uncount();
+            self.release_count();
         }
         self.is_counted
     }
 
-    fn uncount(&mut self) {
+    fn release_count(&mut self) {
         if std::mem::take(&mut self.is_counted) {
             self.admission.connections.fetch_sub(1, Ordering::Relaxed);
         }
     }
 
-    fn refuse(&mut self, reason_code: ReasonCode, counter: &AtomicU64) {
+    fn reject(&mut self, reason_code: ReasonCode, counter: &AtomicU64) {
         counter.fetch_add(1, Ordering::Relaxed);
-        self.uncount();
+        self.release_count();
         if self.refusal.replace(reason_code).is_none() {
-            self.admission.told.fetch_add(1, Ordering::Relaxed);
+            self.admission.rejecting.fetch_add(1, Ordering::Relaxed);
         }
     }
 
@@ -305,7 +306,7 @@ impl ConnectionPermit {
     }
 
     /// Counts the connection under its socket address or proxied address.
-    pub fn came_from(&mut self, address: IpAddr) {
+    pub fn count_address(&mut self, address: IpAddr) {
         let admission = Arc::clone(&self.admission);
         let max = admission.limits.per_address;
         let is_counted = self.counted.get_mut().as_ref().is_some_and(|c| c.address.is_some());
@@ -318,7 +319,7 @@ impl ConnectionPermit {
         let count = addresses.entry(address).or_default();
         if *count >= max {
             drop(addresses);
-            return self.refuse(ReasonCode::QuotaExceeded, &admission.refused.per_address);
+            return self.reject(ReasonCode::QuotaExceeded, &admission.refused.per_address);
         }
         *count += 1;
         self.counted.get_mut().get_or_insert_default().address = Some(address);
@@ -326,10 +327,15 @@ impl ConnectionPermit {
 
     /// Counts the connection for its authenticated user, and returns whether it is within `quota`
     /// or the default limit. A takeover of the user's own client ID is not an extra connection.
-    pub fn log_in(&self, username: &Arc<str>, client_id: &ClientId, quota: Option<u32>) -> bool {
+    pub fn count_user(
+        &self,
+        username: &Arc<str>,
+        client_id: &ClientId,
+        quota: Option<u32>,
+    ) -> bool {
         let max = quota.unwrap_or(u32::MAX).min(self.admission.limits.per_user);
-        if self.is_in.get() || max == u32::MAX {
-            self.is_in.set(true);
+        if self.is_admitted.get() || max == u32::MAX {
+            self.is_admitted.set(true);
             return true;
         }
         let mut users = lock(&self.admission.users);
@@ -339,7 +345,7 @@ impl ConnectionPermit {
             return false;
         }
         *clients.entry(client_id.clone()).or_default() += 1;
-        self.is_in.set(true);
+        self.is_admitted.set(true);
         self.counted.borrow_mut().get_or_insert_default().user =
             Some((Arc::clone(username), client_id.clone()));
         true
@@ -348,17 +354,17 @@ impl ConnectionPermit {
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.uncount();
-        self.waits_for_client();
+        self.release_count();
+        self.mark_waiting_for_client();
         if self.refusal.is_some() {
-            self.admission.told.fetch_sub(1, Ordering::Relaxed);
+            self.admission.rejecting.fetch_sub(1, Ordering::Relaxed);
         }
         let Some(counted) = self.counted.take() else { return };
         if let Some(address) = counted.address {
-            self.admission.leave_address(address);
+            self.admission.release_address(address);
         }
         if let Some((username, client_id)) = counted.user {
-            self.admission.log_out(&username, &client_id);
+            self.admission.release_user(&username, &client_id);
         }
     }
 }
@@ -375,7 +381,7 @@ mod tests {
     fn permits_are_released_and_each_limit_rejects_excess_connections() {
         let limits = AdmissionLimits { connections: 3, per_address: 2, ..AdmissionLimits::NONE };
         let admission = Admission::new(limits);
-        let enter = |last| admission.enter(address(last), false).unwrap();
+        let enter = |last| admission.admit(address(last), false).unwrap();
         let (a, b) = (enter(1), enter(1));
         assert_eq!((a.refusal(), b.refusal()), (None, None));
         let c = enter(1);
@@ -398,12 +404,12 @@ mod tests {
     fn an_ipv4_address_counts_the_same_on_a_dual_stack_socket_and_behind_a_proxy() {
         let limits = AdmissionLimits { per_address: 1, ..AdmissionLimits::NONE };
         let admission = Admission::new(limits);
-        let _first = admission.enter(address(1), false).unwrap();
-        let mut proxied = admission.enter(None, false).unwrap();
+        let _first = admission.admit(address(1), false).unwrap();
+        let mut proxied = admission.admit(None, false).unwrap();
         assert_eq!(proxied.refusal(), None);
         let client = "[::ffff:10.0.0.1]:7".parse().unwrap();
         proxied.set_proxied(client);
-        proxied.came_from(client.ip());
+        proxied.count_address(client.ip());
         assert_eq!(proxied.refusal(), Some(ReasonCode::QuotaExceeded));
         assert_eq!(proxied.proxied(), Some(client));
     }
@@ -412,61 +418,61 @@ mod tests {
     fn memory_pressure_rejects_all_connections_and_only_a_bounded_number_get_a_reason() {
         let admission = Admission::new(AdmissionLimits::NONE);
         admission.set_pressure(Pressure::Slow);
-        assert_eq!(admission.enter(None, false).unwrap().refusal(), None);
+        assert_eq!(admission.admit(None, false).unwrap().refusal(), None);
         admission.set_pressure(Pressure::Refuse);
-        let told: Vec<_> = std::iter::from_fn(|| admission.enter(None, false)).take(1000).collect();
-        assert_eq!(told.len() as u64, TOLD_MAX);
+        let told: Vec<_> = std::iter::from_fn(|| admission.admit(None, false)).take(1000).collect();
+        assert_eq!(told.len() as u64, REJECTING_MAX);
         assert!(told.iter().all(|place| place.refusal() == Some(ReasonCode::ServerBusy)));
         drop(told);
         admission.set_pressure(Pressure::None);
-        assert_eq!(admission.enter(None, false).unwrap().refusal(), None);
+        assert_eq!(admission.admit(None, false).unwrap().refusal(), None);
     }
 
     #[test]
     fn a_connection_to_a_full_listener_gets_quota_exceeded_and_is_not_counted_as_open() {
         let admission = Admission::new(AdmissionLimits { per_address: 1, ..AdmissionLimits::NONE });
         let told: Vec<_> =
-            std::iter::from_fn(|| admission.enter(address(1), true)).take(1000).collect();
-        assert_eq!(told.len() as u64, TOLD_MAX);
+            std::iter::from_fn(|| admission.admit(address(1), true)).take(1000).collect();
+        assert_eq!(told.len() as u64, REJECTING_MAX);
         assert!(told.iter().all(|place| place.refusal() == Some(ReasonCode::QuotaExceeded)));
         let reading = admission.read();
         assert_eq!((reading.per_listener, reading.open, reading.per_address), (257, 0, 0));
         drop(told);
-        assert_eq!(admission.enter(address(1), false).unwrap().refusal(), None);
+        assert_eq!(admission.admit(address(1), false).unwrap().refusal(), None);
     }
 
     #[test]
     fn only_handshakes_waiting_for_the_broker_count_towards_the_busy_limit() {
         let admission = Admission::new(AdmissionLimits::NONE);
-        let enter = || admission.enter(None, false).unwrap();
-        let mut places: Vec<_> = (1..COMING_IN_MAX).map(|_| enter()).collect();
+        let enter = || admission.admit(None, false).unwrap();
+        let mut places: Vec<_> = (1..CONNECTING_MAX).map(|_| enter()).collect();
         assert!(!admission.is_busy(0) && admission.is_busy(1));
         places.push(enter());
         assert!(admission.is_busy(0));
         // Connections that are waiting for their client do not block others.
-        places.iter().for_each(ConnectionPermit::waits_for_client);
+        places.iter().for_each(ConnectionPermit::mark_waiting_for_client);
         assert!(!admission.is_busy(0));
-        places.iter().chain(&places).for_each(ConnectionPermit::waits_for_broker);
+        places.iter().chain(&places).for_each(ConnectionPermit::mark_waiting_for_broker);
         assert!(admission.is_busy(0));
         drop(places);
-        assert_eq!(admission.coming_in.load(Ordering::Relaxed), 0);
+        assert_eq!(admission.connecting.load(Ordering::Relaxed), 0);
     }
 
     #[test]
     fn a_users_connections_are_limited_by_its_quota_and_a_takeover_does_not_count() {
         let admission = Admission::new(AdmissionLimits { per_user: 5, ..AdmissionLimits::NONE });
-        let enter = || admission.enter(None, false).unwrap();
+        let enter = || admission.admit(None, false).unwrap();
         let user: Arc<str> = "pump".into();
         let id = ClientId::new;
         let (first, again, second) = (enter(), enter(), enter());
-        assert!(first.log_in(&user, &id("a"), Some(1)));
-        assert!(again.log_in(&user, &id("a"), Some(1)), "it takes the first one over");
-        assert!(!second.log_in(&user, &id("b"), Some(1)));
-        assert!(second.log_in(&"other".into(), &id("b"), Some(1)));
+        assert!(first.count_user(&user, &id("a"), Some(1)));
+        assert!(again.count_user(&user, &id("a"), Some(1)), "it takes the first one over");
+        assert!(!second.count_user(&user, &id("b"), Some(1)));
+        assert!(second.count_user(&"other".into(), &id("b"), Some(1)));
         drop(first);
-        assert!(!enter().log_in(&user, &id("c"), Some(1)), "the newer one is still there");
+        assert!(!enter().count_user(&user, &id("c"), Some(1)), "the newer one is still there");
         drop(again);
-        assert!(enter().log_in(&user, &id("c"), Some(1)));
+        assert!(enter().count_user(&user, &id("c"), Some(1)));
         assert_eq!(admission.read().per_user, 2);
         drop(second);
         assert!(lock(&admission.users).is_empty());

@@ -67,7 +67,7 @@ impl ControlQueue {
     }
 
     /// Queues the message; `false` if the queue is full.
-    pub fn offer(
+    pub fn try_enqueue(
         &self,
         worker: &WorkerHandle,
         address: Option<IpAddr>,
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn a_full_queue_refuses_messages_until_one_is_served() {
-        let worker = WorkerHandle::queues(1).0[0].clone();
+        let worker = WorkerHandle::create_queues(1).0[0].clone();
         for (bytes, room) in [(1, QUEUE_MESSAGES_MAX), (QUEUE_BYTES_MAX / 4, 4)] {
             let (queue, mut requests) = ControlQueue::new();
             let message = ControlMessage {
@@ -98,7 +98,7 @@ mod tests {
                 topic: "".into(),
                 payload: vec![0; bytes].into(),
             };
-            let offer = || queue.offer(&worker, None, message.clone());
+            let offer = || queue.try_enqueue(&worker, None, message.clone());
             assert_eq!((0..room + 2).filter(|_| offer()).count(), room);
             drop(requests.try_recv().unwrap());
             assert!(offer());

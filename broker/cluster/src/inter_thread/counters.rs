@@ -149,7 +149,7 @@ impl WorkerCounters {
     }
 
     /// Counts a password that needed no hashing.
-    pub fn password_remembered(&self) {
+    pub fn password_cache_hit(&self) {
         self.passwords_remembered.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -182,7 +182,7 @@ pub struct ListenerCounters {
     refused: AtomicU64,
     paused: AtomicU64,
     /// Sockets that are not listening. A listener has one socket per address.
-    sockets_shut: AtomicU64,
+    sockets_not_listening: AtomicU64,
     /// Why the last attempt to listen failed.
     listen_error: Mutex<Option<String>>,
 }
@@ -239,13 +239,13 @@ impl ListenerCounters {
     }
 
     /// Counts a socket that does not listen yet, or no longer.
-    pub fn socket_shut(&self) {
-        self.sockets_shut.fetch_add(1, Ordering::Relaxed);
+    pub fn socket_not_listening(&self) {
+        self.sockets_not_listening.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Notes that such a socket listens now.
-    pub fn socket_listens(&self) {
-        self.sockets_shut.fetch_sub(1, Ordering::Relaxed);
+    pub fn socket_listening(&self) {
+        self.sockets_not_listening.fetch_sub(1, Ordering::Relaxed);
         *lock(&self.listen_error) = None;
     }
 
@@ -263,6 +263,6 @@ impl ListenerCounters {
     /// Whether it listens on all its addresses.
     #[must_use]
     pub fn is_listening(&self) -> bool {
-        self.sockets_shut.load(Ordering::Relaxed) == 0
+        self.sockets_not_listening.load(Ordering::Relaxed) == 0
     }
 }

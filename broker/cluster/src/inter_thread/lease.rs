@@ -24,7 +24,7 @@ impl Lease {
     }
 
     /// Whether the worker must stop serving.
-    pub fn is_over(&self, now: Millis) -> bool {
+    pub fn is_expired(&self, now: Millis) -> bool {
         now.0 >= self.0.load(Ordering::Acquire)
     }
 }

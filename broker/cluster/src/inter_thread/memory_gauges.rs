@@ -12,7 +12,7 @@ pub struct MemoryCounters {
     pressure: AtomicU64,
     changes: AtomicU64,
     open_files: AtomicU64,
-    damaged_set_aside: AtomicU64,
+    quarantine_dirs: AtomicU64,
 }
 
 /// A snapshot of [`MemoryCounters`].
@@ -29,7 +29,7 @@ pub struct MemoryReading {
     /// The limit on open files, including sockets; 0 if unlimited.
     pub open_files: u64,
     /// Quarantine directories with corrupt data in the data directory.
-    pub damaged_set_aside: u64,
+    pub quarantine_dirs: u64,
 }
 
 impl MemoryCounters {
@@ -43,7 +43,7 @@ impl MemoryCounters {
             pressure: get(&self.pressure),
             changes: get(&self.changes),
             open_files: get(&self.open_files),
-            damaged_set_aside: get(&self.damaged_set_aside),
+            quarantine_dirs: get(&self.quarantine_dirs),
         }
     }
 
@@ -64,8 +64,8 @@ impl MemoryCounters {
     }
 
     /// Sets the number of quarantine directories.
-    pub fn set_damaged_set_aside(&self, dirs: u64) {
-        self.damaged_set_aside.store(dirs, Ordering::Relaxed);
+    pub fn set_quarantine_dirs(&self, dirs: u64) {
+        self.quarantine_dirs.store(dirs, Ordering::Relaxed);
     }
 
     /// Sets the open file limit.

@@ -357,7 +357,7 @@ pub struct AcceptedSocket {
     /// Counts it as open until it is dropped.
     pub slot: ConnectionSlot,
     /// Its admission permit.
-    pub place: ConnectionPermit,
+    pub permit: ConnectionPermit,
 }
 
 /// A listener's index in the configuration.
@@ -375,7 +375,7 @@ pub struct ConnectionSlot {
 impl ConnectionSlot {
     /// Acquires a slot. A rejected connection does not count towards the listener.
     #[must_use]
-    pub fn take(
+    pub fn acquire(
         listener: &Arc<ListenerCounters>,
         worker: &Arc<WorkerCounters>,
         is_admitted: bool,
@@ -428,7 +428,7 @@ pub struct WorkerHandle {
 impl WorkerHandle {
     /// Creates `count` worker handles and their queue receivers.
     #[must_use]
-    pub fn queues(count: u8) -> (Arc<[Self]>, Vec<mpsc::Receiver<ToWorker>>) {
+    pub fn create_queues(count: u8) -> (Arc<[Self]>, Vec<mpsc::Receiver<ToWorker>>) {
         let shared = <(Arc<AtomicWaker>, Arc<PeerExchanges>)>::default();
         let one = |number| {
             let (inbox, queue) = mpsc::channel(WORKER_QUEUE_MESSAGES_MAX);

@@ -5,7 +5,7 @@ use tokio::sync::watch;
 
 /// Whether the broker accepts clients, and if not, why.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum GateState {
+pub enum ReadinessGateState {
     /// Ready: the node is a member, knows a leader and has applied the policy.
     Open,
     /// Not ready. Listeners are closed.
@@ -17,22 +17,23 @@ pub enum GateState {
 
 /// The writing half of the readiness gate.
 #[derive(Debug)]
-pub struct GateHandle(watch::Sender<GateState>);
+pub struct ReadinessGateHandle(watch::Sender<ReadinessGateState>);
 
 /// The reading half of the readiness gate.
 #[derive(Debug, Clone)]
-pub struct Gate(watch::Receiver<GateState>);
+pub struct Gate(watch::Receiver<ReadinessGateState>);
 
-impl GateHandle {
+impl ReadinessGateHandle {
     /// A gate that is closed for `reason`.
     #[must_use]
     pub fn closed(reason: &str) -> (Self, Gate) {
-        let (sender, receiver) = watch::channel(GateState::Closed { reason: reason.to_owned() });
+        let (sender, receiver) =
+            watch::channel(ReadinessGateState::Closed { reason: reason.to_owned() });
         (Self(sender), Gate(receiver))
     }
 
     /// Sets the state, waking waiters only if it changes.
-    pub fn set(&self, state: GateState) {
+    pub fn set(&self, state: ReadinessGateState) {
         self.0.send_if_modified(|current| {
             let differs = *current != state;
             if differs {
@@ -46,20 +47,21 @@ impl GateHandle {
 impl Gate {
     /// The state now.
     #[must_use]
-    pub fn state(&self) -> GateState {
+    pub fn state(&self) -> ReadinessGateState {
         self.0.borrow().clone()
     }
 
     /// Whether the broker currently accepts clients.
     #[must_use]
     pub fn is_open(&self) -> bool {
-        matches!(*self.0.borrow(), GateState::Open)
+        matches!(*self.0.borrow(), ReadinessGateState::Open)
     }
 
     /// Waits until the gate is open (`true`) or closed (`false`). Cancel-safe. Never returns if the
     /// writer is dropped in the other state.
     pub async fn wait_for(&mut self, open: bool) {
-        let is_wanted = |state: &GateState| matches!(state, GateState::Open) == open;
+        let is_wanted =
+            |state: &ReadinessGateState| matches!(state, ReadinessGateState::Open) == open;
         if self.0.wait_for(is_wanted).await.map(drop).is_err() {
             std::future::pending::<()>().await;
         }

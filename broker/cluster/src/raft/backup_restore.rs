@@ -57,17 +57,17 @@ impl Erasures {
     pub(super) fn new(segments: &Arc<Segments>) -> Self {
         Self {
             segments: Arc::clone(segments),
-            before: segments.erasures(),
-            rewrites: segments.rewrites(),
+            before: segments.erasure_count(),
+            rewrites: segments.rewrite_count(),
         }
     }
 }
 
 impl Drop for Erasures {
     fn drop(&mut self) {
-        if self.segments.erasures() != self.before {
+        if self.segments.erasure_count() != self.before {
             self.segments.erased();
-        } else if self.segments.rewrites() != self.rewrites {
+        } else if self.segments.rewrite_count() != self.rewrites {
             self.segments.compact_all();
         }
     }
@@ -158,20 +158,20 @@ impl CheckedState {
 
     /// Declares that no client has seen a later state, so that QoS 2 exchanges continue unchanged.
     #[must_use]
-    pub fn latest(self) -> Self {
+    pub fn mark_as_latest(self) -> Self {
         Self { is_latest: true, ..self }
     }
 }
 
 type Payload = EntryPayload<CommandBatch, u64, MemberNode>;
 
-pub(super) fn stopped(error: impl Display) -> MembershipError {
+pub(super) fn stopped_error(error: impl Display) -> MembershipError {
     MembershipError::Stopped { reason: error.to_string() }
 }
 
-fn former_leader(term: u64) -> Result<Vote, MembershipError> {
+fn former_leader_vote(term: u64) -> Result<Vote, MembershipError> {
     // No node has ID 0.
-    Vote::from_form(VoteForm::committed(term, 0)).map_err(stopped)
+    Vote::from_form(VoteForm::committed(term, 0)).map_err(stopped_error)
 }
 
 impl<E: Environment> RaftGroup<E> {
@@ -213,7 +213,7 @@ impl<E: Environment> RaftGroup<E> {
     ///
     /// # Errors
     /// The disk fails.
-    pub fn spool(&self) -> io::Result<Box<dyn NewSnapshot>> {
+    pub fn create_spool_file(&self) -> io::Result<Box<dyn NewSnapshot>> {
         self.machine.store.begin(self.machine.group, &[]).map_err(into_io)
     }
 
@@ -225,7 +225,7 @@ impl<E: Environment> RaftGroup<E> {
     /// `AlreadyInitialised` when the node has ever voted or written a log entry; `Stopped`;
     /// `TimedOut` when it does not lead in time.
     pub async fn restore(&self, restored: CheckedState) -> Result<GroupStatus, MembershipError> {
-        let _alone = self.steps.lock().await;
+        let _alone = self.membership_lock.lock().await;
         if !self.log.is_pristine() {
             return Err(MembershipError::AlreadyInitialised);
         }
@@ -233,26 +233,26 @@ impl<E: Environment> RaftGroup<E> {
             restored;
         let this = self.links.node_id().0;
         let last_log_id = LogId::from_form(LogIdForm::new(log_term, log_index));
-        let last_log_id = last_log_id.map_err(stopped)?;
+        let last_log_id = last_log_id.map_err(stopped_error)?;
         let node = MemberNode { name: self.links.name().to_owned() };
         let membership =
             Membership::new(vec![BTreeSet::from([this])], BTreeMap::from([(this, node)]))
-                .map_err(stopped)?;
+                .map_err(stopped_error)?;
         let meta = SnapshotMeta {
             last_log_id: Some(last_log_id),
             last_membership: StoredMembership::new(Some(last_log_id), membership),
         };
-        let vote = former_leader(log_term)?;
+        let vote = former_leader_vote(log_term)?;
         let snapshot = self.machine.write_snapshot(meta, content).await;
-        let snapshot = snapshot.map_err(stopped)?;
+        let snapshot = snapshot.map_err(stopped_error)?;
         // The only voter would elect itself before the marker is appended.
         self.raft.runtime_config().elect(false);
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
-        installed.map_err(stopped)?;
+        installed.map_err(stopped_error)?;
         let marker = self.rewind_marker(self.level.highest).filter(|_| !is_latest);
         let mark = policy
             .set_provisional(awaits_policy)
-            .and_then(|it| self.entry_of(&Command::ApplyPolicy(it)));
+            .and_then(|it| self.command_payload(&Command::ApplyPolicy(it)));
         let last = self.append_as_leader(
             log_term,
             Some(last_log_id),
@@ -265,11 +265,11 @@ impl<E: Environment> RaftGroup<E> {
 
     /// The entry that must precede all clients' operations after history was lost.
     pub(super) fn rewind_marker(&self, feature_level: u16) -> Option<Payload> {
-        self.entry_of(&Command::LogGap(LogGap::Rewound))
-            .filter(|_| Feature::LogGaps.is_in(feature_level))
+        self.command_payload(&Command::LogGap(LogGap::Rewound))
+            .filter(|_| Feature::LogGaps.is_enabled_at(feature_level))
     }
 
-    fn entry_of(&self, command: &Command) -> Option<Payload> {
+    fn command_payload(&self, command: &Command) -> Option<Payload> {
         Some(EntryPayload::Normal(CommandBatch::new(
             self.level.retained_limits,
             [&command.encode().ok()?],
@@ -285,20 +285,20 @@ impl<E: Environment> RaftGroup<E> {
     ) -> Result<u64, MembershipError> {
         let (mut entries, mut next) = (Vec::new(), index_after(prev_log_id));
         for payload in payloads {
-            let log_id = LogId::from_form(LogIdForm::new(term, next)).map_err(stopped)?;
+            let log_id = LogId::from_form(LogIdForm::new(term, next)).map_err(stopped_error)?;
             entries.push(Entry { log_id, payload });
             next += 1;
         }
-        let vote = former_leader(term)?;
+        let vote = former_leader_vote(term)?;
         let request = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: None };
-        let response = self.raft.append_entries(request).await.map_err(stopped)?;
+        let response = self.raft.append_entries(request).await.map_err(stopped_error)?;
         response.is_success().then_some(next.saturating_sub(1)).ok_or(MembershipError::Unsettled)
     }
 
     /// Elects this node, the only voter, and waits until it has applied an entry after `log_index`.
     pub(super) async fn lead_after(&self, log_index: u64) -> Result<GroupStatus, MembershipError> {
         let elected = self.raft.trigger().elect(false).await;
-        elected.map_err(stopped)?;
+        elected.map_err(stopped_error)?;
         let leads = |status: &GroupStatus| {
             status.role == RaftRole::Leader && status.last_applied_index > Some(log_index)
         };
@@ -328,10 +328,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let segments = Arc::new(Segments::open(&directory.path().into(), 1).unwrap());
         drop(Erasures::new(&segments));
-        assert_eq!(segments.rewrites(), 0);
+        assert_eq!(segments.rewrite_count(), 0);
         let backup = Erasures::new(&segments);
         segments.compact_all();
         drop(backup);
-        assert_eq!((segments.rewrites(), segments.erasures()), (2, 0));
+        assert_eq!((segments.rewrite_count(), segments.erasure_count()), (2, 0));
     }
 }

@@ -16,7 +16,7 @@ use openraft::AsyncRuntime;
 
 use super::RaftGroup;
 use super::intake::Intake;
-use super::read_lease::{APPLIED_TIMEOUT, numbers};
+use super::read_lease::{APPLIED_TIMEOUT, parse_u64s};
 use super::rpc_client::kind;
 use super::sessions::AppliedIndex;
 use crate::replier::Replier;
@@ -52,64 +52,66 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     /// Records that the proposal just queued has a retained message.
-    pub(crate) fn note_retained(&self) {
+    pub(crate) fn record_retained_proposal(&self) {
         let progress = &self.proposals.progress;
         progress.retained.fetch_max(progress.urgent.load(Acquire), AcqRel);
     }
 
     /// Waits until a barrier has passed.
-    pub(crate) async fn barrier(&self, kind: BarrierKind) {
+    pub(crate) async fn wait_barrier(&self, kind: BarrierKind) {
         let progress = &self.proposals.progress;
         if kind == BarrierKind::Retained {
             let synced = async {
-                let own = self.settled(&progress.retained);
-                let (own, others) = join(own, self.ask_peers(Vec::new(), RETAINED_TIMEOUT)).await;
-                self.applied_here(own.max(others)).await;
+                let own = self.wait_settled(&progress.retained);
+                let (own, others) = join(own, self.query_peers(Vec::new(), RETAINED_TIMEOUT)).await;
+                self.wait_applied(own.max(others)).await;
             };
             let _ = E::Runtime::timeout(RETAINED_TIMEOUT, synced).await;
             return;
         }
-        let log_index = self.settled(&progress.urgent).await.max(self.machine.applied().get());
-        let _ = E::Runtime::timeout(APPLIED_TIMEOUT, self.flushed_here(log_index)).await;
+        let log_index =
+            self.wait_settled(&progress.urgent).await.max(self.machine.watch_applied().get());
+        let _ = E::Runtime::timeout(APPLIED_TIMEOUT, self.wait_flushed_locally(log_index)).await;
         let mut body = log_index.to_le_bytes().to_vec();
         body.extend(self.state().has_feature(Feature::LocalWills).then_some(FLUSH));
-        self.ask_peers(body, APPLIED_TIMEOUT).await;
+        self.query_peers(body, APPLIED_TIMEOUT).await;
     }
 
     /// Workers read durable queues directly, so a later entry could overtake a message in their inbox.
-    async fn flushed_here(&self, log_index: u64) {
-        self.applied_here(log_index).await;
+    async fn wait_flushed_locally(&self, log_index: u64) {
+        self.wait_applied(log_index).await;
         self.session_events().flush().await;
     }
 
     /// Handles [`kind::APPLIED`].
-    pub(super) fn answer_applied(&self, body: &[u8], replier: Replier) {
+    pub(super) fn handle_applied_request(&self, body: &[u8], replier: Replier) {
         if body.is_empty() {
-            return self.answer_retained(replier);
+            return self.handle_retained_request(replier);
         }
-        let Some([log_index]) = body.strip_suffix(&[FLUSH]).and_then(numbers) else {
-            return self.views.answer_applied(body, replier);
+        let Some([log_index]) = body.strip_suffix(&[FLUSH]).and_then(parse_u64s) else {
+            return self.read_leases.handle_applied_request(body, replier);
         };
-        let meta = self.clone();
+        let raft = self.clone();
         spawn::<E>(async move {
             // The requester has a timeout too, which expires first.
-            let _ = E::Runtime::timeout(APPLIED_TIMEOUT, meta.flushed_here(log_index)).await;
+            let _ =
+                E::Runtime::timeout(APPLIED_TIMEOUT, raft.wait_flushed_locally(log_index)).await;
             replier.reply(&[]);
         });
     }
 
     /// Waits for the result of a proposal, and returns a log index that is not before it.
-    async fn settled(&self, proposal: &AtomicU64) -> u64 {
-        if self.state().wills().keeping() == WillStorage::CutOff {
+    async fn wait_settled(&self, proposal: &AtomicU64) -> u64 {
+        if self.state().wills().storage() == WillStorage::CutOff {
             return 0;
         }
-        self.proposals.progress.settled.reached(proposal.load(Acquire)).await;
+        self.proposals.progress.settled.wait_applied(proposal.load(Acquire)).await;
         self.proposals.progress.log_index.load(Acquire)
     }
 
     /// Sends [`kind::APPLIED`] to all peers, and returns the highest index in their responses.
     /// Links are ordered, so a response also flushes the messages in both directions.
-    async fn ask_peers(&self, body: Vec<u8>, timeout: Duration) -> u64 {
+    async fn query_peers(&self, body: Vec<u8>, timeout: Duration) -> u64 {
         let mut awaited = Vec::new();
         for node in self.links.live() {
             let progress = self.proposals.progress.clone();
@@ -122,17 +124,18 @@ impl<E: Environment> RaftGroup<E> {
                     return;
                 };
                 lock(&progress.lagging).remove(&node);
-                let _ = sender.send(response.ok().and_then(|it| numbers(&it)).map_or(0, |[it]| it));
+                let _ =
+                    sender.send(response.ok().and_then(|it| parse_u64s(&it)).map_or(0, |[it]| it));
             });
         }
         join_all(awaited).await.into_iter().flatten().max().unwrap_or(0)
     }
 
-    fn answer_retained(&self, replier: Replier) {
-        let meta = self.clone();
+    fn handle_retained_request(&self, replier: Replier) {
+        let raft = self.clone();
         spawn::<E>(async move {
             // The requester must not mistake a slow log for a failure of this node.
-            let settled = meta.settled(&meta.proposals.progress.retained);
+            let settled = raft.wait_settled(&raft.proposals.progress.retained);
             let log_index = E::Runtime::timeout(RETAINED_TIMEOUT * 3 / 4, settled).await;
             replier.reply(&log_index.unwrap_or(0).to_le_bytes());
         });

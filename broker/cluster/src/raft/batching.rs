@@ -49,15 +49,15 @@ pub(super) struct Completed<'a> {
 /// The delay before the next round, counted from the end of the last.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Delay {
-    least: Duration,
+    minimum: Duration,
     followers: usize,
 }
 
 impl Delay {
-    pub(super) fn after(round: Completed<'_>) -> Self {
+    pub(super) fn after_round(round: Completed<'_>) -> Self {
         let steps =
             |count: usize, few| u32::try_from(count.saturating_sub(few)).unwrap_or(u32::MAX);
-        let arrivals = steps(round.outcomes.iter().map(arrivals).sum(), ARRIVALS_FEW);
+        let arrivals = steps(round.outcomes.iter().map(count_attachments).sum(), ARRIVALS_FEW);
         let period = match round.has_fleet {
             true => PERIOD_MAX,
             false => COMMAND_STEP.saturating_mul(steps(round.outcomes.len(), COMMANDS_FEW)),
@@ -65,21 +65,22 @@ impl Delay {
         let period = period.max(ARRIVAL_STEP.saturating_mul(arrivals).min(ARRIVAL_PERIOD_MAX));
         match round.is_forwarded || round.followers > 0 {
             _ if period.is_zero() => Self::default(),
-            true => Self { least: period.min(SHARED_DELAY), followers: round.followers },
-            false => {
-                Self { least: period.min(PERIOD_MAX).saturating_sub(round.duration), followers: 0 }
-            }
+            true => Self { minimum: period.min(SHARED_DELAY), followers: round.followers },
+            false => Self {
+                minimum: period.min(PERIOD_MAX).saturating_sub(round.duration),
+                followers: 0,
+            },
         }
     }
 
     /// The delay, once this many followers have forwarded their proposals.
-    pub(super) fn with(self, followers: usize) -> Duration {
-        self.least + if followers < self.followers { FOLLOWER_DELAY } else { Duration::ZERO }
+    pub(super) fn with_followers(self, followers: usize) -> Duration {
+        self.minimum + if followers < self.followers { FOLLOWER_DELAY } else { Duration::ZERO }
     }
 }
 
 /// Counts the clients that attached to their sessions.
-fn arrivals(outcome: &Outcome) -> usize {
+fn count_attachments(outcome: &Outcome) -> usize {
     let Outcome::Sessions { outcomes } = outcome else { return 0 };
     outcomes.iter().filter(|it| matches!(it, OperationOutcome::Attached { .. })).count()
 }
@@ -89,12 +90,12 @@ mod tests {
     use super::*;
 
     fn after(commands: usize, round: Completed<'_>) -> Delay {
-        Delay::after(Completed { outcomes: &vec![Outcome::Retained; commands], ..round })
+        Delay::after_round(Completed { outcomes: &vec![Outcome::Retained; commands], ..round })
     }
 
     #[test]
     fn the_batch_delay_grows_with_the_commands_per_round_and_is_zero_for_few() {
-        let millis = |commands| after(commands, Completed::default()).with(0).as_millis();
+        let millis = |commands| after(commands, Completed::default()).with_followers(0).as_millis();
         assert_eq!([0, 1, 2, 3, 5, 7, 800].map(millis), [0, 0, 0, 1, 3, 5, 5]);
     }
 
@@ -103,7 +104,7 @@ mod tests {
         for (millis, left) in [(2, 3), (20, 0)] {
             let duration = Duration::from_millis(millis);
             let round = Completed { has_fleet: true, duration, ..Completed::default() };
-            assert_eq!(after(1, round).with(0).as_millis(), left);
+            assert_eq!(after(1, round).with_followers(0).as_millis(), left);
         }
     }
 
@@ -113,7 +114,9 @@ mod tests {
             let attached = OperationOutcome::Attached { attachment: 1, session_present: true };
             let outcomes = [vec![attached; count], vec![OperationOutcome::Done]].concat();
             let outcomes = &[Outcome::Sessions { outcomes }];
-            Delay::after(Completed { outcomes, ..Completed::default() }).with(0).as_micros()
+            Delay::after_round(Completed { outcomes, ..Completed::default() })
+                .with_followers(0)
+                .as_micros()
         });
         assert_eq!(micros, [0, 0, 250, 1000, 2000, 2000]);
     }
@@ -121,9 +124,10 @@ mod tests {
     #[test]
     fn a_busy_leader_waits_for_its_followers_and_no_longer_than_they_do() {
         let leader = Completed { followers: 2, ..Completed::default() };
-        let follower = after(9, Completed { is_forwarded: true, ..Completed::default() }).with(0);
-        assert!(after(9, leader).with(1) > follower);
-        assert_eq!(after(9, leader).with(2), follower);
-        assert_eq!(after(2, leader).with(0), Duration::ZERO);
+        let follower =
+            after(9, Completed { is_forwarded: true, ..Completed::default() }).with_followers(0);
+        assert!(after(9, leader).with_followers(1) > follower);
+        assert_eq!(after(9, leader).with_followers(2), follower);
+        assert_eq!(after(2, leader).with_followers(0), Duration::ZERO);
     }
 }

@@ -12,7 +12,7 @@ use futures::future::join_all;
 use openraft::AsyncRuntime;
 use tokio::sync::SetOnce;
 
-use super::read_lease::numbers;
+use super::read_lease::parse_u64s;
 use super::rpc_client::kind;
 use super::{GroupStatus, PROPOSE_TIMEOUT, ProposeError, RaftGroup, RaftRole};
 use crate::replier::Replier;
@@ -36,8 +36,8 @@ const SKEW_MILLIS_MAX: u64 = 3_000;
 /// A broker's clocks, read between two readings of the local monotonic clock.
 struct Response {
     node: NodeId,
-    asked: Millis,
-    answered: Millis,
+    requested_at: Millis,
+    responded_at: Millis,
     system: Millis,
     /// [`Millis::NEVER`] if the broker does not know the cluster time.
     time: Millis,
@@ -57,27 +57,27 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     /// Makes [`broker_process::wall_clock`] follow this cluster.
-    pub fn provide_date(&self) {
-        wall_clock::follow(self.time.clone());
+    pub fn install_wall_clock(&self) {
+        wall_clock::set_source(self.time.clone());
     }
 
     /// Waits until [`Self::now`] is the cluster time.
     ///
     /// # Errors
     /// `Unavailable` after [`PROPOSE_TIMEOUT`].
-    pub async fn time_known(&self) -> Result<(), ProposeError> {
-        let known = E::Runtime::timeout(PROPOSE_TIMEOUT, self.time.known());
+    pub async fn wait_time_known(&self) -> Result<(), ProposeError> {
+        let known = E::Runtime::timeout(PROPOSE_TIMEOUT, self.time.wait_known());
         known.await.map_err(|_| ProposeError::Unavailable)
     }
 
     /// Handles [`kind::TIME`].
-    pub(super) fn answer_time(&self, replier: Replier) {
+    pub(super) fn handle_time_request(&self, replier: Replier) {
         let time = if self.time.is_known() { self.now() } else { Millis::NEVER };
         replier.reply(&[self.time.clock.system().0.to_le_bytes(), time.0.to_le_bytes()].concat());
     }
 
     /// Runs until it is dropped.
-    pub(super) async fn keep_time(self) {
+    pub(super) async fn run_clock_sync(self) {
         let mut level = self.feature_level();
         while !self.time.is_known() {
             if !(self.has_current_calendar().await && self.compare_clocks().await) {
@@ -100,12 +100,12 @@ impl<E: Environment> RaftGroup<E> {
         let status = self.status();
         let last = status.last_log_index.filter(|_| status.role == RaftRole::Leader);
         let Some(last) = last else { return true };
-        E::Runtime::timeout(ROUND_PAUSE, self.applied_here(last)).await.is_ok()
+        E::Runtime::timeout(ROUND_PAUSE, self.wait_applied(last)).await.is_ok()
     }
 
     /// Runs one round. Returns false if it did not set the time.
     async fn compare_clocks(&self) -> bool {
-        let responses = join_all(self.links.live().into_iter().map(|node| self.ask_time(node)));
+        let responses = join_all(self.links.live().into_iter().map(|node| self.query_time(node)));
         let responses: Vec<_> = responses.await.into_iter().flatten().collect();
         let Some((monotonic, mut adjustment)) = self.decide_time(&self.status(), &responses) else {
             return false;
@@ -113,7 +113,7 @@ impl<E: Environment> RaftGroup<E> {
         // After a restart, no message may get its ID or timestamp from an outdated offset, and
         // retention must not count an unconfirmed downtime.
         let is_first = !self.time.is_known();
-        let is_urgent = |mark: &TimeMark| mark.is_unconfirmed || self.jump_of(mark) != 0;
+        let is_urgent = |mark: &TimeMark| mark.is_unconfirmed || self.date_jump_millis(mark) != 0;
         if let Some(mark) = adjustment.mark.take_if(|mark| is_first && is_urgent(mark))
             && !self.commit_mark(mark).await
         {
@@ -128,13 +128,15 @@ impl<E: Environment> RaftGroup<E> {
         true
     }
 
-    async fn ask_time(&self, node: NodeId) -> Option<Response> {
-        self.links.feature_level_max(node).filter(|level| Feature::ClusterTime.is_in(*level))?;
-        let asked = self.time.clock.now();
+    async fn query_time(&self, node: NodeId) -> Option<Response> {
+        self.links
+            .feature_level_max(node)
+            .filter(|level| Feature::ClusterTime.is_enabled_at(*level))?;
+        let requested_at = self.time.clock.now();
         let request = self.links.request(node, kind::TIME, &[]);
         let body = E::Runtime::timeout(ASK_TIMEOUT, request).await.ok()?.ok()?;
-        let [system, time] = numbers::<2>(&body)?.map(Millis);
-        Some(Response { node, asked, answered: self.time.clock.now(), system, time })
+        let [system, time] = parse_u64s::<2>(&body)?.map(Millis);
+        Some(Response { node, requested_at, responded_at: self.time.clock.now(), system, time })
     }
 
     /// Returns the decision, with the reading of the monotonic clock at which it applies.
@@ -147,7 +149,8 @@ impl<E: Environment> RaftGroup<E> {
         let (before, system, uptime) = (clock.now(), clock.system(), clock.uptime());
         let (monotonic, calendar) = (clock.now(), state.time().calendar());
         let reading = |it: &Response| {
-            let interval = |value| Interval::measured(value, it.asked, it.answered, monotonic);
+            let interval =
+                |value| Interval::measured(value, it.requested_at, it.responded_at, monotonic);
             let has_time = it.time != Millis::NEVER && status.member(it.node).is_some();
             Reading { system: interval(it.system), time: has_time.then(|| interval(it.time)) }
         };
@@ -159,8 +162,10 @@ impl<E: Environment> RaftGroup<E> {
             system: Interval::measured(system, before, monotonic, monotonic),
             uptime,
             peers: &peers,
-            silent: voters.filter(|voter| responses.iter().all(|it| it.node != voter.node)).count(),
-            is_leader: status.role == RaftRole::Leader && status.hears_leader,
+            unresponsive: voters
+                .filter(|voter| responses.iter().all(|it| it.node != voter.node))
+                .count(),
+            is_leader: status.role == RaftRole::Leader && status.has_leader_contact,
             has_deadlines: !self.time.is_known() && self.has_deadlines(),
             calendar: state.has_feature(Feature::ClusterTime).then_some(&calendar),
         };
@@ -182,17 +187,17 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     /// How far a mark moves the date, in milliseconds.
-    fn jump_of(&self, mark: &TimeMark) -> i64 {
+    fn date_jump_millis(&self, mark: &TimeMark) -> i64 {
         mark.offset.saturating_sub(self.time.state.time().calendar().offset())
     }
 
     async fn commit_mark(&self, mark: TimeMark) -> bool {
-        let jump_millis = self.jump_of(&mark);
+        let jump_millis = self.date_jump_millis(&mark);
         let Ok(proposed) = self.propose(&Command::MarkTime(mark)).await else { return false };
         if jump_millis != 0 {
             tracing::warn!(jump_millis, "the date has jumped: timestamps follow, deadlines do not");
         }
-        E::Runtime::timeout(PROPOSE_TIMEOUT, self.applied_here(proposed.log_index)).await.is_ok()
+        E::Runtime::timeout(PROPOSE_TIMEOUT, self.wait_applied(proposed.log_index)).await.is_ok()
     }
 }
 
@@ -219,13 +224,13 @@ impl<E: Environment> NodeTime<E> {
     }
 
     /// Waits until the time is known.
-    pub(super) async fn known(&self) {
+    pub(super) async fn wait_known(&self) {
         self.known.wait().await;
     }
 
     fn adjust(&self, monotonic: Millis, adjustment: &Adjustment) {
         let step_millis = difference(adjustment.time, self.state.time().at(monotonic));
-        if adjustment.is_step && step_millis < 0 && !self.state.is_alone() {
+        if adjustment.is_step && step_millis < 0 && !self.state.is_only_replica() {
             // The step would extend the read lease.
             self.state.require_confirmation();
         }

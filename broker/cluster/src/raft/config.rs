@@ -30,7 +30,7 @@ pub struct RaftConfig {
     /// Enables read leases: a message without durable subscribers bypasses the log only if the
     /// leader recently confirmed this replica, and heartbeats count only while the leader has a
     /// quorum. If false, a partitioned node keeps using its local state.
-    pub is_view_followed: bool,
+    pub uses_read_leases: bool,
     /// Intervals; the default is the production setting.
     pub timing: RaftTiming,
     /// Receives reports of damage, repairs and the clock offset.

@@ -56,7 +56,7 @@ impl PeerDisks {
         lock(&self.reports).values().any(|report| report.headroom.is_none())
     }
 
-    pub(super) fn of(&self, node: NodeId) -> DiskReport {
+    pub(super) fn report_for(&self, node: NodeId) -> DiskReport {
         lock(&self.reports).get(&node).copied().unwrap_or(DiskReport::UNKNOWN)
     }
 }
@@ -79,7 +79,7 @@ impl PeerHandler for PeerDisks {
 
 /// The task that acts on this node's and its peers' disk space.
 pub(super) struct DiskMonitor<E: Environment> {
-    meta: RaftGroup<E>,
+    raft: RaftGroup<E>,
     root: DiskPath,
     peers: Arc<PeerDisks>,
     is_rejecting: bool,
@@ -92,21 +92,21 @@ pub(super) struct DiskMonitor<E: Environment> {
 }
 
 impl<E: Environment> DiskMonitor<E> {
-    pub(super) fn new(meta: RaftGroup<E>, root: DiskPath, peers: Arc<PeerDisks>) -> Self {
-        meta.links.serve(FrameKind::DISK..=FrameKind::DISK, Arc::<PeerDisks>::clone(&peers));
+    pub(super) fn new(raft: RaftGroup<E>, root: DiskPath, peers: Arc<PeerDisks>) -> Self {
+        raft.links.serve(FrameKind::DISK..=FrameKind::DISK, Arc::<PeerDisks>::clone(&peers));
         let (is_rejecting, has_ballast, sent, offered_at, settled_at, stuck) = Default::default();
-        Self { meta, root, peers, is_rejecting, has_ballast, sent, offered_at, settled_at, stuck }
+        Self { raft, root, peers, is_rejecting, has_ballast, sent, offered_at, settled_at, stuck }
     }
 
     pub(super) async fn run(mut self) {
-        let (mut pressure, mut metrics) = (self.meta.is_disk_low(), self.meta.raft.metrics());
+        let (mut pressure, mut metrics) = (self.raft.watch_disk_low(), self.raft.raft.metrics());
         loop {
-            let (is_low, status) = (*pressure.borrow_and_update(), self.meta.status());
+            let (is_low, status) = (*pressure.borrow_and_update(), self.raft.status());
             let own = self.report(is_low, &status);
             let disks = self.voter_disks(own, &status);
-            self.admit(own.headroom, disks.quorum_headroom(), status.members.len());
+            self.limit_new_data(own.headroom, disks.quorum_headroom(), status.members.len());
             if is_low {
-                self.relieve(&status, &disks).await;
+                self.relieve_pressure(&status, &disks).await;
             } else if status.last_applied_index.is_some() {
                 self.stuck = None;
                 self.hold_ballast(true).await;
@@ -131,7 +131,7 @@ impl<E: Environment> DiskMonitor<E> {
 
     /// Builds this node's report, and sends it to the peers if it has changed or is due.
     fn report(&mut self, is_low: bool, status: &GroupStatus) -> DiskReport {
-        let RaftGroup { writer, machine, log, links, .. } = &self.meta;
+        let RaftGroup { writer, machine, log, links, .. } = &self.raft;
         let reserve = writer.reserved_bytes() + 2 * self.log_segment_bytes();
         let free = writer.free_bytes().unwrap_or(u64::MAX);
         let stored =
@@ -139,7 +139,7 @@ impl<E: Environment> DiskMonitor<E> {
         let report = DiskReport {
             headroom: (!is_low).then_some(free.saturating_sub(reserve)),
             applied: status.last_applied_index.unwrap_or(0),
-            is_stale: self.meta.is_replica_stale(),
+            is_stale: self.raft.is_replica_stale(),
             replica_bytes: stored + log.bytes() + self.log_segment_bytes() + reserve,
         };
         if self.sent.is_none_or(|(sent, at)| sent != report || at.elapsed() >= REPORT_PAUSE)
@@ -155,23 +155,23 @@ impl<E: Environment> DiskMonitor<E> {
 
     fn voter_disks(&self, own: DiskReport, status: &GroupStatus) -> VoterDisks {
         let voters = status.members.iter().filter(|member| member.is_voter);
-        let reports = voters.clone().filter_map(|voter| match voter.node == self.meta.node_id() {
+        let reports = voters.clone().filter_map(|voter| match voter.node == self.raft.node_id() {
             true => Some(own),
-            false => self.meta.links.is_live(voter.node).then(|| self.peers.of(voter.node)),
+            false => self.raft.links.is_live(voter.node).then(|| self.peers.report_for(voter.node)),
         });
         VoterDisks { voters: voters.count(), reports: reports.collect() }
     }
 
     /// Limits the new data that this node proposes.
-    fn admit(&mut self, own: Option<u64>, quorum: Option<u64>, brokers: usize) {
-        let (state, headroom) = (self.meta.state(), own.min(quorum));
+    fn limit_new_data(&mut self, own: Option<u64>, quorum: Option<u64>, brokers: usize) {
+        let (state, headroom) = (self.raft.state(), own.min(quorum));
         let burst = headroom.unwrap_or(0).saturating_add(self.log_segment_bytes());
         state.set_burst_bytes_max(burst / BURST_SHARE);
         // Rejecting clients would not protect a minority's disks, which store the others' data too.
-        state.measure_allowance(quorum, brokers, self.meta.retained().totals().bytes);
+        state.measure_allowance(quorum, brokers, self.raft.retained().totals().bytes);
         if self.settled_at.is_none_or(|at| at.elapsed() >= REPORT_PAUSE) {
             self.settled_at = Some(InstantOf::<E>::now());
-            state.allowance().settle();
+            state.allowance().refund_unused();
         }
         if std::mem::replace(&mut self.is_rejecting, headroom.is_none()) != headroom.is_none() {
             state.set_disk_low(headroom.is_none());
@@ -190,18 +190,18 @@ impl<E: Environment> DiskMonitor<E> {
     }
 
     /// Acts on this node's own disk pressure.
-    async fn relieve(&mut self, status: &GroupStatus, disks: &VoterDisks) {
-        let stats = Arc::clone(self.meta.messages().stats());
+    async fn relieve_pressure(&mut self, status: &GroupStatus, disks: &VoterDisks) {
+        let stats = Arc::clone(self.raft.messages().stats());
         // A snapshot first writes the cached messages, which must not use up the ballast in vain.
-        if self.meta.machine.growth().is_snapshot_being_made
-            && self.meta.writer.free_bytes().is_some_and(|free| free < self.log_segment_bytes())
+        if self.raft.machine.growth().is_snapshot_being_made
+            && self.raft.writer.free_bytes().is_some_and(|free| free < self.log_segment_bytes())
             && stats.cached_bytes.load(Relaxed) < ballast_bytes(&self.root)
         {
             self.hold_ballast(false).await;
         }
         // A deposed leader keeps its role while the full disk blocks Raft, and is stuck as well.
         if status.role == RaftRole::Leader {
-            self.hand_over(status).await;
+            self.transfer_leadership(status).await;
         }
         // The entries that free space may lie beyond more data than this disk can hold.
         let applied = status.last_applied_index.unwrap_or(0);
@@ -214,19 +214,19 @@ impl<E: Environment> DiskMonitor<E> {
             && E::blocking(move || capacity(&root)).await.is_ok_and(|bytes| bytes >= needed)
         {
             self.hold_ballast(false).await;
-            self.meta.rebuild(Part::Log, "the disk was too full to catch up with the leader");
+            self.raft.rebuild(Part::Log, "the disk was too full to catch up with the leader");
         }
     }
 
     /// Transfers leadership to a voter with free space, so that this node cannot stall the cluster.
-    async fn hand_over(&mut self, status: &GroupStatus) {
-        let mut to = self.meta.successors(status);
-        to.retain(|node| self.peers.of(*node).headroom.is_some());
+    async fn transfer_leadership(&mut self, status: &GroupStatus) {
+        let mut to = self.raft.successors(status);
+        to.retain(|node| self.peers.report_for(*node).headroom.is_some());
         if to.is_empty() || self.offered_at.is_some_and(|at| at.elapsed() < HAND_OVER_PAUSE) {
             return;
         }
         self.offered_at = Some(InstantOf::<E>::now());
-        match self.meta.transfer_to_first(&to).await {
+        match self.raft.transfer_to_first(&to).await {
             Ok(to) => {
                 tracing::warn!(node_id = %to, "the disk is nearly full: transferring leadership")
             }
@@ -255,10 +255,10 @@ impl<E: Environment> RaftGroup<E> {
 
     /// Updates [`Self::is_replica_stale`]. Unlike [`DiskMonitor`], it never waits for the disk.
     pub(super) async fn watch_staleness(self, log_segment_bytes: u64) {
-        let (mut pressure, mut staleness) = (self.is_disk_low(), Staleness::default());
+        let (mut pressure, mut staleness) = (self.watch_disk_low(), Staleness::default());
         while self.is_replica_stale() || pressure.wait_for(|is_low| *is_low).await.is_ok() {
             let status = self.status();
-            let peers = status.members.iter().map(|it| self.peer_disks.of(it.node).applied);
+            let peers = status.members.iter().map(|it| self.peer_disks.report_for(it.node).applied);
             let is_stale = staleness.check(
                 status.last_applied_index.unwrap_or(0),
                 peers.max().unwrap_or(0),
@@ -278,7 +278,8 @@ impl<E: Environment> RaftGroup<E> {
         loop {
             let after = Arc::clone(&applied.borrow_and_update().policy);
             let before = std::mem::replace(&mut measured, Arc::clone(&after));
-            let growth = E::blocking(move || Ok(crate::records::growth(&before, &after))).await;
+            let growth =
+                E::blocking(move || Ok(crate::records::size_change(&before, &after))).await;
             self.state().allowance().add_record_bytes(growth.unwrap_or(0));
             if applied.changed().await.is_err() {
                 return;
@@ -290,7 +291,7 @@ impl<E: Environment> RaftGroup<E> {
     #[must_use]
     pub fn health_report(&self) -> broker_admin_api::BrokerHealth {
         let mut report = self.health.report();
-        report.disk_pressure = *self.is_disk_low().borrow();
+        report.disk_pressure = *self.watch_disk_low().borrow();
         report.rejects_data = self.state().is_disk_low();
         report
     }

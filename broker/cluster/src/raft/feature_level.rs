@@ -22,7 +22,7 @@ pub(super) type MembershipLock = Arc<tokio::sync::Mutex<()>>;
 pub(super) struct FeatureLevel<E: Environment> {
     pub(super) raft: Raft<E>,
     pub(super) links: E::Links,
-    pub(super) steps: MembershipLock,
+    pub(super) membership_lock: MembershipLock,
     /// Interval between checks of the members' supported levels.
     pub(super) interval: Duration,
     /// The locally applied level.
@@ -44,23 +44,23 @@ impl<E: Environment> FeatureLevel<E> {
             if self.raft.metrics().borrow_watched().running_state.is_err() {
                 return;
             }
-            self.raise_if_due().await;
+            self.raise_if_supported().await;
         }
     }
 
     /// Raises the level now, if this node is leader and all members support a higher one.
-    pub(super) async fn raise_if_due(&self) {
-        if !self.raft.is_leader() || self.known_to_all().is_none() {
+    pub(super) async fn raise_if_supported(&self) {
+        if !self.raft.is_leader() || self.common_supported_level().is_none() {
             return;
         }
-        let _step = self.steps.lock().await;
-        if let Some(level) = self.known_to_all() {
+        let _step = self.membership_lock.lock().await;
+        if let Some(level) = self.common_supported_level() {
             self.write(level).await;
         }
     }
 
     /// The level that all members support, if above the current one. Requires a link to each.
-    fn known_to_all(&self) -> Option<u16> {
+    fn common_supported_level(&self) -> Option<u16> {
         let metrics = self.raft.server_metrics().borrow_watched().clone();
         let this = self.links.node_id();
         let mut level = self.highest;
@@ -87,7 +87,10 @@ impl<E: Environment> FeatureLevel<E> {
 }
 
 /// Passes the level to the peer links and logs its changes.
-pub(super) async fn announce<E: Environment>(links: E::Links, mut current: watch::Receiver<u16>) {
+pub(super) async fn announce_level<E: Environment>(
+    links: E::Links,
+    mut current: watch::Receiver<u16>,
+) {
     let mut told = None;
     loop {
         let level = *current.borrow_and_update();

@@ -43,7 +43,7 @@ enum Found {
 }
 
 /// Blocks.
-fn find(state: &ReplicatedState, address: &MessageAddress) -> Found {
+fn find_local_copy(state: &ReplicatedState, address: &MessageAddress) -> Found {
     let Some(stored) = state.message_at(address) else { return Found::Unknown };
     match stored.load() {
         Ok(message) => Found::Intact(message),
@@ -53,21 +53,23 @@ fn find(state: &ReplicatedState, address: &MessageAddress) -> Found {
 }
 
 /// Handles [`kind::COPIES`]. Blocks.
-pub(super) fn serve(state: &ReplicatedState, request: &[u8]) -> io::Result<Bytes> {
+pub(super) fn handle_copies_request(state: &ReplicatedState, request: &[u8]) -> io::Result<Bytes> {
     if let [LIST_MARK, list @ ..] = request {
         let addresses: Vec<MessageAddress> =
             postcard::from_bytes(list).map_err(io::Error::other)?;
-        return encode_form(&Vec::from_iter(addresses.iter().map(|address| find(state, address))));
+        return encode_form(&Vec::from_iter(
+            addresses.iter().map(|address| find_local_copy(state, address)),
+        ));
     }
     let (stream, head) = postcard::from_bytes(request).map_err(io::Error::other)?;
-    match find(state, &MessageAddress::Chunk(stream, head)) {
+    match find_local_copy(state, &MessageAddress::Chunk(stream, head)) {
         Found::Intact(body) => Ok(Bytes::copy_from_slice(body.frame())),
         Found::Corrupt => Ok(Bytes::new()),
         Found::Unknown => Err(io::ErrorKind::NotFound.into()),
     }
 }
 
-async fn fetch(
+async fn fetch_copies(
     links: &impl PeerLinks,
     peer: NodeId,
     batch: &[DamagedMessage],
@@ -87,7 +89,7 @@ async fn fetch(
     decode_form("message copies", &links.request(peer, kind::COPIES, &request).await.ok()?).ok()
 }
 
-fn share_request(first: &DamagedMessage, second: &DamagedMessage) -> bool {
+fn can_share_request(first: &DamagedMessage, second: &DamagedMessage) -> bool {
     [first, second].iter().all(|DamagedMessage { address, stored }| {
         !matches!(address, MessageAddress::Chunk(..))
             && address.name().len() + stored.bytes() <= SMALL_BYTES
@@ -107,14 +109,15 @@ pub(super) async fn repair_from_peers<E: Environment>(
     silent: &mut Vec<NodeId>,
 ) -> Vec<DamagedMessage> {
     let (state, mut nowhere) = (meta.state(), Vec::new());
-    let batches: Vec<_> = damaged.chunk_by(share_request).collect();
+    let batches: Vec<_> = damaged.chunk_by(can_share_request).collect();
     for batch in batches {
         let mut corrupt = vec![0; batch.len()];
         for &peer in peers {
             if silent.contains(&peer) || !batch.iter().any(is_damaged) {
                 continue;
             }
-            let copies = E::Runtime::timeout(FETCH_TIMEOUT, fetch(&meta.links, peer, batch)).await;
+            let copies =
+                E::Runtime::timeout(FETCH_TIMEOUT, fetch_copies(&meta.links, peer, batch)).await;
             silent.extend(copies.is_err().then_some(peer));
             let copies = copies.ok().flatten().unwrap_or_default();
             for ((one, count), copy) in batch.iter().zip(&mut corrupt).zip(copies) {
@@ -149,7 +152,7 @@ pub(super) async fn repair_from_log<E: Environment>(
         return Ok(damaged);
     };
     E::blocking(move || {
-        damaged.retain(|one| match find(&replayed, &one.address) {
+        damaged.retain(|one| match find_local_copy(&replayed, &one.address) {
             Found::Intact(copy) => !state.repair(one, copy),
             // If the address has changed since the scan, the next round has the new one.
             Found::Corrupt | Found::Unknown => state.message_at(&one.address).is_some(),
@@ -169,7 +172,8 @@ async fn replay<E: Environment>(
     let (mut machine, mut log, mut seed) = (meta.machine.clone(), meta.log.clone(), [0; 8]);
     E::fill_random(&mut seed)?;
     let messages = Arc::new(meta.messages.clone());
-    let mut state = ClusterState::sliced(u64::from_le_bytes(seed), messages, sessions_at_once);
+    let mut state =
+        ClusterState::with_batch_size(u64::from_le_bytes(seed), messages, sessions_at_once);
     let (mut next, end) = (0, machine.applied_index().map_or(0, |applied| applied + 1));
     if let Some(snapshot) = machine.get_current_snapshot().await? {
         next = snapshot.meta.last_log_id.map_or(0, |last| last.index + 1);

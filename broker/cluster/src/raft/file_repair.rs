@@ -45,7 +45,7 @@ impl<E: Environment> RaftGroup<E> {
         let covered = async {
             while self.machine.growth().snapshot_index < applied {
                 if !self.machine.growth().is_snapshot_being_made {
-                    self.messages().ask_for_snapshot();
+                    self.messages().request_snapshot();
                 }
                 E::Runtime::sleep(PAUSE / 10).await;
             }
@@ -62,7 +62,7 @@ impl<E: Environment> RaftGroup<E> {
             if !directory.checkpoint.verify()? {
                 directory.report_repair(Part::Identity, Checkpoint::FILE_NAME, "rewritten");
             }
-            directory.verify_starts()?;
+            directory.verify_start_counter()?;
             Identity::repair(directory).map_err(io::Error::other)
         });
         let small = small.await;
@@ -80,7 +80,8 @@ impl<E: Environment> RaftGroup<E> {
         let expected = self.machine.newest_snapshot();
         let is_intact = self.on_disk(move |directory| {
             let is_intact = intact_snapshot(&directory.snapshots_path())? == expected;
-            if is_intact && copies.are_kept() && intact_snapshot(&copies.path())? != expected {
+            if is_intact && copies.are_maintained() && intact_snapshot(&copies.path())? != expected
+            {
                 if copies.path().join(SnapshotStore::FILE_NAME).exists() {
                     directory.report_repair(
                         Part::Snapshot,
@@ -107,7 +108,7 @@ impl<E: Environment> RaftGroup<E> {
                 Err(_) if sequence < self.writer.first_segment() => batch = 0,
                 Err(error) if is_unreadable(&error) => {
                     let name = format!("{sequence:016x}.log");
-                    self.health.damaged(Part::Log, &name, &error.to_string());
+                    self.health.report_damage(Part::Log, &name, &error.to_string());
                     self.purge_segment(sequence).await?;
                     batch = 0;
                 }
@@ -116,14 +117,14 @@ impl<E: Environment> RaftGroup<E> {
             E::Runtime::sleep(pause).await;
         }
         if !self.is_abstaining() {
-            self.health.repaired_all(Part::Log);
+            self.health.report_all_repaired(Part::Log);
         }
         Ok(())
     }
 
     async fn purge_segment(&self, sequence: u64) -> io::Result<()> {
         self.writer.rotate();
-        self.log.synced().await?;
+        self.log.wait_synced().await?;
         let last = self.log.last_id();
         for _ in 0..REPAIR_CHECKS {
             if self.writer.first_segment() > sequence {
@@ -133,7 +134,7 @@ impl<E: Environment> RaftGroup<E> {
                 Some(it) => {
                     self.raft.trigger().purge_log(it.index).await.map_err(io::Error::other)?
                 }
-                None if self.machine.growth().entries > 0 => self.messages().ask_for_snapshot(),
+                None if self.machine.growth().entries > 0 => self.messages().request_snapshot(),
                 None => {}
             }
             E::Runtime::sleep(PAUSE).await;
@@ -148,18 +149,18 @@ impl<E: Environment> RaftGroup<E> {
         loop {
             E::Runtime::sleep(if is_known { PAUSE } else { IDLE_PAUSE }).await;
             let status = self.status();
-            if !status.hears_leader {
+            if !status.has_leader_contact {
                 continue;
             }
             // An erasure that arrives in a snapshot is visible only in the audit trail.
             let snapshot = self.machine.newest_snapshot();
-            let is_erased = self.messages().erasures() > 0
+            let is_erased = self.messages().erasure_count() > 0
                 || checked != snapshot && self.machine.trail.borrow().may_have_erased();
-            let is_disk_low = *self.writer.is_disk_low().borrow();
+            let is_disk_low = *self.writer.watch_disk_low().borrow();
             if is_disk_low || is_erased && status.phase == RaftPhase::Serving {
                 let reason =
                     if is_erased { "personal data was erased" } else { "disk space is low" };
-                let erased_at = match self.messages().erasures() {
+                let erased_at = match self.messages().erasure_count() {
                     _ if status.phase != RaftPhase::Serving => 0,
                     0 => self.machine.trail.borrow().last_erasure().unwrap_or(0),
                     _ => u64::MAX,
@@ -177,17 +178,17 @@ impl<E: Environment> StateMachine<E> {
     pub(super) fn replace_damaged_snapshot(&self) {
         if let Some(copies) = &self.copies {
             let detail = "the file is damaged, missing or stale";
-            copies.directory.health.damaged(Part::Snapshot, SnapshotStore::FILE_NAME, detail);
+            copies.directory.health.report_damage(Part::Snapshot, SnapshotStore::FILE_NAME, detail);
         }
-        self.segments.ask_for_snapshot();
+        self.segments.request_snapshot();
     }
 
     pub(super) fn report_losses(&self, losses: &[String]) {
         if let Some(copies) = &self.copies {
             let losses = losses.iter().map(|detail| (String::new(), detail.clone()));
-            copies.directory.health.lost_all(Part::Log, losses);
+            copies.directory.health.report_losses(Part::Log, losses);
         }
-        self.segments.ask_for_snapshot();
+        self.segments.request_snapshot();
     }
 
     /// Copies an applied entry that later ones depend on, and summarises any other. Only a
@@ -195,7 +196,7 @@ impl<E: Environment> StateMachine<E> {
     pub(super) async fn copy_entry(&self, entry: Entry, scope: Scope) -> io::Result<()> {
         let Some(copies) = &self.copies else { return Ok(()) };
         let index = entry.log_id.index;
-        if !copies.are_kept() && !matches!(entry.payload, EntryPayload::Membership(_)) {
+        if !copies.are_maintained() && !matches!(entry.payload, EntryPayload::Membership(_)) {
             copies.skip(index);
             return Ok(());
         }
@@ -224,13 +225,13 @@ impl<E: Environment> StateMachine<E> {
     }
 
     /// Records and copies the snapshot that has just replaced the previous one.
-    pub(super) async fn snapshot_replaced(&self, meta: &SnapshotMeta) -> io::Result<()> {
+    pub(super) async fn on_snapshot_replaced(&self, meta: &SnapshotMeta) -> io::Result<()> {
         let next = index_after(meta.last_log_id);
         self.with_copies(false, move |copies| {
             copies.copy_snapshot();
             copies.retain_entries(next, u64::MAX);
             let _ = copies.directory.checkpoint.update(|it| it.snapshot_next = next);
-            copies.directory.health.repaired_all(Part::Snapshot);
+            copies.directory.health.report_all_repaired(Part::Snapshot);
         })
         .await
     }
@@ -245,8 +246,9 @@ impl<E: Environment> StateMachine<E> {
         let policy = checks_policy.then(|| self.watch_policy().borrow().policy.clone());
         E::blocking(move || {
             if let Some(policy) = policy {
-                let is_in_files = copies.are_kept() && policy.records().is_owned_by(Owner::File);
-                let marked = copies.directory.set(Marker::AcceptRecordLoss, is_in_files);
+                let is_in_files =
+                    copies.are_maintained() && policy.records().is_owned_by(Owner::File);
+                let marked = copies.directory.set_marker(Marker::AcceptRecordLoss, is_in_files);
                 marked.or_else(|error| if is_in_files { Ok(()) } else { Err(error) })?;
             }
             copies.flush();

@@ -15,7 +15,7 @@ use crate::storage_health::Part;
 ///
 /// # Errors
 /// See [`IdentityError`].
-pub fn identify(
+pub fn load_identity(
     directory: &DataDirectory,
     cluster_id: Option<&str>,
     name: &str,
@@ -24,7 +24,7 @@ pub fn identify(
     let failed = |source| IdentityError::Io { path: path.path().to_owned(), source };
     let open = || match cluster_id {
         Some(cluster_id) => Identity::open(directory, cluster_id, name),
-        None => Identity::open_alone(directory, name),
+        None => Identity::open_standalone(directory, name),
     };
     Identity::repair(directory)?;
     let has_copy = || directory.checkpoint.get(|it| it.identity.is_some());
@@ -41,11 +41,11 @@ pub fn identify(
         return open();
     }
     directory.report_repair(Part::Identity, FILE_NAME, "rebuilt from the Raft log");
-    Identity::restore_alone(directory, node_of_log(directory).map_err(failed)?, name)
+    Identity::restore_standalone(directory, node_id_from_log(directory).map_err(failed)?, name)
 }
 
 /// A stand-alone broker votes only for itself.
-fn node_of_log(directory: &DataDirectory) -> io::Result<Option<NodeId>> {
+fn node_id_from_log(directory: &DataDirectory) -> io::Result<Option<NodeId>> {
     let mut node = None;
     salvage(&directory.log_path(), |found| {
         if found.record.kind == RecordKind::Vote {

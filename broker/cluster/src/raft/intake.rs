@@ -22,7 +22,7 @@ impl Intake {
     }
 
     /// Notes that the next round has messages of a fleet.
-    pub(crate) fn note_fleet(&self) {
+    pub(crate) fn mark_fleet_round(&self) {
         self.has_fleet.store(true, Relaxed);
     }
 

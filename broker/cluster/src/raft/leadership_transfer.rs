@@ -22,7 +22,7 @@ impl<E: Environment> RaftGroup<E> {
     /// # Errors
     /// `NotLeader`, `NotMember` without such a voter, `NotLinked`, `CannotLead`, `Stopped`.
     pub async fn transfer_leader(&self, to: Option<NodeId>) -> Result<NodeId, MembershipError> {
-        let (status, this) = (self.check_leading(None)?, self.node_id());
+        let (status, this) = (self.ensure_leader(None)?, self.node_id());
         let candidates = match to {
             None => self.successors(&status),
             Some(node) if !status.member(node).is_some_and(|member| member.is_voter) => {
@@ -54,7 +54,7 @@ impl<E: Environment> RaftGroup<E> {
         let mut error = MembershipError::NotMember { node: self.node_id(), role };
         for &node in candidates {
             if self.can_lead(node).await {
-                self.check_leading(None)?;
+                self.ensure_leader(None)?;
                 let triggered = self.raft.trigger().transfer_leader(node.0).await;
                 triggered.map_err(|it| MembershipError::Stopped { reason: it.to_string() })?;
                 return Ok(node);

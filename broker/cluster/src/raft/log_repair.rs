@@ -27,7 +27,7 @@ type Time = (u64, Option<i64>);
 
 /// The intact part of a log, after its snapshot.
 #[derive(Default)]
-struct Survey {
+struct LogScan {
     entries: BTreeMap<u64, (LogPosition, LogId)>,
     vote: Option<Vote>,
     committed: Option<LogId>,
@@ -36,9 +36,9 @@ struct Survey {
     is_end_unknown: bool,
 }
 
-impl Survey {
+impl LogScan {
     /// A gap may hide a truncation, so only a log with a single author continues after one.
-    fn of(directory: &DataDirectory, base: Option<LogId>, skips_gaps: bool) -> io::Result<Self> {
+    fn scan(directory: &DataDirectory, base: Option<LogId>, skips_gaps: bool) -> io::Result<Self> {
         let expected = directory.checkpoint.get(Clone::clone);
         let mut this = Self { vote: decode("vote", &expected.vote).ok(), ..Self::default() };
         let (mut has_gap, mut highest) = (false, expected.log_next.max(index_after(base)));
@@ -125,14 +125,14 @@ fn term_of(id: Option<LogId>) -> u64 {
 /// For a cluster member: keeps the entries before the damage. The leader resends the rest.
 pub(super) fn keep_prefix(directory: &DataDirectory, base: Option<LogId>) -> io::Result<()> {
     directory.set_rebuilding(true)?;
-    let mut survey = Survey::of(directory, base, false)?;
+    let mut observation = LogScan::scan(directory, base, false)?;
     let mut expected = index_after(base)..;
-    survey.entries.retain(|index, _| expected.next() == Some(*index));
-    let mut log = survey.begin(directory, base, false)?;
-    survey.read(directory, |found| log.push(found.record))?;
-    let is_kept = |id: &LogId| survey.entries.get(&id.index).is_some_and(|kept| kept.1 == *id);
-    let last = survey.entries.values().next_back().map(|(_, id)| *id);
-    survey.finish(log, last.or(base), survey.committed.filter(is_kept))
+    observation.entries.retain(|index, _| expected.next() == Some(*index));
+    let mut log = observation.begin(directory, base, false)?;
+    observation.read(directory, |found| log.push(found.record))?;
+    let is_kept = |id: &LogId| observation.entries.get(&id.index).is_some_and(|kept| kept.1 == *id);
+    let last = observation.entries.values().next_back().map(|(_, id)| *id);
+    observation.finish(log, last.or(base), observation.committed.filter(is_kept))
 }
 
 /// For the only voter: keeps every intact entry, and reports the others as lost.
@@ -141,27 +141,27 @@ pub(super) fn keep_intact_entries(
     mut base: Option<LogId>,
     config: &RaftConfig,
 ) -> io::Result<()> {
-    let (survey, first) = (Survey::of(directory, base, true)?, index_after(base));
+    let (observation, first) = (LogScan::scan(directory, base, true)?, index_after(base));
     let copied = Copies::new(directory).read_entries();
     let copied_from = copied.complete_from.unwrap_or(u64::MAX);
     let copied_to = copied.records.last().map_or(copied_from, |last| last.index + 1);
     let copies = copied.records.into_iter().filter(|record| record.index >= first);
     let (copies, summaries): (BTreeMap<_, _>, BTreeMap<_, _>) =
         copies.map(|it| (it.index, it)).partition(|(_, it)| it.kind == RecordKind::Entry);
-    let intact: BTreeSet<u64> = survey.entries.keys().chain(copies.keys()).copied().collect();
+    let intact: BTreeSet<u64> = observation.entries.keys().chain(copies.keys()).copied().collect();
     let expected = directory.checkpoint.get(Clone::clone);
     let last = intact.last().max(summaries.keys().next_back());
     let end = last.map_or(first, |last| last + 1).max(expected.log_next).max(1);
-    let (lost, open_end) = (gaps(first..end, &intact), survey.is_end_unknown.then_some(end));
+    let (lost, open_end) = (gaps(first..end, &intact), observation.is_end_unknown.then_some(end));
     let uncopied = [0..copied_from, copied_to..expected.configuration_next.unwrap_or(u64::MAX)];
     let mut missing = lost.iter().cloned().chain(open_end.map(|end| end..u64::MAX));
     let has_records =
         missing.all(|gap| uncopied.iter().all(|it| it.start.max(gap.start) >= it.end.min(gap.end)));
-    if !has_records && !directory.has(Marker::AcceptRecordLoss) {
+    if !has_records && !directory.has_marker(Marker::AcceptRecordLoss) {
         return Err(io::Error::other(format!(
             "changes to users, ACLs or revocations may be lost with both their copies: restore a \
              backup, or create the file {} to start without them",
-            directory.marker(Marker::AcceptRecordLoss).display()
+            directory.marker_path(Marker::AcceptRecordLoss).display()
         )));
     }
     let (this, _, name) = expected.identity.unwrap_or_default();
@@ -172,7 +172,7 @@ pub(super) fn keep_intact_entries(
     }
     let mut filler = Filler {
         marked: LogRewrite::was_interrupted(directory).then(BTreeSet::new),
-        log: survey.begin(directory, base, LogRewrite::is_needed(directory, copied.bytes)?)?,
+        log: observation.begin(directory, base, LogRewrite::is_needed(directory, copied.bytes)?)?,
         copies,
         summaries,
         uncopied,
@@ -182,12 +182,12 @@ pub(super) fn keep_intact_entries(
         times: [(0, None); 2],
         offset: None,
     };
-    survey.read(directory, |found| filler.keep(&found))?;
+    observation.read(directory, |found| filler.copy_through(&found))?;
     filler.log.advance(u64::MAX)?;
     // The marker also stands for any unrecorded entries, such as a PUBREL.
-    filler.fill(end + u64::from(survey.is_end_unknown))?;
+    filler.fill_gap(end + u64::from(observation.is_end_unknown))?;
     if filler.has_gap {
-        filler.mark(LogGap::End)?;
+        filler.write_gap_marker(LogGap::End)?;
     }
     if config.is_standalone {
         // The node ID is new if it was lost too.
@@ -198,11 +198,11 @@ pub(super) fn keep_intact_entries(
         let mut indexes = lost.iter().cloned().flatten().chain(open_end);
         let content =
             lost_content(has_records, indexes.all(|it| filler.summaries.contains_key(&it)));
-        let detail = describe(&lost, open_end, filler.times, content);
-        directory.health.lost(Part::Log, "", &detail);
+        let detail = describe_loss(&lost, open_end, filler.times, content);
+        directory.health.report_loss(Part::Log, "", &detail);
     }
-    survey.finish(filler.log, filler.last, filler.last)?;
-    directory.health.repaired(Part::Log, "");
+    observation.finish(filler.log, filler.last, filler.last)?;
+    directory.health.report_repaired(Part::Log, "");
     Ok(())
 }
 
@@ -221,7 +221,12 @@ const fn lost_content(has_records: bool, has_summaries: bool) -> &'static str {
     }
 }
 
-fn describe(lost: &[Range<u64>], open_end: Option<u64>, times: [Time; 2], content: &str) -> String {
+fn describe_loss(
+    lost: &[Range<u64>],
+    open_end: Option<u64>,
+    times: [Time; 2],
+    content: &str,
+) -> String {
     let ranges = lost.iter().map(|gap| format!("{} to {}", gap.start, gap.end - 1));
     let ranges: Vec<_> = ranges.chain(open_end.map(|end| format!("any from {end} on"))).collect();
     let [after, before] = [(times[0], "the last snapshot"), (times[1], "this start")].map(
@@ -258,21 +263,21 @@ struct Filler<'a> {
 
 impl Filler<'_> {
     /// Writes the log up to and including an intact entry.
-    fn keep(&mut self, Salvaged { record, end, .. }: &Salvaged) -> io::Result<()> {
+    fn copy_through(&mut self, Salvaged { record, end, .. }: &Salvaged) -> io::Result<()> {
         self.log.advance(end.0)?;
-        self.fill(record.index)?;
-        self.take(record)?;
-        self.fill(record.index + 1)
+        self.fill_gap(record.index)?;
+        self.inspect_record(record)?;
+        self.fill_gap(record.index + 1)
     }
 
-    fn take(&mut self, record: &LogRecord) -> io::Result<()> {
+    fn inspect_record(&mut self, record: &LogRecord) -> io::Result<()> {
         let Ok(entry) = decode::<Entry>("log entry", &record.payload) else { return Ok(()) };
         let mut needs_copy = matches!(entry.payload, EntryPayload::Membership(_));
         if let EntryPayload::Normal(batch) = &entry.payload {
             for command in batch.decode().map_err(io::Error::other)?.1 {
                 if self.has_gap && command == Command::LogGap(LogGap::End) {
                     // The end of an earlier repair, which renumbered messages.
-                    return self.mark(LogGap::Lost(Default::default()));
+                    return self.write_gap_marker(LogGap::Lost(Default::default()));
                 }
                 if let (Command::LogGap(LogGap::Lost(_)), Some(marked)) =
                     (&command, &mut self.marked)
@@ -298,7 +303,7 @@ impl Filler<'_> {
         if is_suspect || has_copy { Ok(()) } else { self.push(&entry) }
     }
 
-    fn fill(&mut self, end: u64) -> io::Result<()> {
+    fn fill_gap(&mut self, end: u64) -> io::Result<()> {
         for index in index_after(self.last)..end {
             if let Some(copy) = self.copies.remove(&index) {
                 self.push(&decode("log entry", &copy.payload)?)?;
@@ -306,15 +311,15 @@ impl Filler<'_> {
                 (self.has_gap, self.times[1]) = (true, (0, None));
                 let summary = self.summaries.get(&index);
                 let summary = summary.and_then(|it| postcard::from_bytes(&it.payload).ok());
-                self.mark(LogGap::Lost(summary.unwrap_or_default()))?;
+                self.write_gap_marker(LogGap::Lost(summary.unwrap_or_default()))?;
             }
         }
         Ok(())
     }
 
-    fn mark(&mut self, gap: LogGap) -> io::Result<()> {
+    fn write_gap_marker(&mut self, gap: LogGap) -> io::Result<()> {
         let mut entry = Entry::new_blank(self.next_id()?);
-        if Feature::LogGaps.is_in(self.config.feature_level_max) {
+        if Feature::LogGaps.is_enabled_at(self.config.feature_level_max) {
             let command = Command::LogGap(gap).encode().map_err(io::Error::other)?;
             let batch = CommandBatch::new(self.config.retained_limits, [&command]);
             entry.payload = EntryPayload::Normal(batch);
@@ -347,13 +352,13 @@ fn write_empty_snapshot(
     let mut state = ClusterState::default();
     state.apply(index, &batch).map_err(io::Error::other)?;
     let detail = format!("all state up to Raft log entry {index}");
-    directory.health.lost(Part::Snapshot, SnapshotStore::FILE_NAME, &detail);
+    directory.health.report_loss(Part::Snapshot, SnapshotStore::FILE_NAME, &detail);
     directory.quarantine(&directory.segments_path())?;
     directory.segments_path().create_dir()?;
     let store = SnapshotStore::new(&directory.snapshots_path());
     let mut file = store.begin(GroupId::META, &meta).map_err(into_io)?;
     state.snapshot().write(&mut file).map_err(io::Error::other)?;
-    file.finish().and_then(|content| content.replace_earlier()).map_err(into_io)?;
+    file.finish().and_then(|content| content.make_current()).map_err(into_io)?;
     Ok(id)
 }
 
@@ -363,7 +368,7 @@ mod tests {
 
     #[test]
     fn a_loss_is_dated_in_unix_time_only_where_the_offset_is_known() {
-        let detail = describe(&[], Some(4), [(100, None), (200, Some(-30))], "");
+        let detail = describe_loss(&[], Some(4), [(100, None), (200, Some(-30))], "");
         assert!(detail.contains("between cluster time 100 ms and Unix time 170 ms"), "{detail}");
     }
 }

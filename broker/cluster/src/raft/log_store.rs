@@ -63,7 +63,7 @@ impl<E: Environment> LogStore<E> {
                 None => read_one(&writer, group, *index)?,
             };
             tail.push(decode("log entry", &payload)?);
-            tail.let_go(*index, cached);
+            tail.evict(*index, cached);
         }
         let durable = recovered.entries.back().map_or(0, |(index, _)| *index);
         let (tail, durable) = (Arc::new(Mutex::new(tail)), Arc::new(AtomicU64::new(durable)));
@@ -91,7 +91,7 @@ impl<E: Environment> LogStore<E> {
     }
 
     /// Finds an entry of a current leader that contradicts a committed one.
-    pub(super) fn contradiction(
+    pub(super) fn find_conflict(
         &self,
         leader: Vote,
         ids: impl IntoIterator<Item = LogId>,
@@ -106,7 +106,7 @@ impl<E: Environment> LogStore<E> {
     }
 
     /// Waits until all earlier log writes are durable.
-    pub(super) async fn synced(&self) -> io::Result<()> {
+    pub(super) async fn wait_synced(&self) -> io::Result<()> {
         self.writer.append_durably(Vec::new()).await
     }
 
@@ -122,7 +122,7 @@ impl<E: Environment> LogStore<E> {
 
     /// Like [`Self::read`], up to [`READ_BYTES_MAX`].
     async fn read_batch(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
-        let end = lock(&self.tail).limit(range.clone(), READ_BYTES_MAX);
+        let end = lock(&self.tail).end_within_bytes(range.clone(), READ_BYTES_MAX);
         self.read(range.start..end).await
     }
 
@@ -244,7 +244,7 @@ impl<E: Environment> RaftLogStorage<TypeConfig<E>> for LogStore<E> {
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         if let Some(committed) = committed {
             // No fsync is needed: if the commit index is lost, the leader sends it again.
-            self.writer.note(self.record(RecordKind::Committed, 0, encode(&committed)?));
+            self.writer.append_deferred(self.record(RecordKind::Committed, 0, encode(&committed)?));
             lock(&self.tail).committed = Some(committed);
         }
         Ok(())
@@ -282,7 +282,7 @@ impl<E: Environment> RaftLogStorage<TypeConfig<E>> for LogStore<E> {
                 );
                 tail.push(entry);
             }
-            tail.let_go(self.durable.load(Ordering::Acquire), self.writer.cached_bytes_max());
+            tail.evict(self.durable.load(Ordering::Acquire), self.writer.cached_bytes_max());
         }
         let durable = Arc::clone(&self.durable);
         let completion = Box::new(move |result: io::Result<()>| {

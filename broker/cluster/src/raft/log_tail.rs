@@ -22,7 +22,7 @@ pub(super) struct Tail {
     /// Contiguous, starting after `purged`. Evicted entries come first.
     slots: VecDeque<Slot>,
     /// The number of evicted entries.
-    bare: usize,
+    evicted: usize,
     bytes: u64,
     cached_bytes: usize,
     pub(super) has_read_failed: bool,
@@ -60,13 +60,13 @@ impl Tail {
         self.first_index() + self.slots.len() as u64
     }
 
-    fn place(&self, index: u64) -> usize {
+    fn slot_position(&self, index: u64) -> usize {
         let place = usize::try_from(index.saturating_sub(self.first_index()));
         place.unwrap_or(usize::MAX).min(self.slots.len())
     }
 
     fn id_at(&self, index: u64) -> Option<LogId> {
-        let ids = self.slots.get(self.place(index)).map(|slot| slot.log_id).into_iter();
+        let ids = self.slots.get(self.slot_position(index)).map(|slot| slot.log_id).into_iter();
         ids.chain(self.purged).find(|id| id.index == index)
     }
 
@@ -96,53 +96,53 @@ impl Tail {
     }
 
     /// Evicts the oldest entries, up to index `durable`, until the cache fits in `bytes_max`.
-    pub(super) fn let_go(&mut self, durable: u64, bytes_max: usize) {
+    pub(super) fn evict(&mut self, durable: u64, bytes_max: usize) {
         while self.cached_bytes > bytes_max
-            && let Some(slot) = self.slots.get_mut(self.bare)
+            && let Some(slot) = self.slots.get_mut(self.evicted)
             && slot.log_id.index <= durable
         {
             slot.entry = None;
             self.cached_bytes -= slot.bytes as usize;
-            self.bare += 1;
+            self.evicted += 1;
         }
     }
 
     /// Drops all entries from an index on.
     pub(super) fn drop_from(&mut self, index: u64) {
-        let kept = self.place(index);
+        let kept = self.slot_position(index);
         for slot in self.slots.drain(kept..) {
             self.bytes -= u64::from(slot.bytes);
             self.cached_bytes -= slot.entry.map_or(0, |_| slot.bytes as usize);
         }
-        self.bare = self.bare.min(kept);
+        self.evicted = self.evicted.min(kept);
     }
 
     /// Drops all entries up to this one.
     pub(super) fn purge(&mut self, upto: LogId) {
-        let gone = self.place(upto.index.saturating_add(1));
+        let gone = self.slot_position(upto.index.saturating_add(1));
         for slot in self.slots.drain(..gone) {
             self.bytes -= u64::from(slot.bytes);
             self.cached_bytes -= slot.entry.map_or(0, |_| slot.bytes as usize);
         }
-        self.bare = self.bare.saturating_sub(gone);
+        self.evicted = self.evicted.saturating_sub(gone);
         self.purged = Some(upto);
     }
 
     /// Returns the IDs of the evicted entries in `range`, and the cached entries that follow.
     pub(super) fn find(&self, range: Range<u64>) -> (Vec<LogId>, Vec<Entry>) {
-        let (start, end) = (self.place(range.start), self.place(range.end));
+        let (start, end) = (self.slot_position(range.start), self.slot_position(range.end));
         if start >= end {
             return (Vec::new(), Vec::new());
         }
-        let cached_from = self.bare.clamp(start, end);
+        let cached_from = self.evicted.clamp(start, end);
         let elsewhere = self.slots.range(start..cached_from).map(|slot| slot.log_id).collect();
         let cached = self.slots.range(cached_from..end).filter_map(|slot| slot.entry.clone());
         (elsewhere, cached.collect())
     }
 
     /// Returns the end of the longest prefix within `bytes_max`, with at least one entry.
-    pub(super) fn limit(&self, range: Range<u64>, bytes_max: u64) -> u64 {
-        let (start, end) = (self.place(range.start), self.place(range.end));
+    pub(super) fn end_within_bytes(&self, range: Range<u64>, bytes_max: u64) -> u64 {
+        let (start, end) = (self.slot_position(range.start), self.slot_position(range.end));
         let mut bytes = 0;
         for (count, slot) in self.slots.range(start..end.max(start)).enumerate() {
             bytes += u64::from(slot.bytes);
@@ -187,9 +187,9 @@ mod tests {
     #[test]
     fn only_durable_entries_leave_memory_and_the_oldest_first() {
         let (mut tail, bytes) = tail(10);
-        tail.let_go(3, 5 * bytes);
+        tail.evict(3, 5 * bytes);
         assert_eq!(found(&tail, 0..99), ((1..=3).collect(), (4..=10).collect()));
-        tail.let_go(9, 5 * bytes);
+        tail.evict(9, 5 * bytes);
         assert_eq!(found(&tail, 2..8), (vec![2, 3, 4, 5], vec![6, 7]));
         assert_eq!(found(&tail, 7..9), (vec![], vec![7, 8]));
         assert_eq!(found(&tail, 2..4), (vec![2, 3], vec![]));
@@ -199,16 +199,16 @@ mod tests {
         assert_eq!(found(&tail, 0..99), (vec![5], vec![6]));
         assert_eq!((tail.bytes(), tail.cached_bytes), (2 * bytes as u64, bytes));
         tail.drop_from(0);
-        assert_eq!((tail.bytes(), tail.cached_bytes, tail.bare), (0, 0, 0));
+        assert_eq!((tail.bytes(), tail.cached_bytes, tail.evicted), (0, 0, 0));
         assert_eq!(tail.next_index(), 5);
     }
 
     #[test]
     fn a_range_is_limited_by_bytes_and_has_one_entry_at_least() {
         let (tail, bytes) = tail(10);
-        assert_eq!(tail.limit(1..9, 3 * bytes as u64), 4);
-        assert_eq!(tail.limit(3..9, 1), 4);
-        assert_eq!(tail.limit(3..5, u64::MAX), 5);
-        assert_eq!(tail.limit(20..25, 1), 25);
+        assert_eq!(tail.end_within_bytes(1..9, 3 * bytes as u64), 4);
+        assert_eq!(tail.end_within_bytes(3..9, 1), 4);
+        assert_eq!(tail.end_within_bytes(3..5, u64::MAX), 5);
+        assert_eq!(tail.end_within_bytes(20..25, 1), 25);
     }
 }

@@ -31,7 +31,7 @@ const REST_MAX: Duration = Duration::from_secs(10);
 
 /// Publishes the leader, and passes the members to the links. Disables Raft ticks in a single-node
 /// cluster, where they would needlessly wake the thread forty times per second.
-pub(super) async fn follow_leadership<E: Environment>(
+pub(super) async fn track_leadership<E: Environment>(
     raft: Raft<E>,
     links: E::Links,
     sender: watch::Sender<Leadership>,
@@ -73,7 +73,7 @@ pub(super) async fn expire_retained<E: Environment>(
     proposals: ProposalQueue<E>,
     every: Duration,
 ) {
-    time.known().await;
+    time.wait_known().await;
     loop {
         E::Runtime::sleep(every).await;
         loop {
@@ -98,7 +98,7 @@ pub(super) async fn expire_retained<E: Environment>(
 const SECRET_PAUSE: Duration = Duration::from_millis(100);
 
 /// Generates the cluster secret once, on the leader, and replicates it.
-pub(super) async fn give_secret<E: Environment>(
+pub(super) async fn generate_cluster_secret<E: Environment>(
     raft: Raft<E>,
     secret: SharedSecret,
     proposals: ProposalQueue<E>,
@@ -135,7 +135,7 @@ const LOOKS_GONE: u32 = 10;
 const ROUTING_MAX: Duration = Duration::from_secs(1);
 
 /// Processes due wills, expired sessions and the sessions of failed brokers. Runs on the leader.
-pub(super) async fn keep_sessions<E: Environment>(
+pub(super) async fn maintain_sessions<E: Environment>(
     raft: Raft<E>,
     (links, disks): (E::Links, Arc<PeerDisks>),
     time: NodeTime<E>,
@@ -143,7 +143,7 @@ pub(super) async fn keep_sessions<E: Environment>(
     proposer: SessionProposer<E>,
     every: Duration,
 ) {
-    time.known().await;
+    time.wait_known().await;
     let (mut silent, mut metrics) = (BTreeMap::new(), raft.metrics());
     let (state, events) = (machine.state(), machine.session_events());
     let (mut pause, mut looked_at) = (every, InstantOf::<E>::now());
@@ -151,7 +151,7 @@ pub(super) async fn keep_sessions<E: Environment>(
         if !pause.is_zero() {
             tokio::select! {
                 biased;
-                () = poll_fn(|it| state.poll_unfinished(it)), if raft.is_leader() => {}
+                () = poll_fn(|it| state.poll_pending_work(it)), if raft.is_leader() => {}
                 () = E::Runtime::sleep(pause.saturating_sub(looked_at.elapsed())) => {}
             }
         }
@@ -173,7 +173,7 @@ pub(super) async fn keep_sessions<E: Environment>(
         // Batches are only milliseconds apart, and must not count as liveness checks.
         if looked_at.elapsed() >= every {
             looked_at = InstantOf::<E>::now();
-            for (node, start) in gone::<E>(&state, &links, &disks, &mut silent) {
+            for (node, start) in failed_processes::<E>(&state, &links, &disks, &mut silent) {
                 tracing::info!(node_id = %node, "a broker is down: detaching its clients' sessions");
                 let _ = Operation::NodeGone { node, start }.encode(&mut operations);
             }
@@ -195,7 +195,7 @@ pub(super) async fn keep_sessions<E: Environment>(
             // More is due than one command handles. Continue, so that delayed messages are not
             // late.
             Ok(_) if state.next_due().is_some_and(|at| at <= now) => {
-                let _ = E::Runtime::timeout(ROUTING_MAX, events.routed()).await;
+                let _ = E::Runtime::timeout(ROUTING_MAX, events.wait_routed()).await;
                 pause = Duration::ZERO;
             }
             Ok(_) => {}
@@ -209,7 +209,7 @@ pub(super) async fn keep_sessions<E: Environment>(
 }
 
 /// Processes that have sessions and have had no link, or a stale replica, for a while.
-fn gone<E: Environment>(
+fn failed_processes<E: Environment>(
     state: &ReplicatedState,
     links: &E::Links,
     disks: &PeerDisks,
@@ -219,7 +219,7 @@ fn gone<E: Environment>(
     let accepted = links.accepted();
     processes.retain(|(node, _)| {
         let is_linked = links.is_live(*node) || accepted.contains(node);
-        *node != links.node_id() && (!is_linked || disks.of(*node).is_stale)
+        *node != links.node_id() && (!is_linked || disks.report_for(*node).is_stale)
     });
     silent.retain(|process, _| processes.contains(process));
     processes.retain(|process| {

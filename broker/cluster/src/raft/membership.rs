@@ -123,7 +123,7 @@ impl<E: Environment> RaftGroup<E> {
     /// # Errors
     /// `AlreadyInitialised` when the node has ever voted or written a log entry.
     pub async fn bootstrap(&self) -> Result<GroupStatus, MembershipError> {
-        let _alone = self.steps.lock().await;
+        let _alone = self.membership_lock.lock().await;
         if !self.log.is_pristine() {
             return Err(MembershipError::AlreadyInitialised);
         }
@@ -148,8 +148,8 @@ impl<E: Environment> RaftGroup<E> {
         name: &str,
         expected: Option<u64>,
     ) -> Result<GroupStatus, MembershipError> {
-        let _step = self.steps.lock().await;
-        let status = self.check_leading(expected)?;
+        let _step = self.membership_lock.lock().await;
+        let status = self.ensure_leader(expected)?;
         if status.member(node).is_some() {
             return Ok(status);
         }
@@ -162,7 +162,7 @@ impl<E: Environment> RaftGroup<E> {
         }
         let member = MemberNode { name: name.to_owned() };
         let change = ChangeMembers::AddNodes(BTreeMap::from([(node.0, member)]));
-        self.change(change, false, &status).await
+        self.change_membership(change, false, &status).await
     }
 
     /// Promotes a learner to voter.
@@ -178,8 +178,8 @@ impl<E: Environment> RaftGroup<E> {
         node: NodeId,
         expected: Option<u64>,
     ) -> Result<GroupStatus, MembershipError> {
-        let _step = self.steps.lock().await;
-        let status = self.check_leading(expected)?;
+        let _step = self.membership_lock.lock().await;
+        let status = self.ensure_leader(expected)?;
         let member = member_of(&status, node)?;
         if member.is_voter {
             return Ok(status);
@@ -187,7 +187,7 @@ impl<E: Environment> RaftGroup<E> {
         let change = ChangeMembers::AddVoterIds(BTreeSet::from([node.0]));
         // A learner leads if it was elected before its demotion was committed.
         if node == self.links.node_id() {
-            return self.change(change, false, &status).await;
+            return self.change_membership(change, false, &status).await;
         }
         if !self.links.is_live(node) {
             return Err(MembershipError::NotLinked { node });
@@ -199,10 +199,12 @@ impl<E: Environment> RaftGroup<E> {
         let lag = last.saturating_sub(member.matched_index.unwrap_or(0));
         let has_lately = last.min(status.last_applied_index.unwrap_or(0));
         let has_lately = has_lately.saturating_sub(PromoteRequest::LAG_MAX);
-        if lag > PromoteRequest::LAG_MAX || !self.views.has_applied_soon(node, has_lately).await {
+        if lag > PromoteRequest::LAG_MAX
+            || !self.read_leases.has_applied_soon(node, has_lately).await
+        {
             return Err(MembershipError::NotCaughtUp { node, lag });
         }
-        self.change(change, false, &status).await
+        self.change_membership(change, false, &status).await
     }
 
     /// Removes a voter or learner. Does nothing if the node is not a member.
@@ -215,16 +217,16 @@ impl<E: Environment> RaftGroup<E> {
         node: NodeId,
         expected: Option<u64>,
     ) -> Result<GroupStatus, MembershipError> {
-        let _step = self.steps.lock().await;
-        let status = self.check_leading(expected)?;
+        let _step = self.membership_lock.lock().await;
+        let status = self.ensure_leader(expected)?;
         match status.member(node) {
             None => Ok(status),
             // The node is removed on commit, not retained as a learner.
-            Some(member) if member.is_voter => self.take_vote(&status, node, false).await,
+            Some(member) if member.is_voter => self.demote_voter(&status, node, false).await,
             Some(_) if node == self.links.node_id() => Err(MembershipError::IsLeader { node }),
             Some(_) => {
                 let change = ChangeMembers::RemoveNodes(BTreeSet::from([node.0]));
-                self.change(change, false, &status).await
+                self.change_membership(change, false, &status).await
             }
         }
     }
@@ -238,16 +240,16 @@ impl<E: Environment> RaftGroup<E> {
         node: NodeId,
         expected: Option<u64>,
     ) -> Result<GroupStatus, MembershipError> {
-        let _step = self.steps.lock().await;
-        let status = self.check_leading(expected)?;
+        let _step = self.membership_lock.lock().await;
+        let status = self.ensure_leader(expected)?;
         match member_of(&status, node)?.is_voter {
-            true => self.take_vote(&status, node, true).await,
+            true => self.demote_voter(&status, node, true).await,
             false => Ok(status),
         }
     }
 
     /// Removes another node's vote. A quorum of the remaining voters must be connected.
-    async fn take_vote(
+    async fn demote_voter(
         &self,
         status: &GroupStatus,
         node: NodeId,
@@ -260,7 +262,7 @@ impl<E: Environment> RaftGroup<E> {
             return Err(MembershipError::WouldLoseQuorum { node });
         }
         let change = ChangeMembers::RemoveVoters(BTreeSet::from([node.0]));
-        self.change(change, is_retained, status).await
+        self.change_membership(change, is_retained, status).await
     }
 
     /// Whether a quorum of the voters, excluding `without`, is reachable.
@@ -271,7 +273,7 @@ impl<E: Environment> RaftGroup<E> {
         linked * 2 > voters().count()
     }
 
-    pub(super) fn check_leading(
+    pub(super) fn ensure_leader(
         &self,
         expected: Option<u64>,
     ) -> Result<GroupStatus, MembershipError> {
@@ -294,7 +296,7 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     /// Applies a change only if the membership is still the one that was checked.
-    async fn change(
+    async fn change_membership(
         &self,
         change: Change,
         is_retained: bool,
@@ -313,12 +315,12 @@ impl<E: Environment> RaftGroup<E> {
         let changed = self.raft.change_membership_if(change, is_retained, [unchanged]);
         match E::Runtime::timeout(super::proposals::PROPOSE_TIMEOUT, changed).await {
             Ok(Ok(_)) => Ok(self.status()),
-            Ok(Err(error)) => Err(self.explain(error)),
+            Ok(Err(error)) => Err(self.to_membership_error(error)),
             Err(_) => Err(MembershipError::TimedOut),
         }
     }
 
-    fn explain(&self, error: WriteError<E>) -> MembershipError {
+    fn to_membership_error(&self, error: WriteError<E>) -> MembershipError {
         let status = self.status();
         match error {
             RaftError::APIError(

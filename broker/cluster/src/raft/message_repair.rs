@@ -40,7 +40,7 @@ const AWAITED_SEGMENTS_MAX: u32 = 5;
 
 /// The repair task.
 pub(super) struct Repairer<E: Environment> {
-    meta: RaftGroup<E>,
+    raft: RaftGroup<E>,
     sessions_at_once: u64,
     /// Consecutive rounds without progress.
     stalled: u32,
@@ -51,18 +51,18 @@ pub(super) struct Repairer<E: Environment> {
 
 impl<E: Environment> Repairer<E> {
     /// Runs for as long as the broker does.
-    pub(super) async fn run(meta: RaftGroup<E>, sessions_at_once: u64) {
-        let (segments, state) = (Arc::clone(meta.messages()), meta.state());
+    pub(super) async fn run(raft: RaftGroup<E>, sessions_at_once: u64) {
+        let (segments, state) = (Arc::clone(raft.messages()), raft.state());
         let mut repairer = Self {
-            meta,
+            raft,
             sessions_at_once,
             stalled: 0,
             needs_snapshot: false,
             unwritten: Vec::new(),
         };
         loop {
-            let found = segments.damage().found();
-            if state.streams().damaged() == 0 {
+            let found = segments.damage().wait_found();
+            if state.streams().damaged_count() == 0 {
                 found.await;
             } else if E::Runtime::timeout(ROUND_PAUSE, found).await.is_err() {
                 // Retention deletes lost chunks.
@@ -76,9 +76,9 @@ impl<E: Environment> Repairer<E> {
     }
 
     async fn count_chunks(&self) {
-        let state = self.meta.state();
+        let state = self.raft.state();
         let count = move || {
-            state.streams().count_damaged();
+            state.streams().recount_damaged();
             Ok(())
         };
         let _ = E::blocking(count).await;
@@ -88,7 +88,7 @@ impl<E: Environment> Repairer<E> {
     async fn repair_all(&mut self) -> io::Result<()> {
         self.stalled = 0;
         loop {
-            let _erasures = Erasures::new(self.meta.messages());
+            let _erasures = Erasures::new(self.raft.messages());
             let DamageScan { blocks, lost_in_feeds } = self.scan().await?;
             let is_done = blocks.is_empty();
             let has_progress = self.repair(blocks).await?;
@@ -97,17 +97,17 @@ impl<E: Environment> Repairer<E> {
             self.needs_snapshot |= has_progress;
             let is_stalled = self.stalled >= STALLED_ROUNDS;
             if (is_done || is_stalled) && std::mem::take(&mut self.needs_snapshot) {
-                self.meta.messages().ask_for_snapshot();
+                self.raft.messages().request_snapshot();
             }
             if is_done && lost_in_feeds.is_empty() && self.unwritten.is_empty() {
-                self.meta.health.repaired_all(Part::Segment);
+                self.raft.health.report_all_repaired(Part::Segment);
                 return Ok(());
             }
             for (feed, numbers) in lost_in_feeds {
                 let removal = FeedOperation::Remove { feed: &feed, numbers: numbers.into() };
                 let mut encoded = Vec::new();
                 let _ = Operation::Feed(removal).encode(&mut encoded);
-                let _ = self.meta.propose_sessions(self.meta.now(), encoded.into()).await;
+                let _ = self.raft.propose_sessions(self.raft.now(), encoded.into()).await;
             }
             if !has_progress {
                 E::Runtime::sleep(ROUND_PAUSE * if is_stalled { 10 } else { 1 }).await;
@@ -116,14 +116,14 @@ impl<E: Environment> Repairer<E> {
     }
 
     async fn resume_readers(&self) -> io::Result<()> {
-        let (state, events) = (self.meta.state(), self.meta.session_events());
+        let (state, events) = (self.raft.state(), self.raft.session_events());
         state.wake_readers();
-        events.everything();
+        events.mark_all_ready();
         let (repaired, lost) = E::blocking(move || Ok(state.take_repaired_deliveries())).await?;
-        repaired.into_iter().for_each(|live| events.live(live));
+        repaired.into_iter().for_each(|live| events.push_live_message(live));
         if lost > 0 {
             let detail = format!("shared subscriptions lost {lost} of their reassigned messages");
-            self.meta.health.lost(Part::Segment, "", &detail);
+            self.raft.health.report_loss(Part::Segment, "", &detail);
         }
         Ok(())
     }
@@ -133,22 +133,22 @@ impl<E: Environment> Repairer<E> {
         &self,
         work: impl FnOnce(&ReplicatedSnapshot) -> T + Send + 'static,
     ) -> io::Result<T> {
-        let Some((_, state)) = self.meta.machine.copy() else { return Ok(T::default()) };
+        let Some((_, state)) = self.raft.machine.copy() else { return Ok(T::default()) };
         E::blocking(move || Ok(work(state.replicated()))).await
     }
 
     async fn scan(&mut self) -> io::Result<DamageScan> {
-        let (damage, health) = (self.meta.messages().damage(), &self.meta.health);
+        let (damage, health) = (self.raft.messages().damage(), &self.raft.health);
         let detail = "the file is corrupt, truncated, missing or unreadable: check the disk";
-        let suspects =
-            damage.take_suspects(|id| health.damaged(Part::Segment, &segment_name(id), detail));
-        self.needs_snapshot |= !suspects.is_empty() && self.meta.machine.applied_index().is_some();
+        let suspects = damage
+            .take_suspects(|id| health.report_damage(Part::Segment, &segment_name(id), detail));
+        self.needs_snapshot |= !suspects.is_empty() && self.raft.machine.applied_index().is_some();
         let mut scan = self.with_state(move |state| state.find_damage(&suspects)).await?;
-        let state = self.meta.state();
+        let state = self.raft.state();
         scan.blocks.extend(E::blocking(move || Ok(state.find_reassigned_damage())).await?);
-        let known = self.meta.state().streams().damaged();
+        let known = self.raft.state().streams().damaged_count();
         self.count_chunks().await;
-        let chunks = self.meta.state().streams().damaged();
+        let chunks = self.raft.state().streams().damaged_count();
         if chunks > known {
             tracing::warn!(chunks, "cannot read stream chunks on this broker: check the disk");
         }
@@ -157,48 +157,49 @@ impl<E: Environment> Repairer<E> {
 
     /// Returns whether any message was repaired or found to be lost.
     async fn repair(&mut self, blocks: Vec<Vec<DamagedMessage>>) -> io::Result<bool> {
-        let status = self.meta.status();
+        let status = self.raft.status();
         let members = status.members.iter().map(|member| member.node);
-        let peers: Vec<_> = members.filter(|node| *node != self.meta.node_id()).collect();
+        let peers: Vec<_> = members.filter(|node| *node != self.raft.node_id()).collect();
         let (mut lost, mut silent, mut replayed) = (Vec::new(), Vec::new(), None);
         let mut has_repaired = false;
-        self.write().await?;
+        self.write_repaired().await?;
         for damaged in blocks {
             if self.unwritten.len() >= UNWRITTEN_MAX {
                 break;
             }
-            let mut nowhere = repair_from_peers(&self.meta, &damaged, &peers, &mut silent).await;
+            let mut nowhere = repair_from_peers(&self.raft, &damaged, &peers, &mut silent).await;
             nowhere.retain(|one| status.is_caught_up && one.stored.is_corrupt());
             if peers.is_empty() && !nowhere.is_empty() {
                 nowhere =
-                    repair_from_log(&self.meta, self.sessions_at_once, &mut replayed, nowhere)
+                    repair_from_log(&self.raft, self.sessions_at_once, &mut replayed, nowhere)
                         .await?;
             }
             lost.append(&mut nowhere);
             if let Some(one) = damaged.iter().find(|one| one.stored.health() == Health::Whole) {
                 has_repaired = true;
                 self.unwritten.push(Arc::clone(one.stored.block()));
-                self.write().await?;
+                self.write_repaired().await?;
             }
         }
-        replayed.into_iter().for_each(super::state_machine::drop_elsewhere::<E>);
+        replayed.into_iter().for_each(super::state_machine::drop_in_background::<E>);
         if lost.is_empty() {
             return Ok(has_repaired);
         }
-        let meta = self.meta.clone();
+        let meta = self.raft.clone();
         let give_up = move |state: &ReplicatedSnapshot| {
             let losses = state.losses(lost.iter().map(|one| &one.stored));
-            meta.health.lost_all(Part::Segment, losses.iter().map(|loss| note_loss(&meta, loss)));
-            lost.iter().for_each(|one| one.stored.give_up());
+            meta.health
+                .report_losses(Part::Segment, losses.iter().map(|loss| record_loss(&meta, loss)));
+            lost.iter().for_each(|one| one.stored.mark_lost());
             true
         };
         self.with_state(give_up).await
     }
 
     /// Moves repaired messages from memory to disk.
-    async fn write(&mut self) -> io::Result<()> {
+    async fn write_repaired(&mut self) -> io::Result<()> {
         let (segments, mut blocks) =
-            (Arc::clone(self.meta.messages()), std::mem::take(&mut self.unwritten));
+            (Arc::clone(self.raft.messages()), std::mem::take(&mut self.unwritten));
         let write = move || {
             blocks.retain(|block| segments.rewrite_block(block).is_err());
             Ok(blocks)
@@ -209,8 +210,8 @@ impl<E: Environment> Repairer<E> {
 }
 
 /// Returns the file name and the detail to report.
-fn note_loss<E: Environment>(meta: &RaftGroup<E>, loss: &Loss) -> (String, String) {
-    loss.segment.iter().for_each(|id| meta.messages().damage().note_loss(*id));
+fn record_loss<E: Environment>(meta: &RaftGroup<E>, loss: &Loss) -> (String, String) {
+    loss.segment.iter().for_each(|id| meta.messages().damage().record_loss(*id));
     if let MessageAddress::Chunk(stream, _) = &loss.address {
         tracing::error!(
             stream,

@@ -64,7 +64,7 @@ use tokio::sync::watch;
 
 pub use backup_restore::{CheckError, CheckedState, StateCopy};
 pub use config::{RaftConfig, RaftStartError, RaftTiming};
-pub use identify::identify;
+pub use identify::load_identity;
 pub use membership::MembershipError;
 pub use policy_barrier::LEADERLESS_MILLIS_MAX;
 pub use proposal_stats::ProposalStats;
@@ -116,19 +116,19 @@ pub struct RaftGroup<E: Environment = Process> {
     proposals: ProposalQueue<E>,
     session_proposer: SessionProposer<E>,
     leadership: watch::Receiver<Leadership>,
-    heard: LeaderContact<E>,
-    heard_within: Duration,
-    views: ReadLeases<E>,
-    is_view_followed: bool,
-    steps: MembershipLock,
+    leader_contact: LeaderContact<E>,
+    contact_timeout: Duration,
+    read_leases: ReadLeases<E>,
+    uses_read_leases: bool,
+    membership_lock: MembershipLock,
     level: Arc<FeatureLevel<E>>,
-    enforced: Arc<PolicyBarrier<E>>,
+    policy_barrier: Arc<PolicyBarrier<E>>,
     health: Health,
     peer_disks: Arc<disk_pressure::PeerDisks>,
     time: clock_sync::NodeTime<E>,
     directory: crate::storage::DataDirectory,
     voting: watch::Sender<vote_eligibility::Voting>,
-    /// The last will or delayed message that [`Self::verdicts_applied`] has waited for in vain.
+    /// The last will or delayed message that [`Self::wait_verdicts_applied`] has waited for in vain.
     overdue_verdict: Arc<AtomicU64>,
     /// Why this node must restart, once it is ready to.
     stopped: watch::Sender<Option<String>>,
@@ -178,7 +178,7 @@ impl<E: Environment> RaftGroup<E> {
         }
         let meta = self.clone();
         let deferred = async move {
-            meta.time_known().await?;
+            meta.wait_time_known().await?;
             meta.session_proposer.propose(meta.now(), operations, can_wait).await
         };
         Either::Right(deferred.boxed())
@@ -209,28 +209,31 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     /// Waits until this node has applied a log entry.
-    pub async fn applied_here(&self, log_index: u64) {
-        self.machine.applied().reached(log_index).await;
+    pub async fn wait_applied(&self, log_index: u64) {
+        self.machine.watch_applied().wait_applied(log_index).await;
     }
 
     /// Waits until every node has applied a log entry or lost its read lease. An unresponsive node
     /// delays this by one second.
-    pub async fn applied_everywhere(&self, log_index: u64) {
-        let here = self.applied_here(log_index);
-        futures::future::join(here, self.views.applied_by_others(log_index)).await;
+    pub async fn wait_applied_everywhere(&self, log_index: u64) {
+        let here = self.wait_applied(log_index);
+        futures::future::join(here, self.read_leases.wait_applied_by_others(log_index)).await;
     }
 
     /// Waits up to three seconds for pending wills and delayed messages to be validated.
-    pub async fn verdicts_applied(&self) {
+    pub async fn wait_verdicts_applied(&self) {
         let state = self.state();
         // While a hook is failing, only the engines wait, and only for a client's own will.
         let is_new =
             |(first, _): &(u64, u64)| *first > self.overdue_verdict.load(Ordering::Relaxed);
-        let Some((_, last)) = state.unjudged_numbers().filter(is_new) else { return };
-        let are_evaluated = || state.unjudged_numbers().is_none_or(|(first, _)| first > last);
-        if E::Runtime::timeout(VERDICT_TIMEOUT, self.machine.applied().until(are_evaluated))
-            .await
-            .is_err()
+        let Some((_, last)) = state.unvalidated_numbers().filter(is_new) else { return };
+        let are_evaluated = || state.unvalidated_numbers().is_none_or(|(first, _)| first > last);
+        if E::Runtime::timeout(
+            VERDICT_TIMEOUT,
+            self.machine.watch_applied().wait_until(are_evaluated),
+        )
+        .await
+        .is_err()
         {
             self.overdue_verdict.store(last, Ordering::Relaxed);
         }
@@ -262,8 +265,8 @@ impl<E: Environment> RaftGroup<E> {
 
     /// Watches whether disk space is so low that optional proposals should be rejected.
     #[must_use]
-    pub fn is_disk_low(&self) -> watch::Receiver<bool> {
-        self.writer.is_disk_low()
+    pub fn watch_disk_low(&self) -> watch::Receiver<bool> {
+        self.writer.watch_disk_low()
     }
 
     /// The cluster's secret, once it has one; may be read from any thread.
@@ -282,10 +285,11 @@ impl<E: Environment> RaftGroup<E> {
     #[must_use]
     pub fn status(&self) -> GroupStatus {
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let within = self.heard_within;
-        let mut status = GroupStatus::read(&metrics, within, |leader| {
-            let leads = !self.is_view_followed || self.views.leads(leader, within);
-            leads && self.heard.is_recent(leader, within)
+        let within = self.contact_timeout;
+        let mut status = GroupStatus::from_metrics(&metrics, within, |leader| {
+            let leads =
+                !self.uses_read_leases || self.read_leases.is_confirmed_leader(leader, within);
+            leads && self.leader_contact.is_recent(leader, within)
         });
         if status.phase == RaftPhase::Serving && !self.time.is_known() {
             status.phase = RaftPhase::Joining;
@@ -315,8 +319,8 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     /// On the leader, raises the feature level without waiting for the periodic check.
-    pub async fn raise_level_if_due(&self) {
-        self.level.raise_if_due().await;
+    pub async fn raise_level_if_supported(&self) {
+        self.level.raise_if_supported().await;
     }
 
     /// The retained messages as of the last applied entry; may be read from any thread.
@@ -339,7 +343,7 @@ impl<E: Environment> RaftGroup<E> {
             tokio::select! {
                 biased;
                 _ = pause => {}
-                () = self.time.known(), if !self.time.is_known() => {}
+                () = self.time.wait_known(), if !self.time.is_known() => {}
             }
         }
         true
@@ -347,7 +351,7 @@ impl<E: Environment> RaftGroup<E> {
 
     /// Waits for a fatal Raft error (damage, a disk failure or a bug) and returns it. The broker must then
     /// stop, because it cannot uphold its guarantees.
-    pub async fn failure(&self) -> String {
+    pub async fn wait_for_failure(&self) -> String {
         // The full metrics would wake this thread on every log entry. The server metrics channel
         // also closes whenever Raft stops.
         let mut server = self.raft.server_metrics();

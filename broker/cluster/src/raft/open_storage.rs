@@ -34,7 +34,7 @@ pub(super) struct Stores<E: Environment> {
     pub(super) voting: Voting,
 }
 
-const fn failed(source: io::Error) -> RaftStartError {
+const fn storage_error(source: io::Error) -> RaftStartError {
     RaftStartError::State { source }
 }
 
@@ -50,9 +50,9 @@ impl<E: Environment> Stores<E> {
         directory: &DataDirectory,
     ) -> Result<Self, RaftStartError> {
         let is_only_voter = config.is_standalone || directory.checkpoint.get(|it| it.is_only_voter);
-        NewLog::resume(directory).map_err(failed)?;
-        if directory.has(Marker::Discard) && !is_only_voter {
-            let note = directory.marker(Marker::Discard).read().unwrap_or_default();
+        NewLog::resume(directory).map_err(storage_error)?;
+        if directory.has_marker(Marker::Discard) && !is_only_voter {
+            let note = directory.marker_path(Marker::Discard).read().unwrap_or_default();
             if let Some((name, reason)) = String::from_utf8_lossy(&note).split_once(' ')
                 && let Some(part) = Part::ALL.into_iter().find(|part| part.as_str() == name)
             {
@@ -61,14 +61,16 @@ impl<E: Environment> Stores<E> {
                         "{reason}: the cluster lacks committed entries, as after a volume rollback; \
                          they remain in this broker's latest damaged-<number> directory"
                     );
-                    directory.health.lost(Part::Log, "", &detail);
+                    directory.health.report_loss(Part::Log, "", &detail);
                 }
-                directory.health.damaged(part, "", reason);
+                directory.health.report_damage(part, "", reason);
             }
-            discard(directory).map_err(failed)?;
+            discard_replica(directory).map_err(storage_error)?;
         }
-        directory.set_rebuilding(directory.is_rebuilding() && !is_only_voter).map_err(failed)?;
-        let mut snapshot = recover_snapshot(directory, is_only_voter).map_err(failed)?;
+        directory
+            .set_rebuilding(directory.is_rebuilding() && !is_only_voter)
+            .map_err(storage_error)?;
+        let mut snapshot = recover_snapshot(directory, is_only_voter).map_err(storage_error)?;
         let start = directory.count_start().map_err(|source| RaftStartError::Start { source })?;
         // The log, and then the snapshot's content, may each need a repair.
         for _ in 0..2 {
@@ -77,21 +79,21 @@ impl<E: Environment> Stores<E> {
                 opened => return opened,
             };
             let detail = ErrorChain(&error).to_string();
-            directory.health.damaged(Part::Log, "", &detail);
+            directory.health.report_damage(Part::Log, "", &detail);
             if matches!(error, RaftStartError::State { .. }) {
                 let file = directory.snapshots_path().join(SnapshotStore::FILE_NAME);
-                snapshot = directory.quarantine(&file).map(|()| None).map_err(failed)?;
+                snapshot = directory.quarantine(&file).map(|()| None).map_err(storage_error)?;
             }
             let repaired = match error {
                 _ if is_only_voter => keep_intact_entries(directory, snapshot, config),
                 RaftStartError::Log { .. } => match keep_prefix(directory, snapshot) {
-                    Err(error) if is_full(&error) => discard(directory),
+                    Err(error) if is_full(&error) => discard_replica(directory),
                     kept => kept,
                 },
-                _ => discard(directory),
+                _ => discard_replica(directory),
             };
-            repaired.map_err(failed)?;
-            snapshot = intact_snapshot(&directory.snapshots_path()).map_err(failed)?;
+            repaired.map_err(storage_error)?;
+            snapshot = intact_snapshot(&directory.snapshots_path()).map_err(storage_error)?;
         }
         Self::open(config, (this, start), directory, snapshot)
     }
@@ -113,8 +115,8 @@ impl<E: Environment> Stores<E> {
         tracing::info!(
             segments = report.segments,
             records = report.records,
-            cut_bytes = report.cut_bytes,
-            cut_records = report.cut_records,
+            cut_bytes = report.truncated_bytes,
+            cut_records = report.truncated_records,
             "write-ahead log read"
         );
         let recovered = groups.remove(&group).unwrap_or_default();
@@ -130,45 +132,45 @@ impl<E: Environment> Stores<E> {
             let path = directory.log_path().path().to_owned();
             return Err(RaftStartError::Log { source: LogError::Missing { path } });
         }
-        let messages =
-            SpillStore::open(&directory.segments_path(), config.cache_bytes_max).map_err(failed)?;
+        let messages = SpillStore::open(&directory.segments_path(), config.cache_bytes_max)
+            .map_err(storage_error)?;
         let snapshots = SnapshotStore::new(&directory.snapshots_path());
-        let seed = directory.root().file_system().random().map_err(failed)?;
-        let log = LogStore::open(writer.clone(), group, &recovered).map_err(failed)?;
+        let seed = directory.root().file_system().random().map_err(storage_error)?;
+        let log = LogStore::open(writer.clone(), group, &recovered).map_err(storage_error)?;
         let kept: Arc<dyn MessageStore> = Arc::new(messages.clone());
-        let state = ClusterState::sliced(seed, kept, config.timing.sessions_at_once);
+        let state = ClusterState::with_batch_size(seed, kept, config.timing.sessions_at_once);
         let segments = Arc::clone(messages.as_ref());
         let mut machine =
-            StateMachine::open(snapshots, segments, group, this, state).map_err(failed)?;
+            StateMachine::open(snapshots, segments, group, this, state).map_err(storage_error)?;
         let membership = log.membership_from(covered).unwrap_or_else(|| machine.membership());
-        checkpoint.set_voters(&Vec::from_iter(membership.voter_ids())).map_err(failed)?;
+        checkpoint.set_voters(&Vec::from_iter(membership.voter_ids())).map_err(storage_error)?;
         let recorded = checkpoint.update(|it| {
             it.snapshot_next = covered;
             // Without copies, another version may have written the log.
             let known = it.configuration_next.filter(|_| has_copies);
             it.configuration_next = it.is_only_voter.then(|| known.unwrap_or(end));
         });
-        recorded.map_err(failed)?;
+        recorded.map_err(storage_error)?;
         copies.retain_entries(covered, end);
         if snapshot.is_some() && !copies.path().join(SnapshotStore::FILE_NAME).exists() {
             copies.copy_snapshot();
         }
         machine.copies = Some(Arc::new(copies));
         if !directory.is_rebuilding() {
-            directory.health.repaired_all(Part::Snapshot);
+            directory.health.report_all_repaired(Part::Snapshot);
         }
-        let voting = initial_voting(directory, log.is_pristine()).map_err(failed)?;
+        let voting = initial_voting(directory, log.is_pristine()).map_err(storage_error)?;
         Ok(Self { writer, log, messages, machine, start: this.1, voting })
     }
 }
 
 /// Leaves a cluster member with only its identity and its vote.
-fn discard(directory: &DataDirectory) -> io::Result<()> {
-    directory.set(Marker::Discard, true)?;
+fn discard_replica(directory: &DataDirectory) -> io::Result<()> {
+    directory.set_marker(Marker::Discard, true)?;
     directory.quarantine_replica()?;
     directory.checkpoint.update(|it| it.snapshot_next = 0)?;
     keep_prefix(directory, None)?;
-    directory.set(Marker::Discard, false)
+    directory.set_marker(Marker::Discard, false)
 }
 
 /// The last entry of the snapshot in a directory; `None` if it is missing or damaged.
@@ -198,7 +200,11 @@ fn recover_snapshot(directory: &DataDirectory, is_only_voter: bool) -> io::Resul
     if index_after(found) >= expected && file.exists() == found.is_some() {
         return Ok(found);
     }
-    directory.health.damaged(Part::Snapshot, file.name(), "the file is damaged, missing or stale");
+    directory.health.report_damage(
+        Part::Snapshot,
+        file.name(),
+        "the file is damaged, missing or stale",
+    );
     if is_only_voter && found.is_some() && found >= copy {
         return Ok(found);
     }

@@ -13,7 +13,7 @@ use super::RaftGroup;
 use super::disk_pressure::PeerDisks;
 use super::proposals::InstantOf;
 use super::snapshot_timing::SEGMENTS_PER_LOG;
-use super::state_machine::drop_elsewhere;
+use super::state_machine::drop_in_background;
 use crate::runtime_traits::Environment;
 use crate::storage::Sizes;
 
@@ -70,8 +70,8 @@ fn is_log_needed(slowest: Option<u64>, last: u64, log_bytes: u64, segment_bytes:
 
 impl<E: Environment> RaftGroup<E> {
     /// Compacts periodically, and soon after much data was removed.
-    pub(super) async fn reclaim(self, peers: Arc<PeerDisks>, sizes: Sizes, delay: Duration) {
-        let (mut pressure, mut metrics) = (self.is_disk_low(), self.raft.metrics());
+    pub(super) async fn reclaim_space(self, peers: Arc<PeerDisks>, sizes: Sizes, delay: Duration) {
+        let (mut pressure, mut metrics) = (self.watch_disk_low(), self.raft.metrics());
         // An earlier process may have stopped before it compacted.
         let mut peak = self.messages().stats().disk_bytes.load(Relaxed);
         let (mut compacted_at, mut worthwhile_at) = (InstantOf::<E>::now(), None::<InstantOf<E>>);
@@ -92,7 +92,7 @@ impl<E: Environment> RaftGroup<E> {
                 is_worthwhile.then(|| worthwhile_at.unwrap_or_else(InstantOf::<E>::now));
             let wait = if usage.is_urgent { delay / URGENCY } else { delay };
             let is_due = worthwhile_at.is_some_and(|at| at.elapsed() >= wait)
-                || compacted_at.elapsed() >= delay * PERIOD_DELAYS + self.time_for_size();
+                || compacted_at.elapsed() >= delay * PERIOD_DELAYS + self.copy_time_allowance();
             if is_due && self.compact(&peers, sizes, delay).await.is_some() {
                 (peak, compacted_at, worthwhile_at) = (live_bytes, InstantOf::<E>::now(), None);
                 cooldown = delay * COOLDOWN_DELAYS;
@@ -118,28 +118,28 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     /// A minute per GiB of segments, which a compaction or a lagging follower may have to copy.
-    fn time_for_size(&self) -> Duration {
+    fn copy_time_allowance(&self) -> Duration {
         Duration::from_secs((self.messages().stats().disk_bytes.load(Relaxed) * 60) >> 30)
     }
 
     /// Replaces every file that may contain removed data. `None` if entries are not being applied.
     async fn compact(&self, peers: &PeerDisks, sizes: Sizes, delay: Duration) -> Option<()> {
-        self.status().hears_leader.then_some(())?;
+        self.status().has_leader_contact.then_some(())?;
         let (segments, pause) = (self.messages(), delay / CHECKS_PER_DELAY);
         // A new log file must not take the snapshot's space.
         let needed = self.writer.reserved_bytes() + sizes.log_segment_bytes;
         if self.writer.free_bytes().is_none_or(|free| free >= needed) {
             self.writer.rotate();
-            self.log.synced().await.ok()?;
+            self.log.wait_synced().await.ok()?;
         }
         let last = self.status().last_log_index?;
-        E::Runtime::timeout(delay, self.applied_here(last)).await.ok()?;
+        E::Runtime::timeout(delay, self.wait_applied(last)).await.ok()?;
         segments.compact_all();
         // Lagging followers get time to fetch the entries, unless this disk needs the space.
         let started = InstantOf::<E>::now();
-        let grace = || match *self.is_disk_low().borrow() {
+        let grace = || match *self.watch_disk_low().borrow() {
             true => delay / URGENCY,
-            false => delay / URGENCY + self.time_for_size(),
+            false => delay / URGENCY + self.copy_time_allowance(),
         };
         while self.machine.growth().snapshot_index < Some(last) || started.elapsed() < grace() {
             E::Runtime::sleep(pause).await;
@@ -154,7 +154,7 @@ impl<E: Environment> RaftGroup<E> {
 
     /// Whether the leader should keep the entries up to `last` for its slowest follower.
     fn awaits_follower(&self, peers: &PeerDisks, last: u64) -> bool {
-        let is_urgent = peers.is_any_low() || *self.is_disk_low().borrow();
+        let is_urgent = peers.is_any_low() || *self.watch_disk_low().borrow();
         let (log_bytes, receiver) = (self.log.bytes(), self.raft.metrics());
         let segment_bytes = self.messages().stats().disk_bytes.load(Relaxed);
         let metrics = receiver.borrow_watched();
@@ -175,7 +175,7 @@ impl<E: Environment> RaftGroup<E> {
             is_complete = true;
             if released_at.elapsed() >= delay {
                 released_at = InstantOf::<E>::now();
-                state.release_reassigned().into_iter().for_each(drop_elsewhere::<E>);
+                state.release_reassigned().into_iter().for_each(drop_in_background::<E>);
             }
             if self.raft.is_leader()
                 && state.has_feature(Feature::QueueExpiry)

@@ -14,7 +14,7 @@ use openraft::{AsyncRuntime, Instant};
 use tokio::sync::watch;
 
 use super::proposals::InstantOf;
-use super::read_lease::numbers;
+use super::read_lease::parse_u64s;
 use super::rpc_client::kind;
 use super::{RaftGroup, STATUS_POLL};
 use crate::link_types::LinkEvent;
@@ -63,7 +63,7 @@ impl<E: Environment> Default for PolicyBarrier<E> {
 }
 
 impl<E: Environment> PolicyBarrier<E> {
-    pub(super) fn link_event(&self, event: &LinkEvent) {
+    pub(super) fn on_link_event(&self, event: &LinkEvent) {
         let LinkEvent::Down { node, .. } = event else { return };
         let mut lost = lock(&self.lost);
         lost.insert(*node, InstantOf::<E>::now());
@@ -74,8 +74,8 @@ impl<E: Environment> PolicyBarrier<E> {
     }
 
     /// Handles [`kind::ENFORCED`]. The body is an eight-byte serial.
-    pub(super) fn answer(self: &Arc<Self>, body: &[u8], replier: Replier) {
-        let Some([serial]) = numbers(body) else {
+    pub(super) fn handle_enforced_request(self: &Arc<Self>, body: &[u8], replier: Replier) {
+        let Some([serial]) = parse_u64s(body) else {
             return replier.fail("a serial must be eight bytes: run the same version");
         };
         let has_served = self.report.borrow().has_served;
@@ -86,7 +86,7 @@ impl<E: Environment> PolicyBarrier<E> {
         }
         let this = Arc::clone(self);
         spawn::<E>(async move {
-            if E::Runtime::timeout(ANSWER_WITHIN, this.reached(serial)).await.is_ok() {
+            if E::Runtime::timeout(ANSWER_WITHIN, this.wait_enforced(serial)).await.is_ok() {
                 replier.reply(&[]);
             } else {
                 replier.fail("this broker does not enforce the policy yet");
@@ -94,11 +94,11 @@ impl<E: Environment> PolicyBarrier<E> {
         });
     }
 
-    async fn reached(&self, serial: u64) -> bool {
+    async fn wait_enforced(&self, serial: u64) -> bool {
         self.report.subscribe().wait_for(|report| report.serial >= Some(serial)).await.is_ok()
     }
 
-    fn lost_for(&self, node: NodeId) -> Duration {
+    fn unlinked_duration(&self, node: NodeId) -> Duration {
         lock(&self.lost).get(&node).unwrap_or(&self.started).elapsed()
     }
 }
@@ -106,7 +106,7 @@ impl<E: Environment> PolicyBarrier<E> {
 impl<E: Environment> RaftGroup<E> {
     /// Called by the hub with the serial that all workers enforce, and its readiness.
     pub fn set_enforced(&self, serial: Option<u64>, is_open: bool) {
-        self.enforced.report.send_if_modified(|report| {
+        self.policy_barrier.report.send_if_modified(|report| {
             let next = Report { serial, has_served: report.has_served || is_open };
             std::mem::replace(report, next) != next
         });
@@ -114,30 +114,30 @@ impl<E: Environment> RaftGroup<E> {
 
     /// The serial that all workers of this node enforce; `None` before the first.
     pub fn enforced_serial(&self) -> Option<u64> {
-        self.enforced.report.borrow().serial
+        self.policy_barrier.report.borrow().serial
     }
 
     /// The lowest policy serial under which the hub may accept clients.
     pub fn promised_serial(&self) -> u64 {
-        self.enforced.promised.load(Ordering::Relaxed)
+        self.policy_barrier.promised.load(Ordering::Relaxed)
     }
 
     /// Waits for all members, and returns the names of those that did not confirm the serial.
-    pub async fn enforced_everywhere(&self, serial: u64) -> Vec<String> {
-        let patience = self.heard_within + Duration::from_millis(LEADERLESS_MILLIS_MAX) + FENCING;
+    pub async fn wait_enforced(&self, serial: u64) -> Vec<String> {
+        let timeout = self.contact_timeout + Duration::from_millis(LEADERLESS_MILLIS_MAX) + FENCING;
         let asked = self.status().members.into_iter().map(|member| async move {
             let confirms =
-                E::Runtime::timeout(patience, self.confirms(member.node, serial, patience));
+                E::Runtime::timeout(timeout, self.confirms_serial(member.node, serial, timeout));
             (!confirms.await.unwrap_or(false)).then_some(member.name)
         });
         futures::future::join_all(asked).await.into_iter().flatten().collect()
     }
 
-    async fn confirms(&self, node: NodeId, serial: u64, patience: Duration) -> bool {
+    async fn confirms_serial(&self, node: NodeId, serial: u64, timeout: Duration) -> bool {
         if node == self.links.node_id() {
-            return self.enforced.reached(serial).await;
+            return self.policy_barrier.wait_enforced(serial).await;
         }
-        while self.links.is_live(node) || self.enforced.lost_for(node) < patience {
+        while self.links.is_live(node) || self.policy_barrier.unlinked_duration(node) < timeout {
             if self.links.request(node, kind::ENFORCED, &serial.to_le_bytes()).await.is_ok() {
                 return true;
             }

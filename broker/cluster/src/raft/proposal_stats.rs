@@ -26,11 +26,11 @@ impl ProposalStats {
         read
     }
 
-    pub(super) fn note<T>(&self, answer: &Result<T, ProposeError>, time: Duration) {
+    pub(super) fn record<T>(&self, answer: &Result<T, ProposeError>, time: Duration) {
         match answer {
-            Ok(_) => self.committed.note(time),
+            Ok(_) => self.committed.record(time),
             Err(error) => {
-                if let Some(failed) = self.failed.get(error.reason()) {
+                if let Some(failed) = self.failed.get(error.reason_index()) {
                     failed.fetch_add(1, Ordering::Relaxed);
                 }
             }
@@ -39,10 +39,10 @@ impl ProposalStats {
 }
 
 impl ProposeError {
-    /// Metric labels, indexed by [`Self::reason`].
+    /// Metric labels, indexed by [`Self::reason_index`].
     const REASONS: [&str; 5] = ["unavailable", "timed_out", "overloaded", "too_long", "invalid"];
 
-    const fn reason(&self) -> usize {
+    const fn reason_index(&self) -> usize {
         match self {
             Self::Unavailable => 0,
             Self::TimedOut => 1,
@@ -61,11 +61,11 @@ mod tests {
     fn failed_proposals_are_counted_by_reason_and_excluded_from_latencies() {
         let stats = ProposalStats::default();
         let time = Duration::from_millis(3);
-        stats.note(&Ok(()), time);
-        stats.note::<()>(&Err(ProposeError::TimedOut), time);
-        stats.note::<()>(&Err(ProposeError::TimedOut), time);
-        stats.note::<()>(&Err(ProposeError::TooLong { bytes: 2, max: 1 }), time);
-        let committed = stats.committed.read();
+        stats.record(&Ok(()), time);
+        stats.record::<()>(&Err(ProposeError::TimedOut), time);
+        stats.record::<()>(&Err(ProposeError::TimedOut), time);
+        stats.record::<()>(&Err(ProposeError::TooLong { bytes: 2, max: 1 }), time);
+        let committed = stats.committed.snapshot();
         assert_eq!((committed.count, committed.sum_micros), (1, 3_000));
         let failed = stats.failed();
         assert_eq!(failed[1], ("timed_out", 2));

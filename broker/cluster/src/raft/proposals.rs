@@ -86,7 +86,7 @@ pub(super) struct PendingProposal<E: Environment> {
     /// Whether it may be delayed briefly to share a log entry.
     pub(super) can_wait: bool,
     /// Whether an attempt with an unknown result may have appended it to the log.
-    pub(super) is_unclear: bool,
+    pub(super) is_uncertain: bool,
 }
 
 /// The requester of a proposal.
@@ -160,7 +160,7 @@ impl<E: Environment> ProposalQueue<E> {
                 Ok(queued) => queued.await.unwrap_or(Err(ProposeError::Unavailable)),
                 Err(error) => Err(error),
             };
-            stats.note(&answer, started.elapsed());
+            stats.record(&answer, started.elapsed());
             answer
         }
     }
@@ -193,7 +193,7 @@ impl<E: Environment> ProposalQueue<E> {
             origin,
             deadline,
             can_wait,
-            is_unclear: false,
+            is_uncertain: false,
         }) {
             Ok(()) => {
                 if !can_wait {
@@ -206,14 +206,14 @@ impl<E: Environment> ProposalQueue<E> {
     }
 
     /// Queues proposals forwarded by another node.
-    pub(super) fn take_forwarded(&self, raft: &Raft<E>, body: Bytes, replier: Replier) {
+    pub(super) fn enqueue_forwarded(&self, raft: &Raft<E>, body: Bytes, replier: Replier) {
         let (state, term) = {
             let metrics = raft.metrics();
             let metrics = metrics.borrow_watched();
             (metrics.state, metrics.current_term)
         };
         if state != ServerState::Leader {
-            answer_not_leader(replier);
+            reply_not_leader(replier);
             return;
         }
         let Some((items, count)) = decode_forwarded(body) else {
@@ -229,7 +229,7 @@ impl<E: Environment> ProposalQueue<E> {
             number: 0,
             deadline,
             can_wait: false,
-            is_unclear: false,
+            is_uncertain: false,
         }) && let Origin::Forwarded { replier, .. } = unit.origin
         {
             replier.fail("too many pending proposals");
@@ -251,7 +251,7 @@ impl<E: Environment> ProposalQueue<E> {
     }
 }
 
-pub(super) fn answer_not_leader(replier: Replier) {
+pub(super) fn reply_not_leader(replier: Replier) {
     match encode_form(&ForwardResponse::NotLeader) {
         Ok(body) => replier.reply(&body),
         Err(error) => replier.fail(&error.to_string()),

@@ -28,7 +28,7 @@ use super::disk_pressure::PeerDisks;
 use super::encoding::{decode_form, encode_form};
 use super::proposals::{
     ForwardResponse, InstantOf, Origin, PROPOSE_TIMEOUT, PendingProposal, ProposalQueue,
-    ProposeError, Proposed, answer_not_leader,
+    ProposeError, Proposed, reply_not_leader,
 };
 use super::rpc_client::kind;
 use super::type_config::Raft;
@@ -85,7 +85,7 @@ pub(super) struct Proposer<E: Environment> {
 
 /// Proposals that are written or forwarded together.
 struct Round<E: Environment> {
-    units: Vec<PendingProposal<E>>,
+    proposals: Vec<PendingProposal<E>>,
     bytes: usize,
     bytes_max: usize,
     /// The proposals that followers have forwarded.
@@ -130,12 +130,13 @@ impl<E: Environment> Proposer<E> {
 
     /// Runs until every queue handle is dropped.
     pub(super) async fn run(mut self, state: Arc<ReplicatedState>) {
-        while let Some(Round { units, bytes, followers, .. }) = self.take_round(&state).await {
+        while let Some(Round { proposals, bytes, followers, .. }) = self.collect_round(&state).await
+        {
             let has_fleet = self.progress.intake.close();
-            hold_back::<E>(&self.messages).await;
+            wait_for_spill::<E>(&self.messages).await;
             let last =
-                units.iter().fold(self.progress.settled.get(), |last, it| last.max(it.number));
-            self.settle(units, followers, has_fleet).await;
+                proposals.iter().fold(self.progress.settled.get(), |last, it| last.max(it.number));
+            self.commit_round(proposals, followers, has_fleet).await;
             self.progress.settled.set(last);
             self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
             if bytes >= RESERVE_BYTES_PER_MILLI && state.allowance().is_in_reserve() {
@@ -151,23 +152,23 @@ impl<E: Environment> Proposer<E> {
     }
 
     /// Collects the next round's proposals; `None` once the queue is closed.
-    async fn take_round(&mut self, state: &ReplicatedState) -> Option<Round<E>> {
+    async fn collect_round(&mut self, state: &ReplicatedState) -> Option<Round<E>> {
         let bytes_max =
             if state.allowance().is_in_reserve() { ROUND_BYTES_IN_RESERVE } else { ROUND_BYTES };
-        let mut round = Round { units: Vec::new(), bytes: 0, bytes_max, followers: 0 };
+        let mut round = Round { proposals: Vec::new(), bytes: 0, bytes_max, followers: 0 };
         if let Some(unit) = self.next.take() {
             self.add(&mut round, unit);
         }
         let (ended, delay) = std::mem::take(&mut self.delay).unzip();
-        let until = |round: &Round<E>| Some(ended? + delay?.with(round.followers));
+        let until = |round: &Round<E>| Some(ended? + delay?.with_followers(round.followers));
         self.gather(&mut round, until).await;
         self.progress.intake.open().await;
-        if round.units.is_empty() {
+        if round.proposals.is_empty() {
             let first = self.receiver.recv().await?;
             self.add(&mut round, first);
         }
         let company = InstantOf::<E>::now() + COMPANY_MAX;
-        self.gather(&mut round, |it| it.units.iter().all(|it| it.can_wait).then_some(company))
+        self.gather(&mut round, |it| it.proposals.iter().all(|it| it.can_wait).then_some(company))
             .await;
         Some(round)
     }
@@ -197,24 +198,24 @@ impl<E: Environment> Proposer<E> {
     /// Adds a proposal, or keeps it for the next round if this one is full.
     fn add(&mut self, round: &mut Round<E>, unit: PendingProposal<E>) {
         let bytes = round.bytes + unit.items.len();
-        if round.bytes > 0 && (bytes > round.bytes_max || round.units.len() == ROUND_UNITS) {
+        if round.bytes > 0 && (bytes > round.bytes_max || round.proposals.len() == ROUND_UNITS) {
             self.next = Some(unit);
             return;
         }
         round.bytes = bytes;
         round.followers += usize::from(matches!(unit.origin, Origin::Forwarded { .. }));
-        round.units.push(unit);
+        round.proposals.push(unit);
     }
 
     /// Retries until every proposal has a result.
-    async fn settle(
+    async fn commit_round(
         &mut self,
         mut units: Vec<PendingProposal<E>>,
         followers: usize,
         has_fleet: bool,
     ) {
         loop {
-            self.give_up_late(&mut units);
+            self.fail_timed_out(&mut units);
             if units.is_empty() {
                 return;
             }
@@ -226,14 +227,14 @@ impl<E: Environment> Proposer<E> {
                 (has_failed, metrics.state, metrics.current_term, metrics.current_leader)
             };
             if has_failed {
-                return fail(units);
+                return fail_proposals(units);
             }
             let (begun, is_forwarded) = (InstantOf::<E>::now(), state != ServerState::Leader);
             let result = if !is_forwarded {
-                keep_of_term(&mut units, term);
+                reject_other_terms(&mut units, term);
                 self.write(&mut units).await
             } else {
-                keep_local(&mut units);
+                reject_forwarded(&mut units);
                 match leader.map(NodeId) {
                     Some(leader) if self.links.is_live(leader) && self.can_apply() => {
                         self.forward(leader, &mut units).await
@@ -251,11 +252,11 @@ impl<E: Environment> Proposer<E> {
                         is_forwarded,
                         followers,
                     };
-                    self.delay = Some((begun + duration, Delay::after(round)));
+                    self.delay = Some((begun + duration, Delay::after_round(round)));
                     if let Some(last) = log_indexes.last() {
                         self.progress.log_index.store(*last, Ordering::Release);
                     }
-                    return answer(units, &log_indexes, outcomes);
+                    return reply_with_outcomes(units, &log_indexes, outcomes);
                 }
                 None => E::Runtime::sleep(RETRY_PAUSE).await,
             }
@@ -264,7 +265,7 @@ impl<E: Environment> Proposer<E> {
 
     /// Fails timed-out proposals and all others made before the timeout. If their successors took
     /// effect, a client's retry would be applied out of order.
-    fn give_up_late(&mut self, units: &mut Vec<PendingProposal<E>>) {
+    fn fail_timed_out(&mut self, units: &mut Vec<PendingProposal<E>>) {
         let now = InstantOf::<E>::now();
         let is_late = |unit: &PendingProposal<E>| match &unit.origin {
             Origin::Local { .. } => unit.deadline <= now,
@@ -281,7 +282,7 @@ impl<E: Environment> Proposer<E> {
             // The originating node has already timed out, and preserves its own ordering.
             Origin::Forwarded { .. } => unit.deadline <= now,
         }) {
-            fail_unit(unit);
+            fail_proposal(unit);
         }
     }
 
@@ -308,12 +309,12 @@ impl<E: Environment> Proposer<E> {
             }
             Some(Ok(()))
         };
-        match E::Runtime::timeout_at(latest(units), write).await.ok().flatten() {
+        match E::Runtime::timeout_at(latest_deadline(units), write).await.ok().flatten() {
             Some(Ok(())) => return Some(committed),
             Some(Err(ClientWriteError::ForwardToLeader(_))) if committed.outcomes.is_empty() => {}
             result => {
                 tracing::debug!(?result, "log entries were not confirmed");
-                mark_unclear(units);
+                mark_uncertain(units);
             }
         }
         None
@@ -326,7 +327,7 @@ impl<E: Environment> Proposer<E> {
         }
         let body = encode_forwarded(units);
         let request = self.links.request(leader, kind::PROPOSE, &body);
-        match E::Runtime::timeout_at(latest(units), request).await {
+        match E::Runtime::timeout_at(latest_deadline(units), request).await {
             Ok(Ok(body)) => match decode_form("forward response", &body) {
                 Ok(ForwardResponse::Committed { log_index, outcomes }) => {
                     return Some(Committed {
@@ -342,14 +343,14 @@ impl<E: Environment> Proposer<E> {
             Ok(Err(error)) => tracing::debug!(%error, "forwarding proposals failed"),
             Err(_) => {}
         }
-        mark_unclear(units);
+        mark_uncertain(units);
         None
     }
 }
 
 /// Applies backpressure while messages arrive faster than they spill to disk, because applying
 /// entries never blocks.
-pub(super) async fn hold_back<E: Environment>(messages: &SpillStore) {
+pub(super) async fn wait_for_spill<E: Environment>(messages: &SpillStore) {
     let until = InstantOf::<E>::now() + HOLD_MAX;
     while messages.is_behind() && InstantOf::<E>::now() < until {
         E::Runtime::sleep(HOLD_PAUSE).await;
@@ -367,43 +368,43 @@ fn encode_forwarded<E: Environment>(units: &[PendingProposal<E>]) -> BytesMut {
 }
 
 /// The latest deadline of these proposals.
-fn latest<E: Environment>(units: &[PendingProposal<E>]) -> InstantOf<E> {
+fn latest_deadline<E: Environment>(units: &[PendingProposal<E>]) -> InstantOf<E> {
     let deadlines = units.iter().map(|unit| unit.deadline);
     deadlines.max().unwrap_or_else(|| InstantOf::<E>::now() + PROPOSE_TIMEOUT)
 }
 
 /// Marks this attempt's result as unknown. A later rejection does not resolve it.
-fn mark_unclear<E: Environment>(units: &mut [PendingProposal<E>]) {
+fn mark_uncertain<E: Environment>(units: &mut [PendingProposal<E>]) {
     for unit in units {
-        unit.is_unclear = true;
+        unit.is_uncertain = true;
     }
 }
 
 /// Rejects forwarded proposals that were received in another term.
-fn keep_of_term<E: Environment>(units: &mut Vec<PendingProposal<E>>, current: u64) {
+fn reject_other_terms<E: Environment>(units: &mut Vec<PendingProposal<E>>, current: u64) {
     for unit in units.extract_if(.., |unit| match &unit.origin {
         Origin::Local { .. } => false,
         Origin::Forwarded { term, .. } => *term != current,
     }) {
-        fail_unit(unit);
+        fail_proposal(unit);
     }
 }
 
 /// Rejects all forwarded proposals, because this node is not leader.
-fn keep_local<E: Environment>(units: &mut Vec<PendingProposal<E>>) {
+fn reject_forwarded<E: Environment>(units: &mut Vec<PendingProposal<E>>) {
     for unit in units.extract_if(.., |unit| matches!(unit.origin, Origin::Forwarded { .. })) {
-        fail_unit(unit);
+        fail_proposal(unit);
     }
 }
 
-fn fail<E: Environment>(units: Vec<PendingProposal<E>>) {
+fn fail_proposals<E: Environment>(units: Vec<PendingProposal<E>>) {
     for unit in units {
-        fail_unit(unit);
+        fail_proposal(unit);
     }
 }
 
-fn fail_unit<E: Environment>(unit: PendingProposal<E>) {
-    match (unit.origin, unit.is_unclear) {
+fn fail_proposal<E: Environment>(unit: PendingProposal<E>) {
+    match (unit.origin, unit.is_uncertain) {
         (Origin::Local { answer }, is_unclear) => {
             let error = match is_unclear {
                 true => ProposeError::TimedOut,
@@ -415,11 +416,11 @@ fn fail_unit<E: Environment>(unit: PendingProposal<E>) {
         (Origin::Forwarded { replier, .. }, true) => {
             replier.fail("leadership was lost; the proposal may be in the log");
         }
-        (Origin::Forwarded { replier, .. }, false) => answer_not_leader(replier),
+        (Origin::Forwarded { replier, .. }, false) => reply_not_leader(replier),
     }
 }
 
-fn answer<E: Environment>(
+fn reply_with_outcomes<E: Environment>(
     units: Vec<PendingProposal<E>>,
     log_indexes: &[u64],
     outcomes: Vec<Outcome>,
@@ -432,7 +433,7 @@ fn answer<E: Environment>(
             found = outcomes.len(),
             "outcomes don't match"
         );
-        return fail(units);
+        return fail_proposals(units);
     }
     let (mut outcomes, mut answered) = (outcomes.into_iter(), 0);
     for unit in units {
@@ -478,12 +479,12 @@ mod tests {
                 origin,
                 deadline,
                 can_wait,
-                is_unclear: is_unclear_yet,
+                is_uncertain: is_unclear_yet,
             }];
             if is_unclear {
-                mark_unclear(&mut units);
+                mark_uncertain(&mut units);
             }
-            units.into_iter().for_each(fail_unit);
+            units.into_iter().for_each(fail_proposal);
             let error = receiver.try_recv().unwrap().unwrap_err();
             assert_eq!(matches!(error, ProposeError::TimedOut), is_unclear);
         }

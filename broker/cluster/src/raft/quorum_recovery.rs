@@ -7,7 +7,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::{EntryPayload, Membership};
 
 use super::RaftGroup;
-use super::backup_restore::stopped;
+use super::backup_restore::stopped_error;
 use super::membership::MembershipError;
 use super::type_config::MemberNode;
 use crate::recovery_epoch::Epoch;
@@ -16,7 +16,7 @@ use crate::storage_health::Part;
 impl RaftGroup {
     /// Describes this node's replica for planning a recovery.
     #[must_use]
-    pub fn replica(&self) -> Replica {
+    pub fn describe_replica(&self) -> Replica {
         let last = self.log.last_id();
         let membership = self.raft.metrics().borrow_watched().membership_config.clone();
         let voter = |id: &u64| Some((NodeId(*id), membership.get_node(id)?.name.clone()));
@@ -25,7 +25,7 @@ impl RaftGroup {
         replica.last_log_term = last.map_or(0, |last| last.leader_id.term);
         replica.last_log_index = last.map(|last| last.index);
         replica.voters = voters.map(|set| set.iter().filter_map(voter).collect()).collect();
-        replica.has_leader = self.status().hears_leader;
+        replica.has_leader = self.status().has_leader_contact;
         replica.abstains = self.is_abstaining();
         replica
     }
@@ -38,11 +38,11 @@ impl RaftGroup {
     /// # Errors
     /// `Unsettled` if a leader has appeared; `Stopped`; `TimedOut` if it does not lead in time.
     pub async fn force_recovery(&self, unix_seconds: u64) -> Result<(), MembershipError> {
-        let _alone = self.steps.lock().await;
-        if self.status().hears_leader {
+        let _alone = self.membership_lock.lock().await;
+        if self.status().has_leader_contact {
             return Err(MembershipError::Unsettled);
         }
-        let seen = *self.links.newer_epoch().borrow();
+        let seen = *self.links.watch_newer_epoch().borrow();
         let epoch = self.links.epoch().max(seen).next(unix_seconds);
         // Closes all links, so that no former member can adopt the new term.
         self.links.set_epoch(epoch);
@@ -50,11 +50,11 @@ impl RaftGroup {
         // A leader without a quorum keeps appending until this heartbeat deposes it.
         self.append_as_leader(term, None, Vec::new()).await?;
         let nodes = BTreeMap::from([(this, MemberNode { name: self.links.name().to_owned() })]);
-        let alone = Membership::new(vec![BTreeSet::from([this])], nodes).map_err(stopped)?;
+        let alone = Membership::new(vec![BTreeSet::from([this])], nodes).map_err(stopped_error)?;
         let mut payloads = vec![EntryPayload::Membership(alone)];
         payloads.extend(self.rewind_marker(*self.feature_level().borrow()));
         let index = self.append_as_leader(term, self.log.last_id(), payloads).await?;
-        self.trust().await.map_err(stopped)?;
+        self.trust_own_log().await.map_err(stopped_error)?;
         self.lead_after(index).await.map(drop)
     }
 
@@ -62,21 +62,21 @@ impl RaftGroup {
     pub async fn fence_former_members(&self) {
         let Some((own, _)) = self.stored_epoch().await else { return };
         self.links.set_epoch(own);
-        tokio::spawn(self.clone().follow_epochs(own));
+        tokio::spawn(self.clone().track_epochs(own));
     }
 
     /// The epoch of the Raft state, and whether the log is empty. `None` once Raft has stopped.
     async fn stored_epoch(&self) -> Option<(Epoch, bool)> {
         let read = self.raft.with_raft_state(|state| {
             let appended = state.membership_state.effective().log_id().map(|id| id.leader_id.term);
-            (Epoch::of(state.vote_ref().leader_id.term, appended), appended.is_none())
+            (Epoch::from_terms(state.vote_ref().leader_id.term, appended), appended.is_none())
         });
         read.await.ok()
     }
 
     /// Runs until Raft stops. An empty node joins a newer epoch; any other must be rebuilt first.
-    async fn follow_epochs(self, mut known: Epoch) -> Option<()> {
-        let (mut metrics, mut newer) = (self.raft.server_metrics(), self.links.newer_epoch());
+    async fn track_epochs(self, mut known: Epoch) -> Option<()> {
+        let (mut metrics, mut newer) = (self.raft.server_metrics(), self.links.watch_newer_epoch());
         loop {
             let seen = *newer.borrow_and_update();
             let (stored, is_empty) = self.stored_epoch().await?;
@@ -87,7 +87,7 @@ impl RaftGroup {
             } else if is_behind && is_empty {
                 self.links.set_epoch(Epoch { has_data: false, ..seen });
             } else if is_behind && seen.has_data {
-                self.discard(Part::Log, "the cluster was recovered from another broker");
+                self.discard_replica(Part::Log, "the cluster was recovered from another broker");
             }
             tokio::select! {
                 changed = metrics.changed() => changed.ok()?,

@@ -99,7 +99,7 @@ pub(super) struct ReadLeases<E: Environment> {
     applied: Arc<AppliedIndex>,
     confirmed: Arc<Mutex<Option<Confirmed<E>>>>,
     /// The last node to confirm that it is leader with a quorum.
-    leads: LeaderContact<E>,
+    confirmed_leader: LeaderContact<E>,
     /// The cluster time since which this node has had a lease without interruption.
     pub(super) held_since: Arc<Mutex<Millis>>,
 }
@@ -111,14 +111,14 @@ impl<E: Environment> ReadLeases<E> {
             links,
             applied,
             confirmed: Arc::default(),
-            leads: LeaderContact::default(),
+            confirmed_leader: LeaderContact::default(),
             held_since: Arc::default(),
         }
     }
 
     /// Checks that the leader has a quorum, until Raft stops. A leader in the same minority
     /// partition still sends heartbeats.
-    pub(super) async fn stay_in_touch(self) {
+    pub(super) async fn monitor_leader_quorum(self) {
         loop {
             if self.raft.metrics().borrow_watched().running_state.is_err() {
                 return;
@@ -136,7 +136,7 @@ impl<E: Environment> ReadLeases<E> {
                     Ok(Err(_)) | Err(_) => false,
                 };
                 if leads {
-                    self.leads.note(leader);
+                    self.confirmed_leader.record(leader);
                     pause = TOUCH_PAUSE;
                 }
             }
@@ -145,20 +145,20 @@ impl<E: Environment> ReadLeases<E> {
     }
 
     /// Whether `node` was the last to confirm its leadership, at most `within` ago.
-    pub(super) fn leads(&self, node: NodeId, within: Duration) -> bool {
-        self.leads.is_recent(node, within)
+    pub(super) fn is_confirmed_leader(&self, node: NodeId, within: Duration) -> bool {
+        self.confirmed_leader.is_recent(node, within)
     }
 
     /// Renews the replica's read lease until Raft stops.
-    pub(super) async fn follow(self, clock: E::Clock, state: Arc<ReplicatedState>) {
+    pub(super) async fn keep_renewing(self, clock: E::Clock, state: Arc<ReplicatedState>) {
         loop {
             E::Runtime::sleep(ASK_PAUSE).await;
             if self.raft.metrics().borrow_watched().running_state.is_err() {
                 return;
             }
             let asked = clock.now();
-            let Some(confirmation) = self.ask(ASK_TIMEOUT).await else { continue };
-            let reached = self.applied.reached(confirmation.log_index);
+            let Some(confirmation) = self.request_confirmation(ASK_TIMEOUT).await else { continue };
+            let reached = self.applied.wait_applied(confirmation.log_index);
             let time = Duration::from_millis(VIEW_MILLIS_MAX);
             if E::Runtime::timeout(time, reached).await.is_ok() {
                 if let now = state.time().at(clock.now())
@@ -176,14 +176,16 @@ impl<E: Environment> ReadLeases<E> {
     /// leader.
     pub(super) async fn catch_up(&self) {
         loop {
-            match self.ask(TOUCH_TIMEOUT).await {
-                Some(confirmation) => return self.applied.reached(confirmation.log_index).await,
+            match self.request_confirmation(TOUCH_TIMEOUT).await {
+                Some(confirmation) => {
+                    return self.applied.wait_applied(confirmation.log_index).await;
+                }
                 None => E::Runtime::sleep(ASK_PAUSE).await,
             }
         }
     }
 
-    async fn ask(&self, within: Duration) -> Option<Confirmation> {
+    async fn request_confirmation(&self, within: Duration) -> Option<Confirmation> {
         let leader = self.raft.server_metrics().borrow_watched().current_leader.map(NodeId)?;
         if leader == self.links.node_id() {
             return self.confirm(leader).await.ok();
@@ -214,7 +216,7 @@ impl<E: Environment> ReadLeases<E> {
     }
 
     /// Handles [`kind::CONFIRM`].
-    pub(super) fn answer_confirm(&self, from: NodeId, replier: Replier) {
+    pub(super) fn handle_confirm_request(&self, from: NodeId, replier: Replier) {
         let views = self.clone();
         spawn::<E>(async move {
             match views.confirm(from).await.map(|confirmation| encode_form(&confirmation)) {
@@ -226,13 +228,13 @@ impl<E: Environment> ReadLeases<E> {
     }
 
     /// Handles [`kind::APPLIED`] (an eight-byte index), with the requester's timeout.
-    pub(super) fn answer_applied(&self, body: &[u8], replier: Replier) {
-        let Some([log_index]) = numbers(body) else {
+    pub(super) fn handle_applied_request(&self, body: &[u8], replier: Replier) {
+        let Some([log_index]) = parse_u64s(body) else {
             return replier.fail("an index must be eight bytes: run the same version");
         };
         let applied = Arc::clone(&self.applied);
         spawn::<E>(async move {
-            let reached = applied.reached(log_index);
+            let reached = applied.wait_applied(log_index);
             match E::Runtime::timeout(APPLIED_TIMEOUT, reached).await {
                 Ok(()) => replier.reply(&[]),
                 Err(_) => replier.fail("this broker has not applied the entry in time"),
@@ -241,14 +243,14 @@ impl<E: Environment> ReadLeases<E> {
     }
 
     /// Handles [`kind::APPLIED_BY`]: an index and a node ID, eight bytes each.
-    pub(super) fn answer_applied_by(&self, body: &[u8], replier: Replier) {
-        let Some([log_index, node]) = numbers(body) else {
+    pub(super) fn handle_applied_by_request(&self, body: &[u8], replier: Replier) {
+        let Some([log_index, node]) = parse_u64s(body) else {
             return replier
                 .fail("index and node ID must be eight bytes each: run the same version");
         };
         let views = self.clone();
         spawn::<E>(async move {
-            match views.outlast(NodeId(node), log_index).await {
+            match views.wait_applied_or_expired(NodeId(node), log_index).await {
                 Some(()) => replier.reply(&[]),
                 None => replier.fail(NOT_LEADING),
             }
@@ -264,7 +266,7 @@ impl<E: Environment> ReadLeases<E> {
 
     /// Waits until the node applies the entry or its lease expires. `None` unless this is the
     /// leader.
-    async fn outlast(&self, node: NodeId, log_index: u64) -> Option<()> {
+    async fn wait_applied_or_expired(&self, node: NodeId, log_index: u64) -> Option<()> {
         let term = self.raft.is_leader().then(|| self.raft.metrics().borrow_watched().current_term);
         let last = self.with_confirmed(term?, |confirmed| {
             confirmed.nodes.get(&node).copied().unwrap_or(confirmed.since)
@@ -289,7 +291,7 @@ impl<E: Environment> ReadLeases<E> {
     }
 
     /// Waits until every other node has applied an entry or has no valid read lease.
-    pub(super) async fn applied_by_others(&self, log_index: u64) {
+    pub(super) async fn wait_applied_by_others(&self, log_index: u64) {
         let until = InstantOf::<E>::now() + APPLIED_TIMEOUT;
         let mut nodes = self.links.live();
         {
@@ -301,11 +303,11 @@ impl<E: Environment> ReadLeases<E> {
         nodes.sort_unstable();
         nodes.dedup();
         nodes.retain(|node| *node != self.links.node_id());
-        let all = nodes.into_iter().map(|node| self.applied_by(node, log_index, until));
+        let all = nodes.into_iter().map(|node| self.wait_applied_by(node, log_index, until));
         futures::future::join_all(all).await;
     }
 
-    pub(super) async fn applied_by(&self, node: NodeId, log_index: u64, until: InstantOf<E>) {
+    pub(super) async fn wait_applied_by(&self, node: NodeId, log_index: u64, until: InstantOf<E>) {
         if self.has_applied(node, log_index, until).await {
             return;
         }
@@ -313,7 +315,7 @@ impl<E: Environment> ReadLeases<E> {
         let leader = metrics.current_leader.map(NodeId);
         let is_over = match leader {
             Some(leader) if leader == self.links.node_id() => {
-                self.outlast(node, log_index).await.is_some()
+                self.wait_applied_or_expired(node, log_index).await.is_some()
             }
             Some(leader) if leader != node => {
                 let body = [log_index.to_le_bytes(), node.0.to_le_bytes()].concat();
@@ -330,7 +332,7 @@ impl<E: Environment> ReadLeases<E> {
 }
 
 /// Parses exactly `N` eight-byte integers.
-pub(super) fn numbers<const N: usize>(body: &[u8]) -> Option<[u64; N]> {
+pub(super) fn parse_u64s<const N: usize>(body: &[u8]) -> Option<[u64; N]> {
     let (numbers, rest) = body.as_chunks::<8>();
     let numbers: [[u8; 8]; N] = numbers.try_into().ok()?;
     rest.is_empty().then(|| numbers.map(u64::from_le_bytes))
@@ -343,10 +345,10 @@ mod tests {
     #[test]
     fn a_body_decodes_only_if_it_has_exactly_the_expected_count_of_numbers() {
         let body = [7u64.to_le_bytes(), 9u64.to_le_bytes()].concat();
-        assert_eq!(numbers(&body), Some([7, 9]));
-        assert_eq!(numbers(&body[..8]), Some([7]));
-        assert_eq!(numbers::<1>(&body), None);
-        assert_eq!(numbers::<2>(&body[..15]), None);
-        assert_eq!(numbers::<1>(&[]), None);
+        assert_eq!(parse_u64s(&body), Some([7, 9]));
+        assert_eq!(parse_u64s(&body[..8]), Some([7]));
+        assert_eq!(parse_u64s::<1>(&body), None);
+        assert_eq!(parse_u64s::<2>(&body[..15]), None);
+        assert_eq!(parse_u64s::<1>(&[]), None);
     }
 }

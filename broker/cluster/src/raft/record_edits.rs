@@ -23,13 +23,13 @@ const OVERTAKEN_MAX: usize = 64;
 /// Orders the edits of one node.
 #[derive(Debug, Default)]
 pub(super) struct EditQueue {
-    here: Mutex<()>,
-    overtaken: watch::Sender<BTreeSet<EditId>>,
+    local_lock: Mutex<()>,
+    conflicted: watch::Sender<BTreeSet<EditId>>,
 }
 
 impl EditQueue {
-    pub(super) fn overtaken(&self, id: EditId) {
-        self.overtaken.send_modify(|edits| {
+    pub(super) fn record_conflict(&self, id: EditId) {
+        self.conflicted.send_modify(|edits| {
             if edits.len() >= OVERTAKEN_MAX {
                 edits.clear();
             }
@@ -37,32 +37,32 @@ impl EditQueue {
         });
     }
 
-    pub(super) fn applied(&self, id: EditId) {
-        self.overtaken.send_if_modified(|edits| edits.remove(&id));
+    pub(super) fn record_applied(&self, id: EditId) {
+        self.conflicted.send_if_modified(|edits| edits.remove(&id));
     }
 }
 
 impl<E: Environment> RaftGroup<E> {
     /// Waits for earlier local edits, and for conflicted edits from any node.
-    pub async fn turn_to_edit(&self) -> MutexGuard<'_, ()> {
-        let turns = &self.machine.turns;
-        let turn = turns.here.lock().await;
-        let mut overtaken = turns.overtaken.subscribe();
+    pub async fn lock_for_edit(&self) -> MutexGuard<'_, ()> {
+        let turns = &self.machine.edit_queue;
+        let turn = turns.local_lock.lock().await;
+        let mut overtaken = turns.conflicted.subscribe();
         let done = async { drop(overtaken.wait_for(BTreeSet::is_empty).await) };
         if E::Runtime::timeout(YIELD_MAX, done).await.is_err() {
-            turns.overtaken.send_modify(BTreeSet::clear);
+            turns.conflicted.send_modify(BTreeSet::clear);
         }
         turn
     }
 
     /// Waits until this node has applied every entry committed before the call.
     pub async fn catch_up(&self) -> Result<(), ProposeError> {
-        let caught_up = E::Runtime::timeout(PROPOSE_TIMEOUT, self.views.catch_up());
+        let caught_up = E::Runtime::timeout(PROPOSE_TIMEOUT, self.read_leases.catch_up());
         caught_up.await.map_err(|_| ProposeError::Unavailable)
     }
 
     /// Watches the applied audit trail.
-    pub fn trail(&self) -> watch::Receiver<Trail> {
+    pub fn watch_audit_trail(&self) -> watch::Receiver<Trail> {
         self.machine.trail.subscribe()
     }
 }

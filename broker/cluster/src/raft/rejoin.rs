@@ -13,7 +13,7 @@ use super::encoding::{Layout, LogIdForm, decode, decode_trailer, encode};
 use super::proposals::InstantOf;
 use super::rpc_client::kind;
 use super::type_config::{LogId, TypeConfig, Vote};
-use super::vote_eligibility::{Doubt, Peers, Voting};
+use super::vote_eligibility::{AbstainReason, Peers, Voting};
 use super::{RaftGroup, RaftTiming};
 use crate::link_types::LinkError;
 use crate::runtime_traits::{Environment, PeerLinks, spawn};
@@ -23,7 +23,7 @@ use crate::storage_health::Part;
 /// How long a starting node waits for unreachable voters, in maximum election timeouts.
 const WAIT_ELECTIONS: u32 = 3;
 
-/// How long [`Doubt::Restarted`] lasts at most once another voter responds, because the longest log
+/// How long [`AbstainReason::Restarted`] lasts at most once another voter responds, because the longest log
 /// may be unelectable.
 const RESTARTED_ELECTIONS: u32 = 10;
 
@@ -35,35 +35,35 @@ pub(super) const CONTRADICTS: &str = "contradicts this broker's applied log";
 
 /// The state of a node that has just opened its storage.
 pub(super) fn initial_voting(directory: &DataDirectory, is_pristine: bool) -> io::Result<Voting> {
-    let doubt = if directory.is_rebuilding() {
-        Doubt::Damaged
+    let abstain_reason = if directory.is_rebuilding() {
+        AbstainReason::Damaged
     } else if directory.checkpoint.get(|it| it.is_only_voter) {
-        Doubt::None
+        AbstainReason::None
     } else if directory.is_copy() {
-        Doubt::Copied
+        AbstainReason::Copied
     } else if is_pristine {
-        Doubt::None
+        AbstainReason::None
     } else {
-        Doubt::Restarted
+        AbstainReason::Restarted
     };
-    if doubt < Doubt::Copied {
+    if abstain_reason < AbstainReason::Copied {
         directory.accept_copy()?;
     }
-    Ok(Voting { doubt, ..Voting::default() })
+    Ok(Voting { abstain_reason, ..Voting::default() })
 }
 
 impl<E: Environment> RaftGroup<E> {
     /// Whether this node may have lost entries, and withholds its vote until it has caught up.
     #[must_use]
     pub fn is_abstaining(&self) -> bool {
-        self.voting.borrow().doubt >= Doubt::Copied
+        self.voting.borrow().abstain_reason >= AbstainReason::Copied
     }
 
     /// Declares this node's log complete, so that it votes and campaigns again.
     ///
     /// # Errors
     /// The disk fails.
-    pub async fn trust(&self) -> io::Result<()> {
+    pub async fn trust_own_log(&self) -> io::Result<()> {
         if self.is_abstaining() {
             let voters = self.voters();
             self.on_disk(move |directory| {
@@ -73,11 +73,11 @@ impl<E: Environment> RaftGroup<E> {
                 directory.checkpoint.set_voters(&voters)
             })
             .await?;
-            Part::ALL.into_iter().for_each(|part| self.health.repaired(part, ""));
-            self.health.repaired_all(Part::Snapshot);
+            Part::ALL.into_iter().for_each(|part| self.health.report_repaired(part, ""));
+            self.health.report_all_repaired(Part::Snapshot);
         }
         if self.voting.borrow().restart.is_none() {
-            self.voting.send_modify(|it| it.doubt = Doubt::None);
+            self.voting.send_modify(|it| it.abstain_reason = AbstainReason::None);
             self.raft.runtime_config().elect(true);
         }
         Ok(())
@@ -92,25 +92,25 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     /// Like [`Self::rebuild`], for a replica that may be ahead, even if it was the only voter.
-    pub(super) fn discard(&self, part: Part, reason: &str) {
+    pub(super) fn discard_replica(&self, part: Part, reason: &str) {
         self.restart_empty(part, reason, true);
     }
 
     fn restart_empty(&self, part: Part, reason: &str, has_diverged: bool) {
         let erased_at = self.machine.trail.borrow().last_erasure().unwrap_or(0);
-        self.health.damaged(part, "", reason);
+        self.health.report_damage(part, "", reason);
         let note = format!("{} {reason}", part.as_str());
         self.restart(reason, move |directory| {
             let flagged = directory.set_rebuilding(true);
             let marked = if has_diverged { directory.mark_diverged(erased_at) } else { Ok(()) };
-            directory.set(Marker::Discard, true)?;
+            directory.set_marker(Marker::Discard, true)?;
             // The next process reports the reason again, unless the disk is too full for it.
-            let _ = directory.marker(Marker::Discard).write_atomically(note.as_bytes());
+            let _ = directory.marker_path(Marker::Discard).write_atomically(note.as_bytes());
             flagged.and(marked)
         });
     }
 
-    /// Whether the [`failure`](Self::failure) is one that a restart repairs.
+    /// Whether the [`wait_for_failure`](Self::wait_for_failure) is one that a restart repairs.
     #[must_use]
     pub fn needs_restart(&self) -> bool {
         self.voting.borrow().restart.is_some() || self.log.has_read_failed()
@@ -138,7 +138,9 @@ impl<E: Environment> RaftGroup<E> {
 
     pub(super) fn abstain(&self) {
         self.raft.runtime_config().elect(false);
-        self.voting.send_modify(|it| (it.doubt, it.has_matched) = (Doubt::Damaged, false));
+        self.voting.send_modify(|it| {
+            (it.abstain_reason, it.has_matched) = (AbstainReason::Damaged, false)
+        });
     }
 
     /// Runs blocking work on the data directory.
@@ -154,19 +156,19 @@ impl<E: Environment> RaftGroup<E> {
         self.raft.server_metrics().borrow_watched().membership_config.voter_ids().collect()
     }
 
-    fn yield_to_leader(&self, index: u64) {
-        self.discard(Part::State, &format!("the leader's entry {index} {CONTRADICTS}"));
+    fn discard_conflicting_log(&self, index: u64) {
+        self.discard_replica(Part::State, &format!("the leader's entry {index} {CONTRADICTS}"));
     }
 
     /// Stops this replica if a leader's terms began differently, so that [`Self::check_leader`] fails.
     pub(super) fn check_terms(&self, vote: Vote, terms: &[TermStart]) {
         let ids = terms.iter().flat_map(|it| LogId::from_form(LogIdForm::new(it.term, it.index)));
-        if let Some(id) = self.log.contradiction(vote, ids) {
-            self.yield_to_leader(id.index);
+        if let Some(id) = self.log.find_conflict(vote, ids) {
+            self.discard_conflicting_log(id.index);
         } else if let Some(start) = terms.iter().find(|it| self.machine.conflicts_with(it))
             && Some(vote) >= self.log.vote()
         {
-            self.yield_to_leader(start.index);
+            self.discard_conflicting_log(start.index);
         }
     }
 
@@ -176,26 +178,29 @@ impl<E: Environment> RaftGroup<E> {
         vote: Vote,
         ids: impl IntoIterator<Item = LogId>,
     ) -> io::Result<()> {
-        if let Some(id) = self.log.contradiction(vote, ids) {
-            self.yield_to_leader(id.index);
+        if let Some(id) = self.log.find_conflict(vote, ids) {
+            self.discard_conflicting_log(id.index);
         } else if self.directory.checkpoint.get(|it| it.is_only_voter)
             && self.raft.is_leader()
             && vote.leader_id.term > self.leadership.borrow().term
         {
-            self.discard(Part::State, "the data directory predates the cluster's other voters");
+            self.discard_replica(
+                Part::State,
+                "the data directory predates the cluster's other voters",
+            );
         }
         let voting = self.voting.borrow();
         voting.restart.clone().map_or(Ok(()), |reason| Err(io::Error::other(reason)))?;
-        voting.may_follow(vote.leader_id.term).map_err(io::Error::other)
+        voting.check_can_follow(vote.leader_id.term).map_err(io::Error::other)
     }
 
     /// Polls have term 0, and a leader checks its successor's log itself.
     pub(super) fn check_candidate(&self, request: &VoteRequest<TypeConfig<E>>) -> io::Result<()> {
         let voting = self.voting.borrow();
         let is_exempt = request.vote.leader_id.term == 0 || request.leadership_transfer;
-        match is_exempt && voting.doubt != Doubt::Damaged {
+        match is_exempt && voting.abstain_reason != AbstainReason::Damaged {
             true => Ok(()),
-            false => voting.may_elect(request.last_log_id).map_err(io::Error::other),
+            false => voting.check_can_elect(request.last_log_id).map_err(io::Error::other),
         }
     }
 
@@ -223,7 +228,9 @@ impl<E: Environment> RaftGroup<E> {
             AppendEntriesResponse::Success => !std::mem::replace(&mut it.has_matched, true),
             // An older leader forgets this node's position only in a new term.
             AppendEntriesResponse::Conflict
-                if it.doubt >= Doubt::Copied && !it.has_forced_election && is_old() =>
+                if it.abstain_reason >= AbstainReason::Copied
+                    && !it.has_forced_election
+                    && is_old() =>
             {
                 it.has_forced_election = true;
                 response = new_term();
@@ -235,43 +242,45 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     /// Ends each doubt once this node has caught up.
-    pub(super) async fn resolve_doubts(self, timing: RaftTiming) {
+    pub(super) async fn resolve_abstentions(self, timing: RaftTiming) {
         let mut voting = self.voting.subscribe();
         loop {
-            let _ = voting.wait_for(|it| it.doubt != Doubt::None && it.restart.is_none()).await;
-            let doubt = voting.borrow().doubt;
-            if doubt == Doubt::Damaged {
-                self.health.damaged(
+            let _ = voting
+                .wait_for(|it| it.abstain_reason != AbstainReason::None && it.restart.is_none())
+                .await;
+            let doubt = voting.borrow().abstain_reason;
+            if doubt == AbstainReason::Damaged {
+                self.health.report_damage(
                     Part::Log,
                     "",
                     "entries are missing: catching up with the leader",
                 );
                 let _ = self.on_disk(|directory| directory.set_rebuilding(true)).await;
-            } else if doubt == Doubt::Copied {
+            } else if doubt == AbstainReason::Copied {
                 let detail =
                     "the data directory may be stale: waiting for a leader or for all voters";
-                self.health.damaged(Part::Log, "", detail);
+                self.health.report_damage(Part::Log, "", detail);
                 let _ = self.on_disk(DataDirectory::mark_as_copy).await;
             }
             tokio::select! {
                 biased;
-                () = async { drop(voting.wait_for(|it| it.doubt != doubt).await) } => continue,
+                () = async { drop(voting.wait_for(|it| it.abstain_reason != doubt).await) } => continue,
                 () = self.poll_voters(doubt, timing) => {}
-                () = self.caught_up(timing.heartbeat) => {}
+                () = self.wait_caught_up(timing.heartbeat) => {}
             }
-            if let Err(error) = self.trust().await {
+            if let Err(error) = self.trust_own_log().await {
                 tracing::warn!(%error, "cannot record the end of a repair");
                 E::Runtime::sleep(timing.election_max).await;
             }
         }
     }
 
-    async fn caught_up(&self, pause: Duration) {
+    async fn wait_caught_up(&self, pause: Duration) {
         loop {
             let has_matched = self.voting.borrow().has_matched;
             if has_matched || self.raft.is_leader() {
-                self.views.catch_up().await;
-                if self.log.synced().await.is_ok() {
+                self.read_leases.catch_up().await;
+                if self.log.wait_synced().await.is_ok() {
                     return;
                 }
             }
@@ -279,14 +288,14 @@ impl<E: Environment> RaftGroup<E> {
         }
     }
 
-    /// Returns only when [`Doubt::Restarted`] expires.
-    async fn poll_voters(&self, doubt: Doubt, timing: RaftTiming) {
+    /// Returns only when [`AbstainReason::Restarted`] expires.
+    async fn poll_voters(&self, doubt: AbstainReason, timing: RaftTiming) {
         let began = InstantOf::<E>::now();
         let has_passed = |elections: u32| began.elapsed() >= timing.election_max * elections;
-        let mut is_quiet = doubt == Doubt::Restarted;
+        let mut is_quiet = doubt == AbstainReason::Restarted;
         let (mut alone_at, limit) = (began, timing.election_max * RESTARTED_ELECTIONS);
-        while doubt != Doubt::Restarted || alone_at.elapsed() < limit {
-            if !is_quiet && has_passed(2 * WAIT_ELECTIONS) && !self.status().hears_leader {
+        while doubt != AbstainReason::Restarted || alone_at.elapsed() < limit {
+            if !is_quiet && has_passed(2 * WAIT_ELECTIONS) && !self.status().has_leader_contact {
                 is_quiet = true;
                 tracing::warn!(
                     "waiting for a leader to catch up with: start the other brokers or, if they \
@@ -294,25 +303,32 @@ impl<E: Environment> RaftGroup<E> {
                 );
             }
             let has_waited = has_passed(WAIT_ELECTIONS);
-            let mut peers = Peers { has_waited, ..self.poll(doubt, timing.election_max).await };
+            let mut peers =
+                Peers { has_waited, ..self.poll_peers(doubt, timing.election_max).await };
             // The first voter to return may know of a rollback, however late it is.
-            if doubt == Doubt::Restarted && !peers.has_any_responded && self.voters().len() > 1 {
+            if doubt == AbstainReason::Restarted
+                && !peers.has_any_responded
+                && self.voters().len() > 1
+            {
                 (alone_at, peers.has_waited) = (InstantOf::<E>::now(), false);
             }
-            let proven = if peers.prove_rollback { Doubt::Copied } else { Doubt::None };
-            self.voting.send_modify(|it| (it.peers, it.doubt) = (peers, it.doubt.max(proven)));
-            let may_campaign = self.voting.borrow().may_elect(self.log.last_id()).is_ok();
+            let proven =
+                if peers.prove_rollback { AbstainReason::Copied } else { AbstainReason::None };
+            self.voting.send_modify(|it| {
+                (it.peers, it.abstain_reason) = (peers, it.abstain_reason.max(proven))
+            });
+            let may_campaign = self.voting.borrow().check_can_elect(self.log.last_id()).is_ok();
             self.raft.runtime_config().elect(may_campaign);
             E::Runtime::sleep(timing.heartbeat).await;
         }
     }
 
     /// A pre-vote for term 0 changes nothing, and returns a peer's vote and last entry.
-    async fn poll(&self, doubt: Doubt, timeout: Duration) -> Peers {
+    async fn poll_peers(&self, doubt: AbstainReason, timeout: Duration) -> Peers {
         let this = self.node_id();
         let mut voters: Vec<_> = self.voters().into_iter().map(NodeId).collect();
         // A truncated log may end with an early, smaller membership.
-        let is_known = voters.len() > if doubt == Doubt::Damaged { 2 } else { 1 };
+        let is_known = voters.len() > if doubt == AbstainReason::Damaged { 2 } else { 1 };
         if !is_known {
             voters = self.links.live();
         }
@@ -335,7 +351,7 @@ impl<E: Environment> RaftGroup<E> {
                         decode_trailer::<<VoteResponse<TypeConfig<E>> as Layout>::Form, u64>(&body);
                     let has_led = vote.committed && vote.leader_id.voted_for == this.0;
                     let own_term = self.log.vote().map_or(0, |own| own.leader_id.term);
-                    peers.prove_rollback |= self.directory.has_forgotten_start(start)
+                    peers.prove_rollback |= self.directory.is_rolled_back(start)
                         || has_led && vote.leader_id.term > own_term;
                     peers.has_any_responded = true;
                     peers.highest_term = peers.highest_term.max(vote.leader_id.term);
@@ -351,13 +367,13 @@ impl<E: Environment> RaftGroup<E> {
     /// Restarts if an earlier process used this start counter or a higher one, as after a volume
     /// rollback. The cluster would discard this process's proposals as duplicates.
     pub(super) async fn check_start_counter(self) {
-        let (state, applied) = (self.state(), self.machine.applied());
+        let (state, applied) = (self.state(), self.machine.watch_applied());
         let last = || state.last_proposal_of(self.node_id());
         let is_stale = || last() > (self.process_start(), self.session_proposer.last_seq());
         tokio::select! {
             biased;
-            () = applied.until(is_stale) => {}
-            () = self.views.catch_up() => {}
+            () = applied.wait_until(is_stale) => {}
+            () = self.read_leases.catch_up() => {}
         }
         if is_stale() {
             let (start, _) = last();

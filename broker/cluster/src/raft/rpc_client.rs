@@ -138,7 +138,7 @@ impl<E: Environment> Network<E> {
         let answer = self.links.request(self.target, kind, body);
         match E::Runtime::timeout(timeout, answer).await {
             Ok(Ok(body)) => {
-                decode("answer", &body).map_err(|error| unreachable(&error.to_string()))
+                decode("answer", &body).map_err(|error| unreachable_error(&error.to_string()))
             }
             Ok(Err(error)) => Err(link_error(&error)),
             Err(_) => Err(RPCError::Timeout(Timeout {
@@ -150,14 +150,14 @@ impl<E: Environment> Network<E> {
         }
     }
 
-    async fn ask<Q: Layout, T: Layout>(
+    async fn call_encoded<Q: Layout, T: Layout>(
         &self,
         kind: u8,
         request: &Q,
         option: &RPCOption,
         action: RPCTypes,
     ) -> Result<T, RPCError<TypeConfig<E>>> {
-        let body = encode(request).map_err(|error| unreachable(&error.to_string()))?;
+        let body = encode(request).map_err(|error| unreachable_error(&error.to_string()))?;
         self.call(kind, &body, option.soft_ttl(), action).await
     }
 
@@ -169,7 +169,7 @@ impl<E: Environment> Network<E> {
         request: &VoteRequest<TypeConfig<E>>,
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
-        let response = self.ask(kind, request, option, RPCTypes::Vote).await;
+        let response = self.call_encoded(kind, request, option, RPCTypes::Vote).await;
         let abstains = response.as_ref().is_err_and(|error| error.to_string().contains(ABSTAINS));
         let Some(metrics) = self.metrics.get().filter(|_| abstains) else { return response };
         let mut others = Vec::from_iter(metrics.borrow_watched().membership_config.voter_ids());
@@ -177,7 +177,7 @@ impl<E: Environment> Network<E> {
         for voter in others {
             let other = Self { target: NodeId(voter), ..self.clone() };
             let vote: VoteResponse<TypeConfig<E>> =
-                other.ask(kind, request, option, RPCTypes::Vote).await?;
+                other.call_encoded(kind, request, option, RPCTypes::Vote).await?;
             if !vote.vote_granted {
                 return response;
             }
@@ -222,7 +222,9 @@ impl<E: Environment> Network<E> {
         snapshot: Snapshot,
     ) -> Result<SnapshotResponse<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
         for segment in snapshot.snapshot.segments.iter() {
-            self.send_segment(segment).await.map_err(|error| unreachable(&error.to_string()))?;
+            self.send_segment(segment)
+                .await
+                .map_err(|error| unreachable_error(&error.to_string()))?;
         }
         let content = snapshot.snapshot.range();
         let (initial, expected) = snapshot.snapshot.crcs;
@@ -237,7 +239,7 @@ impl<E: Environment> Network<E> {
             });
             let Some(read) = read else {
                 self.machine.replace_damaged_snapshot();
-                return Err(unreachable("the snapshot is damaged"));
+                return Err(unreachable_error("the snapshot is damaged"));
             };
             let part = SnapshotPart {
                 vote: vote.to_form(),
@@ -247,7 +249,7 @@ impl<E: Environment> Network<E> {
                 content_bytes: read.len() as u32,
             };
             let header = encode_form(&(part, self.machine.terms(usize::MAX)));
-            let mut body = header.map_err(|error| unreachable(&error.to_string()))?.to_vec();
+            let mut body = header.map_err(|error| unreachable_error(&error.to_string()))?.to_vec();
             body.extend_from_slice(&read);
             let timeout = SNAPSHOT_PART_TIMEOUT;
             let answer: Option<SnapshotResponse<TypeConfig<E>>> =
@@ -257,18 +259,18 @@ impl<E: Environment> Network<E> {
             match answer {
                 Some(response) => return Ok(response),
                 None if offset < content.bytes() => {}
-                None => return Err(unreachable("snapshot was received but not installed")),
+                None => return Err(unreachable_error("snapshot was received but not installed")),
             }
         }
     }
 }
 
-fn unreachable<E: Environment>(reason: &str) -> RPCError<TypeConfig<E>> {
+fn unreachable_error<E: Environment>(reason: &str) -> RPCError<TypeConfig<E>> {
     RPCError::Unreachable(Unreachable::from_string(reason))
 }
 
 fn link_error<E: Environment>(error: &LinkError) -> RPCError<TypeConfig<E>> {
-    unreachable(&error.to_string())
+    unreachable_error(&error.to_string())
 }
 
 /// Whether a request skips log entries, which openraft does not check.
@@ -278,7 +280,7 @@ pub(super) fn has_gap<E: Environment>(request: &AppendEntriesRequest<TypeConfig<
 }
 
 /// Truncates `entries` to fit one frame. Returns true if any were removed.
-fn cut_to_frame(entries: &mut Vec<Entry>) -> bool {
+fn truncate_to_frame(entries: &mut Vec<Entry>) -> bool {
     let mut bytes = 0;
     for (position, entry) in entries.iter().enumerate() {
         bytes += match &entry.payload {
@@ -325,16 +327,16 @@ impl<E: Environment> RaftNetworkV2<TypeConfig<E>> for Network<E> {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
         if has_gap(&request) {
-            return Err(unreachable("the next entries were purged"));
+            return Err(unreachable_error("the next entries were purged"));
         }
-        let is_cut = cut_to_frame(&mut request.entries);
+        let is_cut = truncate_to_frame(&mut request.entries);
         let last = request.entries.last().map(|entry| entry.log_id);
         let timeout = if last.is_some() { APPEND_TIMEOUT } else { option.soft_ttl() };
         let body = match last {
             Some(_) => encode(&request),
             None => encode_form(&(request.to_form(), self.machine.terms(HEARTBEAT_TERMS))),
         };
-        let body = body.map_err(|error| unreachable(&error.to_string()))?;
+        let body = body.map_err(|error| unreachable_error(&error.to_string()))?;
         debug_assert!(body.len() <= FRAME_BODY_BYTES_MAX);
         let answer = self.call(kind::APPEND, &body, timeout, RPCTypes::AppendEntries).await?;
         match answer {
@@ -391,6 +393,6 @@ impl<E: Environment> RaftNetworkV2<TypeConfig<E>> for Network<E> {
         request: TransferLeaderRequest<TypeConfig<E>>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
-        self.ask(kind::TRANSFER, &request, &option, RPCTypes::TransferLeader).await
+        self.call_encoded(kind::TRANSFER, &request, &option, RPCTypes::TransferLeader).await
     }
 }

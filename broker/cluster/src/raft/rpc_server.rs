@@ -17,7 +17,7 @@ use super::encoding::{
 };
 use super::policy_barrier::PolicyBarrier;
 use super::proposals::{InstantOf, ProposalQueue};
-use super::proposer::hold_back;
+use super::proposer::wait_for_spill;
 use super::read_lease::ReadLeases;
 use super::rpc_client::{SnapshotPart, kind};
 use super::state_machine::StateMachine;
@@ -39,10 +39,10 @@ pub(super) struct RaftService<E: Environment> {
     pub(super) messages: SpillStore,
     pub(super) proposals: ProposalQueue<E>,
     pub(super) incoming: Arc<IncomingSnapshots<E>>,
-    pub(super) heard: LeaderContact<E>,
-    pub(super) views: ReadLeases<E>,
-    pub(super) meta: Arc<RaftGroup<E>>,
-    pub(super) enforced: Arc<PolicyBarrier<E>>,
+    pub(super) leader_contact: LeaderContact<E>,
+    pub(super) read_leases: ReadLeases<E>,
+    pub(super) group: Arc<RaftGroup<E>>,
+    pub(super) policy_barrier: Arc<PolicyBarrier<E>>,
 }
 
 /// Which node last sent log entries or a heartbeat, and when.
@@ -52,7 +52,7 @@ pub(super) struct LeaderContact<E: Environment>(Arc<Mutex<LastHeard<E>>>);
 type LastHeard<E> = Option<(NodeId, InstantOf<E>)>;
 
 impl<E: Environment> LeaderContact<E> {
-    pub(super) fn note(&self, from: NodeId) {
+    pub(super) fn record(&self, from: NodeId) {
         *lock(&self.0) = Some((from, InstantOf::<E>::now()));
     }
 
@@ -66,55 +66,55 @@ impl<E: Environment> LeaderContact<E> {
 impl<E: Environment> PeerHandler for RaftService<E> {
     fn peer_frame(&self, from: NodeId, kind: u8, body: Bytes, replier: Replier) {
         if kind == kind::PROPOSE {
-            self.proposals.take_forwarded(&self.raft, body, replier);
+            self.proposals.enqueue_forwarded(&self.raft, body, replier);
             return;
         }
         if kind == kind::APPLIED {
-            return self.meta.answer_applied(&body, replier);
+            return self.group.handle_applied_request(&body, replier);
         }
         if kind == kind::ENFORCED {
-            return self.enforced.answer(&body, replier);
+            return self.policy_barrier.handle_enforced_request(&body, replier);
         }
         if kind == kind::ROUTED {
-            return self.meta.answer_routed(&body, replier);
+            return self.group.handle_routed_request(&body, replier);
         }
         if kind == kind::TIME {
-            return self.meta.answer_time(replier);
+            return self.group.handle_time_request(replier);
         }
         if kind == kind::CONFIRM {
-            return self.views.answer_confirm(from, replier);
+            return self.read_leases.handle_confirm_request(from, replier);
         }
         if kind == kind::APPLIED_BY {
-            return self.views.answer_applied_by(&body, replier);
+            return self.read_leases.handle_applied_by_request(&body, replier);
         }
         // The leader's retries would otherwise pile up in memory.
-        if kind == kind::APPEND && self.meta.writer.is_stalled() {
+        if kind == kind::APPEND && self.group.writer.is_stalled() {
             return replier.fail("the follower's disk is full");
         }
         if kind == kind::APPEND || kind == kind::SNAPSHOT {
-            self.heard.note(from);
+            self.leader_contact.record(from);
         }
         if kind == kind::SEGMENT {
             let segments = Arc::clone(&self.incoming.segments);
-            let take = move || take_segment(&segments, &body);
+            let take = move || receive_segment(&segments, &body);
             return spawn::<E>(async move { reply(replier, E::blocking(take).await) });
         }
         if kind == kind::CHECKSUM {
-            return reply(replier, self.meta.machine.checksums.serve());
+            return reply(replier, self.group.machine.checksums.handle_checksum_request());
         }
         if kind == kind::COPIES {
-            let state = self.meta.state();
-            let serve = move || super::fetch_intact_messages::serve(&state, &body);
+            let state = self.group.state();
+            let serve = move || super::fetch_intact_messages::handle_copies_request(&state, &body);
             return spawn::<E>(async move { reply(replier, E::blocking(serve).await) });
         }
         if kind == kind::REVERTED {
-            return self.meta.abstain();
+            return self.group.abstain();
         }
-        let meta = Arc::clone(&self.meta);
+        let meta = Arc::clone(&self.group);
         if kind == kind::SNAPSHOT {
             let incoming = Arc::clone(&self.incoming);
             spawn::<E>(async move {
-                let taken = take_snapshot(&meta, &incoming, from, &body).await;
+                let taken = receive_snapshot(&meta, &incoming, from, &body).await;
                 reply(replier, taken);
             });
             return;
@@ -124,14 +124,14 @@ impl<E: Environment> PeerHandler for RaftService<E> {
             (kind == kind::APPEND && body.len() > ENTRIES_BYTES_MIN).then(|| self.messages.clone());
         spawn::<E>(async move {
             if let Some(messages) = messages {
-                hold_back::<E>(&messages).await;
+                wait_for_spill::<E>(&messages).await;
             }
-            reply(replier, answer(&meta, from, kind, &body).await);
+            reply(replier, handle_request(&meta, from, kind, &body).await);
         });
     }
 
     fn link_event(&self, event: &LinkEvent) {
-        self.enforced.link_event(event);
+        self.policy_barrier.on_link_event(event);
         if let LinkEvent::AcceptedClosed { node, .. } = event {
             self.incoming.drop_from(*node);
         }
@@ -145,7 +145,7 @@ fn reply(replier: Replier, answer: io::Result<Bytes>) {
     }
 }
 
-fn take_segment(segments: &Segments, mut body: &[u8]) -> io::Result<Bytes> {
+fn receive_segment(segments: &Segments, mut body: &[u8]) -> io::Result<Bytes> {
     let (id, offset) = (body.try_get_u64_le()?, body.try_get_u64_le()?);
     encode_form(&segments.receive(id, offset, body)?)
 }
@@ -154,13 +154,13 @@ fn take_segment(segments: &Segments, mut body: &[u8]) -> io::Result<Bytes> {
 ///
 /// Everything that the response covers must be durable, because the leader never resends it.
 /// openraft skips a snapshot that is already applied or being installed, without syncing.
-async fn take_snapshot<E: Environment>(
+async fn receive_snapshot<E: Environment>(
     meta: &RaftGroup<E>,
     incoming: &IncomingSnapshots<E>,
     from: NodeId,
     body: &Bytes,
 ) -> io::Result<Bytes> {
-    let Some((vote, snapshot)) = incoming.take_part(from, body).await? else {
+    let Some((vote, snapshot)) = incoming.receive_part(from, body).await? else {
         return encode(&None::<SnapshotResponse<TypeConfig<E>>>);
     };
     let last = snapshot.meta.last_log_id.map_or(0, |last| last.index);
@@ -171,13 +171,13 @@ async fn take_snapshot<E: Environment>(
     meta.check_leader(vote, snapshot.meta.last_log_id)?;
     let answer = meta.raft.install_full_snapshot(vote, snapshot).await.map_err(io::Error::other)?;
     if answer.vote == vote {
-        meta.applied_here(last).await;
-        meta.log.synced().await?;
+        meta.wait_applied(last).await;
+        meta.log.wait_synced().await?;
     }
     encode(&Some(answer))
 }
 
-async fn answer<E: Environment>(
+async fn handle_request<E: Environment>(
     meta: &RaftGroup<E>,
     from: NodeId,
     kind: u8,
@@ -238,7 +238,7 @@ impl<E: Environment> IncomingSnapshots<E> {
     }
 
     /// Appends a part to the node's incoming snapshot, and returns the snapshot once complete.
-    async fn take_part(
+    async fn receive_part(
         &self,
         from: NodeId,
         body: &Bytes,
@@ -247,14 +247,14 @@ impl<E: Environment> IncomingSnapshots<E> {
         let part: SnapshotPart = decode_form("snapshot part", body)?;
         let SnapshotPart { vote, meta, total_bytes, offset, content_bytes } = part;
         let Some(start) = body.len().checked_sub(content_bytes as usize) else {
-            return Err(invalid("snapshot part is truncated"));
+            return Err(invalid_data("snapshot part is truncated"));
         };
         let earlier = lock(&self.snapshots).remove(&from).filter(|_| offset > 0);
         if offset > 0 && earlier.is_none() {
-            return Err(invalid("earlier snapshot parts are missing"));
+            return Err(invalid_data("earlier snapshot parts are missing"));
         }
         if earlier.as_ref().is_some_and(|earlier| earlier.bytes != offset) {
-            return Err(invalid("snapshot part is out of order"));
+            return Err(invalid_data("snapshot part is out of order"));
         }
         let (store, meta) = (self.store.clone(), SnapshotMeta::from_form(meta)?);
         let (content, segments) = (body.slice(start..), Arc::clone(&self.segments));
@@ -273,7 +273,8 @@ impl<E: Environment> IncomingSnapshots<E> {
             if !is_last {
                 return Ok((Some(incoming), None));
             }
-            let snapshot = segments.complete(incoming.file.finish().map_err(io::Error::other)?)?;
+            let snapshot =
+                segments.attach_segments(incoming.file.finish().map_err(io::Error::other)?)?;
             Ok((None, Some(Snapshot { meta: incoming.meta, snapshot })))
         })
         .await?;
@@ -285,6 +286,6 @@ impl<E: Environment> IncomingSnapshots<E> {
     }
 }
 
-fn invalid(text: &str) -> io::Error {
+fn invalid_data(text: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text.to_owned())
 }

@@ -20,12 +20,12 @@ const REST_FACTOR: u32 = 10;
 const REST_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// Runs for as long as the broker does. The first pass starts immediately.
-pub(super) async fn scrub<E: Environment>(meta: RaftGroup<E>, rest_min: Duration) {
+pub(super) async fn scrub<E: Environment>(raft: RaftGroup<E>, rest_min: Duration) {
     let mut is_first = true;
     loop {
         let (started, mut position) = (InstantOf::<E>::now(), (0, 0));
         loop {
-            let segments = Arc::clone(meta.messages());
+            let segments = Arc::clone(raft.messages());
             let step = move || Ok((segments.scrub(&mut position, STEP_BYTES), position));
             let Ok((Some(bytes), next)) = E::blocking(step).await else { break };
             position = next;
@@ -33,7 +33,7 @@ pub(super) async fn scrub<E: Environment>(meta: RaftGroup<E>, rest_min: Duration
         }
         // Startup has just verified the other files.
         if !std::mem::take(&mut is_first) {
-            meta.scrub_files(BYTES_PER_SECOND).await;
+            raft.scrub_files(BYTES_PER_SECOND).await;
         }
         E::Runtime::sleep((started.elapsed() * REST_FACTOR).min(REST_MAX).max(rest_min)).await;
     }

@@ -118,7 +118,7 @@ impl<E: Environment> SessionProposer<E> {
 /// Buffers the effects of applied entries until the hub passes them to the workers.
 #[derive(Debug, Default)]
 pub struct SessionEvents {
-    waiting: Mutex<SessionUpdates>,
+    pending: Mutex<SessionUpdates>,
     wake: Notify,
     pub(super) transit: super::wills::WillsInTransit,
 }
@@ -134,18 +134,18 @@ pub struct SessionUpdates {
     /// To be dropped when a worker has routed these and all earlier messages.
     pub routed: Vec<oneshot::Sender<()>>,
     /// To be dropped when the hub has also forwarded them.
-    pub echoes: Vec<oneshot::Sender<()>>,
+    pub forwarded: Vec<oneshot::Sender<()>>,
     /// To be dropped when every worker has handled all that it was sent.
     pub flushes: Vec<oneshot::Sender<()>>,
     /// Dropped messages.
     pub drops: Drops,
     /// After a snapshot install or a repair, every session may have something to send.
-    pub is_everything: bool,
+    pub are_all_ready: bool,
 }
 
 impl SessionEvents {
-    pub(super) fn sessions_ready(&self, node: NodeId, start: u64, sessions: Vec<Ready>) {
-        let mut waiting = lock(&self.waiting);
+    pub(super) fn push_ready_sessions(&self, node: NodeId, start: u64, sessions: Vec<Ready>) {
+        let mut waiting = lock(&self.pending);
         for Ready { holder, client_id } in sessions {
             if holder.node == node && holder.start == start {
                 waiting.ready.entry(holder.worker).or_default().insert(client_id);
@@ -156,45 +156,48 @@ impl SessionEvents {
         }
     }
 
-    pub(super) fn live(&self, message: LiveMessage) {
-        lock(&self.waiting).live.push(message);
+    pub(super) fn push_live_message(&self, message: LiveMessage) {
+        lock(&self.pending).live.push(message);
         self.wake.notify_one();
     }
 
     /// Waits until a worker has routed the messages of all entries that are applied here.
-    pub async fn routed(&self) {
-        self.until_dropped(|it| &mut it.routed).await;
+    pub async fn wait_routed(&self) {
+        self.wait_until_dropped(|it| &mut it.routed).await;
     }
 
-    /// As [`Self::routed`], and until those messages are on the links to the peers.
-    pub(super) async fn echo(&self) {
-        self.until_dropped(|it| &mut it.echoes).await;
+    /// As [`Self::wait_routed`], and until those messages are on the links to the peers.
+    pub(super) async fn wait_forwarded(&self) {
+        self.wait_until_dropped(|it| &mut it.forwarded).await;
     }
 
-    /// As [`Self::echo`], for all workers and all that they were sent.
+    /// As [`Self::wait_forwarded`], for all workers and all that they were sent.
     pub(super) async fn flush(&self) {
-        self.until_dropped(|it| &mut it.flushes).await;
+        self.wait_until_dropped(|it| &mut it.flushes).await;
     }
 
-    async fn until_dropped(&self, list: fn(&mut SessionUpdates) -> &mut Vec<oneshot::Sender<()>>) {
+    async fn wait_until_dropped(
+        &self,
+        list: fn(&mut SessionUpdates) -> &mut Vec<oneshot::Sender<()>>,
+    ) {
         let (sender, dropped) = oneshot::channel();
-        list(&mut lock(&self.waiting)).push(sender);
+        list(&mut lock(&self.pending)).push(sender);
         self.wake.notify_one();
         let _ = dropped.await;
     }
 
-    pub(super) fn dropped(&self, more: Drops) {
-        let drops = &mut lock(&self.waiting).drops;
+    pub(super) fn record_drops(&self, more: Drops) {
+        let drops = &mut lock(&self.pending).drops;
         drops.queue_full += more.queue_full;
         drops.publish_denied += more.publish_denied;
         drops.expired += more.expired;
         drops.dropping.extend(more.dropping);
-        drops.list(more.undelivered);
+        drops.add_undelivered(more.undelivered);
         self.wake.notify_one();
     }
 
-    pub(super) fn everything(&self) {
-        lock(&self.waiting).is_everything = true;
+    pub(super) fn mark_all_ready(&self) {
+        lock(&self.pending).are_all_ready = true;
         self.wake.notify_one();
     }
 
@@ -206,7 +209,7 @@ impl SessionEvents {
     /// Takes the pending updates.
     #[must_use]
     pub fn take(&self) -> SessionUpdates {
-        std::mem::take(&mut *lock(&self.waiting))
+        std::mem::take(&mut *lock(&self.pending))
     }
 }
 
@@ -228,12 +231,12 @@ impl AppliedIndex {
     }
 
     /// Waits until an entry is applied here.
-    pub(super) async fn reached(&self, log_index: u64) {
-        self.until(|| self.log_index.load(Ordering::Acquire) >= log_index).await;
+    pub(super) async fn wait_applied(&self, log_index: u64) {
+        self.wait_until(|| self.log_index.load(Ordering::Acquire) >= log_index).await;
     }
 
     /// Waits until the applied entries meet a condition.
-    pub(super) async fn until(&self, is_met: impl Fn() -> bool) {
+    pub(super) async fn wait_until(&self, is_met: impl Fn() -> bool) {
         loop {
             let mut changed = std::pin::pin!(self.changed.notified());
             // Register before checking, so that no wake-up is missed.

@@ -25,7 +25,7 @@ pub(super) struct SnapshotBuilder<E: Environment> {
     pub(super) meta: SnapshotMeta,
     /// Dropped on the writing thread, because it may hold the last reference to a lot of data.
     pub(super) state: Option<StateSnapshot>,
-    pub(super) moment: Watermark,
+    pub(super) watermark: Watermark,
 }
 
 impl<E: Environment> RaftSnapshotBuilder<TypeConfig<E>> for SnapshotBuilder<E> {
@@ -33,7 +33,7 @@ impl<E: Environment> RaftSnapshotBuilder<TypeConfig<E>> for SnapshotBuilder<E> {
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let built = self.build().await;
-        self.machine.snapshot_ended();
+        self.machine.on_snapshot_ended();
         built
     }
 }
@@ -49,7 +49,7 @@ impl<E: Environment> SnapshotBuilder<E> {
         let (last, bytes) = (self.meta.last_log_id.map(|last| last.index), content.range().bytes());
         let segments = Arc::clone(&self.machine.segments);
         E::blocking(move || segments.commit(&content)).await?;
-        self.machine.snapshot_replaced(&self.meta).await?;
+        self.machine.on_snapshot_replaced(&self.meta).await?;
         self.machine.replace_snapshot(snapshot.clone(), self.replaced);
         tracing::info!(log_index = last, bytes, "snapshot written");
         Ok(snapshot)
@@ -60,7 +60,8 @@ impl<E: Environment> SnapshotBuilder<E> {
     async fn write(&mut self) -> io::Result<SnapshotContent> {
         let mut has_told = false;
         while let Some(state) = self.state.take() {
-            let (machine, meta, moment) = (self.machine.clone(), encode(&self.meta)?, self.moment);
+            let (machine, meta, moment) =
+                (self.machine.clone(), encode(&self.meta)?, self.watermark);
             let written = E::blocking(move || {
                 let file = machine.store.begin(machine.group, &meta).map_err(into_io);
                 match file.and_then(|file| machine.segments.write_snapshot(&state, moment, file)) {

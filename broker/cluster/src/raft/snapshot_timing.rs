@@ -78,7 +78,7 @@ impl SnapshotInputs {
     }
 
     /// The index to purge up to, retaining `kept_entries` for slightly lagging followers.
-    fn cut(&self, kept_entries: u64) -> Option<u64> {
+    fn purge_index(&self, kept_entries: u64) -> Option<u64> {
         let kept_max = if self.is_disk_low { SCARCE_BYTES } else { KEPT_BYTES_MAX };
         let kept_entries = if self.log_bytes > kept_max { 0 } else { kept_entries };
         let cut = self.growth.snapshot_index?.checked_sub(kept_entries)?;
@@ -96,7 +96,7 @@ pub(super) async fn make_snapshots<E: Environment>(
     writer: LogWriter,
     timing: super::RaftTiming,
 ) {
-    let (mut is_low, mut metrics) = (writer.is_disk_low(), raft.metrics());
+    let (mut is_low, mut metrics) = (writer.watch_disk_low(), raft.metrics());
     let (state, stats) = (machine.state(), Arc::clone(machine.segments.stats()));
     let (mut peak, mut pause) = (0, SNAPSHOT_CHECK);
     loop {
@@ -126,7 +126,7 @@ pub(super) async fn make_snapshots<E: Environment>(
             is_compacting: machine.segments.is_compacting(),
             slowest,
         };
-        writer.reserve(room_needed(&machine, &facts) + state.allowance().will_bytes());
+        writer.reserve(space_needed(&machine, &facts) + state.allowance().will_bytes());
         let is_due = facts.is_snapshot_due();
         peak = if is_due { queued_bytes } else { facts.queued_bytes_peak };
         if is_due && raft.trigger().snapshot().await.is_err() {
@@ -135,14 +135,14 @@ pub(super) async fn make_snapshots<E: Environment>(
         let Growth { repaired_index, snapshot_index, .. } = facts.growth;
         let repaired = repaired_index.filter(|_| repaired_index <= snapshot_index);
         if let Some(cut) =
-            facts.cut(timing.kept_entries).max(repaired).filter(|cut| Some(*cut) > purged)
+            facts.purge_index(timing.kept_entries).max(repaired).filter(|cut| Some(*cut) > purged)
             && raft.trigger().purge_log(cut).await.is_err()
         {
             return;
         }
         let segments = Arc::clone(&machine.segments);
         if stats.segments.load(Ordering::Relaxed) > 0
-            && let Err(error) = E::blocking(move || segments.sweep()).await
+            && let Err(error) = E::blocking(move || segments.remove_unused_files()).await
         {
             tracing::warn!(%error, "cannot remove a segment until the next start");
         }
@@ -151,7 +151,7 @@ pub(super) async fn make_snapshots<E: Environment>(
             pause = SNAPSHOT_CHECK;
             tokio::select! {
                 biased;
-                () = machine.segments.snapshot_asked() => {}
+                () = machine.segments.wait_snapshot_requested() => {}
                 _ = metrics.changed() => {}
                 _ = is_low.changed() => {}
             }
@@ -160,7 +160,7 @@ pub(super) async fn make_snapshots<E: Environment>(
 }
 
 /// Estimates the maximum disk space needed by the next snapshot.
-fn room_needed<E: Environment>(machine: &StateMachine<E>, facts: &SnapshotInputs) -> u64 {
+fn space_needed<E: Environment>(machine: &StateMachine<E>, facts: &SnapshotInputs) -> u64 {
     let (replicated, growth) = (machine.state(), facts.growth);
     let totals = replicated.totals();
     let rest =
@@ -176,7 +176,7 @@ fn room_needed<E: Environment>(machine: &StateMachine<E>, facts: &SnapshotInputs
             state
                 + streams.tail_bytes()
                 + streams.referenced_bytes()
-                + machine.segments.room_needed()
+                + machine.segments.space_needed()
         }
         false => whole.min(grown),
     }
@@ -229,10 +229,10 @@ mod tests {
             slowest: Some(70),
             ..SnapshotInputs::default()
         };
-        assert_eq!(small.cut(1_000), Some(8_000));
+        assert_eq!(small.purge_index(1_000), Some(8_000));
         let large = SnapshotInputs { log_bytes: 1 << 30, segment_bytes: 30 << 30, ..small };
-        assert_eq!(large.cut(1_000), Some(70));
-        assert_eq!(SnapshotInputs { log_bytes: 8 << 30, ..large }.cut(1_000), Some(9_000));
-        assert_eq!(SnapshotInputs { is_disk_low: true, ..large }.cut(1_000), Some(9_000));
+        assert_eq!(large.purge_index(1_000), Some(70));
+        assert_eq!(SnapshotInputs { log_bytes: 8 << 30, ..large }.purge_index(1_000), Some(9_000));
+        assert_eq!(SnapshotInputs { is_disk_low: true, ..large }.purge_index(1_000), Some(9_000));
     }
 }

@@ -8,10 +8,12 @@ use tokio::sync::watch;
 use super::clock_sync::NodeTime;
 use super::config::{RaftConfig, RaftStartError, RaftTiming, raft_config};
 use super::disk_pressure::{DiskMonitor, PeerDisks};
-use super::feature_level::{FeatureLevel, announce};
+use super::feature_level::{FeatureLevel, announce_level};
 use super::joint_consensus::finish_joint;
 use super::log_store::LogStore;
-use super::maintenance::{expire_retained, follow_leadership, give_secret, keep_sessions};
+use super::maintenance::{
+    expire_retained, generate_cluster_secret, maintain_sessions, track_leadership,
+};
 use super::message_repair::Repairer;
 use super::open_storage::Stores;
 use super::proposer::Proposer;
@@ -23,7 +25,7 @@ use super::sessions::SessionProposer;
 use super::snapshot_timing::make_snapshots;
 use super::state_machine::StateMachine;
 use super::type_config::Raft;
-use super::vote_eligibility::Doubt;
+use super::vote_eligibility::AbstainReason;
 use super::{Leadership, RaftGroup};
 use crate::frame::FrameKind;
 use crate::runtime_traits::{Environment, PeerLinks, spawn};
@@ -62,14 +64,15 @@ impl<E: Environment> RaftGroup<E> {
         let this = links.node_id();
         let Stores { writer, log, messages, machine, start, voting } =
             Stores::<E>::recover(&config, this, directory)?;
-        let raft = start_raft(&config, &links, &log, &machine, voting.doubt).boxed().await?;
+        let raft =
+            start_raft(&config, &links, &log, &machine, voting.abstain_reason).boxed().await?;
         let peer_disks = Arc::<PeerDisks>::default();
         let disk = (writer.clone(), Arc::clone(&peer_disks));
         let (proposer, proposals) =
             Proposer::new(raft.clone(), links.clone(), messages.clone(), disk, &config);
         spawn::<E>(proposer.run(machine.state()));
         let (sender, leadership) = watch::channel(Leadership::default());
-        spawn::<E>(follow_leadership(raft.clone(), links.clone(), sender));
+        spawn::<E>(track_leadership(raft.clone(), links.clone(), sender));
         let session_proposer = SessionProposer::new(
             this,
             start,
@@ -77,11 +80,11 @@ impl<E: Environment> RaftGroup<E> {
             proposals.clone(),
             machine.state(),
         );
-        let views = ReadLeases::new(raft.clone(), links.clone(), machine.applied());
+        let read_leases = ReadLeases::new(raft.clone(), links.clone(), machine.watch_applied());
         let level = FeatureLevel {
             raft: raft.clone(),
             links: links.clone(),
-            steps: Arc::default(),
+            membership_lock: Arc::default(),
             current: machine.watch_feature_level(),
             interval: config.timing.feature_interval,
             highest: config.feature_level_max,
@@ -98,13 +101,13 @@ impl<E: Environment> RaftGroup<E> {
             proposals,
             session_proposer,
             leadership,
-            heard: LeaderContact::default(),
-            heard_within: config.timing.election_max * HEARD_ELECTIONS,
-            views,
-            is_view_followed: config.is_view_followed,
-            steps: Arc::clone(&level.steps),
+            leader_contact: LeaderContact::default(),
+            contact_timeout: config.timing.election_max * HEARD_ELECTIONS,
+            read_leases,
+            uses_read_leases: config.uses_read_leases,
+            membership_lock: Arc::clone(&level.membership_lock),
             level: Arc::new(level.clone()),
-            enforced: Arc::default(),
+            policy_barrier: Arc::default(),
             directory: directory.share(),
             voting: watch::Sender::new(voting),
             overdue_verdict: Arc::default(),
@@ -112,30 +115,30 @@ impl<E: Environment> RaftGroup<E> {
             health: config.health.clone(),
             peer_disks,
         };
-        if config.is_view_followed {
+        if config.uses_read_leases {
             let replicated = meta.state();
             replicated.require_confirmation();
-            spawn::<E>(meta.views.clone().stay_in_touch());
-            spawn::<E>(meta.views.clone().follow(clock, replicated));
+            spawn::<E>(meta.read_leases.clone().monitor_leader_quorum());
+            spawn::<E>(meta.read_leases.clone().keep_renewing(clock, replicated));
         }
-        meta.spawn_upkeep(&config.timing);
-        spawn::<E>(announce::<E>(meta.links.clone(), level.current.clone()));
+        meta.spawn_maintenance(&config.timing);
+        spawn::<E>(announce_level::<E>(meta.links.clone(), level.current.clone()));
         spawn::<E>(level.raise());
         meta.manage_disk(directory, &config.timing);
-        meta.serve();
+        meta.register_rpc_service();
         Ok(meta)
     }
 
-    fn serve(&self) {
+    fn register_rpc_service(&self) {
         let service = RaftService {
             raft: self.raft.clone(),
             messages: self.messages.clone(),
             proposals: self.proposals.clone(),
             incoming: IncomingSnapshots::new(&self.machine),
-            heard: self.heard.clone(),
-            views: self.views.clone(),
-            meta: Arc::new(self.clone()),
-            enforced: Arc::clone(&self.enforced),
+            leader_contact: self.leader_contact.clone(),
+            read_leases: self.read_leases.clone(),
+            group: Arc::new(self.clone()),
+            policy_barrier: Arc::clone(&self.policy_barrier),
         };
         let kinds = FrameKind::CONSENSUS_FIRST..=FrameKind::CONSENSUS_LAST;
         self.links.serve(kinds, Arc::new(service));
@@ -148,7 +151,7 @@ impl<E: Environment> RaftGroup<E> {
         spawn::<E>(async move {
             tokio::select! {
                 biased;
-                _ = meta.failure() => {}
+                _ = meta.wait_for_failure() => {}
                 () = task => {}
             }
         });
@@ -157,20 +160,20 @@ impl<E: Environment> RaftGroup<E> {
     fn manage_disk(&self, directory: &DataDirectory, timing: &RaftTiming) {
         let (root, peers) = (directory.root().clone(), Arc::clone(&self.peer_disks));
         let (sizes, delay) = (root.file_system().sizes(), timing.reclaim_delay);
-        self.spawn_while_running(self.clone().reclaim(Arc::clone(&peers), sizes, delay));
+        self.spawn_while_running(self.clone().reclaim_space(Arc::clone(&peers), sizes, delay));
         self.spawn_while_running(self.clone().expire_queued(delay));
         self.spawn_while_running(self.clone().watch_staleness(sizes.log_segment_bytes));
         self.spawn_while_running(self.clone().measure_records());
         self.spawn_while_running(DiskMonitor::new(self.clone(), root, peers).run());
     }
 
-    fn spawn_upkeep(&self, timing: &RaftTiming) {
+    fn spawn_maintenance(&self, timing: &RaftTiming) {
         let (raft, machine) = (&self.raft, &self.machine);
         spawn::<E>(finish_joint(raft.clone()));
-        spawn::<E>(give_secret(raft.clone(), machine.secret(), self.proposals.clone()));
+        spawn::<E>(generate_cluster_secret(raft.clone(), machine.secret(), self.proposals.clone()));
         let (log, writer) = (self.log.clone(), self.writer.clone());
         spawn::<E>(make_snapshots(raft.clone(), machine.clone(), log, writer, *timing));
-        self.spawn_while_running(self.clone().resolve_doubts(*timing));
+        self.spawn_while_running(self.clone().resolve_abstentions(*timing));
         self.spawn_while_running(self.clone().check_start_counter());
         self.spawn_while_running(self.clone().expire_quarantine(self.directory.has_quarantine()));
         self.spawn_while_running(load_chunks::<E>(self.state()));
@@ -178,7 +181,7 @@ impl<E: Environment> RaftGroup<E> {
         self.spawn_while_running(scrub(self.clone(), timing.scrub_interval));
         self.spawn_while_running(self.clone().propose_checksums(timing.checksum_interval));
         self.spawn_while_running(self.clone().compare_checksums(timing.checksum_interval));
-        self.spawn_while_running(self.clone().keep_time());
+        self.spawn_while_running(self.clone().run_clock_sync());
         self.spawn_while_running(expire_retained(
             raft.clone(),
             self.time.clone(),
@@ -186,7 +189,7 @@ impl<E: Environment> RaftGroup<E> {
             self.proposals.clone(),
             timing.expiry_interval,
         ));
-        self.spawn_while_running(keep_sessions(
+        self.spawn_while_running(maintain_sessions(
             raft.clone(),
             (self.links.clone(), Arc::clone(&self.peer_disks)),
             self.time.clone(),
@@ -202,14 +205,14 @@ async fn start_raft<E: Environment>(
     links: &E::Links,
     log: &LogStore<E>,
     machine: &StateMachine<E>,
-    doubt: Doubt,
+    uncertainty: AbstainReason,
 ) -> Result<Raft<E>, RaftStartError> {
     let failed = |reason: String| RaftStartError::Raft { reason };
     let membership = log
         .membership_from(machine.applied_index().unwrap_or(0))
         .unwrap_or_else(|| machine.membership());
     let is_alone = membership.nodes().all(|(node, _)| *node == links.node_id().0);
-    let is_trusted = doubt == Doubt::None;
+    let is_trusted = uncertainty == AbstainReason::None;
     let mut raft_config = raft_config(config, is_alone && is_trusted);
     raft_config.enable_elect = is_trusted;
     let raft_config = Arc::new(raft_config.validate().map_err(|e| failed(e.to_string()))?);

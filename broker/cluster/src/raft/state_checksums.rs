@@ -61,7 +61,7 @@ impl Checksums {
     }
 
     /// Handles [`kind::CHECKSUM`].
-    pub(super) fn serve(&self) -> io::Result<Bytes> {
+    pub(super) fn handle_checksum_request(&self) -> io::Result<Bytes> {
         encode_form(&*lock(&self.newest))
     }
 
@@ -73,9 +73,9 @@ impl Checksums {
 /// Reports or clears a divergence that no majority can resolve.
 fn report_agreement(health: &Health, agrees: bool) {
     if agrees {
-        health.repaired(Part::State, "checksum");
+        health.report_repaired(Part::State, "checksum");
     } else {
-        health.damaged(Part::State, "checksum", "no checksum had a majority to rebuild from");
+        health.report_damage(Part::State, "checksum", "no checksum had a majority to rebuild from");
     }
 }
 

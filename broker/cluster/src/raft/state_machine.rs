@@ -94,7 +94,7 @@ pub(super) struct StateMachine<E: Environment = Process> {
     pub(super) trail: watch::Sender<Trail>,
     /// `None` without a data directory.
     pub(super) copies: Option<Arc<Copies>>,
-    pub(super) turns: Arc<EditQueue>,
+    pub(super) edit_queue: Arc<EditQueue>,
     pub(super) checksums: Arc<Checksums>,
     feature_level: watch::Sender<u16>,
     applied: Arc<AppliedIndex>,
@@ -131,7 +131,7 @@ impl<E: Environment> StateMachine<E> {
             policy: watch::Sender::new(AppliedPolicy::default()),
             trail: watch::Sender::default(),
             copies: None,
-            turns: Arc::default(),
+            edit_queue: Arc::default(),
             checksums: Arc::default(),
             feature_level: watch::Sender::new(FEATURE_LEVEL_FIRST),
             applied: Arc::default(),
@@ -183,7 +183,7 @@ impl<E: Environment> StateMachine<E> {
     }
 
     /// Watches the index of the last applied entry.
-    pub(super) fn applied(&self) -> Arc<AppliedIndex> {
+    pub(super) fn watch_applied(&self) -> Arc<AppliedIndex> {
         Arc::clone(&self.applied)
     }
 
@@ -253,7 +253,7 @@ impl<E: Environment> StateMachine<E> {
     }
 
     /// Records that no snapshot is in progress.
-    pub(super) fn snapshot_ended(&self) {
+    pub(super) fn on_snapshot_ended(&self) {
         lock(&self.inner).growth.is_snapshot_being_made = false;
     }
 
@@ -271,21 +271,21 @@ impl<E: Environment> StateMachine<E> {
             ..Growth::default()
         };
         inner.snapshot = Some(snapshot);
-        self.announce_level(inner.state.feature_level());
-        self.announce_policy(&inner);
-        self.trail.send_replace(inner.state.trail().clone());
-        self.events.everything();
+        self.publish_feature_level(inner.state.feature_level());
+        self.publish_policy(&inner);
+        self.trail.send_replace(inner.state.audit_trail().clone());
+        self.events.mark_all_ready();
         self.segments.damage().rescan();
         self.applied.set(inner.applied.map_or(0, |applied| applied.index));
         earlier
     }
 
-    fn announce_level(&self, level: u16) {
+    fn publish_feature_level(&self, level: u16) {
         self.segments.set_feature_level(level);
         self.feature_level.send_replace(level);
     }
 
-    fn announce_policy(&self, inner: &Inner) {
+    fn publish_policy(&self, inner: &Inner) {
         let log_index = inner.applied.map_or(0, |applied| applied.index);
         let policy = Arc::new(inner.state.policy().clone());
         self.policy.send_replace(AppliedPolicy { log_index, policy });
@@ -303,7 +303,7 @@ impl<E: Environment> StateMachine<E> {
         match &entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Membership(membership) => {
-                tell(log_index, membership);
+                log_membership(log_index, membership);
                 scope = Scope::Configuration;
                 inner.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
             }
@@ -320,30 +320,30 @@ impl<E: Environment> StateMachine<E> {
                         Effect::PolicyChanged => has_new_policy = true,
                         Effect::Audited { id, entries } => {
                             entries.iter().for_each(|entry| crate::records::log(entry));
-                            self.trail.send_replace(inner.state.trail().clone());
-                            self.turns.applied(id);
+                            self.trail.send_replace(inner.state.audit_trail().clone());
+                            self.edit_queue.record_applied(id);
                         }
                         Effect::Replayed { losses } => {
                             inner.growth.repaired_index = Some(log_index);
                             self.report_losses(&losses);
                         }
-                        Effect::EditOvertaken { id } => self.turns.overtaken(id),
-                        Effect::FeatureLevelRaised { level } => self.announce_level(level),
+                        Effect::EditOvertaken { id } => self.edit_queue.record_conflict(id),
+                        Effect::FeatureLevelRaised { level } => self.publish_feature_level(level),
                         Effect::SessionsReady { sessions } => {
                             let (node, start) = self.this;
-                            self.events.sessions_ready(node, start, sessions);
+                            self.events.push_ready_sessions(node, start, sessions);
                         }
                         Effect::Live { message } => {
                             let is_own = (message.node, message.start) == self.this
                                 || message.local_number.is_some();
-                            self.events.transit.note(log_index, &message, is_own);
+                            self.events.transit.track(log_index, &message, is_own);
                             if is_own {
-                                self.events.live(message);
+                                self.events.push_live_message(message);
                             }
                         }
                         Effect::Dropped { node, start, drops } => {
                             if (node, start) == self.this {
-                                self.events.dropped(drops);
+                                self.events.record_drops(drops);
                             }
                         }
                     }
@@ -353,12 +353,12 @@ impl<E: Environment> StateMachine<E> {
         }
         if outcome.outcomes.contains(&Outcome::Checksum) {
             let copy = (entry.log_id, inner.state.snapshot(), Erasures::new(&self.segments));
-            self.checksums.offer(copy).into_iter().for_each(drop_elsewhere::<E>);
+            self.checksums.offer(copy).into_iter().for_each(drop_in_background::<E>);
         }
         inner.applied = Some(entry.log_id);
         inner.growth.entries += 1;
         if has_new_policy {
-            self.announce_policy(&inner);
+            self.publish_policy(&inner);
         }
         self.applied.set(log_index);
         Ok((outcome, scope))
@@ -367,7 +367,7 @@ impl<E: Environment> StateMachine<E> {
 
 /// Logs each change of voters and learners, so that any broker's log output shows the membership
 /// history.
-fn tell(log_index: u64, membership: &Membership<u64, MemberNode>) {
+fn log_membership(log_index: u64, membership: &Membership<u64, MemberNode>) {
     let name =
         |id: u64| membership.get_node(&id).map_or_else(|| id.to_string(), |n| n.name.clone());
     let names = |ids: &mut dyn Iterator<Item = u64>| ids.map(name).collect::<Vec<_>>().join(",");
@@ -397,9 +397,9 @@ impl<E: Environment> RaftStateMachine<TypeConfig<E>> for StateMachine<E> {
             if let Some(responder) = responder {
                 responder.send(outcome);
             }
-            let DeferredWork { needs_pause, garbage } = self.replicated.aftermath();
+            let DeferredWork { needs_pause, garbage } = self.replicated.take_deferred_work();
             if !garbage.is_empty() {
-                drop_elsewhere::<E>(garbage);
+                drop_in_background::<E>(garbage);
             }
             // A lagging follower receives many batches at once.
             if needs_pause {
@@ -420,7 +420,7 @@ impl<E: Environment> RaftStateMachine<TypeConfig<E>> for StateMachine<E> {
                 last_membership: inner.membership.clone(),
             },
             state: Some(inner.state.snapshot()),
-            moment: self.segments.moment(),
+            watermark: self.segments.watermark(),
         }
     }
 
@@ -442,8 +442,8 @@ impl<E: Environment> RaftStateMachine<TypeConfig<E>> for StateMachine<E> {
             Ok(state.prepare(&replicated))
         })
         .await?;
-        drop_elsewhere::<E>(self.install(snapshot, state));
-        self.snapshot_replaced(meta).await
+        drop_in_background::<E>(self.install(snapshot, state));
+        self.on_snapshot_replaced(meta).await
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
@@ -452,7 +452,7 @@ impl<E: Environment> RaftStateMachine<TypeConfig<E>> for StateMachine<E> {
 }
 
 /// Frees something large on another thread.
-pub(super) fn drop_elsewhere<E: Environment>(garbage: impl Send + 'static) {
+pub(super) fn drop_in_background<E: Environment>(garbage: impl Send + 'static) {
     let free = move || {
         drop(garbage);
         Ok(())

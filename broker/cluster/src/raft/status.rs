@@ -73,7 +73,7 @@ pub struct GroupStatus {
     /// Index of the last purged entry.
     pub purged_index: Option<u64>,
     /// Whether this node is in contact with a leader, or is leader with a quorum.
-    pub hears_leader: bool,
+    pub has_leader_contact: bool,
     /// Whether this node has leader contact and has applied all known commits.
     pub is_caught_up: bool,
     /// The fatal Raft error, if any. The broker must then be restarted.
@@ -83,7 +83,7 @@ pub struct GroupStatus {
 impl GroupStatus {
     /// Derives the status from the metrics. `is_heard` tests whether another node is a confirmed
     /// leader with heartbeats within `silence_max`. A local leader needs a quorum within that time.
-    pub(super) fn read<E: Environment>(
+    pub(super) fn from_metrics<E: Environment>(
         metrics: &RaftMetrics<E>,
         silence_max: Duration,
         is_heard: impl Fn(NodeId) -> bool,
@@ -107,13 +107,13 @@ impl GroupStatus {
             RaftRole::Leader => metrics.last_quorum_acked.map(|instant| instant.elapsed()),
             RaftRole::Follower | RaftRole::Learner | RaftRole::None => None,
         };
-        let hears_leader = match role {
+        let has_leader_contact = match role {
             RaftRole::Leader => quorum_acknowledged.is_some_and(|ago| ago <= silence_max),
             _ => leader.is_some_and(is_heard),
         };
         let applied = metrics.last_applied.map(|id| id.index);
         let committed = metrics.cluster_committed.map(|id| id.index);
-        let is_caught_up = hears_leader && committed.is_some() && applied >= committed;
+        let is_caught_up = has_leader_contact && committed.is_some() && applied >= committed;
         let committed_membership = &metrics.committed_membership_config;
         let is_settled = membership.log_id() == committed_membership.log_id()
             && membership.get_joint_config().len() == 1;
@@ -135,7 +135,7 @@ impl GroupStatus {
             last_log_index: metrics.last_log_index,
             last_applied_index: applied,
             purged_index: metrics.purged.map(|id| id.index),
-            hears_leader,
+            has_leader_contact,
             is_caught_up,
             failure: metrics.running_state.as_ref().err().map(ToString::to_string),
         }

@@ -9,7 +9,7 @@ const POLLING: &str = "this broker is comparing its log with those of the other 
 
 /// Why a node's log may lack entries that it acknowledged. Catching up ends every doubt.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Doubt {
+pub(super) enum AbstainReason {
     #[default]
     None,
     /// A rolled-back volume looks intact, so the node defers to the reachable voters' logs.
@@ -36,7 +36,7 @@ pub(super) struct Peers {
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Voting {
-    pub(super) doubt: Doubt,
+    pub(super) abstain_reason: AbstainReason,
     pub(super) peers: Peers,
     /// Whether an append has succeeded, so that the leader no longer counts any lost entry.
     pub(super) has_matched: bool,
@@ -48,22 +48,23 @@ pub(super) struct Voting {
 
 impl Voting {
     /// Checks whether to consider a candidate, possibly this node, with this last entry.
-    pub(super) fn may_elect(&self, last: Option<LogId>) -> Result<(), &'static str> {
+    pub(super) fn check_can_elect(&self, last: Option<LogId>) -> Result<(), &'static str> {
         let Peers { longest_log, have_all_responded, has_waited, .. } = self.peers;
-        let is_informed = match self.doubt {
-            Doubt::None => return Ok(()),
-            Doubt::Restarted => have_all_responded || has_waited,
-            Doubt::Copied => have_all_responded,
-            Doubt::Damaged => return Err(ABSTAINS),
+        let is_informed = match self.abstain_reason {
+            AbstainReason::None => return Ok(()),
+            AbstainReason::Restarted => have_all_responded || has_waited,
+            AbstainReason::Copied => have_all_responded,
+            AbstainReason::Damaged => return Err(ABSTAINS),
         };
         (is_informed && last >= longest_log).then_some(()).ok_or(POLLING)
     }
 
     /// Checks whether to follow a leader. A node that lost its vote must not help a deposed one.
-    pub(super) fn may_follow(&self, term: u64) -> Result<(), &'static str> {
+    pub(super) fn check_can_follow(&self, term: u64) -> Result<(), &'static str> {
         let Peers { highest_term, have_all_responded, has_waited, .. } = self.peers;
-        let is_informed = self.doubt == Doubt::Restarted || have_all_responded || has_waited;
-        let may = self.doubt == Doubt::None || is_informed && term >= highest_term;
+        let is_informed =
+            self.abstain_reason == AbstainReason::Restarted || have_all_responded || has_waited;
+        let may = self.abstain_reason == AbstainReason::None || is_informed && term >= highest_term;
         may.then_some(()).ok_or(POLLING)
     }
 }
@@ -77,10 +78,10 @@ mod tests {
     fn a_more_severe_abstain_reason_requires_more_peer_information_before_voting() {
         let id = |index| LogId::from_form(LogIdForm::new(2, index)).ok();
         // Before any response, after waiting in vain, and after all responses.
-        for (doubt, votes, follows) in [
-            (Doubt::Restarted, [false, true, true], [true, true, true]),
-            (Doubt::Copied, [false, false, true], [false, true, true]),
-            (Doubt::Damaged, [false, false, false], [false, true, true]),
+        for (abstain_reason, votes, follows) in [
+            (AbstainReason::Restarted, [false, true, true], [true, true, true]),
+            (AbstainReason::Copied, [false, false, true], [false, true, true]),
+            (AbstainReason::Damaged, [false, false, false], [false, true, true]),
         ] {
             let stages = [(false, false), (true, false), (false, true)].map(|stage| {
                 let (has_waited, have_all_responded) = stage;
@@ -91,11 +92,15 @@ mod tests {
                     has_waited,
                     ..Peers::default()
                 };
-                Voting { doubt, peers, ..Voting::default() }
+                Voting { abstain_reason, peers, ..Voting::default() }
             });
-            assert_eq!(stages.each_ref().map(|it| it.may_elect(id(7)).is_ok()), votes);
-            assert_eq!(stages.each_ref().map(|it| it.may_follow(3).is_ok()), follows);
-            assert!(stages.iter().all(|it| it.may_elect(id(6)).or(it.may_follow(2)).is_err()));
+            assert_eq!(stages.each_ref().map(|it| it.check_can_elect(id(7)).is_ok()), votes);
+            assert_eq!(stages.each_ref().map(|it| it.check_can_follow(3).is_ok()), follows);
+            assert!(
+                stages
+                    .iter()
+                    .all(|it| it.check_can_elect(id(6)).or(it.check_can_follow(2)).is_err())
+            );
         }
     }
 }

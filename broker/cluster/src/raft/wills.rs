@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 use super::RaftGroup;
 use super::proposals::InstantOf;
-use super::read_lease::{APPLIED_TIMEOUT, VIEW_MILLIS_MAX, numbers};
+use super::read_lease::{APPLIED_TIMEOUT, VIEW_MILLIS_MAX, parse_u64s};
 use super::rpc_client::kind;
 use crate::replier::Replier;
 use crate::runtime_traits::{Environment, PeerLinks, spawn};
@@ -54,7 +54,7 @@ pub(super) struct WillsInTransit {
 impl WillsInTransit {
     /// Tracks an applied message, unless it is from a rule or bridge. After validation, a will is
     /// indistinguishable from a delayed message.
-    pub(super) fn note(&self, log_index: u64, live: &LiveMessage, is_own: bool) {
+    pub(super) fn track(&self, log_index: u64, live: &LiveMessage, is_own: bool) {
         if client_of(live).is_some_and(|client_id| !client_id.starts_with('\0')) {
             lock(&self.routers).insert(live.node, log_index);
         }
@@ -69,7 +69,7 @@ impl WillsInTransit {
     }
 
     /// Stops tracking a will. Returns false if a later connection's will has superseded it.
-    fn take(&self, will: &LiveMessage) -> bool {
+    fn untrack(&self, will: &LiveMessage) -> bool {
         let Some((at, client_id)) = will.will_at.zip(client_of(will)) else { return true };
         let mut unrouted = lock(&self.unrouted);
         unrouted.get(client_id) == Some(&at) && unrouted.remove(client_id).is_some()
@@ -90,42 +90,42 @@ fn client_of(live: &LiveMessage) -> Option<&str> {
 impl<E: Environment> RaftGroup<E> {
     /// Waits until all locally applied wills are validated and have reached every broker. Returns
     /// immediately if there are none.
-    pub async fn wills_passed(&self) {
-        self.verdicts_applied().await;
+    pub async fn wait_wills_delivered(&self) {
+        self.wait_verdicts_applied().await;
         let events = self.session_events();
         let routers = lock(&events.transit.routers).clone();
         if routers.is_empty() || !self.state().has_feature(Feature::KeptWills) {
             return;
         }
-        let log_index = self.machine.applied().get();
+        let log_index = self.machine.watch_applied().get();
         let members = self.status().members.into_iter().map(|member| member.node);
         let is_local = self.state().has_feature(Feature::LocalWills);
         let others = members.filter(|node| is_local && !routers.contains_key(node));
-        let others = join_all(others.map(|node| self.routed_by(node, log_index)));
-        let proposers = join_all(routers.keys().map(|node| self.routed_by(*node, log_index)));
+        let others = join_all(others.map(|node| self.wait_routed_by(node, log_index)));
+        let proposers = join_all(routers.keys().map(|node| self.wait_routed_by(*node, log_index)));
         let _ = join(proposers, E::Runtime::timeout(APPLIED_TIMEOUT, others)).await;
         lock(&events.transit.routers).retain(|node, last| routers.get(node) != Some(last));
     }
 
-    async fn routed_by(&self, node: NodeId, log_index: u64) {
+    async fn wait_routed_by(&self, node: NodeId, log_index: u64) {
         if node == self.node_id() {
-            return self.routed_here(log_index).await;
+            return self.wait_routed_locally(log_index).await;
         }
         let until = InstantOf::<E>::now() + APPLIED_TIMEOUT;
         let asked = self.links.request(node, kind::ROUTED, &log_index.to_le_bytes());
         if let Ok(Err(_)) = E::Runtime::timeout(ROUTED_TIMEOUT, asked).await {
             // After this, the node treats any will that it still routes as late.
-            self.views.applied_by(node, log_index, until).await;
+            self.read_leases.wait_applied_by(node, log_index, until).await;
         }
     }
 
     /// Waits until the peers have all wills that this node routes, up to an entry.
-    async fn routed_here(&self, log_index: u64) {
+    async fn wait_routed_locally(&self, log_index: u64) {
         let events = self.session_events();
         let routed = async {
-            self.applied_here(log_index).await;
+            self.wait_applied(log_index).await;
             // The hub defers late wills before forwarding the echo.
-            events.echo().await;
+            events.wait_forwarded().await;
             events.transit.late.closed().await;
             // Links are ordered, so any response confirms that the earlier frames arrived.
             let ask = |node| self.links.request(node, kind::APPLIED, &[0; 8]);
@@ -135,112 +135,112 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     /// Handles [`kind::ROUTED`]. The body is an eight-byte index.
-    pub(super) fn answer_routed(&self, body: &[u8], replier: Replier) {
-        let Some([log_index]) = numbers(body) else {
+    pub(super) fn handle_routed_request(&self, body: &[u8], replier: Replier) {
+        let Some([log_index]) = parse_u64s(body) else {
             return replier.fail("an index must be eight bytes: run the same version");
         };
-        let meta = self.clone();
+        let raft = self.clone();
         spawn::<E>(async move {
-            meta.routed_here(log_index).await;
+            raft.wait_routed_locally(log_index).await;
             replier.reply(&[]);
         });
     }
 
     /// Defers wills that a partition, freeze or full disk made so late that other nodes may have
     /// stopped waiting. They are routed after catching up, unless their clients have reconnected.
-    pub(crate) fn set_late_wills_aside(&self, live: &mut Vec<LiveMessage>) {
+    pub(crate) fn defer_late_wills(&self, live: &mut Vec<LiveMessage>) {
         let events = self.session_events();
         let is_late = |live: &mut LiveMessage| {
-            live.will_at.is_some_and(|at| self.may_have_been_overtaken(at))
+            live.will_at.is_some_and(|at| self.may_be_late(at))
                 && (self.node_of_client(live) != Some(self.node_id())
                     || events.transit.is_superseded(live))
         };
         let late: Vec<LiveMessage> = live.extract_if(.., is_late).collect();
         for will in live.iter() {
-            events.transit.take(will);
+            events.transit.untrack(will);
         }
         if late.is_empty() {
             return;
         }
-        let meta = self.clone();
+        let raft = self.clone();
         let waiting = events.transit.late.subscribe();
         spawn::<E>(async move {
             // A client may reconnect while this node catches up.
             for _ in 0..CATCH_UPS_MAX {
                 let began = InstantOf::<E>::now();
-                meta.views.catch_up().await;
+                raft.read_leases.catch_up().await;
                 if began.elapsed() <= CURRENT_WITHIN {
                     break;
                 }
             }
-            let latest = late.into_iter().filter(|will| events.transit.take(will));
-            for will in latest.filter(|will| meta.node_of_client(will).is_none()) {
-                events.live(LiveMessage { will_at: None, ..will });
+            let latest = late.into_iter().filter(|will| events.transit.untrack(will));
+            for will in latest.filter(|will| raft.node_of_client(will).is_none()) {
+                events.push_live_message(LiveMessage { will_at: None, ..will });
             }
-            events.echo().await;
+            events.wait_forwarded().await;
             drop(waiting);
         });
     }
 
     /// Whether peers may have stopped waiting for a will of this time. They wait only briefly, and
     /// not at all for a node without a read lease.
-    fn may_have_been_overtaken(&self, at: Millis) -> bool {
+    fn may_be_late(&self, at: Millis) -> bool {
         let now = self.now();
         now.since(at) >= VIEW_MILLIS_MAX
             || !self.state().is_confirmed_at(now)
-            || at < *lock(&self.views.held_since)
+            || at < *lock(&self.read_leases.held_since)
     }
 
     /// The node that a will's client is connected to, according to the replicated state.
     fn node_of_client(&self, will: &LiveMessage) -> Option<NodeId> {
         let (client_id, store) = (client_of(will)?, self.state());
-        let kept = store.wills().holding(client_id).map(|(holder, _)| holder.node);
-        kept.or_else(|| store.sessions().holding(client_id).map(|(holder, _)| holder.node))
+        let kept = store.wills().connection_of(client_id).map(|(holder, _)| holder.node);
+        kept.or_else(|| store.sessions().attachment_of(client_id).map(|(holder, _)| holder.node))
     }
 
     /// If the client taken over under `claim` has a replicated will on this node, returns a future
     /// that waits until it is settled. Otherwise the new connection would cancel it. [MQTT-3.1.2-8]
-    pub(crate) fn will_taken_over(
+    pub(crate) fn wait_takeover_will(
         &self,
         client_id: &ClientId,
         claim: Claim,
     ) -> Option<impl Future<Output = ()> + Send + use<E>> {
         let store = self.state();
-        let kept = store.wills().holding(client_id.as_str());
+        let kept = store.wills().connection_of(client_id.as_str());
         kept.filter(|(holder, older)| holder.node == self.node_id() && *older < claim)?;
-        let (meta, client_id) = (self.clone(), client_id.clone());
+        let (raft, client_id) = (self.clone(), client_id.clone());
         Some(Box::pin(async move {
             let ended = async {
-                let has_ended = || store.wills().holding(client_id.as_str()) != kept;
-                meta.machine.applied().until(has_ended).await;
-                meta.wills_passed().await;
+                let has_ended = || store.wills().connection_of(client_id.as_str()) != kept;
+                raft.machine.watch_applied().wait_until(has_ended).await;
+                raft.wait_wills_delivered().await;
             };
             let _ = E::Runtime::timeout(TAKE_OVER_TIMEOUT, ended).await;
         }))
     }
 
     /// After disconnecting clients, waits until their wills reach the peers or the leader is lost.
-    pub async fn own_wills_ended(&self) {
-        while self.state().wills().has_any_of(self.node_id()) && self.status().hears_leader {
+    pub async fn wait_own_wills_delivered(&self) {
+        while self.state().wills().has_any_of(self.node_id()) && self.status().has_leader_contact {
             E::Runtime::sleep(STOP_PAUSE).await;
         }
         if lock(&self.session_events().transit.routers).contains_key(&self.node_id()) {
-            self.routed_here(0).await;
+            self.wait_routed_locally(0).await;
         }
     }
 
     /// On the leader, publishes the wills of failed brokers. One batch is committed while the
     /// previous one is routed; more could overflow a queue.
-    pub(crate) async fn publish_orphans(self) {
+    pub(crate) async fn publish_orphaned_wills(self) {
         let mut operation = Vec::new();
         let _ = Operation::Will(WillOperation::PublishOrphans).encode(&mut operation);
         while self.raft.metrics().borrow_watched().running_state.is_ok() {
             if self.state().wills().has_orphans()
                 && self.raft.is_leader()
                 && let next = self.propose_sessions(self.now(), operation.clone().into())
-                && let ((), Ok(slice)) = join(self.wills_passed(), next).await
+                && let ((), Ok(slice)) = join(self.wait_wills_delivered(), next).await
             {
-                self.applied_here(slice.log_index).await;
+                self.wait_applied(slice.log_index).await;
             } else {
                 E::Runtime::sleep(ORPHANS_PAUSE).await;
             }

@@ -4,10 +4,10 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 use broker_policy::record::{AccessKind, PRIORITY_UNSET};
 use broker_policy::{Client, Quotas, Record, Role, RoleAssignment, Settings};
-use broker_records::audit::{AuditNote, Event};
+use broker_records::audit::{Event, PendingAuditEntry};
 use broker_records::{Actor, CONTENT_KIND, Kind as _};
 use broker_revocation::{Shard, SpentToken};
 use serde_json::{Map, Value};
@@ -19,19 +19,19 @@ const DETAIL_BYTES: usize = 2_000;
 const OPEN_FIELDS: [&str; 3] = ["role", "expiresAt", "expires_at"];
 
 /// The note for a change of one record; `None` if nothing changes.
-pub(crate) fn note_of(
+pub(crate) fn audit_note_for(
     actor: &Actor,
     origin: &str,
     old: Option<&Record>,
     new: Option<&Record>,
-) -> Option<AuditNote> {
+) -> Option<PendingAuditEntry> {
     let key = new.or(old).filter(|_| old != new)?.key();
     // Not audited: the command counter; spent tokens, which would flood the trail; and the up to 32
     // pieces of a module, which the extension's own entry identifies.
     if [broker_control::State::KIND, SpentToken::KIND, CONTENT_KIND].contains(&key.kind_name()) {
         return None;
     }
-    let [before, after] = [old, new].map(|record| record.map(facts_of).unwrap_or_default());
+    let [before, after] = [old, new].map(|record| record.map(record_facts).unwrap_or_default());
     let mut differences = only_in(&after, &before, '+');
     differences.extend(only_in(&before, &after, '-'));
     let event = match (old, new) {
@@ -45,23 +45,23 @@ pub(crate) fn note_of(
     if differences.is_empty() && before != after {
         differences.push("order changed".to_owned());
     }
-    let note = AuditNote {
+    let note = PendingAuditEntry {
         event,
         kind: key.kind_name().to_owned(),
-        subject: name_of(Some(key.name())).unwrap_or_default().to_owned(),
+        subject: login_name(Some(key.name())).unwrap_or_default().to_owned(),
         origin: origin.to_owned(),
-        ..AuditNote::action(actor.clone(), joined(differences))
+        ..PendingAuditEntry::action(actor.clone(), join_differences(differences))
     };
-    Some(note.bounded())
+    Some(note.truncated())
 }
 
 /// Lists a record's non-secret properties.
-pub fn facts_of(record: &Record) -> Vec<String> {
+pub fn record_facts(record: &Record) -> Vec<String> {
     match record {
         Record::Client(client) => client_facts(client),
-        Record::Group(group) => {
-            roles(&group.roles).chain(texts(&group.text_name, &group.text_description)).collect()
-        }
+        Record::Group(group) => role_assignment_facts(&group.roles)
+            .chain(description_facts(&group.text_name, &group.text_description))
+            .collect(),
         Record::Role(role) => role_facts(role),
         Record::Settings(settings) => settings_facts(settings),
         Record::Other(other) if other.kind == Shard::KIND => {
@@ -139,12 +139,17 @@ fn client_facts(client: &Client) -> Vec<String> {
         ("publishes a second", publishes_per_second.map(u64::from)),
         ("bytes a second", bytes_per_second),
     ];
-    set(flags)
-        .chain(roles(&client.roles))
-        .chain(client.groups.iter().map(|group| ranked("group", &group.name, group.priority)))
+    enabled_flags(flags)
+        .chain(role_assignment_facts(&client.roles))
+        .chain(
+            client
+                .groups
+                .iter()
+                .map(|group| label_with_priority("group", &group.name, group.priority)),
+        )
         .chain(client.client_ids.iter().map(|id| format!("client id {id}")))
         .chain(numbers.into_iter().filter_map(|(name, value)| Some(format!("{name} {}", value?))))
-        .chain(texts(&client.text_name, &client.text_description))
+        .chain(description_facts(&client.text_name, &client.text_description))
         .collect()
 }
 
@@ -152,13 +157,16 @@ fn role_facts(role: &Role) -> Vec<String> {
     let rules = role.acls.iter().map(|acl| {
         let effect = if acl.allow { "allow" } else { "deny" };
         let priority = if acl.priority == 0 { PRIORITY_UNSET } else { acl.priority };
-        ranked(&format!("{effect} {}", acl.acl_type.as_str()), &acl.topic, priority)
+        label_with_priority(&format!("{effect} {}", acl.acl_type.as_str()), &acl.topic, priority)
     });
     let flags = [
         (!role.allow_wildcard_subscriptions, "no wildcard subscriptions"),
         (role.extends_to_shared, "rules cover shared subscriptions"),
     ];
-    rules.chain(set(flags)).chain(texts(&role.text_name, &role.text_description)).collect()
+    rules
+        .chain(enabled_flags(flags))
+        .chain(description_facts(&role.text_name, &role.text_description))
+        .collect()
 }
 
 fn settings_facts(settings: &Settings) -> Vec<String> {
@@ -186,7 +194,7 @@ fn hidden_changes(old: &Record, new: &Record) -> Vec<String> {
         (Record::Client(old), Record::Client(new)) => {
             let is_new = differ(old.password.as_ref(), new.password.as_ref())
                 || differ(old.scram.as_ref(), new.scram.as_ref());
-            set([(is_new, "password changed")]).collect()
+            enabled_flags([(is_new, "password changed")]).collect()
         }
         (Record::Other(old), Record::Other(new)) if new.kind != Shard::KIND => {
             let [old, new] = [old, new].map(|record| {
@@ -209,22 +217,22 @@ fn fields(body: &str) -> Map<String, Value> {
     serde_json::from_str(body).unwrap_or_default()
 }
 
-fn set<const N: usize>(flags: [(bool, &str); N]) -> impl Iterator<Item = String> {
+fn enabled_flags<const N: usize>(flags: [(bool, &str); N]) -> impl Iterator<Item = String> {
     flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, name)| name.to_owned())
 }
 
-fn roles(roles: &[RoleAssignment]) -> impl Iterator<Item = String> {
-    roles.iter().map(|role| ranked("role", &role.name, role.priority))
+fn role_assignment_facts(roles: &[RoleAssignment]) -> impl Iterator<Item = String> {
+    roles.iter().map(|role| label_with_priority("role", &role.name, role.priority))
 }
 
-fn ranked(label: &str, name: &str, priority: i32) -> String {
+fn label_with_priority(label: &str, name: &str, priority: i32) -> String {
     match priority {
         PRIORITY_UNSET => format!("{label} {name}"),
         _ => format!("{label} {name} (priority {priority})"),
     }
 }
 
-fn texts<'a>(title: &'a str, description: &'a str) -> impl Iterator<Item = String> {
+fn description_facts<'a>(title: &'a str, description: &'a str) -> impl Iterator<Item = String> {
     let both = [("title", title), ("description", description)].into_iter();
     both.filter(|(_, text)| !text.is_empty()).map(|(label, text)| format!("{label} {text:?}"))
 }
@@ -235,7 +243,7 @@ fn only_in(these: &[String], others: &[String], sign: char) -> Vec<String> {
 }
 
 /// Joins the differences, without letting a long one crowd out later short ones.
-fn joined(mut differences: Vec<String>) -> String {
+fn join_differences(mut differences: Vec<String>) -> String {
     let (count, mut room) = (differences.len(), DETAIL_BYTES);
     differences.retain(|one| room.checked_sub(one.len() + 2).map(|left| room = left).is_some());
     if differences.len() < count {
@@ -253,7 +261,7 @@ mod tests {
     use super::*;
 
     fn detail(old: Option<&Record>, new: Option<&Record>) -> Option<String> {
-        note_of(&Actor::new(Via::Control, "admin"), "", old, new).map(|note| note.detail)
+        audit_note_for(&Actor::new(Via::Control, "admin"), "", old, new).map(|note| note.detail)
     }
 
     fn role(topics: &[&str]) -> Record {

@@ -8,7 +8,7 @@ use broker_records::audit::AuditEntry;
 use broker_process::logging::{self, AUDIT_TARGET};
 
 /// Converts an entry to its admin API form.
-pub fn line_of(entry: &AuditEntry) -> AuditLine {
+pub fn to_audit_line(entry: &AuditEntry) -> AuditLine {
     let note = entry.note.clone();
     let via = match note.actor.via {
         Via::Object => "object",
@@ -20,7 +20,7 @@ pub fn line_of(entry: &AuditEntry) -> AuditLine {
     };
     AuditLine {
         number: entry.number,
-        time: (wall_clock::of(entry.time_millis) / 1_000).cast_signed(),
+        time: (wall_clock::to_unix_ms(entry.time_millis) / 1_000).cast_signed(),
         event: note.event.as_str().to_owned(),
         via: via.to_owned(),
         actor: note.actor.name,
@@ -40,7 +40,7 @@ pub fn log(entry: &AuditEntry) {
     if logging::is_before_start(entry.time_millis) {
         return;
     }
-    let line = line_of(entry);
+    let line = to_audit_line(entry);
     let given = |text: String| Some(text).filter(|text| !text.is_empty());
     tracing::info!(
         target: AUDIT_TARGET,

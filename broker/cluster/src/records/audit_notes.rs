@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use broker_policy::{Edit, Policy, Record};
-use broker_records::audit::AuditNote;
+use broker_records::audit::PendingAuditEntry;
 use broker_records::{Actor, Provenance, RecordKey, Via, json_bytes};
 
-use super::audit_diff::note_of;
+use super::audit_diff::audit_note_for;
 
 /// Maximum size of the notes in one command. The rest are only logged.
 const NOTES_BYTES_MAX: usize = 1 << 20;
@@ -24,12 +24,22 @@ pub(super) enum Author<'a> {
 
 impl Author<'_> {
     /// One note for each record that the step changes.
-    pub(super) fn notes(self, before: &Policy, after: &Policy, step: &Edit) -> Vec<AuditNote> {
+    pub(super) fn audit_notes(
+        self,
+        before: &Policy,
+        after: &Policy,
+        step: &Edit,
+    ) -> Vec<PendingAuditEntry> {
         let keys = step.upserts.iter().map(Record::key).chain(step.removals.iter().cloned());
-        keys.filter_map(|key| self.note(before, after, &key)).collect()
+        keys.filter_map(|key| self.audit_note(before, after, &key)).collect()
     }
 
-    fn note(self, before: &Policy, after: &Policy, key: &RecordKey) -> Option<AuditNote> {
+    fn audit_note(
+        self,
+        before: &Policy,
+        after: &Policy,
+        key: &RecordKey,
+    ) -> Option<PendingAuditEntry> {
         let [old, new] = [before, after].map(|policy| policy.records().get(key).map(|r| &**r));
         let stored = after.records().ownership(key).or_else(|| before.records().ownership(key))?;
         if let Self::Objects(sender, objects) = self
@@ -37,18 +47,21 @@ impl Author<'_> {
         {
             let origin = if object.origin.is_empty() { &stored.origin } else { &object.origin };
             let name = [&object.actor, origin].into_iter().find(|name| !name.is_empty());
-            return note_of(
+            return audit_note_for(
                 &Actor::new(Via::Object, name.unwrap_or(&sender.name)),
                 origin,
                 old,
                 new,
             );
         }
-        note_of(self.sender()?, &stored.origin, old, new)
+        audit_note_for(self.sender()?, &stored.origin, old, new)
     }
 
     /// The notes that fit into a command, and the others.
-    pub(super) fn bounded(self, mut notes: Vec<AuditNote>) -> (Vec<AuditNote>, Vec<AuditNote>) {
+    pub(super) fn split_bounded(
+        self,
+        mut notes: Vec<PendingAuditEntry>,
+    ) -> (Vec<PendingAuditEntry>, Vec<PendingAuditEntry>) {
         let mut bytes = 0;
         let fits = notes.iter().take_while(|note| {
             bytes += json_bytes(note);
@@ -58,7 +71,7 @@ impl Author<'_> {
         let surplus = notes.split_off(fitting);
         if let Some(actor) = self.sender().filter(|_| !surplus.is_empty()) {
             let detail = format!("changed {} more records, which the log lists", surplus.len());
-            notes.push(AuditNote::action(actor.clone(), detail));
+            notes.push(PendingAuditEntry::action(actor.clone(), detail));
         }
         (notes, surplus)
     }

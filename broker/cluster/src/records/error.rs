@@ -45,9 +45,9 @@ impl RecordsError {
     ///
     /// # Errors
     /// [`Self::FeatureLevel`].
-    pub fn unless_known(feature: Feature, level: u16) -> Result<(), Self> {
+    pub fn require_feature(feature: Feature, level: u16) -> Result<(), Self> {
         feature
-            .is_in(level)
+            .is_enabled_at(level)
             .then_some(())
             .ok_or(Self::FeatureLevel { level, needed: feature.level() })
     }

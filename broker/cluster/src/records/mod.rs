@@ -14,13 +14,13 @@ use std::sync::Arc;
 use broker_core::cluster_state::{Command, EditId, Feature, Outcome, RecordsCommand};
 use broker_core::state::DiskUse;
 use broker_policy::{Edit, Policy, Record};
-use broker_records::audit::{AuditEntry, AuditNote, Trail, TrailChange};
+use broker_records::audit::{AuditEntry, PendingAuditEntry, Trail, TrailChange};
 use broker_records::{Actor, CHANGE_BYTES_MAX, Via, json_bytes};
 use openraft::AsyncRuntime;
 use tokio::sync::watch;
 
-pub use audit_diff::facts_of;
-pub use audit_line::{line_of, log};
+pub use audit_diff::record_facts;
+pub use audit_line::{log, to_audit_line};
 pub use error::RecordsError;
 pub use sync::SyncError;
 
@@ -34,7 +34,7 @@ const ATTEMPTS_MAX: usize = 32;
 /// A handle to the replicated records. Cheap to clone.
 #[derive(Clone)]
 pub struct Records<E: Environment = Process> {
-    meta: RaftGroup<E>,
+    raft: RaftGroup<E>,
 }
 
 /// The result of an edit.
@@ -42,7 +42,7 @@ pub struct Records<E: Environment = Process> {
 pub struct Edited<T> {
     /// The value of the plan that was committed.
     pub value: T,
-    /// For [`Records::enforced`].
+    /// For [`Records::wait_enforced`].
     pub serial: u64,
     /// The policy right after the edit.
     pub policy: Arc<Policy>,
@@ -51,35 +51,35 @@ pub struct Edited<T> {
 impl<E: Environment> Records<E> {
     /// The records of this group.
     #[must_use]
-    pub const fn new(meta: RaftGroup<E>) -> Self {
-        Self { meta }
+    pub const fn new(raft: RaftGroup<E>) -> Self {
+        Self { raft }
     }
 
     /// This broker's copy. It may lag, but it needs no quorum.
     #[must_use]
     pub fn current(&self) -> Arc<Policy> {
-        Arc::clone(&self.meta.policy().borrow().policy)
+        Arc::clone(&self.raft.policy().borrow().policy)
     }
 
     /// A copy with every change that was committed before the call.
     ///
     /// # Errors
     /// No leader answers.
-    pub async fn fresh(&self) -> Result<Arc<Policy>, RecordsError> {
-        self.meta.catch_up().await?;
+    pub async fn read_latest(&self) -> Result<Arc<Policy>, RecordsError> {
+        self.raft.catch_up().await?;
         Ok(self.current())
     }
 
     /// Whether the feature level allows edits and the audit trail.
     #[must_use]
     pub fn is_writable(&self) -> bool {
-        Feature::OwnedRecords.is_in(self.level())
+        Feature::OwnedRecords.is_enabled_at(self.feature_level())
     }
 
     /// Watches the audit trail.
     #[must_use]
-    pub fn trail(&self) -> watch::Receiver<Trail> {
-        self.meta.trail()
+    pub fn watch_audit_trail(&self) -> watch::Receiver<Trail> {
+        self.raft.watch_audit_trail()
     }
 
     /// Changes only the audit trail, and waits until the change is applied locally.
@@ -111,9 +111,9 @@ impl<E: Environment> Records<E> {
     /// Returns the members that did not confirm within the fencing timeout. Such a member keeps
     /// serving an older policy only if its `partition_policy` allows it, or if it is in contact
     /// with the leader but lagging.
-    pub async fn enforced(&self, serial: u64) -> Vec<String> {
+    pub async fn wait_enforced(&self, serial: u64) -> Vec<String> {
         // Below that level brokers don't agree on serials, and no edit exists to wait for.
-        if self.is_writable() { self.meta.enforced_everywhere(serial).await } else { Vec::new() }
+        if self.is_writable() { self.raft.wait_enforced(serial).await } else { Vec::new() }
     }
 
     async fn edit_as<T>(
@@ -123,17 +123,18 @@ impl<E: Environment> Records<E> {
         mut plan: impl FnMut(&Policy) -> (Edit, T),
     ) -> Result<Edited<T>, RecordsError> {
         // Catch up before queueing, so that without a leader all callers fail together.
-        self.meta.catch_up().await?;
-        let _turn = self.meta.turn_to_edit().await;
+        self.raft.catch_up().await?;
+        let _turn = self.raft.lock_for_edit().await;
         let mut id = Self::new_id()?;
         'attempt: for _ in 0..ATTEMPTS_MAX {
             let before = self.current();
             let (edit, value) = plan(&before);
             self.check_features(&edit.upserts)?;
             let (mut after, mut serial) = (before.edited(&edit)?, before.serial());
-            self.charge(&author, &before, &after)?;
+            self.charge_disk_budget(&author, &before, &after)?;
             for step in after.records().edits_since(before.records(), edit.owner, step_bytes_max) {
-                let (notes, surplus) = author.bounded(author.notes(&before, &after, &step));
+                let (notes, surplus) =
+                    author.split_bounded(author.audit_notes(&before, &after, &step));
                 let trail = TrailChange { notes, ..TrailChange::default() };
                 match self.commit(id, Some((serial, step)), trail).await? {
                     Some(next) => (serial, id) = (next, Self::new_id()?),
@@ -149,7 +150,7 @@ impl<E: Environment> Records<E> {
 
     /// Limits what clients add under disk pressure. Administrators' edits are never rejected: they
     /// may also lower a retention or revoke access.
-    fn charge(
+    fn charge_disk_budget(
         &self,
         author: &Author<'_>,
         before: &Policy,
@@ -160,19 +161,21 @@ impl<E: Environment> Records<E> {
             Author::Actor(Actor { via: Via::Broker | Via::Mqtt, .. }) => DiskUse::Device,
             _ => return Ok(()),
         };
-        let state = self.meta.state();
+        let state = self.raft.state();
         let fits = !state.allowance().is_in_reserve()
-            || state.allowance().take(purpose, growth(before, after).try_into().unwrap_or(0));
+            || state
+                .allowance()
+                .try_charge(purpose, size_change(before, after).try_into().unwrap_or(0));
         fits.then_some(()).ok_or(RecordsError::DiskFull)
     }
 
     /// A member that cannot decode a replay rule would have to stop at that log entry.
     fn check_features(&self, upserts: &[Record]) -> Result<(), RecordsError> {
         if upserts.iter().any(Record::has_emqx_hash) {
-            RecordsError::unless_known(Feature::EmqxHashes, self.level())?;
+            RecordsError::require_feature(Feature::EmqxHashes, self.feature_level())?;
         }
-        match upserts.iter().any(|it| matches!(it, Record::Role(role) if role.names_replay())) {
-            true => RecordsError::unless_known(Feature::ReplayRights, self.level()),
+        match upserts.iter().any(|it| matches!(it, Record::Role(role) if role.has_replay_acl())) {
+            true => RecordsError::require_feature(Feature::ReplayRights, self.feature_level()),
             false => Ok(()),
         }
     }
@@ -184,12 +187,12 @@ impl<E: Environment> Records<E> {
         edit: Option<(u64, Edit)>,
         trail: TrailChange,
     ) -> Result<Option<u64>, RecordsError> {
-        RecordsError::unless_known(Feature::OwnedRecords, self.level())?;
-        self.meta.time_known().await?;
-        let command = RecordsCommand { id, time_millis: self.meta.now().0, edit, trail };
+        RecordsError::require_feature(Feature::OwnedRecords, self.feature_level())?;
+        self.raft.wait_time_known().await?;
+        let command = RecordsCommand { id, time_millis: self.raft.now().0, edit, trail };
         let Proposed { outcome, log_index } =
-            self.meta.propose(&Command::Records(Box::new(command))).await?;
-        let applied = E::Runtime::timeout(PROPOSE_TIMEOUT, self.meta.applied_here(log_index));
+            self.raft.propose(&Command::Records(Box::new(command))).await?;
+        let applied = E::Runtime::timeout(PROPOSE_TIMEOUT, self.raft.wait_applied(log_index));
         applied.await.map_err(|_| ProposeError::TimedOut)?;
         match outcome {
             Outcome::RecordsApplied { serial } => Ok(Some(serial)),
@@ -199,15 +202,15 @@ impl<E: Environment> Records<E> {
     }
 
     /// Logs notes that cannot be stored in the audit trail.
-    fn log_only(&self, notes: Vec<AuditNote>) {
-        let time_millis = self.meta.date().0;
+    fn log_only(&self, notes: Vec<PendingAuditEntry>) {
+        let time_millis = self.raft.date().0;
         for note in notes {
             crate::records::log(&AuditEntry { number: 0, time_millis, note, erasures: [].into() });
         }
     }
 
-    fn level(&self) -> u16 {
-        *self.meta.feature_level().borrow()
+    fn feature_level(&self) -> u16 {
+        *self.raft.feature_level().borrow()
     }
 
     fn new_id() -> Result<EditId, ProposeError> {
@@ -218,7 +221,7 @@ impl<E: Environment> Records<E> {
 }
 
 /// The change in the records' size, as JSON.
-pub(crate) fn growth(before: &Policy, after: &Policy) -> i64 {
+pub(crate) fn size_change(before: &Policy, after: &Policy) -> i64 {
     let keys = after.records().keys_changed_since(before.records());
     let bytes = |policy: &Policy| -> i64 {
         let records = keys.iter().filter_map(|key| policy.records().get(key));

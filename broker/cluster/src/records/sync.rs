@@ -65,12 +65,12 @@ impl<E: Environment> Records<E> {
         let author = Author::Objects(sender, &change.provenance);
         if self.current().declared().is_empty() {
             // A new cluster receives its first records immediately, and they must be audited.
-            self.meta.raise_level_if_due().await;
+            self.raft.raise_level_if_supported().await;
         }
         if !self.is_writable() {
             return self.sync_without_owners(author, change).await;
         }
-        let plan = |policy: &Policy| match edit_of(policy, change) {
+        let plan = |policy: &Policy| match edit_for_change(policy, change) {
             Ok(edit) => (edit, Ok(())),
             Err(error) => (Edit::new(Owner::Operator), Err(error)),
         };
@@ -89,18 +89,18 @@ impl<E: Environment> Records<E> {
             || change.removals.iter().any(|key| key.kind() == RecordKind::Other)
         {
             let needed = Feature::OwnedRecords.level();
-            return Err(RecordsError::FeatureLevel { level: self.level(), needed }.into());
+            return Err(RecordsError::FeatureLevel { level: self.feature_level(), needed }.into());
         }
         let before = self.current();
         let plain = PolicyChange { provenance: BTreeMap::new(), ..change.clone() };
-        let proposed = self.meta.propose(&Command::ApplyPolicy(plain)).await;
+        let proposed = self.raft.propose(&Command::ApplyPolicy(plain)).await;
         let proposed = proposed.map_err(RecordsError::from)?;
         match proposed.outcome {
             Outcome::PolicyApplied { .. } => {
                 let PolicyChange { upserts, removals, .. } = change.clone();
                 let edit = Edit { upserts, removals, ..Edit::new(Owner::Operator) };
                 if let Ok(after) = before.edited(&edit) {
-                    self.log_only(author.notes(&before, &after, &edit));
+                    self.log_only(author.audit_notes(&before, &after, &edit));
                 }
                 Ok(proposed.log_index)
             }
@@ -112,7 +112,7 @@ impl<E: Environment> Records<E> {
     }
 }
 
-fn edit_of(policy: &Policy, change: &PolicyChange) -> Result<Edit, SyncError> {
+fn edit_for_change(policy: &Policy, change: &PolicyChange) -> Result<Edit, SyncError> {
     let invalid = |reason| Err(RecordsError::Invalid { reason }.into());
     match policy.apply(change) {
         Ok(after) => Ok(after.edit_since(policy, Owner::Operator)),

@@ -86,7 +86,7 @@ impl LockHolder {
     fn of(lock: &File) -> Self {
         let process = lock.metadata().ok().and_then(|file| {
             let locks = fs::read_to_string("/proc/locks").ok()?;
-            holder(&locks, file.ino())
+            find_lock_holder(&locks, file.ino())
         });
         Self { process }
     }
@@ -94,7 +94,7 @@ impl LockHolder {
 
 /// Finds the holder of a file lock by inode only, because some file systems report a different
 /// device. Spec: proc_locks(5).
-fn holder(locks: &str, inode: u64) -> Option<u32> {
+fn find_lock_holder(locks: &str, inode: u64) -> Option<u32> {
     let inode = format!(":{inode}");
     locks.lines().find_map(|line| {
         let words: Vec<&str> = line.split_ascii_whitespace().collect();
@@ -104,7 +104,7 @@ fn holder(locks: &str, inode: u64) -> Option<u32> {
     })
 }
 
-fn failed(path: &DiskPath) -> impl Fn(io::Error) -> DataDirectoryError {
+fn io_error_at(path: &DiskPath) -> impl Fn(io::Error) -> DataDirectoryError {
     move |source| DataDirectoryError::Io { path: path.path().to_owned(), source }
 }
 
@@ -115,7 +115,7 @@ impl DataDirectory {
     /// `Io`; `InUse` when another process has it open.
     pub fn open(path: &Path) -> Result<Self, DataDirectoryError> {
         let root = DiskPath::from(path);
-        root.create_dir().map_err(failed(&root))?;
+        root.create_dir().map_err(io_error_at(&root))?;
         let lock_path = root.join("lock");
         let lock = OpenOptions::new()
             .write(true)
@@ -123,20 +123,20 @@ impl DataDirectory {
             .truncate(false)
             .mode(0o600)
             .open(lock_path.path())
-            .map_err(failed(&lock_path))?;
+            .map_err(io_error_at(&lock_path))?;
         match lock.try_lock() {
             Ok(()) => {
                 // Earlier versions kept copies of messages there, and emptied it at each start.
                 if !Copies::exist_in(&root) {
                     let _ = root.join("queues").remove_dir_all();
                 }
-                Ok(Self { _lock: Some(Arc::new(lock)), ..Self::unlocked(root)? })
+                Ok(Self { _lock: Some(Arc::new(lock)), ..Self::open_unlocked(root)? })
             }
             Err(TryLockError::WouldBlock) => {
                 let (path, holder) = (path.to_owned(), LockHolder::of(&lock));
                 Err(DataDirectoryError::InUse { path, holder })
             }
-            Err(TryLockError::Error(source)) => Err(failed(&lock_path)(source)),
+            Err(TryLockError::Error(source)) => Err(io_error_at(&lock_path)(source)),
         }
     }
 
@@ -144,7 +144,7 @@ impl DataDirectory {
     ///
     /// # Errors
     /// `Io`.
-    pub fn unlocked(root: DiskPath) -> Result<Self, DataDirectoryError> {
+    pub fn open_unlocked(root: DiskPath) -> Result<Self, DataDirectoryError> {
         if root.free_bytes().is_ok_and(|free| free < super::ballast_bytes(&root)) {
             super::set_ballast(&root, false);
         }
@@ -152,7 +152,7 @@ impl DataDirectory {
             (Checkpoint::load(&root), Health::load(root.join("repairs.json")));
         let this = Self { health, checkpoint, quarantine: Arc::default(), root, _lock: None };
         for path in [&this.root, &this.log_path(), &this.snapshots_path(), &this.segments_path()] {
-            path.create_dir().map_err(failed(path))?;
+            path.create_dir().map_err(io_error_at(path))?;
         }
         Ok(this)
     }
@@ -169,7 +169,7 @@ impl DataDirectory {
     pub fn count_start(&self) -> Result<u64, DataDirectoryError> {
         let path = self.root.join(STARTS);
         let count = || {
-            let earlier = self.verify_starts()?;
+            let earlier = self.verify_start_counter()?;
             let is_stale = self.is_copy() || earlier == 0 && !self.log_path().list()?.is_empty();
             let step = 1 + self.root.file_system().random()? % START_STEP_MAX;
             let start = earlier.saturating_add(step + u64::from(is_stale) * START_LEAP);
@@ -188,17 +188,17 @@ impl DataDirectory {
             })?;
             io::Result::Ok(start)
         };
-        count().map_err(failed(&path))
+        count().map_err(io_error_at(&path))
     }
 
     /// Whether a start counter that a peer has seen proves that this directory was rolled back.
-    pub(crate) fn has_forgotten_start(&self, seen: u64) -> bool {
+    pub(crate) fn is_rolled_back(&self, seen: u64) -> bool {
         let contains = |&(before, after): &(u64, u64)| before < seen && seen < after;
         self.checkpoint.get(|it| seen > it.start || it.skipped_starts.iter().any(contains))
     }
 
     /// Returns the start counter, restoring its file from the checkpoint if necessary.
-    pub(crate) fn verify_starts(&self) -> io::Result<u64> {
+    pub(crate) fn verify_start_counter(&self) -> io::Result<u64> {
         let (path, copy) = (self.root.join(STARTS), self.checkpoint.get(|it| it.start));
         let stored: Option<u64> = match path.read() {
             Ok(text) => String::from_utf8_lossy(&text).trim().parse().ok(),
@@ -217,11 +217,11 @@ impl DataDirectory {
 
     /// Reports a repair that is already complete.
     pub(crate) fn report_repair(&self, part: Part, name: &str, detail: &str) {
-        self.health.damaged(part, name, detail);
-        self.health.repaired(part, name);
+        self.health.report_damage(part, name, detail);
+        self.health.report_repaired(part, name);
     }
 
-    pub(crate) fn marker(&self, marker: Marker) -> DiskPath {
+    pub(crate) fn marker_path(&self, marker: Marker) -> DiskPath {
         self.root.join(match marker {
             Marker::Rebuilding => "rebuilding",
             Marker::Discard => "discard",
@@ -229,13 +229,13 @@ impl DataDirectory {
         })
     }
 
-    pub(crate) fn has(&self, marker: Marker) -> bool {
-        self.marker(marker).exists()
+    pub(crate) fn has_marker(&self, marker: Marker) -> bool {
+        self.marker_path(marker).exists()
     }
 
     /// Creates or removes a marker durably.
-    pub(crate) fn set(&self, marker: Marker, is_set: bool) -> io::Result<()> {
-        let path = self.marker(marker);
+    pub(crate) fn set_marker(&self, marker: Marker, is_set: bool) -> io::Result<()> {
+        let path = self.marker_path(marker);
         if path.exists() == is_set {
             return Ok(());
         }
@@ -244,7 +244,7 @@ impl DataDirectory {
     }
 
     pub(crate) fn is_rebuilding(&self) -> bool {
-        self.checkpoint.get(|it| it.is_rebuilding) || self.has(Marker::Rebuilding)
+        self.checkpoint.get(|it| it.is_rebuilding) || self.has_marker(Marker::Rebuilding)
     }
 
     /// Stores the flag twice, so that it survives further damage.
@@ -253,12 +253,12 @@ impl DataDirectory {
             it.is_rebuilding = is_rebuilding;
             it.is_only_voter &= !is_rebuilding;
         })?;
-        self.set(Marker::Rebuilding, is_rebuilding)
+        self.set_marker(Marker::Rebuilding, is_rebuilding)
     }
 
     /// Whether the directory was copied or restored since [`Self::accept_copy`].
     pub(crate) fn is_copy(&self) -> bool {
-        self.checkpoint.get(|it| it.created).is_some_and(|known| Some(known) != self.created())
+        self.checkpoint.get(|it| it.created).is_some_and(|known| Some(known) != self.created_at())
     }
 
     pub(crate) fn mark_as_copy(&self) -> io::Result<()> {
@@ -266,12 +266,12 @@ impl DataDirectory {
     }
 
     pub(crate) fn accept_copy(&self) -> io::Result<()> {
-        let created = self.created();
+        let created = self.created_at();
         self.checkpoint.update(|it| it.created = created)
     }
 
     /// Uses a subdirectory, because the root may be a mount point that outlives its content.
-    fn created(&self) -> Option<u64> {
+    fn created_at(&self) -> Option<u64> {
         self.root.file_system().created(self.snapshots_path().path())
     }
 
@@ -331,8 +331,8 @@ mod tests {
                      2: FLOCK  ADVISORY  WRITE 8 08:01:142 0 EOF\n\
                      3: FLOCK  ADVISORY  WRITE 9 08:01:42 0 EOF\n\
                      3: -> FLOCK  ADVISORY  WRITE 10 08:01:42 0 EOF\n";
-        assert_eq!(holder(locks, 42), Some(9));
-        assert_eq!(holder(locks, 4), None);
+        assert_eq!(find_lock_holder(locks, 42), Some(9));
+        assert_eq!(find_lock_holder(locks, 4), None);
         assert_eq!(LockHolder { process: None }.to_string(), "another process");
     }
 
@@ -342,8 +342,8 @@ mod tests {
         let open = || DataDirectory::open(temporary.path()).unwrap();
         let starts = [(); 3].map(|()| open().count_start().unwrap());
         let directory = open();
-        assert!((1..2_000).filter(|seen| !directory.has_forgotten_start(*seen)).eq(starts));
-        assert!(!directory.has_forgotten_start(0));
+        assert!((1..2_000).filter(|seen| !directory.is_rolled_back(*seen)).eq(starts));
+        assert!(!directory.is_rolled_back(0));
     }
 
     #[test]

@@ -181,16 +181,16 @@ impl DiskPath {
     /// An entry of this directory.
     #[must_use]
     pub fn join(&self, name: impl AsRef<Path>) -> Self {
-        self.at(self.path.join(name))
+        self.with_path(self.path.join(name))
     }
 
     /// The directory that contains this path.
     #[must_use]
     pub fn parent(&self) -> Self {
-        self.at(self.path.parent().unwrap_or(&self.path).to_owned())
+        self.with_path(self.path.parent().unwrap_or(&self.path).to_owned())
     }
 
-    fn at(&self, path: PathBuf) -> Self {
+    fn with_path(&self, path: PathBuf) -> Self {
         Self::new(Arc::clone(&self.file_system), path)
     }
 
@@ -211,7 +211,7 @@ impl DiskPath {
     pub fn list(&self) -> io::Result<Vec<Self>> {
         let mut paths = self.file_system.list(&self.path)?;
         paths.sort();
-        Ok(paths.into_iter().map(|path| self.at(path)).collect())
+        Ok(paths.into_iter().map(|path| self.with_path(path)).collect())
     }
 
     /// Whether the file or directory exists.
@@ -253,7 +253,7 @@ impl DiskPath {
 
     /// Writes the file so that a crash leaves either the old or the new content.
     pub fn write_atomically(&self, content: &[u8]) -> io::Result<()> {
-        let temporary = self.at(self.path.with_file_name(format!("{}.new", self.name())));
+        let temporary = self.with_path(self.path.with_file_name(format!("{}.new", self.name())));
         let file = temporary.open(OpenMode::Truncate)?;
         file.write_all_at(content, 0)?;
         file.sync_all()?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::DiskPath;
-use super::log_segment::zeros;
+use super::log_segment::zeroed;
 
 /// Interval between checks.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
@@ -84,27 +84,27 @@ impl FreeSpace {
 }
 
 /// Checks free disk space periodically.
-pub(super) struct SpaceWatch {
+pub(super) struct SpaceMonitor {
     directory: DiskPath,
-    looked_at: Option<Duration>,
+    checked_at: Option<Duration>,
     /// Log bytes written since then.
     written: u64,
 }
 
-impl SpaceWatch {
+impl SpaceMonitor {
     pub(super) fn new(directory: &DiskPath) -> Self {
-        Self { directory: directory.clone(), looked_at: None, written: 0 }
+        Self { directory: directory.clone(), checked_at: None, written: 0 }
     }
 
     /// Accounts for a log write. Its messages need space again in the next snapshot or in segments.
-    pub(super) fn wrote(&mut self, space: &FreeSpace, bytes: u64) {
+    pub(super) fn record_write(&mut self, space: &FreeSpace, bytes: u64) {
         space.is_stalled.store(false, Ordering::Relaxed);
         space.snapshot_bytes.fetch_add(bytes, Ordering::Relaxed);
         self.written += bytes;
     }
 
     /// Marks disk space as low after a failed write, regardless of the reported free space.
-    pub(super) fn look_while_full(&self, space: &FreeSpace) {
+    pub(super) fn check_while_full(&self, space: &FreeSpace) {
         if let Ok(free) = self.directory.free_bytes() {
             space.free_bytes.store(free, Ordering::Relaxed);
         }
@@ -113,15 +113,15 @@ impl SpaceWatch {
     }
 
     /// Checks free space, unless checked recently. `ready_bytes` is the preallocated space.
-    pub(super) fn look(&mut self, space: &FreeSpace, ready_bytes: u64) {
+    pub(super) fn check_free_space(&mut self, space: &FreeSpace, ready_bytes: u64) {
         let now = self.directory.file_system().now();
         let segment = self.directory.file_system().sizes().log_segment_bytes;
         if self.written < segment / LOOKS_PER_SEGMENT
-            && self.looked_at.is_some_and(|at| now.saturating_sub(at) < LOOK_INTERVAL)
+            && self.checked_at.is_some_and(|at| now.saturating_sub(at) < LOOK_INTERVAL)
         {
             return;
         }
-        (self.looked_at, self.written) = (Some(now), 0);
+        (self.checked_at, self.written) = (Some(now), 0);
         match self.directory.free_bytes() {
             Ok(free) => {
                 space.free_bytes.store(free, Ordering::Relaxed);
@@ -148,8 +148,11 @@ pub(crate) fn ballast_bytes(path: &DiskPath) -> u64 {
 /// Creates or removes a data directory's ballast file. The broker also works without it.
 pub(crate) fn set_ballast(root: &DiskPath, is_held: bool) {
     let path = root.join(BALLAST);
-    let _ =
-        if is_held { zeros(&path, ballast_bytes(root), u64::MAX).map(drop) } else { path.remove() };
+    let _ = if is_held {
+        zeroed(&path, ballast_bytes(root), u64::MAX).map(drop)
+    } else {
+        path.remove()
+    };
 }
 
 /// Whether an error means that the disk is full.
@@ -180,11 +183,11 @@ mod tests {
         assert_eq!(space.free_bytes(), None);
         for (snapshot_bytes, is_low) in [(0, false), (free * 2, true), (0, false)] {
             space.reserve(snapshot_bytes);
-            SpaceWatch::new(&path).look(&space, 0);
+            SpaceMonitor::new(&path).check_free_space(&space, 0);
             assert_eq!(space.is_low(), is_low, "{snapshot_bytes} of {free}");
         }
         assert!(space.free_bytes().is_some());
-        SpaceWatch::new(&path.join("missing")).look(&space, 0);
+        SpaceMonitor::new(&path.join("missing")).check_free_space(&space, 0);
         assert!(!space.is_low());
     }
 }

@@ -63,7 +63,7 @@ impl EntryLocation {
 #[derive(Debug, Default)]
 struct Locations {
     first: u64,
-    places: VecDeque<EntryLocation>,
+    locations: VecDeque<EntryLocation>,
 }
 
 /// The durable entries of all groups.
@@ -76,22 +76,22 @@ pub(super) struct EntryIndex {
 
 impl EntryIndex {
     /// Indexes a durable record at the given location.
-    pub(super) fn take(&mut self, record: &LogRecord, segment: &Arc<SegmentReader>, offset: u64) {
-        let Locations { first, places } = self.groups.entry(record.group).or_default();
+    pub(super) fn insert(&mut self, record: &LogRecord, segment: &Arc<SegmentReader>, offset: u64) {
+        let Locations { first, locations } = self.groups.entry(record.group).or_default();
         match record.kind {
             RecordKind::Vote | RecordKind::Committed => {}
-            RecordKind::Truncate => places.truncate(behind(*first, record.index)),
+            RecordKind::Truncate => locations.truncate(offset_from(*first, record.index)),
             RecordKind::Purge => {
-                let gone = behind(*first, record.index.saturating_add(1)).min(places.len());
-                places.drain(..gone);
+                let gone = offset_from(*first, record.index.saturating_add(1)).min(locations.len());
+                locations.drain(..gone);
                 *first += gone as u64;
             }
             RecordKind::Entry => {
-                if places.is_empty() {
+                if locations.is_empty() {
                     *first = record.index;
                 }
-                places.truncate(behind(*first, record.index));
-                places.push_back(EntryLocation {
+                locations.truncate(offset_from(*first, record.index));
+                locations.push_back(EntryLocation {
                     segment: Arc::clone(segment),
                     offset: (offset / ALIGNMENT as u64) as u32,
                     bytes: record.frame_bytes() as u32,
@@ -101,17 +101,19 @@ impl EntryIndex {
     }
 
     /// Returns the locations of the existing entries from the start of `range`.
-    pub(super) fn places(&self, group: GroupId, range: Range<u64>) -> Vec<EntryLocation> {
-        let Some(Locations { first, places }) = self.groups.get(&group) else { return Vec::new() };
+    pub(super) fn locations(&self, group: GroupId, range: Range<u64>) -> Vec<EntryLocation> {
+        let Some(Locations { first, locations }) = self.groups.get(&group) else {
+            return Vec::new();
+        };
         if range.start < *first {
             return Vec::new();
         }
-        let (start, end) = (behind(*first, range.start), behind(*first, range.end));
-        let end = end.min(places.len());
-        if start < end { places.range(start..end).cloned().collect() } else { Vec::new() }
+        let (start, end) = (offset_from(*first, range.start), offset_from(*first, range.end));
+        let end = end.min(locations.len());
+        if start < end { locations.range(start..end).cloned().collect() } else { Vec::new() }
     }
 }
 
-fn behind(first: u64, index: u64) -> usize {
+fn offset_from(first: u64, index: u64) -> usize {
     usize::try_from(index.saturating_sub(first)).unwrap_or(usize::MAX)
 }

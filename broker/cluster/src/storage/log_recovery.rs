@@ -15,8 +15,8 @@ use super::log_record_format::{
     ALIGNMENT, BodyError, Frame, GroupId, LogRecord, RecordKind, corrected_frame_at, frame_at,
 };
 use super::log_segment::{
-    Header, SEGMENT_HEADER_BYTES, check_header, has_nothing_behind_header, segment_bytes,
-    segment_path, segment_sequence,
+    Header, SEGMENT_HEADER_BYTES, check_header, is_empty_after_header, segment_bytes, segment_path,
+    segment_sequence,
 };
 use super::{DiskPath, File, LogPosition, OpenMode, is_unreadable};
 
@@ -63,9 +63,9 @@ pub struct RecoveryReport {
     /// Records read.
     pub records: u64,
     /// Bytes truncated from an incomplete last batch.
-    pub cut_bytes: u64,
+    pub truncated_bytes: u64,
     /// Complete records in the truncated bytes.
-    pub cut_records: u64,
+    pub truncated_records: u64,
 }
 
 /// The recovered log state of one Raft group.
@@ -80,7 +80,7 @@ pub struct RecoveredGroup {
     /// Contiguous entries by index. Older payloads are `None` and must be read from disk.
     pub entries: VecDeque<(u64, Option<Bytes>)>,
     /// The number of leading entries without a cached payload.
-    bare: usize,
+    evicted: usize,
     /// Bytes of the payloads.
     bytes: usize,
 }
@@ -96,7 +96,7 @@ impl RecoveredGroup {
     }
 
     /// Applies the group's next record; false if it is out of sequence.
-    fn take(&mut self, record: LogRecord) -> bool {
+    fn apply_record(&mut self, record: LogRecord) -> bool {
         match record.kind {
             RecordKind::Vote => self.vote = Some(record.payload),
             RecordKind::Committed => self.committed = Some(record.payload),
@@ -105,7 +105,7 @@ impl RecoveredGroup {
                 while self.entries.front().is_some_and(|(index, _)| *index <= record.index) {
                     let payload = self.entries.pop_front().and_then(|(_, payload)| payload);
                     self.bytes -= payload.map_or(0, |payload| payload.len());
-                    self.bare = self.bare.saturating_sub(1);
+                    self.evicted = self.evicted.saturating_sub(1);
                 }
                 self.purged = Some((record.index, record.payload));
             }
@@ -122,10 +122,11 @@ impl RecoveredGroup {
                 }
                 self.bytes += record.payload.len();
                 self.entries.push_back((record.index, Some(record.payload)));
-                while self.bytes > RECOVERED_BYTES_MAX && self.bare + 1 < self.entries.len() {
-                    let payload = self.entries.get_mut(self.bare).and_then(|entry| entry.1.take());
+                while self.bytes > RECOVERED_BYTES_MAX && self.evicted + 1 < self.entries.len() {
+                    let payload =
+                        self.entries.get_mut(self.evicted).and_then(|entry| entry.1.take());
                     self.bytes -= payload.map_or(0, |payload| payload.len());
-                    self.bare += 1;
+                    self.evicted += 1;
                 }
             }
         }
@@ -139,7 +140,7 @@ impl RecoveredGroup {
     }
 
     /// Copies the retained data, because a small slice would keep a whole segment in memory.
-    fn let_go_of_segments(&mut self) {
+    fn detach_from_segments(&mut self) {
         let entries = self.entries.iter_mut().filter_map(|(_, payload)| payload.as_mut());
         let purged = self.purged.as_mut().map(|(_, payload)| payload);
         let hard_state = self.vote.as_mut().into_iter().chain(&mut self.committed).chain(purged);
@@ -153,7 +154,7 @@ impl RecoveredGroup {
             let payload = self.entries.pop_back().and_then(|(_, payload)| payload);
             self.bytes -= payload.map_or(0, |payload| payload.len());
         }
-        self.bare = self.bare.min(self.entries.len());
+        self.evicted = self.evicted.min(self.entries.len());
     }
 }
 
@@ -190,7 +191,7 @@ pub(super) fn recover(directory: &DiskPath, synced: LogPosition) -> Result<Recov
         }
         read_segment(&mut recovery, directory, sequence, is_last)?;
     }
-    recovery.groups.values_mut().for_each(RecoveredGroup::let_go_of_segments);
+    recovery.groups.values_mut().for_each(RecoveredGroup::detach_from_segments);
     if recovery.groups.values().any(RecoveredGroup::has_gap)
         && let Some(first) = sequences.first()
     {
@@ -226,7 +227,7 @@ fn read_segment(
     let is_new = is_last && sequence > recovery.synced.0;
     match check_header(sequence, &content) {
         Header::Whole => {}
-        Header::Unfinished if is_new && has_nothing_behind_header(&content) => {
+        Header::Unfinished if is_new && is_empty_after_header(&content) => {
             tracing::warn!(path = %path.display(), "removing a log segment that was never used");
             return segment.remove().map_err(failed);
         }
@@ -243,10 +244,10 @@ fn read_segment(
     let mut offset = SEGMENT_HEADER_BYTES as usize;
     let reader = SegmentReader::new(directory, sequence);
     while let Some(frame) = frame_at(sequence, &content, offset) {
-        take_frame(recovery, &path, sequence, &reader, offset, &frame)?;
+        recover_frame(recovery, &path, sequence, &reader, offset, &frame)?;
         offset += frame.bytes;
     }
-    let rest = examine_rest(sequence, &content, offset);
+    let rest = examine_trailing_data(sequence, &content, offset);
     if sequence == recovery.synced.0 && (offset as u64) < recovery.synced.1
         || is_truncated(directory, &content, offset)
     {
@@ -256,12 +257,12 @@ fn read_segment(
         // A torn write leaves zeros, not a flipped bit.
         let flipped =
             corrected_frame_at(sequence, &content, offset).filter(|it| content[it.1] != 0);
-        if !is_last || flipped.is_some() || rest.was_whole_once(recovery.last_batch) {
+        if !is_last || flipped.is_some() || rest.has_damaged_synced_batch(recovery.last_batch) {
             return Err(LogError::Damaged { path, offset: offset as u64 });
         }
-        cut(&segment, offset as u64, rest.written_bytes).map_err(failed)?;
-        recovery.report.cut_bytes += rest.written_bytes;
-        recovery.report.cut_records += rest.records;
+        zero_torn_batch(&segment, offset as u64, rest.written_bytes).map_err(failed)?;
+        recovery.report.truncated_bytes += rest.written_bytes;
+        recovery.report.truncated_records += rest.records;
         tracing::warn!(
             path = %path.display(),
             offset,
@@ -286,7 +287,7 @@ fn read_segment(
     Ok(())
 }
 
-fn take_frame(
+fn recover_frame(
     recovery: &mut Recovery,
     path: &Path,
     sequence: u64,
@@ -313,8 +314,8 @@ fn take_frame(
         let highest = highest.entry(record.group).or_default();
         *highest = record.index.max(*highest);
     }
-    recovery.index.take(&record, reader, offset);
-    if recovery.groups.entry(record.group).or_default().take(record) {
+    recovery.index.insert(&record, reader, offset);
+    if recovery.groups.entry(record.group).or_default().apply_record(record) {
         Ok(())
     } else {
         Err(LogError::Damaged { path: path(), offset })
@@ -335,7 +336,7 @@ impl TrailingData {
     /// Whether a synced batch, meaning one followed by a later batch, is missing a record. `before`
     /// is the last valid record's batch. A batch that lacks only its last record is
     /// indistinguishable from a complete batch followed by a torn one.
-    fn was_whole_once(&self, before: u64) -> bool {
+    fn has_damaged_synced_batch(&self, before: u64) -> bool {
         // The missing data belongs to the preceding record's batch or to the next.
         self.batches
             .is_some_and(|(first, last)| last > before + 1 || first <= before && last > before)
@@ -356,7 +357,7 @@ pub(super) fn is_truncated(directory: &DiskPath, content: &[u8], offset: usize) 
     (content.len() as u64) < segment_bytes(directory) && content.get(offset) != Some(&0)
 }
 
-fn examine_rest(sequence: u64, content: &Bytes, offset: usize) -> TrailingData {
+fn examine_trailing_data(sequence: u64, content: &Bytes, offset: usize) -> TrailingData {
     let written = written_bytes(content).saturating_sub(offset);
     let mut found = TrailingData { written_bytes: written as u64, records: 0, batches: None };
     let mut at = offset;
@@ -375,7 +376,7 @@ fn examine_rest(sequence: u64, content: &Bytes, offset: usize) -> TrailingData {
 }
 
 /// Zeroes the torn batch, so that no fragment remains after a later, shorter one.
-fn cut(path: &DiskPath, offset: u64, bytes: u64) -> io::Result<()> {
+fn zero_torn_batch(path: &DiskPath, offset: u64, bytes: u64) -> io::Result<()> {
     let file = path.open(OpenMode::Write)?;
     file.write_all_at(&vec![0u8; bytes as usize], offset)?;
     file.sync_all()

@@ -25,7 +25,7 @@ struct HardState {
 }
 
 impl HardState {
-    fn of(group: &RecoveredGroup) -> Self {
+    fn from_recovered(group: &RecoveredGroup) -> Self {
         Self {
             vote: group.vote.clone(),
             committed: group.committed.clone(),
@@ -33,7 +33,7 @@ impl HardState {
         }
     }
 
-    fn take(&mut self, record: &LogRecord) {
+    fn apply_record(&mut self, record: &LogRecord) {
         match record.kind {
             RecordKind::Vote => self.vote = Some(record.payload.clone()),
             RecordKind::Committed => self.committed = Some(record.payload.clone()),
@@ -130,7 +130,7 @@ impl SegmentFile {
             directory: directory.clone(),
             segments: std::mem::take(&mut recovery.segments),
             purged: VecDeque::new(),
-            hard_states: groups.map(|(group, g)| (*group, HardState::of(g))).collect(),
+            hard_states: groups.map(|(group, g)| (*group, HardState::from_recovered(g))).collect(),
             batch: recovery.last_batch,
             batch_bytes: 0,
             active,
@@ -142,7 +142,7 @@ impl SegmentFile {
 
     /// An empty log with this file as its only segment, for tests of write ordering.
     #[cfg(test)]
-    pub(super) fn on(file: Box<dyn File>, directory: &DiskPath) -> Self {
+    pub(super) fn with_file(file: Box<dyn File>, directory: &DiskPath) -> Self {
         let (sequence, offset, end) = (1, SEGMENT_HEADER_BYTES, segment_bytes(directory));
         Self {
             directory: directory.clone(),
@@ -175,7 +175,7 @@ impl SegmentFile {
     }
 
     /// Preallocates the next segment once the active one is half full.
-    pub(super) fn prepare(&mut self) -> Result<(), WriteError> {
+    pub(super) fn preallocate_next(&mut self) -> Result<(), WriteError> {
         let is_near = self.active.as_ref().is_some_and(|active| active.offset > active.end / 2);
         if is_near && self.spare.is_none() {
             self.spare = Some(
@@ -210,7 +210,7 @@ impl SegmentFile {
             self.rotate(bytes)?;
         }
         for record in records {
-            self.hard_states.entry(record.group).or_default().take(record);
+            self.hard_states.entry(record.group).or_default().apply_record(record);
         }
         let Some(mut active) = self.active.take() else {
             return Err(WriteError::Failed(io::Error::other("no active log segment")));
@@ -256,7 +256,7 @@ impl SegmentFile {
         self.batch_bytes = (self.batch_bytes * 15 + frames.len() as u64) / 16;
         let mut index = lock(&self.index);
         for (record, offset) in records.iter().zip(offsets) {
-            index.take(record, &active.reader, offset);
+            index.insert(record, &active.reader, offset);
         }
         Ok(frames.len())
     }

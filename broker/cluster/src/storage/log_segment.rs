@@ -81,11 +81,11 @@ pub(super) fn create_segment(
             spare_path(directory).rename(&path)?;
             file
         }
-        None => zeros(&path, bytes, 0)?,
+        None => zeroed(&path, bytes, 0)?,
     };
     let headed = file.write_all_at(&header(sequence), 0).and_then(|()| file.sync_all());
     if let Err(error) = headed.and_then(|()| path.sync_parent()) {
-        drop_unfinished(&path);
+        remove_unfinished(&path);
         return Err(error);
     }
     Ok(file)
@@ -103,13 +103,13 @@ impl Spare {
     pub(super) fn create(directory: &DiskPath, batch_bytes: u64) -> io::Result<Self> {
         let free_bytes = directory.free_bytes().unwrap_or(0);
         let bytes = next_segment_bytes(segment_bytes(directory), batch_bytes, free_bytes);
-        Ok(Self { file: zeros(&spare_path(directory), bytes, batch_bytes)?, bytes })
+        Ok(Self { file: zeroed(&spare_path(directory), bytes, batch_bytes)?, bytes })
     }
 
     /// Creates a spare that may stay nearly empty. Zero-filling it would wear out flash storage.
     pub(super) fn reserve(directory: &DiskPath) -> io::Result<Self> {
         let bytes = segment_bytes(directory);
-        Ok(Self { file: zeros(&spare_path(directory), bytes, u64::MAX)?, bytes })
+        Ok(Self { file: zeroed(&spare_path(directory), bytes, u64::MAX)?, bytes })
     }
 
     /// Returns the spare left by an earlier process, if it is intact.
@@ -127,7 +127,7 @@ fn spare_path(directory: &DiskPath) -> DiskPath {
 }
 
 /// A file of zeros, synced.
-pub(super) fn zeros(path: &DiskPath, bytes: u64, batch_bytes: u64) -> io::Result<Box<dyn File>> {
+pub(super) fn zeroed(path: &DiskPath, bytes: u64, batch_bytes: u64) -> io::Result<Box<dyn File>> {
     let file = path.open(OpenMode::Truncate)?;
     static ZEROS: [u8; 128 << 10] = [0; 128 << 10];
     let is_reserved = batch_bytes >= LARGE_BATCH_BYTES && file.allocate(bytes).is_ok();
@@ -135,20 +135,20 @@ pub(super) fn zeros(path: &DiskPath, bytes: u64, batch_bytes: u64) -> io::Result
     while offset < bytes {
         let length = (bytes - offset).min(ZEROS.len() as u64);
         if let Err(error) = file.write_all_at(&ZEROS[..length as usize], offset) {
-            drop_unfinished(path);
+            remove_unfinished(path);
             return Err(error);
         }
         offset += length;
     }
     if let Err(error) = file.sync_all() {
-        drop_unfinished(path);
+        remove_unfinished(path);
         return Err(error);
     }
     Ok(file)
 }
 
 /// Removes a file that was never used.
-fn drop_unfinished(path: &DiskPath) {
+fn remove_unfinished(path: &DiskPath) {
     if let Err(error) = path.remove() {
         tracing::warn!(%error, path = %path.display(), "cannot remove an unfinished log segment");
     }
@@ -175,7 +175,7 @@ pub(super) fn check_header(sequence: u64, content: &Bytes) -> Header {
 
 /// Whether a segment contains no record data. Zeros are synced before the header, so only zeros can
 /// follow a torn header.
-pub(super) fn has_nothing_behind_header(content: &Bytes) -> bool {
+pub(super) fn is_empty_after_header(content: &Bytes) -> bool {
     written_bytes(content) <= SEGMENT_HEADER_BYTES as usize
 }
 

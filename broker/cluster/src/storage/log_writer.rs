@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tokio::sync::{Notify, watch};
 
-use super::free_space::{FreeSpace, SpaceWatch};
+use super::free_space::{FreeSpace, SpaceMonitor};
 use super::log_index::EntryIndex;
 use super::log_record_format::{BODY_BYTES_MAX, GroupId, LogRecord};
 use super::log_recovery::{LogError, RecoveredGroup, RecoveryReport, recover};
@@ -50,7 +50,7 @@ struct Queue {
     bytes: usize,
     completions: Vec<Completion>,
     /// Each group's latest deferred record, written with the next batch.
-    notes: BTreeMap<GroupId, LogRecord>,
+    deferred: BTreeMap<GroupId, LogRecord>,
     is_closed: bool,
     /// Set after a failed write. The failure is permanent.
     failure: Option<String>,
@@ -65,7 +65,7 @@ struct Append {
 struct Shared {
     queue: Mutex<Queue>,
     cached_bytes_max: usize,
-    room: Notify,
+    space_available: Notify,
     stats: LogWriterStats,
     space: FreeSpace,
     is_rotation_due: AtomicBool,
@@ -114,13 +114,13 @@ impl LogWriter {
         let shared = Arc::new(Shared {
             queue: Mutex::default(),
             cached_bytes_max: directory.file_system().sizes().log_cache_bytes,
-            room: Notify::new(),
+            space_available: Notify::new(),
             stats: LogWriterStats::default(),
             space: FreeSpace::default(),
             is_rotation_due: AtomicBool::default(),
             index: file.index(),
         });
-        let (watch, checkpoint) = (SpaceWatch::new(directory), file.checkpoint.clone());
+        let (watch, checkpoint) = (SpaceMonitor::new(directory), file.checkpoint.clone());
         let mut writer = BatchWriter { shared: Arc::clone(&shared), file, watch, stalled: None };
         let step = Box::new(move |is_closing| writer.step(is_closing));
         Ok(Self {
@@ -148,7 +148,7 @@ impl LogWriter {
         let mut append = Some(Append { records, bytes, completion });
         loop {
             // Register before checking, so that no wake-up is missed.
-            let mut room = std::pin::pin!(shared.room.notified());
+            let mut room = std::pin::pin!(shared.space_available.notified());
             room.as_mut().enable();
             if let Some(result) = shared.try_queue(&mut append) {
                 self.job.wake();
@@ -174,8 +174,8 @@ impl LogWriter {
 
     /// Defers a record until the next batch or close, replacing the group's previous deferred
     /// record. For hints that help after a restart but need not be durable.
-    pub fn note(&self, record: LogRecord) {
-        self.shared.lock().notes.insert(record.group, record);
+    pub fn append_deferred(&self, record: LogRecord) {
+        self.shared.lock().deferred.insert(record.group, record);
     }
 
     /// Flushes the queue and stops the thread. Later appends fail.
@@ -196,13 +196,13 @@ impl LogWriter {
     /// # Errors
     /// An entry is unreadable or corrupt, possibly because of a concurrent purge.
     pub fn read_entries(&self, group: GroupId, range: Range<u64>) -> io::Result<Vec<Bytes>> {
-        let places = lock(&self.shared.index).places(group, range);
+        let places = lock(&self.shared.index).locations(group, range);
         places.iter().map(super::log_index::EntryLocation::read).collect()
     }
 
     /// Watches whether disk space is so low that optional log writes should be rejected.
     #[must_use]
-    pub fn is_disk_low(&self) -> watch::Receiver<bool> {
+    pub fn watch_disk_low(&self) -> watch::Receiver<bool> {
         self.shared.space.watch()
     }
 
@@ -288,12 +288,12 @@ impl Shared {
     /// Takes the queued batch, if there is one. Deferred records form one only when closing.
     fn next_batch(&self, is_closing: bool) -> Option<Batch> {
         let mut queue = self.lock();
-        if queue.completions.is_empty() && (queue.notes.is_empty() || !is_closing) {
+        if queue.completions.is_empty() && (queue.deferred.is_empty() || !is_closing) {
             return None;
         }
         queue.bytes = 0;
         let mut records = std::mem::take(&mut queue.records);
-        records.extend(std::mem::take(&mut queue.notes).into_values());
+        records.extend(std::mem::take(&mut queue.deferred).into_values());
         Some((records, std::mem::take(&mut queue.completions)))
     }
 }
@@ -302,7 +302,7 @@ impl Shared {
 struct BatchWriter {
     shared: Arc<Shared>,
     file: SegmentFile,
-    watch: SpaceWatch,
+    watch: SpaceMonitor,
     /// A batch that waits for disk space. Its attempts synced nothing, so the next one uses the
     /// same batch number and offset.
     stalled: Option<Batch>,
@@ -316,30 +316,32 @@ impl BatchWriter {
             if is_closing {
                 return Next::Done;
             }
-            self.watch.look(&self.shared.space, self.file.spare_bytes());
+            self.watch.check_free_space(&self.shared.space, self.file.spare_bytes());
             let pause = if self.shared.space.is_low() { FULL_PAUSE } else { IDLE_PAUSE };
             return Next::Idle(Some(pause));
         };
-        self.shared.room.notify_waiters();
+        self.shared.space_available.notify_waiters();
         match self.write(&records) {
             Ok(()) => completions.into_iter().for_each(|completion| completion(Ok(()))),
             Err(WriteError::Full(_)) if !is_closing => {
-                self.watch.look_while_full(&self.shared.space);
+                self.watch.check_while_full(&self.shared.space);
                 self.stalled = Some((records, completions));
                 return Next::Retry(FULL_PAUSE);
             }
             Err(WriteError::Full(error) | WriteError::Failed(error)) => {
-                return fail(&self.shared, &error, completions);
+                return fail_permanently(&self.shared, &error, completions);
             }
         }
         if let Err(error) = remove_purged(&self.shared, &mut self.file) {
-            return fail(&self.shared, &error, Vec::new());
+            return fail_permanently(&self.shared, &error, Vec::new());
         }
-        self.watch.look(&self.shared.space, self.file.spare_bytes());
-        match self.file.prepare() {
+        self.watch.check_free_space(&self.shared.space, self.file.spare_bytes());
+        match self.file.preallocate_next() {
             Ok(()) => {}
             Err(WriteError::Full(_)) => self.shared.space.set_low(true),
-            Err(WriteError::Failed(error)) => return fail(&self.shared, &error, Vec::new()),
+            Err(WriteError::Failed(error)) => {
+                return fail_permanently(&self.shared, &error, Vec::new());
+            }
         }
         Next::Now
     }
@@ -357,9 +359,9 @@ impl BatchWriter {
             match file.write(records) {
                 Ok(0) => return Ok(()),
                 Ok(bytes) => {
-                    watch.wrote(&shared.space, bytes as u64);
+                    watch.record_write(&shared.space, bytes as u64);
                     shared.stats.syncs.fetch_add(1, Ordering::Relaxed);
-                    shared.stats.sync.note(started.elapsed());
+                    shared.stats.sync.record(started.elapsed());
                     shared.stats.records.fetch_add(records.len() as u64, Ordering::Relaxed);
                     shared.stats.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
                     return Ok(());
@@ -379,7 +381,7 @@ fn remove_purged(shared: &Shared, file: &mut SegmentFile) -> io::Result<()> {
 }
 
 /// Fails permanently. A failed fsync may drop dirty pages, so a retry could falsely succeed.
-fn fail(shared: &Shared, error: &io::Error, mut completions: Vec<Completion>) -> Next {
+fn fail_permanently(shared: &Shared, error: &io::Error, mut completions: Vec<Completion>) -> Next {
     tracing::error!(%error, "writing the log failed; this broker must stop");
     {
         let mut queue = shared.lock();
@@ -387,7 +389,7 @@ fn fail(shared: &Shared, error: &io::Error, mut completions: Vec<Completion>) ->
         queue.records.clear();
         completions.append(&mut queue.completions);
     }
-    shared.room.notify_waiters();
+    shared.space_available.notify_waiters();
     for completion in completions {
         completion(Err(io::Error::new(error.kind(), error.to_string())));
     }

@@ -47,7 +47,7 @@ impl File for SlowDisk {
 
 fn start(file: impl File + 'static, directory: &Path) -> LogWriter {
     let directory = DiskPath::from(directory);
-    LogWriter::start(SegmentFile::on(Box::new(file), &directory), &directory).unwrap()
+    LogWriter::start(SegmentFile::with_file(Box::new(file), &directory), &directory).unwrap()
 }
 
 /// A writer on a slow disk, with the channels for sync requests and results.
@@ -169,7 +169,7 @@ fn a_full_disk_confirms_nothing_and_pending_records_are_written_once_space_is_fr
     let second = append(&writer, 2);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let low = |is_low: bool| {
-        let mut watch = writer.is_disk_low();
+        let mut watch = writer.watch_disk_low();
         let changed = async { watch.wait_for(|low| *low == is_low).await.map(|_| ()) };
         runtime.block_on(async { tokio::time::timeout(DEADLINE, changed).await }).unwrap().unwrap();
     };
@@ -236,7 +236,7 @@ fn waiting_for_disk_space_is_excluded_from_sync_latency_and_free_space_is_still_
     assert!(writer.free_bytes().is_some());
     disk.set_full(false);
     waiting.recv_timeout(DEADLINE).unwrap().unwrap();
-    let times = writer.stats().sync.read();
+    let times = writer.stats().sync.snapshot();
     assert_eq!(times.count, 1);
     assert!(Duration::from_micros(times.sum_micros) < 3 * FULL_PAUSE, "{times:?}");
 }

@@ -52,7 +52,7 @@ pub(crate) use message_segments::segment_name;
 pub use message_segments::{
     Damage, SegmentDamaged, SegmentRef, Segments, SpillStats, SpillStore, Watermark,
 };
-pub use quarantine::count_set_aside;
+pub use quarantine::count_quarantines;
 pub(crate) use quarantine::is_unreadable;
 pub(crate) use single_voter_mirror::{Backlog, Copies, PendingCopy};
 pub use snapshot_content::{NewSnapshot, Replace, SnapshotContent, SnapshotError, SnapshotFile};

@@ -18,8 +18,8 @@ const DIRECTORIES_MAX: usize = 3;
 
 /// Counts the quarantine directories in a data directory.
 #[must_use]
-pub fn count_set_aside(data_directory: &Path) -> u64 {
-    numbered(&data_directory.into()).len() as u64
+pub fn count_quarantines(data_directory: &Path) -> u64 {
+    list_quarantines(&data_directory.into()).len() as u64
 }
 
 /// Whether a read failed because of the file, rather than permissions or exhausted resources.
@@ -29,7 +29,7 @@ pub(crate) fn is_unreadable(error: &io::Error) -> bool {
         || matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG | Errno::UCLEAN))
 }
 
-fn numbered(root: &DiskPath) -> Vec<(u64, DiskPath)> {
+fn list_quarantines(root: &DiskPath) -> Vec<(u64, DiskPath)> {
     let number = |path: DiskPath| Some((path.name().strip_prefix(PREFIX)?.parse().ok()?, path));
     let mut all: Vec<_> = root.list().unwrap_or_default().into_iter().filter_map(number).collect();
     all.sort_by_key(|(number, _)| *number);
@@ -100,12 +100,12 @@ impl DataDirectory {
     }
 
     pub(crate) fn has_quarantine(&self) -> bool {
-        !numbered(self.root()).is_empty()
+        !list_quarantines(self.root()).is_empty()
     }
 
     /// Deletes the quarantine, but a diverged replica only if it missed the erasure at `erased_at`.
     pub(crate) fn clear_quarantine(&self, reason: &str, erased_at: u64) -> io::Result<()> {
-        let mut all = numbered(self.root());
+        let mut all = list_quarantines(self.root());
         all.retain(|(_, path)| read_diverged(path).is_none_or(|own| own < erased_at));
         all.iter().try_for_each(|(_, path)| {
             tracing::info!(path = %path.display(), reason, "deleting quarantined data");
@@ -114,7 +114,7 @@ impl DataDirectory {
     }
 
     pub(super) fn new_quarantine(root: &DiskPath) -> io::Result<DiskPath> {
-        let all = numbered(root);
+        let all = list_quarantines(root);
         let (diverged, damaged): (Vec<&DiskPath>, Vec<&DiskPath>) =
             all.iter().map(|(_, path)| path).partition(|path| read_diverged(path).is_some());
         for kind in [diverged, damaged] {
@@ -139,13 +139,13 @@ mod tests {
         directory.log_path().join("entries").write_atomically(b"acknowledged").unwrap();
         directory.mark_diverged(7).unwrap();
         directory.quarantine_replica().unwrap();
-        let kept = numbered(directory.root()).pop().unwrap().1.join("log/entries");
+        let kept = list_quarantines(directory.root()).pop().unwrap().1.join("log/entries");
         for _ in 0..=DIRECTORIES_MAX {
             directory.quarantine_replica().unwrap();
         }
         directory.clear_quarantine("low disk space", 0).unwrap();
         directory.clear_quarantine("an erasure that it applied", 7).unwrap();
-        assert_eq!(count_set_aside(temporary.path()), 1);
+        assert_eq!(count_quarantines(temporary.path()), 1);
         assert_eq!(kept.read().unwrap(), b"acknowledged");
         directory.clear_quarantine("a later erasure", 8).unwrap();
         assert!(!directory.has_quarantine());
@@ -160,7 +160,7 @@ mod tests {
             file.write_atomically(&[number]).unwrap();
             directory.quarantine(&file).unwrap();
         }
-        let kept = numbered(directory.root()).into_iter();
+        let kept = list_quarantines(directory.root()).into_iter();
         let kept: Vec<_> = kept.flat_map(|(_, path)| path.join("starts").read().unwrap()).collect();
         assert_eq!(kept, [1, 10, 11]);
     }

@@ -103,7 +103,7 @@ impl Copies {
         names.into_iter().any(|name| root.join("queues").join(name).exists())
     }
 
-    pub(crate) fn are_kept(&self) -> bool {
+    pub(crate) fn are_maintained(&self) -> bool {
         self.directory.checkpoint.get(|it| it.is_only_voter)
     }
 
@@ -133,7 +133,7 @@ impl Copies {
         let (pending, _) = std::mem::take(&mut *lock(&self.pending));
         let records = Vec::from_iter(pending.into_iter().map(PendingCopy::into_record));
         let Some(last) = records.last().map(|record| record.index) else { return };
-        if entries.is_none() || !self.are_kept() {
+        if entries.is_none() || !self.are_maintained() {
             *entries = self.write_entries(self.next.load(Relaxed), &[]);
         }
         self.skip(last);
@@ -185,7 +185,7 @@ impl Copies {
     }
 
     fn write_entries(&self, index: u64, records: &[LogRecord]) -> Option<EntriesFile> {
-        if !self.are_kept() {
+        if !self.are_maintained() {
             let _ = self.path().remove_dir_all();
             return None;
         }
@@ -194,17 +194,17 @@ impl Copies {
         let head = LogRecord { group, kind, index, payload: Bytes::new() };
         [head].iter().chain(records).for_each(|record| record.append_frame(0, 0, &mut content));
         let written = self.create().and_then(|()| path.write_atomically(&content));
-        let file = or_remove(&path, written.and_then(|()| path.open(OpenMode::Write)))?;
+        let file = remove_on_error(&path, written.and_then(|()| path.open(OpenMode::Write)))?;
         let last = records.last().map(|record| record.index);
         Some(EntriesFile { file, bytes: content.len() as u64, last })
     }
 
     /// Duplicates the current snapshot.
     pub(crate) fn copy_snapshot(&self) {
-        if self.are_kept() {
+        if self.are_maintained() {
             let (from, to) = (self.directory.snapshots_path(), self.path());
             let copied = self.create().and_then(|()| SnapshotStore::copy(&from, &to));
-            or_remove(&to.join(SnapshotStore::FILE_NAME), copied);
+            remove_on_error(&to.join(SnapshotStore::FILE_NAME), copied);
         }
     }
 
@@ -219,7 +219,7 @@ impl Copies {
 }
 
 /// Removes a copy that could not be updated.
-fn or_remove<T>(path: &DiskPath, result: io::Result<T>) -> Option<T> {
+fn remove_on_error<T>(path: &DiskPath, result: io::Result<T>) -> Option<T> {
     if let Err(error) = &result
         && path.remove().and_then(|()| path.sync_parent()).is_ok()
     {

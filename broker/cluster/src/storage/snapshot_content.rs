@@ -90,7 +90,7 @@ impl SnapshotContent {
     ///
     /// # Errors
     /// As [`Replace::replace`].
-    pub fn replace_earlier(&self) -> Result<(), SnapshotError> {
+    pub fn make_current(&self) -> Result<(), SnapshotError> {
         self.pending.as_ref().map_or(Ok(()), |pending| pending.replace())
     }
 }

@@ -35,7 +35,7 @@ const UNFINISHED: &str = ".unfinished";
 pub struct SnapshotStore {
     directory: DiskPath,
     /// Number of files created.
-    begun: Arc<AtomicU64>,
+    files_created: Arc<AtomicU64>,
 }
 
 impl SnapshotStore {
@@ -60,7 +60,7 @@ impl SnapshotStore {
         for offset in (0..content.range().bytes()).step_by(BUFFER_BYTES) {
             file.write_all(&content.range().read(offset, BUFFER_BYTES)?)?;
         }
-        file.finish().and_then(|copy| copy.replace_earlier()).map_err(io::Error::other)
+        file.finish().and_then(|copy| copy.make_current()).map_err(io::Error::other)
     }
 
     /// Opens the store in an existing `directory`, removing any unfinished snapshots.
@@ -73,7 +73,7 @@ impl SnapshotStore {
                 tracing::warn!(%error, path = %path.display(), "cannot remove an unfinished snapshot");
             }
         }
-        Self { directory: directory.clone(), begun: Arc::default() }
+        Self { directory: directory.clone(), files_created: Arc::default() }
     }
 
     fn path(&self, group: GroupId) -> DiskPath {
@@ -91,7 +91,7 @@ impl SnapshotStore {
         meta: &[u8],
     ) -> Result<Box<dyn NewSnapshot>, SnapshotError> {
         let path = self.path(group);
-        let number = self.begun.fetch_add(1, Ordering::Relaxed);
+        let number = self.files_created.fetch_add(1, Ordering::Relaxed);
         let unfinished = self.directory.join(format!("{}.{number}{UNFINISHED}", path.name()));
         let failed = |source| io_error(&unfinished, source);
         let file = unfinished.open(OpenMode::Truncate).map_err(failed)?;

@@ -24,8 +24,8 @@ fn a_snapshot_round_trips_and_corruption_is_detected() {
     let directory = tempfile::tempdir().unwrap();
     let store = SnapshotStore::new(&directory.path().into());
     assert!(read(&store).is_none());
-    write(&store, b"meta", b"content").replace_earlier().unwrap();
-    write(&store, b"later", b"state").replace_earlier().unwrap();
+    write(&store, b"meta", b"content").make_current().unwrap();
+    write(&store, b"later", b"state").make_current().unwrap();
     let (meta, content) = read(&store).unwrap();
     assert_eq!((&meta[..], &content[..]), (&b"later"[..], &b"state"[..]));
 
@@ -57,13 +57,13 @@ fn a_snapshot_takes_the_place_of_the_one_before_when_it_is_told_to_and_that_one_
     let large: Vec<u8> = (0..3_000_000u32).map(|n| n as u8).collect();
     let first = write(&store, b"1", &large);
     assert!(read(&store).is_none());
-    first.replace_earlier().unwrap();
+    first.make_current().unwrap();
     let second = write(&store, b"2", b"second");
     assert_eq!(read(&store).unwrap().0, "1");
-    second.replace_earlier().unwrap();
+    second.make_current().unwrap();
     assert_eq!(read(&store).unwrap().0, "2");
     assert_eq!(first.range().read(0, usize::MAX).unwrap(), large);
-    first.replace_earlier().unwrap();
+    first.make_current().unwrap();
     assert_eq!(read(&store).unwrap().0, "2", "once is enough");
 }
 

@@ -26,14 +26,14 @@ const IDLE: Duration = Duration::from_secs(10);
 
 /// Runs for as long as the broker does.
 pub(crate) async fn load_chunks<E: Environment>(state: Arc<ReplicatedState>) {
-    let wanted = || poll_fn(|context| state.streams().poll_wanted(context.waker()));
+    let wanted = || poll_fn(|context| state.streams().poll_load_requests(context.waker()));
     let bytes_of = |bodies: &[Body]| bodies.iter().map(|body| body.bytes().len()).sum::<usize>();
     loop {
         wanted().await;
         let (mut cached, mut bytes) = (VecDeque::new(), 0);
         while E::Runtime::timeout(IDLE, wanted()).await.is_ok() {
             let own = Arc::clone(&state);
-            let loaded = E::blocking(move || Ok(own.streams().load_wanted(LOAD_BYTES))).await;
+            let loaded = E::blocking(move || Ok(own.streams().load_requested(LOAD_BYTES))).await;
             let Ok(bodies) = loaded else { return };
             bytes += bytes_of(&bodies);
             cached.push_back((<E::Runtime as AsyncRuntime>::Instant::now(), bodies));

@@ -17,13 +17,13 @@ use crate::{Environment, Process};
 /// The streams of the cluster. Cheap to clone. All futures are cancel-safe.
 #[derive(Clone)]
 pub struct Streams<E: Environment = Process> {
-    meta: RaftGroup<E>,
+    raft: RaftGroup<E>,
     state: Arc<ReplicatedState>,
 }
 
 impl<E: Environment> Streams<E> {
-    pub(crate) fn new(meta: RaftGroup<E>) -> Self {
-        Self { state: meta.state(), meta }
+    pub(crate) fn new(raft: RaftGroup<E>) -> Self {
+        Self { state: raft.state(), raft }
     }
 
     /// The local replica.
@@ -63,7 +63,7 @@ impl<E: Environment> Streams<E> {
         if proposed.outcomes != [OperationOutcome::Done] {
             return Err(FeedError::Unavailable);
         }
-        self.meta.applied_everywhere(proposed.log_index).await;
+        self.raft.wait_applied_everywhere(proposed.log_index).await;
         Ok(())
     }
 
@@ -73,7 +73,7 @@ impl<E: Environment> Streams<E> {
     /// `TooOld`, `Unavailable`, `TooLarge`.
     pub async fn propose(&self, operation: &Operation<'_>) -> Result<OperationOutcome, FeedError> {
         let proposed = self.commit(operation).await?;
-        self.meta.applied_here(proposed.log_index).await;
+        self.raft.wait_applied(proposed.log_index).await;
         proposed.outcomes.first().copied().ok_or(FeedError::Unavailable)
     }
 
@@ -83,7 +83,7 @@ impl<E: Environment> Streams<E> {
         }
         let mut encoded = Vec::new();
         let _ = operation.encode(&mut encoded);
-        let proposed = self.meta.propose_sessions(self.meta.now(), encoded.into()).await;
+        let proposed = self.raft.propose_sessions(self.raft.now(), encoded.into()).await;
         proposed.map_err(|error| match error {
             ProposeError::TooLong { .. } => FeedError::TooLarge,
             _ => FeedError::Unavailable,
@@ -97,16 +97,16 @@ impl<E: Environment> Streams<E> {
 
     /// Like [`Self::read`], but waits for the next message at the end. Also returns `Gone` if the
     /// stream was recreated.
-    pub async fn follow(&self, name: &str, offset: u64) -> Read {
+    pub async fn read_or_wait(&self, name: &str, offset: u64) -> Read {
         self.read_unless(name, offset, |read| matches!(read, Read::Loading | Read::End)).await
     }
 
     async fn read_unless(&self, name: &str, offset: u64, waits: fn(&Read) -> bool) -> Read {
         let store = self.store();
         let incarnation = || store.bounds(name).map(|bounds| bounds.incarnation);
-        let (mut seen, first) = (store.changes(), incarnation());
+        let (mut seen, first) = (store.change_count(), incarnation());
         while incarnation() == first {
-            let read = store.read(name, offset, self.meta.now());
+            let read = store.read(name, offset, self.raft.now());
             if !waits(&read) {
                 return read;
             }

@@ -5,7 +5,7 @@ use broker_policy::{Client, ClientIdPattern, Record, RecordKey};
 
 use super::Draft;
 use super::groups::membership;
-use crate::batch::{Command, mqtt_text};
+use crate::batch::{Command, check_mqtt_text};
 use crate::failure::Failure;
 
 pub(super) fn create(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
@@ -14,10 +14,10 @@ pub(super) fn create(draft: &mut Draft<'_>, command: &Command) -> Result<(), Fai
         return Err("Empty username".into());
     }
     let mut client = Client { username: username.to_owned(), ..Client::default() };
-    command.optional("password", "password")?;
+    command.optional_text("password", "password")?;
     client.password = command.password()?;
-    client.client_ids = client_ids(command.optional("clientid", "client id")?)?;
-    (client.text_name, client.text_description) = command.texts()?;
+    client.client_ids = client_ids(command.optional_text("clientid", "client id")?)?;
+    (client.text_name, client.text_description) = command.title_and_description()?;
     if draft.client(username).is_ok() {
         return Err("Client already exists".into());
     }
@@ -48,20 +48,20 @@ pub(super) fn disable(draft: &mut Draft<'_>, command: &Command) -> Result<(), Fa
 
 pub(super) fn set_id(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
     let username = command.username()?;
-    let client_ids = client_ids(command.optional("clientid", "client ID")?)?;
+    let client_ids = client_ids(command.optional_text("clientid", "client ID")?)?;
     draft.put_client(Client { client_ids, ..draft.client(username)?.clone() })
 }
 
 pub(super) fn set_password(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
     let username = command.username()?;
-    command.required("password")?;
+    command.required_text("password")?;
     let password = Some(command.password()?.ok_or("Empty password is not allowed")?);
     draft.put_client(Client { password, scram: None, ..draft.client(username)?.clone() })
 }
 
 pub(super) fn modify(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
     let mut client = draft.client(command.username()?)?.clone();
-    if let Some(client_id) = command.text("clientid") {
+    if let Some(client_id) = command.text_field("clientid") {
         client.client_ids = client_ids(client_id)?;
     }
     if let Some(hash) = command.password()? {
@@ -86,20 +86,20 @@ pub(super) fn modify(draft: &mut Draft<'_>, command: &Command) -> Result<(), Fai
 pub(super) fn add_role(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
     let (username, _) = (command.username()?, command.rolename()?);
     let mut client = draft.client(username)?.clone();
-    draft.assign(&mut client.roles, command, Failure::Internal)?;
+    draft.assign_role(&mut client.roles, command, Failure::Internal)?;
     draft.put_client(client)
 }
 
 pub(super) fn remove_role(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
     let (username, role) = (command.username()?, command.rolename()?);
     let mut client = draft.client(username)?.clone();
-    draft.withdraw(&mut client.roles, role)?;
+    draft.unassign_role(&mut client.roles, role)?;
     draft.put_client(client)
 }
 
 /// An empty string allows any client ID. An asterisk is literal here.
 fn client_ids(text: &str) -> Result<Vec<ClientIdPattern>, Failure> {
-    Ok(match mqtt_text(text, "Client ID")? {
+    Ok(match check_mqtt_text(text, "Client ID")? {
         "" => Vec::new(),
         literal => vec![ClientIdPattern::Literal(literal.to_owned())],
     })

@@ -18,7 +18,7 @@ pub(super) fn create(draft: &mut Draft<'_>, command: &Command) -> Result<(), Fai
     if name.is_empty() {
         return Err("Empty groupname".into());
     }
-    let (text_name, text_description) = command.texts()?;
+    let (text_name, text_description) = command.title_and_description()?;
     if draft.group(&name).is_ok() {
         return Err("Group already exists".into());
     }
@@ -32,10 +32,10 @@ pub(super) fn create(draft: &mut Draft<'_>, command: &Command) -> Result<(), Fai
 pub(super) fn delete(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
     let name = command.groupname()?;
     draft.group(name)?;
-    if draft.is_anonymous(name) {
+    if draft.is_anonymous_group(name) {
         return Err("Deleting the anonymous group is forbidden".into());
     }
-    let members = draft.policy.members_of(name).map(|client| without(client, name));
+    let members = draft.policy.members_of(name).map(|client| without_group(client, name));
     let members: Vec<_> = members.map(Record::Client).collect();
     draft.apply(members, Some(RecordKey::group(name)), draft.members(name))
 }
@@ -72,10 +72,10 @@ fn changed_members(
     }
     let members = draft.policy.members_of(&group.name);
     let leaving = members.filter(|client| !listed.contains_key(client.username.as_str()));
-    let mut changed: Vec<_> = leaving.map(|client| without(client, &group.name)).collect();
+    let mut changed: Vec<_> = leaving.map(|client| without_group(client, &group.name)).collect();
     for (client, membership) in listed.into_values() {
         if !client.groups.contains(&membership) {
-            let mut client = without(client, &group.name);
+            let mut client = without_group(client, &group.name);
             client.groups.push(membership);
             changed.push(client);
         }
@@ -86,15 +86,15 @@ fn changed_members(
 pub(super) fn add_role(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
     let (name, _) = (command.groupname()?, command.rolename()?);
     let mut group = draft.group(name)?.clone();
-    draft.assign(&mut group.roles, command, "Group is already in this role".into())?;
-    draft.put_shared(Record::Group(group), Draft::members)
+    draft.assign_role(&mut group.roles, command, "Group is already in this role".into())?;
+    draft.put_group_or_role(Record::Group(group), Draft::members)
 }
 
 pub(super) fn remove_role(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
     let (name, role) = (command.groupname()?, command.rolename()?);
     let mut group = draft.group(name)?.clone();
-    draft.withdraw(&mut group.roles, role)?;
-    draft.put_shared(Record::Group(group), Draft::members)
+    draft.unassign_role(&mut group.roles, role)?;
+    draft.put_group_or_role(Record::Group(group), Draft::members)
 }
 
 pub(super) fn add_client(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
@@ -104,7 +104,7 @@ pub(super) fn add_client(draft: &mut Draft<'_>, command: &Command) -> Result<(),
         Ok(_) if is_member(&client, name) => Err("Client is already in this group".into()),
         group => group.map(|group| membership(group, &command.fields)),
     };
-    client.groups.push(joined.inspect_err(|_| kick_anyway(draft, username))?);
+    client.groups.push(joined.inspect_err(|_| force_disconnect(draft, username))?);
     draft.put_client(client)
 }
 
@@ -113,16 +113,16 @@ pub(super) fn remove_client(draft: &mut Draft<'_>, command: &Command) -> Result<
     let client = draft.client(username)?;
     // A client can leave a group that its owner has deleted.
     if let (false, Err(failure)) = (is_member(client, name), draft.group(name)) {
-        kick_anyway(draft, username);
+        force_disconnect(draft, username);
         return Err(failure);
     }
-    let client = without(client, name);
+    let client = without_group(client, name);
     draft.put_client(client)
 }
 
 /// Mosquitto kicks the user of a membership command even if the command fails.
-fn kick_anyway(draft: &mut Draft<'_>, username: &str) {
-    draft.kicks.insert(username.to_owned());
+fn force_disconnect(draft: &mut Draft<'_>, username: &str) {
+    draft.disconnects.insert(username.to_owned());
 }
 
 /// Builds a membership with the priority specified in `object`.
@@ -134,7 +134,7 @@ fn is_member(client: &Client, group: &str) -> bool {
     client.groups.iter().any(|membership| membership.name == group)
 }
 
-fn without(client: &Client, group: &str) -> Client {
+fn without_group(client: &Client, group: &str) -> Client {
     let mut client = client.clone();
     client.groups.retain(|membership| membership.name != group);
     client

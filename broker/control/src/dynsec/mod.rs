@@ -61,7 +61,7 @@ pub struct Sender<'a> {
 
 impl Sender<'_> {
     /// Whether the policy allows this client to send commands.
-    pub fn may_command(self, policy: &Policy) -> bool {
+    pub fn can_send_commands(self, policy: &Policy) -> bool {
         self.permissions(policy)[0]
     }
 
@@ -96,7 +96,7 @@ pub struct Outcome {
     /// The command responses.
     pub responses: Responses,
     /// The users to disconnect. The empty name means anonymous clients.
-    pub kicks: BTreeSet<String>,
+    pub disconnects: BTreeSet<String>,
     /// Clients that were deleted and recreated. The updated policy does not show this, so the
     /// caller applies the deletions first, which ends their sessions.
     pub replaced: Vec<RecordKey>,
@@ -104,7 +104,7 @@ pub struct Outcome {
 
 impl From<Responses> for Outcome {
     fn from(responses: Responses) -> Self {
-        Self { responses, kicks: BTreeSet::new(), replaced: Vec::new() }
+        Self { responses, disconnects: BTreeSet::new(), replaced: Vec::new() }
     }
 }
 
@@ -113,25 +113,26 @@ impl Batch {
     /// the next one runs. The cost is that of the records touched and the users kicked.
     pub fn run(&self, policy: &Policy, context: Context<'_>) -> (Policy, Outcome) {
         let (mut draft, mut closed) = (Draft::new(policy, context), Ok(()));
-        let responses = self.answer(|command| {
-            if let Some((_, change)) = command.find(ACL_CHANGES) {
+        let responses = self.respond_with(|command| {
+            if let Some((_, change)) = command.look_up_in(ACL_CHANGES) {
                 return change(&mut draft, command).map(|()| None);
             }
-            closed = closed.clone().and_then(|()| draft.close_roles());
-            if let Some((_, change)) = command.find(CHANGES) {
+            closed = closed.clone().and_then(|()| draft.flush_roles());
+            if let Some((_, change)) = command.look_up_in(CHANGES) {
                 return change(&mut draft, command).map(|()| None);
             }
-            let (name, read) = command.find(query::QUERIES).ok_or(Failure::UnknownCommand)?;
-            Ok(Some((name, Data::Deferred(draft.copy_for_read()?, read(command)?))))
+            let (name, read) = command.look_up_in(query::QUERIES).ok_or(Failure::UnknownCommand)?;
+            Ok(Some((name, Data::Deferred(draft.snapshot()?, read(command)?))))
         });
         // This cannot fail after validation. If it does, no response may report success.
-        if let Err(failure) = closed.and_then(|()| draft.close_roles()) {
-            return (policy.clone(), self.fail(&failure).into());
+        if let Err(failure) = closed.and_then(|()| draft.flush_roles()) {
+            return (policy.clone(), self.fail_all(&failure).into());
         }
         let is_replaced =
             |name: &&String| policy.client(name).and(draft.policy.client(name)).is_some();
         let replaced = draft.deleted.iter().filter(is_replaced).map(|name| RecordKey::client(name));
-        let outcome = Outcome { responses, kicks: draft.kicks, replaced: replaced.collect() };
+        let outcome =
+            Outcome { responses, disconnects: draft.disconnects, replaced: replaced.collect() };
         (draft.policy, outcome)
     }
 }

@@ -46,7 +46,7 @@ impl Query {
         match self {
             Self::Client(username) => vec![username],
             Self::Clients(page) if page.is_verbose => {
-                page.cut(policy.clients()).map(|client| client.username.as_str()).collect()
+                page.paginate(policy.clients()).map(|client| client.username.as_str()).collect()
             }
             _ => Vec::new(),
         }
@@ -97,7 +97,7 @@ impl Query {
                 "clientCount": counts.clients,
                 "groupCount": counts.groups,
                 "roleCount": counts.roles,
-                "changeIndex": State::of(policy).change_index,
+                "changeIndex": State::from_policy(policy).change_index,
             })),
         })
     }
@@ -125,7 +125,7 @@ impl Page {
         }
     }
 
-    fn cut<T>(self, all: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
+    fn paginate<T>(self, all: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
         all.skip(self.offset).take(self.count)
     }
 
@@ -136,8 +136,8 @@ impl Page {
         view: impl Fn(&'a T) -> V,
     ) -> List<'a, V> {
         match self.is_verbose {
-            true => List::Views(self.cut(all).map(view).collect()),
-            false => List::Names(self.cut(all).map(name).collect()),
+            true => List::Views(self.paginate(all).map(view).collect()),
+            false => List::Names(self.paginate(all).map(name).collect()),
         }
     }
 }

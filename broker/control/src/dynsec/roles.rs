@@ -7,7 +7,7 @@ use mqtt_protocol::topic::validate_filter;
 use serde_json::{Map, Value};
 
 use super::Draft;
-use crate::batch::{Command, mqtt_text};
+use crate::batch::{Command, check_mqtt_text};
 use crate::failure::Failure;
 
 pub(super) fn create(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
@@ -15,7 +15,7 @@ pub(super) fn create(draft: &mut Draft<'_>, command: &Command) -> Result<(), Fai
     if role.name.is_empty() {
         return Err("Empty rolename".into());
     }
-    (role.text_name, role.text_description) = command.texts()?;
+    (role.text_name, role.text_description) = command.title_and_description()?;
     if let Some(allow) = field(&command.fields, "allowwildcardsubs") {
         role.allow_wildcard_subscriptions = allow.as_bool().ok_or("Invalid allowwildcardsubs")?;
     }
@@ -31,14 +31,14 @@ pub(super) fn delete(draft: &mut Draft<'_>, command: &Command) -> Result<(), Fai
     draft.role(name)?;
     let mut records = Vec::new();
     for mut client in draft.policy.clients_with_role(name).cloned() {
-        draft.withdraw(&mut client.roles, name)?;
+        draft.unassign_role(&mut client.roles, name)?;
         records.push(Record::Client(client));
     }
     for mut group in draft.policy.groups_with_role(name).cloned() {
-        draft.withdraw(&mut group.roles, name)?;
+        draft.unassign_role(&mut group.roles, name)?;
         records.push(Record::Group(group));
     }
-    draft.apply(records, Some(RecordKey::role(name)), holders(draft, name))
+    draft.apply(records, Some(RecordKey::role(name)), users_with_role(draft, name))
 }
 
 pub(super) fn modify(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
@@ -53,7 +53,7 @@ pub(super) fn modify(draft: &mut Draft<'_>, command: &Command) -> Result<(), Fai
         role.allow_wildcard_subscriptions = allow;
     }
     match changes_permissions {
-        true => draft.put_shared(Record::Role(role), holders),
+        true => draft.put_group_or_role(Record::Role(role), users_with_role),
         false => draft.apply([Record::Role(role)], None, Vec::new()),
     }
 }
@@ -61,7 +61,7 @@ pub(super) fn modify(draft: &mut Draft<'_>, command: &Command) -> Result<(), Fai
 pub(super) fn add_acl(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
     let name = command.rolename()?;
     let (_, acl) = (draft.role(name)?, new_acl(&command.fields)?);
-    draft.change_acls(name, &acl.topic, holders, |acls| {
+    draft.change_acls(name, &acl.topic, users_with_role, |acls| {
         if position(acls, &acl).is_some() {
             return Err("ACL with this topic already exists".into());
         }
@@ -72,15 +72,15 @@ pub(super) fn add_acl(draft: &mut Draft<'_>, command: &Command) -> Result<(), Fa
 
 pub(super) fn remove_acl(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
     let name = command.rolename()?;
-    let (_, acl) = (draft.role(name)?, acl(&command.fields)?);
-    draft.change_acls(name, &acl.topic, holders, |acls| {
+    let (_, acl) = (draft.role(name)?, parse_acl(&command.fields)?);
+    draft.change_acls(name, &acl.topic, users_with_role, |acls| {
         acls.remove(position(acls, &acl).ok_or(Failure::NotFound("ACL"))?);
         Ok(())
     })
 }
 
 /// The users that hold a role, directly or through a group.
-fn holders(draft: &Draft<'_>, role: &str) -> Vec<String> {
+fn users_with_role(draft: &Draft<'_>, role: &str) -> Vec<String> {
     let direct = draft.policy.clients_with_role(role).map(|client| client.username.clone());
     let members = draft.policy.groups_with_role(role).flat_map(|group| draft.members(&group.name));
     direct.chain(members).collect()
@@ -96,14 +96,14 @@ fn listed_acls(command: &Command) -> Result<Vec<Acl>, Failure> {
 }
 
 fn new_acl(object: &Map<String, Value>) -> Result<Acl, Failure> {
-    let acl = acl(object)?;
+    let acl = parse_acl(object)?;
     PlaceholderError::in_acl(&acl).map_or(Ok(acl), |mistake| Err(Failure::Placeholder(mistake)))
 }
 
-fn acl(object: &Map<String, Value>) -> Result<Acl, Failure> {
+fn parse_acl(object: &Map<String, Value>) -> Result<Acl, Failure> {
     let required = |key| text(object, key).ok_or(Failure::Invalid(key));
     let acl_type = AclType::parse(required("acltype")?).ok_or("Unknown acltype")?;
-    let topic = mqtt_text(required("topic")?, "Topic")?.to_owned();
+    let topic = check_mqtt_text(required("topic")?, "Topic")?.to_owned();
     validate_filter(&topic).map_err(|_| "Invalid ACL topic")?;
     Ok(Acl { acl_type, topic, priority: priority(object, 0), allow: allows(object) })
 }

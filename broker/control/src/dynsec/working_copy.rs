@@ -19,52 +19,52 @@ const KEPT_BYTES_MAX: usize = 8 << 20;
 
 pub(super) struct Draft<'a> {
     pub(super) policy: Policy,
-    pub(super) kicks: BTreeSet<String>,
+    pub(super) disconnects: BTreeSet<String>,
     /// The clients that were deleted.
     pub(super) deleted: BTreeSet<String>,
     /// The groups and roles whose users are in `kicks`.
-    kicked: BTreeSet<RecordKey>,
+    disconnected: BTreeSet<RecordKey>,
     context: Context<'a>,
     /// The sender's permissions before the batch.
     permissions: [bool; 3],
     /// The snapshot taken for the latest read.
     last_read: Option<Policy>,
     /// Roles with buffered ACL changes, written to `policy` when the run of ACL commands ends.
-    open_roles: BTreeMap<String, Role>,
-    /// The number of commands buffered in `open_roles`.
-    open_changes: u64,
-    kept_bytes: usize,
+    buffered_roles: BTreeMap<String, Role>,
+    /// The number of commands buffered in `buffered_roles`.
+    buffered_changes: u64,
+    snapshot_bytes: usize,
 }
 
 impl<'a> Draft<'a> {
     pub(super) fn new(policy: &Policy, context: Context<'a>) -> Self {
         let permissions = context.sender.permissions(policy);
-        let (kicks, deleted, kicked, last_read, kept_bytes) = Default::default();
-        let (open_roles, open_changes) = Default::default();
+        let (disconnects, deleted, disconnected, last_read, snapshot_bytes) = Default::default();
+        let (buffered_roles, buffered_changes) = Default::default();
         Self {
             policy: policy.clone(),
-            kicks,
+            disconnects,
             deleted,
-            kicked,
+            disconnected,
             context,
             permissions,
             last_read,
-            open_roles,
-            open_changes,
-            kept_bytes,
+            buffered_roles,
+            buffered_changes,
+            snapshot_bytes,
         }
     }
 
     /// Takes a snapshot for a read. It retains each record changed since the previous snapshot.
-    pub(super) fn copy_for_read(&mut self) -> Result<Box<Policy>, Failure> {
+    pub(super) fn snapshot(&mut self) -> Result<Box<Policy>, Failure> {
         if let Some(earlier) = self.last_read.replace(self.policy.clone()) {
             let records = self.policy.records();
             for key in records.keys_changed_since(earlier.records()) {
                 let bytes = records.get(&key).map_or(0, |record| record.json_bytes());
-                self.kept_bytes = self.kept_bytes.saturating_add(bytes);
+                self.snapshot_bytes = self.snapshot_bytes.saturating_add(bytes);
             }
         }
-        if self.kept_bytes > KEPT_BYTES_MAX {
+        if self.snapshot_bytes > KEPT_BYTES_MAX {
             return Err(Failure::TooManyVersions);
         }
         Ok(Box::new(self.policy.clone()))
@@ -87,13 +87,13 @@ impl<'a> Draft<'a> {
         removal: Option<RecordKey>,
         kicks: Vec<String>,
     ) -> Result<(), Failure> {
-        let mut state = State::of(&self.policy);
+        let mut state = State::from_policy(&self.policy);
         state.change_index = state.change_index.saturating_add(commands);
-        let mut edit = Edit::new(self.context.owner).put(state.record());
+        let mut edit = Edit::new(self.context.owner).put(state.to_record());
         edit.upserts.extend(upserts);
         if let Some(key) = removal {
             // Report the requested record, not a record that references it.
-            let owned = self.policy.records().check(edit.owner, &key);
+            let owned = self.policy.records().check_ownership(edit.owner, &key);
             owned.map_err(|ownership| Failure::Store(ownership.to_string()))?;
             edit.removals.push(key);
         }
@@ -104,7 +104,7 @@ impl<'a> Draft<'a> {
             return Err(Failure::LockOut);
         }
         self.policy = edited;
-        self.kicks.extend(kicks);
+        self.disconnects.extend(kicks);
         Ok(())
     }
 
@@ -125,15 +125,16 @@ impl<'a> Draft<'a> {
 
     /// Replaces a group or a role, and kicks its users. They are listed once in a batch: a user who
     /// joins later is kicked by that command.
-    pub(super) fn put_shared(
+    pub(super) fn put_group_or_role(
         &mut self,
         record: Record,
         users: impl Fn(&Self, &str) -> Vec<String>,
     ) -> Result<(), Failure> {
         let key = record.key();
-        let kicks = if self.kicked.contains(&key) { Vec::new() } else { users(self, key.name()) };
+        let kicks =
+            if self.disconnected.contains(&key) { Vec::new() } else { users(self, key.name()) };
         self.apply([record], None, kicks)?;
-        self.kicked.insert(key);
+        self.disconnected.insert(key);
         Ok(())
     }
 
@@ -148,28 +149,28 @@ impl<'a> Draft<'a> {
     ) -> Result<(), Failure> {
         // Only an ACL that may cover `$CONTROL` can lock the sender out.
         let is_harmless = !topic.starts_with(['$', '#', '+', '%']);
-        if let Some(role) = self.open_roles.get_mut(name)
+        if let Some(role) = self.buffered_roles.get_mut(name)
             && is_harmless
             && role.acls.len() < ACLS_PER_ROLE_MAX
         {
             change(&mut role.acls)?;
-            self.open_changes += 1;
+            self.buffered_changes += 1;
             return Ok(());
         }
-        if self.open_roles.contains_key(name) {
-            self.close_roles()?;
+        if self.buffered_roles.contains_key(name) {
+            self.flush_roles()?;
         }
         let mut role = self.role(name)?.clone();
         change(&mut role.acls)?;
-        self.put_shared(Record::Role(role.clone()), users)?;
-        self.open_roles.insert(name.to_owned(), role);
+        self.put_group_or_role(Record::Role(role.clone()), users)?;
+        self.buffered_roles.insert(name.to_owned(), role);
         Ok(())
     }
 
     /// Flushes the changes buffered by [`Self::change_acls`].
-    pub(super) fn close_roles(&mut self) -> Result<(), Failure> {
-        let roles = std::mem::take(&mut self.open_roles).into_values().map(Record::Role);
-        match std::mem::take(&mut self.open_changes) {
+    pub(super) fn flush_roles(&mut self) -> Result<(), Failure> {
+        let roles = std::mem::take(&mut self.buffered_roles).into_values().map(Record::Role);
+        match std::mem::take(&mut self.buffered_changes) {
             0 => Ok(()),
             changes => self.apply_many(changes, roles, None, Vec::new()),
         }
@@ -190,10 +191,10 @@ impl<'a> Draft<'a> {
     /// The members of a group, with the empty name if it is the anonymous group.
     pub(super) fn members(&self, group: &str) -> Vec<String> {
         let members = self.policy.members_of(group).map(|client| client.username.clone());
-        members.chain(self.is_anonymous(group).then(String::new)).collect()
+        members.chain(self.is_anonymous_group(group).then(String::new)).collect()
     }
 
-    pub(super) fn is_anonymous(&self, group: &str) -> bool {
+    pub(super) fn is_anonymous_group(&self, group: &str) -> bool {
         self.policy.settings().anonymous_group.as_deref() == Some(group)
     }
 
@@ -212,7 +213,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Adds the command's role to a list. Returns `held` if it is already present.
-    pub(super) fn assign(
+    pub(super) fn assign_role(
         &self,
         roles: &mut Vec<RoleAssignment>,
         command: &Command,
@@ -227,7 +228,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Removes a role from a list, even if the role has been deleted.
-    pub(super) fn withdraw(
+    pub(super) fn unassign_role(
         &self,
         roles: &mut Vec<RoleAssignment>,
         name: &str,

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use broker_admin_api::LimitUser;
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 use broker_policy::team::TeamId;
 
 use super::{Load, NameHash, Owner};
@@ -30,7 +30,7 @@ pub struct Holding<'a> {
 impl<'a> Holding<'a> {
     /// What a client holds.
     #[must_use]
-    pub fn of(client_id: &'a str, username: Option<&'a str>, load: Load) -> Self {
+    pub fn of_client(client_id: &'a str, username: Option<&'a str>, load: Load) -> Self {
         Self { owner: Owner::of(client_id, username), label: Ok((client_id, username)), load }
     }
 
@@ -57,7 +57,7 @@ pub struct LargestUsers {
     users: HashMap<NameHash, Total>,
 }
 
-fn cut(name: &str) -> String {
+fn truncate(name: &str) -> String {
     name.chars().take(NAME_CHARS_MAX).collect()
 }
 
@@ -87,18 +87,18 @@ impl LargestUsers {
             total.lead = total.lead.saturating_sub(amount);
         } else {
             (total.client, total.lead) = (owner.client, amount - total.lead);
-            total.named.username = label.ok().and_then(|(_, user)| name_of(user)).map(cut);
-            total.named.client_id = label.ok().map(|(client_id, _)| cut(client_id));
-            total.named.topic = label.err().map(cut);
+            total.named.username = label.ok().and_then(|(_, user)| login_name(user)).map(truncate);
+            total.named.client_id = label.ok().map(|(client_id, _)| truncate(client_id));
+            total.named.topic = label.err().map(truncate);
         }
     }
 
     /// Takes the names of a client, for the items that have only their hashes.
-    pub fn identify(&mut self, Holding { owner, label, .. }: Holding<'_>) {
+    pub fn record_names(&mut self, Holding { owner, label, .. }: Holding<'_>) {
         if let (Some(total), Ok((client_id, username))) = (self.users.get_mut(&owner.user), label) {
-            total.named.username = name_of(username).map(cut);
+            total.named.username = login_name(username).map(truncate);
             if total.client == owner.client {
-                total.named.client_id = Some(cut(client_id));
+                total.named.client_id = Some(truncate(client_id));
             }
         }
     }
@@ -127,10 +127,10 @@ mod tests {
         let mut all = LargestUsers::new(true, None);
         for number in 0..3 * TRACKED_MAX {
             let device = format!("device-{number}");
-            all.add(Holding::of(&device, Some(&device), Load::one(10)));
-            all.add(Holding::of(&device, Some("fleet"), Load::one(1)));
-            all.add(Holding::of("pump", Some("fleet"), Load::one(2)));
-            all.add(Holding::of("tab", None, Load::one(1)));
+            all.add(Holding::of_client(&device, Some(&device), Load::one(10)));
+            all.add(Holding::of_client(&device, Some("fleet"), Load::one(1)));
+            all.add(Holding::of_client("pump", Some("fleet"), Load::one(2)));
+            all.add(Holding::of_client("tab", None, Load::one(1)));
             assert!(all.users.len() <= TRACKED_MAX);
         }
         let named = Vec::from_iter(all.finish().iter().take(2).map(ToString::to_string));
@@ -145,7 +145,7 @@ mod tests {
     fn a_small_queue_among_equally_large_ones_is_not_named() {
         let mut all = LargestUsers::new(true, None);
         for (client_id, bytes) in [("tab-1", 1_000), ("tab-2", 1_000), ("backend", 10)] {
-            all.add(Holding::of(client_id, Some("app"), Load::one(bytes)));
+            all.add(Holding::of_client(client_id, Some("app"), Load::one(bytes)));
         }
         assert_eq!(all.finish()[0].client_id.as_deref(), Some("tab-1"));
     }
@@ -155,11 +155,11 @@ mod tests {
         let named = |session: Option<Holding<'_>>| {
             let mut all = LargestUsers::new(false, None);
             all.add(Holding::on_topic(Owner::of("pump", Some("fleet")), "log/1", Load::one(5)));
-            session.into_iter().for_each(|it| all.identify(it));
+            session.into_iter().for_each(|it| all.record_names(it));
             all.finish()[0].to_string()
         };
         assert_eq!(named(None), r#"a user with 1 (topic "log/1")"#);
-        let session = Holding::of("pump", Some("fleet"), Load::default());
+        let session = Holding::of_client("pump", Some("fleet"), Load::default());
         assert_eq!(named(Some(session)), r#"user "fleet" with 1 (client "pump", topic "log/1")"#);
     }
 }

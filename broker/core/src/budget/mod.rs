@@ -140,7 +140,7 @@ impl Budget {
     /// The same for a team, whose backlog may be above a lowered quota. That must not shut out its
     /// connected clients, so each of them can always queue a small part of the limit.
     #[cold]
-    pub(crate) fn admits_of_team(&self, queue: Load, bytes: u64, is_connected: bool) -> bool {
+    pub(crate) fn admits_team_queued(&self, queue: Load, bytes: u64, is_connected: bool) -> bool {
         let Load { count, bytes: held } = queue + Load::one(bytes);
         self.admits_queued(queue, bytes, is_connected)
             || is_connected
@@ -164,7 +164,7 @@ impl Budget {
     /// The same for a team.
     #[cold]
     pub(crate) fn is_team_crowded_by(&self, queue: Load) -> bool {
-        !self.with_headroom(queue).admits_of_team(queue.times(HEADROOM), 0, true)
+        !self.with_headroom(queue).admits_team_queued(queue.times(HEADROOM), 0, true)
             && queue != Load::default()
     }
 
@@ -184,7 +184,7 @@ impl Budget {
 
     /// Whether nobody is admitted.
     #[inline]
-    pub(crate) fn is_spent(&self) -> bool {
+    pub(crate) fn is_exhausted(&self) -> bool {
         !self.admits(Load::default(), Reserve::Last)
     }
 

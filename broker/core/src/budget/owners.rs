@@ -1,6 +1,6 @@
 //! Counts what each client, user and team keeps in a store that all of them share. Pure.
 
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 use broker_policy::team::{Quotas, TeamId};
 
 use super::{Budget, Load, Reserve};
@@ -31,7 +31,7 @@ impl NameHash {
 
     /// The hash of a stored username. All anonymous clients count as one user.
     pub(crate) fn of_user(username: Option<&str>) -> Self {
-        Self::of(name_of(username).unwrap_or("\0"))
+        Self::of(login_name(username).unwrap_or("\0"))
     }
 }
 
@@ -51,8 +51,8 @@ impl Owner {
 
     /// The owner of an item of which a client has only one, such as its session. That is its user.
     /// A device that is its own user is always small, so it needs no entry.
-    pub(crate) fn of_single(client_id: &str, username: Option<&str>) -> Self {
-        let user = (name_of(username) != Some(client_id)).then(|| NameHash::of_user(username));
+    pub(crate) fn of_single_item(client_id: &str, username: Option<&str>) -> Self {
+        let user = (login_name(username) != Some(client_id)).then(|| NameHash::of_user(username));
         Self { user: user.unwrap_or_default(), team: TeamId::of_name(client_id), ..Self::default() }
     }
 
@@ -75,21 +75,21 @@ enum Key {
 pub(crate) struct Owners(Sorted<(Key, Load)>);
 
 impl Owners {
-    fn held(&self, key: Key) -> Load {
+    fn load_of(&self, key: Key) -> Load {
         self.0.value(&key).copied().unwrap_or_default()
     }
 
-    pub(crate) fn of_team(&self, team: TeamId) -> Load {
-        self.held(Key::Team(team))
+    pub(crate) fn team_load(&self, team: TeamId) -> Load {
+        self.load_of(Key::Team(team))
     }
 
     pub(crate) fn add(&mut self, owner: Owner, item: Load) {
-        owner.accounts().for_each(|key| self.0.set(&key, self.held(key) + item));
+        owner.accounts().for_each(|key| self.0.set(&key, self.load_of(key) + item));
     }
 
     pub(crate) fn remove(&mut self, owner: Owner, item: Load) {
         for key in owner.accounts() {
-            match self.held(key) - item {
+            match self.load_of(key) - item {
                 Load { count: 0, .. } => _ = self.0.take(&key),
                 left => self.0.set(&key, left),
             }
@@ -105,7 +105,7 @@ impl Owners {
         limit: Load,
     ) -> bool {
         quotas.percent(team).is_none_or(|percent| {
-            let (used, quota) = (self.of_team(team) + more, limit.percent(percent));
+            let (used, quota) = (self.team_load(team) + more, limit.percent(percent));
             (more.count == 0 || used.count <= quota.count)
                 && (more.bytes == 0 || used.bytes <= quota.bytes)
         })
@@ -114,20 +114,21 @@ impl Owners {
     /// Whether the owner may add an item: because its client, or its whole user, holds little.
     pub(crate) fn admits(&self, budget: &Budget, owner: Owner, item: Load) -> bool {
         budget.is_within_limit()
-            || budget.admits(self.held(Key::Name(owner.client)) + item, Reserve::Common)
-            || budget.admits(self.held(Key::Name(owner.user)) + item, Reserve::Last)
+            || budget.admits(self.load_of(Key::Name(owner.client)) + item, Reserve::Common)
+            || budget.admits(self.load_of(Key::Name(owner.user)) + item, Reserve::Last)
     }
 
     /// Whether an offline queue may have this size, because its user would be small even if all
     /// its sessions, which `self` counts, held as much.
     pub(crate) fn admits_offline(&self, budget: &Budget, owner: Owner, queue: Load) -> bool {
-        budget.admits(queue.times(self.held(Key::Name(owner.user)).count.max(1)), Reserve::Offline)
+        budget
+            .admits(queue.times(self.load_of(Key::Name(owner.user)).count.max(1)), Reserve::Offline)
     }
 
-    /// Like [`Self::admits`], for the result of [`Owner::of_single`].
+    /// Like [`Self::admits`], for the result of [`Owner::of_single_item`].
     pub(crate) fn admits_single(&self, budget: &Budget, owner: Owner, item: Load) -> bool {
         budget.is_within_limit()
-            || budget.admits(self.held(Key::Name(owner.user)) + item, Reserve::Common)
+            || budget.admits(self.load_of(Key::Name(owner.user)) + item, Reserve::Common)
     }
 }
 

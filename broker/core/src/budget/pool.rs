@@ -35,11 +35,11 @@ impl Pool {
     }
 
     /// The number of engines.
-    pub(crate) fn accounts(&self) -> u64 {
+    pub(crate) fn account_count(&self) -> u64 {
         self.0.accounts.load(Relaxed)
     }
 
-    pub(crate) fn open(&self) -> Account {
+    pub(crate) fn open_account(&self) -> Account {
         self.0.accounts.fetch_add(1, Relaxed);
         Account { pool: self.clone(), reported: Load::default() }
     }
@@ -72,7 +72,7 @@ impl Account {
 
 impl Default for Account {
     fn default() -> Self {
-        Pool::default().open()
+        Pool::default().open_account()
     }
 }
 

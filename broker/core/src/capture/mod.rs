@@ -100,7 +100,7 @@ impl TapEntry {
 #[derive(Debug, Default)]
 pub struct Capture {
     /// The oldest first.
-    pub seen: Vec<TapEntry>,
+    pub entries: Vec<TapEntry>,
     /// Later entries dropped because the buffer was full.
     pub dropped: u64,
     bytes: usize,
@@ -111,13 +111,13 @@ pub struct Capture {
 impl Capture {
     /// Builds the entry only if the buffer has capacity, so overflow is cheap.
     fn add(&mut self, make: impl FnOnce() -> TapEntry) {
-        if self.seen.len() >= CATCH_ENTRIES_MAX || self.bytes >= CATCH_BYTES_MAX {
+        if self.entries.len() >= CATCH_ENTRIES_MAX || self.bytes >= CATCH_BYTES_MAX {
             self.dropped += 1;
             return;
         }
         let seen = make();
         self.bytes += seen.bytes();
-        self.seen.push(seen);
+        self.entries.push(seen);
     }
 }
 
@@ -125,15 +125,15 @@ impl Capture {
 #[derive(Debug, Default)]
 pub struct Captures {
     /// By the number of the tap.
-    pub catches: Vec<(u64, Capture)>,
+    pub by_tap: Vec<(u64, Capture)>,
     /// `None` unless a tap covers all topics.
-    pub tally: Option<TopicStats>,
+    pub topic_stats: Option<TopicStats>,
 }
 
 #[derive(Debug)]
 struct Tap {
     spec: TapSpec,
-    catch: Capture,
+    capture: Capture,
     /// Connections whose CONNECT has this client ID. Rejected ones have no session to match by.
     connecting: VecDeque<ConnectionId>,
 }
@@ -142,7 +142,7 @@ struct Tap {
 #[derive(Debug, Default)]
 pub(crate) struct Taps {
     taps: Vec<Tap>,
-    tally: Option<TopicStats>,
+    topic_stats: Option<TopicStats>,
     /// The last topic and its matching taps, cached for all deliveries of a message.
     matched: (String, Marks),
     /// The user and reason for a login that the driver is about to reject.
@@ -151,60 +151,60 @@ pub(crate) struct Taps {
 
 impl Taps {
     /// Drains the captures of `taps`, and reconfigures them to match `specs`.
-    pub(crate) fn exchange(taps: &mut Option<Box<Self>>, specs: &[TapSpec]) -> Captures {
-        let Self { taps: mut earlier, tally, .. } = *taps.take().unwrap_or_default();
-        let take = |tap: &mut Tap| (tap.spec.number, std::mem::take(&mut tap.catch));
-        let catches = earlier.iter_mut().map(take).collect();
+    pub(crate) fn drain_and_configure(taps: &mut Option<Box<Self>>, specs: &[TapSpec]) -> Captures {
+        let Self { taps: mut earlier, topic_stats, .. } = *taps.take().unwrap_or_default();
+        let take = |tap: &mut Tap| (tap.spec.number, std::mem::take(&mut tap.capture));
+        let by_tap = earlier.iter_mut().map(take).collect();
         let tap = |spec: &TapSpec| {
             let same = earlier.iter_mut().find(|tap| tap.spec.number == spec.number);
             let connecting = same.map(|tap| std::mem::take(&mut tap.connecting));
             let (spec, connecting) = (spec.clone(), connecting.unwrap_or_default());
-            Tap { spec, catch: Capture::default(), connecting }
+            Tap { spec, capture: Capture::default(), connecting }
         };
         let trees = specs.iter().filter(|spec| spec.subject == Subject::AllTopics);
         let next = Self {
             taps: specs.iter().take(TAPS_MAX).map(tap).collect(),
-            tally: trees.map(|spec| spec.has_payloads).max().map(TopicStats::new),
+            topic_stats: trees.map(|spec| spec.has_payloads).max().map(TopicStats::new),
             ..Self::default()
         };
         *taps = (!specs.is_empty()).then(|| Box::new(next));
-        Captures { catches, tally }
+        Captures { by_tap, topic_stats }
     }
 
     /// Timestamps the entries added since the last call.
-    pub(crate) fn stamp(&mut self, now: Millis) {
-        for Tap { catch, .. } in &mut self.taps {
-            for seen in &mut catch.seen[catch.stamped..] {
+    pub(crate) fn timestamp_entries(&mut self, now: Millis) {
+        for Tap { capture, .. } in &mut self.taps {
+            for seen in &mut capture.entries[capture.stamped..] {
                 if let TapEntry::Event(event) = seen {
                     event.at_ms = now.0;
                 }
             }
-            catch.stamped = catch.seen.len();
+            capture.stamped = capture.entries.len();
         }
     }
 
-    fn marks(&self, is_meant: impl Fn(&Tap) -> bool) -> Marks {
+    fn select_taps(&self, is_meant: impl Fn(&Tap) -> bool) -> Marks {
         let mark = |(position, tap): (usize, &Tap)| Marks::from(is_meant(tap)) << position;
         self.taps.iter().enumerate().map(mark).sum()
     }
 
     /// The traces of this client.
-    pub(crate) fn of_client(&self, client_id: &str) -> Marks {
-        self.marks(|tap| matches!(&tap.spec.subject, Subject::Client(id) if id == client_id))
+    pub(crate) fn client_traces(&self, client_id: &str) -> Marks {
+        self.select_taps(|tap| matches!(&tap.spec.subject, Subject::Client(id) if id == client_id))
     }
 
     /// The traces of the client ID in this connection's CONNECT.
-    pub(crate) fn of_connecting(&self, id: ConnectionId) -> Marks {
-        self.marks(|tap| tap.connecting.contains(&id))
+    pub(crate) fn connecting_traces(&self, id: ConnectionId) -> Marks {
+        self.select_taps(|tap| tap.connecting.contains(&id))
     }
 
     /// The traces of this topic.
-    pub(crate) fn of_topic(&mut self, topic: &str) -> Marks {
+    pub(crate) fn topic_traces(&mut self, topic: &str) -> Marks {
         if !self.has_topic_traces() {
             return 0;
         }
         if self.matched.0 != topic {
-            self.matched.1 = self.marks(
+            self.matched.1 = self.select_taps(
                 |tap| matches!(&tap.spec.subject, Subject::Topic(filter) if matches(filter, topic)),
             );
             topic.clone_into(&mut self.matched.0);
@@ -217,15 +217,15 @@ impl Taps {
     }
 
     /// Associates a connection with the client ID from its CONNECT.
-    pub(crate) fn note_connect(&mut self, id: ConnectionId, client_id: &str) {
-        let marks = self.of_client(client_id);
-        for Tap { connecting, .. } in self.marked(marks) {
+    pub(crate) fn track_connect(&mut self, id: ConnectionId, client_id: &str) {
+        let marks = self.client_traces(client_id);
+        for Tap { connecting, .. } in self.selected_mut(marks) {
             connecting.truncate(CONNECTING_MAX - 1);
             connecting.push_front(id);
         }
     }
 
-    fn marked(&mut self, marks: Marks) -> impl Iterator<Item = &mut Tap> {
+    fn selected_mut(&mut self, marks: Marks) -> impl Iterator<Item = &mut Tap> {
         let taps = self.taps.iter_mut().enumerate();
         taps.filter(move |(position, _)| marks >> position & 1 == 1).map(|(_, tap)| tap)
     }
@@ -237,11 +237,11 @@ impl Taps {
         message: Option<&Publish<'_>>,
         make: impl Fn() -> TraceEvent,
     ) {
-        for Tap { spec, catch, .. } in self.marked(marks) {
-            catch.add(|| {
+        for Tap { spec, capture, .. } in self.selected_mut(marks) {
+            capture.add(|| {
                 let mut event = make();
                 if let Subject::Client(id) = &spec.subject {
-                    event.client_id = Some(shortened(id));
+                    event.client_id = Some(truncate_text(id));
                 }
                 let shown = message.filter(|one| spec.has_payloads && !is_secret(one.topic));
                 event.payload = shown.map(|one| Payload::of(one.payload, TRACED_PAYLOAD_BYTES_MAX));
@@ -251,16 +251,21 @@ impl Taps {
     }
 
     /// Records a message published on this engine.
-    pub(crate) fn count(&mut self, now: Millis, client_id: Option<&str>, publish: &Publish<'_>) {
-        if let Some(tally) = &mut self.tally {
-            tally.count(now, publish);
+    pub(crate) fn record_publish(
+        &mut self,
+        now: Millis,
+        client_id: Option<&str>,
+        publish: &Publish<'_>,
+    ) {
+        if let Some(tally) = &mut self.topic_stats {
+            tally.record_publish(now, publish);
         }
-        for Tap { spec, catch, .. } in &mut self.taps {
+        for Tap { spec, capture, .. } in &mut self.taps {
             if let Subject::Messages(filter) = &spec.subject
                 && matches(filter, publish.topic)
                 && !is_secret(publish.topic)
             {
-                catch.add(|| TapEntry::Message(watched(now, client_id, publish)));
+                capture.add(|| TapEntry::Message(watched_message(now, client_id, publish)));
             }
         }
     }
@@ -272,30 +277,30 @@ fn is_secret(topic: &str) -> bool {
 }
 
 /// Truncates a long client-supplied string, appending `…`.
-pub(crate) fn shortened(text: &str) -> String {
+pub(crate) fn truncate_text(text: &str) -> String {
     match text.len() > TEXT_BYTES_MAX {
         true => format!("{}…", &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]),
         false => text.to_owned(),
     }
 }
 
-fn watched(now: Millis, client_id: Option<&str>, publish: &Publish<'_>) -> WatchedMessage {
+fn watched_message(now: Millis, client_id: Option<&str>, publish: &Publish<'_>) -> WatchedMessage {
     let of = &publish.properties;
     let pairs = of.user_properties.iter().take(USER_PROPERTIES_MAX);
     WatchedMessage {
         at_ms: now.0,
         broker: String::new(),
-        topic: shortened(publish.topic),
-        client_id: client_id.map(shortened),
+        topic: truncate_text(publish.topic),
+        client_id: client_id.map(truncate_text),
         qos: publish.qos.as_u8(),
         retain: publish.retain,
         payload: Payload::of(publish.payload, WATCHED_PAYLOAD_BYTES_MAX),
         properties: WatchedProperties {
-            content_type: of.content_type.map(shortened),
-            response_topic: of.response_topic.map(shortened),
+            content_type: of.content_type.map(truncate_text),
+            response_topic: of.response_topic.map(truncate_text),
             correlation_data: of.correlation_data.map(|data| Payload::of(data, TEXT_BYTES_MAX)),
             message_expiry_seconds: of.message_expiry_seconds,
-            user_properties: pairs.map(|(name, value)| [name, value].map(shortened)).collect(),
+            user_properties: pairs.map(|(name, value)| [name, value].map(truncate_text)).collect(),
         },
     }
 }

@@ -60,10 +60,10 @@ pub struct TopicStats {
     pub unlisted: u64,
     has_payloads: bool,
     bytes: usize,
-    looks: u64,
+    samples: u64,
     /// The values of `messages` at the last and the next sample.
-    looked_at: u64,
-    look_at: u64,
+    last_sample_at: u64,
+    next_sample_at: u64,
 }
 
 impl TopicStats {
@@ -74,28 +74,32 @@ impl TopicStats {
     /// Whether messages were skipped. They are attributed to the next sampled message.
     #[must_use]
     pub const fn is_sampled(&self) -> bool {
-        self.looks < self.messages
+        self.samples < self.messages
     }
 
-    pub(super) fn count(&mut self, now: Millis, publish: &Publish<'_>) {
+    pub(super) fn record_publish(&mut self, now: Millis, publish: &Publish<'_>) {
         self.messages += 1;
-        if self.messages < self.look_at {
+        if self.messages < self.next_sample_at {
             return;
         }
-        let messages = self.messages - std::mem::replace(&mut self.looked_at, self.messages);
-        self.looks += 1;
+        let messages = self.messages - std::mem::replace(&mut self.last_sample_at, self.messages);
+        self.samples += 1;
         // A fixed interval would keep sampling the same few devices if they publish in rotation.
-        let spread = (2_u64 << (self.looks / LOOKS_PER_STEP).min(24)) - 1;
-        let mixed = (self.looks ^ now.0).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+        let spread = (2_u64 << (self.samples / LOOKS_PER_STEP).min(24)) - 1;
+        let mixed = (self.samples ^ now.0).wrapping_mul(0x9E37_79B9_7F4A_7C15);
         let chance = (mixed ^ mixed >> 32).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
-        self.look_at = self.messages + 1 + chance % spread;
-        self.look(now, publish, Count { messages, bytes: messages * publish.payload.len() as u64 });
+        self.next_sample_at = self.messages + 1 + chance % spread;
+        self.record_sample(
+            now,
+            publish,
+            Count { messages, bytes: messages * publish.payload.len() as u64 },
+        );
     }
 
-    fn look(&mut self, now: Millis, publish: &Publish<'_>, count: Count) {
+    fn record_sample(&mut self, now: Millis, publish: &Publish<'_>, count: Count) {
         let Publish { topic, payload, qos, retain, .. } = *publish;
         if topic.len() > TEXT_BYTES_MAX {
-            return self.leave_out(topic, count);
+            return self.count_unlisted(topic, count);
         }
         let has_room = self.topics.len() < TOPICS_MAX && self.bytes < BYTES_MAX;
         let (total, last) = match self.topics.get_mut(topic) {
@@ -106,7 +110,7 @@ impl TopicStats {
                 let new = (Count::default(), LastSeen { payload, ..LastSeen::default() });
                 self.topics.entry(topic.into()).or_insert(new)
             }
-            None => return self.leave_out(topic, count),
+            None => return self.count_unlisted(topic, count),
         };
         *total += count;
         (last.at_ms, last.qos, last.retain) = (now.0, qos, retain);
@@ -118,7 +122,7 @@ impl TopicStats {
         }
     }
 
-    fn leave_out(&mut self, topic: &str, count: Count) {
+    fn count_unlisted(&mut self, topic: &str, count: Count) {
         self.unlisted += count.messages;
         let level = topic.split('/').next().unwrap_or_default();
         if let Some(known) = self.others.get_mut(level) {

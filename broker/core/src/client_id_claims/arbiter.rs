@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::Claim;
-use super::holders::{Holder, Holders, ReportStart, RetiredClaims, enter};
+use super::holders::{Holder, Holders, ReportStart, RetiredClaims, upsert_holder};
 use super::message::{Denial, FromArbiter, ReportedClaim, RequestId, ToArbiter};
 use super::{
-    RECOVERY_MILLIS_MAX, RECOVERY_REQUESTS_MAX, SETTLE_MILLIS_MAX, STEP_CLAIMS_MAX, skip_over,
+    RECOVERY_MILLIS_MAX, RECOVERY_REQUESTS_MAX, SETTLE_MILLIS_MAX, STEP_CLAIMS_MAX, pop_obsolete,
 };
 use crate::types::{ClientId, Millis, NodeId};
 
@@ -24,7 +24,7 @@ pub struct Arbiter {
     /// Nodes that have started a report in this term and have stayed connected since.
     reported: BTreeSet<NodeId>,
     /// Nodes that have started a report in this term. A later report supersedes it.
-    has_spoken: BTreeSet<NodeId>,
+    ever_reported: BTreeSet<NodeId>,
     /// Reports in progress. A node's first report supersedes nothing.
     reporting: BTreeMap<NodeId, Option<ReportStart>>,
     recovery: Option<Recovery>,
@@ -63,7 +63,7 @@ impl Arbiter {
             holders: Holders::default(),
             round: 0,
             reported: BTreeSet::new(),
-            has_spoken: BTreeSet::new(),
+            ever_reported: BTreeSet::new(),
             reporting: BTreeMap::new(),
             recovery: Some(Recovery { expected, deadline }),
             waiting: VecDeque::new(),
@@ -75,7 +75,7 @@ impl Arbiter {
 
     /// Continues grant numbers after `seq`, since a node may lead twice in one term.
     #[must_use]
-    pub const fn behind(mut self, seq: u64) -> Self {
+    pub const fn starting_after(mut self, seq: u64) -> Self {
         self.last_seq = seq;
         self
     }
@@ -124,12 +124,12 @@ impl Arbiter {
                     if first {
                         self.begin_report(node, requests_below);
                     }
-                    self.enter_part(now, node, last, held);
+                    self.apply_part(now, node, last, held);
                 }
             }
             ToArbiter::Request { term, request, client_id } => {
                 if term == self.term {
-                    self.request(now, node, request, client_id);
+                    self.handle_request(now, node, request, client_id);
                 }
             }
             ToArbiter::Release { client_id, claim } => {
@@ -137,14 +137,14 @@ impl Arbiter {
                 self.grant_next(now, &client_id, claim);
             }
             ToArbiter::Settled { client_id, claim, cleared } => {
-                self.settled(node, &client_id, claim, &cleared);
+                self.on_settled(node, &client_id, claim, &cleared);
                 self.grant_next(now, &client_id, claim);
             }
         }
     }
 
     /// Handles a new link to `node`, which must report before it requests claims.
-    pub fn node_up(&mut self, node: NodeId) {
+    pub fn on_node_up(&mut self, node: NodeId) {
         if let Some(recovery) = &mut self.recovery {
             recovery.expected.insert(node);
         }
@@ -152,7 +152,7 @@ impl Arbiter {
     }
 
     /// Handles a lost link to `node`. Its claims remain, since it may still be alive.
-    pub fn node_down(&mut self, now: Millis, node: NodeId) {
+    pub fn on_node_down(&mut self, now: Millis, node: NodeId) {
         self.reported.remove(&node);
         self.reporting.remove(&node);
         if let Some(recovery) = &mut self.recovery {
@@ -163,10 +163,10 @@ impl Arbiter {
     }
 
     /// Drops the claims of a node that has permanently left the cluster.
-    pub fn node_removed(&mut self, now: Millis, node: NodeId) {
-        self.node_down(now, node);
-        let cut = self.cut(RequestId(u64::MAX));
-        self.holders.outdate(node, cut);
+    pub fn on_node_removed(&mut self, now: Millis, node: NodeId) {
+        self.on_node_down(now, node);
+        let cut = self.start_round(RequestId(u64::MAX));
+        self.holders.invalidate_before(node, cut);
     }
 
     /// When to call [`Self::handle_timeout`]. Any call may change it.
@@ -191,7 +191,7 @@ impl Arbiter {
 
     /// Whether [`Self::step`] has work.
     #[must_use]
-    pub fn has_steps(&self) -> bool {
+    pub fn has_pending_work(&self) -> bool {
         self.holders.is_sweeping() || self.recovery.is_none() && !self.waiting.is_empty()
     }
 
@@ -207,51 +207,57 @@ impl Arbiter {
         self.holders.retire()
     }
 
-    fn cut(&mut self, requests_below: RequestId) -> ReportStart {
+    fn start_round(&mut self, requests_below: RequestId) -> ReportStart {
         self.round = self.round.saturating_add(1);
         ReportStart { round: self.round, requests_below }
     }
 
     fn begin_report(&mut self, node: NodeId, requests_below: RequestId) {
-        let cut = (!self.has_spoken.insert(node)).then(|| self.cut(requests_below));
+        let cut = (!self.ever_reported.insert(node)).then(|| self.start_round(requests_below));
         self.reporting.insert(node, cut);
         self.reported.insert(node);
     }
 
-    fn enter_part(&mut self, now: Millis, node: NodeId, last: bool, held: Vec<ReportedClaim>) {
+    fn apply_part(&mut self, now: Millis, node: NodeId, last: bool, held: Vec<ReportedClaim>) {
         // If a link failure lost the start of the report, a later part cannot invalidate claims,
         // but the claims that it lists are still valid.
         for holding in held {
-            self.hold(now, node, holding);
+            self.record_reported_claim(now, node, holding);
         }
         if !last {
             self.output.push((node, FromArbiter::Entered { term: self.term }));
         } else if let Some(Some(cut)) = self.reporting.remove(&node) {
-            self.holders.outdate(node, cut);
+            self.holders.invalidate_before(node, cut);
         }
         self.end_recovery_when_complete(now);
     }
 
-    const fn holder(&self, node: NodeId, claim: Claim, settled: bool) -> Holder {
+    const fn new_holder(&self, node: NodeId, claim: Claim, settled: bool) -> Holder {
         Holder { node, claim, request: RequestId(0), round: self.round, settled }
     }
 
     /// Records a reported claim, or revokes it if a newer one is live.
-    fn hold(&mut self, now: Millis, node: NodeId, holding: ReportedClaim) {
+    fn record_reported_claim(&mut self, now: Millis, node: NodeId, holding: ReportedClaim) {
         let ReportedClaim { client_id, claim, settled } = holding;
         if !settled {
             self.await_settled(now, &client_id, claim);
         }
-        let holder = self.holder(node, claim, settled);
-        let holders = self.holders.change(&client_id, |holders| enter(holders, holder));
+        let holder = self.new_holder(node, claim, settled);
+        let holders = self.holders.change(&client_id, |holders| upsert_holder(holders, holder));
         revoke_below_live(holders, &client_id, &mut self.output);
     }
 
-    fn request(&mut self, now: Millis, node: NodeId, request: RequestId, client_id: ClientId) {
+    fn handle_request(
+        &mut self,
+        now: Millis,
+        node: NodeId,
+        request: RequestId,
+        client_id: ClientId,
+    ) {
         let denial = if !self.reported.contains(&node) {
             Denial::NotReported
         } else if self.recovery.is_none() && self.waiting.is_empty() {
-            return self.grant_in_turn(now, node, request, client_id);
+            return self.grant_or_enqueue(now, node, request, client_id);
         } else if self.waiting.len() < RECOVERY_REQUESTS_MAX {
             return self.waiting.push_back((node, request, client_id));
         } else {
@@ -263,7 +269,13 @@ impl Arbiter {
 
     /// Grants a claim unless an earlier grant is unsettled. Serialising takeovers ensures that a
     /// session is never requested in two directions.
-    fn grant_in_turn(&mut self, now: Millis, node: NodeId, request: RequestId, client: ClientId) {
+    fn grant_or_enqueue(
+        &mut self,
+        now: Millis,
+        node: NodeId,
+        request: RequestId,
+        client: ClientId,
+    ) {
         if let Some(contended) = self.contended.get_mut(&client) {
             contended.waiting.retain(|(waiting, _)| *waiting != node);
             contended.waiting.push_back((node, request));
@@ -278,11 +290,11 @@ impl Arbiter {
             return;
         }
         let Some(contended) = self.contended.remove(client_id) else { return };
-        skip_over(&mut self.settle_deadlines, |(_, client_id, claim)| {
+        pop_obsolete(&mut self.settle_deadlines, |(_, client_id, claim)| {
             self.contended.get(client_id).is_none_or(|contended| contended.claim != *claim)
         });
         for (node, request) in contended.waiting {
-            self.grant_in_turn(now, node, request, client_id.clone());
+            self.grant_or_enqueue(now, node, request, client_id.clone());
         }
     }
 
@@ -300,12 +312,12 @@ impl Arbiter {
     fn grant(&mut self, now: Millis, node: NodeId, request: RequestId, client_id: ClientId) {
         self.last_seq += 1;
         let claim = Claim { term: self.term, seq: self.last_seq };
-        let holder = Holder { request, ..self.holder(node, claim, false) };
+        let holder = Holder { request, ..self.new_holder(node, claim, false) };
         // A node that is still reporting may hold the client ID, so it is asked to release it.
         let mut previous: Vec<NodeId> = self.reporting.keys().copied().collect();
         self.holders.change(&client_id, |holders| {
             previous.extend(holders.iter().map(|holder| holder.node));
-            enter(holders, holder);
+            upsert_holder(holders, holder);
         });
         previous.sort_unstable();
         previous.dedup();
@@ -318,11 +330,11 @@ impl Arbiter {
         self.holders.change(client_id, |holders| holders.retain(stays));
     }
 
-    fn settled(&mut self, node: NodeId, client_id: &ClientId, claim: Claim, cleared: &[NodeId]) {
-        let holder = self.holder(node, claim, true);
+    fn on_settled(&mut self, node: NodeId, client_id: &ClientId, claim: Claim, cleared: &[NodeId]) {
+        let holder = self.new_holder(node, claim, true);
         let holders = self.holders.change(client_id, |holders| {
             // A new arbiter lacks this claim if the node's report has not arrived yet.
-            enter(holders, holder);
+            upsert_holder(holders, holder);
             holders.retain(|holder| holder.claim >= claim || !cleared.contains(&holder.node));
         });
         revoke_below_live(holders, client_id, &mut self.output);
@@ -344,7 +356,7 @@ impl Arbiter {
         for _ in 0..STEP_CLAIMS_MAX {
             let next = self.waiting.pop_front_if(|_| self.recovery.is_none());
             let Some((node, request, client_id)) = next else { break };
-            self.grant_in_turn(now, node, request, client_id);
+            self.grant_or_enqueue(now, node, request, client_id);
         }
     }
 }

@@ -152,15 +152,15 @@ fn nothing_is_granted_before_all_live_nodes_have_reported() {
 fn a_node_that_dies_during_recovery_is_not_waited_for() {
     let mut arbiter = Arbiter::new(Millis(0), TERM, [A, B]);
     arbiter.handle(Millis(0), A, report(&[]));
-    arbiter.node_down(Millis(0), B);
+    arbiter.on_node_down(Millis(0), B);
     assert_eq!(arbiter.next_timeout(), None);
 }
 
 #[test]
 fn a_node_must_report_after_each_disconnect_before_it_may_request_claims() {
     let mut arbiter = arbiter(&[]);
-    arbiter.node_down(Millis(0), A);
-    arbiter.node_up(A);
+    arbiter.on_node_down(Millis(0), A);
+    arbiter.on_node_up(A);
     arbiter.handle(Millis(0), A, request(100, "x"));
     let denied = FromArbiter::Denied {
         term: TERM,
@@ -185,7 +185,7 @@ fn claims_missing_from_a_report_are_dropped_unless_granted_since() {
 #[test]
 fn a_permanently_removed_node_holds_no_claims() {
     let mut arbiter = arbiter(&[("x", Claim { term: 4, seq: 1 }, true)]);
-    arbiter.node_removed(Millis(0), A);
+    arbiter.on_node_removed(Millis(0), A);
     assert!(arbiter.is_empty());
 }
 
@@ -215,7 +215,7 @@ fn a_node_that_leads_again_in_the_same_term_grants_higher_claims_than_before() {
     for start in [1, 2] {
         let mut seq = Arbiter::first_seq(start);
         for _ in 0..2 {
-            let mut arbiter = Arbiter::new(Millis(0), TERM, [A]).behind(seq);
+            let mut arbiter = Arbiter::new(Millis(0), TERM, [A]).starting_after(seq);
             let claim = granted(&mut arbiter);
             assert!(claim > last, "{claim:?} after {last:?}");
             (last, seq) = (claim, arbiter.last_seq());

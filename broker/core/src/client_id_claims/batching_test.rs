@@ -29,7 +29,7 @@ impl Pair {
     fn holding(count: usize) -> Self {
         let (node, arbiter) = (NodeClaims::new(NOW, HERE, RequestId(1)), Arbiter::new(NOW, 0, []));
         let mut pair = Self { node, arbiter, told: Vec::new() };
-        pair.node.link_up(LEADER);
+        pair.node.on_link_up(LEADER);
         pair.elect(1);
         (0..count).for_each(|number| pair.claim(&id(number)));
         pair.carry();
@@ -69,7 +69,7 @@ impl Pair {
 
     /// Runs all steps. Each may change at most one batch of the arbiter's table.
     fn finish(&mut self) {
-        while self.node.reports_to().is_some() || self.arbiter.has_steps() {
+        while self.node.report_recipient().is_some() || self.arbiter.has_pending_work() {
             let before = self.arbiter.len();
             self.node.step(true);
             self.arbiter.step(NOW);
@@ -123,9 +123,9 @@ fn a_client_that_connects_during_a_report_is_granted_and_the_reporter_releases_i
 #[test]
 fn a_second_report_keeps_held_claims_and_claims_granted_meanwhile() {
     let mut pair = Pair::holding(FLEET);
-    pair.node.link_down(LEADER);
+    pair.node.on_link_down(LEADER);
     pair.node.release(&id(3_000), Claim { term: 1, seq: 3_001 });
-    pair.node.link_up(LEADER);
+    pair.node.on_link_up(LEADER);
     pair.claim(&ClientId::new("0"));
     pair.finish();
     assert_eq!(pair.arbiter.len(), FLEET);
@@ -138,7 +138,7 @@ fn the_claims_of_a_node_that_restarts_or_leaves_end_at_once_and_are_freed_in_sli
         let mut pair = Pair::holding(FLEET);
         match restarts {
             true => pair.arbiter.handle(NOW, HERE, empty_report(1)),
-            false => pair.arbiter.node_removed(NOW, HERE),
+            false => pair.arbiter.on_node_removed(NOW, HERE),
         }
         assert_eq!(pair.arbiter.len(), FLEET - STEP_CLAIMS_MAX);
         assert_eq!(pair.previous(FLEET - 1), []);
@@ -150,7 +150,7 @@ fn the_claims_of_a_node_that_restarts_or_leaves_end_at_once_and_are_freed_in_sli
 #[test]
 fn a_former_leader_frees_its_table_in_slices() {
     let mut table = Pair::holding(FLEET).arbiter.retire();
-    assert_eq!((0..9).take_while(|_| table.free_slice()).count(), FLEET / STEP_CLAIMS_MAX);
+    assert_eq!((0..9).take_while(|_| table.free_batch()).count(), FLEET / STEP_CLAIMS_MAX);
 }
 
 #[test]
@@ -162,9 +162,9 @@ fn pending_claims_are_requested_again_in_slices_and_ignore_grants_of_the_old_lea
     let (request, claim) = (RequestId(FLEET as u64), Claim { term: 1, seq: 1 });
     let late = FromArbiter::Granted { request, client_id: id(FLEET - 1), claim, previous: vec![] };
     pair.node.handle_arbiter(NOW, LEADER, late);
-    assert_eq!(pair.node.held().count(), STEP_CLAIMS_MAX);
+    assert_eq!(pair.node.held_claims().count(), STEP_CLAIMS_MAX);
     pair.finish();
-    assert_eq!(pair.node.held().count(), FLEET);
+    assert_eq!(pair.node.held_claims().count(), FLEET);
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn requests_that_waited_for_the_recovery_are_granted_in_slices() {
     pair.arbiter.handle(NOW, LEADER, empty_report(2));
     assert_eq!(pair.arbiter.len(), STEP_CLAIMS_MAX);
     pair.finish();
-    assert_eq!(pair.node.held().count(), FLEET);
+    assert_eq!(pair.node.held_claims().count(), FLEET);
 }
 
 #[test]
@@ -201,5 +201,5 @@ fn a_claim_denied_during_a_report_is_requested_again_after_the_report() {
     pair.claim(&id(FLEET + 1));
     assert_eq!(pair.node.take_actions(), []);
     pair.finish();
-    assert_eq!(pair.node.held().count(), FLEET + 2);
+    assert_eq!(pair.node.held_claims().count(), FLEET + 2);
 }

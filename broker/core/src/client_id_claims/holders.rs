@@ -60,7 +60,7 @@ impl Record {
 #[derive(Debug, Default)]
 pub(super) struct Holders {
     records: BTreeMap<ClientId, Record>,
-    cuts: BTreeMap<NodeId, ReportStart>,
+    report_starts: BTreeMap<NodeId, ReportStart>,
     /// The cursor of the cleanup scan.
     sweep: Option<Bound<ClientId>>,
     /// Scratch buffer.
@@ -81,7 +81,9 @@ impl Holders {
         let entry = self.records.entry(client_id.clone());
         self.buffer.clear();
         if let Entry::Occupied(known) = &entry {
-            self.buffer.extend(known.get().holders().iter().filter(|it| counts(&self.cuts, it)));
+            self.buffer.extend(
+                known.get().holders().iter().filter(|it| is_valid_holder(&self.report_starts, it)),
+            );
         }
         change(&mut self.buffer);
         match (entry, Record::of(&self.buffer)) {
@@ -94,8 +96,8 @@ impl Holders {
     }
 
     /// Invalidates the node's claims from before `cut`.
-    pub(super) fn outdate(&mut self, node: NodeId, cut: ReportStart) {
-        self.cuts.insert(node, cut);
+    pub(super) fn invalidate_before(&mut self, node: NodeId, cut: ReportStart) {
+        self.report_starts.insert(node, cut);
         self.sweep = Some(Bound::Unbounded);
         self.sweep();
     }
@@ -108,7 +110,7 @@ impl Holders {
     pub(super) fn sweep(&mut self) {
         let Some(from) = self.sweep.take() else { return };
         let mut rest = self.records.range((from, Bound::Unbounded));
-        let is_outdated = |holder: &Holder| !counts(&self.cuts, holder);
+        let is_outdated = |holder: &Holder| !is_valid_holder(&self.report_starts, holder);
         let slice = rest.by_ref().take(STEP_CLAIMS_MAX);
         let outdated = slice.filter(|(_, record)| record.holders().iter().any(is_outdated));
         let outdated: Vec<ClientId> = outdated.map(|(client_id, _)| client_id.clone()).collect();
@@ -123,13 +125,13 @@ impl Holders {
     }
 }
 
-fn counts(cuts: &BTreeMap<NodeId, ReportStart>, holder: &Holder) -> bool {
+fn is_valid_holder(cuts: &BTreeMap<NodeId, ReportStart>, holder: &Holder) -> bool {
     let cut = cuts.get(&holder.node);
     cut.is_none_or(|cut| holder.round >= cut.round || holder.request >= cut.requests_below)
 }
 
 /// Inserts a holder in order, or updates it.
-pub(super) fn enter(holders: &mut Vec<Holder>, holder: Holder) {
+pub(super) fn upsert_holder(holders: &mut Vec<Holder>, holder: Holder) {
     match holders.iter_mut().find(|it| it.node == holder.node && it.claim == holder.claim) {
         Some(known) => {
             (known.settled, known.round) = (known.settled | holder.settled, holder.round)
@@ -144,7 +146,7 @@ pub struct RetiredClaims(IntoIter<ClientId, Record>);
 
 impl RetiredClaims {
     /// Frees one batch. Returns false when the table is empty.
-    pub fn free_slice(&mut self) -> bool {
+    pub fn free_batch(&mut self) -> bool {
         self.0.nth(STEP_CLAIMS_MAX - 1).is_some()
     }
 }

@@ -40,7 +40,7 @@ pub use crate::types::Claim;
 pub use arbiter::Arbiter;
 pub use holders::RetiredClaims;
 pub use message::{Denial, FromArbiter, ReportedClaim, RequestId, ToArbiter, ToPeer};
-pub use node::{ClaimAnswer, ConnectionPlace, NodeAction, NodeClaims, Ticket, WorkerIndex};
+pub use node::{ClaimResponse, ConnectionPlace, NodeAction, NodeClaims, Ticket, WorkerIndex};
 
 /// Takeover timeout, in milliseconds. A holder that has not responded is treated as unreachable,
 /// and the client gets a new session. Silent links close sooner, so only a live but busy node
@@ -67,7 +67,7 @@ pub const REPORT_PART_MAX: usize = 1_000;
 pub const STEP_CLAIMS_MAX: usize = 1_000;
 
 /// Pops a few obsolete deadlines. Most waits end within milliseconds, so the queue stays short.
-fn skip_over<T>(deadlines: &mut std::collections::VecDeque<T>, is_over: impl Fn(&T) -> bool) {
+fn pop_obsolete<T>(deadlines: &mut std::collections::VecDeque<T>, is_over: impl Fn(&T) -> bool) {
     for _ in 0..4 {
         if deadlines.pop_front_if(|first| is_over(first)).is_none() {
             break;

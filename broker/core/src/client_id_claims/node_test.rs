@@ -26,9 +26,9 @@ fn place(connection: u64) -> ConnectionPlace {
 /// A registry that is linked to the leader and another node; its first request is number 10.
 fn claims() -> Claims {
     let mut claims = Claims::new(Millis(0), SELF, RequestId(10));
-    claims.link_up(LEADER);
-    claims.link_up(OTHER);
-    claims.leader_changed(Millis(0), Some((LEADER, TERM)));
+    claims.on_link_up(LEADER);
+    claims.on_link_up(OTHER);
+    claims.on_leader_changed(Millis(0), Some((LEADER, TERM)));
     assert_eq!(claims.take_actions().len(), 1, "it reports to the leader");
     claims
 }
@@ -43,12 +43,12 @@ fn grant(claims: &mut Claims, request: u64, seq: u64, previous: &[NodeId]) {
     claims.handle_arbiter(Millis(0), LEADER, granted);
 }
 
-fn answer(connection: u64, answer: ClaimAnswer<u32>) -> NodeAction<u32> {
+fn answer(connection: u64, answer: ClaimResponse<u32>) -> NodeAction<u32> {
     NodeAction::Answer { place: place(connection), client_id: x(), answer }
 }
 
 fn live(connection: u64, seq: u64, session: Option<u32>) -> NodeAction<u32> {
-    answer(connection, ClaimAnswer::Granted { claim: claim(seq), session })
+    answer(connection, ClaimResponse::Granted { claim: claim(seq), session })
 }
 
 fn to_leader(message: ToArbiter) -> NodeAction<u32> {
@@ -104,13 +104,13 @@ fn a_closed_connection_does_not_take_over_a_live_one() {
     let mut claims = holding();
     claims.claim(Millis(0), place(2), &x(), false);
     claims.take_actions();
-    claims.withdraw(place(3), &x());
+    claims.cancel_request(place(3), &x());
     assert_eq!(claims.take_actions(), []);
-    claims.withdraw(place(2), &x());
-    assert_eq!(claims.take_actions(), [answer(2, ClaimAnswer::Withdrawn)]);
+    claims.cancel_request(place(2), &x());
+    assert_eq!(claims.take_actions(), [answer(2, ClaimResponse::Withdrawn)]);
     grant(&mut claims, 11, 3, &[SELF, OTHER]);
     assert_eq!(claims.take_actions(), [released(3)]);
-    assert_eq!(claims.held().count(), 1);
+    assert_eq!(claims.held_claims().count(), 1);
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn a_connection_is_live_only_when_all_before_it_have_let_go() {
     assert_eq!(actions[0], to_peer(OTHER, take(3)));
     let ticket = ticket(&actions);
     assert_eq!(actions.len(), 2);
-    claims.extracted(ticket, Some(77));
+    claims.on_extracted(ticket, Some(77));
     assert_eq!(claims.take_actions(), []);
     claims.handle_peer(OTHER, taken(3, None));
     let settled =
@@ -150,7 +150,7 @@ fn a_broken_link_ends_the_waiting_for_its_node() {
     claims.claim(Millis(0), place(1), &x(), false);
     grant(&mut claims, 10, 2, &[OTHER]);
     claims.take_actions();
-    claims.link_down(OTHER);
+    claims.on_link_down(OTHER);
     assert!(claims.take_actions().contains(&live(1, 2, None)));
 }
 
@@ -161,7 +161,7 @@ fn a_session_is_handed_over_only_to_a_newer_claim() {
     assert_eq!(claims.take_actions(), [to_peer(OTHER, taken(1, None))]);
     claims.handle_peer(OTHER, take(2));
     let ticket = ticket(&claims.take_actions());
-    claims.extracted(ticket, Some(77));
+    claims.on_extracted(ticket, Some(77));
     assert_eq!(claims.take_actions(), [to_peer(OTHER, taken(2, Some(77)))]);
     assert!(claims.is_empty());
 }
@@ -174,7 +174,7 @@ fn a_grant_that_another_nodes_newer_claim_has_overtaken_is_refused() {
     claims.handle_peer(OTHER, take(3));
     assert_eq!(claims.take_actions(), [to_peer(OTHER, taken(3, None))]);
     grant(&mut claims, 10, 2, &[]);
-    assert_eq!(claims.take_actions(), [answer(1, ClaimAnswer::Superseded), released(2)]);
+    assert_eq!(claims.take_actions(), [answer(1, ClaimResponse::Superseded), released(2)]);
 }
 
 #[test]
@@ -192,7 +192,7 @@ fn a_second_connection_supersedes_a_pending_one() {
     claims.claim(Millis(0), place(1), &x(), false);
     claims.take_actions();
     claims.claim(Millis(0), place(2), &x(), false);
-    assert_eq!(claims.take_actions(), [answer(1, ClaimAnswer::Superseded)]);
+    assert_eq!(claims.take_actions(), [answer(1, ClaimResponse::Superseded)]);
     grant(&mut claims, 10, 1, &[]);
     assert!(claims.take_actions().contains(&live(2, 1, None)));
 }
@@ -214,8 +214,8 @@ fn after_an_election_all_claims_are_reported_and_pending_ones_requested_again() 
     let y = ClientId::new("y");
     claims.claim(Millis(0), place(2), &y, false);
     claims.take_actions();
-    claims.leader_changed(Millis(1), None);
-    claims.leader_changed(Millis(2), Some((OTHER, TERM + 1)));
+    claims.on_leader_changed(Millis(1), None);
+    claims.on_leader_changed(Millis(2), Some((OTHER, TERM + 1)));
     let held = vec![ReportedClaim { client_id: x(), claim: claim(1), settled: true }];
     let report = ToArbiter::Report {
         term: TERM + 1,
@@ -275,9 +275,9 @@ fn without_a_leader_claims_wait_for_an_election_and_then_are_refused() {
     assert_eq!(claims.take_actions(), []);
     assert_eq!(claims.next_timeout(), Some(Millis(1 + GRANT_MILLIS_MAX)));
     claims.handle_timeout(Millis(1 + GRANT_MILLIS_MAX));
-    assert_eq!(claims.take_actions(), [answer(1, ClaimAnswer::Unavailable)]);
+    assert_eq!(claims.take_actions(), [answer(1, ClaimResponse::Unavailable)]);
     claims.claim(Millis(2 + GRANT_MILLIS_MAX), place(2), &x(), false);
-    assert_eq!(claims.take_actions(), [answer(2, ClaimAnswer::Unavailable)], "at once");
+    assert_eq!(claims.take_actions(), [answer(2, ClaimResponse::Unavailable)], "at once");
 }
 
 #[test]
@@ -288,7 +288,7 @@ fn a_revocation_closes_older_connections_and_is_confirmed() {
     assert_eq!(claims.take_actions(), [], "its own claim is no newer one");
     claims.handle_arbiter(Millis(0), LEADER, revoke(2));
     let ticket = ticket(&claims.take_actions());
-    claims.extracted(ticket, Some(77));
+    claims.on_extracted(ticket, Some(77));
     assert_eq!(claims.take_actions(), [released(1)]);
 }
 
@@ -309,10 +309,10 @@ fn alone(number: u64) -> Claim {
 
 /// Isolates the node until it starts to serve without the cluster.
 fn cut_off(mut claims: Claims) -> (Claims, Millis) {
-    claims.link_down(LEADER);
-    claims.link_down(OTHER);
-    claims.leader_changed(Millis(0), None);
-    claims.set_alone(true);
+    claims.on_link_down(LEADER);
+    claims.on_link_down(OTHER);
+    claims.on_leader_changed(Millis(0), None);
+    claims.set_isolated(true);
     claims.take_actions();
     (claims, Millis(GRANT_MILLIS_MAX))
 }
@@ -323,15 +323,15 @@ fn an_isolated_node_grants_locally_and_closes_its_own_older_connection() {
     claims.claim(now, place(2), &x(), true);
     let actions = claims.take_actions();
     assert_eq!(actions.len(), 1, "the older one is told to let go: {actions:?}");
-    claims.extracted(ticket(&actions), None);
+    claims.on_extracted(ticket(&actions), None);
     // Its request was the second, counting from 10.
     let number = 12;
-    let granted = ClaimAnswer::Granted { claim: alone(number), session: None };
+    let granted = ClaimResponse::Granted { claim: alone(number), session: None };
     assert_eq!(claims.take_actions(), [answer(2, granted)]);
     // On reconnection, the same leader drops the replaced claim and learns of this one.
-    claims.set_alone(false);
-    claims.link_up(LEADER);
-    claims.leader_changed(now, Some((LEADER, TERM)));
+    claims.set_isolated(false);
+    claims.on_link_up(LEADER);
+    claims.on_leader_changed(now, Some((LEADER, TERM)));
     let actions = claims.take_actions();
     assert_eq!(actions[0], released(1));
     let NodeAction::ToArbiter { message: ToArbiter::Report { held, .. }, .. } = &actions[1] else {
@@ -345,9 +345,9 @@ fn grants_of_an_isolated_node_yield_to_grants_the_cluster_made_meanwhile() {
     let (mut claims, now) = cut_off(claims());
     claims.claim(now, place(1), &x(), true);
     claims.take_actions();
-    claims.set_alone(false);
-    claims.link_up(LEADER);
-    claims.leader_changed(now, Some((LEADER, TERM)));
+    claims.set_isolated(false);
+    claims.on_link_up(LEADER);
+    claims.on_leader_changed(now, Some((LEADER, TERM)));
     claims.take_actions();
     let revoke = FromArbiter::Revoke { client_id: x(), claim: claim(1) };
     claims.handle_arbiter(now, LEADER, revoke);
@@ -358,7 +358,7 @@ fn grants_of_an_isolated_node_yield_to_grants_the_cluster_made_meanwhile() {
 #[test]
 fn a_node_that_is_fenced_grants_nothing() {
     let (mut claims, now) = cut_off(claims());
-    claims.set_alone(false);
+    claims.set_isolated(false);
     claims.claim(now, place(1), &x(), true);
-    assert_eq!(claims.take_actions(), [answer(1, ClaimAnswer::Unavailable)]);
+    assert_eq!(claims.take_actions(), [answer(1, ClaimResponse::Unavailable)]);
 }

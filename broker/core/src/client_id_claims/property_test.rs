@@ -43,7 +43,7 @@ enum Letter {
 }
 
 enum ToWorker {
-    Answer { place: ConnectionPlace, client_id: ClientId, answer: ClaimAnswer<u64> },
+    Answer { place: ConnectionPlace, client_id: ClientId, answer: ClaimResponse<u64> },
     TakeOver { client_id: ClientId, ticket: Ticket },
 }
 
@@ -106,7 +106,7 @@ impl World {
         };
         for a in world.ids() {
             for b in world.ids().into_iter().filter(|b| *b != a) {
-                world.node(a).claims.link_up(b);
+                world.node(a).claims.on_link_up(b);
             }
         }
         world.elect(NodeId(0));
@@ -182,10 +182,10 @@ impl World {
         match message {
             ToWorker::TakeOver { client_id, ticket } => {
                 let session = self.node(id).workers[worker].sessions.remove(&client_id);
-                self.node(id).claims.extracted(ticket, session.map(|(.., session)| session));
+                self.node(id).claims.on_extracted(ticket, session.map(|(.., session)| session));
             }
             ToWorker::Answer { place, client_id, answer } => {
-                if let ClaimAnswer::Granted { claim, session } = answer {
+                if let ClaimResponse::Granted { claim, session } = answer {
                     let newest = self.granted.entry(client_id.clone()).or_default();
                     *newest = claim.max(*newest);
                     let session = session.unwrap_or_else(|| {
@@ -235,9 +235,9 @@ impl World {
         self.letters.retain(|(from, to, _)| link(*from, *to) != link(a, b) || from == to);
         let now = self.now;
         for (a, b) in [(a, b), (b, a)] {
-            self.node(a).claims.link_down(b);
+            self.node(a).claims.on_link_down(b);
             if let Some(arbiter) = &mut self.node(a).arbiter {
-                arbiter.node_down(now, b);
+                arbiter.on_node_down(now, b);
             }
             self.collect(a);
         }
@@ -248,9 +248,9 @@ impl World {
             return;
         }
         for (a, b) in [(a, b), (b, a)] {
-            self.node(a).claims.link_up(b);
+            self.node(a).claims.on_link_up(b);
             if let Some(arbiter) = &mut self.node(a).arbiter {
-                arbiter.node_up(b);
+                arbiter.on_node_up(b);
             }
             self.collect(a);
         }
@@ -272,7 +272,7 @@ impl World {
         if node.arbiter.as_ref().is_some_and(|arbiter| arbiter.term() < leader.1) {
             node.arbiter = None;
         }
-        node.claims.leader_changed(now, Some(leader));
+        node.claims.on_leader_changed(now, Some(leader));
         self.collect(id);
     }
 

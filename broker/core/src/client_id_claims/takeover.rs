@@ -9,23 +9,23 @@ use super::Claim;
 pub(super) struct Takeover<S> {
     /// The new claim.
     pub(super) claim: Claim,
-    unanswered: Vec<NodeId>,
+    awaited: Vec<NodeId>,
     cleared: Vec<NodeId>,
     session: Option<S>,
 }
 
 impl<S> Takeover<S> {
     /// Waits for the `unanswered` nodes. The `cleared` nodes are known to hold no claim.
-    pub(super) const fn new(claim: Claim, unanswered: Vec<NodeId>, cleared: Vec<NodeId>) -> Self {
-        Self { claim, unanswered, cleared, session: None }
+    pub(super) const fn new(claim: Claim, awaited: Vec<NodeId>, cleared: Vec<NodeId>) -> Self {
+        Self { claim, awaited, cleared, session: None }
     }
 
     /// Records a response. At most one can contain a session.
-    pub(super) fn answered(&mut self, node: NodeId, session: Option<S>) {
+    pub(super) fn record_response(&mut self, node: NodeId, session: Option<S>) {
         if !self.is_awaited(node) {
             return;
         }
-        self.unanswered.retain(|awaited| *awaited != node);
+        self.awaited.retain(|awaited| *awaited != node);
         self.cleared.push(node);
         if self.session.is_none() {
             self.session = session;
@@ -33,18 +33,18 @@ impl<S> Takeover<S> {
     }
 
     /// Stops waiting for these nodes. Their claims are revoked later.
-    pub(super) fn give_up(&mut self, is_gone: impl Fn(NodeId) -> bool) {
-        self.unanswered.retain(|awaited| !is_gone(*awaited));
+    pub(super) fn stop_awaiting(&mut self, is_gone: impl Fn(NodeId) -> bool) {
+        self.awaited.retain(|awaited| !is_gone(*awaited));
     }
 
     /// Whether a response from `node` is outstanding.
     fn is_awaited(&self, node: NodeId) -> bool {
-        self.unanswered.contains(&node)
+        self.awaited.contains(&node)
     }
 
     /// Whether no response is outstanding.
     pub(super) const fn is_complete(&self) -> bool {
-        self.unanswered.is_empty()
+        self.awaited.is_empty()
     }
 
     /// Returns the nodes that released the client ID, and the session.

@@ -115,14 +115,14 @@ impl ClusterState {
     /// Creates the initial state. See [`ReplicatedState::new`] for the arguments.
     #[must_use]
     pub fn new(seed: u64, messages: Arc<dyn MessageStore>) -> Self {
-        Self::sliced(seed, messages, state::SESSIONS_AT_ONCE)
+        Self::with_batch_size(seed, messages, state::SESSIONS_AT_ONCE)
     }
 
     /// Like `new`, with `at_once` sessions per batch: at least one, and equal on all nodes.
     #[must_use]
-    pub fn sliced(seed: u64, messages: Arc<dyn MessageStore>, at_once: u64) -> Self {
+    pub fn with_batch_size(seed: u64, messages: Arc<dyn MessageStore>, at_once: u64) -> Self {
         let mut replicated = ReplicatedState::new(seed, messages);
-        replicated.at_once = at_once;
+        replicated.batch_size = at_once;
         Self { replicated: Arc::new(replicated), ..Self::default() }
     }
 
@@ -146,8 +146,8 @@ impl ClusterState {
 
     /// The audit trail as of the last applied entry.
     #[must_use]
-    pub const fn trail(&self) -> &Trail {
-        &self.records.trail
+    pub const fn audit_trail(&self) -> &Trail {
+        &self.records.audit_trail
     }
 
     /// The retained messages; other threads may read them while this one applies.
@@ -194,9 +194,13 @@ impl ClusterState {
                     self.records.apply(log_index, *command, &self.replicated, &mut effects)
                 }
                 Command::Checksum => Outcome::Checksum,
-                Command::Retain(change) => {
-                    retain(&mut retained, change, limits, self.feature_level, &self.records.policy)
-                }
+                Command::Retain(change) => apply_retained(
+                    &mut retained,
+                    change,
+                    limits,
+                    self.feature_level,
+                    &self.records.policy,
+                ),
                 Command::DeleteRetained(topic) => retained.delete(&topic),
                 Command::ExpireRetained { now, messages_max } => {
                     Outcome::Expired { messages: retained.expire(now, messages_max) }
@@ -209,7 +213,7 @@ impl ClusterState {
                     split_effects(applied, &batch, &mut effects)
                 }
                 Command::MarkTime(mark) => {
-                    self.replicated.time().mark(mark);
+                    self.replicated.time().apply_mark(mark);
                     Outcome::TimeMarked
                 }
                 Command::LogGap(gap) => {
@@ -223,7 +227,7 @@ impl ClusterState {
                 }
                 Command::RaiseFeatureLevel { level } => {
                     if level > self.feature_level {
-                        if Feature::OwnedRecords.is_in(level) {
+                        if Feature::OwnedRecords.is_enabled_at(level) {
                             // Snapshots of lower levels omit the serial, so it may differ between
                             // nodes.
                             self.records.policy.set_serial(log_index);
@@ -238,7 +242,7 @@ impl ClusterState {
         }
         drop(retained);
         if self.policy().serial() != serial {
-            self.replicated.follow_quotas(self.policy().team_quotas());
+            self.replicated.update_quotas(self.policy().team_quotas());
             effects.push(Effect::PolicyChanged);
         }
         let scope = if is_structural { Scope::Structure } else { Scope::Messages };
@@ -266,16 +270,16 @@ fn apply_sessions(
 
     let mut retain = |change| {
         matches!(
-            retain(&mut retained.borrow_mut(), change, limits, feature_level, policy),
+            apply_retained(&mut retained.borrow_mut(), change, limits, feature_level, policy),
             Outcome::Retained
         )
     };
-    let is_retained = |message: &Message| retained.borrow().holds(message);
+    let is_retained = |message: &Message| retained.borrow().is_current(message);
     let is_retained: Option<&dyn Fn(&Message) -> bool> =
-        Feature::CurrentRetainedOnly.is_in(feature_level).then_some(&is_retained);
+        Feature::CurrentRetainedOnly.is_enabled_at(feature_level).then_some(&is_retained);
     let context = ApplyContext { log_index, policy, retain: &mut retain, is_retained };
-    if Feature::ClusterTime.is_in(feature_level) {
-        replicated.time().applied(batch.now);
+    if Feature::ClusterTime.is_enabled_at(feature_level) {
+        replicated.time().record_applied(batch.now);
     }
     replicated.apply(batch, context)
 }
@@ -298,15 +302,15 @@ fn split_effects(
 }
 
 /// A Sparkplug birth that does not fit still removes the one that it supersedes.
-fn retain(
+fn apply_retained(
     retained: &mut RetainedWriter<'_>,
     change: crate::retained::RetainedChange,
     limits: RetainedLimits,
     feature_level: u16,
     policy: &Policy,
 ) -> Outcome {
-    let has_births = Feature::BirthHistory.is_in(feature_level);
-    let quotas = Feature::Reserves.is_in(feature_level).then(|| policy.team_quotas());
+    let has_births = Feature::BirthHistory.is_enabled_at(feature_level);
+    let quotas = Feature::Reserves.is_enabled_at(feature_level).then(|| policy.team_quotas());
     let is_birth = has_births && change.topic.starts_with("$sparkplug/certificates/");
     let superseded = is_birth.then(|| change.topic.clone());
     let Err(refusal) = retained.apply(change, limits, quotas) else {

@@ -1,9 +1,9 @@
-use broker_policy::records::audit::{AuditNote, TrailChange};
+use broker_policy::records::audit::{PendingAuditEntry, TrailChange};
 use broker_policy::records::{Actor, Opaque, Owner, Via};
 use broker_policy::{Edit, PolicyChange, Record, RecordKey, Role, Settings};
 
 use super::*;
-use crate::cluster_state::testing::{read, written};
+use crate::cluster_state::testing::{encoded_state, read};
 use crate::cluster_state::{
     CLUSTER_SECRET_BYTES, ClusterSecret, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_MAX, RecordsCommand,
     RetainedLimits,
@@ -139,7 +139,7 @@ fn the_date_offset_survives_a_snapshot() {
     };
     state.apply(2, &batch(&[Command::MarkTime(mark)])).unwrap();
     let mut other = ClusterState::default();
-    other.install(read(written(&state)).unwrap());
+    other.install(read(encoded_state(&state)).unwrap());
     let time = other.replicated().time();
     assert_eq!(time.calendar(), state.replicated().time().calendar());
     assert_eq!((time.date(at).0, time.first_id(at)), (75_000, 75_000_000));
@@ -149,13 +149,13 @@ fn the_date_offset_survives_a_snapshot() {
 fn the_first_secret_is_kept_and_survives_a_snapshot() {
     let secret = |byte| ClusterSecret([byte; CLUSTER_SECRET_BYTES]);
     let mut state = ClusterState::default();
-    let without = written(&state);
+    let without = encoded_state(&state);
     for byte in [1, 2] {
         let entry = batch(&[Command::SetSecret(secret(byte))]);
         assert_eq!(state.apply(byte.into(), &entry).unwrap().outcomes, [Outcome::SecretSet]);
         assert_eq!(state.secret().get(), Some(&secret(1)));
     }
-    let with = written(&state);
+    let with = encoded_state(&state);
     let mut other = ClusterState::default();
     let reader = Arc::clone(other.secret());
     other.install(read(without).unwrap());
@@ -168,7 +168,7 @@ fn the_first_secret_is_kept_and_survives_a_snapshot() {
 
 #[test]
 fn a_snapshot_at_the_first_feature_level_keeps_the_legacy_encoding() {
-    let written = written(&ClusterState::default());
+    let written = encoded_state(&ClusterState::default());
     assert_eq!(written[..2], [3, 0], "the version that has no level, and no secret");
     let mut state = ClusterState::default();
     state.install(read(written).unwrap());
@@ -189,7 +189,7 @@ fn a_feature_level_never_decreases_and_survives_a_snapshot() {
     assert_eq!(again.outcomes, [Outcome::FeatureLevel { level: FEATURE_LEVEL_MAX }]);
     assert!(again.effects.is_empty());
     let mut other = ClusterState::default();
-    let written = written(&state);
+    let written = encoded_state(&state);
     assert_eq!(written[..3], [4, FEATURE_LEVEL_MAX as u8, 0]);
     other.install(read(written).unwrap());
     assert_eq!(other.feature_level(), FEATURE_LEVEL_MAX);
@@ -220,7 +220,7 @@ fn run(state: &mut ClusterState, log_index: u64, command: Command) -> Outcome {
 
 fn copy(state: &ClusterState) -> ClusterState {
     let mut copy = ClusterState::default();
-    copy.install(read(written(state)).unwrap());
+    copy.install(read(encoded_state(state)).unwrap());
     copy
 }
 
@@ -231,7 +231,7 @@ fn sink() -> Record {
 fn put(id: EditId, planned_on: u64, owner: Owner, record: Record) -> Command {
     let origins = [(record.key(), "here".to_owned())].into();
     let edit = Some((planned_on, Edit { origins, ..Edit::new(owner).put(record) }));
-    let notes = vec![AuditNote::action(Actor::new(Via::AdminApi, "ann"), "did".to_owned())];
+    let notes = vec![PendingAuditEntry::action(Actor::new(Via::AdminApi, "ann"), "did".to_owned())];
     let trail = TrailChange { notes, ..TrailChange::default() };
     Command::Records(Box::new(RecordsCommand { id, time_millis: 9, edit, trail }))
 }
@@ -242,11 +242,14 @@ fn a_snapshot_keeps_unknown_kinds_owners_and_the_trail_and_a_repeated_edit_count
     assert_eq!(run(&mut state, 2, command.clone()), Outcome::RecordsApplied { serial: 2 });
     let mut other = copy(&state);
     assert_eq!(run(&mut other, 3, command), Outcome::RecordsApplied { serial: 2 });
-    assert_eq!(written(&other), written(&state));
+    assert_eq!(encoded_state(&other), encoded_state(&state));
     let records = other.policy().records();
     assert_eq!(**records.get(&sink().key()).unwrap(), sink());
     let held = records.ownership(&sink().key()).unwrap();
-    assert_eq!((held.owner, &*held.origin, other.trail().last()), (Owner::Console, "here", 1));
+    assert_eq!(
+        (held.owner, &*held.origin, other.audit_trail().last_number()),
+        (Owner::Console, "here", 1)
+    );
     assert!(other.policy().declared().is_empty());
 }
 
@@ -254,14 +257,14 @@ fn a_snapshot_keeps_unknown_kinds_owners_and_the_trail_and_a_repeated_edit_count
 fn a_stale_or_foreign_change_leaves_no_record_and_no_audit_entry() {
     let (mut state, role) = (newest(), Record::Role(Role::new("r")));
     run(&mut state, 2, put(1, 1, Owner::Dynsec, role.clone()));
-    let before = written(&state);
+    let before = encoded_state(&state);
     assert_eq!(run(&mut state, 3, put(2, 1, Owner::Dynsec, sink())), Outcome::RecordsConflict);
     let change = state.policy().change(vec![role.clone()], Vec::new()).unwrap();
     for command in [put(3, 2, Owner::Console, role), Command::ApplyPolicy(change)] {
         let reason = r#"role "r" comes from here: change it there"#.to_owned();
         assert_eq!(run(&mut state, 4, command), Outcome::PolicyInvalid { reason });
     }
-    assert_eq!(written(&state), before);
+    assert_eq!(encoded_state(&state), before);
 }
 
 #[test]

@@ -172,7 +172,7 @@ impl Feature {
 
     /// Whether the feature is enabled at `level`.
     #[must_use]
-    pub const fn is_in(self, level: u16) -> bool {
+    pub const fn is_enabled_at(self, level: u16) -> bool {
         level >= self.level()
     }
 }

@@ -24,7 +24,7 @@ pub struct PlainState {
 
 impl PlainState {
     /// Converts cluster time to dates, which other brokers expect.
-    fn move_deadlines(&mut self, millis: i64) {
+    fn shift_deadlines(&mut self, millis: i64) {
         let move_expiry = |message: &mut Arc<Message>| {
             let at = shifted(message.expires_at(), millis);
             if at != message.expires_at() {
@@ -69,7 +69,7 @@ impl StateSnapshot {
         let items = self.retained.iter().cloned();
         let retained = items.map(|item| (item.topic, item.message)).collect();
         let mut state = PlainState { retained, sessions: self.sessions.to_plain()? };
-        state.move_deadlines(self.records.calendar.offset());
+        state.shift_deadlines(self.records.calendar.offset());
         Ok(state)
     }
 }

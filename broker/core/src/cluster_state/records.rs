@@ -42,7 +42,7 @@ pub struct RecordsCommand {
 #[derive(Debug, Clone, Default)]
 pub(super) struct RecordsState {
     pub(super) policy: Policy,
-    pub(super) trail: Trail,
+    pub(super) audit_trail: Trail,
     /// Set only in a snapshot, whose records section stores it.
     pub(super) calendar: Calendar,
     pub(super) terms: Vec<TermStart>,
@@ -74,18 +74,18 @@ impl From<Policy> for RecordsState {
 
 impl RecordsState {
     pub(super) fn section(&self) -> Section {
-        let Self { policy, trail, applied, calendar, terms } = self.clone();
+        let Self { policy, audit_trail, applied, calendar, terms } = self.clone();
         let labels = policy.records().labels().cloned().collect();
-        Section { serial: policy.serial(), labels, trail, applied, calendar, terms }
+        Section { serial: policy.serial(), labels, trail: audit_trail, applied, calendar, terms }
     }
 
     /// Returns `None` if a record is invalid or the section does not match the records.
     pub(super) fn restore(records: Vec<Record>, section: Section) -> Option<Self> {
-        let Section { serial, labels, trail, applied, calendar, terms } = section;
+        let Section { serial, labels, trail: audit_trail, applied, calendar, terms } = section;
         let labelled = (records.len() == labels.len()).then(|| records.into_iter().zip(labels))?;
         let mut policy = Policy::from(Catalogue::restore(labelled).ok()?);
         policy.set_serial(serial);
-        Some(Self { policy, trail, applied, calendar, terms })
+        Some(Self { policy, audit_trail, applied, calendar, terms })
     }
 
     pub(super) fn apply(
@@ -105,7 +105,9 @@ impl RecordsState {
                 return Outcome::RecordsConflict;
             }
             match self.policy.edited(&edit) {
-                Ok(next) => self.advance(log_index, &shut_out(&self.policy, &next), next, state),
+                Ok(next) => {
+                    self.install(log_index, &lockout_impact(&self.policy, &next), next, state)
+                }
                 Err(error) => return Outcome::PolicyInvalid { reason: error.to_string() },
             }
         }
@@ -119,7 +121,7 @@ impl RecordsState {
             state.messages().erased();
         }
         let (mut entries, date) =
-            (self.trail.apply(time_millis, trail), state.time().date_of(Millis(time_millis)));
+            (self.audit_trail.apply(time_millis, trail), state.time().date_of(Millis(time_millis)));
         if date.0 != time_millis {
             entries.iter_mut().for_each(|entry| Arc::make_mut(entry).time_millis = date.0);
         }
@@ -140,7 +142,7 @@ impl RecordsState {
         }
         match self.policy.apply(change) {
             Ok(next) => {
-                self.advance(log_index, &next.impact_since(&self.policy), next, state);
+                self.install(log_index, &next.impact_since(&self.policy), next, state);
                 Outcome::PolicyApplied { revision: change.to }
             }
             Err(ChangeError::WrongBase { current, .. }) => Outcome::PolicyConflict { current },
@@ -153,21 +155,21 @@ impl RecordsState {
 
     /// Installs the next policy. A deleted user's sessions are orphaned or, below feature level 10,
     /// removed, so that another user with the same name cannot resume them.
-    fn advance(&mut self, log_index: u64, impact: &Impact, next: Policy, state: &ReplicatedState) {
+    fn install(&mut self, log_index: u64, impact: &Impact, next: Policy, state: &ReplicatedState) {
         let earlier = std::mem::replace(&mut self.policy, next);
         self.policy.set_serial(log_index);
         if state.has_feature(super::Feature::Dormancy) {
-            return state.follow_users(&earlier, &self.policy);
+            return state.update_orphaned_users(&earlier, &self.policy);
         }
         if matches!(impact, Impact::Users(users) if users.is_empty()) {
             return;
         }
-        state.shut_out(impact, &earlier, &self.policy);
+        state.end_denied(impact, &earlier, &self.policy);
     }
 }
 
 /// The users that a change may lock out. If there are none, no session is scanned.
-fn shut_out(earlier: &Policy, next: &Policy) -> Impact {
+fn lockout_impact(earlier: &Policy, next: &Policy) -> Impact {
     let mut users = BTreeSet::new();
     for key in next.records().keys_changed_since(earlier.records()) {
         match key.kind() {

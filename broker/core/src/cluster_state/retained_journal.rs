@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use crate::retained::{RetainedMessage, RetainedNote, payload_digest};
+use crate::retained::{RetainedJournalEntry, RetainedMessage, payload_digest};
 
 /// Maximum number of journal entries.
 const NOTES_MAX: usize = 16_384;
@@ -11,7 +11,7 @@ const NOTES_MAX: usize = 16_384;
 /// Records changes while it has a watcher.
 #[derive(Debug, Default)]
 pub(super) struct Journal {
-    notes: VecDeque<RetainedNote>,
+    changes: VecDeque<RetainedJournalEntry>,
     latest: u64,
     watchers: usize,
 }
@@ -25,7 +25,7 @@ impl Journal {
     pub(super) fn unwatch(&mut self) {
         self.watchers = self.watchers.saturating_sub(1);
         if self.watchers == 0 {
-            self.notes = VecDeque::new();
+            self.changes = VecDeque::new();
         }
     }
 
@@ -34,16 +34,16 @@ impl Journal {
     }
 
     /// Records that a topic's message was replaced or cleared.
-    pub(super) fn note(&mut self, topic: &Arc<str>, message: Option<&RetainedMessage>) {
+    pub(super) fn record_change(&mut self, topic: &Arc<str>, message: Option<&RetainedMessage>) {
         if self.watchers == 0 {
             return;
         }
         self.latest += 1;
-        if self.notes.len() == NOTES_MAX {
-            self.notes.pop_front();
+        if self.changes.len() == NOTES_MAX {
+            self.changes.pop_front();
         }
-        let payload = message.and_then(RetainedMessage::publish).map_or(&b""[..], |p| p.payload);
-        self.notes.push_back(RetainedNote {
+        let payload = message.and_then(RetainedMessage::as_publish).map_or(&b""[..], |p| p.payload);
+        self.changes.push_back(RetainedJournalEntry {
             number: self.latest,
             topic: Arc::clone(topic),
             payload: payload_digest(payload),
@@ -52,18 +52,18 @@ impl Journal {
     }
 
     /// Invalidates the journal, since any topic may have changed.
-    pub(super) fn forget_all(&mut self) {
+    pub(super) fn invalidate(&mut self) {
         self.latest += 1;
-        self.notes.clear();
+        self.changes.clear();
     }
 
     /// See [`RetainedSource::changes`](crate::retained::RetainedSource::changes).
-    pub(super) fn between(&self, done: u64, known: u64) -> Option<Vec<RetainedNote>> {
-        let first = self.notes.front().map_or(self.latest + 1, |note| note.number);
+    pub(super) fn between(&self, done: u64, known: u64) -> Option<Vec<RetainedJournalEntry>> {
+        let first = self.changes.front().map_or(self.latest + 1, |note| note.number);
         if done < known && done + 1 < first {
             return None;
         }
-        let notes = self.notes.range(self.notes.partition_point(|note| note.number <= done)..);
+        let notes = self.changes.range(self.changes.partition_point(|note| note.number <= done)..);
         Some(notes.take_while(|note| note.number <= known).cloned().collect())
     }
 }
@@ -75,13 +75,13 @@ mod tests {
     #[test]
     fn changes_are_journaled_in_order_while_there_is_a_watcher() {
         let mut journal = Journal::default();
-        let note = |journal: &mut Journal, topic: &str| journal.note(&topic.into(), None);
+        let note = |journal: &mut Journal, topic: &str| journal.record_change(&topic.into(), None);
         note(&mut journal, "before");
         assert_eq!(journal.watch(), 0);
         for topic in ["a", "b", "c"] {
             note(&mut journal, topic);
         }
-        let topics = |notes: Option<Vec<RetainedNote>>| {
+        let topics = |notes: Option<Vec<RetainedJournalEntry>>| {
             notes.map(|notes| notes.iter().map(|note| note.topic.to_string()).collect::<String>())
         };
         assert_eq!(topics(journal.between(0, 3)).as_deref(), Some("abc"));
@@ -92,9 +92,9 @@ mod tests {
         }
         assert_eq!(journal.between(0, 3), None, "the first ones are forgotten");
         let latest = journal.latest();
-        journal.forget_all();
+        journal.invalidate();
         assert_eq!(journal.between(latest, journal.latest()), None, "a snapshot replaced all");
         journal.unwatch();
-        assert!(journal.notes.is_empty());
+        assert!(journal.changes.is_empty());
     }
 }

@@ -14,14 +14,14 @@ use super::command::{Outcome, RetainedLimits};
 use super::retained_journal::Journal;
 use crate::budget::{Budget, Holding, Load, Owner, Owners};
 use crate::retained::{
-    RetainedChange, RetainedMessage, RetainedNote, RetainedSearch, RetainedSource,
+    RetainedChange, RetainedJournalEntry, RetainedMessage, RetainedSearch, RetainedSource,
 };
 use crate::router::Author;
 use crate::sorted_list::Sorted;
 use crate::topic;
 use crate::types::Millis;
 
-/// Maximum messages that [`RetainedStore::portion`] returns.
+/// Maximum messages that [`RetainedStore::page_after`] returns.
 const PAGE_MESSAGES_MAX: usize = 256;
 
 /// A topic with its message.
@@ -84,7 +84,7 @@ pub struct RetainedStore {
 
 impl RetainedStore {
     /// Visits all messages, without a lock.
-    pub fn show_holdings(&self, mut visit: impl FnMut(Holding<'_>)) {
+    pub fn visit_usage(&self, mut visit: impl FnMut(Holding<'_>)) {
         for item in self.snapshot().iter() {
             visit(Holding::on_topic(item.message.owner(), &item.topic, Load::one(item.bytes())));
         }
@@ -106,7 +106,11 @@ impl RetainedStore {
     /// The next page of messages after a topic, including expired ones; empty at the end. Messages
     /// that cannot match the filter may be omitted.
     #[must_use]
-    pub fn portion(&self, filter: Option<&str>, after: Option<&str>) -> Vec<Arc<RetainedMessage>> {
+    pub fn page_after(
+        &self,
+        filter: Option<&str>,
+        after: Option<&str>,
+    ) -> Vec<Arc<RetainedMessage>> {
         let (content, prefix) = (self.read(), filter.map_or("", literal_prefix));
         let items = content.items(prefix, after).take(PAGE_MESSAGES_MAX);
         items.map(|item| Arc::clone(&item.message)).collect()
@@ -114,7 +118,7 @@ impl RetainedStore {
 
     /// Whether the limits would let this message be retained. Below feature level 10, nobody is charged.
     #[must_use]
-    pub fn has_room(
+    pub fn has_capacity(
         &self,
         message: &RetainedMessage,
         limits: RetainedLimits,
@@ -124,13 +128,13 @@ impl RetainedStore {
             .iter()
             .fold(message.clone(), |it, (by, _)| it.owned_by(Owner::of(by.client_id, by.username)));
         let item = Item { topic: message.topic().into(), message: Arc::new(owned) };
-        self.read().check_room(&item, limits, charged.map(|it| it.1)).is_ok()
+        self.read().check_capacity(&item, limits, charged.map(|it| it.1)).is_ok()
     }
 
     /// What a team's clients have retained.
     #[must_use]
-    pub fn of_team(&self, team: TeamId) -> Load {
-        self.read().owners.of_team(team)
+    pub fn team_load(&self, team: TeamId) -> Load {
+        self.read().owners.team_load(team)
     }
 
     /// When the next message expires; `None` when none of them does.
@@ -148,7 +152,7 @@ impl RetainedStore {
     pub(super) fn prepare(by_topic: Sorted<Item>) -> Content {
         let mut content = Content::default();
         for item in by_topic.iter() {
-            content.account(item);
+            content.add_to_totals(item);
         }
         content.by_topic = by_topic;
         content
@@ -158,7 +162,7 @@ impl RetainedStore {
     pub(super) fn swap(&self, mut content: Content) -> Content {
         let mut now = self.write();
         content.journal = std::mem::take(&mut now.journal);
-        content.journal.forget_all();
+        content.journal.invalidate();
         std::mem::replace(&mut *now, content)
     }
 
@@ -197,13 +201,13 @@ impl RetainedWriter<'_> {
         let content = self.content();
         let Some(message) = change.message else {
             if content.remove(&change.topic) {
-                content.journal.note(&Arc::from(change.topic), None);
+                content.journal.record_change(&Arc::from(change.topic), None);
             }
             return Ok(());
         };
         let item = Item { topic: Arc::from(change.topic), message: Arc::new(message) };
-        content.check_room(&item, limits, quotas)?;
-        content.journal.note(&item.topic, Some(&item.message));
+        content.check_capacity(&item, limits, quotas)?;
+        content.journal.record_change(&item.topic, Some(&item.message));
         content.set(item);
         Ok(())
     }
@@ -215,10 +219,10 @@ impl RetainedWriter<'_> {
     }
 
     /// Whether this is the topic's current retained message.
-    pub(super) fn holds(&self, message: &RetainedMessage) -> bool {
+    pub(super) fn is_current(&self, message: &RetainedMessage) -> bool {
         match &self.content {
-            Some(content) => content.holds(message),
-            None => self.store.read().holds(message),
+            Some(content) => content.is_current(message),
+            None => self.store.read().is_current(message),
         }
     }
 
@@ -241,7 +245,7 @@ impl RetainedWriter<'_> {
 
 impl Content {
     /// Without `quotas`, as below feature level 10, there is no reserve either.
-    fn check_room(
+    fn check_capacity(
         &self,
         item: &Item,
         limits: RetainedLimits,
@@ -287,10 +291,10 @@ impl Content {
     ) -> impl Iterator<Item = &'a Item> {
         let is_before =
             |item: &Item| *item.topic < *prefix || after.is_some_and(|it| *item.topic <= *it);
-        self.by_topic.behind(&is_before).take_while(move |item| item.topic.starts_with(prefix))
+        self.by_topic.iter_after(&is_before).take_while(move |item| item.topic.starts_with(prefix))
     }
 
-    fn account(&mut self, item: &Item) {
+    fn add_to_totals(&mut self, item: &Item) {
         self.totals.messages += 1;
         self.totals.bytes += item.bytes();
         self.owners.add(item.message.owner(), Load::one(item.bytes()));
@@ -300,14 +304,14 @@ impl Content {
         }
     }
 
-    fn discount(&mut self, item: &Item) {
+    fn subtract_from_totals(&mut self, item: &Item) {
         self.totals.messages -= 1;
         self.totals.bytes -= item.bytes();
         self.owners.remove(item.message.owner(), Load::one(item.bytes()));
         self.expiring.remove(&(item.message.expires_at(), Arc::clone(&item.topic)));
     }
 
-    fn holds(&self, message: &RetainedMessage) -> bool {
+    fn is_current(&self, message: &RetainedMessage) -> bool {
         self.item(message.topic()).is_some_and(|item| *item.message == *message)
     }
 
@@ -317,15 +321,15 @@ impl Content {
 
     fn set(&mut self, item: Item) {
         if let Some(replaced) = self.by_topic.insert(item.clone(), |it| it.topic.cmp(&item.topic)) {
-            self.discount(&replaced);
+            self.subtract_from_totals(&replaced);
         }
-        self.account(&item);
+        self.add_to_totals(&item);
     }
 
     /// `false` if there was none.
     fn remove(&mut self, topic: &str) -> bool {
         let removed = self.by_topic.remove(|item| (*item.topic).cmp(topic));
-        removed.inspect(|item| self.discount(item)).is_some()
+        removed.inspect(|item| self.subtract_from_totals(item)).is_some()
     }
 }
 
@@ -372,7 +376,7 @@ impl RetainedSource for RetainedStore {
         self.read().journal.latest()
     }
 
-    fn changes(&self, done: u64, known: u64) -> Option<Vec<RetainedNote>> {
+    fn changes(&self, done: u64, known: u64) -> Option<Vec<RetainedJournalEntry>> {
         self.read().journal.between(done, known)
     }
 }

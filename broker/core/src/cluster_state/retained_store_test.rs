@@ -1,7 +1,7 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::cluster_state::testing::{bytes_of, read, written};
+use crate::cluster_state::testing::{bytes_of, encoded_state, read};
 use crate::cluster_state::{ClusterState, Command, CommandBatch, Outcome};
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::types::QoS;
@@ -184,9 +184,9 @@ fn a_snapshot_holds_the_state_at_the_time_it_was_taken() {
     restored.install(read(bytes.clone()).unwrap());
     assert_eq!(found(&restored, "#", None), before);
     assert_eq!(store.totals(), totals);
-    assert_eq!(written(&restored), bytes);
+    assert_eq!(encoded_state(&restored), bytes);
     let payload = store.message("t/6").unwrap();
-    assert_eq!(payload.publish().unwrap().payload, b"before");
+    assert_eq!(payload.as_publish().unwrap().payload, b"before");
 
     for length in (0..bytes.len()).step_by(97) {
         assert!(read(bytes.slice(..length)).is_err(), "{length} bytes");

@@ -119,7 +119,7 @@ impl ClusterState {
         let retained = self.retained().swap(snapshot.retained);
         let sessions = self.replicated().swap(snapshot.sessions);
         let earlier = std::mem::replace(&mut self.records, snapshot.records);
-        if !Feature::OwnedRecords.is_in(snapshot.feature_level) {
+        if !Feature::OwnedRecords.is_enabled_at(snapshot.feature_level) {
             // The snapshot has no serial. Use one above the last and below the next log index.
             self.records.policy.set_serial(earlier.policy.serial() + 1);
         }
@@ -155,8 +155,8 @@ impl StateSnapshot {
     pub fn for_backup(mut self) -> Self {
         self.records.calendar.clear_mark();
         self.records.terms.clear();
-        self.sessions.orphans.restart();
-        self.sessions.downtime.forget_last_batch();
+        self.sessions.orphans.restart_retention();
+        self.sessions.downtime.clear_last_batch();
         self
     }
 
@@ -196,7 +196,7 @@ impl StateSnapshot {
     /// Whether [`Self::write_local`] writes links in place of messages.
     #[must_use]
     pub const fn has_links(&self) -> bool {
-        Feature::Segments.is_in(self.feature_level)
+        Feature::Segments.is_enabled_at(self.feature_level)
     }
 
     /// Writes a snapshot for the local disk, and returns its message blocks. The caller must
@@ -212,7 +212,7 @@ impl StateSnapshot {
 
     fn write_to(&self, sink: &mut Sink<'_>) -> io::Result<()> {
         sink.repairs.clone_from(&self.sessions.streams.repairs);
-        let is_first_level = !Feature::StreamedSnapshots.is_in(self.feature_level);
+        let is_first_level = !Feature::StreamedSnapshots.is_enabled_at(self.feature_level);
         if is_first_level {
             sink.put(&[FIRST_LEVEL_VERSION])?;
         } else {
@@ -223,9 +223,9 @@ impl StateSnapshot {
         if let Some(secret) = &self.secret {
             sink.put(secret.as_bytes())?;
         }
-        put_json(sink, &Vec::from_iter(self.records.policy.records().records()))?;
-        if Feature::OwnedRecords.is_in(self.feature_level) {
-            put_json(sink, &self.records.section())?;
+        write_json(sink, &Vec::from_iter(self.records.policy.records().records()))?;
+        if Feature::OwnedRecords.is_enabled_at(self.feature_level) {
+            write_json(sink, &self.records.section())?;
         }
         let messages = self.retained.len() as u64;
         sink.put(&messages.to_le_bytes())?;
@@ -233,7 +233,7 @@ impl StateSnapshot {
             sink.put_part(&(&*item.topic, &*item.message))?;
         }
         match is_first_level {
-            true => self.sessions.write_earlier(sink),
+            true => self.sessions.write_legacy(sink),
             false => self.sessions.write(sink, self.feature_level),
         }
     }
@@ -288,13 +288,13 @@ impl StateSnapshot {
         let (sessions, left) = match version {
             4.. => {
                 let sessions = ReplicatedSnapshot::read(&mut reader, &mut source, feature_level);
-                (sessions, reader.left())
+                (sessions, reader.remaining())
             }
-            1 => (Some(ReplicatedSnapshot::default()), reader.left()),
+            1 => (Some(ReplicatedSnapshot::default()), reader.remaining()),
             _ => {
                 let rest = content.read(reader.offset(), usize::MAX);
                 let mut rest = Bytes::from(rest.map_err(|_| damaged("session"))?);
-                let sessions = ReplicatedSnapshot::decode_earlier(&mut rest, version > 2);
+                let sessions = ReplicatedSnapshot::decode_legacy(&mut rest, version > 2);
                 (sessions, rest.len() as u64)
             }
         };
@@ -306,22 +306,22 @@ impl StateSnapshot {
     }
 }
 
-fn put_json(sink: &mut Sink<'_>, value: &impl Serialize) -> io::Result<()> {
+fn write_json(sink: &mut Sink<'_>, value: &impl Serialize) -> io::Result<()> {
     let json = serde_json::to_vec(value).map_err(io::Error::other)?;
     sink.put(&u32::try_from(json.len()).map_err(io::Error::other)?.to_le_bytes())?;
     sink.put(&json)
 }
 
-fn take_json<T: DeserializeOwned>(reader: &mut RangeReader<'_>) -> Option<T> {
+fn read_json<T: DeserializeOwned>(reader: &mut RangeReader<'_>) -> Option<T> {
     let length = reader.take(4)?.get_u32_le();
     serde_json::from_slice(reader.take(length as usize)?).ok()
 }
 
 fn read_records(reader: &mut RangeReader<'_>, level: u16) -> Result<RecordsState, SnapshotError> {
     let damaged = |what| SnapshotError::Damaged { what };
-    let records: Vec<Record> = take_json(reader).ok_or_else(|| damaged("policy records"))?;
-    let state = if Feature::OwnedRecords.is_in(level) {
-        let section = take_json(reader).ok_or_else(|| damaged("owners and audit trail"))?;
+    let records: Vec<Record> = read_json(reader).ok_or_else(|| damaged("policy records"))?;
+    let state = if Feature::OwnedRecords.is_enabled_at(level) {
+        let section = read_json(reader).ok_or_else(|| damaged("owners and audit trail"))?;
         RecordsState::restore(records, section)
     } else {
         Policy::from_records(records).ok().map(RecordsState::from)

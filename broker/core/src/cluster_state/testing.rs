@@ -14,7 +14,7 @@ pub(super) fn bytes_of(snapshot: &StateSnapshot) -> Bytes {
 }
 
 /// The encoded state.
-pub(super) fn written(state: &ClusterState) -> Bytes {
+pub(super) fn encoded_state(state: &ClusterState) -> Bytes {
     bytes_of(&state.snapshot())
 }
 

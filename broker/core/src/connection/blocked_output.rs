@@ -27,7 +27,7 @@ impl BlockedOutput {
 
     /// Releases a connection's charge once all its output has been written.
     #[inline]
-    pub(super) fn written(&mut self, connection: &Connection) {
+    pub(super) fn on_written(&mut self, connection: &Connection) {
         if !self.bytes.is_empty() && connection.output.len() == 0 {
             self.set(connection.id, 0);
         }
@@ -37,9 +37,9 @@ impl BlockedOutput {
 impl Connections {
     /// Whether a connection's output buffer takes no more messages.
     #[inline]
-    pub(crate) fn is_behind(&self, connection: &Connection, output_bytes_max: u32) -> bool {
+    pub(crate) fn is_output_full(&self, connection: &Connection, output_bytes_max: u32) -> bool {
         let capped = &self.blocked.capped;
-        connection.owed_bytes() > output_bytes_max as usize
+        connection.unwritten_bytes() > output_bytes_max as usize
             || !capped.is_empty() && capped.contains(&connection.id)
     }
 
@@ -49,7 +49,7 @@ impl Connections {
     }
 
     /// Charges a connection whose socket is full, and caps its output if it is among the largest.
-    pub(crate) fn block(&mut self, id: ConnectionId, bytes_max: u64) {
+    pub(crate) fn mark_blocked(&mut self, id: ConnectionId, bytes_max: u64) {
         let Some(bytes) = self.get(id).map(|it| it.output.len() as u64) else { return };
         self.blocked.set(id, bytes);
         let budget = Budget { used: self.blocked.total.load(), limit: Load::one(bytes_max) };

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use broker_policy::authorizer::after_group;
+use broker_policy::authorizer::strip_share_prefix;
 use broker_policy::{Action, Authorizer, Grants};
 
 use crate::codec::packet::Publish;
@@ -16,7 +16,7 @@ const ANSWER_BYTES: usize = 48;
 
 /// A topic or filter to authorise. Only an HTTP service is told the packet's QoS and RETAIN flag.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct TopicQuestion {
+pub struct TopicAuthRequest {
     /// The topic or filter.
     pub topic: Box<str>,
     /// The QoS of the message or subscription.
@@ -25,13 +25,13 @@ pub struct TopicQuestion {
     pub retain: bool,
 }
 
-impl From<&str> for TopicQuestion {
+impl From<&str> for TopicAuthRequest {
     fn from(topic: &str) -> Self {
         Self { topic: topic.into(), qos: QoS::AtMostOnce, retain: false }
     }
 }
 
-/// A [`TopicQuestion`] that borrows its topic.
+/// A [`TopicAuthRequest`] that borrows its topic.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Access<'a> {
     action: Action,
@@ -54,7 +54,7 @@ impl<'a> Access<'a> {
     }
 
     fn of(client: &Authorizer, action: Action, topic: &'a str, qos: QoS, retain: bool) -> Self {
-        match client.has_service() {
+        match client.uses_http_authorizer() {
             true => Self { action, topic, qos, retain },
             false => Self { action, ..Self::receive(topic) },
         }
@@ -68,17 +68,17 @@ impl<'a> Access<'a> {
         qos: QoS,
     ) -> impl Iterator<Item = Self> {
         let (is_asked, real) =
-            (|it: &&str| client.is_asked(Action::Subscribe, it), after_group(filter));
+            (|it: &&str| client.is_deferred(Action::Subscribe, it), strip_share_prefix(filter));
         let filters = match Some(filter).filter(is_asked) {
             None => [None, None],
-            Some(_) if client.has_service() => [Some(real.unwrap_or(filter)), None],
+            Some(_) if client.uses_http_authorizer() => [Some(real.unwrap_or(filter)), None],
             written => [written, real.filter(is_asked)],
         };
         filters.map(|it| Some(Self::subscribe(client, it?, qos))).into_iter().flatten()
     }
 
-    pub(crate) fn question(self) -> TopicQuestion {
-        TopicQuestion { topic: self.topic.into(), qos: self.qos, retain: self.retain }
+    pub(crate) fn to_query(self) -> TopicAuthRequest {
+        TopicAuthRequest { topic: self.topic.into(), qos: self.qos, retain: self.retain }
     }
 }
 
@@ -86,7 +86,7 @@ impl<'a> Access<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicDecision {
     /// What was asked.
-    pub question: TopicQuestion,
+    pub query: TopicAuthRequest,
     /// Whether access is allowed; `None` leaves that to the ACLs and default access.
     pub is_allowed: Option<bool>,
     /// Expiry time. The decision always applies to the operation that requested it.
@@ -101,10 +101,10 @@ type Decisions = HashMap<Box<str>, (Option<bool>, Millis)>;
 pub(crate) struct TopicAuthCache {
     /// Permissions granted at login, which make requests unnecessary.
     grants: Option<Grants>,
-    answers: Vec<((Action, QoS, bool), Decisions)>,
+    decisions: Vec<((Action, QoS, bool), Decisions)>,
     bytes: usize,
     /// Whether an outgoing message awaits a decision.
-    holds_delivery: bool,
+    is_delivery_pending: bool,
 }
 
 impl TopicAuthCache {
@@ -113,7 +113,7 @@ impl TopicAuthCache {
     }
 
     /// The decision that is valid at `now`.
-    pub(crate) fn answer(
+    pub(crate) fn decision(
         &self,
         now: Millis,
         client: &Authorizer,
@@ -123,20 +123,21 @@ impl TopicAuthCache {
         if let Some(grants) = &self.grants {
             return Some(grants.allow(client, action, topic));
         }
-        let (_, decisions) = self.answers.iter().find(|(key, _)| *key == (action, qos, retain))?;
+        let (_, decisions) =
+            self.decisions.iter().find(|(key, _)| *key == (action, qos, retain))?;
         let (is_allowed, until) = decisions.get(topic)?;
         (now <= *until).then(|| {
-            is_allowed.unwrap_or_else(|| client.allows_unasked(action, topic, qos, retain))
+            is_allowed.unwrap_or_else(|| client.allows_locally(action, topic, qos, retain))
         })
     }
 
     /// Records a request for a delivery. Returns `false` if one is already pending.
-    pub(crate) fn holds_delivery(&mut self) -> bool {
-        !std::mem::replace(&mut self.holds_delivery, true)
+    pub(crate) fn begin_delivery_query(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_delivery_pending, true)
     }
 
     /// Whether a subscription is refused, by a decision of any age; `None` if one is missing.
-    pub(crate) fn refuses_filter(
+    pub(crate) fn denies_filter(
         &self,
         client: &Authorizer,
         filter: &str,
@@ -147,7 +148,7 @@ impl TopicAuthCache {
             Access::of_filter(client, filter, qos).take(if self.grants.is_some() { 1 } else { 2 });
         let mut is_refused = Some(false);
         for access in checks {
-            match self.answer(Millis(0), client, access) {
+            match self.decision(Millis(0), client, access) {
                 Some(false) => return Some(true),
                 Some(true) => {}
                 None => is_refused = None,
@@ -157,18 +158,18 @@ impl TopicAuthCache {
     }
 
     /// Caches the decisions and completes the pending request.
-    pub(crate) fn learn(
+    pub(crate) fn store_decisions(
         &mut self,
         now: Millis,
         client: &Authorizer,
         action: Action,
         answers: Vec<TopicDecision>,
     ) {
-        self.holds_delivery &= action != Action::Receive;
+        self.is_delivery_pending &= action != Action::Receive;
         if action == Action::Subscribe {
             // A subscription may be granted at a lower QoS, whose earlier denial is now outdated.
-            for (_, decisions) in self.answers.iter_mut().filter(|(key, _)| key.0 == action) {
-                for topic in answers.iter().map(|it| &it.question.topic) {
+            for (_, decisions) in self.decisions.iter_mut().filter(|(key, _)| key.0 == action) {
+                for topic in answers.iter().map(|it| &it.query.topic) {
                     if decisions.get(topic).is_some_and(|it| it.0 != Some(true)) {
                         decisions.remove(topic);
                         self.bytes -= ANSWER_BYTES + topic.len();
@@ -177,24 +178,24 @@ impl TopicAuthCache {
             }
         }
         // For a delivery, an HTTP service is asked about the subscriptions.
-        let action = if action == Action::Receive && client.has_service() {
+        let action = if action == Action::Receive && client.uses_http_authorizer() {
             Action::Subscribe
         } else {
             action
         };
         if self.bytes > BYTES_MAX {
-            (self.answers, self.bytes) = Default::default();
+            (self.decisions, self.bytes) = Default::default();
         }
-        for TopicDecision { question: TopicQuestion { topic, qos, retain }, is_allowed, until } in
+        for TopicDecision { query: TopicAuthRequest { topic, qos, retain }, is_allowed, until } in
             answers
         {
             let (key, bytes) = ((action, qos, retain), ANSWER_BYTES + topic.len());
             let at =
-                self.answers.iter().position(|(known, _)| *known == key).unwrap_or_else(|| {
-                    self.answers.push((key, Decisions::new()));
-                    self.answers.len() - 1
+                self.decisions.iter().position(|(known, _)| *known == key).unwrap_or_else(|| {
+                    self.decisions.push((key, Decisions::new()));
+                    self.decisions.len() - 1
                 });
-            if self.answers[at].1.insert(topic, (is_allowed, until.max(now))).is_none() {
+            if self.decisions[at].1.insert(topic, (is_allowed, until.max(now))).is_none() {
                 self.bytes += bytes;
             }
         }

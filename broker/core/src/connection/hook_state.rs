@@ -27,7 +27,7 @@ pub(crate) struct HookState {
     /// The held messages of all connections.
     pub(crate) held: usize,
     /// Bytes of held messages that were copied for pending hook calls.
-    pub(crate) shown_bytes: usize,
+    pub(crate) copied_bytes: usize,
     /// When the latest held message arrived.
     pub(crate) now: Millis,
     /// Work spent on held messages since the last scheduling round.
@@ -44,10 +44,10 @@ pub(crate) struct ClientHooks {
     pub(crate) held: VecDeque<HeldDelivery>,
     /// The current or next hook call for a held message.
     pub(crate) attempt: Attempt,
-    /// Its share of [`HookState::shown_bytes`].
-    pub(crate) shown_bytes: usize,
+    /// Its share of [`HookState::copied_bytes`].
+    pub(crate) copied_bytes: usize,
     /// Reason Strings for responses, by Packet Identifier (`None` for CONNACK and DISCONNECT).
-    remarks: VecDeque<(Option<PacketId>, String)>,
+    reason_strings: VecDeque<(Option<PacketId>, String)>,
 }
 
 /// An outgoing message that is held for a hook.
@@ -65,14 +65,14 @@ pub(crate) struct HeldDelivery {
 impl HookState {
     /// Whether a held message can be passed to the hooks now.
     pub(crate) fn has_ready(&self) -> bool {
-        !self.ready.is_empty() && self.shown_bytes < SHOWN_BYTES_MAX
+        !self.ready.is_empty() && self.copied_bytes < SHOWN_BYTES_MAX
     }
 
     /// Records the size of the hooks' copy of a connection's held message.
-    pub(crate) fn set_shown(&mut self, slot: ConnectionSlot, bytes: usize) {
+    pub(crate) fn set_copied_bytes(&mut self, slot: ConnectionSlot, bytes: usize) {
         if let Some(client) = self.clients.get_mut(&slot) {
-            self.shown_bytes += bytes;
-            self.shown_bytes -= std::mem::replace(&mut client.shown_bytes, bytes);
+            self.copied_bytes += bytes;
+            self.copied_bytes -= std::mem::replace(&mut client.copied_bytes, bytes);
         }
     }
 }
@@ -85,23 +85,23 @@ impl HeldDelivery {
 }
 
 impl Connections {
-    pub(crate) fn hooked_client(&mut self, slot: ConnectionSlot) -> &mut ClientHooks {
-        self.hooked.get_or_insert_default().clients.entry(slot).or_default()
+    pub(crate) fn client_hooks(&mut self, slot: ConnectionSlot) -> &mut ClientHooks {
+        self.hook_state.get_or_insert_default().clients.entry(slot).or_default()
     }
 
-    /// As [`Self::hooked_client`], if it has an entry.
+    /// As [`Self::client_hooks`], if it has an entry.
     #[inline]
-    pub(crate) fn hooked_mut(&mut self, slot: ConnectionSlot) -> Option<&mut ClientHooks> {
-        self.hooked.as_mut()?.clients.get_mut(&slot)
+    pub(crate) fn hooks_mut(&mut self, slot: ConnectionSlot) -> Option<&mut ClientHooks> {
+        self.hook_state.as_mut()?.clients.get_mut(&slot)
     }
 
     #[inline]
-    pub(crate) fn wants(&self, hook: fn(&EnabledHooks) -> bool) -> bool {
-        self.hooked.as_ref().is_some_and(|hooked| hook(&hooked.interest))
+    pub(crate) fn is_hook_enabled(&self, hook: fn(&EnabledHooks) -> bool) -> bool {
+        self.hook_state.as_ref().is_some_and(|hooked| hook(&hooked.interest))
     }
 
     /// Records the reason code of a refused PUBLISH, so that its retry is not taken for a repeat.
-    pub(crate) fn note_refusal(&mut self, slot: ConnectionSlot, code: ReasonCode) {
+    pub(crate) fn record_refusal(&mut self, slot: ConnectionSlot, code: ReasonCode) {
         if matches!(code, ReasonCode::QuotaExceeded | ReasonCode::ImplementationSpecificError)
             && let Some(flow) = self.at(slot).map(|it| it.id).and_then(|id| self.flow(id))
         {
@@ -110,18 +110,23 @@ impl Connections {
     }
 
     /// Sets the Reason String of the response with this Packet Identifier.
-    pub(crate) fn remark(&mut self, slot: ConnectionSlot, answer: Option<PacketId>, text: &str) {
-        let remarks = &mut self.hooked_client(slot).remarks;
+    pub(crate) fn set_reason_string(
+        &mut self,
+        slot: ConnectionSlot,
+        answer: Option<PacketId>,
+        text: &str,
+    ) {
+        let remarks = &mut self.client_hooks(slot).reason_strings;
         remarks.truncate(REMARKS_MAX - 1);
         remarks.push_front((answer, text.to_owned()));
     }
 
-    pub(crate) fn take_remark(
+    pub(crate) fn take_reason_string(
         &mut self,
         slot: ConnectionSlot,
         of: Option<PacketId>,
     ) -> Option<String> {
-        let remarks = &mut self.hooked_mut(slot)?.remarks;
+        let remarks = &mut self.hooks_mut(slot)?.reason_strings;
         let at = remarks.iter().position(|(answer, _)| *answer == of)?;
         remarks.remove(at).map(|(_, text)| text)
     }

@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 pub(crate) use auth_exchange::{AuthExchange, ExchangeStep};
 pub(crate) use external_acl_cache::{Access, TopicAuthCache};
-pub use external_acl_cache::{TopicDecision, TopicQuestion};
+pub use external_acl_cache::{TopicAuthRequest, TopicDecision};
 pub(crate) use flow::Flow;
 pub(crate) use hook_state::{HeldDelivery, HookState};
 pub(crate) use inbound_alias::TopicAliases;
@@ -31,7 +31,7 @@ pub(crate) use output::{BufferPool, Output, packet_ends};
 pub(crate) use pause::{PauseReason, Pauses};
 pub(crate) use pending_ack::{AckKind, PendingAck, PendingAcks};
 pub use rate_limit::RateLimit;
-pub(crate) use rate_limit::least;
+pub(crate) use rate_limit::min_quotas;
 
 use crate::capture::Taps;
 use crate::codec::ReasonCode;
@@ -75,7 +75,7 @@ pub(crate) struct PendingConnect {
 #[derive(Debug, Clone)]
 pub(crate) struct Identity {
     pub(crate) username: Option<Arc<str>>,
-    pub(crate) proof: AuthMethod,
+    pub(crate) auth_method: AuthMethod,
 }
 
 type Client<'a> = (&'a ClientId, Option<&'a Identity>);
@@ -87,7 +87,7 @@ pub(crate) struct Will {
     /// Message Expiry Interval, which starts when the will is published.
     pub(crate) message_expiry_seconds: Option<u32>,
     pub(crate) delay_seconds: u32,
-    pub(crate) keeper: WillOwner,
+    pub(crate) owner: WillOwner,
     /// Reserves disk space while only the engine has the will.
     pub(crate) space: Option<crate::state::WillSpace>,
 }
@@ -159,7 +159,7 @@ pub(crate) struct Connection {
     pub(crate) output: Output,
     /// Whether it is in the list of touched connections.
     pub(crate) is_touched: bool,
-    /// Adding a reason pauses the input before the next packet. `Engine::resume` removes one.
+    /// Adding a reason pauses the input before the next packet. `Engine::resume_input` removes one.
     pub(crate) pauses: Pauses,
     /// Whether a pause has taken effect: the driver has stopped reading, and expects `Effect::Resume`.
     pub(crate) is_paused: bool,
@@ -190,7 +190,7 @@ pub(crate) struct Connection {
     /// When CONNACK was sent.
     pub(crate) connected_at: Millis,
     /// Bytes published under memory pressure in the current interval.
-    pub(crate) pressed_bytes: u32,
+    pub(crate) pressure_bytes: u32,
     pub(crate) certificate_name: Option<Arc<str>>,
     /// Start of the certificate's validity, in Unix seconds.
     pub(crate) certificate_valid_from: u32,
@@ -201,7 +201,7 @@ pub(crate) struct Connection {
     /// `None` for a client whose CONNECT named no Authentication Method.
     pub(crate) exchange: Option<Box<AuthExchange>>,
     /// `None` unless the client's identity provider authorises topics.
-    pub(crate) asked: Option<Box<TopicAuthCache>>,
+    pub(crate) topic_auth: Option<Box<TopicAuthCache>>,
     /// The bytes of messages that wait for a hook before they join `output`.
     pub(crate) held_bytes: u32,
     /// The deadline of its timer entry.
@@ -244,13 +244,13 @@ impl Connection {
             publish_permissions: [0; 2],
             rate_limit: None,
             connected_at: now,
-            pressed_bytes: 0,
+            pressure_bytes: 0,
             certificate_name,
             certificate_valid_from: u32::try_from(certificate_valid_from).unwrap_or(u32::MAX),
             listener,
             refusal,
             exchange: None,
-            asked: None,
+            topic_auth: None,
             held_bytes: 0,
             timer_at: Millis::NEVER,
         }
@@ -258,7 +258,7 @@ impl Connection {
 
     /// Outgoing bytes not yet written to the client.
     #[inline]
-    pub(crate) fn owed_bytes(&self) -> usize {
+    pub(crate) fn unwritten_bytes(&self) -> usize {
         self.output.len() + self.held_bytes as usize
     }
 
@@ -283,7 +283,7 @@ impl Connection {
 
 /// The context for writing a packet to a client.
 #[derive(Debug)]
-pub(crate) struct Outlet<'a> {
+pub(crate) struct ClientOutput<'a> {
     pub(crate) version: ProtocolVersion,
     /// The listener's number.
     pub(crate) listener: u8,
@@ -311,7 +311,7 @@ pub(crate) struct Connections {
     /// The clients' addresses and ports, by slot.
     addresses: Vec<Option<(IpAddr, u16)>>,
     generation: u32,
-    /// The slot at which [`Self::not_closing`] resumes.
+    /// The slot at which [`Self::next_to_drain`] resumes.
     drained_to: usize,
     blocked: blocked_output::BlockedOutput,
     buffered: RollingSums<1>,
@@ -321,7 +321,7 @@ pub(crate) struct Connections {
     /// `None` without active taps. Stored here so that every engine stage can reach them.
     pub(crate) taps: Option<Box<Taps>>,
     /// `None` until the engine first has extensions. It is here for the same reason.
-    pub(crate) hooked: Option<Box<HookState>>,
+    pub(crate) hook_state: Option<Box<HookState>>,
     /// Messages that return to their groups at the end of the iteration.
     pub(crate) declined: VecDeque<Declined>,
 }
@@ -377,7 +377,7 @@ impl Connections {
 
     /// The session's connection, if its client is connected.
     #[inline]
-    pub(crate) fn of(&self, session: &Session) -> Option<&Connection> {
+    pub(crate) fn of_session(&self, session: &Session) -> Option<&Connection> {
         self.at(session.connection?)
     }
 
@@ -399,13 +399,13 @@ impl Connections {
 
     /// Returns a client's output, and marks its connection as touched.
     #[inline]
-    pub(crate) fn outlet(&mut self, slot: ConnectionSlot) -> Option<Outlet<'_>> {
+    pub(crate) fn outlet(&mut self, slot: ConnectionSlot) -> Option<ClientOutput<'_>> {
         let connection = self.slots.get_mut(slot as usize)?;
         if !connection.is_touched {
             connection.is_touched = true;
             self.touched.push(connection.id);
         }
-        Some(Outlet {
+        Some(ClientOutput {
             version: connection.version,
             listener: connection.listener,
             packet_bytes_max: connection.packet_bytes_max,
@@ -416,34 +416,35 @@ impl Connections {
     }
 
     /// Marks output as written, and returns the remaining bytes.
-    pub(crate) fn consume(&mut self, id: ConnectionId, bytes: usize) -> usize {
+    pub(crate) fn consume_output(&mut self, id: ConnectionId, bytes: usize) -> usize {
         let Some(connection) = self.slots.get_mut(slot_of(id) as usize) else { return 0 };
         if connection.id != id {
             return 0;
         }
         connection.output.consume(bytes, &mut self.pool);
-        self.blocked.written(connection);
+        self.blocked.on_written(connection);
         connection.output.len()
     }
 
     /// Bytes in connection buffers. With very many connections, each call recounts only some.
     pub(crate) fn buffered_bytes(&mut self) -> u64 {
-        let bytes = |state: &Connection| [(state.input.capacity() + state.owed_bytes()) as u64];
-        self.buffered.renew(&self.slots, bytes)[0]
+        let bytes =
+            |state: &Connection| [(state.input.capacity() + state.unwritten_bytes()) as u64];
+        self.buffered.refresh(&self.slots, bytes)[0]
     }
 
     /// Unwritten packets and their bytes, counted incrementally in the same way.
-    pub(crate) fn waiting(&mut self) -> (u64, u64) {
+    pub(crate) fn unwritten_totals(&mut self) -> (u64, u64) {
         let waiting = |state: &Connection| match state.output.len() {
             0 => [0, 0],
             len => [state.output.packets(), len as u64],
         };
-        self.waiting.renew(&self.slots, waiting).into()
+        self.waiting.refresh(&self.slots, waiting).into()
     }
 
     /// Up to `count_max` connections that are not closing. Resumes after the previous call, so a
     /// drain does not rescan emptied slots.
-    pub(crate) fn not_closing(&mut self, count_max: usize) -> Vec<ConnectionId> {
+    pub(crate) fn next_to_drain(&mut self, count_max: usize) -> Vec<ConnectionId> {
         let slots = (self.drained_to..self.slot_count()).chain(0..self.drained_to);
         let all = slots.filter_map(|slot| self.slots.get(slot)).take(self.len());
         let open = all.filter(|connection| !connection.is_closing()).take(count_max);

@@ -21,7 +21,7 @@ pub(crate) struct OutboundAliases {
     /// By alias minus one.
     entries: Vec<Entry>,
     /// The next eviction candidate.
-    hand: usize,
+    clock_hand: usize,
 }
 
 #[derive(Debug)]
@@ -34,7 +34,7 @@ impl OutboundAliases {
     /// At most `maximum` aliases; `None` if that is 0.
     pub(crate) fn new(maximum: u16) -> Option<Box<Self>> {
         let (aliases, entries) = (HashMap::new(), Vec::new());
-        (maximum > 0).then(|| Box::new(Self { maximum, aliases, entries, hand: 0 }))
+        (maximum > 0).then(|| Box::new(Self { maximum, aliases, entries, clock_hand: 0 }))
     }
 
     /// The alias to send with a topic. If it is not known yet, [`set`](Self::set) it once sent.
@@ -50,10 +50,10 @@ impl OutboundAliases {
         }
         let mut index = self.entries.len();
         if index >= usize::from(self.maximum) {
-            index = self.hand;
+            index = self.clock_hand;
             let entry = self.entries.get_mut(index)?;
             if std::mem::take(&mut entry.is_used) {
-                self.hand = (index + 1) % self.entries.len();
+                self.clock_hand = (index + 1) % self.entries.len();
                 return None;
             }
         }
@@ -70,7 +70,7 @@ impl OutboundAliases {
             Some(taken) => {
                 self.aliases.remove(&taken.topic);
                 *taken = entry;
-                self.hand = (index + 1) % self.entries.len();
+                self.clock_hand = (index + 1) % self.entries.len();
             }
             None => self.entries.push(entry),
         }

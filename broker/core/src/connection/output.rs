@@ -46,14 +46,14 @@ impl Output {
     }
 
     /// Moves the pending bytes starting at `from` forward to `to`. Both are packet boundaries.
-    pub(crate) fn move_up(&mut self, from: usize, to: usize) {
+    pub(crate) fn move_bytes_forward(&mut self, from: usize, to: usize) {
         let moved = self.len() - from;
         self.bytes[self.written + to..].rotate_right(moved);
     }
 
     /// Discards pending output and returns the buffer to the pool.
     pub(crate) fn release(&mut self, pool: &mut BufferPool) {
-        pool.give(std::mem::take(&mut self.bytes));
+        pool.recycle(std::mem::take(&mut self.bytes));
         self.written = 0;
     }
 }
@@ -88,7 +88,7 @@ impl BufferPool {
         self.free.pop().unwrap_or_default()
     }
 
-    pub(crate) fn give(&mut self, mut buffer: Vec<u8>) {
+    pub(crate) fn recycle(&mut self, mut buffer: Vec<u8>) {
         let worth_keeping = (1..=POOL_BUFFER_BYTES_MAX).contains(&buffer.capacity());
         if worth_keeping && self.free.len() < POOL_BUFFERS_MAX {
             buffer.clear();

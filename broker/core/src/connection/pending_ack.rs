@@ -39,13 +39,13 @@ impl PendingAcks {
     }
 
     /// Queues an acknowledgement with code 0x99 and a Reason String.
-    pub(crate) fn push_explained(&mut self, ack: PendingAck, reason: String) {
+    pub(crate) fn push_with_reason(&mut self, ack: PendingAck, reason: String) {
         self.push(ack);
         self.reasons.push_back((ack.packet_id, reason));
     }
 
     /// Sets the Reason String of the acknowledgement that awaits `proposal`, before it is rejected.
-    pub(crate) fn explain(&mut self, proposal: ProposalId, reason: &str) {
+    pub(crate) fn set_reason(&mut self, proposal: ProposalId, reason: &str) {
         let ack = self.queue.iter().find(|ack| ack.proposal == Some(proposal));
         self.reasons.extend(ack.map(|ack| (ack.packet_id, reason.to_owned())));
     }
@@ -66,7 +66,7 @@ impl PendingAcks {
     }
 
     /// Marks the acknowledgement that awaits `proposal` as ready, with this reason code.
-    pub(crate) fn settle(&mut self, proposal: ProposalId, reason_code: Option<ReasonCode>) {
+    pub(crate) fn mark_ready(&mut self, proposal: ProposalId, reason_code: Option<ReasonCode>) {
         // Each packet has one proposal. Outcomes arrive in order, so the first usually matches.
         if let Some(ack) = self.queue.iter_mut().find(|ack| ack.proposal == Some(proposal)) {
             ack.proposal = None;
@@ -80,7 +80,7 @@ impl PendingAcks {
     }
 
     /// Pops the first acknowledgement if it is ready.
-    pub(crate) fn pop_due(&mut self) -> Option<PendingAck> {
+    pub(crate) fn pop_ready(&mut self) -> Option<PendingAck> {
         if self.queue.front()?.proposal.is_some() {
             return None;
         }
@@ -95,7 +95,7 @@ impl PendingAcks {
     }
 
     /// Whether the PUBREC for this identifier is still to be sent.
-    pub(crate) fn holds_pubrec(&self, packet_id: PacketId) -> bool {
+    pub(crate) fn has_pending_pubrec(&self, packet_id: PacketId) -> bool {
         let is_it = |ack: &PendingAck| ack.kind == AckKind::PubRec && ack.packet_id == packet_id;
         self.queue.iter().any(is_it)
     }
@@ -118,11 +118,11 @@ mod tests {
         acks.push(ack(1, Some(ProposalId(1))));
         acks.push(ack(2, Some(ProposalId(2))));
         acks.push(ack(3, None));
-        acks.settle(ProposalId(2), Some(ReasonCode::ImplementationSpecificError));
-        assert_eq!(acks.pop_due(), None);
-        acks.settle(ProposalId(1), None);
+        acks.mark_ready(ProposalId(2), Some(ReasonCode::ImplementationSpecificError));
+        assert_eq!(acks.pop_ready(), None);
+        acks.mark_ready(ProposalId(1), None);
         let mut due =
-            std::iter::from_fn(|| acks.pop_due().map(|ack| (ack.packet_id, ack.reason_code)));
+            std::iter::from_fn(|| acks.pop_ready().map(|ack| (ack.packet_id, ack.reason_code)));
         assert_eq!(due.next(), Some((id(1), ReasonCode::Success)));
         assert_eq!(due.next(), Some((id(2), ReasonCode::ImplementationSpecificError)));
         assert_eq!(due.next(), Some((id(3), ReasonCode::Success)));

@@ -79,7 +79,7 @@ impl RateLimit {
         if rates(self) != rates(quotas) {
             self.clone_from(quotas);
         }
-        let free_at = self.free_at();
+        let free_at = self.next_allowed_at();
         if free_at > now {
             return Err(free_at);
         }
@@ -88,23 +88,23 @@ impl RateLimit {
     }
 
     /// The earliest time at which the quotas allow a PUBLISH.
-    pub(crate) fn free_at(&self) -> Millis {
-        Millis(self.used_until().saturating_sub(BURST_MICROS).div_ceil(1000))
+    pub(crate) fn next_allowed_at(&self) -> Millis {
+        Millis(self.refilled_at_micros().saturating_sub(BURST_MICROS).div_ceil(1000))
     }
 
     /// Whether the buckets have refilled.
     #[must_use]
-    pub fn is_at_rest(&self, now: Millis) -> bool {
+    pub fn is_refilled(&self, now: Millis) -> bool {
         self.refilled_at() < now
     }
 
     /// When the buckets are full again.
     pub(crate) fn refilled_at(&self) -> Millis {
-        Millis(self.used_until() / 1000)
+        Millis(self.refilled_at_micros() / 1000)
     }
 
     /// Empties the byte quota, so that it is full at `until`. Returns when it admits a PUBLISH.
-    pub(crate) fn refill_at(&mut self, until: Millis) -> Millis {
+    pub(crate) fn drain_until(&mut self, until: Millis) -> Millis {
         self.bytes.iter_mut().for_each(|meter| meter.bucket.full_at = until.0 * 1000);
         Millis(until.0.saturating_sub(BURST_MICROS / 1000))
     }
@@ -115,7 +115,7 @@ impl RateLimit {
         self.bytes.iter_mut().for_each(|meter| meter.refund(bytes as u64));
     }
 
-    fn used_until(&self) -> u64 {
+    fn refilled_at_micros(&self) -> u64 {
         self.publishes.iter().chain(&self.bytes).map(|it| it.bucket.full_at).max().unwrap_or(0)
     }
 
@@ -129,14 +129,14 @@ impl RateLimit {
 }
 
 /// The minimum of each quota. The connection quota is taken from `a`.
-pub(crate) fn least(a: &Quotas, b: &Quotas) -> Quotas {
-    fn less<N: Ord>(a: Option<N>, b: Option<N>) -> Option<N> {
+pub(crate) fn min_quotas(a: &Quotas, b: &Quotas) -> Quotas {
+    fn min_limit<N: Ord>(a: Option<N>, b: Option<N>) -> Option<N> {
         a.into_iter().chain(b).min()
     }
     Quotas {
         connections: a.connections,
-        publishes_per_second: less(a.publishes_per_second, b.publishes_per_second),
-        bytes_per_second: less(a.bytes_per_second, b.bytes_per_second),
+        publishes_per_second: min_limit(a.publishes_per_second, b.publishes_per_second),
+        bytes_per_second: min_limit(a.bytes_per_second, b.bytes_per_second),
     }
 }
 
@@ -191,7 +191,7 @@ mod tests {
         let a = Quotas { publishes_per_second: Some(5), ..Quotas::default() };
         let b =
             Quotas { publishes_per_second: Some(3), bytes_per_second: Some(9), connections: None };
-        assert_eq!(least(&a, &b), b);
-        assert_eq!(least(&a, &Quotas::default()), a);
+        assert_eq!(min_quotas(&a, &b), b);
+        assert_eq!(min_quotas(&a, &Quotas::default()), a);
     }
 }

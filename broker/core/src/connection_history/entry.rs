@@ -17,14 +17,14 @@ const SUCCESSION_MILLIS: u64 = 30_000;
 
 /// Truncates a name for the timeline.
 #[must_use]
-pub fn cut(name: &str) -> &str {
+pub fn truncate(name: &str) -> &str {
     &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
 }
 
 /// The same, without a copy where the name is short.
 #[inline]
-pub(crate) fn shared(name: Arc<str>) -> Arc<str> {
-    if name.len() <= NAME_BYTES_MAX { name } else { cut(&name).into() }
+pub(crate) fn truncate_shared(name: Arc<str>) -> Arc<str> {
+    if name.len() <= NAME_BYTES_MAX { name } else { truncate(&name).into() }
 }
 
 /// An entry's chronological sort key within one broker.
@@ -88,7 +88,7 @@ impl Entry {
 
     /// The client's address and port.
     #[must_use]
-    pub fn place(&self) -> Option<String> {
+    pub fn address_text(&self) -> Option<String> {
         self.address.map(|address| SocketAddr::from(address).to_string())
     }
 
@@ -101,14 +101,14 @@ impl Entry {
 
     /// The sort key. Claims order connections within one millisecond.
     #[must_use]
-    pub const fn position(&self) -> Position {
+    pub const fn sort_key(&self) -> Position {
         (self.at_ms, self.claims[1], self.order, self.worker)
     }
 
     /// Whether it is about this user.
     #[must_use]
-    pub fn is_of(&self, username: &str) -> bool {
-        self.username.as_deref() == Some(cut(username))
+    pub fn is_of_user(&self, username: &str) -> bool {
+        self.username.as_deref() == Some(truncate(username))
     }
 
     /// Whether it meets the conditions of a query.
@@ -118,13 +118,13 @@ impl Entry {
             text.is_some_and(|text| broker_admin_api::contains_term(text, &query.search))
         };
         let client_id = self.client_id.as_deref();
-        query.client_id.as_deref().is_none_or(|wanted| client_id == Some(cut(wanted)))
-            && query.username.as_deref().is_none_or(|wanted| self.is_of(wanted))
+        query.client_id.as_deref().is_none_or(|wanted| client_id == Some(truncate(wanted)))
+            && query.username.as_deref().is_none_or(|wanted| self.is_of_user(wanted))
             && (!query.only_refused || self.kind == ClientEventKind::Refused)
             && (has(Some(&self.reason))
                 || has(client_id)
                 || has(self.username.as_deref())
-                || has(self.place().as_deref()))
+                || has(self.address_text().as_deref()))
     }
 
     /// Ranks this entry as the connection that replaced `earlier`. The lowest rank wins.
@@ -132,7 +132,7 @@ impl Entry {
     /// The successor has the next claim. A merged entry hides its intermediate claims, and two
     /// devices that share a client ID alternate, so a different address is preferred.
     #[must_use]
-    pub fn follows(&self, earlier: &Self) -> Option<(u8, Claim)> {
+    pub fn successor_rank(&self, earlier: &Self) -> Option<(u8, Claim)> {
         let ([first, last], replaced) = (self.claims, earlier.claims[1]);
         let is_later = self.kind == ClientEventKind::Connected
             && self.client_id == earlier.client_id
@@ -148,7 +148,7 @@ impl Entry {
 
     /// The entry as the admin API shows it.
     #[must_use]
-    pub fn event(&self, broker: &str) -> ClientEvent {
+    pub fn to_event(&self, broker: &str) -> ClientEvent {
         ClientEvent {
             at_ms: self.at_ms,
             count: self.count,
@@ -157,7 +157,7 @@ impl Entry {
             kind: self.kind,
             client_id: self.client_id.as_deref().map(str::to_owned),
             username: self.username.as_deref().map(str::to_owned),
-            address: self.place(),
+            address: self.address_text(),
             reason: self.reason.to_string(),
             taken_over_by: None,
         }

@@ -42,7 +42,7 @@ impl FlapStats {
     }
 
     /// Merges the statistics by client, with the most attempts first.
-    pub fn summed(all: impl IntoIterator<Item = Self>) -> Vec<Self> {
+    pub fn merge_by_client(all: impl IntoIterator<Item = Self>) -> Vec<Self> {
         let mut by_client = HashMap::<String, Self>::new();
         for one in all {
             match by_client.get_mut(&one.client.client_id) {
@@ -77,8 +77,8 @@ impl FlapStats {
 }
 
 /// The flapping clients, from all brokers' statistics.
-pub fn flapping(all: impl IntoIterator<Item = FlapStats>) -> FlappingList {
-    let sums = FlapStats::summed(all).into_iter();
+pub fn flapping_clients(all: impl IntoIterator<Item = FlapStats>) -> FlappingList {
+    let sums = FlapStats::merge_by_client(all).into_iter();
     let mut clients = sums.take_while(|sum| sum.attempts() >= ATTEMPTS_MIN).map(|sum| sum.client);
     let listed = clients.by_ref().take(LISTED_MAX).collect();
     FlappingList { clients: listed, more: clients.next().is_some() }

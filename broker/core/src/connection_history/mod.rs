@@ -14,9 +14,9 @@ use std::net::IpAddr;
 use broker_admin_api::ClientEventKind;
 use foldhash::fast::FixedState;
 
-pub(crate) use entry::shared;
-pub use entry::{Entry, Position, cut};
-pub use flapping::{FLAPPING_WINDOW_SECONDS, FlapStats, flapping};
+pub(crate) use entry::truncate_shared;
+pub use entry::{Entry, Position, truncate};
+pub use flapping::{FLAPPING_WINDOW_SECONDS, FlapStats, flapping_clients};
 
 /// The capacities of the main and overflow rings. Each entry has 136 bytes.
 const ENTRIES_MAX: [usize; 2] = [16_384, 8_192];
@@ -52,11 +52,11 @@ struct Ring {
 }
 
 /// Encodes an entry's number and ring.
-const fn label(number: u64, ring: usize) -> u64 {
+const fn encode_label(number: u64, ring: usize) -> u64 {
     number << 1 | ring as u64
 }
 
-const fn split(label: u64) -> (u64, usize) {
+const fn decode_label(label: u64) -> (u64, usize) {
     (label >> 1, (label & 1) as usize)
 }
 
@@ -89,10 +89,10 @@ impl Timeline {
         }
         self.events = self.events.wrapping_add(1);
         (new.order, new.worker) = (self.events, self.worker);
-        let party = self.party_of(&new);
+        let party = self.origin_hash(&new);
         let common = (party, new.client_id.as_deref(), new.kind as u8, new.reason.len());
         let place = self.hasher.hash_one(common) as usize % PLACES;
-        let (number, ring) = split(self.recent[place]);
+        let (number, ring) = decode_label(self.recent[place]);
         let Ring { entries, first, .. } = &mut self.rings[ring];
         let old = number.checked_sub(*first).and_then(|at| entries.get_mut(at as usize));
         if let Some(old) = old.filter(|old| is_repeat(old, &new)) {
@@ -107,7 +107,7 @@ impl Timeline {
     }
 
     /// One host can use a whole /64, and a rejected client can claim any username.
-    fn party_of(&self, entry: &Entry) -> u64 {
+    fn origin_hash(&self, entry: &Entry) -> u64 {
         let network = match entry.ip() {
             Some(IpAddr::V4(ip)) => u64::from(ip.to_bits()),
             Some(IpAddr::V6(ip)) => (ip.to_bits() >> 64) as u64,
@@ -128,7 +128,7 @@ impl Timeline {
             ring.text_bytes -= old.text_bytes();
             self.lost_until_ms = self.lost_until_ms.max(old.at_ms);
         }
-        let label = label(ring.first + ring.entries.len() as u64, number);
+        let label = encode_label(ring.first + ring.entries.len() as u64, number);
         if ring.entries.len() == GROWING_ENTRIES_MAX {
             ring.entries.reserve_exact(entries_max - GROWING_ENTRIES_MAX);
         }
@@ -137,22 +137,22 @@ impl Timeline {
     }
 
     /// The page at cursor `from`. The first cursor is 0.
-    pub(crate) fn portion(&self, from: u64) -> TimelinePage {
-        let (start, number) = split(from);
+    pub(crate) fn page(&self, from: u64) -> TimelinePage {
+        let (start, number) = decode_label(from);
         let ring = &self.rings[number];
         let skipped = start.saturating_sub(ring.first) as usize;
         let next = match skipped + PORTION < ring.entries.len() {
-            true => Some(label(ring.first + (skipped + PORTION) as u64, number)),
-            false => (number == 0).then_some(label(0, 1)),
+            true => Some(encode_label(ring.first + (skipped + PORTION) as u64, number)),
+            false => (number == 0).then_some(encode_label(0, 1)),
         };
         let entries = ring.entries.iter().skip(skipped).take(PORTION).cloned().collect();
         TimelinePage { entries, next, lost_until_ms: self.lost_until_ms }
     }
 
     /// Erases a user's events.
-    pub(crate) fn forget(&mut self, username: &str) {
+    pub(crate) fn erase_user(&mut self, username: &str) {
         for ring in &mut self.rings {
-            ring.entries.retain(|entry| !entry.is_of(username));
+            ring.entries.retain(|entry| !entry.is_of_user(username));
             ring.text_bytes = ring.entries.iter().map(Entry::text_bytes).sum();
         }
     }

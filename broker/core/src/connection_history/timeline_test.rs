@@ -9,12 +9,12 @@ fn entry(at: u64, kind: ClientEventKind, client_id: &str, host: u32) -> Entry {
     let address = SocketAddr::from((host.to_be_bytes(), at as u16));
     let reason = if kind == Connected { "" } else { "a reason" };
     let new = Entry::new(Millis(at), kind, Some(address), reason.into());
-    Entry { client_id: Some(shared(client_id.into())), ..new }
+    Entry { client_id: Some(truncate_shared(client_id.into())), ..new }
 }
 
 fn read(timeline: &Timeline) -> Vec<Entry> {
-    let first = timeline.portion(0);
-    let all = std::iter::successors(Some(first), |last| Some(timeline.portion(last.next?)));
+    let first = timeline.page(0);
+    let all = std::iter::successors(Some(first), |last| Some(timeline.page(last.next?)));
     all.flat_map(|portion| portion.entries).collect()
 }
 
@@ -47,7 +47,7 @@ fn a_host_with_ever_changing_client_ids_evicts_only_its_own_history() {
     let has = |name| all.iter().any(|one| one.client_id.as_deref() == Some(name));
     assert!(has("quiet") && has("39999") && !has("100"));
     assert_eq!(all.len(), 1 + usize::from(PARTY_ENTRIES_MAX) + ENTRIES_MAX[1]);
-    assert_eq!(timeline.portion(0).lost_until_ms, 40_001 - ENTRIES_MAX[1] as u64);
+    assert_eq!(timeline.page(0).lost_until_ms, 40_001 - ENTRIES_MAX[1] as u64);
 }
 
 #[test]
@@ -69,7 +69,8 @@ fn a_takeover_is_linked_to_the_connect_with_the_next_claim() {
     };
     let replaced = claimed(TakenOver, 1, [1, 5]);
     let next = |all: &[Entry]| {
-        let found = all.iter().filter_map(|one| Some((one.follows(&replaced)?, one.claims[1].seq)));
+        let found =
+            all.iter().filter_map(|one| Some((one.successor_rank(&replaced)?, one.claims[1].seq)));
         found.min().map(|(_, seq)| seq)
     };
     let own = claimed(Connected, 1, [1, 7]);
@@ -81,12 +82,13 @@ fn a_takeover_is_linked_to_the_connect_with_the_next_claim() {
 
 #[test]
 fn flapping_is_detected_from_a_clients_attempts_on_all_brokers() {
-    let part = |entries: &[Entry]| FlapStats::summed(entries.iter().filter_map(FlapStats::of));
+    let part =
+        |entries: &[Entry]| FlapStats::merge_by_client(entries.iter().filter_map(FlapStats::of));
     let thrice = Entry { count: 3, ..entry(5, Connected, "pump", 1) };
     let one = part(&[thrice, Entry { count: 4, ..entry(5, Connected, "calm", 3) }]);
     let other = part(&[entry(3, Refused, "pump", 2), entry(9, Connected, "pump", 2)]);
-    assert!(flapping(one.clone()).clients.is_empty());
-    let [pump] = &flapping(one.into_iter().chain(other)).clients[..] else { panic!() };
+    assert!(flapping_clients(one.clone()).clients.is_empty());
+    let [pump] = &flapping_clients(one.into_iter().chain(other)).clients[..] else { panic!() };
     assert_eq!((pump.connects, pump.refusals, &*pump.last_reason), (4, 1, "a reason"));
     assert_eq!(pump.addresses, ["0.0.0.1", "0.0.0.2"]);
 }

@@ -12,7 +12,7 @@ use crate::state::LeaseEnd;
 use crate::types::{Millis, PacketId};
 
 /// The session whose delivery an acknowledgement has advanced.
-struct Advanced {
+struct AppliedAck {
     session: SessionSlot,
     is_durable: bool,
 }
@@ -31,9 +31,9 @@ impl Engine {
             && let Some(session) = self.connections.at(slot).and_then(|state| state.session)
         {
             let end = if ack.reason_code.is_error() { LeaseEnd::Failed } else { LeaseEnd::Done };
-            self.readers.delivered(session, ack.packet_id, end);
+            self.readers.complete_delivery(session, ack.packet_id, end);
         }
-        self.settle(now, slot, ack.packet_id, InFlight::acknowledge)
+        self.complete_delivery(now, slot, ack.packet_id, InFlight::on_puback)
     }
 
     /// Handles the client's acceptance or rejection of an outbound QoS 2 message.
@@ -46,16 +46,16 @@ impl Engine {
     ) -> Result<(), Fault> {
         self.outputs().emit_acked(now, slot, ack);
         if ack.reason_code.is_error() {
-            return self.settle(now, slot, ack.packet_id, InFlight::refuse);
+            return self.complete_delivery(now, slot, ack.packet_id, InFlight::on_pubrec_error);
         }
-        let reason_code = match self.advance(slot, ack.packet_id, InFlight::receive)? {
-            Some(Advanced { session, is_durable: true })
-                if self.proposals().note_received(session, ack.packet_id) =>
+        let reason_code = match self.apply_ack(slot, ack.packet_id, InFlight::on_pubrec)? {
+            Some(AppliedAck { session, is_durable: true })
+                if self.proposals().record_pubrec(session, ack.packet_id) =>
             {
                 return Ok(());
             }
             Some(_) => ReasonCode::Success,
-            None => self.config.unknown_packet_id(),
+            None => self.config.unknown_packet_id_code(),
         };
         self.outputs().send_ack(slot, AckPacket::Rel, ack.packet_id, reason_code);
         Ok(())
@@ -69,9 +69,10 @@ impl Engine {
         slot: ConnectionSlot,
         ack: &PublishAck<'_>,
     ) -> Result<(), Fault> {
-        self.settle(now, slot, ack.packet_id, InFlight::complete).or_else(|fault| {
+        self.complete_delivery(now, slot, ack.packet_id, InFlight::on_pubcomp).or_else(|fault| {
             let session = self.connections.at(slot).and_then(|state| state.session);
-            let is_due = session.is_some_and(|it| self.sessions.was_released(it, ack.packet_id));
+            let is_due =
+                session.is_some_and(|it| self.sessions.may_have_sent_pubrel(it, ack.packet_id));
             is_due.then_some(()).ok_or(fault)
         })
     }
@@ -79,36 +80,36 @@ impl Engine {
     /// Completes a delivery, which frees the in-flight window for the next message. An unknown
     /// packet ID is not an error: the acknowledgement may have raced with a reconnect.
     #[inline]
-    pub(super) fn settle(
+    pub(super) fn complete_delivery(
         &mut self,
         now: Millis,
         slot: ConnectionSlot,
         packet_id: PacketId,
         end: fn(&mut InFlight, PacketId) -> Result<(), AckError>,
     ) -> Result<(), Fault> {
-        if let Some(Advanced { session, is_durable }) = self.advance(slot, packet_id, end)? {
+        if let Some(AppliedAck { session, is_durable }) = self.apply_ack(slot, packet_id, end)? {
             if is_durable {
-                self.proposals().note_acknowledged(session, packet_id);
+                self.proposals().record_acknowledged(session, packet_id);
             }
-            self.pump(now, session);
+            self.send_pending(now, session);
         }
         Ok(())
     }
 
     /// Applies an acknowledgement to the in-flight window. `None` if the packet ID is unknown.
     #[inline(always)]
-    fn advance(
+    fn apply_ack(
         &mut self,
         connection: ConnectionSlot,
         packet_id: PacketId,
         step: fn(&mut InFlight, PacketId) -> Result<(), AckError>,
-    ) -> Result<Option<Advanced>, Fault> {
+    ) -> Result<Option<AppliedAck>, Fault> {
         let Some(slot) = self.connections.at(connection).and_then(|it| it.session) else {
             return Ok(None);
         };
         let Some(session) = self.sessions.get_mut(slot) else { return Ok(None) };
         match step(&mut session.in_flight, packet_id) {
-            Ok(()) if session.in_flight.has_forgotten_message() => {
+            Ok(()) if session.in_flight.has_blocking_message() => {
                 self.counters.count_in_flight(session);
                 return Err(Fault::State(reason::ACK_FORGOTTEN));
             }
@@ -116,7 +117,7 @@ impl Engine {
             Err(AckError::UnknownPacketId) => return Ok(None),
             Err(AckError::WrongKind) => return Err(Fault::State(reason::ACK_OF_OTHER_QOS)),
         }
-        Ok(Some(Advanced { session: slot, is_durable: session.durable.is_some() }))
+        Ok(Some(AppliedAck { session: slot, is_durable: session.durable.is_some() }))
     }
 }
 
@@ -137,7 +138,7 @@ impl Proposals<'_> {
         let is_known = session.is_some_and(|session| session.inbound_qos2.remove(ack.packet_id));
         let reason_code = match is_known {
             true => ReasonCode::Success,
-            false => self.config.unknown_packet_id(),
+            false => self.config.unknown_packet_id_code(),
         };
         self.outputs().send_ack(slot, AckPacket::Comp, ack.packet_id, reason_code);
     }
@@ -145,7 +146,7 @@ impl Proposals<'_> {
 
 impl EngineConfig {
     /// The reason code for an unknown packet ID. Mosquitto reports success.
-    const fn unknown_packet_id(&self) -> ReasonCode {
+    const fn unknown_packet_id_code(&self) -> ReasonCode {
         match self.mqtt.profile {
             Profile::Dunlin => ReasonCode::PacketIdentifierNotFound,
             Profile::Mosquitto => ReasonCode::Success,

@@ -14,14 +14,14 @@ impl Engine {
     /// An MQTT 5.0 publisher gets reason code 0x83 for a failure and 0x97 for a rejection. MQTT
     /// 3.1.1 has neither: a failure closes the connection unacknowledged so that the client
     /// resends. A rejection would recur, so it is acknowledged like an unauthorised publish.
-    pub fn committed(&mut self, now: Millis, proposal: ProposalId, outcome: CommitOutcome) {
-        self.settle_retained(now, proposal, outcome);
-        self.release_log(now, proposal);
+    pub fn on_committed(&mut self, now: Millis, proposal: ProposalId, outcome: CommitOutcome) {
+        self.finish_retained(now, proposal, outcome);
+        self.release_log_capacity(now, proposal);
     }
 
-    fn settle_retained(&mut self, now: Millis, proposal: ProposalId, outcome: CommitOutcome) {
+    fn finish_retained(&mut self, now: Millis, proposal: ProposalId, outcome: CommitOutcome) {
         self.counters.limits.retained += u64::from(outcome == CommitOutcome::Refused);
-        self.settle_closed_qos2(proposal, outcome == CommitOutcome::Committed);
+        self.resolve_closed_qos2(proposal, outcome == CommitOutcome::Committed);
         let Some(id) = self.proposals.remove(&proposal) else { return };
         let failure = match outcome {
             CommitOutcome::Committed => None,
@@ -36,11 +36,11 @@ impl Engine {
         }
         if let Some(acks) = &mut connection.pending_acks {
             if failure == Some(ReasonCode::QuotaExceeded) {
-                acks.explain(proposal, super::reason::of_limit::RETAINED);
+                acks.set_reason(proposal, super::reason::of_limit::RETAINED);
             }
-            acks.settle(proposal, failure);
+            acks.mark_ready(proposal, failure);
         }
-        self.deliveries().send_due_acks(id);
+        self.deliveries().send_ready_acks(id);
         self.try_resume(now, id);
     }
 
@@ -60,7 +60,7 @@ impl Engine {
     }
 
     #[inline]
-    pub(super) fn settle_closed_qos2(&mut self, proposal: ProposalId, is_stored: bool) {
+    pub(super) fn resolve_closed_qos2(&mut self, proposal: ProposalId, is_stored: bool) {
         if !self.order.departures.qos2.is_empty()
             && let Some((slot, serial, packet_id)) = self.order.departures.qos2.remove(&proposal)
             && let Some(session) = self.sessions.get_mut(slot)
@@ -74,32 +74,32 @@ impl Engine {
 }
 
 impl Deliveries<'_> {
-    pub(super) fn send_due_acks(&mut self, id: ConnectionId) {
-        while let Some(ack) = self.connections.next_due_ack(id) {
+    pub(super) fn send_ready_acks(&mut self, id: ConnectionId) {
+        while let Some(ack) = self.connections.next_ready_ack(id) {
             if ack.kind == AckKind::PubRec && ack.reason_code.is_error() {
-                self.forget_qos2(id, ack);
+                self.release_qos2_id(id, ack);
             }
             match ack.reason_code.is_error() {
-                true => self.send_due_refusal(id, ack),
+                true => self.send_negative_ack(id, ack),
                 false => self.outputs().send_publish_ack(slot_of(id), ack),
             }
         }
     }
 
     #[cold]
-    fn send_due_refusal(&mut self, id: ConnectionId, ack: PendingAck) {
+    fn send_negative_ack(&mut self, id: ConnectionId, ack: PendingAck) {
         let acks = self.connections.get_mut(id).and_then(|state| state.pending_acks.as_mut());
         match acks.and_then(|acks| acks.pop_reason(ack.packet_id)) {
             Some(reason) => {
-                self.connections.note_refusal(slot_of(id), ack.reason_code);
-                self.outputs().send_explained_ack(slot_of(id), ack, &reason);
+                self.connections.record_refusal(slot_of(id), ack.reason_code);
+                self.outputs().send_ack_with_reason(slot_of(id), ack, &reason);
             }
             None => self.outputs().send_publish_ack(slot_of(id), ack),
         }
     }
 
     /// Frees the packet ID, because a negative PUBREC ends the QoS 2 exchange.
-    fn forget_qos2(&mut self, id: ConnectionId, ack: PendingAck) {
+    fn release_qos2_id(&mut self, id: ConnectionId, ack: PendingAck) {
         let session = self.connections.get(id).and_then(|connection| connection.session);
         if let Some(session) = session.and_then(|slot| self.sessions.get_mut(slot)) {
             session.inbound_qos2.remove(ack.packet_id);
@@ -109,10 +109,10 @@ impl Deliveries<'_> {
 
 impl Connections {
     #[inline]
-    fn next_due_ack(&mut self, id: ConnectionId) -> Option<PendingAck> {
+    fn next_ready_ack(&mut self, id: ConnectionId) -> Option<PendingAck> {
         let connection = self.get_mut(id)?;
         let acks = connection.pending_acks.as_mut()?;
-        let ack = acks.pop_due();
+        let ack = acks.pop_ready();
         if acks.is_done() {
             connection.pending_acks = None;
         }

@@ -31,7 +31,7 @@ impl Engine {
     pub fn delete_client(&mut self, now: Millis, client_id: &str) -> bool {
         let request = DisconnectRequest { client_id: client_id.to_owned(), drop_will: false };
         let was_connected = self.disconnect_client(now, &request);
-        let lives_here = |one: &Session| one.durable.is_none() && one.given_away().is_none();
+        let lives_here = |one: &Session| one.durable.is_none() && one.taken_over_by().is_none();
         let slot = self.sessions.slot_of(client_id);
         let slot = slot.filter(|slot| self.sessions.get(*slot).is_some_and(lives_here));
         let Some(slot) = slot else { return was_connected };
@@ -52,7 +52,7 @@ impl Engine {
     ///
     /// # Errors
     /// The topic is reserved, or the message would be invalid from any client.
-    pub fn admit_for_administrator(
+    pub fn admit_admin_publish(
         &mut self,
         now: Millis,
         publish: &Publish<'_>,
@@ -78,16 +78,21 @@ impl Engine {
 
     /// Erases the user's messages (see [`super::Inspector::messages_of`]), timeline, connections
     /// and sessions, without publishing wills. Returns the cursor of the next batch.
-    pub fn forget(&mut self, now: Millis, person: &PersonRequest, from: usize) -> Option<usize> {
+    pub fn erase_user(
+        &mut self,
+        now: Millis,
+        person: &PersonRequest,
+        from: usize,
+    ) -> Option<usize> {
         if from == 0 {
-            self.forget_delayed(person);
+            self.erase_delayed(person);
         }
         let scan = Scan::new(from..self.sessions.slot_count()).advance(STEP_WORK, |slot| {
             let Some(session) = self.sessions.get_mut(slot as SessionSlot) else { return 0 };
             let work = session.queue.len();
             // Include the user's own queue, or a shared subscription would redispatch it.
-            if let Some(queue) = session.queue.written() {
-                for gone in queue.take(|one| has_topic(person, one.message.topic())) {
+            if let Some(queue) = session.queue.allocated_mut() {
+                for gone in queue.take_matching(|one| has_topic(person, one.message.topic())) {
                     self.counters.queued_messages -= 1;
                     self.counters.queued_bytes -= gone.message.bytes() as u64;
                 }
@@ -99,8 +104,8 @@ impl Engine {
         });
         // Done last, because closing the user's connections adds timeline events.
         if scan.cursor().is_none() {
-            self.timeline.forget(&person.username);
-            self.durable.devices.forget(now, &person.username);
+            self.timeline.erase_user(&person.username);
+            self.durable.devices.record_erasure(now, &person.username);
         }
         scan.cursor()
     }
@@ -108,8 +113,8 @@ impl Engine {
     fn end_without_will(&mut self, now: Millis, slot: SessionSlot) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         self.durable.drop_will(session);
-        let lives_here = session.durable.is_none() && session.given_away().is_none();
-        if let Some(connection) = self.connections.of(session) {
+        let lives_here = session.durable.is_none() && session.taken_over_by().is_none();
+        if let Some(connection) = self.connections.of_session(session) {
             self.close(now, connection.id, Some(Fault::Administrator), WillAction::Dropped);
         }
         if lives_here {

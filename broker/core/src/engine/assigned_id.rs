@@ -23,7 +23,8 @@ impl Engine {
             let id = match (self.config.mqtt.profile, prefix.as_deref()) {
                 (Profile::Dunlin, prefix) => {
                     let prefix = prefix.unwrap_or("dunlin-");
-                    let mut id = format!("{prefix}{:016x}{:x}", self.draw(0), self.assigned_ids);
+                    let mut id =
+                        format!("{prefix}{:016x}{:x}", self.random_id_part(0), self.assigned_ids);
                     // A client may reconnect with this ID. The random part alone keeps it unique.
                     let max = usize::from(self.config.mqtt.client_id_bytes_max);
                     id.truncate(max.saturating_sub(required.len()).max(prefix.len() + 16));
@@ -31,7 +32,7 @@ impl Engine {
                 }
                 // Use Mosquitto's format, which users recognise and some naming rules rely on.
                 (Profile::Mosquitto, prefix) => {
-                    let uuid = uuid(self.draw(0), self.draw(1));
+                    let uuid = uuid(self.random_id_part(0), self.random_id_part(1));
                     format!("{}{uuid}", prefix.unwrap_or("auto-"))
                 }
             };
@@ -42,7 +43,7 @@ impl Engine {
         }
     }
 
-    fn draw(&self, part: u8) -> u64 {
+    fn random_id_part(&self, part: u8) -> u64 {
         let mut hasher = DefaultHasher::new();
         (self.config.seed, self.assigned_ids).hash(&mut hasher);
         if part > 0 {

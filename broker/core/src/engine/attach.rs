@@ -7,7 +7,7 @@ use std::sync::Arc;
 use broker_admin_api::ClientEventKind;
 use broker_policy::realm::may_resume;
 
-use super::connect::recheck;
+use super::connect::recheck_login;
 use super::events::Attempt;
 use super::{Claim, ClaimOutcome, Engine};
 use crate::codec::ReasonCode;
@@ -32,10 +32,10 @@ impl Engine {
     }
 
     /// Completes [`Effect::Claim`]. If the connection has closed, the session is kept offline.
-    pub fn claimed(&mut self, now: Millis, connection: ConnectionId, outcome: ClaimOutcome) {
+    pub fn on_claim(&mut self, now: Millis, connection: ConnectionId, outcome: ClaimOutcome) {
         if let Some(client_id) = self.orphaned_claims.remove(&connection) {
             if let ClaimOutcome::Granted { claim, session } = outcome {
-                self.keep_offline(now, client_id, claim, session);
+                self.store_offline_session(now, client_id, claim, session);
             }
             return;
         }
@@ -47,31 +47,31 @@ impl Engine {
             ClaimOutcome::Granted { claim, session } => {
                 let stage = std::mem::replace(&mut state.stage, Stage::AwaitConnect);
                 let Stage::Claiming(pending) = stage else { return };
-                self.attach(now, connection, pending, claim, session);
+                self.attach_session(now, connection, pending, claim, session);
             }
             ClaimOutcome::Superseded => {
-                self.end_claim(now, connection, ReasonCode::ServerBusy);
+                self.fail_claim(now, connection, ReasonCode::ServerBusy);
             }
             ClaimOutcome::LimitReached => {
-                self.end_claim(now, connection, ReasonCode::QuotaExceeded);
+                self.fail_claim(now, connection, ReasonCode::QuotaExceeded);
             }
             ClaimOutcome::Unavailable => {
-                self.end_claim(now, connection, Fault::Unavailable);
+                self.fail_claim(now, connection, Fault::Unavailable);
             }
         }
     }
 
-    fn end_claim(&mut self, now: Millis, connection: ConnectionId, fault: impl Into<Fault>) {
+    fn fail_claim(&mut self, now: Millis, connection: ConnectionId, fault: impl Into<Fault>) {
         let fault = fault.into();
-        self.deliveries().tell_refused(connection, None, None, &fault);
+        self.deliveries().log_rejection(connection, None, None, &fault);
         self.emit_connack(now, connection, Attempt::InStage, fault.reason_code());
         // The claim is no longer pending.
         self.connections.set_stage(connection, Stage::AwaitConnect);
-        self.turn_away(now, connection, fault);
+        self.reject_connect(now, connection, fault);
     }
 
     /// Keeps a session offline here if its client disconnected during the handover.
-    fn keep_offline(
+    fn store_offline_session(
         &mut self,
         now: Millis,
         client_id: ClientId,
@@ -86,19 +86,19 @@ impl Engine {
             self.effects.push(Effect::Release { client_id, claim });
             return;
         };
-        self.take_over(now, &client_id, true);
-        let identity = Identity { username: state.username.clone(), proof: AuthMethod::None };
+        self.take_over_session(now, &client_id, true);
+        let identity = Identity { username: state.username.clone(), auth_method: AuthMethod::None };
         let slot = self.insert_session(client_id, claim, identity, Some(state), None);
         if let Some(session) = self.sessions.get_mut(slot) {
             let seconds = session.expiry_seconds;
             session.expires_at =
                 if seconds == u32::MAX { Millis::NEVER } else { now.plus_seconds(seconds) };
         }
-        self.begin_fetch(now, slot, claim);
-        self.check_session(now, slot);
+        self.begin_remainder_fetch(now, slot, claim);
+        self.check_offline_session(now, slot);
     }
 
-    fn attach(
+    fn attach_session(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -109,33 +109,33 @@ impl Engine {
         let Some(identity) = pending.identity.clone() else { return };
         let allowed = match Arc::ptr_eq(&pending.policy, &self.policy) {
             true => Ok(()),
-            false => recheck(&self.policy, &pending.policy, &identity, &pending.client_id),
+            false => recheck_login(&self.policy, &pending.policy, &identity, &pending.client_id),
         };
         let is_durable = self.proposals().is_durable(&pending);
         if let Err(reason_code) =
             allowed.and_then(|()| self.charge_connect(id, &mut pending, is_durable))
         {
             self.emit_connack(now, id, Attempt::Pending(&pending), reason_code);
-            self.keep_offline(now, pending.client_id, claim, state);
-            self.refuse_user(now, id, identity.username, reason_code);
+            self.store_offline_session(now, pending.client_id, claim, state);
+            self.reject_user(now, id, identity.username, reason_code);
             return;
         }
         if is_durable {
-            self.take_over(now, &pending.client_id, pending.clean_start);
+            self.take_over_session(now, &pending.client_id, pending.clean_start);
             self.propose_attach(id, pending, claim);
             return;
         }
         if self.durable.has_durable_session(&pending.client_id) {
             // A non-durable session implies Clean Start here, so the old session is discarded.
-            self.take_over(now, &pending.client_id, true);
+            self.take_over_session(now, &pending.client_id, true);
             self.proposals().propose_discard(id, pending, claim);
             return;
         }
-        self.begin_plain(now, id, pending, claim, state);
+        self.begin_transient_session(now, id, pending, claim, state);
     }
 
     /// Starts a session that expires when its connection closes.
-    pub(super) fn begin_plain(
+    pub(super) fn begin_transient_session(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -145,7 +145,7 @@ impl Engine {
     ) {
         let Some(identity) = pending.identity.clone() else { return };
         // The driver has already done the takeover. Pick up any state that remains.
-        let left = self.take_over(now, &pending.client_id, pending.clean_start);
+        let left = self.take_over_session(now, &pending.client_id, pending.clean_start);
         let is_moved = state.is_some();
         let state = state.or(left).filter(|state| {
             // A different user must not inherit the previous user's queued messages.
@@ -156,16 +156,16 @@ impl Engine {
         let client_id = pending.client_id.clone();
         let slot = self.insert_session(client_id, claim, identity, state, None);
         match (is_moved, pending.session_present) {
-            (true, true) => self.begin_fetch(now, slot, claim),
+            (true, true) => self.begin_remainder_fetch(now, slot, claim),
             // The session belonged to another user.
-            (true, false) => self.discard_rest(now, claim),
+            (true, false) => self.discard_handover_stub(now, claim),
             (false, _) => {}
         }
-        self.settle_connect(now, id, slot, pending);
+        self.bind_session(now, id, slot, pending);
     }
 
     /// Binds the session to the connection. CONNACK waits until its filters have propagated.
-    pub(super) fn settle_connect(
+    pub(super) fn bind_session(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -179,7 +179,7 @@ impl Engine {
             session.connected_at = Since::at(now);
             session.expiry_seconds = expiry_seconds;
             session.will = pending.will.take();
-            if let Some(in_flight) = session.in_flight.written() {
+            if let Some(in_flight) = session.in_flight.allocated_mut() {
                 in_flight.rewind();
             }
         }
@@ -200,15 +200,20 @@ impl Engine {
         let awaits_will = pending.awaits_will;
         self.connections.set_stage(id, Stage::Settling(pending));
         if !awaits_will {
-            self.await_filters(now, id, slot);
+            self.await_filter_propagation(now, id, slot);
         }
     }
 
     /// Defers CONNACK until all workers and brokers know the session's filters.
-    pub(super) fn await_filters(&mut self, now: Millis, id: ConnectionId, slot: SessionSlot) {
-        let seq = self.router.interest_of(self.sessions.filters_of(slot));
-        if seq > self.router.confirmed() {
-            self.wait_for(seq, Waiting::ConnAck { connection: id });
+    pub(super) fn await_filter_propagation(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        slot: SessionSlot,
+    ) {
+        let seq = self.router.interest_seq_of(self.sessions.filters_of(slot));
+        if seq > self.router.confirmed_seq() {
+            self.defer_until_confirmed(seq, Waiting::ConnAck { connection: id });
         } else {
             self.finish_connect(now, id);
         }
@@ -232,7 +237,7 @@ impl Engine {
             identity,
             authorizer,
             // Its previous engine may have enforced a different policy.
-            is_recheck_due: state.is_some(),
+            needs_recheck: state.is_some(),
             has_unchecked_filters: false,
             connection: None,
             connected_at: Since::UNKNOWN,
@@ -290,8 +295,8 @@ impl Engine {
         let Some(connection) = self.connections.get(id) else { return };
         let session = connection.session;
         if !matches!(&connection.stage, Stage::Settling(pending) if !pending.awaits_will && !pending.awaits_hooks)
-            || session.is_some_and(|session| self.sessions.awaits_rest(session))
-            || self.announce(id)
+            || session.is_some_and(|session| self.sessions.awaits_remainder(session))
+            || self.publish_hook_messages(id)
         {
             return;
         }
@@ -306,19 +311,19 @@ impl Engine {
         }
         if !self.deliveries().send_connack(id, session, &pending, keep_alive) {
             self.emit_connack(now, id, Attempt::Pending(&pending), ReasonCode::PacketTooLarge);
-            return self.refuse_unanswered(now, id);
+            return self.close_without_connack(now, id);
         }
         self.counters.connects_accepted += 1;
-        self.begin_order(id, pending.client_id.as_str());
-        self.note(now, id, ClientEventKind::Connected, "");
+        self.order_after_earlier_will(id, pending.client_id.as_str());
+        self.record_timeline_event(now, id, ClientEventKind::Connected, "");
         self.emit_connected(now, id, &pending, keep_alive);
         if keep_alive > 0 {
-            self.arm_connection(id, now.plus(u64::from(keep_alive) * 1500));
+            self.arm_connection_timer(id, now.plus(u64::from(keep_alive) * 1500));
         }
         if self.counters.shared_subscriptions > 0 {
             self.registry().update_member_window(session, false);
         }
-        self.pump(now, session);
+        self.send_pending(now, session);
         self.try_resume(now, id);
     }
 }

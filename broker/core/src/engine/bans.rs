@@ -1,6 +1,6 @@
 //! Rejects banned clients and closes their existing connections.
 
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 
 use super::Engine;
 use super::close::WillAction;
@@ -20,10 +20,10 @@ impl Engine {
         client_id: &ClientId,
         identity: Option<&Identity>,
     ) -> Result<(), Fault> {
-        if !self.bans.any_holds(now) {
+        if !self.bans.has_active(now) {
             return Ok(());
         }
-        let username = name_of(identity.and_then(|identity| identity.username.as_deref()));
+        let username = login_name(identity.and_then(|identity| identity.username.as_deref()));
         let address = self.connections.address(id).map(|address| address.ip());
         let ban =
             self.bans.find(now, self.durable.date(now), client_id.as_str(), username, address);
@@ -32,22 +32,23 @@ impl Engine {
     }
 
     /// Applies a new policy's bans, and starts a scan of all connections if they changed.
-    pub(super) fn follow_bans(&mut self, now: Millis) {
-        if !self.bans.are_those_of(&self.policy) {
-            self.bans = Bans::of(&self.policy);
+    pub(super) fn apply_policy_bans(&mut self, now: Millis) {
+        if !self.bans.matches_policy(&self.policy) {
+            self.bans = Bans::from_policy(&self.policy);
             let slots = self.connections.slot_count();
-            self.ban_scan = self.ban_scan.restart(if self.bans.any_holds(now) { slots } else { 0 });
+            self.ban_scan =
+                self.ban_scan.restart(if self.bans.has_active(now) { slots } else { 0 });
         }
     }
 
     /// Checks the next batch of connections. Returns `false` when the scan is complete.
-    pub(super) fn continue_bans(&mut self, now: Millis) -> bool {
+    pub(super) fn continue_ban_scan(&mut self, now: Millis) -> bool {
         self.ban_scan = self.ban_scan.advance(BATCH_BUDGET, |slot| {
-            match self.ban_of(now, slot as ConnectionSlot) {
+            match self.matching_ban(now, slot as ConnectionSlot) {
                 Some((id, fault @ Fault::Banned { is_in: true, .. })) => {
                     self.close(now, id, Some(fault), WillAction::Dropped);
                 }
-                Some((id, fault)) => self.refuse_connect(now, id, fault),
+                Some((id, fault)) => self.reject_and_log(now, id, fault),
                 None => {}
             }
             0
@@ -55,7 +56,7 @@ impl Engine {
         self.ban_scan.cursor().is_some()
     }
 
-    fn ban_of(&self, now: Millis, slot: ConnectionSlot) -> Option<(ConnectionId, Fault)> {
+    fn matching_ban(&self, now: Millis, slot: ConnectionSlot) -> Option<(ConnectionId, Fault)> {
         let connection = self.connections.at(slot)?;
         let (client_id, identity) = connection.client(&self.sessions)?;
         Some((connection.id, self.check_bans(now, connection.id, client_id, identity).err()?))

@@ -31,7 +31,7 @@ pub struct Budgets {
 
 impl Budgets {
     /// Sets these quotas, and returns the accounts of their teams.
-    pub(super) fn teams(&self, quotas: &Quotas) -> BTreeMap<TeamId, Arc<TeamAccount>> {
+    pub(super) fn apply_team_quotas(&self, quotas: &Quotas) -> BTreeMap<TeamId, Arc<TeamAccount>> {
         let mut all = lock(&self.teams);
         let accounts = quotas.iter().map(|(id, quota)| {
             let account =
@@ -44,16 +44,16 @@ impl Budgets {
 
     /// A team's in-memory queues and delayed messages.
     #[must_use]
-    pub fn of_team(&self, team: TeamId) -> [Load; 2] {
+    pub fn team_usage(&self, team: TeamId) -> [Load; 2] {
         let queues = lock(&self.teams).get(&team).map(|it| it.used.load());
-        [queues.unwrap_or_default(), lock(&self.delayed).1.of_team(team)]
+        [queues.unwrap_or_default(), lock(&self.delayed).1.team_load(team)]
     }
 
     /// The memory of all subscriptions, including those of the durable sessions in `store`.
     #[must_use]
     pub fn subscription_bytes(&self, store: Option<&ReplicatedState>) -> u64 {
         let stored = store.map_or(0, |it| {
-            it.sessions().metadata_bytes() + it.totals().away.subscriptions * SUBSCRIPTION_BYTES
+            it.sessions().metadata_bytes() + it.totals().offline.subscriptions * SUBSCRIPTION_BYTES
         });
         self.subscriptions.load().bytes + stored
     }

@@ -30,13 +30,13 @@ pub(super) const WILL: &str = "a will";
 impl Engine {
     /// Reports that the socket was closed by the peer, by an error or after [`Effect::Close`]. This
     /// releases the connection ID.
-    pub fn connection_closed(&mut self, now: Millis, connection: ConnectionId) {
+    pub fn on_connection_closed(&mut self, now: Millis, connection: ConnectionId) {
         let Some(state) = self.connections.get(connection) else { return };
         if !state.is_closing() {
-            self.note_lost(now, connection);
-            self.outputs().tap(move |tap| tap.broken(connection));
+            self.record_connection_lost(now, connection);
+            self.outputs().tap(move |tap| tap.trace_connection_lost(connection));
             self.emit_disconnected(now, connection, || "tcp_closed".to_owned());
-            self.leave(now, connection, WillAction::Published);
+            self.begin_closing(now, connection, WillAction::Published);
         }
         self.connections.remove(connection);
         self.callers.remove(&connection);
@@ -70,22 +70,22 @@ impl Engine {
             && connection.version.is_v5()
         {
             let packet = Packet::Disconnect(Disconnect::new(fault.reason_code()));
-            self.send_end(slot_of(id), packet, &fault);
+            self.send_final(slot_of(id), packet, &fault);
         }
-        self.note_closed(now, id, fault);
-        self.outputs().tap(move |tap| tap.closed(id, fault));
+        self.record_close(now, id, fault);
+        self.outputs().tap(move |tap| tap.trace_broker_close(id, fault));
         self.emit_disconnected(now, id, || disconnect_reason(fault));
-        self.hang_up(now, id, will);
+        self.close_silently(now, id, will);
     }
 
     /// Closes a live connection without sending a packet or emitting an event.
-    pub(super) fn hang_up(&mut self, now: Millis, id: ConnectionId, will: WillAction) {
-        self.leave(now, id, will);
+    pub(super) fn close_silently(&mut self, now: Millis, id: ConnectionId, will: WillAction) {
+        self.begin_closing(now, id, will);
         self.effects.push(Effect::Close { connection: id });
     }
 
     /// Detaches a connection from its session and moves it to `Closing`.
-    fn leave(&mut self, now: Millis, id: ConnectionId, will: WillAction) {
+    fn begin_closing(&mut self, now: Millis, id: ConnectionId, will: WillAction) {
         let Some(connection) = self.connections.get_mut(id) else { return };
         let session = connection.session.take();
         let stage = std::mem::replace(&mut connection.stage, Stage::Closing);
@@ -101,18 +101,18 @@ impl Engine {
         }
         if let Some(slot) = session {
             self.counters.clients_connected -= u64::from(!self.callers.contains_key(&id));
-            self.leave_gate(now, id, slot);
+            self.validate_end(now, id, slot);
             self.return_held_leases(id, slot);
         }
         let unsent = session.map(|slot| self.take_held_shared(id, slot)).unwrap_or_default();
-        self.leave_hooks(id);
-        self.durable.forget_unacked(slot_of(id));
-        self.readers.connection_ended(id);
+        self.drop_hook_state(id);
+        self.durable.clear_unacked(slot_of(id));
+        self.readers.on_connection_closed(id);
         if let Some(slot) = session {
             acks.iter().for_each(|acks| self.drop_acks(slot, acks));
             self.pause_readers(now, slot);
             self.redispatch(now, unsent);
-            self.depart(now, id, slot, will);
+            self.detach_in_order(now, id, slot, will);
         }
         self.announce_disconnect(now);
     }
@@ -121,7 +121,7 @@ impl Engine {
     pub(super) fn detach(&mut self, now: Millis, slot: SessionSlot, fate: WillAction) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         if session.durable.is_some() {
-            self.part_durable(now, slot, fate);
+            self.detach_durable(now, slot, fate);
             return;
         }
         session.connection = None;
@@ -130,11 +130,11 @@ impl Engine {
             self.durable.drop_will(session);
         }
         if !session.is_persistent() {
-            self.end_before_will(now, slot);
+            self.end_session_delay_will(now, slot);
             return;
         }
         self.registry().set_member_connected(slot, false);
-        self.share_queued(now, slot);
+        self.redispatch_queued(now, slot);
         let Some(session) = self.sessions.get_mut(slot) else { return };
         session.expires_at = expiry_time(now, session.expiry_seconds);
         // The will is due after its delay or at session expiry. [MQTT-3.1.3-9]
@@ -142,16 +142,16 @@ impl Engine {
             Some(will) => now.plus_seconds(will.delay_seconds).min(session.expires_at),
             None => Millis::NEVER,
         };
-        self.check_session(now, slot);
+        self.check_offline_session(now, slot);
     }
 
     /// Handles an offline session's will delay and expiry if due, or else arms its timer.
-    pub(super) fn check_session(&mut self, now: Millis, slot: SessionSlot) {
+    pub(super) fn check_offline_session(&mut self, now: Millis, slot: SessionSlot) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         if session.will_at <= now {
             session.will_at = Millis::NEVER;
-            if let Some(end) = WillEnd::due(session, false) {
-                self.end_will(now, end);
+            if let Some(end) = WillEnd::for_publish(session, false) {
+                self.publish_or_cancel_will(now, end);
             } else if let Some(will) = session.will.take() {
                 let authorizer = session.authorizer.clone();
                 let (id, username) = (session.client_id.clone(), session.identity.username.clone());
@@ -163,8 +163,8 @@ impl Engine {
         let expires_at =
             session.expires_at.min(session.orphan.as_ref().map_or(Millis::NEVER, |it| it.until));
         if expires_at <= now {
-            if let Some(claim) = session.given_away() {
-                return self.forget_rest(now, slot, claim);
+            if let Some(claim) = session.taken_over_by() {
+                return self.expire_handover_stub(now, slot, claim);
             }
             self.counters.sessions_expired += 1;
             self.deliveries().emit_expired_queue(now, slot);
@@ -178,20 +178,20 @@ impl Engine {
 
     /// Ends a session on disconnect but honours its will delay, as Mosquitto does. The client ID
     /// stays claimed meanwhile, so that reconnecting to any broker cancels the will.
-    fn end_before_will(&mut self, now: Millis, slot: SessionSlot) {
+    fn end_session_delay_will(&mut self, now: Millis, slot: SessionSlot) {
         let will = self.sessions.get(slot).and_then(|session| session.will.as_ref());
         let delay_seconds = will.map_or(0, |will| will.delay_seconds);
         if delay_seconds == 0 || self.config.mqtt.profile == Profile::Dunlin {
             return self.end_session(now, slot);
         }
-        let Some(session) = self.dissolve(now, slot) else { return };
+        let Some(session) = self.remove_and_redispatch(now, slot) else { return };
         let Session { client_id, claim, identity, will, .. } = session;
         let slot = self.insert_session(client_id, claim, identity, None, None);
         if let Some(session) = self.sessions.get_mut(slot) {
             session.will = will;
             session.expires_at = now.plus_seconds(delay_seconds);
         }
-        self.check_session(now, slot);
+        self.check_offline_session(now, slot);
     }
 
     /// Ends a session, publishes its pending will and releases its claim.
@@ -202,14 +202,14 @@ impl Engine {
 
     /// Like [`Self::end_session`], for a user that is removed. An event would name it.
     pub(super) fn erase_session(&mut self, now: Millis, slot: SessionSlot) {
-        let Some(mut session) = self.dissolve(now, slot) else { return };
-        if let Some(end) = WillEnd::due(&mut session, true) {
-            return self.end_will(now, end);
+        let Some(mut session) = self.remove_and_redispatch(now, slot) else { return };
+        if let Some(end) = WillEnd::for_publish(&mut session, true) {
+            return self.publish_or_cancel_will(now, end);
         }
         let Session { client_id, claim, will, authorizer, identity, .. } = session;
         if let Some(will) = will {
             let names = (&client_id, identity.username.as_deref());
-            self.publish_will(now, &will, &authorizer, Publisher::gone(&client_id), names);
+            self.publish_will(now, &will, &authorizer, Publisher::disconnected(&client_id), names);
         }
         if !client_id.is_http() {
             self.release_claim(client_id, claim);
@@ -217,12 +217,12 @@ impl Engine {
     }
 
     /// Removes a session and redispatches its shared subscription messages.
-    fn dissolve(&mut self, now: Millis, slot: SessionSlot) -> Option<Session> {
+    fn remove_and_redispatch(&mut self, now: Millis, slot: SessionSlot) -> Option<Session> {
         self.drop_readers(slot);
         let mut session = self.registry().remove_session(slot)?;
         let mut left = std::mem::take(&mut session.in_flight).into_inner().take_shared(|_| true);
         let mut queue = std::mem::take(&mut session.queue).into_inner();
-        left.extend(queue.take(|delivery| delivery.share.is_some()));
+        left.extend(queue.take_matching(|delivery| delivery.share.is_some()));
         self.redispatch(now, left);
         Some(session)
     }
@@ -235,7 +235,7 @@ impl Engine {
         publisher: Publisher,
         (client_id, username): (&crate::types::ClientId, Option<&str>),
     ) {
-        let Some(mut publish) = will.message.publish() else { return };
+        let Some(mut publish) = will.message.as_publish() else { return };
         let other = self.config.rewritten_topic(publish.topic);
         publish.topic = other.as_deref().unwrap_or(publish.topic);
         let source = Source(WILL, client_id.as_str(), username);
@@ -246,16 +246,16 @@ impl Engine {
         {
             self.counters.dropped.count(super::DropReason::PublishDenied);
             self.outputs().tap(|tap| {
-                tap.withheld(source, &publish, "its user is not authorised to publish it")
+                tap.trace_withheld(source, &publish, "its user is not authorised to publish it")
             });
             return;
         }
         publish.properties.message_expiry_seconds = will.message_expiry_seconds;
-        if will.keeper == WillOwner::State {
+        if will.owner == WillOwner::State {
             // The Raft log is unavailable, and a late commit could follow a newer message.
             (publish.qos, publish.retain) = (QoS::AtMostOnce, false);
         }
-        self.publish_due(now, &publish, publisher, source);
+        self.validate_and_publish(now, &publish, publisher, source);
     }
 }
 

@@ -28,7 +28,7 @@ pub struct EngineConfig {
     pub worker: u8,
     /// `[mqtt]`.
     pub mqtt: Mqtt,
-    /// `[sessions]`, with the defaults that [`Sessions::within`] derives from the memory budget.
+    /// `[sessions]`, with the defaults that [`Sessions::with_budget`] derives from the memory budget.
     pub sessions: Sessions,
     /// `[retained]`.
     pub retained: Retained,
@@ -55,7 +55,7 @@ pub struct EngineConfig {
     /// `[devices]`, with its derived limit.
     pub devices: Devices,
     /// Whether the driver handles `$CONTROL` commands. Otherwise they are rejected.
-    pub takes_commands: bool,
+    pub handles_commands: bool,
 }
 
 /// The `broker.toml` defaults, without a memory budget or caps on expiry and keep alive.
@@ -86,7 +86,7 @@ impl Default for EngineConfig {
             durability_rules: Arc::default(),
             delayed: DelayedLimits::NONE,
             devices: Devices { enabled: Some(false), ..Devices::default() },
-            takes_commands: false,
+            handles_commands: false,
         }
     }
 }
@@ -106,26 +106,26 @@ impl EngineConfig {
     }
 
     /// The delivery QoS for a subscription. Spec: MQTT 5.0 section 3.8.4 [MQTT-3.8.4-8].
-    pub(super) fn sent_qos(&self, published: QoS, subscribed: QoS) -> QoS {
+    pub(super) fn delivery_qos(&self, published: QoS, subscribed: QoS) -> QoS {
         if self.mqtt.upgrade_outgoing_qos { subscribed } else { published.min(subscribed) }
     }
 
     /// Whether `window` messages can reach the in-flight byte limit.
-    pub(super) fn may_fill_by_bytes(&self, window: u16) -> bool {
+    pub(super) fn may_reach_byte_limit(&self, window: u16) -> bool {
         let bytes = self.sessions.inflight_bytes_max;
         bytes != 0 && bytes < u64::from(window) * u64::from(self.mqtt.packet_bytes_max)
     }
 
     /// Maximum unacknowledged bytes per session.
-    pub(super) fn in_flight_bytes(&self) -> usize {
+    pub(super) fn in_flight_bytes_max(&self) -> usize {
         match self.sessions.inflight_bytes_max {
-            0 => size(self.sessions.queued_bytes_max),
-            bytes => size(bytes),
+            0 => to_usize(self.sessions.queued_bytes_max),
+            bytes => to_usize(bytes),
         }
     }
 }
 
 /// Converts a byte limit to `usize`.
-pub(super) fn size(bytes: u64) -> usize {
+pub(super) fn to_usize(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }

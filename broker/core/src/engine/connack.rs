@@ -19,11 +19,11 @@ use crate::types::{ConnectionId, Millis, ProtocolVersion, QoS};
 impl Engine {
     /// Closes silently when CONNACK does not fit, as no packet may precede it [MQTT-3.2.0-1]. The
     /// client was never accepted, so its will is dropped.
-    pub(super) fn refuse_unanswered(&mut self, now: Millis, id: ConnectionId) {
+    pub(super) fn close_without_connack(&mut self, now: Millis, id: ConnectionId) {
         self.counters.connects_refused += 1;
         let reason = "the client's maximum packet size is too small for CONNACK";
-        self.note(now, id, ClientEventKind::Refused, reason);
-        self.hang_up(now, id, WillAction::Dropped);
+        self.record_timeline_event(now, id, ClientEventKind::Refused, reason);
+        self.close_silently(now, id, WillAction::Dropped);
     }
 }
 
@@ -52,7 +52,7 @@ impl Deliveries<'_> {
         let client_id = session.client_id.clone();
         let exchange = self.connections.get(id).and_then(|state| state.exchange.as_deref());
         let method = exchange.map(|exchange| Arc::clone(&exchange.method));
-        let site = pending.wants_site.then(|| self.durable.site()).flatten();
+        let site = pending.wants_site.then(|| self.durable.site_id()).flatten();
         let site = site.map(|site| format!("{site:x}"));
         let site = site.as_deref().map(|site| (SITE_PROPERTY, site));
         let properties = ConnAckProperties {
@@ -77,7 +77,7 @@ impl Deliveries<'_> {
         };
         let session_present = pending.session_present;
         let packet = ConnAck { session_present, reason_code: ReasonCode::Success, properties };
-        shorter_each_time(packet)
+        connack_fallbacks(packet)
             .into_iter()
             .any(|packet| self.outputs().send(slot_of(id), &Packet::ConnAck(packet)))
     }
@@ -109,7 +109,7 @@ impl EngineConfig {
 }
 
 /// The full CONNACK, then shorter fallbacks without Response Information and topic aliases.
-fn shorter_each_time(packet: ConnAck<'_>) -> [ConnAck<'_>; 3] {
+fn connack_fallbacks(packet: ConnAck<'_>) -> [ConnAck<'_>; 3] {
     let properties = ConnAckProperties { response_information: None, ..packet.properties };
     let without_hint = ConnAck { properties, ..packet };
     let properties = ConnAckProperties { topic_alias_maximum: None, ..properties };

@@ -8,7 +8,7 @@ use broker_admin_api::ClientEventKind;
 use broker_policy::{Policy, realm};
 
 use super::close::WillAction;
-use super::enhanced_auth::check_method;
+use super::enhanced_auth::check_auth_method;
 use super::events::Attempt;
 use super::listener_restrictions::ListenerRules as _;
 use super::publish::CONTROL_PREFIX;
@@ -40,15 +40,15 @@ impl Engine {
         connection.send_window = window.min(self.config.sessions.inflight_max);
         connection.has_receive_maximum = properties.receive_maximum.is_some();
         let aliases = properties.topic_alias_maximum.unwrap_or(0);
-        let own = self.config.options(connection.listener).topic_alias_maximum_outbound;
+        let own = self.config.listener_options(connection.listener).topic_alias_maximum_outbound;
         let most = own.unwrap_or(self.config.mqtt.topic_alias_maximum_outbound);
         connection.outbound_aliases = OutboundAliases::new(aliases.min(most));
         let certificate_name = connection.certificate_name.clone();
         let certificate_valid_from = connection.certificate_valid_from.into();
         let refusal = connection.refusal;
-        self.note_connect_properties(id, connect);
-        match self.pending_connect(now, id, connect, refusal) {
-            Ok(pending) if self.deliveries().begin_exchange(id, connect, &pending) => {
+        self.record_connect_properties(id, connect);
+        match self.build_pending_connect(now, id, connect, refusal) {
+            Ok(pending) if self.deliveries().begin_auth_exchange(id, connect, &pending) => {
                 self.connections.set_stage(id, Stage::Authenticating(Box::new(pending)));
             }
             Ok(pending) => {
@@ -71,13 +71,13 @@ impl Engine {
                 let username = connect.user_name.map(Arc::from).or(certificate_name);
                 self.emit_connack(now, id, Attempt::Packet(connect), fault.reason_code());
                 let client_id = Some(connect.client_id).filter(|id| !id.is_empty());
-                self.deliveries().tell_refused(id, client_id.map(ClientId::new), username, &fault);
-                self.turn_away(now, id, fault);
+                self.deliveries().log_rejection(id, client_id.map(ClientId::new), username, &fault);
+                self.reject_connect(now, id, fault);
             }
         }
     }
 
-    fn pending_connect(
+    fn build_pending_connect(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -88,12 +88,12 @@ impl Engine {
             return Err(reason_code.into());
         }
         if self.config.redirect.refuse_connects {
-            return Err(self.departure(ReasonCode::ServerUnavailable).into());
+            return Err(self.redirect_code_or(ReasonCode::ServerUnavailable).into());
         }
         self.listeners()
             .options_of(slot_of(id))
             .check_connect(connect, self.config.mqtt.profile)?;
-        check_method(connect, self.connections.wants(|hooks| hooks.authenticate))?;
+        check_auth_method(connect, self.connections.is_hook_enabled(|hooks| hooks.authenticate))?;
         self.config.check_keep_alive(connect)?;
         let is_v5 = connect.version.is_v5();
         let is_client_id_assigned = connect.client_id.is_empty();
@@ -124,11 +124,11 @@ impl Engine {
                 == Some(true),
             session_expiry_seconds: match self.config.sessions.mqtt3_expiry_seconds {
                 seconds @ 1.. if !connect.version.is_v5() => {
-                    seconds.min(asked_expiry_seconds(connect))
+                    seconds.min(requested_expiry_seconds(connect))
                 }
-                _ => asked_expiry_seconds(connect),
+                _ => requested_expiry_seconds(connect),
             },
-            will: will(connect, self.listeners().options_of(slot_of(id)), &self.config)?,
+            will: stored_will(connect, self.listeners().options_of(slot_of(id)), &self.config)?,
             policy: Arc::clone(&self.policy),
             given_username: connect.user_name.map(Arc::from),
             identity: None,
@@ -140,31 +140,37 @@ impl Engine {
     }
 
     /// Completes [`Effect::Authenticate`]. Does nothing if the connection has closed.
-    pub fn authenticated(&mut self, now: Millis, connection: ConnectionId, outcome: AuthOutcome) {
+    pub fn on_authenticated(
+        &mut self,
+        now: Millis,
+        connection: ConnectionId,
+        outcome: AuthOutcome,
+    ) {
         let Some(state) = self.connections.get_mut(connection) else { return };
         let Stage::Authenticating(pending) = &mut state.stage else { return };
-        let (username, proof) = match outcome {
-            AuthOutcome::Accepted { username, proof } => (username, proof),
+        let (username, auth_method) = match outcome {
+            AuthOutcome::Accepted { username, proof: auth_method } => (username, auth_method),
             AuthOutcome::Refused { reason_code } => {
-                self.turn_away(now, connection, reason_code);
+                self.reject_connect(now, connection, reason_code);
                 return;
             }
         };
-        let identity = Identity { username, proof };
+        let identity = Identity { username, auth_method };
         let is_current = Arc::ptr_eq(&pending.policy, &self.policy);
         if !is_current
             && let Err(reason_code) =
-                recheck(&self.policy, &pending.policy, &identity, &pending.client_id)
+                recheck_login(&self.policy, &pending.policy, &identity, &pending.client_id)
         {
-            self.refuse_user(now, connection, identity.username, reason_code);
+            self.reject_user(now, connection, identity.username, reason_code);
             return;
         }
-        if self.config.options(state.listener).username_as_client_id && !pending.client_id.is_http()
+        if self.config.listener_options(state.listener).username_as_client_id
+            && !pending.client_id.is_http()
         {
-            let Some(name) = realm::name_of(identity.username.as_deref()) else {
+            let Some(name) = realm::login_name(identity.username.as_deref()) else {
                 let reason = "a username is required: this listener uses it as the client ID";
-                self.note(now, connection, ClientEventKind::Refused, reason);
-                return self.turn_away(now, connection, ReasonCode::NotAuthorized);
+                self.record_timeline_event(now, connection, ClientEventKind::Refused, reason);
+                return self.reject_connect(now, connection, ReasonCode::NotAuthorized);
             };
             pending.client_id = ClientId::new(name);
         }
@@ -176,45 +182,45 @@ impl Engine {
             holder,
         ) && !client_id.is_http()
         {
-            return self.refuse_user(now, connection, identity.username, ReasonCode::NotAuthorized);
+            return self.reject_user(now, connection, identity.username, ReasonCode::NotAuthorized);
         }
         let subject = HookEvent::Connect(pending.clean_start, pending.keep_alive_seconds);
         if let Err(fault) = self.check_bans(now, connection, &client_id, Some(&identity)) {
-            return self.refuse_user(now, connection, identity.username, fault);
+            return self.reject_user(now, connection, identity.username, fault);
         }
         if let Some(Stage::Authenticating(pending)) =
             self.connections.get_mut(connection).map(|state| &mut state.stage)
         {
             pending.identity = Some(identity);
         }
-        if !self.connections.wants(|hooks| hooks.connect) {
-            self.claim_identifier(now, connection);
+        if !self.connections.is_hook_enabled(|hooks| hooks.connect) {
+            self.claim_client_id(now, connection);
         } else if let Some(hook_result) =
-            self.ask_hooks(now, slot_of(connection), Ticket::Connect, subject)
+            self.call_hooks(now, slot_of(connection), Ticket::Connect, subject)
         {
-            self.connect_ruled(now, connection, &hook_result);
+            self.handle_connect_hook_result(now, connection, &hook_result);
         }
     }
 
-    pub(super) fn connect_ruled(
+    pub(super) fn handle_connect_hook_result(
         &mut self,
         now: Millis,
         id: ConnectionId,
         hook_result: &HookResult,
     ) {
         match hook_result.refusal() {
-            Some((code, text)) => self.refuse_saying(now, id, code, text),
-            None => self.claim_identifier(now, id),
+            Some((code, text)) => self.close_with_hook_reason(now, id, code, text),
+            None => self.claim_client_id(now, id),
         }
     }
 
     #[inline]
-    fn claim_identifier(&mut self, now: Millis, connection: ConnectionId) {
+    fn claim_client_id(&mut self, now: Millis, connection: ConnectionId) {
         let Some(state) = self.connections.get_mut(connection) else { return };
         state.stage = match std::mem::replace(&mut state.stage, Stage::Closing) {
             Stage::Authenticating(pending) if pending.client_id.is_http() => {
                 state.stage = Stage::AwaitConnect;
-                return self.admit_caller(now, connection, pending);
+                return self.admit_http_caller(now, connection, pending);
             }
             Stage::Authenticating(pending) => {
                 let (client_id, clean_start) = (pending.client_id.clone(), pending.clean_start);
@@ -226,7 +232,7 @@ impl Engine {
     }
 
     /// Responds to a malformed CONNECT, if its protocol version can be determined.
-    pub(super) fn refuse_connect_bytes(
+    pub(super) fn reject_malformed_connect(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -246,28 +252,28 @@ impl Engine {
                     connection.version = version;
                 }
                 self.emit_connack(now, id, Attempt::Unreadable, error.reason_code());
-                self.refuse_connect(now, id, *error);
+                self.reject_and_log(now, id, *error);
             }
             _ => {
                 let reason = format!("invalid CONNECT packet: {error}");
-                self.note(now, id, ClientEventKind::Refused, reason);
+                self.record_timeline_event(now, id, ClientEventKind::Refused, reason);
                 self.close(now, id, None, WillAction::Dropped);
             }
         }
     }
 
-    /// Like [`Self::turn_away`], and also logs the reason.
-    pub(super) fn refuse_connect(
+    /// Like [`Self::reject_connect`], and also logs the reason.
+    pub(super) fn reject_and_log(
         &mut self,
         now: Millis,
         id: ConnectionId,
         fault: impl Into<Fault>,
     ) {
-        self.refuse_user(now, id, None, fault);
+        self.reject_user(now, id, None, fault);
     }
 
-    /// Like [`Self::refuse_connect`], for a username that is not stored in the connection.
-    pub(super) fn refuse_user(
+    /// Like [`Self::reject_and_log`], for a username that is not stored in the connection.
+    pub(super) fn reject_user(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -275,16 +281,21 @@ impl Engine {
         fault: impl Into<Fault>,
     ) {
         let fault = fault.into();
-        self.deliveries().tell_refused(id, None, username, &fault);
-        self.turn_away(now, id, fault);
+        self.deliveries().log_rejection(id, None, username, &fault);
+        self.reject_connect(now, id, fault);
     }
 
     /// Sends a failure CONNACK and closes the connection. [MQTT-3.2.2-7]
-    pub(super) fn turn_away(&mut self, now: Millis, id: ConnectionId, fault: impl Into<Fault>) {
+    pub(super) fn reject_connect(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        fault: impl Into<Fault>,
+    ) {
         self.counters.connects_refused += 1;
         let fault = fault.into();
         self.counters.limits.count(fault.reason_code());
-        self.outputs().tap(move |tap| tap.turned_away(id, fault));
+        self.outputs().tap(move |tap| tap.trace_rejected(id, fault));
         self.emit_connack(now, id, Attempt::InStage, fault.reason_code());
         let is_told = match self.config.mqtt.profile {
             Profile::Dunlin => true,
@@ -299,7 +310,7 @@ impl Engine {
             return self.close(now, id, None, WillAction::Dropped);
         }
         let packet = Packet::ConnAck(ConnAck::refusal(fault.reason_code()));
-        self.send_end(slot_of(id), packet, &fault);
+        self.send_final(slot_of(id), packet, &fault);
         self.close(now, id, None, WillAction::Dropped);
     }
 }
@@ -326,7 +337,7 @@ impl Connections {
 }
 
 /// In MQTT 3.1.1, Clean Session determines both Clean Start and the session expiry.
-pub(super) fn asked_expiry_seconds(connect: &Connect<'_>) -> u32 {
+pub(super) fn requested_expiry_seconds(connect: &Connect<'_>) -> u32 {
     match (connect.version.is_v5(), connect.clean_start) {
         (true, _) => connect.properties.session_expiry_seconds.unwrap_or(0),
         (false, true) => 0,
@@ -341,7 +352,7 @@ const fn has_no_return_code(reason_code: ReasonCode) -> bool {
 }
 
 /// Checks that a login accepted under an earlier policy is valid under the current one.
-pub(super) fn recheck(
+pub(super) fn recheck_login(
     current: &Policy,
     earlier: &Policy,
     identity: &Identity,
@@ -351,7 +362,7 @@ pub(super) fn recheck(
     current.admits(username, client_id.as_str()).map_err(|_| ReasonCode::NotAuthorized)?;
     let Some(username) = username else { return Ok(()) };
     let (now, before) = (current.client(username), earlier.client(username));
-    let holds = match (identity.proof, now) {
+    let holds = match (identity.auth_method, now) {
         (AuthMethod::Password, now) => {
             now.is_some() && before.map(|before| &before.password) == now.map(|now| &now.password)
         }
@@ -373,7 +384,7 @@ pub(super) fn recheck(
 }
 
 /// Converts the will to its stored form. Its expiry interval starts on publication.
-fn will(
+fn stored_will(
     connect: &Connect<'_>,
     options: &ListenerMqtt,
     config: &EngineConfig,
@@ -410,7 +421,7 @@ fn will(
             max => Some(will.properties.message_expiry_seconds.unwrap_or(max).min(max)),
         },
         delay_seconds: will.properties.delay_seconds.unwrap_or(0),
-        keeper: crate::connection::WillOwner::Engine,
+        owner: crate::connection::WillOwner::Engine,
         space: None,
     })))
 }

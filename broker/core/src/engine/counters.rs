@@ -7,7 +7,7 @@ use crate::codec::ReasonCode;
 pub struct Counters {
     /// Bytes handed to [`receive`](super::Engine::receive).
     pub bytes_received: u64,
-    /// Bytes reported by [`output_written`](super::Engine::output_written).
+    /// Bytes reported by [`on_output_written`](super::Engine::on_output_written).
     pub bytes_sent: u64,
     /// PUBLISH packets received from clients, by QoS.
     pub publishes_received: [u64; 3],
@@ -80,7 +80,7 @@ pub struct Counters {
     /// Bytes in clients' input and output buffers at the last memory check.
     pub buffered_bytes: u64,
     /// The buffered input bytes of publishers paused by memory backpressure.
-    pub pressed_bytes: u64,
+    pub paused_input_bytes: u64,
     /// Outbound packets not yet written, as of the last `$SYS` update.
     pub output_packets: u64,
     /// The size of the unwritten packets.

@@ -41,7 +41,7 @@ pub struct DelayedLimits {
     /// Longest delay, in seconds.
     pub seconds_max: u32,
     /// Cluster-wide limits for QoS 1 and 2 messages in the replicated state.
-    pub kept: DelayLimits,
+    pub replicated: DelayLimits,
 }
 
 impl DelayedLimits {
@@ -50,7 +50,7 @@ impl DelayedLimits {
         messages_max: 0,
         bytes_max: 0,
         seconds_max: 0,
-        kept: DelayLimits { messages_max: 0, bytes_max: 0 },
+        replicated: DelayLimits { messages_max: 0, bytes_max: 0 },
     };
 }
 
@@ -74,19 +74,19 @@ impl Held {
         Owner::of(self.client_id.as_str(), self.username.as_deref())
     }
 
-    fn is_of(&self, person: &PersonRequest) -> bool {
+    fn belongs_to(&self, person: &PersonRequest) -> bool {
         is_user(person, self.username.as_deref()) || has_topic(person, self.message.topic())
     }
 }
 
 impl Delayed {
     /// The messages that a user sent, and those to its topics.
-    pub(super) fn of(&self, person: &PersonRequest) -> impl Iterator<Item = &Message> {
-        self.messages.values().filter(|held| held.is_of(person)).map(|held| &held.message)
+    pub(super) fn messages_of(&self, person: &PersonRequest) -> impl Iterator<Item = &Message> {
+        self.messages.values().filter(|held| held.belongs_to(person)).map(|held| &held.message)
     }
 
     /// The earliest due time.
-    pub(super) fn next(&self) -> Option<Millis> {
+    pub(super) fn next_due_at(&self) -> Option<Millis> {
         self.messages.first_key_value().map(|((at, _), _)| *at)
     }
 }
@@ -102,22 +102,23 @@ pub(super) fn parse(topic: &str) -> Option<(u32, &str)> {
 
 impl Engine {
     /// Stores a delayed message. Returns its reason code and any proposal to await.
-    pub(super) fn delay(
+    pub(super) fn delay_publish(
         &mut self,
         now: Millis,
         slot: SessionSlot,
         publish: &Publish<'_>,
     ) -> (ReasonCode, Option<ProposalId>) {
-        let reason_code = match self.hold(now, slot, publish) {
+        let reason_code = match self.store_delayed(now, slot, publish) {
             Ok(proposal) => {
                 let why = "held until its delay has passed";
-                self.outputs().tap(|tap| tap.taken(slot, publish, TraceVerdict::Queued, why));
+                self.outputs()
+                    .tap(|tap| tap.trace_unrouted(slot, publish, TraceVerdict::Queued, why));
                 return (ReasonCode::Success, proposal);
             }
             Err(reason_code) => reason_code,
         };
         if reason_code == ReasonCode::NotAuthorized {
-            self.deliveries().tell_denied(slot, Action::Publish, publish.topic);
+            self.deliveries().log_denial(slot, Action::Publish, publish.topic);
         }
         self.counters.dropped.count(match reason_code {
             ReasonCode::NotAuthorized => DropReason::PublishDenied,
@@ -126,13 +127,13 @@ impl Engine {
         (reason_code, None)
     }
 
-    fn hold(
+    fn store_delayed(
         &mut self,
         now: Millis,
         slot: SessionSlot,
         publish: &Publish<'_>,
     ) -> Result<Option<ProposalId>, ReasonCode> {
-        let delay = self.config.delay_of(publish.topic).ok_or(ReasonCode::TopicNameInvalid)?;
+        let delay = self.config.parse_delay(publish.topic).ok_or(ReasonCode::TopicNameInvalid)?;
         let (seconds, topic) = (delay.0, &*delay.1);
         let session = self.sessions.get(slot).ok_or(ReasonCode::UnspecifiedError)?;
         if !Self::may_delay(&session.authorizer, seconds, &Publish { topic, ..*publish }) {
@@ -150,7 +151,7 @@ impl Engine {
             client_id: session.client_id.clone(),
             username: session.identity.username.clone(),
         };
-        if !self.config.has_delayed_room(held.owner(), bytes, &self.policy) {
+        if !self.config.has_delayed_capacity(held.owner(), bytes, &self.policy) {
             return Err(ReasonCode::QuotaExceeded);
         }
         let (total, owners) = &mut *lock(&self.config.budgets.delayed);
@@ -169,7 +170,7 @@ impl Engine {
         Self::may_publish(client, topic)
             && client.allows_flags(Action::Publish, topic, qos, retain)
             && client.delay_denial(seconds, topic).is_none()
-            && !client.is_asked(Action::Publish, topic)
+            && !client.is_deferred(Action::Publish, topic)
     }
 
     /// Cancels a delayed message and returns it.
@@ -188,9 +189,9 @@ impl Engine {
         Some(held)
     }
 
-    /// Drops the messages that [`Delayed::of`] finds.
-    pub(super) fn forget_delayed(&mut self, person: &PersonRequest) {
-        let own = self.delayed.messages.iter().filter(|(_, held)| held.is_of(person));
+    /// Drops the messages that [`Delayed::messages_of`] finds.
+    pub(super) fn erase_delayed(&mut self, person: &PersonRequest) {
+        let own = self.delayed.messages.iter().filter(|(_, held)| held.belongs_to(person));
         for key in Vec::from_iter(own.map(|(key, _)| *key)) {
             self.take_delayed(key);
         }
@@ -200,45 +201,49 @@ impl Engine {
     pub(super) fn publish_delayed(&mut self, now: Millis) {
         for _ in 0..PASS_MESSAGES_MAX {
             let first = self.delayed.messages.keys().next().copied();
-            let due = first.filter(|(at, _)| *at <= now && self.takes_due());
+            let due = first.filter(|(at, _)| *at <= now && self.has_deferred_capacity());
             let Some(held) = due.and_then(|key| self.take_delayed(key)) else { return };
-            self.publish_held(now, &held);
-            if self.gating.is_spent() {
+            self.publish_one_delayed(now, &held);
+            if self.validation.is_budget_exhausted() {
                 return;
             }
         }
     }
 
-    fn publish_held(&mut self, now: Millis, held: &Held) {
+    fn publish_one_delayed(&mut self, now: Millis, held: &Held) {
         let Held { message, client_id, username } = held;
-        let Some(mut publish) = message.publish() else { return };
+        let Some(mut publish) = message.as_publish() else { return };
         let username = username.as_deref();
         let author = Author { client_id: client_id.as_str(), username };
         let source = Source("a delayed message", client_id.as_str(), username);
         if !author.may_publish(&self.policy, &publish) {
             self.counters.dropped.count(DropReason::PublishDenied);
             self.outputs().tap(|tap| {
-                tap.withheld(source, &publish, "its user is no longer authorised to publish it")
+                tap.trace_withheld(
+                    source,
+                    &publish,
+                    "its user is no longer authorised to publish it",
+                )
             });
             return;
         }
         if message.expires_at() <= now {
             self.counters.dropped.count(DropReason::Expired);
-            self.outputs().tap(|tap| tap.withheld(source, &publish, "it has expired"));
+            self.outputs().tap(|tap| tap.trace_withheld(source, &publish, "it has expired"));
             return;
         }
         publish.properties.message_expiry_seconds = seconds_left(now, message.expires_at());
         let publisher = match self.sessions.slot_of(client_id.as_str()) {
             Some(slot) => Publisher::Session(slot),
-            None => Publisher::gone(client_id),
+            None => Publisher::disconnected(client_id),
         };
-        self.publish_due(now, &publish, publisher, source);
+        self.validate_and_publish(now, &publish, publisher, source);
     }
 }
 
 impl EngineConfig {
     /// Whether the engines may hold another delayed message of this owner and size.
-    pub(super) fn has_delayed_room(&self, owner: Owner, bytes: u64, policy: &Policy) -> bool {
+    pub(super) fn has_delayed_capacity(&self, owner: Owner, bytes: u64, policy: &Policy) -> bool {
         let (total, owners) = &*lock(&self.budgets.delayed);
         let limit =
             Load { count: self.delayed.messages_max as u64, bytes: self.delayed.bytes_max as u64 };
@@ -248,7 +253,7 @@ impl EngineConfig {
     }
 
     /// The delay in seconds, and the real topic after rewrites; `None` if either is invalid.
-    pub(super) fn delay_of<'a>(&self, topic: &'a str) -> Option<(u32, Cow<'a, str>)> {
+    pub(super) fn parse_delay<'a>(&self, topic: &'a str) -> Option<(u32, Cow<'a, str>)> {
         let (seconds, topic) = parse(topic).filter(|it| it.0 <= self.delayed.seconds_max)?;
         Some((seconds, self.rewritten_topic(topic).map_or(Cow::Borrowed(topic), Cow::Owned)))
     }

@@ -1,13 +1,15 @@
 //! Delivers messages to sessions: sends them immediately if possible, or else queues them.
 
 use super::outgoing::{Outgoing, Sent};
-use super::publish_frame_cache::{AliasedTopic, Encoding, append_aliased, append_own, mount_bytes};
-use super::sys::is_of_broker;
+use super::publish_frame_cache::{
+    AliasedTopic, Encoding, append_aliased, append_with_properties, mount_bytes,
+};
+use super::sys::is_broker_sys_topic;
 use super::{Counters, DropReason, Effect, Engine, EngineConfig, Profile};
 use crate::budget::{Budget, Load};
 use crate::codec::packet::Publish;
 use crate::codec::{PublishHeader, ReceiverProperties};
-use crate::connection::{ConnectionSlot, Outlet};
+use crate::connection::{ClientOutput, ConnectionSlot};
 use crate::engine::split_borrows::{Deliveries, Outputs};
 use crate::engine::trace::TracedDrop;
 use crate::router::Target;
@@ -18,18 +20,18 @@ use crate::types::{Millis, PacketId, QoS, SubscriptionId};
 pub(super) fn queue_limits(config: &EngineConfig) -> QueueLimits {
     QueueLimits {
         messages_max: config.sessions.queued_messages_max as usize,
-        bytes_max: super::config::size(config.sessions.queued_bytes_max),
+        bytes_max: super::config::to_usize(config.sessions.queued_bytes_max),
     }
 }
 
 impl Engine {
     /// Sends a session's pending messages while the in-flight window and output buffer allow: first
     /// retransmissions, then the queue, then retained messages.
-    pub(super) fn pump(&mut self, now: Millis, slot: SessionSlot) {
-        self.readers.room_at(slot);
+    pub(super) fn send_pending(&mut self, now: Millis, slot: SessionSlot) {
+        self.readers.wake_on_capacity(slot);
         let Some(session) = self.sessions.get(slot) else { return };
         let Some(connection) = session.connection else { return };
-        if session.in_flight.is_sent()
+        if session.in_flight.is_all_sent()
             && session.queue.is_empty()
             && session.retained_cursors.is_empty()
             && session.durable.as_ref().is_none_or(|view| !view.has_more)
@@ -39,12 +41,14 @@ impl Engine {
         {
             return;
         }
-        self.pump_durable(now, slot, connection);
-        while self.outputs().has_room(connection)
+        self.send_durable_pending(now, slot, connection);
+        while self.outputs().has_output_space(connection)
             && self.proposals().resend_one(now, slot, connection)
         {}
-        while self.outputs().has_room(connection) && self.send_queued(now, slot, connection) {}
-        self.deliveries().note_queue_change(now, slot);
+        while self.outputs().has_output_space(connection) && self.send_queued(now, slot, connection)
+        {
+        }
+        self.deliveries().mark_queue_changed(now, slot);
         self.sessions.end_recheck(slot);
         self.send_retained(now, slot);
     }
@@ -57,13 +61,13 @@ impl Engine {
         let is_dead = next.message.expires_at() <= now;
         let is_denied = !session.may_still_receive(next);
         let (window, bytes, is_asked) =
-            (state.send_window, next.message.bytes(), state.asked.is_some());
-        if !is_dead && !is_denied && !self.deliveries().has_window(slot, window, bytes) {
+            (state.send_window, next.message.bytes(), state.topic_auth.is_some());
+        if !is_dead && !is_denied && !self.deliveries().has_window_space(slot, window, bytes) {
             return false;
         }
         let mut is_refused = false;
         if is_asked && !is_dead && !is_denied {
-            let Some(is_allowed) = self.source_lets_take_queued(now, slot, connection) else {
+            let Some(is_allowed) = self.provider_allows_queue_head(now, slot, connection) else {
                 return false;
             };
             is_refused = !is_allowed;
@@ -76,7 +80,7 @@ impl Engine {
         self.counters.queued_messages -= 1;
         self.counters.queued_bytes -= delivery.message.bytes() as u64;
         if (is_dead || is_denied) && delivery.qos != QoS::AtMostOnce {
-            self.deliveries().use_up_packet_id(slot);
+            self.deliveries().consume_packet_id(slot);
         }
         if is_dead {
             self.counters.dropped.count(DropReason::Expired);
@@ -86,9 +90,11 @@ impl Engine {
             self.redispatch(now, vec![delivery]);
         } else if is_denied {
             self.counters.dropped.receive_denied += 1;
-            self.outputs().tap(|tap| tap.lost_kept(slot, &delivery.message, TracedDrop::Denied));
+            self.outputs()
+                .tap(|tap| tap.trace_queued_drop(slot, &delivery.message, TracedDrop::Denied));
         } else if is_refused {
-            self.outputs().tap(|tap| tap.lost_kept(slot, &delivery.message, TracedDrop::Denied));
+            self.outputs()
+                .tap(|tap| tap.trace_queued_drop(slot, &delivery.message, TracedDrop::Denied));
             self.connections.decline(now, delivery.share.as_ref(), || Some(delivery.message));
         } else {
             self.deliveries().start_delivery(now, slot, connection, delivery);
@@ -105,36 +111,38 @@ impl Deliveries<'_> {
         outgoing: &mut Outgoing<'_>,
         target: &Target,
     ) {
-        let mut qos = self.config.sent_qos(outgoing.publish.qos, target.qos);
+        let mut qos = self.config.delivery_qos(outgoing.publish.qos, target.qos);
         let retain = outgoing.publish.retain && target.retain_as_published;
         let ids = target.subscription_ids.as_deref().unwrap_or_default();
         let Some(session) = self.sessions.get_mut(target.session) else { return };
         if session.durable.is_some() {
             // The replicated state delivers QoS 1 and 2, except periodic `$SYS` values.
             let is_kept = outgoing.publish.qos.min(target.qos) != QoS::AtMostOnce;
-            if is_kept && !is_of_broker(outgoing.publish.topic) {
+            if is_kept && !is_broker_sys_topic(outgoing.publish.topic) {
                 return;
             }
             qos = QoS::AtMostOnce;
         }
-        let Some(connection) = self.connections.of(session).filter(|it| it.is_open()) else {
+        let Some(connection) = self.connections.of_session(session).filter(|it| it.is_open())
+        else {
             if qos != QoS::AtMostOnce {
                 let delivery = outgoing.delivery(qos, retain, ids);
                 self.enqueue(now, target.session, outgoing.publish, delivery);
             } else {
                 let publish = outgoing.publish;
                 self.outputs()
-                    .tap(move |tap| tap.lost(target.session, publish, TracedDrop::Offline));
+                    .tap(move |tap| tap.trace_drop(target.session, publish, TracedDrop::Offline));
             }
             return;
         };
         let slot = connection.id.0 as ConnectionSlot;
-        let is_behind = self.connections.is_behind(connection, self.config.mqtt.output_bytes_max);
-        if let Some(asked) = &connection.asked
-            && asked.stops(now, session, outgoing.publish.topic)
+        let is_behind =
+            self.connections.is_output_full(connection, self.config.mqtt.output_bytes_max);
+        if let Some(asked) = &connection.topic_auth
+            && asked.must_wait(now, session, outgoing.publish.topic)
         {
             let delivery = outgoing.delivery(qos, retain, ids);
-            return self.stop_for_source(now, target.session, slot, outgoing.publish, delivery);
+            return self.queue_for_provider(now, target.session, slot, outgoing.publish, delivery);
         }
         let header = PublishHeader { dup: false, qos, retain, packet_id: None };
         if qos == QoS::AtMostOnce {
@@ -145,23 +153,23 @@ impl Deliveries<'_> {
             } else if self.outputs().send_publish(now, slot, outgoing, header, ids)
                 == Sent::TooLarge
             {
-                self.note_too_large(target.session, outgoing.publish.topic);
+                self.report_too_large(target.session, outgoing.publish.topic);
             }
             return;
         }
         let window = connection.send_window;
-        if is_behind || !session.queue.is_empty() || !session.in_flight.has_room(window) {
+        if is_behind || !session.queue.is_empty() || !session.in_flight.can_send(window) {
             let delivery = outgoing.delivery(qos, retain, ids);
             self.enqueue(now, target.session, outgoing.publish, delivery);
             return;
         }
         // Another member of the group may get it should this session end.
         let is_kept = session.is_persistent() || outgoing.share.is_some();
-        let is_kept = is_kept || self.config.may_fill_by_bytes(window);
+        let is_kept = is_kept || self.config.may_reach_byte_limit(window);
         let delivery = if is_kept { outgoing.delivery(qos, retain, ids) } else { None };
-        let delivery = delivery.map(|it| self.sessions.charged(target.session, it));
+        let delivery = delivery.map(|it| self.sessions.charge_delivery(target.session, it));
         if let Some(kept) = &delivery
-            && !self.may_keep(now, target.session, kept.message.bytes())
+            && !self.can_store(now, target.session, kept.message.bytes())
         {
             self.enqueue(now, target.session, outgoing.publish, delivery);
             return;
@@ -171,22 +179,22 @@ impl Deliveries<'_> {
         self.counters.count_in_flight(session);
         let header = PublishHeader { packet_id: Some(packet_id), ..header };
         if self.outputs().send_publish(now, slot, outgoing, header, ids) == Sent::TooLarge {
-            self.note_too_large(target.session, outgoing.publish.topic);
-            self.take_back(target.session, packet_id);
+            self.report_too_large(target.session, outgoing.publish.topic);
+            self.remove_oversized(target.session, packet_id);
             self.count_in_flight(target.session);
         }
     }
 
     /// Removes a message that is too large for the client from the in-flight window.
-    pub(super) fn take_back(&mut self, slot: SessionSlot, packet_id: PacketId) {
+    pub(super) fn remove_oversized(&mut self, slot: SessionSlot, packet_id: PacketId) {
         if let Some(session) = self.sessions.get_mut(slot) {
-            session.in_flight.withdraw(packet_id);
+            session.in_flight.remove_unsent(packet_id);
         }
-        self.use_up_packet_id(slot);
+        self.consume_packet_id(slot);
     }
 
     /// Consumes a packet ID for an undeliverable message, as Mosquitto does.
-    fn use_up_packet_id(&mut self, slot: SessionSlot) {
+    fn consume_packet_id(&mut self, slot: SessionSlot) {
         if self.config.mqtt.profile == Profile::Mosquitto
             && let Some(session) = self.sessions.get_mut(slot)
         {
@@ -209,10 +217,10 @@ impl Deliveries<'_> {
         delivery: Option<Delivery>,
     ) {
         let Some(delivery) = delivery else { return };
-        let delivery = self.sessions.charged(slot, delivery);
+        let delivery = self.sessions.charge_delivery(slot, delivery);
         let budget = self.sessions.budget(self.config, self.counters, Load::one(0));
-        self.note_queue_change(now, slot);
-        self.note_growth(now, slot, &budget, delivery.message.bytes());
+        self.mark_queue_changed(now, slot);
+        self.track_growth(now, slot, &budget, delivery.message.bytes());
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let limits = self.config.drop_limits(now, &budget, session, publish.qos, &delivery);
         let bytes = delivery.message.bytes() as u64;
@@ -223,8 +231,8 @@ impl Deliveries<'_> {
             self.counters.queued_messages += 1;
             self.counters.queued_bytes += bytes;
             self.sessions.account.report(self.counters.queued_messages);
-            self.sessions.note_queue_growth(slot, queue_limits(self.config));
-            self.outputs().tap(move |tap| tap.queued(slot, publish));
+            self.sessions.track_fullest_queue(slot, queue_limits(self.config));
+            self.outputs().tap(move |tap| tap.trace_queued(slot, publish));
         } else {
             self.drop_message(slot, DropReason::QueueFull);
             self.emit_undelivered(
@@ -237,15 +245,15 @@ impl Deliveries<'_> {
         }
     }
 
-    fn note_queue_change(&mut self, now: Millis, slot: SessionSlot) {
-        if self.config.sessions.refuses() {
+    fn mark_queue_changed(&mut self, now: Millis, slot: SessionSlot) {
+        if self.config.sessions.rejects_when_full() {
             self.sessions.changed_queues.insert(slot, now);
         }
     }
 
     /// Notes a queue that publishers must wait for once it has a message of this size.
     #[inline]
-    fn note_growth(&mut self, now: Millis, slot: SessionSlot, budget: &Budget, bytes: usize) {
+    fn track_growth(&mut self, now: Millis, slot: SessionSlot, budget: &Budget, bytes: usize) {
         let more = Load::one(bytes as u64);
         if self.sessions.get(slot).is_some_and(|it| it.is_awaited(now, budget, more)) {
             self.sessions.changed_queues.insert(slot, now);
@@ -260,7 +268,7 @@ impl Deliveries<'_> {
             DropReason::SlowConsumer => session.drops.slow_consumer += 1,
             _ => session.drops.queue_full += 1,
         }
-        if session.queue.begins_to_drop() {
+        if session.queue.record_drop() {
             self.effects.push(Effect::Dropping { client_id: session.client_id.clone() });
         }
     }
@@ -280,32 +288,32 @@ impl Deliveries<'_> {
             return;
         }
         let is_kept = session.is_persistent() || delivery.share.is_some();
-        let kept = (is_kept || self.config.may_fill_by_bytes(window))
-            .then(|| self.sessions.charged(slot, delivery.clone()));
+        let kept = (is_kept || self.config.may_reach_byte_limit(window))
+            .then(|| self.sessions.charge_delivery(slot, delivery.clone()));
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let packet_id =
             session.in_flight.push(delivery.qos, kept, delivery.since.or(Since::at(now)));
         if self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), false)
             == Sent::TooLarge
         {
-            self.note_too_large(slot, delivery.message.topic());
-            self.take_back(slot, packet_id);
+            self.report_too_large(slot, delivery.message.topic());
+            self.remove_oversized(slot, packet_id);
         }
         self.count_in_flight(slot);
     }
 
     /// Whether the limits allow storing a charged message until it is acknowledged.
-    fn may_keep(&mut self, now: Millis, slot: SessionSlot, bytes: usize) -> bool {
+    fn can_store(&mut self, now: Millis, slot: SessionSlot, bytes: usize) -> bool {
         let budget = self.sessions.budget(self.config, self.counters, Load::default());
-        self.note_growth(now, slot, &budget, bytes);
-        self.sessions.get(slot).is_some_and(|it| self.config.may_keep(&budget, it, bytes))
+        self.track_growth(now, slot, &budget, bytes);
+        self.sessions.get(slot).is_some_and(|it| self.config.can_store(&budget, it, bytes))
     }
 
     /// Whether another message of this size fits in the session's in-flight window.
-    pub(super) fn has_window(&self, slot: SessionSlot, window: u16, bytes: usize) -> bool {
+    pub(super) fn has_window_space(&self, slot: SessionSlot, window: u16, bytes: usize) -> bool {
         self.sessions.get(slot).is_some_and(|session| {
-            session.in_flight.has_room(window)
-                && session.in_flight.keeps(bytes, self.config.in_flight_bytes())
+            session.in_flight.can_send(window)
+                && session.in_flight.can_store(bytes, self.config.in_flight_bytes_max())
         })
     }
 }
@@ -320,19 +328,19 @@ impl Outputs<'_> {
         header: PublishHeader,
         ids: &[SubscriptionId],
     ) -> Sent {
-        if self.may_hold(outgoing)
-            && let Some(sent) = self.hold(now, slot, outgoing, header, ids)
+        if self.may_need_hold(outgoing)
+            && let Some(sent) = self.hold_for_hook(now, slot, outgoing, header, ids)
         {
             return sent;
         }
         self.frames.select(&mut outgoing.frames_key);
         let outgoing = &*outgoing;
         if outgoing.share.is_some()
-            && let Some(sent) = self.send_tagged(now, slot, outgoing, header, ids)
+            && let Some(sent) = self.send_stream_publish(now, slot, outgoing, header, ids)
         {
             return sent;
         }
-        let Some(Outlet { version, listener, packet_bytes_max, aliases, counts, out }) =
+        let Some(ClientOutput { version, listener, packet_bytes_max, aliases, counts, out }) =
             self.connections.outlet(slot)
         else {
             return Sent::TooLarge;
@@ -341,7 +349,12 @@ impl Outputs<'_> {
         let Outgoing { publish, expires_at, .. } = *outgoing;
         let Some(mount_bytes) = mount_bytes(self.config, listener, publish.topic) else {
             self.decline(now, outgoing, header);
-            return self.unsent(slot, publish, DropReason::ReceiveDenied, TracedDrop::Unmounted);
+            return self.drop_unsent(
+                slot,
+                publish,
+                DropReason::ReceiveDenied,
+                TracedDrop::Unmounted,
+            );
         };
         let start = out.len();
         let is_plain = self.frames.is_first_receiver()
@@ -361,18 +374,18 @@ impl Outputs<'_> {
                 }
             } else {
                 let own = ReceiverProperties { topic_alias: None, subscription_ids: ids };
-                append_own(frame, header, &own, bytes_max, out);
+                append_with_properties(frame, header, &own, bytes_max, out);
             }
         }
         if out.len() == start {
             counts.too_large = counts.too_large.saturating_add(1);
             self.decline(now, outgoing, header);
-            return self.unsent(slot, publish, DropReason::TooLarge, TracedDrop::TooLarge);
+            return self.drop_unsent(slot, publish, DropReason::TooLarge, TracedDrop::TooLarge);
         }
         counts.sent += 1;
         self.counters.publishes_sent[usize::from(header.qos.as_u8())] += 1;
         self.counters.payload_bytes_sent += publish.payload.len() as u64;
-        self.tap(move |tap| tap.delivered(slot, outgoing, header));
+        self.tap(move |tap| tap.trace_delivered(slot, outgoing, header));
         self.emit_delivered(now, slot, outgoing, header);
         Sent::Yes
     }
@@ -382,13 +395,14 @@ impl Outputs<'_> {
     #[inline(never)]
     pub(super) fn decline(&mut self, now: Millis, outgoing: &Outgoing<'_>, header: PublishHeader) {
         let tag = outgoing.share.as_ref().filter(|_| !header.dup || header.qos != QoS::ExactlyOnce);
-        self.connections
-            .decline(now, tag, || Outgoing::new(outgoing.publish, outgoing.expires_at).kept());
+        self.connections.decline(now, tag, || {
+            Outgoing::new(outgoing.publish, outgoing.expires_at).stored_message()
+        });
     }
 
     #[cold]
     #[inline(never)]
-    fn unsent(
+    fn drop_unsent(
         &mut self,
         slot: ConnectionSlot,
         publish: &Publish<'_>,
@@ -396,15 +410,15 @@ impl Outputs<'_> {
         lost: TracedDrop<'_>,
     ) -> Sent {
         self.counters.dropped.count(reason);
-        self.tap(move |tap| tap.unsent(slot, publish, lost));
+        self.tap(move |tap| tap.trace_unsent(slot, publish, lost));
         Sent::TooLarge
     }
 
     /// Whether the output buffer has space for messages that could be queued instead.
-    pub(super) fn has_room(&self, connection: ConnectionSlot) -> bool {
+    pub(super) fn has_output_space(&self, connection: ConnectionSlot) -> bool {
         self.connections.at(connection).is_some_and(|connection| {
             connection.is_open()
-                && !self.connections.is_behind(connection, self.config.mqtt.output_bytes_max)
+                && !self.connections.is_output_full(connection, self.config.mqtt.output_bytes_max)
         })
     }
 
@@ -416,10 +430,10 @@ impl Outputs<'_> {
         packet_id: Option<PacketId>,
         dup: bool,
     ) -> Sent {
-        let Some(publish) = delivery.message.publish() else { return Sent::TooLarge };
+        let Some(publish) = delivery.message.as_publish() else { return Sent::TooLarge };
         let (qos, retain) = (delivery.qos, delivery.retain);
         let mut outgoing = match self.durable.wants_authors() {
-            true => Outgoing::again(&publish, &delivery.message),
+            true => Outgoing::from_stored(&publish, &delivery.message),
             false => Outgoing::new(&publish, delivery.message.expires_at()),
         };
         outgoing.share.clone_from(&delivery.share);
@@ -443,16 +457,17 @@ impl Sessions {
     fn end_recheck(&mut self, slot: SessionSlot) {
         if let Some(session) = self.get_mut(slot)
             && session.queue.is_empty()
-            && session.in_flight.is_sent()
+            && session.in_flight.is_all_sent()
         {
-            session.is_recheck_due = false;
+            session.needs_recheck = false;
         }
     }
 }
 
 impl EngineConfig {
     /// Whether the session's and the total limits allow storing a message until it is acknowledged.
-    pub(super) fn may_keep(&self, budget: &Budget, session: &Session, bytes: usize) -> bool {
-        session.is_admitted(budget, bytes) && session.in_flight.keeps(bytes, self.in_flight_bytes())
+    pub(super) fn can_store(&self, budget: &Budget, session: &Session, bytes: usize) -> bool {
+        session.has_budget_for(budget, bytes)
+            && session.in_flight.can_store(bytes, self.in_flight_bytes_max())
     }
 }

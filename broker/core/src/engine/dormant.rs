@@ -16,7 +16,7 @@ impl Engine {
     /// Makes a session's denied subscriptions dormant, and its allowed ones active.
     pub(super) fn recheck_subscriptions(&mut self, now: Millis, slot: SessionSlot) {
         let Some(session) = self.sessions.get(slot) else { return };
-        let is_admitted = session.orphan.is_none() && self.admits(session);
+        let is_admitted = session.orphan.is_none() && self.policy_admits(session);
         let is_allowed = |it: &&Subscription| {
             is_admitted && session.authorizer.allows_subscription(&it.filter, it.options.qos)
         };
@@ -26,7 +26,7 @@ impl Engine {
             if let Some(subscription) = self.registry().take_subscription(slot, &filter) {
                 self.registry().add_dormant(slot, subscription);
                 if self.has_active_member(&filter) {
-                    self.hand_on_queued(now, slot, &filter);
+                    self.redispatch_group_queue(now, slot, &filter);
                 } else if let Some(it) = self.sessions.get_mut(slot).filter(|_| is_shared(&filter))
                 {
                     let key = TimerKey::Session(slot, it.serial);
@@ -38,15 +38,15 @@ impl Engine {
         for subscription in allowed {
             self.registry().add_subscription(slot, subscription);
         }
-        self.pump(now, slot);
+        self.send_pending(now, slot);
     }
 
     /// Hands a dormant member's messages on to the members that other engines have not withdrawn.
-    pub(super) fn hand_on_dormant(&mut self, now: Millis, slot: SessionSlot) {
+    pub(super) fn reassign_dormant_queue(&mut self, now: Millis, slot: SessionSlot) {
         let Some(session) = self.sessions.get(slot) else { return };
         let served = session.dormant.keys().filter(|it| self.router.in_memory_members(it) > 0);
         for filter in Vec::from_iter(served.cloned()) {
-            self.hand_on_queued(now, slot, &filter);
+            self.redispatch_group_queue(now, slot, &filter);
         }
     }
 
@@ -55,13 +55,14 @@ impl Engine {
     #[cold]
     pub(super) fn is_queue_dormant(&self, slot: SessionSlot, session: &Session) -> bool {
         !session.dormant.is_empty()
-            && self.readers.of(slot).next().is_none()
+            && self.readers.of_session(slot).next().is_none()
             && !session.dormant.keys().any(|it| self.has_active_member(it))
     }
 
     /// Whether a filter names a group with a connected member that the policy is known to allow.
     fn has_active_member(&self, key: &str) -> bool {
-        let is_allowed = |slot| self.sessions.get(slot).is_some_and(|it| it.may_hold(key));
+        let is_allowed =
+            |slot| self.sessions.get(slot).is_some_and(|it| it.may_keep_subscription(key));
         is_shared(key)
             && (self.router.has_local_member(key, is_allowed)
                 || self
@@ -79,7 +80,7 @@ impl Registry<'_> {
     }
 
     pub(super) fn take_dormant(&mut self, slot: SessionSlot, filter: &str) -> Option<Subscription> {
-        self.sessions.get_mut(slot)?.dormant.written()?.remove(filter)
+        self.sessions.get_mut(slot)?.dormant.allocated_mut()?.remove(filter)
     }
 
     /// Removes an active or dormant subscription.
@@ -88,7 +89,7 @@ impl Registry<'_> {
         slot: SessionSlot,
         filter: &str,
     ) -> Option<Subscription> {
-        match self.sessions.get(slot)?.subscription(filter) {
+        match self.sessions.get(slot)?.subscription_index(filter) {
             Some(at) => self.drop_subscription(slot, at),
             None => self.take_dormant(slot, filter),
         }

@@ -30,20 +30,20 @@ impl ProposalIds {
 #[derive(Debug, Clone, PartialEq)]
 pub enum Effect {
     /// Flush [`output`](super::Engine::output), close the socket, then call
-    /// [`connection_closed`](super::Engine::connection_closed). Until then the connection ID stays
+    /// [`on_connection_closed`](super::Engine::on_connection_closed). Until then the connection ID stays
     /// reserved, and further input is ignored.
     Close {
         /// The connection.
         connection: ConnectionId,
     },
-    /// Authenticate the client, then call [`authenticated`](super::Engine::authenticated).
+    /// Authenticate the client, then call [`on_authenticated`](super::Engine::on_authenticated).
     Authenticate {
         /// The connection.
         connection: ConnectionId,
         /// The client's credentials.
         request: Box<AuthRequest>,
     },
-    /// Query the client's identity provider, then call [`answered`](super::Engine::answered) or
+    /// Query the client's identity provider, then call [`on_acl_response`](super::Engine::on_acl_response) or
     /// [`end_login`](super::Engine::end_login). A connection has at most two pending queries.
     Ask {
         /// The connection.
@@ -51,9 +51,9 @@ pub enum Effect {
         /// The action to authorise.
         action: Action,
         /// One topic, or the filters of one SUBSCRIBE.
-        topics: Vec<super::TopicQuestion>,
+        topics: Vec<super::TopicAuthRequest>,
     },
-    /// Start enhanced authentication, then call [`exchanged`](super::Engine::exchanged).
+    /// Start enhanced authentication, then call [`on_exchange`](super::Engine::on_exchange).
     BeginExchange {
         /// The connection.
         connection: ConnectionId,
@@ -67,8 +67,8 @@ pub enum Effect {
         /// Its Authentication Data.
         data: Box<[u8]>,
     },
-    /// Claim the client ID from the arbiter, call [`hand_over`](super::Engine::hand_over) on the
-    /// previous owner's engine, then call [`claimed`](super::Engine::claimed).
+    /// Claim the client ID from the arbiter, call [`hand_over_session`](super::Engine::hand_over_session) on the
+    /// previous owner's engine, then call [`on_claim`](super::Engine::on_claim).
     Claim {
         /// The connection.
         connection: ConnectionId,
@@ -109,7 +109,7 @@ pub enum Effect {
         /// The topic, or the topic filter.
         topic: Box<str>,
     },
-    /// Run a client's commands, then call [`answer_command`](super::Engine::answer_command).
+    /// Run a client's commands, then call [`publish_command_response`](super::Engine::publish_command_response).
     Control(Box<ControlMessage>),
     /// Log that a slow consumer has started losing messages. Not repeated until its queue drains.
     Dropping {
@@ -133,13 +133,13 @@ pub enum Effect {
         claim: Claim,
     },
     /// The filters of a session received through [`ClaimOutcome::Granted`] have propagated. Call
-    /// [`give_rest`](super::Engine::give_rest) on its previous engine, then
-    /// [`rest_fetched`](super::Engine::rest_fetched) here within three seconds.
+    /// [`request_remainder`](super::Engine::request_remainder) on its previous engine, then
+    /// [`on_remainder`](super::Engine::on_remainder) here within three seconds.
     FetchRest {
         /// The claim under which the session was received.
         claim: Claim,
     },
-    /// The result of [`give_rest`](super::Engine::give_rest).
+    /// The result of [`request_remainder`](super::Engine::request_remainder).
     Rest {
         /// The claim under which the session was handed over.
         claim: Claim,
@@ -147,7 +147,7 @@ pub enum Effect {
         messages: Vec<HandoverItem>,
     },
     /// Advertise this engine's filter changes to the other workers and nodes. When all have
-    /// acknowledged, call [`interest_confirmed`](super::Engine::interest_confirmed).
+    /// acknowledged, call [`on_interest_confirmed`](super::Engine::on_interest_confirmed).
     Interest {
         /// The sequence number of this change.
         seq: InterestSeq,
@@ -155,7 +155,7 @@ pub enum Effect {
         /// messages that they have already forwarded here.
         changes: Vec<InterestChange>,
     },
-    /// Propose the change to Raft, then call [`committed`](super::Engine::committed).
+    /// Propose the change to Raft, then call [`on_committed`](super::Engine::on_committed).
     Propose {
         /// Correlates the outcome with this proposal.
         proposal: ProposalId,
@@ -163,7 +163,7 @@ pub enum Effect {
         change: Box<RetainedChange>,
     },
     /// Propose operations on durable sessions, then call
-    /// [`sessions_committed`](super::Engine::sessions_committed), in effect order.
+    /// [`on_batch_committed`](super::Engine::on_batch_committed), in effect order.
     ProposeSessions {
         /// Correlates the outcome with this proposal.
         proposal: ProposalId,
@@ -173,7 +173,7 @@ pub enum Effect {
         reach: CommitLevel,
     },
     /// Send the forwarded messages, wait as the barrier requires, then call
-    /// [`barrier_passed`](super::Engine::barrier_passed). Only an engine with a replicated state
+    /// [`on_barrier_passed`](super::Engine::on_barrier_passed). Only an engine with a replicated state
     /// requests it.
     Barrier(super::Barrier),
     /// Resume reading from a connection that [`receive`](super::Engine::receive) paused.

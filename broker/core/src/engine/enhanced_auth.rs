@@ -8,7 +8,7 @@ use std::sync::Arc;
 use broker_policy::{realm, scram};
 
 use super::close::WillAction;
-use super::connect::recheck;
+use super::connect::recheck_login;
 use super::reason::{self, Fault};
 use super::{AuthMethod, AuthOutcome, Effect, Engine, ExchangeOutcome, ExchangeRequest};
 use crate::codec::packet::{Auth, Connect, Packet};
@@ -20,7 +20,7 @@ use crate::engine::split_borrows::Deliveries;
 use crate::types::{ConnectionId, Millis};
 
 /// Checks that the Authentication Method is supported. Extensions may handle any. [MQTT-4.12.0-1]
-pub(super) fn check_method(connect: &Connect<'_>, takes_any: bool) -> Result<(), ReasonCode> {
+pub(super) fn check_auth_method(connect: &Connect<'_>, takes_any: bool) -> Result<(), ReasonCode> {
     match connect.properties.authentication_method {
         None | Some(scram::METHOD) => Ok(()),
         Some(_) if takes_any => Ok(()),
@@ -29,13 +29,13 @@ pub(super) fn check_method(connect: &Connect<'_>, takes_any: bool) -> Result<(),
 }
 
 /// An external user has no credential in the policy.
-fn proof_of(username: &str) -> AuthMethod {
-    realm::split(Some(username)).source.map_or(AuthMethod::Exchange, |_| AuthMethod::Source)
+fn auth_method_for(username: &str) -> AuthMethod {
+    realm::split(Some(username)).provider.map_or(AuthMethod::Exchange, |_| AuthMethod::Source)
 }
 
 impl Engine {
     /// Handles a packet before CONNACK: AUTH continues and DISCONNECT aborts. [MQTT-3.1.2-30]
-    pub(super) fn handle_in_exchange(
+    pub(super) fn handle_during_auth(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -50,7 +50,7 @@ impl Engine {
             _ => Err(Fault::State(reason::NOT_IN_YET)),
         };
         if let Err(fault) = result {
-            self.refuse_connect(now, id, fault);
+            self.reject_and_log(now, id, fault);
         }
     }
 
@@ -101,7 +101,7 @@ impl Engine {
 
     /// Completes [`Effect::BeginExchange`] and [`Effect::ContinueExchange`]. Does nothing if the
     /// connection has closed.
-    pub fn exchanged(&mut self, now: Millis, connection: ConnectionId, outcome: ExchangeOutcome) {
+    pub fn on_exchange(&mut self, now: Millis, connection: ConnectionId, outcome: ExchangeOutcome) {
         let Some(state) = self.connections.get_mut(connection) else { return };
         let (is_open, is_closing) = (state.is_open(), state.is_closing());
         let Some(exchange) = state.exchange.as_deref_mut() else { return };
@@ -118,36 +118,38 @@ impl Engine {
                 self.try_resume(now, connection);
             }
             ExchangeOutcome::Proved { username, data } if is_open => {
-                self.reauthenticated(now, connection, &username, &data);
+                self.finish_reauth(now, connection, &username, &data);
             }
             ExchangeOutcome::Proved { username, data } => {
                 if let Stage::Authenticating(pending) = &mut state.stage {
                     pending.authentication_data = Some(data);
                 }
-                let proof = proof_of(&username);
+                let proof = auth_method_for(&username);
                 let outcome = AuthOutcome::Accepted { username: Some(username), proof };
-                self.authenticated(now, connection, outcome);
+                self.on_authenticated(now, connection, outcome);
             }
             ExchangeOutcome::Refused { reason_code } if is_open => {
                 self.fail(now, connection, reason_code);
             }
             ExchangeOutcome::Refused { reason_code } => {
-                self.turn_away(now, connection, reason_code);
+                self.reject_connect(now, connection, reason_code);
             }
         }
     }
 
     /// Completes re-authentication, which must not change the user.
-    fn reauthenticated(&mut self, now: Millis, id: ConnectionId, username: &str, data: &[u8]) {
+    fn finish_reauth(&mut self, now: Millis, id: ConnectionId, username: &str, data: &[u8]) {
         let connection = self.connections.get(id);
         let Some(exchange) = connection.and_then(|state| state.exchange.as_deref()) else { return };
         let slot = connection.and_then(|state| state.session);
         let Some(session) = slot.and_then(|slot| self.sessions.get_mut(slot)) else { return };
-        let identity =
-            Identity { username: session.identity.username.clone(), proof: proof_of(username) };
+        let identity = Identity {
+            username: session.identity.username.clone(),
+            auth_method: auth_method_for(username),
+        };
         let is_same = identity.username.as_deref() == Some(username);
         if !is_same
-            || recheck(&self.policy, &exchange.policy, &identity, &session.client_id).is_err()
+            || recheck_login(&self.policy, &exchange.policy, &identity, &session.client_id).is_err()
         {
             return self.fail(now, id, ReasonCode::NotAuthorized);
         }
@@ -174,7 +176,7 @@ impl Engine {
 
 impl Deliveries<'_> {
     /// Starts enhanced authentication. Returns `false` if CONNECT has no Authentication Method.
-    pub(super) fn begin_exchange(
+    pub(super) fn begin_auth_exchange(
         &mut self,
         id: ConnectionId,
         connect: &Connect<'_>,
@@ -201,7 +203,7 @@ impl Deliveries<'_> {
 
 impl Connections {
     /// Whether the client is in the middle of enhanced authentication.
-    pub(super) fn is_exchanging(&self, id: ConnectionId) -> bool {
+    pub(super) fn is_in_auth_exchange(&self, id: ConnectionId) -> bool {
         let stage = self.get(id).map(|connection| &connection.stage);
         matches!(stage, Some(Stage::Authenticating(_)))
     }

@@ -11,10 +11,10 @@ use broker_policy::{Action, Authorizer, Grants};
 use super::{Effect, Engine};
 use crate::codec::packet::{Publish, Subscribe};
 use crate::connection::{
-    Access, Connection, ConnectionSlot, PauseReason, TopicAuthCache, TopicDecision, TopicQuestion,
-    slot_of,
+    Access, Connection, ConnectionSlot, PauseReason, TopicAuthCache, TopicAuthRequest,
+    TopicDecision, slot_of,
 };
-use crate::engine::hooks::ruled_subscriptions;
+use crate::engine::hooks::subscriptions_after_hooks;
 use crate::engine::listener_restrictions::ListenerRules as _;
 use crate::engine::receive::{Handled, Interrupt};
 use crate::engine::split_borrows::Deliveries;
@@ -27,24 +27,24 @@ use crate::types::{ConnectionId, Millis, QoS};
 
 impl Engine {
     /// Delegates topics that no ACL allows to the client's identity provider, using `grants` or
-    /// else [`Effect::Ask`]. Call it before [`authenticated`](Self::authenticated).
-    pub fn leave_topics_to_source(&mut self, connection: ConnectionId, grants: Option<Grants>) {
+    /// else [`Effect::Ask`]. Call it before [`on_authenticated`](Self::on_authenticated).
+    pub fn delegate_acl_to_provider(&mut self, connection: ConnectionId, grants: Option<Grants>) {
         if let Some(connection) = self.connections.get_mut(connection) {
-            connection.asked = Some(Box::new(TopicAuthCache::new(grants)));
+            connection.topic_auth = Some(Box::new(TopicAuthCache::new(grants)));
         }
     }
 
     /// The effective will topic and flags of a client that awaits CONNACK.
     #[must_use]
-    pub fn will_topic(&self, connection: ConnectionId) -> Option<TopicQuestion> {
+    pub fn will_topic(&self, connection: ConnectionId) -> Option<TopicAuthRequest> {
         let will = self.connections.get(connection)?.stage.pending()?.will.as_ref()?;
         let topic = will.message.topic();
         let topic = self.config.rewritten_topic(topic).unwrap_or_else(|| topic.to_owned()).into();
-        Some(TopicQuestion { topic, qos: will.message.qos(), retain: will.message.retain() })
+        Some(TopicAuthRequest { topic, qos: will.message.qos(), retain: will.message.retain() })
     }
 
     /// Completes [`Effect::Ask`] with a decision per topic, and resumes the blocked work.
-    pub fn answered(
+    pub fn on_acl_response(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -54,42 +54,42 @@ impl Engine {
         let Some(connection) = self.connections.get_mut(id).filter(|state| state.is_open()) else {
             return;
         };
-        let (Some(asked), Some(session)) = (&mut connection.asked, connection.session) else {
+        let (Some(asked), Some(session)) = (&mut connection.topic_auth, connection.session) else {
             return;
         };
         let Some(client) = self.sessions.get(session).map(|it| &it.authorizer) else { return };
-        asked.learn(now, client, action, answers);
-        let has_service = client.has_service();
+        asked.store_decisions(now, client, action, answers);
+        let has_service = client.uses_http_authorizer();
         match action {
             Action::Receive => {
-                self.pump(now, session);
-                self.read_at_once(now, session);
+                self.send_pending(now, session);
+                self.run_readers_now(now, session);
             }
             _ => {
                 if action == Action::Subscribe && has_service {
                     // The new decisions may allow a paused stream reader.
-                    self.readers.permissions_changed(session);
+                    self.readers.on_permissions_changed(session);
                 }
-                self.resume(now, id, PauseReason::Authorisation);
+                self.resume_input(now, id, PauseReason::Authorisation);
             }
         }
     }
 
-    /// As [`Deliveries::source_lets_receive`], for the first message of the session's queue.
+    /// As [`Deliveries::provider_allows`], for the first message of the session's queue.
     #[cold]
-    pub(super) fn source_lets_take_queued(
+    pub(super) fn provider_allows_queue_head(
         &mut self,
         now: Millis,
         slot: SessionSlot,
         connection: ConnectionSlot,
     ) -> Option<bool> {
         let message = Arc::clone(&self.sessions.get(slot)?.queue.front()?.message);
-        self.deliveries().source_lets_receive(now, connection, message.topic())
+        self.deliveries().provider_allows(now, connection, message.topic())
     }
 
     /// Requests decisions unless every filter already has one.
     #[cold]
-    pub(super) fn ask_about_filters(
+    pub(super) fn request_filter_decisions(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -99,11 +99,11 @@ impl Engine {
     ) -> Handled {
         let Some(session) = self.sessions.get(slot) else { return Ok(()) };
         let (client, listener) = (&session.authorizer, self.listeners().options_of(slot_of(id)));
-        let filters: Vec<(String, QoS)> = ruled_subscriptions(subscribe, hook_results)
+        let filters: Vec<(String, QoS)> = subscriptions_after_hooks(subscribe, hook_results)
             .take(self.config.sessions.subscription_limit())
             .flatten()
             .map(|one| {
-                let filter = self.config.own_filter(listener, one.filter);
+                let filter = self.config.effective_filter(listener, one.filter);
                 (
                     filter.unwrap_or_else(|| one.filter.into()),
                     one.options.qos.min(listener.qos_max()),
@@ -112,11 +112,11 @@ impl Engine {
             .collect();
         let checks =
             || filters.iter().flat_map(|(filter, qos)| Access::of_filter(client, filter, *qos));
-        let asked = self.connections.get(id).and_then(|state| state.asked.as_ref());
-        if asked.is_none_or(|asked| checks().all(|it| asked.answer(now, client, it).is_some())) {
+        let asked = self.connections.get(id).and_then(|state| state.topic_auth.as_ref());
+        if asked.is_none_or(|asked| checks().all(|it| asked.decision(now, client, it).is_some())) {
             return Ok(());
         }
-        let topics = checks().map(Access::question).collect();
+        let topics = checks().map(Access::to_query).collect();
         // Request all filters, because a cached decision may expire before the others arrive.
         self.effects.push(Effect::Ask { connection: id, action: Action::Subscribe, topics });
         Err(Interrupt::Blocked(PauseReason::Authorisation))
@@ -126,7 +126,7 @@ impl Engine {
 impl Connection {
     /// The provider's decision on a deferred PUBLISH. `None`: a request is pending.
     #[cold]
-    pub(super) fn source_lets_publish(
+    pub(super) fn provider_allows_publish(
         &self,
         now: Millis,
         client: &Authorizer,
@@ -134,9 +134,9 @@ impl Connection {
         effects: &mut Vec<Effect>,
     ) -> Option<bool> {
         let access = Access::publish(client, publish);
-        let answer = self.asked.as_ref()?.answer(now, client, access);
+        let answer = self.topic_auth.as_ref()?.decision(now, client, access);
         if answer.is_none() {
-            let topics = vec![access.question()];
+            let topics = vec![access.to_query()];
             effects.push(Effect::Ask { connection: self.id, action: Action::Publish, topics });
         }
         answer
@@ -149,29 +149,29 @@ impl Connection {
         effects: &mut Vec<Effect>,
         decide: impl FnOnce(&TopicAuthCache) -> Decision,
     ) -> Option<bool> {
-        let Some(asked) = &mut self.asked else { return Some(true) };
+        let Some(asked) = &mut self.topic_auth else { return Some(true) };
         let topics = match decide(asked) {
             Ok(is_allowed) => return Some(is_allowed),
             Err(topics) => topics,
         };
-        if asked.holds_delivery() {
+        if asked.begin_delivery_query() {
             effects.push(Effect::Ask { connection: self.id, action: Action::Receive, topics });
         }
         None
     }
 
     /// Whether the identity provider denied a filter of the current SUBSCRIBE.
-    pub(super) fn source_refuses(&self, client: &Authorizer, filter: &str, qos: QoS) -> bool {
-        self.asked
+    pub(super) fn provider_denies(&self, client: &Authorizer, filter: &str, qos: QoS) -> bool {
+        self.topic_auth
             .as_ref()
-            .is_some_and(|asked| asked.refuses_filter(client, filter, qos) == Some(true))
+            .is_some_and(|asked| asked.denies_filter(client, filter, qos) == Some(true))
     }
 }
 
 impl Deliveries<'_> {
-    /// Queues a [blocked](TopicAuthCache::stops) message of any QoS, unless the provider denies it.
+    /// Queues a [blocked](TopicAuthCache::must_wait) message of any QoS, unless the provider denies it.
     #[cold]
-    pub(super) fn stop_for_source(
+    pub(super) fn queue_for_provider(
         &mut self,
         now: Millis,
         slot: SessionSlot,
@@ -180,10 +180,10 @@ impl Deliveries<'_> {
         delivery: Option<Delivery>,
     ) {
         let is_first = self.sessions.get(slot).is_some_and(|session| session.queue.is_empty());
-        if !is_first || self.source_lets_receive(now, connection, publish.topic) != Some(false) {
+        if !is_first || self.provider_allows(now, connection, publish.topic) != Some(false) {
             self.enqueue(now, slot, publish, delivery);
         } else {
-            self.outputs().tap(|tap| tap.lost(slot, publish, TracedDrop::Denied));
+            self.outputs().tap(|tap| tap.trace_drop(slot, publish, TracedDrop::Denied));
             if let Some(Delivery { share, message, .. }) = delivery {
                 self.connections.decline(now, share.as_ref(), || Some(message));
             }
@@ -193,21 +193,21 @@ impl Deliveries<'_> {
     /// Whether the identity provider allows this delivery. Denials are counted. `None`: the
     /// decision is pending, and delivery resumes when it arrives.
     #[inline]
-    pub(super) fn source_lets_receive(
+    pub(super) fn provider_allows(
         &mut self,
         now: Millis,
         connection: ConnectionSlot,
         topic: &str,
     ) -> Option<bool> {
         let Some(connection) =
-            self.connections.at_mut(connection).filter(|one| one.asked.is_some())
+            self.connections.at_mut(connection).filter(|one| one.topic_auth.is_some())
         else {
             return Some(true);
         };
         let (slot, readers) = (connection.session?, self.readers);
         let Session { authorizer, subscriptions, .. } = self.sessions.get(slot)?;
         let is_allowed = connection.decide_delivery(self.effects, |asked| {
-            asked.lets_receive(now, authorizer, (subscriptions, readers.of(slot)), topic)
+            asked.decide_receive(now, authorizer, (subscriptions, readers.of_session(slot)), topic)
         })?;
         self.counters.dropped.receive_denied += u64::from(!is_allowed);
         Some(is_allowed)
@@ -215,34 +215,35 @@ impl Deliveries<'_> {
 
     /// Whether the client's HTTP authoriser, if any, allows a stream reader's filter on this
     /// connection. `None`: the decision is pending.
-    pub(super) fn service_lets_read(
+    pub(super) fn authorizer_allows_reader(
         &mut self,
         connection: ConnectionSlot,
         reader: &ReaderState,
     ) -> Option<bool> {
         let connection = self.connections.at_mut(connection)?;
         let client = &self.sessions.get(connection.session?)?.authorizer;
-        if !client.has_service() {
+        if !client.uses_http_authorizer() {
             return Some(true);
         }
-        connection.decide_delivery(self.effects, |it| it.allows_any(client, &[filter_of(reader)]))
+        connection
+            .decide_delivery(self.effects, |it| it.allows_any(client, &[reader_filter(reader)]))
     }
 }
 
 /// A cached decision, or the questions that the provider must answer first.
-type Decision = Result<bool, Vec<TopicQuestion>>;
+type Decision = Result<bool, Vec<TopicAuthRequest>>;
 
-fn filter_of(reader: &ReaderState) -> (&str, QoS) {
+fn reader_filter(reader: &ReaderState) -> (&str, QoS) {
     (&reader.selection.filter, reader.options.qos)
 }
 
 impl TopicAuthCache {
     /// Whether a new message must wait, behind earlier ones or for the provider's approval.
     #[cold]
-    pub(super) fn stops(&self, now: Millis, session: &Session, topic: &str) -> bool {
+    pub(super) fn must_wait(&self, now: Millis, session: &Session, topic: &str) -> bool {
         let held = (&session.subscriptions, std::iter::empty());
         !session.queue.is_empty()
-            || self.lets_receive(now, &session.authorizer, held, topic) != Ok(true)
+            || self.decide_receive(now, &session.authorizer, held, topic) != Ok(true)
     }
 
     /// The provider's decision on a delivery.
@@ -251,7 +252,7 @@ impl TopicAuthCache {
     /// or stream reader. That covers resumed sessions, and subscriptions whose ACL has been
     /// removed. Without one, as after UNSUBSCRIBE, the topic itself counts as the filter.
     #[cold]
-    pub(super) fn lets_receive<'a>(
+    pub(super) fn decide_receive<'a>(
         &self,
         now: Millis,
         client: &Authorizer,
@@ -261,18 +262,19 @@ impl TopicAuthCache {
         ),
         topic: &str,
     ) -> Decision {
-        if !client.has_service() {
-            return match client.is_asked(Action::Receive, topic) {
+        if !client.uses_http_authorizer() {
+            return match client.is_deferred(Action::Receive, topic) {
                 true => self
-                    .answer(now, client, Access::receive(topic))
+                    .decision(now, client, Access::receive(topic))
                     .ok_or_else(|| vec![topic.into()]),
                 false => Ok(true),
             };
         }
         let mut filters: Vec<_> =
-            readers.map(filter_of).filter(|it| matches(it.0, topic)).collect();
-        let is_allowed =
-            |it: &Subscription| self.allows(client, (&it.filter, it.options.qos)) == Some(true);
+            readers.map(reader_filter).filter(|it| matches(it.0, topic)).collect();
+        let is_allowed = |it: &Subscription| {
+            self.allows_filter(client, (&it.filter, it.options.qos)) == Some(true)
+        };
         if filters.is_empty() && subscriptions.any_match(topic, is_allowed) {
             return Ok(true);
         }
@@ -285,18 +287,18 @@ impl TopicAuthCache {
 
     /// Whether one of the filters is allowed, once all have a decision.
     fn allows_any(&self, client: &Authorizer, filters: &[(&str, QoS)]) -> Decision {
-        let known = |any, filter: &(&str, QoS)| Some(self.allows(client, *filter)? || any);
+        let known = |any, filter: &(&str, QoS)| Some(self.allows_filter(client, *filter)? || any);
         filters.iter().try_fold(false, known).ok_or_else(|| {
             // Ask about all of them, because the cache may evict the others to store the answers.
             let checks = filters.iter().flat_map(|it| Access::of_filter(client, it.0, it.1));
-            let mut questions: Vec<_> = checks.map(Access::question).collect();
+            let mut questions: Vec<_> = checks.map(Access::to_query).collect();
             questions.sort_unstable();
             questions.dedup();
             questions
         })
     }
 
-    fn allows(&self, client: &Authorizer, (filter, qos): (&str, QoS)) -> Option<bool> {
-        Some(!self.refuses_filter(client, filter, qos)? && client.allows(Action::Subscribe, filter))
+    fn allows_filter(&self, client: &Authorizer, (filter, qos): (&str, QoS)) -> Option<bool> {
+        Some(!self.denies_filter(client, filter, qos)? && client.allows(Action::Subscribe, filter))
     }
 }

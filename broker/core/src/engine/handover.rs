@@ -72,7 +72,7 @@ impl Handovers {
 
     /// Allocates the next message number; 0 for QoS 0.
     #[inline]
-    pub(super) const fn number_of(&mut self, qos: QoS) -> u64 {
+    pub(super) const fn next_message_number(&mut self, qos: QoS) -> u64 {
         if matches!(qos, QoS::AtMostOnce) {
             return 0;
         }
@@ -84,37 +84,37 @@ impl Handovers {
 impl Engine {
     /// Hands the session to the connection that holds `claim`, and closes its current connection
     /// with 0x8E. `None` if there is no session to resume. Messages that arrive during the handover
-    /// are available from [`give_rest`](Self::give_rest).
+    /// are available from [`request_remainder`](Self::request_remainder).
     ///
     /// The old connection's will is published unless the session is resumed and the will has a
     /// delay. Spec: MQTT 5.0 sections 3.1.3.2.2 and 3.1.4 [MQTT-3.1.4-3].
-    pub fn hand_over(
+    pub fn hand_over_session(
         &mut self,
         now: Millis,
         client_id: &ClientId,
         claim: Claim,
         clean_start: bool,
     ) -> Option<Box<SessionState>> {
-        let slot = self.end_connection_of(now, client_id, clean_start)?;
+        let slot = self.close_for_takeover(now, client_id, clean_start)?;
         if self.sessions.get(slot)?.durable.is_some() {
             return self.registry().take_session(slot);
         }
-        let mut state = self.give_away(slot, claim)?;
-        state.subscriptions.extend(self.pack_readers(slot));
+        let mut state = self.export_for_handover(slot, claim)?;
+        state.subscriptions.extend(self.export_readers(slot));
         if let Some(session) = self.sessions.get_mut(slot) {
             session.expires_at = now.plus(REST_MILLIS_MAX);
         }
-        self.check_session(now, slot);
+        self.check_offline_session(now, slot);
         Some(Box::new(state))
     }
 
-    fn give_away(&mut self, slot: SessionSlot, claim: Claim) -> Option<SessionState> {
+    fn export_for_handover(&mut self, slot: SessionSlot, claim: Claim) -> Option<SessionState> {
         let session = self.sessions.get_mut(slot)?;
         let handover = session.handover.get_or_insert_default();
         // Messages after `joint` must stay behind those still due from an earlier handover.
-        let queue = session.queue.take_first(handover.joint.unwrap_or(usize::MAX));
-        handover.given = Some(claim);
-        handover.joint = handover.joint.map(|_| 0);
+        let queue = session.queue.take_first(handover.insert_at.unwrap_or(usize::MAX));
+        handover.taken_by = Some(claim);
+        handover.insert_at = handover.insert_at.map(|_| 0);
         self.durable.drop_will(session);
         session.will_at = Millis::NEVER;
         let whose = (slot, session.serial);
@@ -126,7 +126,7 @@ impl Engine {
             id: subscription.id,
         });
         self.counters.queued_messages -= queue.len() as u64;
-        self.counters.queued_bytes -= bytes_of(&queue);
+        self.counters.queued_bytes -= queue_bytes(&queue);
         let state = SessionState {
             client_id: session.client_id.clone(),
             username: session.identity.username.clone(),
@@ -138,7 +138,7 @@ impl Engine {
             inbound_qos2: std::mem::take(&mut session.inbound_qos2).to_state(),
         };
         self.deliveries().count_in_flight(slot);
-        self.sessions.forget_name(slot);
+        self.sessions.release_client_id(slot);
         self.counters.sessions = self.sessions.len() as u64;
         self.handovers.given.insert(claim, whose);
         Some(state)
@@ -146,38 +146,40 @@ impl Engine {
 
     /// Requests the messages that arrived since the handover, once the new engine's filters have
     /// propagated. The result is an [`Effect::Rest`].
-    pub fn give_rest(&mut self, claim: Claim) {
-        if self.rest_of(claim).is_none() {
+    pub fn request_remainder(&mut self, claim: Claim) {
+        if self.handover_stub(claim).is_none() {
             self.effects.push(Effect::Rest { claim, messages: Vec::new() });
             return;
         }
         let seq = self.router.barrier();
-        self.wait_for(seq, Waiting::RestIsWhole { claim });
+        self.defer_until_confirmed(seq, Waiting::RestIsWhole { claim });
     }
 
-    fn rest_of(&self, claim: Claim) -> Option<SessionSlot> {
+    fn handover_stub(&self, claim: Claim) -> Option<SessionSlot> {
         let (slot, serial) = *self.handovers.given.get(&claim)?;
         self.sessions.get(slot).filter(|session| session.serial == serial).map(|_| slot)
     }
 
     /// Marks the remaining messages as complete: all later ones also reach the new engine.
-    pub(super) fn rest_is_whole(&mut self, now: Millis, claim: Claim) {
-        let Some(slot) = self.rest_of(claim) else {
-            return self.hand_out_rest(now, claim, Vec::new());
+    pub(super) fn mark_handover_complete(&mut self, now: Millis, claim: Claim) {
+        let Some(slot) = self.handover_stub(claim) else {
+            return self.send_remainder(now, claim, Vec::new());
         };
         if let Some(handover) = self.sessions.get_mut(slot).and_then(|s| s.handover.as_mut()) {
-            handover.is_due = true;
+            handover.is_backlog_awaited = true;
         }
-        self.end_rest_if_whole(now, slot);
+        self.send_remainder_if_complete(now, slot);
     }
 
     /// Sends a stub's remaining messages, unless it still awaits those of an earlier handover.
-    fn end_rest_if_whole(&mut self, now: Millis, slot: SessionSlot) {
+    fn send_remainder_if_complete(&mut self, now: Millis, slot: SessionSlot) {
         let handover = self.sessions.get(slot).and_then(|session| session.handover.as_deref());
-        let Some(handover) = handover.filter(|state| state.is_due && state.joint.is_none()) else {
+        let Some(handover) =
+            handover.filter(|state| state.is_backlog_awaited && state.insert_at.is_none())
+        else {
             return;
         };
-        let Some(claim) = handover.given else { return };
+        let Some(claim) = handover.taken_by else { return };
         let progress = self.take_retained_progress(now, slot);
         let messages =
             self.registry().remove_session(slot).map(|session| session.queue.into_inner());
@@ -187,26 +189,26 @@ impl Engine {
             delivery: delivery.into_state(),
         });
         let messages = messages.chain(progress.map(HandoverItem::Retained)).collect();
-        self.hand_out_rest(now, claim, messages);
+        self.send_remainder(now, claim, messages);
     }
 
-    fn hand_out_rest(&mut self, now: Millis, claim: Claim, messages: Vec<HandoverItem>) {
+    fn send_remainder(&mut self, now: Millis, claim: Claim, messages: Vec<HandoverItem>) {
         self.handovers.given.remove(&claim);
         if self.handovers.fetching.contains_key(&claim) {
-            return self.join_rest(now, claim, Rest::new(messages));
+            return self.merge_remainder(now, claim, Rest::new(messages));
         }
         self.effects.push(Effect::Rest { claim, messages });
     }
 
     /// Discards the stub of a session that is not resumed. A stub on another engine times out.
-    pub(super) fn discard_rest(&mut self, now: Millis, claim: Claim) {
-        if let Some(slot) = self.rest_of(claim) {
-            self.forget_rest(now, slot, claim);
+    pub(super) fn discard_handover_stub(&mut self, now: Millis, claim: Claim) {
+        if let Some(slot) = self.handover_stub(claim) {
+            self.expire_handover_stub(now, slot, claim);
         }
     }
 
     /// Removes a stub whose messages were not fetched in time.
-    pub(super) fn forget_rest(&mut self, now: Millis, slot: SessionSlot, claim: Claim) {
+    pub(super) fn expire_handover_stub(&mut self, now: Millis, slot: SessionSlot, claim: Claim) {
         self.handovers.given.remove(&claim);
         let left = self.deliveries().take_queued(slot, |_| true);
         self.registry().remove_session(slot);
@@ -214,25 +216,25 @@ impl Engine {
     }
 
     /// Starts fetching the remaining messages of a session received from this or another engine.
-    pub(super) fn begin_fetch(&mut self, now: Millis, slot: SessionSlot, claim: Claim) {
+    pub(super) fn begin_remainder_fetch(&mut self, now: Millis, slot: SessionSlot, claim: Claim) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let at = session.queue.len();
-        session.handover.get_or_insert_default().joint = Some(at);
+        session.handover.get_or_insert_default().insert_at = Some(at);
         self.handovers.fetching.insert(claim, (slot, session.serial));
         self.await_retained_progress(now, slot);
-        if self.rest_of(claim).is_some() {
+        if self.handover_stub(claim).is_some() {
             // The handover is local, so new messages already reach both stub and session.
-            return self.rest_is_whole(now, claim);
+            return self.mark_handover_complete(now, claim);
         }
         if self.sessions.filters_of(slot).next().is_none() {
-            return self.fetch_rest(claim);
+            return self.fetch_remainder(claim);
         }
         let seq = self.router.barrier();
-        self.wait_for(seq, Waiting::FetchRest { claim });
+        self.defer_until_confirmed(seq, Waiting::FetchRest { claim });
     }
 
     /// Requests the rest, once all other engines route to this one.
-    pub(super) fn fetch_rest(&mut self, claim: Claim) {
+    pub(super) fn fetch_remainder(&mut self, claim: Claim) {
         if let Some(&(slot, serial)) = self.handovers.fetching.get(&claim)
             && let Some(session) = self.sessions.get_mut(slot).filter(|it| it.serial == serial)
             && let Some(handover) = &mut session.handover
@@ -245,29 +247,29 @@ impl Engine {
     }
 
     /// Completes [`Effect::FetchRest`]. Pass `None` if the old engine is gone.
-    pub fn rest_fetched(&mut self, now: Millis, claim: Claim, messages: Option<Vec<HandoverItem>>) {
+    pub fn on_remainder(&mut self, now: Millis, claim: Claim, messages: Option<Vec<HandoverItem>>) {
         let rest = messages.map(Rest::new).unwrap_or_default();
         if rest.deliveries.is_empty() {
-            return self.join_rest(now, claim, rest);
+            return self.merge_remainder(now, claim, rest);
         }
         let seq = self.router.barrier();
-        self.wait_for(seq, Waiting::JoinRest { claim, rest: Box::new(rest) });
+        self.defer_until_confirmed(seq, Waiting::JoinRest { claim, rest: Box::new(rest) });
     }
 
     /// Inserts the rest into the session's queue, and resumes the session.
-    pub(super) fn join_rest(&mut self, now: Millis, claim: Claim, rest: Rest) {
+    pub(super) fn merge_remainder(&mut self, now: Millis, claim: Claim, rest: Rest) {
         let Some((slot, serial)) = self.handovers.fetching.remove(&claim) else { return };
         let session = self.sessions.get_mut(slot).filter(|session| session.serial == serial);
         let Some(session) = session else { return };
         let Some(handover) = &mut session.handover else { return };
-        let (joint, given) = (handover.joint.take(), handover.given);
+        let (joint, given) = (handover.insert_at.take(), handover.taken_by);
         let early = if rest.is_complete { std::mem::take(&mut handover.early) } else { Vec::new() };
         if given.is_none() {
             session.handover = None;
         }
         if !rest.deliveries.is_empty() || !early.is_empty() {
             let (messages, bytes) = (session.queue.len() as u64, session.queue.bytes() as u64);
-            session.queue.join(joint.unwrap_or(usize::MAX), rest.deliveries, early);
+            session.queue.add_unique(joint.unwrap_or(usize::MAX), rest.deliveries, early);
             let counters = &mut self.counters;
             counters.queued_messages =
                 counters.queued_messages + session.queue.len() as u64 - messages;
@@ -277,25 +279,25 @@ impl Engine {
         self.sessions.charge_all(slot);
         self.resume_retained(now, slot, rest.progress);
         if given.is_some() {
-            return self.end_rest_if_whole(now, slot);
+            return self.send_remainder_if_complete(now, slot);
         }
         let connection = connection.and_then(|slot| self.connections.at(slot));
         match connection.map(|connection| (connection.id, &connection.stage)) {
             Some((id, Stage::Settling(_))) => self.finish_connect(now, id),
-            Some(_) => self.pump(now, slot),
-            None => self.share_queued(now, slot),
+            Some(_) => self.send_pending(now, slot),
+            None => self.redispatch_queued(now, slot),
         }
     }
 }
 
 impl Sessions {
     /// Whether messages are still due from the session's previous engine.
-    pub(super) fn awaits_rest(&self, slot: SessionSlot) -> bool {
+    pub(super) fn awaits_remainder(&self, slot: SessionSlot) -> bool {
         let handover = self.get(slot).and_then(|session| session.handover.as_deref());
-        handover.is_some_and(|handover| handover.joint.is_some())
+        handover.is_some_and(|handover| handover.insert_at.is_some())
     }
 }
 
-fn bytes_of(queue: &[Delivery]) -> u64 {
+fn queue_bytes(queue: &[Delivery]) -> u64 {
     queue.iter().map(|delivery| delivery.message.bytes() as u64).sum()
 }

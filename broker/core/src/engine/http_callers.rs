@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use broker_policy::realm::without_attributes;
 
-use super::connect::recheck;
+use super::connect::recheck_login;
 use super::{Engine, RateLimit};
 use crate::connection::{ConnectionSlot, PendingConnect, Stage, slot_of};
 use crate::engine::split_borrows::Outputs;
@@ -36,7 +36,7 @@ pub(super) type Callers = HashMap<ConnectionId, Vec<PublishOptions>, foldhash::f
 impl Engine {
     /// Marks a connection as an HTTP caller, before its CONNECT. Later calls set the options of its
     /// next PUBLISH packets, whose packet IDs start at 1.
-    pub fn set_caller(&mut self, id: ConnectionId, terms: Vec<PublishOptions>) {
+    pub fn set_http_caller(&mut self, id: ConnectionId, terms: Vec<PublishOptions>) {
         if self.connections.get(id).is_some() {
             self.callers.insert(id, terms);
         }
@@ -44,7 +44,7 @@ impl Engine {
 
     /// Starts a caller's session, without a claim, a will or automatic subscriptions.
     #[cold]
-    pub(super) fn admit_caller(
+    pub(super) fn admit_http_caller(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -52,8 +52,10 @@ impl Engine {
     ) {
         let Some(identity) = pending.identity.clone() else { return };
         // The policy may have changed during an extension call.
-        if let Err(code) = recheck(&self.policy, &pending.policy, &identity, &pending.client_id) {
-            return self.refuse_user(now, id, identity.username, code);
+        if let Err(code) =
+            recheck_login(&self.policy, &pending.policy, &identity, &pending.client_id)
+        {
+            return self.reject_user(now, id, identity.username, code);
         }
         let slot =
             self.insert_session(pending.client_id.clone(), Claim::default(), identity, None, None);
@@ -70,7 +72,7 @@ impl Engine {
     /// Returns a caller's user, which is stable across logins, and its quotas. The driver enforces
     /// them because they span connections. `None`: the caller is not authenticated.
     #[must_use]
-    pub fn caller(&self, id: ConnectionId) -> Option<HttpCaller> {
+    pub fn http_caller(&self, id: ConnectionId) -> Option<HttpCaller> {
         let connection = self.connections.get(id)?;
         let username = &self.sessions.get(connection.session?)?.identity.username;
         let limit = self.config.rate_limit(&self.policy, username.as_deref(), connection.listener);
@@ -79,17 +81,17 @@ impl Engine {
 
     /// Whether a retained message still awaits an identity provider or an extension.
     #[must_use]
-    pub fn owes_retained(&self, id: ConnectionId) -> bool {
+    pub fn has_pending_retained(&self, id: ConnectionId) -> bool {
         self.connections.get(id).is_some_and(|connection| {
             let session = connection.session.and_then(|slot| self.sessions.get(slot));
-            connection.owed_bytes() > 0
+            connection.unwritten_bytes() > 0
                 || session.is_some_and(|it| !it.retained_cursors.is_empty() || !it.queue.is_empty())
         })
     }
 
     /// Clears a caller's publish options and subscription when its request completes.
-    pub fn end_request(&mut self, now: Millis, id: ConnectionId) {
-        self.set_caller(id, Vec::new());
+    pub fn end_http_request(&mut self, now: Millis, id: ConnectionId) {
+        self.set_http_caller(id, Vec::new());
         let Some(slot) = self.connections.get(id).and_then(|it| it.session) else { return };
         let Some(session) = self.sessions.get_mut(slot) else { return };
         if let Some(new) = &mut session.new_subscriptions {
@@ -113,7 +115,7 @@ pub struct HttpCaller {
 }
 
 impl Outputs<'_> {
-    pub(super) fn is_caller(&self, slot: ConnectionSlot) -> bool {
+    pub(super) fn is_http_caller(&self, slot: ConnectionSlot) -> bool {
         let session = self.connections.at(slot).and_then(|it| self.sessions.get(it.session?));
         session.is_some_and(|session| session.client_id.is_http())
     }

@@ -97,7 +97,7 @@ impl ListenerRules for ListenerMqtt {
 
 impl EngineConfig {
     /// The MQTT options of a listener.
-    pub(super) fn options(&self, listener: u8) -> &ListenerMqtt {
+    pub(super) fn listener_options(&self, listener: u8) -> &ListenerMqtt {
         self.listeners.get(usize::from(listener)).unwrap_or(&ALL)
     }
 }
@@ -115,7 +115,7 @@ impl<'a> Listeners<'a> {
     pub(super) fn options_of(self, slot: ConnectionSlot) -> &'a ListenerMqtt {
         match self.connections.at(slot) {
             Some(connection) if !self.config.listeners.is_empty() => {
-                self.config.options(connection.listener)
+                self.config.listener_options(connection.listener)
             }
             _ => &ALL,
         }
@@ -143,14 +143,14 @@ impl<'a> Listeners<'a> {
         publish: &Publish<'_>,
         named: &'p str,
     ) -> Result<Cow<'p, str>, ReasonCode> {
-        self.config.topic_on(self.options_of(slot), publish, named)
+        self.config.mounted_topic(self.options_of(slot), publish, named)
     }
 }
 
 impl EngineConfig {
     /// As [`Listeners::topic_on_listener`], for a listener with these options.
     #[inline]
-    pub(super) fn topic_on<'p>(
+    pub(super) fn mounted_topic<'p>(
         &self,
         options: &ListenerMqtt,
         publish: &Publish<'_>,

@@ -2,7 +2,7 @@
 //!
 //! Pure: it takes bytes, outcomes and the time as arguments, and produces bytes, batches and
 //! effects. The driver owns sockets and clocks. After each call or series of calls, it drains
-//! [`Engine::take_effects`], [`Engine::take_touched`] and [`Engine::take_forward`].
+//! [`Engine::take_effects`], [`Engine::take_pending_writers`] and [`Engine::take_forward`].
 //!
 //! | modules | purpose |
 //! |---|---|
@@ -120,7 +120,7 @@ pub use timeline::RejectedClient;
 
 use crate::connection::Connections;
 pub use crate::connection::{
-    AuthMethod, ConnectionOrigin, RateLimit, TopicDecision, TopicQuestion,
+    AuthMethod, ConnectionOrigin, RateLimit, TopicAuthRequest, TopicDecision,
 };
 use crate::incremental_scan::Scan;
 use crate::interest::{Destination, FilterTable, InterestChange, InterestSeq, RemoteInterest};
@@ -140,14 +140,14 @@ pub struct Engine {
     details: events::ConnectionDetails,
     sessions: Sessions,
     router: Router,
-    gating: validation::ValidationState,
+    validation: validation::ValidationState,
     timers: timers::Timers,
-    searches: retained::Searches,
+    retained_lookups: retained::Searches,
     frames: publish_frame_cache::Frames,
     forwards: forwarding::Forwards,
     delayed: delayed::Delayed,
     handovers: handover::Handovers,
-    newcomers: retained_catch_up::RetainedCatchUp,
+    retained_catch_up: retained_catch_up::RetainedCatchUp,
     full_queues: backpressure::FullQueues,
     /// Responses deferred until peers confirm a subscription interest change.
     waiting: BTreeMap<(InterestSeq, u64), subscribe::Waiting>,
@@ -169,7 +169,7 @@ pub struct Engine {
     ban_scan: Scan,
     timeline: crate::connection_history::Timeline,
     /// The connection that awaits a command response, and whether to disconnect it afterwards.
-    spared: Option<(ConnectionId, bool)>,
+    command_connection: Option<(ConnectionId, bool)>,
     /// The Server Reference that clients get during a drain.
     drain_reference: Option<Arc<str>>,
     /// Selects clients to move to other brokers.
@@ -201,7 +201,7 @@ impl Engine {
         let here = MemberHolder { node: config.node, worker: config.worker };
         let router = Router::new(config.seed, here).with_durability(rules);
         let mut sessions = Sessions::new(&config.budgets.queues, &config.budgets.subscriptions);
-        sessions.set_teams(config.budgets.teams(policy.team_quotas()));
+        sessions.set_teams(config.budgets.apply_team_quotas(policy.team_quotas()));
         let connections = Connections::new(config.budgets.blocked_output.clone());
         Self {
             random: random::Random::new(config.seed),
@@ -214,15 +214,15 @@ impl Engine {
                 .clone(),
             pressure: backpressure::PressureState::default(),
             unchecked: policy_update::Unchecked::new(),
-            bans: crate::bans::Bans::of(&policy),
+            bans: crate::bans::Bans::from_policy(&policy),
             ban_scan: Scan::default(),
             timeline: crate::connection_history::Timeline::new(config.seed, config.worker),
-            spared: None,
+            command_connection: None,
             drain_reference: None,
             move_scan: Scan::default(),
             handovers: handover::Handovers::new(&config),
             durable: durable::DurablePart::new(config.uncommitted_bytes_max),
-            newcomers: retained_catch_up::RetainedCatchUp::default(),
+            retained_catch_up: retained_catch_up::RetainedCatchUp::default(),
             full_queues: backpressure::FullQueues::default(),
             config,
             policy,
@@ -231,9 +231,9 @@ impl Engine {
             callers: HashMap::default(),
 
             router,
-            gating: validation::ValidationState::default(),
+            validation: validation::ValidationState::default(),
             timers: timers::Timers::default(),
-            searches: retained::Searches::default(),
+            retained_lookups: retained::Searches::default(),
             frames: publish_frame_cache::Frames::default(),
             forwards: forwarding::Forwards::default(),
             delayed: delayed::Delayed::default(),
@@ -256,7 +256,7 @@ impl Engine {
     ///
     /// The engine issues the identifier: its lower 32 bits are a small index that is used again,
     /// so the driver may keep its sockets in a vector by it. The upper bits never repeat.
-    pub fn connection_opened(
+    pub fn on_connection_opened(
         &mut self,
         accepted: Millis,
         origin: ConnectionOrigin,
@@ -264,21 +264,21 @@ impl Engine {
         let id = self.connections.open(accepted, origin);
         self.counters.connections = self.connections.len() as u64;
         let at = accepted.plus(self.config.connect_timeout_millis());
-        self.arm_connection(id, at);
+        self.arm_connection_timer(id, at);
         id
     }
 
     /// Appends the effects since the last call to `into`.
     pub fn take_effects(&mut self, into: &mut Vec<Effect>) {
-        self.release_held();
+        self.process_held_deliveries();
         if !self.connections.declined.is_empty() {
-            self.pass_declined();
+            self.redispatch_declined();
         }
-        self.mark_changed_queues();
+        self.update_changed_markers();
         while let Some((seq, changes)) = self.router.issue_interest() {
             self.effects.push(Effect::Interest { seq, changes });
         }
-        self.offer_events();
+        self.propose_events();
         self.propose_batches();
         self.issue_barriers();
         into.append(&mut self.effects);
@@ -293,21 +293,21 @@ impl Engine {
             store.markers.peers.get_or_init(|| Arc::clone(table));
         }
         for change in changes {
-            self.router.set_remote(change.clone());
+            self.router.apply_remote_interest(change.clone());
         }
     }
 
     /// The current filters of this engine's sessions, including changes not issued yet. A new peer or
     /// worker gets this list first. Costs a pass over all filters.
     #[must_use]
-    pub fn interest(&self) -> Vec<Arc<str>> {
+    pub fn local_filters(&self) -> Vec<Arc<str>> {
         self.router.local_filters()
     }
 
     /// The number of the latest interest change issued.
     #[must_use]
     pub const fn interest_seq(&self) -> InterestSeq {
-        self.router.issued()
+        self.router.issued_seq()
     }
 
     /// The claims of this engine's sessions, for the report to a new arbiter.

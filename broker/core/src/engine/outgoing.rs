@@ -19,13 +19,13 @@ pub(super) struct Outgoing<'a> {
     /// Deduplicates the message during a session handover; 0 disables that.
     pub(super) number: u64,
     /// Allocated when the first session needs to store the message.
-    kept: Option<Arc<Message>>,
+    stored: Option<Arc<Message>>,
     /// Whether `kept` may name the publisher, for the events about deliveries.
     has_author: bool,
     /// The recipients that the replicated state delivers to.
-    pub(super) for_state: DurableRecipients,
+    pub(super) stored_for: DurableRecipients,
     /// Whether a delivery hook applies.
-    pub(super) exit: HookStage,
+    pub(super) hook_stage: HookStage,
     /// Identifies its cached frames; 0 before the first send.
     pub(super) frames_key: u64,
 }
@@ -43,29 +43,29 @@ pub(super) enum HookStage {
 
 impl<'a> Outgoing<'a> {
     pub(super) const fn new(publish: &'a Publish<'a>, expires_at: Millis) -> Self {
-        let for_state = DurableRecipients::NONE;
+        let stored_for = DurableRecipients::NONE;
         Self {
             publish,
             expires_at,
             share: None,
             number: 0,
-            kept: None,
+            stored: None,
             has_author: false,
-            for_state,
-            exit: HookStage::Unknown,
+            stored_for,
+            hook_stage: HookStage::Unknown,
             frames_key: 0,
         }
     }
 
     /// Sets the deduplication number.
-    pub(super) fn numbered(self, number: u64) -> Self {
+    pub(super) fn with_number(self, number: u64) -> Self {
         Self { number, ..self }
     }
 
     /// Wraps a stored message. `publish` is its decoded form.
-    pub(super) fn again(publish: &'a Publish<'a>, message: &Arc<Message>) -> Self {
-        let kept = Some(Arc::clone(message));
-        Self { kept, has_author: true, ..Self::new(publish, message.expires_at()) }
+    pub(super) fn from_stored(publish: &'a Publish<'a>, message: &Arc<Message>) -> Self {
+        let stored = Some(Arc::clone(message));
+        Self { stored, has_author: true, ..Self::new(publish, message.expires_at()) }
     }
 
     /// Names the publisher in all copies of the message.
@@ -73,21 +73,21 @@ impl<'a> Outgoing<'a> {
     pub(super) fn set_author(&mut self, author: Option<Author<'_>>) {
         let message = author.and_then(|_| Message::new(self.publish, self.expires_at).ok());
         if let Some(message) = message {
-            (self.kept, self.has_author) =
-                (Some(Arc::new(message.by(author.map(Author::plain)))), true);
+            (self.stored, self.has_author) =
+                (Some(Arc::new(message.with_author(author.map(Author::plain_user)))), true);
         }
     }
 
     #[inline]
     pub(super) fn author(&self) -> Option<Author<'_>> {
-        self.kept.as_ref().filter(|_| self.has_author)?.author()
+        self.stored.as_ref().filter(|_| self.has_author)?.author()
     }
 
-    pub(super) fn kept(&mut self) -> Option<Arc<Message>> {
-        if self.kept.is_none() {
-            self.kept = Message::new(self.publish, self.expires_at).ok().map(Arc::new);
+    pub(super) fn stored_message(&mut self) -> Option<Arc<Message>> {
+        if self.stored.is_none() {
+            self.stored = Message::new(self.publish, self.expires_at).ok().map(Arc::new);
         }
-        self.kept.clone()
+        self.stored.clone()
     }
 
     pub(super) fn delivery(
@@ -102,7 +102,7 @@ impl<'a> Outgoing<'a> {
             subscription_ids,
             share,
             number,
-            ..Delivery::new(self.kept()?, qos, retain)
+            ..Delivery::new(self.stored_message()?, qos, retain)
         })
     }
 }

@@ -3,7 +3,7 @@
 use super::{Engine, EngineConfig};
 use crate::codec::packet::Packet;
 use crate::codec::{ReasonCode, encode};
-use crate::connection::{ConnectionSlot, Connections, Outlet};
+use crate::connection::{ClientOutput, ConnectionSlot, Connections};
 use crate::engine::split_borrows::Outputs;
 use crate::types::{ConnectionId, Millis, PacketId, ProtocolVersion};
 
@@ -23,7 +23,7 @@ pub(super) enum AckPacket {
 
 impl Engine {
     /// Appends the connections that have new output to `into`, each once.
-    pub fn take_touched(&mut self, into: &mut Vec<ConnectionId>) {
+    pub fn take_pending_writers(&mut self, into: &mut Vec<ConnectionId>) {
         for index in 0..self.connections.touched.len() {
             let id = self.connections.touched[index];
             if let Some(connection) = self.connections.get_mut(id) {
@@ -41,13 +41,13 @@ impl Engine {
     }
 
     /// Reports that the socket takes none of the remaining [`output`](Self::output) for now.
-    pub fn output_blocked(&mut self, connection: ConnectionId) {
-        self.connections.block(connection, self.config.sessions.queued_bytes_total_max / 2);
+    pub fn on_output_blocked(&mut self, connection: ConnectionId) {
+        self.connections.mark_blocked(connection, self.config.sessions.queued_bytes_total_max / 2);
     }
 
     /// Reports that the first `bytes` of [`output`](Self::output) were written. Queued messages may
     /// refill the buffer, which marks the connection as touched again.
-    pub fn output_written(&mut self, now: Millis, connection: ConnectionId, bytes: usize) {
+    pub fn on_output_written(&mut self, now: Millis, connection: ConnectionId, bytes: usize) {
         self.counters.bytes_sent += bytes as u64;
         if let Some(state) = self.connections.get_mut(connection)
             && state.is_paused
@@ -55,14 +55,14 @@ impl Engine {
             // While input is paused, write progress counts as keep-alive activity.
             state.last_received = now;
         }
-        let left = self.connections.consume(connection, bytes);
+        let left = self.connections.consume_output(connection, bytes);
         if left > self.config.mqtt.output_bytes_max as usize / 2 {
             return;
         }
         let Some(state) = self.connections.get(connection) else { return };
         let (session, is_paused) = (state.session, state.is_paused);
         if let Some(slot) = session {
-            self.pump(now, slot);
+            self.send_pending(now, slot);
         }
         if is_paused {
             self.try_resume(now, connection);
@@ -73,7 +73,8 @@ impl Engine {
 impl Outputs<'_> {
     /// Appends a packet. Returns `false` if it exceeds the client's Maximum Packet Size.
     pub(super) fn send(&mut self, slot: ConnectionSlot, packet: &Packet<'_>) -> bool {
-        let Some(Outlet { version, packet_bytes_max, out, .. }) = self.connections.outlet(slot)
+        let Some(ClientOutput { version, packet_bytes_max, out, .. }) =
+            self.connections.outlet(slot)
         else {
             return false;
         };
@@ -86,7 +87,7 @@ impl Outputs<'_> {
         let is_sent = out.len() > start;
         self.counters.other_packets_sent += u64::from(is_sent);
         if is_sent {
-            self.tap(move |tap| tap.sent(slot, packet));
+            self.tap(move |tap| tap.trace_sent(slot, packet));
         }
         is_sent
     }
@@ -102,7 +103,7 @@ impl Outputs<'_> {
         packet_id: PacketId,
         reason_code: ReasonCode,
     ) {
-        let Some(Outlet { version, out, .. }) = self.connections.outlet(slot) else { return };
+        let Some(ClientOutput { version, out, .. }) = self.connections.outlet(slot) else { return };
         let [high, low] = packet_id.get().to_be_bytes();
         if version.is_v5() && reason_code != ReasonCode::Success {
             out.extend_from_slice(&[packet as u8, 3, high, low, reason_code.as_u8()]);
@@ -110,7 +111,7 @@ impl Outputs<'_> {
             out.extend_from_slice(&[packet as u8, 2, high, low]);
         }
         self.counters.other_packets_sent += 1;
-        self.tap(move |tap| tap.sent_ack(slot, packet, packet_id, reason_code));
+        self.tap(move |tap| tap.trace_sent_ack(slot, packet, packet_id, reason_code));
     }
 }
 

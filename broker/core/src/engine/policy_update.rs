@@ -11,7 +11,7 @@ use broker_policy::{Digest, Policy};
 
 use super::Engine;
 use super::close::WillAction;
-use super::connect::recheck;
+use super::connect::recheck_login;
 use super::reason::Fault;
 use crate::codec::ReasonCode;
 use crate::incremental_scan::{BATCH_BUDGET, Scan};
@@ -28,7 +28,7 @@ impl Engine {
         let state = self.connections.get(connection);
         if state.is_some_and(|state| !state.is_open() && !state.is_closing()) {
             // Accepted from the cache, but no CONNACK yet. A retry gets the current result.
-            return self.refuse_connect(now, connection, ReasonCode::ServerUnavailable);
+            return self.reject_and_log(now, connection, ReasonCode::ServerUnavailable);
         }
         // The will uses the login's permissions, so it is dropped if those may be revoked.
         let will =
@@ -38,13 +38,13 @@ impl Engine {
 
     /// Disconnects a client whose `authorise` hook has failed. Its login stays valid, so its will
     /// is published, and the reason code invites a retry.
-    pub fn end_without_verdict(&mut self, now: Millis, connection: ConnectionId) {
+    pub fn disconnect_on_hook_failure(&mut self, now: Millis, connection: ConnectionId) {
         let fault = Fault::Code(ReasonCode::ImplementationSpecificError);
         self.close(now, connection, Some(fault), WillAction::Published);
     }
 
     /// Disconnects a client with a revoked certificate (0x98), and drops its will.
-    pub fn end_revoked(&mut self, now: Millis, connection: ConnectionId) {
+    pub fn disconnect_revoked(&mut self, now: Millis, connection: ConnectionId) {
         self.close(now, connection, Some(Fault::Revoked), WillAction::Dropped);
     }
 
@@ -56,26 +56,26 @@ impl Engine {
     ///
     /// Persistent sessions are kept. Queued messages are authorised again when they are sent.
     pub fn set_policy(&mut self, now: Millis, policy: Arc<Policy>) {
-        self.begin_policy(now, policy);
-        while self.continue_policy(now) {}
+        self.begin_policy_update(now, policy);
+        while self.continue_policy_update(now) {}
     }
 
     /// Like [`set_policy`](Self::set_policy), but in batches: the policy is fully enforced once
-    /// [`continue_policy`](Self::continue_policy) returns `false`.
+    /// [`continue_policy_update`](Self::continue_policy_update) returns `false`.
     ///
     /// Forbidden messages are blocked from the start, and users whose records changed are handled
     /// immediately. A newer policy may start meanwhile, and takes over the remaining sessions.
-    pub fn begin_policy(&mut self, now: Millis, policy: Arc<Policy>) {
+    pub fn begin_policy_update(&mut self, now: Millis, policy: Arc<Policy>) {
         let earlier = std::mem::replace(&mut self.policy, policy);
-        self.follow_bans(now);
-        self.sessions.set_teams(self.config.budgets.teams(self.policy.team_quotas()));
+        self.apply_policy_bans(now);
+        self.sessions.set_teams(self.config.budgets.apply_team_quotas(self.policy.team_quotas()));
         let policy = Arc::clone(&self.policy);
-        let mut renewal = policy.renewal_since(&earlier);
+        let mut renewal = policy.reauthorization_since(&earlier);
         if renewal.is_empty() {
             return;
         }
-        let slots = self.sessions.concerned_by(&renewal);
-        if renewal.concerns_admission() {
+        let slots = self.sessions.affected_by(&renewal);
+        if renewal.affects_admission() {
             // Restart the scan.
             self.unchecked.clear();
         }
@@ -83,33 +83,34 @@ impl Engine {
         for slot in slots {
             let Some(session) = self.sessions.get_mut(slot) else { continue };
             let username = session.identity.username.as_ref();
-            let renewed =
-                renewal.renew(&session.authorizer, username, || session.client_id.to_shared());
-            let is_named = renewal.names(username.map(AsRef::as_ref));
+            let renewed = renewal.updated_authorizer(&session.authorizer, username, || {
+                session.client_id.to_shared()
+            });
+            let is_named = renewal.has_record_changed(username.map(AsRef::as_ref));
             let is_changed = renewed.is_some();
             let is_unchecked = session.has_unchecked_filters;
             if let Some(authorizer) = renewed {
                 session.authorizer = authorizer;
-                session.is_recheck_due = true;
+                session.needs_recheck = true;
                 session.has_unchecked_filters = true;
             }
             // Retained delivery in progress does not recheck its subscription, so do it now.
             if is_named || is_changed && !session.retained_cursors.is_empty() {
                 urgent.push(slot);
-            } else if is_changed && !is_unchecked || renewal.concerns_admission() {
+            } else if is_changed && !is_unchecked || renewal.affects_admission() {
                 self.unchecked.push((slot, session.serial));
             }
         }
         // Routes cache publish and receive permissions.
-        self.router.forget_routes();
+        self.router.invalidate_routes();
         for slot in urgent {
-            self.look_again(now, slot, &earlier);
+            self.reauthorize_session(now, slot, &earlier);
         }
     }
 
     /// Rechecks the next batch of affected sessions. Returns `false` when all are done.
-    pub fn continue_policy(&mut self, now: Millis) -> bool {
-        if self.continue_bans(now) {
+    pub fn continue_policy_update(&mut self, now: Millis) -> bool {
+        if self.continue_ban_scan(now) {
             return true;
         }
         let policy = Arc::clone(&self.policy);
@@ -118,23 +119,23 @@ impl Engine {
             let session = self.sessions.get(slot).filter(|session| session.serial == serial);
             let Some(work) = session.map(|session| session.subscription_count()) else { return 0 };
             // Users whose records changed have already been handled.
-            self.look_again(now, slot, &policy);
+            self.reauthorize_session(now, slot, &policy);
             work
         });
         scan.cursor().is_some()
     }
 
     /// Closes the session's connection if it is no longer authorised, and rechecks its subscriptions.
-    fn look_again(&mut self, now: Millis, slot: SessionSlot, earlier: &Policy) {
+    fn reauthorize_session(&mut self, now: Millis, slot: SessionSlot, earlier: &Policy) {
         let Some(session) = self.sessions.get(slot) else { return };
         let (identity, client_id) = (&session.identity, &session.client_id);
-        let verdict = recheck(&self.policy, earlier, identity, client_id);
+        let verdict = recheck_login(&self.policy, earlier, identity, client_id);
         if verdict.is_err()
-            && let Some(id) = self.connections.of(session).map(|c| c.id)
+            && let Some(id) = self.connections.of_session(session).map(|c| c.id)
         {
             match self.is_user_gone(slot, earlier) {
-                true => self.expel(now, id),
-                false => self.kick(now, id),
+                true => self.disconnect_unauthorized(now, id),
+                false => self.disconnect_by_command(now, id),
             }
         }
         let is_gone = self.is_user_gone(slot, earlier);
@@ -152,7 +153,7 @@ impl Engine {
         if !is_due {
             return;
         }
-        self.readers.permissions_changed(slot);
+        self.readers.on_permissions_changed(slot);
         self.recheck_subscriptions(now, slot);
     }
 
@@ -171,10 +172,10 @@ impl Engine {
             session.orphan.get_or_insert_with(|| Box::new(Orphan { credential, until }));
         }
         self.recheck_subscriptions(now, slot);
-        self.check_session(now, slot);
+        self.check_offline_session(now, slot);
     }
 
-    pub(super) fn admits(&self, session: &Session) -> bool {
+    pub(super) fn policy_admits(&self, session: &Session) -> bool {
         self.policy.admits(session.identity.username.as_deref(), session.client_id.as_str()).is_ok()
     }
 
@@ -185,10 +186,10 @@ impl Engine {
         let is_deleted = username.is_some_and(|name| {
             earlier.client(name).is_some() && self.policy.client(name).is_none()
         });
-        is_deleted || !self.admits(session)
+        is_deleted || !self.policy_admits(session)
     }
 
-    fn expel(&mut self, now: Millis, id: ConnectionId) {
+    fn disconnect_unauthorized(&mut self, now: Millis, id: ConnectionId) {
         let fault = Some(ReasonCode::AdministrativeAction.into());
         self.close(now, id, fault, WillAction::Dropped);
     }

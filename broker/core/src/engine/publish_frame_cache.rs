@@ -92,7 +92,7 @@ impl Frames {
 
 /// Appends a PUBLISH with receiver-specific properties, if it fits.
 #[inline(never)]
-pub(super) fn append_own(
+pub(super) fn append_with_properties(
     frame: &PublishFrame,
     header: PublishHeader,
     own: &ReceiverProperties<'_>,
@@ -110,7 +110,7 @@ pub(super) fn append_own(
     fits
 }
 
-/// As [`append_own`] with a Topic Alias, if the topic has or gets one and that fits.
+/// As [`append_with_properties`] with a Topic Alias, if the topic has or gets one and that fits.
 #[inline(never)]
 pub(super) fn append_aliased(
     AliasedTopic { topic, aliases }: AliasedTopic<'_>,
@@ -122,13 +122,13 @@ pub(super) fn append_aliased(
 ) {
     let topic_alias = aliases.choose(topic);
     let own = ReceiverProperties { topic_alias, subscription_ids };
-    let is_sent = append_own(frame, header, &own, bytes_max, out);
+    let is_sent = append_with_properties(frame, header, &own, bytes_max, out);
     match topic_alias {
         // The receiver learns the alias only if the packet is sent.
         Some(alias) if is_sent && !alias.is_known => aliases.set(alias.value, topic),
         Some(_) if !is_sent => {
             let own = ReceiverProperties { topic_alias: None, subscription_ids };
-            append_own(frame, header, &own, bytes_max, out);
+            append_with_properties(frame, header, &own, bytes_max, out);
         }
         _ => {}
     }
@@ -139,7 +139,7 @@ pub(super) fn mount_bytes(config: &EngineConfig, listener: u8, topic: &str) -> O
     if config.listeners.is_empty() {
         return Some(0);
     }
-    let mount = config.options(listener).mount_point.as_deref().unwrap_or_default();
+    let mount = config.listener_options(listener).mount_point.as_deref().unwrap_or_default();
     // The remaining topic must not be empty.
     (topic.starts_with(mount) && topic.len() > mount.len()).then_some(mount.len())
 }

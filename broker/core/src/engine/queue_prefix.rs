@@ -26,7 +26,7 @@ impl Engine {
         id: ConnectionId,
         packet: &Subscribe<'_>,
     ) -> Handled {
-        self.note_filter_properties(
+        self.record_filter_properties(
             id,
             packet.filters.iter().map(|it| it.filter),
             packet.user_properties,
@@ -55,13 +55,13 @@ impl Engine {
         id: ConnectionId,
         packet: &Unsubscribe<'_>,
     ) -> Handled {
-        self.note_filter_properties(id, packet.filters.iter(), packet.user_properties);
+        self.record_filter_properties(id, packet.filters.iter(), packet.user_properties);
         if !packet.filters.iter().any(|filter| filter.starts_with(PREFIX)) {
             return self.handle_unsubscribe(now, id, packet);
         }
         let session = self.connections.get(id).and_then(|it| self.sessions.get(it.session?));
         // An earlier version stored the filter as an ordinary one.
-        let is_stored = |text| session.is_some_and(|it| it.subscription(text).is_some());
+        let is_stored = |text| session.is_some_and(|it| it.subscription_index(text).is_some());
         let texts = Vec::from_iter(
             packet.filters.iter().map(|it| self.config.queue_filter(it).filter(|_| !is_stored(it))),
         );

@@ -7,7 +7,7 @@ use broker_policy::{Policy, Quotas};
 
 use super::{Engine, EngineConfig};
 use crate::codec::packet::Packet;
-use crate::connection::{Connection, PauseReason, RateLimit, least};
+use crate::connection::{Connection, PauseReason, RateLimit, min_quotas};
 use crate::session::SessionSlot;
 use crate::state::lock;
 use crate::types::{ClientId, ConnectionId, Millis};
@@ -42,7 +42,7 @@ impl Engine {
             let flow = connection.flow.get_or_insert_default();
             flow.rate_limited_until = at;
             self.counters.quota_pauses += 1;
-            self.arm_connection(id, at);
+            self.arm_connection_timer(id, at);
         }
     }
 
@@ -53,7 +53,7 @@ impl Engine {
             && let Some(until) = self.durable.store().and_then(|it| it.quota_debt(client_id))
             && until > now
         {
-            connection.flow.get_or_insert_default().admit_at = limit.refill_at(until);
+            connection.flow.get_or_insert_default().admit_at = limit.drain_until(until);
         }
     }
 
@@ -85,7 +85,7 @@ impl EngineConfig {
             (None, None) => None,
             (Some(quotas), None) => RateLimit::new(&quotas),
             (None, Some(rates)) => RateLimit::new(&rates.client),
-            (Some(quotas), Some(rates)) => RateLimit::new(&least(&quotas, &rates.client)),
+            (Some(quotas), Some(rates)) => RateLimit::new(&min_quotas(&quotas, &rates.client)),
         }
     }
 
@@ -107,52 +107,52 @@ struct ListenerLimit {
     /// Gives each waiting PUBLISH its turn. After a refund, two can have the same one.
     schedule: Box<RateLimit>,
     /// Enforces the limit.
-    admitted: Box<RateLimit>,
+    enforced: Box<RateLimit>,
 }
 
 impl ListenerLimits {
     pub(super) fn new(rates: &[ListenerRates]) -> Self {
         let new = |limit: Box<_>| {
-            Mutex::new(ListenerLimit { schedule: Box::clone(&limit), admitted: limit })
+            Mutex::new(ListenerLimit { schedule: Box::clone(&limit), enforced: limit })
         };
         Self(rates.iter().map(|rates| RateLimit::new(&rates.all).map(new)).collect())
     }
 
     #[inline]
-    fn of(&self, connection: &Connection) -> Option<MutexGuard<'_, ListenerLimit>> {
+    fn for_connection(&self, connection: &Connection) -> Option<MutexGuard<'_, ListenerLimit>> {
         self.0.get(usize::from(connection.listener))?.as_ref().map(lock)
     }
 
     /// Schedules a PUBLISH behind those of other clients. Returns when the next one may be read.
     #[inline]
     fn charge(&self, now: Millis, connection: &mut Connection, bytes: u32) -> Millis {
-        let Some(mut limit) = self.of(connection) else { return now };
-        let ListenerLimit { schedule, admitted } = &mut *limit;
-        let turn = schedule.free_at().max(now);
-        if turn.max(admitted.free_at()) > now {
+        let Some(mut limit) = self.for_connection(connection) else { return now };
+        let ListenerLimit { schedule, enforced } = &mut *limit;
+        let turn = schedule.next_allowed_at().max(now);
+        if turn.max(enforced.next_allowed_at()) > now {
             let flow = connection.flow.get_or_insert_default();
             (flow.admit_at, flow.scheduled_bytes) = (flow.admit_at.max(turn), Some(bytes));
         } else {
-            admitted.charge(now, bytes as usize);
+            enforced.charge(now, bytes as usize);
         }
         schedule.charge(turn, bytes as usize)
     }
 
     /// Admits a scheduled PUBLISH whose turn has come, or gives it a later, final turn.
     pub(super) fn admit(&self, now: Millis, connection: &mut Connection) {
-        if let Some(ListenerLimit { admitted, .. }) = self.of(connection).as_deref_mut()
+        if let Some(ListenerLimit { enforced, .. }) = self.for_connection(connection).as_deref_mut()
             && let Some(flow) = connection.flow.as_mut().filter(|it| it.admit_at <= now)
             && let Some(bytes) = flow.scheduled_bytes.take()
         {
-            flow.admit_at = admitted.free_at().max(now);
-            admitted.charge(flow.admit_at, bytes as usize);
+            flow.admit_at = enforced.next_allowed_at().max(now);
+            enforced.charge(flow.admit_at, bytes as usize);
         }
     }
 
     /// Refunds the PUBLISH that a closing connection has waited for, so that debts end with them.
     pub(super) fn refund(&self, connection: &mut Connection) {
         if let Some(bytes) = connection.flow.as_mut().and_then(|it| it.scheduled_bytes.take())
-            && let Some(mut limit) = self.of(connection)
+            && let Some(mut limit) = self.for_connection(connection)
         {
             limit.schedule.refund(bytes as usize);
         }

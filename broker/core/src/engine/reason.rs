@@ -86,7 +86,7 @@ pub(super) mod of_caller {
     pub(crate) const NEEDS_UPGRADE: &str =
         "idempotency keys need feature level 8: try again when all brokers are upgraded";
 
-    pub(crate) const fn by_listener(code: ReasonCode) -> &'static str {
+    pub(crate) const fn listener_reason(code: ReasonCode) -> &'static str {
         match code {
             ReasonCode::QoSNotSupported => "this listener accepts only qos=0",
             ReasonCode::RetainNotSupported => "retained messages are disabled: omit retain",
@@ -94,7 +94,10 @@ pub(super) mod of_caller {
         }
     }
 
-    pub(super) const fn text(packet: PacketType, code: ReasonCode) -> Option<&'static str> {
+    pub(super) const fn reason_string(
+        packet: PacketType,
+        code: ReasonCode,
+    ) -> Option<&'static str> {
         Some(match (packet, code) {
             (PacketType::PubAck, ReasonCode::QuotaExceeded) => {
                 "a queue, a stream, the disk or the store of retained or delayed messages is full: \
@@ -141,7 +144,7 @@ impl Fault {
         }
     }
 
-    pub(super) fn text(
+    pub(super) fn reason_string(
         &self,
         packet: PacketType,
         config: &EngineConfig,
@@ -149,15 +152,15 @@ impl Fault {
         match self {
             Self::Packet(error) => Some(error.to_string().into()),
             Self::State(text) | Self::Stream(text) => Some((*text).into()),
-            Self::Code(reason_code) => text(packet, *reason_code, config),
-            Self::Unavailable => text(packet, ReasonCode::ServerUnavailable, config),
+            Self::Code(reason_code) => reason_string(packet, *reason_code, config),
+            Self::Unavailable => reason_string(packet, ReasonCode::ServerUnavailable, config),
             Self::IdPrefix => Some(LACKS_ID_PREFIX.into()),
             Self::IdLength => {
                 let max = config.mqtt.client_id_bytes_max;
                 Some(format!("the client ID is longer than {max} bytes").into())
             }
             Self::Revoked => Some("the client's certificate is revoked".into()),
-            Self::Banned { kind, until, .. } => Some(banned(*kind, *until).into()),
+            Self::Banned { kind, until, .. } => Some(ban_reason(*kind, *until).into()),
             Self::Login(end) => Some(end.text().into()),
             Self::Moved => Some("the cluster is rebalancing clients: reconnect".into()),
             Self::Administrator => {
@@ -167,7 +170,7 @@ impl Fault {
     }
 }
 
-pub(super) fn banned(kind: BanKind, until: u32) -> String {
+pub(super) fn ban_reason(kind: BanKind, until: u32) -> String {
     let what = match kind {
         BanKind::ClientId => "client ID",
         BanKind::Username => "user",
@@ -178,23 +181,25 @@ pub(super) fn banned(kind: BanKind, until: u32) -> String {
 }
 
 /// The Reason String for a code in this packet type, if it adds to the code's name.
-fn text(
+fn reason_string(
     packet: PacketType,
     reason_code: ReasonCode,
     config: &EngineConfig,
 ) -> Option<Cow<'static, str>> {
     let text = match packet {
-        PacketType::ConnAck => of_connack(reason_code)?,
-        PacketType::PubAck | PacketType::PubRec => return of_publish(reason_code, config),
-        PacketType::SubAck | PacketType::UnsubAck => {
-            return of_subscription(packet, reason_code, config);
+        PacketType::ConnAck => connack_reason_string(reason_code)?,
+        PacketType::PubAck | PacketType::PubRec => {
+            return publish_reason(reason_code, config);
         }
-        _ => return of_disconnect(reason_code, config),
+        PacketType::SubAck | PacketType::UnsubAck => {
+            return subscription_reason_string(packet, reason_code, config);
+        }
+        _ => return disconnect_reason_string(reason_code, config),
     };
     Some(text.into())
 }
 
-const fn of_connack(reason_code: ReasonCode) -> Option<&'static str> {
+const fn connack_reason_string(reason_code: ReasonCode) -> Option<&'static str> {
     Some(match reason_code {
         ReasonCode::BadUserNameOrPassword => "wrong username or password",
         ReasonCode::NotAuthorized => {
@@ -217,7 +222,7 @@ const fn of_connack(reason_code: ReasonCode) -> Option<&'static str> {
     })
 }
 
-fn of_publish(reason_code: ReasonCode, config: &EngineConfig) -> Option<Cow<'static, str>> {
+fn publish_reason(reason_code: ReasonCode, config: &EngineConfig) -> Option<Cow<'static, str>> {
     Some(match reason_code {
         ReasonCode::NotAuthorized => "not allowed to publish to this topic".into(),
         ReasonCode::ImplementationSpecificError => {
@@ -233,7 +238,7 @@ fn of_publish(reason_code: ReasonCode, config: &EngineConfig) -> Option<Cow<'sta
     })
 }
 
-fn of_subscription(
+fn subscription_reason_string(
     packet: PacketType,
     reason_code: ReasonCode,
     config: &EngineConfig,
@@ -254,7 +259,10 @@ None => "the broker has no room for more subscriptions of this session: use wild
     })
 }
 
-fn of_disconnect(reason_code: ReasonCode, config: &EngineConfig) -> Option<Cow<'static, str>> {
+fn disconnect_reason_string(
+    reason_code: ReasonCode,
+    config: &EngineConfig,
+) -> Option<Cow<'static, str>> {
     Some(match reason_code {
         ReasonCode::ReceiveMaximumExceeded => format!(
             "receive maximum exceeded: send at most {} unacknowledged QoS 1 and 2 messages",
@@ -284,7 +292,7 @@ fn of_disconnect(reason_code: ReasonCode, config: &EngineConfig) -> Option<Cow<'
 
 impl EngineConfig {
     /// Maps a decode error to a disconnect reason. Some codes differ in the Mosquitto profile.
-    pub(super) fn fault_of_packet(&self, first_byte: u8, error: DecodeError) -> Fault {
+    pub(super) fn decode_fault(&self, first_byte: u8, error: DecodeError) -> Fault {
         let code = match (PacketType::from_u8(first_byte >> 4), error) {
             _ if self.mqtt.profile == Profile::Dunlin => None,
             (_, DecodeError::NotAllowed { .. } | DecodeError::PacketTooLarge { .. }) => None,
@@ -311,20 +319,20 @@ impl Outputs<'_> {
         let remark = match &packet {
             Packet::SubAck(SubAck { packet_id, .. })
             | Packet::UnsubAck(UnsubAck { packet_id, .. }) => {
-                self.connections.take_remark(slot, Some(*packet_id))
+                self.connections.take_reason_string(slot, Some(*packet_id))
             }
-            _ => self.connections.take_remark(slot, None),
+            _ => self.connections.take_reason_string(slot, None),
         };
         let kind = packet.packet_type();
-        let for_caller =
-            of_caller::text(kind, fault.reason_code()).filter(|_| self.is_caller(slot));
+        let for_caller = of_caller::reason_string(kind, fault.reason_code())
+            .filter(|_| self.is_http_caller(slot));
         let text = remark.map(Cow::Owned).or(for_caller.map(Cow::Borrowed));
-        let text = text.or_else(|| fault.text(kind, self.config));
+        let text = text.or_else(|| fault.reason_string(kind, self.config));
         self.send_with_reason(slot, packet, text.as_deref());
     }
 
     /// Sends an acknowledgement with the Reason String of its first rejection.
-    pub(super) fn send_refusal(
+    pub(super) fn send_rejection_ack(
         &mut self,
         slot: ConnectionSlot,
         packet: Packet<'_>,
@@ -340,13 +348,13 @@ impl Outputs<'_> {
     }
 
     /// Sends a packet with a Reason String from validation.
-    pub(super) fn send_explained(&mut self, slot: ConnectionSlot, packet: Packet<'_>, text: &str) {
+    pub(super) fn send_reason(&mut self, slot: ConnectionSlot, packet: Packet<'_>, text: &str) {
         self.send_with_reason(slot, packet, self.wants_reason(slot).then_some(text));
     }
 
     /// Mosquitto sends no Reason Strings, and a client may opt out [MQTT-3.1.2-29].
     fn wants_reason(&self, slot: ConnectionSlot) -> bool {
-        (self.config.mqtt.profile != Profile::Mosquitto || self.is_caller(slot))
+        (self.config.mqtt.profile != Profile::Mosquitto || self.is_http_caller(slot))
             && self.connections.at(slot).is_some_and(|connection| {
                 connection.version.is_v5() && connection.wants_problem_information
             })

@@ -16,9 +16,9 @@ pub struct RebalanceStep {
     /// Clients that were disconnected.
     pub moved: usize,
     /// Connection slots scanned.
-    pub looked: usize,
+    pub scanned: usize,
     /// Total connection slots. Scanning this many covers every client.
-    pub places: usize,
+    pub slots: usize,
 }
 
 impl Engine {
@@ -26,11 +26,16 @@ impl Engine {
     /// slots and the next continues from there, so a returning client is not picked next.
     ///
     /// Clients that could miss an acknowledged message stay, unless `is_forced`.
-    pub fn move_some(&mut self, now: Millis, clients_max: usize, is_forced: bool) -> RebalanceStep {
-        let mut step = RebalanceStep { moved: 0, looked: 0, places: self.connections.slot_count() };
+    pub fn rebalance_batch(
+        &mut self,
+        now: Millis,
+        clients_max: usize,
+        is_forced: bool,
+    ) -> RebalanceStep {
+        let mut step = RebalanceStep { moved: 0, scanned: 0, slots: self.connections.slot_count() };
         let budget = if clients_max == 0 { 0 } else { BATCH_BUDGET };
-        self.move_scan = self.move_scan.restart(step.places).advance(budget, |slot| {
-            step.looked += 1;
+        self.move_scan = self.move_scan.restart(step.slots).advance(budget, |slot| {
+            step.scanned += 1;
             let found = slot.try_into().ok().and_then(|slot| self.connections.at(slot));
             if let Some(connection) = found.filter(|found| self.may_move(found, is_forced)) {
                 self.fail(now, connection.id, Fault::Moved);
@@ -45,15 +50,16 @@ impl Engine {
         let session = connection.session.and_then(|slot| self.sessions.get(slot));
         // Skip HTTP callers, whose request would fail.
         let session = session.filter(|session| is_forced || !session.client_id.is_http());
-        let mut readers = connection.session.into_iter().flat_map(|slot| self.readers.of(slot));
+        let mut readers =
+            connection.session.into_iter().flat_map(|slot| self.readers.of_session(slot));
         let has_position = readers.any(|reader| reader.selection.group.is_none());
         connection.is_open()
-            && session.is_some_and(|it| is_forced || loses_nothing(it, has_position))
+            && session.is_some_and(|it| is_forced || can_move_without_loss(it, has_position))
     }
 }
 
 /// Whether the session is persistent, or has no stream position and expects no QoS 1 or 2 messages.
-fn loses_nothing(session: &Session, has_position: bool) -> bool {
+fn can_move_without_loss(session: &Session, has_position: bool) -> bool {
     session.expiry_seconds >= OUTLIVES_SECONDS
         || !has_position
             && session.queue.len() + session.in_flight.unacknowledged() == 0

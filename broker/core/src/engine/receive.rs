@@ -25,7 +25,7 @@ pub(super) type Handled<T = ()> = Result<T, Interrupt>;
 /// Why a packet handler did not finish.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Interrupt {
-    /// The connection is paused, and [`Engine::resume`] with this reason retries the packet.
+    /// The connection is paused, and [`Engine::resume_input`] with this reason retries the packet.
     Blocked(PauseReason),
     /// The connection is closed.
     Fault(Fault),
@@ -47,7 +47,7 @@ impl Engine {
         state.last_received = now;
         self.counters.bytes_received += bytes.len() as u64;
         if state.input.is_empty() && !state.is_paused {
-            let used = self.process(now, connection, bytes);
+            let used = self.process_packets(now, connection, bytes);
             if used < bytes.len() {
                 // An exact allocation: a client that stalls in mid-packet must not hold more memory.
                 self.buffer_input(connection, bytes[used..].to_vec());
@@ -58,7 +58,7 @@ impl Engine {
         }
         match self.connections.get(connection) {
             Some(state) if state.is_paused && !state.is_closing() => {
-                self.keep_paused_alive(now, connection);
+                self.service_paused_keep_alive(now, connection);
                 ReadState::Paused
             }
             _ => ReadState::Open,
@@ -85,14 +85,14 @@ impl Engine {
     }
 
     /// Removes one pause reason and retries the packet that it blocked. Other reasons stay in effect.
-    pub(super) fn resume(&mut self, now: Millis, id: ConnectionId, reason: PauseReason) {
+    pub(super) fn resume_input(&mut self, now: Millis, id: ConnectionId, reason: PauseReason) {
         let was_blocked = self.is_blocked(id);
         let Some(connection) = self.connections.get_mut(id) else { return };
         connection.pauses.remove(reason);
         // The pause does not count towards the Keep Alive.
         connection.last_received = now;
         if was_blocked && !connection.pauses.blocks_packet() {
-            self.retry_blocked(now, id, reason);
+            self.retry_blocked_packet(now, id, reason);
         }
         self.try_resume(now, id);
     }
@@ -106,27 +106,27 @@ impl Engine {
             if self.connections.get(id).is_some_and(|it| !it.is_paused && !it.is_closing()) {
                 self.effects.push(super::Effect::Resume { connection: id });
             } else {
-                self.keep_paused_alive(now, id);
+                self.service_paused_keep_alive(now, id);
             }
         }
     }
 
     /// Handles the first buffered packet again. It is already traced and charged to the rate limits.
-    fn retry_blocked(&mut self, now: Millis, id: ConnectionId, reason: PauseReason) {
+    fn retry_blocked_packet(&mut self, now: Millis, id: ConnectionId, reason: PauseReason) {
         let Some(connection) = self.connections.get_mut(id) else { return };
         let (mut input, version) = (std::mem::take(&mut connection.input), connection.version);
         // The handler must not resume the connection while its buffer is taken out.
         connection.is_paused = false;
         let limits = self.config.decode_limits(connection);
         if let Ok(Decoded::Packet { packet, consumed }) = decode(&input, Some(version), &limits) {
-            self.gating.has_waited = !reason.precedes_admission();
-            let handled = self.handle(now, id, &packet);
-            self.gating.has_waited = false;
+            self.validation.has_waited = !reason.precedes_admission();
+            let handled = self.handle_packet(now, id, &packet);
+            self.validation.has_waited = false;
             if let Err(interrupt) = handled {
-                self.interrupt(now, id, interrupt);
+                self.handle_interrupt(now, id, interrupt);
             } else {
                 input.drain(..consumed);
-                self.forget_hook_results(id);
+                self.clear_hook_results(id);
             }
         }
         if let Some(connection) = self.connections.get_mut(id).filter(|state| state.is_open()) {
@@ -139,9 +139,9 @@ impl Engine {
         let Some(connection) = self.connections.get(id).filter(|it| it.is_open()) else { return };
         match decode(bytes, Some(connection.version), &self.config.decode_limits(connection)) {
             Ok(Decoded::Packet { packet, .. }) => {
-                self.outputs().tap(|tap| tap.received(id, &packet));
-                if let Err(interrupt) = self.handle(now, id, &packet) {
-                    self.interrupt(now, id, interrupt);
+                self.outputs().tap(|tap| tap.trace_received(id, &packet));
+                if let Err(interrupt) = self.handle_packet(now, id, &packet) {
+                    self.handle_interrupt(now, id, interrupt);
                 }
             }
             _ => self.fail(now, id, ReasonCode::MalformedPacket),
@@ -149,7 +149,7 @@ impl Engine {
     }
 
     #[cold]
-    fn interrupt(&mut self, now: Millis, id: ConnectionId, interrupt: Interrupt) {
+    fn handle_interrupt(&mut self, now: Millis, id: ConnectionId, interrupt: Interrupt) {
         let Some(connection) = self.connections.get_mut(id) else { return };
         match interrupt {
             Interrupt::Blocked(reason) => connection.pauses.insert(reason),
@@ -160,7 +160,7 @@ impl Engine {
     fn process_buffered(&mut self, now: Millis, id: ConnectionId) {
         let Some(state) = self.connections.get_mut(id).filter(|it| !it.is_paused) else { return };
         let mut input = std::mem::take(&mut state.input);
-        input.drain(..self.process(now, id, &input));
+        input.drain(..self.process_packets(now, id, &input));
         if !input.is_empty() {
             self.buffer_input(id, input);
         }
@@ -173,7 +173,7 @@ impl Engine {
     }
 
     /// Handles complete packets until the connection pauses or closes. Returns the bytes consumed.
-    fn process(&mut self, now: Millis, id: ConnectionId, bytes: &[u8]) -> usize {
+    fn process_packets(&mut self, now: Millis, id: ConnectionId, bytes: &[u8]) -> usize {
         let (mut at, mut decoder) = (0, Decoder::default());
         while let Some(connection) = self.connections.get_mut(id)
             && !connection.is_closing()
@@ -190,43 +190,50 @@ impl Engine {
             match decoder.decode(&bytes[at..], version, &self.config.decode_limits(connection)) {
                 Ok(Decoded::Incomplete { .. }) => return at,
                 Ok(Decoded::Packet { ref packet, consumed }) => {
-                    self.outputs().tap(|tap| tap.received(id, packet));
+                    self.outputs().tap(|tap| tap.trace_received(id, packet));
                     self.charge_quota(now, id, packet, consumed);
-                    self.press(id, packet, consumed);
-                    match self.handle(now, id, packet) {
+                    self.apply_pressure(id, packet, consumed);
+                    match self.handle_packet(now, id, packet) {
                         Ok(()) => at += consumed,
-                        Err(interrupt) => self.interrupt(now, id, interrupt),
+                        Err(interrupt) => self.handle_interrupt(now, id, interrupt),
                     }
                 }
                 Err(error) if is_connected => {
-                    let fault = self.config.fault_of_packet(bytes[at], error);
+                    let fault = self.config.decode_fault(bytes[at], error);
                     self.fail(now, id, fault);
                 }
-                Err(error) => self.refuse_connect_bytes(now, id, &bytes[at..], &error),
+                Err(error) => self.reject_malformed_connect(now, id, &bytes[at..], &error),
             }
         }
         bytes.len()
     }
 
     #[inline(always)]
-    fn handle(&mut self, now: Millis, id: ConnectionId, packet: &Packet<'_>) -> Handled {
+    fn handle_packet(&mut self, now: Millis, id: ConnectionId, packet: &Packet<'_>) -> Handled {
         match packet {
             // The handler rejects a PUBLISH without a session.
             Packet::Publish(publish) => return self.handle_publish(now, id, publish),
-            _ if self.connections.is_exchanging(id) => self.handle_in_exchange(now, id, packet),
+            _ if self.connections.is_in_auth_exchange(id) => {
+                self.handle_during_auth(now, id, packet)
+            }
             Packet::PubAck(ack) => self.handle_puback(now, slot_of(id), ack)?,
             Packet::PubRec(ack) => self.handle_pubrec(now, slot_of(id), ack)?,
             Packet::PubRel(ack) => self.proposals().handle_pubrel(slot_of(id), ack),
             Packet::PubComp(ack) => self.handle_pubcomp(now, slot_of(id), ack)?,
-            _ => self.handle_rarer(now, id, packet)?,
+            _ => self.handle_infrequent_packet(now, id, packet)?,
         }
         Ok(())
     }
 
     /// Handles the less frequent packet types, out of line to keep the packet loop fast.
     #[inline(never)]
-    fn handle_rarer(&mut self, now: Millis, id: ConnectionId, packet: &Packet<'_>) -> Handled {
-        self.order_packet(id, packet)?;
+    fn handle_infrequent_packet(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        packet: &Packet<'_>,
+    ) -> Handled {
+        self.enforce_packet_order(id, packet)?;
         match packet {
             Packet::Connect(connect) => self.handle_connect(now, id, connect),
             Packet::Subscribe(subscribe) => self.receive_subscribe(now, id, subscribe)?,
@@ -261,10 +268,10 @@ impl Engine {
         }
         let is_normal = disconnect.reason_code == ReasonCode::Success;
         let will = if is_normal { WillAction::Dropped } else { WillAction::Published };
-        self.note_goodbye(now, id, disconnect.reason_code);
-        self.note_disconnect_properties(id, disconnect);
+        self.record_disconnect(now, id, disconnect.reason_code);
+        self.record_disconnect_fields(id, disconnect);
         self.emit_disconnected(now, id, || "normal".to_owned());
-        self.hang_up(now, id, will);
+        self.close_silently(now, id, will);
         Ok(())
     }
 }

@@ -19,7 +19,7 @@ impl Engine {
     }
 
     /// The redirect reason code if a Server Reference is set, or else `otherwise`.
-    pub(super) fn departure(&self, otherwise: ReasonCode) -> ReasonCode {
+    pub(super) fn redirect_code_or(&self, otherwise: ReasonCode) -> ReasonCode {
         match self.server_reference() {
             Some(_) => ReasonCode::UseAnotherServer,
             None => otherwise,
@@ -28,7 +28,7 @@ impl Engine {
 
     /// Sends a final CONNACK or DISCONNECT, with the Server Reference for a redirect. The reference
     /// takes priority over the Reason String if both do not fit.
-    pub(super) fn send_end(&mut self, slot: ConnectionSlot, packet: Packet<'_>, fault: &Fault) {
+    pub(super) fn send_final(&mut self, slot: ConnectionSlot, packet: Packet<'_>, fault: &Fault) {
         let reference = self.server_reference().cloned();
         let reference = reference.filter(|_| fault.reason_code() == ReasonCode::UseAnotherServer);
         if let Some(reference) = reference {

@@ -16,12 +16,12 @@ use crate::types::Millis;
 impl Engine {
     /// Redispatches a disconnected session's unsent messages to connected members, and the
     /// unacknowledged ones of the groups that it has left.
-    pub(super) fn share_queued(&mut self, now: Millis, slot: SessionSlot) {
+    pub(super) fn redispatch_queued(&mut self, now: Millis, slot: SessionSlot) {
         if let Some(Session { in_flight, subscriptions, .. }) =
             self.sessions.get_mut(slot).filter(|it| it.in_flight.bytes() > 0)
         {
             let left = in_flight.take_shared(|key| {
-                subscriptions.position(key).is_none() && self.router.has_connected(key)
+                subscriptions.position(key).is_none() && self.router.has_connected_member(key)
             });
             self.deliveries().count_in_flight(slot);
             self.redispatch(now, left);
@@ -32,7 +32,7 @@ impl Engine {
         }
         let filters = session.subscriptions.iter().map(|subscription| &subscription.filter);
         let others: Vec<Arc<str>> = filters
-            .filter(|filter| is_shared(filter) && self.router.has_connected(filter))
+            .filter(|filter| is_shared(filter) && self.router.has_connected_member(filter))
             .cloned()
             .collect();
         if !others.is_empty() {
@@ -47,30 +47,32 @@ impl Engine {
     pub(super) fn redispatch(&mut self, now: Millis, left: Vec<Delivery>) {
         for Delivery { message, share, .. } in left {
             let (Some(publish), Some(key)) =
-                (message.publish(), share.as_deref().map(share_tag::group))
+                (message.as_publish(), share.as_deref().map(share_tag::group_filter))
             else {
                 continue;
             };
             if message.expires_at() <= now {
                 self.counters.dropped.count(DropReason::Expired);
-                self.outputs().tap(|tap| tap.lost(None, &publish, TracedDrop::EXPIRED));
+                self.outputs().tap(|tap| tap.trace_drop(None, &publish, TracedDrop::EXPIRED));
                 continue;
             }
             let mut route = self.router.take_route(publish.topic, &self.sessions);
-            self.durable.refresh_durable(&mut route, publish.qos);
+            self.durable.refresh_subscribers(&mut route, publish.qos);
             let group = route.groups.iter().find(|group| *group.key == *key);
-            let mut outgoing = Outgoing::again(&publish, &message);
+            let mut outgoing = Outgoing::from_stored(&publish, &message);
             let is_taken = match group {
-                Some(group) => self.sharing().share_again(now, &mut outgoing, group, &route),
-                None => self.sharing().share_left(now, &mut outgoing, key, &route),
+                Some(group) => {
+                    self.sharing().redispatch_in_group(now, &mut outgoing, group, &route)
+                }
+                None => self.sharing().deliver_delegated(now, &mut outgoing, key, &route),
             };
             if is_taken {
                 self.counters.shared_redispatched += 1;
             } else {
                 self.counters.dropped.count(DropReason::NoSharedMember);
-                self.outputs().tap(|tap| tap.lost(None, &publish, TracedDrop::NoMember(key)));
+                self.outputs().tap(|tap| tap.trace_drop(None, &publish, TracedDrop::NoMember(key)));
             }
-            self.durable.propose_left(&message, &outgoing.for_state);
+            self.durable.propose_acked_message(&message, &outgoing.stored_for);
             self.router.put_route(route);
         }
     }
@@ -93,20 +95,20 @@ impl Deliveries<'_> {
     pub(super) fn take_queued(
         &mut self,
         slot: SessionSlot,
-        is_meant: impl Fn(&str) -> bool,
+        is_match: impl Fn(&str) -> bool,
     ) -> Vec<Delivery> {
         self.take_queued_if(slot, |it| {
-            it.share.as_deref().map(share_tag::group).is_some_and(&is_meant)
+            it.share.as_deref().map(share_tag::group_filter).is_some_and(&is_match)
         })
     }
 
     pub(super) fn take_queued_if(
         &mut self,
         slot: SessionSlot,
-        is_meant: impl FnMut(&Delivery) -> bool,
+        is_match: impl FnMut(&Delivery) -> bool,
     ) -> Vec<Delivery> {
         let Some(session) = self.sessions.get_mut(slot) else { return Vec::new() };
-        let taken = session.queue.take(is_meant);
+        let taken = session.queue.take_matching(is_match);
         self.counters.queued_messages -= taken.len() as u64;
         let bytes = taken.iter().map(|delivery| delivery.message.bytes() as u64).sum::<u64>();
         self.counters.queued_bytes -= bytes;

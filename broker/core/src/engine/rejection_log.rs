@@ -13,7 +13,7 @@ use crate::types::{ClientId, ConnectionId};
 
 impl Deliveries<'_> {
     /// Reports a connection that the engine, not the driver, has rejected.
-    pub(super) fn tell_refused(
+    pub(super) fn log_rejection(
         &mut self,
         connection: ConnectionId,
         client_id: Option<ClientId>,
@@ -27,15 +27,15 @@ impl Deliveries<'_> {
             Some(identity) => identity.username.clone(),
             None => pending?.given_username.clone(),
         });
-        let text = fault.text(PacketType::ConnAck, self.config);
+        let text = fault.reason_string(PacketType::ConnAck, self.config);
         let reason = text.unwrap_or_else(|| format!("{:?}", fault.reason_code()).into());
         self.effects.push(Effect::Refused { connection, client_id, username, reason });
     }
 
     /// Reports an authorisation failure. Repeats are suppressed until the topic changes, because
     /// devices retry.
-    pub(super) fn tell_denied(&mut self, slot: SessionSlot, action: Action, topic: &str) {
-        self.note_denied(slot, action, topic);
+    pub(super) fn log_denial(&mut self, slot: SessionSlot, action: Action, topic: &str) {
+        self.report_denied(slot, action, topic);
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let told = crc32fast::hash(topic.as_bytes()) ^ action as u32;
         if session.denied == Some(told) {
@@ -43,7 +43,7 @@ impl Deliveries<'_> {
         }
         session.denied = Some(told);
         let (client_id, username) = (session.client_id.clone(), session.identity.username.clone());
-        let connection = self.connections.of(session);
+        let connection = self.connections.of_session(session);
         self.effects.push(Effect::Denied {
             connection: connection.map(|connection| connection.id),
             client_id,

@@ -20,9 +20,9 @@ impl Proposals<'_> {
     ) -> bool {
         let Some(state) = self.connections.at_mut(connection) else { return false };
         let Some(session) = self.sessions.get_mut(slot) else { return false };
-        let (is_recheck_due, authorizer) = (session.is_recheck_due, &session.authorizer);
+        let (is_recheck_due, authorizer) = (session.needs_recheck, &session.authorizer);
         let (denied, mut rewinds) = (&mut self.counters.dropped.receive_denied, Vec::new());
-        let resend = session.in_flight.resend(state.send_window, |delivery| {
+        let resend = session.in_flight.next_resend(state.send_window, |delivery| {
             let topic = delivery.message.topic();
             let is_allowed = match self.readers.may_resend((slot, authorizer), state, delivery) {
                 Some(answer) => answer.map_err(|rewind| rewinds.push(rewind)) == Ok(true),
@@ -30,14 +30,14 @@ impl Proposals<'_> {
             };
             if !is_allowed
                 || !state.decide_delivery(self.effects, |asked| {
-                    let held = (&session.subscriptions, self.readers.of(slot));
-                    asked.lets_receive(now, authorizer, held, topic)
+                    let held = (&session.subscriptions, self.readers.of_session(slot));
+                    asked.decide_receive(now, authorizer, held, topic)
                 })?
             {
                 *denied += 1;
                 return Some(true);
             }
-            Some(delivery.message.publish().is_none())
+            Some(delivery.message.as_publish().is_none())
         });
         let resend = match resend {
             None => None,
@@ -61,7 +61,7 @@ impl Proposals<'_> {
             == Sent::TooLarge
             && let Some(session) = self.sessions.get_mut(slot)
         {
-            session.in_flight.withdraw(packet_id);
+            session.in_flight.remove_unsent(packet_id);
             self.deliveries().count_in_flight(slot);
         }
         true

@@ -38,7 +38,7 @@ pub(super) struct Searches {
 
 impl Searches {
     /// When to resume the lookups: immediately, in a new iteration.
-    pub(super) fn next(&self) -> Option<Millis> {
+    pub(super) fn next_resume_at(&self) -> Option<Millis> {
         (!self.sessions.is_empty()).then_some(self.since)
     }
 }
@@ -49,30 +49,30 @@ impl Engine {
     pub(super) fn send_retained(&mut self, now: Millis, slot: SessionSlot) {
         if self.sessions.get(slot).is_some_and(|session| !session.is_searching) {
             let mut budget = SEARCH_TOPICS_MAX;
-            self.search_retained(now, slot, &mut budget);
+            self.look_up_retained(now, slot, &mut budget);
         }
     }
 
     /// Resumes suspended lookups.
-    pub(super) fn continue_searches(&mut self, now: Millis) {
+    pub(super) fn continue_retained_lookups(&mut self, now: Millis) {
         let mut budget = PASS_TOPICS_MAX;
-        for _ in 0..self.searches.sessions.len() {
+        for _ in 0..self.retained_lookups.sessions.len() {
             if budget == 0 {
                 break;
             }
-            let Some((slot, serial)) = self.searches.sessions.pop_front() else { break };
+            let Some((slot, serial)) = self.retained_lookups.sessions.pop_front() else { break };
             if let Some(session) = self.sessions.get_mut(slot)
                 && session.serial == serial
             {
                 session.is_searching = false;
-                self.search_retained(now, slot, &mut budget);
+                self.look_up_retained(now, slot, &mut budget);
             }
         }
-        self.searches.since = now;
+        self.retained_lookups.since = now;
     }
 
-    fn search_retained(&mut self, now: Millis, slot: SessionSlot, budget: &mut usize) {
-        while let Some(mut cursor) = self.deliveries().next_cursor(slot) {
+    fn look_up_retained(&mut self, now: Millis, slot: SessionSlot, budget: &mut usize) {
+        while let Some(mut cursor) = self.deliveries().next_retained_cursor(slot) {
             let source = self.retained_source(&cursor.filter);
             let after = cursor.after.take();
             let search = source.for_each_match(
@@ -80,8 +80,8 @@ impl Engine {
                 after.as_deref(),
                 now,
                 budget,
-                &mut |message| match self.withholds(message)
-                    || self.proposals().offer_retained(now, slot, &cursor, message)
+                &mut |message| match self.should_withhold(message)
+                    || self.proposals().try_send_retained(now, slot, &cursor, message)
                 {
                     true => ControlFlow::Continue(()),
                     false => ControlFlow::Break(()),
@@ -100,35 +100,35 @@ impl Engine {
                 session.retained_cursors = LazyBox::default();
             }
             if *budget == 0 {
-                self.search_later(now, slot);
+                self.suspend_retained_lookup(now, slot);
                 return;
             }
         }
     }
 
     /// Whether to withhold (and count) a message whose publisher is no longer authorised.
-    pub(super) fn withholds(&mut self, message: &RetainedMessage) -> bool {
+    pub(super) fn should_withhold(&mut self, message: &RetainedMessage) -> bool {
         let is_withheld =
-            self.config.retained.check_source && message.has_outlived_right(&self.policy);
+            self.config.retained.check_source && message.has_lost_permission(&self.policy);
         self.counters.dropped.retained_withheld += u64::from(is_withheld);
         is_withheld
     }
 
-    fn search_later(&mut self, now: Millis, slot: SessionSlot) {
+    fn suspend_retained_lookup(&mut self, now: Millis, slot: SessionSlot) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         if session.retained_cursors.is_empty() || session.is_searching {
             return;
         }
         session.is_searching = true;
-        if self.searches.sessions.is_empty() {
-            self.searches.since = now;
+        if self.retained_lookups.sessions.is_empty() {
+            self.retained_lookups.since = now;
         }
-        self.searches.sessions.push_back((slot, session.serial));
+        self.retained_lookups.sessions.push_back((slot, session.serial));
     }
 
     /// Queues a durable session's outstanding retained messages on disconnect, because the lookup
     /// is not resumed later.
-    pub(super) fn queue_rest_of_retained(&mut self, now: Millis, slot: SessionSlot) {
+    pub(super) fn queue_remaining_retained(&mut self, now: Millis, slot: SessionSlot) {
         let (mut budget, mut room) = (PASS_TOPICS_MAX, PARTING_BYTES_MAX);
         while let Some(session) = self.sessions.get_mut(slot)
             && let Some(cursor) = session.retained_cursors.pop_front()
@@ -140,10 +140,10 @@ impl Engine {
                     return ControlFlow::Break(());
                 };
                 room = left;
-                if !self.withholds(message)
+                if !self.should_withhold(message)
                     && let Some(qos @ (QoS::AtLeastOnce | QoS::ExactlyOnce)) =
-                        self.deliveries().receives_retained(slot, &cursor, message)
-                    && self.durable.charge_copy(message.bytes())
+                        self.deliveries().retained_delivery_qos(slot, &cursor, message)
+                    && self.durable.charge_retained_copy(message.bytes())
                 {
                     self.proposals().queue_retained(
                         slot,
@@ -166,22 +166,22 @@ impl Engine {
 
 impl Proposals<'_> {
     /// Converts a retained PUBLISH to its stored form, without an expiry time yet.
-    pub(super) fn to_retain(
+    pub(super) fn to_retained_message(
         &self,
         publish: &Publish<'_>,
         author: Option<Author<'_>>,
     ) -> Option<Message> {
-        let is_named = self.config.retained.check_source && self.durable.knows_authors();
+        let is_named = self.config.retained.check_source && self.durable.supports_authors();
         let message = Message::new(publish, Millis::NEVER).ok()?;
         let has_owners = self.durable.store().is_some_and(|it| it.has_feature(Feature::Reserves));
         Some(match author {
-            Some(_) if is_named => message.by(author),
+            Some(_) if is_named => message.with_author(author),
             Some(it) if has_owners => message.owned_by(Owner::of(it.client_id, it.username)),
             _ => message,
         })
     }
 
-    /// Proposes retaining the [message](Self::to_retain), or deleting the topic's retained message
+    /// Proposes retaining the [message](Self::to_retained_message), or deleting the topic's retained message
     /// if the payload is empty. [MQTT-3.3.1-5] [MQTT-3.3.1-6]
     pub(super) fn propose_retained(
         &mut self,
@@ -191,7 +191,7 @@ impl Proposals<'_> {
     ) -> Option<ProposalId> {
         // A deletion frees space, so it is always allowed.
         if !publish.payload.is_empty()
-            && let Some(proposal) = self.turn_down(now)
+            && let Some(proposal) = self.reject_if_disk_low(now)
         {
             return Some(proposal);
         }
@@ -213,7 +213,7 @@ impl Proposals<'_> {
     }
 
     /// Sends one retained message. Returns `false` if the client cannot accept it yet.
-    fn offer_retained(
+    fn try_send_retained(
         &mut self,
         now: Millis,
         slot: SessionSlot,
@@ -223,31 +223,31 @@ impl Proposals<'_> {
         let Some(session) = self.sessions.get(slot) else { return true };
         let is_durable = session.durable.is_some();
         let Some(connection) = session.connection else { return true };
-        let Some(mut qos) = self.deliveries().receives_retained(slot, cursor, message) else {
+        let Some(mut qos) = self.deliveries().retained_delivery_qos(slot, cursor, message) else {
             return true;
         };
         let Some(window) = self.connections.at(connection).map(|state| state.send_window) else {
             return true;
         };
-        if !self.outputs().has_room(connection)
+        if !self.outputs().has_output_space(connection)
             || qos != QoS::AtMostOnce
-                && !self.deliveries().has_window(slot, window, message.bytes())
+                && !self.deliveries().has_window_space(slot, window, message.bytes())
         {
             return false;
         }
-        match self.deliveries().source_lets_receive(now, connection, message.topic()) {
+        match self.deliveries().provider_allows(now, connection, message.topic()) {
             Some(true) => {}
             answer => return answer.is_some(),
         }
         if qos != QoS::AtMostOnce && is_durable {
-            if self.durable.charge_copy(message.bytes()) {
+            if self.durable.charge_retained_copy(message.bytes()) {
                 if let Some(connection) = self.connections.at_mut(connection) {
                     connection.flow.get_or_insert_default().needs_barrier = true;
                 }
                 return self.propose_retained_delivery(slot, message, qos, cursor);
             }
             // QoS 0 needs no disk space, but must not overtake an older value in the queue.
-            if self.sessions.has_durable(slot) {
+            if self.sessions.has_durable_pending(slot) {
                 return false;
             }
             qos = QoS::AtMostOnce;
@@ -263,20 +263,20 @@ impl Proposals<'_> {
 
 impl Deliveries<'_> {
     /// The next cursor, if the connection has capacity and no earlier message is pending.
-    fn next_cursor(&mut self, slot: SessionSlot) -> Option<RetainedCursor> {
+    fn next_retained_cursor(&mut self, slot: SessionSlot) -> Option<RetainedCursor> {
         let session = self.sessions.get(slot)?;
         if session.retained_cursors.is_empty() || !session.queue.is_empty() {
             return None;
         }
         let connection = session.connection?;
-        if !self.outputs().has_room(connection) {
+        if !self.outputs().has_output_space(connection) {
             return None;
         }
         self.sessions.get_mut(slot)?.retained_cursors.pop_front()
     }
 
     /// The delivery QoS; `None` if the session must not receive the message.
-    fn receives_retained(
+    fn retained_delivery_qos(
         &mut self,
         slot: SessionSlot,
         cursor: &RetainedCursor,
@@ -285,19 +285,20 @@ impl Deliveries<'_> {
         let session = self.sessions.get(slot)?;
         if !session.authorizer.allows(Action::Receive, message.topic()) {
             self.counters.dropped.receive_denied += 1;
-            self.outputs().tap(|tap| tap.lost_kept(slot, message, TracedDrop::Denied));
+            self.outputs().tap(|tap| tap.trace_queued_drop(slot, message, TracedDrop::Denied));
             return None;
         }
         if let Some(new) = &session.new_subscriptions
-            && let Some(publish) = message.publish()
+            && let Some(publish) = message.as_publish()
             && let payload = payload_digest(publish.payload)
-            && (new.ahead(publish.topic).is_some_and(|last| last != payload)
-                || new.received(publish.topic) == Some(payload) && !session.client_id.is_http())
+            && (new.last_unretained(publish.topic).is_some_and(|last| last != payload)
+                || new.last_received(publish.topic) == Some(payload)
+                    && !session.client_id.is_http())
         {
             // The session already received this value, or the one that is about to replace it.
             return None;
         }
-        Some(self.config.sent_qos(message.qos(), cursor.options.qos))
+        Some(self.config.delivery_qos(message.qos(), cursor.options.qos))
     }
 }
 

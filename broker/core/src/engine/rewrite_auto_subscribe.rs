@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 
 use super::listener_restrictions::ListenerRules as _;
 use super::subscribe::Added;
@@ -49,8 +49,8 @@ impl Engine {
         }
         let authorizer = self.policy.authorizer(username, client_id);
         let given = self.config.auto_subscriptions.iter().filter_map(|auto| {
-            let own = auto.filter_for(client_id, name_of(username))?;
-            let text = self.config.own_filter(options, &own).unwrap_or(own);
+            let own = auto.filter_for(client_id, login_name(username))?;
+            let text = self.config.effective_filter(options, &own).unwrap_or(own);
             TopicFilter::parse(&text, LEVELS_MAX).ok()?;
             let qos = auto.options.qos.min(options.qos_max());
             let options = SubscriptionOptions { qos, ..auto.options };
@@ -75,19 +75,19 @@ impl Engine {
             .into_iter()
             .filter_map(|SubscriptionState { filter, options, id }| {
                 let subscription = Subscription { filter, options, id };
-                Added { subscription, is_new: true, seq: InterestSeq(0) }.cursor()
+                Added { subscription, is_new: true, seq: InterestSeq(0) }.retained_cursor()
             })
             .collect();
-        self.begin_searches(now, slot, cursors);
+        self.begin_lookups(now, slot, cursors);
     }
 
     /// Serves automatic Subscriptions with retained messages, including those being committed.
-    fn begin_searches(&mut self, now: Millis, slot: SessionSlot, cursors: Vec<RetainedCursor>) {
+    fn begin_lookups(&mut self, now: Millis, slot: SessionSlot, cursors: Vec<RetainedCursor>) {
         if cursors.is_empty() {
             return;
         }
-        self.welcome(now, slot, &cursors);
-        cursors.iter().for_each(|cursor| self.note_search(slot, cursor));
+        self.track_new(now, slot, &cursors);
+        cursors.iter().for_each(|cursor| self.record_lookup_start(slot, cursor));
         if let Some(session) = self.sessions.get_mut(slot) {
             session.retained_cursors.extend(cursors);
         }
@@ -98,11 +98,11 @@ impl Engine {
         for at in 0..self.config.auto_subscriptions.len() {
             let AutoSubscription { options, .. } = self.config.auto_subscriptions[at];
             let Some(session) = self.sessions.get(slot) else { return };
-            let username = name_of(session.identity.username.as_deref());
+            let username = login_name(session.identity.username.as_deref());
             let is_new = |filter: &String| {
                 let whole =
-                    self.config.own_filter(self.listeners().options_of_session(slot), filter);
-                session.subscription(whole.as_ref().unwrap_or(filter)).is_none()
+                    self.config.effective_filter(self.listeners().options_of_session(slot), filter);
+                session.subscription_index(whole.as_ref().unwrap_or(filter)).is_none()
             };
             let own = self.config.auto_subscriptions[at]
                 .filter_for(session.client_id.as_str(), username)
@@ -111,10 +111,10 @@ impl Engine {
             let filter = SubscribeFilter { filter: &filter, options };
             // Unauthorised subscriptions are skipped.
             let cursor = match self.subscribe_one(now, slot, &filter, None) {
-                Ok(added) => added.cursor(),
+                Ok(added) => added.retained_cursor(),
                 Err(_) => None,
             };
-            self.begin_searches(now, slot, cursor.into_iter().collect());
+            self.begin_lookups(now, slot, cursor.into_iter().collect());
         }
     }
 }
@@ -126,7 +126,7 @@ impl EngineConfig {
     }
 
     /// A client's filter after the mount point and rewrites, if they change it.
-    pub(super) fn own_filter(&self, options: &ListenerMqtt, text: &str) -> Option<String> {
+    pub(super) fn effective_filter(&self, options: &ListenerMqtt, text: &str) -> Option<String> {
         match options.mounted_filter(text) {
             None => self.rewritten_filter(text),
             Some(mounted) => Some(self.rewritten_filter(&mounted).unwrap_or(mounted)),

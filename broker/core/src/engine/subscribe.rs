@@ -6,7 +6,7 @@ use broker_config::OnDenial;
 use broker_policy::Action;
 
 use super::events::Event;
-use super::hooks::{ruled_filter, ruled_subscriptions};
+use super::hooks::{filter_after_hook, subscriptions_after_hooks};
 use super::listener_restrictions::ListenerRules as _;
 use super::{Claim, Engine, InterestSeq};
 
@@ -32,7 +32,7 @@ pub(super) enum Waiting {
     },
     SubAck {
         connection: ConnectionId,
-        answer: Box<SubscribeAnswer>,
+        answer: Box<SubscribeResponse>,
     },
     /// Fetch the remaining messages from the session's previous engine.
     FetchRest {
@@ -51,7 +51,7 @@ pub(super) enum Waiting {
 
 /// A pending SUBACK, and the retained lookups that follow it.
 #[derive(Debug)]
-pub(super) struct SubscribeAnswer {
+pub(super) struct SubscribeResponse {
     pub(super) packet_id: PacketId,
     pub(super) reason_codes: Vec<ReasonCode>,
     pub(super) cursors: Vec<RetainedCursor>,
@@ -77,25 +77,25 @@ impl Engine {
         let filters = inner.as_deref().map_or(sent.filters, SubscribeFilters::from_slice);
         let subscribe = &Subscribe { filters, ..*sent };
         let mut hook_results = Vec::new();
-        if self.connections.wants(|hooks| hooks.subscribe) {
+        if self.connections.is_hook_enabled(|hooks| hooks.subscribe) {
             let filters = subscribe.filters.iter();
             let subjects = filters.map(|one| HookEvent::Subscribe(one.filter, one.options.qos));
-            hook_results = self.rule_filters(now, slot_of(id), subjects)?;
+            hook_results = self.run_filter_hooks(now, slot_of(id), subjects)?;
         }
-        let asked = match self.connections.get(id).is_some_and(|it| it.asked.is_some()) {
-            true => self.ask_about_filters(now, id, session, subscribe, &hook_results),
+        let asked = match self.connections.get(id).is_some_and(|it| it.topic_auth.is_some()) {
+            true => self.request_filter_decisions(now, id, session, subscribe, &hook_results),
             false => Ok(()),
         };
         let served = asked
             .and_then(|()| self.disconnect_if_filter_denied(session, subscribe, &hook_results))
             .and_then(|()| self.open_readers(now, (id, session), [sent, subscribe], &hook_results));
         if served.is_err() && !hook_results.is_empty() {
-            self.connections.hooked_client(slot_of(id)).hook_results =
+            self.connections.client_hooks(slot_of(id)).hook_results =
                 std::mem::take(&mut hook_results);
         }
         let served = served?;
         self.connections.flow(id).into_iter().for_each(|flow| flow.subscribes += 1);
-        self.connections.explain(slot_of(id), subscribe.packet_id, &hook_results);
+        self.connections.set_hook_reason(slot_of(id), subscribe.packet_id, &hook_results);
         if self.sessions.get(session).is_some_and(|session| session.durable.is_some())
             && (served.is_empty() || served.len() < filters.iter().count())
         {
@@ -105,7 +105,7 @@ impl Engine {
         let mut reason_codes = Vec::new();
         let mut cursors = Vec::new();
         let mut seq = InterestSeq::default();
-        for (position, filter) in ruled_subscriptions(subscribe, &hook_results).enumerate() {
+        for (position, filter) in subscriptions_after_hooks(subscribe, &hook_results).enumerate() {
             if let Some(reason_code) = served.get(&position) {
                 reason_codes.push(*reason_code);
                 continue;
@@ -122,7 +122,7 @@ impl Engine {
                 Ok(added) => {
                     reason_codes.push(ReasonCode::granted(added.subscription.options.qos));
                     seq = seq.max(added.seq);
-                    cursors.extend(added.cursor());
+                    cursors.extend(added.retained_cursor());
                 }
                 Err(reason_code) => {
                     self.counters.limits.count_subscription(reason_code);
@@ -130,13 +130,13 @@ impl Engine {
                 }
             }
         }
-        self.welcome(now, session, &cursors);
+        self.track_new(now, session, &cursors);
         let packet_id = subscribe.packet_id;
-        let answer = Box::new(SubscribeAnswer { packet_id, reason_codes, cursors });
-        if seq > self.router.confirmed() {
-            self.wait_for(seq, Waiting::SubAck { connection: id, answer });
+        let answer = Box::new(SubscribeResponse { packet_id, reason_codes, cursors });
+        if seq > self.router.confirmed_seq() {
+            self.defer_until_confirmed(seq, Waiting::SubAck { connection: id, answer });
         } else {
-            self.sync_retained(now, id, *answer);
+            self.sync_retained_for_suback(now, id, *answer);
         }
         Ok(())
     }
@@ -154,7 +154,7 @@ impl Engine {
             return Ok(());
         }
         let count_max = self.config.sessions.subscription_limit();
-        for filter in ruled_subscriptions(subscribe, hook_results).take(count_max).flatten() {
+        for filter in subscriptions_after_hooks(subscribe, hook_results).take(count_max).flatten() {
             if let Err(code @ ReasonCode::NotAuthorized) =
                 self.deliveries().check_subscription(slot, &filter, None)
             {
@@ -187,7 +187,7 @@ impl Engine {
             return false;
         };
         self.emit_subscription(now, Event::Unsubscribed, slot, &subscription);
-        self.hand_on_queued(now, slot, filter);
+        self.redispatch_group_queue(now, slot, filter);
         if self.sessions.get(slot).is_some_and(|session| session.durable.is_some()) {
             self.proposals().propose_unsubscribe(slot, filter);
         }
@@ -195,66 +195,61 @@ impl Engine {
     }
 
     /// Redispatches a group's messages from an in-memory queue. In-flight ones stay. [MQTT-3.10.4-3]
-    pub(super) fn hand_on_queued(&mut self, now: Millis, slot: SessionSlot, filter: &str) {
+    pub(super) fn redispatch_group_queue(&mut self, now: Millis, slot: SessionSlot, filter: &str) {
         if is_shared(filter) {
             let left = self.deliveries().take_queued(slot, |share| share == filter);
             self.redispatch(now, left);
         }
     }
 
-    pub(super) fn wait_for(&mut self, seq: InterestSeq, waiting: Waiting) {
+    pub(super) fn defer_until_confirmed(&mut self, seq: InterestSeq, waiting: Waiting) {
         self.waiting_count += 1;
         self.waiting.insert((seq, self.waiting_count), waiting);
     }
 
     /// Reports that all other workers and live nodes have the interest changes up to `seq`.
-    pub fn interest_confirmed(&mut self, now: Millis, seq: InterestSeq) {
+    pub fn on_interest_confirmed(&mut self, now: Millis, seq: InterestSeq) {
         self.router.confirm(seq);
-        let later = self.waiting.split_off(&(InterestSeq(self.router.confirmed().0 + 1), 0));
+        let later = self.waiting.split_off(&(InterestSeq(self.router.confirmed_seq().0 + 1), 0));
         for (_, waiting) in std::mem::replace(&mut self.waiting, later) {
             match waiting {
                 Waiting::ConnAck { connection } => self.finish_connect(now, connection),
                 Waiting::SubAck { connection, answer } => {
-                    self.sync_retained(now, connection, *answer);
+                    self.sync_retained_for_suback(now, connection, *answer);
                 }
-                Waiting::FetchRest { claim } => self.fetch_rest(claim),
-                Waiting::JoinRest { claim, rest } => self.join_rest(now, claim, *rest),
-                Waiting::RestIsWhole { claim } => self.rest_is_whole(now, claim),
+                Waiting::FetchRest { claim } => self.fetch_remainder(claim),
+                Waiting::JoinRest { claim, rest } => self.merge_remainder(now, claim, *rest),
+                Waiting::RestIsWhole { claim } => self.mark_handover_complete(now, claim),
             }
         }
     }
 
     /// Sends SUBACK, followed by the retained messages.
-    pub(super) fn answer_subscribe(
-        &mut self,
-        now: Millis,
-        id: ConnectionId,
-        answer: SubscribeAnswer,
-    ) {
+    pub(super) fn send_suback(&mut self, now: Millis, id: ConnectionId, answer: SubscribeResponse) {
         let Some(connection) = self.connections.get(id).filter(|state| state.is_open()) else {
             return;
         };
         let session = connection.session;
-        let SubscribeAnswer { packet_id, reason_codes, cursors } = answer;
+        let SubscribeResponse { packet_id, reason_codes, cursors } = answer;
         let packet = SubAck {
             packet_id,
             reason_string: None,
             user_properties: UserProperties::NONE,
             reason_codes: ReasonCodes::from_slice(&reason_codes),
         };
-        self.outputs().send_refusal(slot_of(id), Packet::SubAck(packet), &reason_codes);
+        self.outputs().send_rejection_ack(slot_of(id), Packet::SubAck(packet), &reason_codes);
         let Some(slot) = session else { return };
-        cursors.iter().for_each(|cursor| self.note_search(slot, cursor));
+        cursors.iter().for_each(|cursor| self.record_lookup_start(slot, cursor));
         if let Some(session) = self.sessions.get_mut(slot) {
             for cursor in cursors {
                 // The subscription may have been removed or revoked meanwhile.
-                if session.subscription(&cursor.filter).is_some() {
+                if session.subscription_index(&cursor.filter).is_some() {
                     session.retained_cursors.restart(cursor);
                 }
             }
         }
-        self.pump(now, slot);
-        self.end_change(now, id, |flow| &mut flow.subscribes);
+        self.send_pending(now, slot);
+        self.finish_subscription_change(now, id, |flow| &mut flow.subscribes);
     }
 
     pub(super) fn handle_unsubscribe(
@@ -267,16 +262,16 @@ impl Engine {
             return Ok(());
         };
         let mut hook_results = Vec::new();
-        if self.connections.wants(|hooks| hooks.unsubscribe) {
+        if self.connections.is_hook_enabled(|hooks| hooks.unsubscribe) {
             let subjects = unsubscribe.filters.iter().map(HookEvent::Unsubscribe);
-            hook_results = self.rule_filters(now, slot_of(id), subjects)?;
+            hook_results = self.run_filter_hooks(now, slot_of(id), subjects)?;
             // An MQTT 3 UNSUBACK always means success.
             if !self.connections.version(slot_of(id)).is_v5()
                 && hook_results.iter().any(|it| matches!(it, HookResult::Failed(_)))
             {
                 return Err(ReasonCode::ImplementationSpecificError.into());
             }
-            self.connections.explain(slot_of(id), unsubscribe.packet_id, &hook_results);
+            self.connections.set_hook_reason(slot_of(id), unsubscribe.packet_id, &hook_results);
         }
         let served = self.unsubscribe_readers(now, slot, unsubscribe, &hook_results);
         if self.sessions.get(slot).is_some_and(|session| session.durable.is_some()) {
@@ -294,17 +289,17 @@ impl Engine {
             // Filters beyond the session's limit are not checked.
             reason_codes.push(match position < self.config.sessions.subscription_limit() {
                 true if served.contains_key(&position) => served[&position],
-                true => ruled_filter(filter, hook_results.get(position))
+                true => filter_after_hook(filter, hook_results.get(position))
                     .map_or_else(|code| code, |filter| self.unsubscribe_one(now, slot, filter)),
                 false => ReasonCode::ImplementationSpecificError,
             });
         }
-        self.outputs().answer_unsubscribe(id, unsubscribe.packet_id, &reason_codes);
+        self.outputs().send_unsuback(id, unsubscribe.packet_id, &reason_codes);
         Ok(())
     }
 
     fn unsubscribe_one(&mut self, now: Millis, slot: SessionSlot, filter: &str) -> ReasonCode {
-        let other = self.config.own_filter(self.listeners().options_of_session(slot), filter);
+        let other = self.config.effective_filter(self.listeners().options_of_session(slot), filter);
         let filter = other.as_deref().unwrap_or(filter);
         if !self.sessions.may_unsubscribe(slot, filter) {
             return ReasonCode::NotAuthorized;
@@ -328,12 +323,12 @@ impl Registry<'_> {
         let is_connected = session.is_some_and(|session| session.connection.is_some());
         let is_durable = session.is_some_and(|session| session.durable.is_some());
         let subscriber = Subscriber::new(slot, subscription.options, subscription.id);
-        let subscriber = subscriber.of_durable(is_durable);
+        let subscriber = subscriber.with_durability(is_durable);
         let (filter, seq) = self.router.subscribe(&subscription.filter, subscriber, is_connected);
         let subscription = Subscription { filter, ..subscription };
         let mut added = Added { subscription: subscription.clone(), is_new: false, seq };
         let Some(session) = self.sessions.get_mut(slot) else { return added };
-        match session.subscription(&subscription.filter) {
+        match session.subscription_index(&subscription.filter) {
             Some(at) => {
                 session.subscriptions.replace(at, subscription);
             }
@@ -345,7 +340,7 @@ impl Registry<'_> {
                 self.sessions.subscriptions.add(&added.subscription.filter);
             }
         }
-        if added.subscription.is_membership() {
+        if added.subscription.is_group_membership() {
             self.update_member_window(slot, true);
         }
         added
@@ -359,7 +354,7 @@ impl Registry<'_> {
     ) -> Option<Subscription> {
         let session = self.sessions.get_mut(slot)?;
         let subscription = session.subscriptions.swap_remove(at);
-        if let Some(cursors) = session.retained_cursors.written() {
+        if let Some(cursors) = session.retained_cursors.allocated_mut() {
             cursors.cancel(&subscription.filter);
         }
         self.router.unsubscribe(&subscription.filter, slot);
@@ -382,27 +377,27 @@ impl Deliveries<'_> {
         id: Option<SubscriptionId>,
     ) -> Result<Subscription, ReasonCode> {
         let listener = self.listeners().options_of_session(slot);
-        let other = self.config.own_filter(listener, filter.filter);
+        let other = self.config.effective_filter(listener, filter.filter);
         let text = other.as_deref().unwrap_or(filter.filter);
         TopicFilter::parse(text, self.config.mqtt.topic_levels_max as usize)
             .map_err(|_| ReasonCode::TopicFilterInvalid)?;
         let qos = filter.options.qos.min(listener.qos_max());
         let is_refused = self.sessions.get(slot).is_some_and(|session| {
-            let connection = self.connections.of(session);
-            connection.is_some_and(|state| state.source_refuses(&session.authorizer, text, qos))
+            let connection = self.connections.of_session(session);
+            connection.is_some_and(|state| state.provider_denies(&session.authorizer, text, qos))
         });
         if is_refused || !self.sessions.may_subscribe(slot, text, qos) {
             self.counters.subscriptions_denied += 1;
-            self.tell_denied(slot, Action::Subscribe, filter.filter);
+            self.log_denial(slot, Action::Subscribe, filter.filter);
             return Err(ReasonCode::NotAuthorized);
         }
         let session = self.sessions.get(slot).ok_or(ReasonCode::UnspecifiedError)?;
-        let is_new = session.subscription(text).is_none();
-        if is_new && !self.has_subscription_room(text, session.subscription_count(), 0) {
+        let is_new = session.subscription_index(text).is_none();
+        if is_new && !self.has_subscription_capacity(text, session.subscription_count(), 0) {
             let (kind, rule) = (broker_admin_api::RefusalKind::Quota, |_: &_| {
                 "sessions.subscriptions_max".to_owned()
             });
-            self.note_refusal(slot, kind, Some(text), rule);
+            self.report_refusal(slot, kind, Some(text), rule);
             return Err(ReasonCode::QuotaExceeded);
         }
         // Members would see each device's changes out of order.
@@ -414,7 +409,7 @@ impl Deliveries<'_> {
         }
         self.durable.watch_presence([text]);
         let mut options = SubscriptionOptions { qos, ..filter.options };
-        let connection = self.connections.of(session);
+        let connection = self.connections.of_session(session);
         if connection.is_some_and(|connection| connection.is_bridge) {
             // A bridge must not get its own messages back, and needs the RETAIN flag preserved.
             // Shared subscriptions do not allow No Local [MQTT-3.8.3-4].
@@ -426,7 +421,7 @@ impl Deliveries<'_> {
 }
 
 impl Outputs<'_> {
-    pub(super) fn answer_unsubscribe(
+    pub(super) fn send_unsuback(
         &mut self,
         id: ConnectionId,
         packet_id: PacketId,
@@ -438,7 +433,7 @@ impl Outputs<'_> {
             user_properties: UserProperties::NONE,
             reason_codes: ReasonCodes::from_slice(reason_codes),
         };
-        self.send_refusal(slot_of(id), Packet::UnsubAck(packet), reason_codes);
+        self.send_rejection_ack(slot_of(id), Packet::UnsubAck(packet), reason_codes);
     }
 }
 
@@ -458,13 +453,13 @@ impl Sessions {
 
 impl Added {
     /// A Subscription whose retained messages are to be sent once more.
-    pub(super) const fn again(subscription: Subscription) -> Self {
+    pub(super) const fn for_resend(subscription: Subscription) -> Self {
         Self { subscription, is_new: true, seq: InterestSeq(0) }
     }
 
     /// The start of the retained lookup, if Retain Handling requires one. [MQTT-3.3.1-9]
     /// [MQTT-3.3.1-10] [MQTT-3.3.1-11]
-    pub(super) fn cursor(self) -> Option<RetainedCursor> {
+    pub(super) fn retained_cursor(self) -> Option<RetainedCursor> {
         let Self { subscription: Subscription { filter, options, id }, is_new, .. } = self;
         let wants = match options.retain_handling {
             RetainHandling::SendAtSubscribe => true,

@@ -11,7 +11,7 @@ use crate::topic::is_shared;
 impl Deliveries<'_> {
     /// Whether a session with `count` subscriptions may add one, beside uncommitted ones of
     /// `pending_bytes`. Leaving a group searches the queue, so groups get no more than is guaranteed.
-    pub(super) fn has_subscription_room(
+    pub(super) fn has_subscription_capacity(
         &self,
         filter: &str,
         count: usize,
@@ -33,22 +33,25 @@ impl Deliveries<'_> {
 
     /// Refuses the filters of a durable session's SUBSCRIBE that do not fit once its uncommitted
     /// subscriptions count too.
-    pub(super) fn limit_uncommitted(
+    pub(super) fn limit_uncommitted_filters(
         &self,
         slot: SessionSlot,
         filters: &mut [Result<Subscription, ReasonCode>],
     ) {
         let is_default = self.config.sessions.subscriptions_max.is_none();
         let Some(session) = self.sessions.get(slot).filter(|_| is_default) else { return };
-        let mut pending = session.durable.as_ref().map_or(0, |view| view.asked.len());
+        let mut pending = session.durable.as_ref().map_or(0, |view| view.pending_filters.len());
         for result in filters {
             let Ok(Subscription { filter, .. }) = result else { continue };
-            if session.subscription(filter).is_some() {
+            if session.subscription_index(filter).is_some() {
                 continue;
             }
             let bytes = pending as u64 * (SUBSCRIPTION_BYTES + filter.len() as u64);
-            match self.has_subscription_room(filter, session.subscription_count() + pending, bytes)
-            {
+            match self.has_subscription_capacity(
+                filter,
+                session.subscription_count() + pending,
+                bytes,
+            ) {
                 true => pending += 1,
                 false => *result = Err(ReasonCode::QuotaExceeded),
             }

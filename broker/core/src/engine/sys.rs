@@ -17,7 +17,7 @@ use crate::types::{Millis, QoS};
 const BRIDGES_PREFIX: &str = "$SYS/broker/connection/";
 
 /// Whether the broker itself publishes this topic periodically.
-pub(super) fn is_of_broker(topic: &str) -> bool {
+pub(super) fn is_broker_sys_topic(topic: &str) -> bool {
     topic.starts_with(SYS_PREFIX) && !topic.starts_with(BRIDGES_PREFIX)
 }
 
@@ -36,10 +36,10 @@ impl SysValue {
     /// # Errors
     /// [`EncodeError`]: the topic and text do not fit in a packet.
     pub fn to_message(&self) -> Result<Message, EncodeError> {
-        Message::new(&self.publish(), Millis::NEVER)
+        Message::new(&self.as_publish(), Millis::NEVER)
     }
 
-    fn publish(&self) -> Publish<'_> {
+    fn as_publish(&self) -> Publish<'_> {
         Publish {
             dup: false,
             qos: QoS::ExactlyOnce,
@@ -56,9 +56,10 @@ impl Engine {
     /// Publishes changed values to authorised local subscribers, and updates the output gauges for
     /// the next report.
     pub fn publish_sys(&mut self, now: Millis, values: &[SysValue]) {
-        (self.counters.output_packets, self.counters.output_bytes) = self.connections.waiting();
+        (self.counters.output_packets, self.counters.output_bytes) =
+            self.connections.unwritten_totals();
         for value in values {
-            let publish = value.publish();
+            let publish = value.as_publish();
             // An idle broker needs no route cache.
             if self.counters.subscriptions > 0 {
                 let route = self.router.take_route(&value.topic, &self.sessions);
@@ -68,7 +69,7 @@ impl Engine {
             }
             // Feeds get each value once from each broker.
             if self.config.worker == 0 {
-                self.proposals().offer_due(now, &publish, "", None);
+                self.proposals().feed_broker_message(now, &publish, "", None);
             }
         }
     }

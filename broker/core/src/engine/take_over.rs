@@ -10,21 +10,21 @@ use crate::types::{ClientId, Millis};
 impl Engine {
     /// Removes the client's session so that a new local connection can resume it. `None` if there
     /// is no session to resume.
-    pub(super) fn take_over(
+    pub(super) fn take_over_session(
         &mut self,
         now: Millis,
         client_id: &ClientId,
         clean_start: bool,
     ) -> Option<Box<SessionState>> {
-        let slot = self.end_connection_of(now, client_id, clean_start)?;
-        let readers = self.pack_readers(slot);
+        let slot = self.close_for_takeover(now, client_id, clean_start)?;
+        let readers = self.export_readers(slot);
         let mut state = self.registry().take_session(slot)?;
         state.subscriptions.extend(readers);
         Some(state)
     }
 
     /// Closes the client's current connection, if any, and returns its resumable session.
-    pub(super) fn end_connection_of(
+    pub(super) fn close_for_takeover(
         &mut self,
         now: Millis,
         client_id: &ClientId,

@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use broker_admin_api::ClientEventKind;
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 
 use super::Engine;
 use super::reason::Fault;
 use crate::codec::{PacketType, ReasonCode};
-use crate::connection_history::{Entry, cut, shared};
+use crate::connection_history::{Entry, truncate, truncate_shared};
 use crate::types::{ConnectionId, Millis};
 
 /// The known details of a rejected client.
@@ -26,11 +26,11 @@ pub struct RejectedClient<'a> {
 
 impl Engine {
     /// Records a connection's source address. Call it before [`receive`](Self::receive).
-    pub fn note_address(&mut self, id: ConnectionId, address: Option<SocketAddr>) {
+    pub fn record_address(&mut self, id: ConnectionId, address: Option<SocketAddr>) {
         self.connections.set_address(id, address);
     }
 
-    /// The [recorded](Self::note_address) address, which remains available after a disconnect.
+    /// The [recorded](Self::record_address) address, which remains available after a disconnect.
     #[must_use]
     pub fn address_of(&self, id: ConnectionId) -> Option<SocketAddr> {
         self.connections.address(id)
@@ -39,15 +39,15 @@ impl Engine {
     /// Adds a rejection to the timeline. The driver calls it for its own rejections and for each
     /// [`Effect::Refused`](super::Effect::Refused), as only it knows which usernames may be
     /// secrets.
-    pub fn note_refused(
+    pub fn record_rejection(
         &mut self,
         now: Millis,
         who: RejectedClient<'_>,
         reason: Cow<'static, str>,
     ) {
         let kept =
-            |name: Option<&str>| name.filter(|name| !name.is_empty()).map(cut).map(Arc::from);
-        let reason = if reason.contains(' ') { reason } else { in_words(&reason).into() };
+            |name: Option<&str>| name.filter(|name| !name.is_empty()).map(truncate).map(Arc::from);
+        let reason = if reason.contains(' ') { reason } else { split_camel_case(&reason).into() };
         self.report_rejected(now, who, &reason);
         let entry = Entry::new(now, ClientEventKind::Refused, who.address, reason);
         let (client_id, username) = (kept(who.client_id), kept(who.username));
@@ -55,7 +55,7 @@ impl Engine {
     }
 
     /// Adds a connection event, with the client's authenticated identity.
-    pub(super) fn note(
+    pub(super) fn record_timeline_event(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -75,37 +75,42 @@ impl Engine {
             (None, Some(pending)) => (Some(&pending.client_id), pending.identity.as_ref()),
             (None, None) => (None, None),
         };
-        entry.client_id = client_id.map(|client_id| shared(client_id.to_shared()));
+        entry.client_id = client_id.map(|client_id| truncate_shared(client_id.to_shared()));
         entry.username = identity.and_then(|identity| {
             let stored = identity.username.as_ref()?;
-            let name = name_of(Some(stored))?;
-            Some(shared(if name.len() == stored.len() { Arc::clone(stored) } else { name.into() }))
+            let name = login_name(Some(stored))?;
+            Some(truncate_shared(if name.len() == stored.len() {
+                Arc::clone(stored)
+            } else {
+                name.into()
+            }))
         });
         self.timeline.record(entry);
     }
 
     /// Records a lost connection. One without a CONNECT may be a health check.
-    pub(super) fn note_lost(&mut self, now: Millis, id: ConnectionId) {
+    pub(super) fn record_connection_lost(&mut self, now: Millis, id: ConnectionId) {
         let Some(connection) = self.connections.get(id) else { return };
         let reason = match (connection.is_open(), connection.stage.pending()) {
             (true, _) => "the connection was closed or lost without DISCONNECT",
             (false, Some(_)) => "the client disconnected before CONNACK",
             (false, None) => return,
         };
-        self.note(now, id, ClientEventKind::Disconnected, reason);
+        self.record_timeline_event(now, id, ClientEventKind::Disconnected, reason);
     }
 
     /// Records a DISCONNECT from the client.
-    pub(super) fn note_goodbye(&mut self, now: Millis, id: ConnectionId, code: ReasonCode) {
+    pub(super) fn record_disconnect(&mut self, now: Millis, id: ConnectionId, code: ReasonCode) {
         let reason: Cow<'_, _> = match code {
             ReasonCode::Success => "the client sent DISCONNECT".into(),
-            _ => format!("the client sent DISCONNECT: {}", in_words(&format!("{code:?}"))).into(),
+            _ => format!("the client sent DISCONNECT: {}", split_camel_case(&format!("{code:?}")))
+                .into(),
         };
-        self.note(now, id, ClientEventKind::Disconnected, reason);
+        self.record_timeline_event(now, id, ClientEventKind::Disconnected, reason);
     }
 
     /// Records a close by the broker. A rejected connection has already been recorded.
-    pub(super) fn note_closed(&mut self, now: Millis, id: ConnectionId, fault: Option<Fault>) {
+    pub(super) fn record_close(&mut self, now: Millis, id: ConnectionId, fault: Option<Fault>) {
         if !self.connections.get(id).is_some_and(|connection| connection.is_open()) {
             return;
         }
@@ -113,7 +118,7 @@ impl Engine {
             None => "the broker could not store a message or send a response".into(),
             Some(Fault::Code(ReasonCode::SessionTakenOver)) => {
                 let reason = "taken over by another connection with this client ID";
-                return self.note(now, id, ClientEventKind::TakenOver, reason);
+                return self.record_timeline_event(now, id, ClientEventKind::TakenOver, reason);
             }
             Some(Fault::Code(ReasonCode::KeepAliveTimeout)) => {
                 "keep-alive timeout: no packet received within 1.5 intervals".into()
@@ -125,18 +130,19 @@ impl Engine {
                 "the user was deleted, suspended or changed, so it must authenticate again".into()
             }
             Some(fault) => {
-                let text = fault
-                    .text(PacketType::Disconnect, &self.config)
-                    .unwrap_or_else(|| in_words(&format!("{:?}", fault.reason_code())).into());
+                let text =
+                    fault.reason_string(PacketType::Disconnect, &self.config).unwrap_or_else(
+                        || split_camel_case(&format!("{:?}", fault.reason_code())).into(),
+                    );
                 self.report_fault(id, fault.reason_code(), &text);
                 text
             }
         };
-        self.note(now, id, ClientEventKind::Disconnected, reason);
+        self.record_timeline_event(now, id, ClientEventKind::Disconnected, reason);
     }
 }
 
 /// The name of a reason code, such as `ServerBusy`, as separate words.
-fn in_words(name: &str) -> String {
+fn split_camel_case(name: &str) -> String {
     super::events::snake_case(name).replace('_', " ")
 }

@@ -17,28 +17,28 @@ pub(super) const TIMERS_PER_CALL_MAX: usize = 1_024;
 impl Engine {
     /// Handles one batch of the timers due at `now`. Any others are due a millisecond later.
     pub fn handle_timeout(&mut self, now: Millis) {
-        self.take_turns(now);
+        self.reset_validation_budget(now);
         for _ in 0..TIMERS_PER_CALL_MAX {
             let Some((at, key)) = self.timers.pop_due(now) else { break };
             match key {
-                TimerKey::Connection(id) => self.connection_timeout(now, id, at),
-                TimerKey::Session(slot, serial) => self.session_timeout(now, slot, serial, at),
+                TimerKey::Connection(id) => self.on_connection_timeout(now, id, at),
+                TimerKey::Session(slot, serial) => self.on_session_timeout(now, slot, serial, at),
             }
         }
-        if self.timers.next().is_some_and(|at| at <= now) {
+        if self.timers.next_deadline().is_some_and(|at| at <= now) {
             self.timers.paused_until = now.plus(1);
         }
-        self.continue_searches(now);
-        self.look_for_newcomers(now);
-        self.check_conflicts(now);
-        self.time_departures(now);
+        self.continue_retained_lookups(now);
+        self.process_retained_changes(now);
+        self.check_retained_conflicts(now);
+        self.run_departure_timers(now);
         self.balance_groups(now);
         self.check_full_queues(now);
         self.publish_delayed(now);
-        self.propose_lost(now);
-        self.time_readers(now);
-        self.time_device_reports(now);
-        self.look_at_unseen(now);
+        self.retry_proposals_if_due(now);
+        self.run_reader_timers(now);
+        self.run_device_report_timers(now);
+        self.continue_session_scan(now);
         if self.timers.wants_compaction() {
             let (connections, sessions) = (&self.connections, &self.sessions);
             self.timers.compact(|at, key| match key {
@@ -57,30 +57,30 @@ impl Engine {
     #[must_use]
     pub fn next_timeout(&self) -> Option<Millis> {
         let others = [
-            self.searches.next(),
-            self.next_turn(),
-            self.newcomers.next(),
+            self.retained_lookups.next_resume_at(),
+            self.next_budget_reset(),
+            self.retained_catch_up.next_check_at(),
             self.order.conflicts.next_check,
             self.order.departures.next_timeout(),
-            self.next_balance(),
+            self.next_balance_at(),
             self.full_queues.next_check(),
-            self.delayed.next().filter(|_| self.takes_due()),
-            self.durable.next_lost(),
+            self.delayed.next_due_at().filter(|_| self.has_deferred_capacity()),
+            self.durable.next_retry_at(),
             self.readers.next_timeout(),
-            self.durable.next_unseen(),
+            self.durable.next_session_scan_at(),
             self.durable.devices.next_timeout(),
         ];
-        let timer = self.timers.next().map(|at| at.max(self.timers.paused_until));
+        let timer = self.timers.next_deadline().map(|at| at.max(self.timers.paused_until));
         timer.into_iter().chain(others.into_iter().flatten()).min()
     }
 
-    pub(super) fn arm_connection(&mut self, id: ConnectionId, at: Millis) {
+    pub(super) fn arm_connection_timer(&mut self, id: ConnectionId, at: Millis) {
         if let Some(connection) = self.connections.get_mut(id) {
             self.timers.arm(TimerKey::Connection(id), at, &mut connection.timer_at);
         }
     }
 
-    fn connection_timeout(&mut self, now: Millis, id: ConnectionId, at: Millis) {
+    fn on_connection_timeout(&mut self, now: Millis, id: ConnectionId, at: Millis) {
         let Some(connection) = self.connections.get_mut(id) else { return };
         if connection.timer_at != at {
             return;
@@ -93,14 +93,14 @@ impl Engine {
         match connection.stage {
             Stage::Closing => {}
             Stage::AwaitConnect => {
-                self.note(now, id, ClientEventKind::Refused, "CONNECT timed out");
+                self.record_timeline_event(now, id, ClientEventKind::Refused, "CONNECT timed out");
                 self.close(now, id, None, WillAction::Dropped);
             }
             Stage::Authenticating(_)
             | Stage::Claiming(_)
             | Stage::Attaching(_)
             | Stage::Settling(_) => {
-                self.refuse_connect(now, id, Fault::Unavailable);
+                self.reject_and_log(now, id, Fault::Unavailable);
             }
             Stage::Open => self.check_open_connection(now, id),
         }
@@ -111,71 +111,71 @@ impl Engine {
         let Some(connection) = self.connections.get(id) else { return };
         if connection.pauses.contains(PauseReason::RateLimit) {
             match connection.flow.as_ref().map_or(now, |flow| flow.rate_limited_until) {
-                at if at > now => self.arm_connection(id, at),
-                _ => self.resume(now, id, PauseReason::RateLimit),
+                at if at > now => self.arm_connection_timer(id, at),
+                _ => self.resume_input(now, id, PauseReason::RateLimit),
             }
         }
         let pauses = self.connections.get(id).map(|it| it.pauses).unwrap_or_default();
         for reason in [PauseReason::Timer, PauseReason::Subscribers] {
             if pauses.contains(reason) {
-                self.resume(now, id, reason);
+                self.resume_input(now, id, reason);
             }
         }
-        self.keep_paused_alive(now, id);
+        self.service_paused_keep_alive(now, id);
         let Some(connection) = self.connections.get(id).filter(|it| it.is_open()) else { return };
-        let patience = u64::from(connection.keep_alive_millis);
-        if patience == 0 {
+        let timeout = u64::from(connection.keep_alive_millis);
+        if timeout == 0 {
             return;
         }
-        let deadline = connection.last_received.plus(patience);
+        let deadline = connection.last_received.plus(timeout);
         if deadline > now {
-            self.arm_connection(id, deadline);
+            self.arm_connection_timer(id, deadline);
         } else if connection.is_paused && !self.config.is_output_full(connection.output.len()) {
             // Input is paused, so silence does not mean that the client is gone.
-            self.arm_connection(id, now.plus(patience));
+            self.arm_connection_timer(id, now.plus(timeout));
         } else {
             // [MQTT-3.1.2-22]
             self.fail(now, id, ReasonCode::KeepAliveTimeout);
         }
     }
 
-    fn session_timeout(&mut self, now: Millis, slot: SessionSlot, serial: u32, at: Millis) {
+    fn on_session_timeout(&mut self, now: Millis, slot: SessionSlot, serial: u32, at: Millis) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         if session.serial != serial || session.timer_at != at {
             return;
         }
         session.timer_at = Millis::NEVER;
         match session.connection {
-            None => self.check_session(now, slot),
-            Some(_) => self.hand_on_dormant(now, slot),
+            None => self.check_offline_session(now, slot),
+            Some(_) => self.reassign_dormant_queue(now, slot),
         }
     }
 
     /// Disconnects every client with 0x8B, or 0x9C if a Server Reference is set. Sessions remain
     /// available for handover.
     pub fn drain(&mut self, now: Millis) {
-        self.drain_some(now, usize::MAX);
+        self.drain_batch(now, usize::MAX);
     }
 
     /// Like [`drain`](Self::drain) for up to `clients_max` clients, so that the driver can spread
     /// out reconnects. Returns the number disconnected; fewer than `clients_max` means done.
-    pub fn drain_some(&mut self, now: Millis, clients_max: usize) -> usize {
-        let ids = self.connections.not_closing(clients_max);
-        ids.iter().for_each(|&id| self.send_away(now, id));
+    pub fn drain_batch(&mut self, now: Millis, clients_max: usize) -> usize {
+        let ids = self.connections.next_to_drain(clients_max);
+        ids.iter().for_each(|&id| self.disconnect_for_drain(now, id));
         ids.len()
     }
 
     /// Closes one connection as a drain does.
-    pub fn send_away(&mut self, now: Millis, id: ConnectionId) {
+    pub fn disconnect_for_drain(&mut self, now: Millis, id: ConnectionId) {
         let Some(connection) = self.connections.get(id).filter(|one| !one.is_closing()) else {
             return;
         };
         if matches!(connection.stage, Stage::Open | Stage::AwaitConnect) {
-            self.fail(now, id, self.departure(ReasonCode::ServerShuttingDown));
+            self.fail(now, id, self.redirect_code_or(ReasonCode::ServerShuttingDown));
         } else {
-            match self.departure(ReasonCode::ServerUnavailable) {
-                ReasonCode::ServerUnavailable => self.refuse_connect(now, id, Fault::Unavailable),
-                redirect => self.refuse_connect(now, id, redirect),
+            match self.redirect_code_or(ReasonCode::ServerUnavailable) {
+                ReasonCode::ServerUnavailable => self.reject_and_log(now, id, Fault::Unavailable),
+                redirect => self.reject_and_log(now, id, redirect),
             }
         }
     }

@@ -40,7 +40,7 @@ impl Timers {
     }
 
     /// The time of the earliest entry.
-    pub(super) fn next(&self) -> Option<Millis> {
+    pub(super) fn next_deadline(&self) -> Option<Millis> {
         self.heap.peek().map(|Reverse((at, _))| *at)
     }
 

@@ -10,7 +10,7 @@ const SLICE: usize = 10;
 const COUNT: usize = 200;
 
 fn exchange(first_epoch: u64) -> InterestGossip {
-    InterestGossip::new(1, 32, first_epoch, 1).with_slice(SLICE)
+    InterestGossip::new(1, 32, first_epoch, 1).with_batch_size(SLICE)
 }
 
 fn peer() -> Destination {
@@ -35,13 +35,13 @@ impl Pair {
     fn new() -> Self {
         let mut pair = Self { a: exchange(0), b: exchange(0), updates: Vec::new(), confirmed: 0 };
         pair.change(1, &(0..COUNT).map(added).collect::<Vec<_>>());
-        pair.a.link_up(B, true);
-        pair.b.link_up(A, true);
+        pair.a.on_link_up(B, true);
+        pair.b.on_link_up(A, true);
         pair
     }
 
     fn change(&mut self, seq: u64, changes: &[InterestChange]) {
-        self.a.changed(Millis(0), WorkerIndex(0), InterestSeq(seq), changes);
+        self.a.on_changed(Millis(0), WorkerIndex(0), InterestSeq(seq), changes);
     }
 
     fn sent(&mut self) -> Vec<InterestMessage> {
@@ -65,7 +65,7 @@ impl Pair {
                     InterestAction::ToPeer { message, .. } => self.a.handle(B, message),
                     InterestAction::ToWorkers { update, changes, .. } => {
                         self.updates.extend(changes.iter().cloned());
-                        self.b.applied(WorkerIndex(0), update);
+                        self.b.on_applied(WorkerIndex(0), update);
                     }
                     _ => {}
                 }
@@ -88,13 +88,13 @@ impl Pair {
 
     fn settle(&mut self) {
         (0..COUNT).for_each(|_| self.round());
-        assert!(!self.a.has_steps() && !self.b.has_steps());
+        assert!(!self.a.has_pending_work() && !self.b.has_pending_work());
     }
 
     /// Whether B's worker forwards a command for this device.
     fn forwards(&self, number: usize) -> bool {
         self.updates.last() == Some(&RemoteInterest::Unknown(peer(), true))
-            || self.b.table().wanting(0, &format!("fleet/{number:04}/commands/x")).all != 0
+            || self.b.table().interested_in(0, &format!("fleet/{number:04}/commands/x")).all != 0
     }
 }
 
@@ -103,7 +103,7 @@ fn only_a_few_parts_are_in_flight_before_the_peer_acknowledges() {
     let mut pair = Pair::new();
     (0..COUNT).for_each(|_| pair.a.step(|_| true));
     assert_eq!(pair.sent().len() as u64, PARTS_IN_FLIGHT_MAX);
-    assert!(!pair.a.has_steps());
+    assert!(!pair.a.has_pending_work());
     pair.a.handle(B, InterestMessage::Taken { epoch: 1, parts: 1 });
     pair.a.step(|_| false);
     assert_eq!(pair.sent(), [], "the link has no room");
@@ -114,12 +114,12 @@ fn only_a_few_parts_are_in_flight_before_the_peer_acknowledges() {
 #[test]
 fn a_snapshot_continues_when_the_acknowledgement_link_comes_up_late() {
     let mut pair = Pair::new();
-    pair.b.link_down(A);
+    pair.b.on_link_down(A);
     pair.settle();
-    assert!(!pair.b.is_heard(A));
-    pair.b.link_up(A, true);
+    assert!(!pair.b.has_all_filters(A));
+    pair.b.on_link_up(A, true);
     pair.settle();
-    assert!(pair.b.is_heard(A));
+    assert!(pair.b.has_all_filters(A));
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn a_peer_that_stops_forwarding_everything_is_waited_for_again() {
     let mut pair = Pair::new();
     pair.change(2, &[added(COUNT)]);
     pair.a.handle_timeout(Millis(ACKNOWLEDGE_MILLIS_MAX));
-    while pair.a.has_steps() {
+    while pair.a.has_pending_work() {
         pair.round();
     }
     pair.change(3, &[added(COUNT + 1)]);
@@ -174,7 +174,7 @@ fn a_dead_peers_filters_are_removed_in_slices_and_clear_the_caches_twice() {
     let mut pair = Pair::new();
     pair.settle();
     pair.updates.clear();
-    pair.b.silent(Millis(0), A);
+    pair.b.on_inbound_lost(Millis(0), A);
     pair.b.handle_timeout(Millis(GRACE_MILLIS));
     assert_eq!(pair.b.table().filter_count(), COUNT - SLICE);
     assert_eq!(pair.b.node(peer()), Some(A), "the table still names the number");
@@ -188,11 +188,11 @@ fn a_dead_peers_filters_are_removed_in_slices_and_clear_the_caches_twice() {
 fn a_peer_that_returns_during_the_sweep_keeps_only_the_filters_it_advertises_again() {
     let mut pair = Pair::new();
     pair.settle();
-    pair.b.silent(Millis(0), A);
+    pair.b.on_inbound_lost(Millis(0), A);
     pair.b.handle_timeout(Millis(GRACE_MILLIS));
     pair.a = exchange(100);
     pair.change(1, &[added(0), added(COUNT - 1)]);
-    pair.a.link_up(B, true);
+    pair.a.on_link_up(B, true);
     pair.settle();
     assert_eq!(pair.b.table().filter_count(), 2);
     assert!(pair.forwards(0) && pair.forwards(COUNT - 1));
@@ -204,14 +204,14 @@ fn a_burst_is_stored_in_the_table_once_and_costs_each_worker_one_change() {
     for (workers, filters) in [(1, 0), (2, COUNT), (16, COUNT)] {
         let mut exchange = InterestGossip::new(workers, 32, 0, 1);
         let changes: Vec<_> = (0..COUNT).map(added).collect();
-        exchange.changed(Millis(0), WorkerIndex(0), InterestSeq(1), &changes);
+        exchange.on_changed(Millis(0), WorkerIndex(0), InterestSeq(1), &changes);
         assert_eq!(exchange.table().filter_count(), filters);
         let InterestAction::ToWorkers { changes, .. } = exchange.take_actions().remove(0) else {
             panic!("no update")
         };
         assert_eq!(*changes, [RemoteInterest::Many]);
         for worker in 1..workers {
-            assert_eq!(exchange.table().wanting(worker, "fleet/0007/commands/x").all, 1);
+            assert_eq!(exchange.table().interested_in(worker, "fleet/0007/commands/x").all, 1);
         }
     }
 }
@@ -224,10 +224,10 @@ fn the_groups_of_a_returning_peer_reach_the_workers_in_slices_and_before_its_nex
         |number| InterestChange::Shared { filter: format!("$share/g/{number}").into(), members };
     pair.change(2, &Vec::from_iter((0..COUNT).map(group)));
     pair.settle();
-    pair.b.link_down(A);
+    pair.b.on_link_down(A);
     pair.answer();
     pair.updates.clear();
-    pair.b.link_up(A, true);
+    pair.b.on_link_up(A, true);
     pair.change(3, &[]);
     for slices in 2..=COUNT / SLICE {
         pair.round();

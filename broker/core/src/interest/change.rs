@@ -43,7 +43,7 @@ impl InterestChange {
     /// Converts the change for receivers that address its origin as `destination`. `node` is set if
     /// the origin is another node.
     #[must_use]
-    pub fn at(self, destination: Destination, node: Option<NodeId>) -> RemoteInterest {
+    pub fn to_remote(self, destination: Destination, node: Option<NodeId>) -> RemoteInterest {
         match self {
             Self::Added(filter) => RemoteInterest::Added(destination, filter),
             Self::AddedQoS0(filter) => RemoteInterest::AddedQoS0(destination, filter),
@@ -154,7 +154,7 @@ pub enum RemoteInterest {
 impl RemoteInterest {
     /// Whether it changes one entry of the [`FilterTable`](super::FilterTable).
     #[must_use]
-    pub const fn is_of_one_filter(&self) -> bool {
+    pub const fn is_single_filter(&self) -> bool {
         matches!(self, Self::Added(..) | Self::AddedQoS0(..) | Self::Removed(..))
     }
 }

@@ -34,7 +34,7 @@ impl Destinations {
         Some(free)
     }
 
-    pub(super) fn of(&self, node: NodeId) -> Option<Destination> {
+    pub(super) fn of_node(&self, node: NodeId) -> Option<Destination> {
         self.by_node.get(&node).copied()
     }
 
@@ -50,7 +50,7 @@ impl Destinations {
     }
 
     /// All workers have applied everything up to `update`.
-    pub(super) fn applied(&mut self, update: u64) {
+    pub(super) fn on_applied(&mut self, update: u64) {
         self.retiring.retain(|(waits_for, _)| *waits_for > update);
     }
 }

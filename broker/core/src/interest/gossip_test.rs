@@ -25,7 +25,7 @@ fn exchange(workers: u8) -> InterestGossip {
 /// An exchange of one worker whose peer has acknowledged the empty snapshot.
 fn linked() -> InterestGossip {
     let mut exchange = exchange(1);
-    assert!(exchange.link_up(PEER, true));
+    assert!(exchange.on_link_up(PEER, true));
     exchange.take_actions();
     exchange.handle(PEER, InterestMessage::Acknowledge { epoch: 1, seq: 0 });
     assert_eq!(exchange.take_actions(), []);
@@ -43,7 +43,7 @@ fn is_confirmed(actions: &[InterestAction], seq: u64) -> bool {
 #[test]
 fn a_lone_worker_on_a_lone_node_is_confirmed_at_once() {
     let mut exchange = exchange(1);
-    exchange.changed(Millis(0), WorkerIndex(0), InterestSeq(1), &[added("a")]);
+    exchange.on_changed(Millis(0), WorkerIndex(0), InterestSeq(1), &[added("a")]);
     assert!(is_confirmed(&exchange.take_actions(), 1));
     assert_eq!(exchange.next_timeout(), None);
 }
@@ -51,19 +51,19 @@ fn a_lone_worker_on_a_lone_node_is_confirmed_at_once() {
 #[test]
 fn a_change_waits_for_the_other_workers() {
     let mut exchange = exchange(2);
-    exchange.changed(Millis(0), WorkerIndex(0), InterestSeq(1), &[added("a")]);
+    exchange.on_changed(Millis(0), WorkerIndex(0), InterestSeq(1), &[added("a")]);
     let changes: Arc<[RemoteInterest]> =
         Arc::from([RemoteInterest::Added(Destination::new(0).unwrap(), Arc::from("a"))]);
     let update = InterestAction::ToWorkers { update: 1, except: Some(WorkerIndex(0)), changes };
     assert_eq!(exchange.take_actions(), [update]);
-    exchange.applied(WorkerIndex(1), 1);
+    exchange.on_applied(WorkerIndex(1), 1);
     assert_eq!(exchange.take_actions(), [confirm(1)]);
 }
 
 #[test]
 fn a_change_waits_for_the_peer_and_a_second_holder_of_the_filter_for_the_same() {
     let mut exchange = linked();
-    exchange.changed(Millis(0), WorkerIndex(0), InterestSeq(1), &[added("a")]);
+    exchange.on_changed(Millis(0), WorkerIndex(0), InterestSeq(1), &[added("a")]);
     assert!(!is_confirmed(&exchange.take_actions(), 1));
     exchange.handle(PEER, InterestMessage::Acknowledge { epoch: 1, seq: 1 });
     assert_eq!(exchange.take_actions(), [confirm(1)]);
@@ -72,13 +72,13 @@ fn a_change_waits_for_the_peer_and_a_second_holder_of_the_filter_for_the_same() 
 #[test]
 fn a_filter_another_worker_holds_is_not_advertised_again_but_awaits_its_ack() {
     let mut exchange = exchange(2);
-    assert!(exchange.link_up(PEER, true));
+    assert!(exchange.on_link_up(PEER, true));
     exchange.take_actions();
-    exchange.changed(Millis(0), WorkerIndex(0), InterestSeq(1), &[added("a")]);
-    exchange.applied(WorkerIndex(1), 1);
+    exchange.on_changed(Millis(0), WorkerIndex(0), InterestSeq(1), &[added("a")]);
+    exchange.on_applied(WorkerIndex(1), 1);
     exchange.take_actions();
-    exchange.changed(Millis(0), WorkerIndex(1), InterestSeq(1), &[added("a")]);
-    exchange.applied(WorkerIndex(0), 2);
+    exchange.on_changed(Millis(0), WorkerIndex(1), InterestSeq(1), &[added("a")]);
+    exchange.on_applied(WorkerIndex(0), 2);
     let actions = exchange.take_actions();
     let is_told = |action: &InterestAction| matches!(action, InterestAction::ToPeer { .. });
     assert!(!actions.iter().any(is_told), "{actions:?}");
@@ -89,16 +89,16 @@ fn a_filter_another_worker_holds_is_not_advertised_again_but_awaits_its_ack() {
 #[test]
 fn a_filter_is_withdrawn_when_its_last_worker_drops_it() {
     let mut exchange = exchange(2);
-    assert!(exchange.link_up(PEER, true));
+    assert!(exchange.on_link_up(PEER, true));
     for worker in [0, 1] {
-        exchange.changed(Millis(0), WorkerIndex(worker), InterestSeq(1), &[added("a")]);
+        exchange.on_changed(Millis(0), WorkerIndex(worker), InterestSeq(1), &[added("a")]);
     }
     exchange.take_actions();
-    exchange.changed(Millis(0), WorkerIndex(0), InterestSeq(2), &[removed("a")]);
+    exchange.on_changed(Millis(0), WorkerIndex(0), InterestSeq(2), &[removed("a")]);
     let is_told = |action: &InterestAction| matches!(action, InterestAction::ToPeer { .. });
     assert!(!exchange.take_actions().iter().any(is_told));
     assert!(!exchange.has_filters(WorkerIndex(0)) && exchange.has_filters(WorkerIndex(1)));
-    exchange.changed(Millis(0), WorkerIndex(1), InterestSeq(2), &[removed("a")]);
+    exchange.on_changed(Millis(0), WorkerIndex(1), InterestSeq(2), &[removed("a")]);
     let delta = InterestMessage::Delta { epoch: 1, seq: 2, changes: vec![removed("a")] };
     assert!(
         exchange.take_actions().contains(&InterestAction::ToPeer { node: PEER, message: delta })
@@ -108,7 +108,7 @@ fn a_filter_is_withdrawn_when_its_last_worker_drops_it() {
 #[test]
 fn a_silent_peer_is_awaited_for_a_second_and_then_skipped_until_it_catches_up() {
     let mut exchange = linked();
-    exchange.changed(Millis(0), WorkerIndex(0), InterestSeq(1), &[added("a")]);
+    exchange.on_changed(Millis(0), WorkerIndex(0), InterestSeq(1), &[added("a")]);
     exchange.take_actions();
     assert_eq!(exchange.next_timeout(), Some(Millis(ACKNOWLEDGE_MILLIS_MAX)));
     exchange.handle_timeout(Millis(ACKNOWLEDGE_MILLIS_MAX - 1));
@@ -117,22 +117,22 @@ fn a_silent_peer_is_awaited_for_a_second_and_then_skipped_until_it_catches_up() 
     let given_up = InterestAction::GivenUp { nodes: vec![PEER] };
     assert_eq!(exchange.take_actions(), [given_up, confirm(1)]);
 
-    exchange.changed(Millis(2_000), WorkerIndex(0), InterestSeq(2), &[added("b")]);
+    exchange.on_changed(Millis(2_000), WorkerIndex(0), InterestSeq(2), &[added("b")]);
     assert!(is_confirmed(&exchange.take_actions(), 2), "a gone peer holds nobody up");
     exchange.handle(PEER, InterestMessage::Acknowledge { epoch: 1, seq: 1 });
-    exchange.changed(Millis(2_001), WorkerIndex(0), InterestSeq(3), &[added("c")]);
+    exchange.on_changed(Millis(2_001), WorkerIndex(0), InterestSeq(3), &[added("c")]);
     assert!(is_confirmed(&exchange.take_actions(), 3), "it is still behind");
     exchange.handle(PEER, InterestMessage::Acknowledge { epoch: 1, seq: 3 });
-    exchange.changed(Millis(2_002), WorkerIndex(0), InterestSeq(4), &[added("d")]);
+    exchange.on_changed(Millis(2_002), WorkerIndex(0), InterestSeq(4), &[added("d")]);
     assert!(!is_confirmed(&exchange.take_actions(), 4), "it counts again");
 }
 
 #[test]
 fn acknowledgements_from_an_earlier_link_are_ignored() {
     let mut exchange = linked();
-    exchange.link_down(PEER);
-    assert!(exchange.link_up(PEER, true));
-    exchange.changed(Millis(0), WorkerIndex(0), InterestSeq(1), &[added("a")]);
+    exchange.on_link_down(PEER);
+    assert!(exchange.on_link_up(PEER, true));
+    exchange.on_changed(Millis(0), WorkerIndex(0), InterestSeq(1), &[added("a")]);
     exchange.take_actions();
     exchange.handle(PEER, InterestMessage::Acknowledge { epoch: 1, seq: 9 });
     assert_eq!(exchange.take_actions(), []);
@@ -154,11 +154,11 @@ fn a_peers_filters_are_acknowledged_when_the_workers_route_by_them() {
     };
     exchange.handle(PEER, snapshot(5, &["a", "b"]));
     assert_eq!(exchange.take_actions().len(), 1);
-    exchange.applied(WorkerIndex(0), 1);
+    exchange.on_applied(WorkerIndex(0), 1);
     assert_eq!(exchange.take_actions(), []);
-    assert!(!exchange.is_heard(PEER));
-    exchange.applied(WorkerIndex(1), 1);
-    assert!(exchange.is_heard(PEER));
+    assert!(!exchange.has_all_filters(PEER));
+    exchange.on_applied(WorkerIndex(1), 1);
+    assert!(exchange.has_all_filters(PEER));
     let message = InterestMessage::Acknowledge { epoch: 5, seq: 4 };
     assert_eq!(exchange.take_actions(), [InterestAction::ToPeer { node: PEER, message }]);
 
@@ -209,9 +209,9 @@ fn a_lost_peer_stays_routed_for_the_grace_period_and_its_number_is_then_reused()
         groups: Vec::new(),
     };
     exchange.handle(PEER, hello(1));
-    exchange.applied(WorkerIndex(0), 1);
+    exchange.on_applied(WorkerIndex(0), 1);
     exchange.take_actions();
-    exchange.silent(Millis(0), PEER);
+    exchange.on_inbound_lost(Millis(0), PEER);
     exchange.handle_timeout(Millis(GRACE_MILLIS - 1));
     assert_eq!(exchange.take_actions(), []);
     assert_eq!(exchange.next_timeout(), Some(Millis(GRACE_MILLIS)));
@@ -222,11 +222,11 @@ fn a_lost_peer_stays_routed_for_the_grace_period_and_its_number_is_then_reused()
     assert_eq!(exchange.take_actions(), [cleared]);
 
     let other = NodeId(8);
-    assert!(exchange.link_up(other, true));
+    assert!(exchange.on_link_up(other, true));
     let second = Destination::new(FIRST_PEER + 1).unwrap();
     assert_eq!(exchange.node(second), Some(other), "a worker may still mean the old peer");
-    exchange.applied(WorkerIndex(0), 2);
-    assert!(exchange.link_up(NodeId(9), true));
+    exchange.on_applied(WorkerIndex(0), 2);
+    assert!(exchange.on_link_up(NodeId(9), true));
     assert_eq!(exchange.node(peer), Some(NodeId(9)));
 }
 
@@ -235,10 +235,10 @@ fn large_sets_travel_in_parts() {
     let mut exchange = exchange(1);
     let filters: Vec<InterestChange> =
         (0..40u32).map(|n| added(&format!("{n}/{}", "x".repeat(30_000)))).collect();
-    exchange.changed(Millis(0), WorkerIndex(0), InterestSeq(1), &filters);
+    exchange.on_changed(Millis(0), WorkerIndex(0), InterestSeq(1), &filters);
     exchange.take_actions();
-    assert!(exchange.link_up(PEER, false));
-    while exchange.has_steps() {
+    assert!(exchange.on_link_up(PEER, false));
+    while exchange.has_pending_work() {
         exchange.step(|_| true);
     }
     let mut peer = InterestGossip::new(1, FIRST_PEER, 0, 1);
@@ -259,12 +259,12 @@ fn shared(connected: u32) -> InterestChange {
 #[test]
 fn peers_get_total_member_counts_and_workers_get_per_worker_counts() {
     let mut exchange = exchange(2);
-    assert!(exchange.link_up(PEER, true));
+    assert!(exchange.on_link_up(PEER, true));
     exchange.take_actions();
     let mut told = Vec::new();
     for (seq, worker, connected) in [(1, 0, 2), (1, 1, 1), (2, 0, 0)] {
         let changes = [shared(connected)];
-        exchange.changed(Millis(0), WorkerIndex(worker), InterestSeq(seq), &changes);
+        exchange.on_changed(Millis(0), WorkerIndex(worker), InterestSeq(seq), &changes);
         for action in exchange.take_actions() {
             match action {
                 InterestAction::ToPeer {
@@ -275,14 +275,14 @@ fn peers_get_total_member_counts_and_workers_get_per_worker_counts() {
                 InterestAction::ToWorkers { except, changes, .. } => {
                     assert_eq!(except, Some(WorkerIndex(worker)));
                     let destination = Destination::new(worker).unwrap();
-                    assert_eq!(*changes, [shared(connected).at(destination, None)]);
+                    assert_eq!(*changes, [shared(connected).to_remote(destination, None)]);
                 }
                 other => panic!("{other:?}"),
             }
         }
     }
     assert_eq!(told, [shared(2), shared(3), shared(1)]);
-    assert_eq!(exchange.member("$share/g/t", 5, QoS::AtLeastOnce), Some((WorkerIndex(1), 0)));
+    assert_eq!(exchange.find_member("$share/g/t", 5, QoS::AtLeastOnce), Some((WorkerIndex(1), 0)));
 }
 
 /// The workers' current updates about the peer's groups.
@@ -308,12 +308,12 @@ fn a_peer_that_cannot_be_reached_has_no_members_until_it_can() {
         InterestMessage::Snapshot { epoch, seq, first, last, filters, filters_qos0, groups };
     exchange.handle(PEER, snapshot);
     let filter = RemoteInterest::Added(peer, Arc::from("a"));
-    assert_eq!(of_peer(&mut exchange), [filter, shared(1).at(peer, Some(PEER))]);
-    exchange.link_down(PEER);
+    assert_eq!(of_peer(&mut exchange), [filter, shared(1).to_remote(peer, Some(PEER))]);
+    exchange.on_link_down(PEER);
     assert_eq!(of_peer(&mut exchange), [RemoteInterest::SharedCleared(peer)]);
     let changes = vec![shared(2), added("b")];
     exchange.handle(PEER, InterestMessage::Delta { epoch, seq: 1, changes });
     assert_eq!(of_peer(&mut exchange), [RemoteInterest::Added(peer, Arc::from("b"))]);
-    assert!(exchange.link_up(PEER, true));
-    assert_eq!(of_peer(&mut exchange), [shared(2).at(peer, Some(PEER))]);
+    assert!(exchange.on_link_up(PEER, true));
+    assert_eq!(of_peer(&mut exchange), [shared(2).to_remote(peer, Some(PEER))]);
 }

@@ -21,7 +21,7 @@ pub(super) struct NodeGroups {
 struct Group {
     /// Sorted by worker, omitting those without members.
     workers: Vec<(WorkerIndex, SharedMembers)>,
-    stuck_to: Option<WorkerIndex>,
+    sticky_worker: Option<WorkerIndex>,
 }
 
 impl Group {
@@ -31,7 +31,7 @@ impl Group {
 
     fn connected(&self, worker: WorkerIndex, qos: QoS) -> u32 {
         let mut workers = self.workers.iter().filter(|(known, _)| *known == worker);
-        workers.next().map_or(0, |(_, members)| connected(*members, qos))
+        workers.next().map_or(0, |(_, members)| connected_count(*members, qos))
     }
 
     /// The worker with the member at this position, and the position there.
@@ -87,7 +87,7 @@ impl NodeGroups {
 
     /// Maps a member's position on this node to a worker and a position there, preferring connected
     /// members.
-    pub(super) fn member(
+    pub(super) fn find_member(
         &mut self,
         filter: &str,
         position: u32,
@@ -99,15 +99,15 @@ impl NodeGroups {
             return group.locate(position, |members| members.in_memory());
         }
         if self.is_sticky
-            && let Some(worker) = group.stuck_to
+            && let Some(worker) = group.sticky_worker
             && let Some(position) = position.checked_rem(group.connected(worker, qos))
         {
             return Some((worker, position));
         }
         let place = group
-            .locate(position, |members| connected(*members, qos))
+            .locate(position, |members| connected_count(*members, qos))
             .or_else(|| group.locate(position, |members| members.offline))?;
-        group.stuck_to = Some(place.0);
+        group.sticky_worker = Some(place.0);
         Some(place)
     }
 
@@ -120,7 +120,7 @@ impl NodeGroups {
 }
 
 /// The connected members that get messages of this QoS from engines.
-const fn connected(members: SharedMembers, qos: QoS) -> u32 {
+const fn connected_count(members: SharedMembers, qos: QoS) -> u32 {
     match qos {
         QoS::AtMostOnce => members.connected,
         _ => members.live(),
@@ -147,30 +147,30 @@ mod tests {
     fn positions_run_over_the_connected_members_of_all_workers() {
         let (mut groups, filter) = groups();
         let places: Vec<_> =
-            (0..4).map(|at| groups.member(&filter, at, QoS::AtLeastOnce).unwrap()).collect();
+            (0..4).map(|at| groups.find_member(&filter, at, QoS::AtLeastOnce).unwrap()).collect();
         let worker = |worker, at| (WorkerIndex(worker), at);
         assert_eq!(places, [worker(0, 0), worker(0, 1), worker(2, 0), worker(0, 0)]);
         groups.set(WorkerIndex(0), &filter, SharedMembers::NONE);
         groups.set(WorkerIndex(2), &filter, members(0, 1));
         assert_eq!(
-            groups.member(&filter, 3, QoS::AtLeastOnce),
+            groups.find_member(&filter, 3, QoS::AtLeastOnce),
             Some(worker(2, 0)),
             "nobody is connected"
         );
         assert_eq!(groups.set(WorkerIndex(5), &filter, SharedMembers::NONE), None);
         groups.set(WorkerIndex(1), &filter, SharedMembers::NONE);
         groups.set(WorkerIndex(2), &filter, SharedMembers::NONE);
-        assert_eq!((groups.member(&filter, 0, QoS::AtLeastOnce), groups.len()), (None, 0));
+        assert_eq!((groups.find_member(&filter, 0, QoS::AtLeastOnce), groups.len()), (None, 0));
     }
 
     #[test]
     fn a_sticky_group_stays_with_its_worker_until_that_has_no_connected_member() {
         let (mut groups, filter) = groups();
         groups.set_sticky(true);
-        assert_eq!(groups.member(&filter, 2, QoS::AtLeastOnce).unwrap().0, WorkerIndex(2));
+        assert_eq!(groups.find_member(&filter, 2, QoS::AtLeastOnce).unwrap().0, WorkerIndex(2));
         groups.set(WorkerIndex(1), &filter, members(9, 0));
-        assert_eq!(groups.member(&filter, 2, QoS::AtLeastOnce).unwrap().0, WorkerIndex(2));
+        assert_eq!(groups.find_member(&filter, 2, QoS::AtLeastOnce).unwrap().0, WorkerIndex(2));
         groups.set(WorkerIndex(2), &filter, members(0, 2));
-        assert_eq!(groups.member(&filter, 2, QoS::AtLeastOnce).unwrap().0, WorkerIndex(1));
+        assert_eq!(groups.find_member(&filter, 2, QoS::AtLeastOnce).unwrap().0, WorkerIndex(1));
     }
 }

@@ -23,9 +23,9 @@ struct Peer {
     stage: Stage,
     known: PeerFilters,
     /// Whether the peer has completed a snapshot since it last timed out.
-    has_told: bool,
+    has_snapshot: bool,
     /// When the filters expire, unless the peer sends a message first.
-    gone_at: Option<Millis>,
+    expires_at: Option<Millis>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -64,7 +64,7 @@ pub(super) struct SnapshotPart {
 
 impl Inbound {
     /// Applies a snapshot part. The last part also scans the first `slice` filters for stale ones.
-    pub(super) fn snapshot(
+    pub(super) fn apply_snapshot_part(
         &mut self,
         node: NodeId,
         part: SnapshotPart,
@@ -80,13 +80,13 @@ impl Inbound {
             return PeerUpdate::Nothing;
         }
         let Stage::Parts(parts) = peer.stage else { return PeerUpdate::Missed };
-        peer.gone_at = None;
+        peer.expires_at = None;
         changes.retain(|change| peer.known.apply(change));
         if !last {
             peer.stage = Stage::Parts(parts + 1);
             return PeerUpdate::Part { changes };
         }
-        (peer.stage, peer.has_told) = (Stage::Complete(seq), true);
+        (peer.stage, peer.has_snapshot) = (Stage::Complete(seq), true);
         let ended = peer.known.end_round();
         let removed = peer.known.sweep(slice);
         PeerUpdate::Changed {
@@ -95,7 +95,7 @@ impl Inbound {
         }
     }
 
-    pub(super) fn delta(
+    pub(super) fn apply_delta(
         &mut self,
         node: NodeId,
         epoch: u64,
@@ -114,30 +114,30 @@ impl Inbound {
         PeerUpdate::Changed { seq, changes }
     }
 
-    pub(super) fn link_accepted(&mut self, node: NodeId) {
+    pub(super) fn on_link_accepted(&mut self, node: NodeId) {
         if let Some(peer) = self.peers.get_mut(&node) {
             peer.has_new_link = true;
         }
     }
 
     /// Starts the grace period of a disconnected peer.
-    pub(super) fn silent(&mut self, node: NodeId, gone_at: Millis) {
+    pub(super) fn start_grace_period(&mut self, node: NodeId, gone_at: Millis) {
         if let Some(peer) = self.peers.get_mut(&node) {
-            peer.gone_at = Some(gone_at);
+            peer.expires_at = Some(gone_at);
         }
     }
 
     pub(super) fn next_timeout(&self) -> Option<Millis> {
-        self.peers.values().filter_map(|peer| peer.gone_at).min()
+        self.peers.values().filter_map(|peer| peer.expires_at).min()
     }
 
     /// Marks the filters of timed-out peers as stale, and returns those peers.
-    pub(super) fn take_gone(&mut self, now: Millis) -> Vec<NodeId> {
+    pub(super) fn take_timed_out(&mut self, now: Millis) -> Vec<NodeId> {
         let mut gone = Vec::new();
         for (node, peer) in &mut self.peers {
-            if peer.gone_at.take_if(|at| *at <= now).is_some() {
+            if peer.expires_at.take_if(|at| *at <= now).is_some() {
                 // Keep the epoch, so that older messages still in flight are ignored.
-                (peer.stage, peer.has_told) = (Stage::Gone, false);
+                (peer.stage, peer.has_snapshot) = (Stage::Gone, false);
                 peer.known.begin_round();
                 peer.known.end_round();
                 gone.push(*node);
@@ -147,7 +147,7 @@ impl Inbound {
     }
 
     /// A peer that may have stale filters.
-    pub(super) fn unswept(&self) -> Option<NodeId> {
+    pub(super) fn next_to_sweep(&self) -> Option<NodeId> {
         self.peers.iter().find(|(_, peer)| peer.known.is_sweeping()).map(|(node, _)| *node)
     }
 
@@ -168,7 +168,7 @@ impl Inbound {
     }
 
     /// The epoch of the snapshot in progress, and the number of parts received.
-    pub(super) fn parts(&self, node: NodeId) -> Option<(u64, u64)> {
+    pub(super) fn snapshot_progress(&self, node: NodeId) -> Option<(u64, u64)> {
         let peer = self.peers.get(&node)?;
         let Stage::Parts(parts) = peer.stage else { return None };
         Some((peer.epoch, parts))
@@ -176,7 +176,8 @@ impl Inbound {
 
     /// Whether the peer's snapshot is incomplete, with no earlier set to use meanwhile.
     pub(super) fn is_partial(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_some_and(|peer| !peer.has_told) && self.parts(node).is_some()
+        self.peers.get(&node).is_some_and(|peer| !peer.has_snapshot)
+            && self.snapshot_progress(node).is_some()
     }
 
     /// A peer's current filters, each with its QoS 0-only flag.

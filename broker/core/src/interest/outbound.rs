@@ -20,7 +20,7 @@ pub(super) struct Outbound {
     /// How many filters each worker holds.
     by_worker: [usize; 64],
     /// Filters in one part of a snapshot.
-    pub(super) slice: usize,
+    pub(super) batch_size: usize,
     seq: u64,
     last_epoch: u64,
     peers: BTreeMap<NodeId, Peer>,
@@ -39,7 +39,7 @@ struct Holders {
 
 impl Holders {
     /// The node's combined interest in the filter.
-    fn change(&self, filter: &Arc<str>) -> InterestChange {
+    fn combined_interest(&self, filter: &Arc<str>) -> InterestChange {
         let filter = Arc::clone(filter);
         match self {
             Self { all: 0, .. } => InterestChange::Removed(filter),
@@ -58,7 +58,7 @@ struct Peer {
     /// Whether the peer acknowledges each snapshot part.
     is_paced: bool,
     /// Present until the snapshot and its buffered changes are sent.
-    telling: Option<SnapshotSender>,
+    snapshot_sender: Option<SnapshotSender>,
 }
 
 impl Set for Outbound {
@@ -81,7 +81,7 @@ impl Outbound {
             filters: BTreeMap::new(),
             groups: NodeGroups::default(),
             by_worker: [0; 64],
-            slice: SLICE_FILTERS_MAX,
+            batch_size: SLICE_FILTERS_MAX,
             seq: 0,
             last_epoch: first_epoch,
             peers: BTreeMap::new(),
@@ -102,7 +102,7 @@ impl Outbound {
     }
 
     /// Applies a worker's changes, and returns the messages for each connected peer.
-    pub(super) fn change(
+    pub(super) fn apply_changes(
         &mut self,
         worker: WorkerIndex,
         changes: &[InterestChange],
@@ -115,49 +115,51 @@ impl Outbound {
             bytes += change.filter().len();
             delta.push(change);
             if bytes >= MESSAGE_BYTES_SOFT_MAX {
-                self.tell_peers(std::mem::take(&mut delta), &mut messages);
+                self.send_to_peers(std::mem::take(&mut delta), &mut messages);
                 bytes = 0;
             }
         }
         if !delta.is_empty() || changes.is_empty() {
-            self.tell_peers(delta, &mut messages);
+            self.send_to_peers(delta, &mut messages);
         }
         messages
     }
 
     /// Registers a connected peer, and returns the first snapshot part.
-    pub(super) fn link_up(&mut self, node: NodeId, is_paced: bool) -> Vec<InterestMessage> {
+    pub(super) fn on_link_up(&mut self, node: NodeId, is_paced: bool) -> Vec<InterestMessage> {
         let is_awaited = self.peers.get(&node).is_none_or(|peer| peer.is_awaited);
-        let peer = Peer { epoch: 0, acknowledged: None, is_awaited, is_paced, telling: None };
+        let peer =
+            Peer { epoch: 0, acknowledged: None, is_awaited, is_paced, snapshot_sender: None };
         self.peers.insert(node, peer);
-        self.snapshot(node)
+        self.start_snapshot(node)
     }
 
     /// Starts a snapshot under a new epoch, and returns its first part.
-    pub(super) fn snapshot(&mut self, node: NodeId) -> Vec<InterestMessage> {
+    pub(super) fn start_snapshot(&mut self, node: NodeId) -> Vec<InterestMessage> {
         if let Some(peer) = self.peers.get_mut(&node) {
             self.last_epoch += 1;
             (peer.epoch, peer.acknowledged) = (self.last_epoch, None);
-            peer.telling = Some(SnapshotSender::new(peer.epoch, self.seq, peer.is_paced));
+            peer.snapshot_sender = Some(SnapshotSender::new(peer.epoch, self.seq, peer.is_paced));
         }
-        self.tell_more(node)
+        self.next_batch(node)
     }
 
     /// The peers that are ready for more of their snapshot.
-    pub(super) fn untold(&self) -> impl Iterator<Item = NodeId> {
-        let is_ready = |peer: &Peer| peer.telling.as_ref().is_some_and(SnapshotSender::may_go_on);
+    pub(super) fn peers_ready_for_more(&self) -> impl Iterator<Item = NodeId> {
+        let is_ready =
+            |peer: &Peer| peer.snapshot_sender.as_ref().is_some_and(SnapshotSender::can_send_more);
         self.peers.iter().filter(move |(_, peer)| is_ready(peer)).map(|(node, _)| *node)
     }
 
     /// The next batch of a peer's snapshot, or of the buffered changes.
-    pub(super) fn tell_more(&mut self, node: NodeId) -> Vec<InterestMessage> {
-        let telling = self.peers.get_mut(&node).and_then(|peer| peer.telling.take());
+    pub(super) fn next_batch(&mut self, node: NodeId) -> Vec<InterestMessage> {
+        let telling = self.peers.get_mut(&node).and_then(|peer| peer.snapshot_sender.take());
         let Some(mut telling) = telling else { return Vec::new() };
-        let mut messages = telling.next(self, self.slice);
+        let mut messages = telling.next_batch(self, self.batch_size);
         let Some(peer) = self.peers.get_mut(&node) else { return messages };
         if !telling.is_done() {
-            peer.telling = Some(telling);
-        } else if telling.is_end_awaited() {
+            peer.snapshot_sender = Some(telling);
+        } else if telling.peer_awaits_end() {
             // The peer stops forwarding everything, so it must know each later change before its SUBACK.
             peer.is_awaited = true;
             messages.push(InterestMessage::CaughtUp { epoch: peer.epoch });
@@ -166,10 +168,10 @@ impl Outbound {
     }
 
     /// Records that a peer has acknowledged `parts` snapshot parts in this epoch.
-    pub(super) fn taken(&mut self, node: NodeId, epoch: u64, parts: u64) {
+    pub(super) fn on_parts_acked(&mut self, node: NodeId, epoch: u64, parts: u64) {
         let peer = self.peers.get_mut(&node).filter(|peer| peer.epoch == epoch);
-        if let Some(telling) = peer.and_then(|peer| peer.telling.as_mut()) {
-            telling.taken(parts);
+        if let Some(telling) = peer.and_then(|peer| peer.snapshot_sender.as_mut()) {
+            telling.on_parts_acked(parts);
         }
     }
 
@@ -178,17 +180,17 @@ impl Outbound {
         self.peers.get(&node).is_some_and(|peer| peer.is_paced)
     }
 
-    pub(super) fn link_down(&mut self, node: NodeId) {
+    pub(super) fn on_link_down(&mut self, node: NodeId) {
         self.peers.remove(&node);
     }
 
     /// Whether `epoch` is the current epoch for this peer.
-    pub(super) fn is_current(&self, node: NodeId, epoch: u64) -> bool {
+    pub(super) fn is_current_epoch(&self, node: NodeId, epoch: u64) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.epoch == epoch)
     }
 
     /// Records an acknowledgement up to `seq`. A timed-out peer is awaited again once caught up.
-    pub(super) fn acknowledged(&mut self, node: NodeId, epoch: u64, seq: u64) {
+    pub(super) fn on_acknowledged(&mut self, node: NodeId, epoch: u64, seq: u64) {
         let newest = self.seq;
         if let Some(peer) = self.peers.get_mut(&node).filter(|peer| peer.epoch == epoch) {
             peer.acknowledged = peer.acknowledged.max(Some(seq));
@@ -197,12 +199,12 @@ impl Outbound {
     }
 
     /// Whether every awaited peer has acknowledged `seq`.
-    pub(super) fn is_known(&self, seq: u64) -> bool {
+    pub(super) fn is_acked_by_all(&self, seq: u64) -> bool {
         self.peers.values().all(|peer| !peer.is_awaited || peer.acknowledged >= Some(seq))
     }
 
     /// Stops waiting for the peers that have not acknowledged `seq`, and returns them.
-    pub(super) fn give_up(&mut self, seq: u64) -> Vec<NodeId> {
+    pub(super) fn stop_awaiting(&mut self, seq: u64) -> Vec<NodeId> {
         let mut given_up = Vec::new();
         for (node, peer) in &mut self.peers {
             if peer.is_awaited && peer.acknowledged < Some(seq) {
@@ -220,23 +222,23 @@ impl Outbound {
         match change {
             InterestChange::Added(filter) | InterestChange::AddedQoS0(filter) => {
                 let holders = self.filters.entry(Arc::clone(filter)).or_default();
-                let before = holders.change(filter);
+                let before = holders.combined_interest(filter);
                 self.by_worker[number] += usize::from(holders.all & bit == 0);
                 holders.all |= bit;
                 match change {
                     InterestChange::AddedQoS0(_) => holders.above_qos0 &= !bit,
                     _ => holders.above_qos0 |= bit,
                 }
-                let after = holders.change(filter);
+                let after = holders.combined_interest(filter);
                 (after != before).then_some(after)
             }
             InterestChange::Removed(filter) => {
                 let holders = self.filters.get_mut(filter)?;
-                let before = holders.change(filter);
+                let before = holders.combined_interest(filter);
                 self.by_worker[number] -= usize::from(holders.all & bit != 0);
                 holders.all &= !bit;
                 holders.above_qos0 &= !bit;
-                let after = holders.change(filter);
+                let after = holders.combined_interest(filter);
                 if holders.all == 0 {
                     self.filters.remove(filter);
                 }
@@ -249,7 +251,7 @@ impl Outbound {
         }
     }
 
-    fn tell_peers(
+    fn send_to_peers(
         &mut self,
         changes: Vec<InterestChange>,
         messages: &mut Vec<(NodeId, InterestMessage)>,
@@ -258,13 +260,15 @@ impl Outbound {
         let (seq, mut overfull) = (self.seq, Vec::new());
         for (node, peer) in &mut self.peers {
             let (epoch, changes) = (peer.epoch, changes.clone());
-            match &mut peer.telling {
+            match &mut peer.snapshot_sender {
                 None => messages.push((*node, InterestMessage::Delta { epoch, seq, changes })),
-                Some(telling) => overfull.extend((!telling.keep(seq, changes)).then_some(*node)),
+                Some(telling) => {
+                    overfull.extend((!telling.buffer_changes(seq, changes)).then_some(*node))
+                }
             }
         }
         for node in overfull {
-            messages.extend(self.snapshot(node).into_iter().map(|message| (node, message)));
+            messages.extend(self.start_snapshot(node).into_iter().map(|message| (node, message)));
         }
     }
 }

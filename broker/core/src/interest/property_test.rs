@@ -38,10 +38,10 @@ impl World {
     fn apply(&mut self, step: &Step) {
         match *step {
             Step::Want { node, worker, filter, wanted } => {
-                self.want(NodeId(node), worker, filter, wanted);
+                self.set_interest(NodeId(node), worker, filter, wanted);
             }
             Step::Share { node, worker, group, connected, offline } => {
-                self.share(
+                self.set_group(
                     NodeId(node),
                     worker,
                     group,
@@ -49,7 +49,7 @@ impl World {
                 );
             }
             Step::Deliver(from, to) => drop(self.deliver(NodeId(from), NodeId(to))),
-            Step::Work(node, worker) => drop(self.work(NodeId(node), worker)),
+            Step::Work(node, worker) => drop(self.step_worker(NodeId(node), worker)),
             Step::Slice(node) => drop(self.step(NodeId(node))),
             Step::Break(a, b) => self.break_link(NodeId(a), NodeId(b)),
             Step::Repair(a, b) => self.repair_link(NodeId(a), NodeId(b)),
@@ -100,11 +100,11 @@ proptest! {
             world.may_give_up = true;
         }
         world.repair_all();
-        world.settle();
+        world.run_until_idle();
         for at in world.ids() {
             for of in world.ids().into_iter().filter(|of| *of != at) {
-                let wanted = world.wanted(of);
-                prop_assert_eq!(&world.known(at, of), &wanted);
+                let wanted = world.actual_interest(of);
+                prop_assert_eq!(&world.known_interest(at, of), &wanted);
                 let destination = world.destination(at, of).unwrap();
                 for worker in &world.nodes[&at].workers {
                     let routed = worker.table.get(&destination).cloned().unwrap_or_default();
@@ -129,6 +129,6 @@ proptest! {
             world.apply(step);
         }
         world.repair_all();
-        world.settle();
+        world.run_until_idle();
     }
 }

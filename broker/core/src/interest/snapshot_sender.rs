@@ -36,7 +36,7 @@ pub(super) struct SnapshotSender {
     filters: Option<Cursor>,
     sent: u64,
     /// Acknowledged parts; `None` if the peer's version does not acknowledge them.
-    taken: Option<u64>,
+    acked_parts: Option<u64>,
     /// Changes since the first part, with their numbers.
     waiting: VecDeque<(u64, Vec<InterestChange>)>,
     waiting_bytes: usize,
@@ -50,27 +50,29 @@ impl SnapshotSender {
             groups: Some(Bound::Unbounded),
             filters: Some(Bound::Unbounded),
             sent: 0,
-            taken: is_paced.then_some(0),
+            acked_parts: is_paced.then_some(0),
             waiting: VecDeque::new(),
             waiting_bytes: 0,
         }
     }
 
     /// Buffers changes until the last part is sent. Returns false on overflow.
-    pub(super) fn keep(&mut self, seq: u64, changes: Vec<InterestChange>) -> bool {
-        self.waiting_bytes += memory(&changes);
+    pub(super) fn buffer_changes(&mut self, seq: u64, changes: Vec<InterestChange>) -> bool {
+        self.waiting_bytes += memory_bytes(&changes);
         self.waiting.push_back((seq, changes));
         self.waiting_bytes <= WAITING_BYTES_MAX
     }
 
-    pub(super) fn taken(&mut self, parts: u64) {
-        self.taken = self.taken.map(|taken| taken.max(parts));
+    pub(super) fn on_parts_acked(&mut self, parts: u64) {
+        self.acked_parts = self.acked_parts.map(|taken| taken.max(parts));
     }
 
     /// Whether the peer is ready for more.
-    pub(super) fn may_go_on(&self) -> bool {
+    pub(super) fn can_send_more(&self) -> bool {
         self.filters.is_none()
-            || self.taken.is_none_or(|taken| self.sent.saturating_sub(taken) < PARTS_IN_FLIGHT_MAX)
+            || self
+                .acked_parts
+                .is_none_or(|taken| self.sent.saturating_sub(taken) < PARTS_IN_FLIGHT_MAX)
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -78,21 +80,21 @@ impl SnapshotSender {
     }
 
     /// Whether the peer forwards everything until it is told that it has caught up.
-    pub(super) const fn is_end_awaited(&self) -> bool {
-        self.sent > 1 && self.taken.is_some()
+    pub(super) const fn peer_awaits_end(&self) -> bool {
+        self.sent > 1 && self.acked_parts.is_some()
     }
 
     /// The next part, or after the last one the next changes: about `slice` filters.
-    pub(super) fn next(&mut self, set: &impl Set, slice: usize) -> Vec<InterestMessage> {
+    pub(super) fn next_batch(&mut self, set: &impl Set, slice: usize) -> Vec<InterestMessage> {
         let mut budget = Budget { filters: slice, bytes: MESSAGE_BYTES_SOFT_MAX };
         if self.filters.is_some() {
-            return vec![self.part(set, &mut budget)];
+            return vec![self.next_part(set, &mut budget)];
         }
         let mut messages = Vec::new();
         while !budget.is_spent()
             && let Some((seq, changes)) = self.waiting.pop_front()
         {
-            let bytes = memory(&changes);
+            let bytes = memory_bytes(&changes);
             self.waiting_bytes -= bytes;
             budget.spend(changes.len().max(1), bytes);
             messages.push(InterestMessage::Delta { epoch: self.epoch, seq, changes });
@@ -101,7 +103,7 @@ impl SnapshotSender {
     }
 
     /// Groups are sent first, because the peer's forward-everything fallback excludes them.
-    fn part(&mut self, set: &impl Set, budget: &mut Budget) -> InterestMessage {
+    fn next_part(&mut self, set: &impl Set, budget: &mut Budget) -> InterestMessage {
         let (mut filters, mut filters_qos0, mut groups) = (Vec::new(), Vec::new(), Vec::new());
         if let Some(from) = self.groups.take() {
             self.groups = budget.take(set.groups_from(from), |filter, members| {
@@ -156,7 +158,7 @@ impl Budget {
     }
 }
 
-fn memory(changes: &[InterestChange]) -> usize {
+fn memory_bytes(changes: &[InterestChange]) -> usize {
     let texts: usize = changes.iter().map(|change| change.filter().len()).sum();
     size_of::<(u64, Vec<InterestChange>)>() + size_of_val(changes) + texts
 }

@@ -50,13 +50,13 @@ impl FilterTable {
 
     /// Whether the table includes local workers' filters. A single worker does not need them.
     #[must_use]
-    pub fn holds_workers(&self) -> bool {
+    pub fn includes_workers(&self) -> bool {
         self.readers.len() > 1
     }
 
     /// The destinations interested in a topic, possibly including the calling `worker`.
     #[must_use]
-    pub fn wanting(&self, worker: u8, topic: &str) -> Interested {
+    pub fn interested_in(&self, worker: u8, topic: &str) -> Interested {
         let mut found = Interested::default();
         let reader = self.readers.get(usize::from(worker)).unwrap_or(&self.readers[0]);
         if let Some(filters) = &*reader.lock() {
@@ -70,7 +70,7 @@ impl FilterTable {
 
     /// Applies filter additions and removals. Workers block on cache misses meanwhile.
     pub fn apply(&self, changes: &[RemoteInterest]) {
-        if !changes.iter().any(RemoteInterest::is_of_one_filter) {
+        if !changes.iter().any(RemoteInterest::is_single_filter) {
             return;
         }
         let mut locks: Vec<_> = self.readers.iter().map(Reader::lock).collect();

@@ -40,7 +40,7 @@ pub(super) struct Wants {
 }
 
 impl Wants {
-    pub(super) fn share(&mut self, group: &Arc<str>, members: SharedMembers) {
+    pub(super) fn set_group(&mut self, group: &Arc<str>, members: SharedMembers) {
         if members == SharedMembers::NONE {
             self.groups.remove(group);
         } else {
@@ -49,7 +49,7 @@ impl Wants {
     }
 
     /// Whether `other` covers all of this interest.
-    pub(super) fn is_heard_by(&self, other: &Self) -> bool {
+    pub(super) fn is_covered_by(&self, other: &Self) -> bool {
         self.filters.iter().all(|(filter, wanted)| other.filters.get(filter) >= Some(wanted))
             && self.groups.keys().all(|group| other.groups.contains_key(group))
     }
@@ -70,8 +70,8 @@ pub(super) struct Worker {
 
 impl Worker {
     /// Looks a filter up in the node's table again.
-    fn renew(&mut self, table: &FilterTable, filter: &str) {
-        let wanting = table.wanting(0, filter);
+    fn refresh_filter(&mut self, table: &FilterTable, filter: &str) {
+        let wanting = table.interested_in(0, filter);
         for destination in
             (0..WORKERS).chain(FIRST_PEER..FIRST_PEER + 8).filter_map(Destination::new)
         {
@@ -84,13 +84,13 @@ impl Worker {
         }
     }
 
-    fn take_in(&mut self, table: &FilterTable, change: &RemoteInterest) {
+    fn apply_change(&mut self, table: &FilterTable, change: &RemoteInterest) {
         match change {
             RemoteInterest::Added(_, filter)
             | RemoteInterest::AddedQoS0(_, filter)
-            | RemoteInterest::Removed(_, filter) => return self.renew(table, filter),
+            | RemoteInterest::Removed(_, filter) => return self.refresh_filter(table, filter),
             RemoteInterest::Shared { destination, filter, members, .. } => {
-                return self.table.entry(*destination).or_default().share(filter, *members);
+                return self.table.entry(*destination).or_default().set_group(filter, *members);
             }
             RemoteInterest::SharedCleared(destination) => {
                 self.table.entry(*destination).or_default().groups.clear();
@@ -103,12 +103,12 @@ impl Worker {
             RemoteInterest::Unknown(destination, false) => drop(self.unknown.remove(destination)),
             RemoteInterest::Many => {}
         }
-        (0..FILTERS).for_each(|filter| self.renew(table, &format!("f/{filter}")));
+        (0..FILTERS).for_each(|filter| self.refresh_filter(table, &format!("f/{filter}")));
     }
 }
 
 pub(super) struct Node {
-    pub(super) exchange: InterestGossip,
+    pub(super) gossip: InterestGossip,
     pub(super) workers: Vec<Worker>,
 }
 
@@ -128,7 +128,7 @@ fn link(a: NodeId, b: NodeId) -> (NodeId, NodeId) {
 impl World {
     pub(super) fn new(slice: usize) -> Self {
         let node = |id| Node {
-            exchange: InterestGossip::new(WORKERS, FIRST_PEER, id * 1_000, 1).with_slice(slice),
+            gossip: InterestGossip::new(WORKERS, FIRST_PEER, id * 1_000, 1).with_batch_size(slice),
             workers: (0..WORKERS).map(|_| Worker::default()).collect(),
         };
         let mut world = Self {
@@ -155,8 +155,8 @@ impl World {
         self.nodes.get_mut(&id).unwrap()
     }
 
-    pub(super) fn collect(&mut self, id: NodeId) {
-        for action in self.node(id).exchange.take_actions() {
+    pub(super) fn collect_actions(&mut self, id: NodeId) {
+        for action in self.node(id).gossip.take_actions() {
             match action {
                 InterestAction::ToPeer { node, message } => {
                     let is_new = matches!(
@@ -210,7 +210,7 @@ impl World {
                     known.filters.clone_from(&confirmed.own.filters);
                 }
                 assert!(
-                    confirmed.own.is_heard_by(&known),
+                    confirmed.own.is_covered_by(&known),
                     "{other_id}/{number} does not route {:?} of {id}/{}, but {known:?}",
                     confirmed.own,
                     worker.0
@@ -221,11 +221,17 @@ impl World {
 
     pub(super) fn destination(&self, at: NodeId, of: NodeId) -> Option<Destination> {
         let numbers = (FIRST_PEER..64).filter_map(Destination::new);
-        let exchange = &self.nodes[&at].exchange;
+        let exchange = &self.nodes[&at].gossip;
         numbers.into_iter().find(|number| exchange.node(*number) == Some(of))
     }
 
-    pub(super) fn want(&mut self, id: NodeId, number: u8, filter: usize, wanted: Option<Wanted>) {
+    pub(super) fn set_interest(
+        &mut self,
+        id: NodeId,
+        number: u8,
+        filter: usize,
+        wanted: Option<Wanted>,
+    ) {
         let filter: Arc<str> = Arc::from(format!("f/{filter}"));
         let own = &mut self.node(id).workers[usize::from(number)].own;
         let earlier = match wanted {
@@ -237,9 +243,15 @@ impl World {
         }
     }
 
-    pub(super) fn share(&mut self, id: NodeId, number: u8, group: usize, members: SharedMembers) {
+    pub(super) fn set_group(
+        &mut self,
+        id: NodeId,
+        number: u8,
+        group: usize,
+        members: SharedMembers,
+    ) {
         let filter: Arc<str> = Arc::from(format!("$share/g/{group}"));
-        self.node(id).workers[usize::from(number)].own.share(&filter, members);
+        self.node(id).workers[usize::from(number)].own.set_group(&filter, members);
         self.change(id, number, InterestChange::Shared { filter, members });
     }
 
@@ -249,35 +261,35 @@ impl World {
         let worker = &mut node.workers[usize::from(number)];
         worker.seq += 1;
         let seq = InterestSeq(worker.seq);
-        node.exchange.changed(now, WorkerIndex(number), seq, &[change]);
-        self.collect(id);
+        node.gossip.on_changed(now, WorkerIndex(number), seq, &[change]);
+        self.collect_actions(id);
     }
 
     pub(super) fn deliver(&mut self, from: NodeId, to: NodeId) -> bool {
         let Some(message) = self.wires.get_mut(&(from, to)).and_then(VecDeque::pop_front) else {
             return false;
         };
-        self.node(to).exchange.handle(from, message);
-        self.collect(to);
+        self.node(to).gossip.handle(from, message);
+        self.collect_actions(to);
         true
     }
 
-    pub(super) fn work(&mut self, id: NodeId, number: u8) -> bool {
+    pub(super) fn step_worker(&mut self, id: NodeId, number: u8) -> bool {
         let node = self.node(id);
         let worker = &mut node.workers[usize::from(number)];
         let Some((update, changes)) = worker.inbox.pop_front() else { return false };
         for change in changes.iter() {
-            worker.take_in(node.exchange.table(), change);
+            worker.apply_change(node.gossip.table(), change);
         }
-        node.exchange.applied(WorkerIndex(number), update);
-        self.collect(id);
+        node.gossip.on_applied(WorkerIndex(number), update);
+        self.collect_actions(id);
         true
     }
 
     pub(super) fn step(&mut self, id: NodeId) -> bool {
-        let has_steps = self.node(id).exchange.has_steps();
-        self.node(id).exchange.step(|_| true);
-        self.collect(id);
+        let has_steps = self.node(id).gossip.has_pending_work();
+        self.node(id).gossip.step(|_| true);
+        self.collect_actions(id);
         has_steps
     }
 
@@ -288,9 +300,9 @@ impl World {
         let now = self.now;
         for (a, b) in [(a, b), (b, a)] {
             self.wires.remove(&(a, b));
-            self.node(a).exchange.link_down(b);
-            self.node(a).exchange.silent(now, b);
-            self.collect(a);
+            self.node(a).gossip.on_link_down(b);
+            self.node(a).gossip.on_inbound_lost(now, b);
+            self.collect_actions(a);
         }
     }
 
@@ -299,8 +311,8 @@ impl World {
             return;
         }
         for (a, b) in [(a, b), (b, a)] {
-            assert!(self.node(a).exchange.link_up(b, a != OLD && b != OLD));
-            self.collect(a);
+            assert!(self.node(a).gossip.on_link_up(b, a != OLD && b != OLD));
+            self.collect_actions(a);
         }
     }
 
@@ -317,13 +329,13 @@ impl World {
         let now = self.now;
         for id in self.ids() {
             self.may_give_up = true;
-            self.node(id).exchange.handle_timeout(now);
-            self.collect(id);
+            self.node(id).gossip.handle_timeout(now);
+            self.collect_actions(id);
             self.may_give_up = false;
         }
     }
 
-    pub(super) fn settle(&mut self) {
+    pub(super) fn run_until_idle(&mut self) {
         loop {
             let mut moved = false;
             for a in self.ids() {
@@ -334,7 +346,7 @@ impl World {
                 }
                 moved |= self.step(a);
                 for worker in 0..WORKERS {
-                    while self.work(a, worker) {
+                    while self.step_worker(a, worker) {
                         moved = true;
                     }
                 }
@@ -346,7 +358,7 @@ impl World {
     }
 
     /// A node's interest: the union of its workers' filters, and their summed member counts.
-    pub(super) fn wanted(&self, id: NodeId) -> Wants {
+    pub(super) fn actual_interest(&self, id: NodeId) -> Wants {
         let mut wanted = Wants::default();
         for worker in &self.nodes[&id].workers {
             for (filter, kind) in &worker.own.filters {
@@ -362,8 +374,8 @@ impl World {
     }
 
     /// One node's view of another's interest.
-    pub(super) fn known(&self, at: NodeId, of: NodeId) -> Wants {
-        let exchange = &self.nodes[&at].exchange;
+    pub(super) fn known_interest(&self, at: NodeId, of: NodeId) -> Wants {
+        let exchange = &self.nodes[&at].gossip;
         let groups = exchange.groups(of).map(|(group, members)| (Arc::clone(group), members));
         let filters = exchange.filters(of).map(|(filter, is_qos0)| {
             let kind = if is_qos0 { Wanted::QoS0 } else { Wanted::Everything };

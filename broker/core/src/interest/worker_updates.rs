@@ -17,7 +17,7 @@ impl WorkerUpdates {
     }
 
     /// Numbers an update to all workers but `except`.
-    pub(super) fn send(&mut self, except: Option<WorkerIndex>) -> u64 {
+    pub(super) fn register_update(&mut self, except: Option<WorkerIndex>) -> u64 {
         self.last += 1;
         for (worker, outstanding) in self.outstanding.iter_mut().enumerate() {
             if except.is_none_or(|except| usize::from(except.0) != worker) {
@@ -33,7 +33,7 @@ impl WorkerUpdates {
     }
 
     /// The worker has applied everything that it was sent up to `update`.
-    pub(super) fn applied(&mut self, worker: WorkerIndex, update: u64) {
+    pub(super) fn on_applied(&mut self, worker: WorkerIndex, update: u64) {
         if let Some(outstanding) = self.outstanding.get_mut(usize::from(worker.0)) {
             while outstanding.pop_front_if(|sent| *sent <= update).is_some() {}
         }

@@ -83,7 +83,7 @@ impl Block {
     pub(super) fn push(&self, message: Arc<Message>) -> Result<u16, Arc<Message>> {
         let Content { slots, bodies, .. } = &mut *self.content();
         match bodies {
-            Bodies::Memory(memory) if !memory.is_closed && slots.has_room() => {
+            Bodies::Memory(memory) if !memory.is_closed && slots.has_capacity() => {
                 let cost = message.bytes() as u64 + MESSAGE_COST + SLOT_COST;
                 memory.cost += cost;
                 memory.cached_bytes.fetch_add(cost, Ordering::Relaxed);

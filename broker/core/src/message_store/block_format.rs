@@ -132,7 +132,8 @@ impl Block {
     #[must_use]
     pub fn dead_bytes(&self) -> u64 {
         let slots = &self.content().slots;
-        u64::from(slots.end()) - slots.held().map(|at| slots.span(at).len() as u64).sum::<u64>()
+        u64::from(slots.end())
+            - slots.referenced().map(|at| slots.span(at).len() as u64).sum::<u64>()
     }
 
     /// Encodes the referenced messages. Only one thread at a time may be between this call and
@@ -152,8 +153,8 @@ impl Block {
             Bodies::File(place) => (Vec::new(), Some(place.clone())),
         };
         drop(content);
-        let positions: Vec<usize> = slots.held().collect();
-        let held = slots.only(&positions);
+        let positions: Vec<usize> = slots.referenced().collect();
+        let held = slots.compacted(&positions);
         let table = postcard::to_stdvec(&held.to_form()).map_err(io::Error::other)?;
         let table_bytes = (MESSAGE_HEADER_BYTES + table.len()) as u32;
         let mut bytes = Vec::with_capacity((table_bytes + held.end()) as usize);
@@ -169,15 +170,16 @@ impl Block {
     fn copy_records(&self, place: &InFile, slots: &Slots, out: &mut Vec<u8>) -> io::Result<()> {
         let (mut all, mut result) = (vec![0; slots.end() as usize], Ok(()));
         let is_read = place.file.read_exact_at(&mut all, place.offset).is_ok();
-        for at in slots.held() {
+        for at in slots.referenced() {
             let (number, span, head) = (slots.number(at), slots.span(at), slots.head(at));
             let patch = self.content().patches.get(&number).cloned();
             if let Some(patch) = patch {
                 append(&patch, out);
             } else if is_read && verify(&mut all[span.clone()], head, place.salt(span.start)) {
                 out.extend_from_slice(&all[span]);
-            } else if let Err(error) = place.record(span.start, head).map(|it| out.extend(it)) {
-                self.read_failed(number, place, &error);
+            } else if let Err(error) = place.read_record(span.start, head).map(|it| out.extend(it))
+            {
+                self.record_read_failure(number, place, &error);
                 append_placeholder(head, out);
                 if let Some(Fault::Unreadable(_)) = self.content().fault(number) {
                     result = Err(io::Error::new(io::ErrorKind::ResourceBusy, error));
@@ -192,7 +194,7 @@ impl Block {
         let (offset, table_bytes) = (offset + u64::from(extent.table_bytes), extent.table_bytes);
         let bodies = Bodies::File(InFile { file, offset, table_bytes });
         let mut content = self.content();
-        let slots = content.slots.only(&extent.positions);
+        let slots = content.slots.compacted(&extent.positions);
         content.slots = slots;
         content.patches.retain(|number, _| extent.patched.binary_search(number).is_err());
         if content.faults.iter().all(Option::is_none) {

@@ -27,7 +27,7 @@ impl Cache {
     pub fn oldest(&self) -> Option<Arc<Block>> {
         let mut blocks = lock(&self.blocks);
         loop {
-            match cached(blocks.front()?) {
+            match upgrade_if_cached(blocks.front()?) {
                 None => drop(blocks.pop_front()),
                 found => return found,
             }
@@ -35,7 +35,7 @@ impl Cache {
     }
 }
 
-fn cached(block: &Weak<Block>) -> Option<Arc<Block>> {
+fn upgrade_if_cached(block: &Weak<Block>) -> Option<Arc<Block>> {
     block.upgrade().filter(|block| block.is_in_memory())
 }
 
@@ -49,14 +49,14 @@ impl MessageStore for Cache {
         loop {
             let block = newest.take().unwrap_or_else(|| {
                 if blocks.len() == blocks.capacity() {
-                    blocks.retain(|block| cached(block).is_some());
+                    blocks.retain(|block| upgrade_if_cached(block).is_some());
                 }
                 let block = Block::in_memory(Arc::clone(&self.bytes));
                 blocks.push_back(Arc::downgrade(&block));
                 block
             });
             match block.push(message) {
-                Ok(number) => return StoredMessage::counted(block, number),
+                Ok(number) => return StoredMessage::already_counted(block, number),
                 Err(refused) => message = refused,
             }
         }

@@ -71,7 +71,7 @@ impl InFile {
     }
 
     /// Reads and verifies the record at `start`.
-    pub(super) fn record(&self, start: usize, head: MessageHead) -> io::Result<Vec<u8>> {
+    pub(super) fn read_record(&self, start: usize, head: MessageHead) -> io::Result<Vec<u8>> {
         let mut record = vec![0; head.record_bytes()];
         self.file.read_exact_at(&mut record, self.offset + start as u64)?;
         let is_intact = verify(&mut record, head, self.salt(start));
@@ -90,7 +90,7 @@ impl Block {
     }
 
     /// Records a failed read, and reports it to the file's owner if it is the first.
-    pub(super) fn read_failed(&self, number: u16, place: &InFile, error: &io::Error) {
+    pub(super) fn record_read_failure(&self, number: u16, place: &InFile, error: &io::Error) {
         let mut content = self.content();
         if content.fault(number).is_none() && !content.patches.contains_key(&number) {
             let fault = if is_damage(error) { Fault::Corrupt } else { Fault::Unreadable(0) };
@@ -107,7 +107,7 @@ impl StoredMessage {
         let (mut slots, qos) = (Slots::default(), QoS::AtMostOnce);
         let number =
             slots.push(MessageHead { expires_at: Millis::NEVER, bytes, qos, retain: false });
-        Self::counted(Block::damaged(slots), number)
+        Self::already_counted(Block::damaged(slots), number)
     }
 }
 
@@ -135,13 +135,13 @@ impl<Tag> StoredMessage<Tag> {
     }
 
     /// Reads a damaged message again, because the error may have been transient. Blocks.
-    pub(crate) fn retry(&self) {
+    pub(crate) fn retry_read(&self) {
         let content = self.block.content();
         let Bodies::File(place) = &content.bodies else { return };
         let (place, at) = (place.clone(), content.slots.position(self.number));
         let (start, head) = (content.slots.span(at).start, content.slots.head(at));
         drop(content);
-        let read = place.record(start, head);
+        let read = place.read_record(start, head);
         let mut content = self.block.content();
         let fault = match (read, content.fault(self.number)) {
             (Ok(_), _) => None,
@@ -167,7 +167,7 @@ impl<Tag> StoredMessage<Tag> {
     }
 
     /// Marks a message that no broker has as lost.
-    pub fn give_up(&self) {
+    pub fn mark_lost(&self) {
         self.block.content().set_fault(self.number, Some(Fault::Lost));
     }
 }

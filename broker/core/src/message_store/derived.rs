@@ -52,7 +52,10 @@ impl<S: MessageSource> ReadAt for Records<S> {
 }
 
 /// Returns a handle for each of at most [`DERIVED_MAX`] messages, without building any.
-pub(crate) fn derive(source: impl MessageSource, heads: &[MessageHead]) -> Vec<StoredMessage> {
+pub(crate) fn lazy_handles(
+    source: impl MessageSource,
+    heads: &[MessageHead],
+) -> Vec<StoredMessage> {
     let (mut slots, mut starts) = (Slots::default(), Vec::with_capacity(heads.len()));
     for head in heads {
         starts.push(slots.end().into());
@@ -60,5 +63,7 @@ pub(crate) fn derive(source: impl MessageSource, heads: &[MessageHead]) -> Vec<S
     }
     let place = InFile { file: Arc::new(Records { source, starts }), offset: 0, table_bytes: 0 };
     let block = Block::new(slots, Bodies::File(place));
-    (0..heads.len() as u16).map(|it| StoredMessage::counted(Arc::clone(&block), it)).collect()
+    (0..heads.len() as u16)
+        .map(|it| StoredMessage::already_counted(Arc::clone(&block), it))
+        .collect()
 }

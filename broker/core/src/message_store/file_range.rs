@@ -90,7 +90,7 @@ impl FileRange {
     /// Creates a sequential reader.
     #[must_use]
     pub fn reader(&self) -> RangeReader<'_> {
-        RangeReader { range: self, next: 0, buffer: Vec::new(), taken: 0 }
+        RangeReader { range: self, next: 0, buffer: Vec::new(), consumed: 0 }
     }
 }
 
@@ -111,50 +111,50 @@ pub struct RangeReader<'a> {
     next: u64,
     buffer: Vec<u8>,
     /// Bytes consumed from the buffer.
-    taken: usize,
+    consumed: usize,
 }
 
 impl<'a> RangeReader<'a> {
     /// The file, and where the next byte is in it.
-    pub(super) const fn place(&self) -> (&'a Arc<dyn ReadAt>, u64) {
+    pub(super) const fn file_position(&self) -> (&'a Arc<dyn ReadAt>, u64) {
         (&self.range.file, self.range.start + self.offset())
     }
 
     /// Where the next byte is, counted from the beginning of the range.
     #[must_use]
     pub const fn offset(&self) -> u64 {
-        self.next - (self.buffer.len() - self.taken) as u64
+        self.next - (self.buffer.len() - self.consumed) as u64
     }
 
     /// Bytes that are left.
     #[must_use]
-    pub const fn left(&self) -> u64 {
+    pub const fn remaining(&self) -> u64 {
         self.range.bytes - self.offset()
     }
 
     /// Like [`Self::take`], without consuming the bytes.
     pub fn peek(&mut self, count: usize) -> Option<&[u8]> {
         self.take(count)?;
-        self.taken -= count;
-        self.buffer.get(self.taken..self.taken + count)
+        self.consumed -= count;
+        self.buffer.get(self.consumed..self.consumed + count)
     }
 
     /// The next bytes; `None` when there are not that many, or they can't be read.
     pub fn take(&mut self, count: usize) -> Option<&[u8]> {
-        if self.left() < count as u64 {
+        if self.remaining() < count as u64 {
             return None;
         }
-        if self.buffer.len() - self.taken < count {
+        if self.buffer.len() - self.consumed < count {
             let wanted = count.max(READ_BYTES);
-            self.buffer.drain(..self.taken);
-            self.taken = 0;
+            self.buffer.drain(..self.consumed);
+            self.consumed = 0;
             let more = self.range.read(self.next, wanted - self.buffer.len()).ok()?;
             self.next += more.len() as u64;
             self.buffer.extend_from_slice(&more);
         }
-        let start = self.taken;
-        self.taken += count;
-        self.buffer.get(start..self.taken)
+        let start = self.consumed;
+        self.consumed += count;
+        self.buffer.get(start..self.consumed)
     }
 
     /// Decodes a postcard value with a four-byte length prefix; `None` if invalid.

@@ -58,7 +58,7 @@ impl Body {
 
 impl StoredMessage {
     /// Creates a handle that the slot's reference count already includes.
-    pub(super) const fn counted(block: Arc<Block>, number: u16) -> Self {
+    pub(super) const fn already_counted(block: Arc<Block>, number: u16) -> Self {
         Self { block, number, tag: () }
     }
 }
@@ -67,19 +67,19 @@ impl<Tag> StoredMessage<Tag> {
     /// Clones the handle with a different tag.
     #[inline]
     pub(crate) fn tagged<Other>(&self, tag: Other) -> StoredMessage<Other> {
-        self.with(|content, position| content.slots.hold(position));
+        self.with_content(|content, position| content.slots.add_ref(position));
         StoredMessage { block: Arc::clone(&self.block), number: self.number, tag }
     }
 
     #[inline]
-    fn with<T>(&self, act: impl FnOnce(&mut Content, usize) -> T) -> T {
+    fn with_content<T>(&self, act: impl FnOnce(&mut Content, usize) -> T) -> T {
         let content = &mut *self.block.content();
         act(content, content.slots.position(self.number))
     }
 
     #[inline]
     pub(super) fn head(&self) -> MessageHead {
-        self.with(|content, position| content.slots.head(position))
+        self.with_content(|content, position| content.slots.head(position))
     }
 
     /// QoS it was published with.
@@ -108,12 +108,12 @@ impl<Tag> StoredMessage<Tag> {
 
     /// Whether the message has other handles.
     pub(crate) fn is_shared(&self) -> bool {
-        self.with(|content, position| content.slots.holders(position) > 1)
+        self.with_content(|content, position| content.slots.ref_count(position) > 1)
     }
 
     /// Whether further queues should get a copy, so that the reference count does not saturate.
-    pub(crate) fn is_crowded(&self) -> bool {
-        self.with(|content, position| content.slots.holders(position) > HOLDERS_MAX / 2)
+    pub(crate) fn is_near_ref_limit(&self) -> bool {
+        self.with_content(|content, position| content.slots.ref_count(position) > HOLDERS_MAX / 2)
     }
 
     pub(crate) fn key(&self) -> MessageKey {
@@ -128,7 +128,7 @@ impl<Tag> StoredMessage<Tag> {
 
     /// The message, unless it is in a file.
     pub(crate) fn in_memory(&self) -> Option<Arc<Message>> {
-        self.with(|content, position| match &content.bodies {
+        self.with_content(|content, position| match &content.bodies {
             Bodies::Memory(memory) => memory.messages[position].clone(),
             Bodies::File(_) => None,
         })
@@ -163,7 +163,7 @@ impl<Tag> StoredMessage<Tag> {
             Bodies::Memory(memory) => {
                 let message = memory.messages[position].clone();
                 drop(content);
-                return message.map(Body::Message).ok_or_else(|| self.damaged());
+                return message.map(Body::Message).ok_or_else(|| self.damage_error());
             }
             Bodies::File(place) => (place.clone(), content.slots.span(position)),
         };
@@ -173,16 +173,16 @@ impl<Tag> StoredMessage<Tag> {
         let (head, fault) = (content.slots.head(position), content.fault(self.number));
         drop(content);
         if fault.is_some() && !ignores_fault {
-            return Err(self.damaged());
+            return Err(self.damage_error());
         }
-        let record = place.record(span.start, head).map_err(|source| {
-            self.block.read_failed(self.number, &place, &source);
+        let record = place.read_record(span.start, head).map_err(|source| {
+            self.block.record_read_failure(self.number, &place, &source);
             MessageLost { bytes: head.bytes.into(), source }
         })?;
         Ok(Body::Record(head, record))
     }
 
-    fn damaged(&self) -> MessageLost {
+    fn damage_error(&self) -> MessageLost {
         MessageLost { bytes: self.bytes() as u64, source: io::ErrorKind::InvalidData.into() }
     }
 }

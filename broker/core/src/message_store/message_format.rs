@@ -106,8 +106,8 @@ pub(super) fn verify(bytes: &mut [u8], head: MessageHead, salt: u32) -> bool {
 }
 
 /// Skips the next record. Returns its header and whether it is a placeholder; `None` if corrupt.
-pub(super) fn take_record(reader: &mut RangeReader<'_>) -> Option<(MessageHead, bool)> {
-    let (file, offset) = reader.place();
+pub(super) fn skip_record(reader: &mut RangeReader<'_>) -> Option<(MessageHead, bool)> {
+    let (file, offset) = reader.file_position();
     let head = decode_head(reader.peek(MESSAGE_HEADER_BYTES)?)?;
     let difference = crc_difference(reader.take(head.record_bytes())?);
     let masks = [difference, difference ^ salt_at(file.segment(), offset)];
@@ -120,8 +120,8 @@ pub(super) fn take_record(reader: &mut RangeReader<'_>) -> Option<(MessageHead, 
 #[must_use]
 pub fn check_records(range: &FileRange, bytes_max: u64) -> Option<u64> {
     let mut reader = range.reader();
-    while reader.left() > 0 && reader.offset() < bytes_max {
-        take_record(&mut reader)?;
+    while reader.remaining() > 0 && reader.offset() < bytes_max {
+        skip_record(&mut reader)?;
     }
     Some(reader.offset())
 }

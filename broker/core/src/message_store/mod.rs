@@ -23,7 +23,7 @@ pub use block::Block;
 pub use block_format::{BlockTable, Extent, Placement};
 pub use cache::Cache;
 pub use damage::{AwaitRepair, Health, READ_TRIES_MAX, is_process_error};
-pub(crate) use derived::{DERIVED_MAX, MessageSource, derive};
+pub(crate) use derived::{DERIVED_MAX, MessageSource, lazy_handles};
 pub use file_range::{FileRange, RangeReader, ReadAt};
 pub(crate) use message::MessageKey;
 pub use message::{MessageLost, StoredMessage, is_damage};

@@ -63,7 +63,7 @@ impl Slots {
     }
 
     /// Whether a gap and a message may follow.
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         self.slots.len() + 2 <= SLOTS_MAX && self.end() < BLOCK_BYTES
     }
 
@@ -127,31 +127,31 @@ impl Slots {
         }
     }
 
-    pub(super) fn holders(&self, position: usize) -> u32 {
+    pub(super) fn ref_count(&self, position: usize) -> u32 {
         self.slots[position].word >> LABEL_BITS
     }
 
-    pub(super) fn hold(&mut self, position: usize) {
-        if self.holders(position) < HOLDERS_MAX {
+    pub(super) fn add_ref(&mut self, position: usize) {
+        if self.ref_count(position) < HOLDERS_MAX {
             self.slots[position].word += ONE_HOLDER;
         }
     }
 
     /// Drops a reference, and returns whether it was the last.
     pub(super) fn release(&mut self, position: usize) -> bool {
-        if self.holders(position) < HOLDERS_MAX {
+        if self.ref_count(position) < HOLDERS_MAX {
             self.slots[position].word -= ONE_HOLDER;
         }
-        self.holders(position) == 0
+        self.ref_count(position) == 0
     }
 
     /// The positions of referenced slots.
-    pub(super) fn held(&self) -> impl Iterator<Item = usize> {
-        (0..self.slots.len()).filter(|position| self.holders(*position) > 0)
+    pub(super) fn referenced(&self) -> impl Iterator<Item = usize> {
+        (0..self.slots.len()).filter(|position| self.ref_count(*position) > 0)
     }
 
     /// A compacted table of only these positions.
-    pub(super) fn only(&self, positions: &[usize]) -> Self {
+    pub(super) fn compacted(&self, positions: &[usize]) -> Self {
         let mut only = Self { slots: Vec::with_capacity(positions.len()), expiries: Vec::new() };
         for &at in positions {
             only.add(self.slots[at].word, self.span(at).len() as u32, self.head(at).expires_at);

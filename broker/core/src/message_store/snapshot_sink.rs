@@ -49,8 +49,8 @@ pub(crate) struct Sink<'a> {
     pub(crate) repairs: Option<Arc<dyn AwaitRepair>>,
     /// The blocks of all messages so far, and their indexes by address.
     blocks: Vec<Arc<Block>>,
-    places: HashMap<usize, isize, FixedState>,
-    last_place: isize,
+    block_indexes: HashMap<usize, isize, FixedState>,
+    last_block_index: isize,
 }
 
 impl<'a> Sink<'a> {
@@ -72,7 +72,7 @@ impl<'a> Sink<'a> {
     }
 
     fn with_output(out: Output<'a>) -> Self {
-        let (scratch, blocks, places, is_canonical, repairs) = Default::default();
+        let (scratch, blocks, block_indexes, is_canonical, repairs) = Default::default();
         Self {
             out,
             scratch,
@@ -80,8 +80,8 @@ impl<'a> Sink<'a> {
             is_canonical,
             repairs,
             blocks,
-            places,
-            last_place: 0,
+            block_indexes,
+            last_block_index: 0,
         }
     }
 
@@ -134,7 +134,7 @@ impl<'a> Sink<'a> {
         self.link(message);
         let mut record = mem::take(&mut self.scratch);
         record.clear();
-        if self.read(message, || message.append_record(&mut record))?.is_none() {
+        if self.read_or_repair(message, || message.append_record(&mut record))?.is_none() {
             append_placeholder(message.head(), &mut record);
         }
         self.scratch = record;
@@ -142,7 +142,7 @@ impl<'a> Sink<'a> {
     }
 
     /// Reads a message, and again after its repair if that fails. `None` if it is omitted.
-    pub(crate) fn read<Tag, T>(
+    pub(crate) fn read_or_repair<Tag, T>(
         &self,
         message: &StoredMessage<Tag>,
         mut read: impl FnMut() -> Result<T, MessageLost>,
@@ -176,11 +176,11 @@ impl<'a> Sink<'a> {
             return Link { step: mixed.cast_signed() as isize, number };
         }
         let (address, number) = message.key();
-        let place = *self.places.entry(address).or_insert_with(|| {
+        let place = *self.block_indexes.entry(address).or_insert_with(|| {
             self.blocks.push(Arc::clone(&message.block));
             self.blocks.len() as isize - 1
         });
-        Link { step: place - mem::replace(&mut self.last_place, place), number }
+        Link { step: place - mem::replace(&mut self.last_block_index, place), number }
     }
 
     /// The blocks of the snapshot's messages.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::block::{Bodies, InFile};
 use super::damage::Fault;
-use super::message_format::take_record;
+use super::message_format::skip_record;
 use super::slots::{BLOCK_BYTES, Slots};
 use super::{Block, Link, RangeReader, StoredMessage};
 
@@ -13,9 +13,9 @@ use super::{Block, Link, RangeReader, StoredMessage};
 pub(crate) struct Source<'a> {
     /// `None` if the snapshot contains its messages.
     listed: Option<&'a [Arc<Block>]>,
-    last_place: usize,
+    last_block_index: usize,
     /// The block of the latest contained messages, and where it begins.
-    growing: Option<(Arc<Block>, u64)>,
+    open_block: Option<(Arc<Block>, u64)>,
 }
 
 impl<'a> Source<'a> {
@@ -29,24 +29,24 @@ impl<'a> Source<'a> {
     }
 
     /// `None` if there is no such message.
-    pub(crate) fn follow(&mut self, Link { step, number }: Link) -> Option<StoredMessage> {
-        self.last_place = self.last_place.checked_add_signed(step)?;
-        let block = self.listed?.get(self.last_place)?;
+    pub(crate) fn resolve_link(&mut self, Link { step, number }: Link) -> Option<StoredMessage> {
+        self.last_block_index = self.last_block_index.checked_add_signed(step)?;
+        let block = self.listed?.get(self.last_block_index)?;
         let slots = &mut block.content().slots;
         slots.contains(number).then(|| {
-            slots.hold(slots.position(number));
-            StoredMessage::counted(Arc::clone(block), number)
+            slots.add_ref(slots.position(number));
+            StoredMessage::already_counted(Arc::clone(block), number)
         })
     }
 
     /// Reads the next embedded message; `None` if invalid.
     pub(crate) fn take_message(&mut self, reader: &mut RangeReader<'_>) -> Option<StoredMessage> {
-        let (file, offset) = reader.place();
-        let (head, is_placeholder) = take_record(reader)?;
-        self.growing.take_if(|(block, start)| {
-            offset - *start >= u64::from(BLOCK_BYTES) || !block.content().slots.has_room()
+        let (file, offset) = reader.file_position();
+        let (head, is_placeholder) = skip_record(reader)?;
+        self.open_block.take_if(|(block, start)| {
+            offset - *start >= u64::from(BLOCK_BYTES) || !block.content().slots.has_capacity()
         });
-        let (block, start) = self.growing.get_or_insert_with(|| {
+        let (block, start) = self.open_block.get_or_insert_with(|| {
             let place = InFile { file: Arc::clone(file), offset, table_bytes: 0 };
             (Block::new(Slots::default(), Bodies::File(place)), offset)
         });
@@ -56,6 +56,6 @@ impl<'a> Source<'a> {
         if is_placeholder {
             content.set_fault(number, Some(Fault::Corrupt));
         }
-        Some(StoredMessage::counted(Arc::clone(block), number))
+        Some(StoredMessage::already_counted(Arc::clone(block), number))
     }
 }

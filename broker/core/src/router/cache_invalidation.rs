@@ -27,30 +27,30 @@ impl Changes {
     }
 
     /// Invalidates the routes of topics that match this filter.
-    pub(super) fn concern(&mut self, filter: Arc<str>) {
+    pub(super) fn invalidate(&mut self, filter: Arc<str>) {
         self.epoch += 1;
-        let place = self.place(self.epoch);
+        let place = self.ring_index(self.epoch);
         self.filters[place] = Some(filter);
     }
 
     /// Invalidates all routes.
-    pub(super) fn concern_all(&mut self) {
+    pub(super) fn invalidate_all(&mut self) {
         self.epoch += CHANGES_MAX as u64 + 1;
         self.filters.fill(None);
     }
 
     /// Whether this topic's route from `epoch` is still valid.
-    pub(super) fn spare(&self, epoch: u64, topic: &str) -> bool {
+    pub(super) fn is_route_valid(&self, epoch: u64, topic: &str) -> bool {
         if epoch == 0 || self.epoch - epoch > CHANGES_MAX as u64 {
             return false;
         }
         (epoch + 1..=self.epoch).all(|number| {
-            let filter = self.filters[self.place(number)].as_deref();
+            let filter = self.filters[self.ring_index(number)].as_deref();
             filter.is_some_and(|filter| !matches(filter, topic))
         })
     }
 
-    const fn place(&self, number: u64) -> usize {
+    const fn ring_index(&self, number: u64) -> usize {
         (number % CHANGES_MAX as u64) as usize
     }
 }
@@ -62,16 +62,16 @@ mod tests {
     #[test]
     fn a_cached_route_survives_only_changes_to_other_topics() {
         let mut changes = Changes::default();
-        assert!(!changes.spare(0, "a"), "never made");
+        assert!(!changes.is_route_valid(0, "a"), "never made");
         let made = changes.epoch();
-        assert!(changes.spare(made, "a"));
-        changes.concern("b/+".into());
-        changes.concern("c".into());
-        assert!(changes.spare(made, "a") && changes.spare(made, "b"));
-        assert!(!changes.spare(made, "b/x") && !changes.spare(made, "c"));
-        assert!(changes.spare(changes.epoch(), "c"));
-        changes.concern_all();
-        assert!(!changes.spare(made, "a"));
+        assert!(changes.is_route_valid(made, "a"));
+        changes.invalidate("b/+".into());
+        changes.invalidate("c".into());
+        assert!(changes.is_route_valid(made, "a") && changes.is_route_valid(made, "b"));
+        assert!(!changes.is_route_valid(made, "b/x") && !changes.is_route_valid(made, "c"));
+        assert!(changes.is_route_valid(changes.epoch(), "c"));
+        changes.invalidate_all();
+        assert!(!changes.is_route_valid(made, "a"));
     }
 
     #[test]
@@ -79,11 +79,11 @@ mod tests {
         let mut changes = Changes::default();
         let made = changes.epoch();
         for _ in 0..CHANGES_MAX {
-            changes.concern("b".into());
+            changes.invalidate("b".into());
         }
-        assert!(changes.spare(made, "a") && !changes.spare(made, "b"));
-        changes.concern("b".into());
-        assert!(!changes.spare(made, "a"));
-        assert!(changes.spare(made + 1, "a"));
+        assert!(changes.is_route_valid(made, "a") && !changes.is_route_valid(made, "b"));
+        changes.invalidate("b".into());
+        assert!(!changes.is_route_valid(made, "a"));
+        assert!(changes.is_route_valid(made + 1, "a"));
     }
 }

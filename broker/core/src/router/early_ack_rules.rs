@@ -39,7 +39,7 @@ impl DurabilityRules {
     }
 
     /// Whether messages on this topic are acknowledged before the commit.
-    pub(crate) fn acknowledges_at_once(&self, topic: &str) -> bool {
+    pub(crate) fn acks_before_commit(&self, topic: &str) -> bool {
         let Some(trie) = &self.0 else { return false };
         let mut first: Option<(usize, AcknowledgeWhen)> = None;
         trie.for_each_match(topic, |rule| {
@@ -64,11 +64,11 @@ mod tests {
             rule("a/+/c", AcknowledgeWhen::Committed),
         ];
         let rules = DurabilityRules::new(&rules, 1);
-        let at_once = |topic| rules.acknowledges_at_once(topic);
+        let at_once = |topic| rules.acks_before_commit(topic);
         assert_eq!(
             ["a", "a/b", "a/x/c", "b", "$SYS/a"].map(at_once),
             [true, false, true, false, false]
         );
-        assert!(!DurabilityRules::new(&[], 1).acknowledges_at_once("a"));
+        assert!(!DurabilityRules::new(&[], 1).acks_before_commit("a"));
     }
 }

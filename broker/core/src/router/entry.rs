@@ -40,7 +40,7 @@ impl Subscriber {
     }
 
     /// Applies the session's durability. The replicated state never serves QoS 0.
-    pub(crate) fn of_durable(self, is_durable: bool) -> Self {
+    pub(crate) fn with_durability(self, is_durable: bool) -> Self {
         Self { is_served_by_state: is_durable && self.qos != QoS::AtMostOnce, ..self }
     }
 }
@@ -98,7 +98,7 @@ impl FilterEntry {
         }
     }
 
-    pub(super) fn wanted(&self) -> Wanted {
+    pub(super) fn interest(&self) -> Wanted {
         match self.count() {
             0 => Wanted::Nothing,
             count if count == self.served_by_state => Wanted::QoS0,

@@ -53,8 +53,8 @@ pub struct Author<'a> {
 
 impl Author<'_> {
     /// The same client with its plain username, which is enough for events and much shorter.
-    pub(crate) fn plain(self) -> Self {
-        Self { username: broker_policy::realm::name_of(self.username), ..self }
+    pub(crate) fn plain_user(self) -> Self {
+        Self { username: broker_policy::realm::login_name(self.username), ..self }
     }
 
     /// Whether this client could connect and publish the message now.
@@ -98,13 +98,13 @@ impl Message {
     /// [`EncodeError`] when the parts do not fit into a packet together.
     pub fn new(publish: &Publish<'_>, expires_at: Millis) -> Result<Self, EncodeError> {
         let mut frame = Vec::with_capacity(publish.topic.len() + publish.payload.len() + 16);
-        encode_at_rest(publish, &mut frame)?;
+        encode_stored(publish, &mut frame)?;
         let (qos, retain) = (publish.qos, publish.retain);
         Ok(Self { qos, retain, expires_at, frame: frame.into() })
     }
 
     /// The same message with its author, if there is one. It must have none yet.
-    pub(crate) fn by(self, author: Option<Author<'_>>) -> Self {
+    pub(crate) fn with_author(self, author: Option<Author<'_>>) -> Self {
         match author.and_then(|author| postcard::to_stdvec(&author).ok()) {
             Some(name) => Self { frame: [&self.frame, &name[..]].concat().into(), ..self },
             None => self,
@@ -131,22 +131,22 @@ impl Message {
 
     /// Its recorded publisher.
     pub(crate) fn author(&self) -> Option<Author<'_>> {
-        split(&self.frame)?.1
+        split_frame(&self.frame)?.1
     }
 
     /// Whether its recorded publisher may no longer publish it. Permissions decided by an identity
     /// provider are assumed to remain, since they cannot be queried for a disconnected client.
     #[must_use]
-    pub fn has_outlived_right(&self, policy: &Policy) -> bool {
+    pub fn has_lost_permission(&self, policy: &Policy) -> bool {
         let Some((Publish { topic, .. }, Some(Author { client_id, username }))) =
-            split(&self.frame)
+            split_frame(&self.frame)
         else {
             return false;
         };
         let permissions = policy.authorizer(username, client_id);
         policy.admits(username, client_id).is_err()
             || !(permissions.allows(Action::Publish, topic)
-                || permissions.is_asked(Action::Publish, topic))
+                || permissions.is_deferred(Action::Publish, topic))
     }
 
     /// Replaces the expiry time.
@@ -196,15 +196,15 @@ impl Message {
     /// Decodes a PUBLISH with the original QoS and RETAIN, without Packet Identifier or Message
     /// Expiry Interval. Returns `None` if the frame is invalid.
     #[must_use]
-    pub fn publish(&self) -> Option<Publish<'_>> {
-        let publish = decode_at_rest(&self.frame)?;
+    pub fn as_publish(&self) -> Option<Publish<'_>> {
+        let publish = decode_stored(&self.frame)?;
         Some(Publish { qos: self.qos, retain: self.retain, ..publish })
     }
 
-    /// Like [`Self::publish`], with the remaining Message Expiry Interval.
+    /// Like [`Self::as_publish`], with the remaining Message Expiry Interval.
     #[must_use]
-    pub fn publish_at(&self, now: Millis) -> Option<Publish<'_>> {
-        let mut publish = self.publish()?;
+    pub fn to_publish_at(&self, now: Millis) -> Option<Publish<'_>> {
+        let mut publish = self.as_publish()?;
         publish.properties.message_expiry_seconds = seconds_left(now, self.expires_at);
         Some(publish)
     }
@@ -236,7 +236,7 @@ pub(crate) fn seconds_left(now: Millis, expires_at: Millis) -> Option<u32> {
 }
 
 /// Appends the message in the form described at [`Message`].
-pub(crate) fn encode_at_rest(publish: &Publish<'_>, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+pub(crate) fn encode_stored(publish: &Publish<'_>, out: &mut Vec<u8>) -> Result<(), EncodeError> {
     let header = PublishHeader { dup: false, qos: QoS::AtMostOnce, retain: false, packet_id: None };
     if publish.append_plain(header, ProtocolVersion::V5, usize::MAX, out) {
         return Ok(());
@@ -252,13 +252,13 @@ pub(crate) fn encode_at_rest(publish: &Publish<'_>, out: &mut Vec<u8>) -> Result
     publish.encode(ProtocolVersion::V5, out)
 }
 
-/// Decodes the output of [`encode_at_rest`]; `None` if invalid.
-pub(crate) fn decode_at_rest(frame: &[u8]) -> Option<Publish<'_>> {
-    split(frame).map(|(publish, _)| publish)
+/// Decodes the output of [`encode_stored`]; `None` if invalid.
+pub(crate) fn decode_stored(frame: &[u8]) -> Option<Publish<'_>> {
+    split_frame(frame).map(|(publish, _)| publish)
 }
 
 #[inline]
-fn split(frame: &[u8]) -> Option<(Publish<'_>, Option<Author<'_>>)> {
+fn split_frame(frame: &[u8]) -> Option<(Publish<'_>, Option<Author<'_>>)> {
     let (publish, consumed) =
         Decoder::default().publish(frame, ProtocolVersion::V5, &FRAME_LIMITS)?;
     match &frame[consumed..] {
@@ -292,7 +292,7 @@ mod tests {
         for bytes in [0, 200, 20_000] {
             let (mut frame, payload) = (vec![0x30, 7, 0, 4], vec![0; bytes]);
             frame.extend("a/é\0".bytes());
-            let publish = Publish { payload: &payload, ..decode_at_rest(&frame).unwrap() };
+            let publish = Publish { payload: &payload, ..decode_stored(&frame).unwrap() };
             assert_eq!(Message::new(&publish, Millis::NEVER).unwrap().topic(), "a/é");
             for cut in 0..8 {
                 let cut = Message::from_frame(QoS::AtMostOnce, false, Millis(7), &frame[..cut]);

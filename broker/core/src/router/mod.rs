@@ -25,7 +25,7 @@ pub(crate) use early_ack_rules::DurabilityRules;
 pub use early_ack_rules::{AcknowledgeWhen, DurabilityRule};
 pub(crate) use entry::Subscriber;
 pub use message::{Author, Message};
-pub(crate) use message::{FRAME_LIMITS, decode_at_rest, encode_at_rest, seconds_left};
+pub(crate) use message::{FRAME_LIMITS, decode_stored, encode_stored, seconds_left};
 pub(crate) use recipients::{OwnMessages, Route, RouteChecks, Target, merge};
 pub(crate) use route_cache::{hash_topic, scale};
 pub(crate) use shared::{GroupIndex, LocalMember, MemberHolder, MemberPlace, PickState};
@@ -66,7 +66,7 @@ pub(crate) struct Router {
     interest: Interest,
     durability: DurabilityRules,
     /// The filters of delivery hooks.
-    hooked_exits: Vec<String>,
+    delivery_hooks: Vec<String>,
 }
 
 /// This engine's outgoing interest changes.
@@ -96,7 +96,7 @@ impl Router {
             matched: Vec::new(),
             interest: Interest::default(),
             durability: DurabilityRules::new(&[], seed),
-            hooked_exits: Vec::new(),
+            delivery_hooks: Vec::new(),
         }
     }
 
@@ -106,21 +106,21 @@ impl Router {
     }
 
     /// Invalidates all routes after a change of ACLs or of a session's identity.
-    pub(crate) fn forget_routes(&mut self) {
-        self.changes.concern_all();
+    pub(crate) fn invalidate_routes(&mut self) {
+        self.changes.invalidate_all();
     }
 
     /// Sets the delivery hook filters that routes are matched against.
-    pub(crate) fn set_hooked_exits(&mut self, filters: Vec<String>) {
+    pub(crate) fn set_delivery_hooks(&mut self, filters: Vec<String>) {
         for route in self.cache.routes() {
-            route.has_hooked_exit =
+            route.has_delivery_hook =
                 filters.iter().any(|it| crate::topic::matches(it, &route.topic));
         }
-        self.hooked_exits = filters;
+        self.delivery_hooks = filters;
     }
 
     /// Invalidates the cached validation checks of all topics.
-    pub(crate) fn forget_checks(&mut self) {
+    pub(crate) fn invalidate_checks(&mut self) {
         self.cache.routes().for_each(|route| route.checks = RouteChecks::Unknown);
     }
 
@@ -136,24 +136,27 @@ impl Router {
         subscriber: Subscriber,
         is_connected: bool,
     ) -> (Arc<str>, InterestSeq) {
-        self.cut_slice();
+        self.seal_batch_if_full();
         let next = self.next_seq();
         if is_shared(filter)
             && let Some((key, filter)) = self.groups.join(filter, subscriber, is_connected, next)
         {
-            self.changes.concern(filter);
+            self.changes.invalidate(filter);
             return (key, next);
         }
         let entry = self.filters.get_or_insert_with(filter, || FilterEntry::new(filter));
-        let before = entry.wanted();
+        let before = entry.interest();
         entry.insert(subscriber);
-        tell(&mut self.interest.changes, entry, before, next);
-        self.changes.concern(Arc::clone(&entry.filter));
+        advertise_if_changed(&mut self.interest.changes, entry, before, next);
+        self.changes.invalidate(Arc::clone(&entry.filter));
         (Arc::clone(&entry.filter), entry.interest_seq)
     }
 
     /// The interest change that must be confirmed before these filters are active cluster-wide.
-    pub(crate) fn interest_of<'a>(&self, filters: impl Iterator<Item = &'a str>) -> InterestSeq {
+    pub(crate) fn interest_seq_of<'a>(
+        &self,
+        filters: impl Iterator<Item = &'a str>,
+    ) -> InterestSeq {
         let seq = |filter: &str| match is_shared(filter) {
             true => self.groups.seq_of(filter),
             false => self.filters.get(filter).first().map(|e| e.interest_seq).unwrap_or_default(),
@@ -163,20 +166,20 @@ impl Router {
 
     /// Removes a session's subscription.
     pub(crate) fn unsubscribe(&mut self, filter: &str, session: SessionSlot) {
-        self.cut_slice();
+        self.seal_batch_if_full();
         if is_shared(filter) {
             let concerned = self.groups.leave(filter, session, self.next_seq());
-            self.concern_if_any(concerned);
+            self.invalidate_filter(concerned);
             return;
         }
         let next = self.next_seq();
         let Some(entry) = self.filters.get_mut(filter).first_mut() else { return };
-        let before = entry.wanted();
+        let before = entry.interest();
         if !entry.remove(session) {
             return;
         }
-        self.changes.concern(Arc::clone(&entry.filter));
-        tell(&mut self.interest.changes, entry, before, next);
+        self.changes.invalidate(Arc::clone(&entry.filter));
+        advertise_if_changed(&mut self.interest.changes, entry, before, next);
         self.filters.remove(filter, FilterEntry::is_unused);
     }
 
@@ -184,12 +187,12 @@ impl Router {
     pub(crate) fn set_connected(&mut self, key: &str, session: SessionSlot, is_connected: bool) {
         let next = self.next_seq();
         let concerned = self.groups.set_connected(key, session, is_connected, next);
-        self.concern_if_any(concerned);
+        self.invalidate_filter(concerned);
     }
 
     pub(crate) fn set_busy(&mut self, group: GroupIndex, session: SessionSlot, is_busy: bool) {
         let concerned = self.groups.set_busy(group, session, is_busy, self.next_seq());
-        self.concern_if_any(concerned);
+        self.invalidate_filter(concerned);
     }
 
     pub(crate) const fn groups(&self) -> &Groups {
@@ -197,7 +200,7 @@ impl Router {
     }
 
     /// Whether a group has members anywhere whose clients are connected.
-    pub(crate) fn has_connected(&self, key: &str) -> bool {
+    pub(crate) fn has_connected_member(&self, key: &str) -> bool {
         self.groups.of_key(key).is_some_and(|group| {
             !group.connected.is_empty()
                 || group.remote.iter().any(|remote| remote.members.connected > 0)
@@ -205,7 +208,7 @@ impl Router {
     }
 
     /// Whether a group has members anywhere that [are live](Subscriber::is_live).
-    pub(crate) fn has_live(&self, key: &str) -> bool {
+    pub(crate) fn has_live_member(&self, key: &str) -> bool {
         self.groups.of_key(key).is_some_and(|group| {
             group.connected.iter().any(Subscriber::is_live)
                 || group.remote.iter().any(|remote| remote.members.live() > 0)
@@ -232,13 +235,13 @@ impl Router {
     }
 
     /// A group's member selection state.
-    pub(crate) fn turn(&mut self, group: GroupIndex) -> Option<&mut PickState> {
-        self.groups.turn(group)
+    pub(crate) fn pick_state(&mut self, group: GroupIndex) -> Option<&mut PickState> {
+        self.groups.pick_state(group)
     }
 
-    fn concern_if_any(&mut self, filter: Option<Arc<str>>) {
+    fn invalidate_filter(&mut self, filter: Option<Arc<str>>) {
         if let Some(filter) = filter {
-            self.changes.concern(filter);
+            self.changes.invalidate(filter);
         }
     }
 
@@ -248,11 +251,11 @@ impl Router {
     }
 
     /// Handles another engine's interest change, which is already in the table.
-    pub(crate) fn set_remote(&mut self, change: RemoteInterest) {
+    pub(crate) fn apply_remote_interest(&mut self, change: RemoteInterest) {
         match change {
             RemoteInterest::Added(_, filter)
             | RemoteInterest::AddedQoS0(_, filter)
-            | RemoteInterest::Removed(_, filter) => self.changes.concern(filter),
+            | RemoteInterest::Removed(_, filter) => self.changes.invalidate(filter),
             RemoteInterest::Shared { destination, node, filter, members } => {
                 let holder = match node {
                     Some(node) => MemberHolder { node, worker: 0 },
@@ -260,7 +263,7 @@ impl Router {
                 };
                 let remote = RemoteMembers { holder, destination, members };
                 let concerned = self.groups.set_remote(&filter, remote);
-                self.concern_if_any(concerned);
+                self.invalidate_filter(concerned);
                 let known = &mut self.remote_groups[usize::from(destination.get())];
                 if members == SharedMembers::NONE {
                     known.remove(&filter);
@@ -278,14 +281,14 @@ impl Router {
                     true => self.unknown |= destination.bit(),
                     false => self.unknown &= !destination.bit(),
                 }
-                self.changes.concern_all();
+                self.changes.invalidate_all();
             }
-            RemoteInterest::Many => self.changes.concern_all(),
+            RemoteInterest::Many => self.changes.invalidate_all(),
         }
     }
 
     fn clear_groups(&mut self, destination: Destination) {
-        self.changes.concern_all();
+        self.changes.invalidate_all();
         for key in std::mem::take(&mut self.remote_groups[usize::from(destination.get())]) {
             self.groups.clear_remote(&key, destination);
         }
@@ -294,8 +297,8 @@ impl Router {
     /// The remote destinations for a topic, and whether a local session may match it.
     fn look_up(&self, topic: &str) -> (Interested, bool) {
         let Some(table) = &self.table else { return (Interested::default(), true) };
-        let Interested { all, above_qos0 } = table.wanting(self.here.worker, topic);
-        let own = Destination::new(self.here.worker).filter(|_| table.holds_workers());
+        let Interested { all, above_qos0 } = table.interested_in(self.here.worker, topic);
+        let own = Destination::new(self.here.worker).filter(|_| table.includes_workers());
         let own = own.map_or(0, Destination::bit);
         // Once all changes are confirmed, the table has the local filters too: one lookup suffices.
         let Interest { changes, issued, confirmed, .. } = &self.interest;
@@ -315,12 +318,12 @@ impl Router {
         if route.epoch == self.changes.epoch() && *route.topic == *topic {
             return route;
         }
-        self.renew(route, hash, topic, sessions)
+        self.refresh_route(route, hash, topic, sessions)
     }
 
     /// Refreshes a cached route, or reuses it for another topic.
     #[inline(never)]
-    fn renew(
+    fn refresh_route(
         &mut self,
         mut route: Box<Route>,
         hash: u64,
@@ -336,11 +339,11 @@ impl Router {
             }
             (route.durable_version, route.feeds_version) = (None, 0);
             route.checks = RouteChecks::Unknown;
-            route.has_hooked_exit =
-                self.hooked_exits.iter().any(|it| crate::topic::matches(it, topic));
+            route.has_delivery_hook =
+                self.delivery_hooks.iter().any(|it| crate::topic::matches(it, topic));
             // The rules never change, so one lookup per topic suffices.
-            route.is_acknowledged_at_once = self.durability.acknowledges_at_once(topic);
-        } else if self.changes.spare(route.epoch, topic) {
+            route.acks_before_commit = self.durability.acks_before_commit(topic);
+        } else if self.changes.is_route_valid(route.epoch, topic) {
             route.epoch = epoch;
             return route;
         }
@@ -352,7 +355,7 @@ impl Router {
         if may_be_wanted_here {
             self.filters.for_each_match(topic, |entry| entry.append_subscribers(matched));
         }
-        route.fill(matched, sessions);
+        route.fill_targets(matched, sessions);
         route.groups.clear();
         if !self.groups.is_empty() {
             self.groups.for_each_match(topic, |index, group| {
@@ -390,7 +393,7 @@ impl Router {
     }
 
     /// Numbers the changes once they fill a batch. The hub applies each batch in one step.
-    fn cut_slice(&mut self) {
+    fn seal_batch_if_full(&mut self) {
         if self.interest.changes.len() >= SLICE_FILTERS_MAX {
             let changes = self.number_changes();
             self.interest.numbered.extend(changes);
@@ -398,19 +401,19 @@ impl Router {
     }
 
     fn number_changes(&mut self) -> Option<(InterestSeq, Vec<InterestChange>)> {
-        if self.interest.changes.is_empty() && !self.groups.has_untold() {
+        if self.interest.changes.is_empty() && !self.groups.has_unadvertised() {
             return None;
         }
-        self.groups.issue(&mut self.interest.changes);
+        self.groups.issue_changes(&mut self.interest.changes);
         self.interest.issued.0 += 1;
         Some((self.interest.issued, std::mem::take(&mut self.interest.changes)))
     }
 
-    pub(crate) const fn issued(&self) -> InterestSeq {
+    pub(crate) const fn issued_seq(&self) -> InterestSeq {
         self.interest.issued
     }
 
-    pub(crate) const fn confirmed(&self) -> InterestSeq {
+    pub(crate) const fn confirmed_seq(&self) -> InterestSeq {
         self.interest.confirmed
     }
 
@@ -428,13 +431,13 @@ impl Router {
 }
 
 /// Advertises the interest in a filter if it has changed.
-fn tell(
+fn advertise_if_changed(
     changes: &mut Vec<InterestChange>,
     entry: &mut FilterEntry,
     before: Wanted,
     next: InterestSeq,
 ) {
-    let wanted = entry.wanted();
+    let wanted = entry.interest();
     if wanted == before {
         return;
     }

@@ -67,13 +67,13 @@ pub(crate) struct Route {
     pub(crate) durable: DurableRoute,
     pub(crate) durable_version: Option<u64>,
     /// Whether a feed matches, as of this version of the feeds.
-    pub(crate) is_fed: bool,
+    pub(crate) has_feed: bool,
     pub(crate) feeds_version: u64,
     /// Whether messages of QoS 1 and 2 are acknowledged before they are committed.
-    pub(crate) is_acknowledged_at_once: bool,
+    pub(crate) acks_before_commit: bool,
     pub(crate) checks: RouteChecks,
     /// Whether a delivery hook applies.
-    pub(crate) has_hooked_exit: bool,
+    pub(crate) has_delivery_hook: bool,
 }
 
 impl Route {
@@ -98,7 +98,7 @@ impl Route {
 
     /// Fills `targets` with one target per session that may receive from the topic. `matched` is
     /// emptied; it is scratch space.
-    pub(super) fn fill(&mut self, matched: &mut Vec<Subscriber>, sessions: &Sessions) {
+    pub(super) fn fill_targets(&mut self, matched: &mut Vec<Subscriber>, sessions: &Sessions) {
         self.targets.clear();
         self.denied.clear();
         if !matched.is_sorted_by_key(|subscriber| subscriber.session) {
@@ -123,10 +123,11 @@ impl Route {
 /// Builds a target from the session's subscriptions that are still authorised.
 fn allowed_target(slot: SessionSlot, session: &Session, topic: &str) -> Option<Target> {
     let held = session.subscriptions.matching(topic);
-    let allowed = held.filter(|sub| !is_shared(&sub.filter) && session.may_hold(&sub.filter));
+    let allowed =
+        held.filter(|sub| !is_shared(&sub.filter) && session.may_keep_subscription(&sub.filter));
     let subscribers: Vec<Subscriber> = allowed
         .map(|sub| Subscriber::new(slot, sub.options, sub.id))
-        .map(|subscriber| subscriber.of_durable(session.durable.is_some()))
+        .map(|subscriber| subscriber.with_durability(session.durable.is_some()))
         .collect();
     (!subscribers.is_empty()).then(|| merge(slot, subscribers.iter()))
 }

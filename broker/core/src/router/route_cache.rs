@@ -25,9 +25,9 @@ impl RouteCache {
     /// Takes the topic's route, another topic's route to overwrite, or a new one.
     #[inline]
     pub(super) fn take(&mut self, hash: u64) -> Box<Route> {
-        let taken = match self.hashes.get(place(hash)) == Some(&(hash as u32)) {
-            true => self.slots[place(hash)].take(),
-            false => self.take_other(place(hash)),
+        let taken = match self.hashes.get(slot_index(hash)) == Some(&(hash as u32)) {
+            true => self.slots[slot_index(hash)].take(),
+            false => self.take_other(slot_index(hash)),
         };
         let route = taken.unwrap_or_default();
         self.targets -= route.size();
@@ -57,7 +57,7 @@ impl RouteCache {
             self.hashes.resize(SLOTS, 0);
         }
         self.targets += size;
-        let place = place(route.hash);
+        let place = slot_index(route.hash);
         if self.slots[place].is_none() {
             self.hashes[place] = route.hash as u32;
             self.slots[place] = Some(route);
@@ -67,7 +67,7 @@ impl RouteCache {
     }
 }
 
-const fn place(hash: u64) -> usize {
+const fn slot_index(hash: u64) -> usize {
     // The upper bits are the well mixed ones.
     (hash >> 52) as usize % SLOTS
 }
@@ -135,7 +135,7 @@ mod tests {
     #[test]
     fn similar_topics_spread_over_the_cache_slots() {
         let places: std::collections::HashSet<_> =
-            (0..1000).map(|n| place(hash_topic(&format!("fleet/device-{n}/state")))).collect();
+            (0..1000).map(|n| slot_index(hash_topic(&format!("fleet/device-{n}/state")))).collect();
         assert!(places.len() > 800, "{}", places.len());
     }
 }

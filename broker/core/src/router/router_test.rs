@@ -30,7 +30,7 @@ pub(super) fn sessions(count: usize) -> Sessions {
             client_id,
             serial: sessions.next_serial(),
             claim: Claim::default(),
-            identity: Identity { username, proof: AuthMethod::None },
+            identity: Identity { username, auth_method: AuthMethod::None },
             connection: None,
             connected_at: Since::UNKNOWN,
             drops: LazyBox::default(),
@@ -46,7 +46,7 @@ pub(super) fn sessions(count: usize) -> Sessions {
             is_searching: false,
             denied: None,
             in_flight_counted: 0,
-            is_recheck_due: false,
+            needs_recheck: false,
             has_unchecked_filters: false,
             will: None,
             will_at: Millis::NEVER,
@@ -154,7 +154,7 @@ fn a_worker_stores_no_remote_filters_and_keeps_routes_that_they_do_not_affect() 
     for number in 0..1_000 {
         let change = RemoteInterest::Added(peer, format!("fleet/{number}/commands/+").into());
         table.apply(std::slice::from_ref(&change));
-        router.set_remote(change);
+        router.apply_remote_interest(change);
         assert_eq!(look(&mut router, "fleet/a/state"), before);
     }
     assert_eq!(look(&mut router, "fleet/7/commands/x").1, peer.bit());
@@ -166,9 +166,9 @@ fn a_peer_whose_filters_are_unknown_gets_every_message() {
     let (mut router, _table) = router(1);
     let peer = Destination::new(40).unwrap();
     for end in [RemoteInterest::Unknown(peer, false), RemoteInterest::Cleared(peer)] {
-        router.set_remote(RemoteInterest::Unknown(peer, true));
+        router.apply_remote_interest(RemoteInterest::Unknown(peer, true));
         assert_eq!(["a", "$b"].map(|topic| look(&mut router, topic).1), [peer.bit(); 2]);
-        router.set_remote(end);
+        router.apply_remote_interest(end);
         assert_eq!(look(&mut router, "a").1, 0);
     }
 }
@@ -223,18 +223,18 @@ proptest! {
                         RemoteInterest::Removed(destination, filter.into())
                     };
                     table.apply(std::slice::from_ref(&change));
-                    router.set_remote(change);
+                    router.apply_remote_interest(change);
                 }
                 Step::Clear(to) => {
                     let destination = Destination::new(to).unwrap();
                     for ((_, filter), ()) in remote.extract_if(.., |(known, _), ()| *known == to) {
                         table.apply(&[RemoteInterest::Removed(destination, filter.into())]);
                     }
-                    router.set_remote(RemoteInterest::Cleared(destination));
+                    router.apply_remote_interest(RemoteInterest::Cleared(destination));
                 }
                 Step::Confirm => {
                     table.apply(&std::mem::take(&mut untold));
-                    router.confirm(router.issued());
+                    router.confirm(router.issued_seq());
                 }
                 Step::Look(topic) => {
                     let route = router.take_route(&topic, &sessions);
@@ -245,8 +245,8 @@ proptest! {
                 }
             }
             for change in router.issue_interest().into_iter().flat_map(|(_, changes)| changes) {
-                if table.holds_workers() {
-                    untold.push(change.clone().at(Destination::new(HERE).unwrap(), None));
+                if table.includes_workers() {
+                    untold.push(change.clone().to_remote(Destination::new(HERE).unwrap(), None));
                 }
                 match change {
                     InterestChange::Added(filter) => {

@@ -88,8 +88,8 @@ pub(super) struct Group {
     /// The interest change that advertises the local members.
     seq: InterestSeq,
     /// Whether that change has yet to be emitted.
-    is_untold: bool,
-    turn: PickState,
+    is_unadvertised: bool,
+    pick_state: PickState,
 }
 
 impl Group {
@@ -138,7 +138,7 @@ pub(crate) struct Groups {
     by_filter: FilterTrie<GroupIndex>,
     by_key: HashMap<Arc<str>, GroupIndex>,
     /// Groups with membership changes to advertise.
-    untold: Vec<GroupIndex>,
+    unadvertised: Vec<GroupIndex>,
     /// Groups with local members.
     local: BTreeSet<GroupIndex>,
 }
@@ -149,7 +149,7 @@ impl Groups {
             groups: Slab::new(),
             by_filter: FilterTrie::with_seed(seed),
             by_key: HashMap::new(),
-            untold: Vec::new(),
+            unadvertised: Vec::new(),
             local: BTreeSet::new(),
         }
     }
@@ -166,8 +166,8 @@ impl Groups {
         self.by_key.get(key).and_then(|index| self.get(*index))
     }
 
-    pub(super) fn turn(&mut self, index: GroupIndex) -> Option<&mut PickState> {
-        self.groups.get_mut(index as usize).map(|group| &mut group.turn)
+    pub(super) fn pick_state(&mut self, index: GroupIndex) -> Option<&mut PickState> {
+        self.groups.get_mut(index as usize).map(|group| &mut group.pick_state)
     }
 
     /// Calls `visit` with each group whose filter matches the topic.
@@ -198,7 +198,7 @@ impl Groups {
             insert(&mut group.offline, member);
         }
         let known = (Arc::clone(&group.key), Arc::clone(&group.filter));
-        self.tell(index, next);
+        self.schedule_advertise(index, next);
         Some(known)
     }
 
@@ -213,7 +213,7 @@ impl Groups {
         let group = self.groups.get_mut(index as usize)?;
         remove(&mut group.connected, session).or_else(|| remove(&mut group.offline, session))?;
         let filter = Arc::clone(&group.filter);
-        self.tell(index, next);
+        self.schedule_advertise(index, next);
         Some(filter)
     }
 
@@ -233,7 +233,7 @@ impl Groups {
         };
         insert(to, Subscriber { is_busy: false, ..remove(from, session)? });
         let filter = Arc::clone(&group.filter);
-        self.tell(index, next);
+        self.schedule_advertise(index, next);
         Some(filter)
     }
 
@@ -249,7 +249,7 @@ impl Groups {
         let at = group.connected.binary_search_by_key(&session, |known| known.session).ok()?;
         group.connected[at].is_busy = is_busy;
         let filter = Arc::clone(&group.filter);
-        self.tell(index, next);
+        self.schedule_advertise(index, next);
         Some(filter)
     }
 
@@ -302,15 +302,15 @@ impl Groups {
     }
 
     /// Whether there are changes to advertise.
-    pub(super) const fn has_untold(&self) -> bool {
-        !self.untold.is_empty()
+    pub(super) const fn has_unadvertised(&self) -> bool {
+        !self.unadvertised.is_empty()
     }
 
     /// Appends the changes to advertise.
-    pub(super) fn issue(&mut self, changes: &mut Vec<InterestChange>) {
-        for index in std::mem::take(&mut self.untold) {
+    pub(super) fn issue_changes(&mut self, changes: &mut Vec<InterestChange>) {
+        for index in std::mem::take(&mut self.unadvertised) {
             let Some(group) = self.groups.get_mut(index as usize) else { continue };
-            group.is_untold = false;
+            group.is_unadvertised = false;
             let (filter, members) = (Arc::clone(&group.key), group.members());
             changes.push(InterestChange::Shared { filter, members });
             self.remove_if_unused(index);
@@ -336,8 +336,8 @@ impl Groups {
             offline: Vec::new(),
             remote: Vec::new(),
             seq: InterestSeq(0),
-            is_untold: false,
-            turn: PickState::default(),
+            is_unadvertised: false,
+            pick_state: PickState::default(),
         }) as GroupIndex;
         self.by_filter.insert(parsed.filter(), index);
         self.by_key.insert(key, index);
@@ -345,21 +345,21 @@ impl Groups {
     }
 
     /// Schedules the group's local membership for the next interest change.
-    fn tell(&mut self, index: GroupIndex, next: InterestSeq) {
+    fn schedule_advertise(&mut self, index: GroupIndex, next: InterestSeq) {
         let Some(group) = self.groups.get_mut(index as usize) else { return };
-        (group.seq, group.turn.search_at) = (next, Millis(0));
+        (group.seq, group.pick_state.search_at) = (next, Millis(0));
         match group.connected.is_empty() && group.offline.is_empty() {
             true => self.local.remove(&index),
             false => self.local.insert(index),
         };
-        if !std::mem::replace(&mut group.is_untold, true) {
-            self.untold.push(index);
+        if !std::mem::replace(&mut group.is_unadvertised, true) {
+            self.unadvertised.push(index);
         }
     }
 
     fn remove_if_unused(&mut self, index: GroupIndex) {
         let Some(group) = self.groups.get(index as usize) else { return };
-        if !group.is_empty() || group.is_untold {
+        if !group.is_empty() || group.is_unadvertised {
             return;
         }
         let group = self.groups.remove(index as usize);

@@ -23,7 +23,7 @@ pub(crate) enum Presence {
 }
 
 impl Presence {
-    const fn of(self, members: SharedMembers) -> u32 {
+    const fn count_in(self, members: SharedMembers) -> u32 {
         match self {
             Self::Connected => members.connected,
             Self::Live => members.live(),
@@ -48,7 +48,7 @@ pub(crate) struct SharedRoute {
     /// Members elsewhere, in the order of their holders.
     remote: Vec<RemoteMembers>,
     /// The index in `remote` at which the local members sort.
-    here_at: usize,
+    local_index: usize,
     /// The number of local in-memory members that other engines see.
     in_memory_here: u32,
 }
@@ -67,7 +67,7 @@ impl SharedRoute {
                 let session = sessions.get(member.session);
                 let may = session.is_some_and(|session| {
                     session.authorizer.allows(Action::Receive, topic)
-                        && session.may_hold(&group.key)
+                        && session.may_keep_subscription(&group.key)
                 });
                 denied += u64::from(!may);
                 may
@@ -87,7 +87,7 @@ impl SharedRoute {
         let is_live = |target: &&Target| served.binary_search(&target.session).is_err();
         let live = || connected.iter().filter(is_live).cloned().collect();
         let live = (!served.is_empty()).then(live);
-        let here_at = group.remote.partition_point(|remote| remote.holder < here);
+        let local_index = group.remote.partition_point(|remote| remote.holder < here);
         let (key, remote) = (Arc::clone(&group.key), group.remote.clone());
         Self {
             group: index,
@@ -97,7 +97,7 @@ impl SharedRoute {
             offline,
             denied,
             remote,
-            here_at,
+            local_index,
             in_memory_here: group.members().in_memory(),
         }
     }
@@ -107,7 +107,7 @@ impl SharedRoute {
         self.connected.len() + self.offline.len() + self.remote.len()
     }
 
-    pub(crate) fn here(&self, presence: Presence) -> &[Target] {
+    pub(crate) fn local_members(&self, presence: Presence) -> &[Target] {
         match presence {
             Presence::Connected => &self.connected,
             Presence::Live => self.live.as_ref().unwrap_or(&self.connected),
@@ -115,43 +115,43 @@ impl SharedRoute {
         }
     }
 
-    pub(crate) fn elsewhere(&self, presence: Presence) -> u32 {
-        self.remote.iter().map(|remote| presence.of(remote.members)).sum()
+    pub(crate) fn remote_count(&self, presence: Presence) -> u32 {
+        self.remote.iter().map(|remote| presence.count_in(remote.members)).sum()
     }
 
     pub(crate) fn total(&self, presence: Presence) -> u32 {
-        self.elsewhere(presence) + self.here(presence).len() as u32
+        self.remote_count(presence) + self.local_members(presence).len() as u32
     }
 
     /// The member at a position below [`Self::total`].
     pub(crate) fn locate(&self, mut position: u32, presence: Presence) -> Option<MemberPlace> {
-        let (before, after) = self.remote.split_at(self.here_at);
-        if let Some(place) = among(before, &mut position, presence) {
+        let (before, after) = self.remote.split_at(self.local_index);
+        if let Some(place) = locate_among(before, &mut position, presence) {
             return Some(place);
         }
-        let here = self.here(presence).len() as u32;
+        let here = self.local_members(presence).len() as u32;
         if position < here {
             return Some(MemberPlace::Here(position));
         }
         position -= here;
-        among(after, &mut position, presence)
+        locate_among(after, &mut position, presence)
     }
 
     /// The number of in-memory members at each destination (`None`: here), in the same order on all
     /// engines.
-    pub(crate) fn in_memory(&self) -> impl Iterator<Item = (Option<Destination>, u32)> {
-        let (before, after) = self.remote.split_at(self.here_at);
+    pub(crate) fn in_memory_counts(&self) -> impl Iterator<Item = (Option<Destination>, u32)> {
+        let (before, after) = self.remote.split_at(self.local_index);
         let count = |it: &RemoteMembers| (Some(it.destination), it.members.in_memory());
         before.iter().map(count).chain([(None, self.in_memory_here)]).chain(after.iter().map(count))
     }
 
-    /// The member elsewhere at a position below [`Self::elsewhere`].
-    pub(crate) fn locate_elsewhere(
+    /// The member elsewhere at a position below [`Self::remote_count`].
+    pub(crate) fn locate_remote(
         &self,
         mut position: u32,
         presence: Presence,
     ) -> Option<MemberPlace> {
-        among(&self.remote, &mut position, presence)
+        locate_among(&self.remote, &mut position, presence)
     }
 
     /// The positions of a node's members: the first one and how many there are. `node` is the one
@@ -159,10 +159,13 @@ impl SharedRoute {
     pub(crate) fn positions_on(&self, node: NodeId, presence: Presence) -> (u32, u32) {
         let sum = |remote: &[RemoteMembers], is_meant: &dyn Fn(NodeId) -> bool| -> u32 {
             let meant = remote.iter().filter(|remote| is_meant(remote.holder.node));
-            meant.map(|remote| presence.of(remote.members)).sum()
+            meant.map(|remote| presence.count_in(remote.members)).sum()
         };
-        let first = sum(&self.remote[..self.here_at], &|other| other < node);
-        (first, sum(&self.remote, &|other| other == node) + self.here(presence).len() as u32)
+        let first = sum(&self.remote[..self.local_index], &|other| other < node);
+        (
+            first,
+            sum(&self.remote, &|other| other == node) + self.local_members(presence).len() as u32,
+        )
     }
 
     /// Whether a destination with members is another broker.
@@ -171,16 +174,20 @@ impl SharedRoute {
     }
 
     /// Whether a destination has such members.
-    pub(crate) fn has(&self, destination: Destination, presence: Presence) -> bool {
+    pub(crate) fn has_members(&self, destination: Destination, presence: Presence) -> bool {
         let mut remote = self.remote.iter();
-        remote.any(|known| known.destination == destination && presence.of(known.members) > 0)
+        remote.any(|known| known.destination == destination && presence.count_in(known.members) > 0)
     }
 }
 
 /// Locates `position` among these members, or subtracts their count if it is beyond them.
-fn among(remote: &[RemoteMembers], position: &mut u32, presence: Presence) -> Option<MemberPlace> {
+fn locate_among(
+    remote: &[RemoteMembers],
+    position: &mut u32,
+    presence: Presence,
+) -> Option<MemberPlace> {
     for known in remote {
-        let count = presence.of(known.members);
+        let count = presence.count_in(known.members);
         if *position < count {
             return Some(MemberPlace::There(known.destination, *position));
         }

@@ -117,7 +117,7 @@ fn take_step(router: &mut Router, model: &mut Model, step: &Step) {
         Step::Remote(to, group, filter, connected, offline) => {
             let (node, holder) = holder(to);
             let members = SharedMembers { connected, offline, ..SharedMembers::NONE };
-            router.set_remote(RemoteInterest::Shared {
+            router.apply_remote_interest(RemoteInterest::Shared {
                 destination: Destination::new(to).unwrap(),
                 node,
                 filter: Arc::from(key(group, &filter)),
@@ -132,7 +132,7 @@ fn take_step(router: &mut Router, model: &mut Model, step: &Step) {
         }
         Step::Clear(to, shared_only) => {
             let destination = Destination::new(to).unwrap();
-            router.set_remote(match shared_only {
+            router.apply_remote_interest(match shared_only {
                 true => RemoteInterest::SharedCleared(destination),
                 false => RemoteInterest::Cleared(destination),
             });
@@ -164,9 +164,9 @@ proptest! {
                         .map(|at| group.locate(at, Presence::Connected).unwrap())
                         .collect();
                     prop_assert_eq!(places, model.places(&group.key));
-                    prop_assert!(router.turn(group.group).is_some());
+                    prop_assert!(router.pick_state(group.group).is_some());
                     let offline = model.members(&group.key).offline as usize;
-                    prop_assert_eq!(group.here(Presence::Offline).len(), offline);
+                    prop_assert_eq!(group.local_members(Presence::Offline).len(), offline);
                 }
                 router.put_route(route);
             }
@@ -204,6 +204,6 @@ fn an_empty_group_is_removed_once_the_change_is_advertised() {
     let filter: Arc<str> = Arc::from("$share/no-group");
     let (destination, node) = (Destination::new(1).unwrap(), None);
     let members = SharedMembers { connected: 1, offline: 0, ..SharedMembers::NONE };
-    router.set_remote(RemoteInterest::Shared { destination, node, filter, members });
+    router.apply_remote_interest(RemoteInterest::Shared { destination, node, filter, members });
     assert!(router.groups.is_empty(), "no Topic Filter");
 }

@@ -64,20 +64,26 @@ struct Exchange {
 }
 
 impl PeerExchanges {
-    pub(crate) fn received(&self, now: Millis, group: &Arc<str>, other: Destination, turns: u8) {
+    pub(crate) fn record_forward(
+        &self,
+        now: Millis,
+        group: &Arc<str>,
+        other: Destination,
+        turns: u8,
+    ) {
         let Groups { groups, kept } = &mut *lock(&self.0);
         if let Some(exchanges) = groups.get_mut(group) {
-            return exchanges.received(now, other, turns);
+            return exchanges.record_forward(now, other, turns);
         }
         if groups.len() >= 2 * *kept + GROUPS_SPARE {
             groups.retain(|_, it| it.all.iter().any(|exchange| exchange.is_recent(now)));
             *kept = groups.len();
         }
-        groups.entry(Arc::clone(group)).or_default().received(now, other, turns);
+        groups.entry(Arc::clone(group)).or_default().record_forward(now, other, turns);
     }
 
-    pub(crate) fn report(&self, group: &str, other: Destination) -> u8 {
-        lock(&self.0).groups.get_mut(group).map_or(0, |it| it.report(other))
+    pub(crate) fn report_kept_turns(&self, group: &str, other: Destination) -> u8 {
+        lock(&self.0).groups.get_mut(group).map_or(0, |it| it.report_kept_turns(other))
     }
 
     /// Decides who takes the turn of a peer's member. `Here` counts this broker's members.
@@ -88,8 +94,8 @@ impl PeerExchanges {
 
 impl TurnExchanges {
     /// Notes a forward from `other`, which has kept that many `turns`.
-    pub(crate) fn received(&mut self, now: Millis, other: Destination, turns: u8) {
-        let Some(exchange) = self.with(other) else {
+    pub(crate) fn record_forward(&mut self, now: Millis, other: Destination, turns: u8) {
+        let Some(exchange) = self.exchange_with(other) else {
             // A larger count is from an exchange that this side has forgotten.
             let kept = if turns > LEAD_MAX.unsigned_abs() { turns } else { 0 };
             return self.all.push(Exchange {
@@ -108,8 +114,8 @@ impl TurnExchanges {
     }
 
     /// The count of kept turns, for a forward to `other`.
-    pub(crate) fn report(&mut self, other: Destination) -> u8 {
-        self.with(other).map_or(0, |exchange| {
+    pub(crate) fn report_kept_turns(&mut self, other: Destination) -> u8 {
+        self.exchange_with(other).map_or(0, |exchange| {
             exchange.unreported = 0;
             exchange.kept
         })
@@ -124,7 +130,8 @@ impl TurnExchanges {
         match place {
             MemberPlace::Here(_) if self.all.iter().any(|it| it.is_active(now)) => {}
             MemberPlace::There(other, _) => {
-                let Some(exchange) = self.with(other).filter(|it| it.is_active(now)) else {
+                let Some(exchange) = self.exchange_with(other).filter(|it| it.is_active(now))
+                else {
                     return place;
                 };
                 if !exchange.keep_turn() {
@@ -139,7 +146,7 @@ impl TurnExchanges {
         MemberPlace::Here(self.taken / run)
     }
 
-    fn with(&mut self, other: Destination) -> Option<&mut Exchange> {
+    fn exchange_with(&mut self, other: Destination) -> Option<&mut Exchange> {
         self.all.iter_mut().find(|it| it.other == other)
     }
 }

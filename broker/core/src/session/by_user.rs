@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 
 use super::SessionSlot;
 
@@ -14,7 +14,9 @@ pub(crate) struct UserHash(u32);
 impl UserHash {
     /// `None` for an anonymous user.
     pub(crate) fn of(username: Option<&str>) -> Option<Self> {
-        Some(Self(BuildHasherDefault::<DefaultHasher>::new().hash_one(name_of(username)?) as u32))
+        Some(
+            Self(BuildHasherDefault::<DefaultHasher>::new().hash_one(login_name(username)?) as u32),
+        )
     }
 
     /// The distinct hashes of these users.

@@ -20,18 +20,18 @@ pub(crate) struct DurableView {
     pub(crate) received: Vec<u64>,
     pub(crate) releases: Vec<PacketId>,
     /// Whether the session is listed as having changes in this iteration.
-    pub(crate) is_marked: bool,
+    pub(crate) is_dirty: bool,
     /// Retained messages proposed for the queue but not yet committed.
     pub(crate) delivering: usize,
     /// Groups that the session is leaving. Until the commit, sending stops at a group's message,
     /// because it may be reassigned to another member.
     pub(crate) leaving: usize,
     /// The filters of pending SUBSCRIBEs. The state may already queue messages for them.
-    pub(crate) asked: Vec<Arc<str>>,
+    pub(crate) pending_filters: Vec<Arc<str>>,
     /// Whether the state has a will of this connection.
     pub(crate) has_will: bool,
     /// Whether no subscription change has been proposed since the session was attached.
-    pub(crate) is_as_attached: bool,
+    pub(crate) is_unchanged: bool,
 }
 
 impl DurableView {
@@ -44,12 +44,12 @@ impl DurableView {
             acknowledged: Vec::new(),
             received: Vec::new(),
             releases: Vec::new(),
-            is_marked: false,
+            is_dirty: false,
             delivering: 0,
             leaving: 0,
-            asked: Vec::new(),
+            pending_filters: Vec::new(),
             has_will: false,
-            is_as_attached: true,
+            is_unchanged: true,
         }
     }
 }

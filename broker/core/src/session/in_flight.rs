@@ -32,7 +32,7 @@ struct Entry {
 
 impl Entry {
     /// Drops the message and returns its size.
-    fn let_go(&mut self) -> usize {
+    fn drop_message(&mut self) -> usize {
         self.delivery.take().map_or(0, |delivery| delivery.message.bytes())
     }
 }
@@ -99,7 +99,8 @@ impl InFlight {
         let entries = state.into_iter().map(|entry| {
             let delivery = entry.delivery.map(Delivery::from_state);
             bytes += delivery.as_ref().map_or(0, |delivery| delivery.message.bytes());
-            let awaits = delivery.as_ref().map_or(Awaits::PubComp, |delivery| awaits(delivery.qos));
+            let awaits =
+                delivery.as_ref().map_or(Awaits::PubComp, |delivery| expected_ack(delivery.qos));
             Entry { packet_id: entry.packet_id, awaits, since: Since::UNKNOWN, delivery }
         });
         let entries = entries.collect();
@@ -131,7 +132,8 @@ impl InFlight {
     /// Removes the unacknowledged QoS 1 messages of the selected groups, which may be reassigned to
     /// another client. [MQTT-4.8.2-5]
     pub(crate) fn take_shared(&mut self, is_meant: impl Fn(&str) -> bool) -> Vec<Delivery> {
-        let is_meant = |tag: &str| !ReaderTag::is(tag) && is_meant(share_tag::group(tag));
+        let is_meant =
+            |tag: &str| !ReaderTag::is_tag(tag) && is_meant(share_tag::group_filter(tag));
         let mut taken = Vec::new();
         for (at, entry) in
             self.entries.iter_mut().enumerate().filter(|it| it.1.awaits == Awaits::PubAck)
@@ -151,7 +153,7 @@ impl InFlight {
 
     /// Whether one old message is about to stop delivery, by holding the next Packet Identifier.
     #[inline]
-    pub(crate) fn has_forgotten_message(&self) -> bool {
+    pub(crate) fn has_blocking_message(&self) -> bool {
         self.sent - self.unacknowledged > PACKET_IDS / 2
             && self
                 .entries
@@ -166,7 +168,7 @@ impl InFlight {
 
     /// Whether a new message may be sent: all older ones are sent, the window has capacity, and the
     /// next Packet Identifier is free.
-    pub(crate) fn has_room(&self, window: u16) -> bool {
+    pub(crate) fn can_send(&self, window: u16) -> bool {
         self.unacknowledged < usize::from(window)
             && self.sent == self.entries.len()
             && self.entries.front().is_none_or(|front| front.packet_id != self.next_packet_id)
@@ -178,7 +180,7 @@ impl InFlight {
     }
 
     /// When the oldest of them reached the session.
-    pub(crate) fn since(&self) -> Option<Since> {
+    pub(crate) fn oldest_since(&self) -> Option<Since> {
         self.entries.front().map(|entry| entry.since)
     }
 
@@ -188,17 +190,17 @@ impl InFlight {
     }
 
     /// Whether another message of this size fits. The first always fits, so any size can be sent.
-    pub(crate) const fn keeps(&self, bytes: usize, bytes_max: usize) -> bool {
+    pub(crate) const fn can_store(&self, bytes: usize, bytes_max: usize) -> bool {
         self.bytes == 0 || self.bytes + bytes <= bytes_max
     }
 
-    /// Adds a message that is being sent. Requires [`Self::has_room`].
+    /// Adds a message that is being sent. Requires [`Self::can_send`].
     #[inline]
     pub(crate) fn push(&mut self, qos: QoS, delivery: Option<Delivery>, since: Since) -> PacketId {
         let packet_id = self.next_packet_id;
         self.next_packet_id = packet_id.next();
         self.bytes += delivery.as_ref().map_or(0, |delivery| delivery.message.bytes());
-        self.entries.push_back(Entry { packet_id, awaits: awaits(qos), since, delivery });
+        self.entries.push_back(Entry { packet_id, awaits: expected_ack(qos), since, delivery });
         self.sent += 1;
         self.unacknowledged += 1;
         packet_id
@@ -207,7 +209,7 @@ impl InFlight {
     /// Adds a durable session's new or resent message, whose queue position determines its ID.
     #[inline]
     pub(crate) fn push_at(&mut self, packet_id: PacketId, qos: QoS) {
-        self.push_entry(packet_id, awaits(qos));
+        self.push_entry(packet_id, expected_ack(qos));
     }
 
     /// Like [`Self::push_at`], for a message whose PUBREL is being sent.
@@ -223,7 +225,7 @@ impl InFlight {
     }
 
     /// The free capacity of the client's window.
-    pub(crate) fn room(&self, window: u16) -> usize {
+    pub(crate) fn free_capacity(&self, window: u16) -> usize {
         usize::from(window).saturating_sub(self.unacknowledged)
     }
 
@@ -238,7 +240,7 @@ impl InFlight {
     ///
     /// Messages that `is_dead` rejects are dropped. Expired messages are still sent, since their
     /// delivery has started. Nothing is sent while `is_dead` returns `None`.
-    pub(crate) fn resend(
+    pub(crate) fn next_resend(
         &mut self,
         window: u16,
         mut is_dead: impl FnMut(&Delivery) -> Option<bool>,
@@ -251,7 +253,7 @@ impl InFlight {
                 (_, Some(delivery)) if !is_dead(delivery)? => break self.sent,
                 _ => {
                     entry.awaits = Awaits::Nothing;
-                    self.bytes -= entry.let_go();
+                    self.bytes -= entry.drop_message();
                     self.sent += 1;
                 }
             }
@@ -271,25 +273,25 @@ impl InFlight {
     }
 
     /// Whether everything in the window is sent on this connection.
-    pub(crate) fn is_sent(&self) -> bool {
+    pub(crate) fn is_all_sent(&self) -> bool {
         self.sent == self.entries.len()
     }
 
     /// Removes a message that could not be sent.
-    pub(crate) fn withdraw(&mut self, packet_id: PacketId) {
-        let Some(at) = self.place(packet_id) else { return };
+    pub(crate) fn remove_unsent(&mut self, packet_id: PacketId) {
+        let Some(at) = self.index_of(packet_id) else { return };
         if at < self.sent {
             self.unacknowledged -= 1;
         }
         if at + 1 == self.entries.len() {
             let entry = self.entries.pop_back();
-            self.bytes -= entry.map_or(0, |mut entry| entry.let_go());
+            self.bytes -= entry.map_or(0, |mut entry| entry.drop_message());
             self.sent = self.sent.min(at);
             self.next_packet_id = packet_id;
         } else {
             let entry = &mut self.entries[at];
             entry.awaits = Awaits::Nothing;
-            self.bytes -= entry.let_go();
+            self.bytes -= entry.drop_message();
             self.trim();
         }
     }
@@ -303,24 +305,24 @@ impl InFlight {
     }
 
     /// Whether a PUBACK or PUBREC is outstanding for this identifier.
-    pub(crate) fn is_unanswered(&self, packet_id: PacketId) -> bool {
-        let awaits = self.place(packet_id).map(|at| self.entries[at].awaits);
+    pub(crate) fn awaits_ack(&self, packet_id: PacketId) -> bool {
+        let awaits = self.index_of(packet_id).map(|at| self.entries[at].awaits);
         matches!(awaits, Some(Awaits::PubAck | Awaits::PubRec))
     }
 
     /// PUBACK.
-    pub(crate) fn acknowledge(&mut self, packet_id: PacketId) -> Result<(), AckError> {
+    pub(crate) fn on_puback(&mut self, packet_id: PacketId) -> Result<(), AckError> {
         self.finish(packet_id, Awaits::PubAck)
     }
 
     /// Handles a successful PUBREC, after which PUBREL must be sent.
-    pub(crate) fn receive(&mut self, packet_id: PacketId) -> Result<(), AckError> {
-        let at = self.place(packet_id).ok_or(AckError::UnknownPacketId)?;
+    pub(crate) fn on_pubrec(&mut self, packet_id: PacketId) -> Result<(), AckError> {
+        let at = self.index_of(packet_id).ok_or(AckError::UnknownPacketId)?;
         let entry = &mut self.entries[at];
         match entry.awaits {
             Awaits::PubRec | Awaits::PubComp => {
                 entry.awaits = Awaits::PubComp;
-                self.bytes -= entry.let_go();
+                self.bytes -= entry.drop_message();
                 Ok(())
             }
             Awaits::PubAck => Err(AckError::WrongKind),
@@ -329,24 +331,24 @@ impl InFlight {
     }
 
     /// Handles a PUBREC with an error code, which completes the message.
-    pub(crate) fn refuse(&mut self, packet_id: PacketId) -> Result<(), AckError> {
+    pub(crate) fn on_pubrec_error(&mut self, packet_id: PacketId) -> Result<(), AckError> {
         self.finish(packet_id, Awaits::PubRec)
     }
 
     /// PUBCOMP.
-    pub(crate) fn complete(&mut self, packet_id: PacketId) -> Result<(), AckError> {
+    pub(crate) fn on_pubcomp(&mut self, packet_id: PacketId) -> Result<(), AckError> {
         self.finish(packet_id, Awaits::PubComp)
     }
 
     fn finish(&mut self, packet_id: PacketId, expected: Awaits) -> Result<(), AckError> {
-        let at = self.place(packet_id).ok_or(AckError::UnknownPacketId)?;
+        let at = self.index_of(packet_id).ok_or(AckError::UnknownPacketId)?;
         let entry = &mut self.entries[at];
         if entry.awaits != expected {
             let is_done = entry.awaits == Awaits::Nothing;
             return Err(if is_done { AckError::UnknownPacketId } else { AckError::WrongKind });
         }
         entry.awaits = Awaits::Nothing;
-        self.bytes -= entry.let_go();
+        self.bytes -= entry.drop_message();
         if at < self.sent {
             self.unacknowledged -= 1;
         }
@@ -368,7 +370,7 @@ impl InFlight {
 
     /// Where the entry with this identifier is.
     #[inline]
-    fn place(&self, packet_id: PacketId) -> Option<usize> {
+    fn index_of(&self, packet_id: PacketId) -> Option<usize> {
         let first = self.entries.front()?.packet_id;
         let has_it = |at: usize| self.entries.get(at).is_some_and(|e| e.packet_id == packet_id);
         let guess = distance(first, packet_id);
@@ -392,7 +394,7 @@ fn distance(from: PacketId, to: PacketId) -> usize {
     (usize::from(to.get()) + PACKET_IDS - usize::from(from.get())) % PACKET_IDS
 }
 
-const fn awaits(qos: QoS) -> Awaits {
+const fn expected_ack(qos: QoS) -> Awaits {
     match qos {
         QoS::ExactlyOnce => Awaits::PubRec,
         _ => Awaits::PubAck,

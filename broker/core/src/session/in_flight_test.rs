@@ -35,7 +35,7 @@ fn push(window: &mut InFlight, qos: QoS) -> PacketId {
 
 fn resend_all(window: &mut InFlight) -> Vec<String> {
     let mut sent = Vec::new();
-    while let Some(resend) = window.resend(u16::MAX, |_| Some(false)) {
+    while let Some(resend) = window.next_resend(u16::MAX, |_| Some(false)) {
         sent.push(match resend {
             Resend::Publish(id, _) => format!("publish {id}"),
             Resend::PubRel(id) => format!("pubrel {id}"),
@@ -49,13 +49,13 @@ fn packet_ids_wrap_around_without_reusing_one_in_flight() {
     let mut window = InFlight::default();
     assert_eq!(push(&mut window, QoS::AtLeastOnce), id(1));
     for value in 2..=65_535 {
-        assert!(window.has_room(u16::MAX));
+        assert!(window.can_send(u16::MAX));
         assert_eq!(push(&mut window, QoS::AtLeastOnce), id(value));
-        window.acknowledge(id(value)).unwrap();
+        window.on_puback(id(value)).unwrap();
     }
-    assert!(!window.has_room(u16::MAX), "1 is still in use");
-    window.acknowledge(id(1)).unwrap();
-    assert!(window.has_room(u16::MAX));
+    assert!(!window.can_send(u16::MAX), "1 is still in use");
+    window.on_puback(id(1)).unwrap();
+    assert!(window.can_send(u16::MAX));
     assert_eq!(push(&mut window, QoS::AtLeastOnce), id(1));
 }
 
@@ -65,12 +65,12 @@ fn a_rewound_window_resends_pending_packets_in_order() {
     for qos in [QoS::AtLeastOnce, QoS::ExactlyOnce, QoS::ExactlyOnce, QoS::AtLeastOnce] {
         push(&mut window, qos);
     }
-    window.receive(id(2)).unwrap();
-    window.acknowledge(id(4)).unwrap();
+    window.on_pubrec(id(2)).unwrap();
+    window.on_puback(id(4)).unwrap();
     window.rewind();
-    assert!(!window.has_room(u16::MAX), "older ones first");
+    assert!(!window.can_send(u16::MAX), "older ones first");
     assert_eq!(resend_all(&mut window), ["publish 1", "pubrel 2", "publish 3"]);
-    assert!(window.has_room(4) && !window.has_room(3));
+    assert!(window.can_send(4) && !window.can_send(3));
 }
 
 #[test]
@@ -79,17 +79,17 @@ fn a_window_restored_from_its_state_keeps_the_gaps_of_acknowledged_packet_ids() 
     for _ in 1..=5 {
         push(&mut window, QoS::AtLeastOnce);
     }
-    window.acknowledge(id(2)).unwrap();
-    window.acknowledge(id(4)).unwrap();
+    window.on_puback(id(2)).unwrap();
+    window.on_puback(id(4)).unwrap();
     let (state, next) = window.into_state();
     let mut window = InFlight::from_state(state, next);
     assert_eq!(resend_all(&mut window), ["publish 1", "publish 3", "publish 5"]);
-    assert_eq!(window.acknowledge(id(5)), Ok(()));
-    assert_eq!(window.acknowledge(id(4)), Err(AckError::UnknownPacketId));
-    assert_eq!(window.acknowledge(id(3)), Ok(()));
+    assert_eq!(window.on_puback(id(5)), Ok(()));
+    assert_eq!(window.on_puback(id(4)), Err(AckError::UnknownPacketId));
+    assert_eq!(window.on_puback(id(3)), Ok(()));
     assert_eq!(push(&mut window, QoS::ExactlyOnce), id(6));
-    assert_eq!(window.acknowledge(id(6)), Err(AckError::WrongKind));
-    assert_eq!(window.complete(id(6)), Err(AckError::WrongKind));
+    assert_eq!(window.on_puback(id(6)), Err(AckError::WrongKind));
+    assert_eq!(window.on_pubcomp(id(6)), Err(AckError::WrongKind));
 }
 
 #[test]
@@ -97,11 +97,11 @@ fn a_withdrawn_message_leaves_no_trace() {
     let mut window = InFlight::default();
     let first = push(&mut window, QoS::AtLeastOnce);
     let second = push(&mut window, QoS::AtLeastOnce);
-    window.withdraw(second);
+    window.remove_unsent(second);
     assert_eq!(push(&mut window, QoS::AtLeastOnce), second);
-    window.withdraw(first);
-    assert!(window.has_room(2) && !window.has_room(1));
-    assert_eq!(window.acknowledge(first), Err(AckError::UnknownPacketId));
+    window.remove_unsent(first);
+    assert!(window.can_send(2) && !window.can_send(1));
+    assert_eq!(window.on_puback(first), Err(AckError::UnknownPacketId));
 }
 
 #[derive(Debug, Clone)]
@@ -156,7 +156,7 @@ proptest! {
         let (mut window, mut model, mut last) = (InFlight::default(), Model::new(), None);
         for step in steps {
             match step {
-                Step::Push(is_qos2) if window.has_room(8) => {
+                Step::Push(is_qos2) if window.can_send(8) => {
                     let qos = if is_qos2 { QoS::ExactlyOnce } else { QoS::AtLeastOnce };
                     let id = push(&mut window, qos).get();
                     prop_assert!(model.iter().all(|entry| entry.0 != id));
@@ -166,15 +166,15 @@ proptest! {
                 }
                 Step::Push(_) => {}
                 Step::PubAck(n) => prop_assert_eq!(
-                    window.acknowledge(id(n)),
+                    window.on_puback(id(n)),
                     settle(&mut model, n, |is_qos2, _| !is_qos2)
                 ),
                 Step::PubComp(n) => prop_assert_eq!(
-                    window.complete(id(n)),
+                    window.on_pubcomp(id(n)),
                     settle(&mut model, n, |is_qos2, received| is_qos2 && received)
                 ),
                 Step::Refuse(n) => prop_assert_eq!(
-                    window.refuse(id(n)),
+                    window.on_pubrec_error(id(n)),
                     settle(&mut model, n, |is_qos2, received| is_qos2 && !received)
                 ),
                 Step::PubRec(n) => {
@@ -183,17 +183,17 @@ proptest! {
                         Some(entry) if entry.1 => { entry.2 = true; Ok(()) }
                         Some(_) => Err(AckError::WrongKind),
                     };
-                    prop_assert_eq!(window.receive(id(n)), expected);
+                    prop_assert_eq!(window.on_pubrec(id(n)), expected);
                 }
                 Step::Reconnect => window.rewind(),
-                Step::Resend => drop(window.resend(8, |_| Some(false))),
+                Step::Resend => drop(window.next_resend(8, |_| Some(false))),
                 Step::Move => {
                     let (state, next) = std::mem::take(&mut window).into_state();
                     window = InFlight::from_state(state, next);
                 }
                 Step::WithdrawLast => {
                     if let Some(n) = last {
-                        window.withdraw(id(n));
+                        window.remove_unsent(id(n));
                         model.retain(|entry| entry.0 != n);
                     }
                 }

@@ -69,11 +69,11 @@ pub(crate) fn dormant_filters<'a>(all: impl Iterator<Item = &'a str>) -> Vec<Str
 }
 
 /// A message without its payload.
-pub(crate) fn queued(message: &Message, qos: QoS) -> QueuedMessage {
+pub(crate) fn queued_summary(message: &Message, qos: QoS) -> QueuedMessage {
     QueuedMessage {
         topic: message.topic().to_owned(),
         qos: qos.as_u8(),
-        payload_bytes: message.publish().map_or(0, |publish| publish.payload.len() as u64),
+        payload_bytes: message.as_publish().map_or(0, |publish| publish.payload.len() as u64),
         expires_at: unix_seconds(message.expires_at()),
     }
 }

@@ -13,7 +13,7 @@ pub(crate) trait Unwritten: Default + 'static {
 
 impl<T: Unwritten> LazyBox<T> {
     /// The value, if allocated.
-    pub(crate) fn written(&mut self) -> Option<&mut T> {
+    pub(crate) fn allocated_mut(&mut self) -> Option<&mut T> {
         self.0.as_deref_mut()
     }
 

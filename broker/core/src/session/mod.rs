@@ -80,7 +80,7 @@ pub(crate) struct Session {
     /// Present if its team has a quota.
     pub(crate) team: Option<Arc<TeamAccount>>,
     /// Whether queued or in-flight messages were authorised under earlier ACLs.
-    pub(crate) is_recheck_due: bool,
+    pub(crate) needs_recheck: bool,
     /// Whether its subscriptions have yet to be checked against a new policy.
     pub(crate) has_unchecked_filters: bool,
     pub(crate) connection: Option<ConnectionSlot>,
@@ -147,7 +147,7 @@ impl Session {
 
     /// Whether it owns its client ID, unlike a handed-over session or an HTTP caller's.
     pub(crate) fn has_claim(&self) -> bool {
-        self.given_away().is_none() && !self.client_id.is_http()
+        self.taken_over_by().is_none() && !self.client_id.is_http()
     }
 
     /// Whether it can outlive its connection, so that messages must be kept until acknowledged.
@@ -158,8 +158,8 @@ impl Session {
     /// Whether a queued message may be delivered. Its subscription may have
     /// become dormant since it was queued.
     #[inline]
-    pub(crate) fn may_take_queued(&self, topic: &str, qos: QoS) -> bool {
-        let mut asked = self.durable.iter().flat_map(|view| &view.asked);
+    pub(crate) fn may_deliver_queued(&self, topic: &str, qos: QoS) -> bool {
+        let mut asked = self.durable.iter().flat_map(|view| &view.pending_filters);
         let wants = |filter: &Arc<str>| {
             TopicFilter::parse_unbounded(filter).is_ok_and(|it| matches(it.filter(), topic))
         };
@@ -172,24 +172,24 @@ impl Session {
 
     /// Whether the client is still authorised to receive a queued message.
     pub(crate) fn may_still_receive(&self, delivery: &Delivery) -> bool {
-        !self.is_recheck_due
+        !self.needs_recheck
             || match self.dormant.is_empty() {
                 true => self.authorizer.allows(Action::Receive, delivery.message.topic()),
-                false => self.may_take_queued(delivery.message.topic(), delivery.qos),
+                false => self.may_deliver_queued(delivery.message.topic(), delivery.qos),
             }
     }
 
     /// The claim that took the session over, if this is only the remaining stub.
-    pub(crate) fn given_away(&self) -> Option<Claim> {
-        self.handover.as_ref().and_then(|handover| handover.given)
+    pub(crate) fn taken_over_by(&self) -> Option<Claim> {
+        self.handover.as_ref().and_then(|handover| handover.taken_by)
     }
 
     /// Whether an existing subscription is still authorised.
-    pub(crate) fn may_hold(&self, filter: &str) -> bool {
+    pub(crate) fn may_keep_subscription(&self, filter: &str) -> bool {
         !self.has_unchecked_filters || self.authorizer.allows(Action::Subscribe, filter)
     }
 
-    pub(crate) fn subscription(&self, filter: &str) -> Option<usize> {
+    pub(crate) fn subscription_index(&self, filter: &str) -> Option<usize> {
         self.subscriptions.position(filter)
     }
 }

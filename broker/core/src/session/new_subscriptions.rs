@@ -47,7 +47,7 @@ pub(crate) struct NewSubscriptions {
 impl NewSubscriptions {
     /// Resets a filter's state on subscribe or resubscribe. `is_pipelined`: an earlier SUBSCRIBE is
     /// unanswered, and its lookup must not send a value that is older than a live one.
-    pub(crate) fn subscribed(&mut self, filter: &str, is_pipelined: bool) {
+    pub(crate) fn on_subscribed(&mut self, filter: &str, is_pipelined: bool) {
         self.live.retain(|value| is_pipelined || !matches(filter, &value.topic));
         self.repeated.retain(|value| !matches(filter, &value.topic));
         self.filters.retain(|(known, _)| **known != *filter);
@@ -57,7 +57,7 @@ impl NewSubscriptions {
         }
     }
 
-    pub(crate) fn received(&self, topic: &str) -> Option<u64> {
+    pub(crate) fn last_received(&self, topic: &str) -> Option<u64> {
         self.received.get(topic).copied()
     }
 
@@ -70,12 +70,12 @@ impl NewSubscriptions {
     }
 
     /// Records that a retained copy, which is newer than all received values, is being queued.
-    pub(crate) fn copy_queued(&mut self, topic: &str) {
+    pub(crate) fn on_copy_queued(&mut self, topic: &str) {
         self.received.remove(topic);
     }
 
     /// Records the start of a filter's retained message search.
-    pub(crate) fn searched(&mut self, filter: &Arc<str>, change: u64) {
+    pub(crate) fn record_search_start(&mut self, filter: &Arc<str>, change: u64) {
         if self.others.is_some() {
             return;
         }
@@ -105,11 +105,11 @@ impl NewSubscriptions {
     }
 
     /// Records a live delivery.
-    pub(crate) fn got_live(&mut self, topic: &str, payload: u64) {
+    pub(crate) fn record_live(&mut self, topic: &str, payload: u64) {
         self.repeated.retain(|value| *value.topic != *topic);
-        match take(&mut self.early, topic, payload) {
-            true => note(&mut self.repeated, topic, payload),
-            false => note(&mut self.live, topic, payload),
+        match take_value(&mut self.early, topic, payload) {
+            true => record_value(&mut self.repeated, topic, payload),
+            false => record_value(&mut self.live, topic, payload),
         }
     }
 
@@ -122,40 +122,41 @@ impl NewSubscriptions {
     pub(crate) fn inherit_live(&mut self, earlier: &[(Box<str>, u64)]) {
         let mut later = std::mem::take(&mut self.live);
         for (topic, payload) in earlier {
-            take(&mut later, topic, *payload);
-            note(&mut self.live, topic, *payload);
+            take_value(&mut later, topic, *payload);
+            record_value(&mut self.live, topic, *payload);
         }
         for value in later {
-            note(&mut self.live, &value.topic, value.payload);
+            record_value(&mut self.live, &value.topic, value.payload);
         }
     }
 
     /// Records a delivery from the retained store.
-    pub(crate) fn given(&mut self, topic: &str, payload: u64) {
-        note(&mut self.early, topic, payload);
+    pub(crate) fn record_retained_sent(&mut self, topic: &str, payload: u64) {
+        record_value(&mut self.early, topic, payload);
     }
 
     /// Handles a newly retained value. Returns whether it was already delivered live.
-    pub(crate) fn has_had(&mut self, topic: &str, payload: u64) -> bool {
-        let had = take(&mut self.live, topic, payload) || take(&mut self.repeated, topic, payload);
+    pub(crate) fn take_delivered_live(&mut self, topic: &str, payload: u64) -> bool {
+        let had = take_value(&mut self.live, topic, payload)
+            || take_value(&mut self.repeated, topic, payload);
         self.repeated.retain(|value| *value.topic != *topic);
         had
     }
 
     /// The last value of the topic that the session had live, if that is yet to be retained.
-    pub(crate) fn ahead(&self, topic: &str) -> Option<u64> {
+    pub(crate) fn last_unretained(&self, topic: &str) -> Option<u64> {
         self.live.iter().rev().find(|value| *value.topic == *topic).map(|value| value.payload)
     }
 }
 
-fn note(values: &mut Vec<Value>, topic: &str, payload: u64) {
+fn record_value(values: &mut Vec<Value>, topic: &str, payload: u64) {
     if values.len() == VALUES_MAX {
         values.remove(0);
     }
     values.push(Value { topic: topic.into(), payload });
 }
 
-fn take(values: &mut Vec<Value>, topic: &str, payload: u64) -> bool {
+fn take_value(values: &mut Vec<Value>, topic: &str, payload: u64) -> bool {
     let is_it = |value: &Value| value.payload == payload && *value.topic == *topic;
     let position = values.iter().position(is_it);
     position.map(|position| values.remove(position)).is_some()

@@ -63,7 +63,7 @@ impl Queue {
     }
 
     /// Whether a message of this size fits. An empty queue accepts any size.
-    pub(crate) fn takes(&self, bytes: usize, limits: QueueLimits) -> bool {
+    pub(crate) fn can_accept(&self, bytes: usize, limits: QueueLimits) -> bool {
         let is_too_much = self.bytes + bytes > limits.bytes_max && !self.deliveries.is_empty();
         self.deliveries.len() < limits.messages_max && !is_too_much
     }
@@ -71,7 +71,7 @@ impl Queue {
     /// Appends a message. Returns `false` if the queue is full.
     #[must_use]
     pub(crate) fn push(&mut self, delivery: Delivery, limits: QueueLimits) -> bool {
-        if !self.takes(delivery.message.bytes(), limits) {
+        if !self.can_accept(delivery.message.bytes(), limits) {
             return false;
         }
         self.bytes += delivery.message.bytes();
@@ -89,7 +89,7 @@ impl Queue {
 
     /// Inserts messages at `at`, ignoring limits, and removes their later copies and the messages
     /// whose numbers are in `seen`.
-    pub(crate) fn join(&mut self, at: usize, messages: Vec<Delivery>, seen: Vec<u64>) {
+    pub(crate) fn add_unique(&mut self, at: usize, messages: Vec<Delivery>, seen: Vec<u64>) {
         let behind = self.deliveries.split_off(at.min(self.deliveries.len()));
         let known: HashSet<u64> =
             messages.iter().filter_map(Delivery::copy_number).chain(seen).collect();
@@ -101,7 +101,7 @@ impl Queue {
     }
 
     /// Records a drop. Returns whether it is the first since the queue was last empty.
-    pub(crate) const fn begins_to_drop(&mut self) -> bool {
+    pub(crate) const fn record_drop(&mut self) -> bool {
         !std::mem::replace(&mut self.is_dropping, true)
     }
 
@@ -111,9 +111,12 @@ impl Queue {
     }
 
     /// Removes and returns the matching messages, in order.
-    pub(crate) fn take(&mut self, is_meant: impl FnMut(&Delivery) -> bool) -> Vec<Delivery> {
+    pub(crate) fn take_matching(
+        &mut self,
+        is_match: impl FnMut(&Delivery) -> bool,
+    ) -> Vec<Delivery> {
         let all = std::mem::take(&mut self.deliveries).into_iter();
-        let (taken, left): (VecDeque<_>, VecDeque<_>) = all.partition(is_meant);
+        let (taken, left): (VecDeque<_>, VecDeque<_>) = all.partition(is_match);
         self.deliveries = left;
         self.bytes -= taken.iter().map(|delivery| delivery.message.bytes()).sum::<usize>();
         taken.into()

@@ -110,20 +110,20 @@ impl QueueAccount {
     }
 
     #[inline]
-    fn own(&self, entries: u64) -> Load {
+    fn own_load(&self, entries: u64) -> Load {
         Load { count: entries, bytes: self.payloads.load().bytes + entries * ENTRY_BYTES }
     }
 
     /// The use of all engines, if this one has this many queue entries.
     #[inline]
     pub(crate) fn total(&self, entries: u64) -> Load {
-        self.account.total(self.own(entries))
+        self.account.total(self.own_load(entries))
     }
 
     /// Tells the other engines what this one holds, and returns the bytes.
     #[inline]
     pub(crate) fn report(&mut self, entries: u64) -> u64 {
-        let own = self.own(entries);
+        let own = self.own_load(entries);
         self.account.report(own);
         own.bytes
     }

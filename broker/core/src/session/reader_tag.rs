@@ -20,7 +20,7 @@ impl ReaderTag {
     }
 
     /// Whether a delivery's `share` is a tag.
-    pub(crate) fn is(share: &str) -> bool {
+    pub(crate) fn is_tag(share: &str) -> bool {
         share.starts_with(MARK)
     }
 

@@ -47,7 +47,7 @@ pub(crate) fn split(tag: &str) -> (&str, Option<Offers>) {
     declined.unwrap_or((tag, None))
 }
 
-pub(crate) fn group(tag: &str) -> &str {
+pub(crate) fn group_filter(tag: &str) -> &str {
     split(tag).0
 }
 

@@ -5,7 +5,7 @@ use std::hash::BuildHasher as _;
 use std::ops::{ControlFlow, Deref};
 use std::sync::{Arc, OnceLock};
 
-use broker_policy::authorizer::after_group;
+use broker_policy::authorizer::strip_share_prefix;
 
 use super::{Subscription, SubscriptionState};
 use crate::topic::{FilterTrie, matches};
@@ -48,14 +48,14 @@ enum Form<T> {
 struct Many<T> {
     list: Vec<T>,
     /// The index of each filter.
-    places: HashMap<Arc<str>, usize>,
+    indexes: HashMap<Arc<str>, usize>,
     /// Built by the first lookup by topic, which most sessions never need.
     by_topic: OnceLock<FilterTrie<Arc<str>>>,
 }
 
 /// A filter without its `$share/GROUP/` prefix.
-fn unshared(filter: &str) -> &str {
-    after_group(filter).unwrap_or(filter)
+fn topic_filter(filter: &str) -> &str {
+    strip_share_prefix(filter).unwrap_or(filter)
 }
 
 impl<T> Default for Subscriptions<T> {
@@ -86,7 +86,7 @@ impl<T: Filtered> Subscriptions<T> {
     pub(crate) fn position(&self, filter: &str) -> Option<usize> {
         match &self.0 {
             Form::Few(list) => list.iter().position(|one| **one.filter() == *filter),
-            Form::Many(many) => many.places.get(filter).copied(),
+            Form::Many(many) => many.indexes.get(filter).copied(),
         }
     }
 
@@ -101,7 +101,7 @@ impl<T: Filtered> Subscriptions<T> {
                 &[]
             }
         };
-        let found = unindexed.iter().filter(move |one| matches(unshared(one.filter()), topic));
+        let found = unindexed.iter().filter(move |one| matches(topic_filter(one.filter()), topic));
         found.chain(places.into_iter().map(|at| &self[at]))
     }
 
@@ -118,9 +118,9 @@ impl<T: Filtered> Subscriptions<T> {
     fn trie(&self) -> Option<&FilterTrie<Arc<str>>> {
         let Form::Many(many) = &self.0 else { return None };
         let build = || {
-            let mut trie = FilterTrie::with_seed(many.places.hasher().hash_one(0));
+            let mut trie = FilterTrie::with_seed(many.indexes.hasher().hash_one(0));
             for filter in many.list.iter().map(T::filter) {
-                trie.insert(unshared(filter), Arc::clone(filter));
+                trie.insert(topic_filter(filter), Arc::clone(filter));
             }
             trie
         };
@@ -138,9 +138,9 @@ impl<T: Filtered> Subscriptions<T> {
             }
             Form::Many(many) => {
                 let filter = subscription.filter();
-                many.places.insert(Arc::clone(filter), many.list.len());
+                many.indexes.insert(Arc::clone(filter), many.list.len());
                 if let Some(trie) = many.by_topic.get_mut() {
-                    trie.insert(unshared(filter), Arc::clone(filter));
+                    trie.insert(topic_filter(filter), Arc::clone(filter));
                 }
                 many.list.push(subscription);
             }
@@ -166,12 +166,12 @@ impl<T: Filtered> Subscriptions<T> {
             Form::Many(many) => {
                 let removed = many.list.swap_remove(at);
                 let filter = removed.filter();
-                many.places.remove(filter);
+                many.indexes.remove(filter);
                 if let Some(trie) = many.by_topic.get_mut() {
-                    trie.remove(unshared(filter), |it| it == filter);
+                    trie.remove(topic_filter(filter), |it| it == filter);
                 }
                 if let Some(moved) = many.list.get(at) {
-                    many.places.insert(Arc::clone(moved.filter()), at);
+                    many.indexes.insert(Arc::clone(moved.filter()), at);
                 }
                 removed
             }
@@ -184,8 +184,8 @@ impl<T: Filtered> From<Vec<T>> for Subscriptions<T> {
         if list.len() <= LOOKED_THROUGH_MAX {
             return Self(Form::Few(list.into()));
         }
-        let places = list.iter().map(|one| Arc::clone(one.filter())).zip(0..).collect();
-        Self(Form::Many(Box::new(Many { list, places, by_topic: OnceLock::new() })))
+        let indexes = list.iter().map(|one| Arc::clone(one.filter())).zip(0..).collect();
+        Self(Form::Many(Box::new(Many { list, indexes, by_topic: OnceLock::new() })))
     }
 }
 
@@ -235,7 +235,7 @@ mod tests {
                     None => all.push(with_filter(&filter)),
                 }
                 let scanned: Vec<_> =
-                    all.iter().filter(|it| matches(unshared(&it.filter), &topic)).collect();
+                    all.iter().filter(|it| matches(topic_filter(&it.filter), &topic)).collect();
                 prop_assert_eq!(&all.matching(&topic).collect::<Vec<_>>(), &scanned);
                 let is_wanted = |it: &SubscriptionState| it.filter.ends_with('+');
                 prop_assert_eq!(all.any_match(&topic, is_wanted), scanned.into_iter().any(is_wanted));

@@ -37,14 +37,18 @@ impl Sessions {
     /// No sessions. Their messages and subscriptions will be charged to these pools.
     pub(crate) fn new(queues: &Pool, subscriptions: &Pool) -> Self {
         Self {
-            account: QueueAccount::new(queues.open()),
-            subscriptions: SubscriptionAccount::new(subscriptions.open()),
+            account: QueueAccount::new(queues.open_account()),
+            subscriptions: SubscriptionAccount::new(subscriptions.open_account()),
             ..Self::default()
         }
     }
 
     /// Charges a message that a session is about to keep.
-    pub(crate) fn charged(&mut self, slot: SessionSlot, mut delivery: Delivery) -> Delivery {
+    pub(crate) fn charge_delivery(
+        &mut self,
+        slot: SessionSlot,
+        mut delivery: Delivery,
+    ) -> Delivery {
         let session = self.slots.get(slot as usize).filter(|_| !self.teams.is_empty());
         self.account.charge(&mut delivery, session.and_then(|it| it.team.as_deref()));
         delivery
@@ -105,7 +109,7 @@ impl Sessions {
     }
 
     pub(crate) fn remove(&mut self, slot: SessionSlot) -> Option<Session> {
-        self.forget_name(slot);
+        self.release_client_id(slot);
         let session = self.slots.try_remove(slot as usize)?;
         session.subscriptions.iter().for_each(|it| self.subscriptions.remove(&it.filter));
         self.by_user.remove(session.identity.username.as_deref(), slot);
@@ -123,12 +127,12 @@ impl Sessions {
     }
 
     /// The sessions affected by a policy change.
-    pub(crate) fn concerned_by(&self, renewal: &Reauthorization<'_>) -> Vec<SessionSlot> {
-        let Some(users) = renewal.only_users().map(UserHash::all) else {
+    pub(crate) fn affected_by(&self, renewal: &Reauthorization<'_>) -> Vec<SessionSlot> {
+        let Some(users) = renewal.affected_users().map(UserHash::all) else {
             return self.iter().map(|(slot, _)| slot).collect();
         };
         let is_concerned =
-            |session: &Session| renewal.concerns(session.identity.username.as_deref());
+            |session: &Session| renewal.affects_user(session.identity.username.as_deref());
         self.by_user
             .slots(&users)
             .filter(|slot| self.get(*slot).is_some_and(is_concerned))
@@ -136,7 +140,7 @@ impl Sessions {
     }
 
     /// Frees the client ID for another session. This session keeps its slot.
-    pub(crate) fn forget_name(&mut self, slot: SessionSlot) {
+    pub(crate) fn release_client_id(&mut self, slot: SessionSlot) {
         let Some(session) = self.slots.get(slot as usize) else { return };
         self.by_client_id.remove(session.client_id.as_str(), slot);
     }

@@ -30,11 +30,11 @@ impl ReplicatedState {
         context: ApplyContext<'a>,
     ) -> SessionBatchResult {
         let mut applying = Applier::new(self, batch.origin, batch.now, batch.limits, context);
-        applying.control.queues.teams.begin_batch(&batch.teams);
-        if let Some(outcomes) = applying.begin(&batch.operations) {
+        applying.bookkeeping.queues.teams.begin_batch(&batch.teams);
+        if let Some(outcomes) = applying.begin_batch(&batch.operations) {
             return SessionBatchResult { outcomes, ..applying.applied };
         }
-        let follows_gap = applying.control.replay.is_some();
+        let follows_gap = applying.bookkeeping.replay.is_some();
         if follows_gap {
             applying.relax_for_replay();
         }
@@ -47,7 +47,7 @@ impl ReplicatedState {
                     if follows_gap {
                         applying.replay(operation)
                     } else {
-                        applying.carry_out(operation)
+                        applying.apply_operation(operation)
                     }
                 }
                 Err(_) => {
@@ -56,17 +56,17 @@ impl ReplicatedState {
                 }
             };
             // Moved entries add no payload.
-            applying.control.queues.teams.end_message(0);
+            applying.bookkeeping.queues.teams.end_message(0);
             applying.applied.outcomes.push(outcome);
         }
-        applying.end()
+        applying.end_batch()
     }
 }
 
 /// A batch that is being applied.
 pub(super) struct Applier<'a> {
     pub(super) store: &'a ReplicatedState,
-    pub(super) control: MutexGuard<'a, Bookkeeping>,
+    pub(super) bookkeeping: MutexGuard<'a, Bookkeeping>,
     pub(super) origin: BatchOrigin,
     pub(super) now: Millis,
     /// The lowest message ID at this time.
@@ -95,12 +95,12 @@ impl<'a> Applier<'a> {
         limits: SessionLimits,
         context: ApplyContext<'a>,
     ) -> Self {
-        let mut control = store.control();
-        control.work.enter(context.log_index);
-        let limits = store.in_effect(limits);
+        let mut bookkeeping = store.bookkeeping();
+        bookkeeping.work.begin_batch(context.log_index);
+        let limits = store.effective_limits(limits);
         Self {
             store,
-            control,
+            bookkeeping,
             origin,
             now,
             first_id: store.time().first_id(now),
@@ -119,23 +119,23 @@ impl<'a> Applier<'a> {
     }
 
     /// Checks the batch's origin. Returns the outcomes if the batch is a duplicate or stale.
-    fn begin(&mut self, operations: &[u8]) -> Option<Vec<OperationOutcome>> {
+    fn begin_batch(&mut self, operations: &[u8]) -> Option<Vec<OperationOutcome>> {
         let BatchOrigin { node, start, seq, settled } = self.origin;
-        let known = self.control.proposers.get(&node).map(|proposer| proposer.start);
+        let known = self.bookkeeping.proposers.get(&node).map(|proposer| proposer.start);
         if known.is_some_and(|known| known > start) {
             return Some(all_stale(operations));
         }
         if self.store.has_feature(crate::cluster_state::Feature::Dormancy) {
-            self.control.downtime.note_batch(self.now, known != Some(start));
+            self.bookkeeping.downtime.record_batch(self.now, known != Some(start));
         }
         if known.is_some_and(|known| known < start) {
-            self.process_gone(node, start - 1);
+            self.on_process_gone(node, start - 1);
         }
         if known != Some(start) {
-            self.control.proposers.insert(node, Proposer { start, ..Proposer::default() });
-            self.forget_proposers();
+            self.bookkeeping.proposers.insert(node, Proposer { start, ..Proposer::default() });
+            self.evict_oldest_proposer();
         }
-        let proposer = self.control.proposers.entry(node).or_default();
+        let proposer = self.bookkeeping.proposers.entry(node).or_default();
         proposer.outcomes.retain(|batch, _| *batch >= settled);
         if seq <= proposer.last && proposer.last != 0 {
             let outcomes = proposer.outcomes.get(&seq).cloned();
@@ -145,34 +145,34 @@ impl<'a> Applier<'a> {
         None
     }
 
-    fn forget_proposers(&mut self) {
-        if self.control.proposers.len() > PROPOSERS_MAX {
-            let proposers = self.control.proposers.iter();
+    fn evict_oldest_proposer(&mut self) {
+        if self.bookkeeping.proposers.len() > PROPOSERS_MAX {
+            let proposers = self.bookkeeping.proposers.iter();
             let first = proposers.min_by_key(|(node, p)| (p.start, **node)).map(|(node, _)| *node);
-            first.map(|node| self.control.proposers.remove(&node));
+            first.map(|node| self.bookkeeping.proposers.remove(&node));
         }
     }
 
-    fn end(mut self) -> SessionBatchResult {
+    fn end_batch(mut self) -> SessionBatchResult {
         self.applied.live.append(&mut self.presence);
         let outcomes = self.applied.outcomes.clone();
-        self.control.totals.operations += outcomes.len() as u64;
-        self.control.work.total += outcomes.len() as u64 * MESSAGE;
-        self.control.wake_keeper();
+        self.bookkeeping.totals.operations += outcomes.len() as u64;
+        self.bookkeeping.work.total += outcomes.len() as u64 * MESSAGE;
+        self.bookkeeping.wake_work_proposer();
         if self.applied.is_congested {
             self.store.congested_at.store(self.now.0, Ordering::Relaxed);
         }
-        self.store.publish_totals(&self.control);
-        self.store.note_crowding(&self.batch_limits, &self.control);
+        self.store.publish_totals(&self.bookkeeping);
+        self.store.update_crowded(&self.batch_limits, &self.bookkeeping);
         self.store.streams().end_batch();
-        self.control.woken.drain(..).for_each(std::task::Waker::wake);
-        if let Some(proposer) = self.control.proposers.get_mut(&self.origin.node) {
+        self.bookkeeping.to_wake.drain(..).for_each(std::task::Waker::wake);
+        if let Some(proposer) = self.bookkeeping.proposers.get_mut(&self.origin.node) {
             proposer.outcomes.insert(self.origin.seq, outcomes);
         }
         self.applied
     }
 
-    pub(super) fn carry_out(&mut self, operation: Operation<'_>) -> OperationOutcome {
+    pub(super) fn apply_operation(&mut self, operation: Operation<'_>) -> OperationOutcome {
         use Operation as Op;
         match operation {
             Op::Attach(asked) => self.attach(asked, None),
@@ -185,15 +185,15 @@ impl<'a> Applier<'a> {
                 let options = DisconnectOptions { is_will_dropped, expiry_seconds };
                 self.detach(session, sent_to, options, &live)
             }
-            Op::Discard { client_id } => self.discard(client_id, None),
-            Op::DiscardClaimed { claim, client_id } => self.discard(client_id, Some(claim)),
+            Op::Discard { client_id } => self.discard_session(client_id, None),
+            Op::DiscardClaimed { claim, client_id } => self.discard_session(client_id, Some(claim)),
             Op::Subscribe { session, subscriptions } => self.subscribe(session, subscriptions),
             Op::Unsubscribe { session, filters } => self.unsubscribe(session, &filters, None),
             Op::Leave { session, filters, sent_to, live } => {
                 self.unsubscribe(session, &filters, Some((sent_to, &live)))
             }
             Op::Publish { publisher, shards, groups, is_retained, message } => {
-                let groups = groups.into_iter().map(next_of).collect();
+                let groups = groups.into_iter().map(round_robin_group).collect();
                 let receivers = Receivers { shards, groups, served: None };
                 self.publish(publisher, receivers, is_retained, message, None)
             }
@@ -214,54 +214,54 @@ impl<'a> Applier<'a> {
                 self.publish_accepted(shards, &groups, message)
             }
             Op::Acknowledge { session, seqs } => self.acknowledge(session, &seqs),
-            Op::Receive { session, seqs } => self.receive(session, &seqs),
-            Op::Release { session, packet_ids } => self.release(session, &packet_ids),
+            Op::Receive { session, seqs } => self.apply_pubrecs(session, &seqs),
+            Op::Release { session, packet_ids } => self.apply_pubrels(session, &packet_ids),
             Op::Deliver { session, qos, retain, subscription_id, message } => {
-                self.deliver(session, qos, retain, subscription_id, message)
+                self.deliver_to_session(session, qos, retain, subscription_id, message)
             }
-            Op::Forget { username, topics } => self.forget(username, &topics),
-            Op::Withdraw { session, seqs } => self.withdraw(session, &seqs),
+            Op::Forget { username, topics } => self.erase_user(username, &topics),
+            Op::Withdraw { session, seqs } => self.erase_queued(session, &seqs),
             Op::Will(operation) => self.change_wills(operation),
-            Op::Reading(operation) => self.change_reading(operation),
+            Op::Reading(operation) => self.change_consumers(operation),
             Op::Devices(operation) => self.change_devices(operation),
             Op::Orphan(operation) => self.change_orphans(operation),
             Op::DropExpired { client_id } => self.drop_expired(client_id),
             Op::Reassign(form) => self.reassign_unsent(&form),
             Op::Requeue { session, seqs } => self.requeue(session, &seqs),
             Op::QuotaDebt { client_id, until } => self.add_quota_debt(client_id, until),
-            Op::Delay(form) => self.delay(form),
+            Op::Delay(form) => self.store_delayed(form),
             Op::DeleteDelayed { due_at, number } => self.delete_delayed((due_at, number)),
             Op::DeleteSubscription { client_id, filter } => self.revoke(client_id, filter),
             Op::PublishDue { client_id: id, username, message } => {
-                self.adopt(id, username, message)
+                self.adopt_deferred(id, username, message)
             }
             Op::Validated { number, is_passed, others } => {
-                self.evaluated(number, is_passed, &others)
+                self.apply_validation(number, is_passed, &others)
             }
             Op::Expire { sessions_max } => self.expire(sessions_max),
-            Op::NodeGone { node, start } => self.node_gone(node, start),
+            Op::NodeGone { node, start } => self.on_node_gone(node, start),
         }
     }
 
-    fn node_gone(&mut self, node: crate::types::NodeId, start: u64) -> OperationOutcome {
-        self.process_gone(node, start);
+    fn on_node_gone(&mut self, node: crate::types::NodeId, start: u64) -> OperationOutcome {
+        self.on_process_gone(node, start);
         OperationOutcome::Done
     }
 
     fn acknowledge(&mut self, session: SessionRef<'_>, seqs: &[u64]) -> OperationOutcome {
-        self.with_current(session, |record, ledger| {
-            seqs.iter().for_each(|seq| drop(record.finish(*seq, ledger)))
+        self.with_attached(session, |record, ledger| {
+            seqs.iter().for_each(|seq| drop(record.complete_message(*seq, ledger)))
         })
     }
 
-    fn receive(&mut self, session: SessionRef<'_>, seqs: &[u64]) -> OperationOutcome {
-        self.with_current(session, |record, ledger| {
-            seqs.iter().for_each(|seq| record.receive(*seq, ledger))
+    fn apply_pubrecs(&mut self, session: SessionRef<'_>, seqs: &[u64]) -> OperationOutcome {
+        self.with_attached(session, |record, ledger| {
+            seqs.iter().for_each(|seq| record.on_pubrec(*seq, ledger))
         })
     }
 
-    fn release(&mut self, session: SessionRef<'_>, ids: &[PacketId]) -> OperationOutcome {
-        self.with_current(session, |record, _| ids.iter().for_each(|id| record.inbound.remove(id)))
+    fn apply_pubrels(&mut self, session: SessionRef<'_>, ids: &[PacketId]) -> OperationOutcome {
+        self.with_attached(session, |record, _| ids.iter().for_each(|id| record.inbound.remove(id)))
     }
 
     /// Detaches a session. `live` lists its groups with connected non-durable members.
@@ -269,31 +269,32 @@ impl<'a> Applier<'a> {
         &mut self,
         session: SessionRef<'_>,
         sent_to: u64,
-        farewell: DisconnectOptions,
+        disconnect: DisconnectOptions,
         live: &[&str],
     ) -> OperationOutcome {
-        self.end_if_doomed(session.client_id);
-        if !self.is_current(session) {
+        self.remove_if_cleanup_pending(session.client_id);
+        if !self.is_attached(session) {
             return OperationOutcome::Stale;
         }
-        self.part(session.client_id, Some(sent_to), farewell, live);
+        self.detach_session(session.client_id, Some(sent_to), disconnect, live);
         OperationOutcome::Done
     }
 
     /// Whether the session is still attached to this connection.
-    pub(super) fn is_current(&self, session: SessionRef<'_>) -> bool {
+    pub(super) fn is_attached(&self, session: SessionRef<'_>) -> bool {
         let shard = self.store.sessions.shard(session.client_id);
-        shard.get(session.client_id).is_some_and(|record| is_held(record, session))
+        shard.get(session.client_id).is_some_and(|record| is_attached_to(record, session))
     }
 
     /// Changes the queue or the inbound messages of a session.
-    pub(super) fn with_current(
+    pub(super) fn with_attached(
         &mut self,
         session: SessionRef<'_>,
         change: impl FnOnce(&mut SessionRecord, &mut QueueLedger),
     ) -> OperationOutcome {
         let mut shard = self.store.sessions.shard(session.client_id);
-        let record = shard.get_mut(session.client_id).filter(|record| is_held(record, session));
+        let record =
+            shard.get_mut(session.client_id).filter(|record| is_attached_to(record, session));
         let Some(record) = record else { return OperationOutcome::Stale };
         self.change_queue(record, change);
         OperationOutcome::Done
@@ -306,10 +307,10 @@ impl<'a> Applier<'a> {
         change: impl FnOnce(&mut SessionRecord, &mut QueueLedger),
     ) {
         let (before, window_end) = (record.load(), record.window_end());
-        change(record, &mut self.control.queues);
+        change(record, &mut self.bookkeeping.queues);
         record.trim();
         self.applied.is_congested |= record.is_congested(&self.limits);
-        self.control.queues.count(before, record.load());
+        self.bookkeeping.queues.update_totals(before, record.load());
         // Further messages have a Packet Identifier now.
         if let Some(holder) = record.holder.filter(|_| record.window_end() > window_end) {
             self.applied.ready.push(Ready { holder, client_id: record.client_id.clone() });
@@ -321,10 +322,10 @@ impl<'a> Applier<'a> {
         session: SessionRef<'_>,
         subscriptions: Vec<SubscriptionState>,
     ) -> OperationOutcome {
-        if !self.is_current(session) {
+        if !self.is_attached(session) {
             return OperationOutcome::Stale;
         }
-        self.catch_up(session.client_id);
+        self.flush_broadcasts_to(session.client_id);
         let number = shard_of(session.client_id);
         let mut has_changed = false;
         for subscription in subscriptions {
@@ -359,11 +360,11 @@ impl<'a> Applier<'a> {
 }
 
 /// Targets a group with round-robin selection.
-pub(super) const fn next_of(key: &str) -> GroupForm<'_> {
+pub(super) const fn round_robin_group(key: &str) -> GroupForm<'_> {
     GroupForm { key, pick: Pick::Next, has_live: false }
 }
 
-fn is_held(record: &SessionRecord, session: SessionRef<'_>) -> bool {
+fn is_attached_to(record: &SessionRecord, session: SessionRef<'_>) -> bool {
     record.attachment == session.attachment && record.holder.is_some()
 }
 

@@ -19,7 +19,7 @@ pub(super) const CHANGE: u64 = 12;
 
 /// A session's first change during a snapshot copies both ends of its queue. Brokers take snapshots
 /// at different times, so this cost is always charged.
-pub(super) fn copy_of(record: &SessionRecord) -> u64 {
+pub(super) fn copy_cost(record: &SessionRecord) -> u64 {
     record.queue.len().min(512) as u64 / 8
 }
 
@@ -48,26 +48,26 @@ pub(super) struct Meter {
 
 impl Meter {
     /// Marks the start of a batch in this log entry.
-    pub(super) const fn enter(&mut self, log_index: u64) {
+    pub(super) const fn begin_batch(&mut self, log_index: u64) {
         if self.entry.0 != log_index {
             self.entry = (log_index, self.total);
         }
     }
 
-    pub(super) const fn of_entry(&self) -> u64 {
+    pub(super) const fn entry_cost(&self) -> u64 {
         self.total - self.entry.1
     }
 }
 
 impl Bookkeeping {
     /// Whether incremental work is pending.
-    pub(super) const fn is_unfinished(&self) -> bool {
-        !self.broadcasts.is_empty() || !self.sweeps.is_empty()
+    pub(super) const fn has_pending_work(&self) -> bool {
+        !self.broadcasts.is_empty() || !self.cleanups.is_empty()
     }
 
-    pub(super) fn wake_keeper(&mut self) {
-        if self.is_unfinished()
-            && let Some(keeper) = self.keeper.take()
+    pub(super) fn wake_work_proposer(&mut self) {
+        if self.has_pending_work()
+            && let Some(keeper) = self.work_waker.take()
         {
             keeper.wake();
         }
@@ -76,15 +76,15 @@ impl Bookkeeping {
 
 impl ReplicatedState {
     /// The work budget of one batch.
-    pub(super) const fn slice(&self) -> u64 {
-        self.at_once * MESSAGE
+    pub(super) const fn batch_budget(&self) -> u64 {
+        self.batch_size * MESSAGE
     }
 
     /// Takes the follow-up work accumulated since the last call.
     #[must_use]
-    pub fn aftermath(&self) -> DeferredWork {
-        let mut control = self.control();
-        let needs_pause = control.work.total - control.work.paused_at >= self.slice() / 4;
+    pub fn take_deferred_work(&self) -> DeferredWork {
+        let mut control = self.bookkeeping();
+        let needs_pause = control.work.total - control.work.paused_at >= self.batch_budget() / 4;
         if needs_pause {
             control.work.paused_at = control.work.total;
         }
@@ -93,12 +93,12 @@ impl ReplicatedState {
 
     /// Ready while incremental work awaits an [`Expire`](super::Operation::Expire). Only the last
     /// caller is woken.
-    pub fn poll_unfinished(&self, context: &Context<'_>) -> Poll<()> {
-        let mut control = self.control();
-        if control.is_unfinished() {
+    pub fn poll_pending_work(&self, context: &Context<'_>) -> Poll<()> {
+        let mut control = self.bookkeeping();
+        if control.has_pending_work() {
             return Poll::Ready(());
         }
-        control.keeper = Some(context.waker().clone());
+        control.work_waker = Some(context.waker().clone());
         Poll::Pending
     }
 }

@@ -11,19 +11,19 @@ fn a_message_waits_for_each_session_that_matches_until_it_is_acknowledged() {
     let (a, b) = (machine.attach("a"), machine.attach("b"));
     machine.subscribe(session("a", a), "t/+", AtLeastOnce);
     machine.subscribe(session("b", b), "t/1", ExactlyOnce);
-    machine.one(detach(session("b", b), 0));
+    machine.run_one(detach(session("b", b), 0));
     assert_eq!(machine.publish("t/1", "one", ExactlyOnce), DONE);
     assert_eq!(machine.publish("t/2", "two", AtLeastOnce), DONE);
     assert_eq!(machine.publish("t/1", "zero", AtMostOnce), DONE);
-    assert_eq!(machine.waiting("a"), [(1, "one".to_owned()), (2, "two".to_owned())]);
+    assert_eq!(machine.queued("a"), [(1, "one".to_owned()), (2, "two".to_owned())]);
     assert_eq!(machine.payloads("b"), ["one"]);
     assert_eq!(machine.store.totals().messages, 3);
-    machine.one(Operation::Acknowledge { session: session("a", a), seqs: vec![2] });
-    assert_eq!(machine.waiting("a"), [(1, "one".to_owned())]);
-    machine.one(Operation::Acknowledge { session: session("a", a), seqs: vec![1] });
-    assert!(machine.waiting("a").is_empty());
+    machine.run_one(Operation::Acknowledge { session: session("a", a), seqs: vec![2] });
+    assert_eq!(machine.queued("a"), [(1, "one".to_owned())]);
+    machine.run_one(Operation::Acknowledge { session: session("a", a), seqs: vec![1] });
+    assert!(machine.queued("a").is_empty());
     assert_eq!(machine.publish("t/2", "three", AtLeastOnce), DONE);
-    assert_eq!(machine.waiting("a"), [(3, "three".to_owned())]);
+    assert_eq!(machine.queued("a"), [(3, "three".to_owned())]);
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn proposals_of_an_earlier_connection_change_nothing() {
         Operation::Unsubscribe { session: stale, filters: vec!["t"] },
         detach(stale, 1),
     ] {
-        assert_eq!(machine.one(operation), OperationOutcome::Stale);
+        assert_eq!(machine.run_one(operation), OperationOutcome::Stale);
     }
     let late = message("t", "late", AtLeastOnce);
     let publisher = Some(PublisherForm { session: stale, packet_id: None });
@@ -101,7 +101,7 @@ fn a_qos_2_message_resent_before_pubrel_is_stored_once() {
     assert_eq!(machine.publish_from(publisher, &message), DONE);
     assert_eq!(machine.payloads("a"), ["x"]);
     let packet_ids = vec![packet_id.unwrap()];
-    machine.one(Operation::Release { session: session("p", p), packet_ids });
+    machine.run_one(Operation::Release { session: session("p", p), packet_ids });
     assert_eq!(machine.publish_from(publisher, &message), DONE);
     assert_eq!(machine.payloads("a"), ["x", "x"], "another message of that identifier");
 }
@@ -113,13 +113,13 @@ fn a_received_qos_2_message_leaves_pubrel_to_be_sent_until_it_is_complete() {
     machine.subscribe(session("a", a), "#", ExactlyOnce);
     machine.publish("t", "x", ExactlyOnce);
     machine.publish("t", "y", AtLeastOnce);
-    machine.one(Operation::Receive { session: session("a", a), seqs: vec![1, 2] });
-    assert_eq!(machine.waiting("a"), [(1, "-".to_owned()), (2, "y".to_owned())]);
+    machine.run_one(Operation::Receive { session: session("a", a), seqs: vec![1, 2] });
+    assert_eq!(machine.queued("a"), [(1, "-".to_owned()), (2, "y".to_owned())]);
     let bytes = machine.store.totals().bytes;
     assert_eq!(bytes, message("t", "y", AtLeastOnce).bytes() as u64);
     machine.restore();
-    assert_eq!(machine.waiting("a"), [(1, "-".to_owned()), (2, "y".to_owned())]);
-    machine.one(Operation::Acknowledge { session: session("a", a), seqs: vec![1] });
+    assert_eq!(machine.queued("a"), [(1, "-".to_owned()), (2, "y".to_owned())]);
+    machine.run_one(Operation::Acknowledge { session: session("a", a), seqs: vec![1] });
     assert_eq!(machine.payloads("a"), ["y"]);
 }
 
@@ -146,8 +146,8 @@ fn a_full_session_refuses_and_the_others_keep_the_message() {
     let attach = |client_id, clean_start| {
         Operation::Attach(AttachForm { clean_start, ..attach_form(client_id) })
     };
-    assert_eq!(machine.one(attach("c", false)), OperationOutcome::Full);
-    let again = machine.one(attach("a", true));
+    assert_eq!(machine.run_one(attach("c", false)), OperationOutcome::Full);
+    let again = machine.run_one(attach("a", true));
     assert!(matches!(again, OperationOutcome::Attached { session_present: false, .. }));
 }
 
@@ -163,7 +163,7 @@ fn sessions_end_when_they_expire_and_wills_are_published_after_their_delay() {
         delay_seconds,
     };
     let (a, _) = machine.attach_with("a", false, Some(will(10)));
-    machine.one(detach(session("a", a), 0));
+    machine.run_one(detach(session("a", a), 0));
     assert_eq!(machine.store.next_due(), Some(machine.now.plus_seconds(10)));
     let expire = || Operation::Expire { sessions_max: 10 };
     assert_eq!(machine.run(&[expire()]).live.len(), 0);
@@ -175,13 +175,13 @@ fn sessions_end_when_they_expire_and_wills_are_published_after_their_delay() {
     // Reconnecting in time cancels the will.
     let (a, present) = machine.attach_with("a", false, Some(will(10)));
     assert!(present);
-    machine.one(detach(session("a", a), 0));
+    machine.run_one(detach(session("a", a), 0));
     let (a, _) = machine.attach_with("a", false, None);
     machine.now = machine.now.plus_seconds(20);
     assert!(machine.run(&[expire()]).live.is_empty());
-    machine.one(detach(session("a", a), 0));
+    machine.run_one(detach(session("a", a), 0));
     machine.now = machine.now.plus_seconds(3600);
-    machine.one(expire());
+    machine.run_one(expire());
     assert!(!machine.store.sessions().contains("a"));
     assert_eq!(machine.store.next_due(), None, "the watcher is connected");
     // A will without delay, and a normal disconnection.
@@ -213,7 +213,7 @@ fn a_restarted_process_has_its_sessions_detached() {
     assert_eq!(machine.store.next_due(), Some(machine.now.plus_seconds(3600)));
     machine.start = 1;
     let state = machine.encoded();
-    assert_eq!(machine.one(Operation::Discard { client_id: "a" }), OperationOutcome::Stale);
+    assert_eq!(machine.run_one(Operation::Discard { client_id: "a" }), OperationOutcome::Stale);
     assert_eq!(machine.encoded(), state, "an earlier process is not listened to");
 }
 
@@ -225,11 +225,11 @@ fn group_member_selection_follows_the_operations_pick_rule() {
             let attachment = machine.attach(client);
             machine.subscribe(session(client, attachment), "$share/g/t", AtLeastOnce);
         }
-        machine.one(detach(session("b", 2), 0));
+        machine.run_one(detach(session("b", 2), 0));
         let groups = vec![GroupForm { key: "$share/g/t", pick, has_live: false }];
         let message = message("t", "x", AtLeastOnce);
         for _ in 0..6 {
-            machine.one(Operation::PublishShared {
+            machine.run_one(Operation::PublishShared {
                 publisher: None,
                 shards: 0,
                 groups: groups.clone(),
@@ -277,7 +277,7 @@ fn delayed_messages_survive_a_snapshot_and_go_to_sessions_in_their_order() {
     for (seconds, payload) in [(9, "later"), (5, "first"), (5, "second")] {
         let message = message("t", payload, AtLeastOnce);
         let limits = DelayLimits { messages_max: 9, bytes_max: 999 };
-        let outcome = machine.one(Operation::Delay(DelayForm {
+        let outcome = machine.run_one(Operation::Delay(DelayForm {
             publisher: None,
             client_id: "p",
             username: None,
@@ -305,7 +305,7 @@ fn operations_use_the_proposers_timestamp() {
     let mut machine = Machine::new();
     let a = machine.attach("a");
     machine.now = Millis(5_000_000);
-    machine.one(detach(session("a", a), 0));
+    machine.run_one(detach(session("a", a), 0));
     assert_eq!(machine.store.next_due(), Some(Millis(5_000_000 + 3_600_000)));
 }
 
@@ -314,7 +314,7 @@ fn offline_sessions_are_counted_with_their_subscriptions() {
     let mut machine = Machine::new();
     let away = |machine: &Machine| {
         let OfflineTotals { sessions, subscriptions, shared_subscriptions } =
-            machine.store.totals().away;
+            machine.store.totals().offline;
         (sessions, subscriptions, shared_subscriptions)
     };
     let (a, b) = (machine.attach("a"), machine.attach("b"));
@@ -322,9 +322,9 @@ fn offline_sessions_are_counted_with_their_subscriptions() {
         machine.subscribe(session("a", a), filter, AtLeastOnce);
     }
     assert_eq!(away(&machine), (0, 0, 0));
-    machine.one(detach(session("a", a), 0));
+    machine.run_one(detach(session("a", a), 0));
     assert_eq!(away(&machine), (1, 3, 1));
-    machine.one(detach(session("b", b), 0));
+    machine.run_one(detach(session("b", b), 0));
     machine.restore();
     assert_eq!(away(&machine), (2, 3, 1));
     let a = machine.attach("a");
@@ -333,14 +333,14 @@ fn offline_sessions_are_counted_with_their_subscriptions() {
     let a = { machine.attach_with("a", true, None).0.max(a) };
     assert_eq!(away(&machine), (1, 0, 0));
     machine.subscribe(session("a", a), "t", AtLeastOnce);
-    machine.one(detach(session("a", a), 0));
+    machine.run_one(detach(session("a", a), 0));
     assert_eq!(away(&machine), (2, 1, 0));
     assert_eq!(machine.store.totals().expired, 0);
     machine.now = machine.now.plus_seconds(3600);
-    machine.one(Operation::Expire { sessions_max: 10 });
+    machine.run_one(Operation::Expire { sessions_max: 10 });
     assert_eq!((away(&machine), machine.store.totals().expired), ((0, 0, 0), 2));
     machine.attach("c");
-    machine.one(Operation::NodeGone { node: NodeId(7), start: 1 });
+    machine.run_one(Operation::NodeGone { node: NodeId(7), start: 1 });
     assert_eq!(away(&machine), (1, 0, 0));
     machine.store.end_sessions_of(&broker_policy::Impact::Everyone, |_| true);
     assert_eq!(away(&machine), (0, 0, 0));
@@ -362,7 +362,7 @@ fn a_takeover_publishes_a_will_only_if_it_has_no_delay_or_the_session_ends() {
         machine.attach_with("a", false, Some(will));
         machine.attach_with("a", clean_start, None);
         machine.now = machine.now.plus_seconds(20);
-        machine.one(Operation::Expire { sessions_max: 10 });
+        machine.run_one(Operation::Expire { sessions_max: 10 });
         assert_eq!(machine.payloads("watcher").len(), wills, "{delay_seconds} {clean_start}");
     }
 }
@@ -371,12 +371,12 @@ fn a_takeover_publishes_a_will_only_if_it_has_no_delay_or_the_session_ends() {
 fn an_expired_session_is_not_resumed_even_before_the_expiry_sweep() {
     let mut machine = Machine::new();
     let a = machine.attach("a");
-    machine.one(detach(session("a", a), 0));
+    machine.run_one(detach(session("a", a), 0));
     machine.now = machine.now.plus_seconds(3599);
     let (a, is_present) = machine.attach_with("a", false, None);
     assert!(is_present);
     machine.subscribe(session("a", a), "t", AtLeastOnce);
-    machine.one(detach(session("a", a), 0));
+    machine.run_one(detach(session("a", a), 0));
     machine.publish("t", "x", AtLeastOnce);
     machine.now = machine.now.plus_seconds(3600);
     assert!(!machine.attach_with("a", false, None).1);
@@ -387,7 +387,7 @@ fn an_expired_session_is_not_resumed_even_before_the_expiry_sweep() {
 fn a_client_identifier_of_another_user_is_another_session() {
     let mut machine = Machine::new();
     let mut attach =
-        |username| machine.one(Operation::Attach(AttachForm { username, ..attach_form("a") }));
+        |username| machine.run_one(Operation::Attach(AttachForm { username, ..attach_form("a") }));
     for (username, is_present) in
         [(Some("pump"), false), (Some("pump"), true), (Some("gate"), false), (None, false)]
     {
@@ -416,7 +416,7 @@ fn a_full_session_is_reported_once_until_its_queue_empties() {
             machine.run(&[publish]).drops.dropping
         });
         assert_eq!(named, [vec![], vec![ClientId::new("a")], vec![]]);
-        machine.one(Operation::Acknowledge { session: session("a", a), seqs: vec![round] });
+        machine.run_one(Operation::Acknowledge { session: session("a", a), seqs: vec![round] });
     }
 }
 
@@ -426,8 +426,10 @@ fn a_change_to_one_user_scans_no_other_users_sessions() {
     // Bob takes the identifier `c`, and with it the slot of Ann's session.
     for (client_id, user) in [("a", "ann"), ("b", "ann"), ("c", "ann"), ("c", "bob"), ("d", "eve")]
     {
-        machine
-            .one(Operation::Attach(AttachForm { username: Some(user), ..attach_form(client_id) }));
+        machine.run_one(Operation::Attach(AttachForm {
+            username: Some(user),
+            ..attach_form(client_id)
+        }));
     }
     let ann = broker_policy::Impact::Users(["ann".to_owned()].into());
     machine.store.end_sessions_of(&ann, |_| true);

@@ -39,7 +39,7 @@ pub struct SessionTotals {
     /// Sessions expired since the process started.
     pub expired: u64,
     /// Totals for offline sessions.
-    pub away: OfflineTotals,
+    pub offline: OfflineTotals,
 }
 
 /// Durable sessions whose clients are not connected anywhere.
@@ -94,18 +94,18 @@ pub(super) struct Bookkeeping {
     pub(super) delayed: Delayed,
     pub(super) keys: super::idempotency::Keys,
     pub(super) broadcasts: Broadcasts,
-    pub(super) sweeps: Cleanups,
+    pub(super) cleanups: Cleanups,
     pub(super) downtime: Downtime,
     pub(super) totals: SessionTotals,
     pub(super) queues: QueueLedger,
     /// Sessions whose clients are connected, by process.
-    pub(super) held: BTreeMap<(NodeId, u64), u64>,
+    pub(super) connected: BTreeMap<(NodeId, u64), u64>,
     /// Members of feeds that are woken at the end of the batch.
-    pub(super) woken: Vec<std::task::Waker>,
+    pub(super) to_wake: Vec<std::task::Waker>,
     /// Wakes this node's task that validates wills and delayed messages.
-    pub(super) evaluate: Option<std::task::Waker>,
+    pub(super) validation_waker: Option<std::task::Waker>,
     /// Wakes this node's task that proposes the next batch of incremental work.
-    pub(super) keeper: Option<std::task::Waker>,
+    pub(super) work_waker: Option<std::task::Waker>,
     /// Set while entries are replayed after a lost one.
     pub(super) replay: Option<Box<super::log_gap::Replay>>,
     pub(super) work: Meter,
@@ -117,45 +117,45 @@ pub(super) struct Bookkeeping {
 
 impl Bookkeeping {
     /// Counts a session as connected to a process.
-    pub(super) fn hold(&mut self, holder: Option<SessionHolder>) {
+    pub(super) fn add_connected(&mut self, holder: Option<SessionHolder>) {
         if let Some(holder) = holder {
-            *self.held.entry(process(holder)).or_default() += 1;
+            *self.connected.entry(process_of(holder)).or_default() += 1;
         }
     }
 
-    /// The opposite of [`Self::hold`].
-    pub(super) fn let_go(&mut self, holder: Option<SessionHolder>) {
-        let Some(process) = holder.map(process) else { return };
-        if let Some(count) = self.held.get_mut(&process) {
+    /// The opposite of [`Self::add_connected`].
+    pub(super) fn remove_connected(&mut self, holder: Option<SessionHolder>) {
+        let Some(process) = holder.map(process_of) else { return };
+        if let Some(count) = self.connected.get_mut(&process) {
             *count -= 1;
             if *count == 0 {
-                self.held.remove(&process);
+                self.connected.remove(&process);
             }
         }
     }
 
     /// Adds a session to the offline totals.
-    pub(super) fn goes_away(&mut self, record: &SessionRecord) {
-        self.totals.away.add(OfflineTotals::of(record));
+    pub(super) fn add_offline(&mut self, record: &SessionRecord) {
+        self.totals.offline.add(OfflineTotals::of(record));
     }
 
     /// Subtracts a reconnected or deleted session from the offline totals.
-    pub(super) fn comes_back(&mut self, record: &SessionRecord) {
-        self.totals.away.subtract(OfflineTotals::of(record));
+    pub(super) fn remove_offline(&mut self, record: &SessionRecord) {
+        self.totals.offline.subtract(OfflineTotals::of(record));
     }
 
     /// Adds a session to the totals.
-    pub(super) fn enter(&mut self, record: &SessionRecord) {
+    pub(super) fn add_session(&mut self, record: &SessionRecord) {
         self.totals.sessions += 1;
         self.queues.users.add(record.owner(), Load::one(0));
-        self.hold(record.holder);
+        self.add_connected(record.holder);
         if record.holder.is_none() {
-            self.goes_away(record);
+            self.add_offline(record);
         }
-        self.queues.count(Load::default(), record.load());
+        self.queues.update_totals(Load::default(), record.load());
     }
 }
 
-const fn process(holder: SessionHolder) -> (NodeId, u64) {
+const fn process_of(holder: SessionHolder) -> (NodeId, u64) {
     (holder.node, holder.start)
 }

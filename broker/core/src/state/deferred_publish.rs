@@ -58,14 +58,14 @@ impl Applier<'_> {
     }
 
     /// Takes over an engine's will or delayed message.
-    pub(super) fn adopt(
+    pub(super) fn adopt_deferred(
         &mut self,
         client_id: &str,
         username: Option<&str>,
         form: MessageForm<'_>,
     ) -> OperationOutcome {
         let (client_id, username, message) =
-            (ClientId::new(client_id), username.map(Arc::from), Arc::new(form.message()));
+            (ClientId::new(client_id), username.map(Arc::from), Arc::new(form.to_message()));
         let due = Due {
             client_id,
             username,
@@ -86,7 +86,7 @@ impl Applier<'_> {
     }
 
     /// Whether the topic is reserved for broker commands, regardless of ACLs.
-    fn is_reserved(&self, topic: &str) -> bool {
+    fn is_reserved_topic(&self, topic: &str) -> bool {
         let is_below_sys =
             !self.store.has_feature(Feature::BridgeStateWills) && topic.starts_with(SYS_PREFIX);
         let is_presence = self.store.has_feature(Feature::DeviceRegistry)
@@ -98,13 +98,13 @@ impl Applier<'_> {
     /// proposing node to all others.
     pub(super) fn publish_due(&mut self, due: Due) {
         let Due { client_id, username, message, expires_at, delayed_as } = due;
-        let Some(publish) = message.publish() else { return };
+        let Some(publish) = message.as_publish() else { return };
         let mut authorizer =
             self.context.policy.authorizer(username.as_deref(), client_id.as_str());
         if !self.store.has_feature(Feature::LoginAcls) {
-            authorizer.act_as_below_level_9();
+            authorizer.emulate_below_level_9();
         }
-        if self.is_reserved(publish.topic)
+        if self.is_reserved_topic(publish.topic)
             || !authorizer.allows(Action::Publish, publish.topic)
             || !authorizer.allows_flags(Action::Publish, publish.topic, publish.qos, publish.retain)
         {
@@ -112,8 +112,8 @@ impl Applier<'_> {
             return;
         }
         let Ok(message) = Message::new(&publish, expires_at) else { return };
-        if self.needs_verdict(publish.topic) {
-            return self.await_verdict(DelayedEntry {
+        if self.needs_validation(publish.topic) {
+            return self.queue_for_validation(DelayedEntry {
                 message: Arc::new(message),
                 client_id,
                 username,
@@ -132,21 +132,21 @@ impl Applier<'_> {
         message: Message,
         is_own_topic: bool,
     ) {
-        let Some(publish) = message.publish() else { return };
+        let Some(publish) = message.as_publish() else { return };
         // The state machine cannot know whether a broker will need the publisher.
         let is_retained = publish.retain && !publish.payload.is_empty();
         let message =
             if is_retained && is_own_topic && self.store.has_feature(Feature::RetainedAuthors) {
-                message.by(Some(Author { client_id: client_id.as_str(), username }))
+                message.with_author(Some(Author { client_id: client_id.as_str(), username }))
             } else if is_retained && self.store.has_feature(Feature::Reserves) {
                 message.owned_by(Owner::of(client_id.as_str(), username))
             } else {
                 message
             };
         let topic = message.topic();
-        if !topic.starts_with(EVENTS_PREFIX) && self.store.feeds().want(topic) {
+        if !topic.starts_with(EVENTS_PREFIX) && self.store.feeds().matches_topic(topic) {
             let stamp = Stamp::of(self.now, client_id.as_str(), username);
-            self.offer(topic, MessageForm::of(&message), stamp);
+            self.offer_to_feeds(topic, MessageForm::of(&message), stamp);
         }
         let earlier = self.applied.live.len();
         self.distribute(client_id.clone(), &Arc::new(message));
@@ -164,7 +164,8 @@ impl Applier<'_> {
         form: MessageForm<'_>,
         stamp: Stamp,
     ) -> OperationOutcome {
-        let is_open = |topic: &&str| !self.is_reserved(topic) && !topic.starts_with(EVENTS_PREFIX);
+        let is_open =
+            |topic: &&str| !self.is_reserved_topic(topic) && !topic.starts_with(EVENTS_PREFIX);
         let Some(topic) = form.topic().filter(is_open) else { return OperationOutcome::Malformed };
         // A smaller or QoS 0 message must not overtake one that will be retried.
         if self.refused_topics.contains(topic) {
@@ -179,8 +180,8 @@ impl Applier<'_> {
         }
         // No client ID contains U+0000, so No Local never suppresses this message.
         let client_id = ClientId::new(&format!("\0{}", stamp.client_id));
-        self.offer(topic, form, stamp);
-        self.distribute(client_id, &Arc::new(form.message()))
+        self.offer_to_feeds(topic, form, stamp);
+        self.distribute(client_id, &Arc::new(form.to_message()))
     }
 
     /// Applies the strategy to a group's durable members, as an engine would.
@@ -206,12 +207,12 @@ impl Applier<'_> {
         client_id: ClientId,
         message: &Arc<Message>,
     ) -> OperationOutcome {
-        let Some(publish) = message.publish() else { return OperationOutcome::Malformed };
+        let Some(publish) = message.as_publish() else { return OperationOutcome::Malformed };
         let mut is_full = publish.retain && !self.retain(message);
         let mut served = Vec::new();
         if publish.qos != QoS::AtMostOnce {
             let mut route = DurableRoute::default();
-            self.store.sessions().route(publish.topic, &mut route);
+            self.store.sessions().fill_route(publish.topic, &mut route);
             // A group without connected durable members may have a connected non-durable one.
             // A refusing group must count the message at once, and reassigns it later.
             let groups =
@@ -221,7 +222,7 @@ impl Applier<'_> {
             let groups = Vec::from_iter(groups.map(select));
             let from = Some(client_id.as_str());
             if route.shards != 0 || !groups.is_empty() {
-                let kept = self.keep(message, publish.topic, from, route.shards, &groups);
+                let kept = self.enqueue_all(message, publish.topic, from, route.shards, &groups);
                 is_full |= kept.sessions == 0 && kept.full > 0;
             }
         }

@@ -53,7 +53,7 @@ struct Account {
     /// The metadata bytes when disk pressure began, and the fewest message bytes since.
     baseline: Option<(u64, u64)>,
     growth: u64,
-    /// Charges before and since the last [`DiskAllowance::settle`].
+    /// Charges before and since the last [`DiskAllowance::refund_unused`].
     settled: u64,
     recent: u64,
 }
@@ -80,7 +80,7 @@ impl Drop for WillSpace {
 impl DiskAllowance {
     /// Charges a request. Returns false if it must be rejected.
     #[must_use]
-    pub fn take(&self, purpose: DiskUse, bytes: u64) -> bool {
+    pub fn try_charge(&self, purpose: DiskUse, bytes: u64) -> bool {
         let mut account = lock(&self.account);
         let limit = (purpose.limit() + account.extra).checked_div(account.brokers);
         let left = limit.unwrap_or(u64::MAX).saturating_sub(account.settled + account.recent);
@@ -90,12 +90,12 @@ impl DiskAllowance {
     }
 
     /// Whether a message can be copied to a session's queue.
-    pub(crate) fn take_copy(&self, bytes: usize) -> bool {
-        !self.is_in_reserve() || self.take(DiskUse::Copy, bytes as u64)
+    pub(crate) fn try_charge_copy(&self, bytes: usize) -> bool {
+        !self.is_in_reserve() || self.try_charge(DiskUse::Copy, bytes as u64)
     }
 
     /// Refunds unused charges from before the previous call, which have had time to commit.
-    pub fn settle(&self) {
+    pub fn refund_unused(&self) {
         let mut account = lock(&self.account);
         account.settled = account.settled.min(account.growth) + std::mem::take(&mut account.recent);
     }
@@ -117,7 +117,7 @@ impl DiskAllowance {
         self.will_bytes.load(Relaxed)
     }
 
-    pub(crate) fn hold_will(&self, bytes: u64) -> WillSpace {
+    pub(crate) fn reserve_for_will(&self, bytes: u64) -> WillSpace {
         self.will_bytes.fetch_add(bytes, Relaxed);
         WillSpace(Arc::clone(&self.will_bytes), bytes)
     }

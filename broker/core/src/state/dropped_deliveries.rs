@@ -32,12 +32,12 @@ pub struct Undelivered {
     pub(crate) client_id: ClientId,
     pub(crate) username: Option<Arc<str>>,
     pub(crate) message: StoredMessage,
-    pub(crate) loss: DropCause,
+    pub(crate) cause: DropCause,
 }
 
 impl Drops {
     /// Extends [`Self::undelivered`] up to its limit.
-    pub fn list(&mut self, more: impl IntoIterator<Item = Undelivered>) {
+    pub fn add_undelivered(&mut self, more: impl IntoIterator<Item = Undelivered>) {
         let room = UNDELIVERED_MAX.saturating_sub(self.undelivered.len());
         self.undelivered.extend(more.into_iter().take(room));
     }
@@ -45,17 +45,17 @@ impl Drops {
 
 impl SessionBatchResult {
     /// Records a session's dropped deliveries, if a feed or a trace needs them.
-    pub(super) fn note_undelivered(
+    pub(super) fn record_undelivered(
         &mut self,
         at: Millis,
         record: &SessionRecord,
         messages: impl IntoIterator<Item = impl Borrow<StoredMessage>>,
-        loss: DropCause,
+        cause: DropCause,
     ) {
         if self.lists_undelivered {
-            self.drops.list(messages.into_iter().map(|message| {
+            self.drops.add_undelivered(messages.into_iter().map(|message| {
                 let (client_id, username) = (record.client_id.clone(), record.username.clone());
-                Undelivered { at, client_id, username, message: message.borrow().clone(), loss }
+                Undelivered { at, client_id, username, message: message.borrow().clone(), cause }
             }));
         }
     }

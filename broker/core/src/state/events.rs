@@ -1,7 +1,7 @@
 //! Events that the state machine publishes. Deterministic, so changing a payload requires a feature
 //! level.
 
-use broker_policy::external_user::sent_name;
+use broker_policy::external_user::displayed_username;
 use serde_json::{Value, json};
 
 use super::sessions::record::SessionRecord;
@@ -35,9 +35,9 @@ pub(super) fn json_message(
 
 impl Applier<'_> {
     /// Tells rules and extensions that a durable session has ended.
-    pub(super) fn announce_end(&mut self, record: &SessionRecord) {
+    pub(super) fn emit_session_ended(&mut self, record: &SessionRecord) {
         if !self.store.has_feature(Feature::SessionEvents)
-            || !self.store.feeds().want(SESSION_ENDED_TOPIC)
+            || !self.store.feeds().matches_topic(SESSION_ENDED_TOPIC)
         {
             return;
         }
@@ -47,11 +47,11 @@ impl Applier<'_> {
             "event": "session.ended",
             "timestamp": self.store.time().date_of(self.now).0,
             "clientid": stamp.client_id,
-            "username": sent_name(stamp.username.as_deref()),
+            "username": displayed_username(stamp.username.as_deref()),
             "reason": end_reason(is_offline && record.expires_at <= self.now),
         });
         if let Some(event) = json_message(SESSION_ENDED_TOPIC, QoS::AtMostOnce, false, fields) {
-            self.offer(SESSION_ENDED_TOPIC, MessageForm::of(&event), stamp);
+            self.offer_to_feeds(SESSION_ENDED_TOPIC, MessageForm::of(&event), stamp);
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::topic::FilterTrie;
 pub(crate) const ALL_MARKERS: [&str; 2] = ["$\0/#", "$\0$/#"];
 
 /// Wildcards must not match the first level of a `$` topic, so those have their own prefix.
-pub(crate) fn marker(text: &str) -> String {
+pub(crate) fn marker_filter(text: &str) -> String {
     [if text.starts_with('$') { "$\0$/" } else { "$\0/" }, text].concat()
 }
 
@@ -43,9 +43,11 @@ impl ReplicatedState {
     #[must_use]
     #[inline(never)]
     pub fn is_refused_in_memory(&self, topic: &str) -> bool {
-        let (Markers { own, peers }, topic) = (&self.markers, marker(topic));
+        let (Markers { own, peers }, topic) = (&self.markers, marker_filter(topic));
         // The lower half of the destinations are this broker's workers.
-        peers.get().is_some_and(|it| it.wanting(0, &topic).all >> (Destination::COUNT / 2) != 0)
+        peers
+            .get()
+            .is_some_and(|it| it.interested_in(0, &topic).all >> (Destination::COUNT / 2) != 0)
             || lock(own).try_for_each_match(&topic, ControlFlow::Break).is_break()
     }
 }

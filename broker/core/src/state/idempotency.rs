@@ -109,7 +109,7 @@ impl Keys {
         }
     }
 
-    fn obstacle(&self, now: Millis, key: IdempotencyKey) -> Option<KeyOutcome> {
+    fn check_key(&self, now: Millis, key: IdempotencyKey) -> Option<KeyOutcome> {
         match self.by_id.value(&key.id).filter(|known| known.ends_at > now) {
             Some(known) if known.message != key.message => Some(KeyOutcome::OtherMessage),
             Some(known) => Some(KeyOutcome::Repeated { is_wanted: known.is_wanted }),
@@ -142,15 +142,15 @@ impl Keys {
 impl Applier<'_> {
     /// Atomically publishes the message and stores its key.
     pub(super) fn publish_keyed(&mut self, form: &KeyedForm<'_>) -> OperationOutcome {
-        self.control.keys.expire(self.now, REMOVED_BY_KEY);
+        self.bookkeeping.keys.expire(self.now, REMOVED_BY_KEY);
         let has_key = form.key != IdempotencyKey::NONE;
-        if has_key && let Some(obstacle) = self.control.keys.obstacle(self.now, form.key) {
+        if has_key && let Some(obstacle) = self.bookkeeping.keys.check_key(self.now, form.key) {
             return OperationOutcome::Key(obstacle);
         }
         let outcome = self.publish_to_all(form.message, &form.stamp, &form.live);
         if outcome == OperationOutcome::Done {
             if has_key {
-                self.control.keys.insert(self.now, form.key, form.is_wanted);
+                self.bookkeeping.keys.insert(self.now, form.key, form.is_wanted);
             }
             for other in &form.others {
                 self.publish_to_all(*other, &form.stamp, &[]);
@@ -168,10 +168,10 @@ impl Applier<'_> {
         live: &[&str],
     ) -> OperationOutcome {
         let Some(topic) = form.topic() else { return OperationOutcome::Malformed };
-        let message = Arc::new(form.message());
+        let message = Arc::new(form.to_message());
         let for_feeds = (!topic.starts_with(EVENTS_PREFIX)).then(|| stamp.clone());
         // The response reports a full feed at QoS 0 too.
-        if form.qos == QoS::AtMostOnce && self.store.feeds().refuse(topic, stamp) {
+        if form.qos == QoS::AtMostOnce && self.store.feeds().is_refused(topic, stamp) {
             return OperationOutcome::Full;
         }
         // `publish` would give the message to feeds before it knows whether it can be retained.
@@ -184,7 +184,7 @@ impl Applier<'_> {
         }
         let mut route = DurableRoute::default();
         if message.qos() != QoS::AtMostOnce {
-            self.store.sessions().route(topic, &mut route);
+            self.store.sessions().fill_route(topic, &mut route);
         }
         let served: Vec<_> = route.groups.iter().map(|group| Arc::clone(&group.key)).collect();
         let groups = route.groups.iter().map(|group| GroupForm {
@@ -248,9 +248,9 @@ mod tests {
         assert_eq!(send(&mut machine, 1, 1, 8), Done);
         assert_eq!(machine.payloads("valve"), ["7", "8"]);
         machine.now = machine.store.next_due().unwrap();
-        machine.one(Operation::Expire { sessions_max: 1 });
+        machine.run_one(Operation::Expire { sessions_max: 1 });
         assert_eq!((machine.store.totals().idempotency_keys, machine.store.next_due()), (0, None));
-        assert!(machine.store.control().keys.counts.is_empty());
+        assert!(machine.store.bookkeeping().keys.counts.is_empty());
     }
 
     #[test]

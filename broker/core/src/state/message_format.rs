@@ -4,7 +4,7 @@ use serde::de::Deserializer;
 use serde::ser::Serializer;
 use serde::{Deserialize, Serialize};
 
-use crate::router::{Message, decode_at_rest};
+use crate::router::{Message, decode_stored};
 use crate::types::{Millis, QoS};
 
 /// A message as encoded in an operation.
@@ -35,23 +35,23 @@ impl<'a> MessageForm<'a> {
 
     /// Copies it into an owned message.
     #[must_use]
-    pub fn message(&self) -> Message {
+    pub fn to_message(&self) -> Message {
         Message::from_frame(self.qos, self.retain, self.expires_at, self.frame)
     }
 
     /// Copies the message, prepending `prefix` to its frame.
-    pub(crate) fn behind(&self, prefix: &[u8]) -> Message {
+    pub(crate) fn prefixed_message(&self, prefix: &[u8]) -> Message {
         Message::from_frame(self.qos, self.retain, self.expires_at, [prefix, self.frame].concat())
     }
 
     /// Whether it deletes its topic's retained message.
     pub(super) fn clears_retained(&self) -> bool {
-        self.retain && decode_at_rest(self.frame).is_some_and(|publish| publish.payload.is_empty())
+        self.retain && decode_stored(self.frame).is_some_and(|publish| publish.payload.is_empty())
     }
 
     /// The Topic Name; `None` if the frame holds no valid PUBLISH.
     pub(super) fn topic(&self) -> Option<&'a str> {
-        decode_at_rest(self.frame).map(|publish| publish.topic)
+        decode_stored(self.frame).map(|publish| publish.topic)
     }
 }
 

@@ -76,7 +76,7 @@ pub use disk_allowance::{DiskAllowance, DiskUse};
 pub(crate) use disk_allowance::{ENTRY_BYTES, WillSpace, subscription_bytes};
 pub use dropped_deliveries::{DropCause, UNDELIVERED_TOPIC, Undelivered};
 pub(crate) use events::{SESSION_ENDED_TOPIC, end_reason};
-pub(crate) use full_queues::{ALL_MARKERS, is_marker, marker};
+pub(crate) use full_queues::{ALL_MARKERS, is_marker, marker_filter};
 pub use idempotency::{IdempotencyKey, KeyOutcome, KeyedForm};
 pub use log_gap::{EntrySummary, LogGap};
 pub use message_format::{MessageForm, WillForm};

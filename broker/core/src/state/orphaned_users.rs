@@ -46,26 +46,26 @@ impl OrphanedUsers {
     }
 
     /// The earliest start of a retention period; `Some(None)` if one has yet to start.
-    pub(super) fn earliest(&self) -> Option<Option<Millis>> {
-        self.earliest.map(started)
+    pub(super) fn earliest_start(&self) -> Option<Option<Millis>> {
+        self.earliest.map(start_time)
     }
 
     /// Each orphan's name, and the start of its retention period.
     pub(super) fn iter(&self) -> impl Iterator<Item = (String, Option<Millis>)> {
-        self.by_name.iter().map(|(name, user)| (format!("{PREFIX}{name}"), started(user.since)))
+        self.by_name.iter().map(|(name, user)| (format!("{PREFIX}{name}"), start_time(user.since)))
     }
 
-    pub(super) fn restart(&mut self) {
+    pub(super) fn restart_retention(&mut self) {
         self.by_name.values_mut().for_each(|it| it.since = NOT_STARTED);
         self.earliest = self.earliest.and(Some(NOT_STARTED));
     }
 
     pub(super) fn forget(&mut self, name: &str) {
-        self.by_name.retain(|known, _| broker_policy::realm::name_of(Some(known)) != Some(name));
+        self.by_name.retain(|known, _| broker_policy::realm::login_name(Some(known)) != Some(name));
     }
 }
 
-fn started(since: Millis) -> Option<Millis> {
+fn start_time(since: Millis) -> Option<Millis> {
     (since != NOT_STARTED).then_some(since)
 }
 
@@ -91,7 +91,7 @@ fn credential(policy: &Policy, kind: RecordKind, name: &str) -> Option<(String, 
 
 impl ReplicatedState {
     /// Orphans the sessions of deleted users, and returns them to users with the same credential.
-    pub(crate) fn follow_users(&self, earlier: &Policy, policy: &Policy) {
+    pub(crate) fn update_orphaned_users(&self, earlier: &Policy, policy: &Policy) {
         for key in policy.records().keys_changed_since(earlier.records()) {
             let declared = |policy| credential(policy, key.kind(), key.name());
             match (declared(earlier), declared(policy)) {
@@ -121,7 +121,7 @@ impl ReplicatedState {
         if let Some(attachment) = before {
             self.end_sessions_until(&name, attachment);
         }
-        let attachment = self.control().attachments;
+        let attachment = self.bookkeeping().attachments;
         let mut orphans = lock(&self.orphans);
         orphans
             .users
@@ -166,20 +166,23 @@ impl Applier<'_> {
     /// Starts new retention periods, and deletes the sessions of some users whose period has ended.
     pub(super) fn expire_orphaned_users(&mut self) {
         let (mut orphans, now) = (lock(&self.store.orphans), self.now);
-        if orphans.users.earliest().is_none_or(|it| it.is_some_and(|it| orphans.deadline(it) > now))
+        if orphans
+            .users
+            .earliest_start()
+            .is_none_or(|it| it.is_some_and(|it| orphans.deadline(it) > now))
         {
             return;
         }
         for user in orphans.users.by_name.values_mut() {
-            user.since = started(user.since).unwrap_or(now);
+            user.since = start_time(user.since).unwrap_or(now);
         }
         let due = orphans.users.by_name.iter().filter(|it| orphans.deadline(it.1.since) <= now);
         let due = BTreeSet::from_iter(due.take(EXPIRED_MAX).map(|it| it.0.clone()));
         drop(orphans);
-        let end = self.control.work.total + self.store.slice() / 2;
+        let end = self.bookkeeping.work.total + self.store.batch_budget() / 2;
         for name in due {
             self.purge_user(&name);
-            if self.control.work.total >= end {
+            if self.bookkeeping.work.total >= end {
                 break;
             }
         }

@@ -48,13 +48,13 @@ impl Default for Orphans {
 
 impl Orphans {
     /// Restarts all retention periods.
-    pub(crate) fn restart(&mut self) {
+    pub(crate) fn restart_retention(&mut self) {
         self.since.values_mut().for_each(|since| *since = None);
-        self.users.restart();
+        self.users.restart_retention();
     }
 
     pub(super) fn next_due(&self) -> Option<Millis> {
-        let earliest = self.since.values().copied().chain(self.users.earliest()).min()?;
+        let earliest = self.since.values().copied().chain(self.users.earliest_start()).min()?;
         Some(earliest.map_or(Millis(0), |since| self.deadline(since)))
     }
 
@@ -75,7 +75,7 @@ impl ReplicatedState {
     /// All orphans, sorted by name.
     #[must_use]
     pub fn orphans(&self, now: Millis) -> Vec<Orphan> {
-        self.unmeasured_orphans(now).into_iter().filter_map(|it| self.measured(it)).collect()
+        self.unmeasured_orphans(now).into_iter().filter_map(|it| self.measure_orphan(it)).collect()
     }
 
     /// The same without their sizes, which take a search of the sessions for each user.
@@ -96,7 +96,7 @@ impl ReplicatedState {
 
     /// An orphan with its size; `None` if its data is gone.
     #[must_use]
-    pub fn measured(&self, mut orphan: Orphan) -> Option<Orphan> {
+    pub fn measure_orphan(&self, mut orphan: Orphan) -> Option<Orphan> {
         (orphan.messages, orphan.bytes) = self.stored_size(&orphan.name)?;
         Some(orphan)
     }
@@ -176,10 +176,10 @@ impl Applier<'_> {
         let declared: BTreeSet<_> = specs.iter().map(|spec| spec.name.clone()).collect();
         for stored in feeds.specs() {
             let name = &stored.name;
-            let has_data =
-                feeds.lag(name).is_some_and(|lag| lag.messages > 0) || feeds.place(name).is_some();
+            let has_data = feeds.lag(name).is_some_and(|lag| lag.messages > 0)
+                || feeds.stream_position(name).is_some();
             if self.set_orphaned(name.clone(), has_data && !declared.contains(name)) {
-                self.with_feed(name, |feed, woken| feed.dismiss(|_| true, woken));
+                self.with_feed(name, |feed, woken| feed.remove_members(|_| true, woken));
                 specs.push(FeedSpec { filters: Vec::new(), ..stored });
             }
         }
@@ -230,7 +230,7 @@ impl Applier<'_> {
                 self.expire_orphans();
             }
             OrphanOperation::Purge(name) if self.store.is_orphan(name) => {
-                self.purge(&|it| it == name)
+                self.purge_orphans(&|it| it == name)
             }
             OrphanOperation::Purge(name) => {
                 let user = name.strip_prefix(orphaned_users::PREFIX);
@@ -252,11 +252,11 @@ impl Applier<'_> {
         let due: BTreeSet<_> = due.map(|(name, _)| name.clone()).collect();
         drop(orphans);
         if !due.is_empty() {
-            self.purge(&|name| due.contains(name));
+            self.purge_orphans(&|name| due.contains(name));
         }
     }
 
-    fn purge(&mut self, is_purged: &dyn Fn(&str) -> bool) {
+    fn purge_orphans(&mut self, is_purged: &dyn Fn(&str) -> bool) {
         let (store, serial) = (self.store, self.store.feeds().state().serial);
         self.replace_feeds(serial, store.feeds_without(is_purged));
         self.replace_streams(store.streams().serial(), store.streams_without(is_purged));

@@ -25,7 +25,7 @@ pub struct QueueSearch {
     /// The user's messages.
     pub found: Found,
     /// Encoded operations that remove them.
-    pub withdrawals: Vec<u8>,
+    pub removals: Vec<u8>,
     /// `None` after the last shard and the feeds.
     pub next: Option<PersonStep>,
 }
@@ -36,7 +36,7 @@ impl ReplicatedState {
     pub fn sessions_of(&self, person: &PersonRequest) -> Vec<(SessionKey, Arc<str>)> {
         let Some(user) = UserHash::of(Some(&person.username)) else { return Vec::new() };
         let mut found: [Vec<_>; SHARDS] = Default::default();
-        self.sessions.in_turns(0..SHARDS, 0, |number, shard, first| {
+        self.sessions.interleave_shards(0..SHARDS, 0, |number, shard, first| {
             let mut slots = shard.by_user.slots_from(user, first);
             let records = slots.by_ref().take(STEP_WORK).filter_map(|slot| shard.table.at(slot));
             let own = records.filter(|record| is_user(person, record.username.as_deref()));
@@ -50,7 +50,7 @@ impl ReplicatedState {
 
     /// The user's wills and delayed messages.
     #[must_use]
-    pub fn pending_of(&self, person: &PersonRequest) -> Found {
+    pub fn deferred_messages_of(&self, person: &PersonRequest) -> Found {
         let wills = self.sessions_of(person).into_iter().filter_map(|(key, _)| {
             let will = self.sessions.shard(key.as_str()).get(key.as_str())?.will.clone()?;
             Some((MessagePlace::Will, will.message))
@@ -59,8 +59,8 @@ impl ReplicatedState {
         found.extend(
             self.wills().of_user(person).into_iter().map(|(.., it)| (MessagePlace::Will, it)),
         );
-        let delayed = self.control().delayed.clone();
-        for (_, _, held) in delayed.iter().filter(|(.., held)| held.is_of(person)) {
+        let delayed = self.bookkeeping().delayed.clone();
+        for (_, _, held) in delayed.iter().filter(|(.., held)| held.is_of_person(person)) {
             found.push((MessagePlace::Delayed, Arc::clone(&held.message)));
         }
         found
@@ -118,7 +118,7 @@ impl ReplicatedState {
                 if is_own || has_topic(person, message.topic()) {
                     seqs.push(outbound.seq);
                     search.found.push((place, message));
-                } else if streams.has_erased(reader, &message, &mut chunk, &mut bytes)? {
+                } else if streams.is_copy_of_erased(reader, &message, &mut chunk, &mut bytes)? {
                     // It may be another user's, so no export shows it.
                     seqs.push(outbound.seq);
                 }
@@ -126,7 +126,7 @@ impl ReplicatedState {
             if !seqs.is_empty() {
                 bytes += key.len();
                 let session = SessionRef { client_id: &key, attachment };
-                let _ = Operation::Withdraw { session, seqs }.encode(&mut search.withdrawals);
+                let _ = Operation::Withdraw { session, seqs }.encode(&mut search.removals);
             }
         }
         search.next = Some(PersonStep::Queues(number, key, seq));
@@ -135,10 +135,10 @@ impl ReplicatedState {
 }
 
 impl Applier<'_> {
-    pub(super) fn forget(&mut self, username: &str, topics: &[&str]) -> OperationOutcome {
+    pub(super) fn erase_user(&mut self, username: &str, topics: &[&str]) -> OperationOutcome {
         let topics = topics.iter().map(|&filter| filter.to_owned()).collect();
         let person = PersonRequest { username: username.into(), topics, ..Default::default() };
-        if self.forgets_later(username) {
+        if self.try_defer_erasure(username) {
             return OperationOutcome::Stale;
         }
         super::lock(&self.store.orphans).users.forget(username);
@@ -149,15 +149,19 @@ impl Applier<'_> {
                 .change(key.as_str(), |record| record.will = None);
             self.erase_session(key.as_str());
         }
-        self.forget_delayed(&person);
-        self.forget_broadcasts(|topic| has_topic(&person, topic));
+        self.erase_delayed(&person);
+        self.cancel_broadcasts(|topic| has_topic(&person, topic));
         // A removed session's queue may hold the user's messages. Its ID sorts first in the shard.
         let has_remnant =
             |at| self.store.sessions.shard_at(at).iter().next().is_some_and(|it| it.is_remnant());
         if (0..SHARDS).any(has_remnant) { OperationOutcome::Stale } else { OperationOutcome::Done }
     }
 
-    pub(super) fn withdraw(&mut self, session: SessionRef<'_>, seqs: &[u64]) -> OperationOutcome {
+    pub(super) fn erase_queued(
+        &mut self,
+        session: SessionRef<'_>,
+        seqs: &[u64],
+    ) -> OperationOutcome {
         let mut shard = self.store.sessions.shard(session.client_id);
         // A new session with the same identifier has other messages under these numbers.
         let record =
@@ -171,9 +175,9 @@ impl Applier<'_> {
                 let may_be_sent =
                     record.holder.is_some() && seq < record.window_end() || seq <= record.sent_to;
                 if may_be_sent && entry.qos() == QoS::ExactlyOnce {
-                    record.receive(seq, ledger);
+                    record.on_pubrec(seq, ledger);
                 } else {
-                    record.finish(seq, ledger);
+                    record.complete_message(seq, ledger);
                 }
             }
         });
@@ -203,7 +207,7 @@ mod tests {
             let step = machine.store.search_queues(&ann(), shard, &key, seq).unwrap();
             assert!(step.found.len() <= STEP_WORK);
             (count, next) = (count + step.found.len(), step.next);
-            operations.extend(step.withdrawals);
+            operations.extend(step.removals);
         }
         (count, SessionBatch { operations: operations.into(), ..machine.batch(&[]) })
     }
@@ -217,7 +221,7 @@ mod tests {
             let topic = if number == 1_500 { "anna/a" } else { "ann/a" };
             machine.publish(topic, topic, QoS::ExactlyOnce);
         }
-        machine.one(detach(reader, 1));
+        machine.run_one(detach(reader, 1));
         machine.restore();
         let (count, withdrawals) = search(&mut machine);
         machine.apply(&withdrawals);
@@ -245,8 +249,8 @@ mod tests {
         let mut machine = Machine::new();
         for (name, topic) in [("ann", "news"), ("bob", "ann/a"), ("bob", "news")] {
             let (username, message) = (Some(name), message(topic, "x", QoS::AtLeastOnce));
-            machine.one(Operation::Attach(AttachForm { username, ..attach_form(name) }));
-            machine.one(Operation::Delay(DelayForm {
+            machine.run_one(Operation::Attach(AttachForm { username, ..attach_form(name) }));
+            machine.run_one(Operation::Delay(DelayForm {
                 publisher: None,
                 client_id: name,
                 username,
@@ -255,10 +259,10 @@ mod tests {
                 message: MessageForm::of(&message),
             }));
         }
-        assert_eq!(machine.store.pending_of(&ann()).len(), 2);
-        machine.one(Operation::Forget { username: "ann", topics: vec!["ann/#"] });
+        assert_eq!(machine.store.deferred_messages_of(&ann()).len(), 2);
+        machine.run_one(Operation::Forget { username: "ann", topics: vec!["ann/#"] });
         assert_eq!(["ann", "bob"].map(|id| machine.store.sessions().contains(id)), [false, true]);
-        assert!(machine.store.pending_of(&ann()).is_empty());
+        assert!(machine.store.deferred_messages_of(&ann()).is_empty());
         assert_eq!(machine.store.totals().delayed_messages, 1);
     }
 }

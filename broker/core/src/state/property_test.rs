@@ -90,7 +90,8 @@ impl Pair {
             operation
         {
             // A client acknowledges only messages that it was sent.
-            self.sliced.one(Operation::Subscribe { session: *session, subscriptions: Vec::new() });
+            self.sliced
+                .run_one(Operation::Subscribe { session: *session, subscriptions: Vec::new() });
         }
         assert_eq!(self.sliced.run(std::slice::from_ref(operation)).outcomes, [outcome]);
         outcome
@@ -201,7 +202,7 @@ fn settle(
     pair: &mut Pair,
     operation: fn(SessionRef<'static>, Vec<u64>) -> Operation<'static>,
 ) {
-    let waiting = pair.once.waiting(CLIENTS[client]);
+    let waiting = pair.once.queued(CLIENTS[client]);
     let Some((naive, attachment)) = model.connected(client) else { return };
     let Some((seq, _)) = waiting.get(place) else { return };
     let operation = operation(session(CLIENTS[client], attachment), vec![*seq]);
@@ -252,7 +253,7 @@ proptest! {
     ) {
         let mut model = Model::default();
         let mut pair = Pair { once: Machine::new(), twice: Machine::new(), sliced: Machine::new() };
-        pair.sliced.store.at_once = 1;
+        pair.sliced.store.batch_size = 1;
         pair.sliced.store.set_feature_level(crate::cluster_state::FEATURE_LEVEL_MAX);
         for step in &steps {
             carry_out(step, &mut model, &mut pair);

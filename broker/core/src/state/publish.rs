@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::apply::{Applier, next_of};
+use super::apply::{Applier, round_robin_group};
 use super::apply_cost::MESSAGE;
 use super::sessions::dormancy::Access;
 use super::sessions::queue_entry::Entry;
 use super::sessions::queue_ledger::cost;
-use super::sessions::shard::{Incoming, KeepCount};
+use super::sessions::shard::{EnqueueCount, Incoming};
 use super::{
     BatchOrigin, DurableRoute, GroupForm, LiveAudience, LiveBody, LiveMessage, MessageForm,
     OperationOutcome, PublisherForm, SessionLimits, SessionRef, StampedForm,
@@ -78,7 +78,7 @@ impl<'a> Applier<'a> {
             },
             false => limits.times(2),
         };
-        self.keep(&Arc::new(form.message()), topic, None, shards, groups);
+        self.enqueue_all(&Arc::new(form.to_message()), topic, None, shards, groups);
         self.limits = limits;
         OperationOutcome::Done
     }
@@ -90,7 +90,7 @@ impl<'a> Applier<'a> {
             return outcome;
         }
         if self.is_refused_by_stream(topic, message, &stamp)
-            || self.store.feeds().refuse(topic, &stamp)
+            || self.store.feeds().is_refused(topic, &stamp)
         {
             return OperationOutcome::Refused;
         }
@@ -102,7 +102,7 @@ impl<'a> Applier<'a> {
             None,
         );
         if outcome == OperationOutcome::Done {
-            self.offer(topic, message, stamp);
+            self.offer_to_feeds(topic, message, stamp);
         }
         outcome
     }
@@ -146,30 +146,30 @@ impl<'a> Applier<'a> {
         let Receivers { shards, groups, served } = receivers;
         let groups = match served {
             Some(served) => {
-                self.store.sessions().route(topic, &mut route);
-                with_others(groups, served, &route)
+                self.store.sessions().fill_route(topic, &mut route);
+                with_unserved_groups(groups, served, &route)
             }
             None => groups,
         };
         if self.is_refused_by_queue(topic, form, stamp.as_ref(), shards, &groups) {
             return OperationOutcome::QueueFull;
         }
-        let is_fed = stamp.is_some_and(|stamp| self.offer(topic, form, stamp));
+        let is_fed = stamp.is_some_and(|stamp| self.offer_to_feeds(topic, form, stamp));
         if is_for_feeds_only {
-            self.remember_inbound(publisher);
+            self.record_inbound_qos2(publisher);
             return OperationOutcome::Done;
         }
-        let message = Arc::new(form.message());
+        let message = Arc::new(form.to_message());
         if is_retained && !self.retain(&message) && retain == Retain::OrReject {
             return OperationOutcome::Full;
         }
         let from = publisher.as_ref().map(|publisher| publisher.session.client_id);
 
-        let kept = self.keep(&message, topic, from, shards, &groups);
+        let kept = self.enqueue_all(&message, topic, from, shards, &groups);
         if kept.sessions == 0 && kept.full > 0 && !is_retained && !is_fed {
             return OperationOutcome::Full;
         }
-        self.remember_inbound(publisher);
+        self.record_inbound_qos2(publisher);
         OperationOutcome::Done
     }
 
@@ -190,31 +190,31 @@ impl<'a> Applier<'a> {
     }
 
     /// Records an inbound QoS 2 message in the publisher's session.
-    pub(super) fn remember_inbound(&mut self, publisher: Option<PublisherForm<'_>>) {
+    pub(super) fn record_inbound_qos2(&mut self, publisher: Option<PublisherForm<'_>>) {
         if let Some(PublisherForm { session, packet_id: Some(packet_id) }) = publisher {
-            self.with_current(session, |record, _| {
+            self.with_attached(session, |record, _| {
                 record.inbound.insert(packet_id);
             });
         }
     }
 
     pub(super) fn retain(&mut self, message: &Arc<Message>) -> bool {
-        let Some(publish) = message.publish() else { return false };
+        let Some(publish) = message.as_publish() else { return false };
         let topic = publish.topic.into();
         let message = (!publish.payload.is_empty()).then(|| Message::clone(message));
         (self.context.retain)(RetainedChange { topic, message })
     }
 
     /// Enqueues a message for all its recipients.
-    pub(super) fn keep(
+    pub(super) fn enqueue_all(
         &mut self,
         body: &Arc<Message>,
         topic: &str,
         publisher: Option<&str>,
         shards: u16,
         groups: &[GroupForm<'_>],
-    ) -> KeepCount {
-        let mut kept = KeepCount::default();
+    ) -> EnqueueCount {
+        let mut kept = EnqueueCount::default();
         if body.expires_at() <= self.now {
             return kept;
         }
@@ -227,15 +227,15 @@ impl<'a> Applier<'a> {
             is_shared,
             ..Incoming::addressed(message, &limits, self.context.log_index, self.now)
         };
-        let is_spent = self.payload_bytes.map(|_| limits.budget.is_spent());
-        if is_spent.unwrap_or_else(|| self.lacks_room_for(bytes)) {
+        let is_spent = self.payload_bytes.map(|_| limits.budget.is_exhausted());
+        if is_spent.unwrap_or_else(|| self.lacks_space_for(bytes)) {
             kept.full = 1;
         } else {
             if shards != 0 {
-                kept = self.give_to_subscribers(&incoming, body, shards);
+                kept = self.enqueue_for_subscribers(&incoming, body, shards);
             }
             for group in groups {
-                kept.add(self.share(incoming, *group, None));
+                kept.add(self.assign_to_group(incoming, *group, None));
             }
         }
         self.count_stored(kept, bytes);
@@ -243,21 +243,24 @@ impl<'a> Applier<'a> {
     }
 
     /// Enqueues a message for these shards' matching sessions, now or as a batched broadcast.
-    fn give_to_subscribers(
+    fn enqueue_for_subscribers(
         &mut self,
         incoming: &Incoming<'_>,
         body: &Arc<Message>,
         shards: u16,
-    ) -> KeepCount {
+    ) -> EnqueueCount {
         let (mut matched, count_max) =
-            (std::mem::take(&mut self.control.matched), self.receivers_max());
-        let count =
-            self.store.sessions.read_index().matching(incoming.topic, count_max, &mut matched);
-        let mut kept = KeepCount::default();
+            (std::mem::take(&mut self.bookkeeping.matched), self.receivers_max());
+        let count = self.store.sessions.read_index().collect_matching(
+            incoming.topic,
+            count_max,
+            &mut matched,
+        );
+        let mut kept = EnqueueCount::default();
         if count > count_max {
             kept = self.broadcast(incoming, body, count);
         } else {
-            self.catch_up_all(&matched);
+            self.flush_broadcasts_to_all(&matched);
             for holdings in matched.chunk_by(|a, b| a.place.shard() == b.place.shard()) {
                 let number = holdings[0].place.shard();
                 if shards & 1 << number != 0 {
@@ -265,15 +268,15 @@ impl<'a> Applier<'a> {
                         incoming,
                         self.access(),
                         holdings,
-                        &mut self.control.queues,
+                        &mut self.bookkeeping.queues,
                         &mut self.applied,
                     ));
                 }
             }
-            self.count_kept(kept, incoming);
+            self.count_enqueued(kept, incoming);
         }
         matched.clear();
-        self.control.matched = matched;
+        self.bookkeeping.matched = matched;
         kept
     }
 
@@ -282,39 +285,41 @@ impl<'a> Applier<'a> {
     pub(super) fn with_budget(&self, limits: SessionLimits, bytes: u64) -> SessionLimits {
         let Some(stored) = self.payload_bytes else { return limits };
         // A refusing queue cannot drop a pending broadcast, so its room is taken already.
-        let owed = if limits.refuses { self.control.broadcasts.owed_entries() } else { 0 };
-        let used = cost(self.control.queues.queued.count + owed + 1, stored.saturating_add(bytes));
+        let owed = if limits.refuses { self.bookkeeping.broadcasts.pending_entries() } else { 0 };
+        let used =
+            cost(self.bookkeeping.queues.queued.count + owed + 1, stored.saturating_add(bytes));
         SessionLimits { budget: Budget { used, limit: limits.total() }, ..limits }
     }
 
     /// Whether the total limit leaves no queue room for a message of this size.
-    pub(super) fn lacks_room_for(&self, bytes: u64) -> bool {
+    pub(super) fn lacks_space_for(&self, bytes: u64) -> bool {
         if self.payload_bytes.is_some() {
-            return self.with_budget(self.limits, bytes).budget.is_spent();
+            return self.with_budget(self.limits, bytes).budget.is_exhausted();
         }
-        let promised = self.control.queues.queued.bytes + self.control.broadcasts.owed_bytes();
+        let promised =
+            self.bookkeeping.queues.queued.bytes + self.bookkeeping.broadcasts.pending_bytes();
         promised.saturating_add(bytes) > self.limits.bytes_total_max
     }
 
     /// Accounts for the entries of a message.
-    pub(super) fn count_kept(&mut self, kept: KeepCount, incoming: &Incoming<'_>) {
-        self.control.work.total += (kept.sessions + kept.full) * MESSAGE;
+    pub(super) fn count_enqueued(&mut self, kept: EnqueueCount, incoming: &Incoming<'_>) {
+        self.bookkeeping.work.total += (kept.sessions + kept.full) * MESSAGE;
         let is_shared = incoming.is_shared || kept.sessions > 1;
-        self.control.queues.hold(incoming.message, kept.sessions as u32, is_shared);
+        self.bookkeeping.queues.add_entries(incoming.message, kept.sessions as u32, is_shared);
     }
 
     /// Accounts for a new message of this size, after all its recipients.
-    fn count_stored(&mut self, kept: KeepCount, bytes: u64) {
+    fn count_stored(&mut self, kept: EnqueueCount, bytes: u64) {
         if kept.sessions > 0 {
             self.payload_bytes = self.payload_bytes.map(|stored| stored.saturating_add(bytes));
         }
-        self.control.queues.teams.end_message(bytes);
-        self.count_full(kept.full);
+        self.bookkeeping.queues.teams.end_message(bytes);
+        self.count_full_drops(kept.full);
     }
 
     /// Counts queue-full drops in the totals and in the proposer's result.
-    pub(super) fn count_full(&mut self, sessions: u64) {
-        self.control.totals.full += sessions;
+    pub(super) fn count_full_drops(&mut self, sessions: u64) {
+        self.bookkeeping.totals.full += sessions;
         self.applied.drops.queue_full += sessions;
     }
 
@@ -332,7 +337,7 @@ impl<'a> Applier<'a> {
     }
 
     /// Enqueues a message for a single session.
-    pub(super) fn deliver(
+    pub(super) fn deliver_to_session(
         &mut self,
         session: SessionRef<'_>,
         qos: QoS,
@@ -340,20 +345,20 @@ impl<'a> Applier<'a> {
         subscription_id: Option<SubscriptionId>,
         form: MessageForm<'_>,
     ) -> OperationOutcome {
-        if !self.is_current(session) {
+        if !self.is_attached(session) {
             return OperationOutcome::Stale;
         }
-        let message = Arc::new(form.message());
+        let message = Arc::new(form.to_message());
         // It has been replaced, and the session received the new message as a normal subscriber.
         let is_retained = || self.context.is_retained.is_none_or(|holds| holds(&message));
         if retain && !self.store.is_current_presence(&message).unwrap_or_else(is_retained) {
             return OperationOutcome::Done;
         }
-        self.catch_up(session.client_id);
+        self.flush_broadcasts_to(session.client_id);
         let message = self.store.messages().keep(message);
         let bytes = message.bytes() as u64;
-        if self.lacks_room_for(bytes) {
-            self.count_full(1);
+        if self.lacks_space_for(bytes) {
+            self.count_full_drops(1);
             return OperationOutcome::Full;
         }
         let mut limits = self.with_budget(self.limits, bytes).times(1);
@@ -365,18 +370,18 @@ impl<'a> Applier<'a> {
         let now = self.now;
         let incoming = Incoming::addressed(&message, &limits, log_index, now);
         let ids = subscription_id.map(|id| [id].into());
-        let entry = Entry::new(&message, qos, retain).by(ids, None);
+        let entry = Entry::new(&message, qos, retain).with_subscriptions(ids, None);
 
         let mut shard = self.store.sessions.shard(session.client_id);
-        let kept = shard.give(
+        let kept = shard.enqueue(
             session.client_id,
             entry,
             &incoming,
-            &mut self.control.queues,
+            &mut self.bookkeeping.queues,
             &mut self.applied,
         );
         drop(shard);
-        self.count_kept(kept, &incoming);
+        self.count_enqueued(kept, &incoming);
         self.count_stored(kept, bytes);
         if kept.sessions == 0 {
             return OperationOutcome::Full;
@@ -386,7 +391,7 @@ impl<'a> Applier<'a> {
 }
 
 /// These groups, and those of the route that are neither among them nor served.
-fn with_others<'a>(
+fn with_unserved_groups<'a>(
     mut groups: Vec<GroupForm<'a>>,
     served: &[&str],
     route: &'a DurableRoute,
@@ -394,7 +399,7 @@ fn with_others<'a>(
     for group in &route.groups {
         let key = &*group.key;
         if !served.contains(&key) && groups.iter().all(|named| named.key != key) {
-            groups.push(next_of(key));
+            groups.push(round_robin_group(key));
         }
     }
     groups

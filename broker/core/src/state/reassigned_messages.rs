@@ -57,7 +57,7 @@ impl Applier<'_> {
         let id =
             (self.context.log_index, self.origin.node, self.origin.seq, self.applied.live.len());
         let released = lock(&self.store.reassigned).insert(id, message.clone());
-        self.control.garbage.extend(released);
+        self.bookkeeping.garbage.extend(released);
         self.send_live(
             LiveAudience::Group(group.into()),
             LiveBody::Reassigned(id, message.clone()),
@@ -97,7 +97,7 @@ impl ReplicatedState {
             (Vec::from_iter(lock(&self.reassigned).waiting.keys().copied()), HashSet::new());
         let all = ids.into_iter().map(MessageAddress::Reassigned).filter_map(|address| {
             let stored = self.message_at(&address).filter(|it| seen.insert(it.key()))?;
-            stored.retry();
+            stored.retry_read();
             (stored.health() == Health::Damaged).then_some(DamagedMessage { address, stored })
         });
         let all = Vec::from_iter(all);

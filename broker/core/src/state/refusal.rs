@@ -41,7 +41,7 @@ impl SessionStore {
                 let is_own = || {
                     let mut newest = it.entries_from(it.next_seq().saturating_sub(NEWEST_CHECKED));
                     newest.any(|(_, entry)| {
-                        entry.share().is_some_and(|tag| share_tag::group(tag) == key)
+                        entry.share().is_some_and(|tag| share_tag::group_filter(tag) == key)
                     })
                 };
                 is_overfull && (it.holder.is_none() || is_own())
@@ -61,14 +61,14 @@ impl Applier<'_> {
         groups: &[GroupForm<'_>],
     ) -> bool {
         message.qos != QoS::AtMostOnce
-            && (stamp.is_some_and(|stamp| self.store.feeds().refuse(topic, stamp))
+            && (stamp.is_some_and(|stamp| self.store.feeds().is_refused(topic, stamp))
                 || self.limits.refuses
                     && self.sessions_refuse(topic, message.frame.len() as u64, shards, groups))
     }
 
     /// Whether a full queue would refuse messages on this topic.
     pub(super) fn can_refuse(&self, topic: &str) -> bool {
-        self.limits.refuses || !self.store.feeds().refusing(topic).is_empty()
+        self.limits.refuses || !self.store.feeds().refusing_feeds(topic).is_empty()
     }
 
     /// Like [`Self::is_refused_by_queue`], for a message to all subscribers.
@@ -80,9 +80,10 @@ impl Applier<'_> {
     ) -> bool {
         let mut route = DurableRoute::default();
         if self.limits.refuses {
-            self.store.sessions().route(topic, &mut route);
+            self.store.sessions().fill_route(topic, &mut route);
         }
-        let groups = Vec::from_iter(route.groups.iter().map(|it| super::apply::next_of(&it.key)));
+        let groups =
+            Vec::from_iter(route.groups.iter().map(|it| super::apply::round_robin_group(&it.key)));
         self.is_refused_by_queue(topic, message, Some(stamp), route.shards, &groups)
     }
 
@@ -100,10 +101,11 @@ impl Applier<'_> {
             return true;
         }
         let (index, mut matched) = (sessions.read_index(), Vec::new());
-        let count = if shards == 0 { 0 } else { index.matching(topic, count_max, &mut matched) };
+        let count =
+            if shards == 0 { 0 } else { index.collect_matching(topic, count_max, &mut matched) };
         let is_session_full = match count > count_max {
             true => {
-                self.control.broadcasts.is_full()
+                self.bookkeeping.broadcasts.is_full()
                     || !limits.budget.is_within_limit()
                     || self.reaches_full_team(&index, topic, bytes)
             }
@@ -111,7 +113,7 @@ impl Applier<'_> {
                 let visits_all = self.payload_bytes.is_some();
                 let mut full = matched.iter().filter(|it| {
                     let mut shard = sessions.shard_at(it.place.shard());
-                    !self.make_room(&mut shard, it.place.slot(), bytes, &limits)
+                    !self.make_space(&mut shard, it.place.slot(), bytes, &limits)
                         && self.access().zip(shard.table.at(it.place.slot())).is_none_or(
                             |(access, record)| {
                                 access.has_active(record, |it| {
@@ -125,12 +127,14 @@ impl Applier<'_> {
             }
         };
         let is_group_full = |form: &GroupForm<'_>| {
-            let group =
-                index.groups.get_key_value(share_tag::group(form.key)).filter(|_| !form.has_live);
+            let group = index
+                .groups
+                .get_key_value(share_tag::group_filter(form.key))
+                .filter(|_| !form.has_live);
             group.is_some_and(|(key, group)| {
                 let members = |online| {
                     group
-                        .candidates(form.pick, index.turns.value(key), online)
+                        .candidates(form.pick, index.last_picks.value(key), online)
                         .take(MEMBERS_ASKED_MAX - 1)
                 };
                 let (access, all) = (self.access(), || members(true).chain(members(false)));
@@ -144,19 +148,19 @@ impl Applier<'_> {
                         let mut shard = sessions.shard(id.as_str());
                         shard
                             .slot_of(id.as_str())
-                            .is_some_and(|slot| self.make_room(&mut shard, slot, bytes, &limits))
+                            .is_some_and(|slot| self.make_space(&mut shard, slot, bytes, &limits))
                     })
             })
         };
         is_session_full
             || groups.iter().any(is_group_full)
-            || (count > 0 || !groups.is_empty()) && self.lacks_room_for(bytes)
+            || (count > 0 || !groups.is_empty()) && self.lacks_space_for(bytes)
     }
 
     /// Whether a topic has a subscriber in a team that is at its limit.
     fn reaches_full_team(&self, index: &Index, topic: &str, bytes: u64) -> bool {
         self.context.policy.team_quotas().iter().any(|(team, quota)| {
-            let measured = self.control.queues.teams.of_batch.get(&team);
+            let measured = self.bookkeeping.queues.teams.of_batch.get(&team);
             let subscribes = |number| {
                 let (shard, prefix) =
                     (self.store.sessions.shard_at(number), prefix_of(&quota.namespace));
@@ -169,17 +173,25 @@ impl Applier<'_> {
     }
 
     /// Whether a session has room for a message, if necessary after dropping expired ones.
-    fn make_room(
+    fn make_space(
         &mut self,
         shard: &mut Shard,
         slot: Slot,
         bytes: u64,
         limits: &SessionLimits,
     ) -> bool {
-        shard.table.at(slot).is_none_or(|it| it.has_room(bytes, limits, &self.control.queues))
+        shard
+            .table
+            .at(slot)
+            .is_none_or(|it| it.has_capacity(bytes, limits, &self.bookkeeping.queues))
             || shard.table.at_mut(slot).is_some_and(|record| {
-                record.drop_expired(self.now, limits, &mut self.control.queues, &mut self.applied);
-                record.has_room(bytes, limits, &self.control.queues)
+                record.drop_expired(
+                    self.now,
+                    limits,
+                    &mut self.bookkeeping.queues,
+                    &mut self.applied,
+                );
+                record.has_capacity(bytes, limits, &self.bookkeeping.queues)
             })
     }
 }

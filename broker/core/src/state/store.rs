@@ -27,7 +27,7 @@ use crate::types::{Millis, NodeId};
 pub struct ReplicatedState {
     pub(super) seed: u64,
     /// Maximum recipients per batch.
-    pub(crate) at_once: u64,
+    pub(crate) batch_size: u64,
     /// Until when this node's view of sessions is considered current, in cluster time.
     confirmed_until: AtomicU64,
     /// A copy of the totals after the last batch, so that publishers need not wait for the lock.
@@ -41,8 +41,8 @@ pub struct ReplicatedState {
     /// Whether a queue may be near its allowance of a shared limit.
     pub(super) is_crowded: AtomicBool,
     pub(super) has_broadcast_backlog: AtomicBool,
-    control: Mutex<Bookkeeping>,
-    pub(super) coverage: Mutex<ValidatedTopics>,
+    bookkeeping: Mutex<Bookkeeping>,
+    pub(super) validated_topics: Mutex<ValidatedTopics>,
     pub(super) sessions: SessionStore,
     pub(super) wills: WillStore,
     pub(super) devices: super::DeviceStore,
@@ -76,7 +76,7 @@ impl ReplicatedState {
     pub fn new(seed: u64, messages: Arc<dyn MessageStore>) -> Self {
         Self {
             seed,
-            at_once: super::sessions::batched_fan_out::SESSIONS_AT_ONCE,
+            batch_size: super::sessions::batched_fan_out::SESSIONS_AT_ONCE,
             sessions: SessionStore::new(seed),
             queued_messages: AtomicU64::default(),
             queued_bytes: AtomicU64::default(),
@@ -86,8 +86,8 @@ impl ReplicatedState {
             congested_at: AtomicU64::default(),
             is_crowded: AtomicBool::default(),
             has_broadcast_backlog: AtomicBool::default(),
-            control: Mutex::default(),
-            coverage: Mutex::default(),
+            bookkeeping: Mutex::default(),
+            validated_topics: Mutex::default(),
             wills: WillStore::default(),
             devices: super::DeviceStore::default(),
             consumers: ConsumerStore::default(),
@@ -186,17 +186,17 @@ impl ReplicatedState {
 
     /// Whether a feed or a trace needs each dropped delivery.
     pub(super) fn lists_undelivered(&self) -> bool {
-        self.is_traced.load(Ordering::Relaxed) || self.feeds.want(super::UNDELIVERED_TOPIC)
+        self.is_traced.load(Ordering::Relaxed) || self.feeds.matches_topic(super::UNDELIVERED_TOPIC)
     }
 
     /// Whether the feature is enabled, as of the last applied entry.
     #[must_use]
     pub fn has_feature(&self, feature: Feature) -> bool {
-        feature.is_in(self.feature_level.load(Ordering::Relaxed))
+        feature.is_enabled_at(self.feature_level.load(Ordering::Relaxed))
     }
 
     /// The limits adjusted for the cluster's feature level.
-    pub(super) fn in_effect(&self, limits: SessionLimits) -> SessionLimits {
+    pub(super) fn effective_limits(&self, limits: SessionLimits) -> SessionLimits {
         SessionLimits {
             has_long_queues: self.has_feature(Feature::LongQueues),
             has_bounded_searches: self.has_feature(Feature::BoundedSearches),
@@ -208,7 +208,7 @@ impl ReplicatedState {
     pub(crate) fn raise_feature_level(&self, level: u16) {
         // Only a new cluster skips all earlier levels.
         let is_new = self.feature_level.load(Ordering::Relaxed) <= FEATURE_LEVEL_FIRST;
-        if is_new && Feature::DeviceRegistry.is_in(level) {
+        if is_new && Feature::DeviceRegistry.is_enabled_at(level) {
             self.devices.enable_by_default();
         }
         self.set_feature_level(level);
@@ -217,7 +217,7 @@ impl ReplicatedState {
     /// Sets the cluster's feature level.
     pub(crate) fn set_feature_level(&self, level: u16) {
         self.feature_level.store(level, Ordering::Relaxed);
-        self.publish_totals(&self.control());
+        self.publish_totals(&self.bookkeeping());
     }
 
     /// Whether this node's view of durable subscriptions is confirmed as current at `now`. Always
@@ -229,7 +229,7 @@ impl ReplicatedState {
 
     /// Whether this is the only replica, which needs no confirmation.
     #[must_use]
-    pub fn is_alone(&self) -> bool {
+    pub fn is_only_replica(&self) -> bool {
         self.confirmed_until.load(Ordering::Acquire) == u64::MAX
     }
 
@@ -246,7 +246,7 @@ impl ReplicatedState {
     /// The session totals.
     #[must_use]
     pub fn totals(&self) -> SessionTotals {
-        let control = self.control();
+        let control = self.bookkeeping();
         let (delayed_messages, delayed_bytes) = control.delayed.totals();
         let idempotency_keys = control.keys.len() as u64;
         let Load { count: messages, bytes } = control.queues.queued;
@@ -285,9 +285,9 @@ impl ReplicatedState {
     }
 
     /// Whether the total limit leaves room in any queue for a message of this size.
-    pub(crate) fn has_queue_room(&self, limit: Load, bytes: u64) -> bool {
+    pub(crate) fn has_queue_capacity(&self, limit: Load, bytes: u64) -> bool {
         let budget = Budget { used: self.queue_use_with(Load::one(bytes)), limit };
-        budget.is_within_limit() || self.has_feature(Feature::Reserves) && !budget.is_spent()
+        budget.is_within_limit() || self.has_feature(Feature::Reserves) && !budget.is_exhausted()
     }
 
     /// The limits for a new batch: what all brokers understand, and this broker's measurement.
@@ -311,30 +311,33 @@ impl ReplicatedState {
         self.queued_messages.store(control.queues.queued.count, Ordering::Relaxed);
         self.queued_bytes.store(bytes, Ordering::Relaxed);
         self.has_broadcast_backlog.store(control.broadcasts.is_half_full(), Ordering::Relaxed);
-        self.has_unvalidated.store(!control.delayed.unjudged().is_empty(), Ordering::Release);
+        self.has_unvalidated.store(!control.delayed.unvalidated().is_empty(), Ordering::Release);
     }
 
     /// The next deadline of a will, delayed message, work batch or expiry, if any.
     #[must_use]
     pub fn next_due(&self) -> Option<Millis> {
-        if self.control().is_unfinished() {
+        if self.bookkeeping().has_pending_work() {
             return Some(Millis(0));
         }
-        let keys = self.control().keys.next_due();
+        let keys = self.bookkeeping().keys.next_due();
         let orphans = lock(&self.orphans).next_due();
         let devices = self.devices.lock().next_due();
         let due = [keys, orphans, devices, self.sessions.next_due(), self.streams.next_due()];
-        due.into_iter().flatten().chain(self.control().delayed.next()).min()
+        due.into_iter().flatten().chain(self.bookkeeping().delayed.next_due()).min()
     }
 
     /// The processes with attached sessions, wills, devices or feed members, unless known to have ended.
     #[must_use]
     pub fn processes(&self) -> Vec<(NodeId, u64)> {
         let mut processes = self.feeds.processes();
-        let control = self.control();
-        processes.extend(control.held.keys().filter(|it| !control.sweeps.is_leaving(**it)));
-        processes.extend(self.wills.lock().holders().map(|holder| (holder.node, holder.start)));
-        processes.extend(self.devices.lock().holders().map(|holder| (holder.node, holder.start)));
+        let control = self.bookkeeping();
+        processes
+            .extend(control.connected.keys().filter(|it| !control.cleanups.is_detaching(**it)));
+        processes
+            .extend(self.wills.lock().live_workers().map(|holder| (holder.node, holder.start)));
+        processes
+            .extend(self.devices.lock().live_workers().map(|holder| (holder.node, holder.start)));
         processes.extend(self.consumers.lock().groups.processes());
         processes.sort_unstable();
         processes.dedup();
@@ -344,16 +347,16 @@ impl ReplicatedState {
     /// The start counter and sequence number of a node's last applied batch, or zeros.
     #[must_use]
     pub fn last_proposal_of(&self, node: NodeId) -> (u64, u64) {
-        self.control().proposers.get(&node).map_or((0, 0), |it| (it.start, it.last))
+        self.bookkeeping().proposers.get(&node).map_or((0, 0), |it| (it.start, it.last))
     }
 
-    pub(super) fn control(&self) -> MutexGuard<'_, Bookkeeping> {
-        lock(&self.control)
+    pub(super) fn bookkeeping(&self) -> MutexGuard<'_, Bookkeeping> {
+        lock(&self.bookkeeping)
     }
 
     /// Adds a session that has no Subscriptions.
     pub(super) fn insert(&self, control: &mut Bookkeeping, record: Arc<SessionRecord>) {
-        control.enter(&record);
+        control.add_session(&record);
         self.sessions.shard(record.client_id.as_str()).insert(record);
     }
 
@@ -375,16 +378,16 @@ impl ReplicatedState {
             self.sessions.index_changed();
         }
         let record = shard.remove(slot)?;
-        self.consumers.lock().session_ended(client_id);
+        self.consumers.lock().on_session_ended(client_id);
         lock(&self.sessions.windows).take(&record.client_id);
         control.totals.sessions -= 1;
         control.queues.users.remove(record.owner(), Load::one(0));
-        control.let_go(record.holder);
+        control.remove_connected(record.holder);
         if record.holder.is_none() {
-            control.comes_back(&record);
+            control.remove_offline(&record);
         }
-        control.queues.count(record.load(), Load::default());
-        control.broadcasts.session_ended(&record.client_id);
+        control.queues.update_totals(record.load(), Load::default());
+        control.broadcasts.on_session_ended(&record.client_id);
         Some(record)
     }
 }

@@ -40,9 +40,9 @@ impl Machine {
 
     /// Connected devices `d0000`… of the user `fleet`, each with the filter `all/#`, one of its own,
     /// and a will. A step may serve 100.
-    pub(super) fn fleet(devices: usize) -> Self {
+    pub(super) fn with_fleet(devices: usize) -> Self {
         let mut machine = Self::new();
-        machine.store.at_once = 100;
+        machine.store.batch_size = 100;
         machine.store.set_feature_level(FEATURE_LEVEL_MAX);
         // Slots then have another order than identifiers, until a snapshot is read.
         for number in (0..devices).rev() {
@@ -75,7 +75,7 @@ impl Machine {
     }
 
     /// Runs all batches, and returns the largest change of a total in any one.
-    pub(super) fn settle(&mut self, total: fn(SessionTotals) -> u64) -> u64 {
+    pub(super) fn run_until_idle(&mut self, total: fn(SessionTotals) -> u64) -> u64 {
         let (mut before, mut most) = (total(self.store.totals()), 0);
         while self.step().is_some() {
             let after = total(self.store.totals());
@@ -117,7 +117,7 @@ impl Machine {
         self.apply(&batch)
     }
 
-    pub(super) fn one(&mut self, operation: Operation<'_>) -> OperationOutcome {
+    pub(super) fn run_one(&mut self, operation: Operation<'_>) -> OperationOutcome {
         self.run(&[operation]).outcomes[0]
     }
 
@@ -132,8 +132,11 @@ impl Machine {
         clean_start: bool,
         will: Option<WillForm<'_>>,
     ) -> (u64, bool) {
-        let outcome =
-            self.one(Operation::Attach(AttachForm { clean_start, will, ..attach_form(client_id) }));
+        let outcome = self.run_one(Operation::Attach(AttachForm {
+            clean_start,
+            will,
+            ..attach_form(client_id)
+        }));
         match outcome {
             OperationOutcome::Attached { attachment, session_present } => {
                 (attachment, session_present)
@@ -144,7 +147,7 @@ impl Machine {
 
     pub(super) fn subscribe(&mut self, session: SessionRef<'_>, filter: &str, qos: QoS) {
         let subscriptions = vec![subscription(filter, qos)];
-        let outcome = self.one(Operation::Subscribe { session, subscriptions });
+        let outcome = self.run_one(Operation::Subscribe { session, subscriptions });
         assert_eq!(outcome, OperationOutcome::Done);
     }
 
@@ -160,9 +163,9 @@ impl Machine {
         message: &Message,
     ) -> OperationOutcome {
         let mut route = DurableRoute::default();
-        self.store.sessions().route(message.topic(), &mut route);
+        self.store.sessions().fill_route(message.topic(), &mut route);
         let groups = route.groups.iter().map(|group| &*group.key).collect();
-        self.one(Operation::Publish {
+        self.run_one(Operation::Publish {
             publisher,
             shards: route.shards,
             groups,
@@ -172,7 +175,7 @@ impl Machine {
     }
 
     /// A client's queue as numbers and payloads; `-` marks a pending PUBREL.
-    pub(super) fn waiting(&self, client_id: &str) -> Vec<(u64, String)> {
+    pub(super) fn queued(&self, client_id: &str) -> Vec<(u64, String)> {
         let shard = self.store.sessions.shard(client_id);
         let Some(record) = shard.get(client_id) else { return Vec::new() };
         let mut found = Vec::new();
@@ -180,7 +183,7 @@ impl Machine {
         let payload = |outbound: &Outbound| match &outbound.message {
             Some(message) => {
                 let message = message.load().unwrap();
-                String::from_utf8(message.publish().unwrap().payload.to_vec()).unwrap()
+                String::from_utf8(message.as_publish().unwrap().payload.to_vec()).unwrap()
             }
             None => "-".to_owned(),
         };
@@ -188,7 +191,7 @@ impl Machine {
     }
 
     pub(super) fn payloads(&self, client_id: &str) -> Vec<String> {
-        self.waiting(client_id).into_iter().map(|(_, payload)| payload).collect()
+        self.queued(client_id).into_iter().map(|(_, payload)| payload).collect()
     }
 
     pub(super) fn encoded(&self) -> Vec<u8> {
@@ -214,10 +217,10 @@ impl Machine {
         let mut reader = content.reader();
         let snapshot =
             ReplicatedSnapshot::read(&mut reader, &mut source, FEATURE_LEVEL_MAX).unwrap();
-        assert_eq!(reader.left(), 0);
+        assert_eq!(reader.remaining(), 0);
         let before = std::mem::take(&mut self.store);
-        self.store.at_once = before.at_once;
-        self.store.follow_quotas(before.control().queues.teams.quotas());
+        self.store.batch_size = before.batch_size;
+        self.store.update_quotas(before.bookkeeping().queues.teams.quotas());
         if before.has_feature(crate::cluster_state::Feature::Broadcasts) {
             self.store.set_feature_level(FEATURE_LEVEL_MAX);
         }
@@ -226,7 +229,7 @@ impl Machine {
 }
 
 /// Counts the record accesses of an action.
-pub(super) fn looks<T>(action: impl FnOnce() -> T) -> usize {
+pub(super) fn count_accesses<T>(action: impl FnOnce() -> T) -> usize {
     sessions::table::LOOKS.set(0);
     action();
     sessions::table::LOOKS.get()

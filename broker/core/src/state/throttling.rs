@@ -43,7 +43,7 @@ impl ReplicatedState {
 
     /// Updates [`Self::is_crowded`] after a batch.
     #[inline]
-    pub(super) fn note_crowding(&self, limits: &SessionLimits, control: &Bookkeeping) {
+    pub(super) fn update_crowded(&self, limits: &SessionLimits, control: &Bookkeeping) {
         let teams = &control.queues.teams.of_batch;
         let count = limits.messages_max.saturating_add(limits.in_flight_max);
         let (longest, limit) = (Load { count, bytes: limits.bytes_max }, limits.total());
@@ -57,8 +57,8 @@ impl ReplicatedState {
     /// Whether many broadcasts are pending, and a message on this topic could become another.
     pub(crate) fn awaits_broadcasts(&self, topic: &str) -> bool {
         self.has_broadcast_backlog.load(Ordering::Relaxed)
-            && self.sessions.read_index().matching(topic, 0, &mut Vec::new())
-                > self.at_once / BROADCASTS_MAX as u64
+            && self.sessions.read_index().collect_matching(topic, 0, &mut Vec::new())
+                > self.batch_size / BROADCASTS_MAX as u64
     }
 
     /// Whether a topic has a durable subscriber that keeps up, but is near its allowance of a shared
@@ -93,7 +93,7 @@ impl ReplicatedState {
 
 impl SessionStore {
     /// Whether a session has acknowledged nothing while publishers have waited for it.
-    fn is_hung(&self, now: Millis, record: &SessionRecord) -> bool {
+    fn is_stalled(&self, now: Millis, record: &SessionRecord) -> bool {
         let mut awaited = lock(&self.awaited);
         if awaited.len() >= AWAITED_MAX && !awaited.contains_key(&record.client_id) {
             awaited.pop_first();
@@ -119,7 +119,7 @@ impl SessionStore {
         mut test: impl FnMut(&Arc<SessionRecord>) -> Option<bool>,
     ) -> (u64, impl Iterator<Item = bool>) {
         let mut matched = Vec::new();
-        let count = self.read_index().matching(topic, SUBSCRIPTIONS_MAX, &mut matched);
+        let count = self.read_index().collect_matching(topic, SUBSCRIPTIONS_MAX, &mut matched);
         let places = matched.into_iter().map(|it| it.place);
         (count, places.filter_map(move |it| test(self.shard_at(it.shard()).table.at(it.slot())?)))
     }
@@ -138,7 +138,7 @@ impl SessionStore {
         let is_behind = |record: &Arc<SessionRecord>| {
             record.client_id != *publisher
                 && (record.messages >= messages || record.bytes > bytes)
-                && !self.is_hung(now, record)
+                && !self.is_stalled(now, record)
         };
         let (count, mut connected) =
             self.map_subscribers(topic, |it| it.holder.map(|_| is_behind(it)));
@@ -158,7 +158,7 @@ impl SessionStore {
     /// The connected members of each group of a topic, up to [`MEMBERS_MAX`].
     fn members_by_group(&self, topic: &str) -> Vec<Vec<SessionKey>> {
         let (index, mut route) = (self.read_index(), DurableRoute::default());
-        index.route(topic, &mut route);
+        index.fill_route(topic, &mut route);
         let groups = route.groups.iter().filter_map(|it| index.groups.get(&it.key));
         let members = groups.map(|group| {
             Vec::from_iter(

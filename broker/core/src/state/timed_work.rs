@@ -12,22 +12,23 @@ impl Applier<'_> {
         self.expire_orphans();
         self.expire_devices();
         self.store.streams().trim(self.now);
-        let has_both = !self.control.broadcasts.is_empty() && !self.control.sweeps.is_empty();
-        let share = self.store.slice() / (1 + u64::from(has_both));
-        self.spread(share);
-        self.sweep(share);
-        self.control.keys.expire(self.now, super::idempotency::REMOVED_BY_EXPIRE);
+        let has_both =
+            !self.bookkeeping.broadcasts.is_empty() && !self.bookkeeping.cleanups.is_empty();
+        let share = self.store.batch_budget() / (1 + u64::from(has_both));
+        self.advance_broadcasts(share);
+        self.advance_cleanup(share);
+        self.bookkeeping.keys.expire(self.now, super::idempotency::REMOVED_BY_EXPIRE);
         let end = match self.store.has_feature(Feature::Sweeps) {
-            true => self.control.work.total + self.store.slice() / 2,
+            true => self.bookkeeping.work.total + self.store.batch_budget() / 2,
             false => u64::MAX,
         };
         let mut left = sessions_max - self.publish_delayed(sessions_max, end);
         for number in 0..SHARDS {
-            while left > 0 && self.control.work.total < end {
-                let due = self.store.sessions.shard_at(number).due(self.now);
+            while left > 0 && self.bookkeeping.work.total < end {
+                let due = self.store.sessions.shard_at(number).first_due_session(self.now);
                 let Some(key) = due else { break };
                 left -= 1;
-                self.end_if_doomed(key.as_str());
+                self.remove_if_cleanup_pending(key.as_str());
                 self.exclude_downtime(key.as_str());
                 let (now, mut will, mut is_over) = (self.now, None, false);
                 self.store.sessions.shard_at(number).change(key.as_str(), |record| {
@@ -37,7 +38,7 @@ impl Applier<'_> {
                     }
                     is_over = record.expires_at <= now;
                     if is_over && !record.is_remnant() {
-                        self.control.totals.expired += 1;
+                        self.bookkeeping.totals.expired += 1;
                         // Shared subscription messages are reassigned to other members.
                         let own = record
                             .queue
@@ -45,7 +46,7 @@ impl Applier<'_> {
                             .take(SPAN_MAX)
                             .filter(|entry| entry.share().is_none());
                         let messages = own.filter_map(|entry| entry.message());
-                        self.applied.note_undelivered(now, record, messages, DropCause::Expired);
+                        self.applied.record_undelivered(now, record, messages, DropCause::Expired);
                     }
                 });
                 if let Some(will) = will {

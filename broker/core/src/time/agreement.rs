@@ -88,7 +88,7 @@ pub struct Round<'a> {
     /// The peers that responded.
     pub peers: &'a [Reading],
     /// The number of voters that did not respond.
-    pub silent: usize,
+    pub unresponsive: usize,
     /// Whether this broker is the leader.
     pub is_leader: bool,
     /// Whether any stored data may expire. Only read while the time is unknown.
@@ -117,7 +117,7 @@ impl Round<'_> {
         let system = Interval::agreed(&systems, self.quorum());
         let times: Vec<_> = self.peers.iter().filter_map(|peer| peer.time).collect();
         if self.is_known {
-            return Some(self.follow(system, times));
+            return Some(self.adjust_known_time(system, times));
         }
         let own = self.as_time(self.system).nearest(self.now);
         let guess = system.map_or(own, |system| system.nearest(own));
@@ -128,14 +128,14 @@ impl Round<'_> {
             return step(running.nearest(guess), None);
         }
         let system = system.filter(|_| self.is_leader && !self.awaits_time_sync())?;
-        let measured = self.measured(calendar);
-        let time = measured.unwrap_or_else(|| self.after_gap(calendar, system));
+        let measured = self.time_from_uptime(calendar);
+        let time = measured.unwrap_or_else(|| self.time_after_gap(calendar, system));
         let is_unconfirmed = self.has_unconfirmed_gap(calendar);
         // The last entry must precede the end of the downtime, or its messages would not age.
         let earliest = calendar.latest.plus(is_unconfirmed.into());
         let time = if is_near(time, guess) { guess } else { time }.max(earliest);
         let follows_gap = measured.is_none();
-        step(time, Some(TimeMark { follows_gap, is_unconfirmed, ..self.mark(time, system) }))
+        step(time, Some(TimeMark { follows_gap, is_unconfirmed, ..self.new_mark(time, system) }))
     }
 
     /// Whether a starting broker must let NTP correct its clock first. If it served, it would have
@@ -152,11 +152,13 @@ impl Round<'_> {
 
     /// New and restored states have no mark, and may be of any age.
     fn has_unconfirmed_gap(&self, calendar: &Calendar) -> bool {
-        self.is_alone() && calendar.mark.is_some() && self.measured(calendar).is_none()
+        self.is_single_broker()
+            && calendar.mark.is_some()
+            && self.time_from_uptime(calendar).is_none()
     }
 
     /// Keeps a known time in agreement with the peers and, apart from jumps, the system clocks.
-    fn follow(&self, system: Option<Interval>, mut times: Vec<Interval>) -> Adjustment {
+    fn adjust_known_time(&self, system: Option<Interval>, mut times: Vec<Interval>) -> Adjustment {
         let now = self.now;
         // Brokers converge on the fastest, even if their system clocks have no majority.
         let near = times.iter().map(|time| time.nearest(now)).filter(|time| is_near(*time, now));
@@ -173,20 +175,21 @@ impl Round<'_> {
         let drift = difference(if is_near(wanted, now) { wanted } else { fastest }, now);
         let time = shifted(now, drift.clamp(-SLEW_MILLIS_MAX, SLEW_MILLIS_MAX));
         let system = system.filter(|_| self.is_leader && agreed.is_some());
-        let mark = system.map(|system| self.mark(time, system)).filter(|mark| self.is_due(mark));
+        let mark =
+            system.map(|system| self.new_mark(time, system)).filter(|mark| self.is_mark_due(mark));
         Adjustment { time, is_step: false, mark }
     }
 
     /// The time of a single broker whose machine has not rebooted since the last mark.
-    fn measured(&self, calendar: &Calendar) -> Option<Millis> {
-        let mark = calendar.mark.filter(|_| self.is_alone())?;
+    fn time_from_uptime(&self, calendar: &Calendar) -> Option<Millis> {
+        let mark = calendar.mark.filter(|_| self.is_single_broker())?;
         let (then, now) = (mark.uptime?, self.uptime?);
         let elapsed = now.millis.checked_sub(then.millis).filter(|_| now.boot == then.boot)?;
         Some(mark.at.plus(elapsed))
     }
 
     /// The earliest plausible time after all brokers were down: no deadline may pass early.
-    fn after_gap(&self, calendar: &Calendar, system: Interval) -> Millis {
+    fn time_after_gap(&self, calendar: &Calendar, system: Interval) -> Millis {
         let latest = calendar.latest;
         // A clock that is far behind the Raft log is certainly wrong.
         let is_behind = latest.since(unsigned(system.low)) > LAG_MILLIS_MAX;
@@ -198,15 +201,15 @@ impl Round<'_> {
     }
 
     /// A mark whose offset absorbs any jump of the system clocks.
-    fn mark(&self, at: Millis, system: Interval) -> TimeMark {
+    fn new_mark(&self, at: Millis, system: Interval) -> TimeMark {
         let distance = system.distance(at);
         let jump = if distance.unsigned_abs() > DRIFT_MILLIS_MAX { distance } else { 0 };
         let offset = self.offset().saturating_add(jump);
         TimeMark { at, offset, uptime: self.uptime, ..TimeMark::default() }
     }
 
-    fn is_due(&self, mark: &TimeMark) -> bool {
-        let every = if self.is_alone() { MARK_MILLIS_ALONE } else { MARK_MILLIS };
+    fn is_mark_due(&self, mark: &TimeMark) -> bool {
+        let every = if self.is_single_broker() { MARK_MILLIS_ALONE } else { MARK_MILLIS };
         let is_stale =
             |last: TimeMark| last.offset != mark.offset || mark.at.since(last.at) >= every;
         self.calendar.is_some_and(|calendar| calendar.mark.is_none_or(is_stale))
@@ -223,11 +226,11 @@ impl Round<'_> {
     }
 
     const fn quorum(&self) -> usize {
-        let brokers = 1 + self.peers.len() + self.silent;
+        let brokers = 1 + self.peers.len() + self.unresponsive;
         brokers / 2 + 1
     }
 
-    const fn is_alone(&self) -> bool {
+    const fn is_single_broker(&self) -> bool {
         self.quorum() == 1
     }
 }

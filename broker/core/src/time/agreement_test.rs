@@ -74,7 +74,7 @@ impl World {
     /// The true time and the ID of a new stream message.
     fn publish(&mut self) -> (Millis, u64) {
         self.run(1);
-        self.brokers[0].time.applied(self.now(0));
+        self.brokers[0].time.record_applied(self.now(0));
         (self.truth, self.brokers[0].time.first_id(self.now(0)))
     }
 
@@ -127,7 +127,7 @@ impl World {
             system: Interval::measured(shifted(self.truth, broker.error), now, now, now),
             uptime: Some(Uptime { boot: self.boot, millis: self.truth.0 - self.boot }),
             peers: &peers,
-            silent: self.brokers.len() - 1 - peers.len(),
+            unresponsive: self.brokers.len() - 1 - peers.len(),
             is_leader,
             has_deadlines: true,
             calendar: Some(&calendar),
@@ -137,7 +137,7 @@ impl World {
         assert!(!broker.is_known || self.now(at) >= now, "time went backwards");
         self.brokers[at].is_known = true;
         if let Some(mark) = adjustment.mark {
-            self.brokers.iter().for_each(|broker| broker.time.mark(mark));
+            self.brokers.iter().for_each(|broker| broker.time.apply_mark(mark));
         }
     }
 }
@@ -202,8 +202,8 @@ fn when_all_clocks_jump_dates_follow_and_messages_keep_their_age() {
                 let (age, date) = (difference(now, time.time_of_id(id)), time.date_of_id(id));
                 assert!(is_close(age, difference(world.truth, sent)), "seed {seed}");
                 assert!(is_close(difference(date, sent), error), "seed {seed}");
-                assert_eq!(time.least_id(Start::At(date.0 * 1_000), now), Some(id));
-                assert_eq!(time.least_id(Start::Ago(age.unsigned_abs()), now), Some(id));
+                assert_eq!(time.start_id(Start::At(date.0 * 1_000), now), Some(id));
+                assert_eq!(time.start_id(Start::Ago(age.unsigned_abs()), now), Some(id));
             }
         }
         assert!(messages.is_sorted_by(|a, b| a.1 < b.1), "seed {seed}");
@@ -286,7 +286,7 @@ fn retention_never_counts_a_corrected_boot_clock_and_eventually_counts_all_downt
             world.idle(running);
         }
         for &(sent, id) in &messages {
-            let ago = |millis| world.brokers[0].time.least_id(Start::Ago(millis), world.now(0));
+            let ago = |millis| world.brokers[0].time.start_id(Start::Ago(millis), world.now(0));
             let age = world.truth.since(sent);
             assert!((ago(age + 5_000)..ago(age - 5_000)).contains(&Some(id)), "seed {seed}");
         }

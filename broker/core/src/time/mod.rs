@@ -122,7 +122,7 @@ impl ClusterTime {
 
     /// The lowest message ID for a reader that starts at `now`; `None` for [`Start::New`].
     #[must_use]
-    pub fn least_id(&self, start: Start, now: Millis) -> Option<u64> {
+    pub fn start_id(&self, start: Start, now: Millis) -> Option<u64> {
         match start {
             Start::Ago(millis) => {
                 // A reader deletes nothing, so unconfirmed downtime counts too.
@@ -134,17 +134,17 @@ impl ClusterTime {
                 let time = self.time_of(Millis(micros / NUMBERS_PER_MILLI));
                 Some(self.first_id(time).saturating_add(micros % NUMBERS_PER_MILLI))
             }
-            Start::First | Start::New | Start::From(_) => start.least_id(now.0),
+            Start::First | Start::New | Start::From(_) => start.min_id(now.0),
         }
     }
 
     /// Validates a start position against `now`.
     ///
     /// # Errors
-    /// As [`Start::reached_at`].
+    /// As [`Start::validate_at`].
     pub fn check_start(&self, start: Start, now: Millis) -> Result<Start, AddressError> {
         let now = if matches!(start, Start::At(_)) { self.date(now) } else { self.id_millis(now) };
-        start.reached_at(now.0)
+        start.validate_at(now.0)
     }
 
     /// The calendar as of the last applied entry.
@@ -160,19 +160,19 @@ impl ClusterTime {
         let mut current = self.calendar.write().unwrap_or_else(PoisonError::into_inner);
         self.has_offsets.store(calendar.has_offsets(), Release);
         self.offset.store(calendar.offset(), Release);
-        self.applied(calendar.latest);
+        self.record_applied(calendar.latest);
         *current = calendar;
     }
 
     /// Applies a mark from the Raft log.
-    pub(crate) fn mark(&self, mark: TimeMark) {
+    pub(crate) fn apply_mark(&self, mark: TimeMark) {
         let mut calendar = self.calendar();
         calendar.apply(mark);
         self.install(calendar);
     }
 
     /// Records the time of an applied log entry.
-    pub(crate) fn applied(&self, time: Millis) {
+    pub(crate) fn record_applied(&self, time: Millis) {
         self.latest.store(time.0, Release);
     }
 

@@ -44,7 +44,7 @@ pub(crate) struct Limits {
 
 impl Limits {
     /// The limits before CONNACK.
-    pub(crate) fn assumed(remote: &BridgeRemote) -> Self {
+    pub(crate) fn before_connack(remote: &BridgeRemote) -> Self {
         Self::new(remote, &ConnAckProperties::default())
     }
 
@@ -62,18 +62,18 @@ impl Limits {
                 (QoS::AtLeastOnce, 16, AZURE_PACKET_BYTES_MAX, asked.min(1177))
             }
         };
-        let window = least(window, [told.receive_maximum, remote.inflight_max]);
+        let window = min_of(window, [told.receive_maximum, remote.inflight_max]);
         let is_window_known = version.is_v5() || remote.inflight_max.is_some();
         Self {
             version,
-            qos_max: least(qos_max, [told.maximum_qos]),
+            qos_max: min_of(qos_max, [told.maximum_qos]),
             profile: remote.profile,
             retains: remote.outgoing_retain
                 && told.retain_available != Some(false)
                 && remote.profile != BridgeProfile::AzureIotHub,
             keeps_session: !remote.clean_start
                 && told.session_expiry_seconds.or(remote.session_expiry_seconds) != Some(0),
-            packet_bytes_max: least(bytes, [told.packet_bytes_max, remote.packet_bytes_max])
+            packet_bytes_max: min_of(bytes, [told.packet_bytes_max, remote.packet_bytes_max])
                 as usize,
             keep_alive_seconds: told
                 .server_keep_alive_seconds
@@ -85,27 +85,27 @@ impl Limits {
     }
 
     /// The in-flight limit for sending a message of this QoS.
-    pub(crate) fn window(&self, qos: QoS) -> usize {
+    pub(crate) fn in_flight_max(&self, qos: QoS) -> usize {
         usize::from(if qos == QoS::ExactlyOnce { self.window_qos_2 } else { self.window })
     }
 
     /// Whether a message or a will on this topic may have RETAIN.
-    pub(crate) fn retains(&self, topic: &str) -> bool {
+    pub(crate) fn allows_retain(&self, topic: &str) -> bool {
         self.retains && !(self.profile == BridgeProfile::AwsIotCore && topic.starts_with('$'))
     }
 
     /// Caps a configured QoS at the allowed maximum.
-    pub(crate) fn qos(&self, asked: u8) -> QoS {
-        least(self.qos_max, [QoS::from_u8(asked)])
+    pub(crate) fn cap_qos(&self, asked: u8) -> QoS {
+        min_of(self.qos_max, [QoS::from_u8(asked)])
     }
 }
 
-fn least<T: Ord, const N: usize>(first: T, others: [Option<T>; N]) -> T {
+fn min_of<T: Ord, const N: usize>(first: T, others: [Option<T>; N]) -> T {
     others.into_iter().flatten().fold(first, T::min)
 }
 
 /// The pause after a PUBLISH of this size, in milliseconds.
-pub(crate) fn gap(profile: BridgeProfile, bytes: usize) -> u64 {
+pub(crate) fn publish_gap_ms(profile: BridgeProfile, bytes: usize) -> u64 {
     match profile {
         BridgeProfile::Generic => 0,
         BridgeProfile::AwsIotCore => {

@@ -65,11 +65,11 @@ impl<'a, M: FeedMember> Runner<'a, M> {
         let Bridge { spec, now, site, .. } = self.bridge;
         if spec.remote.suspended {
             tracing::info!(bridge = spec.name, "the bridge is suspended");
-            self.relay.failed("the bridge is suspended");
-            return self.beside(std::future::pending::<()>()).await.map(drop);
+            self.relay.record_error("the bridge is suspended");
+            return self.poll_alongside(std::future::pending::<()>()).await.map(drop);
         }
         let (mut dialler, mut failures) = (Dialler::new(self.bridge), 0_u32);
-        while let Some(dialled) = self.beside(dialler.dial()).await? {
+        while let Some(dialled) = self.poll_alongside(dialler.dial()).await? {
             let problem = match dialled {
                 Ok(link) => {
                     tracing::info!(bridge = spec.name, address = link.address, "bridge connected");
@@ -83,10 +83,10 @@ impl<'a, M: FeedMember> Runner<'a, M> {
                 }
                 Err(problem) => problem,
             };
-            if self.relay.failed(&problem) {
+            if self.relay.record_error(&problem) {
                 tracing::warn!(bridge = spec.name, problem, "bridge is not connected");
             }
-            self.beside(sleep(back_off(&spec.remote, failures, site ^ now().0))).await?;
+            self.poll_alongside(sleep(back_off(&spec.remote, failures, site ^ now().0))).await?;
             failures = failures.saturating_add(1);
         }
         Ok(())
@@ -98,10 +98,10 @@ impl<'a, M: FeedMember> Runner<'a, M> {
         mut link: Link,
         dialler: &Dialler<'_>,
     ) -> Result<Option<String>, FeedError> {
-        self.relay.connected((self.bridge.now)(), link.far);
-        let obsolete = dialler.obsolete(link.lifetime);
-        let is_done = |runner: &Self| runner.stop.is_none() || runner.relay.wants_repeats();
-        let (member, mut owes_retained) = (self.member, self.relay.renewal.owes_retained);
+        self.relay.on_connected((self.bridge.now)(), link.remote);
+        let obsolete = dialler.until_reconnect_due(link.lifetime);
+        let is_done = |runner: &Self| runner.stop.is_none() || runner.relay.needs_redelivery();
+        let (member, mut owes_retained) = (self.member, self.relay.resync.is_resend_pending);
         let resend = async {
             if owes_retained {
                 member.queue_retained().await?;
@@ -110,27 +110,27 @@ impl<'a, M: FeedMember> Runner<'a, M> {
             std::future::pending::<Result<(), FeedError>>().await
         };
         let mut outcome = tokio::select! {
-            outcome = self.exchange(&mut link, is_done) => outcome?,
+            outcome = self.relay_until(&mut link, is_done) => outcome?,
             () = obsolete => Ok(()),
             Err(error) = resend => return Err(error),
         };
-        self.relay.renewal.owes_retained = owes_retained;
+        self.relay.resync.is_resend_pending = owes_retained;
         if outcome.is_ok() {
             self.relay.is_draining = true;
-            let drained = self.exchange(&mut link, |runner| runner.relay.is_drained());
+            let drained = self.relay_until(&mut link, |runner| runner.relay.is_drained());
             outcome = timeout(DRAIN, drained).await.unwrap_or(Ok(Ok(())))?;
         }
-        if outcome.is_ok() && self.relay.farewell(link.connection.output()).is_ok() {
+        if outcome.is_ok() && self.relay.write_disconnect(link.connection.output()).is_ok() {
             // Closing with unread input would reset the connection, and lose the last packets.
             let closed = async { while link.connection.receive().await.is_ok() {} };
             let _ = timeout(FAREWELL, closed).await;
         }
-        self.relay.disconnected((self.bridge.now)(), outcome.as_ref().err());
+        self.relay.on_disconnected((self.bridge.now)(), outcome.as_ref().err());
         Ok(outcome.err().map(|cause| format!("{}: {cause}", link.address)))
     }
 
     /// Relays messages until `is_done`, or until the connection breaks. Cancel-safe.
-    async fn exchange(
+    async fn relay_until(
         &mut self,
         link: &mut Link,
         is_done: fn(&Self) -> bool,
@@ -138,17 +138,17 @@ impl<'a, M: FeedMember> Runner<'a, M> {
         let (connection, clock) = (&mut link.connection, self.bridge.now);
         loop {
             let now = clock();
-            let written = self.relay.write(now, connection.output());
+            let written = self.relay.write_packets(now, connection.output());
             if written.is_err() || is_done(self) {
                 return Ok(written);
             }
-            let step = self.step(now, |cx, relay| {
+            let step = self.next_event(now, |cx, relay| {
                 let (unwritten, now) = (connection.output().len(), clock());
                 let flushed = connection.poll_flush(cx);
                 // Process packets received before the close, even though the write failed.
-                if relay.listens() && unwritten < UNWRITTEN_BYTES_MAX {
-                    let read =
-                        connection.poll_frames(cx, |frame, out| relay.handle(now, frame, out));
+                if relay.can_receive() && unwritten < UNWRITTEN_BYTES_MAX {
+                    let read = connection
+                        .poll_frames(cx, |frame, out| relay.handle_packet(now, frame, out));
                     if read.is_ready() {
                         return read;
                     }
@@ -167,16 +167,19 @@ impl<'a, M: FeedMember> Runner<'a, M> {
     }
 
     /// Handles local events while `future` runs. Returns `None` on shutdown.
-    async fn beside<F: Future>(&mut self, future: F) -> Result<Option<F::Output>, FeedError> {
+    async fn poll_alongside<F: Future>(
+        &mut self,
+        future: F,
+    ) -> Result<Option<F::Output>, FeedError> {
         let (mut future, mut output) = (pin!(future), None);
         while output.is_none() && self.stop.is_some() {
-            output = self.step((self.bridge.now)(), |cx, _| future.as_mut().poll(cx)).await?;
+            output = self.next_event((self.bridge.now)(), |cx, _| future.as_mut().poll(cx)).await?;
         }
         Ok(output)
     }
 
     /// Waits for one local event, or for `far`. Cancel-safe.
-    async fn step<T>(
+    async fn next_event<T>(
         &mut self,
         now: Millis,
         mut far: impl FnMut(&mut Context<'_>, &mut Relay<'a>) -> Poll<T>,
@@ -185,22 +188,24 @@ impl<'a, M: FeedMember> Runner<'a, M> {
         self.acknowledge();
         self.bridge.status.set(self.relay.report());
         let (member, clock) = (self.member, self.bridge.now);
-        if let Some((count, bytes)) = self.relay.room().filter(|_| self.relay.reads_backlog()) {
+        if let Some((count, bytes)) =
+            self.relay.read_capacity().filter(|_| self.relay.is_reading_backlog())
+        {
             let read = member.read(count, bytes).now_or_never();
             match (read, member.held_since()) {
-                (Some(messages), held) => self.relay.take(now, messages?, held),
-                (None, held) => self.relay.has_read_until(held.unwrap_or(Millis::NEVER)),
+                (Some(messages), held) => self.relay.enqueue(now, messages?, held),
+                (None, held) => self.relay.mark_read_until(held.unwrap_or(Millis::NEVER)),
             }
-            if member.held_since().is_none() || !self.relay.reads_backlog() {
+            if member.held_since().is_none() || !self.relay.is_reading_backlog() {
                 return Ok(None);
             }
         }
-        let read = self.relay.room().map(|(count, bytes)| member.read(count, bytes));
+        let read = self.relay.read_capacity().map(|(count, bytes)| member.read(count, bytes));
         // A hook may withhold the end of the backlog, so that the read never returns.
-        let poll = self.relay.reads_backlog().then(|| now.plus(BACKLOG_POLL_MILLIS));
+        let poll = self.relay.is_reading_backlog().then(|| now.plus(BACKLOG_POLL_MILLIS));
         let timer = self
             .relay
-            .wake_at(now)
+            .next_deadline(now)
             .into_iter()
             .chain(poll)
             .min()
@@ -208,11 +213,11 @@ impl<'a, M: FeedMember> Runner<'a, M> {
         tokio::select! {
                     output = poll_fn(|cx| far(cx, &mut self.relay)) => return Ok(Some(output)),
                     Some(messages) = OptionFuture::from(read) => {
-        self.relay.take(clock(), messages?, member.held_since());
+        self.relay.enqueue(clock(), messages?, member.held_since());
         }
                     Some(outcome) = OptionFuture::from(self.publishing.as_mut()) => {
                         self.publishing = None;
-                        self.relay.published(clock(), outcome);
+                        self.relay.on_published(clock(), outcome);
                     }
                     Some(()) = OptionFuture::from(self.stop.as_mut()) => self.stop = None,
                     Some(()) = OptionFuture::from(timer) => {}
@@ -231,7 +236,7 @@ impl<'a, M: FeedMember> Runner<'a, M> {
             let now = (self.bridge.now)();
             self.start_publishing(now);
             let Some(publishing) = self.publishing.take() else { return };
-            self.relay.published(now, publishing.await);
+            self.relay.on_published(now, publishing.await);
         }
     }
 

@@ -44,7 +44,7 @@ pub(crate) fn text_password(question: &ProviderRequest) -> Option<&str> {
 }
 
 /// The user of a client that is accepted under the username that it sent.
-pub(crate) fn claimed(username: &str) -> Identity {
+pub(crate) fn claimed_identity(username: &str) -> Identity {
     Identity::named(if username.is_empty() { UNNAMED } else { username })
 }
 
@@ -61,7 +61,7 @@ impl ProviderClient for AcceptAll {
         question: &'a ProviderRequest,
         _: u64,
     ) -> BoxFuture<'a, Result<ProviderResponse>> {
-        Box::pin(async { Ok(ProviderResponse::Accepted(claimed(&question.username))) })
+        Box::pin(async { Ok(ProviderResponse::Accepted(claimed_identity(&question.username))) })
     }
 }
 
@@ -87,7 +87,7 @@ impl Driver {
     /// # Errors
     /// This build lacks the driver, or a URL or an LDAP filter is malformed.
     pub fn new(source: &ProviderConfig) -> Result<Option<Self>, SetupError> {
-        Self::of_kind(source)
+        Self::from_config(source)
             .map_err(|failure| SetupError { name: source.name.clone(), advice: failure.text() })
     }
 
@@ -108,10 +108,10 @@ impl Driver {
         Ok(service.transpose().map_err(error)?.map(|it| Self::of(CredentialCheck::Connection, it)))
     }
 
-    fn of_kind(source: &ProviderConfig) -> Result<Option<Self>> {
+    fn from_config(source: &ProviderConfig) -> Result<Option<Self>> {
         use CredentialCheck::{Connection, Password, StoredHash, Token};
         let ProviderConfig { timeout, requests_max, .. } = *source;
-        let format = EntryFormat::of(source);
+        let format = EntryFormat::from_config(source);
         Ok(Some(match &source.kind {
             ProviderKind::AcceptAll => Self::of(Connection, AcceptAll),
             ProviderKind::HttpTemplate(http) => Self::of(
@@ -157,20 +157,24 @@ impl Driver {
 
     /// Whether the provider handles [`ProviderRequest::access`] requests. Others must not receive
     /// them.
-    pub fn decides_topics(&self) -> bool {
+    pub fn authorizes_topics(&self) -> bool {
         self.client.decides_topics()
     }
 
     /// Whether the request may apply to this provider. If not, the result is [`ProviderResponse::NotMine`],
     /// even while the server is down.
-    pub fn concerns(&self, question: &ProviderRequest) -> bool {
+    pub fn applies_to(&self, question: &ProviderRequest) -> bool {
         self.client.concerns(question)
     }
 
     /// Queries the provider. The caller sets the timeout: dropping the future closes the
     /// connection.
-    pub async fn ask(&self, question: &ProviderRequest, now_unix_seconds: u64) -> ProviderResponse {
-        if !self.concerns(question) {
+    pub async fn query(
+        &self,
+        question: &ProviderRequest,
+        now_unix_seconds: u64,
+    ) -> ProviderResponse {
+        if !self.applies_to(question) {
             return ProviderResponse::NotMine;
         }
         // Some client libraries panic on a malformed reply. The pool never reuses that connection.

@@ -13,10 +13,10 @@ use serde_json::Value;
 use url::form_urlencoded;
 
 use crate::driver::{ProviderClient, text_password};
-use crate::restrictions::narrow;
+use crate::restrictions::merge_restrictions;
 use crate::user_entry::{self, Entry, READ, SUBSCRIBE, WRITE};
 use broker_remote::failure::{Failure, Result};
-use broker_remote::http_client::{Endpoint, unexpected};
+use broker_remote::http_client::{Endpoint, unexpected_status};
 use broker_remote::pool::Pool;
 use broker_remote::secret_files;
 
@@ -79,15 +79,15 @@ impl Service {
             let answer = self.post(pool, user, Vec::new()).await?;
             identity.is_superuser = matches!(answer, ProviderResponse::Accepted(_));
             if let ProviderResponse::Accepted(limits) = answer {
-                narrow(identity, limits)?;
+                merge_restrictions(identity, limits)?;
             }
         }
-        identity.is_asked = self.acl.is_some() && !identity.is_superuser;
+        identity.is_checked_per_topic = self.acl.is_some() && !identity.is_superuser;
         Ok(())
     }
 
     /// Handles a topic authorisation request; `None` for any other request.
-    pub(crate) async fn check(
+    pub(crate) async fn authorize_topic(
         &self,
         user: Subject<'_>,
         question: &ProviderRequest,
@@ -126,7 +126,7 @@ impl Service {
             request.headers_mut().insert(AUTHORIZATION, value);
         }
         let (status, body) = pool.send(&request).await?;
-        read(self.config.response, status, &body, user.name)
+        parse_response(self.config.response, status, &body, user.name)
     }
 
     async fn request(&self, fields: Fields<'_>) -> Result<Request<Bytes>> {
@@ -137,7 +137,7 @@ impl Service {
             HttpRequest::Form => {
                 let pairs = fields
                     .iter()
-                    .filter_map(|(name, value)| Some((name, user_entry::name(value)?)));
+                    .filter_map(|(name, value)| Some((name, user_entry::as_name(value)?)));
                 (
                     "application/x-www-form-urlencoded",
                     form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish(),
@@ -147,15 +147,15 @@ impl Service {
         let mut request =
             Request::post("/").header(CONTENT_TYPE, content_type).body(body.into())?;
         if let Some(token) =
-            secret_files::optional_secret(self.config.bearer_token.as_ref()).await?
+            secret_files::read_optional_secret(self.config.bearer_token.as_ref()).await?
         {
             request.headers_mut().insert(AUTHORIZATION, format!("Bearer {}", *token).parse()?);
         }
         for (name, value) in &self.config.headers {
-            let value = secret_files::secret(value)
+            let value = secret_files::read_secret(value)
                 .await?
                 .parse()
-                .map_err(|e| Failure::from(e).at(name))?;
+                .map_err(|e| Failure::from(e).context(name))?;
             request.headers_mut().insert(name.parse::<HeaderName>()?, value);
         }
         Ok(request)
@@ -174,7 +174,7 @@ impl ProviderClient for Service {
     ) -> BoxFuture<'a, Result<ProviderResponse>> {
         Box::pin(async move {
             let user = Subject::named(&question.username);
-            if let Some(answer) = self.check(user, question).await? {
+            if let Some(answer) = self.authorize_topic(user, question).await? {
                 return Ok(answer);
             }
             let Some(password) = text_password(question) else {
@@ -191,7 +191,7 @@ impl ProviderClient for Service {
     }
 }
 
-fn read(
+fn parse_response(
     form: HttpResponse,
     status: StatusCode,
     body: &[u8],
@@ -200,9 +200,9 @@ fn read(
     match status.as_u16() {
         200..300 => {}
         404 => return Ok(ProviderResponse::NotMine),
-        405 | 407 | 408 | 415 | 429 => return Err(unexpected(status)),
+        405 | 407 | 408 | 415 | 429 => return Err(unexpected_status(status)),
         400..500 => return Ok(DENIED),
-        _ => return Err(unexpected(status)),
+        _ => return Err(unexpected_status(status)),
     }
     let lacks = |field| Failure::Source(format!("the response must be a JSON object with {field}"));
     let json = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);

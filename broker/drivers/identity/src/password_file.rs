@@ -2,19 +2,19 @@
 
 use std::collections::HashMap;
 
-use broker_config::{FileSource, FileVersion};
+use broker_config::{FileProvider, FileVersion};
 use broker_logins::{Identity, ProviderRequest, ProviderResponse};
 use futures::future::BoxFuture;
 use tokio::sync::Mutex;
 
 use crate::driver::ProviderClient;
 use crate::http_service::{Service, Subject};
-use crate::user_entry::hash_answer;
+use crate::user_entry::hash_response;
 use broker_remote::failure::{Failure, Result};
 use broker_remote::secret_files;
 
 pub(crate) struct PasswordFile {
-    config: FileSource,
+    config: FileProvider,
     service: Option<Service>,
     loaded: Mutex<Loaded>,
 }
@@ -26,19 +26,20 @@ struct Loaded {
 }
 
 impl PasswordFile {
-    pub(crate) fn new(config: &FileSource, requests_max: u32) -> Result<Self> {
+    pub(crate) fn new(config: &FileProvider, requests_max: u32) -> Result<Self> {
         let service = config.superuser.as_ref().map(|http| Service::new(http, requests_max));
         Ok(Self { config: config.clone(), service: service.transpose()?, loaded: Mutex::default() })
     }
 
-    async fn hash(&self, username: &str) -> Result<Option<String>> {
+    async fn find_hash(&self, username: &str) -> Result<Option<String>> {
         let path = &self.config.path;
-        let file =
-            tokio::fs::metadata(path).await.map_err(|e| Failure::from(e).at(path.display()))?;
-        let version = Some(FileVersion::of(&file));
+        let file = tokio::fs::metadata(path)
+            .await
+            .map_err(|e| Failure::from(e).context(path.display()))?;
+        let version = Some(FileVersion::from_metadata(&file));
         let mut loaded = self.loaded.lock().await;
         if loaded.version != version {
-            *loaded = Loaded { version, hashes: parse(&secret_files::text(path).await?) };
+            *loaded = Loaded { version, hashes: parse(&secret_files::read_text(path).await?) };
         }
         Ok(loaded.hashes.get(username).cloned())
     }
@@ -62,18 +63,18 @@ impl ProviderClient for PasswordFile {
         Box::pin(async move {
             let user = Subject::named(&question.username);
             if let Some(service) = &self.service
-                && let Some(answer) = service.check(user, question).await?
+                && let Some(answer) = service.authorize_topic(user, question).await?
             {
                 return Ok(answer);
             }
-            let Some(hash) = self.hash(&question.username).await? else {
+            let Some(hash) = self.find_hash(&question.username).await? else {
                 return Ok(ProviderResponse::NotMine);
             };
             let mut identity = Identity::named(&question.username);
             if let Some(service) = &self.service {
                 service.add_permissions(user, &mut identity).await?;
             }
-            hash_answer(&hash, self.config.salt_encoding, identity)
+            hash_response(&hash, self.config.salt_encoding, identity)
         })
     }
 }

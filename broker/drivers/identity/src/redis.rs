@@ -35,7 +35,7 @@ impl Redis {
     }
 
     async fn send<T: FromRedisValue>(&self, command: &Cmd) -> Result<T> {
-        self.decode(self.servers.ask(command).await?.extract_error())
+        self.decode(self.servers.run_one(command).await?.extract_error())
     }
 
     fn decode<T: FromRedisValue>(&self, reply: redis::RedisResult<redis::Value>) -> Result<T> {
@@ -45,32 +45,34 @@ impl Redis {
                 Some("WRONGTYPE" | "NOPERM") => Failure::User(error.to_string()),
                 _ => error.into(),
             };
-            failure.at(&self.config.address)
+            failure.context(&self.config.address)
         })?;
         // The library's message would show the reply.
         T::from_redis_value(reply)
             .map_err(|_| Failure::User("the Redis reply has an unexpected type".into()))
     }
 
-    async fn entry(&self, key: &str) -> Result<Entry> {
+    async fn read_entry(&self, key: &str) -> Result<Entry> {
         let mut names = [&Entry::FIELDS[..], &restrictions::NAMES[..]].concat();
         names.extend(self.format.is_emqx().then_some(SUPERUSER_FIELD));
-        names.retain(|name| self.format.reads(name));
+        names.retain(|name| self.format.uses_field(name));
         let values: Vec<Option<Vec<u8>>> = match self.config.layout {
             RedisLayout::Hash => self.send(cmd("HMGET").arg(key).arg(&names)).await?,
             RedisLayout::GoAuth => vec![self.send(cmd("GET").arg(key)).await?],
         };
         let fields = names.into_iter().zip(values);
         Ok(Entry(
-            fields.filter_map(|(name, v)| Some((name.into(), user_entry::text(&v?)))).collect(),
+            fields
+                .filter_map(|(name, v)| Some((name.into(), user_entry::value_from_bytes(&v?))))
+                .collect(),
         ))
     }
 
     /// Reads the hash of EMQX's Redis authoriser.
-    async fn acl(&self, key: &str) -> Result<Vec<LoginRule>> {
+    async fn read_acl(&self, key: &str) -> Result<Vec<LoginRule>> {
         static WARNING: Once = Once::new();
         let mut command = cmd("HGETALL");
-        let reply = self.servers.ask(command.arg(key)).await?.extract_error();
+        let reply = self.servers.run_one(command.arg(key)).await?.extract_error();
         // Earlier versions needed no access to these keys, and most servers have none of them.
         if reply.as_ref().is_err_and(|error| error.code() == Some("NOPERM")) {
             WARNING.call_once(|| {
@@ -91,7 +93,7 @@ impl Redis {
         }
         for owner in [key, "common"] {
             let grants =
-                if owner == "common" { user_entry::grants } else { user_entry::plain_grants };
+                if owner == "common" { user_entry::grants } else { user_entry::literal_grants };
             for (set, access) in SETS {
                 // This command returns the whole set, up to a limit.
                 let mut members = cmd("SRANDMEMBER");
@@ -146,18 +148,22 @@ impl ProviderClient for Redis {
                 RedisLayout::GoAuth => "{username}",
             });
             let key = pattern.replace("{username}", &question.username);
-            let entry = self.entry(&key).await?;
+            let entry = self.read_entry(&key).await?;
             if entry.0.is_empty() {
                 return Ok(ProviderResponse::NotMine);
             }
             let mut answer =
-                entry.answer(&question.username, self.config.salt_encoding, &self.format)?;
+                entry.to_response(&question.username, self.config.salt_encoding, &self.format)?;
             if let ProviderResponse::Hash(_, identity) = &mut answer {
                 self.add_permissions(&key, identity).await?;
                 if self.config.layout == RedisLayout::Hash && pattern.contains("mqtt_user:") {
                     let pattern = pattern.replace("mqtt_user:", "mqtt_acl:");
-                    let acl = self.acl(&pattern.replace("{username}", &question.username)).await?;
-                    restrictions::narrow(identity, Identity { acl, ..Identity::default() })?;
+                    let acl =
+                        self.read_acl(&pattern.replace("{username}", &question.username)).await?;
+                    restrictions::merge_restrictions(
+                        identity,
+                        Identity { acl, ..Identity::default() },
+                    )?;
                 }
             }
             Ok(answer)

@@ -27,11 +27,11 @@ pub(crate) const NAMES: [&str; 14] = [
 ];
 
 /// Maps a field name to a restriction. Serialisers turn `expire_at` into `expireAt` or `ExpireAt`.
-pub(crate) fn named(field: &str) -> Option<&'static str> {
-    fn letters(name: &str) -> impl Iterator<Item = u8> {
+pub(crate) fn restriction_name(field: &str) -> Option<&'static str> {
+    fn normalized_name(name: &str) -> impl Iterator<Item = u8> {
         name.bytes().filter(|byte| !b"_-".contains(byte)).map(|byte| byte.to_ascii_lowercase())
     }
-    NAMES.into_iter().find(|name| letters(name).eq(letters(field)))
+    NAMES.into_iter().find(|name| normalized_name(name).eq(normalized_name(field)))
 }
 
 /// Whether a JWT claim has only its name in common with a restriction, such as `"subs": ["premium"]`.
@@ -49,7 +49,7 @@ pub(crate) fn is_unrelated_claim(name: &str, value: &Value) -> bool {
         "topic",
         "topics",
     ];
-    if !matches!(named(name), Some("acl" | "acls" | "subs")) || value.is_null() {
+    if !matches!(restriction_name(name), Some("acl" | "acls" | "subs")) || value.is_null() {
         return false;
     }
     let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned).to_lowercase();
@@ -61,28 +61,30 @@ pub(crate) fn is_unrelated_claim(name: &str, value: &Value) -> bool {
 }
 
 fn milliseconds(value: &Value) -> Option<u64> {
-    user_entry::time(&(user_entry::number(value)? / 1000).into())
+    user_entry::as_time(&(user_entry::as_number(value)? / 1000).into())
 }
 
 impl Entry {
     /// Adds this entry's restrictions to an identity.
-    pub(crate) fn restrict(&self, identity: &mut Identity) -> Result<()> {
-        narrow(identity, Identity { quotas: self.quotas()?, ..Identity::default() })?;
+    pub(crate) fn apply_restrictions(&self, identity: &mut Identity) -> Result<()> {
+        merge_restrictions(identity, Identity { quotas: self.quotas()?, ..Identity::default() })?;
         for (field, value) in self.0.iter().filter(|(_, value)| !value.is_null()) {
             let mut limits = Identity::default();
-            match named(field) {
+            match restriction_name(field) {
                 None => continue,
                 Some("expire_at" | "expires_at") => {
                     let expected = "Unix seconds or an RFC 3339 time";
                     // EMQX defines `expire_at` in seconds. Applications also use milliseconds.
                     let time = |it| {
-                        user_entry::time(it).or(milliseconds(it).filter(|_| field != "expire_at"))
+                        user_entry::as_time(it)
+                            .or(milliseconds(it).filter(|_| field != "expire_at"))
                     };
                     limits.expires_at = self.field(field, expected, time)?;
                 }
                 Some(_) if value == "" => continue,
                 Some("acl") => {
-                    limits.acl = acl(value).map_err(|error| Failure::User(error.to_string()))?;
+                    limits.acl =
+                        parse_acl(value).map_err(|error| Failure::User(error.to_string()))?;
                 }
                 Some(name) => {
                     return Err(Failure::User(format!(
@@ -90,7 +92,7 @@ impl Entry {
                     )));
                 }
             }
-            narrow(identity, limits)?;
+            merge_restrictions(identity, limits)?;
         }
         Ok(())
     }
@@ -100,13 +102,13 @@ impl Entry {
         if self.is_disabled()? {
             return Ok(ProviderResponse::Refused(Refusal::Disabled));
         }
-        self.restrict(&mut identity)?;
+        self.apply_restrictions(&mut identity)?;
         Ok(ProviderResponse::Accepted(identity))
     }
 }
 
 /// A column or a Redis field holds the JSON as text.
-fn acl(value: &Value) -> Result<Vec<login_acl::LoginRule>, InvalidAcl> {
+fn parse_acl(value: &Value) -> Result<Vec<login_acl::LoginRule>, InvalidAcl> {
     match value.as_str() {
         Some(text) => {
             login_acl::parse(&serde_json::from_str(text).map_err(|_| InvalidAcl::Format)?)
@@ -116,14 +118,14 @@ fn acl(value: &Value) -> Result<Vec<login_acl::LoginRule>, InvalidAcl> {
 }
 
 /// Merges the restrictions of a second response for the same login. The lower limit wins.
-pub(crate) fn narrow(identity: &mut Identity, other: Identity) -> Result<()> {
-    fn lower<T: Ord>(limit: &mut Option<T>, other: Option<T>) {
+pub(crate) fn merge_restrictions(identity: &mut Identity, other: Identity) -> Result<()> {
+    fn lower_limit<T: Ord>(limit: &mut Option<T>, other: Option<T>) {
         *limit = limit.take().into_iter().chain(other).min();
     }
-    lower(&mut identity.expires_at, other.expires_at);
-    lower(&mut identity.quotas.connections, other.quotas.connections);
-    lower(&mut identity.quotas.publishes_per_second, other.quotas.publishes_per_second);
-    lower(&mut identity.quotas.bytes_per_second, other.quotas.bytes_per_second);
+    lower_limit(&mut identity.expires_at, other.expires_at);
+    lower_limit(&mut identity.quotas.connections, other.quotas.connections);
+    lower_limit(&mut identity.quotas.publishes_per_second, other.quotas.publishes_per_second);
+    lower_limit(&mut identity.quotas.bytes_per_second, other.quotas.bytes_per_second);
     if identity.acl.is_empty() {
         identity.acl = other.acl;
     } else if !other.acl.is_empty() && other.acl != identity.acl {

@@ -31,7 +31,7 @@ pub(crate) struct EntryFormat {
 }
 
 impl EntryFormat {
-    pub(crate) fn of(source: &ProviderConfig) -> Self {
+    pub(crate) fn from_config(source: &ProviderConfig) -> Self {
         Self { hash_scheme: source.hash_scheme.clone(), emqx_fields: source.emqx_fields.clone() }
     }
 
@@ -39,7 +39,7 @@ impl EntryFormat {
         !self.emqx_fields.is_empty()
     }
 
-    pub(crate) fn reads(&self, field: &str) -> bool {
+    pub(crate) fn uses_field(&self, field: &str) -> bool {
         !self.is_emqx() || self.emqx_fields.iter().any(|it| it == field)
     }
 }
@@ -77,7 +77,7 @@ impl Entry {
     }
 
     pub(crate) fn is_disabled(&self) -> Result<bool> {
-        let is_set = |name| self.field(name, "true or false", flag).map(|set| set == Some(true));
+        let is_set = |name| self.field(name, "true or false", as_flag).map(|set| set == Some(true));
         Ok(is_set("disabled")? || self.0.contains_key("enabled") && !is_set("enabled")?)
     }
 
@@ -91,34 +91,36 @@ impl Entry {
 
     pub(crate) fn groups(&self) -> Result<Vec<String>> {
         let read = |value: &Value| match value.as_str().map(str::trim) {
-            Some(text) if text.starts_with(['[', '{']) => names(&serde_json::from_str(text).ok()?),
+            Some(text) if text.starts_with(['[', '{']) => {
+                as_names(&serde_json::from_str(text).ok()?)
+            }
             Some(text) => Some(text.split(',').map(|name| name.trim().to_owned()).collect()),
-            None => names(value),
+            None => as_names(value),
         };
         Ok(self.field("groups", "an array or comma-separated names", read)?.unwrap_or_default())
     }
 
     pub(crate) fn quotas(&self) -> Result<Quotas> {
         let expected = "a non-negative integer";
-        let small = |value| u32::try_from(number(value)?).ok();
+        let small = |value| u32::try_from(as_number(value)?).ok();
         Ok(Quotas {
             connections: self.field("max_connections", expected, small)?,
             publishes_per_second: self.field("publishes_per_second", expected, small)?,
-            bytes_per_second: self.field("bytes_per_second", expected, number)?,
+            bytes_per_second: self.field("bytes_per_second", expected, as_number)?,
         })
     }
 
     pub(crate) fn identity(&self, username: &str) -> Result<Identity> {
-        let name = self.field("username", "text", name)?.unwrap_or_else(|| username.to_owned());
+        let name = self.field("username", "text", as_name)?.unwrap_or_else(|| username.to_owned());
         let mut identity = Identity { groups: self.groups()?, ..Identity::named(name) };
         // In a user entry, this field is defined in seconds.
-        self.field("expires_at", "Unix seconds or an RFC 3339 time", time)?;
-        self.restrict(&mut identity)?;
+        self.field("expires_at", "Unix seconds or an RFC 3339 time", as_time)?;
+        self.apply_restrictions(&mut identity)?;
         Ok(identity)
     }
 
     /// Builds the response for a provider that stores password hashes.
-    pub(crate) fn answer(
+    pub(crate) fn to_response(
         &self,
         username: &str,
         salt: SaltEncoding,
@@ -134,25 +136,25 @@ impl Entry {
         let mut identity = self.identity(username)?;
         identity.is_superuser = format.is_emqx() && self.is_superuser();
         if let Some(scheme) = format.hash_scheme.as_deref().filter(|_| is_hex) {
-            let salt = self.field("salt", "text or bytes", bytes)?.unwrap_or_default();
+            let salt = self.field("salt", "text or bytes", as_bytes)?.unwrap_or_default();
             let hash = PasswordHash::from_emqx(scheme, hash.trim(), &salt);
             let hash = hash.map_err(|error| Failure::User(error.to_string()))?;
             return Ok(ProviderResponse::Hash(hash, identity));
         }
         let own_salt = self.0.get("salt").and_then(Value::as_str).unwrap_or_default();
-        salted_answer(hash, own_salt, salt, identity)
+        salted_response(hash, own_salt, salt, identity)
     }
 }
 
-pub(crate) fn hash_answer(
+pub(crate) fn hash_response(
     hash: &str,
     salt: SaltEncoding,
     identity: Identity,
 ) -> Result<ProviderResponse> {
-    salted_answer(hash, "", salt, identity)
+    salted_response(hash, "", salt, identity)
 }
 
-fn salted_answer(
+fn salted_response(
     hash: &str,
     salt: &str,
     how: SaltEncoding,
@@ -167,7 +169,7 @@ fn salted_answer(
         SaltEncoding::Utf8 if hash.starts_with("PBKDF2$") => {
             PasswordHash::parse_any_with_text_salt(hash)
         }
-        _ => PasswordHash::parse_outside(hash, salt.trim_end()),
+        _ => PasswordHash::parse_external(hash, salt.trim_end()),
     };
     Ok(ProviderResponse::Hash(parsed.map_err(|error| Failure::User(error.to_string()))?, identity))
 }
@@ -191,7 +193,7 @@ pub(crate) fn grants(topic: &str, access: u8) -> Vec<Grant> {
 }
 
 /// Like [`grants`], where the plugin does not expand `%u` or `%c`. Such topics grant nothing.
-pub(crate) fn plain_grants(topic: &str, access: u8) -> Vec<Grant> {
+pub(crate) fn literal_grants(topic: &str, access: u8) -> Vec<Grant> {
     grants(topic, if has_placeholder(topic) { 0 } else { access })
 }
 
@@ -204,25 +206,25 @@ pub(crate) fn check_count(count: usize, max: usize) -> Result<()> {
 }
 
 /// A sentinel that is invalid for every field. It causes an error only if the field is read.
-pub(crate) fn unreadable() -> Value {
+pub(crate) fn unreadable_value() -> Value {
     Value::Object(Map::new())
 }
 
-/// Short binary data becomes an object, which only [`bytes`] accepts.
-pub(crate) fn text(bytes: &[u8]) -> Value {
+/// Short binary data becomes an object, which only [`as_bytes`] accepts.
+pub(crate) fn value_from_bytes(bytes: &[u8]) -> Value {
     match str::from_utf8(bytes) {
         Ok(text) => text.into(),
         Err(_) if bytes.len() <= BINARY_BYTES_MAX => json!({"bytes": bytes}),
-        Err(_) => unreadable(),
+        Err(_) => unreadable_value(),
     }
 }
 
-fn bytes(value: &Value) -> Option<Vec<u8>> {
-    name(value).map(Into::into).or_else(|| serde_json::from_value(value["bytes"].clone()).ok())
+fn as_bytes(value: &Value) -> Option<Vec<u8>> {
+    as_name(value).map(Into::into).or_else(|| serde_json::from_value(value["bytes"].clone()).ok())
 }
 
 /// Text, or a numeric identifier as text.
-pub(crate) fn name(value: &Value) -> Option<String> {
+pub(crate) fn as_name(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
         Value::Number(number) => Some(number.to_string()),
@@ -231,31 +233,31 @@ pub(crate) fn name(value: &Value) -> Option<String> {
 }
 
 /// One name, or an array of names. An outer join leaves nulls in an array.
-pub(crate) fn names(value: &Value) -> Option<Vec<String>> {
+pub(crate) fn as_names(value: &Value) -> Option<Vec<String>> {
     let items = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-    items.iter().filter(|item| !item.is_null()).map(name).collect()
+    items.iter().filter(|item| !item.is_null()).map(as_name).collect()
 }
 
 /// Parses a non-negative number, truncating any fraction.
-pub(crate) fn number(value: &Value) -> Option<u64> {
+pub(crate) fn as_number(value: &Value) -> Option<u64> {
     let number = value.as_f64().or_else(|| value.as_str()?.trim().parse().ok())?;
     (number >= 0.0 && number.is_finite()).then_some(number as u64)
 }
 
 /// Parses a boolean, or a count that is true above 0.
-pub(crate) fn flag(value: &Value) -> Option<bool> {
+pub(crate) fn as_flag(value: &Value) -> Option<bool> {
     match value.as_str().map(|text| text.trim().to_ascii_lowercase()).as_deref() {
         Some("true" | "t" | "yes" | "y") => Some(true),
         Some("false" | "f" | "no" | "n") => Some(false),
-        _ => value.as_bool().or_else(|| Some(number(value)? > 0)),
+        _ => value.as_bool().or_else(|| Some(as_number(value)? > 0)),
     }
 }
 
 /// The end of the year 9999. A larger value is in milliseconds, and would never expire.
 pub(crate) const UNIX_SECONDS_MAX: i64 = 253_402_300_799;
 
-pub(crate) fn time(value: &Value) -> Option<u64> {
-    number(value).filter(|seconds| *seconds <= UNIX_SECONDS_MAX.unsigned_abs()).or_else(|| {
+pub(crate) fn as_time(value: &Value) -> Option<u64> {
+    as_number(value).filter(|seconds| *seconds <= UNIX_SECONDS_MAX.unsigned_abs()).or_else(|| {
         let time: jiff::Timestamp = value.as_str()?.parse().ok()?;
         Some(time.as_second().try_into().unwrap_or(0))
     })

@@ -22,8 +22,8 @@ pub enum Failure {
 
 impl Failure {
     /// Formats an error with its causes. TLS errors get a readable explanation.
-    pub fn of(error: &(dyn Error + 'static)) -> Self {
-        if let Some(words) = broker_certificates::in_words(error) {
+    pub fn from_error(error: &(dyn Error + 'static)) -> Self {
+        if let Some(words) = broker_certificates::describe_tls_error(error) {
             return Self::Source(words);
         }
         let mut text = error.to_string();
@@ -37,7 +37,7 @@ impl Failure {
     }
 
     /// Prefixes the file, server or step that failed.
-    pub fn at(mut self, place: impl Display) -> Self {
+    pub fn context(mut self, place: impl Display) -> Self {
         let (Self::Source(text) | Self::User(text)) = &mut self;
         *text = format!("{place}: {text}");
         self
@@ -52,6 +52,6 @@ impl Failure {
 
 impl<E: Error + 'static> From<E> for Failure {
     fn from(error: E) -> Self {
-        Self::of(&error)
+        Self::from_error(&error)
     }
 }

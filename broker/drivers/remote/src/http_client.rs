@@ -20,7 +20,7 @@ pub const REPLY_BYTES_MAX: usize = 1 << 20;
 pub type Connection = (SendRequest<Full<Bytes>>, SocketTask);
 
 /// Starts an HTTP/1.1 connection on a stream.
-pub async fn speak(stream: Box<dyn Stream>) -> hyper::Result<Connection> {
+pub async fn start_http1(stream: Box<dyn Stream>) -> hyper::Result<Connection> {
     let (sender, socket) = handshake(TokioIo::new(stream)).await?;
     Ok((sender, SocketTask::spawn(socket)))
 }
@@ -73,7 +73,7 @@ impl Endpoint {
         let body = Limited::new(body, REPLY_BYTES_MAX).collect().await;
         Ok((
             head.status,
-            body.map_err(|error| Failure::of(&*error).at("response body"))?.to_bytes(),
+            body.map_err(|error| Failure::from_error(&*error).context("response body"))?.to_bytes(),
         ))
     }
 }
@@ -85,15 +85,15 @@ pub async fn get(url: &str, tls: &RemoteTls) -> Result<Bytes> {
         let mut connection = endpoint.connect().await?;
         match endpoint.exchange(&mut connection, &Request::default()).await? {
             (StatusCode::OK, body) => Ok(body),
-            (status, _) => Err(unexpected(status)),
+            (status, _) => Err(unexpected_status(status)),
         }
     };
     // The query string may contain an API key.
-    fetch.await.map_err(|failure| failure.at(url.split('?').next().unwrap_or_default()))
+    fetch.await.map_err(|failure| failure.context(url.split('?').next().unwrap_or_default()))
 }
 
 /// The error for an unexpected HTTP status.
-pub fn unexpected(status: StatusCode) -> Failure {
+pub fn unexpected_status(status: StatusCode) -> Failure {
     Failure::Source(format!("the server returned status {}", status.as_u16()))
 }
 
@@ -109,7 +109,7 @@ impl Protocol for Endpoint {
     async fn connect(&self) -> Result<Self::Connection> {
         let address =
             net::host_and_port(&self.authority, if self.tls.is_some() { 443 } else { 80 })?;
-        Ok(speak(net::connect(address, self.tls.as_ref()).await?).await?)
+        Ok(start_http1(net::connect(address, self.tls.as_ref()).await?).await?)
     }
 
     async fn exchange(

@@ -15,7 +15,7 @@ pub mod tls;
 
 pub use failure::Failure;
 pub use http_client::Endpoint;
-pub use net::{Login, SocketTask, Stream, address_of, connect, host_and_port, within};
+pub use net::{Login, SocketTask, Stream, address_of, connect, host_and_port, with_timeout};
 pub use pool::{Pool, Protocol};
-pub use secret_files::{optional_secret, secret};
+pub use secret_files::{read_optional_secret, read_secret};
 pub use tls::{client_config, client_config_with};

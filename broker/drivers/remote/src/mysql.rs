@@ -10,7 +10,7 @@ use mysql_async::{ClientIdentity, Conn, Error, OptsBuilder, SslOpts};
 
 use crate::failure::Result;
 use crate::tls::anchors;
-use crate::{Login, host_and_port, optional_secret};
+use crate::{Login, host_and_port, read_optional_secret};
 
 const PORT: u16 = 3306;
 /// The library closes an abandoned connection in the background, and waits for the server there.
@@ -20,8 +20,8 @@ const KEEPALIVE: Duration = Duration::from_secs(30);
 pub async fn options(login: Login<'_>, database: &str) -> Result<OptsBuilder> {
     let Login { address, username, password, tls } = login;
     let options = OptsBuilder::default()
-        .user(optional_secret(username).await?.as_deref())
-        .pass(optional_secret(password).await?.as_deref())
+        .user(read_optional_secret(username).await?.as_deref())
+        .pass(read_optional_secret(password).await?.as_deref())
         .db_name(Some(database))
         .prefer_socket(false)
         .tcp_keepalive(Some(KEEPALIVE));
@@ -34,7 +34,7 @@ pub async fn options(login: Login<'_>, database: &str) -> Result<OptsBuilder> {
 }
 
 /// Sets a session variable, ignoring a rejection by the server.
-pub async fn set_if_known(connection: &mut Conn, setting: &str) -> Result<()> {
+pub async fn set_if_supported(connection: &mut Conn, setting: &str) -> Result<()> {
     match connection.query_drop(format!("SET SESSION {setting}")).await {
         Ok(()) | Err(Error::Server(_)) => Ok(()),
         Err(error) => Err(error.into()),
@@ -91,7 +91,7 @@ const PHRASES: &[&str] = &[
 const SIGNALLED: u16 = 1644;
 
 /// Describes an error or warning from a statement that ran on user data.
-pub fn describe(code: u16, message: &str) -> Sensitive {
+pub fn describe_error(code: u16, message: &str) -> Sensitive {
     let meaning = match code {
         SIGNALLED => "a trigger or procedure raised an error".to_owned(),
         _ => known_phrase(message, PHRASES).unwrap_or_else(|| "the statement failed".to_owned()),

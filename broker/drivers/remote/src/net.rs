@@ -50,19 +50,19 @@ pub async fn connect(
     (host, port): (&str, u16),
     tls: Option<&RemoteTls>,
 ) -> Result<Box<dyn Stream>> {
-    let stream = tcp(host, port).await?;
+    let stream = connect_tcp(host, port).await?;
     let Some(tls) = tls else { return Ok(Box::new(stream)) };
-    Ok(secure(stream, host, client_config(tls).await?.into()).await?)
+    Ok(tls_handshake(stream, host, client_config(tls).await?.into()).await?)
 }
 
 /// Opens a TCP connection with `TCP_NODELAY`.
-pub async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
+pub async fn connect_tcp(host: &str, port: u16) -> io::Result<TcpStream> {
     let stream = TcpStream::connect((host, port)).await?;
     stream.set_nodelay(true).map(|()| stream)
 }
 
 /// Does the TLS handshake with `host`.
-pub async fn secure(
+pub async fn tls_handshake(
     stream: TcpStream,
     host: &str,
     config: Arc<ClientConfig>,
@@ -72,7 +72,7 @@ pub async fn secure(
 }
 
 /// Cancels `future` after `timeout`.
-pub async fn within<F: Future>(timeout: Duration, future: F) -> Result<F::Output> {
+pub async fn with_timeout<F: Future>(timeout: Duration, future: F) -> Result<F::Output> {
     let outcome = tokio::time::timeout(timeout, future).await;
     outcome.map_err(|_| Failure::Source(format!("no response within {timeout:?}")))
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, Semaphore};
 
 use crate::failure::{Failure, Result};
-use crate::net::within;
+use crate::net::with_timeout;
 
 const CONNECTIONS_DEFAULT: u16 = 4;
 /// Older connections are not reused, so the pool picks up DNS and credential changes, and avoids
@@ -56,14 +56,14 @@ impl<P: Protocol> Pool<P> {
     /// Sends a request on a free connection, or on a new one.
     pub async fn send(&self, request: &P::Request) -> Result<P::Reply> {
         let _permit = self.permits.acquire().await?;
-        self.send_now(request).await.map_err(|failure| failure.at(self.protocol.address()))
+        self.send_now(request).await.map_err(|failure| failure.context(self.protocol.address()))
     }
 
     /// Sends a request. The wait for a free connection does not count towards `timeout`.
     pub async fn send_within(&self, timeout: Duration, request: &P::Request) -> Result<P::Reply> {
         let _permit = self.permits.acquire().await?;
-        let outcome = within(timeout, self.send_now(request)).await.flatten();
-        outcome.map_err(|failure| failure.at(self.protocol.address()))
+        let outcome = with_timeout(timeout, self.send_now(request)).await.flatten();
+        outcome.map_err(|failure| failure.context(self.protocol.address()))
     }
 
     /// Returns the protocol implementation.

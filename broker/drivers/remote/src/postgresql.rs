@@ -10,7 +10,7 @@ use tokio_postgres::{Client, Config};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use crate::failure::Result;
-use crate::{Login, SocketTask, client_config, host_and_port, optional_secret};
+use crate::{Login, SocketTask, client_config, host_and_port, read_optional_secret};
 
 const PORT: u16 = 5432;
 
@@ -37,10 +37,10 @@ impl Connection {
         };
         let mut config = Config::new();
         config.host(host).port(port).dbname(database).application_name("dunlin");
-        if let Some(username) = optional_secret(username).await? {
+        if let Some(username) = read_optional_secret(username).await? {
             config.user(username.as_str());
         }
-        if let Some(password) = optional_secret(password).await? {
+        if let Some(password) = read_optional_secret(password).await? {
             config.password(password.as_bytes());
         }
         // The library always requires a connector. This one reads no files.
@@ -122,7 +122,7 @@ const PHRASES: &[&str] = &[
 ];
 
 /// Describes the error of a statement that ran on user data, which any error may quote.
-pub fn describe(error: &DbError) -> Sensitive {
+pub fn describe_error(error: &DbError) -> Sensitive {
     let (code, message) = (error.code().code(), error.message());
     // Omit the detail field, which contains whole rows.
     let full = format!("{message} (SQLSTATE {code})");

@@ -8,40 +8,40 @@ use zeroize::Zeroizing;
 use crate::failure::{Failure, Result};
 
 /// The text of a file in UTF-8 or UTF-16.
-pub async fn text(path: &Path) -> Result<String> {
-    Ok(broker_config::text_decoding::decode(bytes(path).await?))
+pub async fn read_text(path: &Path) -> Result<String> {
+    Ok(broker_config::text_decoding::decode(read_bytes(path).await?))
 }
 
 /// The content of a file.
-pub async fn bytes(path: &Path) -> Result<Vec<u8>> {
-    tokio::fs::read(path).await.map_err(|error| Failure::from(error).at(path.display()))
+pub async fn read_bytes(path: &Path) -> Result<Vec<u8>> {
+    tokio::fs::read(path).await.map_err(|error| Failure::from(error).context(path.display()))
 }
 
 /// A secret that is text.
-pub async fn secret(secret: &Secret) -> Result<Zeroizing<String>> {
+pub async fn read_secret(secret: &Secret) -> Result<Zeroizing<String>> {
     Ok(Zeroizing::new(match secret {
         Secret::Text(text) => text.clone(),
         Secret::File { file } => {
-            Zeroizing::new(text(file).await?).trim_end_matches(['\r', '\n']).to_owned()
+            Zeroizing::new(read_text(file).await?).trim_end_matches(['\r', '\n']).to_owned()
         }
     }))
 }
 
-/// Like [`secret`], for an optional secret.
-pub async fn optional_secret(given: Option<&Secret>) -> Result<Option<Zeroizing<String>>> {
+/// Like [`read_secret`], for an optional secret.
+pub async fn read_optional_secret(given: Option<&Secret>) -> Result<Option<Zeroizing<String>>> {
     match given {
-        Some(given) => secret(given).await.map(Some),
+        Some(given) => read_secret(given).await.map(Some),
         None => Ok(None),
     }
 }
 
 /// Reads a possibly binary secret. A file that is not UTF-8 is used verbatim.
-pub async fn key(given: &Secret) -> Result<Zeroizing<Vec<u8>>> {
+pub async fn read_key(given: &Secret) -> Result<Zeroizing<Vec<u8>>> {
     if let Secret::File { file } = given {
-        let bytes = Zeroizing::new(bytes(file).await?);
+        let bytes = Zeroizing::new(read_bytes(file).await?);
         if str::from_utf8(&bytes).is_err() {
             return Ok(bytes);
         }
     }
-    Ok(Zeroizing::new(secret(given).await?.as_bytes().to_vec()))
+    Ok(Zeroizing::new(read_secret(given).await?.as_bytes().to_vec()))
 }

@@ -25,7 +25,7 @@ static SYSTEM: LazyLock<Certificates> = LazyLock::new(|| {
 static PUBLIC: LazyLock<Arc<Trust>> = LazyLock::new(|| {
     Arc::new(match Trust::strict(&SYSTEM) {
         Ok(trust) if !SYSTEM.is_empty() => trust,
-        _ => Trust::of_anchors(webpki_roots::TLS_SERVER_ROOTS.to_vec()),
+        _ => Trust::from_anchors(webpki_roots::TLS_SERVER_ROOTS.to_vec()),
     })
 });
 
@@ -33,18 +33,18 @@ static PUBLIC: LazyLock<Arc<Trust>> = LazyLock::new(|| {
 /// such as the broker image; Mozilla's roots then apply.
 pub async fn anchors(tls: &RemoteTls) -> Result<Certificates> {
     match &tls.ca_file {
-        Some(path) => authorities(path).await,
+        Some(path) => read_ca_file(path).await,
         None => Ok(SYSTEM.clone()),
     }
 }
 
 /// Reads the certificates in `ca_file` and `dir`. The directory may also contain other files.
 async fn anchors_with(tls: &RemoteTls, dir: &Path) -> Result<Certificates> {
-    let located = |error| Failure::from(error).at(dir.display());
+    let located = |error| Failure::from(error).context(dir.display());
     let mut found = if tls.ca_file.is_some() { anchors(tls).await? } else { Vec::new() };
     let mut entries = tokio::fs::read_dir(dir).await.map_err(located)?;
     while let Some(entry) = entries.next_entry().await.map_err(located)? {
-        found.extend(authorities(&entry.path()).await.unwrap_or_default());
+        found.extend(read_ca_file(&entry.path()).await.unwrap_or_default());
     }
     let none = || Failure::Source(format!("{} must contain PEM certificates", dir.display()));
     if found.is_empty() { Err(none()) } else { Ok(found) }
@@ -53,16 +53,16 @@ async fn anchors_with(tls: &RemoteTls, dir: &Path) -> Result<Certificates> {
 async fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>> {
     let (mut bytes, max) = (Zeroizing::new(Vec::new()), pem::FILE_BYTES_MAX);
     let read = async { File::open(path).await?.take(max + 1).read_to_end(&mut bytes).await };
-    if read.await.map_err(|error| Failure::from(error).at(path.display()))? as u64 > max {
+    if read.await.map_err(|error| Failure::from(error).context(path.display()))? as u64 > max {
         return Err(
-            Failure::Source(format!("the file is longer than {max} bytes")).at(path.display())
+            Failure::Source(format!("the file is longer than {max} bytes")).context(path.display())
         );
     }
-    Ok(pem::plain(bytes))
+    Ok(pem::to_ascii(bytes))
 }
 
-async fn authorities(path: &Path) -> Result<Certificates> {
-    Ok(pem::authorities(path, &read(path).await?)?)
+async fn read_ca_file(path: &Path) -> Result<Certificates> {
+    Ok(pem::ca_certificates(path, &read(path).await?)?)
 }
 
 async fn identity(tls: &RemoteTls) -> Result<Option<Identity>> {
@@ -74,10 +74,10 @@ async fn identity(tls: &RemoteTls) -> Result<Option<Identity>> {
 async fn trust(tls: &RemoteTls, ca_dir: Option<&Path>) -> Result<Arc<Trust>> {
     let anchors = match (ca_dir, &tls.ca_file) {
         (Some(dir), _) => anchors_with(tls, dir).await?,
-        (None, Some(file)) => authorities(file).await?,
+        (None, Some(file)) => read_ca_file(file).await?,
         (None, None) => return Ok(Arc::clone(&PUBLIC)),
     };
-    Ok(Arc::new(Trust::of_servers(&anchors)))
+    Ok(Arc::new(Trust::for_servers(&anchors)))
 }
 
 /// The settings of one connection. [`TlsMode::Disable`] verifies fully, for URLs that demand TLS.
@@ -95,6 +95,6 @@ pub async fn client_config_with(tls: &RemoteTls, ca_dir: Option<&Path>) -> Resul
         }
     };
     broker_certificates::client_config(check, identity(tls).await?).map_err(|fault| {
-        Failure::from(fault).at(tls.key_file.clone().unwrap_or_default().display())
+        Failure::from(fault).context(tls.key_file.clone().unwrap_or_default().display())
     })
 }

@@ -24,9 +24,9 @@ pub(crate) async fn write<F: Future<Output = Result<Outcome>>>(
                 failed_until = failed_until.max(run.end);
                 runs.extend([middle..run.end, run.start..middle]);
             }
-            Ok(Outcome::Doubted(doubt)) => {
-                let is_singled_out = run.end <= singled_until;
-                outcomes.push(Outcome::Doubted(AmbiguousError { is_singled_out, ..doubt }));
+            Ok(Outcome::Doubted(uncertainty)) => {
+                let is_isolated = run.end <= singled_until;
+                outcomes.push(Outcome::Doubted(AmbiguousError { is_isolated, ..uncertainty }));
                 outcomes.resize(count, Outcome::Untried);
                 break;
             }
@@ -45,7 +45,10 @@ pub(crate) async fn write<F: Future<Output = Result<Outcome>>>(
 }
 
 /// Returns ranges of adjacent items that can share a request.
-pub(crate) fn runs<T>(items: &[T], is_alike: impl FnMut(&T, &T) -> bool) -> Vec<Range<usize>> {
+pub(crate) fn adjacent_ranges<T>(
+    items: &[T],
+    is_alike: impl FnMut(&T, &T) -> bool,
+) -> Vec<Range<usize>> {
     let mut end = 0;
     let range = |run: &[T]| {
         end += run.len();

@@ -12,7 +12,7 @@ pub(crate) fn encode<'a>(
     for body in bodies {
         match (format, Value::from_json(body).or(Err("cannot batch a body that is not JSON"))?) {
             (LineFormat::Json, value) => lines += &value.to_json(),
-            (LineFormat::Influx, Value::Map(point)) => lines += &influx(&point)?,
+            (LineFormat::Influx, Value::Map(point)) => lines += &influx_line(&point)?,
             (LineFormat::Influx, _) => return Err("an InfluxDB point must be a JSON object"),
         }
         lines.push('\n');
@@ -26,7 +26,7 @@ pub(crate) fn encode<'a>(
     ))
 }
 
-fn influx(point: &Map) -> Result<String, &'static str> {
+fn influx_line(point: &Map) -> Result<String, &'static str> {
     if !point
         .keys()
         .all(|key| ["measurement", "tags", "fields", "integers", "timestamp"].contains(&&**key))
@@ -41,18 +41,18 @@ fn influx(point: &Map) -> Result<String, &'static str> {
         ", ",
     )?;
     for (key, value) in members(point, "tags")?.filter(|(_, value)| value.as_str() != Some("")) {
-        line += &format!(",{}={}", key_of(key)?, escaped(&value.to_string(), ",= ")?);
+        line += &format!(",{}={}", escape_key(key)?, escaped(&value.to_string(), ",= ")?);
     }
     let mut fields = Vec::new();
     for (key, value) in members(point, "fields")? {
         fields.push(match value {
             // A field keeps its first type, and JSON does not distinguish 21 from 21.0.
             Value::Int(_) | Value::Float(_) | Value::Big(_) | Value::Bool(_) => {
-                format!("{}={value}", key_of(key)?)
+                format!("{}={value}", escape_key(key)?)
             }
             _ => format!(
                 "{}=\"{}\"",
-                key_of(key)?,
+                escape_key(key)?,
                 value.to_string().replace('\\', r"\\").replace('"', "\\\"")
             ),
         });
@@ -61,7 +61,7 @@ fn influx(point: &Map) -> Result<String, &'static str> {
         let Value::Int(number) = value else {
             return Err("a member of integers is not an integer");
         };
-        fields.push(format!("{}={number}i", key_of(key)?));
+        fields.push(format!("{}={number}i", escape_key(key)?));
     }
     match point.get("timestamp") {
         _ if fields.is_empty() => Err("an InfluxDB point needs at least one field"),
@@ -88,7 +88,7 @@ fn members<'a>(
         .map(|(key, value)| (&**key, value)))
 }
 
-fn key_of(key: &str) -> Result<String, &'static str> {
+fn escape_key(key: &str) -> Result<String, &'static str> {
     if key == "time" { Err("InfluxDB reserves the key time") } else { escaped(key, ",= ") }
 }
 

@@ -50,9 +50,9 @@ pub struct AmbiguousError {
     /// A single-line description.
     pub reason: Sensitive,
     /// Whether the rejection is deterministic.
-    pub is_firm: bool,
+    pub is_deterministic: bool,
     /// Whether this write already showed that the item fails while others succeed.
-    pub is_singled_out: bool,
+    pub is_isolated: bool,
 }
 
 impl Outcome {
@@ -62,9 +62,9 @@ impl Outcome {
     }
 
     /// An ambiguous rejection. The reason is truncated to one line.
-    pub(crate) fn doubted(reason: impl Into<Sensitive>, is_firm: bool) -> Self {
+    pub(crate) fn ambiguous(reason: impl Into<Sensitive>, is_deterministic: bool) -> Self {
         let reason = reason.into().map(|text| Failure::User(text.into()).text());
-        Self::Doubted(AmbiguousError { reason, is_firm, is_singled_out: false })
+        Self::Doubted(AmbiguousError { reason, is_deterministic, is_isolated: false })
     }
 }
 

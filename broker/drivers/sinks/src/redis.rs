@@ -17,19 +17,19 @@ const ACTIONS_MAX: usize = 256;
 pub(crate) struct Redis {
     servers: RedisServers,
     /// For Redis Cluster, each action's last successful command.
-    passed: Option<Mutex<BTreeMap<String, Cmd>>>,
+    last_success: Option<Mutex<BTreeMap<String, Cmd>>>,
 }
 
 impl Redis {
     pub(crate) fn new(config: &RedisSink, spec: &SinkSpec) -> Self {
         let servers =
             RedisServers::new(config.clone(), Some(spec.connections_max), Some(timeout(spec)));
-        Self { servers, passed: config.cluster.then(Mutex::default) }
+        Self { servers, last_success: config.cluster.then(Mutex::default) }
     }
 
     /// Success on one cluster node does not prove that another node is healthy.
-    async fn blame_nodes(&self, action: &str, commands: &[Cmd], replies: &mut [Result<Value>]) {
-        let Some(passed) = &self.passed else { return };
+    async fn node_faults(&self, action: &str, commands: &[Cmd], replies: &mut [Result<Value>]) {
+        let Some(passed) = &self.last_success else { return };
         let has_passed =
             |reply: &Result<Value>| !matches!(reply, Err(_) | Ok(Value::ServerError(_)));
         let mut passed = passed.lock().await;
@@ -42,7 +42,7 @@ impl Redis {
         let witness = passed.get(action).filter(|_| !replies.iter().all(has_passed)).cloned();
         drop(passed);
         if let Some(witness) = witness {
-            self.servers.blame_nodes(commands, replies, &witness).await;
+            self.servers.node_faults(commands, replies, &witness).await;
         }
     }
 }
@@ -50,7 +50,7 @@ impl Redis {
 impl Driver for Redis {
     fn probe<'a>(&'a self, _: &'a [&str]) -> BoxFuture<'a, Result<()>> {
         // Any reply suffices, so the user needs no permission to run PING.
-        Box::pin(async move { self.servers.ask(&cmd("PING")).await.map(drop) })
+        Box::pin(async move { self.servers.run_one(&cmd("PING")).await.map(drop) })
     }
 
     fn write<'a>(
@@ -66,14 +66,14 @@ impl Driver for Redis {
                 }
             }
             let mut replies = self.servers.run(&commands, ordered).await;
-            self.blame_nodes(items[0].action, &commands, &mut replies).await;
-            let mut outcomes: Vec<_> = replies.into_iter().map(evaluate).collect();
+            self.node_faults(items[0].action, &commands, &mut replies).await;
+            let mut outcomes: Vec<_> = replies.into_iter().map(classify_reply).collect();
             // Redis runs commands in order, so a success shows that it was healthy for earlier
             // ones.
             let last_pass = outcomes.iter().rposition(|o| *o == Outcome::Delivered);
             for outcome in &mut outcomes[..last_pass.unwrap_or(0)] {
-                if let Outcome::Doubted(doubt) = outcome {
-                    doubt.is_singled_out = true;
+                if let Outcome::Doubted(uncertainty) = outcome {
+                    uncertainty.is_isolated = true;
                 }
             }
             Ok(outcomes)
@@ -81,10 +81,10 @@ impl Driver for Redis {
     }
 }
 
-fn evaluate(reply: Result<Value>) -> Outcome {
+fn classify_reply(reply: Result<Value>) -> Outcome {
     match reply.and_then(|reply| redis_refusal(&reply)) {
         Ok(None) => Outcome::Delivered,
-        Ok(Some(reason)) => Outcome::doubted(reason, true),
+        Ok(Some(reason)) => Outcome::ambiguous(reason, true),
         Err(failure) => failure.into(),
     }
 }

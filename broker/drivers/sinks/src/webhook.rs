@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use broker_config::{HttpSink, SinkSpec};
 use broker_integration_spec::HttpRequest;
-use broker_remote::{Endpoint, Failure, Protocol, optional_secret, secret};
+use broker_remote::{Endpoint, Failure, Protocol, read_optional_secret, read_secret};
 use broker_sql::Value;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
@@ -54,24 +54,27 @@ impl Webhook {
         self.config.json_array || self.config.lines.is_some()
     }
 
-    async fn common(&self) -> Result<Common> {
+    async fn common_parts(&self) -> Result<Common> {
         let HttpSink { username, password, bearer_token, query, .. } = &self.config;
         let mut headers = HeaderMap::new();
-        if let Some(username) = optional_secret(username.as_ref()).await? {
-            let password = optional_secret(password.as_ref()).await?.unwrap_or_default();
+        if let Some(username) = read_optional_secret(username.as_ref()).await? {
+            let password = read_optional_secret(password.as_ref()).await?.unwrap_or_default();
             let login = BASE64_STANDARD.encode(format!("{}:{}", *username, *password));
             headers.insert(AUTHORIZATION, format!("Basic {login}").parse()?);
         }
-        if let Some(token) = optional_secret(bearer_token.as_ref()).await? {
+        if let Some(token) = read_optional_secret(bearer_token.as_ref()).await? {
             let value = format!("Bearer {}", *token).parse();
-            headers
-                .insert(AUTHORIZATION, value.map_err(|e| Failure::from(e).at("the bearer token"))?);
+            headers.insert(
+                AUTHORIZATION,
+                value.map_err(|e| Failure::from(e).context("the bearer token"))?,
+            );
         }
         for (name, value) in &self.config.headers {
-            let value = secret(value).await?.parse().map_err(|e| Failure::from(e).at(name))?;
+            let value =
+                read_secret(value).await?.parse().map_err(|e| Failure::from(e).context(name))?;
             headers.insert(name.parse::<HeaderName>()?, value);
         }
-        let query = optional_secret(query.as_ref()).await?.map(|it| it.to_string());
+        let query = read_optional_secret(query.as_ref()).await?.map(|it| it.to_string());
         // An invalid query must not make every message a dead letter.
         if query
             .as_ref()
@@ -89,13 +92,13 @@ impl Webhook {
         calls: &[&HttpRequest],
         common: &Common,
     ) -> Vec<Outcome> {
-        let runs = bisect::runs(calls, |a, b| {
+        let runs = bisect::adjacent_ranges(calls, |a, b| {
             self.is_batched() && (a.method, &a.path, &a.headers) == (b.method, &b.path, &b.headers)
         });
         let written = bisect::write(runs, |run| async move {
             let (items, calls) = (&items[run.clone()], &calls[run]);
             match self.request(items, calls, common) {
-                Ok(request) => evaluate(self.send(request).await?, calls[0].is_path_fixed),
+                Ok(request) => classify_status(self.send(request).await?, calls[0].is_path_fixed),
                 Err(failure) => Ok(Outcome::refused(failure.text())),
             }
         });
@@ -108,7 +111,7 @@ impl Webhook {
             return Err(Failure::Source(format!("the service returned {status} with Retry-After")));
         }
         let (status, headers) = self.link.send(Some(request)).await?;
-        if let (429 | 503, Some(pause)) = (status.as_u16(), asked_pause(&headers, Timestamp::now()))
+        if let (429 | 503, Some(pause)) = (status.as_u16(), retry_after(&headers, Timestamp::now()))
         {
             *self.pause.lock().await = Some((Instant::now() + pause, status));
         }
@@ -138,11 +141,12 @@ impl Webhook {
         }
         headers.extend(common.headers.clone());
         for (name, value) in &first.headers {
-            let value = HeaderValue::from_bytes(value).map_err(|e| Failure::from(e).at(name))?;
+            let value =
+                HeaderValue::from_bytes(value).map_err(|e| Failure::from(e).context(name))?;
             headers.insert(name.parse::<HeaderName>()?, value);
         }
         let target =
-            join(self.link.pool.protocol().0.target(), &first.path, common.query.as_deref());
+            join_url(self.link.pool.protocol().0.target(), &first.path, common.query.as_deref());
         let mut request =
             Request::builder().method(first.method.as_str()).uri(target).body(body.into())?;
         *request.headers_mut() = headers;
@@ -153,7 +157,7 @@ impl Webhook {
 impl Driver for Webhook {
     fn probe<'a>(&'a self, _: &'a [&str]) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            self.common().await?;
+            self.common_parts().await?;
             self.link.send(None).await.map(drop)
         })
     }
@@ -165,7 +169,7 @@ impl Driver for Webhook {
     ) -> BoxFuture<'a, Result<Vec<Outcome>>> {
         Box::pin(async move {
             let calls = requests!(items, Http);
-            let common = self.common().await?;
+            let common = self.common_parts().await?;
             let connections = if ordered || self.is_batched() { 1 } else { self.connections_max };
             let share = items.len().div_ceil(connections);
             let mut shares = Vec::new();
@@ -208,7 +212,7 @@ impl Protocol for Service {
 }
 
 /// Reads `Retry-After`, which has seconds or a date.
-fn asked_pause(headers: &HeaderMap, now: Timestamp) -> Option<Duration> {
+fn retry_after(headers: &HeaderMap, now: Timestamp) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
     let pause = text.parse().map(Duration::from_secs).ok().or_else(|| {
         let end = jiff::fmt::rfc2822::parse(text).ok()?.timestamp();
@@ -217,19 +221,19 @@ fn asked_pause(headers: &HeaderMap, now: Timestamp) -> Option<Duration> {
     Some(pause?.min(PAUSE_MAX))
 }
 
-fn evaluate(status: StatusCode, is_path_fixed: bool) -> Result<Outcome> {
+fn classify_status(status: StatusCode, is_path_fixed: bool) -> Result<Outcome> {
     let text = || format!("the service returned {status}");
     match status.as_u16() {
         200..300 => Ok(Outcome::Delivered),
         400 | 413 | 422 => Ok(Outcome::refused(text())),
         401 | 407 | 408 | 421 | 423 | 425 | 429 | 502..=504 => Err(Failure::Source(text())),
         // One of several backends may be failing, or lack a statically configured path.
-        other => Ok(Outcome::doubted(text(), other < 500 && !is_path_fixed)),
+        other => Ok(Outcome::ambiguous(text(), other < 500 && !is_path_fixed)),
     }
 }
 
 /// Appends an action's path and query to those of the sink's URL, and then the sink's `secret` query.
-fn join(base: &Uri, suffix: &str, secret: Option<&str>) -> String {
+fn join_url(base: &Uri, suffix: &str, secret: Option<&str>) -> String {
     let (path, query) = suffix.split_once('?').map_or((suffix, None), |(p, q)| (p, Some(q)));
     let start = if path.is_empty() { base.path() } else { base.path().trim_end_matches('/') };
     let mut target = format!("{start}{path}");

@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 
 use super::ActiveExtensions;
 use super::chain::{Chain, Runner};
-use super::hooks::fill;
+use super::hooks::set_event_fields;
 
 /// The poll interval while extensions are loading.
 const LOADING_POLL: Duration = Duration::from_millis(20);
@@ -28,7 +28,7 @@ const LOADING_POLL: Duration = Duration::from_millis(20);
 pub(crate) struct HookedMember<'a, M> {
     member: &'a M,
     extensions: &'a ActiveExtensions,
-    meta: &'a RaftGroup,
+    raft: &'a RaftGroup,
     /// The receiver's name for the hooks.
     client_id: String,
     /// Whether the hooks apply to a message.
@@ -50,12 +50,12 @@ impl ActiveExtensions {
     pub(crate) fn for_bridge<'a, M: FeedMember>(
         &'a self,
         member: &'a M,
-        meta: &'a RaftGroup,
+        raft: &'a RaftGroup,
         client_id: String,
         is_hooked: fn(&Stamp) -> bool,
     ) -> HookedMember<'a, M> {
         let (originals, state) = Default::default();
-        HookedMember { member, extensions: self, meta, client_id, is_hooked, originals, state }
+        HookedMember { member, extensions: self, raft, client_id, is_hooked, originals, state }
     }
 }
 
@@ -69,35 +69,35 @@ impl<M: FeedMember> HookedMember<'_, M> {
     async fn chain(&self) -> Option<Chain> {
         loop {
             let loaded = self.extensions.current();
-            if loaded.covers(&self.meta.policy().borrow().policy) {
-                return loaded.chain.clone().filter(|chain| chain.has(Hook::Deliver));
+            if loaded.is_current_for(&self.raft.policy().borrow().policy) {
+                return loaded.chain.clone().filter(|chain| chain.has_hook(Hook::Deliver));
             }
             sleep(LOADING_POLL).await;
         }
     }
 
-    fn call(
+    fn call_hooks(
         &self,
         chain: Chain,
         Queued { stamp, message, .. }: &Queued,
     ) -> LocalBoxFuture<'static, HookResult> {
-        let (mut runner, now) = (Runner::new(chain, 0), self.meta.now());
-        let Some(publish) = message.publish_at(now).filter(|_| (self.is_hooked)(stamp)) else {
+        let (mut runner, now) = (Runner::new(chain, 0), self.raft.now());
+        let Some(publish) = message.to_publish_at(now).filter(|_| (self.is_hooked)(stamp)) else {
             return async { HookResult::Pass }.boxed_local();
         };
-        fill(&mut runner.event, HookEvent::Deliver(&publish));
+        set_event_fields(&mut runner.event, HookEvent::Deliver(&publish));
         runner.event.set(Field::ClientId, Some(&self.client_id));
         async move { runner.run(now).await }.boxed_local()
     }
 
     /// Applies a hook result, and returns the message if it can be sent.
-    fn finish(
+    fn apply_hook_result(
         &self,
         held: &mut VecDeque<(Queued, Retry)>,
         attempt: Attempt,
         result: HookResult,
     ) -> Option<Queued> {
-        let (now, message) = (self.meta.now(), &held[attempt.index].0.message);
+        let (now, message) = (self.raft.now(), &held[attempt.index].0.message);
         let has_passed = result.refusal().is_none();
         let stays = match result {
             HookResult::Pass | HookResult::Message(_) | HookResult::Filter(..) => attempt.is_probe,
@@ -131,7 +131,7 @@ impl<M: FeedMember> FeedMember for HookedMember<'_, M> {
             if let Some((attempt, result)) = call {
                 let (attempt, result) = (*attempt, result.await);
                 *call = None;
-                match self.finish(held, attempt, result) {
+                match self.apply_hook_result(held, attempt, result) {
                     Some(queued) => return Ok(vec![queued]),
                     None => consume_budget().await,
                 }
@@ -145,7 +145,7 @@ impl<M: FeedMember> FeedMember for HookedMember<'_, M> {
             let Some(chain) = self.chain().await else {
                 return Ok(held.drain(..).map(|(it, _)| it).collect());
             };
-            let delay = Duration::from_millis(attempt.due.since(self.meta.now()));
+            let delay = Duration::from_millis(attempt.due.since(self.raft.now()));
             // While a message is failing, later ones probe the hook or overtake it.
             let has_room = attempt.due.0 > 0
                 && held.len() < LOOKAHEAD
@@ -155,7 +155,7 @@ impl<M: FeedMember> FeedMember for HookedMember<'_, M> {
             } else if !has_room && !delay.is_zero() {
                 sleep(delay).await;
             } else {
-                *call = Some((attempt, self.call(chain, &held[attempt.index].0)));
+                *call = Some((attempt, self.call_hooks(chain, &held[attempt.index].0)));
             }
         }
     }

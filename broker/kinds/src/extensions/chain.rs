@@ -10,7 +10,7 @@ use broker_extension::{CallOutcome, Event, Hook, RetriedBy, Step};
 use tokio::task::unconstrained;
 
 use super::extension::{DeferredMessages, Extension, Lease, Outcome, SLICE_FUEL, StartedCall};
-use super::hook_result::{hook_result, stopped};
+use super::hook_result::{hook_result, stopped_result};
 use super::shared_runtime::Platform;
 
 /// The overhead of a call in steps, excluding fuel. Moving to another thread costs more.
@@ -33,7 +33,7 @@ pub(super) struct Job {
     event: Box<Event>,
     cursor: Cursor,
     /// The extension whose call has been admitted.
-    begun: Option<(usize, StartedCall)>,
+    started_call: Option<(usize, StartedCall)>,
 }
 
 /// A position in a chain. Each extension runs at most once.
@@ -47,7 +47,7 @@ pub(super) struct Cursor {
 impl Cursor {
     #[inline]
     pub(super) fn advance(&mut self, chain: &Chain, event: &Event) -> Option<usize> {
-        let takes = |at: &usize| chain.extensions[*at].takes(event);
+        let takes = |at: &usize| chain.extensions[*at].applies_to(event);
         if event.editor.is_some()
             && let Some(found) = self.skipped.iter().position(takes)
         {
@@ -72,22 +72,25 @@ pub(super) struct Runner {
 }
 
 impl Chain {
-    pub(super) fn has(&self, hook: Hook) -> bool {
-        self.extensions.iter().any(|extension| extension.has(hook))
+    pub(super) fn has_hook(&self, hook: Hook) -> bool {
+        self.extensions.iter().any(|extension| extension.has_hook(hook))
     }
 
     /// Narrows the chain to the named extension, if any.
-    pub(super) fn only(&self, name: Option<&str>) -> Self {
+    pub(super) fn narrow_to(&self, name: Option<&str>) -> Self {
         let named = self.extensions.iter().filter(|it| name.is_none_or(|name| it.name() == name));
         Self { extensions: named.cloned().collect(), platform: Arc::clone(&self.platform) }
     }
 
     /// Runs the whole chain from any thread. Dropping the future does not cancel a call.
-    pub(super) async fn ask(self, event: Box<Event>) -> (Box<Event>, Conclusion) {
+    pub(super) async fn call_all(self, event: Box<Event>) -> (Box<Event>, Conclusion) {
         let (threads, hook) = (self.platform.threads.clone(), event.hook());
         let first = self.extensions.first().cloned();
         let asked = threads
-            .spawn(Job { chain: self, event, cursor: Cursor::default(), begun: None }.finish(None))
+            .spawn(
+                Job { chain: self, event, cursor: Cursor::default(), started_call: None }
+                    .finish(None),
+            )
             .await;
         asked.unwrap_or_else(|_| (Event::new(hook), first.zip(Some(Outcome::Unavailable))))
     }
@@ -99,12 +102,13 @@ impl Job {
         self,
         mut deferred: Option<&mut DeferredMessages>,
     ) -> (Box<Event>, Conclusion) {
-        let Self { chain, mut event, mut cursor, begun } = self;
-        let (mut first, mut begun) = begun.unzip();
+        let Self { chain, mut event, mut cursor, started_call } = self;
+        let (mut first, mut started_call) = started_call.unzip();
         while let Some(at) = first.take().or_else(|| cursor.advance(&chain, &event)) {
             let extension = &chain.extensions[at];
-            let outcome = extension.call(&mut event, begun.take(), deferred.as_deref_mut()).await;
-            if !extension.lets_pass(&outcome) {
+            let outcome =
+                extension.call(&mut event, started_call.take(), deferred.as_deref_mut()).await;
+            if !extension.continues_chain(&outcome) {
                 return (event, Some((Arc::clone(extension), outcome)));
             }
         }
@@ -120,7 +124,7 @@ impl Runner {
 
     /// Runs the chain for a thread other than a worker. A short call is ready immediately.
     pub(super) async fn run(&mut self, now: Millis) -> HookResult {
-        let (hook, begun) = (self.event.hook(), self.begin(false, &mut 0));
+        let (hook, begun) = (self.event.hook(), self.run_inline(false, &mut 0));
         // Any number of threads run this, so cached instances could make them block each other.
         self.leases.fill_with(|| None);
         let finished = match begun {
@@ -129,7 +133,7 @@ impl Runner {
         };
         match finished {
             Ok((event, conclusion)) => hook_result(&event, conclusion, now),
-            Err(_) => stopped("", hook, Outcome::Unavailable),
+            Err(_) => stopped_result("", hook, Outcome::Unavailable),
         }
     }
 
@@ -139,26 +143,26 @@ impl Runner {
     /// # Errors
     /// The unfinished job, which owns the event.
     #[inline]
-    pub(super) fn begin(
+    pub(super) fn run_inline(
         &mut self,
         is_over_budget: bool,
         steps: &mut u64,
     ) -> Result<Conclusion, Box<Job>> {
         if self.event.retried_by != RetriedBy::Client && self.leases.len() > 1 {
-            self.event.keep_input();
+            self.event.save_input();
         }
         self.cursor.next = 0;
         self.cursor.skipped.clear();
         while let Some(at) = self.cursor.advance(&self.chain, &self.event) {
             let extension = &self.chain.extensions[at];
             *steps += CALL_STEPS;
-            let outcome = match extension.admit(&self.event) {
+            let outcome = match extension.admit_call(&self.event) {
                 None => Outcome::Unavailable,
-                Some(mut begun) => {
+                Some(mut started_call) => {
                     let kept = &mut self.leases[at];
                     // A client with recent failures waits for its share of the instances.
                     let is_over_budget =
-                        is_over_budget || extension.setup.journal.has_failed(&self.event);
+                        is_over_budget || extension.setup.shared_state.has_failed(&self.event);
                     if kept.is_none() && !is_over_budget {
                         *kept = extension.try_lease();
                     }
@@ -166,33 +170,35 @@ impl Runner {
                     let run = run.map(|it| (it.advance(&mut self.event, SLICE_FUEL), it.fuel()));
                     *steps += run.as_ref().map_or(0, |(_, fuel)| *fuel);
                     match run {
-                        Some((Step::Ended(CallOutcome { answer, deeds }), fuel))
-                            if deeds.is_empty()
-                                && (answer.is_ok() || !extension.retries(&self.event)) =>
+                        Some((Step::Ended(CallOutcome { result, side_effects }), fuel))
+                            if side_effects.is_empty()
+                                && (result.is_ok() || !extension.is_retried(&self.event)) =>
                         {
                             let may_keep = extension.instances.workers_keep;
                             kept.take_if(|lease| !may_keep || !lease.is_reusable());
-                            extension.count(
+                            extension.record_call(
                                 self.stripe,
                                 &self.event,
-                                (&begun, fuel),
-                                answer,
+                                (&started_call, fuel),
+                                result,
                                 Some(FailureKind::Module),
                             )
                         }
                         run => {
-                            begun.running = run.and_then(|(step, _)| Some((kept.take()?, step)));
+                            started_call.running =
+                                run.and_then(|(step, _)| Some((kept.take()?, step)));
                             *steps += LEAVING_STEPS;
                             let event =
                                 std::mem::replace(&mut self.event, Event::new(Hook::Publish));
-                            let (chain, begun) = (self.chain.clone(), Some((at, begun)));
+                            let (chain, started_call) =
+                                (self.chain.clone(), Some((at, started_call)));
                             let cursor = std::mem::take(&mut self.cursor);
-                            return Err(Box::new(Job { chain, event, cursor, begun }));
+                            return Err(Box::new(Job { chain, event, cursor, started_call }));
                         }
                     }
                 }
             };
-            if !extension.lets_pass(&outcome) {
+            if !extension.continues_chain(&outcome) {
                 return Ok(Some((Arc::clone(extension), outcome)));
             }
         }

@@ -23,13 +23,13 @@ const MEMORY_MILLIS: u64 = 600_000;
 
 /// The failing messages of one hook.
 #[derive(Default)]
-pub(super) struct Suspects {
+pub(super) struct PoisonTracker {
     by_hash: Mutex<BTreeMap<u64, Suspect>>,
     is_tracking: AtomicBool,
-    passes: AtomicU64,
+    successes: AtomicU64,
     responses: AtomicU64,
     /// Whether the last call succeeded. Further successes then write no shared memory.
-    is_passing: AtomicBool,
+    last_succeeded: AtomicBool,
 }
 
 /// Identifies a message across retries.
@@ -40,8 +40,8 @@ fn hash(event: &Event) -> u64 {
     hasher.finish()
 }
 
-impl Suspects {
-    /// The event's key for [`Self::pass`], if it may have failed before.
+impl PoisonTracker {
+    /// The event's key for [`Self::record_success`], if it may have failed before.
     #[inline]
     pub(super) fn key(&self, event: &Event) -> Option<u64> {
         (event.retried_by != RetriedBy::Client && self.is_tracking.load(Relaxed))
@@ -49,28 +49,30 @@ impl Suspects {
     }
 
     #[inline]
-    pub(super) fn pass(&self, key: Option<u64>) {
-        if !self.is_passing.load(Relaxed) && !self.is_passing.swap(true, Relaxed) {
-            self.passes.fetch_add(1, Relaxed);
+    pub(super) fn record_success(&self, key: Option<u64>) {
+        if !self.last_succeeded.load(Relaxed) && !self.last_succeeded.swap(true, Relaxed) {
+            self.successes.fetch_add(1, Relaxed);
         }
         if let Some(key) = key {
             lock(&self.by_hash).remove(&key);
         }
     }
 
-    pub(super) fn service_responded(&self) {
+    pub(super) fn record_response(&self) {
         self.responses.fetch_add(1, Relaxed);
     }
 
     /// Records a failure, and returns whether the message is poison.
-    fn fail(&self, now: Millis, event: &Event, kind: FailureKind) -> bool {
+    fn record_failure(&self, now: Millis, event: &Event, kind: FailureKind) -> bool {
         let (key, mut all) = (hash(event), lock(&self.by_hash));
-        self.is_passing.store(false, Relaxed);
+        self.last_succeeded.store(false, Relaxed);
         self.is_tracking.store(true, Relaxed);
-        let passes =
-            Passes { any: self.passes.load(Relaxed), with_service: self.responses.load(Relaxed) };
+        let passes = Passes {
+            any: self.successes.load(Relaxed),
+            with_service: self.responses.load(Relaxed),
+        };
         (all.len() < SUSPECTS_MAX || all.contains_key(&key))
-            && all.entry(key).or_insert(Suspect::new(now, passes)).fail(now, passes, kind)
+            && all.entry(key).or_insert(Suspect::new(now, passes)).record_failure(now, passes, kind)
     }
 
     pub(super) fn expire(&self, now: Millis) {
@@ -89,7 +91,7 @@ impl Extension {
         why: &Sensitive,
     ) -> Outcome {
         let suspects = &self.suspects[event.hook() as usize];
-        let is_poison = suspects.fail(self.platform.site.meta.now(), event, kind);
+        let is_poison = suspects.record_failure(self.platform.env.raft.now(), event, kind);
         if is_poison
             && (event.retried_by == RetriedBy::Integration || self.dead_letter(event, why).await)
         {
@@ -103,15 +105,15 @@ impl Extension {
     /// It is not announced on a topic, which would bypass the hook.
     pub(super) async fn dead_letter(&self, event: &Event, why: &Sensitive) -> bool {
         let (site, client_id) =
-            (&self.platform.site, event.text(Field::ClientId).unwrap_or_default());
-        let Some(message) = message_of(&event.to_input(), site.meta.now()) else { return false };
+            (&self.platform.env, event.text(Field::ClientId).unwrap_or_default());
+        let Some(message) = message_of(&event.to_input(), site.raft.now()) else { return false };
         let hook = event.hook().to_string();
         let note =
             serde_json::json!({"reason": why.reveal(), "note": hook, "is_shared": event.is_shared})
                 .to_string();
         let stamp = Stamp {
             note: Some(note),
-            ..Stamp::of(site.meta.now(), client_id, event.text(Field::Username))
+            ..Stamp::of(site.raft.now(), client_id, event.text(Field::Username))
         };
         let letter = Publication {
             feed: Some(format!("{EXTENSION_DEAD_PREFIX}{}", self.name())),
@@ -121,8 +123,8 @@ impl Extension {
         let Ok(outcomes) = site.feeds.publish([&letter]).await else { return false };
         let is_stored = outcomes == [PublishOutcome::Yes];
         // Waiting messages would fill the recipients' in-flight windows, and block every topic.
-        let is_dropped = !is_stored && !site.meta.session_limits().refuses;
-        self.setup.hint(if is_stored {
+        let is_dropped = !is_stored && !site.raft.session_limits().refuses;
+        self.setup.log_hint(if is_stored {
             "a message on which a hook keeps failing became a dead letter"
         } else if is_dropped {
             "dropped a failing message: discard older dead letters, or finish the upgrade"

@@ -18,7 +18,7 @@ use broker_redact::Sensitive;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 
-use super::dead_letters::Suspects;
+use super::dead_letters::PoisonTracker;
 use super::hook_result::message_of;
 use super::http_client::HttpClient;
 use super::memory_budget::CacheCharge;
@@ -64,7 +64,7 @@ pub struct Extension {
     /// The half of the instances that clients with recent failures may use.
     failing_slots: Semaphore,
     idle: Mutex<Vec<(Guest, CacheCharge)>>,
-    pub(super) suspects: [Suspects; Hook::ALL.len()],
+    pub(super) suspects: [PoisonTracker; Hook::ALL.len()],
     web: HttpClient,
 }
 
@@ -112,7 +112,7 @@ impl Lease {
         if let Some(guest) = self.guest.take() {
             guest.abandon(event);
         }
-        Step::Ended(CallOutcome { answer: Err(why.into()), deeds: Vec::new() })
+        Step::Ended(CallOutcome { result: Err(why.into()), side_effects: Vec::new() })
     }
 
     /// Whether the instance can run another call, and fits in the memory budget meanwhile.
@@ -157,25 +157,26 @@ impl Extension {
     }
 
     /// The extension's name as an identity provider.
-    pub fn source(&self) -> String {
+    pub fn provider_name(&self) -> String {
         format!("{PREFIX}{}", self.name())
     }
 
-    pub const fn has(&self, hook: Hook) -> bool {
+    pub const fn has_hook(&self, hook: Hook) -> bool {
         self.hooks.has(hook)
     }
 
     /// Whether the event is for this extension.
     #[inline]
-    pub(super) fn takes(&self, event: &Event) -> bool {
+    pub(super) fn applies_to(&self, event: &Event) -> bool {
         let hook = event.hook();
-        let sees = |topic: &str| self.setup.covers(hook, topic);
-        if !self.has(hook) || hook.has_message() && !event.text(Field::Topic).is_some_and(sees) {
+        let sees = |topic: &str| self.setup.hook_applies_to(hook, topic);
+        if !self.has_hook(hook) || hook.has_message() && !event.text(Field::Topic).is_some_and(sees)
+        {
             return false;
         }
         let is_own = event.author.as_deref() == Some(self.name());
         if is_own {
-            self.setup.hint(
+            self.setup.log_hint(
                 "the extension publishes to its own topics. These messages skip its publish hook \
                  to avoid a loop: narrow its topics",
             );
@@ -185,28 +186,29 @@ impl Extension {
 
     /// Whether a call may begin.
     #[inline]
-    pub(super) fn admit(&self, event: &Event) -> Option<StartedCall> {
-        let journal = &self.setup.journal;
+    pub(super) fn admit_call(&self, event: &Event) -> Option<StartedCall> {
+        let journal = &self.setup.shared_state;
         if self.program.is_none() {
-            journal.skip();
+            journal.count_skipped();
             return None;
         }
-        let keys = [journal.cause(event), self.suspects[event.hook() as usize].key(event)];
-        let is_paused =
-            keys[0].is_some() && !self.retries(event) && !journal.admit(self.setup.now_ms(), event);
+        let keys = [journal.failure_key(event), self.suspects[event.hook() as usize].key(event)];
+        let is_paused = keys[0].is_some()
+            && !self.is_retried(event)
+            && !journal.admit(self.setup.now_ms(), event);
         (!is_paused).then(|| StartedCall { at: Instant::now(), keys, running: None })
     }
 
     /// Whether the broker repeats a failed call with a backoff, which replaces the circuit breaker.
-    pub(super) fn retries(&self, event: &Event) -> bool {
+    pub(super) fn is_retried(&self, event: &Event) -> bool {
         event.retried_by != RetriedBy::Client && self.setup.spec.on_failure == OnHookFailure::Refuse
     }
 
     /// Forgets old failures, and drops an idle instance if memory is short.
-    pub(super) fn tidy(&self) {
-        self.setup.journal.forgive(self.setup.now_ms());
-        self.suspects.iter().for_each(|it| it.expire(self.platform.site.meta.now()));
-        if self.platform.memory.is_short()
+    pub(super) fn clean_up(&self) {
+        self.setup.shared_state.expire_failures(self.setup.now_ms());
+        self.suspects.iter().for_each(|it| it.expire(self.platform.env.raft.now()));
+        if self.platform.memory.is_under_pressure()
             && let Some(idle) = lock(&self.idle).pop()
         {
             // The allocator reuses memory sooner if the allocating thread frees it.
@@ -259,17 +261,19 @@ impl Extension {
             Some((lease, step, (share, memory)))
         };
         // A skipped call would let the message pass unchecked because of other clients.
-        let is_patient = !is_failing && self.lets_pass(&Outcome::Unavailable);
+        let is_patient = !is_failing && self.continues_chain(&Outcome::Unavailable);
         timeout(if is_patient { self.timeout().max(PATIENCE) } else { self.timeout() }, acquire)
             .await
             .ok()?
     }
 
     /// Starts an instance, unless the lease has one.
-    async fn fill(&self, lease: &mut Lease) -> Result<(), Sensitive> {
+    async fn ensure_instance(&self, lease: &mut Lease) -> Result<(), Sensitive> {
         if let (None, Some((program, _))) = (&lease.guest, &self.program) {
             lease.guest = Some(Guest::new(&**program, Arc::clone(&self.setup))?);
-            self.drive(lease, &mut Event::new(Hook::Start), Step::Needs(0)).await.answer?;
+            self.run_to_completion(lease, &mut Event::new(Hook::Start), Step::Needs(0))
+                .await
+                .result?;
         }
         Ok(())
     }
@@ -279,12 +283,12 @@ impl Extension {
         // Versions start one at a time, and must not wait for the calls of a hung predecessor.
         let slot = Arc::clone(&self.slots).try_acquire_owned();
         let mut lease = self.lease(slot.map_err(|_| "no instance is available")?);
-        let started = timeout(self.timeout(), self.fill(&mut lease)).await;
-        let Err(why) = started.unwrap_or_else(|_| Err(self.late(Hook::Start))) else {
+        let started = timeout(self.timeout(), self.ensure_instance(&mut lease)).await;
+        let Err(why) = started.unwrap_or_else(|_| Err(self.timeout_error(Hook::Start))) else {
             return Ok(self);
         };
         if why.is_redacted() {
-            self.setup.hint(why.clone());
+            self.setup.log_hint(why.clone());
         }
         Err(why.to_string())
     }
@@ -294,7 +298,7 @@ impl Extension {
     }
 
     /// Runs a call to completion, yielding between time slices.
-    async fn drive(
+    async fn run_to_completion(
         &self,
         lease: &mut Lease,
         event: &mut Box<Event>,
@@ -330,19 +334,20 @@ impl Extension {
         begun: Option<StartedCall>,
         deferred: Option<&mut DeferredMessages>,
     ) -> Outcome {
-        let Some(mut begun) = begun.or_else(|| self.admit(event)) else {
+        let Some(mut begun) = begun.or_else(|| self.admit_call(event)) else {
             return Outcome::Unavailable;
         };
-        let (is_new, is_failing) = (begun.running.is_none(), self.setup.journal.has_failed(event));
+        let (is_new, is_failing) =
+            (begun.running.is_none(), self.setup.shared_state.has_failed(event));
         let Some((mut lease, step, permits)) = self.acquire(begun.running.take(), is_failing).await
         else {
-            event.undo();
-            if !is_failing && self.lets_pass(&Outcome::Unavailable) {
-                self.setup.journal.demote(self.setup.now_ms(), event);
+            event.rollback();
+            if !is_failing && self.continues_chain(&Outcome::Unavailable) {
+                self.setup.shared_state.deprioritize_client(self.setup.now_ms(), event);
             }
             // Contention is not this call's fault, so it does not count towards a pause.
-            self.setup.journal.skip();
-            self.setup.hint(
+            self.setup.shared_state.count_skipped();
+            self.setup.log_hint(
                 "calls are skipped because no instance is free in time: make the extension faster, \
                  or raise its concurrency",
             );
@@ -352,39 +357,42 @@ impl Extension {
             begun.at = Instant::now();
         }
         let run = async {
-            self.fill(&mut lease).await?;
-            Ok(self.drive(&mut lease, event, step).await)
+            self.ensure_instance(&mut lease).await?;
+            Ok(self.run_to_completion(&mut lease, event, step).await)
         };
-        let ending =
-            timeout(self.timeout(), run).await.unwrap_or_else(|_| Err(self.late(event.hook())));
+        let ending = timeout(self.timeout(), run)
+            .await
+            .unwrap_or_else(|_| Err(self.timeout_error(event.hook())));
         // Release the instance before waiting, as its messages may pass through other extensions.
         let (fuel, is_external) =
             (lease.fuel(), lease.has_service_failed == Some(true) || ending.is_err());
         if lease.has_service_failed.is_some() && !is_external {
-            self.suspects[event.hook() as usize].service_responded();
+            self.suspects[event.hook() as usize].record_response();
         }
         drop((lease, permits));
         let mut kind = Some(if is_external { FailureKind::External } else { FailureKind::Module });
-        let answer = match ending {
-            Ok(CallOutcome { answer, deeds }) => {
-                let late =
-                    |_| Err(PublishError { why: self.late(event.hook()), is_transient: true });
-                let acted = timeout(self.timeout(), self.act(event, deeds, deferred))
-                    .await
-                    .unwrap_or_else(late);
+        let result = match ending {
+            Ok(CallOutcome { result, side_effects }) => {
+                let late = |_| {
+                    Err(PublishError { why: self.timeout_error(event.hook()), is_transient: true })
+                };
+                let acted =
+                    timeout(self.timeout(), self.apply_side_effects(event, side_effects, deferred))
+                        .await
+                        .unwrap_or_else(late);
                 // Backpressure says nothing about the message.
                 kind.take_if(|_| acted.as_ref().is_err_and(|it| it.is_transient));
-                acted.map_err(|it| it.why).and(answer)
+                acted.map_err(|it| it.why).and(result)
             }
             Err(why) => Err(why),
         };
-        if answer.is_ok() {
-            event.keep()
+        if result.is_ok() {
+            event.commit()
         } else {
-            event.undo()
+            event.rollback()
         }
-        let why = answer.as_ref().err().filter(|_| self.retries(event)).cloned();
-        match (self.count(0, event, (&begun, fuel), answer, kind), why) {
+        let why = result.as_ref().err().filter(|_| self.is_retried(event)).cloned();
+        match (self.record_call(0, event, (&begun, fuel), result, kind), why) {
             (Outcome::Failed(kind), Some(why)) => {
                 self.retry_or_dead_letter(event, kind, &why).await
             }
@@ -392,7 +400,7 @@ impl Extension {
         }
     }
 
-    fn late(&self, hook: Hook) -> Sensitive {
+    fn timeout_error(&self, hook: Hook) -> Sensitive {
         let millis = self.setup.spec.limits.timeout_ms;
         format!(
             "{hook} failed: timed out after {millis} ms: make it faster, or raise its time limit"
@@ -402,7 +410,7 @@ impl Extension {
 
     /// Records a call's duration, fuel use and result. A failure without a `kind` is the broker's own.
     #[inline]
-    pub(super) fn count(
+    pub(super) fn record_call(
         &self,
         stripe: usize,
         event: &Event,
@@ -411,14 +419,14 @@ impl Extension {
         kind: Option<FailureKind>,
     ) -> Outcome {
         let (journal, is_refusal) =
-            (&self.setup.journal, matches!(answer, Ok(HookOutput::Refuse(..))));
-        journal.count(stripe, call.at.elapsed().as_nanos() as u64, fuel, is_refusal);
+            (&self.setup.shared_state, matches!(answer, Ok(HookOutput::Refuse(..))));
+        journal.count_call(stripe, call.at.elapsed().as_nanos() as u64, fuel, is_refusal);
         match answer {
             Ok(answer) => {
                 if let Some(cause) = call.keys[0] {
-                    journal.succeed(event.hook(), cause);
+                    journal.record_success(event.hook(), cause);
                 }
-                self.suspects[event.hook() as usize].pass(call.keys[1]);
+                self.suspects[event.hook() as usize].record_success(call.keys[1]);
                 Outcome::Answered(answer)
             }
             Err(why) => {
@@ -426,8 +434,8 @@ impl Extension {
                 let is_shared =
                     event.hook() == Hook::Deliver || event.retried_by != RetriedBy::Client;
                 let is_exempt =
-                    self.retries(event) || is_shared && kind == Some(FailureKind::Module);
-                self.setup.fail(event, &why, !is_exempt);
+                    self.is_retried(event) || is_shared && kind == Some(FailureKind::Module);
+                self.setup.record_failure(event, &why, !is_exempt);
                 kind.map_or(Outcome::Unavailable, Outcome::Failed)
             }
         }
@@ -435,7 +443,7 @@ impl Extension {
 
     /// Whether the chain continues after this outcome.
     #[inline]
-    pub(super) fn lets_pass(&self, outcome: &Outcome) -> bool {
+    pub(super) fn continues_chain(&self, outcome: &Outcome) -> bool {
         match outcome {
             Outcome::Answered(answer) => matches!(answer, HookOutput::Pass),
             _ => self.setup.spec.on_failure == OnHookFailure::Continue,
@@ -443,15 +451,15 @@ impl Extension {
     }
 
     /// Publishes or defers the call's messages, and then disconnects its clients.
-    async fn act(
+    async fn apply_side_effects(
         self: &Arc<Self>,
         cause: &Event,
-        deeds: Vec<SideEffect>,
+        effects: Vec<SideEffect>,
         deferred: Option<&mut DeferredMessages>,
     ) -> Result<(), PublishError> {
         let (mut publications, mut clients) = (Vec::new(), Vec::new());
-        for deed in deeds {
-            match deed {
+        for effect in effects {
+            match effect {
                 SideEffect::Publish(message) => {
                     publications.extend(self.publication(cause, message))
                 }
@@ -461,7 +469,9 @@ impl Extension {
         match deferred {
             _ if publications.is_empty() => {}
             Some(deferred) => deferred.push((Arc::clone(self), publications)),
-            None => self.platform.outlet.publish(&self.setup, publications, cause.hook()).await?,
+            None => {
+                self.platform.publish_queue.publish(&self.setup, publications, cause.hook()).await?
+            }
         }
         for client_id in clients {
             let (done, is_done) = oneshot::channel();
@@ -472,16 +482,17 @@ impl Extension {
     }
 
     /// Publishes the deferred messages of a connect hook. False if a failure rejects the client.
-    pub(super) async fn announce(&self, publications: Vec<Publication>) -> bool {
+    pub(super) async fn publish_deferred(&self, publications: Vec<Publication>) -> bool {
         let is_required = publications.iter().any(|it| it.message.qos().as_u8() > 0);
-        let published = self.platform.outlet.publish(&self.setup, publications, Hook::Connect);
+        let published =
+            self.platform.publish_queue.publish(&self.setup, publications, Hook::Connect);
         let why = match timeout(self.timeout(), published).await {
             Ok(Ok(())) => return true,
             Ok(Err(error)) => error.why,
-            Err(_) => self.late(Hook::Connect),
+            Err(_) => self.timeout_error(Hook::Connect),
         };
-        self.setup.hint(why);
-        !is_required || self.lets_pass(&Outcome::Unavailable)
+        self.setup.log_hint(why);
+        !is_required || self.continues_chain(&Outcome::Unavailable)
     }
 
     fn publication(&self, cause: &Event, mut message: Box<Event>) -> Option<Publication> {
@@ -489,8 +500,8 @@ impl Extension {
             message.append(Field::Properties, name.as_bytes());
             message.append(Field::Properties, value.as_bytes());
         }
-        let now: Millis = self.platform.site.meta.now();
-        let (hops, feed) = (cause.hops.saturating_add(1), Some(self.source()));
+        let now: Millis = self.platform.env.raft.now();
+        let (hops, feed) = (cause.hops.saturating_add(1), Some(self.provider_name()));
         let stamp = Stamp { hops, feed, ..Stamp::of(now, self.name(), None) };
         Some(Publication { feed: None, stamp, message: message_of(&message, now)? })
     }

@@ -13,7 +13,7 @@ use broker_process::wall_clock;
 const SECRET_BYTES_MAX: usize = 1 << 20;
 
 /// Reads up to `max + 1` bytes, so that the caller can detect an oversized file.
-pub fn bytes_of(path: &Path, max: usize) -> Result<Vec<u8>, String> {
+pub fn read_limited(path: &Path, max: usize) -> Result<Vec<u8>, String> {
     let read = || {
         // Opening a pipe would wait for its writer.
         if !path.metadata()?.is_file() {
@@ -26,10 +26,10 @@ pub fn bytes_of(path: &Path, max: usize) -> Result<Vec<u8>, String> {
 }
 
 /// The content of the secrets.
-pub(super) fn secrets(spec: &ExtensionSpec) -> Result<BTreeMap<String, Vec<u8>>, String> {
+pub(super) fn read_secrets(spec: &ExtensionSpec) -> Result<BTreeMap<String, Vec<u8>>, String> {
     let secret = |(name, path): (&String, &std::path::PathBuf)| {
-        let bytes =
-            bytes_of(path, SECRET_BYTES_MAX).map_err(|why| format!("secret {name:?}: {why}"))?;
+        let bytes = read_limited(path, SECRET_BYTES_MAX)
+            .map_err(|why| format!("secret {name:?}: {why}"))?;
         if bytes.len() > SECRET_BYTES_MAX {
             return Err(format!("secret {name:?} is larger than 1 MiB"));
         }
@@ -39,18 +39,19 @@ pub(super) fn secrets(spec: &ExtensionSpec) -> Result<BTreeMap<String, Vec<u8>>,
 }
 
 /// Reads each configured module, and checks that it starts.
-pub fn read(tables: &mut [(ExtensionSpec, Option<ModuleFile>)]) -> Result<(), EntryError> {
+pub fn read_modules(tables: &mut [(ExtensionSpec, Option<ModuleFile>)]) -> Result<(), EntryError> {
     for (spec, module) in tables {
-        *module = Some(read_one(spec).map_err(|mistake| mistake.of("extension", &spec.name))?);
+        *module =
+            Some(read_module(spec).map_err(|mistake| mistake.for_entry("extension", &spec.name))?);
     }
     Ok(())
 }
 
-fn read_one(spec: &ExtensionSpec) -> Result<ModuleFile, KeyError> {
+fn read_module(spec: &ExtensionSpec) -> Result<ModuleFile, KeyError> {
     let in_file = |why| KeyError::new("file", why);
     let path =
         spec.file.as_ref().ok_or_else(|| in_file("specify the module's .wasm file".to_owned()))?;
-    let bytes = bytes_of(path, MODULE_BYTES_MAX).map_err(in_file)?;
+    let bytes = read_limited(path, MODULE_BYTES_MAX).map_err(in_file)?;
     let named = |why| in_file(format!("{}: {why}", path.display()));
     ModuleMetadata::check_size(bytes.len()).map_err(named)?;
     if let Some(given) = &spec.sha256 {
@@ -60,7 +61,7 @@ fn read_one(spec: &ExtensionSpec) -> Result<ModuleFile, KeyError> {
     let hooks = program.hooks().names();
     let facts = ModuleMetadata { hooks: hooks.clone(), ..ModuleMetadata::default() };
     ExtensionRecord::new(spec, facts).check_hooks()?;
-    let secrets = secrets(spec).map_err(|why| KeyError::new("secrets", why))?;
+    let secrets = read_secrets(spec).map_err(|why| KeyError::new("secrets", why))?;
     run_dry(&*program, spec, secrets, wall_clock::millis()).map_err(named)?;
     Ok(ModuleFile { bytes: bytes.into(), hooks })
 }

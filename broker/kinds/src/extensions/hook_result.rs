@@ -14,12 +14,12 @@ use super::extension::Outcome;
 pub(super) fn hook_result(event: &Event, conclusion: Conclusion, now: Millis) -> HookResult {
     match (conclusion, &event.editor) {
         (None, None) => HookResult::Pass,
-        (None, Some(editor)) => changed(event, editor, now),
-        (Some((extension, outcome)), _) => stopped(extension.name(), event.hook(), outcome),
+        (None, Some(editor)) => modified_result(event, editor, now),
+        (Some((extension, outcome)), _) => stopped_result(extension.name(), event.hook(), outcome),
     }
 }
 
-fn changed(event: &Event, editor: &str, now: Millis) -> HookResult {
+fn modified_result(event: &Event, editor: &str, now: Millis) -> HookResult {
     let hook_result = match event.hook().has_message() {
         true => message_of(event, now).map(|message| {
             let text = format!("modified by extension {editor}; the topic is {}", message.topic());
@@ -29,20 +29,20 @@ fn changed(event: &Event, editor: &str, now: Millis) -> HookResult {
             HookResult::Filter(filter.into(), event.qos().unwrap_or(QoS::AtMostOnce))
         }),
     };
-    hook_result.unwrap_or_else(|| stopped(editor, event.hook(), Outcome::Unavailable))
+    hook_result.unwrap_or_else(|| stopped_result(editor, event.hook(), Outcome::Unavailable))
 }
 
 /// The result of a chain that the named extension has stopped.
-pub(super) fn stopped(name: &str, hook: Hook, outcome: Outcome) -> HookResult {
+pub(super) fn stopped_result(name: &str, hook: Hook, outcome: Outcome) -> HookResult {
     let result = match outcome {
         Outcome::Answered(_) | Outcome::Poison => HookResult::Refused,
         Outcome::Failed(_) | Outcome::Unavailable => HookResult::Failed,
     };
-    result(Box::new(refusal(name, hook, outcome)))
+    result(Box::new(rejection_reason(name, hook, outcome)))
 }
 
 /// The rejection sent to the client. Failure details are shown only to the extension's owner.
-pub fn refusal(name: &str, hook: Hook, outcome: Outcome) -> HookReason {
+pub fn rejection_reason(name: &str, hook: Hook, outcome: Outcome) -> HookReason {
     let failure = match hook {
         // MQTT 3 has an equivalent return code for this one.
         Hook::Connect | Hook::Authenticate => ReasonCode::ServerUnavailable,
@@ -51,7 +51,7 @@ pub fn refusal(name: &str, hook: Hook, outcome: Outcome) -> HookReason {
     let is_dead_letter = outcome == Outcome::Poison;
     let (code, text) = match outcome {
         Outcome::Answered(HookOutput::Refuse(code, reason)) => {
-            (code, reason.at(format_args!("extension {name}")))
+            (code, reason.prefixed_with(format_args!("extension {name}")))
         }
         Outcome::Answered(HookOutput::Discard) => {
             (ReasonCode::Success, format!("discarded by extension {name}").into())

@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::Loaded;
 use super::chain::{Chain, Runner};
 use super::extension::{DeferredMessages, Outcome, PREFIX};
-use super::hook_result::{hook_result, stopped};
+use super::hook_result::{hook_result, stopped_result};
 
 /// The channel that returns deferred hook results to a worker.
 type HookResultSender = mpsc::Sender<(Ticket, HookResult)>;
@@ -27,28 +27,32 @@ struct WorkerHooks {
     runner: Runner,
     hook_results: HookResultSender,
     /// The messages of connect hooks, until their connection is accepted or closed.
-    announcements: HashMap<ConnectionId, oneshot::Receiver<DeferredMessages>>,
+    deferred_messages: HashMap<ConnectionId, oneshot::Receiver<DeferredMessages>>,
 }
 
 impl Loaded {
     /// The hooks of the worker with this number; `None` without extensions.
-    pub fn hooks(&self, worker: usize, hook_results: &HookResultSender) -> Option<Box<dyn Hooks>> {
+    pub fn worker_hooks(
+        &self,
+        worker: usize,
+        hook_results: &HookResultSender,
+    ) -> Option<Box<dyn Hooks>> {
         let runner = Runner::new(self.chain.clone()?, worker + 1);
         Some(Box::new(WorkerHooks {
             runner,
             hook_results: hook_results.clone(),
-            announcements: HashMap::new(),
+            deferred_messages: HashMap::new(),
         }))
     }
 
     /// Whether any extension, or the one selected by `only`, implements the hook.
-    pub fn has(&self, hook: Hook, only: Option<&str>) -> bool {
+    pub fn has_hook(&self, hook: Hook, only: Option<&str>) -> bool {
         let mut all = self.chain.iter().flat_map(|chain| chain.extensions.iter());
-        all.any(|it| it.has(hook) && only.is_none_or(|name| it.name() == name))
+        all.any(|it| it.has_hook(hook) && only.is_none_or(|name| it.name() == name))
     }
 
     /// An event about a connection.
-    pub fn event(
+    pub fn connection_event(
         &self,
         hook: Hook,
         link: ConnectionInfo<'_>,
@@ -56,20 +60,20 @@ impl Loaded {
     ) -> Box<Event> {
         let mut event = Event::new(hook);
         if let Some(chain) = &self.chain {
-            describe(chain, &mut event, link, memory);
+            set_client_fields(chain, &mut event, link, memory);
         }
         event
     }
 }
 
 #[inline]
-fn describe(
+fn set_client_fields(
     chain: &Chain,
     event: &mut Event,
     link: ConnectionInfo<'_>,
     memory: Option<&mut Memory>,
 ) {
-    let listener = chain.platform.site.config.listeners.get(usize::from(link.listener));
+    let listener = chain.platform.env.config.listeners.get(usize::from(link.listener));
     event.address = link.address;
     event.set(Field::Listener, listener.map(|listener| &listener.name));
     event.set(Field::Certificate, link.certificate_name);
@@ -81,7 +85,7 @@ fn describe(
 }
 
 #[inline]
-pub(super) fn fill(event: &mut Event, subject: HookEvent<'_>) {
+pub(super) fn set_event_fields(event: &mut Event, subject: HookEvent<'_>) {
     match subject {
         HookEvent::Publish(publish) => {
             event.reset(Hook::Publish);
@@ -118,7 +122,7 @@ pub(super) fn fill(event: &mut Event, subject: HookEvent<'_>) {
 impl Hooks for WorkerHooks {
     fn interest(&self) -> EnabledHooks {
         let chain = &self.runner.chain;
-        let delivering = chain.extensions.iter().filter(|it| it.has(Hook::Deliver));
+        let delivering = chain.extensions.iter().filter(|it| it.has_hook(Hook::Deliver));
         let filters = delivering.flat_map(|it| match &it.setup.spec.topics[..] {
             [] => vec!["#".to_owned()],
             topics => topics.to_vec(),
@@ -128,18 +132,18 @@ impl Hooks for WorkerHooks {
         let births =
             filters.clone().filter(may_match_birth).map(|it| format!("{CERTIFICATES}{it}"));
         EnabledHooks {
-            authenticate: chain.has(Hook::Authenticate),
-            connect: chain.has(Hook::Connect),
-            subscribe: chain.has(Hook::Subscribe),
-            unsubscribe: chain.has(Hook::Unsubscribe),
-            disconnect: chain.has(Hook::Disconnect),
+            authenticate: chain.has_hook(Hook::Authenticate),
+            connect: chain.has_hook(Hook::Connect),
+            subscribe: chain.has_hook(Hook::Subscribe),
+            unsubscribe: chain.has_hook(Hook::Unsubscribe),
+            disconnect: chain.has_hook(Hook::Disconnect),
             deliver: filters.chain(births).collect(),
             memory: chain.extensions.iter().any(|it| it.setup.spec.allow.attributes),
         }
     }
 
     fn sees(&self, topic: &str) -> bool {
-        self.runner.chain.sees(topic)
+        self.runner.chain.matches_topic(topic)
     }
 
     fn ask(
@@ -148,15 +152,15 @@ impl Hooks for WorkerHooks {
         memory: Option<&mut Memory>,
     ) -> (Option<HookResult>, u64) {
         let Runner { chain, event, .. } = &mut self.runner;
-        fill(event, question.subject);
+        set_event_fields(event, question.subject);
         event.set(Field::ClientId, Some(question.client_id));
         event.set(Field::Username, question.username);
         event.is_shared = question.is_shared;
         if let Some(link) = question.connection {
-            describe(chain, event, link, memory);
+            set_client_fields(chain, event, link, memory);
         }
-        let mut steps = event.bytes() as u64 / 8;
-        let job = match self.runner.begin(question.is_over_budget, &mut steps) {
+        let mut steps = event.byte_size() as u64 / 8;
+        let job = match self.runner.run_inline(question.is_over_budget, &mut steps) {
             Ok(conclusion) => {
                 return (Some(hook_result(&self.runner.event, conclusion, question.now)), steps);
             }
@@ -167,7 +171,7 @@ impl Hooks for WorkerHooks {
         let announcement = match ticket {
             Ticket::Connect(id) if question.client_id != ClientId::HTTP => {
                 let (sender, receiver) = oneshot::channel();
-                self.announcements.insert(id, receiver);
+                self.deferred_messages.insert(id, receiver);
                 Some(sender)
             }
             _ => None,
@@ -179,7 +183,7 @@ impl Hooks for WorkerHooks {
             let hook_result = hook_result(&event, conclusion, now);
             match announcement.filter(|_| hook_result.refusal().is_none()) {
                 Some(sender) => _ = sender.send(deferred),
-                None => _ = announce(deferred).await,
+                None => _ = publish_deferred(deferred).await,
             }
             // The worker may have ended.
             let _ = hook_results.send((ticket, hook_result)).await;
@@ -188,22 +192,23 @@ impl Hooks for WorkerHooks {
     }
 
     fn announce(&mut self, id: ConnectionId, is_accepted: bool) -> bool {
-        let messages = self.announcements.remove(&id).and_then(|mut it| it.try_recv().ok());
+        let messages = self.deferred_messages.remove(&id).and_then(|mut it| it.try_recv().ok());
         let Some(messages) = messages.filter(|it| is_accepted && !it.is_empty()) else {
             return false;
         };
         let hook_results = self.hook_results.clone();
         self.runner.chain.platform.threads.spawn(async move {
-            let _ = hook_results.send((Ticket::Announce(id), announce(messages).await)).await;
+            let _ =
+                hook_results.send((Ticket::Announce(id), publish_deferred(messages).await)).await;
         });
         true
     }
 }
 
-async fn announce(messages: DeferredMessages) -> HookResult {
+async fn publish_deferred(messages: DeferredMessages) -> HookResult {
     for (extension, publications) in messages {
-        if !extension.announce(publications).await {
-            return stopped(extension.name(), Hook::Connect, Outcome::Unavailable);
+        if !extension.publish_deferred(publications).await {
+            return stopped_result(extension.name(), Hook::Connect, Outcome::Unavailable);
         }
     }
     HookResult::Pass
@@ -216,22 +221,26 @@ impl fmt::Debug for WorkerHooks {
 }
 
 impl Chain {
-    fn sees(&self, topic: &str) -> bool {
-        self.extensions.iter().any(|it| it.has(Hook::Publish) && it.setup.sees(topic))
+    fn matches_topic(&self, topic: &str) -> bool {
+        self.extensions.iter().any(|it| it.has_hook(Hook::Publish) && it.setup.matches_topic(topic))
     }
 }
 
 /// Builds a batch's validator, which runs schemas and then extensions, for threads that may block.
-pub(super) fn evaluate(mut schemas: Option<Box<dyn Gate>>, chain: Option<Chain>) -> Validator {
+pub(super) fn build_validator(
+    mut schemas: Option<Box<dyn Gate>>,
+    chain: Option<Chain>,
+) -> Validator {
     let mut runner = chain.map(|chain| Runner::new(chain, 0));
     Box::new(move |arrival, stamp| {
         let decision = schemas.as_mut().and_then(|schemas| schemas.decide(arrival));
         let ask = |publish: &Publish<'_>| {
-            let Some(runner) = runner.as_mut().filter(|it| it.chain.sees(publish.topic)) else {
+            let Some(runner) = runner.as_mut().filter(|it| it.chain.matches_topic(publish.topic))
+            else {
                 return HookResult::Pass;
             };
             let event = &mut runner.event;
-            fill(event, HookEvent::Publish(publish));
+            set_event_fields(event, HookEvent::Publish(publish));
             event.set(Field::ClientId, Some(arrival.client_id));
             event.set(Field::Username, arrival.username);
             let author = stamp.feed.as_deref().and_then(|feed| feed.strip_prefix(PREFIX));
@@ -246,10 +255,12 @@ pub(super) fn evaluate(mut schemas: Option<Box<dyn Gate>>, chain: Option<Chain>)
             };
             block_on(runner.run(arrival.now))
         };
-        let hook_result = Decision::outcome(decision.as_deref(), arrival.now, arrival.publish, ask);
+        let hook_result =
+            Decision::with_validated(decision.as_deref(), arrival.now, arrival.publish, ask);
         let hook_result = hook_result.unwrap_or(HookResult::Pass);
-        let decision = Decision::ruled(decision, hook_result, arrival, schemas.as_mut())?;
-        schemas.iter_mut().for_each(|schemas| schemas.note_copies(&decision.also));
+        let decision =
+            Decision::with_hook_result(decision, hook_result, arrival, schemas.as_mut())?;
+        schemas.iter_mut().for_each(|schemas| schemas.note_copies(&decision.extras));
         Some(decision)
     })
 }

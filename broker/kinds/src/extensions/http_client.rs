@@ -7,7 +7,7 @@ use broker_config::{ExtensionSpec, RemoteTls};
 use broker_extension::{BODY_BYTES_MAX, Request, Response, Server};
 use broker_process::poison_free_lock::lock;
 use broker_remote::failure::Result;
-use broker_remote::http_client::{Connection, speak};
+use broker_remote::http_client::{Connection, start_http1};
 use broker_remote::{Failure, Pool, Protocol, connect};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::header::{HOST, HeaderValue, USER_AGENT};
@@ -47,7 +47,7 @@ impl Protocol for Origin {
 
     async fn connect(&self) -> Result<Connection> {
         let Server { has_tls, host, port, .. } = &self.server;
-        Ok(speak(connect((host, *port), has_tls.then_some(&self.tls)).await?).await?)
+        Ok(start_http1(connect((host, *port), has_tls.then_some(&self.tls)).await?).await?)
     }
 
     async fn exchange(&self, (sender, _): &mut Connection, asked: &Request) -> Result<Response> {

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::chain::Chain;
 use super::extension::Extension;
 use super::memory_budget::fixed_bytes;
-use super::shared_runtime::{Instances, Platform, instances};
+use super::shared_runtime::{Instances, Platform, instance_limits};
 use super::{ActiveExtensions, ExtensionEnv, files, timer_event_hooks};
 
 /// The interval for rereading secrets, and the initial backoff after a load failure.
@@ -43,7 +43,7 @@ pub(super) struct Entry {
     pub(super) version: String,
     /// The serial of the policy that introduced this version.
     pub(super) since: u64,
-    pub(super) journal: Arc<SharedState>,
+    pub(super) shared_state: Arc<SharedState>,
     /// With a `problem`: the previous version, a failing placeholder, or none while files are
     /// missing.
     pub(super) running: Option<Running>,
@@ -69,7 +69,7 @@ struct Loader {
     /// The failure count and next retry time of each failed version.
     retries: BTreeMap<String, (u32, Instant)>,
     /// The memory for the code and store of each running extension, by name.
-    fixed: BTreeMap<String, usize>,
+    fixed_bytes: BTreeMap<String, usize>,
 }
 
 fn records_in(policy: &Policy) -> impl Iterator<Item = &Record> {
@@ -78,14 +78,14 @@ fn records_in(policy: &Policy) -> impl Iterator<Item = &Record> {
 
 impl Loaded {
     /// Whether the policy has the same records. Cheap enough for a worker: it compares no bodies.
-    fn is_of(&self, policy: &Policy) -> bool {
+    fn matches_policy(&self, policy: &Policy) -> bool {
         let known = self.entries.iter().map(|entry| Arc::as_ptr(&entry.record));
         records_in(policy).map(std::ptr::from_ref).eq(known)
     }
 
     /// Whether these are the extensions of the policy, or of a later one.
-    pub fn covers(&self, policy: &Policy) -> bool {
-        self.serial > policy.serial() || self.is_of(policy)
+    pub fn is_current_for(&self, policy: &Policy) -> bool {
+        self.serial > policy.serial() || self.matches_policy(policy)
     }
 }
 
@@ -103,8 +103,8 @@ impl Entry {
 
 impl ActiveExtensions {
     /// Loads the records whenever they change, until it is dropped. A task of the main thread.
-    pub async fn follow(self, site: ExtensionEnv) {
-        let mut policies = site.meta.policy();
+    pub async fn load_on_change(self, site: ExtensionEnv) {
+        let mut policies = site.raft.policy();
         if policies.wait_for(|it| records_in(&it.policy).next().is_some()).await.is_err() {
             return std::future::pending().await;
         }
@@ -113,15 +113,16 @@ impl ActiveExtensions {
             // Returning stops the broker, which could not enforce its extensions.
             Err(error) => return tracing::error!(%error, "cannot start the extension threads"),
         };
-        let mut loader = Loader { platform, retries: BTreeMap::new(), fixed: BTreeMap::new() };
+        let mut loader =
+            Loader { platform, retries: BTreeMap::new(), fixed_bytes: BTreeMap::new() };
         loop {
             let (policy, before) =
                 (Arc::clone(&policies.borrow_and_update().policy), self.current());
-            if let Some(next) = loader.next(&before, &policy).await {
+            if let Some(next) = loader.reload(&before, &policy).await {
                 self.loaded.send_replace(Arc::new(next));
             }
             drop((policy, before));
-            let changed = policies.wait_for(|it| !self.current().is_of(&it.policy));
+            let changed = policies.wait_for(|it| !self.current().matches_policy(&it.policy));
             if timeout(TICK, changed).await.is_ok_and(|result| result.is_err()) {
                 return std::future::pending().await;
             }
@@ -131,8 +132,8 @@ impl ActiveExtensions {
 
 impl Loader {
     /// `None` if nothing has changed.
-    async fn next(&mut self, before: &Loaded, policy: &Arc<Policy>) -> Option<Loaded> {
-        self.fixed.retain(|name, _| {
+    async fn reload(&mut self, before: &Loaded, policy: &Arc<Policy>) -> Option<Loaded> {
+        self.fixed_bytes.retain(|name, _| {
             policy.records().get(&RecordKey::of::<ExtensionRecord>(name)).is_some()
         });
         let mut entries = Vec::new();
@@ -147,17 +148,19 @@ impl Loader {
                     name: opaque.name.clone(),
                     version: Digest::of(opaque.body.as_bytes()).to_string(),
                     since: policy.serial(),
-                    journal: earlier.map(|it| Arc::clone(&it.journal)).unwrap_or_default(),
+                    shared_state: earlier
+                        .map(|it| Arc::clone(&it.shared_state))
+                        .unwrap_or_default(),
                     running: earlier.and_then(|it| it.running.clone()),
                     problem: Some("not started yet".to_owned()),
                 },
             };
             let is_new = earlier.is_none_or(|earlier| earlier.record != entry.record);
-            self.renew(&mut entry, is_new, opaque, policy).await;
+            self.refresh_entry(&mut entry, is_new, opaque, policy).await;
             entries.push(entry);
         }
         self.retries.retain(|version, _| entries.iter().any(|entry| entry.version == *version));
-        self.platform.memory.set_fixed(self.fixed.values().sum());
+        self.platform.memory.set_fixed_bytes(self.fixed_bytes.values().sum());
         let mut pairs = entries.iter().zip(&before.entries);
         if entries.len() == before.entries.len() && pairs.all(|(new, old)| new.is_same(old)) {
             return None;
@@ -171,14 +174,14 @@ impl Loader {
     }
 
     /// Starts the entry's version if it does not run, or if its secrets have changed.
-    async fn renew(
+    async fn refresh_entry(
         &mut self,
         entry: &mut Entry,
         is_new: bool,
         opaque: &Opaque,
         policy: &Arc<Policy>,
     ) {
-        entry.extension().inspect(|it| it.tidy());
+        entry.extension().inspect(|it| it.clean_up());
         let runs = entry.extension().filter(|_| entry.problem.is_none());
         let (failures, due) = self.retries.get(&entry.version).copied().unzip();
         if runs.is_some_and(|it| it.setup.spec.secrets.is_empty()) || due > Some(Instant::now()) {
@@ -190,9 +193,9 @@ impl Loader {
             Ok(Some(extension)) => {
                 tracing::info!(extension = entry.name, "extension started");
                 self.retries.remove(&entry.version);
-                self.fixed.extend(record.map(|it| (entry.name.clone(), fixed_bytes(&it))));
-                Hook::ALL.iter().for_each(|hook| entry.journal.recover(*hook));
-                return (entry.running, entry.problem) = (Some(running(extension)), None);
+                self.fixed_bytes.extend(record.map(|it| (entry.name.clone(), fixed_bytes(&it))));
+                Hook::ALL.iter().for_each(|hook| entry.shared_state.reset_breaker(*hook));
+                return (entry.running, entry.problem) = (Some(start_background(extension)), None);
             }
             Err(LoadError::Files(why)) => (why, true),
             Err(LoadError::Module(why)) => {
@@ -202,14 +205,14 @@ impl Loader {
             }
         };
         // A serving broker keeps its state. A starting one cannot know what was active before.
-        let site = &self.platform.site;
+        let site = &self.platform.env;
         let is_awaited = may_wait && site.config.cluster.is_some() && site.gate.is_open();
         let effect = match entry.extension().map(|it| it.program.is_some()) {
             Some(true) => "the previous version stays active",
             None if is_awaited => "it is not active yet",
             _ => {
                 if is_new || entry.running.is_none() {
-                    entry.running = Some(running(self.stand_in(entry, record)));
+                    entry.running = Some(start_background(self.placeholder(entry, record)));
                 }
                 "its hooks fail until it loads"
             }
@@ -239,22 +242,25 @@ impl Loader {
                 "the operator has no valid module yet: see the MqttExtension's status".into(),
             ));
         }
-        let others =
-            self.fixed.iter().filter(|(name, _)| **name != entry.name).map(|(_, bytes)| bytes);
+        let others = self
+            .fixed_bytes
+            .iter()
+            .filter(|(name, _)| **name != entry.name)
+            .map(|(_, bytes)| bytes);
         self.platform
             .memory
-            .check_fixed(others.sum::<usize>() + fixed_bytes(record))
+            .check_fixed_bytes(others.sum::<usize>() + fixed_bytes(record))
             .map_err(LoadError::Module)?;
-        let (threads, site, asked) = (&self.platform.threads, &self.platform.site, spec.clone());
+        let (threads, site, asked) = (&self.platform.threads, &self.platform.env, spec.clone());
         let lost = |error: tokio::task::JoinError| LoadError::Module(error.to_string());
-        let secrets = spawn_blocking(move || files::secrets(&asked)).await.map_err(lost)?;
+        let secrets = spawn_blocking(move || files::read_secrets(&asked)).await.map_err(lost)?;
         let secrets = secrets.map_err(LoadError::Files)?;
         let before = entry.extension();
         if entry.problem.is_none() && before.is_some_and(|it| it.setup.secrets == secrets) {
             return Ok(None);
         }
         let count =
-            instances(&spec.limits, site.workers, site.budget).map_err(LoadError::Module)?;
+            instance_limits(&spec.limits, site.workers, site.budget).map_err(LoadError::Module)?;
         let known = before.and_then(|it| it.program.clone()).filter(|(_, it)| *it == module.sha256);
         let program: Arc<dyn Program> = match known {
             Some((program, _)) => program,
@@ -271,7 +277,7 @@ impl Loader {
     }
 
     /// A placeholder whose hooks all fail. If the record is unreadable, it rejects all messages.
-    fn stand_in(&self, entry: &Entry, record: Option<ExtensionRecord>) -> Arc<Extension> {
+    fn placeholder(&self, entry: &Entry, record: Option<ExtensionRecord>) -> Arc<Extension> {
         let (spec, hooks) = match record {
             Some(record) => (record.spec, record.module.known_hooks()),
             None => {
@@ -287,14 +293,14 @@ impl Loader {
         Setup {
             spec,
             secrets: BTreeMap::new(),
-            journal: Arc::clone(&entry.journal),
-            outside: Arc::clone(&self.platform) as _,
+            shared_state: Arc::clone(&entry.shared_state),
+            env: Arc::clone(&self.platform) as _,
             limits: self.platform.limits(),
         }
     }
 }
 
-fn running(extension: Arc<Extension>) -> Running {
+fn start_background(extension: Arc<Extension>) -> Running {
     // If it failed to load, its events stay queued or go to another broker.
     let background = extension
         .program

@@ -50,7 +50,7 @@ impl MemoryBudget {
     }
 
     /// Checks that code and stores of this total size fit. A store rarely reaches its limit.
-    pub(super) fn check_fixed(&self, bytes: usize) -> Result<(), String> {
+    pub(super) fn check_fixed_bytes(&self, bytes: usize) -> Result<(), String> {
         if bytes <= 2 * self.part {
             return Ok(());
         }
@@ -61,7 +61,7 @@ impl MemoryBudget {
         ))
     }
 
-    pub(super) fn set_fixed(&self, bytes: usize) {
+    pub(super) fn set_fixed_bytes(&self, bytes: usize) {
         self.fixed.store(bytes, Relaxed);
     }
 
@@ -101,7 +101,7 @@ impl MemoryBudget {
     }
 
     /// Whether idle instances should make room for those of other extensions.
-    pub(super) fn is_short(&self) -> bool {
+    pub(super) fn is_under_pressure(&self) -> bool {
         self.cached.load(Relaxed) > self.cache_bytes() / 2
     }
 }
@@ -113,10 +113,10 @@ fn calls_and_cached_instances_of_all_extensions_share_half_of_the_memory() {
     let calls = [true, true, true, false, false, false]
         .map(|is_failing| budget.reserve(16 << 20, is_failing).now_or_never());
     assert_eq!(calls.each_ref().map(Option::is_some), [true, true, false, true, true, false]);
-    budget.set_fixed(30 << 20);
+    budget.set_fixed_bytes(30 << 20);
     let mut charges = [(); 3].map(|()| budget.new_charge());
     assert_eq!(charges.each_mut().map(|it| budget.charge(it, 16 << 20)), [true, true, false]);
-    assert!(budget.is_short() && budget.check_fixed(129 << 20).is_err());
+    assert!(budget.is_under_pressure() && budget.check_fixed_bytes(129 << 20).is_err());
     drop(charges);
-    assert!(!budget.is_short());
+    assert!(!budget.is_under_pressure());
 }

@@ -33,7 +33,7 @@ use tokio::sync::{Mutex, mpsc, oneshot, watch};
 
 pub use chain::Conclusion;
 pub use extension::Outcome;
-pub use hook_result::refusal;
+pub use hook_result::rejection_reason;
 pub use loader::Loaded;
 pub use shared_runtime::ExtensionEnv;
 
@@ -73,7 +73,7 @@ impl ActiveExtensions {
     }
 
     /// Waits until there is an extension.
-    pub async fn any(&self) {
+    pub async fn wait_for_any(&self) {
         let _ = self.watch().wait_for(|loaded| !loaded.entries.is_empty()).await;
     }
 
@@ -86,29 +86,34 @@ impl ActiveExtensions {
     }
 
     /// Calls all extensions in order, or `only` one, on the `extension` threads.
-    pub async fn ask(&self, only: Option<&str>, event: Box<Event>) -> (Box<Event>, Conclusion) {
+    pub async fn call_hooks(
+        &self,
+        only: Option<&str>,
+        event: Box<Event>,
+    ) -> (Box<Event>, Conclusion) {
         match &self.current().chain {
-            Some(chain) => chain.only(only).ask(event).await,
+            Some(chain) => chain.narrow_to(only).call_all(event).await,
             None => (event, None),
         }
     }
 
     /// Adds the extensions after the schemas, for messages that do not enter through a worker.
-    pub fn after(
+    pub fn chain_after(
         &self,
         schemas: impl Fn() -> Result<Option<Box<dyn Gate>>, FeedError> + Send + Sync + 'static,
-        meta: &RaftGroup,
+        raft: &RaftGroup,
     ) -> ValidatorFactory {
-        let (loaded, policies) = (self.watch(), meta.policy());
+        let (loaded, policies) = (self.watch(), raft.policy());
         Arc::new(move || {
             let policy = Arc::clone(&policies.borrow().policy);
             let current = Arc::clone(&loaded.borrow());
-            if !current.covers(&policy) {
+            if !current.is_current_for(&policy) {
                 return Err(FeedError::Compiling);
             }
             let schemas = schemas()?;
-            let chain = current.chain.clone().filter(|chain| chain.has(Hook::Publish));
-            Ok((schemas.is_some() || chain.is_some()).then(|| hooks::evaluate(schemas, chain)))
+            let chain = current.chain.clone().filter(|chain| chain.has_hook(Hook::Publish));
+            Ok((schemas.is_some() || chain.is_some())
+                .then(|| hooks::build_validator(schemas, chain)))
         })
     }
 }

@@ -29,19 +29,19 @@ struct CallMessages {
     setup: Arc<Setup>,
     publications: Vec<Publication>,
     done: oneshot::Sender<Result<(), PublishError>>,
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 pub(super) struct PublishQueue {
-    parcels: mpsc::Sender<CallMessages>,
-    room: Arc<Semaphore>,
+    sender: mpsc::Sender<CallMessages>,
+    capacity: Arc<Semaphore>,
 }
 
 impl PublishQueue {
     pub(super) fn start(threads: &Handle, feeds: Feeds) -> Self {
-        let (parcels, queue) = mpsc::channel(PARCELS_MAX);
+        let (sender, queue) = mpsc::channel(PARCELS_MAX);
         threads.spawn(run(feeds, queue));
-        Self { parcels, room: Arc::new(Semaphore::new(BYTES_MAX)) }
+        Self { sender, capacity: Arc::new(Semaphore::new(BYTES_MAX)) }
     }
 
     /// Queues the messages of a call. It waits for their commit if one has QoS 1 or 2, or if they
@@ -56,10 +56,11 @@ impl PublishQueue {
         let bytes: usize = publications.iter().map(|it| it.message.bytes()).sum();
         let is_awaited = matches!(hook, Hook::Connect | Hook::Disconnect)
             || publications.iter().any(|it| it.message.qos().as_u8() > 0);
-        let room = Arc::clone(&self.room).acquire_many_owned(bytes.min(BYTES_MAX) as u32).await;
+        let room = Arc::clone(&self.capacity).acquire_many_owned(bytes.min(BYTES_MAX) as u32).await;
         let (setup, (done, result)) = (Arc::clone(setup), oneshot::channel());
-        let parcel = CallMessages { setup, publications, done, _room: room.map_err(|_| ended())? };
-        self.parcels.send(parcel).await.map_err(|_| ended())?;
+        let parcel =
+            CallMessages { setup, publications, done, _permit: room.map_err(|_| ended())? };
+        self.sender.send(parcel).await.map_err(|_| ended())?;
         if is_awaited { result.await.map_err(|_| ended())? } else { Ok(()) }
     }
 }
@@ -85,11 +86,11 @@ async fn run(feeds: Feeds, mut queue: mpsc::Receiver<CallMessages>) {
                     Err(error) => (error.to_string().into(), true),
                 };
                 let topic = publication.message.topic();
-                let why = why.at(format_args!("cannot publish to {topic:?}"));
+                let why = why.prefixed_with(format_args!("cannot publish to {topic:?}"));
                 Some(PublishError { why, is_transient })
             });
             if let Err(Err(unheard)) = done.send(refusals.last().map_or(Ok(()), Err)) {
-                setup.hint(unheard.why);
+                setup.log_hint(unheard.why);
             }
         }
     }

@@ -40,7 +40,7 @@ pub struct ExtensionEnv {
     /// The broker's clock.
     pub clock: Clock,
     /// The Raft group.
-    pub meta: RaftGroup,
+    pub raft: RaftGroup,
     /// The integration queues.
     pub feeds: Feeds,
     /// Open while the broker accepts clients.
@@ -48,13 +48,13 @@ pub struct ExtensionEnv {
 }
 
 pub(super) struct Platform {
-    pub(super) site: ExtensionEnv,
+    pub(super) env: ExtensionEnv,
     pub(super) threads: Handle,
-    pub(super) outlet: PublishQueue,
+    pub(super) publish_queue: PublishQueue,
     pub(super) memory: MemoryBudget,
     pub(super) disconnects: mpsc::Sender<Disconnection>,
     /// Serialises dry runs, because each needs its own instance and thread.
-    pub(super) trials: Arc<Mutex<()>>,
+    pub(super) dry_run_lock: Arc<Mutex<()>>,
     retained: Arc<RetainedStore>,
     state: Arc<ReplicatedState>,
     /// The last time that a guest has read.
@@ -64,27 +64,27 @@ pub(super) struct Platform {
 impl Platform {
     /// Starts the threads. They end with the process.
     pub(super) fn start(
-        site: ExtensionEnv,
+        env: ExtensionEnv,
         disconnects: mpsc::Sender<Disconnection>,
     ) -> io::Result<Self> {
         let runtime = Builder::new_multi_thread()
-            .worker_threads((site.workers / 2).clamp(1, THREADS_MAX))
+            .worker_threads((env.workers / 2).clamp(1, THREADS_MAX))
             .thread_name("extension")
             // Schema validation of extension messages runs on these threads.
             .thread_stack_size(STACK_BYTES)
             .enable_all()
             .build()?;
         let threads = Box::leak(Box::new(runtime)).handle().clone();
-        let outlet = PublishQueue::start(&threads, site.feeds.clone());
-        let (state, last_ns) = (site.meta.state(), AtomicU64::new(0));
-        let (retained, trials) = (site.meta.retained(), Arc::default());
+        let publish_queue = PublishQueue::start(&threads, env.feeds.clone());
+        let (state, last_ns) = (env.raft.state(), AtomicU64::new(0));
+        let (retained, dry_run_lock) = (env.raft.retained(), Arc::default());
         Ok(Self {
-            memory: MemoryBudget::new(site.budget),
-            site,
+            memory: MemoryBudget::new(env.budget),
+            env,
             threads,
-            outlet,
+            publish_queue,
             disconnects,
-            trials,
+            dry_run_lock,
             retained,
             state,
             last_ns,
@@ -93,7 +93,7 @@ impl Platform {
 
     /// The limits for messages that extensions publish.
     pub(super) fn limits(&self) -> DecodeLimits {
-        let mqtt = &self.site.config.mqtt;
+        let mqtt = &self.env.config.mqtt;
         DecodeLimits {
             packet_bytes_max: mqtt.packet_bytes_max as usize,
             topic_levels_max: mqtt.topic_levels_max as usize,
@@ -114,7 +114,7 @@ pub(super) struct Instances {
 
 /// Allows `limits.concurrency` instances within a quarter of `budget`, and one more per worker
 /// within half of it. Whether the extension loads does not depend on the number of workers.
-pub(super) fn instances(
+pub(super) fn instance_limits(
     limits: &ExtensionLimits,
     workers: usize,
     budget: Option<u64>,
@@ -134,16 +134,16 @@ pub(super) fn instances(
 
 impl HostEnv for Platform {
     fn broker(&self) -> &str {
-        &self.site.name
+        &self.env.name
     }
 
     fn is_leader(&self) -> bool {
-        self.site.meta.leadership().borrow().leader == Some(self.site.meta.node_id())
+        self.env.raft.leadership().borrow().leader == Some(self.env.raft.node_id())
     }
 
     fn now_ns(&self) -> u64 {
         // Guests also measure durations with it, so it must not follow a date that jumps back.
-        let (time, (monotonic, nanos)) = (self.state.time(), self.site.clock.precise_now());
+        let (time, (monotonic, nanos)) = (self.state.time(), self.env.clock.precise_now());
         let millis = time.id_millis(time.at(monotonic)).0;
         let now = millis.saturating_mul(1_000_000).saturating_add(nanos);
         // While drift is corrected, a millisecond repeats.
@@ -158,7 +158,8 @@ impl HostEnv for Platform {
 
     fn retained(&self, topic: &str) -> Option<Vec<u8>> {
         let message = self.retained.message(topic)?;
-        let publish = message.publish().filter(|_| message.expires_at() > self.site.meta.now())?;
+        let publish =
+            message.as_publish().filter(|_| message.expires_at() > self.env.raft.now())?;
         Some(publish.payload.to_vec())
     }
 
@@ -176,7 +177,8 @@ impl HostEnv for Platform {
 
 #[test]
 fn instances_use_at_most_half_of_the_memory_with_any_number_of_workers() {
-    let of = |workers, mib: u64| instances(&ExtensionLimits::DEFAULT, workers, Some(mib << 20));
+    let of =
+        |workers, mib: u64| instance_limits(&ExtensionLimits::DEFAULT, workers, Some(mib << 20));
     for (workers, mib, total, pooled, workers_keep) in [
         (2, 4_096, 10, 8, true),
         (32, 4_096, 40, 8, true),

@@ -29,17 +29,17 @@ fn status(entry: &Entry, enforced: Option<u64>, with_log: bool) -> IntegrationSt
     let tally = ExtensionTally {
         digest: extension.and_then(|it| Some(it.program.as_ref()?.1.clone())).unwrap_or_default(),
         hooks: extension.map(|it| it.hooks.names()).unwrap_or_default(),
-        ..entry.journal.tally(with_log)
+        ..entry.shared_state.stats(with_log)
     };
-    let last_error = entry.journal.last_error();
+    let last_error = entry.shared_state.last_error();
     let pause = last_error.as_ref().filter(|_| tally.is_paused);
     let pause = pause.map(|error| format!("paused after repeated failures: {}", error.message));
     let problem = entry.problem.clone().or(pause);
     let queue = extension.and_then(|it| {
-        let feeds = &it.platform.site.feeds;
-        queue_status(feeds, &feeds.specs(), &it.source())
+        let feeds = &it.platform.env.feeds;
+        queue_status(feeds, &feeds.specs(), &it.provider_name())
     });
-    let lacks_queue = queue.is_none() && extension.is_some_and(|it| it.has(Hook::Event));
+    let lacks_queue = queue.is_none() && extension.is_some_and(|it| it.has_hook(Hook::Event));
     let state = match (extension, &problem) {
         (Some(_), Some(_)) => IntegrationState::Failed,
         (Some(_), None) if enforced >= Some(entry.since) && !lacks_queue => {
@@ -48,7 +48,7 @@ fn status(entry: &Entry, enforced: Option<u64>, with_log: bool) -> IntegrationSt
         _ => IntegrationState::Starting,
     };
     let dead_letters = extension.and_then(|it| {
-        let feeds = &it.platform.site.feeds;
+        let feeds = &it.platform.env.feeds;
         queue_status(feeds, &feeds.specs(), &format!("{EXTENSION_DEAD_PREFIX}{}", it.name()))
     });
     IntegrationStatus {

@@ -23,14 +23,14 @@ const OUTAGE_MAX: Duration = Duration::from_mins(5);
 /// Starts a version's background tasks. Dropping the set stops them.
 pub(super) fn start(extension: &Arc<Extension>) -> JoinSet<()> {
     let (mut tasks, threads) = (JoinSet::new(), &extension.platform.threads);
-    if extension.has(Hook::Timer) {
-        tasks.spawn_on(tick(Arc::clone(extension)), threads);
+    if extension.has_hook(Hook::Timer) {
+        tasks.spawn_on(run_timer(Arc::clone(extension)), threads);
     }
-    if extension.has(Hook::Event) {
+    if extension.has_hook(Hook::Event) {
         let extension = Arc::clone(extension);
         let read = async move {
             loop {
-                extension.platform.site.gate.clone().wait_for(true).await;
+                extension.platform.env.gate.clone().wait_for(true).await;
                 // The queue may not be declared yet, or this broker may be partitioned.
                 let _ = read_events(&extension).await;
                 sleep(RETRY_PAUSE).await;
@@ -41,14 +41,14 @@ pub(super) fn start(extension: &Arc<Extension>) -> JoinSet<()> {
     tasks
 }
 
-async fn tick(extension: Arc<Extension>) {
+async fn run_timer(extension: Arc<Extension>) {
     let seconds = extension.setup.spec.timer_seconds.unwrap_or(TIMER_SECONDS_DEFAULT);
     let period = Duration::from_secs(seconds.into());
     let mut ticks = interval_at(Instant::now() + period, period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
         ticks.tick().await;
-        if extension.platform.site.gate.is_open() {
+        if extension.platform.env.gate.is_open() {
             extension.call(&mut Event::new(Hook::Timer), None, None).await;
         }
     }
@@ -56,12 +56,12 @@ async fn tick(extension: Arc<Extension>) {
 
 /// Events stay in order, so no later one can show whether a failing event is poison.
 async fn read_events(extension: &Arc<Extension>) -> Result<(), FeedError> {
-    let member = extension.platform.site.feeds.join(&extension.source()).await?;
+    let member = extension.platform.env.feeds.join(&extension.provider_name()).await?;
     let mut event = Event::new(Hook::Event);
     loop {
         for Queued { number, stamp, message } in member.read(BATCH.0, BATCH.1).await? {
             let since = Instant::now();
-            while let Some(publish) = message.publish() {
+            while let Some(publish) = message.as_publish() {
                 event.reset(Hook::Event);
                 event.set_message(&publish);
                 event.hops = stamp.hops;
@@ -71,7 +71,7 @@ async fn read_events(extension: &Arc<Extension>) -> Result<(), FeedError> {
                     Outcome::Failed(_) => {
                         let why = extension
                             .setup
-                            .journal
+                            .shared_state
                             .last_error()
                             .map(|it| it.message)
                             .unwrap_or_default();

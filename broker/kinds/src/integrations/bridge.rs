@@ -26,27 +26,27 @@ pub(super) struct BridgeWork(pub(super) Arc<BridgeSpec>);
 impl Work for BridgeWork {
     async fn run(&mut self, context: &Context) -> Result<(), Interruption> {
         let serve = async |member: &Member| self.serve(context, member).await;
-        context.as_member(true, serve).await
+        context.run_as_member(true, serve).await
     }
 }
 
 impl BridgeWork {
     async fn serve(&self, context: &Context, member: &Member) -> Result<(), FeedError> {
-        let Context { site, health, .. } = context;
+        let Context { env, health, .. } = context;
         let letters =
             DeadLetterWriter { key: health.key.clone(), topic: self.0.dead_letter_topic() };
         let status = health.new_bridge_status();
-        let member = site.extensions.for_bridge(member, &site.meta, health.key.feed(), is_hooked);
+        let member = env.extensions.for_bridge(member, &env.raft, health.key.feed(), is_hooked);
         let bridge = Bridge {
             spec: &self.0,
-            host: &site.cluster_name.clone().unwrap_or_else(host_name),
+            host: &env.cluster_name.clone().unwrap_or_else(host_name),
             feed: &health.key.feed(),
-            site: site.feeds.site(),
+            site: env.feeds.site_id(),
             status: &status,
-            now: &|| site.meta.now(),
+            now: &|| env.raft.now(),
             dead_letter: &|queued: &Queued, action: &str, reason: &Sensitive| {
                 let cause = Cause::new(reason, None, Some(action.to_owned()));
-                health.error(cause.redacted(), "a message became a dead letter");
+                health.record_error(cause.redacted(), "a message became a dead letter");
                 let mut written = letters.write(queued, &cause);
                 // A replay passes the hooks again. The announcement keeps what they have masked.
                 if let Some(original) = member.original(queued.number).filter(|_| action == OUT) {
@@ -55,13 +55,13 @@ impl BridgeWork {
                 written
             },
         };
-        let (status, problem) = (bridge.status, health.problem());
+        let (status, problem) = (bridge.status, health.new_problem_slot());
         let mut reporter = Reporter { status, health, problem, last: Report::default() };
         let mut run = std::pin::pin!(broker_bridge::run(bridge, &member, context.stopped()));
         loop {
             match tokio::time::timeout(REPORT_INTERVAL, &mut run).await {
                 Ok(result) => return result,
-                Err(_) => reporter.copy(),
+                Err(_) => reporter.sync_health(),
             }
         }
     }
@@ -81,9 +81,9 @@ struct Reporter<'a> {
 }
 
 impl Reporter<'_> {
-    fn copy(&mut self) {
+    fn sync_health(&mut self) {
         let (report, last) = (self.status.report(), &self.last);
-        self.health.count(|counts| {
+        self.health.update_counts(|counts| {
             counts.received += report.received - last.received;
             counts.delivered += report.sent - last.sent;
             counts.skipped += report.skipped - last.skipped;
@@ -96,7 +96,7 @@ impl Reporter<'_> {
             None => self.problem.clear(),
         }
         if report.connected {
-            self.health.probed();
+            self.health.mark_probed();
         }
         self.last = report;
     }
@@ -104,6 +104,6 @@ impl Reporter<'_> {
 
 impl Drop for Reporter<'_> {
     fn drop(&mut self) {
-        self.copy();
+        self.sync_health();
     }
 }

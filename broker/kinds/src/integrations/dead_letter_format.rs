@@ -16,7 +16,7 @@ use broker_redact::Sensitive;
 use serde::{Deserialize, Serialize};
 
 use super::plan::Key;
-use crate::queue_consumer::{loop_guard, seconds};
+use crate::queue_consumer::{loop_guard, unix_seconds};
 
 /// The note in the stamp of an announcement.
 const ANNOUNCEMENT: &str = "dead-letter";
@@ -56,7 +56,7 @@ impl Cause {
         }
     }
 
-    fn of(kept: &Queued) -> Self {
+    fn from_dead_letter(kept: &Queued) -> Self {
         kept.stamp
             .note
             .as_ref()
@@ -82,23 +82,28 @@ impl DeadLetterWriter {
     pub(super) fn write(&self, queued: &Queued, cause: &Cause) -> Vec<Publication> {
         let Queued { stamp, message, .. } = queued;
         let kept = Publication {
-            feed: Some(self.key.dead_feed()),
+            feed: Some(self.key.dead_letter_feed()),
             stamp: Stamp { note: serde_json::to_string(cause).ok(), ..stamp.clone() },
             message: message.clone(),
         };
-        let original = message.publish().filter(|_| !is_announcement(stamp));
-        let announcement = original.and_then(|original| self.announce(stamp, original, cause));
+        let original = message.as_publish().filter(|_| !is_announcement(stamp));
+        let announcement = original.and_then(|original| self.announcement(stamp, original, cause));
         std::iter::once(kept).chain(announcement).collect()
     }
 
     /// Whether the message announces one of these dead letters.
-    pub(super) fn is_own(&self, stamp: &Stamp) -> bool {
+    pub(super) fn is_own_announcement(&self, stamp: &Stamp) -> bool {
         is_announcement(stamp) && stamp.feed == Some(self.key.feed())
     }
 
-    fn announce(&self, stamp: &Stamp, original: Publish<'_>, cause: &Cause) -> Option<Publication> {
+    fn announcement(
+        &self,
+        stamp: &Stamp,
+        original: Publish<'_>,
+        cause: &Cause,
+    ) -> Option<Publication> {
         let (id, timestamp) =
-            (stamp.id.to_string(), wall_clock::of(stamp.received_at.0).to_string());
+            (stamp.id.to_string(), wall_clock::to_unix_ms(stamp.received_at.0).to_string());
         let action = cause.action.map(|action| action.to_string());
         let mut pairs = vec![
             ("reason", cause.reason.as_str()),
@@ -119,7 +124,7 @@ impl DeadLetterWriter {
         let publish = Publish { topic, qos, retain: false, properties, ..original };
         Some(Publication {
             feed: None,
-            stamp: Stamp { note: Some(ANNOUNCEMENT.to_owned()), ..self.key.stamp_after(stamp) },
+            stamp: Stamp { note: Some(ANNOUNCEMENT.to_owned()), ..self.key.derived_stamp(stamp) },
             message: Message::new(&publish, Millis::NEVER).ok()?,
         })
     }
@@ -131,13 +136,13 @@ pub(super) fn is_announcement(stamp: &Stamp) -> bool {
 
 /// Requeues a dead letter for its integration, with the same ID.
 pub(super) fn replay(key: &Key, kept: &Queued) -> Publication {
-    let stamp = Stamp { note: Cause::of(kept).note, hops: 0, ..kept.stamp.clone() };
+    let stamp = Stamp { note: Cause::from_dead_letter(kept).note, hops: 0, ..kept.stamp.clone() };
     Publication { feed: Some(key.feed()), stamp, message: kept.message.clone() }
 }
 
 /// Whether an extension's dead letter has failed in the `deliver` hook.
-pub(super) fn is_delivery(kept: &Queued) -> bool {
-    Cause::of(kept).note == Some(broker_extension::Hook::Deliver.to_string())
+pub(super) fn is_deliver_failure(kept: &Queued) -> bool {
+    Cause::from_dead_letter(kept).note == Some(broker_extension::Hook::Deliver.to_string())
 }
 
 /// The publications that replay an extension's dead letters, and the index of each letter's
@@ -145,7 +150,7 @@ pub(super) fn is_delivery(kept: &Queued) -> bool {
 pub(super) fn replay_hooks(key: &Key, letters: &[Queued]) -> (Vec<Publication>, Vec<usize>) {
     let (mut publications, mut repeats, mut places) = (Vec::new(), HashMap::new(), HashMap::new());
     let places = Vec::from_iter(letters.iter().map(|kept| {
-        let is_copy = is_delivery(kept) && !Cause::of(kept).is_shared;
+        let is_copy = is_deliver_failure(kept) && !Cause::from_dead_letter(kept).is_shared;
         let (recipient, frame) = (is_copy.then_some(&kept.stamp.client_id), kept.message.frame());
         let repeat = repeats.entry((recipient, frame)).or_insert(0);
         *repeat += 1;
@@ -163,26 +168,26 @@ fn replay_hook(key: &Key, kept: &Queued) -> Publication {
     let Queued { stamp, message, .. } = kept;
     let feed = message.topic().starts_with(EVENTS_PREFIX).then(|| key.feed());
     let live = message
-        .publish()
+        .as_publish()
         .and_then(|it| Message::new(&Publish { retain: false, ..it }, message.expires_at()).ok());
-    let stamp = match is_delivery(kept) {
+    let stamp = match is_deliver_failure(kept) {
         // Its stamp names the recipient.
         true => Stamp::of(stamp.received_at, &key.name, None),
         false => Stamp { id: 0, note: None, ..stamp.clone() },
     };
-    let stamp = Stamp { feed: Some(key.dead_feed()), ..stamp };
+    let stamp = Stamp { feed: Some(key.dead_letter_feed()), ..stamp };
     Publication { feed, stamp, message: live.unwrap_or_else(|| message.clone()) }
 }
 
 /// Converts a dead letter to its admin API form.
 pub(super) fn describe(kept: &Queued) -> DeadLetter {
-    let Cause { reason, action, .. } = Cause::of(kept);
-    let payload = kept.message.publish().map(|publish| publish.payload).unwrap_or_default();
+    let Cause { reason, action, .. } = Cause::from_dead_letter(kept);
+    let payload = kept.message.as_publish().map(|publish| publish.payload).unwrap_or_default();
     DeadLetter {
         id: kept.stamp.id,
         topic: kept.message.topic().to_owned(),
         client_id: kept.stamp.client_id.clone(),
-        published_at: seconds(kept.stamp.received_at),
+        published_at: unix_seconds(kept.stamp.received_at),
         action,
         reason,
         payload: String::from_utf8_lossy(&payload[..payload.len().min(PREVIEW_BYTES)]).into_owned(),

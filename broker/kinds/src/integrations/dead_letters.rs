@@ -52,7 +52,7 @@ impl Integrations {
         request: &DeadLetterRequest,
     ) -> Result<DeadLetterList, DeadLetterError> {
         let (key, total) = self.find(request.kind, &request.name)?;
-        let letters = self.oldest(&key, request.limit, dead_letter_format::describe).await?;
+        let letters = self.read_oldest(&key, request.limit, dead_letter_format::describe).await?;
         Ok(DeadLetterList { total, letters })
     }
 
@@ -63,13 +63,13 @@ impl Integrations {
         limit: usize,
     ) -> Result<Listing<NumberedDeadLetter>, DeadLetterError> {
         let (key, _) = self.find(query.kind, &query.name)?;
-        let page = self.page(&key, query.after, limit as u64).await?;
+        let page = self.read_page(&key, query.after, limit as u64).await?;
         let last = page.last().map_or(query.after, |it| it.number);
         let describe = |it: &Queued| NumberedDeadLetter {
             number: it.number,
             letter: dead_letter_format::describe(it),
         };
-        let more = !self.page(&key, last, 1).await?.is_empty();
+        let more = !self.read_page(&key, last, 1).await?.is_empty();
         Ok(Listing { items: page.iter().map(describe).collect(), more })
     }
 
@@ -79,12 +79,12 @@ impl Integrations {
         name: &DeadLetterName,
     ) -> Result<Option<Queued>, DeadLetterError> {
         let (key, _) = self.find(name.kind, &name.name)?;
-        let next = self.page(&key, name.number.saturating_sub(1), 1).await?.pop();
+        let next = self.read_page(&key, name.number.saturating_sub(1), 1).await?.pop();
         Ok(next.filter(|it| it.number == name.number))
     }
 
     /// Replays or discards one dead letter.
-    pub async fn dispose_one(
+    pub async fn replay_or_discard_one(
         &self,
         name: &DeadLetterName,
         disposal: Disposal,
@@ -92,12 +92,13 @@ impl Integrations {
         let Some(letter) = self.dead_letter(name).await? else {
             return Ok(DeadLettersTaken::default());
         };
-        let taken = self.take_page(&Key::new(name.kind, &name.name), &[letter], disposal).await?;
+        let taken =
+            self.consume_page(&Key::new(name.kind, &name.name), &[letter], disposal).await?;
         Ok(DeadLettersTaken { taken, remaining: 1 - taken })
     }
 
     /// Reads the oldest dead letters or flagged messages.
-    pub(super) async fn oldest<T>(
+    pub(super) async fn read_oldest<T>(
         &self,
         key: &Key,
         limit: Option<u64>,
@@ -106,7 +107,7 @@ impl Integrations {
         let limit = limit.unwrap_or(LIST_DEFAULT).min(PAGE_MAX);
         let (mut letters, mut after, started) = (Vec::new(), 0, Instant::now());
         while (letters.len() as u64) < limit && started.elapsed() < STEPS_TIMEOUT {
-            let page = self.page(key, after, limit - letters.len() as u64).await?;
+            let page = self.read_page(key, after, limit - letters.len() as u64).await?;
             let Some(last) = page.last() else { break };
             after = last.number;
             letters.extend(page.iter().map(describe));
@@ -115,17 +116,17 @@ impl Integrations {
     }
 
     /// Processes only existing dead letters, so one that fails again is not replayed twice.
-    pub async fn dispose(
+    pub async fn replay_or_discard(
         &self,
         request: &DeadLetterRequest,
         disposal: Disposal,
     ) -> Result<DeadLettersTaken, DeadLetterError> {
         let (key, total) = self.find(request.kind, &request.name)?;
-        Ok(self.take(&key, request.limit.unwrap_or(total).min(total), disposal).await?)
+        Ok(self.consume_oldest(&key, request.limit.unwrap_or(total).min(total), disposal).await?)
     }
 
     /// Replays or discards the given number of oldest messages.
-    pub(super) async fn take(
+    pub(super) async fn consume_oldest(
         &self,
         key: &Key,
         mut remaining: u64,
@@ -133,12 +134,12 @@ impl Integrations {
     ) -> Result<DeadLettersTaken, FeedError> {
         let (mut taken, mut after, started) = (0, 0, Instant::now());
         while remaining > 0 && started.elapsed() < STEPS_TIMEOUT {
-            let page = self.page(key, after, remaining).await?;
+            let page = self.read_page(key, after, remaining).await?;
             let Some(last) = page.last() else {
                 return Ok(DeadLettersTaken { taken, remaining: 0 });
             };
             after = last.number;
-            let count = self.take_page(key, &page, disposal).await?;
+            let count = self.consume_page(key, &page, disposal).await?;
             (taken, remaining) = (taken + count, remaining - count);
             if count < page.len() as u64 {
                 break;
@@ -148,7 +149,7 @@ impl Integrations {
     }
 
     /// Returns how many of these dead letters were replayed or discarded.
-    async fn take_page(
+    async fn consume_page(
         &self,
         key: &Key,
         page: &[Queued],
@@ -158,7 +159,7 @@ impl Integrations {
             Disposal::Replay => self.replay(key, page).await?,
             Disposal::Discard => page.iter().map(|kept| kept.number).collect(),
         };
-        self.site.feeds.remove(&key.dead_feed(), &numbers).await?;
+        self.env.feeds.remove(&key.dead_letter_feed(), &numbers).await?;
         Ok(numbers.len() as u64)
     }
 
@@ -167,9 +168,8 @@ impl Integrations {
         if key.kind == IntegrationKind::Extension {
             return self.replay_hooks(key, page).await;
         }
-        let mut queue =
-            super::queue_status(&self.site.feeds, &self.site.feeds.specs(), &key.feed())
-                .ok_or(FeedError::Lost)?;
+        let mut queue = super::queue_status(&self.env.feeds, &self.env.feeds.specs(), &key.feed())
+            .ok_or(FeedError::Lost)?;
         let fitting =
             page.iter().map(|kept| dead_letter_format::replay(key, kept)).take_while(|letter| {
                 queue.messages += 1;
@@ -180,7 +180,7 @@ impl Integrations {
                     || queue.messages <= queue.messages_max && queue.bytes <= queue.bytes_max
             });
         let fitting: Vec<_> = fitting.collect();
-        Ok(accepted(page, self.site.feeds.publish(&fitting).await?))
+        Ok(committed_numbers(page, self.env.feeds.publish(&fitting).await?))
     }
 
     /// Publishes an extension's dead letters again.
@@ -189,15 +189,15 @@ impl Integrations {
         for is_delivery in [false, true] {
             let part = Vec::from_iter(
                 page.iter()
-                    .filter(|it| dead_letter_format::is_delivery(it) == is_delivery)
+                    .filter(|it| dead_letter_format::is_deliver_failure(it) == is_delivery)
                     .cloned(),
             );
             let (letters, places) = dead_letter_format::replay_hooks(key, &part);
             // A delivery has already been validated and transformed. Validation may block.
             let feeds = if is_delivery {
-                Feeds::new(self.site.meta.clone())
+                Feeds::new(self.env.raft.clone())
             } else {
-                self.site.feeds.clone()
+                self.env.feeds.clone()
             };
             let publishing = spawn_blocking(move || feeds.publish(&letters)).await;
             let outcomes = publishing.map_err(|_| FeedError::Unavailable)?.await?;
@@ -206,29 +206,33 @@ impl Integrations {
                 PublishOutcome::Refused(_) => PublishOutcome::Yes,
                 other => other.clone(),
             });
-            numbers.extend(accepted(&part, outcomes.collect()));
+            numbers.extend(committed_numbers(&part, outcomes.collect()));
         }
         Ok(numbers)
     }
 
     fn find(&self, kind: IntegrationKind, name: &str) -> Result<(Key, u64), DeadLetterError> {
         let key = Key::new(kind, name);
-        match self.site.feeds.lag(&key.dead_feed()).filter(|_| key.kind != IntegrationKind::Schema)
+        match self
+            .env
+            .feeds
+            .lag(&key.dead_letter_feed())
+            .filter(|_| key.kind != IntegrationKind::Schema)
         {
             Some(lag) => Ok((key, lag.messages)),
             None => Err(DeadLetterError::Unknown { kind: key.kind.as_str(), name: key.name }),
         }
     }
 
-    async fn page(&self, key: &Key, after: u64, count: u64) -> Result<Vec<Queued>, FeedError> {
-        let (feeds, feed) = (self.site.feeds.clone(), key.dead_feed());
+    async fn read_page(&self, key: &Key, after: u64, count: u64) -> Result<Vec<Queued>, FeedError> {
+        let (feeds, feed) = (self.env.feeds.clone(), key.dead_letter_feed());
         let read = move || feeds.peek(&feed, after, count.min(PAGE_MAX) as usize);
         spawn_blocking(read).await.map_err(|_| FeedError::Unreadable)?
     }
 }
 
 /// The numbers of the dead letters whose replay is committed.
-fn accepted(page: &[Queued], answers: Vec<PublishOutcome>) -> Vec<u64> {
+fn committed_numbers(page: &[Queued], answers: Vec<PublishOutcome>) -> Vec<u64> {
     let is_committed =
         |answer: &PublishOutcome| matches!(answer, PublishOutcome::Yes | PublishOutcome::Marked(_));
     page.iter()

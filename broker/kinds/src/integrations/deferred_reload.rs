@@ -17,7 +17,7 @@ pub(super) struct Deferred {
 
 impl Deferred {
     /// Returns the configuration to apply now: `file`, with deferred bridges unchanged.
-    pub(super) fn hold_back<'a>(
+    pub(super) fn defer_changes<'a>(
         &mut self,
         file: Integrations,
         connected: impl Fn(&str) -> Option<Connected<'a>>,
@@ -38,7 +38,7 @@ impl Deferred {
     }
 
     /// The file, if one of the awaited connections has ended.
-    pub(super) fn due<'a>(
+    pub(super) fn ready_config<'a>(
         &self,
         connected: impl Fn(&str) -> Option<Connected<'a>>,
     ) -> Option<Integrations> {
@@ -64,12 +64,12 @@ mod tests {
         let lazy = BridgeSpec { reload_lazily: true, ..eager.clone() };
         for later in [None, Some((&old, 2))] {
             let mut deferred = Deferred::default();
-            assert_eq!(deferred.hold_back(file(&eager), |_| Some((&old, 1))), file(&eager));
-            assert_eq!(deferred.hold_back(file(&lazy), |_| Some((&old, 1))), file(&old));
-            assert_eq!(deferred.due(|_| Some((&old, 1))), None);
-            assert_eq!(deferred.due(|_| later), Some(file(&lazy)));
-            assert_eq!(deferred.hold_back(file(&lazy), |_| later), file(&lazy));
-            assert_eq!(deferred.due(|_| None), None);
+            assert_eq!(deferred.defer_changes(file(&eager), |_| Some((&old, 1))), file(&eager));
+            assert_eq!(deferred.defer_changes(file(&lazy), |_| Some((&old, 1))), file(&old));
+            assert_eq!(deferred.ready_config(|_| Some((&old, 1))), None);
+            assert_eq!(deferred.ready_config(|_| later), Some(file(&lazy)));
+            assert_eq!(deferred.defer_changes(file(&lazy), |_| later), file(&lazy));
+            assert_eq!(deferred.ready_config(|_| None), None);
         }
     }
 }

@@ -20,7 +20,7 @@ impl Integrations {
         message: &Message,
         can_be_told: bool,
     ) -> Vec<WayIntegration> {
-        let state = self.site.meta.state();
+        let state = self.env.raft.state();
         let without_room = if can_be_told { Outcome::Refused } else { Outcome::Dropped };
         let one = |(name, takes): (String, bool)| {
             let (outcome, why) = match takes {
@@ -30,27 +30,29 @@ impl Integrations {
             };
             WayIntegration { kind: IntegrationKind::Stream, name, outcome, why: why.into() }
         };
-        let all = state.try_streams(stamp, message).into_iter().map(one);
+        let all = state.dry_run_streams(stamp, message).into_iter().map(one);
         let (refusing, others): (Vec<_>, _) = all.partition(|it| it.outcome == Outcome::Refused);
         if refusing.is_empty() { others } else { refusing }
     }
 
     /// Explains the matching integrations, ordered by kind and name. May be slow with `runs_sql`.
     pub fn explain(&self, stamp: &Stamp, message: &Message, runs_sql: bool) -> Vec<WayIntegration> {
-        let state = self.site.meta.state();
-        let wanting = state.feeds().try_offer(stamp, message);
-        let streams = state.try_streams(stamp, message);
+        let state = self.env.raft.state();
+        let wanting = state.feeds().dry_run_offer(stamp, message);
+        let streams = state.dry_run_streams(stamp, message);
         let by_stream = |record: &Opaque| {
             let RuleRecord(spec) = (!streams.is_empty()).then(|| record.read())??;
             let is_kept = streams.get(&spec.stream?.name).filter(|takes| **takes)?;
-            Query::parse(&spec.sql).ok()?.reads(message.topic()).then_some(is_kept)
+            Query::parse(&spec.sql).ok()?.matches_topic(message.topic()).then_some(is_kept)
         };
-        let policy = self.site.meta.policy().borrow().policy.clone();
-        let explained = (self.site.records_in)(&policy).into_iter().filter_map(|(kind, record)| {
+        let policy = self.env.raft.policy().borrow().policy.clone();
+        let explained = (self.env.records_in)(&policy).into_iter().filter_map(|(kind, record)| {
             let has_room = wanting.get(&Key::new(kind, &record.name).feed());
             let (outcome, why) = match (has_room.or_else(|| by_stream(record))?, kind) {
                 (false, _) => (Outcome::Dropped, "its queue is full".to_owned()),
-                (true, IntegrationKind::Rule) if runs_sql => self.run(record, stamp, message),
+                (true, IntegrationKind::Rule) if runs_sql => {
+                    self.explain_rule(record, stamp, message)
+                }
                 (true, IntegrationKind::Rule) => {
                     (Outcome::Queued, "FROM matches; provide a payload to test the SQL".to_owned())
                 }
@@ -63,13 +65,14 @@ impl Integrations {
         all
     }
 
-    fn run(&self, record: &Opaque, stamp: &Stamp, message: &Message) -> (Outcome, String) {
+    fn explain_rule(&self, record: &Opaque, stamp: &Stamp, message: &Message) -> (Outcome, String) {
         let query = record.read().and_then(|RuleRecord(spec)| Query::parse(&spec.sql).ok());
         let unknown =
             || (Outcome::Queued, "FROM matches, but this version cannot run the SQL".to_owned());
         let Some(query) = query else { return unknown() };
-        let now_ns = wall_clock::of(stamp.received_at.0).cast_signed().saturating_mul(1_000_000);
-        let schemas = self.site.schemas.current();
+        let now_ns =
+            wall_clock::to_unix_ms(stamp.received_at.0).cast_signed().saturating_mul(1_000_000);
+        let schemas = self.env.schemas.current();
         let mut named = query.schemas().into_iter().flatten();
         if let Some(name) = named.find(|name| schemas.get(name).is_none()) {
             return (Outcome::Queued, format!("queued until schema {name:?} exists"));
@@ -79,9 +82,9 @@ impl Integrations {
             now_ns,
             seed: 0,
             schemas: Some(&schemas),
-            emqx_compatibility: self.site.emqx_compatibility,
+            emqx_compatibility: self.env.emqx_compatibility,
         };
-        let node = self.site.name_of(stamp.node);
+        let node = self.env.name_of(stamp.node);
         match with_sql_message(stamp, message, &node, |message| query.run(message, &context)) {
             None => unknown(),
             Some(Ok(rows)) => match rows.len() {

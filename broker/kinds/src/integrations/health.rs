@@ -17,7 +17,7 @@ const LOG_INTERVAL_SECONDS: i64 = 10;
 pub(super) struct Health {
     pub(super) key: Key,
     history: Arc<Mutex<History>>,
-    present: Mutex<Present>,
+    current: Mutex<Present>,
 }
 
 /// The health data that is preserved across versions.
@@ -44,43 +44,43 @@ impl Health {
     /// Continues the counters of the `previous` version.
     pub(super) fn new(key: Key, previous: Option<&Self>) -> Self {
         let history = previous.map(|previous| Arc::clone(&previous.history)).unwrap_or_default();
-        Self { key, history, present: Mutex::default() }
+        Self { key, history, current: Mutex::default() }
     }
 
-    pub(super) fn enter(&self, state: IntegrationState) {
-        let mut present = lock(&self.present);
+    pub(super) fn set_state(&self, state: IntegrationState) {
+        let mut present = lock(&self.current);
         (present.state, present.failure, present.is_probed) = (state, None, false);
     }
 
-    pub(super) fn fail(&self, reason: String) {
-        self.error(&reason, "cannot run an integration");
-        let mut present = lock(&self.present);
+    pub(super) fn set_failed(&self, reason: String) {
+        self.record_error(&reason, "cannot run an integration");
+        let mut present = lock(&self.current);
         (present.state, present.failure) = (IntegrationState::Failed, Some(reason));
     }
 
-    pub(super) fn probed(&self) {
-        lock(&self.present).is_probed = true;
+    pub(super) fn mark_probed(&self) {
+        lock(&self.current).is_probed = true;
     }
 
     /// Creates the status for a bridge's next run.
     pub(super) fn new_bridge_status(&self) -> Arc<Status> {
         let status = Arc::default();
-        lock(&self.present).bridge = Arc::clone(&status);
+        lock(&self.current).bridge = Arc::clone(&status);
         status
     }
 
     /// The number of a bridge's connection, while it has one.
-    pub(super) fn connection(&self) -> Option<u64> {
-        let report = lock(&self.present).bridge.report();
+    pub(super) fn connection_number(&self) -> Option<u64> {
+        let report = lock(&self.current).bridge.report();
         report.connected.then_some(report.connections)
     }
 
-    pub(super) fn count(&self, change: impl FnOnce(&mut IntegrationCounts)) {
+    pub(super) fn update_counts(&self, change: impl FnOnce(&mut IntegrationCounts)) {
         change(&mut lock(&self.history).counts);
     }
 
     /// Notes the last error. `effect` is the message of its log line.
-    pub(super) fn error(&self, error: &str, effect: &'static str) {
+    pub(super) fn record_error(&self, error: &str, effect: &'static str) {
         let at = broker_process::wall_clock::seconds();
         let mut history = lock(&self.history);
         history.last_error = Some(IntegrationError { message: error.to_owned(), at });
@@ -92,13 +92,13 @@ impl Health {
     }
 
     /// Creates a problem slot for one activity. Another activity's success does not clear it.
-    pub(super) const fn problem(&self) -> Problem<'_> {
+    pub(super) const fn new_problem_slot(&self) -> Problem<'_> {
         Problem { health: self, number: None }
     }
 
     /// The status without version and queues.
     pub(super) fn status(&self) -> IntegrationStatus {
-        let (present, history) = (lock(&self.present), lock(&self.history));
+        let (present, history) = (lock(&self.current), lock(&self.history));
         let problem = present.failure.as_ref().or(present.problems.values().next()).cloned();
         IntegrationStatus {
             kind: self.key.kind,
@@ -122,15 +122,15 @@ pub(super) struct Problem<'a> {
 impl Problem<'_> {
     pub(super) fn set(&mut self, reason: impl Display) {
         let reason = reason.to_string();
-        self.health.error(&reason, "cannot deliver to a target; messages stay queued");
-        let problems = &mut lock(&self.health.present).problems;
+        self.health.record_error(&reason, "cannot deliver to a target; messages stay queued");
+        let problems = &mut lock(&self.health.current).problems;
         let next = problems.last_key_value().map_or(0, |(last, _)| last + 1);
         problems.insert(*self.number.get_or_insert(next), reason);
     }
 
     pub(super) fn clear(&mut self) {
         if let Some(number) = self.number.take() {
-            lock(&self.health.present).problems.remove(&number);
+            lock(&self.health.current).problems.remove(&number);
         }
     }
 }

@@ -49,14 +49,14 @@ type FileChange = (broker_config::Integrations, oneshot::Sender<()>);
 
 /// The cluster in which integrations run.
 pub(crate) struct IntegrationEnv {
-    pub(crate) meta: RaftGroup,
+    pub(crate) raft: RaftGroup,
     pub(crate) feeds: Feeds,
     /// `None` for a stand-alone broker.
     pub(crate) cluster_name: Option<String>,
     pub(crate) data_dir: PathBuf,
     pub(crate) orphan_retention_seconds: u32,
     pub(crate) emqx_compatibility: bool,
-    pub(crate) readings: ParseCache,
+    pub(crate) parse_cache: ParseCache,
     pub(crate) schemas: crate::schemas::ActiveSchemas,
     pub(crate) extensions: crate::extensions::ActiveExtensions,
     pub(crate) rule_memory: RuleMemory,
@@ -69,7 +69,7 @@ pub(crate) struct IntegrationEnv {
 impl IntegrationEnv {
     /// The name of a broker, or its identity if it has left.
     fn name_of(&self, node: NodeId) -> String {
-        self.meta.status().member(node).map_or_else(|| node.to_string(), |it| it.name.clone())
+        self.raft.status().member(node).map_or_else(|| node.to_string(), |it| it.name.clone())
     }
 }
 
@@ -83,7 +83,7 @@ struct Entry {
 /// The integrations of this broker. Cheap to clone.
 #[derive(Clone)]
 pub struct Integrations {
-    pub(crate) site: Arc<IntegrationEnv>,
+    pub(crate) env: Arc<IntegrationEnv>,
     entries: watch::Sender<Arc<[Entry]>>,
     logged_orphans: watch::Sender<Vec<Orphan>>,
     changes: mpsc::Sender<FileChange>,
@@ -94,28 +94,28 @@ impl Integrations {
     pub(crate) fn new(site: IntegrationEnv) -> (Self, Supervisor) {
         let (changes, receiver) = mpsc::channel(1);
         let (entries, logged_orphans) = Default::default();
-        let this = Self { site: Arc::new(site), entries, logged_orphans, changes };
+        let this = Self { env: Arc::new(site), entries, logged_orphans, changes };
         (this.clone(), Supervisor::new(this, receiver))
     }
 
     /// Applies a stand-alone broker's configuration. Commit its records first.
-    pub async fn follow_file(&self, file: broker_config::Integrations) {
+    pub async fn apply_config(&self, file: broker_config::Integrations) {
         let (done, applied) = oneshot::channel();
         // The process exits if the supervisor has stopped.
         let _ = self.changes.send((file, done)).await;
         let _ = applied.await;
-        self.site.schemas.settled(&self.site.meta).await;
+        self.env.schemas.wait_until_compiled(&self.env.raft).await;
     }
 
     /// Publishes a message as a rule does. Schema validation runs on another thread.
     pub async fn publish(&self, message: Publication) -> Result<Vec<PublishOutcome>, FeedError> {
-        let feeds = self.site.feeds.clone();
+        let feeds = self.env.feeds.clone();
         let evaluating = spawn_blocking(move || feeds.publish([&message]));
         evaluating.await.map_err(|_| FeedError::Unavailable)?.await
     }
 
     /// Waits until there is an integration or an orphan.
-    pub(crate) async fn any(&self) {
+    pub(crate) async fn wait_for_any(&self) {
         let (mut entries, mut orphans) =
             (self.entries.subscribe(), self.logged_orphans.subscribe());
         tokio::select! {
@@ -128,7 +128,7 @@ impl Integrations {
     pub async fn stop(&self) {
         let entries = self.entries.send_replace(Arc::default());
         entries.iter().for_each(|entry| entry.thread.stop());
-        join_all(entries.iter().map(|entry| entry.thread.ended())).await;
+        join_all(entries.iter().map(|entry| entry.thread.wait_for_exit())).await;
     }
 
     /// The status of each rule, sink and bridge, ordered by kind and name.
@@ -138,13 +138,13 @@ impl Integrations {
     }
 
     pub(crate) fn status_of(&self, kind: IntegrationKind) -> Vec<IntegrationStatus> {
-        let (entries, declared) = (Arc::clone(&self.entries.borrow()), self.site.feeds.specs());
+        let (entries, declared) = (Arc::clone(&self.entries.borrow()), self.env.feeds.specs());
         let status = |Entry { version, health, .. }: &Entry| IntegrationStatus {
             version: version.clone(),
             // Read before the queue, so that a batch in transit is counted in at least one.
             backlog: self.backlog(&health.key.feed()),
-            queue: queue_status(&self.site.feeds, &declared, &health.key.feed()),
-            dead_letters: queue_status(&self.site.feeds, &declared, &health.key.dead_feed()),
+            queue: queue_status(&self.env.feeds, &declared, &health.key.feed()),
+            dead_letters: queue_status(&self.env.feeds, &declared, &health.key.dead_letter_feed()),
             ..health.status()
         };
         entries.iter().filter(|it| it.health.key.kind == kind).map(status).collect()

@@ -17,7 +17,7 @@ const BATCH_MESSAGES: usize = 1_024;
 impl Integrations {
     /// Creates the bridge queues with these messages. Call it before the configuration is first
     /// applied, so that no newer message overtakes them.
-    pub async fn inherit(
+    pub async fn import_queues(
         &self,
         bridges: &[BridgeSpec],
         queues: BTreeMap<String, Vec<Message>>,
@@ -29,14 +29,14 @@ impl Integrations {
         let feed = |spec: &BridgeSpec| {
             feed_of(&key(&spec.name), &Definition::Bridge(Arc::new(spec.clone())))
         };
-        let feeds = &self.site.feeds;
+        let feeds = &self.env.feeds;
         feeds.declare(0, bridges.iter().filter_map(feed).collect()).await?;
         for (bridge, messages) in queues {
             let publication = |message: &Message| Publication {
                 feed: Some(key(&bridge).feed()),
                 stamp: Stamp {
                     feed: Some(key(&bridge).feed()),
-                    ..Stamp::of(self.site.meta.now(), &bridge, None)
+                    ..Stamp::of(self.env.raft.now(), &bridge, None)
                 },
                 message: message.clone(),
             };

@@ -8,12 +8,12 @@ use super::Integrations;
 impl Integrations {
     /// The cluster's orphans, sorted by name.
     pub fn orphans(&self) -> Vec<Orphan> {
-        self.site.meta.state().orphans(self.site.meta.now())
+        self.env.raft.state().orphans(self.env.raft.now())
     }
 
     /// Makes this broker's retention period the cluster's. Returns whether it is in effect.
     pub(super) async fn set_orphan_retention(&self) -> bool {
-        let (state, seconds) = (self.site.meta.state(), self.site.orphan_retention_seconds);
+        let (state, seconds) = (self.env.raft.state(), self.env.orphan_retention_seconds);
         if state.orphan_retention().is_some_and(|active| active != seconds) {
             let operation = Operation::Orphan(OrphanOperation::SetRetention(seconds));
             // The supervisor retries.
@@ -24,8 +24,8 @@ impl Integrations {
 
     /// Logs the changes since the last call.
     pub(super) fn log_orphans(&self) {
-        let state = self.site.meta.state();
-        let names = state.unmeasured_orphans(self.site.meta.now()).into_iter().map(|it| it.name);
+        let state = self.env.raft.state();
+        let names = state.unmeasured_orphans(self.env.raft.now()).into_iter().map(|it| it.name);
         if names.eq(self.logged_orphans.borrow().iter().map(|it| it.name.as_str())) {
             return;
         }

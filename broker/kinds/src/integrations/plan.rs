@@ -12,7 +12,7 @@ use broker_integration_spec::Rule;
 use broker_records::{Digest, Opaque};
 use broker_sql::Query;
 
-use crate::schemas::review_feed;
+use crate::schemas::flagged_feed;
 
 /// Identifies an integration.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,15 +32,15 @@ impl Key {
     }
 
     /// The name of the queue of its dead letters, or of a schema's flagged messages.
-    pub(crate) fn dead_feed(&self) -> String {
+    pub(crate) fn dead_letter_feed(&self) -> String {
         match self.kind {
-            IntegrationKind::Schema => review_feed(&self.name),
+            IntegrationKind::Schema => flagged_feed(&self.name),
             _ => format!("dead/{}", self.feed()),
         }
     }
 
     /// The metadata for a derived message, which keeps the original's timestamp.
-    pub(crate) fn stamp_after(&self, cause: &Stamp) -> Stamp {
+    pub(crate) fn derived_stamp(&self, cause: &Stamp) -> Stamp {
         let (hops, feed) = (cause.hops.saturating_add(1), Some(self.feed()));
         Stamp { hops, feed, ..Stamp::of(cause.received_at, &self.name, None) }
     }
@@ -120,7 +120,7 @@ pub(crate) struct Plan {
     pub(crate) integrations: BTreeMap<Key, Planned>,
     pub(crate) feeds: Vec<FeedSpec>,
     /// Feeds to preserve: those with unreadable records, or of schemas that no longer flag.
-    pub(crate) kept: BTreeSet<String>,
+    pub(crate) preserved: BTreeSet<String>,
 }
 
 impl Plan {
@@ -130,9 +130,9 @@ impl Plan {
         if let Some(feed) = feed_of(&key, &definition) {
             let FeedSpec { messages_max, bytes_max, when_full, .. } = feed;
             let dead = FeedSpec { messages_max, bytes_max, when_full, ..FeedSpec::default() };
-            self.feeds.extend([feed, FeedSpec { name: key.dead_feed(), ..dead }]);
+            self.feeds.extend([feed, FeedSpec { name: key.dead_letter_feed(), ..dead }]);
         } else {
-            self.kept.extend([key.feed(), key.dead_feed()]);
+            self.preserved.extend([key.feed(), key.dead_letter_feed()]);
         }
         let version = Digest::of(record.body.as_bytes()).to_string();
         self.integrations.insert(key, Planned { version, definition });
@@ -141,7 +141,7 @@ impl Plan {
     /// The feeds to declare. Those of an unreadable record stay as they are `declared` now, because
     /// a newer broker may create or change them at any time.
     pub(crate) fn feeds(&self, declared: &[FeedSpec]) -> Vec<FeedSpec> {
-        let kept = declared.iter().filter(|feed| self.kept.contains(&feed.name));
+        let kept = declared.iter().filter(|feed| self.preserved.contains(&feed.name));
         self.feeds.iter().chain(kept).cloned().collect()
     }
 

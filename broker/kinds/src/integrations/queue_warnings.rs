@@ -24,12 +24,12 @@ struct Logged {
 
 impl Warnings {
     pub(super) fn log(&mut self, integrations: &Integrations) {
-        let (declared, mut before) = (integrations.site.feeds.specs(), std::mem::take(&mut self.0));
+        let (declared, mut before) = (integrations.env.feeds.specs(), std::mem::take(&mut self.0));
         // A schema keeps only its newest flagged messages, and they were delivered.
         let names = declared.iter().map(|feed| &feed.name);
         for queue in names.filter(|name| !name.starts_with(REVIEW_FEED_PREFIX)) {
             let QueueStatus { messages, bytes, messages_max, bytes_max, dropped, .. } =
-                super::queue_status(&integrations.site.feeds, &declared, queue).unwrap_or_default();
+                super::queue_status(&integrations.env.feeds, &declared, queue).unwrap_or_default();
             let mut told = before.remove(queue).unwrap_or(Logged { dropped, ..Logged::default() });
             let percent =
                 (messages * 100 / messages_max.max(1)).max(bytes * 100 / bytes_max.max(1));

@@ -44,7 +44,7 @@ impl SinkHandle {
     /// Checks the connection, and lets the server check a statement.
     pub(super) async fn probe(&self, statement: Option<&str>) -> Result<(), Fault> {
         let statement = statement.map(str::to_owned);
-        self.ask(|reply| Job::Probe { statement, reply }).await?
+        self.submit_job(|reply| Job::Probe { statement, reply }).await?
     }
 
     /// Writes the requests, and returns one outcome for each.
@@ -55,11 +55,12 @@ impl SinkHandle {
         is_ordered: bool,
     ) -> Vec<Outcome> {
         let (action, count) = (action.to_owned(), requests.len());
-        let outcomes = self.ask(|reply| Job::Write { action, requests, is_ordered, reply }).await;
+        let outcomes =
+            self.submit_job(|reply| Job::Write { action, requests, is_ordered, reply }).await;
         outcomes.unwrap_or_else(|fault| vec![Outcome::Retry(fault); count])
     }
 
-    async fn ask<T>(&self, job: impl FnOnce(oneshot::Sender<T>) -> Job) -> Result<T, Fault> {
+    async fn submit_job<T>(&self, job: impl FnOnce(oneshot::Sender<T>) -> Job) -> Result<T, Fault> {
         let (reply, answer) = oneshot::channel();
         // A sink that has failed drops the job, and `reply` with it.
         let _ = self.0.send(job(reply)).await;
@@ -87,18 +88,18 @@ impl Work for SinkWork {
         let sink = match Sink::new(&self.spec) {
             Ok(sink) => sink,
             Err(fault) => {
-                health.fail(fault.to_string());
+                health.set_failed(fault.to_string());
                 while jobs.recv().await.is_some() {}
                 return Ok(());
             }
         };
-        health.enter(IntegrationState::Running);
+        health.set_state(IntegrationState::Running);
         let probe_after = async |pause| {
             sleep(pause).await;
             sink.probe(&[]).await
         };
         let mut probe = Box::pin(probe_after(Duration::ZERO));
-        let (mut problem, mut backoff) = (health.problem(), BACKOFF);
+        let (mut problem, mut backoff) = (health.new_problem_slot(), BACKOFF);
         let (mut running, mut written_at) = (FuturesUnordered::new(), None::<Instant>);
         loop {
             let result = tokio::select! {
@@ -113,7 +114,7 @@ impl Work for SinkWork {
                     result
                 }
                 result = &mut probe => {
-                    let pause = if result.is_ok() { PROBE_INTERVAL } else { backoff.pause() };
+                    let pause = if result.is_ok() { PROBE_INTERVAL } else { backoff.next_delay() };
                     probe.set(probe_after(pause));
                     // A server may respond to pings but still reject writes.
                     if written_at.is_some_and(|at| at.elapsed() < PROBE_INTERVAL) {
@@ -126,7 +127,7 @@ impl Work for SinkWork {
                 Ok(()) => problem.clear(),
                 Err(fault) => problem.set(fault),
             }
-            health.probed();
+            health.mark_probed();
         }
     }
 }
@@ -152,7 +153,7 @@ impl Job {
                     () = reply.closed() => return None,
                     outcomes = sink.write(&items, is_ordered) => outcomes,
                 };
-                let result = count(&outcomes, health);
+                let result = count_outcomes(&outcomes, health);
                 let _ = reply.send(outcomes);
                 Some(result)
             }
@@ -161,14 +162,14 @@ impl Job {
 }
 
 /// Counts the outcomes. A missing table is the fault of a rule, so it is no error here.
-fn count(outcomes: &[Outcome], health: &Health) -> Result<(), Fault> {
+fn count_outcomes(outcomes: &[Outcome], health: &Health) -> Result<(), Fault> {
     let mut retry = None;
-    health.count(|counts| {
+    health.update_counts(|counts| {
         for outcome in outcomes {
             match outcome {
                 Outcome::Delivered => counts.delivered += 1,
                 Outcome::Refused(_) => counts.failed += 1,
-                Outcome::Doubted(doubt) if doubt.is_singled_out => counts.failed += 1,
+                Outcome::Doubted(uncertainty) if uncertainty.is_isolated => counts.failed += 1,
                 Outcome::Retry(fault) => retry = retry.or(Some(fault)),
                 Outcome::Doubted(_) | Outcome::Untried => {}
             }

@@ -15,7 +15,7 @@ use super::plan::Plan;
 impl Integrations {
     /// A handle to the streams.
     pub fn streams(&self) -> Streams {
-        self.site.feeds.streams()
+        self.env.feeds.streams()
     }
 
     /// Declares the plan's streams and logs deletions. Returns the active streams.
@@ -25,15 +25,15 @@ impl Integrations {
         plan: &Plan,
     ) -> Result<Vec<StreamSpec>, String> {
         let streams = self.streams();
-        let before = self.site.meta.state().declared_streams();
-        streams.declare(serial, plan.streams(&before)).await.map_err(in_words)?;
+        let before = self.env.raft.state().declared_streams();
+        streams.declare(serial, plan.streams(&before)).await.map_err(describe_error)?;
         for gone in before.iter().filter(|it| streams.store().bounds(&it.name).is_none()) {
             tracing::warn!(
                 stream = gone.name,
                 "deleted a stream because its definition was removed"
             );
         }
-        Ok(self.site.meta.state().declared_streams())
+        Ok(self.env.raft.state().declared_streams())
     }
 
     /// The status of each stream, ordered by name.
@@ -42,17 +42,17 @@ impl Integrations {
         let declared = streams.store().specs();
         for status in &mut all {
             let spec = declared.iter().find(|spec| spec.name == status.name);
-            status.stream = spec.and_then(|spec| self.contents(streams.store(), spec));
+            status.stream = spec.and_then(|spec| self.stream_contents(streams.store(), spec));
         }
         all
     }
 
     /// When the message with this ID arrived, in Unix seconds.
-    fn arrival(&self, id: u64) -> i64 {
-        (self.site.meta.state().time().date_of_id(id).0 / 1_000).cast_signed()
+    fn arrival_time(&self, id: u64) -> i64 {
+        (self.env.raft.state().time().date_of_id(id).0 / 1_000).cast_signed()
     }
 
-    fn contents(&self, store: &StreamStore, spec: &StreamSpec) -> Option<StreamStatus> {
+    fn stream_contents(&self, store: &StreamStore, spec: &StreamSpec) -> Option<StreamStatus> {
         let stats = store.stats(&spec.name)?;
         Some(StreamStatus {
             topics: spec.filters.clone(),
@@ -62,8 +62,8 @@ impl Integrations {
             age_seconds_max: spec.age_millis_max.map(|millis| millis / 1_000),
             refuses_when_full: spec.refuses,
             refusing: stats.is_refusing,
-            oldest_at: stats.oldest_id.map(|id| self.arrival(id)),
-            newest_at: stats.oldest_id.map(|_| self.arrival(stats.bounds.last_id)),
+            oldest_at: stats.oldest_id.map(|id| self.arrival_time(id)),
+            newest_at: stats.oldest_id.map(|_| self.arrival_time(stats.bounds.last_id)),
             appended: stats.bounds.end,
             refused: stats.refused,
             groups: self.stream_groups(&spec.name),
@@ -72,8 +72,9 @@ impl Integrations {
 
     /// The groups of a stream, except orphans, ordered by name.
     pub fn stream_groups(&self, stream: &str) -> Vec<StreamGroupStatus> {
-        let state = self.site.meta.state();
-        let time_of = |offset| state.streams().id_near(stream, offset).map(|id| self.arrival(id));
+        let state = self.env.raft.state();
+        let time_of =
+            |offset| state.streams().id_near(stream, offset).map(|id| self.arrival_time(id));
         let groups = state.stream_groups(stream).into_iter().map(|group| StreamGroupStatus {
             name: group.name,
             declared: group.is_declared,
@@ -89,9 +90,9 @@ impl Integrations {
 
     /// How far a feed is behind its stream; `None` if it has none.
     pub(super) fn backlog(&self, feed: &str) -> Option<StreamBacklog> {
-        let state = self.site.meta.state();
-        let (store, place) = (state.streams(), state.feeds().place(feed)?);
-        let (bounds, (_, offset)) = (store.bounds(&place.stream)?, next_of(store, &place)?);
+        let state = self.env.raft.state();
+        let (store, place) = (state.streams(), state.feeds().stream_position(feed)?);
+        let (bounds, (_, offset)) = (store.bounds(&place.stream)?, resume_position(store, &place)?);
         let lag = bounds.end.saturating_sub(offset.max(bounds.first));
         Some(StreamBacklog { stream: place.stream, lag })
     }
@@ -123,14 +124,14 @@ pub(crate) fn spec_of(spec: broker_config::StreamSpec) -> StreamSpec {
 }
 
 /// The stream incarnation and offset at which a feed resumes; `None` if the stream is missing.
-pub(super) fn next_of(store: &StreamStore, place: &FeedPosition) -> Option<(u64, u64)> {
+pub(super) fn resume_position(store: &StreamStore, place: &FeedPosition) -> Option<(u64, u64)> {
     let incarnation = store.bounds(&place.stream)?.incarnation;
     let next = place.next.filter(|(known, _)| *known == incarnation);
     next.or_else(|| Some((incarnation, store.seek(&place.stream, place.least_id)?)))
 }
 
 /// Formats the error for streams, because its default text refers to rules and bridges.
-pub(super) fn in_words(error: FeedError) -> String {
+pub(super) fn describe_error(error: FeedError) -> String {
     match error {
         FeedError::TooOld => "streams need feature level 8: upgrade all brokers".to_owned(),
         FeedError::TooLarge => {

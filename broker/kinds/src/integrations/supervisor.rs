@@ -50,7 +50,7 @@ pub(crate) struct Supervisor {
     is_retention_set: bool,
     units: BTreeMap<Key, Unit>,
     /// Stopping threads. Their replacements wait, because a feed has one member per broker.
-    ending: BTreeMap<Key, Thread>,
+    stopping: BTreeMap<Key, Thread>,
     warnings: Warnings,
 }
 
@@ -66,7 +66,7 @@ impl Supervisor {
             is_declared: true,
             is_retention_set: false,
             units: BTreeMap::new(),
-            ending: BTreeMap::new(),
+            stopping: BTreeMap::new(),
             warnings: Warnings::default(),
         }
     }
@@ -77,7 +77,7 @@ impl Supervisor {
         if let Some(gate) = &mut gate {
             gate.wait_for(true).await;
         }
-        let mut policies = self.shared.site.meta.policy();
+        let mut policies = self.shared.env.raft.policy();
         policies.mark_changed();
         let mut tick = interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -86,24 +86,24 @@ impl Supervisor {
                 change = self.changes.recv() => change,
                 Ok(()) = policies.changed(), if gate.is_some() => None,
                 _ = tick.tick(), if self.needs_ticks() => {
-                    if let Some(file) = self.deferred.due(|name| connected(&self.units, name)) {
+                    if let Some(file) = self.deferred.ready_config(|name| connected_bridge(&self.units, name)) {
                         let policy = Arc::clone(&policies.borrow().policy);
                         self.replan(policy, file).await;
                     }
-                    self.settle().await;
+                    self.reconcile().await;
                     continue;
                 }
             };
             let policy = Arc::clone(&policies.borrow_and_update().policy);
             // The sender waits until `_done` is dropped.
             let (file, _done) = change.unzip();
-            let records = (self.shared.site.records_in)(&policy);
+            let records = (self.shared.env.records_in)(&policy);
             if file.is_some() || !records.iter().map(|it| it.1).eq(&self.records) {
                 self.replan(policy, file.unwrap_or_default()).await;
             } else {
                 self.serial = policy.serial();
             }
-            self.settle().await;
+            self.reconcile().await;
         }
     }
 
@@ -115,14 +115,14 @@ impl Supervisor {
 
     /// Computes a new plan, and stops the threads that no longer match it.
     async fn replan(&mut self, policy: Arc<Policy>, file: broker_config::Integrations) {
-        let IntegrationEnv { records_in, plan, .. } = *self.shared.site;
+        let IntegrationEnv { records_in, plan, .. } = *self.shared.env;
         let records: Vec<_> = records_in(&policy).iter().map(|it| it.1.clone()).collect();
         let serial = policy.serial();
         if records.is_empty() && self.records.is_empty() {
             self.serial = serial;
             return;
         }
-        let file = self.deferred.hold_back(file, |name| connected(&self.units, name));
+        let file = self.deferred.defer_changes(file, |name| connected_bridge(&self.units, name));
         // Parsing many rules would hold up the acceptors, which share this thread.
         let plan = spawn_blocking(move || plan(&policy, &file));
         self.plan = match plan.await {
@@ -141,7 +141,7 @@ impl Supervisor {
         }
         for (key, Unit { thread, .. }) in old {
             thread.stop();
-            self.ending.extend(thread.is_running().then_some((key, thread)));
+            self.stopping.extend(thread.is_running().then_some((key, thread)));
         }
         let entries = self.units.values().map(|unit| Entry {
             version: unit.planned.version.clone(),
@@ -152,18 +152,18 @@ impl Supervisor {
     }
 
     /// Declares the streams and the feeds, and starts the threads that are missing.
-    async fn settle(&mut self) {
+    async fn reconcile(&mut self) {
         self.is_retention_set = self.is_retention_set || self.shared.set_orphan_retention().await;
         // Always redeclare, because an older declaration may have been committed late.
         let streams = self.shared.declare_streams(self.serial, &self.plan).await;
-        let feeds = self.declare().await;
+        let feeds = self.declare_feeds().await;
         self.is_declared = streams.is_ok() && feeds.is_ok();
         for unit in self.units.values_mut().filter(|unit| !unit.is_declared) {
-            let state = self.shared.site.meta.state();
+            let state = self.shared.env.raft.state();
             if let Some((feature, setting)) = unit.planned.definition.required_feature()
                 && !state.has_feature(feature)
             {
-                unit.health.fail(format!(
+                unit.health.set_failed(format!(
                     "{setting} needs feature level {}: upgrade all brokers",
                     feature.level()
                 ));
@@ -175,19 +175,19 @@ impl Supervisor {
                     unit.is_declared =
                         in_effect.contains(spec) || in_effect.contains(&spec.with_dates_as_ids());
                     if unit.is_declared {
-                        unit.health.enter(IntegrationState::Running);
+                        unit.health.set_state(IntegrationState::Running);
                     }
                 }
-                (Definition::Stream(_), Err(reason), _) => unit.health.fail(reason.clone()),
+                (Definition::Stream(_), Err(reason), _) => unit.health.set_failed(reason.clone()),
                 (.., Ok(())) => unit.is_declared = true,
-                (.., Err(error)) => unit.health.fail(error.to_string()),
+                (.., Err(error)) => unit.health.set_failed(error.to_string()),
             }
         }
-        self.ending.retain(|_, thread| thread.is_running());
+        self.stopping.retain(|_, thread| thread.is_running());
         for unit in self.units.values().filter(|unit| unit.is_declared && !unit.thread.is_running())
         {
             if let Err(reason) = self.start(unit) {
-                unit.health.fail(reason);
+                unit.health.set_failed(reason);
             }
         }
         self.shared.log_orphans();
@@ -195,8 +195,8 @@ impl Supervisor {
     }
 
     /// Declares the plan's feeds, and logs the messages lost with deleted feeds.
-    async fn declare(&self) -> Result<(), FeedError> {
-        let feeds = &self.shared.site.feeds;
+    async fn declare_feeds(&self) -> Result<(), FeedError> {
+        let feeds = &self.shared.env.feeds;
         let before = feeds.specs();
         let lengths =
             before.iter().filter_map(|it| Some((&it.name, feeds.lag(&it.name)?.messages)));
@@ -215,8 +215,8 @@ impl Supervisor {
     }
 
     fn start(&self, unit: &Unit) -> Result<(), String> {
-        let (site, health) = (Arc::clone(&self.shared.site), Arc::clone(&unit.health));
-        let previous = self.ending.get(&health.key).cloned();
+        let (site, health) = (Arc::clone(&self.shared.env), Arc::clone(&unit.health));
+        let previous = self.stopping.get(&health.key).cloned();
         let started = match (&unit.planned.definition, &unit.sink) {
             (_, Some((work, _))) => unit.thread.start(site, health, previous, work.clone()),
             (Definition::Bridge(spec), _) => {
@@ -237,10 +237,10 @@ impl Supervisor {
     }
 }
 
-fn connected<'a>(units: &'a BTreeMap<Key, Unit>, bridge: &str) -> Option<Connected<'a>> {
+fn connected_bridge<'a>(units: &'a BTreeMap<Key, Unit>, bridge: &str) -> Option<Connected<'a>> {
     let unit = units.get(&Key::new(IntegrationKind::Bridge, bridge))?;
     let Definition::Bridge(spec) = &unit.planned.definition else { return None };
-    Some((spec, unit.health.connection()?))
+    Some((spec, unit.health.connection_number()?))
 }
 
 impl Unit {

@@ -41,13 +41,13 @@ impl Thread {
     /// Starts the thread. Its work begins when the `previous` one has ended.
     pub(super) fn start(
         &self,
-        site: Arc<IntegrationEnv>,
+        env: Arc<IntegrationEnv>,
         health: Arc<Health>,
         previous: Option<Self>,
         work: impl Work,
     ) -> std::io::Result<()> {
         let builder = std::thread::Builder::new().name(health.key.feed()).stack_size(STACK_BYTES);
-        let context = Context { site, health, stop: self.0.subscribe() };
+        let context = Context { env, health, stop: self.0.subscribe() };
         builder.spawn(move || context.main(previous, work)).map(drop)
     }
 
@@ -60,14 +60,14 @@ impl Thread {
     }
 
     /// Waits for the thread to exit, with a timeout.
-    pub(super) async fn ended(&self) {
+    pub(super) async fn wait_for_exit(&self) {
         let _ = timeout(END_TIMEOUT, self.0.closed()).await;
     }
 }
 
 /// The runtime context of an integration.
 pub(super) struct Context {
-    pub(super) site: Arc<IntegrationEnv>,
+    pub(super) env: Arc<IntegrationEnv>,
     pub(super) health: Arc<Health>,
     stop: watch::Receiver<bool>,
 }
@@ -76,13 +76,15 @@ impl Context {
     fn main(self, previous: Option<Thread>, mut work: impl Work) {
         let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => runtime,
-            Err(error) => return self.health.fail(format!("cannot start its thread: {error}")),
+            Err(error) => {
+                return self.health.set_failed(format!("cannot start its thread: {error}"));
+            }
         };
         runtime.block_on(async {
             if let Some(previous) = previous {
-                previous.ended().await;
+                previous.wait_for_exit().await;
             }
-            repeat(&self.health, &self.stop, async || work.run(&self).await).await;
+            restart_on_failure(&self.health, &self.stop, async || work.run(&self).await).await;
         });
         // The look-up of a host name may hang.
         runtime.shutdown_background();
@@ -104,23 +106,23 @@ impl Context {
 
     /// Joins the integration's feed, and runs until the membership or the work ends. With
     /// `takes_turns`, it stays on standby while another broker is active.
-    pub(super) async fn as_member(
+    pub(super) async fn run_as_member(
         &self,
         takes_turns: bool,
         work: impl AsyncFnOnce(&Member) -> Result<(), FeedError>,
     ) -> Result<(), Interruption> {
         let feed = self.health.key.feed();
-        let joined = self.unless_stopped(self.site.feeds.join(&feed)).await;
+        let joined = self.unless_stopped(self.env.feeds.join(&feed)).await;
         let Some(member) = joined.transpose().map_err(|error| error.to_string())? else {
             return Ok(());
         };
         let serve = async {
             if takes_turns {
-                self.health.enter(IntegrationState::Standby);
+                self.health.set_state(IntegrationState::Standby);
                 let Some(turn) = self.unless_stopped(member.turn()).await else { return Ok(()) };
                 turn?;
             }
-            self.health.enter(IntegrationState::Running);
+            self.health.set_state(IntegrationState::Running);
             tracing::info!(integration = feed, "integration started");
             work(&member).await
         };
@@ -152,7 +154,7 @@ impl From<String> for Interruption {
 }
 
 /// Runs the work again after each error or panic, until it ends or is told to `stop`.
-async fn repeat(
+async fn restart_on_failure(
     health: &Health,
     stop: &watch::Receiver<bool>,
     mut work: impl AsyncFnMut() -> Result<(), Interruption>,
@@ -166,17 +168,18 @@ async fn repeat(
             Ok(Err(_)) if is_stopped() => return,
             Ok(Err(Interruption::Evicted)) => {
                 tracing::info!(integration = health.key.feed(), "rejoining an integration's queue");
-                health.enter(IntegrationState::Starting);
+                health.set_state(IntegrationState::Starting);
             }
-            Ok(Err(Interruption::Failed(reason))) => health.fail(reason),
+            Ok(Err(Interruption::Failed(reason))) => health.set_failed(reason),
             Err(panic) => {
-                health.fail(format!("panicked and is restarting: {}", panic_message(&*panic)));
+                health
+                    .set_failed(format!("panicked and is restarting: {}", panic_message(&*panic)));
             }
         }
         if started.elapsed() > PAUSE_MAX {
             backoff = BACKOFF;
         }
-        let _ = timeout(backoff.pause(), stop.clone().wait_for(|stop| *stop)).await;
+        let _ = timeout(backoff.next_delay(), stop.clone().wait_for(|stop| *stop)).await;
     }
 }
 
@@ -197,7 +200,7 @@ mod tests {
             thread.stop();
             Err("stopped".to_owned().into())
         };
-        repeat(&health, &thread.0.subscribe(), work).await;
+        restart_on_failure(&health, &thread.0.subscribe(), work).await;
         assert_eq!(runs, 3);
         assert_eq!(health.status().problem.unwrap(), "panicked and is restarting: run 2");
     }
@@ -210,7 +213,7 @@ mod tests {
             runs += 1;
             if runs == 1 { Err(Interruption::Evicted) } else { Ok(()) }
         };
-        repeat(&health, &thread.0.subscribe(), work).await;
+        restart_on_failure(&health, &thread.0.subscribe(), work).await;
         assert_eq!((runs, health.status().problem), (2, None));
     }
 }

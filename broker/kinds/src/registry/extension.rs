@@ -21,8 +21,10 @@ impl DeclaredKind for ExtensionRecord {
         for (spec, module) in &file.extensions {
             let Some(ModuleFile { bytes, hooks }) = module else { continue };
             let facts = ModuleMetadata::of(bytes, hooks.clone());
-            let all =
-                facts.pieces(bytes)?.into_iter().chain([Opaque::of(&Self::new(spec, facts))?]);
+            let all = facts
+                .chunk_records(bytes)?
+                .into_iter()
+                .chain([Opaque::of(&Self::new(spec, facts))?]);
             records.extend(all.map(|record| (record.key(), record)));
         }
         Ok(records.into_values().collect())
@@ -31,21 +33,21 @@ impl DeclaredKind for ExtensionRecord {
     fn apply(plan: &mut Plan, key: Key, record: &Opaque, _: &File) {
         let (name, messages_max, bytes_max) = (key.feed(), EVENTS_MAX, EVENT_BYTES_MAX);
         let dead = FeedSpec {
-            name: key.dead_feed(),
+            name: key.dead_letter_feed(),
             messages_max,
             bytes_max,
             when_full: WhenFull::Refuse,
             ..FeedSpec::default()
         };
         plan.feeds.push(dead);
-        let Some(record) = record.read::<Self>() else { return plan.kept.extend([name]) };
+        let Some(record) = record.read::<Self>() else { return plan.preserved.extend([name]) };
         let filters = record.event_topics();
         let feed = FeedSpec { name, filters, messages_max, bytes_max, ..FeedSpec::default() };
         plan.feeds.extend((!feed.filters.is_empty()).then_some(feed));
     }
 
     fn status(kinds: &Kinds, only: Option<&str>) -> Vec<Status> {
-        kinds.extensions.status(&kinds.integrations.site.meta, only)
+        kinds.extensions.status(&kinds.integrations.env.raft, only)
     }
 
     fn failure(status: &Status) -> Option<Problem> {
@@ -60,7 +62,7 @@ impl DeclaredKind for ExtensionRecord {
             }
             _ => return integrations::failure::<Self>(status),
         };
-        let detail = status.problem.as_deref().map(cause).unwrap_or_default();
+        let detail = status.problem.as_deref().map(as_sentence).unwrap_or_default();
         Some(Self::problem(Critical, status, [what, &detail, next_step]))
     }
 }

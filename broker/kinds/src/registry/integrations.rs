@@ -11,7 +11,7 @@ impl DeclaredKind for SinkRecord {
 
     fn records(file: &File) -> Records {
         let record = |mut spec: SinkSpec| {
-            spec.secrets_mut().into_iter().for_each(hide);
+            spec.secrets_mut().into_iter().for_each(redact);
             Opaque::of(&Self(spec))
         };
         file.sinks.iter().cloned().map(record).collect()
@@ -29,7 +29,7 @@ impl DeclaredKind for BridgeRecord {
 
     fn records(file: &File) -> Records {
         let record = |mut spec: BridgeSpec| {
-            spec.secrets_mut().into_iter().for_each(hide);
+            spec.secrets_mut().into_iter().for_each(redact);
             Opaque::of(&Self(spec))
         };
         file.bridges.iter().cloned().map(record).collect()
@@ -55,7 +55,7 @@ impl DeclaredKind for RuleRecord {
     }
 }
 
-fn hide(secret: &mut Secret) {
+fn redact(secret: &mut Secret) {
     if let Secret::Text(text) = secret {
         *text = "redacted".to_owned();
     }
@@ -80,13 +80,14 @@ pub(super) fn failure<K: DeclaredKind>(status: &Status) -> Option<Problem> {
         true => "Its queue is full, so messages are lost.".to_owned(),
         false => format!("Queued messages: {}.", queue.messages),
     });
-    let detail = Vec::from_iter(status.problem.as_deref().map(cause).into_iter().chain(queue));
+    let detail =
+        Vec::from_iter(status.problem.as_deref().map(as_sentence).into_iter().chain(queue));
     let severity = if is_full { Critical } else { Warning };
     Some(K::problem(severity, status, [what, &detail.join(" "), next_step]))
 }
 
 /// Whether a rule only waits for a sink or bridge that has its own failure, and loses nothing yet.
-pub(super) fn waits_for_failure(rule: &Status, all: &[Status]) -> bool {
+pub(super) fn is_blocked_by_target(rule: &Status, all: &[Status]) -> bool {
     let mut failed =
         all.iter().filter(|it| it.kind != IntegrationKind::Rule && it.connected == Some(false));
     let Some(why) = rule.problem.as_ref().filter(|_| rule.kind == IntegrationKind::Rule) else {

@@ -15,7 +15,7 @@ use broker_core::feed::FeedSpec;
 use broker_extension::ExtensionRecord;
 use broker_integration_spec::{BridgeRecord, RuleRecord, SinkRecord, StreamRecord};
 use broker_policy::{Policy, Record};
-use broker_problems::{HealthInputs, cause, problem};
+use broker_problems::{HealthInputs, as_sentence, problem};
 use broker_records::{InvalidOpaque, Opaque, RecordKey};
 use broker_schema::SchemaRecord;
 
@@ -101,7 +101,7 @@ pub(crate) fn plan(policy: &Policy, file: &File) -> Plan {
 pub fn problems(facts: &HealthInputs<'_>) -> [Vec<Problem>; 2] {
     let all = &Status::merge(facts.statuses.iter().flat_map(|broker| &broker.integrations));
     let of = |kind: IntegrationKind| all.iter().filter(move |status| status.kind == kind);
-    let causes = |kind| of(kind).filter(|it| !integrations::waits_for_failure(it, all));
+    let causes = |kind| of(kind).filter(|it| !integrations::is_blocked_by_target(it, all));
     let failures = each_kind!(K => Vec::from_iter(causes(K::ID.0).filter_map(K::failure)));
     let warnings = all
         .iter()

@@ -18,7 +18,7 @@ impl DeclaredKind for SchemaRecord {
     }
 
     fn apply(plan: &mut Plan, key: Key, record: &Opaque, _: &File) {
-        let (name, messages_max, bytes_max) = (key.dead_feed(), MESSAGES_MAX, BYTES_MAX);
+        let (name, messages_max, bytes_max) = (key.dead_letter_feed(), MESSAGES_MAX, BYTES_MAX);
         let feed = FeedSpec { name, messages_max, bytes_max, ..FeedSpec::default() };
         let (spec, births) = (record.read().map(|Self(spec)| spec), crate::schemas::births_feed());
         let has_births = spec.iter().flat_map(|it| &it.versions).any(|it| it.sparkplug_b.is_some());
@@ -27,17 +27,17 @@ impl DeclaredKind for SchemaRecord {
         }
         match spec.map(|spec| spec.on_failure.action) {
             Some(FailureAction::Flag) => plan.feeds.push(feed),
-            _ => plan.kept.extend([feed.name]),
+            _ => plan.preserved.extend([feed.name]),
         }
     }
 
     fn status(kinds: &Kinds, only: Option<&str>) -> Vec<Status> {
-        kinds.schemas.status(&kinds.integrations.site.meta, &kinds.integrations.site.feeds, only)
+        kinds.schemas.status(&kinds.integrations.env.raft, &kinds.integrations.env.feeds, only)
     }
 
     fn failure(status: &Status) -> Option<Problem> {
         let next_step = "Correct its definition, or upgrade the brokers.";
-        let texts = ["cannot be compiled", &cause(status.problem.as_ref()?), next_step];
+        let texts = ["cannot be compiled", &as_sentence(status.problem.as_ref()?), next_step];
         Some(Self::problem(Critical, status, texts))
     }
 
@@ -49,7 +49,7 @@ impl DeclaredKind for SchemaRecord {
             "Failures since the brokers started: {}. The last came from the client {:?}. {}",
             tally.failed,
             last.client_id,
-            cause(&last.reason),
+            as_sentence(&last.reason),
         );
         let next_step = "Check its recent failures. Then fix the devices, or add a schema version that accepts \
              their messages.";

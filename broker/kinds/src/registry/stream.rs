@@ -23,7 +23,9 @@ impl DeclaredKind for StreamRecord {
 
     fn failure(status: &Status) -> Option<Problem> {
         let (what, detail, next_step) = match (&status.problem, &status.stream) {
-            (Some(why), _) => ("is not active", cause(why), "Fix the cause, or undo the edit."),
+            (Some(why), _) => {
+                ("is not active", as_sentence(why), "Fix the cause, or undo the edit.")
+            }
             (None, Some(StreamStatus { refusing: true, refused, .. })) => (
                 "is full",
                 format!("Publishes to its topics are rejected. Rejected messages: {refused}."),
@@ -37,7 +39,7 @@ impl DeclaredKind for StreamRecord {
     /// Warns when retention is about to overtake a consumer group.
     fn warning(status: &Status, now: i64) -> Option<Problem> {
         let stream = status.stream.as_ref()?;
-        let late = stream.groups.iter().filter(|group| is_late(stream, group, now));
+        let late = stream.groups.iter().filter(|group| is_lagging(stream, group, now));
         let StreamGroupStatus { name, members, lag, missed, .. } = late.max_by_key(|it| it.lag)?;
         let texts = [
             &format!("A consumer group of stream {} is far behind", status.name),
@@ -52,7 +54,7 @@ impl DeclaredKind for StreamRecord {
 }
 
 /// Whether the group's backlog takes 80 % of a limit at which messages are removed.
-fn is_late(stream: &StreamStatus, group: &StreamGroupStatus, now: i64) -> bool {
+fn is_lagging(stream: &StreamStatus, group: &StreamGroupStatus, now: i64) -> bool {
     let is_near = |used: u64, max: u64| used >= max - max / 5;
     let bytes = (stream.bytes / stream.messages.max(1)).saturating_mul(group.lag);
     let age = group.oldest_at.map_or(0, |at| (now - at).max(0).cast_unsigned());

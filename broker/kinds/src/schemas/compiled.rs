@@ -21,9 +21,9 @@ pub struct Compiled {
     pub(super) entries: Vec<Entry>,
     pub(super) schemas: Schemas,
     /// Counters shared with all later versions.
-    pub(super) tallies: ValidationStats,
+    pub(super) stats: ValidationStats,
     /// `None` before the first schema.
-    site: Option<ValidatorContext>,
+    context: Option<ValidatorContext>,
     /// Also shared with all later versions.
     births: Option<Arc<dyn Births>>,
 }
@@ -43,29 +43,29 @@ pub(super) struct Entry {
 
 impl Compiled {
     /// An empty set. Later versions resolve Sparkplug aliases from `births`.
-    pub(super) fn reading(births: Arc<dyn Births>) -> Self {
+    pub(super) fn with_births(births: Arc<dyn Births>) -> Self {
         Self { births: Some(births), ..Self::default() }
     }
 
     /// Whether the policy has the same records. Cheap enough for a worker: it compares no bodies.
-    pub(super) fn is_of(&self, policy: &Policy) -> bool {
+    pub(super) fn matches_policy(&self, policy: &Policy) -> bool {
         let known = self.entries.iter().map(|entry| Arc::as_ptr(&entry.record));
         records_in(policy).map(std::ptr::from_ref).eq(known)
     }
 
     /// Whether these are the schemas of the policy, or of a later one.
-    pub fn covers(&self, policy: &Policy) -> bool {
-        self.serial > policy.serial() || self.is_of(policy)
+    pub fn is_current_for(&self, policy: &Policy) -> bool {
+        self.serial > policy.serial() || self.matches_policy(policy)
     }
 
     /// A validator for one thread; `None` if no topic has a schema.
-    pub fn gate(&self) -> Option<Box<dyn Gate>> {
-        let site = self.site.as_ref().filter(|_| self.schemas.has_topics())?.clone();
-        Some(Box::new(SchemaValidator::new(self.schemas.clone(), self.tallies.clone(), site)))
+    pub fn validator(&self) -> Option<Box<dyn Gate>> {
+        let site = self.context.as_ref().filter(|_| self.schemas.has_topics())?.clone();
+        Some(Box::new(SchemaValidator::new(self.schemas.clone(), self.stats.clone(), site)))
     }
 
     /// Compiles the records that have changed. That may take long.
-    pub(super) fn next(&self, policy: &Policy, site: ValidatorContext) -> Self {
+    pub(super) fn recompile(&self, policy: &Policy, context: ValidatorContext) -> Self {
         let entry = |record: &Record| {
             let Record::Other(opaque) = record else { return None };
             let record = Arc::clone(policy.records().get(&opaque.key())?);
@@ -84,14 +84,14 @@ impl Compiled {
         let all = entries.iter().map(|entry| Arc::clone(&entry.schema));
         let schemas = Schemas::with_births(all, self.births.clone());
         // The previous validators may still count a removed schema.
-        self.tallies.retain(|name| schemas.get(name).and(self.schemas.get(name)).is_some());
-        let (tallies, site) = (self.tallies.clone(), Some(site));
+        self.stats.retain(|name| schemas.get(name).and(self.schemas.get(name)).is_some());
+        let (stats, context) = (self.stats.clone(), Some(context));
         Self {
             serial: policy.serial(),
             entries,
             schemas,
-            tallies,
-            site,
+            stats,
+            context,
             births: self.births.clone(),
         }
     }
@@ -114,14 +114,14 @@ fn compile(record: &Opaque, before: Option<&Arc<Schema>>) -> (Arc<Schema>, Optio
     };
     let (schema, effect) = match before.filter(|before| before.problem().is_none()) {
         Some(before) => (Arc::clone(before), "the previous schema stays active"),
-        None => (Arc::new(Schema::broken(&outline(record), &why)), "its messages are refused"),
+        None => (Arc::new(Schema::broken(&minimal_spec(record), &why)), "its messages are refused"),
     };
     tracing::error!(schema = record.name, error = why, "cannot compile a schema, so {effect}");
     (schema, Some(format!("{why}; {effect}")))
 }
 
 /// Extracts the name and topics from a record of any version. Defaults to all topics.
-fn outline(record: &Opaque) -> SchemaSpec {
+fn minimal_spec(record: &Opaque) -> SchemaSpec {
     #[derive(serde::Deserialize)]
     struct Outline {
         #[serde(default)]
@@ -156,19 +156,23 @@ mod tests {
     #[test]
     fn only_changed_records_are_compiled_and_a_later_policy_is_not_covered() {
         let (first, second) = (policy(1, &[("a", "{}"), ("b", "{}")]), policy(2, &[("a", "{}")]));
-        assert!(Compiled::default().covers(&policy(7, &[])) && !Compiled::default().covers(&first));
-        let before = Compiled::default().next(&first, site());
-        assert!(before.covers(&first) && !before.covers(&second));
-        let after = before.next(&second, site());
-        assert!(after.covers(&first) && after.covers(&second));
+        assert!(
+            Compiled::default().is_current_for(&policy(7, &[]))
+                && !Compiled::default().is_current_for(&first)
+        );
+        let before = Compiled::default().recompile(&first, site());
+        assert!(before.is_current_for(&first) && !before.is_current_for(&second));
+        let after = before.recompile(&second, site());
+        assert!(after.is_current_for(&first) && after.is_current_for(&second));
         assert!(Arc::ptr_eq(&before.entries[0].schema, &after.entries[0].schema));
         assert_eq!((after.entries.len(), after.entries[0].since), (1, 1));
     }
 
     #[test]
     fn a_record_that_does_not_compile_keeps_its_previous_schema_or_refuses_everything() {
-        let good = Compiled::default().next(&policy(1, &[("a", r#"{"type": "number"}"#)]), site());
-        let bad = good.next(&policy(2, &[("a", "{"), ("b", "{")]), site());
+        let good =
+            Compiled::default().recompile(&policy(1, &[("a", r#"{"type": "number"}"#)]), site());
+        let bad = good.recompile(&policy(2, &[("a", "{"), ("b", "{")]), site());
         let [kept, broken] = &bad.entries[..] else { panic!() };
         assert!(kept.schema.check("a", b"1").is_ok() && kept.schema.check("a", b"[]").is_err());
         assert!(kept.problem.as_ref().unwrap().ends_with("the previous schema stays active"));
@@ -181,7 +185,7 @@ mod tests {
         for (body, covers_all) in [(r#"{"topics": ["a"], "new": 1}"#, false), ("[1]", true)] {
             let record = Opaque { kind: "schema".into(), name: "s".into(), body: body.into() };
             let policy = Policy::from_records([Record::Other(record)]).unwrap();
-            let schemas = Compiled::default().next(&policy, site()).schemas;
+            let schemas = Compiled::default().recompile(&policy, site()).schemas;
             assert!(schemas.for_topic("a").is_some() && schemas.all()[0].check("a", b"").is_err());
             assert_eq!(schemas.for_topic("other").is_some(), covers_all);
         }

@@ -19,7 +19,7 @@ use broker_validation::ValidatorContext;
 use tokio::sync::watch;
 
 use crate::STACK_BYTES;
-use broker_process::blocking::aside;
+use broker_process::blocking::run_on_new_thread;
 pub use compiled::Compiled;
 pub(crate) use sparkplug_births::births_feed;
 
@@ -44,17 +44,17 @@ impl ActiveSchemas {
     }
 
     /// Waits until there is a schema.
-    pub async fn any(&self) {
+    pub async fn wait_for_any(&self) {
         let _ = self.watch().wait_for(|compiled| !compiled.entries.is_empty()).await;
     }
 
     /// Waits until the records that this broker has applied are compiled.
-    pub async fn settled(&self, meta: &RaftGroup) -> Schemas {
-        let (mut compiled, mut policies) = (self.watch(), meta.policy());
+    pub async fn wait_until_compiled(&self, raft: &RaftGroup) -> Schemas {
+        let (mut compiled, mut policies) = (self.watch(), raft.policy());
         loop {
             let policy = Arc::clone(&policies.borrow_and_update().policy);
             let current = Arc::clone(&compiled.borrow_and_update());
-            if current.covers(&policy) {
+            if current.is_current_for(&policy) {
                 return current.schemas.clone();
             }
             tokio::select! {
@@ -66,45 +66,49 @@ impl ActiveSchemas {
     }
 
     /// The validators for messages that do not enter through a worker.
-    pub fn gates(
+    pub fn validator_factory(
         &self,
-        meta: &RaftGroup,
+        raft: &RaftGroup,
     ) -> impl Fn() -> Result<Option<Box<dyn Gate>>, FeedError> + use<> {
-        let (compiled, policies) = (self.watch(), meta.policy());
+        let (compiled, policies) = (self.watch(), raft.policy());
         move || {
             let policy = Arc::clone(&policies.borrow().policy);
             let current = Arc::clone(&compiled.borrow());
-            current.covers(&policy).then(|| current.gate()).ok_or(FeedError::Compiling)
+            current.is_current_for(&policy).then(|| current.validator()).ok_or(FeedError::Compiling)
         }
     }
 
     /// Compiles the records whenever they change, until it is dropped. A task of the main thread.
-    pub async fn follow(self, meta: RaftGroup, site: ValidatorContext) {
-        let births = Arc::new(sparkplug_births::StoredBirths::new(&meta));
-        self.0.send_replace(Arc::new(Compiled::reading(Arc::clone(&births) as _)));
+    pub async fn compile_on_change(self, raft: RaftGroup, site: ValidatorContext) {
+        let births = Arc::new(sparkplug_births::StoredBirths::new(&raft));
+        self.0.send_replace(Arc::new(Compiled::with_births(Arc::clone(&births) as _)));
         let compact = async {
             loop {
-                self.any().await;
+                self.wait_for_any().await;
                 tokio::time::sleep(COMPACTION_PAUSE).await;
-                if meta.leadership().borrow().leader == Some(meta.node_id()) {
+                if raft.leadership().borrow().leader == Some(raft.node_id()) {
                     Arc::clone(&births).compact().await;
                 }
             }
         };
         tokio::select! {
             () = compact => {}
-            () = self.compile_changes(&meta, site) => {}
+            () = self.compile_changes(&raft, site) => {}
         }
     }
 
-    async fn compile_changes(&self, meta: &RaftGroup, site: ValidatorContext) {
-        let mut policies = meta.policy();
+    async fn compile_changes(&self, raft: &RaftGroup, site: ValidatorContext) {
+        let mut policies = raft.policy();
         loop {
             let policy = Arc::clone(&policies.borrow_and_update().policy);
             let before = Arc::clone(&self.0.borrow());
-            if !before.is_of(&policy) {
+            if !before.matches_policy(&policy) {
                 let site = site.clone();
-                match aside("schemas", STACK_BYTES, move || before.next(&policy, site)).await {
+                match run_on_new_thread("schemas", STACK_BYTES, move || {
+                    before.recompile(&policy, site)
+                })
+                .await
+                {
                     Ok(next) => drop(self.0.send_replace(Arc::new(next))),
                     // Returning stops the broker, which could not enforce its schemas.
                     Err(error) => return tracing::error!(%error, "cannot compile the schemas"),
@@ -119,9 +123,9 @@ impl ActiveSchemas {
     /// Periodically logs the latest failure, because MQTT 3 clients are not notified.
     pub async fn log_failures(self) {
         loop {
-            self.any().await;
+            self.wait_for_any().await;
             tokio::time::sleep(LOG_PAUSE).await;
-            let news = self.0.borrow().tallies.take_news();
+            let news = self.0.borrow().stats.take_new_failures();
             if let Some((failures, schema, last)) = news {
                 let SchemaFailure { client_id, topic, reason, .. } = last;
                 tracing::info!(
@@ -138,6 +142,6 @@ impl ActiveSchemas {
 }
 
 /// The name of the queue of a schema's flagged messages.
-pub(crate) fn review_feed(schema: &str) -> String {
+pub(crate) fn flagged_feed(schema: &str) -> String {
     format!("{}{schema}", broker_core::validation::REVIEW_FEED_PREFIX)
 }

@@ -39,7 +39,7 @@ impl StoredBirths {
     }
 
     /// Brings the index up to date. It may read files.
-    fn index(&self) -> Result<MutexGuard<'_, Index>, FeedError> {
+    fn refresh_index(&self) -> Result<MutexGuard<'_, Index>, FeedError> {
         let mut index = lock(&self.index);
         if index.count > 2 * self.feeds.lag(BIRTHS_FEED).unwrap_or_default().messages {
             *index = Index::default();
@@ -65,7 +65,7 @@ impl StoredBirths {
         (lag.bytes > BIRTH_BYTES_MAX / 2 || lag.messages > BIRTHS_MAX / 2).then_some(())?;
         let feeds = self.feeds.clone();
         let superseded = spawn_blocking(move || {
-            let mut index = self.index().ok()?;
+            let mut index = self.refresh_index().ok()?;
             // By the time of their successors, so that each topic loses its oldest births first.
             let pairs = index
                 .by_topic
@@ -87,7 +87,7 @@ impl StoredBirths {
 impl Births for StoredBirths {
     fn with_birth(&self, certificate: &str, read: &mut dyn FnMut(&[u8])) {
         let message = self.retained.message(certificate);
-        if let Some(publish) = message.as_ref().and_then(|message| message.publish()) {
+        if let Some(publish) = message.as_ref().and_then(|message| message.as_publish()) {
             read(publish.payload);
         }
     }
@@ -98,7 +98,7 @@ impl Births for StoredBirths {
         id: u64,
         read: &mut dyn FnMut(&[u8]),
     ) -> History {
-        let Ok(index) = self.index() else { return History::Superseded };
+        let Ok(index) = self.refresh_index() else { return History::Superseded };
         let Some(births) = index.by_topic.get(certificate) else { return History::Empty };
         let found = births[..births.partition_point(|(born, _)| *born < id)].last().copied();
         let is_latest = found.as_ref() == births.last();
@@ -106,7 +106,7 @@ impl Births for StoredBirths {
         let birth = found.and_then(|(_, number)| {
             self.feeds.peek(BIRTHS_FEED, number - 1, 1).ok()?.pop().filter(|it| it.number == number)
         });
-        let Some(publish) = birth.as_ref().and_then(|birth| birth.message.publish()) else {
+        let Some(publish) = birth.as_ref().and_then(|birth| birth.message.as_publish()) else {
             return if is_latest { History::Empty } else { History::Superseded };
         };
         read(publish.payload);

@@ -7,7 +7,7 @@ use broker_config::FailureAction;
 use broker_core::cluster_state::Feature;
 
 use super::compiled::Entry;
-use super::{ActiveSchemas, review_feed};
+use super::{ActiveSchemas, flagged_feed};
 use crate::queue_consumer::queue_status;
 
 impl ActiveSchemas {
@@ -31,7 +31,7 @@ impl ActiveSchemas {
         let status = |entry: &Entry| {
             let name = entry.schema.name();
             let (mut tally, queue) =
-                (compiled.tallies.of(entry.schema.spec()), queue_of(&review_feed(name)));
+                (compiled.stats.counters(entry.schema.spec()), queue_of(&flagged_feed(name)));
             if only.is_none() {
                 tally.last_failures.truncate(1);
             }

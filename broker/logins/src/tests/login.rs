@@ -13,7 +13,7 @@ use crate::{Chain, Identity, Lease, LoginResult, Reply, UnusableIdentity, User};
 #[test]
 fn the_first_provider_that_knows_the_user_or_fails_decides() {
     let ann = || LoginResult::User(user("ann", &[]));
-    for (findings, goes_on, expected) in [
+    for (findings, continues, expected) in [
         ([NotMine, ann()], false, Ok(())),
         ([NotMine, NotMine], false, Err(UnknownUser)),
         ([Refused(WrongPassword), ann()], false, Err(WrongPassword)),
@@ -23,7 +23,9 @@ fn the_first_provider_that_knows_the_user_or_fails_decides() {
         ([Unavailable, Refused(WrongPassword)], true, Err(SourceUnavailable)),
     ] {
         let mut chain = Chain::default();
-        let found = findings.iter().find_map(|one| chain.step(one.clone(), goes_on).break_value());
+        let found = findings
+            .iter()
+            .find_map(|one| chain.apply_result(one.clone(), continues).break_value());
         assert_eq!(found.flatten().map(drop).ok_or(chain.refusal()), expected, "{findings:?}");
     }
 }
@@ -31,7 +33,7 @@ fn the_first_provider_that_knows_the_user_or_fails_decides() {
 #[test]
 fn reserved_groups_are_dropped_and_the_providers_own_groups_are_added() {
     let ann = user("ann", &["z", "$user:bob", "k8s:anonymous", "", "a\0b", "/a + #", "z"]);
-    assert_eq!(ExternalUser::of(&ann.stored_name).unwrap().groups, ["/a + #", "devices", "z"]);
+    assert_eq!(ExternalUser::parse(&ann.stored_name).unwrap().groups, ["/a + #", "devices", "z"]);
 }
 
 #[test]
@@ -64,7 +66,7 @@ fn lease_rechecks_are_spread_out_within_the_cache_ttl() {
 fn only_the_same_identity_renews_a_lease() {
     let ann = user("ann", &["a", "b"]);
     let hash = PasswordHash::pbkdf2_sha512(b"new", &[1; 16], 1).ok();
-    for (finding, expected) in [
+    for (result, expected) in [
         (LoginResult::User(user("ann", &["b", "a"])), Ok(())),
         (LoginResult::User(user("ann", &["a"])), Err(LoginEnd::Changed)),
         (LoginResult::User(restricted()), Err(LoginEnd::Changed)),
@@ -73,7 +75,7 @@ fn only_the_same_identity_renews_a_lease() {
         (Refused(CredentialExpired), Err(LoginEnd::Expired)),
     ] {
         let mut lease = Lease::new(&source(), ann.clone(), 0);
-        assert_eq!(lease.renew(55_000, Reply { finding, asked_at: 55_000 }), expected);
+        assert_eq!(lease.renew(55_000, Reply { result, requested_at: 55_000 }), expected);
         assert_eq!(lease.due_at() > 55_000, expected.is_ok());
     }
 }
@@ -83,7 +85,7 @@ fn an_outage_ends_a_lease_after_the_cache_ttl_and_the_grace_period() {
     let mut lease = Lease::new(&source(), user("ann", &[]), 0);
     let end = (0..10).find_map(|_| {
         let now = lease.due_at();
-        Some((now, lease.renew(now, Reply { finding: Unavailable, asked_at: now }).err()?))
+        Some((now, lease.renew(now, Reply { result: Unavailable, requested_at: now }).err()?))
     });
     assert_eq!(end, Some((160_000, LoginEnd::Unconfirmed)));
 }

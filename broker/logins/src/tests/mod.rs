@@ -3,7 +3,7 @@
 mod login;
 mod scheduler;
 
-use broker_config::{FileSource, ProviderConfig, RawProvider};
+use broker_config::{FileProvider, ProviderConfig, RawProvider};
 
 use crate::{Identity, User};
 
@@ -15,7 +15,7 @@ fn source() -> ProviderConfig {
         requests_max: Some(2),
         grace_seconds: Some(100),
         groups: vec!["devices".into()],
-        file: Some(FileSource { path: "/passwords".into(), ..FileSource::default() }),
+        file: Some(FileProvider { path: "/passwords".into(), ..FileProvider::default() }),
         ..RawProvider::default()
     };
     raw.try_into().unwrap()

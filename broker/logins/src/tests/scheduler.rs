@@ -20,7 +20,7 @@ impl Waiter for Client {
     }
 
     fn tell(self, reply: Reply) {
-        self.replace(Some(reply.finding));
+        self.replace(Some(reply.result));
     }
 }
 
@@ -36,7 +36,7 @@ fn query_of(
         password,
         ..ProviderRequest::default()
     };
-    Keys::new([7; 64], ProviderTraits { proof, uses_client_id }).login(&question).unwrap()
+    Keys::new([7; 64], ProviderTraits { proof, uses_client_id }).login_query(&question).unwrap()
 }
 
 fn query(name: &str) -> Query {
@@ -55,13 +55,13 @@ impl Scheduler<Client> {
     }
 
     fn sent(&mut self, now: u64) -> Vec<Key> {
-        std::iter::from_fn(|| self.next_question(now)).map(|(key, _)| key).collect()
+        std::iter::from_fn(|| self.next_request(now)).map(|(key, _)| key).collect()
     }
 
-    fn exchange(&mut self, now: u64, name: &str, finding: LoginResult) {
+    fn exchange(&mut self, now: u64, name: &str, result: LoginResult) {
         let _client = self.arrive(now, &query(name));
         assert_eq!(self.sent(now), [query(name).key]);
-        self.answered(now, query(name).key, Reply { finding, asked_at: now });
+        self.handle_reply(now, query(name).key, Reply { result, requested_at: now });
     }
 
     fn has(&mut self, now: u64, name: &str) -> bool {
@@ -80,7 +80,7 @@ fn a_cache_key_depends_on_exactly_the_fields_that_the_provider_reads() {
     ] {
         let one = query_of(proof, uses_client_id, ["ann", "c", "secret"]);
         assert_eq!(one.key == query_of(proof, uses_client_id, other).key, is_same, "{other:?}");
-        assert_eq!(one.question.password.is_none(), proof == CredentialCheck::StoredHash);
+        assert_eq!(one.request.password.is_none(), proof == CredentialCheck::StoredHash);
     }
 }
 
@@ -92,7 +92,7 @@ fn a_login_without_a_password_never_becomes_a_look_up() {
     {
         assert!(
             Keys::new([7; 64], ProviderTraits { proof, uses_client_id: false })
-                .login(&question)
+                .login_query(&question)
                 .is_none()
         );
     }
@@ -105,7 +105,7 @@ fn an_empty_password_never_matches_a_cached_lookup_result() {
         ProviderRequest { username: "ann".into(), password, ..ProviderRequest::default() };
     let traits =
         ProviderTraits { proof: CredentialCheck::PasswordAndLookUp, uses_client_id: false };
-    assert!(Keys::new([7; 64], traits).login(&question).is_none());
+    assert!(Keys::new([7; 64], traits).login_query(&question).is_none());
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn ten_thousand_clients_of_one_user_share_one_query() {
     assert_eq!(scheduler.sent(0), [ann.key]);
     clients.extend((1..10_000).map(|_| scheduler.arrive(0, &ann)));
     assert_eq!(scheduler.sent(0), []);
-    scheduler.answered(1, ann.key, Reply { finding: NotMine, asked_at: 0 });
+    scheduler.handle_reply(1, ann.key, Reply { result: NotMine, requested_at: 0 });
     assert!(clients.iter().all(|client| client.take() == Some(NotMine)));
 }
 
@@ -130,7 +130,7 @@ fn passwords_of_one_user_are_checked_serially_and_delay_no_other_user() {
     assert_eq!(scheduler.arrive(0, &query("ann")).take(), Some(Unavailable));
     let _bob = scheduler.arrive(0, &query("bob"));
     assert_eq!(scheduler.sent(0), [guess(0).key, query("bob").key]);
-    scheduler.answered(1, guess(0).key, Reply { finding: found("ann"), asked_at: 0 });
+    scheduler.handle_reply(1, guess(0).key, Reply { result: found("ann"), requested_at: 0 });
     assert_eq!((scheduler.sent(1), guesses[1].take()), (vec![guess(1).key], None));
 }
 
@@ -138,9 +138,9 @@ fn passwords_of_one_user_are_checked_serially_and_delay_no_other_user() {
 fn requests_stay_within_the_limit_and_skip_clients_that_have_left() {
     let mut scheduler = Scheduler::new(&source());
     let [_a, _b, c, _d] = ["a", "b", "c", "d"].map(|name| scheduler.arrive(0, &query(name)));
-    assert_eq!((scheduler.sent(0).len(), scheduler.load().waiting), (2, 2));
+    assert_eq!((scheduler.sent(0).len(), scheduler.stats().waiting), (2, 2));
     drop(c);
-    scheduler.answered(1, query("a").key, Reply { finding: NotMine, asked_at: 0 });
+    scheduler.handle_reply(1, query("a").key, Reply { result: NotMine, requested_at: 0 });
     assert_eq!(scheduler.sent(1), [query("d").key]);
 }
 
@@ -180,8 +180,8 @@ fn the_cache_is_bounded_and_unknown_names_evict_no_user() {
     (0..).zip(names).for_each(|(now, name)| scheduler.exchange(now, name, found(name)));
     (10..100).for_each(|now| scheduler.exchange(now, &now.to_string(), NotMine));
     assert_eq!(names.map(|name| scheduler.has(100, name)), [false, true, true, true]);
-    assert_eq!(scheduler.load().cache_entries, 6);
-    scheduler.forget("c");
+    assert_eq!(scheduler.stats().cache_entries, 6);
+    scheduler.evict_user("c");
     assert_eq!(
         names.map(|name| scheduler.user_named(100, name).is_some()),
         [false, true, false, true]
@@ -196,7 +196,7 @@ fn a_failing_provider_gets_single_probes_until_it_responds() {
     let now = PAUSE_MILLIS;
     let [_a, b] = ["a", "b"].map(|name| scheduler.arrive(now, &query(name)));
     assert_eq!((scheduler.sent(now), b.take()), (vec![query("a").key], Some(Unavailable)));
-    scheduler.answered(now, query("a").key, Reply { finding: NotMine, asked_at: now });
+    scheduler.handle_reply(now, query("a").key, Reply { result: NotMine, requested_at: now });
     let _both = ["b", "c"].map(|name| scheduler.arrive(now, &query(name)));
     assert_eq!(scheduler.sent(now).len(), 2);
 }

@@ -10,8 +10,8 @@ const OWN: [&str; 2] = ["broker", "mqtt_broker"];
 
 /// Builds the filter from `level` and `RUST_LOG`, which takes precedence. Also returns any
 /// `RUST_LOG` parse error.
-pub(super) fn of(level: LogLevel, variable: Option<&str>) -> (EnvFilter, Option<String>) {
-    let configured = own(level.as_str());
+pub(super) fn build(level: LogLevel, variable: Option<&str>) -> (EnvFilter, Option<String>) {
+    let configured = own_crate_directives(level.as_str());
     let Some(text) = variable.filter(|text| !text.trim().is_empty()) else {
         return (EnvFilter::new(configured), None);
     };
@@ -30,14 +30,14 @@ pub(super) fn with_audit(filter: EnvFilter) -> EnvFilter {
 /// Rewrites `RUST_LOG` so that a bare level applies only to the broker's crates.
 fn directives(text: &str) -> String {
     let meant = text.split(',').map(str::trim).map(|part| match part.parse::<LevelFilter>() {
-        Ok(_) if !part.is_empty() => own(part),
-        _ => with_crate(part),
+        Ok(_) if !part.is_empty() => own_crate_directives(part),
+        _ => with_crate_directive(part),
     });
     meant.collect::<Vec<_>>().join(",")
 }
 
 /// Adds the equivalent crate directive: `broker::tls` also matches `broker_tls`.
-fn with_crate(directive: &str) -> String {
+fn with_crate_directive(directive: &str) -> String {
     let Some(module) = directive.strip_prefix("broker::") else { return directive.to_owned() };
     let module = module.replacen("forwarding", "integrations", 1);
     let moved = ["cluster", "process", "services", "kinds", "admin"]
@@ -45,7 +45,7 @@ fn with_crate(directive: &str) -> String {
     format!("{directive},broker_{module}{}", moved.concat())
 }
 
-fn own(level: &str) -> String {
+fn own_crate_directives(level: &str) -> String {
     OWN.map(|name| format!("{name}={level}")).join(",")
 }
 
@@ -71,9 +71,9 @@ mod tests {
                     .contains(&format!(",broker_{new}=debug"))
             );
         }
-        assert_eq!(of(LogLevel::Debug, None).0.to_string().matches("debug").count(), 2);
-        assert_eq!(of(LogLevel::Debug, Some("")).0.to_string().matches("debug").count(), 2);
-        let (filter, misspelt) = of(LogLevel::Debug, Some("openraft=loud"));
+        assert_eq!(build(LogLevel::Debug, None).0.to_string().matches("debug").count(), 2);
+        assert_eq!(build(LogLevel::Debug, Some("")).0.to_string().matches("debug").count(), 2);
+        let (filter, misspelt) = build(LogLevel::Debug, Some("openraft=loud"));
         assert!(misspelt.is_some() && filter.to_string().contains("broker=debug"), "{filter}");
     }
 }

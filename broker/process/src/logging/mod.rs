@@ -61,14 +61,14 @@ pub fn start(log: &Log) {
     if places.is_empty() {
         return;
     }
-    let (filter, misspelt) = filter::of(log.level, std::env::var("RUST_LOG").ok().as_deref());
+    let (filter, misspelt) = filter::build(log.level, std::env::var("RUST_LOG").ok().as_deref());
     let filter = if log.format == LogFormat::Json { filter::with_audit(filter) } else { filter };
-    let lines = lines(log, &places);
+    let lines = format_layer(log, &places);
     if tracing_subscriber::registry().with(filter).with(lines).try_init().is_err() {
         return tracing::debug!("logging is already initialised");
     }
     let thread = std::thread::Builder::new().name("logging".to_owned()).stack_size(STACK_BYTES);
-    if let Err(error) = thread.spawn(move || output::write(&QUEUE, places)) {
+    if let Err(error) = thread.spawn(move || output::run_writer(&QUEUE, places)) {
         let _ = writeln!(std::io::stderr(), "cannot start the logging thread: {error}");
         return;
     }
@@ -84,7 +84,7 @@ pub fn start(log: &Log) {
 type Filtered = Layered<EnvFilter, Registry>;
 
 /// Builds the layer that formats events.
-fn lines(log: &Log, places: &Outputs) -> Box<dyn Layer<Filtered> + Send + Sync> {
+fn format_layer(log: &Log, places: &Outputs) -> Box<dyn Layer<Filtered> + Send + Sync> {
     // Use colours only if a terminal is the sole destination.
     let is_terminal = places.are_only_stderr() && std::io::stderr().is_terminal();
     let is_timed = log.time_format.as_deref() != Some("") && !places.are_only_syslog();
@@ -101,17 +101,17 @@ fn lines(log: &Log, places: &Outputs) -> Box<dyn Layer<Filtered> + Send + Sync> 
 
 /// Reopens the log file for log rotation, after flushing the queued lines.
 pub fn reopen() {
-    QUEUE.reopen();
+    QUEUE.request_reopen();
 }
 
 /// Flushes the log, unless the output stalls.
-pub fn finish() {
-    QUEUE.finish(PATIENCE);
+pub fn flush() {
+    QUEUE.wait_until_flushed(PATIENCE);
 }
 
 /// Flushes the log, then prints the exit reason to standard error regardless of the log settings.
-pub fn last_words(words: String) {
-    finish();
+pub fn print_exit_reason(words: String) {
+    flush();
     let (said, wait) = sync_channel(1);
     let say = move || {
         let _ = writeln!(std::io::stderr(), "{words}");

@@ -27,10 +27,10 @@ const SYSLOG: &str = "/dev/log";
 const FILE_MODE: u32 = 0o640;
 
 /// Drains the queue for the lifetime of the process.
-pub(super) fn write(queue: &Queue, mut places: Outputs) {
+pub(super) fn run_writer(queue: &Queue, mut places: Outputs) {
     let mut lines = Lines::default();
     loop {
-        let errand = queue.next(&mut lines);
+        let errand = queue.next_batch(&mut lines);
         let lost = places.write(&lines, queue);
         if errand.reopen {
             places.reopen();
@@ -95,13 +95,13 @@ impl Outputs {
         if let Some(file) = &mut self.file {
             for (chunk, count) in lines.chunks(CHUNK_BYTES) {
                 missing += file.write(chunk, count);
-                queue.has_progressed();
+                queue.record_progress();
             }
         }
         if let Some(syslog) = &mut self.syslog {
             for (line, level) in lines.iter() {
                 syslog.write(line, level);
-                queue.has_progressed();
+                queue.record_progress();
             }
         }
         if self.stdout {
@@ -130,7 +130,7 @@ fn print(stream: impl AsFd, lines: &Lines, queue: &Queue) {
             // The stream is closed, so the error cannot be reported.
             return;
         }
-        queue.has_progressed();
+        queue.record_progress();
     }
 }
 

@@ -80,14 +80,14 @@ struct Waiting {
     lines: Lines,
     /// Bytes of queued audit lines.
     audit_bytes: usize,
-    errand: WriterJob,
+    job: WriterJob,
     /// Whether the writer is processing a batch.
     is_writing: bool,
 }
 
 impl Waiting {
     fn is_empty(&self) -> bool {
-        self.lines.ends.is_empty() && self.errand.dropped == 0 && !self.errand.reopen
+        self.lines.ends.is_empty() && self.job.dropped == 0 && !self.job.reopen
     }
 }
 
@@ -104,8 +104,8 @@ pub(super) struct Queue {
 
 impl Queue {
     pub(super) const fn new() -> Self {
-        let errand = WriterJob { dropped: 0, reopen: false };
-        let waiting = Waiting { lines: Lines::EMPTY, audit_bytes: 0, errand, is_writing: false };
+        let job = WriterJob { dropped: 0, reopen: false };
+        let waiting = Waiting { lines: Lines::EMPTY, audit_bytes: 0, job, is_writing: false };
         Self {
             waiting: Mutex::new(waiting),
             work: Condvar::new(),
@@ -116,10 +116,10 @@ impl Queue {
 
     fn push(&self, line: &[u8], level: Level) {
         let beyond = if level == Level::ERROR { ERROR_BYTES_MAX } else { 0 };
-        self.change(|waiting| {
+        self.update_and_wake(|waiting| {
             let bytes = waiting.lines.bytes.len() - waiting.audit_bytes;
             if bytes + line.len() > QUEUE_BYTES_MAX + beyond {
-                waiting.errand.dropped += 1;
+                waiting.job.dropped += 1;
             } else {
                 waiting.lines.push(line, level);
             }
@@ -127,9 +127,9 @@ impl Queue {
     }
 
     fn push_audit(&self, line: &[u8]) {
-        self.change(|waiting| {
+        self.update_and_wake(|waiting| {
             if waiting.audit_bytes + line.len() > AUDIT_BYTES_MAX {
-                waiting.errand.dropped += 1;
+                waiting.job.dropped += 1;
             } else {
                 waiting.audit_bytes += line.len();
                 waiting.lines.push(line, Level::INFO);
@@ -138,11 +138,11 @@ impl Queue {
     }
 
     /// Requests that the writer reopen the log file.
-    pub(super) fn reopen(&self) {
-        self.change(|waiting| waiting.errand.reopen = true);
+    pub(super) fn request_reopen(&self) {
+        self.update_and_wake(|waiting| waiting.job.reopen = true);
     }
 
-    fn change(&self, change: impl FnOnce(&mut Waiting)) {
+    fn update_and_wake(&self, change: impl FnOnce(&mut Waiting)) {
         let mut waiting = lock(&self.waiting);
         let was_empty = waiting.is_empty();
         change(&mut waiting);
@@ -153,7 +153,7 @@ impl Queue {
     }
 
     /// Called by the writer after writing `lines`. Waits for the next batch.
-    pub(super) fn next(&self, lines: &mut Lines) -> WriterJob {
+    pub(super) fn next_batch(&self, lines: &mut Lines) -> WriterJob {
         lines.clear();
         let mut waiting = lock(&self.waiting);
         waiting.is_writing = false;
@@ -166,16 +166,16 @@ impl Queue {
         }
         (waiting.is_writing, waiting.audit_bytes) = (true, 0);
         mem::swap(&mut waiting.lines, lines);
-        mem::take(&mut waiting.errand)
+        mem::take(&mut waiting.job)
     }
 
     /// Called by the writer when the output has accepted data.
-    pub(super) fn has_progressed(&self) {
+    pub(super) fn record_progress(&self) {
         self.progress.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Waits until the queue is flushed, or the output has stalled for `patience`.
-    pub(super) fn finish(&self, patience: Duration) {
+    pub(super) fn wait_until_flushed(&self, patience: Duration) {
         let mut waiting = lock(&self.waiting);
         let mut progress = self.progress.load(Ordering::Relaxed);
         while waiting.is_writing || !waiting.is_empty() {
@@ -237,7 +237,7 @@ mod tests {
 
     fn taken(queue: &Queue) -> (Vec<String>, WriterJob) {
         let mut lines = Lines::default();
-        let errand = queue.next(&mut lines);
+        let errand = queue.next_batch(&mut lines);
         let text = |(line, _): (&[u8], Level)| String::from_utf8(line.to_vec()).unwrap();
         (lines.iter().map(text).collect(), errand)
     }
@@ -282,20 +282,20 @@ mod tests {
     #[test]
     fn shutdown_waits_for_a_progressing_writer_but_not_for_a_stalled_one() {
         let queue: &'static Queue = Box::leak(Box::new(Queue::new()));
-        queue.finish(Duration::from_secs(60));
+        queue.wait_until_flushed(Duration::from_secs(60));
         queue.push(b"1\n", Level::INFO);
         // No writer drains the queue.
-        queue.finish(Duration::from_millis(1));
+        queue.wait_until_flushed(Duration::from_millis(1));
         let (sender, written) = std::sync::mpsc::sync_channel(2);
         std::thread::spawn(move || {
             let mut lines = Lines::default();
             loop {
-                queue.next(&mut lines);
+                queue.next_batch(&mut lines);
                 lines.iter().for_each(|(line, _)| sender.send(line.to_vec()).unwrap());
-                queue.has_progressed();
+                queue.record_progress();
             }
         });
-        queue.finish(Duration::from_secs(60));
+        queue.wait_until_flushed(Duration::from_secs(60));
         assert_eq!(written.try_recv().unwrap(), b"1\n");
     }
 }

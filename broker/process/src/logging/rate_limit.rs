@@ -25,19 +25,19 @@ impl LogRateLimit {
     }
 
     /// Whether another line may be logged. Suppressed lines are counted and reported.
-    pub fn allows_one(&'static self) -> bool {
-        match lock(&self.limit).ask(Instant::now()) {
+    pub fn allows_line(&'static self) -> bool {
+        match lock(&self.limit).check_line(Instant::now()) {
             LineAction::Tell => return true,
-            LineAction::LeaveOut { is_first: true } => drop(tokio::spawn(self.tell_count())),
+            LineAction::LeaveOut { is_first: true } => drop(tokio::spawn(self.report_suppressed())),
             LineAction::LeaveOut { is_first: false } => {}
         }
         false
     }
 
     /// Logs the number of suppressed lines when the window ends.
-    async fn tell_count(&self) {
+    async fn report_suppressed(&self) {
         tokio::time::sleep(WINDOW).await;
-        let count = lock(&self.limit).take_left_out();
+        let count = lock(&self.limit).take_suppressed();
         tracing::warn!(count, "{}; log lines suppressed", self.others);
     }
 }
@@ -48,7 +48,7 @@ struct Limit {
     /// The start of the window; `None` before the first line.
     since: Option<Instant>,
     lines: u32,
-    left_out: u64,
+    suppressed: u64,
 }
 
 /// Whether a line is written or suppressed.
@@ -63,11 +63,11 @@ enum LineAction {
 
 impl Limit {
     const fn new() -> Self {
-        Self { since: None, lines: 0, left_out: 0 }
+        Self { since: None, lines: 0, suppressed: 0 }
     }
 
     /// Decides whether to write the next line.
-    fn ask(&mut self, now: Instant) -> LineAction {
+    fn check_line(&mut self, now: Instant) -> LineAction {
         if self.since.is_none_or(|since| now.saturating_duration_since(since) >= WINDOW) {
             (self.since, self.lines) = (Some(now), 0);
         }
@@ -75,13 +75,13 @@ impl Limit {
             self.lines += 1;
             return LineAction::Tell;
         }
-        self.left_out += 1;
-        LineAction::LeaveOut { is_first: self.left_out == 1 }
+        self.suppressed += 1;
+        LineAction::LeaveOut { is_first: self.suppressed == 1 }
     }
 
     /// Returns and resets the suppressed count.
-    fn take_left_out(&mut self) -> u64 {
-        std::mem::take(&mut self.left_out)
+    fn take_suppressed(&mut self) -> u64 {
+        std::mem::take(&mut self.suppressed)
     }
 }
 
@@ -93,14 +93,14 @@ mod tests {
     fn lines_are_limited_per_second_and_suppressed_lines_are_counted() {
         let mut limit = Limit::new();
         let start = Instant::now();
-        let mut ask = |milliseconds| limit.ask(start + Duration::from_millis(milliseconds));
+        let mut ask = |milliseconds| limit.check_line(start + Duration::from_millis(milliseconds));
         for _ in 0..LINES_MAX {
             assert_eq!(ask(0), LineAction::Tell);
         }
         assert_eq!(ask(999), LineAction::LeaveOut { is_first: true });
         assert_eq!(ask(999), LineAction::LeaveOut { is_first: false });
         assert_eq!(ask(1_000), LineAction::Tell);
-        assert_eq!(limit.take_left_out(), 2);
-        assert_eq!(limit.take_left_out(), 0);
+        assert_eq!(limit.take_suppressed(), 2);
+        assert_eq!(limit.take_suppressed(), 0);
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::net::IpAddr;
 
-use broker_records::audit::{AuditNote, Event, cut};
+use broker_records::audit::{Event, PendingAuditEntry, truncate};
 use broker_records::{Actor, Via};
 
 /// Maximum distinct rejections tracked per kind of attempt. Further ones share one counter.
@@ -56,7 +56,7 @@ struct Key {
 #[derive(Debug, Default)]
 struct Count {
     /// Rejections not yet written to an entry.
-    untold: u64,
+    unreported: u64,
     /// The client ID of the latest attempt.
     client_id: Option<String>,
     ticks_left: u32,
@@ -77,26 +77,26 @@ impl Tally {
 
     pub(super) fn add(&mut self, refused: Refused<'_>) {
         let Refused { attempt, name, mut client_id, address, target, reason } = refused;
-        let name = cut(name.unwrap_or_default());
-        let mut key = Key { name, address, target: cut(target), reason: cut(reason) };
+        let name = truncate(name.unwrap_or_default());
+        let mut key = Key { name, address, target: truncate(target), reason: truncate(reason) };
         let counts = self.0.entry(attempt).or_default();
         if counts.len() >= DIFFERENT_MAX && !counts.contains_key(&key) {
             key = Key { reason: "too many different refusals to list".into(), ..Key::default() };
             client_id = None;
         }
         let count = counts.entry(key).or_default();
-        count.untold += 1;
-        count.client_id = client_id.map(cut);
+        count.unreported += 1;
+        count.client_id = client_id.map(truncate);
     }
 
     /// Returns the entries that are due: new rejections, and repeats whose interval has passed.
-    pub(super) fn tick(&mut self) -> Vec<AuditNote> {
+    pub(super) fn take_due(&mut self) -> Vec<PendingAuditEntry> {
         let mut notes = Vec::new();
         self.0.retain(|attempt, counts| {
             counts.retain(|key, count| {
                 count.ticks_left = count.ticks_left.saturating_sub(1);
-                if count.ticks_left == 0 && count.untold > 0 {
-                    notes.push(note(*attempt, key, take(count)));
+                if count.ticks_left == 0 && count.unreported > 0 {
+                    notes.push(audit_entry(*attempt, key, take(count)));
                     count.ticks_left = REPEAT_TICKS;
                 }
                 count.ticks_left > 0
@@ -107,15 +107,15 @@ impl Tally {
     }
 
     /// Drains all entries, whether due or not.
-    pub(super) fn take(&mut self) -> Vec<AuditNote> {
+    pub(super) fn take_all(&mut self) -> Vec<PendingAuditEntry> {
         let notes = take(&mut self.0).into_iter().flat_map(|(attempt, counts)| {
-            counts.into_iter().map(move |(key, count)| note(attempt, &key, count))
+            counts.into_iter().map(move |(key, count)| audit_entry(attempt, &key, count))
         });
         notes.filter(|note| note.count > 0).collect()
     }
 }
 
-fn note(attempt: Attempt, key: &Key, count: Count) -> AuditNote {
+fn audit_entry(attempt: Attempt, key: &Key, count: Count) -> PendingAuditEntry {
     let (via, kind) = match attempt {
         Attempt::Login => (Via::Mqtt, "login"),
         Attempt::Publish => (Via::Mqtt, "publish"),
@@ -124,12 +124,12 @@ fn note(attempt: Attempt, key: &Key, count: Count) -> AuditNote {
         Attempt::AdminApi => (Via::AdminApi, "request"),
     };
     let (name, address) = (key.name.clone(), key.address);
-    AuditNote {
+    PendingAuditEntry {
         event: Event::Refused,
         kind: kind.to_owned(),
         subject: key.target.clone(),
-        count: count.untold,
-        ..AuditNote::action(
+        count: count.unreported,
+        ..PendingAuditEntry::action(
             Actor { via, name, address, client_id: count.client_id },
             key.reason.clone(),
         )
@@ -153,7 +153,7 @@ mod tests {
                 let client_id = format!("random-{second}");
                 tally.add(Refused { client_id: Some(&client_id), ..refusal(Attempt::Login, "a") });
             }
-            told.extend(tally.tick().iter().map(|note| (second, note.count)));
+            told.extend(tally.take_due().iter().map(|note| (second, note.count)));
         }
         assert_eq!(told, [(0, 1), (60, 60), (120, 39)]);
         assert!(tally.is_empty());
@@ -164,12 +164,12 @@ mod tests {
         let (mut tally, mut notes) = (Tally::new(), Vec::new());
         for second in 0..50 {
             (0..200).for_each(|n| tally.add(refusal(Attempt::Login, &format!("{second}-{n}"))));
-            notes.extend(tally.tick());
+            notes.extend(tally.take_due());
         }
         assert_eq!(notes.len(), DIFFERENT_MAX + 1);
         tally.add(refusal(Attempt::AdminApi, "token:ci"));
-        assert_eq!(tally.tick()[0].actor.name, "token:ci");
-        notes.extend(tally.take());
+        assert_eq!(tally.take_due()[0].actor.name, "token:ci");
+        notes.extend(tally.take_all());
         assert_eq!(notes.iter().map(|note| note.count).sum::<u64>(), 10_000);
     }
 }

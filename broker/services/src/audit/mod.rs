@@ -6,4 +6,4 @@ mod aggregate;
 mod task;
 
 pub use aggregate::{Attempt, Refused};
-pub use task::{acted, erase, log_unnumbered, looked, refused, run};
+pub use task::{erase, log_unstored, record_action, record_read, record_rejection, run};

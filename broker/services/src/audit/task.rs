@@ -6,7 +6,7 @@ use std::mem::take;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use broker_records::audit::{AuditEntry, AuditNote, Erasure, TrailChange};
+use broker_records::audit::{AuditEntry, Erasure, PendingAuditEntry, TrailChange};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
@@ -28,13 +28,13 @@ const LOOK_PAUSE: Duration = Duration::from_secs(60);
 
 /// Process-wide, like the logger.
 static TALLY: Mutex<Tally> = Mutex::new(Tally::new());
-static ACTIONS: Mutex<Vec<AuditNote>> = Mutex::new(Vec::new());
+static ACTIONS: Mutex<Vec<PendingAuditEntry>> = Mutex::new(Vec::new());
 /// Recently audited reads, oldest first. There are at most [`ACTIONS_MAX`].
-static LOOKS: Mutex<VecDeque<(Instant, AuditNote)>> = Mutex::new(VecDeque::new());
+static LOOKS: Mutex<VecDeque<(Instant, PendingAuditEntry)>> = Mutex::new(VecDeque::new());
 static IS_NOT_EMPTY: Notify = Notify::const_new();
 
 /// Records a rejection. Callable from any thread, and never waits for IO.
-pub fn refused(refused: Refused<'_>) {
+pub fn record_rejection(refused: Refused<'_>) {
     let mut tally = lock(&TALLY);
     if tally.is_empty() {
         IS_NOT_EMPTY.notify_one();
@@ -43,23 +43,23 @@ pub fn refused(refused: Refused<'_>) {
 }
 
 /// Records an action without waiting for a quorum. Repeats within one tick share an entry.
-pub fn acted(note: AuditNote) {
-    let (note, mut actions) = (note.bounded(), lock(&ACTIONS));
+pub fn record_action(note: PendingAuditEntry) {
+    let (note, mut actions) = (note.truncated(), lock(&ACTIONS));
     if let Some(last) = actions.last_mut()
-        && *last == (AuditNote { count: last.count, ..note.clone() })
+        && *last == (PendingAuditEntry { count: last.count, ..note.clone() })
     {
         last.count += note.count;
         return;
     }
     if actions.len() >= ACTIONS_MAX {
-        return log_unnumbered(vec![note]);
+        return log_unstored(vec![note]);
     }
     actions.push(note);
     IS_NOT_EMPTY.notify_one();
 }
 
 /// Records a paginated read once. An entry per page would evict the rest of the trail.
-pub fn looked(note: AuditNote) {
+pub fn record_read(note: PendingAuditEntry) {
     let mut looks = lock(&LOOKS);
     looks.retain(|(at, _)| at.elapsed() < LOOK_PAUSE);
     if looks.iter().all(|(_, known)| *known != note) {
@@ -67,7 +67,7 @@ pub fn looked(note: AuditNote) {
             looks.pop_front();
         }
         looks.push_back((Instant::now(), note.clone()));
-        acted(note);
+        record_action(note);
     }
 }
 
@@ -76,9 +76,9 @@ pub async fn erase(records: &Records, erasure: Erasure) -> Result<(), RecordsErr
     commit(records, TrailChange { notes: take_all(), erasures: vec![erasure] }).await
 }
 
-fn take_all() -> Vec<AuditNote> {
+fn take_all() -> Vec<PendingAuditEntry> {
     let mut notes = take(&mut *lock(&ACTIONS));
-    notes.extend(lock(&TALLY).take());
+    notes.extend(lock(&TALLY).take_all());
     notes
 }
 
@@ -91,25 +91,25 @@ async fn commit(records: &Records, change: TrailChange) -> Result<(), RecordsErr
 
 /// Runs until it is dropped. A stand-alone broker without a console only logs refusals and actions:
 /// nothing shows them there, so they are not worth a write to its disk.
-pub async fn run(meta: RaftGroup, only_logs: bool) {
+pub async fn run(raft: RaftGroup, only_logs: bool) {
     let _rest = FlushOnDrop;
-    tokio::join!(commit_notes(&meta, only_logs), erase_names(&meta));
+    tokio::join!(commit_entries(&raft, only_logs), erase_names(&raft));
 }
 
-async fn commit_notes(meta: &RaftGroup, only_logs: bool) {
-    let records = Records::new(meta.clone());
+async fn commit_entries(raft: &RaftGroup, only_logs: bool) {
+    let records = Records::new(raft.clone());
     loop {
         if lock(&TALLY).is_empty() {
             IS_NOT_EMPTY.notified().await;
         }
         sleep(TICK).await;
         let mut notes = take(&mut *lock(&ACTIONS));
-        notes.extend(lock(&TALLY).tick());
+        notes.extend(lock(&TALLY).take_due());
         if notes.is_empty() {
             continue;
         }
-        if only_logs || meta.state().is_disk_low() {
-            log_unnumbered(notes);
+        if only_logs || raft.state().is_disk_low() {
+            log_unstored(notes);
         } else {
             // On failure, the entries are written to the broker's log output.
             let _ = commit(&records, TrailChange { notes, ..TrailChange::default() }).await;
@@ -118,13 +118,13 @@ async fn commit_notes(meta: &RaftGroup, only_logs: bool) {
 }
 
 /// Every broker runs this, since a second erasure changes nothing.
-async fn erase_names(meta: &RaftGroup) {
-    while meta.time_known().await.is_err() {}
-    let records = Records::new(meta.clone());
-    let mut trail = records.trail();
+async fn erase_names(raft: &RaftGroup) {
+    while raft.wait_time_known().await.is_err() {}
+    let records = Records::new(raft.clone());
+    let mut trail = records.watch_audit_trail();
     loop {
         let next = trail.borrow_and_update().next_erasure();
-        let changed = match next.map(|at| Duration::from_millis(at.saturating_sub(meta.now().0))) {
+        let changed = match next.map(|at| Duration::from_millis(at.saturating_sub(raft.now().0))) {
             None => trail.changed().await,
             Some(Duration::ZERO) => {
                 // After a failure the erasure is still due, and is tried again.
@@ -141,7 +141,7 @@ async fn erase_names(meta: &RaftGroup) {
 }
 
 /// Logs entries that are not stored in the trail.
-pub fn log_unnumbered(notes: Vec<AuditNote>) {
+pub fn log_unstored(notes: Vec<PendingAuditEntry>) {
     for note in notes {
         log(&AuditEntry {
             number: 0,
@@ -153,11 +153,11 @@ pub fn log_unnumbered(notes: Vec<AuditNote>) {
 }
 
 /// Logs the notes of a commit that fails or is cancelled.
-struct Uncommitted(Vec<AuditNote>);
+struct Uncommitted(Vec<PendingAuditEntry>);
 
 impl Drop for Uncommitted {
     fn drop(&mut self) {
-        log_unnumbered(take(&mut self.0));
+        log_unstored(take(&mut self.0));
     }
 }
 
@@ -166,6 +166,6 @@ struct FlushOnDrop;
 
 impl Drop for FlushOnDrop {
     fn drop(&mut self) {
-        log_unnumbered(take_all());
+        log_unstored(take_all());
     }
 }

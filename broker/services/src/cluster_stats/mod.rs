@@ -39,32 +39,34 @@ pub struct ClusterTotals {
 #[derive(Clone)]
 pub struct Totals {
     workers: Arc<[WorkerHandle]>,
-    heard: Arc<Mutex<PeerReports>>,
+    peer_reports: Arc<Mutex<PeerReports>>,
 }
 
 impl Totals {
     /// Collects from the local workers and from peers. `links` must not be started yet.
     #[must_use]
     pub fn new(workers: Arc<[WorkerHandle]>, links: &Links) -> Self {
-        let heard = Arc::<Mutex<PeerReports>>::default();
-        links.serve(
+        let peer_reports = Arc::<Mutex<PeerReports>>::default();
+        links.register_handler(
             FrameKind::TOTALS..=FrameKind::TOTALS,
-            Arc::new(ReportReceiver(Arc::clone(&heard))),
+            Arc::new(ReportReceiver(Arc::clone(&peer_reports))),
         );
-        Self { workers, heard }
+        Self { workers, peer_reports }
     }
 
     /// This broker's current statistics.
     #[must_use]
-    pub fn own(&self) -> NodeTotals {
+    pub fn local(&self) -> NodeTotals {
         let workers = self.workers.iter().map(|worker| worker.counters.read().engine);
-        workers.fold(NodeTotals::default(), |sum, worker| sum.plus(&NodeTotals::of(&worker)))
+        workers.fold(NodeTotals::default(), |sum, worker| {
+            sum.plus(&NodeTotals::from_counters(&worker))
+        })
     }
 
     /// The summed statistics of all reporting brokers.
     #[must_use]
     pub fn cluster(&self) -> ClusterTotals {
-        lock(&self.heard).with(self.own(), Instant::now())
+        lock(&self.peer_reports).sum_with(self.local(), Instant::now())
     }
 }
 
@@ -74,8 +76,8 @@ pub async fn run(totals: Totals, links: Links) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let body = totals.own().encode();
-        for node in links.live() {
+        let body = totals.local().encode();
+        for node in links.outbound_nodes() {
             // A lost report is replaced by the next one.
             let _ = links.send_droppable(node, FrameKind::TOTALS, &body);
         }
@@ -87,7 +89,7 @@ pub async fn run(totals: Totals, links: Links) {
 struct PeerReports(BTreeMap<NodeId, (NodeTotals, Instant)>);
 
 impl PeerReports {
-    fn with(&self, own: NodeTotals, now: Instant) -> ClusterTotals {
+    fn sum_with(&self, own: NodeTotals, now: Instant) -> ClusterTotals {
         let fresh = self.0.values().filter(|(_, at)| now.duration_since(*at) < STALE_AFTER);
         let own = ClusterTotals { nodes: 1, sum: own };
         fresh.fold(own, |all, (totals, _)| ClusterTotals {
@@ -129,7 +131,7 @@ mod tests {
         heard.0.insert(NodeId(2), (clients(20), told));
         heard.0.insert(NodeId(3), (clients(300), told + Duration::from_secs(1)));
         let all = |now| {
-            let all = heard.with(clients(1), now);
+            let all = heard.sum_with(clients(1), now);
             (all.nodes, all.sum.clients_connected)
         };
         assert_eq!(all(told + Duration::from_secs(1)), (3, 321));
@@ -142,12 +144,12 @@ mod tests {
         let heard = Arc::<Mutex<PeerReports>>::default();
         let ear = ReportReceiver(Arc::clone(&heard));
         let told = Bytes::from(clients(7).encode());
-        ear.peer_frame(NodeId(2), FrameKind::TOTALS, told, Replier::silent());
-        let count = || lock(&heard).with(clients(1), Instant::now()).sum.clients_connected;
+        ear.peer_frame(NodeId(2), FrameKind::TOTALS, told, Replier::one_way());
+        let count = || lock(&heard).sum_with(clients(1), Instant::now()).sum.clients_connected;
         assert_eq!(count(), 8);
         // Undecodable input changes nothing.
         let damaged = Bytes::from_static(&[9]);
-        ear.peer_frame(NodeId(2), FrameKind::TOTALS, damaged, Replier::silent());
+        ear.peer_frame(NodeId(2), FrameKind::TOTALS, damaged, Replier::one_way());
         assert_eq!(count(), 8);
         ear.link_event(&LinkEvent::AcceptedClosed { node: NodeId(2), name: "b".to_owned() });
         assert_eq!(count(), 1);

@@ -43,7 +43,7 @@ pub struct NodeTotals {
 impl NodeTotals {
     /// Extracts the statistics from one worker's counters.
     #[must_use]
-    pub fn of(counters: &Counters) -> Self {
+    pub fn from_counters(counters: &Counters) -> Self {
         Self {
             clients_connected: counters.clients_connected,
             sessions: counters.sessions,
@@ -145,7 +145,7 @@ mod tests {
         };
         counters.dropped.queue_full = 7;
         counters.dropped.slow_consumer = 8;
-        let totals = NodeTotals::of(&counters);
+        let totals = NodeTotals::from_counters(&counters);
         let twice = totals.plus(&totals);
         assert_eq!((twice.clients_connected, twice.sessions), (2, 4));
         assert_eq!((totals.publishes_received, totals.publishes_sent), (6, 15));

@@ -13,7 +13,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::sign::{CertifiedKey, Signer};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use broker_tls::enrolment::{Anchors, is_authority, out_of_date};
+use broker_tls::enrolment::{Anchors, is_authority, validity_error};
 
 /// Certificates are backdated by this many seconds to allow for clock skew.
 const BACKDATED_SECONDS: i64 = 300;
@@ -26,7 +26,7 @@ struct CaKey {
 }
 
 impl CaKey {
-    fn of(pair: &CertifiedKey, public: Vec<u8>) -> Option<Self> {
+    fn from_key_pair(pair: &CertifiedKey, public: Vec<u8>) -> Option<Self> {
         let kinds = [
             (SignatureScheme::ECDSA_NISTP256_SHA256, &rcgen::PKCS_ECDSA_P256_SHA256),
             (SignatureScheme::ECDSA_NISTP384_SHA384, &rcgen::PKCS_ECDSA_P384_SHA384),
@@ -91,11 +91,11 @@ impl EnrolmentCa {
         }
         // Accept a CA that is not valid yet, because its issuer's clock may be ahead.
         let not_after = parsed.validity().not_after.timestamp();
-        if let Some(reason) = out_of_date(der, now).filter(|_| not_after < now) {
+        if let Some(reason) = validity_error(der, now).filter(|_| not_after < now) {
             return Err(format!("{reason}: renew it with the same key"));
         }
         let public = parsed.public_key().subject_public_key.data.to_vec();
-        let key = CaKey::of(&pair, public).ok_or_else(unreadable)?;
+        let key = CaKey::from_key_pair(&pair, public).ok_or_else(unreadable)?;
         let odd_subject = || {
             "has a subject that cannot be copied into certificates: use one without repeated \
              attributes"

@@ -11,7 +11,7 @@ use super::ca::EnrolmentCa;
 use super::tokens::Tokens;
 use broker_process::logging::ErrorChain;
 use broker_process::text_file::read_text;
-use broker_tls::enrolment::{Anchors, Mark, note_dates, read_pair};
+use broker_tls::enrolment::{Anchors, Mark, read_pair, track_expiry};
 use broker_tls::{TlsError, TlsStore};
 
 /// A file of `[enrolment]` can't be used.
@@ -48,7 +48,7 @@ pub(super) struct Watched<T> {
     paths: Vec<PathBuf>,
     read: Read<T>,
     /// The files' fingerprints at the last load and at the last poll.
-    marks: (Mark, Mark),
+    fingerprints: (Mark, Mark),
     error: Option<ReloadError>,
 }
 
@@ -56,7 +56,7 @@ impl<T> Watched<T> {
     fn new<'a>(paths: impl IntoIterator<Item = &'a PathBuf>, read: Read<T>) -> Self {
         let paths: Vec<PathBuf> = paths.into_iter().cloned().collect();
         let mark = Mark::of(&paths);
-        Self { value: None, paths, read, marks: (mark.clone(), mark), error: None }
+        Self { value: None, paths, read, fingerprints: (mark.clone(), mark), error: None }
     }
 }
 
@@ -70,7 +70,7 @@ trait Reload {
 
 impl<T> Reload for Watched<T> {
     fn read(&mut self, config: &Enrolment, tls: &TlsStore) -> Result<(), EnrolmentFileError> {
-        self.marks.0 = self.marks.1.clone();
+        self.fingerprints.0 = self.fingerprints.1.clone();
         let read = (self.read)(config, tls, self.value.as_ref());
         let read = read.map(|value| self.value = Some(value));
         let error = read.as_ref().err();
@@ -80,8 +80,8 @@ impl<T> Reload for Watched<T> {
     }
 
     fn is_due(&mut self) -> bool {
-        let before = std::mem::replace(&mut self.marks.1, Mark::of(&self.paths));
-        before == self.marks.1 && before != self.marks.0
+        let before = std::mem::replace(&mut self.fingerprints.1, Mark::of(&self.paths));
+        before == self.fingerprints.1 && before != self.fingerprints.0
     }
 
     fn error(&self) -> Option<&ReloadError> {
@@ -107,10 +107,10 @@ impl Files {
         let factory = config.factory_ca_file.iter().chain(&config.factory_crl_file);
         let mut files = Self {
             authority: Watched::new([&config.ca_certificate, &config.ca_key], |config, tls, _| {
-                authority(config, tls)
+                load_ca(config, tls)
             }),
             previous: Watched::new(&config.previous_ca_file, |config, tls, in_use| {
-                anchors(
+                load_anchors(
                     config.previous_ca_file.as_deref(),
                     None,
                     tls,
@@ -119,15 +119,15 @@ impl Files {
             }),
             factory: Watched::new(factory, |config, tls, in_use| {
                 let (ca, crl) = (&config.factory_ca_file, &config.factory_crl_file);
-                anchors(ca.as_deref(), crl.as_deref(), tls, in_use.and_then(Option::as_ref))
+                load_anchors(ca.as_deref(), crl.as_deref(), tls, in_use.and_then(Option::as_ref))
             }),
-            tokens: Watched::new(&config.token_file, |config, _, _| tokens(config)),
+            tokens: Watched::new(&config.token_file, |config, _, _| load_tokens(config)),
         };
         for watched in files.all() {
             match watched.read(config, tls) {
                 Ok(()) => {}
                 Err(error) if is_alone => return Err(error),
-                Err(error) => tell(&error),
+                Err(error) => log_error(&error),
             }
         }
         Ok(files)
@@ -139,7 +139,7 @@ impl Files {
             if watched.is_due() {
                 match watched.read(config, tls) {
                     Ok(()) => tracing::info!("reloaded the enrolment files"),
-                    Err(error) => tell(&error),
+                    Err(error) => log_error(&error),
                 }
             }
         }
@@ -156,19 +156,19 @@ impl Files {
     }
 }
 
-fn tell(error: &EnrolmentFileError) {
+fn log_error(error: &EnrolmentFileError) {
     let error = ErrorChain(error).to_string();
     tracing::error!(error, "cannot reload an enrolment file; the previous one stays in use");
 }
 
-fn authority(config: &Enrolment, tls: &TlsStore) -> Result<EnrolmentCa, EnrolmentFileError> {
+fn load_ca(config: &Enrolment, tls: &TlsStore) -> Result<EnrolmentCa, EnrolmentFileError> {
     let path = &config.ca_certificate;
     EnrolmentCa::new(read_pair(path, &config.ca_key)?, tls.clock().unix())
-        .inspect(|authority| note_dates(tls, path, &authority.chain))
+        .inspect(|authority| track_expiry(tls, path, &authority.chain))
         .map_err(|reason| EnrolmentFileError::Authority { path: path.clone(), reason })
 }
 
-fn anchors(
+fn load_anchors(
     ca: Option<&Path>,
     crl: Option<&Path>,
     tls: &TlsStore,
@@ -177,7 +177,7 @@ fn anchors(
     Ok(ca.map(|ca| Anchors::read(ca, crl, tls, in_use)).transpose()?)
 }
 
-fn tokens(config: &Enrolment) -> Result<Tokens, EnrolmentFileError> {
+fn load_tokens(config: &Enrolment) -> Result<Tokens, EnrolmentFileError> {
     let Some(path) = &config.token_file else { return Ok(Tokens::default()) };
     let text = read_text(path).map(Zeroizing::new);
     text.and_then(|text| Tokens::parse(&text).map_err(|error| error.to_string()))

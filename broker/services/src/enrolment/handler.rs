@@ -22,7 +22,7 @@ use super::tokens::Tokens;
 use broker_cluster::inter_thread::Gate;
 use broker_cluster::records::Records;
 use broker_process::logging::LogRateLimit;
-use broker_tls::enrolment::{Anchors, out_of_date};
+use broker_tls::enrolment::{Anchors, validity_error};
 use broker_tls::{TlsStore, client_name};
 
 static REFUSALS: LogRateLimit = LogRateLimit::new("more enrolments were refused");
@@ -56,35 +56,35 @@ impl Handler {
     ) -> Self {
         let registrar = Registrar::new(config.names.clone(), &config.limits);
         let handler = Self { config, files, registrar, tls, gate, records };
-        handler.publish();
+        handler.update_report();
         handler
     }
 
     /// Reads the files that have changed.
     pub(super) fn reload(&mut self) {
         self.files.reload(&self.config, &self.tls);
-        self.publish();
+        self.update_report();
     }
 
-    fn publish(&self) {
+    fn update_report(&self) {
         let end = self.files.authority.value.as_ref().map_or(0, |authority| authority.not_after);
         report::update(|report| {
             report.ca_not_after = u64::try_from(end).unwrap_or(0);
-            report.cas = self.cas();
-            report.remembered = self.registrar.remembered() as u64;
+            report.cas = self.active_cas();
+            report.tracked = self.registrar.tracked_count() as u64;
             report.reload_error = self.files.error();
         });
     }
 
-    fn cas(&self) -> Option<EnrolmentCas> {
+    fn active_cas(&self) -> Option<EnrolmentCas> {
         let issuing = Digest::of(self.files.authority.value.as_ref()?.chain.first()?).to_string();
-        let trusted = self.config.previous_ca_file.as_ref().map(|file| self.tls.source_cas(file));
+        let trusted = self.config.previous_ca_file.as_ref().map(|file| self.tls.provider_cas(file));
         Some(EnrolmentCas { issuing, trusted: trusted.unwrap_or_default() })
     }
 
     /// Whether to wrap the response's lines. OpenSSL and libest require it. strongSwan cannot parse
     /// them, and sends no `User-Agent`.
-    pub(super) fn breaks_lines(&self, has_user_agent: bool) -> bool {
+    pub(super) fn should_wrap_lines(&self, has_user_agent: bool) -> bool {
         self.config.line_breaks.unwrap_or(has_user_agent)
     }
 
@@ -102,7 +102,7 @@ impl Handler {
         body: &[u8],
     ) -> Result<Signed, Refusal> {
         let clock = self.tls.clock();
-        let now = Now { unix: clock.unix(), steady: clock.steady() };
+        let now = Now { unix: clock.unix(), monotonic: clock.steady() };
         // A broker that has not caught up may not know of a revocation.
         if !self.gate.is_open() {
             return Err(Refusal::Unavailable("it is starting, stopping or without a quorum"));
@@ -120,11 +120,11 @@ impl Handler {
             }
             (None, _) => &none,
         };
-        let applicant = Applicant { address: peer.address, token, certificate };
-        let grant = self.registrar.authenticate(operation, applicant, tokens, now)?;
+        let requester = Applicant { address: peer.address, token, certificate };
+        let grant = self.registrar.authenticate(operation, requester, tokens, now)?;
         let Request { name, key } = Request::read(body)?;
         let public_key = key.subject_public_key_info();
-        if self.tls.revoked().listed().has_key(KeyId::of(&public_key)) {
+        if self.tls.revoked().snapshot().has_key(KeyId::of(&public_key)) {
             return Err(Refusal::RevokedKey);
         }
         let mut used = None;
@@ -132,11 +132,11 @@ impl Handler {
             let token = SpentToken::new(token, &name, &public_key, now.unix);
             used = Some(TokenUse::begin(self.records.as_ref(), token)?);
         }
-        self.registrar.allow(&grant, &name, now)?;
+        self.registrar.authorize_name(&grant, &name, now)?;
         let issued = authority.issue(&name, &key, self.config.lifetime_seconds, now.unix);
         let issued = issued.map_err(|_| Refusal::Unavailable("its enrolment CA cannot sign"))?;
         let chain = [std::slice::from_ref(&issued.certificate), &authority.chain].concat();
-        if self.tls.names_own_user(&chain) {
+        if self.tls.identifies_built_in_user(&chain) {
             return Err(Refusal::Unavailable(
                 "a listener's client_ca trusts the enrolment CA, so a device could impersonate any \
                  user. Use a separate CA for enrolment",
@@ -154,15 +154,15 @@ impl Handler {
         let Some(leaf) = chain.first() else { return Ok(PresentedCert::Nothing) };
         let Files { previous, factory, .. } = &self.files;
         let accepts = |file: &Watched<Option<Anchors>>| {
-            file.value.iter().flatten().any(|anchors| anchors.accept(chain, now))
+            file.value.iter().flatten().any(|anchors| anchors.trusts_chain(chain, now))
         };
         let refused = |reason: &str| Ok(PresentedCert::Refused(reason.to_owned()));
         let kind: fn(Arc<str>) -> PresentedCert =
-            if authority.anchors.accept(chain, now) || accepts(previous) {
+            if authority.anchors.trusts_chain(chain, now) || accepts(previous) {
                 PresentedCert::Enrolled
             } else if accepts(factory) {
                 PresentedCert::Factory
-            } else if let Some(reason) = out_of_date(leaf, now) {
+            } else if let Some(reason) = validity_error(leaf, now) {
                 return refused(&reason);
             } else if previous.value.is_none() || factory.value.is_none() {
                 return Err(NO_FILES);
@@ -171,8 +171,8 @@ impl Handler {
                     "is not from a trusted CA, or is revoked, or its CA has no current CRL",
                 );
             };
-        let listed = self.tls.revoked().listed();
-        if listed.refuses(chain) {
+        let listed = self.tls.revoked().snapshot();
+        if listed.is_chain_revoked(chain) {
             return refused("is revoked");
         }
         if KeyId::of_certificate(leaf).is_some_and(|key| listed.has_key(key)) {
@@ -195,7 +195,7 @@ pub(super) struct Signed {
 
 impl Signed {
     /// Returns the response body, after committing the use of any single-use token.
-    pub(super) async fn hand_out(self, peer: &Peer) -> Result<String, Refusal> {
+    pub(super) async fn commit_and_encode(self, peer: &Peer) -> Result<String, Refusal> {
         let Self { issued, name, grant, used } = self;
         if let Some(used) = used {
             used.commit().await?;
@@ -223,7 +223,7 @@ impl Signed {
 }
 
 /// Counts and logs a refused request for a certificate.
-pub(super) fn note_refusal(peer: &Peer, refusal: &Refusal) {
+pub(super) fn record_refusal(peer: &Peer, refusal: &Refusal) {
     // Many clients send their token only after an authentication challenge.
     if *refusal == Refusal::NoCredentials {
         return;
@@ -233,7 +233,7 @@ pub(super) fn note_refusal(peer: &Peer, refusal: &Refusal) {
         Refusal::Unavailable(_) => report.unavailable += 1,
         _ => report.refused += 1,
     });
-    if REFUSALS.allows_one() {
+    if REFUSALS.allows_line() {
         let certificate = peer.chain.first().and_then(client_name);
         let (address, certificate) = (peer.address, certificate.as_deref());
         tracing::warn!(%address, certificate, reason = %refusal, "enrolment refused");

@@ -10,7 +10,7 @@ use hyper::header::{self, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use zeroize::Zeroizing;
 
-use super::handler::{Handler, Peer, note_refusal};
+use super::handler::{Handler, Peer, record_refusal};
 use super::refusal::Refusal;
 use super::registrar::Operation;
 use broker_process::poison_free_lock::lock;
@@ -24,23 +24,24 @@ const DROPPED_BYTES_MAX: usize = 1024 * 1024;
 const CERTIFICATES: &str = "application/pkcs7-mime";
 const ISSUED: &str = "application/pkcs7-mime; smime-type=certs-only";
 
-pub(super) async fn answer(
+pub(super) async fn handle_request(
     handler: &Mutex<Handler>,
     peer: &Peer,
     request: Request<Incoming>,
 ) -> Response<String> {
     let (head, body) = request.into_parts();
-    let body = read(body).await;
+    let body = read_body(body).await;
     let path = head.uri.path().strip_prefix("/.well-known/est/").unwrap_or_default();
-    let breaks_lines = lock(handler).breaks_lines(head.headers.contains_key(header::USER_AGENT));
+    let breaks_lines =
+        lock(handler).should_wrap_lines(head.headers.contains_key(header::USER_AGENT));
     let certificates = |content_type, body: String| {
-        certificates(content_type, if breaks_lines { body } else { body.replace('\n', "") })
+        certificate_response(content_type, if breaks_lines { body } else { body.replace('\n', "") })
     };
     let token = head.headers.get(header::AUTHORIZATION).map(token_of);
     let token = token.as_ref().map(|token| token.as_slice());
     let enrol = |operation| async move {
         let issued = issue(handler, operation, peer, token, body).await;
-        let issued = issued.inspect_err(|refusal| note_refusal(peer, refusal));
+        let issued = issued.inspect_err(|refusal| record_refusal(peer, refusal));
         issued.map(|body| certificates(ISSUED, body))
     };
     let (is_get, is_post) = (head.method == Method::GET, head.method == Method::POST);
@@ -56,7 +57,7 @@ pub(super) async fn answer(
         "simpleenroll" | "simplereenroll" => Err(Refusal::Method("POST")),
         _ => Err(Refusal::NotFound),
     };
-    answer.unwrap_or_else(|refusal| refused(&refusal))
+    answer.unwrap_or_else(|refusal| refusal_response(&refusal))
 }
 
 async fn issue(
@@ -67,10 +68,10 @@ async fn issue(
     body: Result<Vec<u8>, Refusal>,
 ) -> Result<String, Refusal> {
     let signed = lock(handler).enrol(operation, peer, token, &body?)?;
-    signed.hand_out(peer).await
+    signed.commit_and_encode(peer).await
 }
 
-async fn read(mut body: Incoming) -> Result<Vec<u8>, Refusal> {
+async fn read_body(mut body: Incoming) -> Result<Vec<u8>, Refusal> {
     let too_long = Refusal::TooLong(BODY_BYTES_MAX);
     if body.size_hint().lower() > DROPPED_BYTES_MAX as u64 {
         return Err(too_long);
@@ -110,7 +111,7 @@ fn response(status: StatusCode, body: String) -> Response<String> {
     response
 }
 
-fn certificates(content_type: &'static str, body: String) -> Response<String> {
+fn certificate_response(content_type: &'static str, body: String) -> Response<String> {
     let mut response = response(StatusCode::OK, body);
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
@@ -119,7 +120,7 @@ fn certificates(content_type: &'static str, body: String) -> Response<String> {
     response
 }
 
-fn refused(refusal: &Refusal) -> Response<String> {
+fn refusal_response(refusal: &Refusal) -> Response<String> {
     let status = StatusCode::from_u16(refusal.status()).unwrap_or(StatusCode::BAD_REQUEST);
     let mut response = response(status, format!("{refusal}\n"));
     let headers = response.headers_mut();

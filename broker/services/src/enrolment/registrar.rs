@@ -17,7 +17,7 @@ pub struct Now {
     /// Unix seconds, for the dates of tokens and certificates.
     pub unix: i64,
     /// Monotonic time, for rate limits.
-    pub steady: Duration,
+    pub monotonic: Duration,
 }
 
 /// The requested EST operation. Spec: RFC 7030 section 4.2.
@@ -99,12 +99,12 @@ impl Registrar {
     pub fn authenticate(
         &mut self,
         operation: Operation,
-        applicant: Applicant<'_>,
+        requester: Applicant<'_>,
         tokens: &Tokens,
         now: Now,
     ) -> Result<Grant, Refusal> {
-        let token = applicant.token.filter(|_| operation == Operation::Enrol);
-        let token = match (applicant.certificate, operation, token) {
+        let token = requester.token.filter(|_| operation == Operation::Enrol);
+        let token = match (requester.certificate, operation, token) {
             (PresentedCert::Enrolled(name), ..) => return Ok(Grant::Renewal(name)),
             (PresentedCert::Factory(name), Operation::Enrol, _) => return Ok(Grant::Factory(name)),
             (_, _, Some(token)) => token,
@@ -112,12 +112,12 @@ impl Registrar {
             (_, Operation::Reenrol, None) => return Err(Refusal::NotEnrolled),
             (_, Operation::Enrol, None) => return Err(Refusal::NoCredentials),
         };
-        let network = network_of(applicant.address);
-        if let Some(wait) = self.failures.wait(&network, now.steady) {
+        let network = network_of(requester.address);
+        if let Some(wait) = self.failures.wait_time(&network, now.monotonic) {
             return Err(Refusal::AddressLimit(wait));
         }
         let Some(token) = tokens.find(token) else {
-            self.failures.count(network, now.steady);
+            self.failures.record_event(network, now.monotonic);
             return Err(Refusal::UnknownToken);
         };
         if token.expires_at.is_some_and(|end| now.unix >= end) {
@@ -131,7 +131,12 @@ impl Registrar {
     ///
     /// # Errors
     /// The device may not have this name, or must wait.
-    pub fn allow(&mut self, grant: &Grant, name: &Arc<str>, now: Now) -> Result<(), Refusal> {
+    pub fn authorize_name(
+        &mut self,
+        grant: &Grant,
+        name: &Arc<str>,
+        now: Now,
+    ) -> Result<(), Refusal> {
         match grant {
             Grant::Token { names, .. } if !matches(names, name) => {
                 return Err(Refusal::NotTokenName(Arc::clone(names)));
@@ -144,21 +149,21 @@ impl Registrar {
         if !self.names.is_empty() && !self.names.iter().any(|pattern| matches(pattern, name)) {
             return Err(Refusal::NameNotAllowed);
         }
-        if let Some(wait) = self.by_name.wait(name, now.steady) {
+        if let Some(wait) = self.by_name.wait_time(name, now.monotonic) {
             return Err(Refusal::NameLimit(wait));
         }
-        if let Some(wait) = self.overall.wait(&(), now.steady) {
+        if let Some(wait) = self.overall.wait_time(&(), now.monotonic) {
             return Err(Refusal::Busy(wait));
         }
-        self.by_name.count(Arc::clone(name), now.steady);
-        self.overall.count((), now.steady);
+        self.by_name.record_event(Arc::clone(name), now.monotonic);
+        self.overall.record_event((), now.monotonic);
         Ok(())
     }
 
     /// The number of names and addresses tracked for rate limits; at most 100,000 of each.
     #[must_use]
-    pub fn remembered(&self) -> usize {
-        self.by_name.keys() + self.failures.keys()
+    pub fn tracked_count(&self) -> usize {
+        self.by_name.key_count() + self.failures.key_count()
     }
 }
 

@@ -22,7 +22,7 @@ pub struct Report {
     /// Requests that found the broker unable to issue.
     pub unavailable: u64,
     /// The names and addresses tracked for rate limits.
-    pub remembered: u64,
+    pub tracked: u64,
     /// The CA's expiry in Unix seconds; 0 without a CA.
     pub ca_not_after: u64,
     /// The active CAs.

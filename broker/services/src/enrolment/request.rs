@@ -59,14 +59,14 @@ impl Request {
         let key = SubjectPublicKeyInfo::from_der(info.subject_pki.raw).map_err(|_| NOT_PROVED)?;
         let mut names = info.subject.iter_common_name();
         let (Some(name), None) = (names.next(), names.next()) else { return Err(NO_NAME) };
-        let name = text(name).filter(|name| is_usable(name)).ok_or(BAD_NAME)?;
+        let name = text(name).filter(|name| is_valid_name(name)).ok_or(BAD_NAME)?;
         Ok(Self { name: name.into(), key })
     }
 }
 
 /// The name replaces `%u` in ACL topics, where `+ # /` would disable the rule, even a Deny rule,
 /// and a leading `$` would reach the broker's own topics.
-fn is_usable(name: &str) -> bool {
+fn is_valid_name(name: &str) -> bool {
     (1..=NAME_CHARACTERS_MAX).contains(&name.chars().count())
         && name.trim() == name
         && !name.starts_with('$')

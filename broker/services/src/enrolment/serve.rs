@@ -18,7 +18,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::files::{EnrolmentFileError, Files};
 use super::handler::{Handler, Peer};
-use super::http::answer;
+use super::http::handle_request;
 use crate::http::{ConnectionError, RequestPermit, serve};
 use crate::proxy_protocol::client_address;
 use crate::server_thread;
@@ -90,7 +90,7 @@ impl Endpoint {
         let serve = move |listener| async move {
             tokio::select! {
                 () = accept(listener, &shared, connections_max) => {}
-                () = watch(&shared.handler) => {}
+                () = reload_periodically(&shared.handler) => {}
             }
         };
         let address = server_thread::start(tasks, "enrolment", self.socket, serve)?;
@@ -107,7 +107,7 @@ struct Shared {
     config: Enrolment,
 }
 
-async fn watch(handler: &Mutex<Handler>) {
+async fn reload_periodically(handler: &Mutex<Handler>) {
     loop {
         tokio::time::sleep(WATCH_INTERVAL).await;
         lock(handler).reload();
@@ -120,7 +120,7 @@ async fn accept(listener: TcpListener, shared: &Arc<Shared>, connections_max: us
         let deadline = clock.steady() + CONNECTION_TIMEOUT;
         async move {
             tokio::select! {
-                ended = permit.run(connection(socket, address, shared)) => Ok::<_, ConnectionError>(ended??),
+                ended = permit.run(serve_connection(socket, address, shared)) => Ok::<_, ConnectionError>(ended??),
                 () = clock.until(deadline) => Ok(()),
             }
         }
@@ -129,7 +129,11 @@ async fn accept(listener: TcpListener, shared: &Arc<Shared>, connections_max: us
     serve("enrolment", listener, connections_max, grace, handle).await;
 }
 
-async fn connection(mut socket: TcpStream, peer: IpAddr, shared: Arc<Shared>) -> io::Result<()> {
+async fn serve_connection(
+    mut socket: TcpStream,
+    peer: IpAddr,
+    shared: Arc<Shared>,
+) -> io::Result<()> {
     let address = client_address(&mut socket, peer, shared.config.proxy()).await?;
     let config = server_config(&shared.tls, shared.is_tls13_only);
     let config = config.ok_or_else(|| io::Error::other("there is no server certificate"))?;
@@ -138,7 +142,7 @@ async fn connection(mut socket: TcpStream, peer: IpAddr, shared: Arc<Shared>) ->
     let peer = Arc::new(Peer { address, chain });
     let service = service_fn(move |request| {
         let (shared, peer) = (Arc::clone(&shared), Arc::clone(&peer));
-        async move { Ok::<_, Infallible>(answer(&shared.handler, &peer, request).await) }
+        async move { Ok::<_, Infallible>(handle_request(&shared.handler, &peer, request).await) }
     });
     // Some embedded clients treat header names as case-sensitive.
     let served = http1::Builder::new()

@@ -42,7 +42,7 @@ impl TokenUse {
         let edit = Edit::new(Owner::Console);
         match policy.get::<SpentToken>(self.token.name()) {
             None => Ok(edit.put(Record::of(&self.token).map_err(|_| NOT_RECORDED)?)),
-            Some(first) if self.token.repeats(&first) => Ok(edit),
+            Some(first) if self.token.is_retry_of(&first) => Ok(edit),
             Some(_) => Err(Refusal::SpentToken),
         }
     }

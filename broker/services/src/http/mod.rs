@@ -49,8 +49,8 @@ pub async fn serve<F: Future<Output = Result<(), ConnectionError>> + Send + 'sta
             }
         };
         let permit = match grace {
-            Some((grace, clock)) => permits.wait(grace, clock).await,
-            None => permits.take(),
+            Some((grace, clock)) => permits.take_with_grace(grace, clock).await,
+            None => permits.take_or_evict(),
         };
         let _ = socket.set_nodelay(true);
         let connection = handle(socket, peer.ip().to_canonical(), permit);
@@ -63,7 +63,7 @@ pub async fn serve<F: Future<Output = Result<(), ConnectionError>> + Send + 'sta
 }
 
 /// Serves HTTP/1.1 requests on one connection until it closes.
-pub async fn requests(
+pub async fn serve_requests(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     router: axum::Router,
     head_timeout: Duration,

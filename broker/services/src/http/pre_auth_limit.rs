@@ -28,12 +28,16 @@ impl RequestPermits {
     }
 
     /// Takes a permit, evicting the oldest connection if necessary.
-    pub fn take(&self) -> RequestPermit {
+    pub fn take_or_evict(&self) -> RequestPermit {
         self.take_protected(Duration::ZERO)
     }
 
-    /// Like [`Self::take`], but revokes a permit only after it has been held for `grace`.
-    pub(super) async fn wait(&self, grace: Duration, clock: &dyn TlsClock) -> RequestPermit {
+    /// Like [`Self::take_or_evict`], but revokes a permit only after it has been held for `grace`.
+    pub(super) async fn take_with_grace(
+        &self,
+        grace: Duration,
+        clock: &dyn TlsClock,
+    ) -> RequestPermit {
         let vacancy = poll_fn(|context| {
             let mut taken = lock(&self.taken);
             taken.retain_mut(|(_, sender)| sender.poll_closed(context).is_pending());
@@ -86,13 +90,13 @@ mod tests {
     fn the_oldest_permit_is_revoked_only_when_all_permits_are_taken() {
         let permits = RequestPermits::new(2);
         let (mut a, b, mut c);
-        a = permits.take();
-        b = permits.take();
+        a = permits.take_or_evict();
+        b = permits.take_or_evict();
         assert!(!is_lost(&mut a));
         drop(b);
-        c = permits.take();
+        c = permits.take_or_evict();
         assert!(!is_lost(&mut a) && !is_lost(&mut c));
-        let mut d = permits.take();
+        let mut d = permits.take_or_evict();
         assert!(is_lost(&mut a) && !is_lost(&mut c) && !is_lost(&mut d));
     }
 }

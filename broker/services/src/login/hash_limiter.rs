@@ -12,12 +12,12 @@ use super::PasswordPool;
 /// a connection, bounded by the connect timeout.
 pub(super) struct HashLimiter {
     pool: Arc<PasswordPool>,
-    turns: Semaphore,
+    permits: Semaphore,
 }
 
 impl HashLimiter {
     pub(super) fn new(pool: Arc<PasswordPool>) -> Self {
-        Self { turns: Semaphore::new(2 * pool.threads()), pool }
+        Self { permits: Semaphore::new(2 * pool.threads()), pool }
     }
 
     /// Whether the password matches; `None` if the pool is full. `is_wrong` reports a recent
@@ -31,14 +31,14 @@ impl HashLimiter {
         if hash.cost() == VerificationCost::Inline {
             return Some(hash.verify(password));
         }
-        let known = || match self.pool.remembers(hash, password) {
+        let known = || match self.pool.is_cached_match(hash, password) {
             true => Some(true),
             false => is_wrong().then_some(false),
         };
         if let Some(fits) = known() {
             return Some(fits);
         }
-        let _turn = self.turns.acquire().await.ok()?;
+        let _turn = self.permits.acquire().await.ok()?;
         // Another client of the same user may have verified it meanwhile.
         if let Some(fits) = known() {
             return Some(fits);

@@ -38,20 +38,23 @@ pub use topic_acl::TopicChecks;
 /// The broker's identity providers, in order. The default has none.
 #[derive(Default)]
 pub struct Logins {
-    sources: Vec<Arc<Provider>>,
+    providers: Vec<Arc<Provider>>,
     /// `None` on a stand-alone broker, whose sessions no older broker reads.
     feature_level: Option<watch::Receiver<u16>>,
 }
 
 impl Logins {
     /// Whether a provider checks passwords or tokens for this listener.
-    pub fn serves(&self, listener: ListenerId) -> bool {
-        self.sources.iter().any(|source| source.remote_for(listener).is_some())
+    pub fn serves_listener(&self, listener: ListenerId) -> bool {
+        self.providers.iter().any(|source| source.remote_for(listener).is_some())
     }
 
     /// Whether a provider of this listener decides on clients without a username or password.
-    pub fn takes_any_client(&self, listener: ListenerId) -> bool {
-        self.sources.iter().filter_map(|it| it.remote_for(listener)).any(|it| it.takes_any_client())
+    pub fn handles_anonymous(&self, listener: ListenerId) -> bool {
+        self.providers
+            .iter()
+            .filter_map(|it| it.remote_for(listener))
+            .any(|it| it.handles_anonymous())
     }
 
     /// Whether a request may need the [placeholders](ProviderRequest::placeholders) of a connection.
@@ -62,7 +65,7 @@ impl Logins {
     }
 
     /// Whether any username may be a token, because a provider accepts opaque tokens there.
-    pub fn takes_any_name_as_token(&self) -> bool {
+    pub fn accepts_token_usernames(&self) -> bool {
         self.configs().any(|source| {
             matches!(&source.kind, ProviderKind::Jwt(jwt) if jwt.trusts_service() && jwt.token_from == TokenFrom::Username)
         })
@@ -72,30 +75,31 @@ impl Logins {
     ///
     /// # Errors
     /// The rejection, which is `UnknownUser` if no provider has the user.
-    pub async fn by_password(
+    pub async fn log_in_by_password(
         &self,
         listener: ListenerId,
         question: ProviderRequest,
     ) -> Result<Login, RefusalReason> {
         let mut chain = Chain::default();
-        for source in &self.sources {
+        for source in &self.providers {
             let Some(remote) = source.remote_for(listener) else { continue };
             let Some(query) = remote.login_query(&question) else { continue };
             self.check_provider_level(source)?;
             let password = question.password.as_ref().map(|password| password.as_slice());
-            let Reply { finding, asked_at } =
+            let Reply { result, requested_at } =
                 remote.log_in(&query, password.unwrap_or_default()).await;
-            source.count(&finding);
-            if let ControlFlow::Break(user) = chain.step(finding, source.config.continue_on_refusal)
+            source.count_result(&result);
+            if let ControlFlow::Break(user) =
+                chain.apply_result(result, source.config.continue_on_refusal)
             {
                 let user = user.ok_or(chain.refusal())?;
-                if ExternalUser::with_acl(&user.stored_name).is_some() {
-                    self.check_level(Feature::LoginAcls)?;
+                if ExternalUser::parse_if_has_acl(&user.stored_name).is_some() {
+                    self.check_feature_level(Feature::LoginAcls)?;
                 }
                 let login = query.key;
                 let again = remote.look_up_query(&question).unwrap_or(query);
                 let evidence = Evidence::Answer { remote: Arc::clone(remote), login, again };
-                return Ok(Login::new(source, user, asked_at, evidence));
+                return Ok(Login::new(source, user, requested_at, evidence));
             }
         }
         Err(chain.refusal())
@@ -105,11 +109,12 @@ impl Logins {
     ///
     /// # Errors
     /// The name is invalid, or the cluster does not support external users yet.
-    pub fn by_certificate(
+    pub fn log_in_by_certificate(
         &self,
         certificate: Box<ExternalCertificate>,
     ) -> Result<Login, RefusalReason> {
-        let source = self.source(certificate.source()).ok_or(RefusalReason::UnknownUser)?;
+        let source =
+            self.provider(certificate.provider_name()).ok_or(RefusalReason::UnknownUser)?;
         self.check_provider_level(source)?;
         let identity =
             Identity { expires_at: certificate.expires_at, ..Identity::named(&*certificate.name) };
@@ -120,20 +125,20 @@ impl Logins {
     }
 
     fn check_provider_level(&self, source: &Provider) -> Result<(), RefusalReason> {
-        self.check_level(match source.service {
+        self.check_feature_level(match source.service {
             Some(_) => Feature::HttpAuthorizers,
             None => Feature::OutsideIdentities,
         })
     }
 
     /// An older broker would end the user's session or ignore its ACL, and the replicas would differ.
-    fn check_level(&self, feature: Feature) -> Result<(), RefusalReason> {
+    fn check_feature_level(&self, feature: Feature) -> Result<(), RefusalReason> {
         static TOO_LOW: LogRateLimit =
             LogRateLimit::new("more logins needed a higher feature level");
-        if self.feature_level.as_ref().is_none_or(|level| feature.is_in(*level.borrow())) {
+        if self.feature_level.as_ref().is_none_or(|level| feature.is_enabled_at(*level.borrow())) {
             return Ok(());
         }
-        if TOO_LOW.allows_one() {
+        if TOO_LOW.allows_line() {
             let level = feature.level();
             tracing::warn!(
                 ?feature,
@@ -153,16 +158,17 @@ impl Logins {
         question: &ProviderRequest,
     ) -> Result<Arc<str>, Option<(RefusalReason, &str)>> {
         let name = &question.username;
-        if let Some(connected) = self.sources.iter().find_map(|source| source.connected(name).pop())
+        if let Some(connected) =
+            self.providers.iter().find_map(|source| source.connected_names(name).pop())
         {
             return Ok(connected);
         }
         let (mut chain, mut refusal) = (Chain::default(), None);
-        for source in &self.sources {
+        for source in &self.providers {
             let Some(remote) = &source.remote else { continue };
             let before = chain.refusal();
-            let step =
-                chain.step(remote.look_up(question).await, source.config.continue_on_refusal);
+            let step = chain
+                .apply_result(remote.look_up(question).await, source.config.continue_on_refusal);
             if chain.refusal() != before {
                 refusal = Some((chain.refusal(), source.config.name.as_str()));
             }
@@ -175,13 +181,14 @@ impl Logins {
 
     /// The configuration of each provider.
     pub fn configs(&self) -> impl Iterator<Item = &broker_config::ProviderConfig> {
-        self.sources.iter().map(|source| &*source.config)
+        self.providers.iter().map(|source| &*source.config)
     }
 
     /// The stored names of the connected and cached users with this name.
-    pub fn cached(&self, name: &str) -> Vec<Arc<str>> {
-        let connected = self.sources.iter().flat_map(|source| source.connected(name));
-        let cached = self.sources.iter().filter_map(|source| source.remote.as_ref()?.cached(name));
+    pub fn cached_names(&self, name: &str) -> Vec<Arc<str>> {
+        let connected = self.providers.iter().flat_map(|source| source.connected_names(name));
+        let cached =
+            self.providers.iter().filter_map(|source| source.remote.as_ref()?.cached_user(name));
         let mut names: Vec<_> = connected.chain(cached.map(|user| user.stored_name)).collect();
         names.sort_unstable();
         names.dedup();
@@ -189,16 +196,16 @@ impl Logins {
     }
 
     /// Evicts this user from all caches.
-    pub fn forget(&self, name: &str) {
-        self.sources
+    pub fn evict_user(&self, name: &str) {
+        self.providers
             .iter()
             .flat_map(|source| source.remotes())
-            .for_each(|remote| remote.forget(name));
+            .for_each(|remote| remote.evict_user(name));
     }
 
     /// The providers whose latest request failed, each with the cause.
-    pub fn failing(&self) -> BTreeMap<String, String> {
-        let sources = self.sources.iter();
+    pub fn failing_providers(&self) -> BTreeMap<String, String> {
+        let sources = self.providers.iter();
         sources
             .filter_map(|one| {
                 Some((one.config.name.clone(), one.remotes().find_map(|it| it.failure())?))
@@ -207,12 +214,12 @@ impl Logins {
     }
 
     /// The statistics of each provider.
-    pub fn read(&self) -> Vec<(&str, ProviderStats)> {
-        self.sources.iter().map(|source| (source.config.name.as_str(), source.read())).collect()
+    pub fn stats(&self) -> Vec<(&str, ProviderStats)> {
+        self.providers.iter().map(|source| (source.config.name.as_str(), source.stats())).collect()
     }
 
-    fn source(&self, name: &str) -> Option<&Arc<Provider>> {
-        self.sources.iter().find(|source| source.config.name == name)
+    fn provider(&self, name: &str) -> Option<&Arc<Provider>> {
+        self.providers.iter().find(|provider| provider.config.name == name)
     }
 }
 

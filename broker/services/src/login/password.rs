@@ -42,7 +42,7 @@ pub struct PasswordPool {
     jobs: Mutex<Option<SyncSender<Job>>>,
     threads: usize,
     secret: hmac::Key,
-    remembered: Arc<Mutex<SuccessCache>>,
+    success_cache: Arc<Mutex<SuccessCache>>,
 }
 
 impl std::fmt::Debug for PasswordPool {
@@ -94,18 +94,18 @@ impl PasswordPool {
     pub fn start(threads: usize) -> std::io::Result<Self> {
         let secret = hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new())
             .map_err(|_| std::io::Error::other("cannot generate random bytes"))?;
-        let (jobs, remembered) = Default::default();
-        Ok(Self { jobs, threads: threads.max(1), secret, remembered })
+        let (jobs, success_cache) = Default::default();
+        Ok(Self { jobs, threads: threads.max(1), secret, success_cache })
     }
 
     fn spawn_threads(&self) -> Option<SyncSender<Job>> {
         let (jobs, queue) = sync_channel(VERIFICATIONS_MAX);
         let queue = Arc::new(Mutex::new(queue));
         for number in 0..self.threads {
-            let (queue, remembered) = (Arc::clone(&queue), Arc::clone(&self.remembered));
+            let (queue, remembered) = (Arc::clone(&queue), Arc::clone(&self.success_cache));
             std::thread::Builder::new()
                 .name(format!("password-{number}"))
-                .spawn(move || verify_all(&queue, &remembered))
+                .spawn(move || run_verifier(&queue, &remembered))
                 .inspect_err(|error| tracing::error!(%error, "cannot start a password thread"))
                 .ok()?;
         }
@@ -118,9 +118,9 @@ impl PasswordPool {
 
     /// Whether this password is cached as matching this hash.
     #[must_use]
-    pub fn remembers(&self, hash: &PasswordHash, password: &[u8]) -> bool {
+    pub fn is_cached_match(&self, hash: &PasswordHash, password: &[u8]) -> bool {
         let fingerprint = self.fingerprint(hash, password);
-        lock(&self.remembered).contains(&fingerprint)
+        lock(&self.success_cache).contains(&fingerprint)
     }
 
     /// Verifies on another thread. Dropping the receiver does not cancel the work.
@@ -161,7 +161,7 @@ impl PasswordPool {
     }
 }
 
-fn verify_all(queue: &Mutex<Receiver<Job>>, remembered: &Mutex<SuccessCache>) {
+fn run_verifier(queue: &Mutex<Receiver<Job>>, remembered: &Mutex<SuccessCache>) {
     loop {
         // One thread at a time waits for a job, holding the queue; the others wait for the queue.
         let received = lock(queue).recv();
@@ -200,10 +200,13 @@ mod tests {
     fn a_correct_password_is_cached_until_the_record_changes() {
         let pool = PasswordPool::start(1).unwrap();
         let record = hash(b"secret", 1);
-        assert!(!pool.remembers(&record, b"secret"));
+        assert!(!pool.is_cached_match(&record, b"secret"));
         assert!(verify(&pool, &record, b"secret"));
-        assert!(pool.remembers(&record, b"secret"));
-        assert!(!pool.remembers(&hash(b"secret", 2), b"secret"), "another salt is another record");
+        assert!(pool.is_cached_match(&record, b"secret"));
+        assert!(
+            !pool.is_cached_match(&hash(b"secret", 2), b"secret"),
+            "another salt is another record"
+        );
     }
 
     #[test]
@@ -211,7 +214,7 @@ mod tests {
         let pool = PasswordPool::start(1).unwrap();
         let record = hash(b"secret", 1);
         assert!(!verify(&pool, &record, b"guess"));
-        assert!(!pool.remembers(&record, b"guess"));
+        assert!(!pool.is_cached_match(&record, b"guess"));
     }
 
     #[test]
@@ -239,7 +242,7 @@ mod tests {
             jobs: Mutex::new(Some(jobs)),
             threads: 0,
             secret,
-            remembered: Arc::default(),
+            success_cache: Arc::default(),
         };
         let record = hash(b"secret", 1);
         let ask = || pool.verify(record.clone(), Zeroizing::new(b"secret".to_vec())).map(drop);

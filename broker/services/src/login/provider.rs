@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use broker_logins::{LoginResult, SchedulerStats};
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 
 use super::provider_requests::Remote;
 use broker_cluster::inter_thread::{Clock, ListenerId};
@@ -66,11 +66,11 @@ impl Provider {
         self.remote.iter().chain(&self.service)
     }
 
-    pub(super) fn enter(&self, stored_name: &Arc<str>) {
+    pub(super) fn add_connection(&self, stored_name: &Arc<str>) {
         *lock(&self.connections).entry(Arc::clone(stored_name)).or_default() += 1;
     }
 
-    pub(super) fn leave(&self, stored_name: &str) {
+    pub(super) fn remove_connection(&self, stored_name: &str) {
         let mut connections = lock(&self.connections);
         match connections.get_mut(stored_name) {
             Some(count) if *count > 1 => *count -= 1,
@@ -81,12 +81,16 @@ impl Provider {
     }
 
     /// The stored names under which this user is connected. It reads all connected users.
-    pub(super) fn connected(&self, name: &str) -> Vec<Arc<str>> {
+    pub(super) fn connected_names(&self, name: &str) -> Vec<Arc<str>> {
         let connections = lock(&self.connections);
-        connections.keys().filter(|stored| name_of(Some(stored)) == Some(name)).cloned().collect()
+        connections
+            .keys()
+            .filter(|stored| login_name(Some(stored)) == Some(name))
+            .cloned()
+            .collect()
     }
 
-    pub(super) fn count(&self, finding: &LoginResult) {
+    pub(super) fn count_result(&self, finding: &LoginResult) {
         match finding {
             LoginResult::User(_) => self.count_accepted(),
             LoginResult::Refused(_) => lock(&self.counts).refused += 1,
@@ -103,9 +107,9 @@ impl Provider {
         lock(&self.counts).disconnects += 1;
     }
 
-    pub(super) fn read(&self) -> ProviderStats {
+    pub(super) fn stats(&self) -> ProviderStats {
         let load =
-            self.remotes().fold(SchedulerStats::default(), |sum, remote| sum + remote.load());
+            self.remotes().fold(SchedulerStats::default(), |sum, remote| sum + remote.stats());
         ProviderStats { load, ..*lock(&self.counts) }
     }
 }

@@ -88,16 +88,16 @@ impl Remote {
                 topics,
             })
         };
-        with(driver.decides_topics().then(|| with(None)))
+        with(driver.authorizes_topics().then(|| with(None)))
     }
 
     /// Whether the provider decides on clients without a username or password.
-    pub(super) fn takes_any_client(&self) -> bool {
+    pub(super) fn handles_anonymous(&self) -> bool {
         self.driver.traits().proof == CredentialCheck::Connection
     }
 
     /// Builds a query that identifies a connected client by its token, or else by `name`.
-    pub(super) fn client(
+    pub(super) fn client_request(
         &self,
         login: &ProviderRequest,
         name: &str,
@@ -116,24 +116,24 @@ impl Remote {
         action: Action,
         topic: &str,
     ) -> Query {
-        self.keys.access(client, action, topic)
+        self.keys.access_query(client, action, topic)
     }
 
     /// `None` if the client cannot belong to this provider.
     pub(super) fn login_query(&self, question: &ProviderRequest) -> Option<Query> {
-        self.driver.concerns(question).then(|| self.keys.login(question))?
+        self.driver.applies_to(question).then(|| self.keys.login_query(question))?
     }
 
     pub(super) fn look_up_query(&self, question: &ProviderRequest) -> Option<Query> {
-        self.keys.look_up(question)
+        self.keys.lookup_query(question)
     }
 
     /// Finds the user, and checks its password and expiry.
     pub(super) async fn log_in(self: &Arc<Self>, query: &Query, password: &[u8]) -> Reply {
         let began = self.now();
-        let reply = self.ask(query, 0).await;
+        let reply = self.query_or_cached(query, 0).await;
         // An expired cached response does not apply to a new login.
-        let expired_for = match &reply.finding {
+        let expired_for = match &reply.result {
             LoginResult::User(User { expires_at: Some(end), .. }) => {
                 unix_time().checked_sub(Duration::from_secs(*end))
             }
@@ -144,74 +144,79 @@ impl Remote {
         let kept = self.config.refusal_cache.min(expired_for.unwrap_or(Duration::MAX));
         let kept = u64::try_from(kept.as_millis()).unwrap_or(u64::MAX);
         let since = began.saturating_sub(kept);
-        if matches!(reply.finding, LoginResult::Refused(_)) && reply.asked_at < since {
-            return self.verify(self.ask(query, since).await, password).await;
+        if matches!(reply.result, LoginResult::Refused(_)) && reply.requested_at < since {
+            return self.verify(self.query_or_cached(query, since).await, password).await;
         }
         reply
     }
 
     async fn verify(&self, reply: Reply, password: &[u8]) -> Reply {
-        let finding = unless_expired(reply.finding);
-        let LoginResult::User(User { hash: Some(hash), .. }) = &finding else {
-            return Reply { finding, ..reply };
+        let result = reject_if_expired(reply.result);
+        let LoginResult::User(User { hash: Some(hash), .. }) = &result else {
+            return Reply { result, ..reply };
         };
-        let attempt = || self.keys.attempt(hash, password);
-        let is_wrong = || lock(&self.scheduler).is_wrong(self.now(), attempt());
-        let finding = match self.shared.hashes.verify(hash, password, is_wrong).await {
-            Some(true) => finding,
+        let attempt = || self.keys.password_key(hash, password);
+        let is_wrong = || lock(&self.scheduler).is_known_mismatch(self.now(), attempt());
+        let result = match self.shared.hashes.verify(hash, password, is_wrong).await {
+            Some(true) => result,
             Some(false) => {
-                lock(&self.scheduler).note_wrong(self.now(), attempt());
+                lock(&self.scheduler).record_mismatch(self.now(), attempt());
                 LoginResult::Refused(RefusalReason::WrongPassword)
             }
             None => LoginResult::Unavailable,
         };
-        Reply { finding, ..reply }
+        Reply { result, ..reply }
     }
 
     /// Looks up a user in the provider, or else in its cache, without authenticating.
     pub(super) async fn look_up(self: &Arc<Self>, question: &ProviderRequest) -> LoginResult {
-        unless_expired(match self.look_up_query(question) {
-            Some(query) => self.ask(&query, 0).await.finding,
-            None => self.cached(&question.username).map_or(LoginResult::NotMine, LoginResult::User),
+        reject_if_expired(match self.look_up_query(question) {
+            Some(query) => self.query_or_cached(&query, 0).await.result,
+            None => {
+                self.cached_user(&question.username).map_or(LoginResult::NotMine, LoginResult::User)
+            }
         })
     }
 
     /// Returns a cached reply requested at or after `since`, or else queries the provider.
-    pub(super) async fn ask(self: &Arc<Self>, query: &Query, since: u64) -> Reply {
+    pub(super) async fn query_or_cached(self: &Arc<Self>, query: &Query, since: u64) -> Reply {
         let now = self.now();
         let reply = {
             let mut scheduler = lock(&self.scheduler);
             if let Some(reply) = scheduler.cached(now, query.key, since) {
                 return reply;
             }
-            let (asker, reply) = oneshot::channel();
-            scheduler.enqueue(now, query, Asker(asker));
-            self.send_questions(&mut scheduler);
+            let (requester, reply) = oneshot::channel();
+            scheduler.enqueue(now, query, Asker(requester));
+            self.send_requests(&mut scheduler);
             reply
         };
-        reply.await.unwrap_or(Reply { finding: LoginResult::Unavailable, asked_at: now })
+        reply.await.unwrap_or(Reply { result: LoginResult::Unavailable, requested_at: now })
     }
 
-    fn send_questions(self: &Arc<Self>, scheduler: &mut Scheduler<Asker>) {
-        let asked_at = self.now();
-        while let Some((key, question)) = scheduler.next_question(asked_at) {
+    fn send_requests(self: &Arc<Self>, scheduler: &mut Scheduler<Asker>) {
+        let requested_at = self.now();
+        while let Some((key, question)) = scheduler.next_request(requested_at) {
             let remote = Arc::clone(self);
             self.shared.thread.spawn(critical_tasks::task("login", async move {
                 let answer = Box::pin(remote.request(&question)).await;
-                remote.answered(key, Reply { finding: remote.check(&question, answer), asked_at });
+                remote.handle_reply(
+                    key,
+                    Reply { result: remote.evaluate(&question, answer), requested_at },
+                );
             }));
         }
     }
 
     async fn request(&self, question: &ProviderRequest) -> ProviderResponse {
         let (timeout, asked) =
-            (self.config.timeout, self.driver.ask(question, unix_time().as_secs()));
+            (self.config.timeout, self.driver.query(question, unix_time().as_secs()));
         tokio::time::timeout(timeout, asked).await.unwrap_or_else(|_| {
             ProviderResponse::Unavailable(format!("no response within {} ms", timeout.as_millis()))
         })
     }
 
-    fn check(&self, question: &ProviderRequest, answer: ProviderResponse) -> LoginResult {
+    fn evaluate(&self, question: &ProviderRequest, answer: ProviderResponse) -> LoginResult {
         *lock(&self.failure) = match &answer {
             ProviderResponse::Unavailable(cause) => {
                 Some(cause.chars().take(CAUSE_CHARS_MAX).collect())
@@ -220,8 +225,11 @@ impl Remote {
         };
         let source = self.logged_name.as_str();
         let user = |identity: Identity, hash| {
-            if identity.grants.iter().any(|grant| bad_placeholders::foreign(&grant.topic).is_some())
-                && UNUSABLE.allows_one()
+            if identity
+                .grants
+                .iter()
+                .any(|grant| bad_placeholders::foreign_field(&grant.topic).is_some())
+                && UNUSABLE.allows_line()
             {
                 tracing::warn!(
                     source,
@@ -237,14 +245,14 @@ impl Remote {
             ProviderResponse::NotMine => return LoginResult::NotMine,
             ProviderResponse::Refused(refusal) => return LoginResult::Refused(refusal.into()),
             ProviderResponse::Unavailable(error) => {
-                if FAILED.allows_one() {
+                if FAILED.allows_line() {
                     tracing::warn!(source, error, "an identity provider request failed");
                 }
                 return LoginResult::Unavailable;
             }
         };
         user.map(LoginResult::User).unwrap_or_else(|error| {
-            if UNUSABLE.allows_one() {
+            if UNUSABLE.allows_line() {
                 // The username may be a token.
                 let username =
                     self.driver.traits().proof.can_look_up().then_some(&*question.username);
@@ -259,12 +267,12 @@ impl Remote {
         })
     }
 
-    fn answered(self: &Arc<Self>, key: Key, reply: Reply) {
+    fn handle_reply(self: &Arc<Self>, key: Key, reply: Reply) {
         let mut scheduler = lock(&self.scheduler);
-        let was_open = scheduler.load().is_breaker_open;
-        scheduler.answered(self.now(), key, reply);
-        self.send_questions(&mut scheduler);
-        let is_open = scheduler.load().is_breaker_open;
+        let was_open = scheduler.stats().is_breaker_open;
+        scheduler.handle_reply(self.now(), key, reply);
+        self.send_requests(&mut scheduler);
+        let is_open = scheduler.stats().is_breaker_open;
         drop(scheduler);
         let source = self.logged_name.as_str();
         match (was_open, is_open) {
@@ -280,13 +288,13 @@ impl Remote {
         lock(&self.scheduler).invalidate(self.now(), key, since);
     }
 
-    pub(super) fn cached(&self, name: &str) -> Option<User> {
+    pub(super) fn cached_user(&self, name: &str) -> Option<User> {
         lock(&self.scheduler).user_named(self.now(), name)
     }
 
-    pub(super) fn forget(&self, name: &str) {
-        lock(&self.scheduler).forget(name);
-        self.topics.iter().for_each(|topics| topics.forget(name));
+    pub(super) fn evict_user(&self, name: &str) {
+        lock(&self.scheduler).evict_user(name);
+        self.topics.iter().for_each(|topics| topics.evict_user(name));
     }
 
     pub(super) fn failure(&self) -> Option<String> {
@@ -294,9 +302,9 @@ impl Remote {
         own.or_else(|| self.topics.as_ref()?.failure())
     }
 
-    pub(super) fn load(&self) -> SchedulerStats {
-        let own = lock(&self.scheduler).load();
-        own + self.topics.as_ref().map(|topics| topics.load()).unwrap_or_default()
+    pub(super) fn stats(&self) -> SchedulerStats {
+        let own = lock(&self.scheduler).stats();
+        own + self.topics.as_ref().map(|topics| topics.stats()).unwrap_or_default()
     }
 
     fn now(&self) -> u64 {
@@ -304,7 +312,7 @@ impl Remote {
     }
 }
 
-fn unless_expired(finding: LoginResult) -> LoginResult {
+fn reject_if_expired(finding: LoginResult) -> LoginResult {
     match finding {
         LoginResult::User(user) if user.has_expired(unix_time().as_secs()) => {
             LoginResult::Refused(RefusalReason::CredentialExpired)

@@ -8,7 +8,7 @@ use broker_logins::{
     Key, Lease, LoginResult, Permissions, Placeholders, ProviderRequest, Query, Reply, User,
 };
 use broker_policy::external_user::LoginEnd;
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 use tokio::time::{sleep_until, timeout};
 
 use super::provider::Provider;
@@ -27,7 +27,7 @@ pub(super) enum Evidence {
 
 /// An external user's accepted login. It lives as long as the connection.
 pub struct Login {
-    source: Arc<Provider>,
+    provider: Arc<Provider>,
     lease: Lease,
     evidence: Evidence,
 }
@@ -39,9 +39,9 @@ impl Login {
         confirmed_at: u64,
         evidence: Evidence,
     ) -> Self {
-        source.enter(&user.stored_name);
+        source.add_connection(&user.stored_name);
         let lease = Lease::new(&source.config, user, confirmed_at);
-        Self { source: Arc::clone(source), lease, evidence }
+        Self { provider: Arc::clone(source), lease, evidence }
     }
 
     /// The session's username, without a realm.
@@ -60,20 +60,20 @@ impl Login {
         client_id: &str,
         placeholders: Option<&Placeholders>,
     ) -> Option<TopicChecks> {
-        if let (Some(service), Permissions::Remote) = (&self.source.service, self.permissions()) {
+        if let (Some(service), Permissions::Remote) = (&self.provider.service, self.permissions()) {
             let mut all = placeholders.cloned().unwrap_or_default();
             all.extend(self.lease.user().attributes.clone());
-            let name = name_of(Some(self.stored_name()))?;
+            let name = login_name(Some(self.stored_name()))?;
             // A token or certificate determines the username, whatever CONNECT contained.
             let has_own_name = match &self.evidence {
-                Evidence::Answer { remote, .. } => !remote.takes_any_client(),
+                Evidence::Answer { remote, .. } => !remote.handles_anonymous(),
                 Evidence::Certificate(_) => true,
             };
             all.extend(has_own_name.then(|| ("username".to_owned(), name.to_owned())));
-            let client = service.client(&ProviderRequest::default(), name, client_id);
+            let client = service.client_request(&ProviderRequest::default(), name, client_id);
             let client = ProviderRequest { placeholders: Some(Arc::new(all)), ..client };
             return Some(TopicChecks {
-                source: Arc::clone(&self.source),
+                provider: Arc::clone(&self.provider),
                 remote: Arc::clone(service),
                 client,
             });
@@ -84,23 +84,27 @@ impl Login {
             return None;
         };
         Some(TopicChecks {
-            source: Arc::clone(&self.source),
+            provider: Arc::clone(&self.provider),
             remote: Arc::clone(remote.topics.as_ref()?),
-            client: remote.client(&again.question, name_of(Some(self.stored_name()))?, client_id),
+            client: remote.client_request(
+                &again.request,
+                login_name(Some(self.stored_name()))?,
+                client_id,
+            ),
         })
     }
 
     /// Waits until the login becomes invalid, or until `otherwise` completes.
-    pub async fn ended(&mut self, otherwise: impl Future<Output = LoginEnd>) -> LoginEnd {
+    pub async fn wait_for_end(&mut self, otherwise: impl Future<Output = LoginEnd>) -> LoginEnd {
         let end = tokio::select! {
-            end = self.lapsed() => end,
+            end = self.wait_until_invalid() => end,
             end = otherwise => end,
         };
-        self.source.count_disconnect();
+        self.provider.count_disconnect();
         end
     }
 
-    async fn lapsed(&mut self) -> LoginEnd {
+    async fn wait_until_invalid(&mut self) -> LoginEnd {
         loop {
             let expiry = self.lease.user().expires_at.map_or(Duration::MAX, Duration::from_secs);
             // The next check is due within a day, so a longer timer would never fire.
@@ -112,24 +116,24 @@ impl Login {
     }
 
     async fn renew(&mut self) -> Result<(), LoginEnd> {
-        let clock = &self.source.clock;
+        let clock = &self.provider.clock;
         sleep_until(clock.instant_of(Millis(self.lease.due_at())).into()).await;
         match &mut self.evidence {
             Evidence::Answer { remote, login, again } => {
-                let reply = remote.ask(again, self.lease.confirmed_at() + 1).await;
-                let asked_at = reply.asked_at;
+                let reply = remote.query_or_cached(again, self.lease.confirmed_at() + 1).await;
+                let asked_at = reply.requested_at;
                 // The client reconnects immediately, and must not hit the stale cached response.
                 self.lease
                     .renew(clock.now().0, reply)
                     .inspect_err(|_| remote.invalidate(*login, asked_at))
             }
             Evidence::Certificate(certificate) => {
-                let finding = match certificate.is_still_trusted() {
+                let result = match certificate.is_still_trusted() {
                     true => LoginResult::User(self.lease.user().clone()),
                     false => LoginResult::NotMine,
                 };
                 let now = clock.now().0;
-                self.lease.renew(now, Reply { finding, asked_at: now })
+                self.lease.renew(now, Reply { result, requested_at: now })
             }
         }
     }
@@ -137,6 +141,6 @@ impl Login {
 
 impl Drop for Login {
     fn drop(&mut self) {
-        self.source.leave(self.stored_name());
+        self.provider.remove_connection(self.stored_name());
     }
 }

@@ -51,8 +51,11 @@ impl Logins {
         let shared = needs_thread.then(|| start_thread(clock, passwords)).transpose()?;
         let sources =
             config.authentication.iter().zip(drivers).map(|(source, [login, service])| {
-                let listeners =
-                    config.listeners.iter().map(|listener| listener.asks(source)).collect();
+                let listeners = config
+                    .listeners
+                    .iter()
+                    .map(|listener| listener.uses_provider(source))
+                    .collect();
                 let source = Arc::new(source.clone());
                 let remote = |config, driver: Option<_>| {
                     Some(Remote::new(&config, driver?, shared.as_ref()?))
@@ -63,7 +66,7 @@ impl Logins {
                 Arc::new(Provider::new(source, clock, listeners, remote, service))
             });
         let feature_level = config.cluster.is_some().then_some(feature_level);
-        Ok(Self { sources: sources.collect(), feature_level })
+        Ok(Self { providers: sources.collect(), feature_level })
     }
 }
 

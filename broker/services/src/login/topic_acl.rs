@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::engine::{TopicDecision, TopicQuestion};
+use broker_core::engine::{TopicAuthRequest, TopicDecision};
 use broker_core::types::Millis;
 use broker_logins::{LoginResult, ProviderRequest, Reply};
 use broker_policy::external_user::LoginEnd;
@@ -26,7 +26,7 @@ const UNCACHED: Duration = Duration::from_secs(60);
 
 /// The per-topic authoriser of one client.
 pub struct TopicChecks {
-    pub(super) source: Arc<Provider>,
+    pub(super) provider: Arc<Provider>,
     pub(super) remote: Arc<Remote>,
     pub(super) client: ProviderRequest,
 }
@@ -36,15 +36,16 @@ impl TopicChecks {
     ///
     /// # Errors
     /// The connection must close, because treating an outage as a denial would lose a message.
-    pub async fn decide(
+    pub async fn authorize(
         &self,
         action: Action,
-        question: TopicQuestion,
+        query: TopicAuthRequest,
     ) -> Result<TopicDecision, LoginEnd> {
         let config = &self.remote.config;
-        let reply = timeout(config.timeout * TIMEOUTS_MAX, self.insist(action, &question)).await;
-        let Reply { finding, asked_at } = reply.map_err(|_| LoginEnd::Unconfirmed)?;
-        let (is_allowed, kept) = match finding {
+        let reply =
+            timeout(config.timeout * TIMEOUTS_MAX, self.query_with_retries(action, &query)).await;
+        let Reply { result, requested_at } = reply.map_err(|_| LoginEnd::Unconfirmed)?;
+        let (is_allowed, kept) = match result {
             LoginResult::Refused(RefusalReason::CredentialExpired) => {
                 return Err(LoginEnd::Expired);
             }
@@ -52,14 +53,14 @@ impl TopicChecks {
             LoginResult::NotMine if config.authorization.is_some() => (None, config.cache),
             _ => (Some(false), config.refusal_cache),
         };
-        let until = Millis(asked_at).plus(u64::try_from(kept.as_millis()).unwrap_or_default());
-        Ok(TopicDecision { question, is_allowed, until })
+        let until = Millis(requested_at).plus(u64::try_from(kept.as_millis()).unwrap_or_default());
+        Ok(TopicDecision { query, is_allowed, until })
     }
 
     /// Retries until the provider responds, and probes its health after each failure. A topic that
     /// keeps failing on a healthy provider is denied, or it would block its client forever.
     /// Successful probes also keep the circuit breaker closed.
-    async fn insist(&self, action: Action, question: &TopicQuestion) -> Reply {
+    async fn query_with_retries(&self, action: Action, question: &TopicAuthRequest) -> Reply {
         let mut client = self.client.clone();
         if let Some(placeholders) = client.placeholders.as_mut().map(Arc::make_mut) {
             placeholders.insert("qos".to_owned(), question.qos.as_u8().to_string());
@@ -69,15 +70,15 @@ impl TopicChecks {
             [&*question.topic, PROBE].map(|topic| self.remote.access_query(&client, action, topic));
         let mut failures = 0;
         loop {
-            let reply = self.remote.ask(&query, 0).await;
-            if reply.finding != LoginResult::Unavailable {
+            let reply = self.remote.query_or_cached(&query, 0).await;
+            if reply.result != LoginResult::Unavailable {
                 return reply;
             }
-            let probed = self.remote.ask(&probe, self.source.clock.now().0).await;
-            failures = if probed.finding == LoginResult::Unavailable { 0 } else { failures + 1 };
+            let probed = self.remote.query_or_cached(&probe, self.provider.clock.now().0).await;
+            failures = if probed.result == LoginResult::Unavailable { 0 } else { failures + 1 };
             if failures == LONE_FAILURES_MAX {
                 return Reply {
-                    finding: LoginResult::Refused(RefusalReason::DeniedBySource),
+                    result: LoginResult::Refused(RefusalReason::DeniedBySource),
                     ..probed
                 };
             }
@@ -86,14 +87,14 @@ impl TopicChecks {
     }
 
     /// Reauthorises a will's topic whenever the decision expires, until the connection must close.
-    pub async fn will_refused(&self, mut answer: TopicDecision) -> LoginEnd {
+    pub async fn until_will_denied(&self, mut answer: TopicDecision) -> LoginEnd {
         let at_login = answer.is_allowed;
         while answer.is_allowed == at_login {
             match self.remote.config.cache.is_zero() {
                 true => sleep(UNCACHED).await,
-                false => sleep_until(self.source.clock.instant_of(answer.until).into()).await,
+                false => sleep_until(self.provider.clock.instant_of(answer.until).into()).await,
             }
-            answer = match self.decide(Action::Publish, answer.question).await {
+            answer = match self.authorize(Action::Publish, answer.query).await {
                 Ok(answer) => answer,
                 Err(end) => return end,
             };

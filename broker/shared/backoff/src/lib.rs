@@ -31,7 +31,7 @@ impl Backoff {
     }
 
     /// Records a failure and returns the delay before the next attempt.
-    pub fn pause(&mut self) -> Duration {
+    pub fn next_delay(&mut self) -> Duration {
         let pause = delay(self.first, self.longest, self.failures);
         self.failures = self.failures.saturating_add(1);
         pause
@@ -41,10 +41,10 @@ impl Backoff {
 #[test]
 fn the_delay_doubles_up_to_its_maximum_and_resets_on_success() {
     let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
-    let pauses: Vec<u128> = (0..8).map(|_| backoff.pause().as_millis()).collect();
+    let pauses: Vec<u128> = (0..8).map(|_| backoff.next_delay().as_millis()).collect();
     assert_eq!(pauses, [500, 1_000, 2_000, 4_000, 8_000, 16_000, 30_000, 30_000]);
     backoff.failures = u32::MAX;
-    assert_eq!(backoff.pause().as_millis(), 30_000);
+    assert_eq!(backoff.next_delay().as_millis(), 30_000);
     backoff.failures = 0;
-    assert_eq!((backoff.pause().as_millis(), backoff.failures), (500, 1));
+    assert_eq!((backoff.next_delay().as_millis(), backoff.failures), (500, 1));
 }

@@ -93,9 +93,9 @@ fn foreign_files_and_newer_formats_give_different_errors() {
 #[test]
 fn a_checking_reader_keeps_no_state_and_notices_damage() {
     let mut backup = backup();
-    let mut reader = BackupReader::checking();
+    let mut reader = BackupReader::verify_only();
     reader.push(&backup).unwrap();
     assert!(reader.finish().unwrap().1.is_empty());
     backup[5_000] ^= 1;
-    assert!(BackupReader::checking().push(&backup).is_err());
+    assert!(BackupReader::verify_only().push(&backup).is_err());
 }

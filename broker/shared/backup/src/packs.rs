@@ -143,7 +143,7 @@ impl Packer {
         let (sizes, mut start) = (chunks.sizes(), 0);
         let total: u64 = sizes.iter().copied().map(u64::from).sum();
         let bytes_max = PACK_BYTES_MAX.min(total / PACKS_MIN);
-        let find = |start: usize| self.find(chunks, start, sizes.len());
+        let find = |start: usize| self.find_known_pack(chunks, start, sizes.len());
         let new_end = |start: usize| {
             let (mut bytes, end) =
                 (u64::from(sizes[start]), sizes.len().min(start + PACK_CHUNKS_MAX));
@@ -159,7 +159,7 @@ impl Packer {
                 found => {
                     let end = found.map_or_else(|| new_end(start), |found| found.end);
                     out.start_pack()?;
-                    let mut hash = self.hash();
+                    let mut hash = self.new_hash();
                     let mut reference = hash.push(&chunks.write(start, out)?);
                     for index in start + 1..end {
                         reference = hash.push(&chunks.write(index, out)?);
@@ -173,13 +173,13 @@ impl Packer {
         Ok(())
     }
 
-    fn hash(&self) -> PackHash {
+    fn new_hash(&self) -> PackHash {
         PackHash { start: None, keys: Context::with_key(&self.key) }
     }
 
     /// Finds a known pack that starts at chunk `start` of `count`.
-    fn find(&self, chunks: &dyn Chunks, start: usize, count: usize) -> Option<Match> {
-        let mut hash = self.hash();
+    fn find_known_pack(&self, chunks: &dyn Chunks, start: usize, count: usize) -> Option<Match> {
+        let mut hash = self.new_hash();
         for index in (start..count).take(PACK_CHUNKS_MAX) {
             let reference = hash.push(&chunks.key(index));
             let mut id = reference.id();

@@ -60,7 +60,7 @@ impl Default for BackupReader {
 impl BackupReader {
     /// A reader that verifies framing and checksum in constant memory, discarding the state.
     #[must_use]
-    pub fn checking() -> Self {
+    pub fn verify_only() -> Self {
         Self { state: None, ..Self::default() }
     }
 
@@ -81,7 +81,7 @@ impl BackupReader {
     /// Any [`BackupError`]; discard everything read so far.
     pub fn push(&mut self, piece: &[u8]) -> Result<(), BackupError> {
         self.pending.extend_from_slice(piece);
-        while self.step()? {}
+        while self.parse_next()? {}
         Ok(())
     }
 
@@ -109,20 +109,20 @@ impl BackupReader {
     }
 
     /// Parses one buffered element. Returns false if more input is needed.
-    fn step(&mut self) -> Result<bool, BackupError> {
+    fn parse_next(&mut self) -> Result<bool, BackupError> {
         match self.next {
-            Next::Magic => self.magic(),
-            Next::Header { bytes } => self.take_header(bytes),
-            Next::Length => self.length(),
-            Next::Part { bytes } => self.part(bytes),
-            Next::TypedPart { length } => self.typed_part(length),
+            Next::Magic => self.parse_magic(),
+            Next::Header { bytes } => self.parse_header(bytes),
+            Next::Length => self.parse_length(),
+            Next::Part { bytes } => self.parse_part(bytes),
+            Next::TypedPart { length } => self.parse_typed_part(length),
             Next::Digest => self.check_digest(),
             Next::Nothing if self.pending.is_empty() => Ok(false),
             Next::Nothing => Err(BackupError::Damaged { what: "it has trailing bytes" }),
         }
     }
 
-    fn magic(&mut self) -> Result<bool, BackupError> {
+    fn parse_magic(&mut self) -> Result<bool, BackupError> {
         let compared = self.pending.len().min(MAGIC.len());
         let magic = if self.parts.is_some() { INCREMENTAL_MAGIC } else { MAGIC };
         if self.pending[..compared] != magic[..compared] {
@@ -142,7 +142,7 @@ impl BackupReader {
         Ok(true)
     }
 
-    fn take_header(&mut self, bytes: usize) -> Result<bool, BackupError> {
+    fn parse_header(&mut self, bytes: usize) -> Result<bool, BackupError> {
         let Some(taken) = self.take(bytes) else { return Ok(false) };
         let header = serde_json::from_slice(&taken)
             .map_err(|_| BackupError::Damaged { what: "its header is invalid" })?;
@@ -151,7 +151,7 @@ impl BackupReader {
         Ok(true)
     }
 
-    fn length(&mut self) -> Result<bool, BackupError> {
+    fn parse_length(&mut self) -> Result<bool, BackupError> {
         let Some(mut taken) = self.take(4) else { return Ok(false) };
         self.next = match taken.get_u32_le() {
             0 => Next::Digest,
@@ -161,7 +161,7 @@ impl BackupReader {
         Ok(true)
     }
 
-    fn typed_part(&mut self, length: u32) -> Result<bool, BackupError> {
+    fn parse_typed_part(&mut self, length: u32) -> Result<bool, BackupError> {
         let Some(taken) = self.take((length & !kind::MASK) as usize) else { return Ok(false) };
         let part = match length & kind::MASK {
             kind::STATE => Some(Part::State(taken.freeze())),
@@ -175,7 +175,7 @@ impl BackupReader {
         Ok(true)
     }
 
-    fn part(&mut self, bytes: usize) -> Result<bool, BackupError> {
+    fn parse_part(&mut self, bytes: usize) -> Result<bool, BackupError> {
         let taken = bytes.min(self.pending.len());
         if taken == 0 {
             return Ok(false);

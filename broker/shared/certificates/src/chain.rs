@@ -2,7 +2,7 @@
 
 use rustls::pki_types::CertificateDer;
 
-use crate::name::name_of;
+use crate::name::printable_subject;
 use crate::parsed::CertificateFields;
 use crate::signature::{is_signed_by, unknown_algorithm};
 
@@ -13,15 +13,15 @@ const CHAIN_MAX: usize = 16;
 
 /// Adds missing intermediates to `chain`, as OpenSSL does. The root is omitted, since verifiers
 /// already have it. Prefers an issuer that is currently valid, then a root, then the latest expiry.
-pub fn complete(
+pub fn add_intermediates(
     chain: &mut Vec<CertificateDer<'static>>,
     known: &[CertificateDer<'static>],
     now: i64,
 ) {
     let known: Vec<_> =
-        known.iter().filter_map(|der| Some((der, CertificateFields::of(der)?))).collect();
+        known.iter().filter_map(|der| Some((der, CertificateFields::parse(der)?))).collect();
     while let Some(last) = chain.last()
-        && let Some(facts) = CertificateFields::of(last)
+        && let Some(facts) = CertificateFields::parse(last)
         && !facts.is_self_issued()
         && chain.len() < COMPLETED_MAX
     {
@@ -33,7 +33,7 @@ pub fn complete(
         });
         match best {
             Some((der, issuer))
-                if !issuer.is_self_issued() && issuer.is_authority() && !chain.contains(der) =>
+                if !issuer.is_self_issued() && issuer.is_ca() && !chain.contains(der) =>
             {
                 chain.push((*der).clone());
             }
@@ -48,7 +48,7 @@ pub fn intermediate<'a, 'b>(
     chain: &'a [CertificateDer<'b>],
 ) -> Option<(&'a CertificateDer<'b>, CertificateFields)> {
     let (leaf, behind) = chain.split_first()?;
-    let facts = CertificateFields::of(leaf)?;
+    let facts = CertificateFields::parse(leaf)?;
     let above = signers(leaf, &facts, behind).filter(|(_, issuer)| !issuer.is_self_issued());
     above.max_by_key(|(_, issuer)| issuer.not_after)
 }
@@ -58,7 +58,7 @@ fn issuers<'a, 'b>(
     of: &CertificateFields,
     among: &'a [CertificateDer<'b>],
 ) -> impl Iterator<Item = (&'a CertificateDer<'b>, CertificateFields)> {
-    let all = among.iter().filter_map(|der| Some((der, CertificateFields::of(der)?)));
+    let all = among.iter().filter_map(|der| Some((der, CertificateFields::parse(der)?)));
     all.filter(move |(_, issuer)| issuer.subject == of.issuer)
 }
 
@@ -77,21 +77,21 @@ fn signers<'a, 'b>(
 }
 
 /// Whether the leaf of `chain` has a signature path to one of the `anchors`.
-pub fn leads_to(chain: &[CertificateDer<'_>], anchors: &[CertificateDer<'_>]) -> bool {
+pub fn chains_to(chain: &[CertificateDer<'_>], anchors: &[CertificateDer<'_>]) -> bool {
     let chain = &chain[..chain.len().min(CHAIN_MAX)];
     let mut reached: Vec<_> = chain.iter().take(1).collect();
     let mut at = 0;
     while let Some(&certificate) = reached.get(at) {
-        let Some(facts) = CertificateFields::of(certificate) else { return true };
+        let Some(facts) = CertificateFields::parse(certificate) else { return true };
         let has_signed = |issuer: &CertificateFields| {
             issuer.subject == facts.issuer && is_signed_by(certificate, &issuer.key)
         };
-        if anchors.iter().filter_map(CertificateFields::of).any(|anchor| has_signed(&anchor)) {
+        if anchors.iter().filter_map(CertificateFields::parse).any(|anchor| has_signed(&anchor)) {
             return true;
         }
         for der in chain {
             if !reached.contains(&der)
-                && CertificateFields::of(der).is_some_and(|one| has_signed(&one))
+                && CertificateFields::parse(der).is_some_and(|one| has_signed(&one))
             {
                 reached.push(der);
             }
@@ -108,7 +108,7 @@ pub fn lacks_intermediate(
     in_use: &[CertificateDer<'_>],
 ) -> Option<String> {
     let (leaf, behind) = chain.split_first()?;
-    let facts = CertificateFields::of(leaf).filter(|facts| !facts.is_self_issued())?;
+    let facts = CertificateFields::parse(leaf).filter(|facts| !facts.is_self_issued())?;
     if signers(leaf, &facts, behind).next().is_some() {
         return None;
     }
@@ -116,7 +116,7 @@ pub fn lacks_intermediate(
         return Some(format!(
             "is followed by a certificate for {} whose key did not sign it: append the issuing \
              intermediate",
-            name_of(namesake)
+            printable_subject(namesake)
         ));
     }
     let is_known = issuers(&facts, in_use).any(|(_, issuer)| !issuer.is_self_issued());
@@ -135,8 +135,8 @@ pub fn drops_intermediate(
     known: &[CertificateDer<'_>],
 ) -> Option<String> {
     let [leaf] = chain else { return None };
-    let facts = CertificateFields::of(leaf).filter(|facts| !facts.is_self_issued())?;
-    let behind = in_use.iter().skip(1).filter_map(CertificateFields::of);
+    let facts = CertificateFields::parse(leaf).filter(|facts| !facts.is_self_issued())?;
+    let behind = in_use.iter().skip(1).filter_map(CertificateFields::parse);
     let intermediates: Vec<_> = behind.filter(|one| !one.is_self_issued()).collect();
     let is_of_root = intermediates.last()?.issuer == facts.issuer
         || signers(leaf, &facts, known).any(|(_, issuer)| issuer.is_self_issued());

@@ -6,7 +6,7 @@ use rustls::{CertificateError, OtherError};
 
 use crate::key::USABLE;
 use crate::signature::algorithm_name;
-use crate::tls_errors::spelled;
+use crate::tls_errors::variant_to_words;
 
 /// A chain verification error. Its message follows "the certificate" and includes a remedy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -112,7 +112,7 @@ pub enum ChainError {
 const HOSTS_MAX: usize = 5;
 
 impl ChainError {
-    pub(crate) fn other_host(wanted: &str, named: &[String]) -> Self {
+    pub(crate) fn host_mismatch(wanted: &str, named: &[String]) -> Self {
         let first = named.iter().take(HOSTS_MAX).map(|host| format!("{:.80}", host.escape_debug()));
         match first.collect::<Vec<_>>().join(", ") {
             named if named.is_empty() => Self::NoHost,
@@ -120,7 +120,7 @@ impl ChainError {
         }
     }
 
-    fn of_webpki(error: &webpki::Error) -> Self {
+    fn from_webpki(error: &webpki::Error) -> Self {
         use webpki::Error as E;
         match error {
             E::UnsupportedCertVersion => Self::Version1,
@@ -137,7 +137,7 @@ impl ChainError {
             | E::MaximumPathBuildCallsExceeded
             | E::MaximumPathDepthExceeded
             | E::MaximumSignatureChecksExceeded => Self::TooComplex,
-            other => Self::Other(spelled(other)),
+            other => Self::Other(variant_to_words(other)),
         }
     }
 }
@@ -165,16 +165,16 @@ impl From<&CertificateError> for ChainError {
                     let inside = name.split_once('(').map_or(name.as_str(), |(_, rest)| rest);
                     inside.trim_matches(['"', ')']).to_owned()
                 };
-                Self::other_host(
+                Self::host_mismatch(
                     &expected.to_str(),
                     &presented.iter().map(bare).collect::<Vec<_>>(),
                 )
             }
             E::Other(OtherError(inner)) => match inner.downcast_ref::<webpki::Error>() {
-                Some(error) => Self::of_webpki(error),
+                Some(error) => Self::from_webpki(error),
                 None => inner.downcast_ref().cloned().unwrap_or(Self::Other(inner.to_string())),
             },
-            other => Self::Other(spelled(other)),
+            other => Self::Other(variant_to_words(other)),
         }
     }
 }
@@ -183,7 +183,7 @@ impl From<rustls::Error> for ChainError {
     fn from(error: rustls::Error) -> Self {
         match &error {
             rustls::Error::InvalidCertificate(error) => error.into(),
-            other => Self::Other(spelled(other)),
+            other => Self::Other(variant_to_words(other)),
         }
     }
 }

@@ -26,28 +26,28 @@ pub const fn is_der(bytes: &[u8]) -> bool {
 
 /// Returns the signed data, algorithm and signature. Source: RFC 5280 section 4.1.
 pub(crate) fn signed_parts(signed: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
-    let (inside, []) = sequence(signed)? else { return None };
-    let (_, after) = sequence(inside)?;
+    let (inside, []) = parse_sequence(signed)? else { return None };
+    let (_, after) = parse_sequence(inside)?;
     let message = &inside[..inside.len() - after.len()];
-    let (algorithm, after) = sequence(after)?;
-    Some((message, algorithm, bits(after)?))
+    let (algorithm, after) = parse_sequence(after)?;
+    Some((message, algorithm, parse_bit_string(after)?))
 }
 
 /// Returns the key algorithm and the public key. Source: RFC 5280 section 4.1.2.7.
 pub(crate) fn key_parts(key: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (inside, []) = sequence(key)? else { return None };
-    let (kind, after) = sequence(inside)?;
-    Some((kind, bits(after)?))
+    let (inside, []) = parse_sequence(key)? else { return None };
+    let (kind, after) = parse_sequence(inside)?;
+    Some((kind, parse_bit_string(after)?))
 }
 
 /// Returns the contents of a SEQUENCE and the remaining input.
-fn sequence(der: &[u8]) -> Option<(&[u8], &[u8])> {
+fn parse_sequence(der: &[u8]) -> Option<(&[u8], &[u8])> {
     let (after, element) = Any::from_der(der).ok()?;
     (element.header.tag() == Tag::Sequence).then_some((element.data, after))
 }
 
 /// Parses a byte-aligned BIT STRING without trailing data.
-fn bits(der: &[u8]) -> Option<&[u8]> {
+fn parse_bit_string(der: &[u8]) -> Option<&[u8]> {
     let ([], element) = Any::from_der(der).ok()? else { return None };
     let is_whole = element.header.tag() == Tag::BitString && element.data.first() == Some(&0);
     is_whole.then(|| &element.data[1..])

@@ -15,7 +15,7 @@ pub const BUNDLE_MAX: usize = 16;
 /// Renewal is due with a third of the lifetime left, so thresholds scale down for lifetimes below
 /// 90 days. The first threshold also allows time for a scheduled renewal to complete.
 #[must_use]
-pub fn threshold(not_before: i64, not_after: i64, days: i64) -> i64 {
+pub fn warning_time(not_before: i64, not_after: i64, days: i64) -> i64 {
     let life = (not_after - not_before).max(0);
     let scaled = |seconds: i64| seconds * life.min(FULL_LIFE) / FULL_LIFE;
     let overdue = (life / 3 - scaled(HOUR).max(5 * MINUTE)).max(0);

@@ -36,11 +36,11 @@ impl PathBuilder<'_> {
         certificate: &[u8],
         facts: &CertificateFields,
     ) -> Result<(), ChainError> {
-        self.up(certificate, facts, 0, &mut { ISSUERS_MAX })
+        self.verify_path(certificate, facts, 0, &mut { ISSUERS_MAX })
     }
 
     /// `below`: how many intermediates are below the issuer. `left`: how many issuers may still be tried.
-    fn up(
+    fn verify_path(
         &self,
         der: &[u8],
         facts: &CertificateFields,
@@ -58,11 +58,11 @@ impl PathBuilder<'_> {
             let is_trusted = match sent {
                 None => Ok(()),
                 Some(_) if below == INTERMEDIATES_MAX => Err(ChainError::TooComplex),
-                Some(sent) => self.up(sent, issuer, below + 1, left).and_then(|()| {
-                    issuer.is_marked_authority().then_some(()).ok_or(ChainError::IssuerNoAuthority)
+                Some(sent) => self.verify_path(sent, issuer, below + 1, left).and_then(|()| {
+                    issuer.is_explicit_ca().then_some(()).ok_or(ChainError::IssuerNoAuthority)
                 }),
             };
-            match is_trusted.and_then(|()| self.vouches(issuer, der, below)) {
+            match is_trusted.and_then(|()| self.verify_issuer(issuer, der, below)) {
                 Ok(()) => return Ok(()),
                 Err(ChainError::UnknownIssuer) => {}
                 Err(fault) => reason = fault,
@@ -71,7 +71,7 @@ impl PathBuilder<'_> {
         Err(reason)
     }
 
-    fn vouches(
+    fn verify_issuer(
         &self,
         issuer: &CertificateFields,
         certificate: &[u8],

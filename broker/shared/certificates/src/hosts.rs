@@ -13,7 +13,7 @@ use crate::name::common_names;
 /// The DNS names of its subjectAltName, in lower case.
 #[must_use]
 pub fn dns_names(certificate: &CertificateDer<'_>) -> Vec<String> {
-    names(certificate, |name| match name {
+    alt_names(certificate, |name| match name {
         GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
         _ => None,
     })
@@ -22,7 +22,7 @@ pub fn dns_names(certificate: &CertificateDer<'_>) -> Vec<String> {
 /// The DNS names, and then the IP addresses.
 #[must_use]
 pub fn all_names(certificate: &CertificateDer<'_>) -> Vec<String> {
-    [dns_names(certificate), names(certificate, address)].concat()
+    [dns_names(certificate), alt_names(certificate, ip_address)].concat()
 }
 
 /// The single-label wildcard that matches a name. Source: RFC 6125 section 6.4.3.
@@ -33,7 +33,7 @@ pub fn wildcard_of(name: &str) -> Option<String> {
 
 /// Whether the DNS names `own` match `name`. All must be in lower case.
 #[must_use]
-pub fn covers(own: &[String], name: &str) -> bool {
+pub fn matches_name(own: &[String], name: &str) -> bool {
     let wildcard = wildcard_of(name);
     own.iter().any(|one| one == name || Some(one) == wildcard.as_ref())
 }
@@ -42,7 +42,7 @@ pub fn covers(own: &[String], name: &str) -> bool {
 #[must_use]
 pub fn lost_names(old: &CertificateDer<'_>, new: &CertificateDer<'_>) -> Vec<String> {
     let (mut lost, kept) = (all_names(old), all_names(new));
-    lost.retain(|name| !covers(&kept, name));
+    lost.retain(|name| !matches_name(&kept, name));
     lost
 }
 
@@ -53,7 +53,7 @@ pub(crate) fn check_host(
     host: &ServerName<'_>,
     takes_common_name: bool,
 ) -> Result<(), ChainError> {
-    let (mut dns, mut addresses) = (dns_names(certificate), names(certificate, address));
+    let (mut dns, mut addresses) = (dns_names(certificate), alt_names(certificate, ip_address));
     let falls_back = takes_common_name && dns.is_empty() && addresses.is_empty();
     for name in common_names(certificate).into_iter().flatten().filter(|_| falls_back) {
         match name.parse::<IpAddr>() {
@@ -65,13 +65,17 @@ pub(crate) fn check_host(
     let is_named = match host {
         // No wildcard covers a whole top-level domain.
         ServerName::DnsName(_) if wanted.matches('.').count() < 2 => dns.contains(&wanted),
-        ServerName::DnsName(_) => covers(&dns, &wanted),
+        ServerName::DnsName(_) => matches_name(&dns, &wanted),
         _ => addresses.contains(&wanted),
     };
-    if is_named { Ok(()) } else { Err(ChainError::other_host(&wanted, &[dns, addresses].concat())) }
+    if is_named {
+        Ok(())
+    } else {
+        Err(ChainError::host_mismatch(&wanted, &[dns, addresses].concat()))
+    }
 }
 
-fn address(name: &GeneralName<'_>) -> Option<String> {
+fn ip_address(name: &GeneralName<'_>) -> Option<String> {
     let GeneralName::IPAddress(bytes) = name else { return None };
     let four = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
     let address = four.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
@@ -80,7 +84,7 @@ fn address(name: &GeneralName<'_>) -> Option<String> {
 
 /// The entries of its subjectAltName that `text` selects, in order.
 #[must_use]
-pub fn names(
+pub fn alt_names(
     certificate: &CertificateDer<'_>,
     text: fn(&GeneralName<'_>) -> Option<String>,
 ) -> Vec<String> {

@@ -48,7 +48,7 @@ pub fn certified_key(
     key: PrivateKeyDer<'static>,
 ) -> Result<CertifiedKey, KeyPairError> {
     let key = PROVIDER.key_provider.load_private_key(key).map_err(|_| {
-        let kind = chain.first().and_then(unusable_key);
+        let kind = chain.first().and_then(key_problem);
         KeyPairError::Unusable(
             kind.unwrap_or_else(|| "malformed or of an unsupported type or size".into()),
         )
@@ -59,12 +59,13 @@ pub fn certified_key(
         // A certificate that webpki cannot parse may still be presented.
         Err(_) => certified.key.public_key(),
     };
-    let fits =
-        |certificate: &CertificateDer<'static>| match (CertificateFields::of(certificate), &public)
-        {
-            (Some(facts), Some(public)) => facts.key == public.as_ref(),
-            _ => false,
-        };
+    let fits = |certificate: &CertificateDer<'static>| match (
+        CertificateFields::parse(certificate),
+        &public,
+    ) {
+        (Some(facts), Some(public)) => facts.key == public.as_ref(),
+        _ => false,
+    };
     match certified.cert.iter().position(fits) {
         Some(0) => Ok(certified),
         Some(at) => Err(KeyPairError::Misplaced(at + 1)),
@@ -73,12 +74,12 @@ pub fn certified_key(
 }
 
 /// Describes a certificate's key if rustls cannot sign with it or it is insecurely short.
-pub fn unusable_key(certificate: &CertificateDer<'_>) -> Option<String> {
-    unusable(&CertificateFields::of(certificate)?.key)
+pub fn key_problem(certificate: &CertificateDer<'_>) -> Option<String> {
+    spki_problem(&CertificateFields::parse(certificate)?.key)
 }
 
 /// Describes the key in a SubjectPublicKeyInfo if it is unusable.
-pub(crate) fn unusable(key: &[u8]) -> Option<String> {
+pub(crate) fn spki_problem(key: &[u8]) -> Option<String> {
     let (_, key) = SubjectPublicKeyInfo::from_der(key).ok()?;
     let kind = key.algorithm.algorithm.to_id_string();
     match kind.as_str() {

@@ -21,10 +21,12 @@ mod trust;
 
 pub use chain_error::ChainError;
 pub use client::{Identity, ServerCheck, client_config};
-pub use key::{KeyPairError, USABLE, certified_key, unusable_key};
-pub use parsed::{CertificateFields, Purpose, date, unix_seconds};
-pub use signature::{is_signature, is_signed_by, provider, unknown_algorithm, verify_handshake};
-pub use tls_errors::{alert_in_words, explained, in_words, tls_error};
+pub use key::{KeyPairError, USABLE, certified_key, key_problem};
+pub use parsed::{CertificateFields, Purpose, format_date, unix_seconds};
+pub use signature::{
+    is_signed_by, is_valid_signature, provider, unknown_algorithm, verify_handshake,
+};
+pub use tls_errors::{alert_name, describe_tls_error, explain_io_error, tls_error};
 pub use trust::{Trust, is_anchor};
 
 #[cfg(test)]

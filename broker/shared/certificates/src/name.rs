@@ -62,7 +62,7 @@ pub fn printable_der(name: &[u8]) -> String {
 
 /// Formats a certificate's subject for messages.
 #[must_use]
-pub fn name_of(certificate: &CertificateDer<'_>) -> String {
+pub fn printable_subject(certificate: &CertificateDer<'_>) -> String {
     let parsed = X509Certificate::from_der(certificate);
     parsed.map_or_else(|_| UNREADABLE.to_owned(), |(_, parsed)| printable(parsed.subject()))
 }

@@ -3,7 +3,7 @@
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer as _};
 
 use crate::der::element;
-use crate::name::{SHORT_NAMES, client_name, common_name, name_of, subject_name, text};
+use crate::name::{SHORT_NAMES, client_name, common_name, printable_subject, subject_name, text};
 use crate::trust_test::Files;
 
 #[test]
@@ -20,7 +20,10 @@ fn a_name_is_read_in_every_string_type_as_openssl_reads_it() {
         assert!(files.openssl.run(&format!("openssl asn1parse -in {name}.crt")).contains(kind));
         let certificate = &files.read(name)[0];
         assert_eq!(common_name(certificate).as_deref(), Some("pümpe_1"), "{kind}");
-        assert_eq!(name_of(certificate), "O=Süd, postalCode=1, unstructuredName=r, CN=pümpe_1");
+        assert_eq!(
+            printable_subject(certificate),
+            "O=Süd, postalCode=1, unstructuredName=r, CN=pümpe_1"
+        );
         let line = format!("openssl x509 -in {name}.crt -noout -subject -nameopt RFC2253");
         let subject = format!("subject={}\n", subject_name(certificate).unwrap());
         assert_eq!(subject, files.openssl.run(&line), "{kind}");

@@ -8,7 +8,7 @@ use x509_parser::time::ASN1Time;
 use x509_parser::x509::X509Version;
 
 use crate::chain_error::ChainError;
-use crate::key::{P521, unusable};
+use crate::key::{P521, spki_problem};
 
 /// The TLS role in which a certificate is presented.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,7 +55,7 @@ struct Extensions {
 
 impl CertificateFields {
     /// Parses a certificate without verifying it; `None` if it is malformed.
-    pub fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
+    pub fn parse(certificate: &CertificateDer<'_>) -> Option<Self> {
         let (rest, parsed) = X509Certificate::from_der(certificate).ok()?;
         // The inner and outer signature algorithms must match. Source: RFC 5280 section 4.1.1.2.
         let is_whole = rest.is_empty() && parsed.signature == parsed.signature_algorithm;
@@ -83,7 +83,7 @@ impl CertificateFields {
 
     /// Whether it is a CA by OpenSSL's rule: a root without extensions, or a certificate that an
     /// extension marks as a CA.
-    pub fn is_authority(&self) -> bool {
+    pub fn is_ca(&self) -> bool {
         if self.is_version_1 {
             return self.is_self_issued();
         }
@@ -94,13 +94,13 @@ impl CertificateFields {
     }
 
     /// Whether it is explicitly marked as a CA, as required unless it is a trust anchor.
-    pub(crate) fn is_marked_authority(&self) -> bool {
-        !self.is_version_1 && self.is_authority() && self.has_ca_flag()
+    pub(crate) fn is_explicit_ca(&self) -> bool {
+        !self.is_version_1 && self.is_ca() && self.has_ca_flag()
     }
 
     /// Whether any field marks it as a CA, even if another forbids signing.
-    pub(crate) fn claims_authority(&self) -> bool {
-        self.is_authority() || self.has_ca_flag()
+    pub(crate) fn has_any_ca_marker(&self) -> bool {
+        self.is_ca() || self.has_ca_flag()
     }
 
     fn has_ca_flag(&self) -> bool {
@@ -108,17 +108,17 @@ impl CertificateFields {
     }
 
     /// Whether its extended key usage allows a purpose, for itself and certificates it issues.
-    pub fn allows(&self, purpose: Purpose) -> bool {
+    pub fn eku_allows(&self, purpose: Purpose) -> bool {
         self.extensions.purposes.as_ref().is_none_or(|purposes| purposes.contains(&purpose))
     }
 
     /// Whether both key usage and extended key usage allow this purpose.
-    pub fn is_for(&self, purpose: Purpose) -> bool {
+    pub fn is_usable_for(&self, purpose: Purpose) -> bool {
         let may_prove = |usage: &KeyUsage| match purpose {
             Purpose::Client => usage.digital_signature() || usage.key_agreement(),
             Purpose::Server => usage.digital_signature() || usage.key_encipherment(),
         };
-        self.allows(purpose) && self.extensions.key_usage.as_ref().is_none_or(may_prove)
+        self.eku_allows(purpose) && self.extensions.key_usage.as_ref().is_none_or(may_prove)
     }
 
     /// The name of an unsupported critical extension.
@@ -128,7 +128,7 @@ impl CertificateFields {
 
     /// A description of its key, if signatures by that key are not accepted.
     pub fn unverifiable_key(&self) -> Option<String> {
-        unusable(&self.key).filter(|kind| kind != P521)
+        spki_problem(&self.key).filter(|kind| kind != P521)
     }
 
     pub(crate) fn check_dates(&self, now: i64) -> Result<(), ChainError> {
@@ -139,9 +139,9 @@ impl CertificateFields {
     }
 
     /// Checks the extensions of a leaf certificate.
-    pub(crate) fn check_as_holder(&self, purpose: Purpose) -> Result<(), ChainError> {
+    pub(crate) fn check_as_leaf(&self, purpose: Purpose) -> Result<(), ChainError> {
         self.check_extensions()?;
-        if self.is_for(purpose) { Ok(()) } else { Err(ChainError::Purpose) }
+        if self.is_usable_for(purpose) { Ok(()) } else { Err(ChainError::Purpose) }
     }
 
     /// Checks the extensions of a CA that has `below` intermediates under it.
@@ -152,7 +152,7 @@ impl CertificateFields {
         {
             return Err(ChainError::PathLength);
         }
-        if self.allows(purpose) { Ok(()) } else { Err(ChainError::Purpose) }
+        if self.eku_allows(purpose) { Ok(()) } else { Err(ChainError::Purpose) }
     }
 
     fn check_extensions(&self) -> Result<(), ChainError> {
@@ -167,7 +167,7 @@ impl CertificateFields {
     }
 
     /// Whether it may sign CRLs.
-    pub fn may_sign_lists(&self) -> bool {
+    pub fn can_sign_crls(&self) -> bool {
         self.extensions.key_usage.as_ref().is_none_or(KeyUsage::crl_sign)
     }
 }
@@ -178,7 +178,7 @@ pub fn unix_seconds(time: UnixTime) -> i64 {
 }
 
 /// Formats Unix seconds as a readable date.
-pub fn date(seconds: i64) -> String {
+pub fn format_date(seconds: i64) -> String {
     ASN1Time::from_timestamp(seconds).map_or_else(|_| "?".to_owned(), |time| time.to_string())
 }
 

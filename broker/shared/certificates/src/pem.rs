@@ -35,7 +35,7 @@ const MARK: &[u8] = b"\xEF\xBB\xBF";
 
 /// Converts a file to ASCII, undoing the UTF-16 and byte-order marks of Windows editors and shells.
 /// Concatenated files have one mark each.
-pub fn plain(bytes: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
+pub fn to_ascii(bytes: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
     let decode = |read: fn([u8; 2]) -> u16| {
         let units = bytes[2..].chunks_exact(2).map(|unit| read([unit[0], unit[1]]));
         let units = units.filter(|unit| *unit != 0xFEFF);
@@ -44,12 +44,12 @@ pub fn plain(bytes: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
     match bytes[..] {
         [0xFF, 0xFE, ..] => decode(u16::from_le_bytes),
         [0xFE, 0xFF, ..] => decode(u16::from_be_bytes),
-        _ => without_marks(&bytes),
+        _ => strip_boms(&bytes),
     }
 }
 
 /// Strips byte-order marks from a UTF-8 file. DER is unchanged.
-pub fn without_marks(bytes: &[u8]) -> Zeroizing<Vec<u8>> {
+pub fn strip_boms(bytes: &[u8]) -> Zeroizing<Vec<u8>> {
     if is_der(bytes) {
         return Zeroizing::new(bytes.to_vec());
     }
@@ -67,14 +67,15 @@ pub fn encode(label: &str, der: &[u8]) -> String {
 }
 
 /// Whether every PEM block is complete, regardless of its type.
-pub fn is_whole(pem: &[u8]) -> bool {
+pub fn is_complete(pem: &[u8]) -> bool {
     let lines = || pem.split(|byte| matches!(byte, b'\n' | b'\r')).map(<[u8]>::trim_ascii_end);
     let ends = lines().filter(|line| line.starts_with(b"-----END ") && line.ends_with(b"-----"));
-    damage(pem).is_none() && ends.count() == lines().filter(|line| line.starts_with(BEGIN)).count()
+    find_malformed(pem).is_none()
+        && ends.count() == lines().filter(|line| line.starts_with(BEGIN)).count()
 }
 
 /// The CRLs in a PEM or concatenated DER file; `None` if one is truncated.
-pub fn lists(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
+pub fn parse_crls(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
     if !is_der(bytes) {
         let lists = CertificateRevocationListDer::pem_slice_iter(bytes);
         return lists.map(|list| list.ok().map(|der| der.to_vec())).collect();
@@ -90,7 +91,7 @@ pub fn lists(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
 
 /// Finds a malformed section that the parser would silently skip. Returns its location and a
 /// remedy, worded to follow the file name.
-pub fn damage(pem: &[u8]) -> Option<String> {
+pub fn find_malformed(pem: &[u8]) -> Option<String> {
     if is_der(pem) {
         return None;
     }
@@ -119,30 +120,36 @@ pub fn damage(pem: &[u8]) -> Option<String> {
 
 /// Parses one or more certificates from PEM.
 pub fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemFileError> {
-    Ok(with_settings(path, CERTIFICATE, pem)?.into_iter().map(|(der, _)| der).collect())
+    Ok(parse_with_trust(path, CERTIFICATE, pem)?.into_iter().map(|(der, _)| der).collect())
 }
 
 /// Parses one or more CA certificates from PEM.
-pub fn authorities(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemFileError> {
-    let found = with_settings(path, ANCHOR, pem)?;
+pub fn ca_certificates(
+    path: &Path,
+    pem: &[u8],
+) -> Result<Vec<CertificateDer<'static>>, PemFileError> {
+    let found = parse_with_trust(path, ANCHOR, pem)?;
     if found.iter().any(|(_, is_limited)| *is_limited) {
-        let command = format!("openssl x509 -in {} -out {}", path.display(), beside(path, "plain"));
+        let command =
+            format!("openssl x509 -in {} -out {}", path.display(), sibling_name(path, "plain"));
         let reason = format!(
             "it has trust restrictions (TRUSTED CERTIFICATE), which are not supported: remove them \
              with `{command}`"
         );
-        return Err(unusable(path, ANCHOR, reason));
+        return Err(file_error(path, ANCHOR, reason));
     }
     Ok(found.into_iter().map(|(der, _)| der).collect())
 }
 
-fn with_settings(
+fn parse_with_trust(
     path: &Path,
     what: &'static str,
     pem: &[u8],
 ) -> Result<Vec<(CertificateDer<'static>, bool)>, PemFileError> {
-    match blocks(pem).map_err(|error| unusable(path, what, broken(&error)))? {
-        found if found.is_empty() => Err(unusable(path, what, instead(path, what, pem))),
+    match parse_blocks(pem).map_err(|error| file_error(path, what, describe_error(&error)))? {
+        found if found.is_empty() => {
+            Err(file_error(path, what, describe_wrong_content(path, what, pem)))
+        }
         found => Ok(found),
     }
 }
@@ -152,12 +159,12 @@ fn with_settings(
 ///
 /// # Errors
 /// A block is damaged.
-pub fn blocks(pem: &[u8]) -> Result<Vec<(CertificateDer<'static>, bool)>, Error> {
-    let text = with_usual_labels(pem);
-    CertificateDer::pem_slice_iter(&text).map(|der| der.map(without_settings)).collect()
+pub fn parse_blocks(pem: &[u8]) -> Result<Vec<(CertificateDer<'static>, bool)>, Error> {
+    let text = normalize_labels(pem);
+    CertificateDer::pem_slice_iter(&text).map(|der| der.map(strip_trust_settings)).collect()
 }
 
-fn with_usual_labels(pem: &[u8]) -> Zeroizing<Vec<u8>> {
+fn normalize_labels(pem: &[u8]) -> Zeroizing<Vec<u8>> {
     let mut text = Zeroizing::new(Vec::with_capacity(pem.len()));
     for line in pem.split_inclusive(|byte| *byte == b'\n') {
         let label =
@@ -178,7 +185,7 @@ fn with_usual_labels(pem: &[u8]) -> Zeroizing<Vec<u8>> {
 }
 
 /// Strips OpenSSL's trailing trust settings, and returns whether they restrict the certificate.
-fn without_settings(der: CertificateDer<'static>) -> (CertificateDer<'static>, bool) {
+fn strip_trust_settings(der: CertificateDer<'static>) -> (CertificateDer<'static>, bool) {
     let Ok((behind, _)) = Any::from_der(&der) else { return (der, false) };
     let Ok(([], settings)) = Any::from_der(behind) else { return (der, false) };
     // The trusted purposes and the rejected purposes (tag [0]) come first.
@@ -192,25 +199,26 @@ fn without_settings(der: CertificateDer<'static>) -> (CertificateDer<'static>, b
 pub fn private_key(path: &Path, pem: &[u8]) -> Result<PrivateKeyDer<'static>, PemFileError> {
     let is_encrypted = contains(pem, "ENCRYPTED PRIVATE KEY-----") || contains(pem, "4,ENCRYPTED");
     if is_encrypted {
-        let command = format!("openssl pkey -in {} -out {}", path.display(), beside(path, "plain"));
+        let command =
+            format!("openssl pkey -in {} -out {}", path.display(), sibling_name(path, "plain"));
         let reason = format!(
             "it is encrypted, and passphrases are not supported: decrypt it with `{command}`, and \
              use that file"
         );
-        return Err(unusable(path, KEY, reason));
+        return Err(file_error(path, KEY, reason));
     }
     PrivateKeyDer::from_pem_slice(pem).map_err(|error| match error {
-        Error::NoItemsFound => unusable(path, KEY, instead(path, KEY, pem)),
-        other => unusable(path, KEY, broken(&other)),
+        Error::NoItemsFound => file_error(path, KEY, describe_wrong_content(path, KEY, pem)),
+        other => file_error(path, KEY, describe_error(&other)),
     })
 }
 
-fn unusable(path: &Path, what: &'static str, reason: String) -> PemFileError {
+fn file_error(path: &Path, what: &'static str, reason: String) -> PemFileError {
     PemFileError { path: path.to_owned(), what, reason }
 }
 
 /// Describes a PEM parse error and its remedy.
-fn broken(error: &Error) -> String {
+fn describe_error(error: &Error) -> String {
     match error {
         Error::MissingSectionEnd { .. } | Error::IllegalSectionStart { .. } => {
             "it is truncated (a -----BEGIN or -----END line is incomplete or missing): rewrite the \
@@ -226,21 +234,21 @@ fn contains(pem: &[u8], text: &str) -> bool {
 }
 
 /// A sibling file name, for the output of a suggested command.
-fn beside(path: &Path, kind: &str) -> String {
+fn sibling_name(path: &Path, kind: &str) -> String {
     let extension = path.extension().unwrap_or_default().to_string_lossy();
     let new: PathBuf = path.with_extension(format!("{kind}.{extension}"));
     new.display().to_string().trim_end_matches('.').to_owned()
 }
 
 /// Describes the content found in place of `what`, and the remedy.
-fn instead(path: &Path, what: &'static str, pem: &[u8]) -> String {
+fn describe_wrong_content(path: &Path, what: &'static str, pem: &[u8]) -> String {
     if pem.trim_ascii().is_empty() {
         return "it is empty: rewrite the whole file".to_owned();
     }
     let labels = labels(pem);
     let has = |kind: &str| labels.iter().any(|label| label.ends_with(kind));
     if labels.is_empty() {
-        return without_labels(path, what, pem);
+        return diagnose_unlabelled(path, what, pem);
     }
     if what == KEY && has("DSA PRIVATE KEY") {
         return format!("DSA keys can't be used: {}", crate::key::USABLE);
@@ -257,7 +265,7 @@ fn instead(path: &Path, what: &'static str, pem: &[u8]) -> String {
             .to_owned();
     }
     if has("PKCS7") {
-        let new = beside(path, "pem");
+        let new = sibling_name(path, "pem");
         return format!(
             "it is in PKCS #7 format: convert it with `openssl pkcs7 -print_certs -in {} -out {new}`",
             path.display()
@@ -273,7 +281,7 @@ fn labels(pem: &[u8]) -> Vec<String> {
 }
 
 /// Diagnoses a file without PEM labels, which may be DER.
-fn without_labels(path: &Path, what: &'static str, pem: &[u8]) -> String {
+fn diagnose_unlabelled(path: &Path, what: &'static str, pem: &[u8]) -> String {
     if !matches!(Any::from_der(pem), Ok((_, any)) if any.header.tag() == Tag::Sequence) {
         return "it is not a PEM file: no line starts with -----BEGIN".to_owned();
     }
@@ -285,6 +293,6 @@ fn without_labels(path: &Path, what: &'static str, pem: &[u8]) -> String {
         "it is in DER format: convert it to PEM with `{command} -inform der -in {} -out {}`, or \
          with `openssl pkcs12 -nodes` if it is a .p12 or .pfx file",
         path.display(),
-        beside(path, "pem")
+        sibling_name(path, "pem")
     )
 }

@@ -103,7 +103,7 @@ struct RsaPss {
 }
 
 impl RsaPss {
-    fn of(algorithm: &[u8]) -> Option<Self> {
+    fn parse(algorithm: &[u8]) -> Option<Self> {
         let (parameters, kind) = Oid::from_der(algorithm).ok()?;
         let ([], parameters) = Any::from_der(parameters).ok()? else { return None };
         let parameters = RsaSsaPssParams::try_from(&parameters).ok()?;
@@ -147,21 +147,23 @@ impl RsaPss {
 #[must_use]
 pub fn is_signed_by(signed: &[u8], key: &[u8]) -> bool {
     let Some((message, algorithm, signature)) = signed_parts(signed) else { return false };
-    is_signature(message, algorithm, signature, key)
+    is_valid_signature(message, algorithm, signature, key)
 }
 
 /// Like [`is_signed_by`], for a detached signature. `algorithm` is the content of its
 /// AlgorithmIdentifier.
 #[must_use]
-pub fn is_signature(message: &[u8], algorithm: &[u8], signature: &[u8], key: &[u8]) -> bool {
-    let mut known = named(algorithm).peekable();
+pub fn is_valid_signature(message: &[u8], algorithm: &[u8], signature: &[u8], key: &[u8]) -> bool {
+    let mut known = matching_algorithms(algorithm).peekable();
     if known.peek().is_none() {
-        return RsaPss::of(algorithm).and_then(|pss| pss.verify(key, message, signature)).is_some();
+        return RsaPss::parse(algorithm)
+            .and_then(|pss| pss.verify(key, message, signature))
+            .is_some();
     }
     known.any(|known| verify(known, key, message, signature) == Some(true))
 }
 
-fn named(algorithm: &[u8]) -> impl Iterator<Item = Algorithm> {
+fn matching_algorithms(algorithm: &[u8]) -> impl Iterator<Item = Algorithm> {
     let all = PROVIDER.signature_verification_algorithms.all.iter().copied();
     all.filter(move |known| known.signature_alg_id().as_ref() == algorithm)
 }
@@ -170,7 +172,8 @@ fn named(algorithm: &[u8]) -> impl Iterator<Item = Algorithm> {
 #[must_use]
 pub fn unknown_algorithm(signed: &[u8]) -> Option<String> {
     let (_, algorithm, _) = signed_parts(signed)?;
-    let is_known = named(algorithm).next().is_some() || RsaPss::of(algorithm).is_some();
+    let is_known =
+        matching_algorithms(algorithm).next().is_some() || RsaPss::parse(algorithm).is_some();
     (!is_known).then(|| algorithm_name(algorithm))
 }
 
@@ -204,7 +207,8 @@ pub fn verify_handshake(
         true => crypto::verify_tls13_signature(message, certificate, signed, offered),
         false => crypto::verify_tls12_signature(message, certificate, signed, offered),
     };
-    let Some(facts) = verdict.is_err().then(|| CertificateFields::of(certificate)).flatten() else {
+    let Some(facts) = verdict.is_err().then(|| CertificateFields::parse(certificate)).flatten()
+    else {
         return verdict;
     };
     if let Some(kind) = facts.unverifiable_key() {

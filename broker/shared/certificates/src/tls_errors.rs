@@ -22,35 +22,35 @@ pub fn tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Err
 
 /// Describes the TLS error in an error's source chain, with a remedy.
 #[must_use]
-pub fn in_words(error: &(dyn Error + 'static)) -> Option<String> {
+pub fn describe_tls_error(error: &(dyn Error + 'static)) -> Option<String> {
     use rustls::Error as E;
     Some(match tls_error(error)? {
         E::InvalidCertificate(error) => format!("the certificate {}", ChainError::from(error)),
-        E::AlertReceived(alert) => of_alert(*alert),
+        E::AlertReceived(alert) => describe_alert(*alert),
         E::InvalidMessage(_) => {
             "the peer did not use TLS: check the port, and that the peer has TLS enabled".to_owned()
         }
         E::PeerIncompatible(why) => {
-            format!("the peer's TLS settings are incompatible: {}", spelled(why))
+            format!("the peer's TLS settings are incompatible: {}", variant_to_words(why))
         }
         E::PeerMisbehaved(why) => {
-            format!("the peer violated the TLS protocol: {}", spelled(why))
+            format!("the peer violated the TLS protocol: {}", variant_to_words(why))
         }
         E::General(text) => format!("TLS failed: {text}"),
-        other => format!("TLS failed: {}", spelled(other)),
+        other => format!("TLS failed: {}", variant_to_words(other)),
     })
 }
 
 /// Replaces the message of an I/O error with a readable one if TLS caused it.
 #[must_use]
-pub fn explained(error: io::Error) -> io::Error {
-    match in_words(&error) {
+pub fn explain_io_error(error: io::Error) -> io::Error {
+    match describe_tls_error(&error) {
         Some(words) => io::Error::new(error.kind(), words),
         None => error,
     }
 }
 
-fn of_alert(alert: AlertDescription) -> String {
+fn describe_alert(alert: AlertDescription) -> String {
     use AlertDescription as A;
     let advice = match alert {
         A::CertificateRequired => ": it requires a client certificate",
@@ -66,17 +66,17 @@ fn of_alert(alert: AlertDescription) -> String {
         }
         _ => "",
     };
-    format!("the peer sent the TLS alert {}{advice}", alert_in_words(alert))
+    format!("the peer sent the TLS alert {}{advice}", alert_name(alert))
 }
 
 /// The name of an alert, in quotes.
 #[must_use]
-pub fn alert_in_words(alert: AlertDescription) -> String {
-    format!("\"{}\"", spelled(&alert))
+pub fn alert_name(alert: AlertDescription) -> String {
+    format!("\"{}\"", variant_to_words(&alert))
 }
 
 /// The name of an enum's variant as words: `UnknownCA` becomes `unknown ca`.
-pub(crate) fn spelled(variant: &dyn Debug) -> String {
+pub(crate) fn variant_to_words(variant: &dyn Debug) -> String {
     let (mut words, mut is_in_word) = (String::new(), false);
     for letter in format!("{variant:?}").chars().take_while(char::is_ascii_alphanumeric) {
         if is_in_word && letter.is_ascii_uppercase() {

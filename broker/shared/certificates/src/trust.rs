@@ -27,15 +27,15 @@ pub struct Trust {
     webpki: Option<(Arc<RootCertStore>, Arc<dyn ClientCertVerifier>)>,
     authorities: Vec<CertificateFields>,
     /// The CA names in lower case, used to explain a rejection.
-    spellings: HashSet<String>,
+    lowercase_names: HashSet<String>,
     /// Self-issued certificates, each trusted by exact match.
-    themselves: HashSet<CertificateDer<'static>>,
+    self_issued: HashSet<CertificateDer<'static>>,
     /// Some of the listed certificates are not CAs.
     has_devices: bool,
     /// Accept client certificates with CA:TRUE, as `openssl req -x509` creates them.
-    takes_authorities: bool,
+    allows_ca_leaf: bool,
     /// Fall back to the common name if a server certificate has no other hostname.
-    takes_common_name: bool,
+    allows_common_name: bool,
 }
 
 /// Whether a certificate can be read as a trust anchor.
@@ -56,16 +56,16 @@ impl Trust {
         }
         let authorities = certificates
             .iter()
-            .filter_map(CertificateFields::of)
-            .filter(CertificateFields::is_authority);
+            .filter_map(CertificateFields::parse)
+            .filter(CertificateFields::is_ca);
         let authorities: Vec<_> = authorities.collect();
-        let spellings = authorities.iter().map(|one| spelling(&one.subject)).collect();
-        Ok(Self { authorities, spellings, ..Self::of_anchors(roots.roots) })
+        let lowercase_names = authorities.iter().map(|one| lowercase_name(&one.subject)).collect();
+        Ok(Self { authorities, lowercase_names, ..Self::from_anchors(roots.roots) })
     }
 
     /// Trusts anchors without certificates, such as Mozilla's. Only webpki verifies.
     #[must_use]
-    pub fn of_anchors(roots: Vec<TrustAnchor<'static>>) -> Self {
+    pub fn from_anchors(roots: Vec<TrustAnchor<'static>>) -> Self {
         let roots = Arc::new(RootCertStore { roots });
         let clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider());
         Self { webpki: clients.build().ok().map(|clients| (roots, clients)), ..Self::default() }
@@ -76,14 +76,13 @@ impl Trust {
     ///
     /// # Errors
     /// As [`Trust::strict`].
-    pub fn of_clients(certificates: &[CertificateDer<'static>]) -> Result<Self, ChainError> {
+    pub fn for_clients(certificates: &[CertificateDer<'static>]) -> Result<Self, ChainError> {
         let mut authorities = certificates.to_vec();
-        authorities
-            .retain(|der| CertificateFields::of(der).is_none_or(|facts| facts.is_authority()));
+        authorities.retain(|der| CertificateFields::parse(der).is_none_or(|facts| facts.is_ca()));
         Ok(Self {
-            themselves: self_issued(certificates),
+            self_issued: self_issued(certificates),
             has_devices: authorities.len() < certificates.len(),
-            takes_authorities: true,
+            allows_ca_leaf: true,
             ..Self::strict(&authorities)?
         })
     }
@@ -91,16 +90,16 @@ impl Trust {
     /// Accepts the same servers as OpenSSL with a custom CA file, where that is safe. Skips
     /// certificates that are not valid [anchors](is_anchor).
     #[must_use]
-    pub fn of_servers(certificates: &[CertificateDer<'static>]) -> Self {
+    pub fn for_servers(certificates: &[CertificateDer<'static>]) -> Self {
         let anchors: Vec<_> = certificates.iter().filter(|der| is_anchor(der)).cloned().collect();
         let strict = Self::strict(&anchors).unwrap_or_default();
-        Self { themselves: self_issued(certificates), takes_common_name: true, ..strict }
+        Self { self_issued: self_issued(certificates), allows_common_name: true, ..strict }
     }
 
     /// The CA name hints from which a client selects its certificate. Empty if a self-issued device
     /// certificate is listed, since it would match no hint.
     #[must_use]
-    pub fn hints(&self) -> &[DistinguishedName] {
+    pub fn ca_name_hints(&self) -> &[DistinguishedName] {
         match &self.webpki {
             Some((_, clients)) if !self.has_devices => clients.root_hint_subjects(),
             _ => &[],
@@ -118,7 +117,9 @@ impl Trust {
         purpose: Purpose,
         now: i64,
     ) -> Result<(), ChainError> {
-        let Err(fault) = self.by_webpki(certificate, sent, purpose, now) else { return Ok(()) };
+        let Err(fault) = self.verify_with_webpki(certificate, sent, purpose, now) else {
+            return Ok(());
+        };
         let is_final = matches!(
             fault,
             ChainError::Expired
@@ -128,7 +129,7 @@ impl Trust {
                 | ChainError::NameConstraints
                 | ChainError::TooComplex
         );
-        if is_final { Err(fault) } else { self.by_path(certificate, sent, purpose, now) }
+        if is_final { Err(fault) } else { self.verify_any(certificate, sent, purpose, now) }
     }
 
     /// Like [`Trust::verify`], for a server with this hostname.
@@ -147,12 +148,12 @@ impl Trust {
         if parsed.and_then(|parsed| verify_server_name(&parsed, host)).is_ok() {
             return Ok(());
         }
-        check_host(certificate, host, self.takes_common_name)?;
+        check_host(certificate, host, self.allows_common_name)?;
         // webpki ignores the common name, so it has not applied name constraints to it.
-        self.by_path(certificate, sent, Purpose::Server, now)
+        self.verify_any(certificate, sent, Purpose::Server, now)
     }
 
-    fn by_webpki(
+    fn verify_with_webpki(
         &self,
         certificate: &CertificateDer<'_>,
         sent: &[CertificateDer<'_>],
@@ -170,21 +171,21 @@ impl Trust {
         }?)
     }
 
-    fn by_path(
+    fn verify_any(
         &self,
         certificate: &CertificateDer<'_>,
         sent: &[CertificateDer<'_>],
         purpose: Purpose,
         now: i64,
     ) -> Result<(), ChainError> {
-        let facts = CertificateFields::of(certificate).ok_or(ChainError::Unreadable)?;
+        let facts = CertificateFields::parse(certificate).ok_or(ChainError::Unreadable)?;
         facts.check_dates(now)?;
-        if !self.themselves.contains(certificate) {
+        if !self.self_issued.contains(certificate) {
             let sent: Vec<_> =
-                sent.iter().filter_map(|der| Some((der, CertificateFields::of(der)?))).collect();
+                sent.iter().filter_map(|der| Some((der, CertificateFields::parse(der)?))).collect();
             let paths = PathBuilder { trusted: &self.authorities, sent: &sent, purpose, now };
             let is_misspelled = |one: &CertificateFields| {
-                self.spellings.contains(&spelling(&one.issuer))
+                self.lowercase_names.contains(&lowercase_name(&one.issuer))
                     && self.authorities.iter().all(|known| known.subject != one.issuer)
             };
             paths.verify(certificate, &facts).map_err(|fault| {
@@ -196,21 +197,21 @@ impl Trust {
                     fault => fault,
                 }
             })?;
-            if facts.claims_authority() && !self.takes_authorities {
+            if facts.has_any_ca_marker() && !self.allows_ca_leaf {
                 return Err(ChainError::Authority);
             }
         }
-        facts.check_as_holder(purpose)
+        facts.check_as_leaf(purpose)
     }
 }
 
 fn self_issued(certificates: &[CertificateDer<'static>]) -> HashSet<CertificateDer<'static>> {
     let is_own = |der: &&CertificateDer<'_>| {
-        CertificateFields::of(der).is_some_and(|one| one.is_self_issued())
+        CertificateFields::parse(der).is_some_and(|one| one.is_self_issued())
     };
     certificates.iter().filter(is_own).cloned().collect()
 }
 
-fn spelling(name: &[u8]) -> String {
+fn lowercase_name(name: &[u8]) -> String {
     printable_der(name).to_lowercase()
 }

@@ -3,7 +3,7 @@
 use rustls::pki_types::CertificateDer;
 use test_kit::Openssl;
 
-use crate::{CertificateFields, ChainError, Purpose, Trust, in_words, is_signed_by, pem};
+use crate::{CertificateFields, ChainError, Purpose, Trust, describe_tls_error, is_signed_by, pem};
 
 /// `by ISSUER NAME [OPTIONS]` signs a certificate, and `root NAME [OPTIONS]` a root. Keys are on P-256,
 /// unless `key NAME OPTIONS` has made another.
@@ -45,7 +45,7 @@ impl Files {
 
     /// An hour after the files were made.
     fn now(&self) -> i64 {
-        CertificateFields::of(&self.read("ca")[0]).unwrap().not_before + 3_600
+        CertificateFields::parse(&self.read("ca")[0]).unwrap().not_before + 3_600
     }
 
     fn client(&self, trusted: &str, shown: &str) -> Result<(), ChainError> {
@@ -83,7 +83,7 @@ fn every_safe_signature_is_accepted_and_none_after_a_change() {
         let at = changed.windows(name.len()).position(|part| part == name.as_bytes()).unwrap();
         changed[at] = b'x';
         assert!(
-            !is_signed_by(&changed, &CertificateFields::of(&files.read(root)[0]).unwrap().key),
+            !is_signed_by(&changed, &CertificateFields::parse(&files.read(root)[0]).unwrap().key),
             "{name}"
         );
         let trust = Trust::strict(&files.read(root)).unwrap();
@@ -211,7 +211,7 @@ fn a_server_is_verified_by_its_pinned_certificate_or_by_its_common_name_if_it_ha
     ) else {
         return;
     };
-    let trust = Trust::of_servers(&files.read("ca db.example"));
+    let trust = Trust::for_servers(&files.read("ca db.example"));
     for (shown, host, says) in [
         ("db.example", "DB.example.", ""),
         (
@@ -273,8 +273,9 @@ fn tls_errors_have_readable_messages() {
         (PeerIncompatible::NoCipherSuitesInCommon.into(), ": no cipher suites in common"),
         (PeerMisbehaved::TooManyEmptyFragments.into(), ": too many empty fragments"),
     ] {
-        let words = in_words(&std::io::Error::other(std::io::Error::other(error))).unwrap();
+        let words =
+            describe_tls_error(&std::io::Error::other(std::io::Error::other(error))).unwrap();
         assert!(words.contains(says), "{words}");
     }
-    assert_eq!(in_words(&std::io::Error::other("no TLS")), None);
+    assert_eq!(describe_tls_error(&std::io::Error::other("no TLS")), None);
 }

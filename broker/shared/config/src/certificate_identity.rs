@@ -39,7 +39,7 @@ pub enum CertificateField {
 
 impl CertificateIdentity {
     /// Returns an error message if the setting is invalid or conflicts with `username`.
-    pub(crate) fn advice(&self, username: CertificateUsername) -> Option<&'static str> {
+    pub(crate) fn validation_error(&self, username: CertificateUsername) -> Option<&'static str> {
         if username == CertificateUsername::Subject {
             return Some("the username is also set to the whole subject; remove one of the two");
         }

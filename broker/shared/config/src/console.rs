@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::ConfigError;
 use crate::key_path::{KeyPath, Step};
 use crate::raw::is_default;
-use crate::validate::well_formed;
+use crate::validate::check_format;
 
 /// Domain suffixes that cannot be registered, so no third-party site can use them.
 const PRIVATE_DOMAINS: [&str; 5] = [".localhost", ".local", ".internal", ".home.arpa", ".svc"];
@@ -96,14 +96,14 @@ impl Console {
             let advice = "this is not a loopback address, so logins would cross the network as \
                 plain text; set console.tls or console.acknowledge_plaintext to true, or use \
                 127.0.0.1";
-            well_formed(is_safe, "console.listen", &listen.to_string(), advice)?;
+            check_format(is_safe, "console.listen", &listen.to_string(), advice)?;
         }
         if let Some(url) = &self.external_url {
             let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._~:/[]%".contains(c);
             let holds = url.chars().all(is_plain) && authority(url).and_then(host_of).is_some();
             let advice = "must be an http:// or https:// URL without credentials, query or \
                 fragment, such as https://example.com/mqtt/";
-            well_formed(holds, "console.external_url", url, advice)?;
+            check_format(holds, "console.external_url", url, advice)?;
         }
         self.proxy().validate("console.trusted_proxies")?;
         if let Some(oidc) = &self.oidc {
@@ -112,7 +112,7 @@ impl Console {
         for (index, host) in self.hosts.iter().enumerate() {
             let path = KeyPath::from("console.hosts").join(Step::Index(index));
             let advice = "must be a host name without scheme or port, such as mqtt.example.com";
-            well_formed(host_of(host) == Some(host), path, host, advice)?;
+            check_format(host_of(host) == Some(host), path, host, advice)?;
         }
         Ok(())
     }

@@ -63,35 +63,39 @@ impl ConsoleOidc {
     /// # Errors
     /// Returns the full path of the first invalid key.
     pub fn validate(&self, has_external_url: bool) -> Result<(), KeyError> {
-        let console = Table::default().inner("console");
+        let console = Table::default().subtable("console");
         let advice = "specify the console's URL, to which the provider redirects after login";
-        console.need(has_external_url, "external_url", advice)?;
-        let table = console.inner("oidc");
-        table.url("issuer", Some(&self.issuer), &self.tls)?;
+        console.require(has_external_url, "external_url", advice)?;
+        let table = console.subtable("oidc");
+        table.check_url("issuer", Some(&self.issuer), &self.tls)?;
         let advice = "specify the console's OAuth client ID";
-        table.need(!self.client_id.is_empty(), "client_id", advice)?;
+        table.require(!self.client_id.is_empty(), "client_id", advice)?;
         let advice = "must not be empty; omit it for a public client";
-        table.need(self.client_secret != Some("".into()), "client_secret", advice)?;
+        table.require(self.client_secret != Some("".into()), "client_secret", advice)?;
         let is_scope = |it: &String| !it.is_empty() && it.bytes().all(|b| b.is_ascii_graphic());
         let advice = "list each scope as a separate item, without spaces";
-        table.need(self.scopes.iter().flatten().all(is_scope), "scopes", advice)?;
-        table.need(
+        table.require(self.scopes.iter().flatten().all(is_scope), "scopes", advice)?;
+        table.require(
             self.username_claim.as_deref() != Some(""),
             "username_claim",
             "must not be empty",
         )?;
-        table.need(
+        table.require(
             self.groups_claim.as_deref() != Some(""),
             "groups_claim",
             "must not be empty",
         )?;
         for (key, roles) in [("roles", &self.roles), ("users", &self.users)] {
-            table.need(roles.names().all(|name| !name.is_empty()), key, "remove the empty name")?;
+            table.require(
+                roles.names().all(|name| !name.is_empty()),
+                key,
+                "remove the empty name",
+            )?;
         }
         let has_any = self.roles.names().chain(self.users.names()).next().is_some();
         let advice = "list groups for viewer, operator or administrator, or set users";
-        table.need(has_any, "roles", advice)?;
-        table.tls(&self.tls)
+        table.require(has_any, "roles", advice)?;
+        table.check_tls(&self.tls)
     }
 }
 

@@ -55,7 +55,7 @@ pub enum ControlError {
 }
 
 /// Validates the table. Returns `None` if no API is enabled.
-pub(crate) fn control(raw: &RawConfig) -> Result<Option<Control>, ControlError> {
+pub(crate) fn validate_control(raw: &RawConfig) -> Result<Option<Control>, ControlError> {
     let Some(control) = &raw.control else { return Ok(None) };
     let own = raw.listeners.iter().filter_map(|listener| listener.policy.as_ref());
     let has_document = raw.policy.iter().chain(own).any(|policy| policy.document.is_some());
@@ -75,7 +75,7 @@ mod tests {
     fn the_control_table_is_validated_for_standalone_and_cluster_mode() {
         let is_on = |tables: &str| {
             let raw = toml::from_str(&format!("data_dir = 'd'\nlisteners = []\n{tables}")).unwrap();
-            control(&raw).map(|control| control.is_some())
+            validate_control(&raw).map(|control| control.is_some())
         };
         assert_eq!(is_on("[policy]\ndocument = 'a'"), Ok(false));
         assert_eq!(is_on("[policy]\ndocument = 'a'\n[control]"), Ok(true));

@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::error::ConfigError;
-use crate::limits::{or, percent};
+use crate::limits::{nonzero_or, percent};
 use crate::raw::is_default;
-use crate::validate::range;
+use crate::validate::check_range;
 
 /// Percentage of the memory budget for the registry.
 const BUDGET_PERCENT: u64 = 10;
@@ -37,13 +37,13 @@ impl Devices {
     pub const ENTRY_BYTES: u64 = 200;
 
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
-        range("devices.age_max_seconds", self.age_max_seconds, 1, u32::MAX)
+        check_range("devices.age_max_seconds", self.age_max_seconds, 1, u32::MAX)
     }
 
     /// Derives an unset limit from the memory budget.
     #[must_use]
-    pub fn within(self, budget: Option<u64>) -> Self {
+    pub fn with_budget(self, budget: Option<u64>) -> Self {
         let fitting = percent(budget, BUDGET_PERCENT) / Self::ENTRY_BYTES;
-        Self { entries_max: or(self.entries_max, fitting), ..self }
+        Self { entries_max: nonzero_or(self.entries_max, fitting), ..self }
     }
 }

@@ -303,7 +303,7 @@ impl ConfigError {
     pub fn path(&self) -> Option<KeyPath> {
         let entry = |list, name: &String| KeyPath::from(list).join(Step::Entry(name.clone()));
         Some(match self {
-            Self::Entry(error) => entry(error.kind, &error.name).join(error.mistake.path.clone()),
+            Self::Entry(error) => entry(error.kind, &error.name).join(error.error.path.clone()),
             Self::Listener { name, .. } | Self::DuplicateListener { name } => {
                 entry("listeners", name)
             }

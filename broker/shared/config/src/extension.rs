@@ -130,7 +130,7 @@ impl std::fmt::Debug for ModuleFile {
 
 /// Parses an `allow.http` entry into TLS flag, host and port; `None` if malformed.
 #[must_use]
-pub fn http_server(entry: &str) -> Option<(bool, &str, u16)> {
+pub fn parse_http_server(entry: &str) -> Option<(bool, &str, u16)> {
     let plain = entry.strip_prefix("http://");
     let address = plain.or_else(|| entry.strip_prefix("https://")).unwrap_or(entry);
     let address = address.strip_suffix('/').unwrap_or(address);
@@ -144,35 +144,43 @@ impl ExtensionSpec {
     /// # Errors
     /// Returns the first invalid key.
     pub fn validate(&self) -> Result<(), EntryError> {
-        self.check(&Table::default()).map_err(|mistake| mistake.of("extension", &self.name))
+        self.check(&Table::default()).map_err(|mistake| mistake.for_entry("extension", &self.name))
     }
 
     fn check(&self, table: &Table) -> Checked {
-        table.name(&self.name)?;
-        filters(table, "topics", &self.topics)?;
+        table.check_name(&self.name)?;
+        check_filters(table, "topics", &self.topics)?;
         let advice = format!("must have at most {ENTRIES_MAX} entries");
-        table.need(self.events.len() <= ENTRIES_MAX, "events", &advice)?;
-        table.need(self.secrets.len() <= ENTRIES_MAX, "secrets", &advice)?;
-        table.need(self.settings.len() <= ENTRIES_MAX, "settings", &advice)?;
+        table.require(self.events.len() <= ENTRIES_MAX, "events", &advice)?;
+        table.require(self.secrets.len() <= ENTRIES_MAX, "secrets", &advice)?;
+        table.require(self.settings.len() <= ENTRIES_MAX, "settings", &advice)?;
         let bytes: usize = self.settings.iter().map(|(name, text)| name.len() + text.len()).sum();
-        table.need(bytes <= SETTINGS_BYTES_MAX, "settings", "must be at most 256 KiB in total")?;
-        table.range("timer_seconds", self.timer_seconds, 1, 86_400)?;
-        table.tls(&self.tls)?;
-        let (allow, limits) = (table.inner("allow"), table.inner("limits"));
-        filters(&allow, "publish", &self.allow.publish)?;
-        filters(&allow, "retained", &self.allow.retained)?;
-        allow.need(self.allow.http.len() <= ENTRIES_MAX, "http", &advice)?;
+        table.require(
+            bytes <= SETTINGS_BYTES_MAX,
+            "settings",
+            "must be at most 256 KiB in total",
+        )?;
+        table.check_range("timer_seconds", self.timer_seconds, 1, 86_400)?;
+        table.check_tls(&self.tls)?;
+        let (allow, limits) = (table.subtable("allow"), table.subtable("limits"));
+        check_filters(&allow, "publish", &self.allow.publish)?;
+        check_filters(&allow, "retained", &self.allow.retained)?;
+        allow.require(self.allow.http.len() <= ENTRIES_MAX, "http", &advice)?;
         let advice =
             "each server must be host or host:port, without a path; http:// allows plain HTTP";
-        allow.need(self.allow.http.iter().all(|it| http_server(it).is_some()), "http", advice)?;
-        allow.range("store_bytes", Some(self.allow.store_bytes), 0, 256 << 20)?;
-        limits.range("memory_bytes", Some(self.limits.memory_bytes), 64 << 10, 256 << 20)?;
-        limits.range("fuel", Some(self.limits.fuel), 1_000, 4_000_000_000)?;
-        limits.range("timeout_ms", Some(self.limits.timeout_ms), 10, 300_000)?;
-        limits.range("concurrency", Some(self.limits.concurrency), 1, 256)
+        allow.require(
+            self.allow.http.iter().all(|it| parse_http_server(it).is_some()),
+            "http",
+            advice,
+        )?;
+        allow.check_range("store_bytes", Some(self.allow.store_bytes), 0, 256 << 20)?;
+        limits.check_range("memory_bytes", Some(self.limits.memory_bytes), 64 << 10, 256 << 20)?;
+        limits.check_range("fuel", Some(self.limits.fuel), 1_000, 4_000_000_000)?;
+        limits.check_range("timeout_ms", Some(self.limits.timeout_ms), 10, 300_000)?;
+        limits.check_range("concurrency", Some(self.limits.concurrency), 1, 256)
     }
 }
 
-fn filters(table: &Table, key: &'static str, filters: &[String]) -> Checked {
-    table.filters(key, filters, "extensions apply only to ordinary topics")
+fn check_filters(table: &Table, key: &'static str, filters: &[String]) -> Checked {
+    table.check_filters(key, filters, "extensions apply only to ordinary topics")
 }

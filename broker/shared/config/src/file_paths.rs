@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::ConfigError;
 use crate::key_path::KeyPath;
-use crate::validate::named;
+use crate::validate::check_path;
 
 /// `[listeners.tls]`, and the same keys of `[tls]`: PEM files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
@@ -54,7 +54,7 @@ impl TlsPaths {
     }
 
     /// Validates the table at path `at` and normalises its server names.
-    pub(crate) fn checked(mut self, at: KeyPath) -> Result<Self, ConfigError> {
+    pub(crate) fn validated(mut self, at: KeyPath) -> Result<Self, ConfigError> {
         crate::revocation_checks::check_tls(&at, &self)?;
         if self.client_crl.is_some() && !self.has_client_ca() {
             return Err(ConfigError::RevocationWithoutCa { path: at });
@@ -66,7 +66,7 @@ impl TlsPaths {
             ("client_ca_folder", self.client_ca_folder.as_ref()),
             ("client_crl", self.client_crl.as_ref()),
         ] {
-            named(at.join(key), file, "a PEM file")?;
+            check_path(at.join(key), file, "a PEM file")?;
         }
         crate::named_certificate::validate(&at, &mut self.named_certificates)?;
         Ok(self)
@@ -99,9 +99,9 @@ pub struct PolicyPaths {
 
 impl PolicyPaths {
     pub(crate) fn validate(&self, at: KeyPath) -> Result<(), ConfigError> {
-        named(at.join("password_file"), self.password_file.as_ref(), "a file")?;
-        named(at.join("acl_file"), self.acl_file.as_ref(), "a file")?;
-        named(at.join("document"), self.document.as_ref(), "a file")?;
+        check_path(at.join("password_file"), self.password_file.as_ref(), "a file")?;
+        check_path(at.join("acl_file"), self.acl_file.as_ref(), "a file")?;
+        check_path(at.join("document"), self.document.as_ref(), "a file")?;
         if self.document.is_some() && self.go_auth.is_some() {
             return Err(ConfigError::TwoPolicies { path: at });
         }

@@ -15,7 +15,7 @@ pub struct FileVersion {
 
 impl FileVersion {
     /// The version that has this metadata.
-    pub fn of(file: &impl MetadataExt) -> Self {
+    pub fn from_metadata(file: &impl MetadataExt) -> Self {
         Self {
             bytes: file.size(),
             inode: (file.dev(), file.ino()),

@@ -22,18 +22,18 @@ pub struct KeyPath(Box<[Step]>);
 impl KeyPath {
     /// Returns the segments, outermost first.
     #[must_use]
-    pub fn steps(&self) -> &[Step] {
+    pub fn segments(&self) -> &[Step] {
         &self.0
     }
 
     /// Returns this path with `below` appended.
     #[must_use]
     pub fn join(&self, below: impl Into<Self>) -> Self {
-        Self([self.steps(), below.into().steps()].concat().into())
+        Self([self.segments(), below.into().segments()].concat().into())
     }
 
     /// Formats the path, mapping each predefined key through `spell`.
-    pub fn spelled(&self, spell: impl Fn(&'static str) -> String) -> String {
+    pub fn format_with(&self, spell: impl Fn(&'static str) -> String) -> String {
         let steps = self.0.iter().enumerate().map(|(at, step)| match step {
             Step::Key(key) if at == 0 => spell(key),
             Step::Key(key) => format!(".{}", spell(key)),
@@ -60,6 +60,6 @@ impl From<Step> for KeyPath {
 
 impl fmt::Display for KeyPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.spelled(str::to_owned))
+        f.write_str(&self.format_with(str::to_owned))
     }
 }

@@ -65,7 +65,7 @@ mod validate_listener_test;
 mod validate_test;
 
 pub use authentication::{
-    ATTRIBUTE_PREFIX, CertificateSource, FileSource, GroupNames, HttpAuthorization, HttpRequest,
+    ATTRIBUTE_PREFIX, CertificateSource, FileProvider, GroupNames, HttpAuthorization, HttpRequest,
     HttpResponse, HttpSource, HttpTemplate, JwtSource, LdapFlavor, LdapSource, ProviderConfig,
     ProviderKind, RawProvider, RedisLayout, RedisSource, SERVICE_ACCOUNT_PROVIDER, SOURCES_MAX,
     SaltEncoding, SqlSource, TemplateMethod, TemplatePurpose, TokenFrom, replace_placeholders,
@@ -84,7 +84,7 @@ pub use enrolment::{
 };
 pub use error::{ConfigError, ParseError};
 pub use extension::{
-    ExtensionGrants, ExtensionLimits, ExtensionSpec, ModuleFile, OnHookFailure, http_server,
+    ExtensionGrants, ExtensionLimits, ExtensionSpec, ModuleFile, OnHookFailure, parse_http_server,
 };
 pub use file_paths::{PolicyPaths, TlsPaths};
 pub use file_version::FileVersion;

@@ -6,7 +6,7 @@ use crate::error::ConfigError;
 use crate::listener_options::{CONNECTIONS_MAX, ListenerLimits};
 use crate::mqtt::Mqtt;
 use crate::raw::is_default;
-use crate::validate::{holds_packet, range};
+use crate::validate::{check_range, check_size};
 
 /// Upper bound of a session's queue limit.
 pub(crate) const QUEUED_MESSAGES_MAX: u32 = 100_000_000;
@@ -135,7 +135,7 @@ impl Default for Sessions {
 impl Sessions {
     /// Whether a full queue rejects messages.
     #[must_use]
-    pub fn refuses(&self) -> bool {
+    pub fn rejects_when_full(&self) -> bool {
         self.when_full == SessionWhenFull::Refuse
     }
 
@@ -153,50 +153,50 @@ impl Sessions {
 
     pub(crate) fn validate(&self, mqtt: &Mqtt) -> Result<(), ConfigError> {
         let (inflight, queued) = (self.inflight_max, self.queued_messages_max);
-        range("sessions.inflight_max", inflight, 1, u16::MAX)?;
-        range(
+        check_range("sessions.inflight_max", inflight, 1, u16::MAX)?;
+        check_range(
             "sessions.subscriptions_max",
             self.subscription_limit() as u32,
             1,
             SUBSCRIPTIONS_MAX,
         )?;
-        range("sessions.queued_messages_max", queued, 1, QUEUED_MESSAGES_MAX)?;
+        check_range("sessions.queued_messages_max", queued, 1, QUEUED_MESSAGES_MAX)?;
         // In Mosquitto, an empty queue accepts any message, and in-flight messages count
         // separately.
         if mqtt.is_strict() && queued < u32::from(inflight) {
             return Err(ConfigError::QueueBelowInflight { inflight, queued });
         }
-        holds_packet("sessions.queued_bytes_max", self.queued_bytes_max, mqtt)?;
+        check_size("sessions.queued_bytes_max", self.queued_bytes_max, mqtt)?;
         let min = if self.durable_bytes_max == 0 { 0 } else { mqtt.packet_bytes_max.into() };
-        range("sessions.durable_bytes_max", self.durable_bytes_max, min, u64::MAX)
+        check_range("sessions.durable_bytes_max", self.durable_bytes_max, min, u64::MAX)
     }
 
     /// Derives unset limits from the memory budget.
     #[must_use]
-    pub fn within(self, budget: Option<u64>) -> Self {
-        let queued = or(self.queued_bytes_total_max, percent(budget, QUEUED_PERCENT));
-        let durable = or(self.durable_bytes_max, percent(budget, DURABLE_PERCENT));
+    pub fn with_budget(self, budget: Option<u64>) -> Self {
+        let queued = nonzero_or(self.queued_bytes_total_max, percent(budget, QUEUED_PERCENT));
+        let durable = nonzero_or(self.durable_bytes_max, percent(budget, DURABLE_PERCENT));
         let cache = DURABLE_CACHE_BYTES.min(percent(budget, DURABLE_CACHE_PERCENT));
         let messages = queued.max(durable) / MESSAGE_BYTES_MIN;
         let sessions = budget.unwrap_or(BUDGET_UNKNOWN) / BUDGET_PER_SESSION;
         Self {
-            durable_max: or(self.durable_max, sessions.max(SESSIONS_DEFAULT_MIN)),
+            durable_max: nonzero_or(self.durable_max, sessions.max(SESSIONS_DEFAULT_MIN)),
             queued_bytes_total_max: queued,
             durable_bytes_max: durable,
-            durable_cache_bytes: or(self.durable_cache_bytes, cache),
-            queued_messages_total_max: or(self.queued_messages_total_max, messages),
+            durable_cache_bytes: nonzero_or(self.durable_cache_bytes, cache),
+            queued_messages_total_max: nonzero_or(self.queued_messages_total_max, messages),
             ..self
         }
     }
 }
 
 impl ListenerLimits {
-    /// As [`Sessions::within`].
+    /// As [`Sessions::with_budget`].
     #[must_use]
-    pub fn within(self, budget: Option<u64>) -> Self {
+    pub fn with_budget(self, budget: Option<u64>) -> Self {
         let fitting = budget.unwrap_or(BUDGET_UNKNOWN) / BUDGET_PER_CONNECTION;
         let default = fitting.clamp(CONNECTIONS_DEFAULT_MIN, CONNECTIONS_MAX.into());
-        Self { connections: or(self.connections.into(), default) as u32, ..self }
+        Self { connections: nonzero_or(self.connections.into(), default) as u32, ..self }
     }
 }
 
@@ -227,13 +227,13 @@ impl Default for Retained {
 
 impl Retained {
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
-        range("retained.messages_max", self.messages_max, 1, u64::MAX)
+        check_range("retained.messages_max", self.messages_max, 1, u64::MAX)
     }
 
-    /// As [`Sessions::within`].
+    /// As [`Sessions::with_budget`].
     #[must_use]
-    pub fn within(self, budget: Option<u64>) -> Self {
-        Self { bytes_max: or(self.bytes_max, percent(budget, RETAINED_PERCENT)), ..self }
+    pub fn with_budget(self, budget: Option<u64>) -> Self {
+        Self { bytes_max: nonzero_or(self.bytes_max, percent(budget, RETAINED_PERCENT)), ..self }
     }
 }
 
@@ -276,11 +276,11 @@ impl Limits {
 
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
         let min = if self.memory_bytes_max == 0 { 0 } else { MEMORY_BYTES_MIN };
-        range("limits.memory_bytes_max", self.memory_bytes_max, min, u64::MAX)
+        check_range("limits.memory_bytes_max", self.memory_bytes_max, min, u64::MAX)
     }
 }
 
-pub(crate) const fn or(configured: u64, otherwise: u64) -> u64 {
+pub(crate) const fn nonzero_or(configured: u64, otherwise: u64) -> u64 {
     if configured == 0 { otherwise } else { configured }
 }
 
@@ -295,8 +295,8 @@ mod tests {
     #[test]
     fn default_storage_limits_stay_well_below_the_first_memory_watermark() {
         for budget in [64 << 20, 512 << 20, 64 << 30] {
-            let sessions = Sessions::default().within(Some(budget));
-            let retained = Retained::default().within(Some(budget)).bytes_max;
+            let sessions = Sessions::default().with_budget(Some(budget));
+            let retained = Retained::default().with_budget(Some(budget)).bytes_max;
             let queued = sessions.queued_bytes_total_max;
             let durable = sessions.durable_bytes_max;
             assert!(queued + durable + retained < budget / 100 * 60, "{budget}");
@@ -318,9 +318,9 @@ mod tests {
             durable_max: 5,
             ..Sessions::default()
         };
-        assert_eq!(configured.within(Some(1 << 30)), configured);
-        assert_eq!(configured.within(None), configured);
+        assert_eq!(configured.with_budget(Some(1 << 30)), configured);
+        assert_eq!(configured.with_budget(None), configured);
         let retained = Retained { bytes_max: 4, ..Retained::default() };
-        assert_eq!(retained.within(Some(1 << 30)), retained);
+        assert_eq!(retained.with_budget(Some(1 << 30)), retained);
     }
 }

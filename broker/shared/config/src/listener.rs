@@ -103,7 +103,7 @@ pub enum CertificateUsername {
 impl Listener {
     /// Whether this listener uses the identity provider.
     #[must_use]
-    pub fn asks(&self, source: &crate::ProviderConfig) -> bool {
+    pub fn uses_provider(&self, source: &crate::ProviderConfig) -> bool {
         source.listeners.is_empty() || source.listeners.contains(&self.name)
     }
 

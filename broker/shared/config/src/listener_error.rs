@@ -178,7 +178,7 @@ pub enum ListenerError {
 }
 
 impl ListenerError {
-    pub(crate) fn of(self, listener: &str) -> ConfigError {
+    pub(crate) fn for_listener(self, listener: &str) -> ConfigError {
         ConfigError::Listener { name: listener.to_owned(), fault: self }
     }
 }

@@ -6,7 +6,7 @@ use std::num::NonZeroU16;
 use serde::{Deserialize, Serialize};
 
 use crate::raw::is_default;
-use crate::validate::range;
+use crate::validate::check_range;
 use crate::{ConfigError, KeyPath, ListenerError, ProtocolVersion};
 
 /// Upper bound of a listener's connection limit.
@@ -80,18 +80,18 @@ impl ListenerMqtt {
     };
 
     pub(crate) fn validate(&self, name: &str, at: &KeyPath) -> Result<(), ConfigError> {
-        range(at.join("mqtt.qos_max"), self.qos_max, 0, 2)?;
+        check_range(at.join("mqtt.qos_max"), self.qos_max, 0, 2)?;
         if self.protocol_versions.is_empty() {
-            return Err(ListenerError::NoVersion.of(name));
+            return Err(ListenerError::NoVersion.for_listener(name));
         }
         if let Some(value) = self.mount_point.clone().filter(|value| !is_mount_point(value)) {
-            return Err(ListenerError::MountPoint { value }.of(name));
+            return Err(ListenerError::MountPoint { value }.for_listener(name));
         }
         match self.assigned_client_id_prefix.clone() {
             Some(value)
                 if value.len() > ID_PREFIX_BYTES_MAX || value.contains(char::is_control) =>
             {
-                Err(ListenerError::IdPrefix { value }.of(name))
+                Err(ListenerError::IdPrefix { value }.for_listener(name))
             }
             _ => Ok(()),
         }
@@ -138,9 +138,9 @@ pub struct ListenerLimits {
 
 impl ListenerLimits {
     pub(crate) fn validate(&self, at: &KeyPath) -> Result<(), ConfigError> {
-        range(at.join("limits.connections"), self.connections, 0, CONNECTIONS_MAX)?;
+        check_range(at.join("limits.connections"), self.connections, 0, CONNECTIONS_MAX)?;
         let per_second = self.connections_per_second;
-        range(at.join("limits.connections_per_second"), per_second, 0, CONNECTIONS_MAX)
+        check_range(at.join("limits.connections_per_second"), per_second, 0, CONNECTIONS_MAX)
     }
 }
 

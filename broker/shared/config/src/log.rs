@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::ConfigError;
 use crate::raw::is_yes;
-use crate::validate::{named, range};
+use crate::validate::{check_path, check_range};
 
 /// `local7`, the highest facility in RFC 5424.
 const SYSLOG_FACILITY_MAX: u8 = 23;
@@ -54,8 +54,13 @@ impl Default for Log {
 
 impl Log {
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
-        range("log.syslog_facility", self.syslog_facility.unwrap_or(0), 0, SYSLOG_FACILITY_MAX)?;
-        named("log.file", self.file.as_ref(), "a path")
+        check_range(
+            "log.syslog_facility",
+            self.syslog_facility.unwrap_or(0),
+            0,
+            SYSLOG_FACILITY_MAX,
+        )?;
+        check_path("log.file", self.file.as_ref(), "a path")
     }
 }
 

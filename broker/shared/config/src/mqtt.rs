@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::ConfigError;
 use crate::raw::{is_default, is_u16};
-use crate::validate::{holds_packet, range, well_formed};
+use crate::validate::{check_format, check_range, check_size};
 
 /// Largest packet of the protocol. Spec: MQTT 5.0 section 1.5.5, plus the fixed header.
 pub(crate) const PACKET_BYTES_MAX: u32 = 268_435_455 + 5;
@@ -114,12 +114,17 @@ impl Mqtt {
     pub(crate) fn validate(&self, is_clustered: bool) -> Result<(), ConfigError> {
         let packet = self.packet_bytes_max;
         let min = if self.is_strict() { PACKET_BYTES_MIN } else { MOSQUITTO_PACKET_BYTES_MIN };
-        range("mqtt.packet_bytes_max", packet, min, PACKET_BYTES_MAX)?;
-        range("mqtt.topic_levels_max", self.topic_levels_max, 1, TOPIC_LEVELS_MAX)?;
-        range("mqtt.client_id_bytes_max", self.client_id_bytes_max, CLIENT_ID_BYTES_MIN, u16::MAX)?;
-        range("mqtt.receive_maximum", self.receive_maximum, 1, u16::MAX)?;
-        range("mqtt.connect_timeout_seconds", self.connect_timeout_seconds, 1, 600)?;
-        holds_packet("mqtt.output_bytes_max", self.output_bytes_max.into(), self)?;
+        check_range("mqtt.packet_bytes_max", packet, min, PACKET_BYTES_MAX)?;
+        check_range("mqtt.topic_levels_max", self.topic_levels_max, 1, TOPIC_LEVELS_MAX)?;
+        check_range(
+            "mqtt.client_id_bytes_max",
+            self.client_id_bytes_max,
+            CLIENT_ID_BYTES_MIN,
+            u16::MAX,
+        )?;
+        check_range("mqtt.receive_maximum", self.receive_maximum, 1, u16::MAX)?;
+        check_range("mqtt.connect_timeout_seconds", self.connect_timeout_seconds, 1, 600)?;
+        check_size("mqtt.output_bytes_max", self.output_bytes_max.into(), self)?;
         if is_clustered && packet > CLUSTER_PACKET_BYTES_MAX {
             return Err(ConfigError::PacketAboveFrame { packet, max: CLUSTER_PACKET_BYTES_MAX });
         }
@@ -127,7 +132,7 @@ impl Mqtt {
         let is_topic = (1..=RESPONSE_INFORMATION_BYTES_MAX).contains(&text.len())
             && !text.contains(['\0', '+', '#']);
         let advice = "must be a topic name of 1 to 1024 bytes, without wildcards";
-        well_formed(is_topic, "mqtt.response_information", text, advice)
+        check_format(is_topic, "mqtt.response_information", text, advice)
     }
 }
 

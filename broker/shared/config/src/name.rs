@@ -16,7 +16,7 @@ pub fn ordinal_of(broker_name: &str) -> Option<u32> {
 }
 
 /// Whether `name` is a DNS label: lower-case letters, digits and inner `-`, 1 to 63 of them.
-pub(crate) fn is_label(name: &str) -> bool {
+pub(crate) fn is_dns_label(name: &str) -> bool {
     (1..=NAME_LENGTH_MAX).contains(&name.len())
         && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
         && !name.starts_with('-')
@@ -34,14 +34,14 @@ pub(crate) fn is_cluster_id(id: &str) -> bool {
 pub fn nearest<'a>(written: &str, valid: &[&'a str]) -> Option<&'a str> {
     valid
         .iter()
-        .map(|candidate| (edits(written, candidate), *candidate))
+        .map(|candidate| (edit_distance(written, candidate), *candidate))
         .filter(|(distance, candidate)| *distance <= candidate.len().max(2) / 2)
         .min()
         .map(|(_, candidate)| candidate)
 }
 
 /// The Levenshtein distance between `a` and `b`.
-fn edits(a: &str, b: &str) -> usize {
+fn edit_distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, from) in a.chars().enumerate() {
@@ -77,9 +77,11 @@ mod tests {
 
     #[test]
     fn labels_and_cluster_ids_are_bounded_words() {
-        assert!(is_label("tls") && is_label("a-1"));
-        assert!(!is_label("") && !is_label("-a") && !is_label("a-") && !is_label("A"));
-        assert!(!is_label(&"a".repeat(64)));
+        assert!(is_dns_label("tls") && is_dns_label("a-1"));
+        assert!(
+            !is_dns_label("") && !is_dns_label("-a") && !is_dns_label("a-") && !is_dns_label("A")
+        );
+        assert!(!is_dns_label(&"a".repeat(64)));
         assert!(is_cluster_id("01KABC") && !is_cluster_id("") && !is_cluster_id("a.b"));
     }
 }

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::ConfigError;
 use crate::key_path::{KeyPath, Step};
-use crate::name::is_label;
-use crate::validate::named;
+use crate::name::is_dns_label;
+use crate::validate::check_path;
 
 /// Longest DNS name, in bytes. Source: RFC 1035 section 2.3.4.
 const SERVER_NAME_BYTES_MAX: usize = 253;
@@ -63,8 +63,8 @@ pub(crate) fn validate(
     let mut taken = HashSet::new();
     for (at, entry) in entries.iter_mut().enumerate() {
         let at = table.join("named_certificates").join(Step::Index(at));
-        named(at.join("certificate"), Some(&entry.certificate), "a PEM file")?;
-        named(at.join("key"), Some(&entry.key), "a PEM file")?;
+        check_path(at.join("certificate"), Some(&entry.certificate), "a PEM file")?;
+        check_path(at.join("key"), Some(&entry.key), "a PEM file")?;
         for name in &mut entry.server_names {
             let path = at.join("server_names");
             let plain = name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase();
@@ -86,5 +86,5 @@ fn is_server_name(name: &str) -> bool {
     let rest = name.strip_prefix("*.").unwrap_or(name);
     name.len() <= SERVER_NAME_BYTES_MAX
         && rest.parse::<IpAddr>().is_err()
-        && rest.split('.').all(|label| is_label(&label.replace('_', "a")))
+        && rest.split('.').all(|label| is_dns_label(&label.replace('_', "a")))
 }

@@ -34,7 +34,7 @@ impl RawConfig {
     /// # Errors
     /// [`ParseError::Syntax`] and [`ParseError::UnknownKey`].
     pub fn parse(text: &str) -> Result<Self, ParseError> {
-        toml::from_str(text).map_err(|error| locate(text, &error))
+        toml::from_str(text).map_err(|error| locate_error(text, &error))
     }
 
     /// Serialises to TOML that parses back to an equal value.
@@ -54,38 +54,39 @@ impl RawConfig {
             self.data_dir = value.into();
         }
         if let Some(value) = environment("DUNLIN_WORKERS") {
-            self.workers = scalar("DUNLIN_WORKERS", value, "a number from 0 to 32")?;
+            self.workers = parse_scalar("DUNLIN_WORKERS", value, "a number from 0 to 32")?;
         }
         if let Some(value) = environment("DUNLIN_LOG_FORMAT") {
-            self.log.format = word("DUNLIN_LOG_FORMAT", value, "json or text")?;
+            self.log.format = parse_keyword("DUNLIN_LOG_FORMAT", value, "json or text")?;
         }
         if let Some(value) = environment("DUNLIN_LOG_LEVEL") {
-            self.log.level = word("DUNLIN_LOG_LEVEL", value, "error, warn, info, debug or trace")?;
+            self.log.level =
+                parse_keyword("DUNLIN_LOG_LEVEL", value, "error, warn, info, debug or trace")?;
         }
         if let Some(value) = environment("DUNLIN_METRICS_ADDRESS") {
             let expected = "an address and a port, such as 127.0.0.1:9090";
-            let address = scalar("DUNLIN_METRICS_ADDRESS", value, expected)?;
+            let address = parse_scalar("DUNLIN_METRICS_ADDRESS", value, expected)?;
             let acknowledge_plaintext =
                 self.metrics.take().is_some_and(|m| m.acknowledge_plaintext);
             self.metrics = Some(RawMetrics { address, acknowledge_plaintext });
         }
         let variable = "DUNLIN_METRICS_ACKNOWLEDGE_PLAINTEXT";
         if let (Some(metrics), Some(value)) = (&mut self.metrics, environment(variable)) {
-            metrics.acknowledge_plaintext = scalar(variable, value, "true or false")?;
+            metrics.acknowledge_plaintext = parse_scalar(variable, value, "true or false")?;
         }
         if let Some(value) = environment("DUNLIN_CONSOLE_LISTEN") {
             let expected = "an address and a port, such as 127.0.0.1:8080";
-            self.console.listen = Some(scalar("DUNLIN_CONSOLE_LISTEN", value, expected)?);
+            self.console.listen = Some(parse_scalar("DUNLIN_CONSOLE_LISTEN", value, expected)?);
         }
         let variable = "DUNLIN_CONSOLE_ACKNOWLEDGE_PLAINTEXT";
         if let Some(value) = environment(variable) {
-            self.console.acknowledge_plaintext = scalar(variable, value, "true or false")?;
+            self.console.acknowledge_plaintext = parse_scalar(variable, value, "true or false")?;
         }
         Ok(())
     }
 }
 
-fn scalar<T: std::str::FromStr>(
+fn parse_scalar<T: std::str::FromStr>(
     variable: &'static str,
     value: String,
     expected: &'static str,
@@ -93,7 +94,7 @@ fn scalar<T: std::str::FromStr>(
     value.parse().map_err(|_| ParseError::Override { variable, value, expected })
 }
 
-fn word<T: serde::de::DeserializeOwned>(
+fn parse_keyword<T: serde::de::DeserializeOwned>(
     variable: &'static str,
     value: String,
     expected: &'static str,
@@ -105,7 +106,7 @@ fn word<T: serde::de::DeserializeOwned>(
 }
 
 /// Adds the line and column to a TOML error, and a suggestion for an unknown key.
-fn locate(text: &str, error: &toml::de::Error) -> ParseError {
+fn locate_error(text: &str, error: &toml::de::Error) -> ParseError {
     let at = error.span().map_or(0, |span| span.start).min(text.len());
     let before = text.get(..at).unwrap_or(text);
     let line = before.matches('\n').count() + 1;

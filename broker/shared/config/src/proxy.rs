@@ -71,10 +71,10 @@ impl ForwardedHeader {
     }
 
     /// The address in one entry, with port 0 if it has none.
-    fn address(self, entry: &[u8]) -> Option<SocketAddr> {
+    fn parse_address(self, entry: &[u8]) -> Option<SocketAddr> {
         let node = match self {
             Self::XForwardedFor | Self::XRealIp => entry,
-            Self::Forwarded => from_the_right(entry, b';').find_map(|pair| {
+            Self::Forwarded => rsplit_unquoted(entry, b';').find_map(|pair| {
                 let (name, value) = pair.split_at_checked(4)?;
                 name.eq_ignore_ascii_case(b"for=").then_some(value)
             })?,
@@ -92,7 +92,7 @@ impl ForwardedHeader {
 
 /// Splits at separators outside quotes. It starts at the right, where the nearest proxy writes, so a
 /// client's unbalanced quote has no effect on the entries that proxies append. Empty parts are skipped.
-fn from_the_right(list: &[u8], separator: u8) -> impl Iterator<Item = &[u8]> {
+fn rsplit_unquoted(list: &[u8], separator: u8) -> impl Iterator<Item = &[u8]> {
     let (mut is_quoted, mut at) = (false, list.len());
     let parts = list.rsplit(move |byte| {
         at -= 1;
@@ -123,13 +123,13 @@ impl Proxy<'_> {
 
     /// The header in which `peer` may report its clients' addresses.
     #[must_use]
-    pub fn header_of(self, peer: IpAddr) -> Option<ForwardedHeader> {
+    pub fn trusted_header(self, peer: IpAddr) -> Option<ForwardedHeader> {
         self.forwarded_header.filter(|_| self.trusted.contains(peer))
     }
 
     /// The client behind `peer`: the last address in the header that is not a trusted proxy.
     /// `lines` returns the values of a request header, in order.
-    pub fn client<'h, L>(
+    pub fn client_address<'h, L>(
         self,
         peer: SocketAddr,
         lines: impl FnOnce(&'static str) -> L,
@@ -137,11 +137,11 @@ impl Proxy<'_> {
     where
         L: DoubleEndedIterator<Item = &'h [u8]>,
     {
-        let Some(header) = self.header_of(peer.ip()) else { return peer };
-        let entries = lines(header.name()).rev().flat_map(|line| from_the_right(line, b','));
+        let Some(header) = self.trusted_header(peer.ip()) else { return peer };
+        let entries = lines(header.name()).rev().flat_map(|line| rsplit_unquoted(line, b','));
         let hops = if header == ForwardedHeader::XRealIp { 1 } else { HOPS_MAX };
         let mut client = peer;
-        for address in entries.take(hops).map_while(|entry| header.address(entry)) {
+        for address in entries.take(hops).map_while(|entry| header.parse_address(entry)) {
             client = SocketAddr::new(address.ip().to_canonical(), address.port());
             if !self.trusted.contains(client.ip()) {
                 break;
@@ -152,8 +152,8 @@ impl Proxy<'_> {
 
     /// Validates the settings of a port that reads HTTP requests.
     pub(crate) fn validate(self, path: &'static str) -> Result<(), crate::ConfigError> {
-        let Some(advice) = self.advice(true) else { return Ok(()) };
-        crate::validate::well_formed(
+        let Some(advice) = self.validation_error(true) else { return Ok(()) };
+        crate::validate::check_format(
             false,
             path,
             &Vec::from(self.trusted.clone()).join(", "),
@@ -162,7 +162,7 @@ impl Proxy<'_> {
     }
 
     /// What to change, if the settings contradict each other. `is_http`: the port reads HTTP requests.
-    pub(crate) fn advice(self, is_http: bool) -> Option<&'static str> {
+    pub(crate) fn validation_error(self, is_http: bool) -> Option<&'static str> {
         match (self.forwarded_header, self.trusted.is_empty()) {
             (Some(_), _) if !is_http => Some(
                 "a forwarded header needs WebSocket or HTTP publishing: use the PROXY protocol",
@@ -184,7 +184,9 @@ mod tests {
     fn client(header: ForwardedHeader, peer: &str, lines: &[&str]) -> String {
         let trusted = &TrustedProxies::try_from(vec!["10.0.0.0/8".to_owned()]).unwrap();
         let proxy = Proxy { protocol: false, forwarded_header: Some(header), trusted };
-        proxy.client(peer.parse().unwrap(), |_| lines.iter().map(|it| it.as_bytes())).to_string()
+        proxy
+            .client_address(peer.parse().unwrap(), |_| lines.iter().map(|it| it.as_bytes()))
+            .to_string()
     }
 
     #[test]

@@ -74,40 +74,44 @@ impl RevocationChecks {
     /// `has_file` is whether a CRL file is also configured.
     pub(crate) fn check(&self, table: &Table, has_file: bool) -> Checked {
         let urls = &self.crl_urls;
-        table.need(
+        table.require(
             urls.len() <= URLS_MAX,
             "crl_urls",
             &format!("specify at most {URLS_MAX} URLs"),
         )?;
-        table.need(urls.iter().all(|url| is_revocation_url(url)), "crl_urls", URL_ADVICE)?;
+        table.require(urls.iter().all(|url| is_revocation_url(url)), "crl_urls", URL_ADVICE)?;
         let is_first = |(at, url): (usize, &String)| !urls[..at].contains(url);
-        table.need(urls.iter().enumerate().all(is_first), "crl_urls", "list each URL once")?;
-        table.range("crl_refresh_seconds", self.crl_refresh_seconds, 1, WEEK_SECONDS)?;
+        table.require(urls.iter().enumerate().all(is_first), "crl_urls", "list each URL once")?;
+        table.check_range("crl_refresh_seconds", self.crl_refresh_seconds, 1, WEEK_SECONDS)?;
         let is_used = self.crl_refresh_seconds.is_none() || !urls.is_empty();
-        table.need(is_used, "crl_refresh_seconds", "set crl_urls too, or remove it")?;
+        table.require(is_used, "crl_refresh_seconds", "set crl_urls too, or remove it")?;
         let is_used = self.when_stale.is_none() || has_file || !urls.is_empty();
-        table.need(is_used, "when_stale", "configure a CRL too, or remove it")?;
+        table.require(is_used, "when_stale", "configure a CRL too, or remove it")?;
         let Some(ocsp) = &self.ocsp else { return Ok(()) };
-        let table = table.inner("ocsp");
-        responder(&table, ocsp.url.as_deref(), ocsp.url_from_certificate)?;
-        table.range("refresh_seconds", ocsp.refresh_seconds, 1, WEEK_SECONDS)?;
-        table.range("requests_per_second", ocsp.requests_per_second, 1, 1_000)?;
-        table.range("cache_entries_max", ocsp.cache_entries_max, 1, 10_000_000)
+        let table = table.subtable("ocsp");
+        check_responder(&table, ocsp.url.as_deref(), ocsp.url_from_certificate)?;
+        table.check_range("refresh_seconds", ocsp.refresh_seconds, 1, WEEK_SECONDS)?;
+        table.check_range("requests_per_second", ocsp.requests_per_second, 1, 1_000)?;
+        table.check_range("cache_entries_max", ocsp.cache_entries_max, 1, 10_000_000)
     }
 }
 
-fn responder(table: &Table, url: Option<&str>, is_named: bool) -> Checked {
+fn check_responder(table: &Table, url: Option<&str>, is_named: bool) -> Checked {
     let advice = "specify the responder, or set url_from_certificate";
-    table.need(url.is_some() || is_named, "url", advice)?;
-    table.need(url.is_none_or(is_revocation_url), "url", URL_ADVICE)
+    table.require(url.is_some() || is_named, "url", advice)?;
+    table.require(url.is_none_or(is_revocation_url), "url", URL_ADVICE)
 }
 
 /// Validates the revocation settings of the TLS table at path `at`.
 pub(crate) fn check_tls(at: &KeyPath, raw: &TlsPaths) -> Checked {
     let table = Table(at.clone());
     let is_used = raw.has_client_ca() || raw.client_revocation == RevocationChecks::default();
-    table.need(is_used, "client_revocation", "set client_ca too, or remove it")?;
-    raw.client_revocation.check(&table.inner("client_revocation"), raw.client_crl.is_some())?;
+    table.require(is_used, "client_revocation", "set client_ca too, or remove it")?;
+    raw.client_revocation.check(&table.subtable("client_revocation"), raw.client_crl.is_some())?;
     let Some(stapling) = &raw.ocsp_stapling else { return Ok(()) };
-    responder(&table.inner("ocsp_stapling"), stapling.url.as_deref(), stapling.url_from_certificate)
+    check_responder(
+        &table.subtable("ocsp_stapling"),
+        stapling.url.as_deref(),
+        stapling.url_from_certificate,
+    )
 }

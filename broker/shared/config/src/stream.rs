@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::raw::is_default;
-use crate::stream_address::{NAME_BYTES_MAX, Start, is_name};
+use crate::stream_address::{NAME_BYTES_MAX, Start, is_valid_name};
 use crate::validate_helpers::{Checked, EntryError, KeyError, Table};
 
 const GROUPS_MAX: usize = 64;
@@ -126,8 +126,8 @@ impl RuleStream {
     }
 
     pub(crate) fn check(&self, table: &Table) -> Checked {
-        table.level_name(&self.name)?;
-        table.start(&self.start)
+        table.check_level_name(&self.name)?;
+        table.check_start(&self.start)
     }
 }
 
@@ -137,24 +137,28 @@ impl StreamSpec {
     /// # Errors
     /// Returns the first invalid key.
     pub fn validate(&self) -> Result<(), EntryError> {
-        self.check(&Table::default()).map_err(|mistake| mistake.of("stream", &self.name))
+        self.check(&Table::default()).map_err(|mistake| mistake.for_entry("stream", &self.name))
     }
 
     fn check(&self, table: &Table) -> Checked {
-        table.level_name(&self.name)?;
+        table.check_level_name(&self.name)?;
         let advice = "specify the topic filters to store, such as line/#";
-        table.need(!self.topics.is_empty(), "topics", advice)?;
-        table.filters("topics", &self.topics, "a stream stores messages that clients publish")?;
+        table.require(!self.topics.is_empty(), "topics", advice)?;
+        table.check_filters(
+            "topics",
+            &self.topics,
+            "a stream stores messages that clients publish",
+        )?;
         let is_address = |filter: &String| filter.starts_with("$stream/");
         let advice = "specify the topics that clients publish to; $stream/ is for readers";
-        table.need(!self.topics.iter().any(is_address), "topics", advice)?;
+        table.require(!self.topics.iter().any(is_address), "topics", advice)?;
         let StreamRetention { age_seconds, bytes } = self.retention;
         let advice = "specify the storage limit per broker, from 64 KiB to 1 PiB";
-        table.need((BYTES_MIN..=BYTES_MAX).contains(&bytes), "retention.bytes", advice)?;
+        table.require((BYTES_MIN..=BYTES_MAX).contains(&bytes), "retention.bytes", advice)?;
         let is_age = age_seconds.is_none_or(|age| (1..=AGE_SECONDS_MAX).contains(&age));
         let advice = "use one second to 100 years, or remove it to keep messages of any age";
-        table.need(is_age, "retention.age_seconds", advice)?;
-        table.need(
+        table.require(is_age, "retention.age_seconds", advice)?;
+        table.require(
             self.groups.len() <= GROUPS_MAX,
             "groups",
             &format!("must have at most {GROUPS_MAX} entries"),
@@ -162,25 +166,25 @@ impl StreamSpec {
         let mut names = BTreeSet::new();
         for (index, group) in self.groups.iter().enumerate() {
             let table = table.item("groups", index);
-            table.level_name(&group.name)?;
-            table.need(names.insert(&group.name), "name", "must be unique")?;
-            table.start(&group.start)?;
+            table.check_level_name(&group.name)?;
+            table.require(names.insert(&group.name), "name", "must be unique")?;
+            table.check_start(&group.start)?;
             let is_timeout = (1..=86_400).contains(&group.ack_timeout_seconds);
-            table.need(is_timeout, "ack_timeout_seconds", "use one second to 24 hours")?;
-            table.range("tries_max", Some(group.tries_max), 1, 1_000)?;
+            table.require(is_timeout, "ack_timeout_seconds", "use one second to 24 hours")?;
+            table.check_range("tries_max", Some(group.tries_max), 1, 1_000)?;
         }
         Ok(())
     }
 }
 
 impl Table {
-    fn level_name(&self, name: &str) -> Checked {
+    fn check_level_name(&self, name: &str) -> Checked {
         let advice =
             format!("use 1 to {NAME_BYTES_MAX} bytes without /, +, # and control characters");
-        self.need(is_name(name), "name", &advice)
+        self.require(is_valid_name(name), "name", &advice)
     }
 
-    fn start(&self, start: &str) -> Checked {
+    fn check_start(&self, start: &str) -> Checked {
         start.parse::<Start>().map(drop).map_err(|error| KeyError::new(self.0.join("start"), error))
     }
 }

@@ -66,14 +66,14 @@ impl Start {
     ///
     /// # Errors
     /// The value is not a valid start position.
-    pub fn of_offset(value: &str) -> Result<Self, AddressError> {
-        number(value).map_or_else(|| value.parse(), |micros| Ok(Self::From(micros)))
+    pub fn parse_offset(value: &str) -> Result<Self, AddressError> {
+        parse_number(value).map_or_else(|| value.parse(), |micros| Ok(Self::From(micros)))
     }
 
     /// Returns the lowest message ID for a reader that starts at `now` (Unix milliseconds). `None`
     /// for [`Self::New`], which depends on the stream.
     #[must_use]
-    pub const fn least_id(self, now: u64) -> Option<u64> {
+    pub const fn min_id(self, now: u64) -> Option<u64> {
         match self {
             Self::First => Some(0),
             Self::New => None,
@@ -86,7 +86,7 @@ impl Start {
     ///
     /// # Errors
     /// It is more than a minute in the future, or has the wrong unit.
-    pub fn reached_at(self, now: u64) -> Result<Self, AddressError> {
+    pub fn validate_at(self, now: u64) -> Result<Self, AddressError> {
         let is_recent = |millis: u64| millis.abs_diff(now) < now / 2;
         match self {
             Self::At(id) | Self::From(id) if id / 1_000 > now.saturating_add(AHEAD_MILLIS_MAX) => {
@@ -109,28 +109,30 @@ impl FromStr for Start {
         match (text, text.split_once('-')) {
             ("first" | "earliest", _) => Ok(Self::First),
             ("new" | "latest", _) => Ok(Self::New),
-            (_, Some(("", age))) => millis(age).map(Self::Ago).ok_or(AddressError::Age),
-            (_, Some((year, _))) if number(year).is_some() => {
+            (_, Some(("", age))) => parse_age_ms(age).map(Self::Ago).ok_or(AddressError::Age),
+            (_, Some((year, _))) if parse_number(year).is_some() => {
                 let time: jiff::Timestamp = text.parse().map_err(|_| AddressError::Time)?;
                 Ok(Self::At(time.as_microsecond().try_into().unwrap_or(0)))
             }
-            _ => number(text).map(|id| Self::From(id.saturating_add(1))).ok_or(AddressError::Start),
+            _ => parse_number(text)
+                .map(|id| Self::From(id.saturating_add(1)))
+                .ok_or(AddressError::Start),
         }
     }
 }
 
-fn number(text: &str) -> Option<u64> {
+fn parse_number(text: &str) -> Option<u64> {
     text.parse().ok().filter(|_| !text.starts_with('+'))
 }
 
-fn millis(mut age: &str) -> Option<u64> {
+fn parse_age_ms(mut age: &str) -> Option<u64> {
     let units = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
     let mut sum = 0_u64;
     loop {
         let (count, rest) = age.split_at(age.find(|c: char| !c.is_ascii_digit())?);
         let (rest, unit) =
             units.into_iter().find_map(|(name, unit)| Some((rest.strip_prefix(name)?, unit)))?;
-        sum = sum.checked_add(number(count)?.checked_mul(unit)?)?;
+        sum = sum.checked_add(parse_number(count)?.checked_mul(unit)?)?;
         if rest.is_empty() {
             return Some(sum);
         }
@@ -139,7 +141,7 @@ fn millis(mut age: &str) -> Option<u64> {
 }
 
 /// Whether `name` is a valid stream or group name: a single topic level.
-pub(crate) fn is_name(name: &str) -> bool {
+pub(crate) fn is_valid_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len())
         && !name.contains(|c: char| c.is_control() || matches!(c, '/' | '+' | '#'))
 }
@@ -165,22 +167,23 @@ impl<'a> StreamAddress<'a> {
     /// Parses a topic filter. Returns `None` unless it is under `$stream/`.
     #[must_use]
     pub fn parse(text: &'a str) -> Option<Result<Self, AddressError>> {
-        split(text).map(|(group, address)| Self::read(group, address))
+        split_group(text).map(|(group, address)| Self::read(group, address))
     }
 
     /// Whether the filter is under `$stream/` and has a start position, valid or not.
     #[must_use]
     pub fn has_start(text: &str) -> bool {
-        let level = split(text).and_then(|(_, address)| address.split('/').nth(2));
+        let level = split_group(text).and_then(|(_, address)| address.split('/').nth(2));
         level.is_some_and(|level| level.starts_with('@'))
     }
 
     fn read(group: Option<&'a str>, address: &'a str) -> Result<Self, AddressError> {
-        if !group.is_none_or(is_name) {
+        if !group.is_none_or(is_valid_name) {
             return Err(AddressError::Group);
         }
         let mut levels = address.split('/').skip(1);
-        let stream = levels.next().filter(|name| is_name(name)).ok_or(AddressError::Stream)?;
+        let stream =
+            levels.next().filter(|name| is_valid_name(name)).ok_or(AddressError::Stream)?;
         let level = levels.next().and_then(|level| level.strip_prefix('@'));
         let (start, wrap) = match level.and_then(|level| level.split_once(',')) {
             None => (level, false),
@@ -199,7 +202,7 @@ impl<'a> StreamAddress<'a> {
 }
 
 /// Splits off the group from the part that starts with `$stream/`.
-fn split(text: &str) -> Option<(Option<&str>, &str)> {
+fn split_group(text: &str) -> Option<(Option<&str>, &str)> {
     let (group, address) = match text.strip_prefix("$share/") {
         Some(rest) => rest.split_once('/').map(|(group, address)| (Some(group), address))?,
         None => (None, text),

@@ -57,22 +57,22 @@ fn a_start_time_is_inclusive_and_a_start_id_is_exclusive() {
         ("1969-01-01T00:00:00Z", Some(0)),
         ("41", Some(42)),
     ] {
-        assert_eq!(text.parse::<Start>().unwrap().least_id(NOW), least, "{text}");
+        assert_eq!(text.parse::<Start>().unwrap().min_id(NOW), least, "{text}");
     }
-    assert_eq!(Start::of_offset("41"), Ok(Start::From(41)));
-    assert_eq!(Start::of_offset("earliest"), Ok(Start::First));
+    assert_eq!(Start::parse_offset("41"), Ok(Start::From(41)));
+    assert_eq!(Start::parse_offset("earliest"), Ok(Start::First));
 }
 
 #[test]
 fn a_start_time_may_be_a_minute_in_the_future() {
-    let reached = |time: &str| time.parse::<Start>().unwrap().reached_at(NOW).map(drop);
+    let reached = |time: &str| time.parse::<Start>().unwrap().validate_at(NOW).map(drop);
     assert_eq!(reached("2026-12-01T08:01:00Z"), Ok(()));
     assert_eq!(reached("2026-12-01T08:01:01Z"), Err(AddressError::Future));
 }
 
 #[test]
 fn unix_seconds_and_milliseconds_do_not_replay_everything() {
-    let reached = |number| Start::From(number).reached_at(NOW).map(drop);
+    let reached = |number| Start::From(number).validate_at(NOW).map(drop);
     assert_eq!([NOW / 1_000 - 60, NOW - 60].map(reached), [Err(AddressError::Unit); 2]);
     assert_eq!([0, 1, NOW * 1_000].map(reached), [Ok(()); 3]);
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::ConfigError;
 use crate::mqtt::Mqtt;
-use crate::validate::{range, well_formed};
+use crate::validate::{check_format, check_range};
 
 /// Well below the MQTT packet and string size limits.
 const SERVER_REFERENCE_BYTES_MAX: usize = 1024;
@@ -49,7 +49,7 @@ impl Redirect {
             && !text.contains(char::is_control);
         let advice = "must be a server address of 1 to 1024 bytes without control characters, as \
             in \"mqtt-b.example:8883\"";
-        well_formed(is_sendable, "redirect.server_reference", text, advice)
+        check_format(is_sendable, "redirect.server_reference", text, advice)
     }
 }
 
@@ -80,7 +80,7 @@ impl Delayed {
         if self.messages_max == 0 {
             return Ok(());
         }
-        range("delayed.seconds_max", self.seconds_max, 1, u32::MAX)?;
+        check_range("delayed.seconds_max", self.seconds_max, 1, u32::MAX)?;
         let (bytes, packet) = (self.bytes_max, mqtt.packet_bytes_max);
         if bytes < u64::from(packet) {
             return Err(ConfigError::DelayedBelowPacket { bytes, packet });

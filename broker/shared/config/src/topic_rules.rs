@@ -6,7 +6,7 @@ use crate::config::Durability;
 use crate::error::ConfigError;
 use crate::key_path::{KeyPath, Step};
 use crate::raw::{RawConfig, is_yes};
-use crate::validate::well_formed;
+use crate::validate::check_format;
 
 /// Every rewrite is evaluated for every topic.
 const REWRITES_MAX: usize = 100;
@@ -18,18 +18,18 @@ const AUTO_SUBSCRIPTIONS_MAX: usize = 32;
 const TEXT_BYTES_MAX: usize = 1024;
 
 pub(crate) fn validate(raw: &RawConfig) -> Result<(), ConfigError> {
-    list(
+    validate_list(
         "durability_rules",
         &raw.durability_rules,
         DURABILITY_RULES_MAX,
         DurabilityRule::validate,
     )?;
-    list("rewrites", &raw.rewrites, REWRITES_MAX, Rewrite::validate)?;
+    validate_list("rewrites", &raw.rewrites, REWRITES_MAX, Rewrite::validate)?;
     let all = &raw.auto_subscriptions;
-    list("auto_subscriptions", all, AUTO_SUBSCRIPTIONS_MAX, AutoSubscription::validate)
+    validate_list("auto_subscriptions", all, AUTO_SUBSCRIPTIONS_MAX, AutoSubscription::validate)
 }
 
-fn list<T>(
+fn validate_list<T>(
     key: &'static str,
     all: &[T],
     max: usize,
@@ -56,7 +56,7 @@ pub struct DurabilityRule {
 impl DurabilityRule {
     fn validate(&self, at: KeyPath) -> Result<(), ConfigError> {
         let advice = "must be a topic filter without $share, as in \"telemetry/#\"";
-        well_formed(is_unshared_filter(&self.filter), at.join("filter"), &self.filter, advice)
+        check_format(is_unshared_filter(&self.filter), at.join("filter"), &self.filter, advice)
     }
 }
 
@@ -94,7 +94,7 @@ impl Rewrite {
         let Self { source, destination, .. } = self;
         let advice = "must be a topic filter without $share, with + and # only as whole levels and \
             # only at the end, as in \"old/+/#\"";
-        well_formed(is_unshared_filter(source), at.join("source"), source, advice)?;
+        check_format(is_unshared_filter(source), at.join("source"), source, advice)?;
         let is_topic = is_unshared_filter(destination) && wildcards(destination) == Some(0);
         let wildcards = wildcards(source).unwrap_or(0);
         if !is_topic || highest_reference(destination) > wildcards {
@@ -143,7 +143,12 @@ impl AutoSubscription {
         };
         let advice = "must be a topic filter with + and # only as whole levels and # only at the \
             end, as in \"devices/%c/#\"";
-        well_formed(filter.and_then(wildcards).is_some(), at.join("filter"), &self.filter, advice)?;
+        check_format(
+            filter.and_then(wildcards).is_some(),
+            at.join("filter"),
+            &self.filter,
+            advice,
+        )?;
         if self.qos > 2 {
             return Err(ConfigError::Qos { path: at.join("qos"), value: self.qos });
         }

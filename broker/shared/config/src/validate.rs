@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use crate::authentication::sources;
-use crate::name::is_label;
-use crate::validate_cluster::{cluster, metrics, policy, tls};
-use crate::validate_listener::listeners;
+use crate::authentication::validate_providers;
+use crate::name::is_dns_label;
+use crate::validate_cluster::{validate_cluster, validate_metrics, validate_policy, validate_tls};
+use crate::validate_listener::validate_listeners;
 use crate::{Bind, Config, ConfigError, KeyPath, Listener, Mqtt, RawConfig};
 
 /// Maximum worker threads, limited by the forwarding destinations reserved for them.
@@ -16,11 +16,11 @@ impl TryFrom<RawConfig> for Config {
     type Error = ConfigError;
 
     fn try_from(raw: RawConfig) -> Result<Self, ConfigError> {
-        named("data_dir", Some(&raw.data_dir), "a directory")?;
-        range("workers", raw.workers, 0, WORKERS_MAX)?;
+        check_path("data_dir", Some(&raw.data_dir), "a directory")?;
+        check_range("workers", raw.workers, 0, WORKERS_MAX)?;
         raw.mqtt.validate(raw.cluster.is_some())?;
         raw.sessions.validate(&raw.mqtt)?;
-        if raw.sessions.refuses() && raw.durability == crate::Durability::Memory {
+        if raw.sessions.rejects_when_full() && raw.durability == crate::Durability::Memory {
             return Err(ConfigError::RefuseInMemory);
         }
         raw.retained.validate()?;
@@ -31,20 +31,20 @@ impl TryFrom<RawConfig> for Config {
         raw.redirect.validate()?;
         raw.log.validate()?;
         raw.console.validate()?;
-        let listeners = listeners(&raw)?;
-        distinct_addresses(&raw, &listeners)?;
+        let listeners = validate_listeners(&raw)?;
+        check_distinct_addresses(&raw, &listeners)?;
         let uses_tls = |l: &Listener| l.protocol.is_tls() && l.tls.is_none();
         let serves_https = raw.cluster.is_some() || raw.enrolment.is_some() || raw.console.tls;
         let is_tls_needed = serves_https || listeners.iter().any(uses_tls);
         let is_policy_needed = listeners.iter().any(|listener| listener.policy.is_none());
-        let cluster = cluster(&raw)?;
+        let cluster = validate_cluster(&raw)?;
         Ok(Self {
             integrations: (&raw).try_into()?,
-            control: crate::control::control(&raw)?,
-            enrolment: crate::enrolment::enrolment(&raw)?,
-            metrics: metrics(raw.metrics.as_ref(), cluster.is_some())?,
-            policy: policy(raw.policy, cluster.is_some(), is_policy_needed)?,
-            tls: tls(raw.tls.unwrap_or_default(), is_tls_needed)?,
+            control: crate::control::validate_control(&raw)?,
+            enrolment: crate::enrolment::validate_enrolment(&raw)?,
+            metrics: validate_metrics(raw.metrics.as_ref(), cluster.is_some())?,
+            policy: validate_policy(raw.policy, cluster.is_some(), is_policy_needed)?,
+            tls: validate_tls(raw.tls.unwrap_or_default(), is_tls_needed)?,
             cluster,
             data_dir: raw.data_dir,
             workers: (raw.workers > 0).then_some(raw.workers),
@@ -52,7 +52,7 @@ impl TryFrom<RawConfig> for Config {
             user: raw.user,
             durability: raw.durability,
             partition_policy: raw.partition_policy,
-            authentication: sources(&raw.authentication, &listeners)?,
+            authentication: validate_providers(&raw.authentication, &listeners)?,
             listeners,
             mqtt: raw.mqtt,
             sessions: raw.sessions,
@@ -71,7 +71,7 @@ impl TryFrom<RawConfig> for Config {
     }
 }
 
-pub(crate) fn range<N: Into<u64>>(
+pub(crate) fn check_range<N: Into<u64>>(
     path: impl Into<KeyPath>,
     value: N,
     min: N,
@@ -85,7 +85,7 @@ pub(crate) fn range<N: Into<u64>>(
 }
 
 /// Rejects a string unless the condition is true.
-pub(crate) fn well_formed(
+pub(crate) fn check_format(
     holds: bool,
     path: impl Into<KeyPath>,
     value: &str,
@@ -98,13 +98,13 @@ pub(crate) fn well_formed(
 }
 
 /// Rejects a name that is not a DNS label.
-pub(crate) fn label(path: &'static str, name: &str) -> Result<(), ConfigError> {
+pub(crate) fn check_dns_label(path: &'static str, name: &str) -> Result<(), ConfigError> {
     let advice = "use 1 to 63 lower-case letters, digits and \"-\" between them";
-    well_formed(is_label(name), path, name, advice)
+    check_format(is_dns_label(name), path, name, advice)
 }
 
 /// Rejects a path that is set but empty.
-pub(crate) fn named(
+pub(crate) fn check_path(
     path: impl Into<KeyPath>,
     file: Option<&PathBuf>,
     expected: &'static str,
@@ -116,7 +116,7 @@ pub(crate) fn named(
 }
 
 /// Rejects a byte limit below the maximum packet size.
-pub(crate) fn holds_packet(path: &'static str, bytes: u64, mqtt: &Mqtt) -> Result<(), ConfigError> {
+pub(crate) fn check_size(path: &'static str, bytes: u64, mqtt: &Mqtt) -> Result<(), ConfigError> {
     let packet = mqtt.packet_bytes_max;
     if mqtt.is_strict() && bytes < u64::from(packet) {
         return Err(ConfigError::BelowPacket { path: path.into(), bytes, packet });
@@ -125,7 +125,7 @@ pub(crate) fn holds_packet(path: &'static str, bytes: u64, mqtt: &Mqtt) -> Resul
 }
 
 /// Rejects two sockets on one port, unless they have distinct, non-wildcard addresses.
-fn distinct_addresses(raw: &RawConfig, listeners: &[Listener]) -> Result<(), ConfigError> {
+fn check_distinct_addresses(raw: &RawConfig, listeners: &[Listener]) -> Result<(), ConfigError> {
     let mut taken: Vec<(String, SocketAddr)> = Vec::new();
     let peers = raw.peers.iter().map(|peers| ("peers.listen".to_owned(), peers.listen));
     let rest = peers

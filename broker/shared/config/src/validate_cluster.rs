@@ -4,20 +4,20 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use crate::name::is_cluster_id;
-use crate::validate::{label, named, range, well_formed};
-use crate::validate_discovery::discovery;
+use crate::validate::{check_dns_label, check_format, check_path, check_range};
+use crate::validate_discovery::validate_discovery;
 use crate::{
     Cluster, ClusterTlsPaths, ConfigError, PeerTlsPaths, Peers, PolicyPaths, RawConfig, RawMetrics,
     RawTls, TlsPaths,
 };
 
 /// Validates the cluster settings; `None` for a stand-alone broker.
-pub(crate) fn cluster(raw: &RawConfig) -> Result<Option<Cluster>, ConfigError> {
+pub(crate) fn validate_cluster(raw: &RawConfig) -> Result<Option<Cluster>, ConfigError> {
     let default = RawTls::default();
     let tls = raw.tls.as_ref().unwrap_or(&default);
     let (cluster, peers, admin) = match (&raw.cluster, &raw.peers, &raw.admin) {
         (Some(cluster), Some(peers), Some(admin)) => (cluster, peers, admin),
-        (None, None, None) => return alone(tls).map(|()| None),
+        (None, None, None) => return check_standalone_tls(tls).map(|()| None),
         (cluster, peers, admin) => {
             let sections = [
                 ("cluster", cluster.is_some()),
@@ -30,32 +30,35 @@ pub(crate) fn cluster(raw: &RawConfig) -> Result<Option<Cluster>, ConfigError> {
             return Err(ConfigError::HalfACluster { given, missing });
         }
     };
-    label("cluster.name", &cluster.name)?;
+    check_dns_label("cluster.name", &cluster.name)?;
     let advice = "use 1 to 63 letters and digits";
-    well_formed(is_cluster_id(&cluster.id), "cluster.id", &cluster.id, advice)?;
+    check_format(is_cluster_id(&cluster.id), "cluster.id", &cluster.id, advice)?;
     if let Some(level) = cluster.feature_level_max {
-        range("cluster.feature_level_max", level, 1, u16::MAX)?;
+        check_range("cluster.feature_level_max", level, 1, u16::MAX)?;
     }
     Ok(Some(Cluster {
         name: cluster.name.clone(),
         id: cluster.id.clone(),
         feature_level_max: cluster.feature_level_max,
-        peers: Peers { listen: peers.listen, discovery: discovery(peers.clone(), &cluster.name)? },
+        peers: Peers {
+            listen: peers.listen,
+            discovery: validate_discovery(peers.clone(), &cluster.name)?,
+        },
         admin_listen: admin.listen,
         metrics_need_viewer: admin.metrics_need_viewer,
         tls: ClusterTlsPaths {
-            admin_ca: pem("tls.admin_ca", tls.admin_ca.clone())?,
+            admin_ca: require_pem("tls.admin_ca", tls.admin_ca.clone())?,
             peer: PeerTlsPaths {
-                certificate: pem("tls.peer_certificate", tls.peer_certificate.clone())?,
-                key: pem("tls.peer_key", tls.peer_key.clone())?,
-                ca: pem("tls.peer_ca", tls.peer_ca.clone())?,
+                certificate: require_pem("tls.peer_certificate", tls.peer_certificate.clone())?,
+                key: require_pem("tls.peer_key", tls.peer_key.clone())?,
+                ca: require_pem("tls.peer_ca", tls.peer_ca.clone())?,
             },
         },
     }))
 }
 
 /// Rejects cluster-only TLS files on a stand-alone broker.
-fn alone(tls: &RawTls) -> Result<(), ConfigError> {
+fn check_standalone_tls(tls: &RawTls) -> Result<(), ConfigError> {
     let only_clustered = [
         ("tls.peer_certificate", &tls.peer_certificate),
         ("tls.peer_key", &tls.peer_key),
@@ -68,13 +71,13 @@ fn alone(tls: &RawTls) -> Result<(), ConfigError> {
     }
 }
 
-fn pem(key: &'static str, file: Option<PathBuf>) -> Result<PathBuf, ConfigError> {
+fn require_pem(key: &'static str, file: Option<PathBuf>) -> Result<PathBuf, ConfigError> {
     let file = file.unwrap_or_default();
-    named(key, Some(&file), "a PEM file").map(|()| file)
+    check_path(key, Some(&file), "a PEM file").map(|()| file)
 }
 
 /// Returns the listeners' TLS files; `None` if none are set or needed.
-pub(crate) fn tls(raw: RawTls, is_needed: bool) -> Result<Option<TlsPaths>, ConfigError> {
+pub(crate) fn validate_tls(raw: RawTls, is_needed: bool) -> Result<Option<TlsPaths>, ConfigError> {
     let is_named = raw.server_certificate.is_some() || raw.server_key.is_some();
     if !is_needed && !is_named && raw.named_certificates.is_empty() {
         return Ok(None);
@@ -92,11 +95,11 @@ pub(crate) fn tls(raw: RawTls, is_needed: bool) -> Result<Option<TlsPaths>, Conf
         client_dates_ignored: raw.client_dates_ignored,
         named_certificates: raw.named_certificates,
     };
-    files.checked("tls".into()).map(Some)
+    files.validated("tls".into()).map(Some)
 }
 
 /// Validates a stand-alone broker's metrics address.
-pub(crate) fn metrics(
+pub(crate) fn validate_metrics(
     raw: Option<&RawMetrics>,
     is_clustered: bool,
 ) -> Result<Option<SocketAddr>, ConfigError> {
@@ -110,7 +113,7 @@ pub(crate) fn metrics(
 }
 
 /// Validates the policy files, which only a stand-alone broker has.
-pub(crate) fn policy(
+pub(crate) fn validate_policy(
     raw: Option<PolicyPaths>,
     is_clustered: bool,
     is_needed: bool,

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::validate::{label, range, well_formed};
+use crate::validate::{check_dns_label, check_format, check_range};
 use crate::{
     ConfigError, Discovery, EtcdPeers, KubernetesPeers, RawDiscovery, RawDnsPeers, RawEtcdPeers,
     RawKubernetesPeers, RawPeers, Server, SrvPeers, StaticPeer,
@@ -38,42 +38,42 @@ pub enum DiscoveryError {
 }
 
 /// Validates the table. `cluster` is the cluster name.
-pub(crate) fn discovery(peers: RawPeers, cluster: &str) -> Result<Discovery, ConfigError> {
+pub(crate) fn validate_discovery(peers: RawPeers, cluster: &str) -> Result<Discovery, ConfigError> {
     match peers.discovery {
-        RawDiscovery::Dns(raw) => dns(raw),
-        RawDiscovery::Srv(peers) => srv(peers),
-        RawDiscovery::Static(raw) => fixed(raw),
-        RawDiscovery::Kubernetes(raw) => kubernetes(raw),
+        RawDiscovery::Dns(raw) => validate_dns(raw),
+        RawDiscovery::Srv(peers) => validate_srv(peers),
+        RawDiscovery::Static(raw) => validate_static(raw),
+        RawDiscovery::Kubernetes(raw) => validate_kubernetes(raw),
         RawDiscovery::Etcd(raw) => {
             let listens_anywhere = peers.listen.ip().is_unspecified();
-            etcd(raw, cluster, (!listens_anywhere).then(|| peers.listen.to_string()))
+            validate_etcd(raw, cluster, (!listens_anywhere).then(|| peers.listen.to_string()))
         }
     }
 }
 
-fn dns(raw: RawDnsPeers) -> Result<Discovery, ConfigError> {
+fn validate_dns(raw: RawDnsPeers) -> Result<Discovery, ConfigError> {
     if raw.host.is_empty() {
         let path = "peers.discovery.dns.host".into();
         return Err(ConfigError::Empty { path, expected: "a DNS name" });
     }
-    range("peers.discovery.dns.port", raw.port, 1, u16::MAX)?;
+    check_range("peers.discovery.dns.port", raw.port, 1, u16::MAX)?;
     Ok(Discovery::Dns { host: raw.host, port: raw.port })
 }
 
-fn srv(peers: SrvPeers) -> Result<Discovery, ConfigError> {
+fn validate_srv(peers: SrvPeers) -> Result<Discovery, ConfigError> {
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())
             && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
     };
     let is_name = peers.name.strip_suffix('.').unwrap_or(&peers.name).split('.').all(is_label);
     let advice = "must be a DNS name without a port, such as _peers._tcp.fleet.example";
-    well_formed(is_name, "peers.discovery.srv.name", &peers.name, advice)?;
+    check_format(is_name, "peers.discovery.srv.name", &peers.name, advice)?;
     Ok(Discovery::Srv(peers))
 }
 
-fn fixed(peers: Vec<StaticPeer>) -> Result<Discovery, ConfigError> {
+fn validate_static(peers: Vec<StaticPeer>) -> Result<Discovery, ConfigError> {
     for (at, StaticPeer { name, address }) in peers.iter().cloned().enumerate() {
-        label("peers.discovery.static.name", &name)?;
+        check_dns_label("peers.discovery.static.name", &name)?;
         if peers[..at].iter().any(|peer| peer.name == name) {
             return Err(ConfigError::DuplicatePeer { name });
         }
@@ -84,13 +84,13 @@ fn fixed(peers: Vec<StaticPeer>) -> Result<Discovery, ConfigError> {
     Ok(Discovery::Static(peers))
 }
 
-fn kubernetes(raw: RawKubernetesPeers) -> Result<Discovery, ConfigError> {
-    label("peers.discovery.kubernetes.service", &raw.service)?;
+fn validate_kubernetes(raw: RawKubernetesPeers) -> Result<Discovery, ConfigError> {
+    check_dns_label("peers.discovery.kubernetes.service", &raw.service)?;
     raw.namespace
         .iter()
-        .try_for_each(|name| label("peers.discovery.kubernetes.namespace", name))?;
-    range("peers.discovery.kubernetes.port", raw.port, 1, u16::MAX)?;
-    let server = raw.server.map(|url| server("peers.discovery.kubernetes.server", &url));
+        .try_for_each(|name| check_dns_label("peers.discovery.kubernetes.namespace", name))?;
+    check_range("peers.discovery.kubernetes.port", raw.port, 1, u16::MAX)?;
+    let server = raw.server.map(|url| parse_server("peers.discovery.kubernetes.server", &url));
     Ok(Discovery::Kubernetes(KubernetesPeers {
         service: raw.service,
         port: raw.port,
@@ -102,7 +102,7 @@ fn kubernetes(raw: RawKubernetesPeers) -> Result<Discovery, ConfigError> {
 }
 
 /// `listen` is the peer listen address, if it can be advertised.
-fn etcd(
+fn validate_etcd(
     raw: RawEtcdPeers,
     cluster: &str,
     listen: Option<String>,
@@ -112,7 +112,7 @@ fn etcd(
         let expected = "at least one etcd endpoint URL";
         return Err(ConfigError::Empty { path: ENDPOINTS.into(), expected });
     }
-    let endpoints = raw.endpoints.iter().map(|url| server(ENDPOINTS, url));
+    let endpoints = raw.endpoints.iter().map(|url| parse_server(ENDPOINTS, url));
     let endpoints: Vec<Server> = endpoints.collect::<Result<_, _>>()?;
     let (is_tls, plain) = (
         endpoints.iter().any(|endpoint| endpoint.is_tls),
@@ -125,16 +125,16 @@ fn etcd(
         let endpoint = endpoint.clone();
         return Err(DiscoveryError::PasswordInPlaintext { endpoint }.into());
     }
-    range("peers.discovery.etcd.lease_seconds", raw.lease_seconds, 5, 3_600)?;
+    check_range("peers.discovery.etcd.lease_seconds", raw.lease_seconds, 5, 3_600)?;
     let prefix = raw.prefix.unwrap_or_else(|| format!("/dunlin/{cluster}/brokers/"));
     let is_prefix = prefix.starts_with('/') && prefix.len() <= 256;
     let advice = "must start with \"/\" and be at most 256 bytes";
-    well_formed(is_prefix, "peers.discovery.etcd.prefix", &prefix, advice)?;
+    check_format(is_prefix, "peers.discovery.etcd.prefix", &prefix, advice)?;
     let advertise =
         raw.advertise.or(listen.filter(|own| is_host_and_port(own))).unwrap_or_default();
     let advice = "specify the HOST:PORT at which peers reach this broker; \"{name}\" expands to \
         its name";
-    well_formed(
+    check_format(
         is_host_and_port(&advertise),
         "peers.discovery.etcd.advertise",
         &advertise,
@@ -146,12 +146,15 @@ fn etcd(
         advertise,
         lease_seconds: raw.lease_seconds,
         ca_file: raw.ca_file,
-        identity: pair(("certificate_file", raw.certificate_file), ("key_file", raw.key_file))?,
-        login: pair(("username", raw.username), ("password_file", raw.password_file))?,
+        identity: both_or_neither(
+            ("certificate_file", raw.certificate_file),
+            ("key_file", raw.key_file),
+        )?,
+        login: both_or_neither(("username", raw.username), ("password_file", raw.password_file))?,
     }))
 }
 
-fn pair<A>(
+fn both_or_neither<A>(
     (one_key, one): (&'static str, Option<A>),
     (other_key, other): (&'static str, Option<PathBuf>),
 ) -> Result<Option<(A, PathBuf)>, ConfigError> {
@@ -168,7 +171,7 @@ fn pair<A>(
 }
 
 /// Parses an `http` or `https` URL with a host and port, and no path.
-fn server(key: &'static str, url: &str) -> Result<Server, ConfigError> {
+fn parse_server(key: &'static str, url: &str) -> Result<Server, ConfigError> {
     let advice = "must be \"https://HOST:PORT\", or \"http://HOST:PORT\" without TLS";
     let failed = || ConfigError::Malformed { path: key.into(), value: url.to_owned(), advice };
     let (is_tls, rest) = match (url.strip_prefix("https://"), url.strip_prefix("http://")) {

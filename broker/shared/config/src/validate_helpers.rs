@@ -82,21 +82,21 @@ impl KeyError {
 
     /// Adds the kind and name of the enclosing entry.
     #[must_use]
-    pub fn of(self, kind: &'static str, name: &str) -> EntryError {
-        EntryError { kind, name: name.to_owned(), mistake: self }
+    pub fn for_entry(self, kind: &'static str, name: &str) -> EntryError {
+        EntryError { kind, name: name.to_owned(), error: self }
     }
 }
 
 /// A validation error in an identity provider, rule, sink or bridge.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{kind} {name:?}, {mistake}")]
+#[error("{kind} {name:?}, {error}")]
 pub struct EntryError {
     /// The entry's TOML array: `authentication`, `rule`, `sink` or `bridge`.
     pub kind: &'static str,
     /// The entry's name.
     pub name: String,
     /// The error, with a path relative to the entry.
-    pub mistake: KeyError,
+    pub error: KeyError,
 }
 
 pub(crate) type Checked = Result<(), KeyError>;
@@ -106,7 +106,7 @@ pub(crate) type Checked = Result<(), KeyError>;
 pub(crate) struct Table(pub(crate) KeyPath);
 
 impl Table {
-    pub(crate) fn inner(&self, key: &'static str) -> Self {
+    pub(crate) fn subtable(&self, key: &'static str) -> Self {
         Self(self.0.join(key))
     }
 
@@ -114,15 +114,20 @@ impl Table {
         Self(self.0.join(list).join(Step::Index(index)))
     }
 
-    pub(crate) fn need(&self, holds: bool, key: &'static str, advice: &str) -> Checked {
-        self.unless(holds, key, KeyErrorCause::Value(advice.to_owned()))
+    pub(crate) fn require(&self, holds: bool, key: &'static str, advice: &str) -> Checked {
+        self.require_or(holds, key, KeyErrorCause::Value(advice.to_owned()))
     }
 
-    pub(crate) fn unless(&self, holds: bool, key: &'static str, cause: KeyErrorCause) -> Checked {
+    pub(crate) fn require_or(
+        &self,
+        holds: bool,
+        key: &'static str,
+        cause: KeyErrorCause,
+    ) -> Checked {
         if holds { Ok(()) } else { Err(KeyError { path: self.0.join(key), cause }) }
     }
 
-    pub(crate) fn range(
+    pub(crate) fn check_range(
         &self,
         key: &'static str,
         value: Option<impl Into<u64>>,
@@ -130,72 +135,82 @@ impl Table {
         max: u32,
     ) -> Checked {
         let holds = value.is_none_or(|value| (u64::from(min)..=max.into()).contains(&value.into()));
-        self.need(holds, key, &format!("use a number from {min} to {max}"))
+        self.require(holds, key, &format!("use a number from {min} to {max}"))
     }
 
     /// Validates up to 64 topic filters. `why` is appended to the error for a reserved topic.
-    pub(crate) fn filters(&self, key: &'static str, filters: &[String], why: &str) -> Checked {
+    pub(crate) fn check_filters(
+        &self,
+        key: &'static str,
+        filters: &[String],
+        why: &str,
+    ) -> Checked {
         let advice = format!("specify at most {FILTERS_MAX} topic filters; use wildcards");
-        self.need(filters.len() <= FILTERS_MAX, key, &advice)?;
+        self.require(filters.len() <= FILTERS_MAX, key, &advice)?;
         for (number, filter) in (1..).zip(filters) {
             let advice = format!(
                 "entry {number} must be a topic filter of 1 to 1024 bytes, with + and # only as \
                  whole levels and # only at the end"
             );
-            self.need(wildcards(filter).is_some(), key, &advice)?;
+            self.require(wildcards(filter).is_some(), key, &advice)?;
             let root = filter.split('/').next().unwrap_or_default();
             let advice = format!("use a filter without {root}: {why}");
-            self.need(!RESERVED_ROOTS.contains(&root), key, &advice)?;
+            self.require(!RESERVED_ROOTS.contains(&root), key, &advice)?;
         }
         Ok(())
     }
 
-    pub(crate) fn url(&self, key: &'static str, url: Option<&str>, tls: &RemoteTls) -> Checked {
-        self.unless(url.is_none_or(|url| tls.allows_url(url)), key, KeyErrorCause::UnsafeUrl)
+    pub(crate) fn check_url(
+        &self,
+        key: &'static str,
+        url: Option<&str>,
+        tls: &RemoteTls,
+    ) -> Checked {
+        self.require_or(url.is_none_or(|url| tls.allows_url(url)), key, KeyErrorCause::UnsafeUrl)
     }
 
-    pub(crate) fn tls(&self, tls: &RemoteTls) -> Checked {
+    pub(crate) fn check_tls(&self, tls: &RemoteTls) -> Checked {
         let is_pair = tls.certificate_file.is_some() == tls.key_file.is_some();
-        self.need(is_pair, "tls", "set both certificate_file and key_file, or neither")
+        self.require(is_pair, "tls", "set both certificate_file and key_file, or neither")
     }
 
-    pub(crate) fn header_names<'n>(&self, mut names: impl Iterator<Item = &'n String>) -> Checked {
+    pub(crate) fn check_headers<'n>(&self, mut names: impl Iterator<Item = &'n String>) -> Checked {
         let is_name = |name: &String| {
             !name.is_empty()
                 && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b))
         };
-        self.need(names.all(is_name), "headers", "use letters, digits and \"-\" in names")
+        self.require(names.all(is_name), "headers", "use letters, digits and \"-\" in names")
     }
 
-    pub(crate) fn redis_servers(&self, redis: &RedisSink) -> Checked {
+    pub(crate) fn check_redis_servers(&self, redis: &RedisSink) -> Checked {
         let count_max = if redis.cluster || redis.sentinel.is_some() { ADDRESSES_MAX } else { 1 };
         let holds = (1..=count_max).contains(&redis.addresses().count())
             && redis.addresses().all(|address| host_and_port(address, 1).is_some());
         let advice =
             format!("must be host or host:port; cluster and sentinel accept up to {ADDRESSES_MAX}");
-        self.need(holds, "address", &advice)?;
+        self.require(holds, "address", &advice)?;
         let advice = "specify the user's password";
-        self.need(redis.username.is_none() || redis.password.is_some(), "password", advice)?;
-        self.need(!redis.cluster || redis.database == 0, "database", "use 0 with a cluster")?;
+        self.require(redis.username.is_none() || redis.password.is_some(), "password", advice)?;
+        self.require(!redis.cluster || redis.database == 0, "database", "use 0 with a cluster")?;
         if let Some(sentinel) = &redis.sentinel {
-            self.need(!redis.cluster, "sentinel", "set either cluster or sentinel")?;
+            self.require(!redis.cluster, "sentinel", "set either cluster or sentinel")?;
             let is_whole = sentinel.username.is_none() || sentinel.password.is_some();
-            self.need(is_whole, "sentinel.password", advice)?;
+            self.require(is_whole, "sentinel.password", advice)?;
             let advice = "specify the name under which the Sentinels monitor the primary";
-            self.need(!sentinel.primary.is_empty(), "sentinel.primary", advice)?;
+            self.require(!sentinel.primary.is_empty(), "sentinel.primary", advice)?;
         }
-        self.tls(&redis.tls)
+        self.check_tls(&redis.tls)
     }
 
-    pub(crate) fn database(
+    pub(crate) fn check_database(
         &self,
         address: &str,
         database: &str,
         username: Option<&Secret>,
     ) -> Checked {
         let is_address = address.starts_with('/') || host_and_port(address, 1).is_some();
-        self.need(is_address, "address", "must be host, host:port or a socket path")?;
-        self.need(!database.is_empty(), "database", "specify the database")?;
-        self.need(username.is_some(), "username", "specify the database username")
+        self.require(is_address, "address", "must be host, host:port or a socket path")?;
+        self.require(!database.is_empty(), "database", "specify the database")?;
+        self.require(username.is_some(), "username", "specify the database username")
     }
 }

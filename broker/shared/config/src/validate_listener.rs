@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::validate::{label, named, range};
+use crate::validate::{check_dns_label, check_path, check_range};
 use crate::{
     Authentication, Bind, CertificateUsername, ClientCertificates, ConfigError, KeyPath, Listener,
     ListenerError, ListenerPolicy, Protocol, RawConfig, RawListener, Step,
@@ -12,7 +12,7 @@ use crate::{
 /// Maximum listeners per broker.
 pub(crate) const LISTENERS_MAX: usize = 16;
 
-pub(crate) fn listeners(raw: &RawConfig) -> Result<Vec<Listener>, ConfigError> {
+pub(crate) fn validate_listeners(raw: &RawConfig) -> Result<Vec<Listener>, ConfigError> {
     if raw.listeners.is_empty() {
         return Err(ConfigError::NoListener);
     }
@@ -22,7 +22,7 @@ pub(crate) fn listeners(raw: &RawConfig) -> Result<Vec<Listener>, ConfigError> {
     }
     let mut listeners: Vec<Listener> = Vec::with_capacity(raw.listeners.len());
     for entry in &raw.listeners {
-        let mut listener = listener(entry, raw)?;
+        let mut listener = validate_listener(entry, raw)?;
         if let Some(own) = &mut listener.policy {
             let policies = listeners.iter().filter_map(|other| other.policy.as_ref());
             if let Some(same) = policies.into_iter().find(|other| other.paths == own.paths) {
@@ -37,24 +37,24 @@ pub(crate) fn listeners(raw: &RawConfig) -> Result<Vec<Listener>, ConfigError> {
     Ok(listeners)
 }
 
-fn listener(raw: &RawListener, config: &RawConfig) -> Result<Listener, ConfigError> {
+fn validate_listener(raw: &RawListener, config: &RawConfig) -> Result<Listener, ConfigError> {
     let (name, is_alone) = (&raw.name, config.cluster.is_none());
-    label("listeners.name", name)?;
+    check_dns_label("listeners.name", name)?;
     let at = KeyPath::from("listeners").join(Step::Entry(name.clone()));
-    let fault = |fault: ListenerError| fault.of(name);
-    transport(raw).map_err(fault)?;
+    let fault = |fault: ListenerError| fault.for_listener(name);
+    check_plaintext(raw).map_err(fault)?;
     let client_certificates = client_certificates(raw, config).map_err(fault)?;
-    let authentication = authentication(raw, is_alone).map_err(fault)?;
-    named(at.join("unix_socket"), raw.unix_socket.as_ref(), "a path")?;
-    named(at.join("http_dir"), raw.http_dir.as_ref(), "a directory")?;
-    let bind = bind(raw).map_err(fault)?;
-    own_keys(raw, is_alone).map_err(fault)?;
-    let tls = raw.tls.clone().map(|tls| tls.checked(at.join("tls"))).transpose()?;
+    let authentication = validate_auth_methods(raw, is_alone).map_err(fault)?;
+    check_path(at.join("unix_socket"), raw.unix_socket.as_ref(), "a path")?;
+    check_path(at.join("http_dir"), raw.http_dir.as_ref(), "a directory")?;
+    let bind = validate_bind(raw).map_err(fault)?;
+    check_specific_keys(raw, is_alone).map_err(fault)?;
+    let tls = raw.tls.clone().map(|tls| tls.validated(at.join("tls"))).transpose()?;
     raw.policy.iter().try_for_each(|policy| policy.validate(at.join("policy")))?;
     raw.mqtt.validate(name, &at)?;
     raw.limits.validate(&at)?;
     if let Some(bytes) = raw.tls_record_bytes_max {
-        range(at.join("tls_record_bytes_max"), bytes, 512, 16_384)?;
+        check_range(at.join("tls_record_bytes_max"), bytes, 512, 16_384)?;
     }
     let listener = Listener {
         name: name.clone(),
@@ -81,12 +81,15 @@ fn listener(raw: &RawListener, config: &RawConfig) -> Result<Listener, ConfigErr
         mqtt: raw.mqtt.clone(),
         limits: raw.limits,
     };
-    let advice = listener.proxy().advice(raw.protocol.is_websocket() || raw.http_publish);
+    let advice = listener.proxy().validation_error(raw.protocol.is_websocket() || raw.http_publish);
     advice.map_or(Ok(listener), |advice| Err(fault(ListenerError::Proxy { advice })))
 }
 
 /// Returns the authentication methods, without duplicates.
-fn authentication(raw: &RawListener, is_alone: bool) -> Result<Vec<Authentication>, ListenerError> {
+fn validate_auth_methods(
+    raw: &RawListener,
+    is_alone: bool,
+) -> Result<Vec<Authentication>, ListenerError> {
     let mut authentication = Vec::new();
     for way in &raw.authentication {
         if !authentication.contains(way) {
@@ -112,7 +115,7 @@ fn authentication(raw: &RawListener, is_alone: bool) -> Result<Vec<Authenticatio
     }
     let advice = raw.certificate_identity.as_ref().and_then(|identity| {
         match raw.protocol.is_tls() && authentication.contains(&Authentication::X509) {
-            true => identity.advice(raw.certificate_username),
+            true => identity.validation_error(raw.certificate_username),
             false => Some("use a protocol with TLS and authentication \"x509\", or remove it"),
         }
     });
@@ -120,7 +123,7 @@ fn authentication(raw: &RawListener, is_alone: bool) -> Result<Vec<Authenticatio
 }
 
 /// Validates keys that apply only to some listeners.
-fn own_keys(raw: &RawListener, is_alone: bool) -> Result<(), ListenerError> {
+fn check_specific_keys(raw: &RawListener, is_alone: bool) -> Result<(), ListenerError> {
     let protocol = raw.protocol.as_str();
     if !raw.websocket_origins.is_empty() && !raw.protocol.is_websocket() {
         return Err(ListenerError::OriginsWithoutWebSocket { protocol });
@@ -164,7 +167,7 @@ pub fn is_origin(value: &str) -> bool {
 }
 
 /// An address and a port, or a Unix socket.
-fn bind(raw: &RawListener) -> Result<Bind, ListenerError> {
+fn validate_bind(raw: &RawListener) -> Result<Bind, ListenerError> {
     match (raw.port, &raw.unix_socket) {
         (Some(port), None) => Ok(Bind::Tcp(SocketAddr::new(raw.address, port))),
         (None, Some(_)) if raw.proxy_protocol => Err(ListenerError::ProxyOnUnixSocket),
@@ -175,7 +178,7 @@ fn bind(raw: &RawListener) -> Result<Bind, ListenerError> {
 }
 
 /// Requires `acknowledge_plaintext` for unencrypted network listeners.
-fn transport(raw: &RawListener) -> Result<(), ListenerError> {
+fn check_plaintext(raw: &RawListener) -> Result<(), ListenerError> {
     let protocol = raw.protocol.as_str();
     let crosses_network = raw.unix_socket.is_none();
     let secure = match raw.protocol {

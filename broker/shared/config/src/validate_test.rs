@@ -189,7 +189,7 @@ fn certificates_need_tls_and_an_anchor() {
 #[test]
 fn a_per_listener_policy_is_refused_in_a_cluster() {
     let error = refused(|raw| raw.listeners[0].policy = Some(Default::default()));
-    assert_eq!(error, ListenerError::PolicyInCluster.of("tls"));
+    assert_eq!(error, ListenerError::PolicyInCluster.for_listener("tls"));
 }
 
 #[test]

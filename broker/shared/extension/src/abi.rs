@@ -31,14 +31,14 @@ macro_rules! numbered {
 
             /// Looks up a variant by name.
             #[must_use]
-            pub fn named(name: &str) -> Option<Self> {
+            pub fn from_name(name: &str) -> Option<Self> {
                 Self::ALL.iter().copied().find(|one| one.name() == name)
             }
 
             /// Looks up a variant by number.
             #[must_use]
             #[inline]
-            pub fn numbered(number: i64) -> Option<Self> {
+            pub fn from_number(number: i64) -> Option<Self> {
                 Self::ALL.get(usize::try_from(number).ok()?).copied()
             }
         }
@@ -243,7 +243,7 @@ impl Import {
     ///
     /// # Errors
     /// The import is unknown, or has the wrong signature.
-    pub fn find(module: &str, name: &str, signature: &str) -> Result<Self, String> {
+    pub fn resolve(module: &str, name: &str, signature: &str) -> Result<Self, String> {
         let shown = crate::one_line(format!("{module}.{name}").as_bytes(), 100);
         match IMPORTS.iter().find(|known| (known.1, known.2) == (module, name)) {
             Some(&(import, .., known)) if known == signature => Ok(import),
@@ -286,7 +286,9 @@ impl Hooks {
     ///
     /// # Errors
     /// The ABI version is missing or unsupported, or there is no hook or an unknown one.
-    pub fn exported<'a>(exports: impl Iterator<Item = &'a str> + Clone) -> Result<Self, String> {
+    pub fn from_exports<'a>(
+        exports: impl Iterator<Item = &'a str> + Clone,
+    ) -> Result<Self, String> {
         let shown = |name: &str| crate::one_line(name.as_bytes(), 100);
         if !exports.clone().any(|name| name == VERSION_EXPORT) {
             return Err(match exports.clone().find_map(|name| name.strip_prefix("dunlin_abi_")) {
@@ -307,7 +309,7 @@ impl Hooks {
             let unknown = || {
                 format!("the export {PREFIX}{} is not a hook: the hooks are {}", shown(name), all())
             };
-            Hook::named(name).ok_or_else(unknown)
+            Hook::from_name(name).ok_or_else(unknown)
         });
         match hooks.collect::<Result<Self, _>>()? {
             Self(0) => Err(format!("the module exports no hook: export at least one of {}", all())),

@@ -35,7 +35,7 @@ struct Circuit {
 
 /// A hash of the client, address or topic to which a failure is attributed. For `publish`, the
 /// upper half identifies the client, and the lower half the topic.
-pub(crate) fn cause(event: &Event) -> u64 {
+pub(crate) fn cause_hash(event: &Event) -> u64 {
     let (mut hasher, topic) = (DefaultHasher::new(), event.get(Field::Topic));
     let client = (event.get(Field::ClientId), event.get(Field::Username));
     match (event.hook(), event.address) {
@@ -85,7 +85,12 @@ impl CircuitBreaker {
     }
 
     /// Records a failure and returns any new pause. In-flight calls do not extend a pause.
-    pub(crate) fn fail(&mut self, now: u64, cause: u64, may_pause: bool) -> Option<Duration> {
+    pub(crate) fn record_failure(
+        &mut self,
+        now: u64,
+        cause: u64,
+        may_pause: bool,
+    ) -> Option<Duration> {
         if self.by_cause.len() >= CAUSES_MAX && !self.by_cause.contains_key(&cause) {
             self.by_cause.pop_first();
         }
@@ -100,7 +105,7 @@ impl CircuitBreaker {
         })
     }
 
-    pub(crate) fn succeed(&mut self, cause: u64) {
+    pub(crate) fn record_success(&mut self, cause: u64) {
         self.consecutive = 0;
         self.by_cause.remove(&cause);
     }
@@ -122,11 +127,11 @@ mod tests {
     fn five_failures_pause_a_cause_and_each_failed_probe_doubles_the_pause() {
         let mut breaker = CircuitBreaker::default();
         assert_eq!(
-            [(); 6].map(|()| breaker.fail(0, 7, true)),
+            [(); 6].map(|()| breaker.record_failure(0, 7, true)),
             [None, None, None, None, Some(PAUSE_FIRST), None]
         );
         assert_eq!([999, 1_000, 1_000].map(|now| breaker.admit(now, 7)), [false, true, false]);
-        assert_eq!(breaker.fail(1_500, 7, true), Some(PAUSE_FIRST * 2));
+        assert_eq!(breaker.record_failure(1_500, 7, true), Some(PAUSE_FIRST * 2));
         breaker.expire(3_499);
         assert!(!breaker.admit(3_499, 7) && breaker.is_down());
         breaker.expire(61_501);
@@ -136,7 +141,7 @@ mod tests {
     #[test]
     fn any_number_of_failing_clients_pause_no_other() {
         let mut breaker = CircuitBreaker::default();
-        (0..100_000).for_each(|call| _ = breaker.fail(0, 1 + call / 5, true));
+        (0..100_000).for_each(|call| _ = breaker.record_failure(0, 1 + call / 5, true));
         assert_eq!((breaker.admit(1, 0), breaker.admit(1, 20_000)), (true, false));
         assert_eq!(breaker.by_cause.len(), CAUSES_MAX);
     }
@@ -157,7 +162,7 @@ mod tests {
             (Hook::Publish, [true, true]),
         ] {
             let journal = crate::SharedState::default();
-            (0..5).for_each(|_| _ = journal.fail(0, &event(hook, "a", 1), "no", true));
+            (0..5).for_each(|_| _ = journal.record_failure(0, &event(hook, "a", 1), "no", true));
             assert!(
                 journal.admit(1, &event(Hook::Connect, "a", 1))
                     && !journal.admit(1, &event(hook, "a", 1))

@@ -27,7 +27,7 @@ pub struct StubEnv {
 impl StubEnv {
     /// Creates an environment whose clock starts at `now_ms`, in Unix milliseconds.
     #[must_use]
-    pub fn at(now_ms: u64) -> Self {
+    pub fn starting_at(now_ms: u64) -> Self {
         Self { now_ns: AtomicU64::new(now_ms * 1_000_000), ..Self::default() }
     }
 }
@@ -69,13 +69,13 @@ pub fn run_dry(
     secrets: BTreeMap<String, Vec<u8>>,
     now_ms: u64,
 ) -> Result<(), String> {
-    let setup = Setup::isolated(spec.clone(), secrets, Arc::new(StubEnv::at(now_ms)));
+    let setup = Setup::isolated(spec.clone(), secrets, Arc::new(StubEnv::starting_at(now_ms)));
     let (mut guest, mut start) = (Guest::new(program, Arc::new(setup))?, Event::new(Hook::Start));
     loop {
         match guest.advance(&mut start, u64::MAX) {
             Step::Needs(_) => {}
             Step::Ended(ending) if spec.allow.retained.is_empty() => {
-                return ending.answer.map(drop).map_err(|why| match why.is_redacted() {
+                return ending.result.map(drop).map_err(|why| match why.is_redacted() {
                     true => format!("{why}; the command `extension test` shows the full text"),
                     false => why.to_string(),
                 });
@@ -91,16 +91,16 @@ impl Setup {
     pub fn isolated(
         spec: ExtensionSpec,
         secrets: BTreeMap<String, Vec<u8>>,
-        outside: Arc<StubEnv>,
+        env: Arc<StubEnv>,
     ) -> Self {
-        Self { spec, secrets, journal: Arc::default(), outside, limits: DecodeLimits::default() }
+        Self { spec, secrets, shared_state: Arc::default(), env, limits: DecodeLimits::default() }
     }
 }
 
 /// The result of calling one hook on a new instance.
 pub struct DryRun {
     /// The result of the hook, or of the `start` hook if that failed.
-    pub ending: CallOutcome,
+    pub outcome: CallOutcome,
     /// Whether the `start` hook succeeded.
     pub has_started: bool,
     /// The instance's metrics and log.
@@ -116,20 +116,20 @@ impl DryRun {
     ///
     /// # Errors
     /// The module cannot be instantiated.
-    pub fn of(
+    pub fn run(
         program: &dyn Program,
         setup: Setup,
         event: &mut Box<Event>,
         fetch: &mut dyn FnMut(&Request) -> Result<Response, String>,
     ) -> Result<Self, String> {
-        let journal = Arc::clone(&setup.journal);
+        let journal = Arc::clone(&setup.shared_state);
         let mut guest = Guest::new(program, Arc::new(setup))?;
-        let mut ending = guest.call(&mut Event::new(Hook::Start), fetch);
-        let (start_fuel, has_started) = (guest.fuel(), ending.answer.is_ok());
+        let mut outcome = guest.call(&mut Event::new(Hook::Start), fetch);
+        let (start_fuel, has_started) = (guest.fuel(), outcome.result.is_ok());
         if has_started && event.hook() != Hook::Start {
-            ending = guest.call(event, fetch);
+            outcome = guest.call(event, fetch);
         }
         let (fuel, memory_bytes) = ((start_fuel, guest.fuel()), guest.memory_bytes());
-        Ok(Self { ending, has_started, tally: journal.tally(true), fuel, memory_bytes })
+        Ok(Self { outcome, has_started, tally: journal.stats(true), fuel, memory_bytes })
     }
 }

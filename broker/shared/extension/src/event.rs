@@ -102,7 +102,7 @@ impl Event {
 
     /// The size of all fields.
     #[must_use]
-    pub const fn bytes(&self) -> usize {
+    pub const fn byte_size(&self) -> usize {
         self.bytes.len()
     }
 
@@ -185,7 +185,7 @@ impl Event {
 
     /// Records the current message as the original, unless there is one.
     #[inline]
-    pub fn keep_input(&mut self) {
+    pub fn save_input(&mut self) {
         self.input.get_or_insert(self.values);
     }
 
@@ -216,7 +216,8 @@ impl Event {
     /// A string is not UTF-8, or the properties are not a list of pairs.
     pub fn with_message<T>(&self, look: impl FnOnce(&Publish<'_>) -> T) -> Result<T, String> {
         let text = |field| self.get(field).map(|bytes| utf8(bytes, field)).transpose();
-        let user = pairs(self.get(Field::Properties).unwrap_or_default(), Field::Properties)?;
+        let user =
+            decode_pairs(self.get(Field::Properties).unwrap_or_default(), Field::Properties)?;
         let expiry = self.number(Number::Expiry);
         Ok(look(&Publish {
             dup: false,
@@ -238,7 +239,7 @@ impl Event {
     }
 
     /// Call before each guest write. Returns the bytes written by the call so far.
-    pub(crate) fn open(&mut self) -> usize {
+    pub(crate) fn begin_write(&mut self) -> usize {
         self.bytes.len() - self.before.get_or_insert((self.values, self.bytes.len())).1
     }
 
@@ -248,14 +249,14 @@ impl Event {
     }
 
     /// A field as it was before the running call.
-    pub(crate) fn earlier(&self, field: Field) -> Option<&[u8]> {
+    pub(crate) fn field_before_call(&self, field: Field) -> Option<&[u8]> {
         let values = self.before.as_ref().map_or(&self.values, |(values, _)| values);
         let (start, end) = values.spans[field as usize];
         (start > 0).then(|| &self.bytes[start as usize..end as usize])
     }
 
     /// Commits the call's writes, except reason and code, which belong to its own result.
-    pub fn keep(&mut self) {
+    pub fn commit(&mut self) {
         if let Some((values, _)) = self.before.take() {
             self.values.spans[Field::Reason as usize] = values.spans[Field::Reason as usize];
             self.values.numbers[Number::Code as usize] = NONE;
@@ -263,7 +264,7 @@ impl Event {
     }
 
     /// Rolls back the writes of a failed or abandoned call.
-    pub fn undo(&mut self) {
+    pub fn rollback(&mut self) {
         if let Some((values, length)) = self.before.take() {
             self.values = values;
             self.bytes.truncate(length);
@@ -284,7 +285,10 @@ pub(crate) fn utf8(bytes: &[u8], what: impl std::fmt::Display) -> Result<&str, S
 ///
 /// # Errors
 /// An item is truncated or not UTF-8. `what` names the list in the error.
-pub fn items(mut list: &[u8], what: impl std::fmt::Display + Copy) -> Result<Vec<&str>, String> {
+pub fn decode_items(
+    mut list: &[u8],
+    what: impl std::fmt::Display + Copy,
+) -> Result<Vec<&str>, String> {
     let mut items = Vec::new();
     while !list.is_empty() {
         let parts = list.split_first_chunk();
@@ -299,11 +303,11 @@ pub fn items(mut list: &[u8], what: impl std::fmt::Display + Copy) -> Result<Vec
     Ok(items)
 }
 
-pub(crate) fn pairs(
+pub(crate) fn decode_pairs(
     list: &[u8],
     what: impl std::fmt::Display + Copy,
 ) -> Result<Vec<(&str, &str)>, String> {
-    match items(list, what)?.as_chunks() {
+    match decode_items(list, what)?.as_chunks() {
         (pairs, []) => Ok(pairs.iter().map(|&[name, value]| (name, value)).collect()),
         _ => Err(format!("the {what} must have a value for each name")),
     }

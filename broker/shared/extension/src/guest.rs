@@ -82,10 +82,10 @@ pub enum Step {
 #[derive(Debug)]
 pub struct CallOutcome {
     /// The hook result, or the failure message.
-    pub answer: Result<HookOutput, Sensitive>,
-    /// Side effects to apply; empty after a failure. The caller then [commits](Event::keep) or
-    /// [rolls back](Event::undo) the call's changes.
-    pub deeds: Vec<SideEffect>,
+    pub result: Result<HookOutput, Sensitive>,
+    /// Side effects to apply; empty after a failure. The caller then [commits](Event::commit) or
+    /// [rolls back](Event::rollback) the call's changes.
+    pub side_effects: Vec<SideEffect>,
 }
 
 /// An instance that runs one call at a time. The first call must be [`Hook::Start`].
@@ -147,9 +147,9 @@ impl Guest {
     /// the same event.
     pub fn advance(&mut self, event: &mut Box<Event>, fuel: u64) -> Step {
         if let Some(request) = self.redirect.take() {
-            return self.request(event, request);
+            return self.start_request(event, request);
         }
-        let mut entry = self.next.unwrap_or_else(|| self.begin(event.hook()));
+        let mut entry = self.next.unwrap_or_else(|| self.begin_call(event.hook()));
         let end = self.fuel.saturating_add(fuel).min(self.fuel_max);
         loop {
             std::mem::swap(&mut self.instance.host().event, event);
@@ -163,7 +163,7 @@ impl Guest {
                     (self.is_initialized, entry) = (true, Entry::Hook(Hook::Start));
                     continue;
                 }
-                Progress::Returned(verdict) => self.end(event, verdict),
+                Progress::Returned(verdict) => self.finish_call(event, verdict),
                 Progress::Needs(more) if self.fuel.saturating_add(more) > self.fuel_max => {
                     let why = format!(
                         "the call used all its fuel of {}: raise limits.fuel, or check for an \
@@ -174,7 +174,7 @@ impl Guest {
                 }
                 Progress::Needs(more) => Step::Needs(more),
                 Progress::Waits => match self.instance.host().request.take() {
-                    Some(request) => self.request(event, request),
+                    Some(request) => self.start_request(event, request),
                     None => self.trap(event, "the call is suspended without a pending request"),
                 },
                 Progress::Trapped(why) => self.trap(event, &why),
@@ -187,22 +187,23 @@ impl Guest {
         let host = self.instance.host();
         host.headers.clear();
         let allowed = &host.setup.spec.allow.http;
-        let returned = match response.and_then(|it| Ok((request.redirected(&it, allowed)?, it))) {
-            Ok((Some(redirect), _)) => return self.redirect = Some(redirect),
-            Ok((None, Response { status, headers, body })) => {
-                for (name, value) in &headers {
-                    push_item(&mut host.headers, name.as_ref());
-                    push_item(
-                        &mut host.headers,
-                        String::from_utf8_lossy(value.as_ref()).as_bytes(),
-                    );
+        let returned =
+            match response.and_then(|it| Ok((request.follow_redirect(&it, allowed)?, it))) {
+                Ok((Some(redirect), _)) => return self.redirect = Some(redirect),
+                Ok((None, Response { status, headers, body })) => {
+                    for (name, value) in &headers {
+                        push_item(&mut host.headers, name.as_ref());
+                        push_item(
+                            &mut host.headers,
+                            String::from_utf8_lossy(value.as_ref()).as_bytes(),
+                        );
+                    }
+                    host.has_read_data |= !body.is_empty();
+                    host.store_result(Ok(Some(body)));
+                    status.as_u16().into()
                 }
-                host.has_read_data |= !body.is_empty();
-                host.give(Ok(Some(body)));
-                status.as_u16().into()
-            }
-            Err(why) => host.give(Err(why.into())) as i32,
-        };
+                Err(why) => host.store_result(Err(why.into())) as i32,
+            };
         self.next = Some(Entry::Return(returned));
     }
 
@@ -211,7 +212,7 @@ impl Guest {
         if self.has_event {
             std::mem::swap(&mut self.instance.host().event, event);
         }
-        event.undo();
+        event.rollback();
     }
 
     /// Runs a call to completion on this thread. `fetch` serves its HTTP requests.
@@ -228,7 +229,7 @@ impl Guest {
                     self.respond(*request, response);
                 }
                 Step::Ended(ending) => {
-                    event.keep();
+                    event.commit();
                     return ending;
                 }
             }
@@ -236,16 +237,16 @@ impl Guest {
     }
 
     #[inline]
-    fn begin(&mut self, hook: Hook) -> Entry {
+    fn begin_call(&mut self, hook: Hook) -> Entry {
         let host = self.instance.host();
         (self.fuel, self.requests, self.fuel_max) = (0, 0, host.setup.spec.limits.fuel.into());
         // Data fetched for one client must not leak into the next call.
-        (host.result, host.headers, host.deed_bytes) = (Vec::new(), Vec::new(), 0);
-        host.complaint.clear();
+        (host.result, host.headers, host.publish_bytes) = (Vec::new(), Vec::new(), 0);
+        host.stderr.clear();
         Entry::Hook(hook)
     }
 
-    fn request(&mut self, event: &mut Event, request: Request) -> Step {
+    fn start_request(&mut self, event: &mut Event, request: Request) -> Step {
         self.requests += 1;
         match self.requests {
             ..=REQUESTS_MAX => Step::Requests(Box::new(request)),
@@ -254,21 +255,21 @@ impl Guest {
     }
 
     #[inline]
-    fn end(&mut self, event: &mut Event, verdict: i32) -> Step {
+    fn finish_call(&mut self, event: &mut Event, verdict: i32) -> Step {
         self.next = None;
         let host = self.instance.host();
-        let deeds = std::mem::take(&mut host.deeds);
-        match hook_output::read(&host.setup, event, verdict) {
+        let side_effects = std::mem::take(&mut host.side_effects);
+        match hook_output::validate_output(&host.setup, event, verdict) {
             Ok(mut answer) => {
                 if let HookOutput::Refuse(_, reason) = &mut answer {
-                    *reason = host.classify(std::mem::take(reason));
+                    *reason = host.unredact_if_safe(std::mem::take(reason));
                 }
-                if deeds.is_empty() {
-                    event.keep();
+                if side_effects.is_empty() {
+                    event.commit();
                 }
-                Step::Ended(CallOutcome { answer: Ok(answer), deeds })
+                Step::Ended(CallOutcome { result: Ok(answer), side_effects })
             }
-            Err(why) => self.failed(event, &why),
+            Err(why) => self.fail_call(event, &why),
         }
     }
 
@@ -276,23 +277,23 @@ impl Guest {
     #[cold]
     fn trap(&mut self, event: &mut Event, why: &str) -> Step {
         (self.next, self.is_broken) = (None, true);
-        let complaint = &self.instance.host().complaint;
+        let complaint = &self.instance.host().stderr;
         // Runtimes print a blank line between the message and the stack trace.
         let end = complaint.windows(2).position(|pair| pair == b"\n\n").unwrap_or(complaint.len());
         let printed = Some(one_line(&complaint[..end], 256)).filter(|text| !text.is_empty());
         match hook_output::reason(event).or(printed.map(Sensitive::opaque)) {
-            Some(said) => self.failed(event, &said.map(|said| format!("{said} ({why})"))),
-            None => self.failed(event, &why.into()),
+            Some(said) => self.fail_call(event, &said.map(|said| format!("{said} ({why})"))),
+            None => self.fail_call(event, &why.into()),
         }
     }
 
     #[cold]
-    fn failed(&mut self, event: &mut Event, why: &Sensitive) -> Step {
-        event.undo();
+    fn fail_call(&mut self, event: &mut Event, why: &Sensitive) -> Step {
+        event.rollback();
         self.is_broken |= event.hook() == Hook::Start;
         let why =
             why.map(|why| format!("{} failed: {}", event.hook(), one_line(why.as_bytes(), 600)));
-        let why = self.instance.host().classify(why);
-        Step::Ended(CallOutcome { answer: Err(why), deeds: Vec::new() })
+        let why = self.instance.host().unredact_if_safe(why);
+        Step::Ended(CallOutcome { result: Err(why), side_effects: Vec::new() })
     }
 }

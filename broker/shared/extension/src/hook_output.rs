@@ -7,7 +7,7 @@ use mqtt_protocol::topic::{TopicFilter, TopicName};
 use mqtt_protocol::types::{PacketId, ProtocolVersion, QoS};
 
 use crate::abi::{Field, Hook, Number, Verdict};
-use crate::event::{Event, items, utf8};
+use crate::event::{Event, decode_items, utf8};
 use crate::one_line;
 use crate::setup::{Setup, any_matches};
 
@@ -44,18 +44,18 @@ pub enum SideEffect {
 pub type Publication = Box<Event>;
 
 /// Validates a hook's return code and the fields that it wrote.
-pub(crate) fn read(
+pub(crate) fn validate_output(
     setup: &Setup,
     event: &mut Event,
     returned: i32,
 ) -> Result<HookOutput, Sensitive> {
     let hook = event.hook();
     let is_login = matches!(hook, Hook::Authenticate | Hook::Authorise);
-    let answer = match Verdict::numbered(returned.into()) {
+    let answer = match Verdict::from_number(returned.into()) {
         Some(Verdict::Pass) if !event.is_written() => return Ok(HookOutput::Pass),
         // A module that abstains leaves the login unchanged for the next extension.
         Some(Verdict::Pass) if is_login => {
-            event.undo();
+            event.rollback();
             return Ok(HookOutput::Pass);
         }
         Some(Verdict::Pass) => check_changes(setup, event).map(|()| HookOutput::Pass)?,
@@ -84,7 +84,8 @@ pub(crate) fn read(
 
 /// The reason that the running call has written.
 pub(crate) fn reason(event: &Event) -> Option<Sensitive> {
-    let written = event.get(Field::Reason).filter(|it| Some(*it) != event.earlier(Field::Reason));
+    let written =
+        event.get(Field::Reason).filter(|it| Some(*it) != event.field_before_call(Field::Reason));
     Some(one_line(written?, REASON_BYTES_MAX))
         .filter(|reason| !reason.is_empty())
         .map(Sensitive::opaque)
@@ -119,9 +120,9 @@ fn check_changes(setup: &Setup, event: &mut Event) -> Result<(), Sensitive> {
         Hook::Publish | Hook::Deliver => {
             check_message(setup, event)?;
             let (topic, allowed) = (utf8(topic, Field::Topic)?, &setup.spec.allow.publish);
-            if !setup.covers(event.hook(), topic) && !any_matches(allowed, topic) {
+            if !setup.hook_applies_to(event.hook(), topic) && !any_matches(allowed, topic) {
                 let advice = "add the topic to allow.publish";
-                return Err(shown(topic).map(|to| {
+                return Err(sensitive_topic(topic).map(|to| {
                     format!("the extension may not move the message to {to}: {advice}")
                 }));
             }
@@ -129,7 +130,7 @@ fn check_changes(setup: &Setup, event: &mut Event) -> Result<(), Sensitive> {
         Hook::Subscribe | Hook::Unsubscribe => {
             let filter = utf8(topic, Field::Topic)?;
             TopicFilter::parse(filter, setup.limits.topic_levels_max).map_err(|why| {
-                shown(filter).map(|it| format!("the topic filter {it} is invalid: {why}"))
+                sensitive_topic(filter).map(|it| format!("the topic filter {it} is invalid: {why}"))
             })?;
             if event.hook() == Hook::Subscribe && event.qos().is_none() {
                 return Err("the QoS must be 0, 1 or 2".into());
@@ -145,7 +146,7 @@ fn check_changes(setup: &Setup, event: &mut Event) -> Result<(), Sensitive> {
 pub(crate) fn check_message(setup: &Setup, event: &Event) -> Result<(), Sensitive> {
     event.with_message(|publish| {
         TopicName::parse(publish.topic, setup.limits.topic_levels_max).map_err(|why| {
-            shown(publish.topic).map(|it| format!("the topic {it} is invalid: {why}"))
+            sensitive_topic(publish.topic).map(|it| format!("the topic {it} is invalid: {why}"))
         })?;
         let invalid =
             |why: &dyn std::fmt::Display| Sensitive::from(format!("the message is invalid: {why}"));
@@ -166,10 +167,10 @@ fn check_login(event: &Event) -> Result<(), String> {
         }
     }
     utf8(event.get(Field::Username).unwrap_or_default(), Field::Username)?;
-    items(event.get(Field::Groups).unwrap_or_default(), Field::Groups).map(drop)
+    decode_items(event.get(Field::Groups).unwrap_or_default(), Field::Groups).map(drop)
 }
 
 /// Marks a topic as sensitive, because a guest may have derived it from a payload.
-pub(crate) fn shown(topic: &str) -> Sensitive {
+pub(crate) fn sensitive_topic(topic: &str) -> Sensitive {
     Sensitive::opaque(format!("{:?}", &topic[..topic.floor_char_boundary(200)]))
 }

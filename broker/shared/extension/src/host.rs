@@ -35,12 +35,12 @@ pub struct Host {
     pub(crate) event: Box<Event>,
     pub(crate) result: Vec<u8>,
     pub(crate) headers: Vec<u8>,
-    pub(crate) deeds: Vec<SideEffect>,
+    pub(crate) side_effects: Vec<SideEffect>,
     /// Total size of the messages to publish.
-    pub(crate) deed_bytes: usize,
+    pub(crate) publish_bytes: usize,
     pub(crate) request: Option<Request>,
     /// The start of the call's standard error output, where runtimes report why they abort.
-    pub(crate) complaint: Vec<u8>,
+    pub(crate) stderr: Vec<u8>,
     /// Output since the last line break.
     pub(crate) line: Vec<u8>,
     /// Fuel used by imports that the interpreter has not yet deducted.
@@ -65,11 +65,11 @@ impl Memory<'_> {
     fn range(&self, start: i64, length: i64) -> Result<std::ops::Range<usize>, Halt> {
         let (start, length) = (start as u32 as usize, length as u32 as usize);
         if start + length > self.bytes.len() {
-            return Err(outside(start, length, self.bytes.len()));
+            return Err(out_of_bounds(start, length, self.bytes.len()));
         }
         self.touched.update(|bytes| bytes + length as u64);
         if self.touched.get() > self.touched_max {
-            return Err(too_much(self.touched_max));
+            return Err(access_limit_error(self.touched_max));
         }
         Ok(start..start + length)
     }
@@ -90,7 +90,10 @@ impl Memory<'_> {
     }
 
     /// The first `N` pairs of pointer and length.
-    pub(crate) fn parts<const N: usize>(&self, arguments: &[i64]) -> Result<[&[u8]; N], Halt> {
+    pub(crate) fn read_slices<const N: usize>(
+        &self,
+        arguments: &[i64],
+    ) -> Result<[&[u8]; N], Halt> {
         let mut parts = [&[][..]; N];
         for (part, &[start, length]) in parts.iter_mut().zip(arguments.as_chunks().0) {
             *part = self.get(start, length)?;
@@ -100,19 +103,19 @@ impl Memory<'_> {
 }
 
 #[cold]
-fn outside(start: usize, length: usize, size: usize) -> Halt {
+fn out_of_bounds(start: usize, length: usize, size: usize) -> Halt {
     Halt::Fault(format!(
         "the module passed {length} bytes at {start}, outside its memory of {size} bytes"
     ))
 }
 
 #[cold]
-fn too_much(max: u64) -> Halt {
+fn access_limit_error(max: u64) -> Halt {
     Halt::Fault(format!("the module passed more than {max} bytes to one host function"))
 }
 
-fn field(number: i64) -> Result<Field, Halt> {
-    Field::numbered(number)
+fn parse_field(number: i64) -> Result<Field, Halt> {
+    Field::from_number(number)
         .ok_or_else(|| Halt::Fault(format!("the module used the unknown field {number}")))
 }
 
@@ -125,8 +128,8 @@ const fn is_public(field: Field) -> bool {
     )
 }
 
-fn number(number: i64) -> Result<Number, Halt> {
-    Number::numbered(number)
+fn parse_number(number: i64) -> Result<Number, Halt> {
+    Number::from_number(number)
         .ok_or_else(|| Halt::Fault(format!("the module used the unknown numeric field {number}")))
 }
 
@@ -139,10 +142,10 @@ impl Host {
             event: Event::new(Hook::Start),
             result: Vec::new(),
             headers: Vec::new(),
-            deeds: Vec::new(),
-            deed_bytes: 0,
+            side_effects: Vec::new(),
+            publish_bytes: 0,
             request: None,
-            complaint: Vec::new(),
+            stderr: Vec::new(),
             line: Vec::new(),
             fuel: 0,
             has_read_data: false,
@@ -165,7 +168,7 @@ impl Host {
     ///
     /// # Errors
     /// The call must suspend or fail.
-    pub fn serve(
+    pub fn call_import(
         &mut self,
         import: Import,
         arguments: &[i64; ARGUMENTS_MAX],
@@ -175,15 +178,15 @@ impl Host {
         let mut memory = Memory { bytes: memory, touched: 0.into(), touched_max };
         let [first, second, third, ..] = *arguments;
         let result = match import {
-            Import::Read => self.read(field(first)?, second, third, &mut memory),
-            Import::Write | Import::Append | Import::Remove => {
-                self.write(import, field(first)?, memory.get(second, third)?).map(|()| 0)
-            }
-            Import::Number => Ok(self.number(number(first)?)),
-            Import::SetNumber => self.set_number(number(first)?, second).map(|()| 0),
+            Import::Read => self.read_field(parse_field(first)?, second, third, &mut memory),
+            Import::Write | Import::Append | Import::Remove => self
+                .write_field(import, parse_field(first)?, memory.get(second, third)?)
+                .map(|()| 0),
+            Import::Number => Ok(self.number(parse_number(first)?)),
+            Import::SetNumber => self.set_number(parse_number(first)?, second).map(|()| 0),
             _ => {
                 self.fuel += SERVICE_FUEL;
-                let result = self.service(import, arguments, &mut memory);
+                let result = self.call_service(import, arguments, &mut memory);
                 // Services check and hash their bytes.
                 self.fuel += memory.touched.get();
                 result
@@ -201,7 +204,7 @@ impl Host {
 
     /// Copies as much of a field as fits, and returns its full length.
     #[inline]
-    fn read(
+    fn read_field(
         &mut self,
         field: Field,
         to: i64,
@@ -212,7 +215,7 @@ impl Host {
         let value = match field {
             Field::Result => Some(&self.result[..]),
             Field::Headers => Some(&self.headers[..]),
-            Field::Broker => Some(self.setup.outside.broker().as_bytes()),
+            Field::Broker => Some(self.setup.env.broker().as_bytes()),
             Field::Address => {
                 address = self.event.address.map(|address| address.to_string());
                 address.as_deref().map(str::as_bytes)
@@ -225,29 +228,29 @@ impl Host {
         Ok(value.len() as i64)
     }
 
-    fn write(&mut self, import: Import, field: Field, value: &[u8]) -> Result<(), Halt> {
+    fn write_field(&mut self, import: Import, field: Field, value: &[u8]) -> Result<(), Halt> {
         let hook = self.event.hook();
         if !hook.may_write(field) {
             return Err(Halt::Fault(format!("this hook cannot change the {field}")));
         }
         // Earlier values stay in the buffer, and a list may be copied to its end.
         let max = self.bytes_max();
-        let before = self.event.bytes();
-        if self.event.open() + value.len() > max || before > 1 << 30 {
+        let before = self.event.byte_size();
+        if self.event.begin_write() + value.len() > max || before > 1 << 30 {
             return Err(Halt::Fault(format!("the module wrote more than {max} bytes in one call")));
         }
         match import {
             Import::Append => self.event.append(field, value),
             _ => self.event.set(field, (import == Import::Write).then_some(value)),
         }
-        self.fuel += (self.event.bytes() - before) as u64 / 8;
+        self.fuel += (self.event.byte_size() - before) as u64 / 8;
         Ok(())
     }
 
     fn number(&self, number: Number) -> i64 {
         match number {
             Number::Time => self.setup.now_ms().cast_signed(),
-            Number::Leader => self.setup.outside.is_leader().into(),
+            Number::Leader => self.setup.env.is_leader().into(),
             _ => self.event.number(number).map_or(NONE, u64::cast_signed),
         }
     }
@@ -256,13 +259,13 @@ impl Host {
         if !self.event.hook().may_set(number) {
             return Err(Halt::Fault(format!("this hook cannot change the {number}")));
         }
-        self.event.open();
+        self.event.begin_write();
         self.event.set_number(number, Some(value));
         Ok(())
     }
 
     /// Unredacts a guest's text if the guest has read no sensitive data.
-    pub(crate) fn classify(&self, text: Sensitive) -> Sensitive {
+    pub(crate) fn unredact_if_safe(&self, text: Sensitive) -> Sensitive {
         if self.has_read_data || !text.is_redacted() {
             return text;
         }
@@ -274,12 +277,12 @@ impl Host {
     }
 
     /// Stores a service's result, and returns its length, `NONE` or `ERROR`.
-    pub(crate) fn give(&mut self, result: Result<Option<Vec<u8>>, Sensitive>) -> i64 {
+    pub(crate) fn store_result(&mut self, result: Result<Option<Vec<u8>>, Sensitive>) -> i64 {
         let returned = match &result {
             Ok(value) => value.as_ref().map_or(NONE, |value| value.len() as i64),
             Err(why) => {
                 // Log the error, because the guest may ignore it.
-                self.setup.hint(self.classify(why.clone()));
+                self.setup.log_hint(self.unredact_if_safe(why.clone()));
                 ERROR
             }
         };

@@ -19,12 +19,12 @@ type Entry = (Box<[u8]>, u64);
 #[derive(Debug, Default)]
 pub(crate) struct Store {
     entries: BTreeMap<Arc<[u8]>, Entry>,
-    ends: BTreeSet<(u64, Arc<[u8]>)>,
+    expiries: BTreeSet<(u64, Arc<[u8]>)>,
     bytes: usize,
 }
 
 /// The expiry time for a TTL in seconds; 0 means no expiry.
-pub(crate) const fn end_after(now: u64, seconds: u32) -> u64 {
+pub(crate) const fn expiry_time(now: u64, seconds: u32) -> u64 {
     if seconds == 0 { NEVER } else { now + seconds as u64 * 1_000 }
 }
 
@@ -41,7 +41,7 @@ impl Store {
     pub(crate) fn remove(&mut self, key: &[u8]) {
         if let Some((key, (value, end))) = self.entries.remove_entry(key) {
             self.bytes -= ENTRY_BYTES + key.len() + value.len();
-            self.ends.remove(&(end, key));
+            self.expiries.remove(&(end, key));
         }
     }
 
@@ -62,7 +62,9 @@ impl Store {
             store.bytes - freed + size(value) <= bytes_max
         };
         for swept in 0..SWEPT_MAX {
-            let Some((_, oldest)) = self.ends.first().filter(|(end, _)| *end <= now) else { break };
+            let Some((_, oldest)) = self.expiries.first().filter(|(end, _)| *end <= now) else {
+                break;
+            };
             if swept >= SWEPT && fits(self) {
                 break;
             }
@@ -77,7 +79,7 @@ impl Store {
         self.remove(key);
         self.bytes += size(value);
         let key = Arc::<[u8]>::from(key);
-        self.ends.extend((end != NEVER).then(|| (end, Arc::clone(&key))));
+        self.expiries.extend((end != NEVER).then(|| (end, Arc::clone(&key))));
         self.entries.insert(key, (value.into(), end));
         Ok(())
     }
@@ -90,8 +92,8 @@ mod tests {
     #[test]
     fn a_full_store_refuses_new_keys_until_old_ones_expire() {
         let (mut store, max) = (Store::default(), 2 * (ENTRY_BYTES + 2));
-        store.set(0, b"a", (b"1", end_after(0, 1)), max).unwrap();
-        store.set(0, b"b", (b"2", end_after(0, 0)), max).unwrap();
+        store.set(0, b"a", (b"1", expiry_time(0, 1)), max).unwrap();
+        store.set(0, b"b", (b"2", expiry_time(0, 0)), max).unwrap();
         assert!(store.set(999, b"c", (b"3", NEVER), max).unwrap_err().contains("full"));
         assert!(store.set(999, b"b", (b"longer", NEVER), max).is_err());
         store.set(999, b"b", (b"4", NEVER), max).unwrap();

@@ -26,7 +26,7 @@ mod wasi;
 
 pub use abi::{Field, Hook, Hooks, Number};
 pub use dry_run::{DryRun, StubEnv, run_dry};
-pub use event::{Attributes, Event, RetriedBy, items};
+pub use event::{Attributes, Event, RetriedBy, decode_items};
 pub use guest::{CallOutcome, Entry, Guest, Instance, Program, Progress, Step};
 pub use hook_output::{HookOutput, Publication, SideEffect};
 pub use host::{Halt, Host};

@@ -1,11 +1,11 @@
 //! Outbound HTTP requests of guests: allowlist checks and redirect handling.
 
-use broker_config::http_server;
+use broker_config::parse_http_server;
 use http::header::{CONNECTION, CONTENT_LENGTH, HOST, LOCATION, TRANSFER_ENCODING, UPGRADE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use url::{Position, Url};
 
-use crate::event::{pairs, utf8};
+use crate::event::{decode_pairs, utf8};
 use crate::one_line;
 
 /// Maximum size of a request or response body.
@@ -54,7 +54,7 @@ pub struct Response {
 }
 
 /// The server of a URL, if it is among the `allowed` ones.
-fn listed(url: &Url, allowed: &[String]) -> Result<Server, String> {
+fn allowed_server(url: &Url, allowed: &[String]) -> Result<Server, String> {
     let (has_tls, port) = (url.scheme() == "https", url.port_or_known_default().unwrap_or(0));
     if !(has_tls || url.scheme() == "http")
         || !url.username().is_empty()
@@ -66,7 +66,7 @@ fn listed(url: &Url, allowed: &[String]) -> Result<Server, String> {
     }
     let bracketed = url.host_str().unwrap_or_default();
     let host = bracketed.trim_matches(['[', ']']);
-    let mut entries = allowed.iter().filter_map(|entry| http_server(entry));
+    let mut entries = allowed.iter().filter_map(|entry| parse_http_server(entry));
     if !entries.any(|it| (it.0, it.2) == (has_tls, port) && it.1.eq_ignore_ascii_case(host)) {
         let scheme = if has_tls { "" } else { "http://" };
         let entry = one_line(format!("{scheme}{bracketed}:{port}").as_bytes(), 300);
@@ -89,11 +89,11 @@ impl Request {
         }
         let url =
             Url::parse(utf8(url, "URL")?).map_err(|why| format!("the URL is invalid: {why}"))?;
-        let server = listed(&url, allowed)?;
+        let server = allowed_server(&url, allowed)?;
         let method = Method::from_bytes(method).ok().filter(|method| method != Method::CONNECT);
         let method = method.ok_or("the method is invalid: use one such as GET or POST")?;
         let mut headers = HeaderMap::new();
-        for (name, value) in pairs(list, "headers")? {
+        for (name, value) in decode_pairs(list, "headers")? {
             let invalid = || format!("the header {:?} is invalid", one_line(name.as_bytes(), 100));
             let name = HeaderName::try_from(name).map_err(|_| invalid())?;
             if [HOST, CONTENT_LENGTH, TRANSFER_ENCODING, CONNECTION, UPGRADE].contains(&name) {
@@ -111,7 +111,7 @@ impl Request {
     }
 
     /// The request that follows a redirect; `None` if the response is final.
-    pub(crate) fn redirected(
+    pub(crate) fn follow_redirect(
         mut self,
         response: &Response,
         allowed: &[String],
@@ -121,7 +121,8 @@ impl Request {
         let from = self.server.authority.clone();
         let url = location.to_str().ok().and_then(|location| self.url.join(location).ok());
         let url = url.ok_or_else(|| format!("{from} redirects to an invalid URL"))?;
-        let server = listed(&url, allowed).map_err(|why| format!("{from} redirects, but {why}"))?;
+        let server =
+            allowed_server(&url, allowed).map_err(|why| format!("{from} redirects, but {why}"))?;
         if self.redirects == REDIRECTS_MAX {
             return Err(format!("{from} redirects more than {REDIRECTS_MAX} times"));
         }

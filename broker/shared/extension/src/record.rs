@@ -52,7 +52,7 @@ impl Kind for ExtensionRecord {
     }
 
     fn validate(&self) -> Result<(), String> {
-        self.spec.validate().map_err(|error| error.mistake.to_string())?;
+        self.spec.validate().map_err(|error| error.error.to_string())?;
         ModuleMetadata::check_size(self.module.bytes)?;
         self.check_hooks().map_err(|mistake| mistake.to_string())
     }
@@ -149,11 +149,11 @@ impl ModuleMetadata {
     /// The module's hooks that this version supports.
     #[must_use]
     pub fn known_hooks(&self) -> Hooks {
-        self.hooks.iter().filter_map(|name| Hook::named(name)).collect()
+        self.hooks.iter().filter_map(|name| Hook::from_name(name)).collect()
     }
 
     /// The record keys of the module's chunks, in order.
-    pub fn keys(&self) -> impl Iterator<Item = RecordKey> {
+    pub fn chunk_keys(&self) -> impl Iterator<Item = RecordKey> {
         let count = self.bytes.min(MODULE_BYTES_MAX).div_ceil(PIECE_BYTES);
         (0..count).map(|number| RecordKey::of::<ModuleChunk>(&format!("{}/{number}", self.sha256)))
     }
@@ -162,11 +162,11 @@ impl ModuleMetadata {
     ///
     /// # Errors
     /// Never fails for the module that this metadata describes.
-    pub fn pieces(&self, module: &[u8]) -> Result<Vec<Opaque>, InvalidOpaque> {
+    pub fn chunk_records(&self, module: &[u8]) -> Result<Vec<Opaque>, InvalidOpaque> {
         let piece = |(key, bytes): (RecordKey, _)| {
             Opaque::of(&ModuleChunk { name: key.name().to_owned(), base64: STANDARD.encode(bytes) })
         };
-        self.keys().zip(module.chunks(PIECE_BYTES)).map(piece).collect()
+        self.chunk_keys().zip(module.chunks(PIECE_BYTES)).map(piece).collect()
     }
 
     /// Reassembles the module.
@@ -175,7 +175,7 @@ impl ModuleMetadata {
     /// A chunk is missing or corrupt.
     pub fn assemble(&self, find: impl Fn(&str) -> Option<ModuleChunk>) -> Result<Vec<u8>, String> {
         let mut module = Vec::new();
-        for key in self.keys() {
+        for key in self.chunk_keys() {
             let piece = find(key.name()).ok_or("the module has not reached this broker yet")?;
             let decoded = STANDARD.decode_vec(piece.base64, &mut module);
             decoded.map_err(|_| format!("the record {key} is damaged"))?;

@@ -5,9 +5,9 @@ use broker_redact::Sensitive;
 
 use crate::abi::{Field, Hook, Import, Number};
 use crate::event::{Event, utf8};
-use crate::hook_output::{SideEffect, check_message, shown};
+use crate::hook_output::{SideEffect, check_message, sensitive_topic};
 use crate::host::{Arguments, Halt, Host, Memory};
-use crate::key_value_store::end_after;
+use crate::key_value_store::expiry_time;
 use crate::one_line;
 use crate::outbound_http::Request;
 use crate::setup::any_matches;
@@ -16,9 +16,9 @@ use crate::shared_state::{LINE_BYTES_MAX, lock};
 /// Size limit of a connection's attributes, counting 64 bytes of overhead for each.
 const ATTRIBUTE_BYTES_MAX: usize = 4 << 10;
 /// Maximum publishes and disconnects per call.
-const DEEDS_MAX: usize = 64;
+const EFFECTS_MAX: usize = 64;
 /// Size limit of a call's messages, excluding the last one.
-const DEED_BYTES_MAX: usize = 1 << 20;
+const EFFECT_BYTES_MAX: usize = 1 << 20;
 /// After this many rules, bridges and extensions, a message cannot trigger another.
 const HOPS_MAX: u8 = 3;
 
@@ -27,7 +27,7 @@ type Served = Result<Option<Vec<u8>>, Sensitive>;
 
 const DONE: Served = Ok(Some(Vec::new()));
 
-fn need(is_granted: bool, service: &str, grant: &str) -> Result<(), String> {
+fn require_grant(is_granted: bool, service: &str, grant: &str) -> Result<(), String> {
     match is_granted {
         true => Ok(()),
         false => Err(format!("the extension may not {service}: set allow.{grant}")),
@@ -35,7 +35,7 @@ fn need(is_granted: bool, service: &str, grant: &str) -> Result<(), String> {
 }
 
 impl Host {
-    pub(crate) fn service(
+    pub(crate) fn call_service(
         &mut self,
         import: Import,
         arguments: &Arguments,
@@ -45,8 +45,8 @@ impl Host {
         let name = || memory.get(first, second);
         let served = match import {
             Import::Log => self.log(first, memory.get(second, third)?),
-            Import::Count => self.measure(name()?, |value| value.saturating_add(third)),
-            Import::Gauge => self.measure(name()?, |_| third),
+            Import::Count => self.update_metric(name()?, |value| value.saturating_add(third)),
+            Import::Gauge => self.update_metric(name()?, |_| third),
             Import::Setting => {
                 let setting = self.setup.spec.settings.get(&*String::from_utf8_lossy(name()?));
                 Ok(setting.map(|text| text.clone().into_bytes()))
@@ -54,16 +54,20 @@ impl Host {
             Import::Secret => {
                 Ok(self.setup.secret(&String::from_utf8_lossy(name()?)).map(<[u8]>::to_vec))
             }
-            Import::Attribute => self.attribute(name()?, None),
-            Import::SetAttribute => self.attribute(name()?, Some(memory.get(third, fourth)?)),
-            Import::StoreGet | Import::StoreDelete => self.stored(name()?, import),
-            Import::StoreSet => self.store(name()?, memory.get(third, fourth)?, fifth as u32),
-            Import::StoreAdd => self.add(name()?, third, fourth as u32),
-            Import::Retained => self.retained(name()?),
-            Import::Publish => self.publish(memory.parts(arguments)?, arguments[10], arguments[11]),
+            Import::Attribute => self.access_attribute(name()?, None),
+            Import::SetAttribute => {
+                self.access_attribute(name()?, Some(memory.get(third, fourth)?))
+            }
+            Import::StoreGet | Import::StoreDelete => self.store_get_or_delete(name()?, import),
+            Import::StoreSet => self.store_set(name()?, memory.get(third, fourth)?, fifth as u32),
+            Import::StoreAdd => self.store_increment(name()?, third, fourth as u32),
+            Import::Retained => self.read_retained(name()?),
+            Import::Publish => {
+                self.publish(memory.read_slices(arguments)?, arguments[10], arguments[11])
+            }
             Import::Disconnect => self.disconnect(name()?),
             Import::Http => {
-                match Request::new(memory.parts(arguments)?, &self.setup.spec.allow.http) {
+                match Request::new(memory.read_slices(arguments)?, &self.setup.spec.allow.http) {
                     Ok(request) => {
                         self.request = Some(request);
                         return Err(Halt::Waits);
@@ -71,11 +75,11 @@ impl Host {
                     Err(why) => Err(Sensitive::opaque(why)),
                 }
             }
-            Import::Random => match self.setup.outside.random(memory.get_mut(first, second)?) {
+            Import::Random => match self.setup.env.random(memory.get_mut(first, second)?) {
                 true => DONE,
                 false => Err("cannot get random bytes from the system".into()),
             },
-            _ => return self.wasi(import, arguments, memory),
+            _ => return self.call_wasi(import, arguments, memory),
         };
         let gives_data = matches!(
             import,
@@ -86,30 +90,31 @@ impl Host {
                 | Import::Retained
         );
         self.has_read_data |= gives_data && matches!(served, Ok(Some(_)));
-        Ok(self.give(served))
+        Ok(self.store_result(served))
     }
 
     pub(crate) fn log(&self, level: i64, text: &[u8]) -> Served {
-        need(self.setup.spec.allow.log, "write to the log", "log")?;
+        require_grant(self.setup.spec.allow.log, "write to the log", "log")?;
         let level = match level {
             ..=0 => ExtensionLevel::Debug,
             1 => ExtensionLevel::Info,
             2 => ExtensionLevel::Warning,
             _ => ExtensionLevel::Error,
         };
-        self.setup.log(level, &self.classify(Sensitive::opaque(one_line(text, LINE_BYTES_MAX))));
+        self.setup
+            .log(level, &self.unredact_if_safe(Sensitive::opaque(one_line(text, LINE_BYTES_MAX))));
         DONE
     }
 
-    fn measure(&self, name: &[u8], change: impl Fn(i64) -> i64) -> Served {
-        need(self.setup.spec.allow.metrics, "record metrics", "metrics")?;
-        self.setup.journal.measure(name, change)?;
+    fn update_metric(&self, name: &[u8], change: impl Fn(i64) -> i64) -> Served {
+        require_grant(self.setup.spec.allow.metrics, "record metrics", "metrics")?;
+        self.setup.shared_state.update_metric(name, change)?;
         DONE
     }
 
     /// Reads an attribute, or writes it. An empty value removes it.
-    fn attribute(&self, name: &[u8], value: Option<&[u8]>) -> Served {
-        need(self.setup.spec.allow.attributes, "use attributes", "attributes")?;
+    fn access_attribute(&self, name: &[u8], value: Option<&[u8]>) -> Served {
+        require_grant(self.setup.spec.allow.attributes, "use attributes", "attributes")?;
         let attributes = self.event.attributes.as_deref().map(lock);
         let Some(value) = value else {
             return Ok(attributes.and_then(|all| all.get(name).map(|value| value.to_vec())));
@@ -134,15 +139,16 @@ impl Host {
     }
 
     /// The store's capacity and the current time.
-    fn room(&self) -> Result<(usize, u64), String> {
+    fn store_capacity_and_now(&self) -> Result<(usize, u64), String> {
         let bytes = self.setup.spec.allow.store_bytes as usize;
         let denied =
             "the extension has no store: set allow.store to a size (in broker.toml: store_bytes)";
         (bytes > 0).then(|| (bytes, self.setup.now_ms())).ok_or_else(|| denied.to_owned())
     }
 
-    fn stored(&self, key: &[u8], import: Import) -> Served {
-        let ((_, now), mut store) = (self.room()?, self.setup.journal.store());
+    fn store_get_or_delete(&self, key: &[u8], import: Import) -> Served {
+        let ((_, now), mut store) =
+            (self.store_capacity_and_now()?, self.setup.shared_state.store());
         if import == Import::StoreDelete {
             store.remove(key);
             return DONE;
@@ -150,42 +156,43 @@ impl Host {
         Ok(store.get(now, key).map(|(value, _)| value.to_vec()))
     }
 
-    fn store(&self, key: &[u8], value: &[u8], seconds: u32) -> Served {
-        let (bytes_max, now) = self.room()?;
-        let entry = (value, end_after(now, seconds));
-        self.setup.journal.store().set(now, key, entry, bytes_max)?;
+    fn store_set(&self, key: &[u8], value: &[u8], seconds: u32) -> Served {
+        let (bytes_max, now) = self.store_capacity_and_now()?;
+        let entry = (value, expiry_time(now, seconds));
+        self.setup.shared_state.store().set(now, key, entry, bytes_max)?;
         DONE
     }
 
     /// Adds to an eight-byte counter. The TTL is set only on creation, to allow fixed windows.
-    fn add(&self, key: &[u8], amount: i64, seconds: u32) -> Served {
-        let ((bytes_max, now), mut store) = (self.room()?, self.setup.journal.store());
-        let (value, end) = store.get(now, key).unwrap_or((&[0; 8], end_after(now, seconds)));
+    fn store_increment(&self, key: &[u8], amount: i64, seconds: u32) -> Served {
+        let ((bytes_max, now), mut store) =
+            (self.store_capacity_and_now()?, self.setup.shared_state.store());
+        let (value, end) = store.get(now, key).unwrap_or((&[0; 8], expiry_time(now, seconds)));
         let value = value.try_into().map_err(|_| "the key's value is not an eight-byte integer")?;
         let sum = i64::from_le_bytes(value).saturating_add(amount).to_le_bytes();
         store.set(now, key, (&sum, end), bytes_max)?;
         Ok(Some(sum.to_vec()))
     }
 
-    fn retained(&self, topic: &[u8]) -> Served {
+    fn read_retained(&self, topic: &[u8]) -> Served {
         let topic = utf8(topic, Field::Topic)?;
         if !any_matches(&self.setup.spec.allow.retained, topic) {
-            return Err(shown(topic).map(|topic| {
+            return Err(sensitive_topic(topic).map(|topic| {
                 format!("the extension may not read {topic}: add it to allow.retained")
             }));
         }
-        Ok(self.setup.outside.retained(topic))
+        Ok(self.setup.env.retained(topic))
     }
 
     fn publish(&mut self, parts: [&[u8]; 5], qos: i64, retain: i64) -> Served {
         let [topic, payload, properties, content_type, correlation_data] = parts;
         let name = utf8(topic, Field::Topic)?;
         if !any_matches(&self.setup.spec.allow.publish, name) {
-            return Err(shown(name).map(|name| {
+            return Err(sensitive_topic(name).map(|name| {
                 format!("the extension may not publish to {name}: add it to allow.publish")
             }));
         }
-        self.may_act()?;
+        self.check_side_effects()?;
         if self.event.hook() == Hook::Deliver {
             return Err("the deliver hook cannot publish, because that would cause a loop".into());
         }
@@ -206,31 +213,32 @@ impl Host {
         message.set_number(Number::Retain, Some(retain != 0));
         message.qos().ok_or("the QoS must be 0, 1 or 2")?;
         check_message(&self.setup, &message)?;
-        self.deed_bytes += message.bytes();
-        self.deeds.push(SideEffect::Publish(message));
+        self.publish_bytes += message.byte_size();
+        self.side_effects.push(SideEffect::Publish(message));
         DONE
     }
 
     fn disconnect(&mut self, client_id: &[u8]) -> Served {
-        need(self.setup.spec.allow.disconnect, "disconnect clients", "disconnect")?;
-        self.may_act()?;
+        require_grant(self.setup.spec.allow.disconnect, "disconnect clients", "disconnect")?;
+        self.check_side_effects()?;
         if client_id.len() > usize::from(u16::MAX) {
             return Err("a client ID must be at most 65,535 bytes".into());
         }
-        self.deeds.push(SideEffect::Disconnect(utf8(client_id, Field::ClientId)?.to_owned()));
+        self.side_effects
+            .push(SideEffect::Disconnect(utf8(client_id, Field::ClientId)?.to_owned()));
         DONE
     }
 
-    fn may_act(&self) -> Result<(), String> {
+    fn check_side_effects(&self) -> Result<(), String> {
         if self.event.hook() == Hook::Start {
             return Err(
                 "start runs for each instance, so it cannot publish or disconnect: use timer"
                     .into(),
             );
         }
-        if self.deeds.len() >= DEEDS_MAX || self.deed_bytes >= DEED_BYTES_MAX {
+        if self.side_effects.len() >= EFFECTS_MAX || self.publish_bytes >= EFFECT_BYTES_MAX {
             return Err(format!(
-                "a call can publish or disconnect at most {DEEDS_MAX} times, and up to 1 MiB"
+                "a call can publish or disconnect at most {EFFECTS_MAX} times, and up to 1 MiB"
             ));
         }
         Ok(())

@@ -42,9 +42,9 @@ pub struct Setup {
     /// The content of its secrets.
     pub secrets: BTreeMap<String, Vec<u8>>,
     /// Its counters, log and store. They outlive the version.
-    pub journal: Arc<SharedState>,
+    pub shared_state: Arc<SharedState>,
     /// The host environment.
-    pub outside: Arc<dyn HostEnv>,
+    pub env: Arc<dyn HostEnv>,
     /// Limits on the messages that the extension produces.
     pub limits: DecodeLimits,
 }
@@ -53,20 +53,20 @@ impl Setup {
     /// Whether the `publish` and `deliver` hooks apply to the topic.
     #[must_use]
     #[inline]
-    pub fn sees(&self, topic: &str) -> bool {
+    pub fn matches_topic(&self, topic: &str) -> bool {
         match &self.spec.topics[..] {
             [] => !topic.starts_with('$'),
             filters => any_matches(filters, topic),
         }
     }
 
-    /// As [`Self::sees`], but `deliver` also applies to the stored copies of Sparkplug births.
+    /// As [`Self::matches_topic`], but `deliver` also applies to the stored copies of Sparkplug births.
     #[must_use]
     #[inline]
-    pub fn covers(&self, hook: Hook, topic: &str) -> bool {
-        self.sees(topic)
+    pub fn hook_applies_to(&self, hook: Hook, topic: &str) -> bool {
+        self.matches_topic(topic)
             || hook == Hook::Deliver
-                && topic.strip_prefix(CERTIFICATES).is_some_and(|it| self.sees(it))
+                && topic.strip_prefix(CERTIFICATES).is_some_and(|it| self.matches_topic(it))
     }
 
     /// Looks up a secret. Text is trimmed of the characters that editors add.
@@ -79,30 +79,35 @@ impl Setup {
     /// The current time in Unix milliseconds.
     #[must_use]
     pub fn now_ms(&self) -> u64 {
-        self.outside.now_ns() / 1_000_000
+        self.env.now_ns() / 1_000_000
     }
 
     /// Writes a line to the extension's log, subject to the rate limit.
     pub fn log(&self, level: ExtensionLevel, text: &Sensitive) {
-        if let Some(line) = self.journal.log(self.now_ms(), self.outside.broker(), level, text)
+        if let Some(line) = self.shared_state.log(self.now_ms(), self.env.broker(), level, text)
             && line.text != REDACTED
         {
-            self.outside.log(&self.spec.name, &line);
+            self.env.log(&self.spec.name, &line);
         }
     }
 
     /// Logs a warning for the extension's author, at most once per minute.
-    pub fn hint(&self, text: impl Into<Sensitive>) {
+    pub fn log_hint(&self, text: impl Into<Sensitive>) {
         let text = text.into();
-        if self.journal.is_new_hint(self.now_ms(), text.reveal()) {
+        if self.shared_state.is_new_hint(self.now_ms(), text.reveal()) {
             self.log(ExtensionLevel::Warning, &text);
         }
     }
 
     /// Records that the event's call failed, and whether that counts towards a pause.
-    pub fn fail(&self, event: &Event, why: &Sensitive, may_pause: bool) {
+    pub fn record_failure(&self, event: &Event, why: &Sensitive, may_pause: bool) {
         let more = if why.is_redacted() { "; the extension's log has the full text" } else { "" };
-        let pause = self.journal.fail(self.now_ms(), event, &format!("{why}{more}"), may_pause);
+        let pause = self.shared_state.record_failure(
+            self.now_ms(),
+            event,
+            &format!("{why}{more}"),
+            may_pause,
+        );
         self.log(ExtensionLevel::Error, why);
         if let Some(pause) = pause {
             let (hook, seconds) = (event.hook(), pause.as_secs());

@@ -9,7 +9,7 @@ use broker_admin_api::{ExtensionLevel, ExtensionLine, ExtensionTally, Integratio
 use broker_redact::Sensitive;
 
 use crate::abi::Hook;
-use crate::circuit_breaker::{CircuitBreaker, cause};
+use crate::circuit_breaker::{CircuitBreaker, cause_hash};
 use crate::event::Event;
 use crate::key_value_store::Store;
 use crate::one_line;
@@ -39,7 +39,7 @@ pub struct SharedState {
     stripes: [Stripe; 16],
     /// Whether each hook has recent failures.
     is_failing: [AtomicBool; Hook::ALL.len()],
-    notes: Mutex<Inner>,
+    inner: Mutex<Inner>,
     store: Mutex<Store>,
 }
 
@@ -72,25 +72,27 @@ impl SharedState {
 
     /// Whether the event's call may start. Calls to a paused hook are counted.
     pub fn admit(&self, now_ms: u64, event: &Event) -> bool {
-        let (cause, mut notes) = (cause(event), lock(&self.notes));
+        let (cause, mut notes) = (cause_hash(event), lock(&self.inner));
         let is_admitted = notes.breakers[event.hook() as usize].admit(now_ms, cause);
         notes.skipped += u64::from(!is_admitted);
         is_admitted
     }
 
     /// Counts a call skipped for a reason other than a pause.
-    pub fn skip(&self) {
-        lock(&self.notes).skipped += 1;
+    pub fn count_skipped(&self) {
+        lock(&self.inner).skipped += 1;
     }
 
     /// Treats the event's client like one whose call has failed, without pausing it.
-    pub fn demote(&self, now_ms: u64, event: &Event) {
-        self.update(event.hook(), |breaker| _ = breaker.fail(now_ms, cause(event), false));
+    pub fn deprioritize_client(&self, now_ms: u64, event: &Event) {
+        self.update_breaker(event.hook(), |breaker| {
+            _ = breaker.record_failure(now_ms, cause_hash(event), false)
+        });
     }
 
     /// Counts a finished call. Threads with different `stripe`s do not contend.
     #[inline]
-    pub fn count(&self, stripe: usize, nanos: u64, fuel: u64, is_refusal: bool) {
+    pub fn count_call(&self, stripe: usize, nanos: u64, fuel: u64, is_refusal: bool) {
         let stripe = &self.stripes[stripe % self.stripes.len()];
         stripe.calls.fetch_add(1, Relaxed);
         stripe.nanos.fetch_add(nanos, Relaxed);
@@ -103,49 +105,51 @@ impl SharedState {
     /// Whether the last call for the event's client, address or topic has failed.
     pub fn has_failed(&self, event: &Event) -> bool {
         self.is_failing(event.hook())
-            && lock(&self.notes).breakers[event.hook() as usize].has_failed(cause(event))
+            && lock(&self.inner).breakers[event.hook() as usize].has_failed(cause_hash(event))
     }
 
-    /// The event's key for [`Self::succeed`], before a hook changes it. `None`: nothing has failed.
+    /// The event's key for [`Self::record_success`], before a hook changes it. `None`: nothing has failed.
     #[inline]
-    pub fn cause(&self, event: &Event) -> Option<u64> {
-        self.is_failing(event.hook()).then(|| cause(event))
+    pub fn failure_key(&self, event: &Event) -> Option<u64> {
+        self.is_failing(event.hook()).then(|| cause_hash(event))
     }
 
-    /// Ends the pause of a [cause](Self::cause).
-    pub fn succeed(&self, hook: Hook, cause: u64) {
-        self.update(hook, |breaker| breaker.succeed(cause));
+    /// Ends the pause of a [cause](Self::failure_key).
+    pub fn record_success(&self, hook: Hook, cause: u64) {
+        self.update_breaker(hook, |breaker| breaker.record_success(cause));
     }
 
     /// Resets the hook's circuit breaker.
-    pub fn recover(&self, hook: Hook) {
-        self.update(hook, |breaker| *breaker = CircuitBreaker::default());
+    pub fn reset_breaker(&self, hook: Hook) {
+        self.update_breaker(hook, |breaker| *breaker = CircuitBreaker::default());
     }
 
-    fn update(&self, hook: Hook, change: impl FnOnce(&mut CircuitBreaker)) {
-        let breaker = &mut lock(&self.notes).breakers[hook as usize];
+    fn update_breaker(&self, hook: Hook, change: impl FnOnce(&mut CircuitBreaker)) {
+        let breaker = &mut lock(&self.inner).breakers[hook as usize];
         change(breaker);
         self.is_failing[hook as usize].store(!breaker.is_empty(), Relaxed);
     }
 
     /// Forgets old failures, so that an idle extension is not reported as down.
-    pub fn forgive(&self, now_ms: u64) {
-        Hook::ALL.iter().for_each(|hook| self.update(*hook, |breaker| breaker.expire(now_ms)));
+    pub fn expire_failures(&self, now_ms: u64) {
+        Hook::ALL
+            .iter()
+            .for_each(|hook| self.update_breaker(*hook, |breaker| breaker.expire(now_ms)));
     }
 
-    pub(crate) fn fail(
+    pub(crate) fn record_failure(
         &self,
         now_ms: u64,
         event: &Event,
         why: &str,
         may_pause: bool,
     ) -> Option<Duration> {
-        let (hook, mut notes) = (event.hook() as usize, lock(&self.notes));
+        let (hook, mut notes) = (event.hook() as usize, lock(&self.inner));
         self.is_failing[hook].store(true, Relaxed);
         notes.failures += 1;
         let (message, at) = (one_line(why.as_bytes(), LINE_BYTES_MAX), now_ms / 1_000);
         notes.last_error = Some(IntegrationError { message, at: at.cast_signed() });
-        notes.breakers[hook].fail(now_ms, cause(event), may_pause)
+        notes.breakers[hook].record_failure(now_ms, cause_hash(event), may_pause)
     }
 
     /// Stores a log line and returns its redacted form; `None` if it is dropped.
@@ -156,7 +160,7 @@ impl SharedState {
         level: ExtensionLevel,
         text: &Sensitive,
     ) -> Option<ExtensionLine> {
-        let mut notes = lock(&self.notes);
+        let mut notes = lock(&self.inner);
         if now_ms >= notes.window.0 {
             notes.window = (now_ms + WINDOW_MILLIS, 0);
         }
@@ -179,7 +183,7 @@ impl SharedState {
     }
 
     pub(crate) fn is_new_hint(&self, now_ms: u64, text: &str) -> bool {
-        let (minute, hints) = &mut lock(&self.notes).hints;
+        let (minute, hints) = &mut lock(&self.inner).hints;
         if std::mem::replace(minute, now_ms / 60_000) != now_ms / 60_000 {
             hints.clear();
         }
@@ -189,14 +193,18 @@ impl SharedState {
     }
 
     /// Updates a custom metric. A new metric starts at 0.
-    pub(crate) fn measure(&self, name: &[u8], change: impl Fn(i64) -> i64) -> Result<(), String> {
+    pub(crate) fn update_metric(
+        &self,
+        name: &[u8],
+        change: impl Fn(i64) -> i64,
+    ) -> Result<(), String> {
         let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"_.-".contains(byte);
         if !(1..=METRIC_NAME_BYTES_MAX).contains(&name.len()) || !name.iter().all(is_plain) {
             return Err(format!(
                 "a metric name must be 1 to {METRIC_NAME_BYTES_MAX} letters, digits, _, . or -"
             ));
         }
-        let (name, metrics) = (String::from_utf8_lossy(name), &mut lock(&self.notes).metrics);
+        let (name, metrics) = (String::from_utf8_lossy(name), &mut lock(&self.inner).metrics);
         if let Some(value) = metrics.get_mut(&*name) {
             *value = change(*value);
         } else if metrics.len() < METRICS_MAX {
@@ -215,16 +223,16 @@ impl SharedState {
 
     /// The latest failure, which is retained after recovery.
     pub fn last_error(&self) -> Option<IntegrationError> {
-        lock(&self.notes).last_error.clone()
+        lock(&self.inner).last_error.clone()
     }
 
     /// The counters, without the module's digest and hooks.
-    pub fn tally(&self, with_log: bool) -> ExtensionTally {
+    pub fn stats(&self, with_log: bool) -> ExtensionTally {
         let sum = |one: fn(&Stripe) -> &AtomicU64| {
             self.stripes.iter().map(|stripe| one(stripe).load(Relaxed)).fold(0, u64::wrapping_add)
         };
         let store_bytes = self.store().bytes() as u64;
-        let notes = lock(&self.notes);
+        let notes = lock(&self.inner);
         ExtensionTally {
             is_paused: notes.breakers.iter().any(CircuitBreaker::is_down),
             calls: sum(|it| &it.calls),

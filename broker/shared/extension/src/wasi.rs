@@ -22,7 +22,7 @@ const BUFFERS_MAX: i64 = 16;
 const LINE_FUEL: u64 = 1_000;
 
 impl Host {
-    pub(crate) fn wasi(
+    pub(crate) fn call_wasi(
         &mut self,
         import: Import,
         arguments: &Arguments,
@@ -30,8 +30,8 @@ impl Host {
     ) -> Result<i64, Halt> {
         let [first, second, third, fourth, ..] = *arguments;
         match import {
-            Import::Clock => memory.put(third, &self.setup.outside.now_ns().to_le_bytes())?,
-            Import::RandomGet if self.setup.outside.random(memory.get_mut(first, second)?) => {}
+            Import::Clock => memory.put(third, &self.setup.env.now_ns().to_le_bytes())?,
+            Import::RandomGet if self.setup.env.random(memory.get_mut(first, second)?) => {}
             Import::RandomGet => return Ok(IO_ERROR),
             Import::Print if matches!(first, STDOUT | STDERR) => {
                 let mut written = 0_u32;
@@ -61,8 +61,8 @@ impl Host {
                 return Err(Halt::Fault(format!("the module exited with code {first}")));
             }
             Import::Abort => {
-                let (text, file) = (utf16(memory, first), utf16(memory, second));
-                self.complaint = format!("aborted at {file}:{third}: {text}").into();
+                let (text, file) = (read_utf16(memory, first), read_utf16(memory, second));
+                self.stderr = format!("aborted at {file}:{third}: {text}").into();
                 return Err(Halt::Fault("the module called abort".into()));
             }
             _ => return Ok(BAD_FILE),
@@ -72,8 +72,8 @@ impl Host {
 
     /// Logs each line that these bytes complete.
     fn print(&mut self, file: i64, bytes: &[u8]) {
-        if file == STDERR && self.complaint.len() < LINE_BYTES_MAX {
-            self.complaint.extend_from_slice(bytes);
+        if file == STDERR && self.stderr.len() < LINE_BYTES_MAX {
+            self.stderr.extend_from_slice(bytes);
         }
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
             if self.line.len() < LINE_BYTES_MAX {
@@ -83,7 +83,7 @@ impl Host {
                 self.fuel += LINE_FUEL;
                 // The file descriptor doubles as the log level: info or warning.
                 if let Err(why) = self.log(file, &self.line) {
-                    self.setup.hint(why);
+                    self.setup.log_hint(why);
                 }
                 self.line.clear();
             }
@@ -92,7 +92,7 @@ impl Host {
 }
 
 /// Reads an AssemblyScript string, which is preceded by its length in bytes.
-fn utf16(memory: &Memory<'_>, start: i64) -> String {
+fn read_utf16(memory: &Memory<'_>, start: i64) -> String {
     let length = memory.get(start - 4, 4).ok().and_then(|bytes| bytes.try_into().ok());
     let length = length.map_or(0, u32::from_le_bytes).min(LINE_BYTES_MAX as u32);
     let units = memory.get(start, length.into()).unwrap_or_default().as_chunks().0;

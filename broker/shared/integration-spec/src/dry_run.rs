@@ -4,7 +4,7 @@ use broker_config::{EntryError, RuleSpec, SinkAction, SinkKind};
 use broker_sql::{Context, EvalError, Message, Query, Row};
 
 use crate::publish::Publication;
-use crate::request::{Request, RequestTemplate, foreign_key};
+use crate::request::{Request, RequestTemplate, unsupported_key};
 use crate::rule::{Action, Rule};
 use crate::templates::Named;
 
@@ -23,21 +23,25 @@ impl Rule {
     ///
     /// # Errors
     /// The first invalid key.
-    pub fn compile_for_trial(
+    pub fn compile_for_dry_run(
         spec: &RuleSpec,
         sink: impl Fn(&str) -> Option<SinkKind>,
     ) -> Result<Self, EntryError> {
         if !spec.name.is_empty() && !spec.actions.is_empty() {
             spec.validate()?;
         }
-        Self::build(spec, &|action| sink(&action.name).or_else(|| guess(spec, action)), &|_| true)
+        Self::build(
+            spec,
+            &|action| sink(&action.name).or_else(|| infer_sink_kind(spec, action)),
+            &|_| true,
+        )
     }
 
     /// Evaluates the rule on a message, ignoring the topic filters.
     ///
     /// # Errors
     /// The query fails on this message, which would become a dead letter.
-    pub fn trial(
+    pub fn dry_run(
         &self,
         message: &Message,
         context: &Context,
@@ -45,10 +49,10 @@ impl Rule {
         let show = |row: &Row| {
             let actions = self.actions.iter().map(|action| match action {
                 Action::Republish(template) | Action::Bridge { template, .. } => {
-                    template.render(row).map(publication)
+                    template.render(row).map(preview_publication)
                 }
                 Action::Sink { template, .. } => {
-                    template.render(row, message.client_id).map(request)
+                    template.render(row, message.client_id).map(preview_request)
                 }
             });
             RowPreview { row: row.to_json(), actions: actions.collect() }
@@ -58,52 +62,55 @@ impl Rule {
 }
 
 /// Infers the sink type: one for which the action compiles, or else one that supports its keys.
-fn guess(spec: &RuleSpec, action: &SinkAction) -> Option<SinkKind> {
+fn infer_sink_kind(spec: &RuleSpec, action: &SinkAction) -> Option<SinkKind> {
     use SinkKind::{Http, Kafka, Mysql, Postgresql, Redis};
     let query = Query::parse(&spec.sql).ok()?;
     [Http, Postgresql, Mysql, Redis, Kafka].into_iter().min_by_key(|kind| {
         (
             RequestTemplate::compile(&query, action, *kind).is_err(),
-            foreign_key(action, *kind).is_some(),
+            unsupported_key(action, *kind).is_some(),
         )
     })
 }
 
-fn publication(message: Publication) -> String {
+fn preview_publication(message: Publication) -> String {
     let retain = if message.retain { ", retained" } else { "" };
     let head = format!("topic {}, QoS {}{retain}", message.topic, message.qos);
-    lines(head, &message.user_properties, &message.payload)
+    format_preview(head, &message.user_properties, &message.payload)
 }
 
-fn request(request: Request) -> String {
+fn preview_request(request: Request) -> String {
     match request {
         Request::Sql(sql) => {
             let values: Vec<_> = sql.parameters.iter().map(|value| value.to_json()).collect();
             format!("{}\nparameters: {}", sql.statement, values.join(", "))
         }
         Request::Redis(words) => {
-            words.iter().map(|word| format!("{:?}", text(word))).collect::<Vec<_>>().join(" ")
+            words.iter().map(|word| format!("{:?}", printable(word))).collect::<Vec<_>>().join(" ")
         }
         Request::Kafka(record) => {
-            let key = record.key.map_or("no key".to_owned(), |key| format!("key {}", text(&key)));
-            lines(format!("topic {}, {key}", record.topic), &record.headers, &record.value)
+            let key =
+                record.key.map_or("no key".to_owned(), |key| format!("key {}", printable(&key)));
+            format_preview(format!("topic {}, {key}", record.topic), &record.headers, &record.value)
         }
         Request::Http(http) => {
             let head = format!("{} {}", http.method.as_str(), http.path);
-            lines(head.trim_end().to_owned(), &http.headers, &http.body)
+            format_preview(head.trim_end().to_owned(), &http.headers, &http.body)
         }
     }
 }
 
-fn lines(head: String, headers: &Named<impl AsRef<[u8]>>, body: &[u8]) -> String {
+fn format_preview(head: String, headers: &Named<impl AsRef<[u8]>>, body: &[u8]) -> String {
     let mut lines = vec![head];
-    lines.extend(headers.iter().map(|(name, value)| format!("{name}: {}", text(value.as_ref()))));
-    lines.extend((!body.is_empty()).then(|| text(body)));
+    lines.extend(
+        headers.iter().map(|(name, value)| format!("{name}: {}", printable(value.as_ref()))),
+    );
+    lines.extend((!body.is_empty()).then(|| printable(body)));
     lines.join("\n")
 }
 
 /// Returns printable text unchanged, and escapes other bytes.
-fn text(bytes: &[u8]) -> String {
+fn printable(bytes: &[u8]) -> String {
     match str::from_utf8(bytes) {
         Ok(text) if !text.contains(|c: char| c.is_control() && c != '\n') => text.to_owned(),
         _ => bytes.escape_ascii().to_string(),

@@ -8,7 +8,8 @@ use broker_sql::{EvalError, Query, Row, Template};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 use crate::templates::{
-    KeyError, Named, WHOLE_ROW, checked, example, named, need, refuse_unless, render_named,
+    KeyError, Named, WHOLE_ROW, compile_named, compile_template, refuse_unless, render_example,
+    render_named, require,
 };
 
 /// All but the unreserved characters. Source: RFC 3986 section 2.3.
@@ -48,28 +49,28 @@ pub(crate) struct HttpTemplate {
 
 impl HttpTemplate {
     pub(crate) fn compile(query: &Query, action: &SinkAction) -> Result<Self, KeyError> {
-        let path = checked(query, "path", action.path.as_deref().unwrap_or_default())?;
-        let fixed = example(&path);
-        need(!has_scheme(&fixed), "path", "specify only the part after the sink's URL")?;
+        let path = compile_template(query, "path", action.path.as_deref().unwrap_or_default())?;
+        let fixed = render_example(&path);
+        require(!has_scheme(&fixed), "path", "specify only the part after the sink's URL")?;
         let is_escaped = fixed.bytes().all(|b| b.is_ascii_graphic() && !b"\"#<>\\`".contains(&b));
-        need(is_escaped, "path", "percent-encode spaces and special characters, as in %20")?;
-        need(
-            is_path(&fixed),
+        require(is_escaped, "path", "percent-encode spaces and special characters, as in %20")?;
+        require(
+            is_valid_path(&fixed),
             "path",
             format_args!("use at most {LINE_BYTES_MAX} bytes, and no . or .. segment"),
         )?;
-        let mut headers = named(query, "headers", &action.headers)?;
+        let mut headers = compile_named(query, "headers", &action.headers)?;
         let mut is_form = false;
         for (name, value) in &mut headers {
             *name = name.to_ascii_lowercase().into();
-            let value = example(value).to_ascii_lowercase();
-            need(
+            let value = render_example(value).to_ascii_lowercase();
+            require(
                 !RESERVED.contains(&&**name),
                 "headers",
                 format_args!("remove {name}, which is a reserved header"),
             )?;
-            need(
-                is_header(value.as_bytes()),
+            require(
+                is_valid_header(value.as_bytes()),
                 "headers",
                 format_args!("{name} must be a single line of at most {LINE_BYTES_MAX} bytes"),
             )?;
@@ -79,16 +80,16 @@ impl HttpTemplate {
         let method = action.method.unwrap_or_default();
         let default =
             if matches!(method, HttpMethod::Get | HttpMethod::Delete) { "" } else { WHOLE_ROW };
-        let body = checked(query, "body", action.body.as_deref().unwrap_or(default))?;
+        let body = compile_template(query, "body", action.body.as_deref().unwrap_or(default))?;
         // A body that is a single placeholder is treated as an already encoded form.
-        Ok(Self { method, path, headers, is_form: is_form && body.single().is_none(), body })
+        Ok(Self { method, path, headers, is_form: is_form && body.sole_field().is_none(), body })
     }
 
     pub(crate) fn render(&self, row: &Row) -> Result<HttpRequest, EvalError> {
         let headers = render_named(&self.headers, |name, value| {
             let value = value.render(row)?;
             refuse_unless(
-                is_header(&value),
+                is_valid_header(&value),
                 format_args!("the header {name} would be too long, or contain a control character"),
             )?;
             Ok(value)
@@ -133,7 +134,7 @@ impl HttpTemplate {
             Ok(())
         })?;
         let mut path =
-            String::from_utf8(bytes).ok().filter(|path| is_path(path)).ok_or_else(|| {
+            String::from_utf8(bytes).ok().filter(|path| is_valid_path(path)).ok_or_else(|| {
                 EvalError::new("the path would be too long, or contain a . or .. segment")
             })?;
         if !path.is_empty() && !path.starts_with(['/', '?']) {
@@ -152,12 +153,12 @@ fn has_scheme(path: &str) -> bool {
 }
 
 /// Some proxies decode `%2F` before they resolve `..`, so it counts as a separator here.
-fn is_path(path: &str) -> bool {
+fn is_valid_path(path: &str) -> bool {
     let segments = path.split('?').next().unwrap_or_default().split('/');
     let mut segments = segments.flat_map(|s| s.split("%2F")).flat_map(|s| s.split("%5C"));
     path.len() <= LINE_BYTES_MAX && !segments.any(|segment| matches!(segment, "." | ".."))
 }
 
-fn is_header(value: &[u8]) -> bool {
+fn is_valid_header(value: &[u8]) -> bool {
     value.len() <= LINE_BYTES_MAX && value.iter().all(|b| !b.is_ascii_control() || *b == b'\t')
 }

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use broker_config::SinkAction;
 use broker_sql::{EvalError, Query, Row, Template};
 
-use crate::templates::{KeyError, Named, WHOLE_ROW, checked, example, named, need, render_named};
+use crate::templates::{
+    KeyError, Named, WHOLE_ROW, compile_named, compile_template, render_example, render_named,
+    require,
+};
 
 /// Kafka's internal topics start with two underscores.
 const TOPIC_FORM: &str =
@@ -37,20 +40,29 @@ pub(crate) struct KafkaTemplate {
 
 impl KafkaTemplate {
     pub(crate) fn compile(query: &Query, action: &SinkAction) -> Result<Self, KeyError> {
-        let topic = checked(query, "topic", action.topic.as_deref().unwrap_or_default())?;
-        need(is_topic(&example(&topic)), "topic", format_args!("use {TOPIC_FORM}"))?;
+        let topic = compile_template(query, "topic", action.topic.as_deref().unwrap_or_default())?;
+        require(
+            is_valid_topic(&render_example(&topic)),
+            "topic",
+            format_args!("use {TOPIC_FORM}"),
+        )?;
         Ok(Self {
             topic,
-            key: action.key.as_deref().map(|key| checked(query, "key", key)).transpose()?,
-            headers: named(query, "headers", &action.headers)?,
-            value: checked(query, "value", action.value.as_deref().unwrap_or(WHOLE_ROW))?,
+            key: action
+                .key
+                .as_deref()
+                .map(|key| compile_template(query, "key", key))
+                .transpose()?,
+            headers: compile_named(query, "headers", &action.headers)?,
+            value: compile_template(query, "value", action.value.as_deref().unwrap_or(WHOLE_ROW))?,
         })
     }
 
     pub(crate) fn render(&self, row: &Row, client_id: &str) -> Result<KafkaRecord, EvalError> {
-        let topic = String::from_utf8(self.topic.render(row)?).ok().filter(|topic| is_topic(topic));
+        let topic =
+            String::from_utf8(self.topic.render(row)?).ok().filter(|topic| is_valid_topic(topic));
         let key = self.key.as_ref().map_or_else(|| Ok(client_id.into()), |key| key.render(row))?;
-        row.keep(client_id.len())?;
+        row.charge_retained(client_id.len())?;
         Ok(KafkaRecord {
             topic: topic
                 .ok_or_else(|| EvalError::new(format!("a Kafka topic needs {TOPIC_FORM}")))?,
@@ -62,7 +74,7 @@ impl KafkaTemplate {
     }
 }
 
-fn is_topic(name: &str) -> bool {
+fn is_valid_topic(name: &str) -> bool {
     (1..=249).contains(&name.len())
         && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
         && !matches!(name, "." | "..")

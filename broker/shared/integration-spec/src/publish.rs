@@ -6,7 +6,8 @@ use broker_config::{RepublishAction, Setting};
 use broker_sql::{EvalError, Path, Query, Row, Template, is_mqtt_string, is_topic};
 
 use crate::templates::{
-    KeyError, Named, WHOLE_ROW, checked, example, named, need, refuse_unless, render_named,
+    KeyError, Named, WHOLE_ROW, compile_named, compile_template, refuse_unless, render_example,
+    render_named, require,
 };
 
 const QOS: &[&str] = &["0", "1", "2"];
@@ -40,16 +41,16 @@ pub struct PublishTemplate {
 
 impl PublishTemplate {
     pub(crate) fn compile(query: &Query, action: &RepublishAction) -> Result<Self, KeyError> {
-        let topic = checked(query, "topic", &action.topic)?;
-        need(
-            is_topic(&example(&topic)),
+        let topic = compile_template(query, "topic", &action.topic)?;
+        require(
+            is_topic(&render_example(&topic)),
             "topic",
             "use a topic without +, # or control characters",
         )?;
-        let user_properties = named(query, "user_properties", &action.user_properties)?;
+        let user_properties = compile_named(query, "user_properties", &action.user_properties)?;
         for (name, value) in &user_properties {
-            let is_valid = is_mqtt_string(name) && is_mqtt_string(&example(value));
-            need(
+            let is_valid = is_mqtt_string(name) && is_mqtt_string(&render_example(value));
+            require(
                 is_valid,
                 "user_properties",
                 "use at most 65535 printable bytes in each name and value",
@@ -61,14 +62,18 @@ impl PublishTemplate {
             topic,
             qos: Choice::compile(query, "qos", qos, QOS)?,
             retain: Choice::compile(query, "retain", retain, RETAIN)?,
-            payload: checked(query, "payload", action.payload.as_deref().unwrap_or(WHOLE_ROW))?,
+            payload: compile_template(
+                query,
+                "payload",
+                action.payload.as_deref().unwrap_or(WHOLE_ROW),
+            )?,
             user_properties,
         })
     }
 
     /// Whether the topic starts with `$`, and is therefore reserved for the broker.
     pub(crate) fn is_reserved(&self) -> bool {
-        example(&self.topic).starts_with('$')
+        render_example(&self.topic).starts_with('$')
     }
 
     /// Renders the message for a row.
@@ -95,16 +100,16 @@ impl PublishTemplate {
     }
 
     fn render_topic(&self, row: &Row) -> Result<String, EvalError> {
-        let is_whole = self.topic.single().is_some();
+        let is_whole = self.topic.sole_field().is_some();
         let topic = self.topic.render_with(row, |path, value, out| {
             refuse_unless(!value.is_empty(), format_args!("${{{path}}} in the topic is empty"))?;
             refuse_unless(
-                !value.contains(&b'/') || is_whole || names_topic(path),
+                !value.contains(&b'/') || is_whole || is_topic_field(path),
                 format_args!("${{{path}}} would add levels to the topic; to allow that, select it under a name that ends in \"topic\""),
             )?;
             let start = out.len();
             out.extend_from_slice(value);
-            let rest = after_delay(out);
+            let rest = strip_delay_prefix(out);
             let adds_dollar = (start == 0 && value.starts_with(b"$")) || (rest.len() <= value.len() && rest.starts_with(b"$"));
             refuse_unless(!adds_dollar, format_args!("${{{path}}} would start the topic with $"))
         })?;
@@ -115,12 +120,12 @@ impl PublishTemplate {
 }
 
 /// Whether the field's name marks it as a topic, so its value may span several levels.
-fn names_topic(path: &Path) -> bool {
+fn is_topic_field(path: &Path) -> bool {
     path.to_string().trim_end_matches(['\'', '"']).to_ascii_lowercase().ends_with("topic")
 }
 
 /// Strips a leading `$delayed/SECONDS/`, as a bridge's remote broker may do.
-fn after_delay(topic: &[u8]) -> &[u8] {
+fn strip_delay_prefix(topic: &[u8]) -> &[u8] {
     let rest = topic.strip_prefix(b"$delayed/").and_then(|rest| {
         let digits = rest.iter().take_while(|b| b.is_ascii_digit()).count();
         rest[digits..].strip_prefix(b"/")
@@ -146,7 +151,7 @@ impl Choice {
             Setting::Fixed(value) => value.to_string(),
             Setting::Template(text) => text.clone(),
         };
-        let field = checked(query, key, &text)?.single().cloned().map(Self::Field);
+        let field = compile_template(query, key, &text)?.sole_field().cloned().map(Self::Field);
         field.or_else(|| position(words, text.as_bytes()).map(Self::Fixed)).ok_or_else(|| {
             KeyError::new(key, format!("use {} or one placeholder", words.join(", ")))
         })

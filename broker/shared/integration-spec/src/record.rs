@@ -22,7 +22,7 @@ macro_rules! record {
             }
 
             fn validate(&self) -> Result<(), String> {
-                self.0.validate().map_err(|error| error.mistake.to_string())
+                self.0.validate().map_err(|error| error.error.to_string())
             }
         }
     };

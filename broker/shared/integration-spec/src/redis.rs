@@ -3,7 +3,7 @@
 use broker_config::{KeyPath, Step};
 use broker_sql::{EvalError, Query, Row, Template, Value};
 
-use crate::templates::{KeyError, checked, need};
+use crate::templates::{KeyError, compile_template, require};
 
 const KEY: &str = "command";
 const WORDS_MAX: usize = 256;
@@ -22,37 +22,42 @@ pub(crate) struct CommandTemplate {
 
 impl CommandTemplate {
     pub(crate) fn compile(query: &Query, texts: &[String]) -> Result<Self, KeyError> {
-        need(texts.len() <= WORDS_MAX, KEY, format_args!("use at most {WORDS_MAX} words"))?;
-        let words = texts
-            .iter()
-            .enumerate()
-            .map(|(at, text)| checked(query, KeyPath::from(KEY).join(Step::Index(at)), text));
+        require(texts.len() <= WORDS_MAX, KEY, format_args!("use at most {WORDS_MAX} words"))?;
+        let words = texts.iter().enumerate().map(|(at, text)| {
+            compile_template(query, KeyPath::from(KEY).join(Step::Index(at)), text)
+        });
         let words = words.collect::<Result<Vec<_>, _>>()?;
         let name =
             words.first().and_then(Template::constant).unwrap_or_default().to_ascii_uppercase();
         let advice =
             r#"give a list that starts with a fixed name, such as ["LPUSH", "key", "${.}"]"#;
-        need(!name.is_empty() && name.bytes().all(|b| b.is_ascii_graphic()), KEY, advice)?;
+        require(!name.is_empty() && name.bytes().all(|b| b.is_ascii_graphic()), KEY, advice)?;
         let is_refused = REFUSED.split(' ').any(|refused| refused == name);
-        need(
+        require(
             !is_refused,
             KEY,
             format_args!("use a command that writes data and doesn't block, not {name}"),
         )?;
         if name.starts_with("EVAL") || name.starts_with("FCALL") {
             let is_fixed = words.iter().take(3).all(|word| word.constant().is_some());
-            need(is_fixed, KEY, "pass values to the script as keys or arguments, not in its text")?;
+            require(
+                is_fixed,
+                KEY,
+                "pass values to the script as keys or arguments, not in its text",
+            )?;
         }
         let spreads = matches!(name.as_str(), "HSET" | "HMSET") && words.len() % 2 == 1;
-        let is_whole = !spreads || words.last().is_some_and(|last| last.single().is_some());
-        need(is_whole, KEY, "specify a key followed by field and value pairs")?;
+        let is_whole = !spreads || words.last().is_some_and(|last| last.sole_field().is_some());
+        require(is_whole, KEY, "specify a key followed by field and value pairs")?;
         Ok(Self { words, spreads })
     }
 
     pub(crate) fn render(&self, row: &Row) -> Result<Vec<Vec<u8>>, EvalError> {
         let (plain, spread) = self.words.split_at(self.words.len() - usize::from(self.spreads));
         let mut words = plain.iter().map(|word| word.render(row)).collect::<Result<Vec<_>, _>>()?;
-        let Some(path) = spread.first().and_then(Template::single) else { return Ok(words) };
+        let Some(path) = spread.first().and_then(Template::sole_field) else {
+            return Ok(words);
+        };
         match row.get(path)? {
             Value::Array(items) if items.len() % 2 == 0 => {
                 words.extend(items.iter().map(|item| item.to_bytes().into_owned()));

@@ -7,7 +7,7 @@ use crate::http::{HttpRequest, HttpTemplate};
 use crate::kafka::{KafkaRecord, KafkaTemplate};
 use crate::redis::CommandTemplate;
 use crate::statement::{SqlRequest, Statement};
-use crate::templates::{KeyError, Named, need};
+use crate::templates::{KeyError, Named, require};
 
 /// The request that a sink sends for one row.
 #[derive(Clone, Debug, PartialEq)]
@@ -75,18 +75,18 @@ impl RequestTemplate {
         action: &SinkAction,
         kind: SinkKind,
     ) -> Result<Self, KeyError> {
-        if let Some(key) = foreign_key(action, kind) {
+        if let Some(key) = unsupported_key(action, kind) {
             let advice = format!(
                 "remove it: a sink of type {} supports only {}",
                 kind.name(),
-                keys(kind).join(", ")
+                supported_keys(kind).join(", ")
             );
             return Err(KeyError::new(key, advice));
         }
         Ok(Self(match kind {
             SinkKind::Postgresql | SinkKind::Mysql => {
                 let text = action.statement.as_deref().unwrap_or_default();
-                need(
+                require(
                     !text.is_empty(),
                     "statement",
                     "specify a statement, such as INSERT INTO t VALUES (${id})",
@@ -121,7 +121,7 @@ impl RequestTemplate {
     }
 }
 
-fn keys(kind: SinkKind) -> &'static [&'static str] {
+fn supported_keys(kind: SinkKind) -> &'static [&'static str] {
     match kind {
         SinkKind::Postgresql | SinkKind::Mysql => &["statement"],
         SinkKind::Redis => &["command"],
@@ -131,7 +131,7 @@ fn keys(kind: SinkKind) -> &'static [&'static str] {
 }
 
 /// The first key of the action that this sink type does not support.
-pub(crate) fn foreign_key(action: &SinkAction, kind: SinkKind) -> Option<&'static str> {
+pub(crate) fn unsupported_key(action: &SinkAction, kind: SinkKind) -> Option<&'static str> {
     let SinkAction { name: _, statement, command, topic, key, value, method, path, body, headers } =
         action;
     let given = [
@@ -147,6 +147,6 @@ pub(crate) fn foreign_key(action: &SinkAction, kind: SinkKind) -> Option<&'stati
     ];
     given
         .into_iter()
-        .find(|(key, is_given)| *is_given && !keys(kind).contains(key))
+        .find(|(key, is_given)| *is_given && !supported_keys(kind).contains(key))
         .map(|(key, _)| key)
 }

@@ -11,7 +11,7 @@ use mqtt_protocol::topic::covers;
 
 use crate::publish::PublishTemplate;
 use crate::request::RequestTemplate;
-use crate::templates::{KeyError, need};
+use crate::templates::{KeyError, require};
 
 /// A compiled rule.
 #[derive(Clone, Debug)]
@@ -90,7 +90,8 @@ impl Rule {
         find: impl Fn(&str) -> Option<StreamSpec>,
     ) -> Result<(), EntryError> {
         let Some(name) = spec.stream.as_ref().map(|stream| &stream.name) else { return Ok(()) };
-        let error = |cause| KeyError { path: "stream.name".into(), cause }.of("rule", &spec.name);
+        let error =
+            |cause| KeyError { path: "stream.name".into(), cause }.for_entry("rule", &spec.name);
         let stream = find(name).ok_or_else(|| error(KeyErrorCause::NoStream(name.clone())))?;
         let is_kept = |filter: &str| stream.topics.iter().any(|kept| covers(kept, filter));
         match self.query.filters().iter().find(|filter| !is_kept(filter)) {
@@ -107,7 +108,7 @@ impl Rule {
         sink: &dyn Fn(&SinkAction) -> Option<SinkKind>,
         has_bridge: &dyn Fn(&str) -> bool,
     ) -> Result<Self, EntryError> {
-        let error = |path, cause| KeyError { path, cause }.of("rule", &spec.name);
+        let error = |path, cause| KeyError { path, cause }.for_entry("rule", &spec.name);
         let query = Query::parse(&spec.sql)
             .map_err(|e| error("sql".into(), KeyErrorCause::Sql(e.to_string())))?;
         if spec.stream.is_some() && !query.events().is_empty() {
@@ -116,7 +117,7 @@ impl Rule {
         }
         let actions = spec.actions.iter().enumerate().map(|(index, action)| {
             let (table, compiled) = match action {
-                ActionSpec::Republish(action) => ("republish", republish(&query, action)),
+                ActionSpec::Republish(action) => ("republish", compile_republish(&query, action)),
                 ActionSpec::Bridge(action) => {
                     ("bridge", to_bridge(&query, action, has_bridge(&action.name)))
                 }
@@ -130,10 +131,10 @@ impl Rule {
     }
 }
 
-fn republish(query: &Query, action: &RepublishAction) -> Result<Action, KeyError> {
+fn compile_republish(query: &Query, action: &RepublishAction) -> Result<Action, KeyError> {
     let template = PublishTemplate::compile(query, action)?;
     let advice = "must not start with $: such topics are reserved for the broker, and rules cannot use $delayed";
-    need(!template.is_reserved(), "topic", advice)?;
+    require(!template.is_reserved(), "topic", advice)?;
     Ok(Action::Republish(template))
 }
 

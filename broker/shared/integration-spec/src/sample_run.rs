@@ -84,7 +84,7 @@ impl Rule {
     ///
     /// # Errors
     /// The sample is not a valid message or event.
-    pub fn try_sample(
+    pub fn run_sample(
         &self,
         sample: &Message,
         context: &Context,
@@ -92,13 +92,13 @@ impl Rule {
         Ok(match self.sample_rows(sample, context)? {
             Err(reason) => RuleDryRun { rows: Vec::new(), reason: Some(reason) },
             Ok(rows) => {
-                let rows = rows.into_iter().map(|row| tried(&self.actions, row)).collect();
+                let rows = rows.into_iter().map(|row| dry_run_row(&self.actions, row)).collect();
                 RuleDryRun { rows, reason: None }
             }
         })
     }
 
-    /// Returns the rows of [`Self::try_sample`] as text, or why there are none. Rows are not parsed
+    /// Returns the rows of [`Self::run_sample`] as text, or why there are none. Rows are not parsed
     /// again, so the meter bounds memory use.
     ///
     /// # Errors
@@ -113,12 +113,12 @@ impl Rule {
         }
         let event = Event::from_topic(sample.topic);
         let topic = event.map_or(sample.topic, |event| event.topic());
-        if !self.query.reads(topic) {
+        if !self.query.matches_topic(topic) {
             return Ok(Err(format!("FROM does not match the topic {topic}")));
         }
         let fields = event.map(|event| event_fields(event, sample)).transpose()?;
         let payload = fields.as_deref().unwrap_or(sample.payload);
-        Ok(match self.trial(&Message { topic, payload, ..*sample }, context) {
+        Ok(match self.dry_run(&Message { topic, payload, ..*sample }, context) {
             Err(error) => Err(format!("{DEAD_LETTER}: {}", error.message().reveal())),
             Ok(rows) if rows.is_empty() => Err("WHERE or FOREACH selects nothing".to_owned()),
             Ok(rows) => Ok(rows),
@@ -126,7 +126,7 @@ impl Rule {
     }
 }
 
-fn tried(all: &[Action], RowPreview { row, actions }: RowPreview) -> DryRunRow {
+fn dry_run_row(all: &[Action], RowPreview { row, actions }: RowPreview) -> DryRunRow {
     let actions = all.iter().zip(actions).map(|(action, rendered)| DryRunAction {
         action: action.to_string(),
         outcome: rendered
@@ -146,14 +146,14 @@ fn event_fields(event: Event, sample: &Message) -> serde_json::Result<Vec<u8>> {
     for (name, value) in client.into_iter().filter(|(_, value)| value.is_some()) {
         fields.entry(name).or_insert(value.into());
     }
-    for (name, value) in further_fields(event, sample).as_object().into_iter().flatten() {
+    for (name, value) in extra_event_fields(event, sample).as_object().into_iter().flatten() {
         fields.entry(name).or_insert_with(|| value.clone());
     }
     serde_json::to_vec(&fields)
 }
 
 /// Dummy values for the additional fields that a broker sets on an event.
-fn further_fields(event: Event, sample: &Message) -> Value {
+fn extra_event_fields(event: Event, sample: &Message) -> Value {
     let now = sample.received_ms;
     let message = |name: &str, value: Value| {
         json!({name: value, "topic": "test", "qos": sample.qos, "payload": "{}",

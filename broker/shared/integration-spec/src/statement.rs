@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use broker_sql::{EvalError, Part, Query, ROW_INDEX, ROW_KEY, Row, Template, Value};
 
-use crate::templates::{KeyError, checked, need};
+use crate::templates::{KeyError, compile_template, require};
 
 const KEY: &str = "statement";
 /// PostgreSQL's maximum number of columns per table.
@@ -39,35 +39,35 @@ pub(crate) struct Statement {
 
 impl Statement {
     pub(crate) fn compile(query: &Query, source: &str, is_mysql: bool) -> Result<Self, KeyError> {
-        checked(query, KEY, source)?;
+        compile_template(query, KEY, source)?;
         let mut scanner = Scanner {
             is_mysql,
-            rest: source,
+            remaining: source,
             text: String::new(),
             parameters: Vec::new(),
             has_ended: false,
         };
-        while let Some(first) = scanner.rest.chars().next() {
-            let before = &source[..source.len() - scanner.rest.len()];
-            scanner.token(first).map_err(|advice| {
+        while let Some(first) = scanner.remaining.chars().next() {
+            let before = &source[..source.len() - scanner.remaining.len()];
+            scanner.scan_token(first).map_err(|advice| {
                 let line = before.split('\n').count();
                 let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
                 KeyError::new(KEY, format_args!("line {line}, column {column}: {advice}"))
             })?;
         }
         let text = scanner.text.trim();
-        let verb = text.split(|c| !is_word(c)).next().unwrap_or_default();
+        let verb = text.split(|c| !is_word_char(c)).next().unwrap_or_default();
         let is_known = VERBS.iter().any(|known| known.eq_ignore_ascii_case(verb));
-        need(is_known, KEY, format_args!("must start with one of {}", VERBS.join(", ")))?;
+        require(is_known, KEY, format_args!("must start with one of {}", VERBS.join(", ")))?;
         let fits = scanner.parameters.len() <= PARAMETERS_MAX;
-        need(fits, KEY, format_args!("use at most {PARAMETERS_MAX} placeholders"))?;
-        let parameters = scanner.parameters.iter().map(|text| checked(query, KEY, text));
+        require(fits, KEY, format_args!("use at most {PARAMETERS_MAX} placeholders"))?;
+        let parameters = scanner.parameters.iter().map(|text| compile_template(query, KEY, text));
         let this = Self { text: text.into(), parameters: parameters.collect::<Result<_, _>>()? };
         let repeats_key = query.rows_share_id()
             && this.binds("id")
             && !this.binds(ROW_INDEX)
             && !this.binds(ROW_KEY);
-        need(!(repeats_key && hides_conflicts(text)), KEY, SHARED_ID)?;
+        require(!(repeats_key && hides_conflicts(text)), KEY, SHARED_ID)?;
         Ok(this)
     }
 
@@ -79,7 +79,7 @@ impl Statement {
     pub(crate) fn render(&self, row: &Row) -> Result<SqlRequest, EvalError> {
         let mut parameters = Vec::with_capacity(self.parameters.len());
         for template in &self.parameters {
-            parameters.push(match template.single() {
+            parameters.push(match template.sole_field() {
                 Some(path) => row.get(path)?,
                 None => template.render(row)?.into(),
             });
@@ -102,7 +102,7 @@ fn hides_conflicts(statement: &str) -> bool {
 /// A minimal SQL lexer that separates code from strings, quoted identifiers and comments.
 struct Scanner<'a> {
     is_mysql: bool,
-    rest: &'a str,
+    remaining: &'a str,
     text: String,
     /// The template of each parameter.
     parameters: Vec<String>,
@@ -113,7 +113,7 @@ struct Scanner<'a> {
 /// The error describes the fix.
 type Scanned = Result<(), &'static str>;
 
-fn is_word(c: char) -> bool {
+fn is_word_char(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
@@ -124,8 +124,8 @@ fn placeholder_bytes(text: &str) -> Option<usize> {
 
 impl<'a> Scanner<'a> {
     fn take(&mut self, bytes: usize) -> &'a str {
-        let (taken, rest) = self.rest.split_at(bytes);
-        self.rest = rest;
+        let (taken, rest) = self.remaining.split_at(bytes);
+        self.remaining = rest;
         taken
     }
 
@@ -134,7 +134,7 @@ impl<'a> Scanner<'a> {
         self.text.push_str(taken);
     }
 
-    fn token(&mut self, first: char) -> Scanned {
+    fn scan_token(&mut self, first: char) -> Scanned {
         if let Some(bytes) = self.comment_bytes()? {
             self.take(bytes);
             self.text.push(' ');
@@ -149,8 +149,8 @@ impl<'a> Scanner<'a> {
                 return Err("write one statement per action");
             }
             '\0' => return Err("remove the NUL character"),
-            '\'' | '"' | '`' => self.quoted(first)?,
-            '$' => self.dollar()?,
+            '\'' | '"' | '`' => self.scan_quoted(first)?,
+            '$' => self.scan_dollar()?,
             '?' if self.is_mysql => return Err(OWN_PARAMETER),
             _ => self.copy(first.len_utf8()),
         }
@@ -158,7 +158,7 @@ impl<'a> Scanner<'a> {
     }
 
     fn comment_bytes(&self) -> Result<Option<usize>, &'static str> {
-        let rest = self.rest;
+        let rest = self.remaining;
         let is_line = match rest.strip_prefix("--") {
             Some(after) => !self.is_mysql || after.chars().next().is_none_or(char::is_whitespace),
             None => self.is_mysql && rest.starts_with('#'),
@@ -184,22 +184,22 @@ impl<'a> Scanner<'a> {
     }
 
     /// Scans a placeholder, part of an identifier, or PostgreSQL's `$tag$…$tag$`.
-    fn dollar(&mut self) -> Scanned {
-        if let Some(bytes) = placeholder_bytes(self.rest) {
+    fn scan_dollar(&mut self) -> Scanned {
+        if let Some(bytes) = placeholder_bytes(self.remaining) {
             let template = self.take(bytes);
-            let is_name = |c| is_word(c) || matches!(c, '.' | '$');
+            let is_name = |c| is_word_char(c) || matches!(c, '.' | '$');
             let word = self.text.split_whitespace().next_back().unwrap_or_default();
             let is_table = ["INTO", "UPDATE"].iter().any(|w| w.eq_ignore_ascii_case(word));
-            if is_table || self.text.ends_with(is_name) || self.rest.starts_with(is_name) {
+            if is_table || self.text.ends_with(is_name) || self.remaining.starts_with(is_name) {
                 return Err(ONLY_VALUES);
             }
             self.bind(template.to_owned());
-        } else if self.text.ends_with(is_word) {
+        } else if self.text.ends_with(is_word_char) {
             self.copy(1);
         } else {
-            let after = self.rest[1..].trim_start_matches(is_word).strip_prefix('$');
+            let after = self.remaining[1..].trim_start_matches(is_word_char).strip_prefix('$');
             let after = after.filter(|_| !self.is_mysql).ok_or(OWN_PARAMETER)?;
-            let tag = &self.rest[..self.rest.len() - after.len()];
+            let tag = &self.remaining[..self.remaining.len() - after.len()];
             let bytes = after.find(tag).ok_or("close this quote")?;
             if after[..bytes].contains("${") {
                 return Err("use single quotes around a string with placeholders");
@@ -210,11 +210,11 @@ impl<'a> Scanner<'a> {
     }
 
     /// Scans a string or quoted identifier. A string with placeholders becomes a single parameter.
-    fn quoted(&mut self, quote: char) -> Scanned {
+    fn scan_quoted(&mut self, quote: char) -> Scanned {
         let is_string = quote == '\'' || (quote == '"' && self.is_mysql);
-        let prefix = self.text.rsplit(|c| !is_word(c)).next().unwrap_or_default();
+        let prefix = self.text.rsplit(|c| !is_word_char(c)).next().unwrap_or_default();
         let has_escapes = is_string && (self.is_mysql || prefix.eq_ignore_ascii_case("e"));
-        let (mut content, mut rest) = (String::new(), &self.rest[1..]);
+        let (mut content, mut rest) = (String::new(), &self.remaining[1..]);
         loop {
             let mut chars = rest.chars();
             let bytes = match (chars.next().ok_or("close this quote")?, chars.next()) {
@@ -232,15 +232,15 @@ impl<'a> Scanner<'a> {
             rest = &rest[bytes..];
         }
         if !content.contains("${") {
-            self.copy(self.rest.len() - rest.len());
+            self.copy(self.remaining.len() - rest.len());
         } else if !is_string {
             return Err(ONLY_VALUES);
         } else if !prefix.is_empty() || (has_escapes && content.contains('\\')) {
             return Err("a string with placeholders must not have a prefix or backslashes");
         } else {
-            self.rest = rest;
+            self.remaining = rest;
             self.bind(content);
-            if rest.starts_with(is_word) {
+            if rest.starts_with(is_word_char) {
                 self.text.push(' ');
             }
         }

@@ -13,7 +13,11 @@ const NAMED_MAX: usize = 64;
 /// The template of the whole row as JSON.
 pub(crate) const WHOLE_ROW: &str = "${.}";
 
-pub(crate) fn need(holds: bool, key: &'static str, advice: impl Display) -> Result<(), KeyError> {
+pub(crate) fn require(
+    holds: bool,
+    key: &'static str,
+    advice: impl Display,
+) -> Result<(), KeyError> {
     if holds { Ok(()) } else { Err(KeyError::new(key, advice)) }
 }
 
@@ -23,29 +27,30 @@ pub(crate) fn refuse_unless(holds: bool, reason: impl Display) -> Result<(), Eva
 }
 
 /// Parses a template and checks that it references only fields that the query selects.
-pub(crate) fn checked(
+pub(crate) fn compile_template(
     query: &Query,
     key: impl Into<KeyPath>,
     text: &str,
 ) -> Result<Template, KeyError> {
-    let template = Template::parse(text).and_then(|parsed| query.check(&parsed).map(|()| parsed));
+    let template =
+        Template::parse(text).and_then(|parsed| query.check_template(&parsed).map(|()| parsed));
     template.map_err(|error| KeyError::new(key, error))
 }
 
 /// Headers or user properties.
 pub(crate) type Named<T> = Vec<(Arc<str>, T)>;
 
-pub(crate) fn named(
+pub(crate) fn compile_named(
     query: &Query,
     key: &'static str,
     texts: &BTreeMap<String, String>,
 ) -> Result<Named<Template>, KeyError> {
-    need(texts.len() <= NAMED_MAX, key, format_args!("specify at most {NAMED_MAX}"))?;
+    require(texts.len() <= NAMED_MAX, key, format_args!("specify at most {NAMED_MAX}"))?;
     texts
         .iter()
         .map(|(name, text)| {
             let path = KeyPath::from(key).join(Step::Name(name.clone()));
-            Ok((name.as_str().into(), checked(query, path, text)?))
+            Ok((name.as_str().into(), compile_template(query, path, text)?))
         })
         .collect()
 }
@@ -58,7 +63,7 @@ pub(crate) fn render_named<T>(
 }
 
 /// Renders the template with dummy values, so that its fixed parts can be validated.
-pub(crate) fn example(template: &Template) -> String {
+pub(crate) fn render_example(template: &Template) -> String {
     let parts = template.parts().iter().map(|part| match part {
         Part::Text(text) => text.as_str(),
         Part::Field(_) => "1",

@@ -67,7 +67,7 @@ impl AclRule {
         let names = if is_pattern { Substitution::Anywhere } else { Substitution::Nowhere };
         let mistake = PlaceholderError::in_topic(&self.topic, self.access != Access::Deny, names)?;
         if self.access == Access::Deny {
-            self.topic = bad_placeholders::widened(&self.topic);
+            self.topic = bad_placeholders::widen_placeholders(&self.topic);
         }
         Some(mistake)
     }
@@ -132,7 +132,7 @@ impl AclFile {
             }
             let number = u32::try_from(index + 1).unwrap_or(u32::MAX);
             let at = || Position { file: Arc::clone(&name), line: number };
-            match file.line(dialect, line, &mut current) {
+            match file.parse_line(dialect, line, &mut current) {
                 Ok(None) => {}
                 Ok(Some(mistake)) => {
                     file.warnings.push(Warning { at: Some(at()), message: mistake.to_string() });
@@ -149,7 +149,7 @@ impl AclFile {
         ConfErrors(faults).into_result().map(|()| file)
     }
 
-    fn line(
+    fn parse_line(
         &mut self,
         dialect: Dialect,
         line: &str,
@@ -168,9 +168,9 @@ impl AclFile {
                 let problem = format!("user {rest:?} and its topics: {UNREADABLE_ADVICE}");
                 return Err(Problem::Void(problem));
             }
-            "user" => *current = self.user(rest)?,
+            "user" => *current = self.parse_user(rest)?,
             "topic" => {
-                let mut rule = rule(dialect, "topic", rest)?;
+                let mut rule = parse_rule(dialect, "topic", rest)?;
                 let is_pattern =
                     dialect == Dialect::GoAuth && matches!(current, Current::Anonymous);
                 mistake = rule.check_placeholders(is_pattern);
@@ -188,7 +188,7 @@ impl AclFile {
                 }
             }
             "pattern" => {
-                let mut rule = rule(dialect, "pattern", rest)?;
+                let mut rule = parse_rule(dialect, "pattern", rest)?;
                 mistake = rule.check_placeholders(true);
                 self.patterns.push(rule);
             }
@@ -208,7 +208,7 @@ impl AclFile {
         Ok(mistake)
     }
 
-    fn user(&mut self, name: &str) -> Result<Current, Problem> {
+    fn parse_user(&mut self, name: &str) -> Result<Current, Problem> {
         if name.is_empty() {
             return Err("user has no name; add one".to_owned().into());
         }
@@ -220,7 +220,7 @@ impl AclFile {
     }
 }
 
-fn rule(dialect: Dialect, kind: &str, text: &str) -> Result<AclRule, Problem> {
+fn parse_rule(dialect: Dialect, kind: &str, text: &str) -> Result<AclRule, Problem> {
     // The access type is optional unless the topic contains a space.
     let (access, topic) = match text.split_once(dialect.blanks()) {
         None => (Access::ReadWrite, text),

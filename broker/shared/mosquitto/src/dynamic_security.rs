@@ -42,7 +42,7 @@ pub(crate) fn read(
             message: format!("{}: {}; {outcome}", entry.entry, entry.reason),
         }
     });
-    let mistakes = imported.mistaken.iter().map(|entry| Warning {
+    let mistakes = imported.bad_placeholders.iter().map(|entry| Warning {
         at: Some(at(line_of(file.text, &entry.path))),
         message: format!("{}: {}", entry.entry, entry.reason),
     });

@@ -8,7 +8,7 @@ use crate::conf::Position;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfError {
     /// A file or directory cannot be read.
-    #[error("{}{path}: {reason}", place(at))]
+    #[error("{}{path}: {reason}", format_position(at))]
     Unreadable {
         /// The line that refers to it.
         at: Option<Position>,
@@ -120,7 +120,7 @@ pub enum ConfError {
 impl ConfError {
     /// Mosquitto's message for this error, if it has one. Scripts match these.
     #[must_use]
-    pub fn in_mosquittos_words(&self) -> Option<String> {
+    pub fn mosquitto_message(&self) -> Option<String> {
         let (at, words) = match self {
             Self::Unreadable { at: None, path, .. } => {
                 return Some(format!("Error: Unable to open config file '{path}'."));
@@ -170,7 +170,7 @@ impl fmt::Display for ConfErrors {
 
 impl std::error::Error for ConfErrors {}
 
-fn place(at: &Option<Position>) -> String {
+fn format_position(at: &Option<Position>) -> String {
     at.as_ref().map_or_else(String::new, |at| format!("{at}: "))
 }
 

@@ -167,7 +167,7 @@ fn policy(go_auth: Option<GoAuthPolicy>, acl: &str) -> Policy {
     let read = policy_records(&PolicyTexts {
         password_file: Some(NamedText { path: "p", text: &passwords }),
         acl_file: Some(NamedText { path: "a", text: acl }),
-        has_sources: true,
+        has_providers: true,
         go_auth: go_auth.map(|how| GoAuthPolicy { salt_encoding: SaltEncoding::Utf8, ..how }),
         ..PolicyTexts::default()
     });

@@ -40,8 +40,8 @@ mod policy_merge_test;
 pub use acl_file::{Access, AclFile, AclRule};
 pub use conf::{ConfSource, Line, Position};
 pub use database::{
-    BridgeSession, Database, DatabaseError, DatabaseFile, SessionName, is_database, log_path,
-    read_database, write_database,
+    BridgeSession, Database, DatabaseError, DatabaseFile, SessionName, is_database, read_database,
+    wal_path, write_database,
 };
 pub use directive::{DIRECTIVES, Directive, Scope, Support, ValueType, find};
 pub use dynamic_security::adapt_document;
@@ -52,4 +52,4 @@ pub use password_file::{PasswordEntry, PasswordFile, StoredPassword, read_passwo
 pub use policy::{
     EVERYTHING_ROLE, NamedText, PATTERN_ROLE, ParsedPolicy, PolicyTexts, policy_records,
 };
-pub use translate::{ConfAnalysis, DATA_DIR, Options, Translation, Warning, survey, translate};
+pub use translate::{ConfAnalysis, DATA_DIR, Options, Translation, Warning, analyse, translate};

@@ -9,7 +9,7 @@ fn build(text: &str) -> Built {
 
 fn config(text: &str) -> MosquittoConfig {
     let built = build(text);
-    assert_eq!(built.faults, ConfErrors::default(), "{}", built.faults);
+    assert_eq!(built.errors, ConfErrors::default(), "{}", built.errors);
     built.config
 }
 
@@ -80,7 +80,7 @@ fn plugins_are_known_by_their_files_and_used_where_they_are_loaded() {
 #[test]
 fn bridges_are_parsed_with_their_directives() {
     let built = build("connection up\naddress example.com:8883\ntopic a/# out 1\ntopic b in\n");
-    assert_eq!(built.faults.to_string(), "");
+    assert_eq!(built.errors.to_string(), "");
     let bridge = &built.config.bridges[0];
     assert_eq!((bridge.name.as_str(), bridge.settings.all("topic").len()), ("up", 2));
     assert_eq!(built.warnings, []);
@@ -145,18 +145,18 @@ fn every_error_is_reported_with_its_line_and_a_remedy() {
             "m.conf:2: tls_engine cannot be applied or safely ignored: OpenSSL engine keys are not supported; provide the key in a PEM file",
         ),
     ] {
-        assert_eq!(build(text).faults.to_string(), expected, "{text}");
+        assert_eq!(build(text).errors.to_string(), expected, "{text}");
     }
-    let secret = build("connection c\nremote_password hunter\u{1}2\n").faults.to_string();
+    let secret = build("connection c\nremote_password hunter\u{1}2\n").errors.to_string();
     assert!(secret.contains("m.conf:2: remote_password") && !secret.contains("hunter"), "{secret}");
-    let two = build("nonsense 1\nallow_anonymous maybe\nlistener 1\n").faults;
+    let two = build("nonsense 1\nallow_anonymous maybe\nlistener 1\n").errors;
     assert_eq!(two.0.len(), 2, "{two}");
 }
 
 #[test]
 fn a_value_without_effect_causes_no_error_or_warning() {
     let built = build("proxy_protocol_v2_require_tls false\nqueue_qos0_messages 0 # no\n");
-    assert_eq!((built.faults.0.len(), built.warnings.len()), (0, 0));
+    assert_eq!((built.errors.0.len(), built.warnings.len()), (0, 0));
     let built = build("queue_qos0_messages true\n");
     assert_eq!(built.warnings.len(), 1);
 }

@@ -68,7 +68,7 @@ pub(crate) fn read_hashes(path: &str, text: &str, parse: ParseHash) -> PasswordF
         if line.starts_with('#') || line.trim().is_empty() {
             continue;
         }
-        let entry = match entry(line, parse) {
+        let entry = match parse_entry(line, parse) {
             Ok(entry) => entry,
             Err(problem) => {
                 warn(number, format!("{problem}; the line is ignored"));
@@ -95,7 +95,7 @@ pub(crate) fn read_hashes(path: &str, text: &str, parse: ParseHash) -> PasswordF
     file
 }
 
-fn entry(line: &str, parse: ParseHash) -> Result<PasswordEntry, String> {
+fn parse_entry(line: &str, parse: ParseHash) -> Result<PasswordEntry, String> {
     if line.len() > LINE_BYTES_MAX {
         return Err(format!("the line is longer than {LINE_BYTES_MAX} bytes; shorten it"));
     }

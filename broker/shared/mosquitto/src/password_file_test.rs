@@ -69,7 +69,7 @@ fn a_user_has_at_most_one_line_of_each_kind() {
     let entries = read_password_file("passwd", &text).entries;
     assert_eq!(entries.len(), 3);
     let StoredPassword::Scram(credential) = &entries[2].password else { panic!() };
-    assert!(credential.is_of(b"pencil"));
+    assert!(credential.matches_password(b"pencil"));
     let text = format!("bob:{SCRAM}\nbob:{SCRAM}\neve:SCRAM-SHA-256$1:AAAA$x:y\n");
     assert_eq!(
         warnings(&text),

@@ -62,7 +62,7 @@ pub struct PolicyTexts<'a> {
     /// Clients with full access may also replay streams.
     pub allows_replay: bool,
     /// Identity providers authenticate external users, to whom the ACL file also applies.
-    pub has_sources: bool,
+    pub has_providers: bool,
     /// The files are those of mosquitto-go-auth, which admits no anonymous clients.
     pub go_auth: Option<GoAuthPolicy>,
 }
@@ -125,13 +125,14 @@ fn read_files(texts: &PolicyTexts<'_>) -> Result<ParsedPolicy, ConfErrors> {
     let mut warnings = passwords.warnings;
     warnings.extend(acl.iter().flat_map(|acl| acl.warnings.iter().cloned()));
     let records = match document {
-        None => of_files(texts, passwords.entries, acl.as_ref()),
+        None => records_from_files(texts, passwords.entries, acl.as_ref()),
         Some(document) if texts.password_file.is_none() && acl.is_none() => return Ok(document),
         Some(document) => {
             warnings.extend(document.warnings);
             let has_acl_file = acl.is_some();
-            let files = of_files(texts, passwords.entries, Some(&acl.unwrap_or_default()));
-            policy_merge::join(document.records, files, has_acl_file)
+            let files =
+                records_from_files(texts, passwords.entries, Some(&acl.unwrap_or_default()));
+            policy_merge::merge_records(document.records, files, has_acl_file)
         }
     };
     check(texts, &records)?;
@@ -139,14 +140,14 @@ fn read_files(texts: &PolicyTexts<'_>) -> Result<ParsedPolicy, ConfErrors> {
 }
 
 /// The records of a password file and an ACL file.
-fn of_files(
+fn records_from_files(
     texts: &PolicyTexts<'_>,
     passwords: Vec<PasswordEntry>,
     acl: Option<&AclFile>,
 ) -> Vec<Record> {
     let mut builder = Builder { texts, records: Vec::new() };
-    builder.roles(acl);
-    builder.groups(acl);
+    builder.add_roles(acl);
+    builder.add_groups(acl);
     let passwords = by_user(passwords);
     let listed = acl.into_iter().flat_map(|acl| acl.users.keys().cloned());
     let names: BTreeSet<String> = passwords.keys().cloned().chain(listed).collect();
@@ -154,9 +155,9 @@ fn of_files(
         let (password, scram) = passwords.get(&username).cloned().unwrap_or_default();
         let has_own = acl.is_some_and(|acl| acl.users.contains_key(&username));
         let own = has_own.then(|| format!("{OWN_ROLE}{username}"));
-        let roles = builder.assigned(own, acl.is_some());
-        if texts.has_sources && !passwords.contains_key(&username) {
-            builder.group(&group_of_user(&username), roles.clone());
+        let roles = builder.assigned_roles(own, acl.is_some());
+        if texts.has_providers && !passwords.contains_key(&username) {
+            builder.add_group(&group_of_user(&username), roles.clone());
             // Identity providers are not queried for usernames that have a record.
             if !texts.admits_guests {
                 continue;
@@ -199,9 +200,9 @@ struct Builder<'a> {
 }
 
 impl Builder<'_> {
-    fn roles(&mut self, acl: Option<&AclFile>) {
+    fn add_roles(&mut self, acl: Option<&AclFile>) {
         if acl.is_none() || self.texts.trusts_anonymous {
-            self.records.push(Record::Role(everything()));
+            self.records.push(Record::Role(full_access_role()));
         }
         let Some(acl) = acl else { return };
         self.records.push(Record::Role(role(ANONYMOUS_ROLE.to_owned(), &acl.anonymous)));
@@ -212,7 +213,7 @@ impl Builder<'_> {
         }
     }
 
-    fn groups(&mut self, acl: Option<&AclFile>) {
+    fn add_groups(&mut self, acl: Option<&AclFile>) {
         let binds_anonymous = acl.is_some() && !self.texts.trusts_anonymous;
         let own = binds_anonymous.then(|| ANONYMOUS_ROLE.to_owned());
         let groups = [
@@ -232,21 +233,21 @@ impl Builder<'_> {
             if !is_admitted {
                 continue;
             }
-            let roles = self.assigned(own, is_bound);
-            self.group(name, roles);
+            let roles = self.assigned_roles(own, is_bound);
+            self.add_group(name, roles);
             let place = match name {
                 ANONYMOUS_GROUP => &mut settings.anonymous_group,
                 _ => &mut settings.guest_group,
             };
             *place = Some(name.to_owned());
         }
-        if self.texts.has_sources {
-            self.group(EVERYONE, self.assigned(None, acl.is_some()));
+        if self.texts.has_providers {
+            self.add_group(EVERYONE, self.assigned_roles(None, acl.is_some()));
         }
         self.records.push(Record::Settings(settings));
     }
 
-    fn group(&mut self, name: &str, roles: Vec<RoleAssignment>) {
+    fn add_group(&mut self, name: &str, roles: Vec<RoleAssignment>) {
         self.records.push(Record::Group(Group {
             name: name.to_owned(),
             roles,
@@ -255,7 +256,7 @@ impl Builder<'_> {
     }
 
     /// A client's roles: its own rules followed by the patterns, or else full access.
-    fn assigned(&self, own: Option<String>, is_bound: bool) -> Vec<RoleAssignment> {
+    fn assigned_roles(&self, own: Option<String>, is_bound: bool) -> Vec<RoleAssignment> {
         if !is_bound {
             return vec![RoleAssignment::with_priority(EVERYTHING_ROLE, OWN_PRIORITY)];
         }
@@ -265,7 +266,7 @@ impl Builder<'_> {
     }
 }
 
-fn everything() -> Role {
+fn full_access_role() -> Role {
     let mut role = Role::new(EVERYTHING_ROLE);
     for topic in ["#", "$SYS/#"] {
         for acl_type in [AclType::PublishClientSend, AclType::PublishClientReceive] {
@@ -291,7 +292,7 @@ pub(crate) fn role(name: String, rules: &[AclRule]) -> Role {
             // Other subscriptions need no rule.
             (reads && rule.topic.starts_with("$CONTROL/"), AclType::SubscribePattern),
         ];
-        for (_, acl_type) in types.into_iter().filter(|(is_meant, _)| *is_meant) {
+        for (_, acl_type) in types.into_iter().filter(|(is_match, _)| *is_match) {
             let (topic, priority) = (rule.topic.clone(), i32::from(is_denial));
             role.acls.push(Acl { acl_type, topic, priority, allow: !is_denial });
         }

@@ -19,7 +19,11 @@ const OWN_LINES: &str = "mosquitto:acl-file-of-user:";
 
 /// Merges the document's records with the files' records. Without an ACL file, `files` must contain
 /// the records of an empty one.
-pub(crate) fn join(document: Vec<Record>, files: Vec<Record>, has_acl_file: bool) -> Vec<Record> {
+pub(crate) fn merge_records(
+    document: Vec<Record>,
+    files: Vec<Record>,
+    has_acl_file: bool,
+) -> Vec<Record> {
     let plugin = document.iter().find_map(|record| match record {
         Record::Settings(settings) => Some(settings.clone()),
         _ => None,

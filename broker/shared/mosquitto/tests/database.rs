@@ -56,9 +56,9 @@ fn chunks(version: u8, chunks: &[(u8, &[u8])]) -> Vec<u8> {
 #[test]
 fn a_file_of_mosquitto_gives_its_sessions_messages_and_properties() {
     let read = read_database(FILE, WRITTEN_AT).unwrap();
-    assert!(read.is_final && read.names_users && read.left_out.is_empty(), "{read:?}");
+    assert!(read.is_final && read.has_usernames && read.skipped.is_empty(), "{read:?}");
     let retained = &read.state.retained["a/b"];
-    let publish = retained.publish().unwrap();
+    let publish = retained.as_publish().unwrap();
     assert_eq!((publish.payload, publish.properties.content_type), (&b"hello"[..], Some("tx")));
     assert_eq!(retained.expires_at(), WRITTEN_AT.plus_seconds(500));
     let [old, new] = &read.state.sessions[..] else { panic!("{read:?}") };
@@ -74,7 +74,7 @@ fn a_file_of_mosquitto_gives_its_sessions_messages_and_properties() {
 #[test]
 fn expired_entries_are_left_out_and_counted() {
     let read = read_database(FILE, WRITTEN_AT.plus_seconds(1_000)).unwrap();
-    assert_eq!(read.left_out, ["skipped expired messages: 3", "skipped expired sessions: 1"]);
+    assert_eq!(read.skipped, ["skipped expired messages: 3", "skipped expired sessions: 1"]);
     assert_eq!((read.state.sessions.len(), read.state.retained.len()), (1, 0));
 }
 
@@ -112,18 +112,18 @@ fn the_queue_of_a_bridge_goes_to_the_bridge_of_that_name_or_is_counted() {
     session.state.in_flight.push(InFlightState { packet_id: PacketId::MIN, delivery });
     let file = write_database(&with_bridge);
     let read = read_with(&file, &[], &["loud"]).unwrap();
-    assert_eq!(read.left_out, ["skipped messages for a bridge that is not configured: 2"]);
+    assert_eq!(read.skipped, ["skipped messages for a bridge that is not configured: 2"]);
     let read = read_with(&file, &[], &["cloud", "edge"]).unwrap();
-    assert_eq!((read.left_out.len(), read.state.sessions.len()), (0, 1));
+    assert_eq!((read.skipped.len(), read.state.sessions.len()), (0, 1));
     assert_eq!((read.bridge_queues.len(), read.bridge_queues["cloud"].len()), (1, 2));
 }
 
 #[test]
 fn the_file_of_the_sqlite_plugin_gives_its_sessions_messages_and_properties() {
     let read = read_with(SQLITE, &[], &["up"]).unwrap();
-    assert!(read.is_final && read.names_users);
-    assert_eq!(read.left_out, ["skipped wills: 1"]);
-    let long = read.state.retained["long"].publish().unwrap();
+    assert!(read.is_final && read.has_usernames);
+    assert_eq!(read.skipped, ["skipped wills: 1"]);
+    let long = read.state.retained["long"].as_publish().unwrap();
     assert_eq!(long.payload, b"0123456789".repeat(200));
     let own = long.properties;
     assert_eq!((own.content_type, own.response_topic), (Some("tx"), Some("r")));
@@ -134,7 +134,7 @@ fn the_file_of_the_sqlite_plugin_gives_its_sessions_messages_and_properties() {
     assert_eq!(&*session.state.subscriptions[0].filter, "a/#");
     assert_eq!(session.state.queue.len(), 40);
     for (number, queued) in (1..).zip(&session.state.queue) {
-        assert_eq!(queued.message.publish().unwrap().payload, format!("{number}").as_bytes());
+        assert_eq!(queued.message.as_publish().unwrap().payload, format!("{number}").as_bytes());
         assert_eq!(queued.subscription_ids[0].get(), 7);
     }
     assert_eq!(read.bridge_queues["up"].len(), 2);
@@ -145,7 +145,7 @@ fn the_log_of_sqlite_counts_up_to_its_last_whole_commit() {
     let value = |log: &[u8]| {
         let read = read_with(SQLITE, log, &[]).unwrap();
         assert!(!read.is_final);
-        read.state.retained["17"].publish().unwrap().payload.to_vec()
+        read.state.retained["17"].as_publish().unwrap().payload.to_vec()
     };
     assert_eq!(value(SQLITE_LOG), b"new");
     assert_eq!(value(&SQLITE_LOG[..SQLITE_LOG.len() - 1]), b"old");
@@ -174,7 +174,7 @@ fn a_queue_is_cut_at_the_number_of_packet_identifiers() {
     queue.resize(65_537, queue[0].clone());
     let read = read_database(&write_database(&long), WRITTEN_AT).unwrap();
     assert_eq!(read.state.sessions[0].state.queue.len(), 65_535);
-    assert!(read.left_out[0].ends_with("of a queue: 2"), "{:?}", read.left_out);
+    assert!(read.skipped[0].ends_with("of a queue: 2"), "{:?}", read.skipped);
 }
 
 #[test]
@@ -201,9 +201,9 @@ fn versions_3_to_5_give_sessions_without_users() {
         let retained = chunks(version, &[(4, b"MESSAGE1")]);
         let file = [&FILE[..VERSION_AT], &[version], &chunks(version, &parts), &retained].concat();
         let read = read_database(&file, WRITTEN_AT).unwrap();
-        assert!(!read.names_users && read.left_out.is_empty(), "{read:?}");
+        assert!(!read.has_usernames && read.skipped.is_empty(), "{read:?}");
         let session = &read.state.sessions[0].state;
-        assert_eq!(session.queue[0].message.publish().unwrap().payload, b"hi");
+        assert_eq!(session.queue[0].message.as_publish().unwrap().payload, b"hi");
         assert_eq!(session.queue[0].message, read.state.retained["t"]);
         assert_eq!(&*session.subscriptions[0].filter, "t");
     }

@@ -263,7 +263,7 @@ fn an_explicit_user_directive_is_distinguished_from_an_absent_one() {
         [("user mosquitto", Some("mosquitto"), true), ("user root", None, true), ("", None, false)]
     {
         let read = translate(Some("m"), &mut One(text), options()).unwrap();
-        assert_eq!((read.config.user.as_deref(), read.names_user), (user, names_user));
+        assert_eq!((read.config.user.as_deref(), read.sets_user), (user, names_user));
         assert_eq!(read.warnings, []);
     }
 }

@@ -132,10 +132,10 @@ impl Policy {
         if let Err(reason) = self.admits(username, client_id) {
             return AuthDecision::Refused(reason);
         }
-        let Some(username) = username.filter(|_| realm::name_of(username).is_some()) else {
+        let Some(username) = username.filter(|_| realm::login_name(username).is_some()) else {
             return AuthDecision::Accepted;
         };
-        let Some(client) = self.client(username) else { return guest(credential) };
+        let Some(client) = self.client(username) else { return authenticate_guest(credential) };
         match (credential, &client.password) {
             (Credential::Believed, _) => AuthDecision::Accepted,
             (Credential::Certificate { .. }, _) if !client.certificate => {
@@ -165,21 +165,21 @@ impl Policy {
     /// # Errors
     /// `UnknownUser`, `Suspended`, `ClientIdNotAllowed`, `AnonymousRefused` or `NameTaken`.
     pub fn admits(&self, username: Option<&str>, client_id: &str) -> Result<(), RefusalReason> {
-        let Some(username) = username.filter(|_| realm::name_of(username).is_some()) else {
-            let is_open = self.strangers(username).anonymous_group.is_some();
+        let Some(username) = username.filter(|_| realm::login_name(username).is_some()) else {
+            let is_open = self.realm_defaults(username).anonymous_group.is_some();
             return if is_open { Ok(()) } else { Err(RefusalReason::AnonymousRefused) };
         };
-        if let RealmUser { source: Some(source), name, .. } = realm::split(Some(username)) {
+        if let RealmUser { provider: Some(source), name, .. } = realm::split(Some(username)) {
             return match self.client(realm::record_name(username)) {
                 Some(_) => Err(RefusalReason::NameTaken),
                 None if source == service_account::PROVIDER => {
-                    self.admits_account(name.unwrap_or_default(), client_id)
+                    self.check_account_admission(name.unwrap_or_default(), client_id)
                 }
                 None => Ok(()),
             };
         }
         let Some(client) = self.client(username) else {
-            let is_open = self.strangers(Some(username)).guest_group.is_some();
+            let is_open = self.realm_defaults(Some(username)).guest_group.is_some();
             return if is_open { Ok(()) } else { Err(RefusalReason::UnknownUser) };
         };
         if client.disabled {
@@ -191,7 +191,7 @@ impl Policy {
         }
     }
 
-    fn admits_account(&self, subject: &str, client_id: &str) -> Result<(), RefusalReason> {
+    fn check_account_admission(&self, subject: &str, client_id: &str) -> Result<(), RefusalReason> {
         let (namespace, name) =
             service_account::parse(subject).ok_or(RefusalReason::UnknownUser)?;
         self.group(&service_account::group(namespace, name)).ok_or(RefusalReason::UnknownUser)?;
@@ -210,8 +210,10 @@ impl Policy {
         holder: impl FnOnce() -> Option<Arc<str>>,
     ) -> bool {
         let is_of_team = |username: Option<&str>| match username.and_then(|it| self.client(it)) {
-            Some(client) => client.roles.iter().any(|role| team::of_role(&role.name).is_some()),
-            None => realm::split(username).source == Some(service_account::PROVIDER),
+            Some(client) => {
+                client.roles.iter().any(|role| team::namespace_of_role(&role.name).is_some())
+            }
+            None => realm::split(username).provider == Some(service_account::PROVIDER),
         };
         match client_id.split_once('.') {
             Some((start, _)) if self.role(&team::role_name(start)).is_some() => {
@@ -235,7 +237,7 @@ impl Policy {
 
 /// Authenticates a guest by trusted username or certificate. A guest has no hash to check a
 /// password against.
-fn guest(credential: Credential<'_>) -> AuthDecision {
+fn authenticate_guest(credential: Credential<'_>) -> AuthDecision {
     match credential {
         Credential::Certificate { .. } | Credential::Believed => AuthDecision::Accepted,
         Credential::Password(_) | Credential::None => {

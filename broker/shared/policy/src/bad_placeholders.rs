@@ -1,7 +1,7 @@
 //! Detection and correction of unsupported placeholders in ACL topics. Pure.
 //!
 //! A Deny with such a placeholder would deny nothing. Every ACL parser therefore rejects it, or
-//! reports it and enforces its [`widened`] form. The authoriser corrects any that remain, such as
+//! reports it and enforces its [`widen_placeholders`] form. The authoriser corrects any that remain, such as
 //! ACLs stored by an earlier version.
 
 use crate::external_user::has_placeholder;
@@ -35,7 +35,7 @@ pub enum PlaceholderError {
 impl PlaceholderError {
     /// The first placeholder error in a topic, under the substitution mode `names`.
     pub fn in_topic(topic: &str, allow: bool, names: Substitution) -> Option<Self> {
-        if let Some(level) = foreign(topic) {
+        if let Some(level) = foreign_field(topic) {
             return Some(Self::Foreign(level.to_owned()));
         }
         let is_text = |level: &&str| match names {
@@ -58,12 +58,12 @@ impl PlaceholderError {
 }
 
 /// The first level that has another broker's placeholder.
-pub fn foreign(topic: &str) -> Option<&str> {
-    topic.split('/').find(|level| is_foreign(level))
+pub fn foreign_field(topic: &str) -> Option<&str> {
+    topic.split('/').find(|level| has_foreign_placeholder(level))
 }
 
 /// Replaces other brokers' username and client ID placeholders with `%u` and `%c`.
-pub fn translated(topic: &str) -> String {
+pub fn translate_placeholders(topic: &str) -> String {
     map_levels(topic, |level| match level {
         _ if USERNAMES.contains(&level) => "%u",
         _ if CLIENT_IDS.contains(&level) => "%c",
@@ -72,14 +72,14 @@ pub fn translated(topic: &str) -> String {
 }
 
 /// The topic with `+` for each level that has another broker's placeholder.
-pub fn widened(topic: &str) -> String {
-    map_levels(topic, |level| if is_foreign(level) { "+" } else { level })
+pub fn widen_placeholders(topic: &str) -> String {
+    map_levels(topic, |level| if has_foreign_placeholder(level) { "+" } else { level })
 }
 
 /// Makes a Deny with another broker's placeholder apply to any value of that level.
 pub fn widen_denial(acl: &mut Acl) {
-    if !acl.allow && foreign(&acl.topic).is_some() {
-        acl.topic = widened(&acl.topic);
+    if !acl.allow && foreign_field(&acl.topic).is_some() {
+        acl.topic = widen_placeholders(&acl.topic);
         acl.acl_type = acl.acl_type.as_pattern();
     }
 }
@@ -91,7 +91,7 @@ pub(crate) fn corrected_denial(acl: &Acl, names: Substitution) -> Option<Acl> {
         return None;
     }
     // Substitution would break a level such as `caf%c3%a9`.
-    let topic = map_levels(&widened(&translated(&acl.topic)), |level| {
+    let topic = map_levels(&widen_placeholders(&translate_placeholders(&acl.topic)), |level| {
         if has_placeholder(level) && !has_percent(level, "uc") { "+" } else { level }
     });
     Some(Acl { acl_type: acl.acl_type.as_pattern(), topic, ..*acl })
@@ -101,7 +101,7 @@ fn map_levels(topic: &str, map: fn(&str) -> &str) -> String {
     topic.split('/').map(map).collect::<Vec<_>>().join("/")
 }
 
-fn is_foreign(level: &str) -> bool {
+fn has_foreign_placeholder(level: &str) -> bool {
     let is_word = |text: &str| WORDS.contains(&&*text.replace(['-', '_'], "").to_lowercase());
     let mut enclosed = level.split(['{', '<']).skip(1).filter_map(|it| it.split_once(['}', '>']));
     level.contains("${")
@@ -129,7 +129,10 @@ mod tests {
                       %d-x {vhost} x-{clientId} {{name()}} <username> $username";
         for level in others.split(' ').chain(USERNAMES).chain(CLIENT_IDS) {
             let topic = format!("a/{level}/%u");
-            assert_eq!((foreign(&topic), &*widened(&topic)), (Some(level), "a/+/%u"));
+            assert_eq!(
+                (foreign_field(&topic), &*widen_placeholders(&topic)),
+                (Some(level), "a/+/%u")
+            );
         }
         for level in "%u %c caf%c3%a9 %C3%A9 50%max 5% $aws $state $user {3f2a-77} user".split(' ')
         {

@@ -136,7 +136,7 @@ fn a_record_kind_reads_only_its_valid_records_and_reauthorizes_no_session() {
     let policy = before.edited(&edit).unwrap();
     assert_eq!(Vec::from_iter(policy.all::<Sink>()), [sink("a/1", 1), sink("newer", 3)]);
     assert_eq!(policy.get("a/1"), Some(sink("a/1", 1)));
-    assert!(policy.renewal_since(&before).is_empty());
+    assert!(policy.reauthorization_since(&before).is_empty());
 }
 
 #[test]
@@ -154,8 +154,8 @@ fn a_malformed_record_of_an_unknown_kind_is_refused() {
 fn a_role_of_one_client_concerns_that_client_alone() {
     let before = Policy::from_records([client("a", "a"), client("b", "b")]).unwrap();
     let after = before.edited(&Edit::new(Owner::Dynsec).put(Record::Role(Role::new("a")))).unwrap();
-    let renewal = after.renewal_since(&before);
-    assert_eq!(["a", "b"].map(|name| renewal.concerns(Some(name))), [true, false]);
+    let renewal = after.reauthorization_since(&before);
+    assert_eq!(["a", "b"].map(|name| renewal.affects_user(Some(name))), [true, false]);
 }
 
 #[test]

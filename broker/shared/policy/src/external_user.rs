@@ -29,7 +29,7 @@ pub const EVERYONE: &str = "$outside";
 pub const UNNAMED: &str = "#unnamed";
 
 /// The username that rules and events show: none for [`UNNAMED`].
-pub fn sent_name(name: Option<&str>) -> Option<&str> {
+pub fn displayed_username(name: Option<&str>) -> Option<&str> {
     name.filter(|name| *name != UNNAMED)
 }
 
@@ -40,7 +40,7 @@ pub fn group_of_user(name: &str) -> String {
 
 /// Whether a provider may assign users to this group. Others are reserved for the broker and
 /// operator.
-pub fn is_open_group(group: &str) -> bool {
+pub fn is_assignable_group(group: &str) -> bool {
     let is_reserved = group.starts_with('$') || group.starts_with("k8s:");
     !is_reserved && !group.is_empty() && !group.contains(char::is_control)
 }
@@ -119,8 +119,8 @@ struct Stored {
 
 impl ExternalUser {
     /// Parses a stored username; `None` if it is malformed or not an external user's.
-    pub fn of(username: &str) -> Option<Self> {
-        let source = realm::split(Some(username)).source?.to_owned();
+    pub fn parse(username: &str) -> Option<Self> {
+        let source = realm::split(Some(username)).provider?.to_owned();
         let (_, json) = username.rsplit_once(MARK)?;
         let Stored { mut user, topics } = serde_json::from_str(json).ok()?;
         for (actions, topics) in &topics {
@@ -132,10 +132,10 @@ impl ExternalUser {
         Some(Self { source, ..user })
     }
 
-    /// As [`Self::of`], but `None` unless the login has an ACL. Other names are not parsed.
-    pub fn with_acl(username: &str) -> Option<Self> {
+    /// As [`Self::parse`], but `None` unless the login has an ACL. Other names are not parsed.
+    pub fn parse_if_has_acl(username: &str) -> Option<Self> {
         let may_have = username.starts_with(MARK) && username.contains(r#""acl":"#);
-        may_have.then(|| Self::of(username))?.filter(|user| !user.acl.is_empty())
+        may_have.then(|| Self::parse(username))?.filter(|user| !user.acl.is_empty())
     }
 
     /// Encodes the username that sessions store, without a realm. `name` must not contain NUL.
@@ -146,11 +146,11 @@ impl ExternalUser {
         let plain = with(serde_json::to_string(self));
         match plain.len() {
             ..=STORED_BYTES_MAX => plain.into(),
-            _ => with(serde_json::to_string(&self.grouped())).into(),
+            _ => with(serde_json::to_string(&self.to_stored())).into(),
         }
     }
 
-    fn grouped(&self) -> Stored {
+    fn to_stored(&self) -> Stored {
         let (mut actions, mut topics) =
             (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
         for Grant { acl_type, topic } in &self.grants {
@@ -199,7 +199,7 @@ impl ExternalUser {
 /// any broker can publish the will. `None` if it was denied, or no grant can match exactly this topic.
 /// `is_allowed` is `None` if the provider left the decision to the ACLs.
 pub fn with_will(username: &str, topic: &str, is_allowed: Option<bool>) -> Option<Arc<str>> {
-    let mut user = ExternalUser::of(username)?;
+    let mut user = ExternalUser::parse(username)?;
     match (&mut user.service, is_allowed) {
         (Some(service), None | Some(true)) => {
             service.will = Some((topic.to_owned(), is_allowed.is_some()));
@@ -210,14 +210,14 @@ pub fn with_will(username: &str, topic: &str, is_allowed: Option<bool>) -> Optio
         }
         _ => return None,
     }
-    let stored = user.stored_name(realm::name_of(Some(username))?);
+    let stored = user.stored_name(realm::login_name(Some(username))?);
     (stored.len() <= STORED_BYTES_MAX).then_some(stored)
 }
 
 /// The stored name on a listener with this mount point; `None` if it is unchanged.
 pub fn mounted(username: &str, mount_point: Option<&str>) -> Option<Arc<str>> {
     let mount_point = Some(mount_point?.to_owned());
-    let user = ExternalUser { mount_point, ..ExternalUser::with_acl(username)? };
+    let user = ExternalUser { mount_point, ..ExternalUser::parse_if_has_acl(username)? };
     let parts = realm::split(Some(username));
     Some(in_realm(parts.realm, &user.stored_name(parts.name?)))
 }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use crate::external_user::{EVERYONE, ExternalUser, Grant, group_of_user, in_realm};
-use crate::realm::{enter, may_resume, name_of, record_name, user_in, without_attributes};
+use crate::realm::{
+    login_name, may_resume, move_into_realm, qualify_username, record_name, without_attributes,
+};
 use crate::record::GroupMembership;
 use crate::records::Owner;
 use crate::{
@@ -33,19 +35,20 @@ fn may(policy: &Policy, user: &Arc<str>, topic: &str) -> bool {
 #[test]
 fn a_stored_name_keeps_odd_groups_in_any_realm() {
     let user = said(&["a\0b", "\"],\"isSuperuser\":true", "CN=Ops,OU=+/#"]);
-    for (realm, record) in [(None, "änn".into()), (Some("inner"), user_in("inner", Some("änn")))]
+    for (realm, record) in
+        [(None, "änn".into()), (Some("inner"), qualify_username("inner", Some("änn")))]
     {
         let stored = in_realm(realm, &user.stored_name("änn"));
-        assert_eq!(ExternalUser::of(&stored).as_ref(), Some(&user));
-        assert_eq!((name_of(Some(&stored)), record_name(&stored)), (Some("änn"), &*record));
-        assert_eq!(ExternalUser::of(&record), None);
+        assert_eq!(ExternalUser::parse(&stored).as_ref(), Some(&user));
+        assert_eq!((login_name(Some(&stored)), record_name(&stored)), (Some("änn"), &*record));
+        assert_eq!(ExternalUser::parse(&record), None);
     }
 }
 
 #[test]
 fn the_stored_format_stays_readable() {
     let stored = "\0\0ann\0staff\0{\"groups\":[\"a\"],\"ofLaterVersion\":1}";
-    assert_eq!(ExternalUser::of(stored), Some(said(&["a"])));
+    assert_eq!(ExternalUser::parse(stored), Some(said(&["a"])));
 }
 
 #[test]
@@ -105,12 +108,12 @@ fn a_user_is_identified_by_name_and_provider_regardless_of_groups() {
         assert_eq!(without_attributes(&ann) == without_attributes(&user), is_same, "{user:?}");
     }
     assert!(may_resume(Some("ann"), Some(&ann)), "a session of mosquitto.db");
-    assert!(!may_resume(Some(&user_in("inner", Some("ann"))), Some(&ann)));
+    assert!(!may_resume(Some(&qualify_username("inner", Some("ann"))), Some(&ann)));
 }
 
 #[test]
 fn a_realms_groups_hold_only_in_that_realm() {
-    let (mut records, realm) = enter("inner", group("a", 0, "#", true).to_vec());
+    let (mut records, realm) = move_into_realm("inner", group("a", 0, "#", true).to_vec());
     records.push(Record::Settings(Settings {
         realms: [("inner".into(), realm)].into(),
         ..Settings::default()
@@ -152,7 +155,7 @@ fn a_stored_name_holds_a_thousand_topics() {
     user.grants.sort_unstable();
     let stored = user.stored_name("ann");
     assert!(stored.len() <= crate::external_user::STORED_BYTES_MAX);
-    assert_eq!(ExternalUser::of(&stored), Some(user));
+    assert_eq!(ExternalUser::parse(&stored), Some(user));
 }
 
 #[test]
@@ -169,7 +172,7 @@ fn a_provider_is_queried_for_access_that_no_rule_allows_and_for_the_will_topic()
         (Action::Publish, "$SYS/a", false, false),
         (Action::Subscribe, "$CONTROL/a", false, false),
     ] {
-        let found = (permissions.is_asked(action, topic), permissions.allows(action, topic));
+        let found = (permissions.is_deferred(action, topic), permissions.allows(action, topic));
         assert_eq!(found, (is_asked, is_allowed), "{action:?} {topic}");
     }
     assert!(!permissions.explain(Action::Receive, "a").is_allowed);
@@ -191,7 +194,8 @@ fn neither_default_access_nor_a_missing_acl_file_overrides_a_provider() {
         assert!(may(&policy, &said(&[]).stored_name("bob"), "a"));
         let permissions = policy.authorizer(Some(&ann), "c");
         assert!(
-            permissions.is_asked(Action::Publish, "a") && !permissions.allows(Action::Publish, "a")
+            permissions.is_deferred(Action::Publish, "a")
+                && !permissions.allows(Action::Publish, "a")
         );
     }
 }
@@ -208,6 +212,6 @@ fn a_username_with_a_slash_is_denied_its_topics_but_not_granted_them() {
     let found = ["open/a/b", "open/a/c", "own/a/b"].map(|topic| may(&policy, &user, topic));
     assert_eq!(found, [false, true, false]);
     let mut older = policy.authorizer(Some(&user), "c");
-    older.act_as_below_level_9();
+    older.emulate_below_level_9();
     assert!(older.allows(Action::Publish, "open/a/b") && !older.allows(Action::Publish, "own/a/b"));
 }

@@ -16,7 +16,7 @@ use crate::snapshot::Policy;
 
 impl Policy {
     /// The default access and fallback groups of the username's realm.
-    pub(crate) fn strangers(&self, username: Option<&str>) -> RealmDefaults<'_> {
+    pub(crate) fn realm_defaults(&self, username: Option<&str>) -> RealmDefaults<'_> {
         let settings = self.settings();
         let Some(realm) = realm::split(username).realm else {
             return RealmDefaults {
@@ -41,21 +41,21 @@ impl Policy {
     pub fn authorizer(&self, username: Option<&str>, client_id: &str) -> Authorizer {
         let authorizer = self.authorizer_of(username.map(Arc::from), client_id.into());
         // The next retained or delayed message is often from the same client.
-        self.compiled.keep(&authorizer);
+        self.compiled.keep_cached(&authorizer);
         authorizer
     }
 
     /// Like [`Self::authorizer`], but shares the name allocations with the caller.
     pub fn authorizer_of(&self, username: Option<Arc<str>>, client_id: Arc<str>) -> Authorizer {
         let user = realm::split(username.as_deref());
-        let strangers = self.strangers(username.as_deref());
-        let source = self.rule_source(username.as_deref(), strangers);
-        let rules = self.compiled.rule_set(source, strangers.default_access);
+        let unknown_users = self.realm_defaults(username.as_deref());
+        let source = self.rule_source(username.as_deref(), unknown_users);
+        let rules = self.compiled.rule_set(source, unknown_users.default_access);
         let acl = username.as_deref().and_then(|name| LoginAcl::of(name, &client_id));
         // External users may choose their own names: `ann/x` must not access the topics of `ann`.
         let username_only_denies =
-            user.source.and(user.name).is_some_and(|name| name.contains('/'));
-        let username = match (user.realm, user.source) {
+            user.provider.and(user.name).is_some_and(|name| name.contains('/'));
+        let username = match (user.realm, user.provider) {
             (None, None) => username,
             _ => user.name.map(Arc::from),
         };
@@ -68,7 +68,7 @@ impl Policy {
 
     /// The roles of a stored username, in evaluation order.
     pub fn roles_of(&self, username: &str) -> Vec<Role> {
-        let source = self.rule_source(Some(username), self.strangers(Some(username)));
+        let source = self.rule_source(Some(username), self.realm_defaults(Some(username)));
         let (RuleSource::Roles(entries)
         | RuleSource::Asked(entries)
         | RuleSource::Service(entries, _)) = source
@@ -79,51 +79,53 @@ impl Policy {
             Record::Role(role) => Some(role.clone()),
             _ => None,
         });
-        let acl = ExternalUser::with_acl(username).as_ref().map(login_acl::as_role);
+        let acl = ExternalUser::parse_if_has_acl(username).as_ref().map(login_acl::as_role);
         acl.into_iter().chain(roles).collect()
     }
 
     /// The groups of a stored username. A client without a record is in the anonymous or guest
     /// group.
     pub fn groups_of(&self, username: Option<&str>) -> Vec<String> {
-        let strangers = self.strangers(username);
-        let Some(username) = realm::name_of(username).and(username) else {
-            return strangers.anonymous_group.into_iter().map(str::to_owned).collect();
+        let unknown_users = self.realm_defaults(username);
+        let Some(username) = realm::login_name(username).and(username) else {
+            return unknown_users.anonymous_group.into_iter().map(str::to_owned).collect();
         };
-        match (ExternalUser::of(username), self.client(username)) {
+        match (ExternalUser::parse(username), self.client(username)) {
             (Some(said), _) => said.groups,
             (None, Some(client)) => client.groups.iter().map(|group| group.name.clone()).collect(),
-            (None, None) => strangers.guest_group.into_iter().map(str::to_owned).collect(),
+            (None, None) => unknown_users.guest_group.into_iter().map(str::to_owned).collect(),
         }
     }
 
     /// The quotas of a stored username; `None` for a guest.
     pub fn quotas_of(&self, username: &str) -> Option<Quotas> {
         let own = self.client(username).map(|client| client.quotas);
-        own.or_else(|| Some(ExternalUser::of(username)?.quotas))
+        own.or_else(|| Some(ExternalUser::parse(username)?.quotas))
     }
 
-    fn rule_source(&self, username: Option<&str>, strangers: RealmDefaults<'_>) -> RuleSource {
+    fn rule_source(&self, username: Option<&str>, unknown_users: RealmDefaults<'_>) -> RuleSource {
         let user = realm::split(username);
         let of_group = |group: Option<&str>, refused| match group {
             Some(group) => RuleSource::Roles(self.ordered_roles_of_groups([group])),
             None => refused,
         };
         let Some(username) = user.name.and(username) else {
-            return of_group(strangers.anonymous_group, RuleSource::AnonymousRefused);
+            return of_group(unknown_users.anonymous_group, RuleSource::AnonymousRefused);
         };
-        match (self.client(realm::record_name(username)), user.source) {
+        match (self.client(realm::record_name(username)), user.provider) {
             (Some(client), None) => RuleSource::Roles(self.ordered_roles_of_client(client)),
-            (None, None) => of_group(strangers.guest_group, RuleSource::UnknownUser),
+            (None, None) => of_group(unknown_users.guest_group, RuleSource::UnknownUser),
             (Some(_), Some(_)) => RuleSource::UnknownUser,
-            (None, Some(_)) => ExternalUser::of(username).map_or(RuleSource::UnknownUser, |said| {
-                let roles = self.ordered_roles_of_external_user(user, &said);
-                match said.service {
-                    Some(service) => RuleSource::Service(roles, service),
-                    None if said.is_asked => RuleSource::Asked(roles),
-                    None => RuleSource::Roles(roles),
-                }
-            }),
+            (None, Some(_)) => {
+                ExternalUser::parse(username).map_or(RuleSource::UnknownUser, |said| {
+                    let roles = self.ordered_roles_of_external_user(user, &said);
+                    match said.service {
+                        Some(service) => RuleSource::Service(roles, service),
+                        None if said.is_asked => RuleSource::Asked(roles),
+                        None => RuleSource::Roles(roles),
+                    }
+                })
+            }
         }
     }
 
@@ -133,7 +135,7 @@ impl Policy {
         user: RealmUser<'_>,
         said: &ExternalUser,
     ) -> Vec<Arc<Entry>> {
-        if user.source == Some(service_account::PROVIDER) {
+        if user.provider == Some(service_account::PROVIDER) {
             let account = user.name.and_then(service_account::parse);
             let group = account.map(|(namespace, name)| service_account::group(namespace, name));
             return self.ordered_roles_of_groups(group.as_deref());
@@ -142,36 +144,39 @@ impl Policy {
         let names =
             said.groups.iter().map(String::as_str).chain([&*personal, external_user::EVERYONE]);
         let realms = &self.settings().realms;
-        let is_of_realm =
-            |name: &str| realms.keys().any(|realm| name.starts_with(&realm::name_in(realm, "")));
+        let is_of_realm = |name: &str| {
+            realms.keys().any(|realm| name.starts_with(&realm::qualify_name(realm, "")))
+        };
         let groups = names.filter_map(|name| match user.realm {
-            Some(realm) => self.group(&realm::name_in(realm, name)),
+            Some(realm) => self.group(&realm::qualify_name(realm, name)),
             None => self.group(name).filter(|_| !is_of_realm(name)),
         });
         let own = said.superuser_role().into_iter().chain(said.granted_roles());
-        own.filter_map(unlisted).chain(self.merged_roles(groups)).collect()
+        own.filter_map(synthetic_role_entry).chain(self.merged_roles(groups)).collect()
     }
 
     /// The roles of all these groups by priority, then by name.
     fn merged_roles<'a>(&self, groups: impl Iterator<Item = &'a Group>) -> Vec<Arc<Entry>> {
         let mut assigned: Vec<_> = groups.flat_map(|group| &group.roles).collect();
         assigned.sort_by_key(|&role| (Reverse(role.priority), &role.name));
-        once_each(assigned.into_iter().filter_map(|role| self.catalogue.role(&role.name).cloned()))
+        dedup_roles(
+            assigned.into_iter().filter_map(|role| self.catalogue.role(&role.name).cloned()),
+        )
     }
 
     /// The client's direct roles, then its groups' roles, in evaluation order without duplicates.
     /// Records are normalised, so assignments are already sorted.
     fn ordered_roles_of_client(&self, client: &Client) -> Vec<Arc<Entry>> {
         let own = client.roles.iter().filter_map(|role| self.catalogue.role(&role.name).cloned());
-        let is_dynamic = |key| self.records().check(Owner::Dynsec, &key).is_ok();
+        let is_dynamic = |key| self.records().check_ownership(Owner::Dynsec, &key).is_ok();
         if client.groups.len() < 2 || !is_dynamic(RecordKey::client(&client.username)) {
             let groups = client.groups.iter().map(|group| group.name.as_str());
-            return once_each(own.chain(self.ordered_roles_of_groups(groups)));
+            return dedup_roles(own.chain(self.ordered_roles_of_groups(groups)));
         }
         // Among groups of equal priority, MqttAcl priority must take precedence over the group
         // name.
         let equals = client.groups.chunk_by(|one, next| one.priority == next.priority);
-        once_each(own.chain(equals.flat_map(|equal| {
+        dedup_roles(own.chain(equals.flat_map(|equal| {
             let names = equal.iter().map(|group| group.name.as_str());
             let (dynamic, declared): (Vec<_>, Vec<_>) =
                 names.partition(|name| is_dynamic(RecordKey::group(name)));
@@ -186,7 +191,7 @@ impl Policy {
     ) -> Vec<Arc<Entry>> {
         let groups = groups.into_iter().filter_map(|name| self.group(name));
         let roles = groups.flat_map(|group| &group.roles);
-        once_each(roles.filter_map(|role| self.catalogue.role(&role.name).cloned()))
+        dedup_roles(roles.filter_map(|role| self.catalogue.role(&role.name).cloned()))
     }
 }
 
@@ -199,12 +204,12 @@ pub(crate) struct RealmDefaults<'a> {
 }
 
 /// An entry for a synthetic role that is not in the catalogue; `None` if it is invalid.
-pub(crate) fn unlisted(role: Role) -> Option<Arc<Entry>> {
+pub(crate) fn synthetic_role_entry(role: Role) -> Option<Arc<Entry>> {
     Record::Role(role).into_entry().ok().map(Arc::new)
 }
 
 /// Removes repeated roles, which cannot change a decision.
-fn once_each(roles: impl Iterator<Item = Arc<Entry>>) -> Vec<Arc<Entry>> {
+fn dedup_roles(roles: impl Iterator<Item = Arc<Entry>>) -> Vec<Arc<Entry>> {
     let mut ordered: Vec<Arc<Entry>> = Vec::new();
     for role in roles {
         if !ordered.iter().any(|earlier| earlier.key == role.key) {

@@ -28,17 +28,17 @@ pub struct RealmUser<'a> {
     /// The username that the client presented; `None` if anonymous.
     pub name: Option<&'a str>,
     /// The user's identity provider; `None` for built-in users.
-    pub source: Option<&'a str>,
+    pub provider: Option<&'a str>,
 }
 
 /// Splits a stored username into its parts.
 pub fn split(username: Option<&str>) -> RealmUser<'_> {
     let Some(rest) = username.and_then(|username| username.strip_prefix(MARK)) else {
-        return RealmUser { realm: None, name: username, source: None };
+        return RealmUser { realm: None, name: username, provider: None };
     };
     let mut parts = rest.split(MARK);
     let realm = parts.next().filter(|realm| !realm.is_empty());
-    RealmUser { realm, name: parts.next(), source: parts.next() }
+    RealmUser { realm, name: parts.next(), provider: parts.next() }
 }
 
 /// The name of this user's client record, or the name that an external user's record would have.
@@ -54,22 +54,22 @@ pub fn record_name(username: &str) -> &str {
 
 /// Strips provider attributes such as groups, giving a name that is stable across logins.
 pub fn without_attributes(username: &Arc<str>) -> Arc<str> {
-    let outside = split(Some(username)).source.and_then(|_| username.rsplit_once(MARK));
+    let outside = split(Some(username)).provider.and_then(|_| username.rsplit_once(MARK));
     outside.map_or_else(|| Arc::clone(username), |(user, _)| user.into())
 }
 
 /// Qualifies a group or role name with a realm.
-pub(crate) fn name_in(realm: &str, name: &str) -> String {
+pub(crate) fn qualify_name(realm: &str, name: &str) -> String {
     [realm, SEPARATOR, name].concat()
 }
 
 /// The username that the client presented.
-pub fn name_of(username: Option<&str>) -> Option<&str> {
+pub fn login_name(username: Option<&str>) -> Option<&str> {
     split(username).name
 }
 
 /// Qualifies a username with a realm.
-pub fn user_in(realm: &str, name: Option<&str>) -> Arc<str> {
+pub fn qualify_username(realm: &str, name: Option<&str>) -> Arc<str> {
     match name {
         Some(name) => format!("{MARK}{realm}{MARK}{name}").into(),
         None => format!("{MARK}{realm}").into(),
@@ -84,8 +84,8 @@ pub fn user_in(realm: &str, name: Option<&str>) -> Arc<str> {
 /// deleted with the record.
 pub fn may_resume(owner: Option<&str>, user: Option<&str>) -> bool {
     let (owner, user) = (split(owner), split(user));
-    let is_imported = owner.source.is_none() && owner.realm == user.realm;
-    owner.name == user.name && (owner.source == user.source || is_imported)
+    let is_imported = owner.provider.is_none() && owner.realm == user.realm;
+    owner.name == user.name && (owner.provider == user.provider || is_imported)
 }
 
 /// A realm's replacements for the global policy settings.
@@ -105,14 +105,14 @@ pub struct RealmSettings {
 
 /// Moves records into a realm by qualifying user, group and role names. Returns the settings
 /// separately.
-pub fn enter(realm: &str, records: Vec<Record>) -> (Vec<Record>, RealmSettings) {
-    let own = |name: &mut String| *name = name_in(realm, name);
+pub fn move_into_realm(realm: &str, records: Vec<Record>) -> (Vec<Record>, RealmSettings) {
+    let own = |name: &mut String| *name = qualify_name(realm, name);
     let mut settings = RealmSettings::default();
     let mut entered = Vec::with_capacity(records.len());
     for record in records {
         entered.push(match record {
             Record::Client(mut client) => {
-                client.username = user_in(realm, Some(&client.username)).to_string();
+                client.username = qualify_username(realm, Some(&client.username)).to_string();
                 client.roles.iter_mut().for_each(|role| own(&mut role.name));
                 client.groups.iter_mut().for_each(|group| own(&mut group.name));
                 Record::Client(client)

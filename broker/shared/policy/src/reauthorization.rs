@@ -22,7 +22,7 @@ pub struct Reauthorization<'a> {
     /// Users whose own record has changed.
     users: BTreeSet<String>,
     /// Users of a changed role, if there are few.
-    holders: BTreeSet<&'a str>,
+    role_users: BTreeSet<&'a str>,
     scope: Scope,
     /// Maps an old rule set's digest to the new authorizer of one client that used it.
     renewed: HashMap<Digest, Authorizer>,
@@ -41,17 +41,18 @@ enum Scope {
 
 impl Policy {
     /// Compares this policy with an earlier one.
-    pub fn renewal_since(&self, earlier: &Self) -> Reauthorization<'_> {
+    pub fn reauthorization_since(&self, earlier: &Self) -> Reauthorization<'_> {
         let (mut users, mut scope) = (BTreeSet::new(), Scope::Users);
-        let mut holders = BTreeSet::new();
+        let mut role_users = BTreeSet::new();
         for key in self.records().keys_changed_since(earlier.records()) {
             match key.kind() {
                 RecordKind::Client => {
                     users.insert(key.name().to_owned());
                 }
                 RecordKind::Other => {}
-                RecordKind::Role if self.is_held_by_few(key.name()) => {
-                    holders.extend(self.clients_with_role(key.name()).map(|c| c.username.as_str()));
+                RecordKind::Role if self.role_has_few_users(key.name()) => {
+                    role_users
+                        .extend(self.clients_with_role(key.name()).map(|c| c.username.as_str()));
                 }
                 RecordKind::Role if earlier.records().get(&key).is_some() => {
                     scope = if scope == Scope::Users { Scope::Rules } else { scope };
@@ -59,10 +60,10 @@ impl Policy {
                 _ => scope = Scope::Everything,
             }
         }
-        Reauthorization { policy: self, users, holders, scope, renewed: HashMap::new() }
+        Reauthorization { policy: self, users, role_users, scope, renewed: HashMap::new() }
     }
 
-    fn is_held_by_few(&self, role: &str) -> bool {
+    fn role_has_few_users(&self, role: &str) -> bool {
         self.groups_with_role(role).next().is_none()
             && self.clients_with_role(role).nth(HOLDERS_MAX).is_none()
     }
@@ -70,47 +71,48 @@ impl Policy {
 
 impl Reauthorization<'_> {
     /// Whether the record of this user has changed: password, suspension, quotas, roles.
-    pub fn names(&self, username: Option<&str>) -> bool {
+    pub fn has_record_changed(&self, username: Option<&str>) -> bool {
         username.is_some_and(|username| self.users.contains(record_name(username)))
     }
 
     /// Whether this user's permissions, including permission to connect, may have changed.
-    pub fn concerns(&self, username: Option<&str>) -> bool {
-        self.scope != Scope::Users || self.singles_out(username)
+    pub fn affects_user(&self, username: Option<&str>) -> bool {
+        self.scope != Scope::Users || self.affects_individually(username)
     }
 
     /// Whether the change affects no client's permissions.
     pub fn is_empty(&self) -> bool {
-        self.scope == Scope::Users && self.users.is_empty() && self.holders.is_empty()
+        self.scope == Scope::Users && self.users.is_empty() && self.role_users.is_empty()
     }
 
     /// The record names of the affected users; `None` if all are affected.
-    pub fn only_users(&self) -> Option<impl Iterator<Item = &str>> {
+    pub fn affected_users(&self) -> Option<impl Iterator<Item = &str>> {
         let users =
-            self.users.iter().map(String::as_str).chain(self.holders.iter().map(|name| &**name));
+            self.users.iter().map(String::as_str).chain(self.role_users.iter().map(|name| &**name));
         (self.scope == Scope::Users).then_some(users)
     }
 
-    fn singles_out(&self, username: Option<&str>) -> bool {
-        self.names(username) || username.is_some_and(|username| self.holders.contains(username))
+    fn affects_individually(&self, username: Option<&str>) -> bool {
+        self.has_record_changed(username)
+            || username.is_some_and(|username| self.role_users.contains(username))
     }
 
     /// Whether clients with unchanged records may no longer be allowed to connect.
-    pub fn concerns_admission(&self) -> bool {
+    pub fn affects_admission(&self) -> bool {
         self.scope == Scope::Everything
     }
 
     /// Returns the new authorizer for a client that had `before`; `None` if it is unchanged.
-    pub fn renew(
+    pub fn updated_authorizer(
         &mut self,
         before: &Authorizer,
         username: Option<&Arc<str>>,
         client_id: impl FnOnce() -> Arc<str>,
     ) -> Option<Authorizer> {
         let is_shared =
-            self.scope == Scope::Rules && !self.singles_out(username.map(AsRef::as_ref));
+            self.scope == Scope::Rules && !self.affects_individually(username.map(AsRef::as_ref));
         if is_shared && let Some(renewed) = self.renewed.get(before.rules_key()) {
-            let renewed = before.under_rules_of(renewed);
+            let renewed = before.with_rules_of(renewed);
             return (!renewed.has_same_permissions(before)).then_some(renewed);
         }
         let renewed = self.policy.authorizer_of(username.cloned(), client_id());
@@ -168,16 +170,16 @@ mod tests {
     fn check(upserts: Vec<Record>, removals: Vec<RecordKey>) -> Vec<&'static str> {
         let earlier = policy();
         let later = earlier.apply(&earlier.change(upserts, removals).unwrap()).unwrap();
-        let mut renewal = later.renewal_since(&earlier);
+        let mut renewal = later.reauthorization_since(&earlier);
         let mut renewed = Vec::new();
         for _ in 0..2 {
             for name in ["one", "two", "three", "four", "five", "guest"] {
                 let username: Arc<str> = name.into();
                 let before = earlier.authorizer(Some(name), "c");
-                let now = renewal.renew(&before, Some(&username), || "c".into());
+                let now = renewal.updated_authorizer(&before, Some(&username), || "c".into());
                 let expected = later.authorizer(Some(name), "c");
                 assert_eq!(now.is_none(), expected.has_same_permissions(&before), "{name}");
-                assert!(renewal.concerns(Some(name)) || now.is_none(), "{name}");
+                assert!(renewal.affects_user(Some(name)) || now.is_none(), "{name}");
                 if let Some(now) = now {
                     assert!(now.has_same_permissions(&expected), "{name}");
                     let topic = format!("b/{name}");

@@ -84,7 +84,7 @@ proptest! {
         records.sort_by_key(|record| Digest::of(format!("{seed}{}", record.key()).as_bytes()));
         let mut one_by_one = RecordSet::default();
         for record in records {
-            one_by_one = one_by_one.derive([record], []).unwrap();
+            one_by_one = one_by_one.with_changes([record], []).unwrap();
         }
         prop_assert_eq!(one_by_one.digests(), set.digests());
         prop_assert_eq!(contents(&one_by_one), contents(&set));
@@ -181,7 +181,7 @@ fn a_change_applies_only_to_its_base_revision_and_must_yield_its_declared_result
 #[test]
 fn keys_of_another_revision_are_refused() {
     let theirs = RecordSet::from_records([client("a")]).unwrap();
-    let later = theirs.derive([client("b")], []).unwrap();
+    let later = theirs.with_changes([client("b")], []).unwrap();
     let desired = RecordSet::default();
     assert_eq!(
         change_for(&desired, &theirs.digests(), &[]),

@@ -17,13 +17,13 @@ pub fn group(namespace: &str, name: &str) -> String {
 }
 
 /// The namespace and name of the account in a [`group`].
-pub fn of_group(group: &str) -> Option<(&str, &str)> {
+pub fn account_of_group(group: &str) -> Option<(&str, &str)> {
     group.strip_prefix(GROUP_PREFIX)?.split_once('/')
 }
 
 /// The username of the account in a [`group`].
 pub fn username_of_group(group: &str) -> Option<String> {
-    of_group(group).map(|(namespace, name)| format!("{SUBJECT_PREFIX}{namespace}:{name}"))
+    account_of_group(group).map(|(namespace, name)| format!("{SUBJECT_PREFIX}{namespace}:{name}"))
 }
 
 /// The namespace and name in the subject of a token.

@@ -71,7 +71,7 @@ impl Policy {
     /// The change has the wrong base revision, contains an invalid record, or does not produce its
     /// target revision.
     pub fn apply(&self, change: &PolicyChange) -> Result<Self, ChangeError> {
-        self.records.apply(change).map(|records| self.derived(records))
+        self.records.apply(change).map(|records| self.with_catalogue(records))
     }
 
     /// The policy after an edit. The cost depends on the records that it touches.
@@ -79,10 +79,10 @@ impl Policy {
     /// # Errors
     /// A record is invalid or has another owner.
     pub fn edited(&self, edit: &Edit) -> Result<Self, EditError> {
-        self.records.edited(edit).map(|records| self.derived(records))
+        self.records.edited(edit).map(|records| self.with_catalogue(records))
     }
 
-    fn derived(&self, records: Catalogue) -> Self {
+    fn with_catalogue(&self, records: Catalogue) -> Self {
         let catalogue = self.catalogue.updated(&self.records, &records);
         let (compiled, quotas) = (Arc::clone(&self.compiled), Quotas::of(&records));
         Self { records, catalogue, compiled, quotas, serial: self.serial }

@@ -30,7 +30,7 @@ pub fn role_name(namespace: &str) -> String {
 }
 
 /// The namespace, if this is the name of a team's [`role`].
-pub fn of_role(name: &str) -> Option<&str> {
+pub fn namespace_of_role(name: &str) -> Option<&str> {
     name.strip_prefix(ROLE_PREFIX)
 }
 
@@ -58,7 +58,7 @@ impl TeamId {
 
     /// A client's team. HTTP callers share one client ID, so their stored username decides.
     pub fn of(client_id: &str, username: Option<&str>) -> Self {
-        match realm::name_of(username).filter(|_| client_id == ClientId::HTTP) {
+        match realm::login_name(username).filter(|_| client_id == ClientId::HTTP) {
             Some(name) => service_account::parse(name)
                 .map_or_else(|| Self::of_name(name), |it| Self::of_namespace(it.0)),
             None => Self::of_name(client_id),

@@ -8,7 +8,7 @@ use broker_admin_api::ProblemSeverity::{Critical, Warning};
 use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{Fill, NearLimit, Problem, ProblemSeverity, ProblemSubject, Usage};
 
-use super::{HealthInputs, cause, problem};
+use super::{HealthInputs, as_sentence, problem};
 
 /// A disk with this much free space is never reported as nearly full.
 const AMPLE_DISK_BYTES: u64 = 2 << 30;
@@ -82,7 +82,7 @@ const NOT_RETAINED: &str = "the largest users' new messages are not retained";
 const OLD_RETAINED: &str = "Delete obsolete retained messages, or raise the limit.";
 
 /// The limits that any broker has reached (`Critical`) or is approaching (`Warning`).
-pub fn limits(statuses: &[&BrokerStatus], severity: ProblemSeverity) -> Vec<Problem> {
+pub fn limit_problems(statuses: &[&BrokerStatus], severity: ProblemSeverity) -> Vec<Problem> {
     let one = |(what, fill, effect, next_step): Limit| {
         let near = |of: &BrokerStatus| {
             of.near_limits
@@ -117,12 +117,12 @@ pub fn limits(statuses: &[&BrokerStatus], severity: ProblemSeverity) -> Vec<Prob
         );
         Some(problem(severity, ProblemSubject::Capacity, None, [&title, &detail, next_step]))
     };
-    let quotas = (severity == Warning).then(|| quotas(statuses)).into_iter().flatten();
+    let quotas = (severity == Warning).then(|| quota_problems(statuses)).into_iter().flatten();
     LIMITS.into_iter().filter_map(one).chain(quotas).collect()
 }
 
 /// The team quotas that are nearly used. They are only warnings, since the cluster works as specified.
-fn quotas<'a>(statuses: &[&'a BrokerStatus]) -> impl Iterator<Item = Problem> + use<'a> {
+fn quota_problems<'a>(statuses: &[&'a BrokerStatus]) -> impl Iterator<Item = Problem> + use<'a> {
     let mut all = Vec::from_iter(statuses.iter().flat_map(|it| &it.near_limits));
     all.sort_by_key(|it| (&it.team, &it.limit, Reverse(it.usage.percent())));
     all.dedup_by_key(|it| (&it.team, &it.limit));
@@ -137,24 +137,24 @@ fn quotas<'a>(statuses: &[&'a BrokerStatus]) -> impl Iterator<Item = Problem> + 
 
 impl HealthInputs<'_> {
     pub(super) fn expired_certificates(&self) -> Vec<Problem> {
-        self.certificates(Critical, "has expired", |left| left <= 0)
+        self.certificate_problems(Critical, "has expired", |left| left <= 0)
     }
 
     pub(super) fn expiring_certificates(&self) -> Vec<Problem> {
-        let (notice, words) = match self.is_alone {
+        let (notice, words) = match self.is_standalone {
             true => (NOTICE_ALONE_SECONDS, "expires within a week"),
             false => (NOTICE_IN_CLUSTER_SECONDS, "expires within an hour"),
         };
-        self.certificates(Warning, words, |left| (1..=notice).contains(&left))
+        self.certificate_problems(Warning, words, |left| (1..=notice).contains(&left))
     }
 
-    fn certificates(
+    fn certificate_problems(
         &self,
         severity: ProblemSeverity,
         words: &str,
         is_meant: impl Fn(i64) -> bool,
     ) -> Vec<Problem> {
-        let next_step = match self.is_alone {
+        let next_step = match self.is_standalone {
             true => "Replace the certificate files. The broker reloads them automatically.",
             false => "Run `kubectl mqtt why` to learn why it was not renewed.",
         };
@@ -180,9 +180,9 @@ impl HealthInputs<'_> {
     }
 
     /// Rejected certificate files.
-    pub(super) fn certificate_files(&self) -> Vec<Problem> {
+    pub(super) fn rejected_certificate_files(&self) -> Vec<Problem> {
         let refused = self.statuses().filter_map(|BrokerStatus { name, certificates, .. }| {
-            let why = cause(&certificates.last_reload_error.as_ref()?.message);
+            let why = as_sentence(&certificates.last_reload_error.as_ref()?.message);
             let title = format!("Broker {name} rejected its new certificate files");
             let detail = format!("{why} The previous files remain in use.");
             let texts = [&title, &detail, "Correct the file named in the cause."];
@@ -191,13 +191,14 @@ impl HealthInputs<'_> {
         refused.collect()
     }
 
-    pub(super) fn revocation_checks(&self) -> Vec<Problem> {
+    pub(super) fn revocation_problems(&self) -> Vec<Problem> {
         let checks = self.statuses().flat_map(|status| &status.certificates.revocation_checks);
         let stale = checks.filter_map(|of| Some((&of.origin, (of.stale.as_ref()?, &of.failure))));
         let stale = BTreeMap::from_iter(stale).into_iter().map(|(origin, (stale, failure))| {
             let title = format!("Revocation data from {origin} is out of date");
-            let detail =
-                cause(&failure.as_ref().map_or(stale.clone(), |why| format!("{stale}; {why}")));
+            let detail = as_sentence(
+                &failure.as_ref().map_or(stale.clone(), |why| format!("{stale}; {why}")),
+            );
             let texts = [&title, &detail, "Renew the CRL, or make its server reachable."];
             problem(Warning, ProblemSubject::Certificate, None, texts)
         });

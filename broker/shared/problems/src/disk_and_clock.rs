@@ -80,7 +80,8 @@ impl HostReport {
             lasting(HostFault::DiskPressure, summary, "messages that must be stored are rejected")
         });
         let clock = health.clock_skewed.then(|| {
-            let summary = format!("{name} has a clock that is {}", offset(health.clock_offset_ms));
+            let summary =
+                format!("{name} has a clock that is {}", format_offset(health.clock_offset_ms));
             lasting(HostFault::ClockSkew, summary, "it may reject valid certificates and tokens")
         });
         let repairs = health.repairs.iter().filter_map(|repair| Self::of_repair(name, repair));
@@ -108,7 +109,7 @@ impl HostReport {
 }
 
 /// Rounds an offset, so that measurement noise does not change the text.
-fn offset(millis: i64) -> String {
+fn format_offset(millis: i64) -> String {
     let (unit_millis, unit) = match millis.unsigned_abs() {
         ..100_000 => (1_000, "s"),
         100_000..6_000_000 => (60_000, "min"),

@@ -14,7 +14,7 @@ use broker_admin_api::{
 };
 
 use HostFault::{ClockSkew, DataLost, DiskPressure, Diverged, Repaired, Repairing};
-pub use capacity_certificates::limits;
+pub use capacity_certificates::limit_problems;
 pub use disk_and_clock::{HostFault, HostReport};
 
 pub use quorum_recovery::plan_recovery;
@@ -27,15 +27,15 @@ pub struct HealthInputs<'a> {
     /// The brokers that responded.
     pub statuses: Vec<&'a BrokerStatus>,
     /// The brokers that did not.
-    pub silent: &'a [SilentBroker],
+    pub unresponsive: &'a [SilentBroker],
     /// Whether any broker is in contact with a leader.
     pub has_quorum: bool,
     /// Whether any broker has recently dropped messages for its clients.
-    pub is_losing: bool,
+    pub is_dropping: bool,
     /// The operator's latest report to any broker.
     pub diagnosis: Option<&'a ReceivedDiagnosis>,
     /// Whether the broker is stand-alone.
-    pub is_alone: bool,
+    pub is_standalone: bool,
     /// Unix seconds.
     pub now: i64,
 }
@@ -82,7 +82,7 @@ pub fn problem(
 }
 
 /// Formats a broker's message as a sentence. Case is preserved, as it may start with a name.
-pub fn cause(words: &str) -> String {
+pub fn as_sentence(words: &str) -> String {
     format!("Cause: {}.", words.trim_end_matches('.'))
 }
 
@@ -93,45 +93,45 @@ impl HealthInputs<'_> {
     pub fn evaluate(&self, [mut failures, warnings]: [Vec<Problem>; 2]) -> (Health, Vec<Problem>) {
         let (lagging, warnings) =
             warnings.into_iter().partition(|it| it.subject == ProblemSubject::Stream);
-        let (of_cluster, mut of_objects) = self.findings(&failures);
-        if !self.has_quorum && !self.is_alone {
+        let (of_cluster, mut of_objects) = self.operator_findings(&failures);
+        if !self.has_quorum && !self.is_standalone {
             // They need the Raft log, so the quorum is their cause.
             failures.clear();
             of_objects.clear();
         }
         let faults = [
-            self.hosts(Critical, &[DiskPressure, DataLost]),
-            Vec::from_iter(self.quorum()),
-            self.silent.iter().map(|silent| self.silence(silent)).collect(),
+            self.host_problems(Critical, &[DiskPressure, DataLost]),
+            Vec::from_iter(self.quorum_problem()),
+            self.unresponsive.iter().map(|silent| self.unresponsive_problem(silent)).collect(),
             self.expired_certificates(),
-            limits(&self.statuses, Critical),
-            self.hosts(Warning, &[Diverged, Repairing, ClockSkew]),
-            self.unready(),
-            self.links(),
-            self.certificate_files(),
+            limit_problems(&self.statuses, Critical),
+            self.host_problems(Warning, &[Diverged, Repairing, ClockSkew]),
+            self.readiness_problems(),
+            self.peer_link_problems(),
+            self.rejected_certificate_files(),
             of_cluster,
         ];
         let health = match faults.iter().all(Vec::is_empty) {
-            _ if !self.has_quorum || !self.may_serve() => Health::Down,
+            _ if !self.has_quorum || !self.may_be_serving() => Health::Down,
             true => Health::Well,
             false => Health::Degraded,
         };
         let others = [
-            self.sources(),
-            self.revocation_checks(),
+            self.provider_problems(),
+            self.revocation_problems(),
             failures,
-            Vec::from_iter(self.losses()),
+            Vec::from_iter(self.message_loss_problem()),
             of_objects,
-            limits(&self.statuses, Warning),
+            limit_problems(&self.statuses, Warning),
             lagging,
             self.expiring_certificates(),
             warnings,
-            self.hosts(Warning, &[Repaired]),
+            self.host_problems(Warning, &[Repaired]),
         ];
         (health, faults.into_iter().chain(others).flatten().take(PROBLEMS_MAX).collect())
     }
 
-    fn hosts(&self, severity: ProblemSeverity, faults: &[HostFault]) -> Vec<Problem> {
+    fn host_problems(&self, severity: ProblemSeverity, faults: &[HostFault]) -> Vec<Problem> {
         let mut problems = Vec::new();
         for status in self.statuses() {
             for report in HostReport::of(status).iter().filter(|it| faults.contains(&it.fault)) {
@@ -152,18 +152,18 @@ impl HealthInputs<'_> {
     }
 
     /// An unresponsive broker with a live peer link is running, possibly an older version.
-    fn is_linked(&self, name: &str) -> bool {
+    fn has_live_peer_link(&self, name: &str) -> bool {
         self.statuses().flat_map(|of| &of.peers).any(|peer| peer.name == name && peer.outbound)
     }
 
-    fn may_serve(&self) -> bool {
+    fn may_be_serving(&self) -> bool {
         self.statuses().any(|status| status.ready)
-            || self.silent.iter().any(|silent| self.is_linked(&silent.broker))
+            || self.unresponsive.iter().any(|silent| self.has_live_peer_link(&silent.broker))
     }
 
-    fn quorum(&self) -> Option<Problem> {
+    fn quorum_problem(&self) -> Option<Problem> {
         // A stand-alone broker is only reported as not ready.
-        if self.has_quorum || self.is_alone {
+        if self.has_quorum || self.is_standalone {
             return None;
         }
         let newest = self.statuses().max_by_key(|status| status.raft.membership_log_index);
@@ -195,8 +195,8 @@ impl HealthInputs<'_> {
         Some(problem(Critical, ProblemSubject::Cluster, None, texts))
     }
 
-    fn silence(&self, SilentBroker { broker, reason }: &SilentBroker) -> Problem {
-        let (title, next_step) = match self.is_linked(broker) {
+    fn unresponsive_problem(&self, SilentBroker { broker, reason }: &SilentBroker) -> Problem {
+        let (title, next_step) = match self.has_live_peer_link(broker) {
             true => (
                 format!("Broker {broker} is running but reports no status"),
                 "Finish the upgrade if it has an older version. Otherwise check its CPU and log.",
@@ -207,26 +207,27 @@ impl HealthInputs<'_> {
             ),
         };
         let mut links = self.statuses().flat_map(|of| &of.peers).filter(|to| to.name == *broker);
-        let why = cause(links.find_map(|link| link.last_error.as_ref()).unwrap_or(reason));
+        let why = as_sentence(links.find_map(|link| link.last_error.as_ref()).unwrap_or(reason));
         let detail = format!("{why} The statistics shown exclude this broker.");
         let severity = if self.has_quorum { Warning } else { Critical };
         problem(severity, ProblemSubject::Broker, Some(broker), [&title, &detail, next_step])
     }
 
-    fn unready(&self) -> Vec<Problem> {
+    fn readiness_problems(&self) -> Vec<Problem> {
         // Without a quorum, the quorum problem already explains unready brokers.
-        let unready = self.statuses().filter(|of| !of.ready && (self.has_quorum || self.is_alone));
+        let unready =
+            self.statuses().filter(|of| !of.ready && (self.has_quorum || self.is_standalone));
         let one = |BrokerStatus { name, state, ready_message, .. }: &BrokerStatus| {
             let next_step = match state {
-                _ if self.is_alone => "Wait for it to finish starting, and read its log.",
+                _ if self.is_standalone => "Wait for it to finish starting, and read its log.",
                 BrokerState::Draining => "It is being drained. Wait for its restart or removal.",
                 BrokerState::Uninitialised => "Wait until the operator adds it to the cluster.",
                 _ => "Wait until it has caught up. If it does not, read its log.",
             };
-            let severity = if self.may_serve() { Warning } else { Critical };
+            let severity = if self.may_be_serving() { Warning } else { Critical };
             let texts = [
                 &format!("Broker {name} is not accepting clients"),
-                &cause(ready_message),
+                &as_sentence(ready_message),
                 next_step,
             ];
             problem(severity, ProblemSubject::Broker, Some(name), texts)
@@ -235,7 +236,7 @@ impl HealthInputs<'_> {
     }
 
     /// Problems with links between responding brokers.
-    fn links(&self) -> Vec<Problem> {
+    fn peer_link_problems(&self) -> Vec<Problem> {
         let mut broken = BTreeMap::<_, BTreeSet<_>>::new();
         for status in self.statuses() {
             for problem in BrokerProblem::of(status, &self.statuses) {
@@ -254,12 +255,12 @@ impl HealthInputs<'_> {
         broken.into_iter().map(one).collect()
     }
 
-    fn sources(&self) -> Vec<Problem> {
+    fn provider_problems(&self) -> Vec<Problem> {
         let failing: BTreeMap<_, _> = self.statuses().flat_map(|of| &of.failing_sources).collect();
         let one = |(name, why): (&String, &String)| {
             let title = format!("Identity provider {name} is failing");
             let detail =
-                format!("{} Its users are rejected unless a response is cached.", cause(why));
+                format!("{} Its users are rejected unless a response is cached.", as_sentence(why));
             let next_step =
                 "Check that the provider is running, and verify its address and credentials.";
             problem(Critical, ProblemSubject::Source, Some(name), [&title, &detail, next_step])
@@ -267,17 +268,17 @@ impl HealthInputs<'_> {
         failing.into_iter().map(one).collect()
     }
 
-    fn losses(&self) -> Option<Problem> {
+    fn message_loss_problem(&self) -> Option<Problem> {
         let texts = [
             "Clients are losing messages",
             "In the last minute, queues were full or subscribers read too slowly.",
             "Sort the clients by drops or queue length. Speed them up, or raise their limits.",
         ];
-        self.is_losing.then(|| problem(Warning, ProblemSubject::Clients, None, texts))
+        self.is_dropping.then(|| problem(Warning, ProblemSubject::Clients, None, texts))
     }
 
     /// The operator's findings that degrade the cluster, and the others that no failure repeats.
-    fn findings(&self, failures: &[Problem]) -> (Vec<Problem>, Vec<Problem>) {
+    fn operator_findings(&self, failures: &[Problem]) -> (Vec<Problem>, Vec<Problem>) {
         let fresh = self.diagnosis.filter(|of| of.age_seconds <= DiagnosisReport::FRESH_SECONDS);
         // A rule that waits for a sink has no failure of its own, so the statuses count too.
         let statuses = self.statuses().flat_map(|of| &of.integrations);

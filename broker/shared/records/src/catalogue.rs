@@ -73,8 +73,9 @@ impl<R: Content> Catalogue<R> {
             let entry = Arc::new(record.into_entry()?);
             slots.insert_mut(entry.key.clone(), Slot { entry, label });
         }
-        let declared = slots.values().filter(|slot| slot.label.0.declares());
-        let declared = RecordSet::default().with(declared.map(|slot| Arc::clone(&slot.entry)), []);
+        let declared = slots.values().filter(|slot| slot.label.0.is_declarative());
+        let declared =
+            RecordSet::default().with_entries(declared.map(|slot| Arc::clone(&slot.entry)), []);
         Ok(Self { slots, declared: Arc::new(declared), journal: Journal::start() })
     }
 
@@ -131,8 +132,8 @@ impl<R: Content> Catalogue<R> {
     ///
     /// # Errors
     /// It has another owner.
-    pub fn check(&self, writer: Owner, key: &RecordKey) -> Result<(), Ownership> {
-        if writer.declares() && key.kind() == RecordKind::Settings {
+    pub fn check_ownership(&self, writer: Owner, key: &RecordKey) -> Result<(), Ownership> {
+        if writer.is_declarative() && key.kind() == RecordKind::Settings {
             return Ok(());
         }
         self.ownership(key).filter(|held| !writer.may_change(held.owner)).map_or(Ok(()), Err)
@@ -146,10 +147,12 @@ impl<R: Content> Catalogue<R> {
         let Edit { owner, upserts, removals, origins } = edit;
         let entries = entries_of(upserts.iter().cloned()).map_err(EditError::Invalid)?;
         let mut keys: Vec<_> = entries.iter().map(|e| &e.key).chain(removals).cloned().collect();
-        keys.iter().try_for_each(|key| self.check(*owner, key)).map_err(EditError::Owned)?;
+        keys.iter()
+            .try_for_each(|key| self.check_ownership(*owner, key))
+            .map_err(EditError::Owned)?;
         let mut next = self.clone();
-        if owner.declares() && !keys.is_empty() {
-            next.declared = Arc::new(self.declared.with(entries.clone(), removals.clone()));
+        if owner.is_declarative() && !keys.is_empty() {
+            next.declared = Arc::new(self.declared.with_entries(entries.clone(), removals.clone()));
         }
         for entry in entries {
             let origin = self.slots.get(&entry.key).map(|slot| Arc::clone(&slot.label.1));

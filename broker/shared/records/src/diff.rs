@@ -133,7 +133,7 @@ impl<R: Content> RecordSet<R> {
         let (mut changes, mut rest) = (Vec::new(), &operations[..]);
         while !rest.is_empty() {
             let (chunk, after) = rest.split_at(chunk_length(rest, records_max));
-            changes.push(state.step(chunk));
+            changes.push(state.next_change(chunk));
             rest = after;
         }
         Ok(changes)
@@ -173,7 +173,7 @@ struct Progress {
 }
 
 impl Progress {
-    fn step<R: Content>(&mut self, operations: &[Operation<'_, R>]) -> Change<R> {
+    fn next_change<R: Content>(&mut self, operations: &[Operation<'_, R>]) -> Change<R> {
         let (mut upserts, mut removals) = (Vec::new(), Vec::new());
         let mut touched = std::collections::BTreeSet::new();
         for operation in operations {

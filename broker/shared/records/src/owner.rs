@@ -23,14 +23,14 @@ pub enum Owner {
 
 impl Owner {
     /// Whether the records mirror resources or files. A broker has only one such owner.
-    pub const fn declares(self) -> bool {
+    pub const fn is_declarative(self) -> bool {
         matches!(self, Self::Operator | Self::File)
     }
 
     /// Operator and files are equivalent, as data from below feature level 4 does not distinguish
     /// them.
     pub(crate) fn may_change(self, records_of: Self) -> bool {
-        self == records_of || self.declares() && records_of.declares()
+        self == records_of || self.is_declarative() && records_of.is_declarative()
     }
 }
 

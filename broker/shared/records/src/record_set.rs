@@ -25,7 +25,7 @@ impl<R> Bucket<R> {
         self.entries.binary_search_by(|entry| entry.key.cmp(key))
     }
 
-    fn seal(&mut self) {
+    fn update_digest(&mut self) {
         self.digest = Digest::of_bucket(self.entries.iter().map(|e| (&e.key, &e.digest)));
     }
 }
@@ -52,7 +52,7 @@ impl<R: Content> RecordSet<R> {
     /// # Errors
     /// The first record that is invalid.
     pub fn from_records(records: impl IntoIterator<Item = R>) -> Result<Self, R::Invalid> {
-        Self::default().derive(records, [])
+        Self::default().with_changes(records, [])
     }
 
     /// Returns the set with these upserts and removals applied. Removing a missing key has no
@@ -62,21 +62,21 @@ impl<R: Content> RecordSet<R> {
     ///
     /// # Errors
     /// The first invalid record.
-    pub fn derive(
+    pub fn with_changes(
         &self,
         upserts: impl IntoIterator<Item = R>,
         removals: impl IntoIterator<Item = RecordKey>,
     ) -> Result<Self, R::Invalid> {
-        Ok(self.with(entries_of(upserts)?, removals))
+        Ok(self.with_entries(entries_of(upserts)?, removals))
     }
 
     /// Returns the set with the records of `other` upserted. They are shared, not rehashed.
     #[must_use]
-    pub fn joined(&self, other: &Self) -> Self {
-        self.with(other.all_entries().cloned(), [])
+    pub fn merged_with(&self, other: &Self) -> Self {
+        self.with_entries(other.all_entries().cloned(), [])
     }
 
-    pub(crate) fn with(
+    pub(crate) fn with_entries(
         &self,
         upserts: impl IntoIterator<Item = Arc<Entry<R>>>,
         removals: impl IntoIterator<Item = RecordKey>,
@@ -100,7 +100,7 @@ impl<R: Content> RecordSet<R> {
             }
         }
         for (bucket, _) in derived.buckets.iter_mut().zip(touched).filter(|(_, is)| *is) {
-            Arc::make_mut(bucket).seal();
+            Arc::make_mut(bucket).update_digest();
         }
         derived.revision = Revision::of_buckets(derived.buckets.iter().map(|b| &b.digest));
         derived
@@ -116,7 +116,7 @@ impl<R: Content> RecordSet<R> {
             return Err(ChangeError::WrongBase { current: self.revision, from: change.from });
         }
         let derived = self
-            .derive(change.upserts.iter().cloned(), change.removals.iter().cloned())
+            .with_changes(change.upserts.iter().cloned(), change.removals.iter().cloned())
             .map_err(|source| ChangeError::Invalid { source })?;
         if derived.revision != change.to {
             return Err(ChangeError::WrongResult { reached: derived.revision, to: change.to });
@@ -133,7 +133,7 @@ impl<R: Content> RecordSet<R> {
         upserts: Vec<R>,
         removals: Vec<RecordKey>,
     ) -> Result<Change<R>, R::Invalid> {
-        let derived = self.derive(upserts.iter().cloned(), removals.iter().cloned())?;
+        let derived = self.with_changes(upserts.iter().cloned(), removals.iter().cloned())?;
         Ok(Change {
             from: self.revision,
             to: derived.revision,

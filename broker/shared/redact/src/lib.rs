@@ -64,7 +64,7 @@ impl Sensitive {
 
     /// Puts `place` and a colon before the text.
     #[must_use]
-    pub fn at(&self, place: impl fmt::Display) -> Self {
+    pub fn prefixed_with(&self, place: impl fmt::Display) -> Self {
         self.map(|text| format!("{place}: {text}"))
     }
 }
@@ -135,10 +135,10 @@ mod tests {
 
     #[test]
     fn only_reveal_gives_the_data() {
-        let text = Sensitive::new("bad value", "bad value 141").at("db");
+        let text = Sensitive::new("bad value", "bad value 141").prefixed_with("db");
         assert_eq!(format!("{text} {:?}", Some(&text)), r#"db: bad value Some("db: bad value")"#);
         assert_eq!(text.reveal(), "db: bad value 141");
-        assert_eq!(Sensitive::from("down").at("db").reveal(), "db: down");
+        assert_eq!(Sensitive::from("down").prefixed_with("db").reveal(), "db: down");
     }
 
     #[test]

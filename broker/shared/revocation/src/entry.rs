@@ -140,7 +140,7 @@ impl Revocation {
     }
 
     /// The entry for the key [embedded](KeyId::serial) in the serial number.
-    pub(crate) fn with_named_key(&self) -> Option<Self> {
+    pub(crate) fn with_embedded_key(&self) -> Option<Self> {
         self.with_key(KeyId::in_serial(&self.serial)?)
     }
 
@@ -165,12 +165,12 @@ impl Revocation {
     }
 
     /// Whether the entry can be removed at this Unix time.
-    pub fn has_lapsed(&self, now: i64) -> bool {
+    pub fn has_expired(&self, now: i64) -> bool {
         self.expires_at.is_some_and(|end| end.saturating_add(EXPIRY_GRACE_SECONDS) < now)
     }
 
     /// The sort key within a shard.
-    pub(crate) const fn key(&self) -> (&Serial, Option<IssuerId>) {
+    pub(crate) const fn sort_key(&self) -> (&Serial, Option<IssuerId>) {
         (&self.serial, self.issuer)
     }
 }

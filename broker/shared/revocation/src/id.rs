@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use x509_parser::asn1_rs::{Any, Class, FromDer as _};
 
-use crate::serial::significant;
+use crate::serial::strip_leading_zeros;
 use crate::shard::SHARD_COUNT;
 
 /// The first 8 bytes of the SHA-256 of an issuer's name in DER. Its text is 16 hexadecimal digits.
@@ -71,7 +71,10 @@ impl CertificateId {
     /// The ID for a big-endian serial number, ignoring leading zeros. Without an issuer, it matches
     /// that number from any issuer.
     pub fn new(issuer: Option<IssuerId>, serial: &[u8]) -> Self {
-        Self { serial: digest(significant(serial)), issuer: issuer.unwrap_or(IssuerId::ANY) }
+        Self {
+            serial: digest(strip_leading_zeros(serial)),
+            issuer: issuer.unwrap_or(IssuerId::ANY),
+        }
     }
 
     /// The ID of a DER certificate; `None` if it is malformed. Parses only the first fields,

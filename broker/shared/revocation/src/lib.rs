@@ -19,7 +19,7 @@ mod spent_token;
 
 pub use entry::{EXPIRY_GRACE_SECONDS, NotRevocable, Reason, Revocation};
 pub use id::{CertificateId, IssuerId};
-pub use list::{List, ListChanges, ListQuery, mark_of};
+pub use list::{List, ListChanges, ListQuery, shard_fingerprint};
 pub use revoke::{REQUEST_ENTRIES_MAX, RevokeRequest, Revoked, revoke};
 pub use revoked_keys::KeyId;
 pub use serial::Serial;

@@ -38,17 +38,17 @@ pub struct ListChanges {
 
 /// The fingerprint of a shard's content; `None` if the shard does not exist. The list's fingerprint
 /// is the XOR of all shard fingerprints.
-pub fn mark_of(policy: &Policy, name: &str) -> Option<u64> {
+pub fn shard_fingerprint(policy: &Policy, name: &str) -> Option<u64> {
     let entry = policy.records().entry(&RecordKey::of::<Shard>(name))?;
     entry.digest.as_bytes().first_chunk().copied().map(u64::from_be_bytes)
 }
 
 impl ListQuery {
     /// Returns the changes that the caller is missing.
-    pub fn answer(&self, policy: &Policy) -> ListChanges {
+    pub fn missing_changes(&self, policy: &Policy) -> ListChanges {
         let (mut changes, mut entries) = (ListChanges::default(), 0);
         for name in (0..=SHARD_COUNT).map(Shard::name_of) {
-            let mark = mark_of(policy, &name);
+            let mark = shard_fingerprint(policy, &name);
             if mark == self.known.get(&name).copied() {
                 continue;
             }
@@ -91,7 +91,7 @@ impl List {
     }
 
     /// The list's fingerprint, as reported in a broker's status; 0 for an empty list.
-    pub fn mark(&self) -> u64 {
+    pub fn fingerprint(&self) -> u64 {
         self.0.values().fold(0, |all, (mark, _)| all ^ mark)
     }
 
@@ -138,7 +138,7 @@ impl List {
 
     /// A copy with additional entries. For look-ups only: it cannot be synchronised.
     #[must_use]
-    pub fn with(&self, mut more: Vec<Revocation>) -> Self {
+    pub fn with_entries(&self, mut more: Vec<Revocation>) -> Self {
         let mut copy = self.clone();
         let (_, declared) = copy.0.remove(DECLARED).unzip();
         more.extend(declared.iter().flat_map(|shard| shard.entries()).cloned());

@@ -54,7 +54,7 @@ pub fn revoke(
         return Err(format!("send at most {REQUEST_ENTRIES_MAX} certificates in one request"));
     }
     let mut by_shard: BTreeMap<usize, Vec<&Revocation>> = BTreeMap::new();
-    let keys: Vec<_> = certificates.iter().filter_map(Revocation::with_named_key).collect();
+    let keys: Vec<_> = certificates.iter().filter_map(Revocation::with_embedded_key).collect();
     for certificate in certificates.iter().chain(&keys) {
         certificate.check()?;
         if certificate.reason == Reason::CertificateHold {
@@ -65,7 +65,7 @@ pub fn revoke(
     if certificates.is_empty() {
         by_shard.extend((0..SHARD_COUNT).map(|number| (number, Vec::new())));
     }
-    let is_needed = |entry: &Revocation| !(is_date_confirmed && entry.has_lapsed(now));
+    let is_needed = |entry: &Revocation| !(is_date_confirmed && entry.has_expired(now));
     let (mut edit, mut added) = (Edit::new(Owner::Console), 0);
     for (number, new) in by_shard {
         let name = Shard::name_of(number);
@@ -74,7 +74,9 @@ pub fn revoke(
         entries.retain(is_needed);
         let kept = entries.len();
         for entry in new.into_iter().filter(|entry| is_needed(entry)) {
-            if let Err(at) = entries.binary_search_by(|other| other.key().cmp(&entry.key())) {
+            if let Err(at) =
+                entries.binary_search_by(|other| other.sort_key().cmp(&entry.sort_key()))
+            {
                 entries.insert(at, Revocation { revoked_at: Some(now), ..entry.clone() });
                 added += usize::from(!entry.is_key());
             }

@@ -32,7 +32,7 @@ impl KeyId {
     /// A serial number that embeds this key ID. Revoking it also revokes the key, so the issuer
     /// needs no record of issued certificates.
     pub fn serial(self, random: [u8; RANDOM_BYTES]) -> Serial {
-        Serial::of_short(&[&SERIAL_MARK[..], &self.0, &random].concat())
+        Serial::from_valid_bytes(&[&SERIAL_MARK[..], &self.0, &random].concat())
     }
 
     pub(crate) fn in_serial(serial: &Serial) -> Option<Self> {
@@ -42,7 +42,7 @@ impl KeyId {
 
     /// The key's entry. It never expires, because keys do not.
     pub fn entry(self, reason: Reason) -> Revocation {
-        let entry = Revocation::of_serial(Serial::of_short(&self.0), reason);
+        let entry = Revocation::of_serial(Serial::from_valid_bytes(&self.0), reason);
         Revocation { issuer: Some(IssuerId::OF_KEYS), ..entry }
     }
 }

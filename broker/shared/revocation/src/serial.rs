@@ -25,15 +25,15 @@ impl Serial {
     /// # Errors
     /// The input is empty or longer than 64 bytes.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, String> {
-        match significant(bytes) {
+        match strip_leading_zeros(bytes) {
             bytes if (1..=BYTES_MAX).contains(&bytes.len()) => Ok(Self(bytes.into())),
             _ => Err(format!("a serial number must have 1 to {BYTES_MAX} bytes")),
         }
     }
 
     /// Creates a serial number from 1 to 64 big-endian bytes.
-    pub(crate) fn of_short(bytes: &[u8]) -> Self {
-        Self(significant(bytes).into())
+    pub(crate) fn from_valid_bytes(bytes: &[u8]) -> Self {
+        Self(strip_leading_zeros(bytes).into())
     }
 
     /// The big-endian bytes.
@@ -48,7 +48,7 @@ impl Serial {
 }
 
 /// The bytes without leading zeros. The number 0 keeps one.
-pub(crate) fn significant(mut bytes: &[u8]) -> &[u8] {
+pub(crate) fn strip_leading_zeros(mut bytes: &[u8]) -> &[u8] {
     while let [0, rest @ ..] = bytes
         && !rest.is_empty()
     {

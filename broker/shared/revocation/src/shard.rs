@@ -28,10 +28,10 @@ pub struct Shard {
 impl Shard {
     /// Builds the operator's shard, keeping the first of any duplicates.
     pub fn declared(mut entries: Vec<Revocation>) -> Self {
-        let keys: Vec<_> = entries.iter().filter_map(Revocation::with_named_key).collect();
+        let keys: Vec<_> = entries.iter().filter_map(Revocation::with_embedded_key).collect();
         entries.extend(keys);
-        entries.sort_by(|one, other| one.key().cmp(&other.key()));
-        entries.dedup_by(|one, other| one.key() == other.key());
+        entries.sort_by(|one, other| one.sort_key().cmp(&other.sort_key()));
+        entries.dedup_by(|one, other| one.sort_key() == other.sort_key());
         Self { name: DECLARED.to_owned(), entries }
     }
 
@@ -69,7 +69,7 @@ impl Kind for Shard {
 
     fn validate(&self) -> Result<(), String> {
         Self::number_of(&self.name).ok_or("name the shard 000 to 3ff, or declared")?;
-        let is_sorted = self.entries.is_sorted_by(|one, other| one.key() < other.key());
+        let is_sorted = self.entries.is_sorted_by(|one, other| one.sort_key() < other.sort_key());
         if is_sorted { Ok(()) } else { Err("sort the entries by serial number".to_owned()) }
     }
 }

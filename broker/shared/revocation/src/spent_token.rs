@@ -28,7 +28,7 @@ impl SpentToken {
     }
 
     /// Whether this is a permitted retry of the `first` use.
-    pub fn repeats(&self, first: &Self) -> bool {
+    pub fn is_retry_of(&self, first: &Self) -> bool {
         self.request == first.request && self.at.saturating_sub(first.at) < REPEAT_WITHIN_SECONDS
     }
 }

@@ -27,7 +27,7 @@ fn revoked(policy: &Policy, entries: &[Revocation], now: i64) -> Policy {
 fn follow(list: &mut List, policy: &Policy) -> usize {
     let mut shards = 0;
     loop {
-        let changes = list.query().answer(policy);
+        let changes = list.query().missing_changes(policy);
         shards += changes.shards.len();
         if list.apply(changes) {
             return shards;
@@ -104,9 +104,9 @@ fn one_more_of_100_000_entries_costs_one_small_record() {
     let (edit, added) = revoke(&policy, &[entry(100_000)], NOW, true).unwrap();
     assert_eq!((added, edit.upserts.len()), (1, 1));
     assert!(json_bytes(&edit) < 20_000, "{}", json_bytes(&edit));
-    let before = list.mark();
+    let before = list.fingerprint();
     assert_eq!(follow(&mut list, &policy.edited(&edit).unwrap()), 1);
-    assert!(list.mark() != before && list.covers(&entry(100_000)));
+    assert!(list.fingerprint() != before && list.covers(&entry(100_000)));
 }
 
 #[test]
@@ -121,15 +121,15 @@ fn a_serial_number_with_a_key_id_revokes_the_key_permanently_unless_superseded()
     follow(&mut list, &revoked(&policy, &[], NOW + 2 * EXPIRY_GRACE_SECONDS));
     assert_eq!(list.entries().count(), 0);
     assert!(list.has_key(stolen) && !list.has_key(kept));
-    assert!(List::default().with(certificates.to_vec()).has_key(stolen));
+    assert!(List::default().with_entries(certificates.to_vec()).has_key(stolen));
 }
 
 #[test]
 fn a_spent_token_allows_only_the_same_request_and_only_for_an_hour() {
     let used = |name, key: &[u8], after| SpentToken::new(&[7; 32], name, key, NOW + after);
     let first = used("d-1", b"key", 0);
-    assert!(used("d-1", b"key", 3_599).repeats(&first));
+    assert!(used("d-1", b"key", 3_599).is_retry_of(&first));
     for other in [used("d-1", b"key", 3_600), used("d-2", b"key", 0), used("d-1", b"other", 0)] {
-        assert!(!other.repeats(&first), "{other:?}");
+        assert!(!other.is_retry_of(&first), "{other:?}");
     }
 }

@@ -25,12 +25,12 @@ pub fn asyncapi<'a>(title: &str, specs: impl IntoIterator<Item = &'a SchemaSpec>
         revision += spec.versions.iter().map(|v| u64::from(v.version)).max().unwrap_or(0);
         let mut own = Map::new();
         for version in spec.versions.iter().filter(|version| !version.retired) {
-            let id = free_id(&format!("{}.v{}", spec.name, version.version), &messages);
+            let id = unused_id(&format!("{}.v{}", spec.name, version.version), &messages);
             own.insert(id.clone(), json!({"$ref": format!("#/components/messages/{id}")}));
             messages.insert(id.clone(), message(&id, spec, version));
         }
         for filter in &spec.topics {
-            let id = free_id(&spec.name, &channels);
+            let id = unused_id(&spec.name, &channels);
             let target = json!({"$ref": format!("#/channels/{id}")});
             operations.insert(id.clone(), json!({"action": "receive", "channel": target}));
             let mut channel = channel(spec, filter);
@@ -48,7 +48,7 @@ pub fn asyncapi<'a>(title: &str, specs: impl IntoIterator<Item = &'a SchemaSpec>
 }
 
 /// Returns an unused key that is valid in AsyncAPI.
-fn free_id(name: &str, taken: &Map<String, Value>) -> String {
+fn unused_id(name: &str, taken: &Map<String, Value>) -> String {
     let plain = name.replace(|c: char| !c.is_ascii_alphanumeric() && !".-".contains(c), "_");
     let numbered = (2..).map(|number| format!("{plain}_{number}"));
     let mut ids = std::iter::once(plain.clone()).chain(numbered);
@@ -128,7 +128,7 @@ fn json_payload(id: &str, source: &str) -> Option<(String, Value)> {
         && (draft(&root) != "draft-07"
             || jsonschema::draft7::meta::is_valid(&root) && !has_member(&root, &is_unusual_enum));
     let format = format!("application/schema+json;version={}", draft(&schema));
-    relocate(&mut schema, &format!("#/components/messages/{id}/payload/schema"));
+    prefix_pointers(&mut schema, &format!("#/components/messages/{id}/payload/schema"));
     is_plain.then_some((format, schema))
 }
 
@@ -161,7 +161,7 @@ fn count_keys(value: &Value, key: &str) -> usize {
 }
 
 /// Prefixes pointers with the schema's location: tools resolve them from the document root.
-fn relocate(value: &mut Value, place: &str) {
+fn prefix_pointers(value: &mut Value, place: &str) {
     match value {
         Value::Object(members) => {
             if let Some(Value::String(address)) = members.get_mut("$ref")
@@ -171,9 +171,9 @@ fn relocate(value: &mut Value, place: &str) {
             }
             // `$id` would change the base of the pointers.
             members.retain(|name, member| name != "$id" || !member.is_string());
-            members.values_mut().for_each(|member| relocate(member, place));
+            members.values_mut().for_each(|member| prefix_pointers(member, place));
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| relocate(item, place)),
+        Value::Array(items) => items.iter_mut().for_each(|item| prefix_pointers(item, place)),
         _ => {}
     }
 }

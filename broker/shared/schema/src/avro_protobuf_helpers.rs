@@ -12,13 +12,13 @@ const PATH_BYTES_MAX: usize = 120;
 
 /// An error in the current value. Callers prepend the field path.
 #[cold]
-pub(crate) fn fault(fault: impl Into<String>) -> ValidationError {
+pub(crate) fn invalid(fault: impl Into<String>) -> ValidationError {
     ValidationError::new("", fault)
 }
 
 /// A type error in a value that a rule encodes.
 pub(crate) fn wrong_type(value: &Value, wanted: &str) -> ValidationError {
-    fault(format!("must be {wanted}, but is {}", value.kind()))
+    invalid(format!("must be {wanted}, but is {}", value.kind()))
 }
 
 /// Prepends a field name to an error's path.
@@ -44,13 +44,13 @@ pub(crate) fn in_element(index: usize, violation: ValidationError) -> Validation
 
 /// Increments `depth`, and enforces the nesting limit.
 #[inline]
-pub(crate) fn deeper(depth: usize) -> Result<usize, ValidationError> {
+pub(crate) fn increment_depth(depth: usize) -> Result<usize, ValidationError> {
     if depth < DEPTH_MAX { Ok(depth + 1) } else { Err(too_deep()) }
 }
 
 #[cold]
 fn too_deep() -> ValidationError {
-    fault(format!("is nested deeper than {DEPTH_MAX} levels"))
+    invalid(format!("is nested deeper than {DEPTH_MAX} levels"))
 }
 
 /// Replaces the error if the payload looks like JSON, which is the most common cause.
@@ -58,7 +58,7 @@ fn too_deep() -> ValidationError {
 pub(crate) fn or_json(payload: &[u8], format: &str, violation: ValidationError) -> ValidationError {
     let rest = payload.strip_prefix(b"{").map(|rest| &rest[..rest.len().min(64)]);
     match rest.map(<[u8]>::trim_ascii_start) {
-        Some([b'"' | b'}', ..]) => fault(format!("looks like JSON, but must be {format}")),
+        Some([b'"' | b'}', ..]) => invalid(format!("looks like JSON, but must be {format}")),
         _ => violation,
     }
 }
@@ -66,7 +66,7 @@ pub(crate) fn or_json(payload: &[u8], format: &str, violation: ValidationError) 
 impl From<WireError> for ValidationError {
     #[cold]
     fn from(error: WireError) -> Self {
-        fault(match error {
+        invalid(match error {
             WireError::Truncated => "is truncated",
             WireError::Overflow => "has a varint longer than 64 bits",
         })
@@ -76,8 +76,8 @@ impl From<WireError> for ValidationError {
 /// Validates UTF-8, charging the meter.
 #[inline]
 pub(crate) fn utf8<'a>(bytes: &'a [u8], meter: &Meter) -> Result<&'a str, ValidationError> {
-    meter.step(1 + bytes.len() / 8)?;
-    str::from_utf8(bytes).map_err(|_| fault("is not UTF-8"))
+    meter.charge_steps(1 + bytes.len() / 8)?;
+    str::from_utf8(bytes).map_err(|_| invalid("is not UTF-8"))
 }
 
 /// Sensors do send NaN. It becomes `null`, so the other fields still decode.
@@ -85,8 +85,8 @@ pub(crate) fn from_float(number: f64) -> Value {
     if number.is_finite() { Value::Float(number) } else { Value::Null }
 }
 
-pub(crate) fn from_single(number: f32, meter: &Meter) -> Result<Value, EvalError> {
-    meter.step(20).map(|()| Value::from_single(number))
+pub(crate) fn from_f32(number: f32, meter: &Meter) -> Result<Value, EvalError> {
+    meter.charge_steps(20).map(|()| Value::from_f32(number))
 }
 
 /// Converts to the integer type `name`. Accepts a float with no fractional part.
@@ -105,7 +105,7 @@ pub(crate) fn to_integer<T: TryFrom<i128>>(
 
 #[cold]
 pub(crate) fn out_of_range(name: &str) -> ValidationError {
-    fault(format!("is out of range for {name}"))
+    invalid(format!("is out of range for {name}"))
 }
 
 pub(crate) fn to_double(value: &Value) -> Result<f64, ValidationError> {

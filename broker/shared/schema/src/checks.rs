@@ -1,7 +1,7 @@
 //! Validates a message against the schemas of its topic.
 //!
-//! [`Checks::examine`] runs the checks without building a value, which is enough for a message that
-//! passes unchanged. [`CheckResults::conclude`] transforms, diverts or flags the others.
+//! [`Checks::validate`] runs the checks without building a value, which is enough for a message that
+//! passes unchanged. [`CheckResults::into_report`] transforms, diverts or flags the others.
 
 use std::cmp::Reverse;
 
@@ -12,7 +12,7 @@ use broker_sql::{Context, EvalError, Message, Meter, Value};
 use smallvec::SmallVec;
 
 use crate::outcome::outcome_of;
-use crate::owned_message::{FAILURE_PROPERTY, ORIGINAL_TOPIC_PROPERTY, is_mark};
+use crate::owned_message::{FAILURE_PROPERTY, ORIGINAL_TOPIC_PROPERTY, is_reserved_property};
 use crate::schema::Version;
 use crate::{
     Disposition, Failure, OwnedMessage, Passed, PublishHistory, Schema, SchemaReport, Schemas,
@@ -35,8 +35,8 @@ pub struct CheckInput<'a> {
     pub payload: &'a [u8],
     /// The RETAIN flag.
     pub retain: bool,
-    /// Whether it has a user property for which [`is_mark`] holds.
-    pub has_marks: bool,
+    /// Whether it has a user property for which [`is_reserved_property`] holds.
+    pub has_reserved_properties: bool,
 }
 
 /// Check results for a message, before transformations and failure actions are applied.
@@ -44,12 +44,12 @@ pub struct CheckInput<'a> {
 pub struct CheckResults<'a> {
     schemas: &'a Schemas,
     meter: Meter,
-    steps_at_first: usize,
+    initial_steps: usize,
     passed: SmallVec<[Passed; 2]>,
     failures: Vec<Failure>,
     /// Additional topics on which to retain the message.
-    kept_at: Vec<String>,
-    has_marks: bool,
+    retain_topics: Vec<String>,
+    has_reserved_properties: bool,
     has_transform: bool,
 }
 
@@ -64,36 +64,37 @@ impl Checks {
         &self.positions
     }
 
-    /// Runs [`Self::examine`], then [`CheckResults::conclude`].
+    /// Runs [`Self::validate`], then [`CheckResults::into_report`].
     pub fn evaluate(
         &self,
         message: &Message,
         context: &Context,
-        habits: Option<&mut PublishHistory>,
+        history: Option<&mut PublishHistory>,
     ) -> SchemaReport {
         let Message { topic, payload, retain, properties, .. } = *message;
-        let has_marks = properties.user.iter().any(|(name, _)| is_mark(name));
-        self.examine(CheckInput { topic, payload, retain, has_marks }, habits)
-            .conclude(message, context)
+        let has_reserved_properties =
+            properties.user.iter().any(|(name, _)| is_reserved_property(name));
+        self.validate(CheckInput { topic, payload, retain, has_reserved_properties }, history)
+            .into_report(message, context)
     }
 
     /// Whether any schema has behaviour checks, so that a connection needs [`PublishHistory`].
-    pub fn needs_habits(&self) -> bool {
-        self.positions.iter().any(|&position| has_behaviour(&self.schemas.all()[position]))
+    pub fn needs_publish_history(&self) -> bool {
+        self.positions.iter().any(|&position| has_behaviour_checks(&self.schemas.all()[position]))
     }
 
     /// Validates a message that a hook has moved here. These schemas can only flag or reject it.
     /// Those that may have transformed or flagged it on the topic `from` are skipped.
-    pub fn examine_moved(&mut self, glance: CheckInput, from: &str) -> CheckResults<'_> {
-        let (earlier, all) = (self.schemas.covering(from), self.schemas.all());
+    pub fn validate_moved(&mut self, input: CheckInput, from: &str) -> CheckResults<'_> {
+        let (earlier, all) = (self.schemas.positions_for_topic(from), self.schemas.all());
         let kept_at =
-            certificate_topic(&self.schemas, glance.topic).filter(|_| !glance.payload.is_empty());
+            certificate_topic(&self.schemas, input.topic).filter(|_| !input.payload.is_empty());
         self.positions.retain(|at| {
             !earlier.contains(at)
-                || all[*at].transform.is_none() && all[*at].action() != FailureAction::Flag
+                || all[*at].transform.is_none() && all[*at].failure_action() != FailureAction::Flag
         });
-        let mut exam = self.examine(glance, None);
-        (exam.has_transform, exam.kept_at) = (false, Vec::from_iter(kept_at));
+        let mut exam = self.validate(input, None);
+        (exam.has_transform, exam.retain_topics) = (false, Vec::from_iter(kept_at));
         exam.failures
             .iter_mut()
             .filter(|it| it.action != FailureAction::Flag)
@@ -101,43 +102,43 @@ impl Checks {
         exam
     }
 
-    /// Validates a message. Behaviour checks run only with a connection's `habits`.
+    /// Validates a message. Behaviour checks run only with a connection's `history`.
     #[inline]
-    pub fn examine(
+    pub fn validate(
         &self,
-        glance: CheckInput,
-        mut habits: Option<&mut PublishHistory>,
+        input: CheckInput,
+        mut history: Option<&mut PublishHistory>,
     ) -> CheckResults<'_> {
-        let CheckInput { topic, payload, retain, has_marks } = glance;
-        let meter = Meter::for_gate(payload.len());
+        let CheckInput { topic, payload, retain, has_reserved_properties } = input;
+        let meter = Meter::for_checks(payload.len());
         let mut exam = CheckResults {
             schemas: &self.schemas,
-            steps_at_first: meter.steps_left(),
+            initial_steps: meter.steps_left(),
             meter,
             passed: SmallVec::new(),
             failures: Vec::new(),
-            kept_at: Vec::new(),
-            has_marks,
+            retain_topics: Vec::new(),
+            has_reserved_properties,
             has_transform: false,
         };
         let mut hash = None;
-        habits.iter_mut().for_each(|habits| habits.begin());
+        history.iter_mut().for_each(|history| history.begin_message());
         for &position in &self.positions {
             let schema = &*self.schemas.all()[position];
-            let habits = habits.as_deref_mut().filter(|_| has_behaviour(schema));
+            let history = history.as_deref_mut().filter(|_| has_behaviour_checks(schema));
             if retain && payload.is_empty() {
-                habits.into_iter().for_each(|habits| habits.forget_last(schema));
+                history.into_iter().for_each(|history| history.clear_duplicate_hash(schema));
                 continue;
             }
-            let noted = habits.map_or(Ok(()), |habits| {
+            let noted = history.map_or(Ok(()), |history| {
                 let hash = (schema.spec().behaviour.forbid_repeats)
-                    .then(|| *hash.get_or_insert_with(|| habits.hash((topic, payload))));
-                habits.note(schema, hash)
+                    .then(|| *hash.get_or_insert_with(|| history.hash((topic, payload))));
+                history.record_and_check(schema, hash)
             });
             match noted {
                 Ok(()) => exam.check(position, topic, payload),
-                Err(_) if exam.refuses_certificate(position, topic) => {}
-                Err(reason) => exam.fail(position, topic, reason),
+                Err(_) if exam.rejects_birth_certificate(position, topic) => {}
+                Err(reason) => exam.record_failure(position, topic, reason),
             }
         }
         exam
@@ -146,12 +147,12 @@ impl Checks {
 
 /// Where a birth on this topic is retained, if a Sparkplug schema covers it.
 fn certificate_topic(schemas: &Schemas, topic: &str) -> Option<String> {
-    let covering = schemas.covering(topic).into_iter();
+    let covering = schemas.positions_for_topic(topic).into_iter();
     covering.flat_map(|at| schemas.all()[at].active()).find_map(|it| it.format.kept_at(topic))
 }
 
 #[inline]
-fn has_behaviour(schema: &Schema) -> bool {
+fn has_behaviour_checks(schema: &Schema) -> bool {
     schema.spec().behaviour != Behaviour::default()
 }
 
@@ -160,8 +161,8 @@ impl CheckResults<'_> {
     #[inline]
     pub fn is_clean(&self) -> bool {
         self.failures.is_empty()
-            && self.kept_at.is_empty()
-            && !self.has_marks
+            && self.retain_topics.is_empty()
+            && !self.has_reserved_properties
             && !self.has_transform
     }
 
@@ -174,27 +175,30 @@ impl CheckResults<'_> {
     /// The meter steps used so far.
     #[inline]
     pub fn steps(&self) -> usize {
-        self.steps_at_first - self.meter.steps_left()
+        self.initial_steps - self.meter.steps_left()
     }
 
     /// Decides the outcome of the validated message. Overrides the context's rule and schemas.
-    pub fn conclude(mut self, message: &Message, context: &Context) -> SchemaReport {
-        let verdict =
-            if self.is_clean() { Disposition::Pass } else { self.decide(message, context) };
-        let action = self.strictest().map(|failure| failure.action);
+    pub fn into_report(mut self, message: &Message, context: &Context) -> SchemaReport {
+        let disposition = if self.is_clean() {
+            Disposition::Pass
+        } else {
+            self.decide_disposition(message, context)
+        };
+        let action = self.strictest_failure().map(|failure| failure.action);
         if let Some(action) = action {
             self.failures.iter_mut().for_each(|failure| failure.outcome = outcome_of(action));
         }
         if action > Some(FailureAction::Flag) {
-            self.kept_at.clear();
+            self.retain_topics.clear();
         }
-        self.kept_at.dedup();
+        self.retain_topics.dedup();
         // Hosts get the transformed birth. If that is no longer Sparkplug, aliases need the original.
-        let birth = match &verdict {
+        let birth = match &disposition {
             Disposition::Changed(made)
-                if !self.kept_at.is_empty()
+                if !self.retain_topics.is_empty()
                     && made.payload != message.payload
-                    && sparkplug::is_payload(&made.payload, &self.meter) =>
+                    && sparkplug::may_be_sparkplug(&made.payload, &self.meter) =>
             {
                 Some(&**made)
             }
@@ -206,12 +210,12 @@ impl CheckResults<'_> {
             retain: true,
             ..birth.cloned().unwrap_or_else(|| OwnedMessage::of(message))
         };
-        let also = self.kept_at.into_iter().map(kept).collect();
+        let extras = self.retain_topics.into_iter().map(kept).collect();
         SchemaReport {
-            verdict,
+            disposition,
             passed: self.passed.into_vec(),
             failures: self.failures,
-            also,
+            extras,
             is_flagged: action == Some(FailureAction::Flag),
             steps,
         }
@@ -220,32 +224,32 @@ impl CheckResults<'_> {
     #[inline]
     fn check(&mut self, position: usize, topic: &str, payload: &[u8]) {
         let schema = &*self.schemas.all()[position];
-        if topic.starts_with('$') && self.refuses_certificate(position, topic) {
+        if topic.starts_with('$') && self.rejects_birth_certificate(position, topic) {
             return;
         }
-        match schema.fit(topic, payload, &self.meter) {
+        match schema.matching_version(topic, payload, &self.meter) {
             Ok(version) => {
                 self.passed.push(Passed { schema: position, version: version.map(|it| it.number) });
                 self.has_transform |= schema.transform.is_some();
                 if let Some(topic) = version.and_then(|version| version.format.kept_at(topic)) {
-                    self.kept_at.push(topic);
+                    self.retain_topics.push(topic);
                 }
             }
-            Err(violation) => self.fail(position, topic, violation.reason()),
+            Err(violation) => self.record_failure(position, topic, violation.reason()),
         }
     }
 
     #[cold]
-    fn fail(&mut self, position: usize, topic: &str, reason: impl Into<Sensitive>) {
+    fn record_failure(&mut self, position: usize, topic: &str, reason: impl Into<Sensitive>) {
         let schema = &*self.schemas.all()[position];
         // A flagged birth still reaches host applications, so it also replaces the last one.
-        self.kept_at.extend(schema.active().find_map(|it| it.format.kept_at(topic)));
+        self.retain_topics.extend(schema.active().find_map(|it| it.format.kept_at(topic)));
         self.failures.push(Failure::new(position, schema, reason));
     }
 
     /// Only the broker may publish Sparkplug certificates, regardless of the failure action.
     #[cold]
-    fn refuses_certificate(&mut self, position: usize, topic: &str) -> bool {
+    fn rejects_birth_certificate(&mut self, position: usize, topic: &str) -> bool {
         let schema = &*self.schemas.all()[position];
         let is_forged = topic.starts_with(CERTIFICATES) && sparkplug::is_aware(schema.spec());
         if is_forged {
@@ -256,20 +260,21 @@ impl CheckResults<'_> {
     }
 
     /// The first failure with the strictest action.
-    fn strictest(&self) -> Option<&Failure> {
+    fn strictest_failure(&self) -> Option<&Failure> {
         self.failures.iter().min_by_key(|failure| Reverse(failure.action))
     }
 
-    fn is_on_its_way(&self) -> bool {
+    fn is_deliverable(&self) -> bool {
         self.failures.iter().all(|failure| failure.action == FailureAction::Flag)
     }
 
-    fn decide(&mut self, message: &Message, context: &Context) -> Disposition {
+    fn decide_disposition(&mut self, message: &Message, context: &Context) -> Disposition {
         let mut made = None;
-        if self.has_transform && self.is_on_its_way() {
+        if self.has_transform && self.is_deliverable() {
             made = self.transform(message, context);
         }
-        let diverting = self.strictest().filter(|it| it.action == FailureAction::Divert).cloned();
+        let diverting =
+            self.strictest_failure().filter(|it| it.action == FailureAction::Divert).cloned();
         if let Some(failure) = &diverting {
             made = self.divert(message, failure.schema);
         }
@@ -278,8 +283,9 @@ impl CheckResults<'_> {
         {
             self.check_moved(made, diverting.map(|failure| failure.schema));
         }
-        let Some(failure) = self.strictest() else {
-            let made = made.or_else(|| self.has_marks.then(|| OwnedMessage::of(message)));
+        let Some(failure) = self.strictest_failure() else {
+            let made =
+                made.or_else(|| self.has_reserved_properties.then(|| OwnedMessage::of(message)));
             return made.map_or(Disposition::Pass, |made| Disposition::Changed(made.into()));
         };
         match failure.action {
@@ -287,9 +293,9 @@ impl CheckResults<'_> {
             FailureAction::Refuse => Disposition::Refuse(failure.reveal()),
             FailureAction::Divert | FailureAction::Flag => {
                 let mut made = made.unwrap_or_else(|| OwnedMessage::of(message));
-                made.mark(FAILURE_PROPERTY, &failure.reveal());
+                made.add_reserved_property(FAILURE_PROPERTY, &failure.reveal());
                 if failure.action == FailureAction::Divert {
-                    made.mark(ORIGINAL_TOPIC_PROPERTY, message.topic);
+                    made.add_reserved_property(ORIGINAL_TOPIC_PROPERTY, message.topic);
                 }
                 Disposition::Changed(made.into())
             }
@@ -306,10 +312,10 @@ impl CheckResults<'_> {
                 Ok(Some(next)) => (made, is_changed) = (next, true),
                 Err(error) => {
                     let schema = &self.schemas.all()[passed.schema];
-                    let reason = error.message().at("the transformation failed");
+                    let reason = error.message().prefixed_with("the transformation failed");
                     self.passed.retain(|other| *other != passed);
                     self.failures.push(Failure::new(passed.schema, schema, reason));
-                    if !self.is_on_its_way() {
+                    if !self.is_deliverable() {
                         break;
                     }
                 }
@@ -330,7 +336,7 @@ impl CheckResults<'_> {
         let Some(transform) = &schema.transform else { return Ok(None) };
         // The message is copied, and setting a user property scans all the others.
         meter.allocate(made.bytes())?;
-        meter.step(64 * made.user_properties.len())?;
+        meter.charge_steps(64 * made.user_properties.len())?;
         // A short JSON text can also be valid in a binary format.
         let reads_json = |version: &&Version| {
             schema.spec().versions[version.index].json_schema.is_some()
@@ -342,7 +348,7 @@ impl CheckResults<'_> {
             .map(|it| it.format.decode(original.topic, &made.payload, meter))
         {
             // An earlier transformation may have written something else.
-            Some(Err(_)) if made.payload != original.payload && !meter.has_refused() => Ok(None),
+            Some(Err(_)) if made.payload != original.payload && !meter.was_exceeded() => Ok(None),
             decoded => decoded.transpose().map_err(|violation| EvalError::new(violation.reason())),
         };
         let context = Context { rule: schema.name(), schemas: Some(self.schemas), ..*context };
@@ -360,7 +366,7 @@ impl CheckResults<'_> {
         })?;
         let Some(change) = change else { return Ok(None) };
         let writes_json = if change.payload.is_some() { change.is_json } else { *is_json };
-        let changed = made.changed(change).map_err(EvalError::new)?;
+        let changed = made.with_change(change).map_err(EvalError::new)?;
         *is_json = writes_json;
         Ok(Some(changed))
     }
@@ -383,10 +389,10 @@ impl CheckResults<'_> {
     /// it: it never moves twice, and the publisher did not choose the topic.
     fn check_moved(&mut self, made: &OwnedMessage, diverting: Option<usize>) {
         if diverting.is_some() {
-            self.kept_at.clear();
+            self.retain_topics.clear();
         }
-        let kept = self.kept_at.len();
-        let covering = self.schemas.covering(&made.topic);
+        let kept = self.retain_topics.len();
+        let covering = self.schemas.positions_for_topic(&made.topic);
         let mut is_evaluated = vec![false; self.schemas.all().len()];
         let evaluated = self.passed.iter().map(|passed| passed.schema);
         evaluated
@@ -397,9 +403,9 @@ impl CheckResults<'_> {
                 self.check(position, &made.topic, &made.payload);
             }
         }
-        self.kept_at.truncate(kept);
+        self.retain_topics.truncate(kept);
         if diverting.is_none() && !made.payload.is_empty() {
-            self.kept_at.extend(certificate_topic(self.schemas, &made.topic));
+            self.retain_topics.extend(certificate_topic(self.schemas, &made.topic));
         }
         for failure in &mut self.failures {
             let applies = covering.binary_search(&failure.schema).is_ok();

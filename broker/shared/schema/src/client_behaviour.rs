@@ -39,7 +39,7 @@ impl PublishHistory {
 
     /// Checks minimum counts when a connection closes. Schemas that it never published to are
     /// skipped, or every subscriber would fail.
-    pub fn at_end(&self, schemas: &Schemas) -> Vec<Failure> {
+    pub fn check_minimum_counts(&self, schemas: &Schemas) -> Vec<Failure> {
         let all = if self.is_empty() { &[] } else { schemas.all() };
         let failures = all.iter().enumerate().filter_map(|(position, schema)| {
             let least = schema.spec().behaviour.messages_min?;
@@ -67,7 +67,11 @@ impl PublishHistory {
     }
 
     /// Counts and checks a message. `hash` is set if the schema forbids duplicates.
-    pub(crate) fn note(&mut self, schema: &Schema, hash: Option<u64>) -> Result<(), String> {
+    pub(crate) fn record_and_check(
+        &mut self,
+        schema: &Schema,
+        hash: Option<u64>,
+    ) -> Result<(), String> {
         let at = self.find(schema).unwrap_or_else(|schema| {
             self.all.push(HistoryEntry { schema, messages: 0, last: None, is_latest: false });
             self.all.len() - 1
@@ -83,19 +87,19 @@ impl PublishHistory {
     }
 
     /// Starts the checks of another message.
-    pub(crate) fn begin(&mut self) {
+    pub(crate) fn begin_message(&mut self) {
         self.all.iter_mut().for_each(|entry| entry.is_latest = false);
     }
 
     /// Forgets the latest message, which the broker could not accept.
-    pub fn retract(&mut self) {
+    pub fn undo_last_message(&mut self) {
         for entry in self.all.iter_mut().filter(|entry| entry.is_latest) {
             (entry.messages, entry.last, entry.is_latest) = (entry.messages - 1, None, false);
         }
     }
 
     /// After a retained message is deleted, the same payload is no longer a duplicate.
-    pub(crate) fn forget_last(&mut self, schema: &Schema) {
+    pub(crate) fn clear_duplicate_hash(&mut self, schema: &Schema) {
         if let Ok(at) = self.find(schema) {
             self.all[at].last = None;
         }

@@ -1,11 +1,11 @@
 //! Decodes and encodes payloads by schema, for SQL functions and for display.
 
 use broker_admin_api::{Decoded, SchemaFormat};
-use broker_sql::sparkplug::{Arrival, Births, name_aliases};
+use broker_sql::sparkplug::{Arrival, Births, resolve_aliases};
 use broker_sql::{CodecCall, Codecs, EvalError, Meter, Value};
 
 use crate::format::{Format, ValidationError};
-use crate::schema::{Version, first_fit, format_name, format_of};
+use crate::schema::{Version, first_matching_version, format_name, format_of};
 use crate::{Schema, Schemas, sparkplug};
 
 /// Maximum length of a name quoted in an error.
@@ -38,11 +38,13 @@ impl Schemas {
     /// No schema matches. The error may contain keys of the payload.
     pub fn decode(&self, topic: &str, payload: &[u8]) -> Result<DecodedPayload, String> {
         let (meter, mut first_reason) = (Meter::for_rule(payload.len(), 1), None);
-        for schema in self.covering(topic).into_iter().map(|position| &self.all()[position]) {
+        for schema in
+            self.positions_for_topic(topic).into_iter().map(|position| &self.all()[position])
+        {
             let decode = |version: &Version| {
                 self.read(&*version.format, (topic, Arrival::Displayed), payload, &meter)
             };
-            match first_fit(schema.readers(), &meter, decode) {
+            match first_matching_version(schema.readable_versions(), &meter, decode) {
                 Ok(Some((version, value))) => {
                     let format = format_of(&schema.spec().versions[version.index]);
                     let schema = schema.name().to_owned();
@@ -69,26 +71,29 @@ impl Schemas {
     ) -> Result<Value, ValidationError> {
         let mut value = format.decode(topic, payload, meter)?;
         if sparkplug::is_format(format) {
-            name_aliases(&mut value, topic, arrival, self.births_of(topic), meter)?;
+            resolve_aliases(&mut value, topic, arrival, self.births_of(topic), meter)?;
         }
         Ok(value)
     }
 
     /// The result of the first version that succeeds. The outer error means the call failed.
-    fn attempt<'s, T, V: Iterator<Item = &'s Version>>(
+    fn try_versions<'s, T, V: Iterator<Item = &'s Version>>(
         &'s self,
         coding: &CodecCall,
         versions: impl FnOnce(&'s Schema) -> V,
         act: impl Fn(&dyn Format) -> Result<T, ValidationError>,
     ) -> Result<Result<T, EvalError>, EvalError> {
-        let error = |rest: &str| EvalError::new(format!("schema {}{rest}", brief(coding.schema)));
+        let error =
+            |rest: &str| EvalError::new(format!("schema {}{rest}", truncate(coding.schema)));
         // The name may come from the message, so the error does not quote it.
         let unknown = || EvalError::new("there is no schema of that name");
         let schema = self.get(coding.schema).ok_or_else(unknown)?;
         if schema.problem().is_some() {
             return Err(error(" can't be compiled on this broker"));
         }
-        let unfit = |violation: ValidationError| EvalError::new(violation.reason().at(error("")));
+        let unfit = |violation: ValidationError| {
+            EvalError::new(violation.reason().prefixed_with(error("")))
+        };
         let is_declared = std::cell::Cell::new(false);
         let attempt = |version: &Version| {
             let is_protobuf = schema.spec().versions[version.index].protobuf.is_some();
@@ -103,11 +108,11 @@ impl Schemas {
             is_declared.set(true);
             act(format)
         };
-        match first_fit(versions(schema), coding.meter, attempt) {
+        match first_matching_version(versions(schema), coding.meter, attempt) {
             Ok(Some((_, result))) => Ok(Ok(result)),
             Ok(None) => Err(error(" has no version")),
             Err(_) if !is_declared.get() => Err(error(" declares no message of that name")),
-            Err(violation) if coding.meter.has_refused() => Err(unfit(violation)),
+            Err(violation) if coding.meter.was_exceeded() => Err(unfit(violation)),
             Err(violation) => Ok(Err(unfit(violation))),
         }
     }
@@ -115,7 +120,7 @@ impl Schemas {
 
 impl Schema {
     /// The active versions, and then the retired ones. A queue may still hold their messages.
-    fn readers(&self) -> impl Iterator<Item = &Version> {
+    fn readable_versions(&self) -> impl Iterator<Item = &Version> {
         self.active().chain(self.versions.iter().filter(|version| !version.is_active))
     }
 }
@@ -123,7 +128,7 @@ impl Schema {
 impl Codecs for Schemas {
     fn decode(&self, coding: &CodecCall, payload: &[u8]) -> Result<Value, EvalError> {
         let CodecCall { topic, meter, .. } = *coding;
-        self.attempt(coding, Schema::readers, |format| {
+        self.try_versions(coding, Schema::readable_versions, |format| {
             self.read(format, (topic, coding.arrival), payload, meter)
         })?
     }
@@ -133,7 +138,7 @@ impl Codecs for Schemas {
     }
 
     fn encode(&self, coding: &CodecCall, value: &Value) -> Result<Vec<u8>, EvalError> {
-        self.attempt(coding, Schema::active, |format| format.encode(value, coding.meter))?
+        self.try_versions(coding, Schema::active, |format| format.encode(value, coding.meter))?
     }
 
     fn check(&self, coding: &CodecCall, value: &Value) -> Result<bool, EvalError> {
@@ -142,10 +147,10 @@ impl Codecs for Schemas {
             Value::Text(_) | Value::Bytes(_) => format.check(topic, &value.to_bytes(), meter),
             _ => format.encode(value, meter).map(drop),
         };
-        self.attempt(coding, Schema::active, check).map(|fit| fit.is_ok())
+        self.try_versions(coding, Schema::active, check).map(|fit| fit.is_ok())
     }
 }
 
-fn brief(name: &str) -> &str {
+fn truncate(name: &str) -> &str {
     &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
 }

@@ -7,15 +7,15 @@ use crate::schema::{Schema, SchemaError, Version, path_of};
 
 impl Schema {
     /// Checks each version against the compatibility mode. Returns warnings about changes that may
-    /// break a reader, followed by [`Self::doubts`]. A new version is also compared with the
+    /// break a reader, followed by [`Self::warnings`]. A new version is also compared with the
     /// applied schema, `in_effect`.
     ///
     /// # Errors
     /// The first incompatible version, with the breaking change.
-    pub fn compatibility(&self, in_effect: Option<&Self>) -> Result<Vec<String>, SchemaError> {
+    pub fn check_compat(&self, in_effect: Option<&Self>) -> Result<Vec<String>, SchemaError> {
         use Compatibility as C;
         let (is_backward, is_forward, is_transitive) = match self.spec().compatibility {
-            C::None => return Ok(self.doubts()),
+            C::None => return Ok(self.warnings()),
             C::Backward => (true, false, false),
             C::Forward => (false, true, false),
             C::Full => (true, true, false),
@@ -27,7 +27,7 @@ impl Schema {
         for (at, new) in self.versions.iter().enumerate().rev() {
             let count = if is_transitive { usize::MAX } else { 1 };
             let own = self.versions[at + 1..].iter().take(count);
-            let former = in_effect.map(|in_effect| self.former(new, in_effect, count));
+            let former = in_effect.map(|in_effect| self.replaced(new, in_effect, count));
             for old in own.chain(former.into_iter().flatten()) {
                 let ways = [(is_backward, "backward", new, old), (is_forward, "forward", old, new)];
                 for (_, way, reader, writer) in ways.into_iter().filter(|(is_due, ..)| *is_due) {
@@ -50,12 +50,12 @@ impl Schema {
             }
         }
         warnings.dedup();
-        warnings.extend(self.doubts());
+        warnings.extend(self.warnings());
         Ok(warnings)
     }
 
     /// The applied versions that this edit removes or changes, among the `count` before `new`.
-    fn former<'a>(&self, new: &Version, in_effect: &'a Self, count: usize) -> Vec<&'a Version> {
+    fn replaced<'a>(&self, new: &Version, in_effect: &'a Self, count: usize) -> Vec<&'a Version> {
         let is_new = |version: &Version| in_effect.version(version.number).is_none();
         if !is_new(new) {
             return Vec::new();

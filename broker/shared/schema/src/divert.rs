@@ -48,7 +48,7 @@ impl Diversion {
             ([Piece::Topic], _) => {
                 Err(SchemaError::new(KEY, "specify a different topic, such as invalid/${topic}"))
             }
-            ([Piece::Text(text)], _) if is_target(text) => Ok(diversion),
+            ([Piece::Text(text)], _) if is_valid_target(text) => Ok(diversion),
             (_, Some(_)) => Ok(diversion),
             (_, None) => Err(SchemaError::new(
                 KEY,
@@ -71,7 +71,7 @@ impl Diversion {
                 return None;
             }
         }
-        (is_target(&topic) && topic != message.topic).then_some(topic)
+        (is_valid_target(&topic) && topic != message.topic).then_some(topic)
     }
 }
 
@@ -92,6 +92,6 @@ fn push_level(topic: &mut String, text: &str) {
 }
 
 /// Whether a schema may move a message to this topic.
-pub(crate) fn is_target(topic: &str) -> bool {
+pub(crate) fn is_valid_target(topic: &str) -> bool {
     is_topic(topic) && !topic.starts_with('$') && TopicName::parse(topic, LEVELS_MAX).is_ok()
 }

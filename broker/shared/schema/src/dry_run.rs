@@ -34,20 +34,20 @@ pub fn try_draft(
     let versions = spec.versions.last().cloned().into_iter().collect();
     let (name, topics) = (spec.name.clone(), spec.topics.clone());
     let alone = SchemaSpec { name, topics, versions, json: spec.json, ..SchemaSpec::default() };
-    let draft = Schema::compile(&alone).map_err(|error| error.mistake)?;
+    let draft = Schema::compile(&alone).map_err(|error| error.error)?;
     let violation = |(topic, payload): &(String, Vec<u8>)| draft.check(topic, payload).err();
     let misfits = samples
         .iter()
         .map(|sample| Some(violation(sample)?.reason().reveal().to_owned()))
         .collect();
-    let mut result = SchemaTestResult { misfits, warnings: draft.doubts(), ..Default::default() };
+    let mut result = SchemaTestResult { misfits, warnings: draft.warnings(), ..Default::default() };
     let Some(before) = before else { return Ok(result) };
-    match Schema::compile(spec).and_then(|whole| whole.compatibility(Some(before))) {
+    match Schema::compile(spec).and_then(|whole| whole.check_compat(Some(before))) {
         Ok(warnings) => {
-            let known = before.compatibility(None).unwrap_or_default();
+            let known = before.check_compat(None).unwrap_or_default();
             result.warnings = warnings.into_iter().filter(|it| !known.contains(it)).collect();
         }
-        Err(error) => result.incompatible = Some(error.mistake.to_string()),
+        Err(error) => result.incompatible = Some(error.error.to_string()),
     }
     Ok(result)
 }

@@ -68,25 +68,25 @@ pub struct ValidationError {
     /// The field, such as `readings[2].temperature`; empty for the whole payload.
     pub field: Sensitive,
     /// The text that follows the field name, such as `is above the maximum of 200`.
-    pub fault: String,
+    pub problem: String,
 }
 
 impl ValidationError {
     pub(crate) fn new(field: impl Into<Sensitive>, fault: impl Into<String>) -> Self {
-        Self { field: field.into(), fault: fault.into() }
+        Self { field: field.into(), problem: fault.into() }
     }
 
     /// The full message: the field and the problem.
     pub fn reason(&self) -> Sensitive {
         self.field.map(|field| match field {
-            "" => format!("the payload {}", self.fault),
-            field => format!("{field} {}", self.fault),
+            "" => format!("the payload {}", self.problem),
+            field => format!("{field} {}", self.problem),
         })
     }
 
     /// Ranks how far validation got: no field, a missing field, or an invalid field.
-    pub(crate) fn progress(&self) -> u8 {
-        if self.field.is_empty() { 0 } else { 1 + u8::from(self.fault != MISSING) }
+    pub(crate) fn progress_rank(&self) -> u8 {
+        if self.field.is_empty() { 0 } else { 1 + u8::from(self.problem != MISSING) }
     }
 }
 
@@ -106,14 +106,14 @@ impl fmt::Display for ValidationError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CompileError {
     /// The 1-based line and column.
-    pub place: Option<(u32, u32)>,
+    pub position: Option<(u32, u32)>,
     /// The problem and its fix, with the file name if the error is in an import.
     pub message: String,
 }
 
 impl fmt::Display for CompileError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some((line, column)) = self.place {
+        if let Some((line, column)) = self.position {
             write!(f, "line {line}, column {column}: ")?;
         }
         f.write_str(&self.message)

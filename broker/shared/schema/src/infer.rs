@@ -43,7 +43,7 @@ pub fn infer<T: AsRef<str>, P: AsRef<[u8]>>(
         } else if let Ok((tree, _)) =
             payload::parse(bytes, &Meter::for_rule(bytes.len(), 1), &Default::default())
         {
-            learner.learn(&mut shape, &tree, 0);
+            learner.observe_value(&mut shape, &tree, 0);
         }
     }
     let (format, source, used) = if sparkplug >= shape.values {
@@ -74,7 +74,7 @@ struct Learner {
 }
 
 impl Learner {
-    fn learn(&mut self, shape: &mut Shape, value: &Tree<'_>, depth: usize) {
+    fn observe_value(&mut self, shape: &mut Shape, value: &Tree<'_>, depth: usize) {
         shape.values += 1;
         let is_integer = matches!(value, Tree::Number(number) if !number.is_f64());
         shape.types.insert(if is_integer { "integer" } else { value.kind().as_str() });
@@ -89,17 +89,17 @@ impl Learner {
             }
             Tree::Array(elements) if depth < DEPTH_MAX => {
                 for element in elements {
-                    self.learn(shape.elements.get_or_insert_default(), element, depth + 1);
+                    self.observe_value(shape.elements.get_or_insert_default(), element, depth + 1);
                 }
             }
             Tree::Object(members) if depth < DEPTH_MAX => {
                 shape.objects += 1;
                 for (name, member) in members {
                     if !shape.is_map && !shape.fields.contains_key(&**name) {
-                        self.declare(shape, name);
+                        self.declare_field(shape, name);
                     }
                     if let Some(field) = shape.fields.get_mut(&**name) {
-                        self.learn(field, member, depth + 1);
+                        self.observe_value(field, member, depth + 1);
                     }
                 }
             }
@@ -108,7 +108,7 @@ impl Learner {
     }
 
     /// A key that was skipped once stays undeclared, since its earlier values are lost.
-    fn declare(&mut self, shape: &mut Shape, name: &str) {
+    fn declare_field(&mut self, shape: &mut Shape, name: &str) {
         let is_plain = name.len() <= NAME_BYTES_MAX && !name.contains(text_decoding::UNREADABLE);
         if shape.fields.len() == FIELDS_MAX {
             shape.is_map = true;

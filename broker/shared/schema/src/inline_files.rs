@@ -19,7 +19,7 @@ type Read<'a> = &'a mut dyn FnMut(&Path) -> Result<Vec<u8>, String>;
 ///
 /// # Errors
 /// The first error from `read`, or a `$ref` to a file that is not a schema.
-pub fn fill(
+pub fn inline_file(
     version: &mut SchemaVersion,
     is_file: &dyn Fn(&Path) -> bool,
     read: Read,
@@ -29,7 +29,7 @@ pub fn fill(
         let Some(file) = text.file.take() else { return Ok(None) };
         text.source = decode(read(Path::new(&file))?);
         if is_json {
-            let mut tree = Tree::around(&file, is_file, read)?;
+            let mut tree = Tree::for_file(&file, is_file, read)?;
             let name = tree.file.to_string_lossy().into_owned();
             text.source = bundle(&name, std::mem::take(&mut text.source), &mut tree)?;
         }
@@ -41,7 +41,7 @@ pub fn fill(
     let bytes = read(path)?;
     if path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("proto")) {
         protobuf.source = decode(bytes);
-        add_imports(protobuf, &mut Tree::around(&file, is_file, read)?)?;
+        add_imports(protobuf, &mut Tree::for_file(&file, is_file, read)?)?;
     } else {
         protobuf.descriptor_set = STANDARD.encode(bytes);
     }
@@ -70,7 +70,7 @@ struct Tree<'a> {
 }
 
 impl<'a> Tree<'a> {
-    fn around(
+    fn for_file(
         file: &str,
         is_file: &'a dyn Fn(&Path) -> bool,
         read: Read<'a>,
@@ -90,7 +90,7 @@ impl<'a> Tree<'a> {
     }
 
     /// Whether a file is in or below the definition's directory, and not hidden.
-    fn is_own(&self, path: &Path) -> bool {
+    fn contains_file(&self, path: &Path) -> bool {
         let below = self.file.parent().and_then(|dir| path.strip_prefix(dir).ok());
         below.is_some_and(|it| it.iter().all(|part| !part.as_encoded_bytes().starts_with(b".")))
     }
@@ -117,7 +117,7 @@ impl SchemaFiles for Tree<'_> {
 
     fn read(&mut self, name: &str) -> Result<String, String> {
         let text = decode((self.read)(Path::new(name))?);
-        if self.is_own(Path::new(name)) || is_schema(&text) {
+        if self.contains_file(Path::new(name)) || is_schema(&text) {
             return Ok(text);
         }
         Err(format!(
@@ -136,7 +136,7 @@ fn add_imports(schema: &mut ProtobufSchema, tree: &mut Tree<'_>) -> Result<(), S
         if is_below
             && !schema.imports.contains_key(&name)
             && let Some(path) = tree.locate(&tree.file, &name)
-            && (tree.is_own(&path) || path.extension().is_some_and(|it| it == "proto"))
+            && (tree.contains_file(&path) || path.extension().is_some_and(|it| it == "proto"))
         {
             let text = decode((tree.read)(&path)?);
             wanted.extend(imports_of(&text));

@@ -30,10 +30,12 @@ pub use client_behaviour::PublishHistory;
 pub use codecs::DecodedPayload;
 pub use format::{CompileError, ValidationError};
 pub use infer::infer;
-pub use inline_files::fill;
+pub use inline_files::inline_file;
 pub use json::bundle::{SchemaFiles, bundle};
 pub use outcome::{Disposition, Failure, Passed, SchemaReport, outcome_of};
-pub use owned_message::{FAILURE_PROPERTY, ORIGINAL_TOPIC_PROPERTY, OwnedMessage, is_mark};
+pub use owned_message::{
+    FAILURE_PROPERTY, ORIGINAL_TOPIC_PROPERTY, OwnedMessage, is_reserved_property,
+};
 pub use record::SchemaRecord;
 pub use schema::{Schema, SchemaError, format_name, format_of};
 pub use schemas::Schemas;

@@ -14,13 +14,13 @@ const REASON_BYTES_MAX: usize = 400;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SchemaReport {
     /// The action to take on the message.
-    pub verdict: Disposition,
+    pub disposition: Disposition,
     /// The schemas that the message passed, even if it failed another.
     pub passed: Vec<Passed>,
     /// At most one for each schema. They all have the message's outcome.
     pub failures: Vec<Failure>,
     /// Additional messages to publish, which need no validation.
-    pub also: Vec<OwnedMessage>,
+    pub extras: Vec<OwnedMessage>,
     /// Whether the message is delivered despite failures, and must be stored for review.
     pub is_flagged: bool,
     /// The total meter steps used.
@@ -67,7 +67,8 @@ pub struct Failure {
 impl Failure {
     #[cold]
     pub(crate) fn new(position: usize, schema: &Schema, reason: impl Into<Sensitive>) -> Self {
-        let (name, reason, action) = (schema.name().to_owned(), reason.into(), schema.action());
+        let (name, reason, action) =
+            (schema.name().to_owned(), reason.into(), schema.failure_action());
         let reason = reason.map(|it| printable(&it[..it.floor_char_boundary(REASON_BYTES_MAX)]));
         Self { schema: position, name, reason, outcome: outcome_of(action), action }
     }

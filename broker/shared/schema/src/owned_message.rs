@@ -2,7 +2,7 @@
 
 use broker_sql::{Change, Message, Properties, Value, is_mqtt_string, is_topic};
 
-use crate::divert::is_target;
+use crate::divert::is_valid_target;
 
 /// The user property with the reason of a diverted or flagged message.
 pub const FAILURE_PROPERTY: &str = "schema-failure";
@@ -16,7 +16,7 @@ const USER_PROPERTIES_MAX: usize = 64;
 
 /// Whether only the broker may set this user property on a checked topic.
 #[inline]
-pub fn is_mark(name: &str) -> bool {
+pub fn is_reserved_property(name: &str) -> bool {
     name == FAILURE_PROPERTY || name == ORIGINAL_TOPIC_PROPERTY
 }
 
@@ -49,7 +49,7 @@ impl OwnedMessage {
     /// Copies a message without its [reserved properties](is_mark).
     pub fn of(message: &Message) -> Self {
         let properties = message.properties;
-        let user = properties.user.iter().filter(|(name, _)| !is_mark(name));
+        let user = properties.user.iter().filter(|(name, _)| !is_reserved_property(name));
         Self {
             topic: message.topic.to_owned(),
             payload: message.payload.to_vec(),
@@ -83,7 +83,7 @@ impl OwnedMessage {
         act(&Message { topic, payload, retain, properties, ..*original })
     }
 
-    pub(crate) fn mark(&mut self, name: &str, value: &str) {
+    pub(crate) fn add_reserved_property(&mut self, name: &str, value: &str) {
         self.user_properties.push((name.to_owned(), value.to_owned()));
     }
 
@@ -96,7 +96,7 @@ impl OwnedMessage {
     }
 
     /// The message after a transformation. The error quotes no value.
-    pub(crate) fn changed(
+    pub(crate) fn with_change(
         &self,
         Change { payload, is_json, parts }: Change,
     ) -> Result<Self, String> {
@@ -121,7 +121,7 @@ impl OwnedMessage {
         };
         match (part, value) {
             ("topic", _) => {
-                let topic = text(&|topic| topic == self.topic || is_target(topic));
+                let topic = text(&|topic| topic == self.topic || is_valid_target(topic));
                 self.topic = topic.ok_or("a topic without + and # that doesn't start with $")?;
             }
             ("retain", Value::Bool(retain)) => self.retain = *retain,
@@ -165,7 +165,7 @@ impl OwnedMessage {
             Value::Array(items) => &items[..],
             one => std::slice::from_ref(one),
         };
-        if is_mark(name) {
+        if is_reserved_property(name) {
             return Err("free of the reserved names schema-failure and original-topic");
         }
         self.user_properties.retain(|(other, _)| other != name);

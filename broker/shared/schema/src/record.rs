@@ -20,6 +20,6 @@ impl Kind for SchemaRecord {
     }
 
     fn validate(&self) -> Result<(), String> {
-        self.0.validate().map_err(|error| error.mistake.to_string())
+        self.0.validate().map_err(|error| error.error.to_string())
     }
 }

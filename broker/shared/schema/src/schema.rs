@@ -33,47 +33,46 @@ pub(crate) struct Version {
 
 /// An error in one key of a schema spec.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{path}: {mistake}")]
+#[error("{path}: {error}")]
 pub struct SchemaError {
     /// The key, such as `versions[0].json_schema` or `transform`.
     pub path: KeyPath,
     /// The error. Its position is relative to that key's text.
-    pub mistake: CompileError,
+    pub error: CompileError,
 }
 
 impl SchemaError {
     pub(crate) fn new(path: impl Into<KeyPath>, message: impl fmt::Display) -> Self {
         Self {
             path: path.into(),
-            mistake: CompileError { place: None, message: message.to_string() },
+            error: CompileError { position: None, message: message.to_string() },
         }
     }
 
     pub(crate) fn of_syntax(path: &'static str, error: SyntaxError) -> Self {
         let SyntaxError { line, column, message } = error;
-        let place = u32::try_from(line).ok().zip(u32::try_from(column).ok());
-        Self { path: path.into(), mistake: CompileError { place, message } }
+        let position = u32::try_from(line).ok().zip(u32::try_from(column).ok());
+        Self { path: path.into(), error: CompileError { position, message } }
     }
 
     /// Attributes the error to the `[[schema]]` with this name.
     #[must_use]
-    pub fn of(self, name: &str) -> EntryError {
-        broker_config::KeyError::new(self.path, self.mistake).of("schema", name)
+    pub fn for_schema(self, name: &str) -> EntryError {
+        broker_config::KeyError::new(self.path, self.error).for_entry("schema", name)
     }
 }
 
 impl Schema {
     /// Validates the spec, and compiles the definitions, SQL and template. Files must already be
-    /// inlined. [`Self::compatibility`] compares the versions.
+    /// inlined. [`Self::check_compat`] compares the versions.
     ///
     /// # Errors
     /// The first invalid key.
     pub fn compile(spec: &SchemaSpec) -> Result<Self, SchemaError> {
-        spec.validate()
-            .map_err(|error| SchemaError::new(error.mistake.path, error.mistake.cause))?;
+        spec.validate().map_err(|error| SchemaError::new(error.error.path, error.error.cause))?;
         let versions = spec.versions.iter().enumerate().map(|(index, version)| {
             let format = compile(spec, version)
-                .map_err(|mistake| SchemaError { path: path_of(spec, index), mistake })?;
+                .map_err(|mistake| SchemaError { path: path_of(spec, index), error: mistake })?;
             Ok(Version { number: version.version, index, is_active: !version.retired, format })
         });
         let mut versions = versions.collect::<Result<Vec<_>, SchemaError>>()?;
@@ -107,14 +106,17 @@ impl Schema {
     }
 
     /// The schemas that the transformation references by a constant name.
-    pub fn named_schemas(&self) -> &[String] {
+    pub fn referenced_schemas(&self) -> &[String] {
         self.transform.as_ref().and_then(Transform::schemas).unwrap_or_default()
     }
 
     /// Warnings about the definitions of its active versions, such as a misspelt keyword.
-    pub fn doubts(&self) -> Vec<String> {
+    pub fn warnings(&self) -> Vec<String> {
         let all = self.active().flat_map(|Version { number, format, .. }| {
-            format.doubts().iter().map(move |doubt| format!("version {number}: {doubt}"))
+            format
+                .doubts()
+                .iter()
+                .map(move |uncertainty| format!("version {number}: {uncertainty}"))
         });
         let ambiguous = self.active().filter_map(|new| {
             let mut older = self.active().filter(|old| old.number < new.number);
@@ -136,11 +138,12 @@ impl Schema {
     /// # Errors
     /// No version matches.
     pub fn check(&self, topic: &str, payload: &[u8]) -> Result<Option<u32>, ValidationError> {
-        self.fit(topic, payload, &Meter::for_gate(payload.len())).map(|fit| fit.map(|it| it.number))
+        self.matching_version(topic, payload, &Meter::for_checks(payload.len()))
+            .map(|fit| fit.map(|it| it.number))
     }
 
     #[inline]
-    pub(crate) fn fit(
+    pub(crate) fn matching_version(
         &self,
         topic: &str,
         payload: &[u8],
@@ -159,7 +162,7 @@ impl Schema {
             return Ok(Some(version));
         }
         let check = |version: &Version| version.format.check(topic, payload, meter);
-        Ok(first_fit(self.active(), meter, check)?.map(|(version, ())| version))
+        Ok(first_matching_version(self.active(), meter, check)?.map(|(version, ())| version))
     }
 
     pub(crate) fn active(&self) -> impl Iterator<Item = &Version> {
@@ -171,7 +174,7 @@ impl Schema {
     }
 
     /// The action for a message that fails validation.
-    pub(crate) fn action(&self) -> FailureAction {
+    pub(crate) fn failure_action(&self) -> FailureAction {
         if self.problem.is_some() { FailureAction::Refuse } else { self.spec.on_failure.action }
     }
 }
@@ -181,7 +184,7 @@ impl Schema {
 /// The error comes from the version whose validation got furthest, which is probably the intended
 /// one.
 #[inline]
-pub(crate) fn first_fit<'v, T>(
+pub(crate) fn first_matching_version<'v, T>(
     versions: impl Iterator<Item = &'v Version>,
     meter: &Meter,
     attempt: impl Fn(&Version) -> Result<T, ValidationError>,
@@ -190,10 +193,10 @@ pub(crate) fn first_fit<'v, T>(
     for version in versions {
         let violation = match attempt(version) {
             Ok(result) => return Ok(Some((version, result))),
-            Err(violation) if meter.has_refused() => return Err(violation),
+            Err(violation) if meter.was_exceeded() => return Err(violation),
             Err(violation) => violation,
         };
-        if closest.as_ref().is_none_or(|it| it.progress() < violation.progress()) {
+        if closest.as_ref().is_none_or(|it| it.progress_rank() < violation.progress_rank()) {
             closest = Some(violation);
         }
     }
@@ -206,7 +209,7 @@ fn compile(spec: &SchemaSpec, version: &SchemaVersion) -> Result<Box<dyn Format>
     if texts.chain(protobuf.iter().map(|protobuf| &protobuf.file)).any(Option::is_some) {
         let message =
             "specify the definition inline: only broker.toml can refer to a file".to_owned();
-        return Err(CompileError { place: None, message });
+        return Err(CompileError { position: None, message });
     }
     match (json_schema, protobuf, avro) {
         (Some(text), ..) => json::compile(text, spec.json),

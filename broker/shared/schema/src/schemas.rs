@@ -58,7 +58,7 @@ impl Schemas {
     /// A retained birth can be trusted only if the broker is Sparkplug Aware for the topic.
     pub(crate) fn births_of(&self, topic: &str) -> Option<&dyn Births> {
         let is_aware = |position: &usize| sparkplug::is_aware(self.all()[*position].spec());
-        self.0.births.as_deref().filter(|_| self.covering(topic).iter().any(is_aware))
+        self.0.births.as_deref().filter(|_| self.positions_for_topic(topic).iter().any(is_aware))
     }
 
     /// All schemas. A [`crate::SchemaReport`] refers to them by index in this slice.
@@ -85,13 +85,13 @@ impl Schemas {
     /// The checks for a topic, if any. They are immutable, so a route can cache them.
     #[inline]
     pub fn for_topic(&self, topic: &str) -> Option<Checks> {
-        let positions = self.covering(topic);
+        let positions = self.positions_for_topic(topic);
         (!positions.is_empty()).then(|| Checks { schemas: self.clone(), positions })
     }
 
     /// The positions of the schemas of a topic, in order.
     #[inline]
-    pub(crate) fn covering(&self, topic: &str) -> SmallVec<[usize; 2]> {
+    pub(crate) fn positions_for_topic(&self, topic: &str) -> SmallVec<[usize; 2]> {
         let mut positions = SmallVec::<[usize; 2]>::new();
         self.0.filters.for_each_match(topic, |position| positions.push(*position));
         if positions.len() > 1 {

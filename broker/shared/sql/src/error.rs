@@ -32,13 +32,13 @@ impl SyntaxError {
 pub struct EvalError {
     message: Sensitive,
     /// Whether the budget was exceeded. Such an error is never ignored.
-    pub(crate) is_of_meter: bool,
+    pub(crate) is_over_budget: bool,
 }
 
 impl EvalError {
     /// Creates an error with this message.
     pub fn new(message: impl Into<Sensitive>) -> Self {
-        Self { message: message.into(), is_of_meter: false }
+        Self { message: message.into(), is_over_budget: false }
     }
 
     /// The error message. The unredacted form may contain a payload key.
@@ -46,8 +46,8 @@ impl EvalError {
         &self.message
     }
 
-    pub(crate) fn of_meter(message: String) -> Self {
-        Self { message: message.into(), is_of_meter: true }
+    pub(crate) fn over_budget(message: String) -> Self {
+        Self { message: message.into(), is_over_budget: true }
     }
 }
 
@@ -64,12 +64,15 @@ pub(crate) fn fail<T>(message: impl Into<Sensitive>) -> Result<T> {
 }
 
 /// Truncates text for quoting in an error.
-pub(crate) fn brief(text: &str) -> &str {
+pub(crate) fn excerpt(text: &str) -> &str {
     &text[..text.floor_char_boundary(120)]
 }
 
 /// The known name that `name` is most likely a misspelling of.
-pub(crate) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+pub(crate) fn closest_name<'a>(
+    name: &str,
+    known: impl Iterator<Item = &'a str>,
+) -> Option<&'a str> {
     let name = name.to_ascii_lowercase();
     let differing = |other: &str| {
         let head = name.bytes().zip(other.bytes()).take_while(|(a, b)| a == b).count();

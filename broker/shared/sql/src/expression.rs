@@ -5,7 +5,7 @@ use crate::error::{Result, fail};
 use crate::functions::{Function, Prepared};
 use crate::input::Input;
 use crate::limits::ROWS_MAX;
-use crate::operator::{Numbers, Operator, alike};
+use crate::operator::{Numbers, Operator, strictly_equal};
 use crate::path::{Step, position};
 
 /// Chains are flat lists, so only nesting, which the parser limits, uses the stack.
@@ -60,7 +60,7 @@ pub(crate) struct Scope<'a> {
 impl Scope<'_> {
     pub(crate) fn evaluate(&self, expression: &Expression) -> Result<Value> {
         let meter = &self.input.meter;
-        meter.step(4)?;
+        meter.charge_steps(4)?;
         match expression {
             Expression::Constant(value) => Ok(value.clone()),
             Expression::Field(name) => self.input.field(name),
@@ -75,14 +75,14 @@ impl Scope<'_> {
                 let is_final = |value: &Result<Value>| match value {
                     Ok(value) => *value != Value::Undefined,
                     // The alias may stand for a payload that is not JSON.
-                    Err(error) => error.is_of_meter,
+                    Err(error) => error.is_over_budget,
                 };
                 values.find(is_final).unwrap_or(Ok(Value::Undefined))
             }
             Expression::Array(items) => {
-                meter.read(meter.array(items.iter().map(|item| self.evaluate(item)))?)
+                meter.charge_read(meter.array(items.iter().map(|item| self.evaluate(item)))?)
             }
-            Expression::Range(ends) => match self.ends(ends)? {
+            Expression::Range(ends) => match self.range_bounds(ends)? {
                 (first, last) if last.saturating_sub(first) < ROWS_MAX as i64 => {
                     meter.array((first..=last).map(|number| Ok(Value::Int(number))))
                 }
@@ -91,27 +91,31 @@ impl Scope<'_> {
             Expression::Not(inner) => Ok((self.evaluate(inner)? == false.into()).into()),
             Expression::Chain(first, rest) => {
                 rest.iter().try_fold(self.evaluate(first)?, |left, (operator, right)| {
-                    self.operate(&left, *operator, right)
+                    self.apply_operator(&left, *operator, right)
                 })
             }
-            Expression::Case { subject, branches, otherwise } => {
-                self.evaluate(self.branch(subject.as_deref(), branches)?.unwrap_or(otherwise))
-            }
+            Expression::Case { subject, branches, otherwise } => self
+                .evaluate(self.select_branch(subject.as_deref(), branches)?.unwrap_or(otherwise)),
             Expression::Call(function, arguments, prepared) => {
-                function.call(&self.each(arguments)?, prepared, &self.input)
+                function.call(&self.evaluate_all(arguments)?, prepared, &self.input)
             }
         }
     }
 
-    fn each(&self, expressions: &[Expression]) -> Result<Vec<Value>> {
+    fn evaluate_all(&self, expressions: &[Expression]) -> Result<Vec<Value>> {
         expressions.iter().map(|expression| self.evaluate(expression)).collect()
     }
 
-    fn operate(&self, left: &Value, operator: Operator, right: &Expression) -> Result<Value> {
+    fn apply_operator(
+        &self,
+        left: &Value,
+        operator: Operator,
+        right: &Expression,
+    ) -> Result<Value> {
         if let (Operator::Or, true) | (Operator::And, false) = (operator, left.is_true()) {
             return Ok(left.is_true().into());
         }
-        let (right, reading) = (self.evaluate(right)?, self.input.reading);
+        let (right, reading) = (self.evaluate(right)?, self.input.shared);
         operator.apply(
             reading.operand(left, &right),
             reading.operand(&right, left),
@@ -119,7 +123,7 @@ impl Scope<'_> {
         )
     }
 
-    fn branch<'e>(
+    fn select_branch<'e>(
         &self,
         subject: Option<&Expression>,
         branches: &'e [[Expression; 2]],
@@ -129,7 +133,7 @@ impl Scope<'_> {
             let when = self.evaluate(when)?;
             let fits = subject
                 .as_ref()
-                .map(|subject| alike(subject, &when, Numbers::ByType, &self.input.meter));
+                .map(|subject| strictly_equal(subject, &when, Numbers::ByType, &self.input.meter));
             if fits.unwrap_or(Ok(when.is_true()))? {
                 return Ok(Some(then));
             }
@@ -137,7 +141,7 @@ impl Scope<'_> {
         Ok(None)
     }
 
-    fn ends(&self, [first, last]: &[Expression; 2]) -> Result<(i64, i64)> {
+    fn range_bounds(&self, [first, last]: &[Expression; 2]) -> Result<(i64, i64)> {
         match (self.evaluate(first)?, self.evaluate(last)?) {
             (Value::Int(first), Value::Int(last)) => Ok((first, last)),
             _ => fail("both ends of a range must be integers"),
@@ -157,10 +161,10 @@ impl Scope<'_> {
                 }
             },
             Access::Slice(ends) => {
-                let Value::Array(items) = walker.open(value)? else {
+                let Value::Array(items) = walker.parse_if_json(value)? else {
                     return fail(format!("a slice needs an array, not {}", value.kind()));
                 };
-                let (first, last) = self.ends(ends)?;
+                let (first, last) = self.range_bounds(ends)?;
                 let before = position(first, items.len()).saturating_sub(1);
                 let slice = items.iter().take(position(last, items.len())).skip(before);
                 walker.meter.array(slice.cloned().map(Ok))

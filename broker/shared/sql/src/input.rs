@@ -108,9 +108,9 @@ pub(crate) const MESSAGE_FIELDS: [&str; 11] = [
 pub(crate) struct Input<'a> {
     pub(crate) message: &'a Message<'a>,
     event: Option<(Event, Arc<Map>)>,
-    draws: Cell<u64>,
+    random_calls: Cell<u64>,
     pub(crate) context: &'a Context<'a>,
-    pub(crate) reading: &'a Arc<SharedInput>,
+    pub(crate) shared: &'a Arc<SharedInput>,
     pub(crate) meter: Rc<Meter>,
 }
 
@@ -118,24 +118,24 @@ impl<'a> Input<'a> {
     pub(crate) fn new(
         message: &'a Message,
         context: &'a Context,
-        reading: &'a Arc<SharedInput>,
+        shared: &'a Arc<SharedInput>,
         meter: Rc<Meter>,
     ) -> Result<Self> {
         let event =
-            Event::from_topic(message.topic).map(|event| match reading.fields(message.payload) {
+            Event::from_topic(message.topic).map(|event| match shared.fields(message.payload) {
                 Ok(Value::Map(fields)) => Ok((event, fields)),
                 _ => fail("the payload of an event must be a JSON object with its fields"),
             });
         let event = event.transpose()?;
-        Ok(Self { message, event, draws: Cell::new(0), context, reading, meter })
+        Ok(Self { message, event, random_calls: Cell::new(0), context, shared, meter })
     }
 
     pub(crate) fn walker(&self) -> Walker<'_> {
-        Walker { reading: self.reading, meter: &self.meter }
+        Walker { shared: self.shared, meter: &self.meter }
     }
 
     /// The fields that `*` selects, overridden by the members of `over`.
-    pub(crate) fn all(&self, over: &Value) -> Result<Value> {
+    pub(crate) fn all_fields(&self, over: &Value) -> Result<Value> {
         let (meter, mut map) = (&self.meter, Map::new());
         let mut add = |name| match self.field(name)? {
             Value::Undefined if self.event.is_some() => Ok(()),
@@ -157,7 +157,7 @@ impl<'a> Input<'a> {
         let (message, event, meter) = (self.message, self.event.as_ref(), &*self.meter);
         let of_event = |name| event.and_then(|(_, fields)| fields.get(name));
         if name == "payload" {
-            return Ok(self.reading.payload(|| match (event, of_event(name)) {
+            return Ok(self.shared.payload(|| match (event, of_event(name)) {
                 (None, _) => message.payload.into(),
                 (_, Some(payload)) => payload.clone(),
                 // JSON can't carry a payload that is not UTF-8.
@@ -167,14 +167,14 @@ impl<'a> Input<'a> {
         if let Some(value) = of_event(name) {
             return Ok(value.clone());
         }
-        meter.made(match name {
+        meter.charge_new(match name {
             "id" => message.id.into(),
             "event" => {
                 event.map_or_else(|| "message.publish".into(), |(event, _)| event.name().into())
             }
             "timestamp" => message.received_ms.into(),
             "node" => message.node.into(),
-            "metadata" => return meter.object([("rule_id", meter.made(self.context.rule))]),
+            "metadata" => return meter.object([("rule_id", meter.charge_new(self.context.rule))]),
             "client_attrs" => Map::new().into(),
             _ if event.is_some() => Value::Undefined,
             "clientid" => message.client_id.into(),
@@ -194,11 +194,11 @@ impl<'a> Input<'a> {
     }
 
     /// Random bits that differ at each call.
-    pub(crate) fn draw(&self) -> u128 {
+    pub(crate) fn random_bits(&self) -> u128 {
         let digest = Sha256::new()
             .chain_update(self.context.seed.to_le_bytes())
             .chain_update(self.message.id.to_le_bytes())
-            .chain_update(self.draws.replace(self.draws.get() + 1).to_le_bytes())
+            .chain_update(self.random_calls.replace(self.random_calls.get() + 1).to_le_bytes())
             .chain_update(self.context.rule)
             .finalize();
         digest.iter().fold(0, |bits, &byte| bits << 8 | u128::from(byte))
@@ -211,16 +211,16 @@ fn optional(value: Option<impl Into<Value>>) -> Value {
 
 impl Properties<'_> {
     fn to_value(self, meter: &Meter) -> Result<Value> {
-        let user = || self.user.iter().map(|&(key, value)| (key, meter.made(value)));
-        let pairs =
-            user().map(|(key, value)| meter.object([("key", meter.made(key)), ("value", value)]));
+        let user = || self.user.iter().map(|&(key, value)| (key, meter.charge_new(value)));
+        let pairs = user()
+            .map(|(key, value)| meter.object([("key", meter.charge_new(key)), ("value", value)]));
         let pairs = if self.user.is_empty() { Ok(Value::Undefined) } else { meter.array(pairs) };
         meter.object([
             ("User-Property", meter.object(user())),
             ("User-Property-Pairs", pairs),
-            ("Content-Type", meter.made(optional(self.content_type))),
-            ("Response-Topic", meter.made(optional(self.response_topic))),
-            ("Correlation-Data", meter.made(optional(self.correlation_data))),
+            ("Content-Type", meter.charge_new(optional(self.content_type))),
+            ("Response-Topic", meter.charge_new(optional(self.response_topic))),
+            ("Correlation-Data", meter.charge_new(optional(self.correlation_data))),
             ("Message-Expiry-Interval", Ok(optional(self.message_expiry.map(i64::from)))),
             ("Payload-Format-Indicator", Ok(optional(self.payload_format.map(i64::from)))),
         ])

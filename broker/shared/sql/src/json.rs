@@ -17,7 +17,7 @@ use crate::{Map, Value, number};
 const NUMBER_BYTES_MAX: usize = 24;
 
 pub(crate) fn read(json: &[u8], meter: &Meter) -> Result<Value> {
-    meter.step(json.len())?;
+    meter.charge_steps(json.len())?;
     let Ok(text) = str::from_utf8(json) else { return fail("not JSON: it is not UTF-8") };
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let mut reader = Reader { text, at: 0, meter };
@@ -54,7 +54,7 @@ impl Reader<'_> {
 
     fn value(&mut self, depth: usize) -> Result<Value> {
         let meter = self.meter;
-        meter.step(8)?;
+        meter.charge_steps(8)?;
         if depth > DEPTH_MAX {
             return fail(format!("JSON with more than {DEPTH_MAX} levels"));
         }
@@ -99,7 +99,7 @@ impl Reader<'_> {
             .bytes()
             .take_while(|b| b.is_ascii_alphanumeric() || matches!(b, b'+' | b'-' | b'.'))
             .count();
-        self.meter.afford(length)?;
+        self.meter.check_fits(length)?;
         let value = match &rest[..length] {
             "true" => Some(Value::Bool(true)),
             "false" => Some(Value::Bool(false)),
@@ -108,7 +108,7 @@ impl Reader<'_> {
         };
         let Some(value) = value else { return self.expected("a value") };
         self.at += length;
-        self.meter.made(value)
+        self.meter.charge_new(value)
     }
 
     fn string(&mut self) -> Result<Arc<str>> {
@@ -129,7 +129,7 @@ impl Reader<'_> {
             return self.meter.key(&self.text[start..self.at - 1]);
         }
         self.meter.allocate(self.at - start)?;
-        self.meter.afford(3 * (self.at - start))?;
+        self.meter.check_fits(3 * (self.at - start))?;
         serde_json::from_str::<String>(&self.text[start - 1..self.at])
             .map(Arc::from)
             .or_else(|_| self.expected("valid escapes in the string that ends"))
@@ -172,7 +172,7 @@ pub(crate) fn write(value: &Value, out: &mut Buffer) -> Result<()> {
 fn write_short(text: std::fmt::Arguments, out: &mut Buffer) -> Result<()> {
     out.reserve(NUMBER_BYTES_MAX)?;
     _ = out.bytes.write_fmt(text);
-    out.meter.step(8)
+    out.meter.charge_steps(8)
 }
 
 /// Writes strings and binary data as they are, and everything else as JSON.

@@ -49,7 +49,7 @@ fn rule_bytes(payload_bytes: usize, readers: usize) -> (usize, usize) {
 }
 
 /// How many of `readers` rules fit in the memory budget concurrently.
-pub(crate) fn rules_at_once(payload_bytes: usize, readers: usize) -> usize {
+pub(crate) fn concurrent_rules_max(payload_bytes: usize, readers: usize) -> usize {
     let (all, share) = rule_bytes(payload_bytes, readers);
     (all / share).max(1)
 }
@@ -59,7 +59,7 @@ pub(crate) fn rules_at_once(payload_bytes: usize, readers: usize) -> usize {
 pub struct Meter {
     bytes: Cell<usize>,
     steps: Cell<usize>,
-    has_refused: Cell<bool>,
+    was_exceeded: Cell<bool>,
     /// How many rules share the message; 0 for schema validation.
     readers: usize,
 }
@@ -69,7 +69,7 @@ impl Meter {
         Self {
             bytes: Cell::new(bytes),
             steps: Cell::new(steps),
-            has_refused: Cell::new(false),
+            was_exceeded: Cell::new(false),
             readers,
         }
     }
@@ -92,7 +92,7 @@ impl Meter {
 
     /// A meter for all schemas and transformations of a message with this payload size.
     #[inline]
-    pub fn for_gate(payload_bytes: usize) -> Self {
+    pub fn for_checks(payload_bytes: usize) -> Self {
         let steps = GATE_STEPS_LEAST + GATE_STEPS_OF_BYTE * payload_bytes;
         Self::new(PARSED_BYTES_MAX, steps.min(GATE_STEPS_MAX), 0)
     }
@@ -104,39 +104,39 @@ impl Meter {
     }
 
     /// Whether the budget was ever exceeded. A failure then need not mean an invalid payload.
-    pub fn has_refused(&self) -> bool {
-        self.has_refused.get()
+    pub fn was_exceeded(&self) -> bool {
+        self.was_exceeded.get()
     }
 
     /// Runs `work` with an owned copy of the meter, and applies its charges.
-    pub(crate) fn lend<T>(&self, work: impl FnOnce(Rc<Self>) -> T) -> T {
+    pub(crate) fn with_owned_copy<T>(&self, work: impl FnOnce(Rc<Self>) -> T) -> T {
         let lent = Rc::new(self.clone());
         let result = work(Rc::clone(&lent));
         self.bytes.set(lent.bytes.get());
         self.steps.set(lent.steps.get());
-        self.has_refused.set(lent.has_refused());
+        self.was_exceeded.set(lent.was_exceeded());
         result
     }
 
     #[cold]
-    fn exceeded<T>(&self, what: &str, all: &str) -> Result<T> {
-        self.has_refused.set(true);
+    fn fail_over_budget<T>(&self, what: &str, all: &str) -> Result<T> {
+        self.was_exceeded.set(true);
         let (others, advice) = match self.readers {
-            0 => return Err(EvalError::of_meter(format!("it needs too {what}"))),
+            0 => return Err(EvalError::over_budget(format!("it needs too {what}"))),
             1 => (String::new(), ""),
             count => (
                 format!(", which {count} rules share"),
                 ", or reduce the number of rules on its topic",
             ),
         };
-        Err(EvalError::of_meter(format!(
+        Err(EvalError::over_budget(format!(
             "the rule needs too {what} for this message ({all}{others}); simplify it{advice}"
         )))
     }
 
     /// Charges `count` steps.
     #[inline]
-    pub fn step(&self, count: usize) -> Result<()> {
+    pub fn charge_steps(&self, count: usize) -> Result<()> {
         let Some(left) = self.steps.get().checked_sub(count) else {
             return self.out_of_steps();
         };
@@ -146,34 +146,36 @@ impl Meter {
 
     #[cold]
     fn out_of_steps(&self) -> Result<()> {
-        self.exceeded("many steps", &format!("{MESSAGE_STEPS_MAX} in total"))
+        self.fail_over_budget("many steps", &format!("{MESSAGE_STEPS_MAX} in total"))
     }
 
     /// Checks that a temporary allocation fits the budget.
-    pub fn afford(&self, bytes: usize) -> Result<()> {
+    pub fn check_fits(&self, bytes: usize) -> Result<()> {
         if bytes > self.bytes.get() {
-            return self
-                .exceeded("much memory", &format!("{} MiB in total", MESSAGE_BYTES_MAX >> 20));
+            return self.fail_over_budget(
+                "much memory",
+                &format!("{} MiB in total", MESSAGE_BYTES_MAX >> 20),
+            );
         }
         Ok(())
     }
 
     /// Charges memory until it is [released](Self::release), or the message is processed.
-    pub fn hold(&self, bytes: usize) -> Result<()> {
-        self.afford(bytes)?;
+    pub fn charge_memory(&self, bytes: usize) -> Result<()> {
+        self.check_fits(bytes)?;
         self.bytes.set(self.bytes.get() - bytes);
         Ok(())
     }
 
-    /// Releases memory that was [held](Self::hold).
+    /// Releases memory that was [held](Self::charge_memory).
     pub fn release(&self, bytes: usize) {
         self.bytes.set(self.bytes.get() + bytes);
     }
 
     /// Charges for one allocation, and for filling it.
     pub fn allocate(&self, bytes: usize) -> Result<()> {
-        self.hold(bytes.saturating_add(ALLOCATION_BYTES))?;
-        self.step(4 + bytes / 8)
+        self.charge_memory(bytes.saturating_add(ALLOCATION_BYTES))?;
+        self.charge_steps(4 + bytes / 8)
     }
 
     /// Charges for a reallocation. The old and new allocations briefly coexist.
@@ -184,7 +186,7 @@ impl Meter {
     }
 
     /// Charges for the outermost allocation of a value, which may be a copy.
-    pub(crate) fn outermost(&self, value: &Value) -> Result<()> {
+    pub(crate) fn charge_shallow(&self, value: &Value) -> Result<()> {
         match value {
             Value::Array(items) => self.allocate(64 + items.capacity() * size_of::<Value>()),
             Value::Map(map) => self.allocate(size_of::<Map>() + 64 + map.capacity() * ENTRY_BYTES),
@@ -194,9 +196,9 @@ impl Meter {
     }
 
     /// Charges for a new value, which must be small or already checked against the budget.
-    pub fn made(&self, value: impl Into<Value>) -> Result<Value> {
+    pub fn charge_new(&self, value: impl Into<Value>) -> Result<Value> {
         let value = value.into();
-        self.outermost(&value).map(|()| value)
+        self.charge_shallow(&value).map(|()| value)
     }
 
     /// Allocates a string or binary value.
@@ -234,7 +236,7 @@ impl Meter {
     pub fn push<T>(&self, items: &mut Vec<T>, item: T) -> Result<()> {
         self.reserve(items, items.len() + 1)?;
         items.push(item);
-        self.step(2)
+        self.charge_steps(2)
     }
 
     /// Returns a map entry, inserting it if it is missing.
@@ -243,7 +245,7 @@ impl Meter {
         if map.len() == before {
             self.grow(before * ENTRY_BYTES, (before * 2 + 3) * ENTRY_BYTES)?;
         }
-        self.step(6 + key.len() / 4)?;
+        self.charge_steps(6 + key.len() / 4)?;
         Ok(map.entry(key).or_default())
     }
 
@@ -279,35 +281,35 @@ impl Meter {
 
     /// Charges for a full traversal of a value, and rejects excessive nesting. Returns the size of
     /// a deep copy.
-    pub fn weigh(&self, value: &Value) -> Result<usize> {
-        self.weigh_at(value, 0)
+    pub fn charge_traversal(&self, value: &Value) -> Result<usize> {
+        self.charge_traversal_at(value, 0)
     }
 
-    /// As [`Self::weigh`], but returns the value.
-    pub(crate) fn read(&self, value: Value) -> Result<Value> {
-        self.weigh(&value).map(|_| value)
+    /// As [`Self::charge_traversal`], but returns the value.
+    pub(crate) fn charge_read(&self, value: Value) -> Result<Value> {
+        self.charge_traversal(&value).map(|_| value)
     }
 
-    fn weigh_at(&self, value: &Value, depth: usize) -> Result<usize> {
+    fn charge_traversal_at(&self, value: &Value, depth: usize) -> Result<usize> {
         if depth > DEPTH_MAX {
             return fail(format!("a value is nested deeper than {DEPTH_MAX} levels"));
         }
-        self.step(2 + value.text_bytes())?;
+        self.charge_steps(2 + value.text_bytes())?;
         let own = 2 * size_of::<Value>() + value.text_bytes();
         match value {
-            Value::Array(items) => {
-                items.iter().try_fold(own, |sum, item| Ok(sum + self.weigh_at(item, depth + 1)?))
-            }
+            Value::Array(items) => items
+                .iter()
+                .try_fold(own, |sum, item| Ok(sum + self.charge_traversal_at(item, depth + 1)?)),
             Value::Map(map) => map.iter().try_fold(own, |sum, (key, item)| {
-                self.step(key.len())?;
-                Ok(sum + key.len() + self.weigh_at(item, depth + 1)?)
+                self.charge_steps(key.len())?;
+                Ok(sum + key.len() + self.charge_traversal_at(item, depth + 1)?)
             }),
             _ => Ok(own),
         }
     }
 
     pub(crate) const fn buffer(&self) -> Buffer<'_> {
-        Buffer { bytes: Vec::new(), paid: 0, meter: self }
+        Buffer { bytes: Vec::new(), charged: 0, meter: self }
     }
 }
 
@@ -315,7 +317,7 @@ impl Meter {
 pub(crate) struct Buffer<'a> {
     /// Call [`Self::reserve`] before writing directly.
     pub(crate) bytes: Vec<u8>,
-    paid: usize,
+    charged: usize,
     pub(crate) meter: &'a Meter,
 }
 
@@ -323,13 +325,13 @@ impl Buffer<'_> {
     /// Charges for writing `more` bytes.
     pub(crate) fn reserve(&mut self, more: usize) -> Result<()> {
         let length = self.bytes.len().saturating_add(more);
-        if length > self.paid {
-            let after = length.max(self.paid + self.paid / 2).max(96);
-            self.meter.hold(after)?;
+        if length > self.charged {
+            let after = length.max(self.charged + self.charged / 2).max(96);
+            self.meter.charge_memory(after)?;
             self.bytes.reserve_exact(after - self.bytes.len());
-            self.meter.release(std::mem::replace(&mut self.paid, after));
+            self.meter.release(std::mem::replace(&mut self.charged, after));
         }
-        self.meter.step(1 + more / 4)
+        self.meter.charge_steps(1 + more / 4)
     }
 
     pub(crate) fn push(&mut self, piece: impl AsRef<[u8]>) -> Result<()> {
@@ -340,20 +342,20 @@ impl Buffer<'_> {
 
     /// Copies the bytes into a value, for which the caller must charge.
     pub(crate) fn to_value(&self) -> Result<Value> {
-        self.meter.afford(self.bytes.len()).map(|()| self.bytes.as_slice().into())
+        self.meter.check_fits(self.bytes.len()).map(|()| self.bytes.as_slice().into())
     }
 
     /// Returns the bytes, which stay charged. The budget still allows one copy of them.
-    pub(crate) fn keep(mut self) -> Result<Vec<u8>> {
-        self.meter.afford(self.bytes.len())?;
+    pub(crate) fn into_charged_bytes(mut self) -> Result<Vec<u8>> {
+        self.meter.check_fits(self.bytes.len())?;
         self.meter.allocate(0)?;
-        self.paid = 0;
+        self.charged = 0;
         Ok(std::mem::take(&mut self.bytes))
     }
 }
 
 impl Drop for Buffer<'_> {
     fn drop(&mut self) {
-        self.meter.release(self.paid);
+        self.meter.release(self.charged);
     }
 }

@@ -50,11 +50,11 @@ impl Pattern {
         if text.len() > PATTERN_BYTES_MAX {
             return fail(format!("a regular expression must be at most {PATTERN_BYTES_MAX} bytes"));
         }
-        pay_for_parsing(text, syntax, meter)?;
+        charge_parsing(text, syntax, meter)?;
         let limits = thompson::Config::new().utf8(false).nfa_size_limit(Some(COMPILED_BYTES_MAX));
         let nfa =
             NFA::compiler().syntax(syntax.utf8(false).nest_limit(32)).configure(limits).build(text);
-        meter.step(nfa.as_ref().map_or(COMPILED_BYTES_MAX, NFA::memory_usage))?;
+        meter.charge_steps(nfa.as_ref().map_or(COMPILED_BYTES_MAX, NFA::memory_usage))?;
         let nfa = nfa.or_else(|error| match error.size_limit() {
             Some(_) => {
                 fail("the regular expression is too large; lower its repetition counts, or use `+`")
@@ -79,12 +79,12 @@ impl Pattern {
     }
 
     /// The capture group names, starting with group 0.
-    pub(crate) fn names(&self) -> impl Iterator<Item = Option<&str>> {
+    pub(crate) fn group_names(&self) -> impl Iterator<Item = Option<&str>> {
         self.groups.get_nfa().group_info().all_names().map(|(_, _, name)| name)
     }
 
     pub(crate) fn is_match(&self, text: &[u8], meter: &Meter) -> Result<bool> {
-        match self.end(text, 0, true, meter)? {
+        match self.match_end(text, 0, true, meter)? {
             End::None => Ok(false),
             End::At(_) => Ok(true),
             End::Unknown => Ok(self.find(text, 0, meter)?.is_some()),
@@ -93,14 +93,15 @@ impl Pattern {
 
     /// The first match that starts at `from` or later.
     pub(crate) fn find(&self, text: &[u8], from: usize, meter: &Meter) -> Result<Option<Captures>> {
-        let end = match self.end(text, from, false, meter)? {
+        let end = match self.match_end(text, from, false, meter)? {
             End::None => return Ok(None),
             End::At(end) => end,
             End::Unknown => text.len(),
         };
         let slots = self.groups.get_nfa().group_info().slot_len();
-        meter
-            .step(16 + slots + (end - from + 1).saturating_mul(self.states * (14 + slots) / 16))?;
+        meter.charge_steps(
+            16 + slots + (end - from + 1).saturating_mul(self.states * (14 + slots) / 16),
+        )?;
         let mut captures = self.groups.create_captures();
         let cache = &mut self.caches.lock().unwrap_or_else(PoisonError::into_inner).1;
         self.groups.search(cache, &Input::new(text).range(from..end), &mut captures);
@@ -132,14 +133,20 @@ impl Pattern {
     }
 
     /// Where the first match ends. With `is_any_enough`, where any match ends.
-    fn end(&self, text: &[u8], from: usize, is_any_enough: bool, meter: &Meter) -> Result<End> {
+    fn match_end(
+        &self,
+        text: &[u8],
+        from: usize,
+        is_any_enough: bool,
+        meter: &Meter,
+    ) -> Result<End> {
         let cache = &mut self.caches.lock().unwrap_or_else(PoisonError::into_inner).0;
-        meter.step(8 + self.states / 8)?;
+        meter.charge_steps(8 + self.states / 8)?;
         let start = self.dfa.start_state_forward(cache, &Input::new(text).range(from..));
         let (Ok(mut state), mut end) = (start, End::None) else { return Ok(End::Unknown) };
         for (at, &byte) in (from..).zip(&text[from..]) {
             // The library reports whether a state must be computed only outside matches.
-            meter.step(match state.is_tagged() {
+            meter.charge_steps(match state.is_tagged() {
                 true => self.states / 2 + 1,
                 false if self.dfa.next_state_untagged(cache, state, byte).is_unknown() => {
                     self.states + 32
@@ -168,7 +175,7 @@ impl Pattern {
 }
 
 /// Unicode classes are expanded before the NFA size limit applies.
-fn pay_for_parsing(text: &str, syntax: syntax::Config, meter: &Meter) -> Result<()> {
+fn charge_parsing(text: &str, syntax: syntax::Config, meter: &Meter) -> Result<()> {
     let sets = |flag| {
         let mut groups = text.split("(?").skip(1);
         groups.any(|group| group.chars().take_while(|c| !":)<".contains(*c)).any(|c| c == flag))
@@ -176,8 +183,10 @@ fn pay_for_parsing(text: &str, syntax: syntax::Config, meter: &Meter) -> Result<
     let is_unicode = syntax.get_unicode() || sets('u');
     let wide = text.chars().filter(|c| is_unicode && (matches!(c, '\\' | '^') || !c.is_ascii()));
     let (wide, folds) = (wide.count(), syntax.get_case_insensitive() || sets('i'));
-    meter.afford(2 * COMPILED_BYTES_MAX + text.len() * 512 + wide * CLASS_BYTES)?;
-    meter.step(2_048 + text.len() * 128 + wide * if folds { FOLD_STEPS } else { CLASS_BYTES / 4 })
+    meter.check_fits(2 * COMPILED_BYTES_MAX + text.len() * 512 + wide * CLASS_BYTES)?;
+    meter.charge_steps(
+        2_048 + text.len() * 128 + wide * if folds { FOLD_STEPS } else { CLASS_BYTES / 4 },
+    )
 }
 
 fn invalid<T>(error: &dyn std::error::Error) -> Result<T> {

@@ -54,7 +54,7 @@ pub(crate) fn overflow() -> EvalError {
 }
 
 /// The value of an integer.
-pub(crate) fn exact(value: &Value) -> Result<i128> {
+pub(crate) fn to_i128(value: &Value) -> Result<i128> {
     match value {
         Value::Int(number) => Ok((*number).into()),
         Value::Big(digits) if is_integer(value) => digits.parse().map_err(|_| overflow()),
@@ -63,7 +63,7 @@ pub(crate) fn exact(value: &Value) -> Result<i128> {
 }
 
 /// The float nearest to a number. It is infinite for one like `1e999`.
-pub(crate) fn approximate(value: &Value) -> Option<f64> {
+pub(crate) fn to_nearest_f64(value: &Value) -> Option<f64> {
     match value {
         Value::Int(number) => Some(*number as f64),
         Value::Float(number) => Some(*number),
@@ -76,7 +76,7 @@ pub(crate) fn approximate(value: &Value) -> Option<f64> {
 pub(crate) fn rounded(value: &Value, round: fn(f64) -> f64) -> Result<Value> {
     // From 2^53, a float loses integer digits that `Big` preserves.
     let limit = 2f64.powi(if matches!(value, Value::Big(_)) { 53 } else { 127 });
-    match approximate(value) {
+    match to_nearest_f64(value) {
         _ if is_integer(value) => Ok(value.clone()),
         Some(float) if float.abs() < limit => Ok(Value::integer(round(float) as i128)),
         Some(_) => fail("the number is too large to be rounded exactly"),
@@ -89,7 +89,7 @@ pub(crate) fn compare(left: &Value, right: &Value) -> Option<Ordering> {
     if let (Value::Int(left), Value::Int(right)) = (left, right) {
         return Some(left.cmp(right));
     }
-    let rough = approximate(left)?.partial_cmp(&approximate(right)?)?;
+    let rough = to_nearest_f64(left)?.partial_cmp(&to_nearest_f64(right)?)?;
     if rough.is_ne() || !is_integer(left) || !is_integer(right) {
         return Some(rough);
     }
@@ -101,12 +101,12 @@ pub(crate) fn compare(left: &Value, right: &Value) -> Option<Ordering> {
 
 /// Formats a float with at most `decimals` decimal places, trimming trailing zeros.
 pub(crate) fn with_decimals(float: f64, decimals: usize, meter: &Meter) -> Result<String> {
-    pay_for_digits(float, decimals, meter)?;
+    charge_formatting(float, decimals, meter)?;
     let mut text = if decimals < 19 && float.abs() <= 2f64.powi(53) {
         // Erlang scales the fraction and rounds it half up, so 0.125 is 0.13 and 1.45 is 1.5.
         let unit = 10u128.pow(decimals as u32);
         let fraction = (float.abs().fract() * unit as f64).round() as u128;
-        with_point(float, &(float.abs() as u128 * unit + fraction).to_string(), decimals)
+        insert_decimal_point(float, &(float.abs() as u128 * unit + fraction).to_string(), decimals)
     } else {
         format!("{float:.decimals$}")
     };
@@ -117,7 +117,7 @@ pub(crate) fn with_decimals(float: f64, decimals: usize, meter: &Meter) -> Resul
 }
 
 /// The sign of `float`, and `digits` with a point before the last `decimals` of them.
-pub(crate) fn with_point(float: f64, digits: &str, decimals: usize) -> String {
+pub(crate) fn insert_decimal_point(float: f64, digits: &str, decimals: usize) -> String {
     let digits = format!("{digits:0>width$}", width = decimals + 1);
     let (whole, fraction) = digits.split_at(digits.len() - decimals);
     let sign = if float.is_sign_negative() { "-" } else { "" };
@@ -125,7 +125,7 @@ pub(crate) fn with_point(float: f64, digits: &str, decimals: usize) -> String {
 }
 
 /// Charges for fixed-precision formatting, whose long division grows with the exponent.
-pub(crate) fn pay_for_digits(float: f64, decimals: usize, meter: &Meter) -> Result<()> {
+pub(crate) fn charge_formatting(float: f64, decimals: usize, meter: &Meter) -> Result<()> {
     let magnitude = if float == 0.0 { 0 } else { float.abs().log10().abs() as usize };
-    meter.step((magnitude + decimals + 4) * (4 + magnitude / 16))
+    meter.charge_steps((magnitude + decimals + 4) * (4 + magnitude / 16))
 }

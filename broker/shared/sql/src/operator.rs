@@ -31,7 +31,7 @@ pub(crate) enum Operator {
 
 impl Operator {
     pub(crate) fn apply(self, left: &Value, right: &Value, meter: &Meter) -> Result<Value> {
-        pay_for_comparing(left, right, meter)?;
+        charge_comparison(left, right, meter)?;
         let ordered = |test: fn(Ordering) -> bool| Ok(order(left, right)?.is_some_and(test).into());
         match self {
             Self::Or => Ok((left.is_true() || right.is_true()).into()),
@@ -59,7 +59,7 @@ impl Operator {
                 [left, right].into_iter().try_for_each(|side| stringify(side, &mut out))?;
                 meter.text(&out.bytes)
             }
-            _ => meter.made(self.calculate(left, right)?),
+            _ => meter.charge_new(self.calculate(left, right)?),
         }
     }
 
@@ -69,7 +69,7 @@ impl Operator {
             Self::Add => calculate(left, right, i128::checked_add, |a, b| a + b),
             Self::Subtract => calculate(left, right, i128::checked_sub, |a, b| a - b),
             Self::Multiply => calculate(left, right, i128::checked_mul, |a, b| a * b),
-            _ if number::approximate(right) == Some(0.0) => fail("division by zero"),
+            _ if number::to_nearest_f64(right) == Some(0.0) => fail("division by zero"),
             Self::Divide => on_floats(left, right, |a, b| a / b),
             Self::Quotient => on_integers(left, right, i128::checked_div),
             _ => on_integers(left, right, i128::checked_rem),
@@ -93,13 +93,13 @@ fn calculate(
 }
 
 fn on_integers(left: &Value, right: &Value, apply: Checked) -> Result<Value> {
-    apply(number::exact(left)?, number::exact(right)?)
+    apply(number::to_i128(left)?, number::to_i128(right)?)
         .map(Value::integer)
         .ok_or_else(number::overflow)
 }
 
 fn on_floats(left: &Value, right: &Value, apply: fn(f64, f64) -> f64) -> Result<Value> {
-    match number::approximate(left).zip(number::approximate(right)) {
+    match number::to_nearest_f64(left).zip(number::to_nearest_f64(right)) {
         Some((left, right)) => Value::float(apply(left, right)),
         None => fail(format!("can't calculate with {} and {}", left.kind(), right.kind())),
     }
@@ -115,11 +115,11 @@ pub(crate) fn stringify(value: &Value, out: &mut Buffer) -> Result<()> {
 }
 
 /// Charges for reading, and possibly converting, strings and big numbers.
-fn pay_for_comparing(left: &Value, right: &Value, meter: &Meter) -> Result<()> {
+fn charge_comparison(left: &Value, right: &Value, meter: &Meter) -> Result<()> {
     let bytes = left.text_bytes() + right.text_bytes();
     let is_converted = bytes > 0 && left.as_bytes().zip(right.as_bytes()).is_none();
-    meter.afford(if is_converted { 3 * bytes } else { 0 })?;
-    meter.step(if is_converted { 24 } else { 2 } + bytes)
+    meter.check_fits(if is_converted { 3 * bytes } else { 0 })?;
+    meter.charge_steps(if is_converted { 24 } else { 2 } + bytes)
 }
 
 /// The `=` operator. A string is coerced when compared with a number, boolean or `null`.
@@ -134,7 +134,7 @@ fn equal(left: &Value, right: &Value, meter: &Meter) -> Result<bool> {
         (Value::Text(_) | Value::Bytes(_), _) | (_, Value::Text(_) | Value::Bytes(_)) => {
             Ok(compare(left, right).is_some_and(Ordering::is_eq))
         }
-        _ => alike(left, right, Numbers::ByValue, meter),
+        _ => strictly_equal(left, right, Numbers::ByValue, meter),
     }
 }
 
@@ -148,12 +148,17 @@ pub(crate) enum Numbers {
 }
 
 /// Equality without string coercion.
-pub(crate) fn alike(left: &Value, right: &Value, numbers: Numbers, meter: &Meter) -> Result<bool> {
-    pay_for_comparing(left, right, meter)?;
+pub(crate) fn strictly_equal(
+    left: &Value,
+    right: &Value,
+    numbers: Numbers,
+    meter: &Meter,
+) -> Result<bool> {
+    charge_comparison(left, right, meter)?;
     let all_alike = |pairs: &mut dyn Iterator<Item = (&Value, Option<&Value>, usize)>| {
         for (left, right, key_bytes) in pairs {
-            meter.step(2 + key_bytes)?;
-            if !right.map_or(Ok(false), |right| alike(left, right, numbers, meter))? {
+            meter.charge_steps(2 + key_bytes)?;
+            if !right.map_or(Ok(false), |right| strictly_equal(left, right, numbers, meter))? {
                 return Ok(false);
             }
         }
@@ -178,7 +183,7 @@ pub(crate) fn alike(left: &Value, right: &Value, numbers: Numbers, meter: &Meter
 }
 
 fn contains(items: &[Value], wanted: &Value, meter: &Meter) -> Result<bool> {
-    let mut answers = items.iter().map(|item| alike(wanted, item, Numbers::ByType, meter));
+    let mut answers = items.iter().map(|item| strictly_equal(wanted, item, Numbers::ByType, meter));
     answers.find(|answer| *answer != Ok(false)).unwrap_or(Ok(false))
 }
 

@@ -69,19 +69,19 @@ impl fmt::Display for Path {
 /// Follows paths in the values of one message.
 #[derive(Clone, Copy)]
 pub(crate) struct Walker<'a> {
-    pub(crate) reading: &'a SharedInput,
+    pub(crate) shared: &'a SharedInput,
     pub(crate) meter: &'a Meter,
 }
 
 impl Walker<'_> {
     /// Parses a JSON string, or returns the value unchanged. Only the payload must be JSON.
-    pub(crate) fn open(self, value: &Value) -> Result<Value> {
+    pub(crate) fn parse_if_json(self, value: &Value) -> Result<Value> {
         let Some(bytes) = value.as_bytes() else { return Ok(value.clone()) };
-        if let Some(json) = self.reading.json_of(value) {
+        if let Some(json) = self.shared.json_of(value) {
             return json.cloned();
         }
         match json::read(bytes, self.meter) {
-            Err(error) if !error.is_of_meter => Ok(value.clone()),
+            Err(error) if !error.is_over_budget => Ok(value.clone()),
             read => read,
         }
     }
@@ -89,10 +89,10 @@ impl Walker<'_> {
     /// The value at the end of `steps`, or `Undefined`.
     pub(crate) fn get(self, value: &Value, steps: &[Step]) -> Result<Value> {
         let Some((step, rest)) = steps.split_first() else { return Ok(value.clone()) };
-        let opened = value.as_bytes().map(|_| self.open(value)).transpose()?;
+        let opened = value.as_bytes().map(|_| self.parse_if_json(value)).transpose()?;
         let child = match (opened.as_ref().unwrap_or(value), step) {
             (Value::Map(map), Step::Key(key)) => {
-                self.meter.step(4 + key.len() / 4)?;
+                self.meter.charge_steps(4 + key.len() / 4)?;
                 map.get(key)
             }
             (Value::Array(items), Step::Index(index)) => {
@@ -108,7 +108,7 @@ impl Walker<'_> {
     pub(crate) fn put(self, mut target: &mut Value, steps: &[Step], value: Value) -> Result<()> {
         for step in steps {
             if target.as_bytes().is_some() {
-                *target = self.open(target)?;
+                *target = self.parse_if_json(target)?;
             }
             let Some(child) = self.child(target, step)? else { return Ok(()) };
             target = child;
@@ -122,7 +122,9 @@ impl Walker<'_> {
         match (&*parent, matches!(step, Step::Key(_))) {
             (Value::Map(map), true) if Arc::strong_count(map) == 1 => {}
             (Value::Array(items), false) if Arc::strong_count(items) == 1 => {}
-            (Value::Map(_), true) | (Value::Array(_), false) => self.meter.outermost(parent)?,
+            (Value::Map(_), true) | (Value::Array(_), false) => {
+                self.meter.charge_shallow(parent)?
+            }
             (_, true) => *parent = self.meter.wrap(Map::new())?,
             (_, false) => (*parent, step) = (self.meter.wrap(Vec::<Value>::new())?, &Step::Append),
         }
@@ -138,7 +140,7 @@ impl Walker<'_> {
                 let items = Arc::make_mut(items);
                 let at = if *end == Step::Prepend { 0 } else { items.len() };
                 self.meter.reserve(items, items.len() + 1)?;
-                self.meter.step(items.len() - at)?;
+                self.meter.charge_steps(items.len() - at)?;
                 items.insert(at, Value::Undefined);
                 Ok(items.get_mut(at))
             }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use mqtt_protocol::topic;
 
-use crate::error::{Result, brief, fail};
+use crate::error::{Result, excerpt, fail};
 use crate::expression::{Expression, Place, Scope};
 use crate::input::{COMMON_FIELDS, Input, MESSAGE_FIELDS};
 use crate::limits::ROWS_MAX;
@@ -32,7 +32,7 @@ pub(crate) struct Statement {
     /// The position of the condition in the SQL. Without one, the empty range after `FROM`'s list.
     pub(crate) condition_span: Range<usize>,
     /// How many columns to evaluate before the condition, which uses their aliases.
-    pub(crate) needed: usize,
+    pub(crate) columns_before_where: usize,
     /// The distinct constant schema names; `None` if no schema function is called.
     pub(crate) schemas: Option<Vec<String>>,
     pub(crate) may_read_payload: bool,
@@ -66,9 +66,9 @@ impl Statement {
     /// Selects the columns, unless `WHERE` rejects the message.
     pub(crate) fn select<'a>(&self, input: Input<'a>) -> Result<Option<Scope<'a>>> {
         let mut scope = Scope { input, places: Default::default() };
-        let (before, after) = self.columns.split_at(self.needed);
+        let (before, after) = self.columns.split_at(self.columns_before_where);
         select(&mut scope, before, Place::Columns)?;
-        if !holds(&scope, "WHERE", self.condition.as_ref())? {
+        if !condition_holds(&scope, "WHERE", self.condition.as_ref())? {
             return Ok(None);
         }
         select(&mut scope, after, Place::Columns).map(|()| Some(scope))
@@ -128,7 +128,7 @@ impl Query {
     }
 
     /// Whether `FROM` covers the topic of a message or an event.
-    pub fn reads(&self, topic: &str) -> bool {
+    pub fn matches_topic(&self, topic: &str) -> bool {
         match Event::from_topic(topic) {
             Some(event) => self.events().contains(&event),
             None => self.filters().iter().any(|filter| topic::matches(filter, topic)),
@@ -140,14 +140,14 @@ impl Query {
     /// # Errors
     /// Evaluation fails for this message, or exceeds a limit. The error is not retryable.
     pub fn run(&self, message: &Message, context: &Context) -> Result<Vec<Row>, EvalError> {
-        self.run_among(&Arc::new(SharedInput::new(message.payload.len(), 1)), message, context)
+        self.run_shared(&Arc::new(SharedInput::new(message.payload.len(), 1)), message, context)
     }
 
     /// As [`Query::run`], for one of the rules that share a `reading` of this message.
     ///
     /// # Errors
     /// As [`Query::run`].
-    pub fn run_among(
+    pub fn run_shared(
         &self,
         reading: &Arc<SharedInput>,
         message: &Message,
@@ -175,16 +175,19 @@ impl Query {
     ///
     /// # Errors
     /// The first unknown placeholder, with its position.
-    pub fn check(&self, template: &Template) -> Result<(), SyntaxError> {
-        let Some(names) = self.names() else { return Ok(()) };
+    pub fn check_template(&self, template: &Template) -> Result<(), SyntaxError> {
+        let Some(names) = self.column_names() else { return Ok(()) };
         let overlaps = |path: &Path, name: &Path| path.0.iter().zip(&name.0).all(|(a, b)| a == b);
-        template.check(|path| {
+        template.check_placeholders(|path| {
             (!names.iter().any(|name| overlaps(path, name))).then(|| {
-                let known: Vec<_> =
-                    names.iter().take(32).map(|name| brief(&name.to_string()).to_owned()).collect();
+                let known: Vec<_> = names
+                    .iter()
+                    .take(32)
+                    .map(|name| excerpt(&name.to_string()).to_owned())
+                    .collect();
                 format!(
                     "the rule doesn't select `{}`; add it to the SQL, or use one of: {}",
-                    brief(&path.to_string()),
+                    excerpt(&path.to_string()),
                     known.join(", ")
                 )
             })
@@ -192,7 +195,7 @@ impl Query {
     }
 
     /// The names in a row, unless they depend on the message.
-    fn names(&self) -> Option<Vec<Path>> {
+    fn column_names(&self) -> Option<Vec<Path>> {
         let statement = &*self.0;
         let columns = statement.each.as_ref().map_or(&statement.columns, |each| &each.columns);
         let mut names: Vec<_> = columns.iter().filter_map(Column::name).map(Path::in_row).collect();
@@ -220,7 +223,7 @@ impl Query {
 impl Each {
     fn items(&self, scope: &Scope) -> Result<Arc<Vec<Value>>> {
         let array = scope.evaluate(&self.array)?;
-        match scope.input.walker().open(&array)? {
+        match scope.input.walker().parse_if_json(&array)? {
             Value::Array(items) if items.len() <= ROWS_MAX => Ok(items),
             Value::Array(_) => fail(format!("the array has more than {ROWS_MAX} elements")),
             Value::Undefined | Value::Null => Ok(Arc::default()),
@@ -230,24 +233,29 @@ impl Each {
 
     fn run(&self, scope: &mut Scope, selects_all_by_default: bool) -> Result<Vec<Row>> {
         let named = &scope.places[Place::Columns as usize].clone();
-        let items = self.items(scope).or_else(|error| fail(error.message().at("FOREACH")))?;
+        let items =
+            self.items(scope).or_else(|error| fail(error.message().prefixed_with("FOREACH")))?;
         let columns = match &self.columns[..] {
             [] if selects_all_by_default => &[Column::All],
             columns => columns,
         };
-        let outer = columns.is_empty().then(|| scope.input.all(named)).transpose()?;
+        let outer = columns.is_empty().then(|| scope.input.all_fields(named)).transpose()?;
         let meter = Rc::clone(&scope.input.meter);
         let selects_all = columns.iter().any(|column| matches!(column, Column::All));
         let mut rows = Vec::new();
         for item in items.iter() {
             scope.places[Place::Item as usize] = item.clone();
-            if !holds(scope, "INCASE", self.condition.as_ref())? {
+            if !condition_holds(scope, "INCASE", self.condition.as_ref())? {
                 continue;
             }
             let mut fields =
-                if selects_all { meter.read(named.clone())? } else { Value::Undefined };
+                if selects_all { meter.charge_read(named.clone())? } else { Value::Undefined };
             if selects_all || outer.is_some() {
-                scope.input.walker().put(&mut fields, &self.item.0, meter.read(item.clone())?)?;
+                scope.input.walker().put(
+                    &mut fields,
+                    &self.item.0,
+                    meter.charge_read(item.clone())?,
+                )?;
             }
             scope.places[Place::Do as usize] = fields;
             select(scope, columns, Place::Do)?;
@@ -263,12 +271,12 @@ impl Each {
     }
 }
 
-fn holds(scope: &Scope, clause: &str, condition: Option<&Expression>) -> Result<bool> {
+fn condition_holds(scope: &Scope, clause: &str, condition: Option<&Expression>) -> Result<bool> {
     let Some(condition) = condition else { return Ok(true) };
     scope
         .evaluate(condition)
         .map(|value| value.is_true())
-        .or_else(|error| fail(error.message().at(clause)))
+        .or_else(|error| fail(error.message().prefixed_with(clause)))
 }
 
 /// Adds columns to the map at `place`, where later ones can read them.
@@ -276,12 +284,13 @@ fn select(scope: &mut Scope, columns: &[Column], place: Place) -> Result<()> {
     for column in columns {
         let Column::One { value, name, .. } = column else {
             let fields = &mut scope.places[place as usize];
-            *fields = scope.input.meter.read(scope.input.all(fields)?)?;
+            *fields = scope.input.meter.charge_read(scope.input.all_fields(fields)?)?;
             continue;
         };
-        let value = scope.evaluate(value).and_then(|value| scope.input.meter.read(value));
-        let value = value
-            .or_else(|error| fail(error.message().at(format!("`{}`", brief(&name.to_string())))))?;
+        let value = scope.evaluate(value).and_then(|value| scope.input.meter.charge_read(value));
+        let value = value.or_else(|error| {
+            fail(error.message().prefixed_with(format!("`{}`", excerpt(&name.to_string()))))
+        })?;
         scope.input.walker().put(&mut scope.places[place as usize], &name.0, value)?;
     }
     Ok(())

@@ -26,7 +26,7 @@ pub struct Row {
     /// The broker that received the message, and when.
     receipt: (u64, i64),
     fields: Value,
-    reading: Arc<SharedInput>,
+    shared: Arc<SharedInput>,
     pub(crate) meter: Rc<Meter>,
     unselected: Option<Unselected>,
 }
@@ -48,14 +48,14 @@ impl Row {
         input: &Input,
         unselected: Option<Unselected>,
     ) -> Self {
-        let (reading, meter) = (Arc::clone(input.reading), Rc::clone(&input.meter));
+        let (shared, meter) = (Arc::clone(input.shared), Rc::clone(&input.meter));
         let Message { id, node_id, received_ms, .. } = *input.message;
         Self {
             id,
             index: index as i64,
             receipt: (node_id, received_ms),
             fields,
-            reading,
+            shared,
             meter,
             unselected,
         }
@@ -68,21 +68,21 @@ impl Row {
     /// The path leads into a payload that is not JSON, or the rule exceeds its limits.
     pub fn get(&self, path: &Path) -> Result<Value, EvalError> {
         let value = self.find(path)?;
-        self.keep(self.meter.weigh(&value)?).map(|()| value)
+        self.charge_retained(self.meter.charge_traversal(&value)?).map(|()| value)
     }
 
     /// Charges for memory that the caller retains for this row.
     ///
     /// # Errors
     /// The rule exceeds its limits.
-    pub fn keep(&self, bytes: usize) -> Result<(), EvalError> {
+    pub fn charge_retained(&self, bytes: usize) -> Result<(), EvalError> {
         self.meter.allocate(bytes)
     }
 
     pub(crate) fn find(&self, path: &Path) -> Result<Value> {
         let Some(root) = path.root() else { return Ok(self.fields.clone()) };
-        let (walker, rest) = (Walker { reading: &self.reading, meter: &self.meter }, &path.0[1..]);
-        self.meter.step(8)?;
+        let (walker, rest) = (Walker { shared: &self.shared, meter: &self.meter }, &path.0[1..]);
+        self.meter.charge_steps(8)?;
         if let Some(Unselected { item, outer }) = &self.unselected
             && let Some(value) = member(item, root).or_else(|| member(outer, root))
         {
@@ -93,7 +93,7 @@ impl Row {
             Some(value) => walker.get(value, rest),
             None if root == "id" && rest.is_empty() => Ok(self.id.into()),
             None if root == ROW_INDEX && rest.is_empty() => Ok(self.index.into()),
-            None if root == ROW_KEY && rest.is_empty() => self.meter.made(self.key()),
+            None if root == ROW_KEY && rest.is_empty() => self.meter.charge_new(self.key()),
             None => Ok(Value::Undefined),
         }
     }
@@ -115,8 +115,8 @@ impl Row {
 
     /// The parsed payload if `value` is the payload and is JSON, and else the value.
     pub(crate) fn as_json<'a>(&'a self, value: &'a Value) -> Result<&'a Value> {
-        match self.reading.json_of(value) {
-            Some(Err(error)) if error.is_of_meter => Err(error),
+        match self.shared.json_of(value) {
+            Some(Err(error)) if error.is_over_budget => Err(error),
             json => Ok(json.and_then(Result::ok).unwrap_or(value)),
         }
     }

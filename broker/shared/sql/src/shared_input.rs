@@ -3,7 +3,7 @@
 use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use crate::error::{Result, fail};
-use crate::meter::{Meter, parsed_bytes_max, rules_at_once};
+use crate::meter::{Meter, concurrent_rules_max, parsed_bytes_max};
 use crate::{EvalError, Value, json};
 
 /// State shared by a message's rules across threads. Each part is computed on first use.
@@ -18,8 +18,8 @@ pub struct SharedInput {
     /// Whether `json` is the payload as a schema has decoded it.
     is_decoded: bool,
     /// How many more rules may run concurrently.
-    free_turns: Mutex<usize>,
-    turn_ended: Condvar,
+    free_permits: Mutex<usize>,
+    permit_released: Condvar,
 }
 
 /// A permit for one rule to use its share of the memory budget.
@@ -27,8 +27,8 @@ struct Permit<'a>(&'a SharedInput);
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
-        *self.0.free_turns() += 1;
-        self.0.turn_ended.notify_one();
+        *self.0.lock_permits() += 1;
+        self.0.permit_released.notify_one();
     }
 }
 
@@ -36,8 +36,9 @@ impl SharedInput {
     /// Creates the state for a message that `readers` rules process. Each gets an equal share of
     /// the memory and step budgets.
     pub fn new(payload_bytes: usize, readers: usize) -> Self {
-        let (readers, (fields, payload, json, turn_ended)) = (readers.max(1), Default::default());
-        let free_turns = Mutex::new(rules_at_once(payload_bytes, readers));
+        let (readers, (fields, payload, json, permit_released)) =
+            (readers.max(1), Default::default());
+        let free_permits = Mutex::new(concurrent_rules_max(payload_bytes, readers));
         Self {
             payload_bytes,
             readers,
@@ -45,8 +46,8 @@ impl SharedInput {
             payload,
             json,
             is_decoded: false,
-            free_turns,
-            turn_ended,
+            free_permits,
+            permit_released,
         }
     }
 
@@ -57,18 +58,19 @@ impl SharedInput {
 
     /// Runs a rule's `work` once its memory share is free. Shares have a minimum size, which limits
     /// concurrency. Waiting blocks the thread, and does not affect results.
-    pub fn in_turn<T>(&self, work: impl FnOnce() -> T) -> T {
+    pub fn with_permit<T>(&self, work: impl FnOnce() -> T) -> T {
         // With few rules, all shares fit.
-        let _turn = (self.readers > rules_at_once(self.payload_bytes, self.readers)).then(|| {
-            let free = self.turn_ended.wait_while(self.free_turns(), |free| *free == 0);
-            *free.unwrap_or_else(PoisonError::into_inner) -= 1;
-            Permit(self)
-        });
+        let _turn =
+            (self.readers > concurrent_rules_max(self.payload_bytes, self.readers)).then(|| {
+                let free = self.permit_released.wait_while(self.lock_permits(), |free| *free == 0);
+                *free.unwrap_or_else(PoisonError::into_inner) -= 1;
+                Permit(self)
+            });
         work()
     }
 
-    fn free_turns(&self) -> MutexGuard<'_, usize> {
-        self.free_turns.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_permits(&self) -> MutexGuard<'_, usize> {
+        self.free_permits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// An upper bound on the memory that this state holds.
@@ -106,11 +108,11 @@ impl SharedInput {
         let bytes = value.as_bytes()?;
         let parse = || {
             read_payload(bytes, &Meter::for_payload(bytes.len())).map_err(|error| {
-                if !error.is_of_meter {
+                if !error.is_over_budget {
                     return error;
                 }
                 let most = parsed_bytes_max(bytes.len()) >> 20;
-                EvalError::of_meter(format!(
+                EvalError::over_budget(format!(
                     "the payload's JSON needs more than {most} MiB of memory"
                 ))
             })
@@ -124,7 +126,7 @@ impl SharedInput {
 pub(crate) fn read_payload(payload: &[u8], meter: &Meter) -> Result<Value> {
     // C clients often include the string's NUL terminator.
     match json::read(payload.strip_suffix(b"\0").unwrap_or(payload), meter) {
-        Err(error) if !error.is_of_meter => fail(format!("the payload is {error}")),
+        Err(error) if !error.is_over_budget => fail(format!("the payload is {error}")),
         read => read,
     }
 }

@@ -1,6 +1,6 @@
 //! Text templates whose `${placeholders}` are filled from a row.
 
-use crate::error::{Result, brief, fail};
+use crate::error::{Result, excerpt, fail};
 use crate::limits::{DEPTH_MAX, SOURCE_BYTES_MAX};
 use crate::meter::Buffer;
 use crate::path::Step;
@@ -40,7 +40,7 @@ pub struct Template {
     /// Where each placeholder starts in the source.
     offsets: Vec<usize>,
     /// The context of each placeholder, if the template is JSON.
-    places: Option<Vec<Place>>,
+    json_contexts: Option<Vec<Place>>,
 }
 
 /// The syntactic context of a placeholder in JSON.
@@ -84,13 +84,16 @@ impl Template {
             rest = after;
         }
         push_text(&mut parts, rest);
-        let places = looks_like_json(&parts).then(|| places(&parts));
-        if let Some((_, &at)) =
-            places.iter().flatten().zip(&offsets).find(|(place, _)| **place == Place::InEscape)
+        let json_contexts = looks_like_json(&parts).then(|| json_contexts(&parts));
+        if let Some((_, &at)) = json_contexts
+            .iter()
+            .flatten()
+            .zip(&offsets)
+            .find(|(place, _)| **place == Place::InEscape)
         {
             return Err(error(at, "remove or double the backslash before this placeholder"));
         }
-        Ok(Self { source: text.into(), parts, offsets, places })
+        Ok(Self { source: text.into(), parts, offsets, json_contexts })
     }
 
     /// The template's parts, in order.
@@ -108,7 +111,7 @@ impl Template {
     }
 
     /// The path, if the template is a single placeholder.
-    pub fn single(&self) -> Option<&Path> {
+    pub fn sole_field(&self) -> Option<&Path> {
         match self.parts() {
             [Part::Field(path)] => Some(path),
             _ => None,
@@ -117,7 +120,7 @@ impl Template {
 
     /// Whether it is JSON with placeholders, or `${.}`.
     pub fn is_json(&self) -> bool {
-        self.places.is_some() || self.single().is_some_and(|path| path.0.is_empty())
+        self.json_contexts.is_some() || self.sole_field().is_some_and(|path| path.0.is_empty())
     }
 
     /// Renders a payload or body. In JSON, values are escaped, and missing ones become `null`.
@@ -125,7 +128,7 @@ impl Template {
     /// # Errors
     /// A value is missing where `null` is not allowed, or the rule exceeds its limits.
     pub fn render(&self, row: &Row) -> Result<Vec<u8>, EvalError> {
-        let Some(places) = &self.places else {
+        let Some(places) = &self.json_contexts else {
             return self.fill(row, |_, value, out| json::write_plain(value, out));
         };
         let (mut out, mut places, mut skip) = (row.meter.buffer(), places.iter(), 0);
@@ -140,11 +143,11 @@ impl Template {
                         skip = 1;
                         out.push("null")
                     }
-                    (_, value) => json::write_in_string(&present(path, value)?, &mut out),
+                    (_, value) => json::write_in_string(&require_value(path, value)?, &mut out),
                 },
             }?;
         }
-        out.keep()
+        out.into_charged_bytes()
     }
 
     /// Renders the template. `write` receives each value as text, and validates or escapes it. It
@@ -174,14 +177,14 @@ impl Template {
         for part in &self.parts {
             match part {
                 Part::Text(text) => out.push(text),
-                Part::Field(path) => write(path, &present(path, row.find(path)?)?, &mut out),
+                Part::Field(path) => write(path, &require_value(path, row.find(path)?)?, &mut out),
             }?;
         }
-        out.keep()
+        out.into_charged_bytes()
     }
 
     /// Fails at the first placeholder for which `objection` returns a message.
-    pub(crate) fn check(
+    pub(crate) fn check_placeholders(
         &self,
         objection: impl Fn(&Path) -> Option<String>,
     ) -> Result<(), SyntaxError> {
@@ -196,11 +199,11 @@ impl Template {
     }
 }
 
-fn present(path: &Path, value: Value) -> Result<Value> {
+fn require_value(path: &Path, value: Value) -> Result<Value> {
     if value == Value::Undefined {
         return fail(format!(
             "`${{{}}}` is missing in this message; give it a default with coalesce() in the SQL",
-            brief(&path.to_string())
+            excerpt(&path.to_string())
         ));
     }
     Ok(value)
@@ -253,7 +256,7 @@ fn looks_like_json(parts: &[Part]) -> bool {
         || (sample.starts_with(['{', '[', '"']) && Value::from_json(sample.as_bytes()).is_ok())
 }
 
-fn places(parts: &[Part]) -> Vec<Place> {
+fn json_contexts(parts: &[Part]) -> Vec<Place> {
     let (mut places, mut place) = (Vec::new(), Place::Value);
     for (index, part) in parts.iter().enumerate() {
         if let Part::Text(text) = part {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::error::{Result, brief};
+use crate::error::{Result, excerpt};
 use crate::expression::Place;
 use crate::input::Input;
 use crate::parser::{self, Purpose};
@@ -73,7 +73,7 @@ impl Transform {
             decoded = decode()?.map_or_else(|| read_payload(message.payload, meter), Ok);
         }
         let reading = Arc::new(SharedInput::of_decoded(message.payload.len(), decoded));
-        meter.lend(|meter| {
+        meter.with_owned_copy(|meter| {
             let input = Input::new(message, context, &reading, meter)?;
             let Some(mut scope) = self.0.select(input)? else { return Ok(None) };
             let columns = members(std::mem::take(&mut scope.places[Place::Columns as usize]));
@@ -106,14 +106,14 @@ fn change(mut columns: Map, input: &Input) -> Result<Change> {
         }
         (None, other) => json::write_plain(&other, &mut out),
     }?;
-    Ok(Change { payload: Some(out.keep()?), is_json, parts })
+    Ok(Change { payload: Some(out.into_charged_bytes()?), is_json, parts })
 }
 
 /// The decoded payload, if `value` is the payload and can be decoded.
 fn decoded(value: &Value, input: &Input) -> Result<Option<Value>> {
-    match input.reading.json_of(value) {
-        Some(Err(error)) if error.is_of_meter => Err(error),
-        Some(Ok(decoded)) => input.meter.read(decoded.clone()).map(Some),
+    match input.shared.json_of(value) {
+        Some(Err(error)) if error.is_over_budget => Err(error),
+        Some(Ok(decoded)) => input.meter.charge_read(decoded.clone()).map(Some),
         _ => Ok(None),
     }
 }
@@ -142,5 +142,5 @@ pub(crate) fn check_alias(name: &Path) -> Result<(), String> {
         return Ok(());
     }
     let known = PARTS.map(|(part, _)| format!("{PARTS_ROOT}.{part}")).join(", ");
-    Err(format!("a transformation can't set `{}`; use one of: {known}", brief(&name.to_string())))
+    Err(format!("a transformation can't set `{}`; use one of: {known}", excerpt(&name.to_string())))
 }

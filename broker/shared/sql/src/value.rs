@@ -48,19 +48,19 @@ impl Value {
 
     /// Writes JSON. `Undefined` becomes `null`, and `Bytes` a string in base64.
     pub fn to_json(&self) -> String {
-        let bytes = self.to_json_within(&Meter::unlimited());
+        let bytes = self.to_json_metered(&Meter::unlimited());
         bytes.ok().and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default()
     }
 
     /// As [`Self::from_json`], charging `meter`.
-    pub fn from_json_within(json: &[u8], meter: &Meter) -> Result<Self, EvalError> {
+    pub fn from_json_metered(json: &[u8], meter: &Meter) -> Result<Self, EvalError> {
         json::read(json, meter)
     }
 
     /// As [`Self::to_json`], charging `meter`.
-    pub fn to_json_within(&self, meter: &Meter) -> Result<Vec<u8>, EvalError> {
+    pub fn to_json_metered(&self, meter: &Meter) -> Result<Vec<u8>, EvalError> {
         let mut out = meter.buffer();
-        json::write(self, &mut out).and_then(|()| out.keep())
+        json::write(self, &mut out).and_then(|()| out.into_charged_bytes())
     }
 
     /// Strings and binary data as they are, and everything else as JSON.
@@ -69,7 +69,7 @@ impl Value {
     }
 
     /// Converts via the shortest round-trip decimal: 21.6, not 21.600000381469727. NaN becomes `null`.
-    pub fn from_single(number: f32) -> Self {
+    pub fn from_f32(number: f32) -> Self {
         number.to_string().parse().ok().and_then(|it| Self::float(it).ok()).unwrap_or(Self::Null)
     }
 
@@ -120,7 +120,7 @@ impl Value {
     }
 
     /// Whether it holds text that no other value shares.
-    pub(crate) fn is_new_text(&self) -> bool {
+    pub(crate) fn is_unshared_text(&self) -> bool {
         match self {
             Self::Text(text) | Self::Big(text) => Arc::strong_count(text) == 1,
             Self::Bytes(bytes) => Arc::strong_count(bytes) == 1,

@@ -12,13 +12,13 @@ const RESULTS_MAX: usize = 16;
 
 /// Syntax errors are left to the compiler, which stops at the same place.
 pub(crate) fn check(module: &[u8]) -> Result<(), String> {
-    match excess(module) {
+    match exceeded_limit(module) {
         Ok(Some(what)) => Err(format!("the module has {what}: build it optimised, or split it")),
         Ok(None) | Err(_) => Ok(()),
     }
 }
 
-fn excess(module: &[u8]) -> Result<Option<String>, BinaryReaderError> {
+fn exceeded_limit(module: &[u8]) -> Result<Option<String>, BinaryReaderError> {
     let (mut declarations, mut locals) = (0, 0);
     for payload in Parser::new(0).parse_all(module) {
         declarations += u64::from(match payload? {

@@ -23,14 +23,14 @@ pub(crate) fn link(module: &Module) -> Result<Linker<Data>, String> {
     linker.allow_shadowing(true);
     for wanted in module.imports() {
         let (from, name, function) = (wanted.module(), wanted.name(), wanted.ty().func());
-        let import = Import::find(from, name, &function.map(signature).unwrap_or_default())?;
+        let import = Import::resolve(from, name, &function.map(signature).unwrap_or_default())?;
         let linked = match function {
             // Every hook calls this import. Statically typed arguments save a third of the time.
             _ if import == Import::Read => {
                 linker.func_wrap(from, name, |caller: Caller<'_, Data>, a: i32, b: i32, c: i32| {
                     let mut arguments = [0; ARGUMENTS_MAX];
                     arguments[..3].copy_from_slice(&[a, b, c].map(i64::from));
-                    serve(caller, Import::Read, &arguments).map(|length| length as i32)
+                    call_import(caller, Import::Read, &arguments).map(|length| length as i32)
                 })
             }
             Some(function) => {
@@ -40,7 +40,7 @@ pub(crate) fn link(module: &Module) -> Result<Linker<Data>, String> {
                     for (argument, value) in arguments.iter_mut().zip(given) {
                         *argument = value.i32().map(i64::from).or(value.i64()).unwrap_or_default();
                     }
-                    let result = serve(caller, import, &arguments)?;
+                    let result = call_import(caller, import, &arguments)?;
                     results.fill(if is_wide { Val::I64(result) } else { Val::I32(result as i32) });
                     Ok(())
                 })
@@ -53,22 +53,22 @@ pub(crate) fn link(module: &Module) -> Result<Linker<Data>, String> {
 }
 
 #[inline]
-fn serve(
+fn call_import(
     mut caller: Caller<'_, Data>,
     import: Import,
     arguments: &[i64; ARGUMENTS_MAX],
 ) -> Result<i64, Error> {
     let memory = caller.data().memory.ok_or_else(|| Error::new("the module has no memory"))?;
     let (bytes, data) = memory.data_and_store_mut(&mut caller);
-    let result = data.host.serve(import, arguments, bytes);
+    let result = data.host.call_import(import, arguments, bytes);
     let (cost, left) = (data.host.take_fuel(), caller.get_fuel()?);
     caller.set_fuel(left.saturating_sub(cost))?;
     let data = caller.data_mut();
-    data.overdrawn += cost.saturating_sub(left);
+    data.excess_fuel += cost.saturating_sub(left);
     // The interpreter checks fuel only between blocks, and a block may contain any number of calls.
-    let result = result.and_then(|value| match data.overdrawn > 0 {
+    let result = result.and_then(|value| match data.excess_fuel > 0 {
         true => {
-            data.owed = Some(value);
+            data.pending_result = Some(value);
             Err(Halt::Waits)
         }
         false => Ok(value),

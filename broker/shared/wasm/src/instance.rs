@@ -18,9 +18,9 @@ pub(crate) struct Data {
     pub(crate) host: Host,
     pub(crate) memory: Option<Memory>,
     /// The fuel that an import has used beyond the slice.
-    pub(crate) overdrawn: u64,
+    pub(crate) excess_fuel: u64,
     /// That import's result, delivered when the suspended call resumes.
-    pub(crate) owed: Option<i64>,
+    pub(crate) pending_result: Option<i64>,
     /// Why an import has stopped the call.
     pub(crate) halt: Option<Halt>,
     limits: Limits,
@@ -31,10 +31,10 @@ pub(crate) struct Running {
     initialize: Option<TypedFunc<(), ()>>,
     hooks: Vec<Option<TypedFunc<(), i32>>>,
     /// The suspended call: either `_initialize` or a hook.
-    stopped_initialize: Option<TypedResumableCall<()>>,
-    stopped_hook: Option<TypedResumableCall<i32>>,
+    suspended_initialize: Option<TypedResumableCall<()>>,
+    suspended_hook: Option<TypedResumableCall<i32>>,
     /// The minimum fuel required to resume.
-    needs: u64,
+    fuel_needed: u64,
 }
 
 impl Running {
@@ -48,7 +48,8 @@ impl Running {
             ));
         }
         let limits = Limits { memory_bytes: max };
-        let data = Data { host, memory: None, overdrawn: 0, owed: None, halt: None, limits };
+        let data =
+            Data { host, memory: None, excess_fuel: 0, pending_result: None, halt: None, limits };
         let mut store = Store::new(module.engine(), data);
         store.limiter(|data| &mut data.limits);
         let instance = linker.instantiate_and_start(&mut store, module);
@@ -60,35 +61,43 @@ impl Running {
             hooks: Hook::ALL.iter().map(hook).collect(),
             initialize: instance.get_typed_func(&store, "_initialize").ok(),
             store,
-            stopped_initialize: None,
-            stopped_hook: None,
-            needs: 0,
+            suspended_initialize: None,
+            suspended_hook: None,
+            fuel_needed: 0,
         })
     }
 
     /// Runs with the fuel currently in the store.
     #[inline]
-    fn slice(&mut self, entry: Entry) -> Progress {
+    fn run_slice(&mut self, entry: Entry) -> Progress {
         let store = &mut self.store;
         match entry {
             Entry::Hook(hook) => self.hooks[hook as usize].map_or(Progress::Returned(0), |hook| {
-                settle(hook.call_resumable(&mut *store, ()), store, &mut self.stopped_hook, |it| it)
+                to_progress(
+                    hook.call_resumable(&mut *store, ()),
+                    store,
+                    &mut self.suspended_hook,
+                    |it| it,
+                )
             }),
             Entry::Initialize => self.initialize.map_or(Progress::Returned(0), |initialize| {
                 let call = initialize.call_resumable(&mut *store, ());
-                settle(call, store, &mut self.stopped_initialize, |()| 0)
+                to_progress(call, store, &mut self.suspended_initialize, |()| 0)
             }),
             Entry::Resume | Entry::Return(_) => {
                 if let Entry::Return(value) = entry {
-                    store.data_mut().owed = Some(value.into());
+                    store.data_mut().pending_result = Some(value.into());
                 }
-                match (self.stopped_hook.take(), self.stopped_initialize.take()) {
+                match (self.suspended_hook.take(), self.suspended_initialize.take()) {
                     (Some(call), _) => {
-                        settle(resume(call, store), store, &mut self.stopped_hook, |it| it)
+                        to_progress(resume(call, store), store, &mut self.suspended_hook, |it| it)
                     }
-                    (_, Some(call)) => {
-                        settle(resume(call, store), store, &mut self.stopped_initialize, |()| 0)
-                    }
+                    (_, Some(call)) => to_progress(
+                        resume(call, store),
+                        store,
+                        &mut self.suspended_initialize,
+                        |()| 0,
+                    ),
                     (None, None) => Progress::Trapped("no call is in progress".into()),
                 }
             }
@@ -104,15 +113,15 @@ impl Instance for Running {
     fn run(&mut self, mut entry: Entry, fuel: u64) -> (Progress, u64) {
         let mut used = 0;
         loop {
-            let slice = SLICE_FUEL.max(self.needs).min(fuel.saturating_sub(used));
+            let slice = SLICE_FUEL.max(self.fuel_needed).min(fuel.saturating_sub(used));
             // Both calls fail only if fuel metering is disabled.
             let _ = self.store.set_fuel(slice);
-            let progress = self.slice(entry);
+            let progress = self.run_slice(entry);
             let left = self.store.get_fuel().unwrap_or(0);
             used +=
-                slice.saturating_sub(left) + std::mem::take(&mut self.store.data_mut().overdrawn);
-            self.needs = if let Progress::Needs(needs) = progress { needs } else { 0 };
-            if self.needs == 0 || used.saturating_add(self.needs) > fuel {
+                slice.saturating_sub(left) + std::mem::take(&mut self.store.data_mut().excess_fuel);
+            self.fuel_needed = if let Progress::Needs(needs) = progress { needs } else { 0 };
+            if self.fuel_needed == 0 || used.saturating_add(self.fuel_needed) > fuel {
                 return (progress, used);
             }
             entry = Entry::Resume;
@@ -131,7 +140,7 @@ fn resume<R: WasmResults>(
     match call {
         TypedResumableCall::OutOfFuel(call) => call.resume(store),
         TypedResumableCall::HostTrap(call) => {
-            let value = store.data_mut().owed.take().unwrap_or_default();
+            let value = store.data_mut().pending_result.take().unwrap_or_default();
             let function = call.host_func().ty(&*store);
             let result = function.results().first().map(|kind| match kind {
                 ValType::I64 => Val::I64(value),
@@ -145,7 +154,7 @@ fn resume<R: WasmResults>(
 
 /// Converts a run's result to a `Progress`, and saves the call if it is resumable.
 #[inline]
-fn settle<R>(
+fn to_progress<R>(
     call: Result<TypedResumableCall<R>, Error>,
     store: &mut Store<Data>,
     stopped: &mut Option<TypedResumableCall<R>>,
@@ -155,11 +164,11 @@ fn settle<R>(
     let (progress, call) = match (call, data.halt.take()) {
         (Ok(TypedResumableCall::Finished(value)), _) => return Progress::Returned(returned(value)),
         (_, Some(Halt::Fault(why))) => return Progress::Trapped(why),
-        (Err(error), _) => return Progress::Trapped(in_words(&error, &data.host)),
+        (Err(error), _) => return Progress::Trapped(describe_error(&error, &data.host)),
         (Ok(TypedResumableCall::OutOfFuel(call)), _) => {
             (Progress::Needs(call.required_fuel().max(1)), TypedResumableCall::OutOfFuel(call))
         }
-        (Ok(call), _) if data.owed.is_some() => (Progress::Needs(1), call),
+        (Ok(call), _) if data.pending_result.is_some() => (Progress::Needs(1), call),
         (Ok(call), _) => (Progress::Waits, call),
     };
     *stopped = Some(call);
@@ -167,7 +176,7 @@ fn settle<R>(
 }
 
 #[cold]
-fn in_words(error: &Error, host: &Host) -> String {
+fn describe_error(error: &Error, host: &Host) -> String {
     match error.as_trap_code() {
         Some(TrapCode::GrowthOperationLimited) => format!(
             "the module exceeded its {} KiB of memory: check for a leak, or raise its memory limit",

@@ -79,7 +79,7 @@ fn compile(bytes: &[u8]) -> Result<Arc<dyn Program>, String> {
         format!("the module is damaged, or uses a feature such as SIMD or threads: {why}")
     })?;
     let names: Vec<_> = module.exports().map(|export| export.name()).collect();
-    let hooks = Hooks::exported(names.iter().copied())?;
+    let hooks = Hooks::from_exports(names.iter().copied())?;
     check_exports(&module, hooks)?;
     Ok(Arc::new(Compiled { linker: imports::link(&module)?, module, hooks }))
 }

@@ -13,7 +13,7 @@ pub(crate) struct Limits {
 }
 
 /// Traps, which reports the cause more clearly than a guest's out-of-memory handling.
-const fn within(desired: usize, max: usize) -> Result<bool, LimiterError> {
+const fn check_growth(desired: usize, max: usize) -> Result<bool, LimiterError> {
     if desired <= max { Ok(true) } else { Err(LimiterError::ResourceLimiterDeniedAllocation) }
 }
 
@@ -24,7 +24,7 @@ impl ResourceLimiter for Limits {
         desired: usize,
         _: Option<usize>,
     ) -> Result<bool, LimiterError> {
-        within(desired, self.memory_bytes)
+        check_growth(desired, self.memory_bytes)
     }
 
     fn table_growing(
@@ -33,7 +33,7 @@ impl ResourceLimiter for Limits {
         desired: usize,
         _: Option<usize>,
     ) -> Result<bool, LimiterError> {
-        within(desired, TABLE_ELEMENTS_MAX)
+        check_growth(desired, TABLE_ELEMENTS_MAX)
     }
 
     fn instances(&self) -> usize {

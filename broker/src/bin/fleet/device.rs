@@ -54,7 +54,7 @@ struct State {
 impl Device {
     pub(crate) fn new(fleet: Arc<Fleet>, number: u32) -> Self {
         Self(RefCell::new(State {
-            unread: fleet.plan.connect(number),
+            unread: fleet.plan.connect_packet(number),
             fleet,
             number,
             is_in_flight: true,
@@ -85,7 +85,7 @@ impl MemorySocket for Device {
         while let Ok(Some(length)) = packet_bytes(rest)
             && let Some((packet, after)) = rest.split_at_checked(length)
         {
-            state.is_closed |= state.answer(packet).is_none();
+            state.is_closed |= state.handle_packet(packet).is_none();
             rest = after;
         }
         state.partial = rest.into();
@@ -101,18 +101,18 @@ impl MemorySocket for Device {
 
 impl State {
     /// Handles a packet. `None` disconnects: the device was refused or the packet is malformed.
-    fn answer(&mut self, packet: &[u8]) -> Option<()> {
+    fn handle_packet(&mut self, packet: &[u8]) -> Option<()> {
         let (first, rest) = packet.split_first()?;
         let body = &rest[rest.iter().position(|byte| byte & 0x80 == 0)? + 1..];
         match *first {
             CONNACK if *body.get(1)? >= FAILURE => return None,
             // Even with a session present: the last connection may have closed before SUBSCRIBE.
-            CONNACK => match self.fleet.plan.subscribe(self.number) {
+            CONNACK => match self.fleet.plan.subscribe_packet(self.number) {
                 Some(subscribe) => self.unread.extend(subscribe),
-                None => self.arrive(),
+                None => self.mark_ready(),
             },
             SUBACK if *body.last()? >= FAILURE => return None,
-            SUBACK => self.arrive(),
+            SUBACK => self.mark_ready(),
             first if first & !DUP_AND_RETAIN == PUBLISH_QOS_1 => {
                 let (topic_bytes, rest) = body.split_first_chunk()?;
                 let [high, low] =
@@ -124,7 +124,7 @@ impl State {
         Some(())
     }
 
-    fn arrive(&mut self) {
+    fn mark_ready(&mut self) {
         if std::mem::take(&mut self.is_in_flight) {
             self.fleet.in_flight.add_permits(1);
             if !self.fleet.plan.stay {

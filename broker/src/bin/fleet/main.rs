@@ -50,7 +50,7 @@ fn main() -> anyhow::Result<()> {
     }
     let clients: Clients = Box::new(|entrance| Box::pin(connect_all(plans, entrance)));
     let result = broker::run::run_with_clients(&args, env!("CARGO_PKG_VERSION"), Some(clients));
-    logging::finish();
+    logging::flush();
     Ok(result?)
 }
 
@@ -87,7 +87,7 @@ async fn connect(plan: Plan, entrance: Arc<Mutex<MemoryListener>>) {
             let Ok(permit) = fleet.in_flight.acquire().await else { return };
             permit.forget();
             let device = Box::new(Device::new(Arc::clone(&fleet), number));
-            entrance.lock().await.enter(device).await;
+            entrance.lock().await.connect_client(device).await;
         }
         returning.recv_many(&mut due, usize::MAX).await;
         tokio::time::sleep(RETURN_PAUSE).await;

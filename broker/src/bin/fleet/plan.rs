@@ -73,7 +73,7 @@ impl Plan {
     }
 
     /// A device's CONNECT of MQTT 5.0, with Keep Alive 0.
-    pub(crate) fn connect(&self, number: u32) -> Vec<u8> {
+    pub(crate) fn connect_packet(&self, number: u32) -> Vec<u8> {
         const CLEAN_START: u8 = 0x02;
         const WILL_OF_QOS_1: u8 = 0x0C;
         const USER_AND_PASSWORD: u8 = 0xC0;
@@ -99,7 +99,7 @@ impl Plan {
     }
 
     /// A device's SUBSCRIBE, if it has filters.
-    pub(crate) fn subscribe(&self, number: u32) -> Option<Vec<u8>> {
+    pub(crate) fn subscribe_packet(&self, number: u32) -> Option<Vec<u8>> {
         let own = format!("fleet/{}-{number}/commands/+", self.prefix);
         let second = match self.common {
             true => "fleet/all/#".to_owned(),

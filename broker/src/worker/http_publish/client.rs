@@ -21,7 +21,7 @@ use super::pipe::{Pipe, Wanted, WorkerEnd};
 use super::response::HttpOutcome;
 use super::serve::Connection;
 use crate::worker::Credentials;
-use crate::worker::connection::open;
+use crate::worker::connection::attach;
 use crate::worker::state::Worker;
 use crate::worker::transport::{RawSocket, Transport};
 use broker_process::poison_free_lock::lock;
@@ -66,7 +66,7 @@ impl MemoryClient {
             password: credentials.map(|it| Sensitive(&it.password)),
         });
         let is_unproven = credentials.is_none() && from.chain.is_empty();
-        match link.ask(&connect).await {
+        match link.send_and_await_ack(&connect).await {
             // Some libraries send their password only after a 401.
             Err(answer) if is_unproven && matches!(answer.status.as_u16(), 401 | 403) => {
                 let text = "log in: send Authorization (Basic or Bearer), or a client certificate";
@@ -85,18 +85,25 @@ impl MemoryClient {
         let (worker, peer, pipe) = (&from.worker, &from.peer, Arc::<Mutex<Pipe>>::default());
         let end = WorkerEnd { pipe: Arc::clone(&pipe), chain: Arc::clone(&from.chain), closing };
         let transport = Transport::new(RawSocket::Memory(Box::new(end)), None, None);
-        let refusal = worker.refusal_of_revoked(&transport).or(peer.place.refusal());
+        let refusal = worker.revoked_reason_code(&transport).or(peer.permit.refusal());
         let (origin, certificate) = match is_certificate_proof {
             true => (peer.origin.clone(), peer.certificate.clone()),
             false => Default::default(),
         };
         let origin = ConnectionOrigin { listener: peer.listener.0, refusal, ..origin };
         let mut engine = worker.engine.borrow_mut();
-        let id = engine.connection_opened(worker.now(), origin);
-        engine.note_address(id, from.client.get());
-        engine.set_caller(id, Vec::new());
+        let id = engine.on_connection_opened(worker.now(), origin);
+        engine.record_address(id, from.client.get());
+        engine.set_http_caller(id, Vec::new());
         drop(engine);
-        open(worker, id, peer.listener, transport, None, peer.place.for_login(from.client.get()));
+        attach(
+            worker,
+            id,
+            peer.listener,
+            transport,
+            None,
+            peer.permit.for_login(from.client.get()),
+        );
         if let Some(socket) = worker.socket(id) {
             socket.certificate.set(certificate);
         }
@@ -105,10 +112,10 @@ impl MemoryClient {
 
     /// The authenticated caller, or the reason the login ended.
     pub(super) fn caller(&self) -> Result<HttpCaller, HttpOutcome> {
-        if let Some(end) = &lock(&self.pipe).end {
+        if let Some(end) = &lock(&self.pipe).end_reason {
             return Err(end.clone());
         }
-        let caller = self.worker.engine.borrow().caller(self.id);
+        let caller = self.worker.engine.borrow().http_caller(self.id);
         caller.ok_or_else(|| {
             HttpOutcome::unavailable("authentication expired or was revoked: try again")
         })
@@ -121,7 +128,7 @@ impl MemoryClient {
     ) -> Vec<HttpOutcome> {
         let (packets, terms): (Vec<_>, Vec<_>) = packets.into_iter().unzip();
         let mut answers = vec![None; packets.len()];
-        self.worker.engine.borrow_mut().set_caller(self.id, terms);
+        self.worker.engine.borrow_mut().set_http_caller(self.id, terms);
         // A message received before the publish cannot be its reply.
         lock(&self.pipe).message = None;
         let mut packets = packets.into_iter();
@@ -129,7 +136,7 @@ impl MemoryClient {
         for _ in 0..answers.len() {
             packets.by_ref().take(room).for_each(|packet| lock(&self.pipe).send(packet));
             room = 1;
-            match self.ack().await {
+            match self.next_ack().await {
                 Ok((id, answer)) => {
                     if let Some(place) = answers.get_mut(usize::from(id.get()) - 1) {
                         *place = Some(answer);
@@ -171,7 +178,7 @@ impl MemoryClient {
             user_properties: UserProperties::NONE,
             filters: SubscribeFilters::from_slice(&filters),
         });
-        self.ask(&subscribe).await.map_err(|answer| {
+        self.send_and_await_ack(&subscribe).await.map_err(|answer| {
             HttpOutcome::new(
                 answer.status,
                 format!("can't subscribe to {topic}: {}", answer.message),
@@ -180,16 +187,19 @@ impl MemoryClient {
     }
 
     /// Waits for the expected message, with a timeout.
-    pub(super) async fn message(&self, within: Duration) -> Result<Option<Response>, HttpOutcome> {
-        timeout(within, self.until(|pipe| pipe.message.take())).await.ok().transpose()
+    pub(super) async fn wait_for_message(
+        &self,
+        within: Duration,
+    ) -> Result<Option<Response>, HttpOutcome> {
+        timeout(within, self.wait_for(|pipe| pipe.message.take())).await.ok().transpose()
     }
 
     /// The retained message delivered for the subscription.
-    pub(super) async fn retained(&self) -> Result<Option<Response>, HttpOutcome> {
+    pub(super) async fn retained_message(&self) -> Result<Option<Response>, HttpOutcome> {
         let deadline = Instant::now() + ANSWER_TIMEOUT;
-        while self.worker.engine.borrow().owes_retained(self.id) {
-            match self.message(WITHHELD_POLL).await? {
-                None if Instant::now() > deadline => return Err(self.give_up()),
+        while self.worker.engine.borrow().has_pending_retained(self.id) {
+            match self.wait_for_message(WITHHELD_POLL).await? {
+                None if Instant::now() > deadline => return Err(self.abort_login()),
                 None => {}
                 message => return Ok(message),
             }
@@ -199,42 +209,42 @@ impl MemoryClient {
 
     /// Resets the client for the next request, unless the login has ended.
     pub(super) fn end_request(self) -> Option<Self> {
-        self.worker.engine.borrow_mut().end_request(self.worker.now(), self.id);
+        self.worker.engine.borrow_mut().end_http_request(self.worker.now(), self.id);
         self.worker.flush.set();
         let mut pipe = lock(&self.pipe);
         (pipe.wanted, pipe.message, pipe.acks) = Default::default();
-        let goes_on = pipe.end.is_none();
+        let continues = pipe.end_reason.is_none();
         drop(pipe);
-        goes_on.then_some(self)
+        continues.then_some(self)
     }
 
-    async fn ask(&self, packet: &Packet<'_>) -> Result<(), HttpOutcome> {
+    async fn send_and_await_ack(&self, packet: &Packet<'_>) -> Result<(), HttpOutcome> {
         let mut bytes = Vec::new();
         packet
             .encode(ProtocolVersion::V5, &mut bytes)
-            .map_err(|it| HttpOutcome::bad(it.to_string()))?;
+            .map_err(|it| HttpOutcome::bad_request(it.to_string()))?;
         lock(&self.pipe).send(bytes);
-        let (_, answer) = self.ack().await?;
+        let (_, answer) = self.next_ack().await?;
         if answer.status.is_success() { Ok(()) } else { Err(answer) }
     }
 
-    async fn ack(&self) -> Result<(PacketId, HttpOutcome), HttpOutcome> {
-        let ack = timeout(ANSWER_TIMEOUT, self.until(|pipe| pipe.acks.pop_front())).await;
-        ack.unwrap_or_else(|_| Err(self.give_up()))
+    async fn next_ack(&self) -> Result<(PacketId, HttpOutcome), HttpOutcome> {
+        let ack = timeout(ANSWER_TIMEOUT, self.wait_for(|pipe| pipe.acks.pop_front())).await;
+        ack.unwrap_or_else(|_| Err(self.abort_login()))
     }
 
     /// Ends the login, so that no later request gets this one's answers.
-    fn give_up(&self) -> HttpOutcome {
+    fn abort_login(&self) -> HttpOutcome {
         let answer =
             HttpOutcome::unavailable("the broker is too busy to answer in time: try again");
-        lock(&self.pipe).end.get_or_insert(answer).clone()
+        lock(&self.pipe).end_reason.get_or_insert(answer).clone()
     }
 
-    async fn until<T>(&self, take: impl Fn(&mut Pipe) -> Option<T>) -> Result<T, HttpOutcome> {
+    async fn wait_for<T>(&self, take: impl Fn(&mut Pipe) -> Option<T>) -> Result<T, HttpOutcome> {
         poll_fn(|context| {
             let mut pipe = lock(&self.pipe);
             pipe.task = Some(context.waker().clone());
-            let found = take(&mut pipe).map(Ok).or_else(|| pipe.end.clone().map(Err));
+            let found = take(&mut pipe).map(Ok).or_else(|| pipe.end_reason.clone().map(Err));
             found.map_or(Poll::Pending, Poll::Ready)
         })
         .await
@@ -244,7 +254,7 @@ impl MemoryClient {
 impl Drop for MemoryClient {
     fn drop(&mut self) {
         if let Some(socket) = self.worker.socket(self.id) {
-            self.worker.forget(&socket);
+            self.worker.remove_socket(&socket);
         }
     }
 }

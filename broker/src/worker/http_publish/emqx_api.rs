@@ -50,29 +50,30 @@ struct Properties {
     user_properties: BTreeMap<String, String>,
 }
 
-fn unreadable(error: serde_json::Error) -> HttpOutcome {
+fn invalid_json(error: serde_json::Error) -> HttpOutcome {
     let why = error.to_string();
-    HttpOutcome::bad(format!("the body is not a valid message: {why:.300}"))
+    HttpOutcome::bad_request(format!("the body is not a valid message: {why:.300}"))
 }
 
 /// Splits a body into its messages, without parsing them.
-pub(super) fn entries(body: &[u8], is_bulk: bool) -> Result<Vec<&RawValue>, HttpOutcome> {
+pub(super) fn split_body(body: &[u8], is_bulk: bool) -> Result<Vec<&RawValue>, HttpOutcome> {
     let body = body.strip_prefix("\u{FEFF}".as_bytes()).unwrap_or(body);
     match is_bulk {
         true => serde_json::from_slice(body),
         false => serde_json::from_slice(body).map(|entry| vec![entry]),
     }
-    .map_err(unreadable)
+    .map_err(invalid_json)
 }
 
-pub(super) fn message(entry: &RawValue) -> Result<Message, HttpOutcome> {
-    let entry: Entry<'_> = serde_json::from_str(entry.get()).map_err(unreadable)?;
+pub(super) fn parse_message(entry: &RawValue) -> Result<Message, HttpOutcome> {
+    let entry: Entry<'_> = serde_json::from_str(entry.get()).map_err(invalid_json)?;
     let properties = entry.properties.map_or("{}", RawValue::get);
     if properties.len() > LINE_PROPERTY_BYTES_MAX {
         return Err(HttpOutcome::too_large("properties", LINE_PROPERTY_BYTES_MAX));
     }
-    let properties: Properties = serde_json::from_str(properties).map_err(unreadable)?;
-    let qos = QoS::from_u8(entry.qos).ok_or_else(|| HttpOutcome::bad("qos must be 0, 1 or 2"))?;
+    let properties: Properties = serde_json::from_str(properties).map_err(invalid_json)?;
+    let qos =
+        QoS::from_u8(entry.qos).ok_or_else(|| HttpOutcome::bad_request("qos must be 0, 1 or 2"))?;
     Ok(Message {
         topic: entry.topic,
         payload: match entry.payload_encoding {

@@ -67,27 +67,29 @@ struct Line<'a> {
 
 impl Message {
     /// Applies a query parameter.
-    pub(super) fn set(&mut self, name: &str, value: String) -> Result<(), HttpOutcome> {
+    pub(super) fn set_parameter(&mut self, name: &str, value: String) -> Result<(), HttpOutcome> {
         match (name, value.to_ascii_lowercase().as_str()) {
             ("qos", "0") => self.qos = QoS::AtMostOnce,
             ("qos", "1") => self.qos = QoS::AtLeastOnce,
             ("qos", _) => {
-                return Err(HttpOutcome::bad(
+                return Err(HttpOutcome::bad_request(
                     "qos must be 0 or 1: an Idempotency-Key prevents duplicates",
                 ));
             }
             ("retain", word) => {
-                self.retain =
-                    word.parse().map_err(|_| HttpOutcome::bad("retain must be true or false"))?;
+                self.retain = word
+                    .parse()
+                    .map_err(|_| HttpOutcome::bad_request("retain must be true or false"))?;
             }
             ("messageExpiry", seconds) => {
-                let bad = |_| HttpOutcome::bad("the message expiry must be a number of seconds");
+                let bad =
+                    |_| HttpOutcome::bad_request("the message expiry must be a number of seconds");
                 self.expiry_seconds = Some(seconds.parse().map_err(bad)?);
             }
             ("contentType", _) => self.content_type = Some(value),
             ("responseTopic", _) => self.response_topic = Some(value),
             _ => {
-                return Err(HttpOutcome::bad(format!(
+                return Err(HttpOutcome::bad_request(format!(
                     "there is no parameter {name:?}: use qos, retain, contentType, messageExpiry, \
                      responseTopic or reply"
                 )));
@@ -109,9 +111,15 @@ impl Message {
         for (name, value) in headers {
             let (name, value) = (name.as_str(), value.as_bytes());
             match name {
-                header::CONTENT_TYPE => self.set("contentType", unescape(name, value)?)?,
-                header::MESSAGE_EXPIRY => self.set("messageExpiry", unescape(name, value)?)?,
-                header::RESPONSE_TOPIC => self.set("responseTopic", unescape(name, value)?)?,
+                header::CONTENT_TYPE => {
+                    self.set_parameter("contentType", unescape(name, value)?)?
+                }
+                header::MESSAGE_EXPIRY => {
+                    self.set_parameter("messageExpiry", unescape(name, value)?)?
+                }
+                header::RESPONSE_TOPIC => {
+                    self.set_parameter("responseTopic", unescape(name, value)?)?
+                }
                 header::CORRELATION_DATA => self.correlation_data = Some(from_base64(name, value)?),
                 header::FORMAT => self.set_format(value)?,
                 header::USER_PROPERTY => {
@@ -119,7 +127,7 @@ impl Message {
                     for pair in value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii) {
                         let advice = "write Mqtt-User-Property: NAME=VALUE, with %2C for a comma";
                         let at = pair.iter().position(|byte| *byte == b'=');
-                        let at = at.ok_or_else(|| HttpOutcome::bad(advice))?;
+                        let at = at.ok_or_else(|| HttpOutcome::bad_request(advice))?;
                         let pair = (unescape(name, &pair[..at])?, unescape(name, &pair[at + 1..])?);
                         self.user_properties.push(pair);
                     }
@@ -131,16 +139,18 @@ impl Message {
     }
 
     /// The message of a line, with this one's QoS and retain flag as defaults.
-    pub(super) fn of_line(&self, text: &[u8]) -> Result<Self, HttpOutcome> {
+    pub(super) fn parse_line(&self, text: &[u8]) -> Result<Self, HttpOutcome> {
         let unreadable = |error: serde_json::Error| {
             let advice = "send one object per line (with curl, use --data-binary)";
             let why = error.to_string();
-            HttpOutcome::bad(format!("the line is not a valid JSON message: {why:.300}; {advice}"))
+            HttpOutcome::bad_request(format!(
+                "the line is not a valid JSON message: {why:.300}; {advice}"
+            ))
         };
         let line: Line<'_> = serde_json::from_slice(text).map_err(unreadable)?;
         let payload = match (line.payload.map(RawValue::get), line.payload_base64) {
             (Some(_), Some(_)) => {
-                return Err(HttpOutcome::bad("specify payload or payloadBase64, not both"));
+                return Err(HttpOutcome::bad_request("specify payload or payloadBase64, not both"));
             }
             (Some(json), None) if json.starts_with('"') => {
                 serde_json::from_str::<String>(json).map_err(unreadable)?.into_bytes()
@@ -161,7 +171,7 @@ impl Message {
             ..Self::default()
         };
         if let Some(qos) = line.qos {
-            message.set("qos", qos.to_string())?;
+            message.set_parameter("qos", qos.to_string())?;
         }
         if let Some(format) = line.payload_format_indicator {
             message.set_format(format.as_bytes())?;
@@ -177,7 +187,7 @@ impl Message {
             b"UTF8_DATA" => true,
             b"UNSPECIFIED_BYTES" => false,
             _ => {
-                return Err(HttpOutcome::bad(
+                return Err(HttpOutcome::bad_request(
                     "the payload format must be UTF8_DATA or UNSPECIFIED_BYTES",
                 ));
             }
@@ -193,14 +203,14 @@ impl Message {
             ));
         }
         let list: Vec<BTreeMap<String, String>> = serde_json::from_slice(json).map_err(|_| {
-            HttpOutcome::bad(r#"write user properties as [{"NAME": "VALUE"}, ...]"#)
+            HttpOutcome::bad_request(r#"write user properties as [{"NAME": "VALUE"}, ...]"#)
         })?;
         self.user_properties.extend(list.into_iter().flatten());
         Ok(())
     }
 
     /// Encodes a PUBLISH that the engine can decode, at QoS 1 so that it is acknowledged.
-    pub(super) fn packet(
+    pub(super) fn encode_publish(
         &self,
         id: PacketId,
         limits: &DecodeLimits,
@@ -227,23 +237,23 @@ impl Message {
         let (mut packet, version) = (Vec::new(), ProtocolVersion::V5);
         publish
             .encode(version, &mut packet)
-            .map_err(|error| HttpOutcome::bad(error.to_string()))?;
+            .map_err(|error| HttpOutcome::bad_request(error.to_string()))?;
         if packet.len() > limits.packet_bytes_max {
             let what = "the message with its topic and properties";
             return Err(HttpOutcome::too_large(what, limits.packet_bytes_max));
         }
         decode(&packet, Some(version), limits)
-            .map_err(|error| HttpOutcome::bad(error.to_string()))?;
+            .map_err(|error| HttpOutcome::bad_request(error.to_string()))?;
         Ok(packet)
     }
 }
 
 pub(super) fn check_topic(topic: &str, levels_max: usize) -> Result<(), HttpOutcome> {
     TopicName::parse(topic, levels_max).map(drop).map_err(|error| match error {
-        TopicError::WildcardInName => HttpOutcome::bad(
+        TopicError::WildcardInName => HttpOutcome::bad_request(
             "a topic name cannot contain the wildcards + or #: in a URL, write a space as %20",
         ),
-        error => HttpOutcome::bad(format!("the topic {error}")),
+        error => HttpOutcome::bad_request(format!("the topic {error}")),
     })
 }
 
@@ -252,16 +262,16 @@ pub(super) fn unescape(what: &str, text: &[u8]) -> Result<String, HttpOutcome> {
     let is_escape =
         |rest: &[u8]| rest.get(..2).is_some_and(|it| it.iter().all(u8::is_ascii_hexdigit));
     if !text.split(|byte| *byte == b'%').skip(1).all(is_escape) {
-        return Err(HttpOutcome::bad(format!(
+        return Err(HttpOutcome::bad_request(format!(
             "{what} has a % without two hex digits: write it as %25"
         )));
     }
     let decoded = percent_decode(text).decode_utf8();
     decoded
         .map(String::from)
-        .map_err(|_| HttpOutcome::bad(format!("{what} is not UTF-8: é is %C3%A9")))
+        .map_err(|_| HttpOutcome::bad_request(format!("{what} is not UTF-8: é is %C3%A9")))
 }
 
 pub(super) fn from_base64(what: &str, text: &[u8]) -> Result<Vec<u8>, HttpOutcome> {
-    STANDARD.decode(text).map_err(|_| HttpOutcome::bad(format!("{what} must be base64")))
+    STANDARD.decode(text).map_err(|_| HttpOutcome::bad_request(format!("{what} must be base64")))
 }

@@ -39,7 +39,7 @@ pub(super) struct Pipe {
     pub(super) wanted: Option<(SubscriptionId, Wanted)>,
     pub(super) message: Option<Response>,
     /// Why the engine has ended the login.
-    pub(super) end: Option<HttpOutcome>,
+    pub(super) end_reason: Option<HttpOutcome>,
 }
 
 impl Pipe {
@@ -48,33 +48,36 @@ impl Pipe {
         self.reader.take().into_iter().for_each(Waker::wake);
     }
 
-    fn take(&mut self, packet: &Packet<'_>) {
+    fn handle_packet(&mut self, packet: &Packet<'_>) {
         match packet {
             Packet::ConnAck(ack) => {
-                let answer = HttpOutcome::of(ack.reason_code, ack.properties.reason_string);
+                let answer =
+                    HttpOutcome::from_reason_code(ack.reason_code, ack.properties.reason_string);
                 self.acks.push_back((PacketId::MIN, answer));
             }
             Packet::PubAck(ack) => {
                 self.acks.push_back((
                     ack.packet_id,
-                    HttpOutcome::of(ack.reason_code, ack.reason_string),
+                    HttpOutcome::from_reason_code(ack.reason_code, ack.reason_string),
                 ));
             }
             Packet::SubAck(ack) => {
-                let answer = |code| (ack.packet_id, HttpOutcome::of(code, ack.reason_string));
+                let answer =
+                    |code| (ack.packet_id, HttpOutcome::from_reason_code(code, ack.reason_string));
                 self.acks.extend(ack.reason_codes.iter().map(answer));
             }
             Packet::Disconnect(end) if end.reason_code.is_error() => {
-                self.end = Some(HttpOutcome::of(end.reason_code, end.reason_string));
+                self.end_reason =
+                    Some(HttpOutcome::from_reason_code(end.reason_code, end.reason_string));
             }
-            Packet::Publish(publish) if self.message.is_none() && self.wants(publish) => {
-                self.message = Some(response::of_message(publish));
+            Packet::Publish(publish) if self.message.is_none() && self.is_expected(publish) => {
+                self.message = Some(response::message_response(publish));
             }
             _ => {}
         }
     }
 
-    fn wants(&self, publish: &Publish<'_>) -> bool {
+    fn is_expected(&self, publish: &Publish<'_>) -> bool {
         let (properties, Some((id, wanted))) = (&publish.properties, &self.wanted) else {
             return false;
         };
@@ -98,7 +101,7 @@ pub(super) struct WorkerEnd {
 impl MemorySocket for WorkerEnd {
     fn poll_read(&self, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<()> {
         let mut pipe = lock(&self.pipe);
-        if pipe.unread.is_empty() && pipe.end.is_none() {
+        if pipe.unread.is_empty() && pipe.end_reason.is_none() {
             pipe.reader = Some(context.waker().clone());
             return Poll::Pending;
         }
@@ -121,7 +124,7 @@ impl MemorySocket for WorkerEnd {
         while let Ok(Decoded::Packet { packet, consumed }) =
             decode(bytes, Some(ProtocolVersion::V5), &limits)
         {
-            pipe.take(&packet);
+            pipe.handle_packet(&packet);
             bytes = &bytes[consumed..];
         }
         pipe.task.take().into_iter().for_each(Waker::wake);
@@ -129,7 +132,8 @@ impl MemorySocket for WorkerEnd {
 
     fn shut_down(&self) {
         let mut pipe = lock(&self.pipe);
-        pipe.end.get_or_insert(HttpOutcome::unavailable("this broker is unavailable: try again"));
+        pipe.end_reason
+            .get_or_insert(HttpOutcome::unavailable("this broker is unavailable: try again"));
         [pipe.task.take(), pipe.reader.take()].into_iter().flatten().for_each(Waker::wake);
         self.closing.notify_one();
     }

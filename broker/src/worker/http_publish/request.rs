@@ -32,7 +32,7 @@ pub(super) enum Operation {
 }
 
 /// The method allowed for a path.
-pub(super) fn method_of(path: &str) -> Option<&'static str> {
+pub(super) fn allowed_method(path: &str) -> Option<&'static str> {
     match path {
         emqx_api::PATH | emqx_api::BULK_PATH => Some("POST"),
         _ if path == "/topics" || path.starts_with("/topics/") => Some("POST"),
@@ -47,7 +47,7 @@ pub(super) fn is_health_check(head: &Parts) -> bool {
 }
 
 /// Rejects invalid requests before authentication.
-pub(super) fn screen(head: &Parts, has_emqx_api: bool) -> Result<(), HttpOutcome> {
+pub(super) fn validate_before_auth(head: &Parts, has_emqx_api: bool) -> Result<(), HttpOutcome> {
     // Browsers attach stored passwords and certificates to cross-origin requests.
     if head.headers.contains_key(ORIGIN)
         || head.headers.get("sec-fetch-site").is_some_and(|site| site != "none")
@@ -61,7 +61,7 @@ pub(super) fn screen(head: &Parts, has_emqx_api: bool) -> Result<(), HttpOutcome
         return Err(HttpOutcome::new(StatusCode::NOT_FOUND, text));
     }
     let routes = "use POST /topics/TOPIC, POST /topics or GET /retained/TOPIC";
-    match method_of(head.uri.path()) {
+    match allowed_method(head.uri.path()) {
         None => Err(HttpOutcome::new(StatusCode::NOT_FOUND, routes)),
         Some(method) if head.method != method => {
             Err(HttpOutcome::new(StatusCode::METHOD_NOT_ALLOWED, routes))
@@ -79,7 +79,7 @@ pub(super) fn screen(head: &Parts, has_emqx_api: bool) -> Result<(), HttpOutcome
 }
 
 /// Reads a [screened](screen) request. The path is not normalised: `a//b` and `a/../b` are topics.
-pub(super) fn read(head: &Parts) -> Result<Operation, HttpOutcome> {
+pub(super) fn parse_operation(head: &Parts) -> Result<Operation, HttpOutcome> {
     if let path @ (emqx_api::PATH | emqx_api::BULK_PATH) = head.uri.path() {
         return Ok(Operation::Emqx { is_bulk: path == emqx_api::BULK_PATH });
     }
@@ -89,7 +89,9 @@ pub(super) fn read(head: &Parts) -> Result<Operation, HttpOutcome> {
     if topic.is_some() {
         message.read_headers(&head.headers)?;
     } else if let Some(name) = head.headers.keys().find(|it| is_property(it.as_str())) {
-        return Err(HttpOutcome::bad(format!("a batch has no {name} header: set it in each line")));
+        return Err(HttpOutcome::bad_request(format!(
+            "a batch has no {name} header: set it in each line"
+        )));
     }
     for pair in head.uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -107,15 +109,17 @@ pub(super) fn read(head: &Parts) -> Result<Operation, HttpOutcome> {
         )?;
         match name {
             _ if head.method == Method::GET => {
-                return Err(HttpOutcome::bad(
+                return Err(HttpOutcome::bad_request(
                     "/retained has no parameters: write a topic's ? as %3F",
                 ));
             }
             _ if topic.is_none() && !["qos", "retain"].contains(&name) => {
-                return Err(HttpOutcome::bad("a batch accepts only the parameters qos and retain"));
+                return Err(HttpOutcome::bad_request(
+                    "a batch accepts only the parameters qos and retain",
+                ));
             }
-            "reply" => reply = Some(reply_time(&value)?),
-            _ => message.set(name, value)?,
+            "reply" => reply = Some(parse_reply_timeout(&value)?),
+            _ => message.set_parameter(name, value)?,
         }
     }
     Ok(match topic {
@@ -136,35 +140,36 @@ fn is_property(header: &str) -> bool {
     header.starts_with("mqtt-") || header.starts_with("x-amz-mqtt5-")
 }
 
-fn reply_time(text: &str) -> Result<Duration, HttpOutcome> {
+fn parse_reply_timeout(text: &str) -> Result<Duration, HttpOutcome> {
     let time = text.parse::<jiff::SignedDuration>().ok().and_then(|it| Duration::try_from(it).ok());
-    time.filter(|time| !time.is_zero() && *time <= REPLY_MAX)
-        .ok_or_else(|| HttpOutcome::bad("reply must be a time of at most 60s, such as 5s or 500ms"))
+    time.filter(|time| !time.is_zero() && *time <= REPLY_MAX).ok_or_else(|| {
+        HttpOutcome::bad_request("reply must be a time of at most 60s, such as 5s or 500ms")
+    })
 }
 
 /// Reads a header that must not be repeated.
-pub(super) fn single<'a>(
+pub(super) fn single_header<'a>(
     headers: &'a HeaderMap,
     name: &str,
 ) -> Result<Option<&'a HeaderValue>, HttpOutcome> {
     match headers.get_all(name).iter().nth(1) {
         None => Ok(headers.get(name)),
-        Some(_) => Err(HttpOutcome::bad(format!("send only one {name} header"))),
+        Some(_) => Err(HttpOutcome::bad_request(format!("send only one {name} header"))),
     }
 }
 
 pub(super) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&[u8]>, HttpOutcome> {
-    match single(headers, "idempotency-key")? {
-        Some(key) if !(1..=KEY_BYTES_MAX).contains(&key.len()) => Err(HttpOutcome::bad(format!(
-            "an Idempotency-Key must be 1 to {KEY_BYTES_MAX} bytes: use a UUID"
-        ))),
+    match single_header(headers, "idempotency-key")? {
+        Some(key) if !(1..=KEY_BYTES_MAX).contains(&key.len()) => Err(HttpOutcome::bad_request(
+            format!("an Idempotency-Key must be 1 to {KEY_BYTES_MAX} bytes: use a UUID"),
+        )),
         key => Ok(key.map(HeaderValue::as_bytes)),
     }
 }
 
 /// The User Name and Password of CONNECT. A token is a password without a name.
 pub(super) fn credentials(headers: &HeaderMap) -> Result<Option<Credentials>, HttpOutcome> {
-    let token = proof(headers, "bearer")
+    let token = authorization_value(headers, "bearer")
         .map(|token| Credentials { username: "".into(), password: Zeroizing::new(token.into()) });
     match token.or_else(|| basic_credentials(headers)) {
         None if headers.contains_key(AUTHORIZATION) => Err(HttpOutcome::new(
@@ -177,7 +182,7 @@ pub(super) fn credentials(headers: &HeaderMap) -> Result<Option<Credentials>, Ht
 
 /// Source: RFC 7617.
 pub(crate) fn basic_credentials(headers: &HeaderMap) -> Option<Credentials> {
-    let decoded = Zeroizing::new(STANDARD.decode(proof(headers, "basic")?).ok()?);
+    let decoded = Zeroizing::new(STANDARD.decode(authorization_value(headers, "basic")?).ok()?);
     let (username, password) = std::str::from_utf8(&decoded).ok()?.split_once(':')?;
     // NUL is reserved for realm and provider names; MQTT usernames cannot contain it.
     (!username.contains('\0')).then(|| Credentials {
@@ -186,7 +191,7 @@ pub(crate) fn basic_credentials(headers: &HeaderMap) -> Option<Credentials> {
     })
 }
 
-fn proof<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
+fn authorization_value<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
     let (named, proof) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     named.eq_ignore_ascii_case(scheme).then_some(proof.trim())
 }

@@ -35,7 +35,7 @@ pub(super) struct HttpOutcome {
     pub(super) status: StatusCode,
     pub(super) message: Cow<'static, str>,
     /// An earlier request with the same key has published the message.
-    pub(super) is_repeated: bool,
+    pub(super) is_duplicate: bool,
     /// The suggested retry delay, in seconds.
     pub(super) retry_after: Option<u64>,
 }
@@ -44,10 +44,10 @@ impl HttpOutcome {
     pub(super) fn new(status: StatusCode, message: impl Into<Cow<'static, str>>) -> Self {
         let passes = [StatusCode::TOO_MANY_REQUESTS, StatusCode::SERVICE_UNAVAILABLE];
         let retry_after = passes.contains(&status).then_some(1);
-        Self { status, message: message.into(), is_repeated: false, retry_after }
+        Self { status, message: message.into(), is_duplicate: false, retry_after }
     }
 
-    pub(super) fn bad(message: impl Into<Cow<'static, str>>) -> Self {
+    pub(super) fn bad_request(message: impl Into<Cow<'static, str>>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, message)
     }
 
@@ -61,7 +61,7 @@ impl HttpOutcome {
     }
 
     /// Maps a Reason Code and Reason String to an HTTP response.
-    pub(super) fn of(code: ReasonCode, text: Option<&str>) -> Self {
+    pub(super) fn from_reason_code(code: ReasonCode, text: Option<&str>) -> Self {
         use ReasonCode as Code;
         let (status, words) = match code {
             Code::NoMatchingSubscribers => (StatusCode::ACCEPTED, "OK, no matching subscribers"),
@@ -89,13 +89,13 @@ impl HttpOutcome {
         };
         match text {
             Some(text) if code.is_error() => Self::new(status, text.to_owned()),
-            _ => Self { is_repeated: text == Some(REPEATED), ..Self::new(status, words) },
+            _ => Self { is_duplicate: text == Some(REPEATED), ..Self::new(status, words) },
         }
     }
 
     fn json(&self) -> Value {
         let mut body = json!({"message": self.message});
-        if self.is_repeated {
+        if self.is_duplicate {
             body["repeated"] = true.into();
         }
         body
@@ -113,7 +113,7 @@ impl IntoResponse for HttpOutcome {
 }
 
 /// One line for each message of a batch, with the number of its line in the request.
-pub(super) fn of_batch(lines: &[usize], answers: &[HttpOutcome]) -> Response {
+pub(super) fn batch_response(lines: &[usize], answers: &[HttpOutcome]) -> Response {
     let failures = answers.iter().filter(|answer| !answer.status.is_success());
     // If nothing is published, prefer a status that makes the client retry.
     let status = match failures.clone().min_by_key(|answer| answer.retry_after.is_none()) {
@@ -134,7 +134,7 @@ pub(super) fn of_batch(lines: &[usize], answers: &[HttpOutcome]) -> Response {
 }
 
 /// A message's payload, with its properties as headers.
-pub(super) fn of_message(publish: &Publish<'_>) -> Response {
+pub(super) fn message_response(publish: &Publish<'_>) -> Response {
     let properties = &publish.properties;
     // A device chooses the Content Type, so only types that no browser runs are passed on.
     let kind = match properties.content_type.and_then(|kind| kind.split(';').next()) {

@@ -10,7 +10,7 @@ use broker_core::codec::DecodeLimits;
 use broker_core::engine::{HttpCaller, Profile, PublishOptions, RateLimit};
 use broker_core::state::IdempotencyKey;
 use broker_core::types::{Millis, PacketId};
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 use bytes::{Buf as _, Bytes};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
@@ -53,7 +53,7 @@ struct Call<'a> {
     now: Millis,
 }
 
-pub(super) async fn carry_out(
+pub(super) async fn execute_request(
     from: &Connection,
     link: &mut MemoryClient,
     head: &Parts,
@@ -61,7 +61,7 @@ pub(super) async fn carry_out(
 ) -> Result<Response, HttpOutcome> {
     let (shared, listener) = (&from.worker.shared, from.peer.listener.0);
     let (mqtt, HttpCaller { user, limit: quotas }) = (&shared.engine.mqtt, link.caller()?);
-    let address = from.client.get().filter(|_| name_of(user.as_deref()).is_none());
+    let address = from.client.get().filter(|_| login_name(user.as_deref()).is_none());
     let account = Account { listener, user, address: address.map(|it| it.ip()) };
     let by_quota = quotas.as_ref().map_or(u32::MAX, |quotas| quotas.packet_bytes_max());
     let limits = DecodeLimits {
@@ -70,7 +70,7 @@ pub(super) async fn carry_out(
         as_mosquitto: mqtt.profile == Profile::Mosquitto,
         ..DecodeLimits::default()
     };
-    let asked = request::read(head);
+    let asked = request::parse_operation(head);
     let bytes_max = match asked {
         Ok(Operation::Batch(_) | Operation::Emqx { .. }) => BATCH_BYTES_MAX,
         _ => limits.packet_bytes_max,
@@ -98,7 +98,7 @@ pub(super) async fn carry_out(
                     }
                     Ok(outcome.into_response())
                 }
-                Some(within) => call.ask_device(link, message, within).await,
+                Some(within) => call.publish_and_await_reply(link, message, within).await,
             }
         }
         Operation::Batch(defaults) => call.publish_batch(link, &defaults, body).await,
@@ -106,7 +106,9 @@ pub(super) async fn carry_out(
         Operation::Retained(topic) => {
             call.subscribe(link, &topic, Wanted::Retained).await?;
             let text = "this topic has no retained message that the user may receive";
-            link.retained().await?.ok_or_else(|| HttpOutcome::new(StatusCode::NOT_FOUND, text))
+            link.retained_message()
+                .await?
+                .ok_or_else(|| HttpOutcome::new(StatusCode::NOT_FOUND, text))
         }
     }
 }
@@ -117,7 +119,8 @@ async fn read_body<'a>(
     mut body: Incoming,
     bytes_max: usize,
 ) -> Result<(Bytes, Vec<BodyReservation<'a>>), HttpOutcome> {
-    let (mut bytes, mut room, due) = (Vec::new(), Vec::new(), Instant::now() + from.patience());
+    let (mut bytes, mut room, due) =
+        (Vec::new(), Vec::new(), Instant::now() + from.request_timeout());
     let declared = body.size_hint().exact().map(|it| usize::try_from(it).unwrap_or(usize::MAX));
     let mut reserved = 0;
     from.has_unread_body.set(true);
@@ -128,14 +131,16 @@ async fn read_body<'a>(
         }
         if length > SMALL_BODY_BYTES.max(reserved) {
             let needed = declared.unwrap_or(bytes_max.min(2 * length));
-            room.push(from.worker.shared.http.room(account, needed - reserved)?);
+            room.push(from.worker.shared.http.reserve_body(account, needed - reserved)?);
             reserved = needed;
         }
         let earned = Duration::from_millis((bytes.len() / BODY_BYTES_PER_MILLI) as u64);
-        match timeout_at((due + earned).min(Instant::now() + from.patience()), body.frame()).await {
+        match timeout_at((due + earned).min(Instant::now() + from.request_timeout()), body.frame())
+            .await
+        {
             Ok(Some(Ok(frame))) => bytes.extend_from_slice(&frame.into_data().unwrap_or_default()),
             Ok(Some(Err(_))) => {
-                return Err(HttpOutcome::bad("the body is truncated or badly chunked"));
+                return Err(HttpOutcome::bad_request("the body is truncated or badly chunked"));
             }
             Ok(None) => break,
             Err(_) => {
@@ -150,7 +155,7 @@ async fn read_body<'a>(
 
 impl Call<'_> {
     async fn publish(&self, link: &MemoryClient, message: Message) -> HttpOutcome {
-        let prepared = self.prepare(message, 1, PacketId::MIN);
+        let prepared = self.prepare_publish(message, 1, PacketId::MIN);
         let mut answers = match prepared {
             Ok(packet) => link.publish(vec![packet]).await,
             Err(refusal) => vec![refusal],
@@ -170,7 +175,7 @@ impl Call<'_> {
         if text.is_empty() {
             let text =
                 r#"send lines such as {"topic": "a/b", "payload": "on"}, or use /topics/TOPIC"#;
-            return Err(HttpOutcome::bad(text));
+            return Err(HttpOutcome::bad_request(text));
         }
         if lines().nth(BATCH_LINES_MAX).is_some() {
             let text = format!("a batch may have at most {BATCH_LINES_MAX} lines: split it");
@@ -180,7 +185,10 @@ impl Call<'_> {
         let (mut id, mut parsed) = (PacketId::MIN, 0);
         for (number, line) in lines().filter(|(_, line)| !line.trim_ascii().is_empty()) {
             numbers.push(number);
-            match defaults.of_line(line).and_then(|message| self.prepare(message, number, id)) {
+            match defaults
+                .parse_line(line)
+                .and_then(|message| self.prepare_publish(message, number, id))
+            {
                 Ok(packet) => {
                     packets.push(packet);
                     refusals.push(None);
@@ -199,7 +207,7 @@ impl Call<'_> {
         let answers: Vec<_> =
             refusals.into_iter().filter_map(|it| it.or_else(|| sent.next())).collect();
         self.shared.count_messages(&answers);
-        Ok(response::of_batch(&numbers, &answers))
+        Ok(response::batch_response(&numbers, &answers))
     }
 
     /// As in EMQX, one invalid message rejects the whole request.
@@ -209,14 +217,14 @@ impl Call<'_> {
         body: &[u8],
         is_bulk: bool,
     ) -> Result<Response, HttpOutcome> {
-        let entries = emqx_api::entries(body, is_bulk)?;
+        let entries = emqx_api::split_body(body, is_bulk)?;
         if entries.len() > BATCH_LINES_MAX {
             let text = format!("a request may have at most {BATCH_LINES_MAX} messages: split it");
             return Err(HttpOutcome::new(StatusCode::PAYLOAD_TOO_LARGE, text));
         }
         let (mut packets, mut id, mut parsed) = (Vec::new(), PacketId::MIN, 0);
         for (number, entry) in (1..).zip(entries) {
-            packets.push(self.prepare(emqx_api::message(entry)?, number, id)?);
+            packets.push(self.prepare_publish(emqx_api::parse_message(entry)?, number, id)?);
             (id, parsed) = (id.next(), parsed + entry.get().len());
             if parsed > STEP_BYTES {
                 parsed = 0;
@@ -230,7 +238,7 @@ impl Call<'_> {
     }
 
     /// Publishes a message with a Response Topic, and waits for the reply there.
-    async fn ask_device(
+    async fn publish_and_await_reply(
         &self,
         link: &mut MemoryClient,
         mut message: Message,
@@ -238,12 +246,12 @@ impl Call<'_> {
     ) -> Result<Response, HttpOutcome> {
         check_topic(&message.topic, self.limits.topic_levels_max)?;
         // A retry waits on the same topic as the first request.
-        let [high, low] = self.key_id(1).map_or_else(random, Ok)?;
+        let [high, low] = self.idempotency_id(1).map_or_else(random, Ok)?;
         let id = format!("{high:016x}{low:016x}");
         let own_topic = || format!("replies/{}/{id}", message.topic);
         let topic = message.response_topic.get_or_insert_with(own_topic).clone();
         if topic == message.topic {
-            return Err(HttpOutcome::bad(
+            return Err(HttpOutcome::bad_request(
                 "the message would be its own reply: use another responseTopic",
             ));
         }
@@ -253,7 +261,7 @@ impl Call<'_> {
         if published.status != StatusCode::OK {
             return Ok(published.into_response());
         }
-        let why = match link.message(within).await {
+        let why = match link.wait_for_message(within).await {
             Ok(Some(reply)) => return Ok(reply),
             Ok(None) => format!(
                 "no reply arrived within {within:?}: the device must publish to {topic}, and this \
@@ -273,13 +281,15 @@ impl Call<'_> {
     ) -> Result<(), HttpOutcome> {
         check_topic(topic, self.limits.topic_levels_max)?;
         if ["$share/", "$queue/", "$stream/"].iter().any(|prefix| topic.starts_with(prefix)) {
-            return Err(HttpOutcome::bad("groups and streams require MQTT: specify a plain topic"));
+            return Err(HttpOutcome::bad_request(
+                "groups and streams require MQTT: specify a plain topic",
+            ));
         }
         link.subscribe(topic, wanted).await
     }
 
     /// The packet of the message on a line, if the limits and the quotas allow it.
-    fn prepare(
+    fn prepare_publish(
         &self,
         message: Message,
         line: usize,
@@ -289,19 +299,19 @@ impl Call<'_> {
         if payload_max != 0 && message.payload.len() > payload_max {
             return Err(HttpOutcome::too_large("the payload", payload_max));
         }
-        let packet = message.packet(id, &self.limits)?;
+        let packet = message.encode_publish(id, &self.limits)?;
         if let Some(quotas) = &self.quotas {
-            self.shared.charge(self.now, self.account, quotas, packet.len()).map_err(|answer| {
-                match self.key {
+            self.shared.charge_quotas(self.now, self.account, quotas, packet.len()).map_err(
+                |answer| match self.key {
                     Some(_) if line > 1 => HttpOutcome { message: QUOTA_IN_BATCH.into(), ..answer },
                     _ => answer,
-                }
-            })?;
+                },
+            )?;
         }
         let mut terms = PublishOptions { qos: message.qos, key: None };
-        if let Some(id) = self.key_id(line) {
+        if let Some(id) = self.idempotency_id(line) {
             // The Packet Identifier depends on the other lines, so it must not count.
-            let plain = message.packet(PacketId::MIN, &self.limits)?;
+            let plain = message.encode_publish(PacketId::MIN, &self.limits)?;
             let mount_point = self.listener.mount_point.as_deref().unwrap_or_default();
             let [message, _] = hash(&[mount_point.as_bytes(), &[message.qos.as_u8()], &plain]);
             terms.key = Some(IdempotencyKey { user: hash(&[self.user()])[0], id, message });
@@ -310,7 +320,7 @@ impl Call<'_> {
     }
 
     /// Each line has its own key, so a retried batch publishes only the missing messages.
-    fn key_id(&self, line: usize) -> Option<[u64; 2]> {
+    fn idempotency_id(&self, line: usize) -> Option<[u64; 2]> {
         Some(hash(&[self.user(), self.key?, &(line as u64).to_be_bytes()]))
     }
 

@@ -46,7 +46,7 @@ pub(in crate::worker) struct Peer {
     pub(in crate::worker) address: Option<SocketAddr>,
     pub(in crate::worker) origin: ConnectionOrigin,
     pub(in crate::worker) certificate: Option<Box<ExternalCertificate>>,
-    pub(in crate::worker) place: ConnectionPermit,
+    pub(in crate::worker) permit: ConnectionPermit,
 }
 
 /// State kept between requests.
@@ -62,7 +62,7 @@ pub(super) struct Connection {
     /// The last request's login, with the hash of its `Authorization`.
     login: Cell<Option<(Option<[u64; 2]>, MemoryClient)>>,
     /// The client's deadline. `None` during a request, whose steps have their own timeouts.
-    due: Cell<Option<Instant>>,
+    deadline: Cell<Option<Instant>>,
 }
 
 /// Serves a connection in a task of its own.
@@ -80,7 +80,7 @@ pub(in crate::worker) fn start(
         closing: Arc::default(),
         has_unread_body: Cell::new(false),
         login: Cell::new(None),
-        due: Cell::new(None),
+        deadline: Cell::new(None),
     };
     worker.spawn("http", async move {
         match transport.into_stream() {
@@ -94,7 +94,7 @@ pub(in crate::worker) fn start(
 
 impl Connection {
     /// Timeout for the first head and for a body; equals the MQTT connect timeout.
-    pub(super) fn patience(&self) -> Duration {
+    pub(super) fn request_timeout(&self) -> Duration {
         Duration::from_millis(self.worker.shared.engine.connect_timeout_millis())
     }
 
@@ -108,15 +108,15 @@ impl Connection {
     }
 
     async fn run(&self, mut stream: impl AsyncRead + AsyncWrite + Unpin) {
-        let first_due = Instant::now() + self.patience();
-        self.due.set(Some(first_due));
+        let first_due = Instant::now() + self.request_timeout();
+        self.deadline.set(Some(first_due));
         let is_first_head_late = tokio::select! {
             () = self.serve(&mut stream) => false,
-            due = self.overdue() => due == first_due,
+            due = self.wait_for_deadline() => due == first_due,
         };
         self.login.set(None);
         // Closing with unread bytes would reset the connection, and the client would miss its refusal.
-        let farewell = async {
+        let disconnect = async {
             if is_first_head_late {
                 self.worker.shared.http.count_request(StatusCode::REQUEST_TIMEOUT);
                 stream.write_all(HEAD_TOO_SLOW).await?;
@@ -124,12 +124,12 @@ impl Connection {
             }
             tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
         };
-        let _ = timeout(LINGER, farewell).await;
+        let _ = timeout(LINGER, disconnect).await;
     }
 
     async fn serve(&self, stream: impl AsyncRead + AsyncWrite + Unpin) {
         // Boxed, so that an idle connection holds no request's state.
-        let service = service_fn(|request| Box::pin(self.answer(request)));
+        let service = service_fn(|request| Box::pin(self.handle_request(request)));
         let mut builder = http1::Builder::new();
         // A small device may send its request and close at once. Its message still counts.
         builder.half_close(true).max_buf_size(HEAD_BYTES_MAX).header_read_timeout(None);
@@ -147,9 +147,9 @@ impl Connection {
     }
 
     /// Waits until the client misses a deadline, and returns that deadline.
-    async fn overdue(&self) -> Instant {
+    async fn wait_for_deadline(&self) -> Instant {
         loop {
-            match self.due.get() {
+            match self.deadline.get() {
                 Some(due) if due <= Instant::now() => return due,
                 due => {
                     sleep_until(due.unwrap_or_else(|| Instant::now() + self.idle_timeout())).await
@@ -158,17 +158,17 @@ impl Connection {
         }
     }
 
-    async fn answer(&self, request: Request<Incoming>) -> Result<Response, Infallible> {
-        self.due.set(None);
+    async fn handle_request(&self, request: Request<Incoming>) -> Result<Response, Infallible> {
+        self.deadline.set(None);
         let (head, body) = request.into_parts();
-        let permit = self.note_client(&head);
+        let permit = self.track_forwarded_client(&head);
         let logged_in = match permit.as_ref().and_then(ConnectionPermit::refusal) {
             Some(_) => Err(HttpOutcome::new(StatusCode::TOO_MANY_REQUESTS, TOO_MANY_OF_ADDRESS)),
             None => self.log_in(&head).await,
         };
         let (response, login) = match logged_in {
             Ok((proof, mut link)) => {
-                let response = routes::carry_out(self, &mut link, &head, body).await;
+                let response = routes::execute_request(self, &mut link, &head, body).await;
                 let link = link.end_request().filter(|_| !self.has_unread_body.get());
                 (response.into_response(), link.map(|link| (proof, link)))
             }
@@ -176,26 +176,26 @@ impl Connection {
         };
         // As in MQTT, only a client that is logged in keeps its connection.
         let close = login.is_none().then_some([(CONNECTION, "close")]);
-        let method = request::method_of(head.uri.path())
+        let method = request::allowed_method(head.uri.path())
             .filter(|_| response.status() == StatusCode::METHOD_NOT_ALLOWED);
         self.login.set(login);
-        self.due.set(Some(Instant::now() + self.idle_timeout()));
+        self.deadline.set(Some(Instant::now() + self.idle_timeout()));
         self.worker.shared.http.count_request(response.status());
         Ok((INERT, close, method.map(|method| [(ALLOW, method)]), response).into_response())
     }
 
     /// Reads the forwarded header of a trusted proxy. Each of its requests counts as a connection
     /// of the client.
-    fn note_client(&self, head: &Parts) -> Option<ConnectionPermit> {
+    fn track_forwarded_client(&self, head: &Parts) -> Option<ConnectionPermit> {
         let proxy = self.worker.shared.listeners[usize::from(self.peer.listener.0)].proxy();
-        let peer = self.peer.address.filter(|peer| proxy.header_of(peer.ip()).is_some())?;
+        let peer = self.peer.address.filter(|peer| proxy.trusted_header(peer.ip()).is_some())?;
         let client = forwarded_client(proxy, peer, &head.headers);
         if self.client.replace(Some(client)).map(|last| last.ip()) != Some(client.ip()) {
             // Bans are checked at login.
             self.login.set(None);
         }
-        let mut permit = self.peer.place.for_login(None);
-        permit.came_from(client.ip());
+        let mut permit = self.peer.permit.for_login(None);
+        permit.count_address(client.ip());
         Some(permit)
     }
 
@@ -209,8 +209,8 @@ impl Connection {
                 false => HttpOutcome::new(StatusCode::OK, "OK"),
             });
         }
-        request::screen(head, self.worker.shared.engine.mqtt.emqx_compatibility)?;
-        let proof = request::single(&head.headers, "authorization")?;
+        request::validate_before_auth(head, self.worker.shared.engine.mqtt.emqx_compatibility)?;
+        let proof = request::single_header(&head.headers, "authorization")?;
         let proof = proof.map(|proof| routes::hash(&[proof.as_bytes()]));
         match self.login.take().filter(|(last, link)| *last == proof && link.caller().is_ok()) {
             Some(login) => Ok(login),

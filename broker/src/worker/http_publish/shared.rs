@@ -56,7 +56,7 @@ pub(super) struct BodyReservation<'a> {
 
 impl HttpShared {
     /// Counts a message of this size against the account's quotas, unless they are used up.
-    pub(super) fn charge(
+    pub(super) fn charge_quotas(
         &self,
         now: Millis,
         account: &Account,
@@ -65,7 +65,7 @@ impl HttpShared {
     ) -> Result<(), HttpOutcome> {
         let mut meters = lock(&self.meters);
         if meters.by_account.len() >= METERS_MIN.max(2 * meters.left_by_sweep) {
-            meters.by_account.retain(|_, meter| !meter.is_at_rest(now));
+            meters.by_account.retain(|_, meter| !meter.is_refilled(now));
             meters.left_by_sweep = meters.by_account.len();
         }
         let meter = meters.by_account.entry(account.clone()).or_insert_with(|| quotas.clone());
@@ -77,7 +77,7 @@ impl HttpShared {
     }
 
     /// Reserves memory for a body of up to this size.
-    pub(super) fn room<'a>(
+    pub(super) fn reserve_body<'a>(
         &'a self,
         account: &'a Account,
         bytes: usize,
@@ -101,7 +101,7 @@ impl HttpShared {
         let mut counts = lock(&self.counters.messages);
         for answer in answers {
             let result = match answer.status.is_success() {
-                true if answer.is_repeated => "repeated",
+                true if answer.is_duplicate => "repeated",
                 true => "published",
                 false => "refused",
             };
@@ -131,9 +131,10 @@ mod tests {
         let shared = HttpShared::default();
         let [greedy, other] =
             ["a", "b"].map(|user| Account { listener: 0, user: Some(user.into()), address: None });
-        let held: Vec<_> = (0..100).filter_map(|_| shared.room(&greedy, 1 << 20).ok()).collect();
+        let held: Vec<_> =
+            (0..100).filter_map(|_| shared.reserve_body(&greedy, 1 << 20).ok()).collect();
         assert_eq!(held.len(), 32);
-        assert!(shared.room(&other, 1 << 20).is_ok());
+        assert!(shared.reserve_body(&other, 1 << 20).is_ok());
         drop(held);
         let bodies = lock(&shared.bodies);
         assert_eq!((bodies.bytes, bodies.by_account.len()), (0, 0));

@@ -22,7 +22,7 @@ thread_local! {
 
 /// Lets socket events accumulate before the worker's runtime waits for them.
 pub(super) fn before_park() {
-    if let Some(pause) = SCHEDULE.with_borrow(|it| it.pause(Instant::now())) {
+    if let Some(pause) = SCHEDULE.with_borrow(|it| it.pause_duration(Instant::now())) {
         thread::park_timeout(pause);
     }
 }
@@ -32,20 +32,20 @@ pub(super) fn after_park() {
     // lets it be cleared without a system call.
     thread::current().unpark();
     thread::park_timeout(Duration::ZERO);
-    SCHEDULE.with_borrow_mut(|it| it.woke(Instant::now()));
+    SCHEDULE.with_borrow_mut(|it| it.on_wake(Instant::now()));
 }
 
-pub(super) fn note_input(events: &Events) {
-    SCHEDULE.with_borrow_mut(|it| events.iter().for_each(|event| it.note_input(event.token().0)));
+pub(super) fn record_input(events: &Events) {
+    SCHEDULE.with_borrow_mut(|it| events.iter().for_each(|event| it.record_input(event.token().0)));
 }
 
-pub(super) fn note_proposal(connection: Token) {
-    SCHEDULE.with_borrow_mut(|it| it.note_proposal(connection.0));
+pub(super) fn record_proposal(connection: Token) {
+    SCHEDULE.with_borrow_mut(|it| it.record_proposal(connection.0));
 }
 
 /// Whether many connections each propose a little.
-pub(super) fn is_fleet() -> bool {
-    SCHEDULE.with_borrow(|it| it.is_fleet)
+pub(super) fn is_fan_in() -> bool {
+    SCHEDULE.with_borrow(|it| it.is_fan_in)
 }
 
 struct Interrupter(Waker, Thread);
@@ -58,7 +58,7 @@ impl Wake for Interrupter {
 }
 
 /// Awaits a future whose wake-up also ends this thread's pause.
-pub(super) async fn urgent<F: Future>(future: F) -> F::Output {
+pub(super) async fn await_ending_pause<F: Future>(future: F) -> F::Output {
     let mut future = pin!(future);
     poll_fn(|context| {
         let interrupter = Interrupter(context.waker().clone(), thread::current());

@@ -23,12 +23,12 @@ struct Activity {
 }
 
 impl Activity {
-    const fn note(&mut self, slot: usize) {
+    const fn record(&mut self, slot: usize) {
         self.current[slot / 64 % WORDS] |= 1 << (slot % 64);
     }
 
     /// Ends the window. Returns its active connections, and how many of them were silent before.
-    fn count(&mut self) -> (u32, u32) {
+    fn end_window(&mut self) -> (u32, u32) {
         let current = std::mem::take(&mut self.current);
         let previous = std::mem::replace(&mut self.previous, current);
         let new = current.iter().zip(previous).map(|(now, before)| (now & !before).count_ones());
@@ -42,41 +42,41 @@ pub(super) struct Schedule {
     proposals: Activity,
     window_began: Instant,
     is_paced: bool,
-    pub(super) is_fleet: bool,
+    pub(super) is_fan_in: bool,
     woke_at: Instant,
 }
 
 impl Schedule {
     pub(super) fn new(now: Instant) -> Self {
-        let (input, proposals, is_paced, is_fleet) = Default::default();
-        Self { input, proposals, window_began: now, is_paced, is_fleet, woke_at: now }
+        let (input, proposals, is_paced, is_fan_in) = Default::default();
+        Self { input, proposals, window_began: now, is_paced, is_fan_in, woke_at: now }
     }
 
     /// Notes input from the connection in this slot.
-    pub(super) const fn note_input(&mut self, slot: usize) {
-        self.input.note(slot);
+    pub(super) const fn record_input(&mut self, slot: usize) {
+        self.input.record(slot);
     }
 
     /// Notes that its input has caused a proposal.
-    pub(super) const fn note_proposal(&mut self, slot: usize) {
-        self.proposals.note(slot);
+    pub(super) const fn record_proposal(&mut self, slot: usize) {
+        self.proposals.record(slot);
     }
 
-    pub(super) fn woke(&mut self, now: Instant) {
+    pub(super) fn on_wake(&mut self, now: Instant) {
         self.woke_at = now;
         let length = now.duration_since(self.window_began);
         if length >= WINDOW {
             let is_current = length < 2 * WINDOW;
-            let (all, new) = self.input.count();
+            let (all, new) = self.input.end_window();
             self.is_paced = is_current && all.max(2 * new) >= CONNECTIONS_MIN;
-            let (all, new) = self.proposals.count();
-            self.is_fleet = is_current && (new >= FLEET_MIN || all >= CONNECTIONS_MIN);
+            let (all, new) = self.proposals.end_window();
+            self.is_fan_in = is_current && (new >= FLEET_MIN || all >= CONNECTIONS_MIN);
             self.window_began = now;
         }
     }
 
     /// How long a worker that has run out of work ignores its sockets.
-    pub(super) fn pause(&self, now: Instant) -> Option<Duration> {
+    pub(super) fn pause_duration(&self, now: Instant) -> Option<Duration> {
         (self.woke_at + PERIOD).checked_duration_since(now).filter(|_| self.is_paced)
     }
 }
@@ -89,8 +89,8 @@ mod tests {
     fn after(connections: usize, length: Duration) -> (Schedule, Instant) {
         let began = Instant::now();
         let mut schedule = Schedule::new(began);
-        (0..1_000).for_each(|number| schedule.note_input(number % connections));
-        schedule.woke(began + length);
+        (0..1_000).for_each(|number| schedule.record_input(number % connections));
+        schedule.on_wake(began + length);
         (schedule, began + length)
     }
 
@@ -100,30 +100,30 @@ mod tests {
             [(500, WINDOW, Some(PERIOD)), (50, WINDOW, None), (500, 10 * WINDOW, None)]
         {
             let (schedule, now) = after(connections, length);
-            assert_eq!(schedule.pause(now), pause, "{connections} in {length:?}");
+            assert_eq!(schedule.pause_duration(now), pause, "{connections} in {length:?}");
         }
     }
 
     #[test]
     fn only_previously_idle_connections_with_proposals_are_detected_as_a_fleet() {
         let (mut schedule, now) = after(500, WINDOW);
-        assert!(schedule.is_paced && !schedule.is_fleet);
+        assert!(schedule.is_paced && !schedule.is_fan_in);
         for (windows, first, is_fleet) in [(1, 0, true), (2, 0, false), (3, 100, true)] {
             for slot in first..first + 80 {
-                schedule.note_input(slot);
-                schedule.note_proposal(slot);
+                schedule.record_input(slot);
+                schedule.record_proposal(slot);
             }
-            schedule.woke(now + windows * WINDOW);
-            assert_eq!((schedule.is_fleet, schedule.is_paced), (is_fleet, first > 0));
+            schedule.on_wake(now + windows * WINDOW);
+            assert_eq!((schedule.is_fan_in, schedule.is_paced), (is_fleet, first > 0));
         }
     }
 
     #[test]
     fn work_shortens_the_pause_and_a_quiet_window_ends_it() {
         let (mut schedule, now) = after(500, WINDOW);
-        assert_eq!(schedule.pause(now + PERIOD / 3), Some(PERIOD * 2 / 3));
-        assert_eq!(schedule.pause(now + 2 * PERIOD), None);
-        schedule.woke(now + WINDOW);
-        assert_eq!(schedule.pause(now + WINDOW), None);
+        assert_eq!(schedule.pause_duration(now + PERIOD / 3), Some(PERIOD * 2 / 3));
+        assert_eq!(schedule.pause_duration(now + 2 * PERIOD), None);
+        schedule.on_wake(now + WINDOW);
+        assert_eq!(schedule.pause_duration(now + WINDOW), None);
     }
 }

@@ -24,27 +24,27 @@ impl ConnectTimer {
     }
 
     /// Total time spent queued.
-    pub(in crate::worker) fn waited(&self) -> Duration {
+    pub(in crate::worker) fn time_queued(&self) -> Duration {
         self.waited.get()
     }
 
-    pub(super) fn stop(&self) {
+    pub(super) fn pause(&self) {
         self.waits_since.set(Some(Instant::now()));
     }
 
-    pub(super) fn go_on(&self) {
+    pub(super) fn resume(&self) {
         if let Some(since) = self.waits_since.take() {
             self.waited.set(self.waited.get() + since.elapsed());
         }
     }
 
-    fn used(&self) -> Duration {
+    fn time_used(&self) -> Duration {
         let until = self.waits_since.get().unwrap_or_else(Instant::now);
         until.saturating_duration_since(self.accepted).saturating_sub(self.waited.get())
     }
 
     /// Runs `work`; `None` if the client exceeds `limit` first.
-    pub(in crate::worker) async fn within<T>(
+    pub(in crate::worker) async fn with_timeout<T>(
         &self,
         limit: Duration,
         work: impl Future<Output = T>,
@@ -52,10 +52,10 @@ impl ConnectTimer {
         let mut work = pin!(work);
         loop {
             let least = self.waits_since.get().map_or(Duration::ZERO, |_| LOOK_PAUSE);
-            let left = limit.saturating_sub(self.used()).max(least);
+            let left = limit.saturating_sub(self.time_used()).max(least);
             match tokio::time::timeout(left, work.as_mut()).await {
                 Ok(done) => return Some(done),
-                Err(_) if self.used() >= limit => return None,
+                Err(_) if self.time_used() >= limit => return None,
                 Err(_) => {}
             }
         }

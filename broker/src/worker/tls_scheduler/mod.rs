@@ -56,7 +56,7 @@ pub(super) fn is_abandoned(error: &io::Error, time: &ConnectTimer) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
     let has_left = matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof);
     error.get_ref().is_some_and(|inner| inner.is::<Abandoned>())
-        || (has_left && time.waited() >= LONG_WAIT)
+        || (has_left && time.time_queued() >= LONG_WAIT)
 }
 
 /// The client of a pending handshake.
@@ -71,7 +71,7 @@ pub(super) struct Handshakes {
     steps_left: Cell<u32>,
     queue: RefCell<Queue<Waker>>,
     /// Set when a handshake is queued.
-    is_waited_for: Signal,
+    has_queued: Signal,
     /// The process-wide admission control, set by the first client.
     admission: OnceCell<Arc<Admission>>,
 }
@@ -81,7 +81,7 @@ impl Default for Handshakes {
         Self {
             steps_left: Cell::new(STEPS_PER_TURN),
             queue: RefCell::default(),
-            is_waited_for: Signal::default(),
+            has_queued: Signal::default(),
             admission: OnceCell::new(),
         }
     }
@@ -90,14 +90,14 @@ impl Default for Handshakes {
 /// A queue entry, removed on drop.
 struct Held<'a> {
     handshakes: &'a Handshakes,
-    place: Place,
+    position: Place,
     time: &'a ConnectTimer,
 }
 
 impl Drop for Held<'_> {
     fn drop(&mut self) {
-        self.handshakes.queue.borrow_mut().remove(self.place);
-        self.time.go_on();
+        self.handshakes.queue.borrow_mut().remove(self.position);
+        self.time.resume();
     }
 }
 
@@ -106,7 +106,7 @@ impl Handshakes {
     ///
     /// # Errors
     /// [`Abandoned`].
-    pub(super) async fn begin(
+    pub(super) async fn wait_to_begin(
         &self,
         who: &PendingClient<'_>,
         admission: &Arc<Admission>,
@@ -116,7 +116,7 @@ impl Handshakes {
         tokio::select! {
             biased;
             () = left => Err(io::Error::other(Abandoned::Left)),
-            turn = self.turn(Some(SourcePrefix::of(who.address)), who.time) => turn,
+            turn = self.wait_for_step(Some(SourcePrefix::of(who.address)), who.time) => turn,
         }
     }
 
@@ -147,26 +147,30 @@ impl Handshakes {
             .await;
             steps = steps.saturating_add(1);
             let site = (steps > STEPS_PREFERRED).then(|| SourcePrefix::of(who.address));
-            self.turn(site, who.time).await?;
+            self.wait_for_step(site, who.time).await?;
         }
     }
 
     /// Waits for one step: as a new handshake from `site`, or with priority if `None`.
-    async fn turn(&self, site: Option<SourcePrefix>, time: &ConnectTimer) -> io::Result<()> {
+    async fn wait_for_step(
+        &self,
+        site: Option<SourcePrefix>,
+        time: &ConnectTimer,
+    ) -> io::Result<()> {
         let is_next = match site {
             Some(_) => self.queue.borrow().is_empty() && self.may_begin(),
-            None => !self.queue.borrow().has_begun(),
+            None => !self.queue.borrow().has_in_progress(),
         };
         if is_next && let Some(left) = self.steps_left.get().checked_sub(1) {
             self.steps_left.set(left);
             return Ok(());
         }
-        let place = self.queue.borrow_mut().push(site, Waker::noop().clone());
-        let place = place.ok_or_else(|| io::Error::other(Abandoned::NoRoom))?;
-        let _held = Held { handshakes: self, place, time };
-        time.stop();
-        self.is_waited_for.set();
-        poll_fn(|context| match self.queue.borrow_mut().get_mut(place) {
+        let position = self.queue.borrow_mut().push(site, Waker::noop().clone());
+        let position = position.ok_or_else(|| io::Error::other(Abandoned::NoRoom))?;
+        let _held = Held { handshakes: self, position, time };
+        time.pause();
+        self.has_queued.set();
+        poll_fn(|context| match self.queue.borrow_mut().get_mut(position) {
             Some(waker) => {
                 waker.clone_from(context.waker());
                 Poll::Pending
@@ -181,7 +185,7 @@ impl Handshakes {
     }
 
     /// Starts a batch and assigns its steps. Returns whether any was assigned.
-    fn begin_turn(&self) -> bool {
+    fn begin_batch(&self) -> bool {
         let (mut left, may_begin) = (STEPS_PER_TURN, self.may_begin());
         while left > 0
             && let Some(next) = self.queue.borrow_mut().pop(may_begin)
@@ -194,14 +198,14 @@ impl Handshakes {
     }
 
     /// Schedules batches until dropped, and reports the queued handshakes that count as load.
-    async fn give_turns(&self, tell_load: impl Fn(usize)) {
+    async fn schedule_batches(&self, tell_load: impl Fn(usize)) {
         loop {
-            self.is_waited_for.wait().await;
+            self.has_queued.wait().await;
             while !self.queue.borrow().is_empty() {
                 tell_load(self.queue.borrow().load());
                 // Resumes after other ready tasks have run and IO has been polled.
                 tokio::task::yield_now().await;
-                if !self.begin_turn() {
+                if !self.begin_batch() {
                     tokio::time::sleep(BUSY_PAUSE).await;
                 }
             }
@@ -212,5 +216,8 @@ impl Handshakes {
 
 /// Runs the handshake scheduler until dropped.
 pub(super) async fn run(worker: Rc<Worker>) {
-    worker.handshakes.give_turns(|load| worker.handle.counters.set_handshakes_waiting(load)).await;
+    worker
+        .handshakes
+        .schedule_batches(|load| worker.handle.counters.set_handshakes_waiting(load))
+        .await;
 }

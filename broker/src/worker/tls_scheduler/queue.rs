@@ -47,8 +47,8 @@ struct Waiting {
 /// Queued handshakes, each with a `T`.
 #[derive(Debug)]
 pub(super) struct Queue<T> {
-    places: BTreeMap<Place, (Option<SourcePrefix>, T)>,
-    sites: HashMap<SourcePrefix, Waiting>,
+    entries: BTreeMap<Place, (Option<SourcePrefix>, T)>,
+    by_prefix: HashMap<SourcePrefix, Waiting>,
     /// The round of the last new handshake dequeued.
     round: u64,
     arrivals: u64,
@@ -57,13 +57,19 @@ pub(super) struct Queue<T> {
 
 impl<T> Default for Queue<T> {
     fn default() -> Self {
-        Self { places: BTreeMap::new(), sites: HashMap::new(), round: BEGUN, arrivals: 0, load: 0 }
+        Self {
+            entries: BTreeMap::new(),
+            by_prefix: HashMap::new(),
+            round: BEGUN,
+            arrivals: 0,
+            load: 0,
+        }
     }
 }
 
 impl<T> Queue<T> {
     pub(super) fn is_empty(&self) -> bool {
-        self.places.is_empty()
+        self.entries.is_empty()
     }
 
     /// The queue length, counting at most [`SHARE`] new handshakes per address.
@@ -72,17 +78,17 @@ impl<T> Queue<T> {
     }
 
     /// Whether a handshake in progress is queued.
-    pub(super) fn has_begun(&self) -> bool {
-        self.places.first_key_value().is_some_and(|(place, _)| place.round == BEGUN)
+    pub(super) fn has_in_progress(&self) -> bool {
+        self.entries.first_key_value().is_some_and(|(place, _)| place.round == BEGUN)
     }
 
     /// Queues a new handshake from `site`, or one in progress without it. `None` if full.
     pub(super) fn push(&mut self, site: Option<SourcePrefix>, value: T) -> Option<Place> {
         let (mut round, mut is_load) = (BEGUN, true);
         if let Some(site) = site {
-            let waiting = self.sites.entry(site).or_default();
+            let waiting = self.by_prefix.entry(site).or_default();
             is_load = waiting.count < SHARE;
-            if !is_load && self.places.len() >= WAITING_MAX {
+            if !is_load && self.entries.len() >= WAITING_MAX {
                 return None;
             }
             round = waiting.last_round.max(self.round) + 1;
@@ -91,13 +97,13 @@ impl<T> Queue<T> {
         self.load += usize::from(is_load);
         self.arrivals += 1;
         let place = Place { round, arrival: self.arrivals };
-        self.places.insert(place, (site, value));
+        self.entries.insert(place, (site, value));
         Some(place)
     }
 
     /// Dequeues the next handshake; a new one only if `may_begin`.
     pub(super) fn pop(&mut self, may_begin: bool) -> Option<T> {
-        let place = *self.places.first_key_value()?.0;
+        let place = *self.entries.first_key_value()?.0;
         if place.round != BEGUN && !may_begin {
             return None;
         }
@@ -107,14 +113,14 @@ impl<T> Queue<T> {
 
     /// `None` if already dequeued.
     pub(super) fn get_mut(&mut self, place: Place) -> Option<&mut T> {
-        self.places.get_mut(&place).map(|(_, value)| value)
+        self.entries.get_mut(&place).map(|(_, value)| value)
     }
 
     pub(super) fn remove(&mut self, place: Place) -> Option<T> {
-        let (site, value) = self.places.remove(&place)?;
+        let (site, value) = self.entries.remove(&place)?;
         let mut was_load = true;
         if let Some(site) = site
-            && let Entry::Occupied(mut waiting) = self.sites.entry(site)
+            && let Entry::Occupied(mut waiting) = self.by_prefix.entry(site)
         {
             waiting.get_mut().count -= 1;
             was_load = waiting.get().count < SHARE;
@@ -123,9 +129,9 @@ impl<T> Queue<T> {
             }
         }
         self.load -= usize::from(was_load);
-        if self.places.is_empty() {
+        if self.entries.is_empty() {
             // Release memory after a connection storm.
-            self.sites.shrink_to(SHARE);
+            self.by_prefix.shrink_to(SHARE);
         }
         Some(value)
     }
@@ -169,7 +175,7 @@ mod tests {
             assert_eq!([queue.pop(true), queue.pop(true)], [Some(number), Some(-number)]);
         }
         assert_eq!(all(&mut queue), (100..1_000).collect::<Vec<_>>());
-        assert!(queue.load() == 0 && queue.sites.is_empty());
+        assert!(queue.load() == 0 && queue.by_prefix.is_empty());
     }
 
     #[test]

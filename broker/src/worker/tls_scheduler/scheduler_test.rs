@@ -36,10 +36,10 @@ async fn client(rig: Rc<Rig>, number: u8, mut steps: u32) -> Option<io::Result<(
         if steps == 0 { Poll::Ready(Ok(())) } else { Poll::Pending }
     });
     let all = async {
-        rig.handshakes.begin(&who, &rig.admission, pending()).await?;
+        rig.handshakes.wait_to_begin(&who, &rig.admission, pending()).await?;
         rig.handshakes.drive(&who, handshake, || {}).await
     };
-    time.within(TIMEOUT, all).await
+    time.with_timeout(TIMEOUT, all).await
 }
 
 /// Runs the clients, and returns their steps.
@@ -57,13 +57,13 @@ fn a_turn_has_few_steps_and_started_handshakes_finish_before_new_ones_begin() {
             spawn_local(client(rig.clone(), number, 2));
         }
         assert_eq!(steps_taken(&rig).await, [0, 1, 2, 3]);
-        rig.handshakes.begin_turn();
+        rig.handshakes.begin_batch();
         assert_eq!(steps_taken(&rig).await, [0, 1, 2, 3]);
         // A new client queues behind the waiting ones.
         spawn_local(client(rig.clone(), 6, 1));
         spawn_local(client(rig.clone(), 7, 1));
         assert!(steps_taken(&rig).await.is_empty());
-        rig.handshakes.begin_turn();
+        rig.handshakes.begin_batch();
         assert_eq!(steps_taken(&rig).await, [4, 5, 6, 7]);
     });
 }
@@ -76,7 +76,7 @@ fn clients_that_send_byte_by_byte_do_not_block_new_ones() {
         }
         let mut steps = steps_taken(&rig).await;
         for _ in 0..=STEPS_PREFERRED {
-            rig.handshakes.begin_turn();
+            rig.handshakes.begin_batch();
             steps.extend(steps_taken(&rig).await);
         }
         assert!(steps.contains(&4), "{steps:?}");
@@ -87,8 +87,8 @@ fn clients_that_send_byte_by_byte_do_not_block_new_ones() {
 fn the_handshake_timeout_counts_client_delay_but_not_time_queued_at_the_broker() {
     with_rig(async |rig| {
         let giver = rig.clone();
-        spawn_local(async move { giver.handshakes.give_turns(|_| {}).await });
-        let hold = rig.admission.hold();
+        spawn_local(async move { giver.handshakes.schedule_batches(|_| {}).await });
+        let hold = rig.admission.pause_admission();
         let waiting = spawn_local(client(rig.clone(), 1, 2));
         sleep(TIMEOUT * 2).await;
         assert!(rig.steps.borrow().is_empty() && !waiting.is_finished());
@@ -98,7 +98,7 @@ fn the_handshake_timeout_counts_client_delay_but_not_time_queued_at_the_broker()
         let (start, time) = (Instant::now(), ConnectTimer::new(Instant::now().into_std()));
         let who = PendingClient { address: None, time: &time };
         let silent = rig.handshakes.drive(&who, pending::<io::Result<()>>(), || {});
-        assert!(time.within(TIMEOUT, silent).await.is_none());
+        assert!(time.with_timeout(TIMEOUT, silent).await.is_none());
         assert_eq!(start.elapsed().as_secs(), TIMEOUT.as_secs());
         assert!(rig.handshakes.queue.borrow().is_empty());
     });

@@ -60,7 +60,7 @@ impl Stream {
     }
 
     /// Waits for a TCP half-close, even with unread input. Resolves only on Linux.
-    pub(in crate::worker) async fn closed(&self) {
+    pub(in crate::worker) async fn wait_for_half_close(&self) {
         // Urgent data is not registered, so only a close triggers this interest.
         #[cfg(target_os = "linux")]
         if let Self::Tcp(tcp) = self

@@ -93,7 +93,7 @@ impl Transport {
         };
         // Send any alert, key update or pong. The remainder goes with the next write.
         let _ = self.flush();
-        if self.websocket.as_ref().is_some_and(|websocket| websocket.is_overfull()) {
+        if self.websocket.as_ref().is_some_and(|websocket| websocket.is_over_output_limit()) {
             return Err(io::Error::other("the client sends pings but does not read"));
         }
         side
@@ -103,7 +103,7 @@ impl Transport {
     ///
     /// # Errors
     /// A WebSocket protocol violation.
-    pub(super) fn read_early(&mut self, mut take: impl FnMut(&[u8])) -> io::Result<()> {
+    pub(super) fn read_early_data(&mut self, mut take: impl FnMut(&[u8])) -> io::Result<()> {
         let early = self.tls.as_mut().map(|tls| std::mem::take(&mut tls.early));
         let Some(early) = early.filter(|early| !early.is_empty()) else { return Ok(()) };
         match &mut self.websocket {
@@ -149,7 +149,7 @@ impl Transport {
                     None => self.wire.try_write(websocket.pending())?,
                     Some(tls) => tls.write(&self.wire, websocket.pending())?,
                 };
-                websocket.sent(written);
+                websocket.consume_output(written);
             }
         }
         match &mut self.tls {

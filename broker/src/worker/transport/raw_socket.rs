@@ -55,23 +55,23 @@ impl Sink for RawSocket {
 }
 
 impl RawSocket {
-    const fn kernel(&self) -> Option<&socket2::Socket> {
+    const fn os_socket(&self) -> Option<&socket2::Socket> {
         if let Self::Kernel(socket) = self { Some(socket) } else { None }
     }
 
     /// The descriptor to poll; `None` for an in-memory client.
     pub(in crate::worker) fn descriptor(&self) -> Option<RawFd> {
-        Some(self.kernel()?.as_raw_fd())
+        Some(self.os_socket()?.as_raw_fd())
     }
 
     /// The peer address; `None` for a Unix socket or a disconnected peer.
     pub(in crate::worker) fn address(&self) -> Option<SocketAddr> {
-        self.kernel()?.peer_addr().ok()?.as_socket()
+        self.os_socket()?.peer_addr().ok()?.as_socket()
     }
 
     /// The address that the peer has connected to.
     pub(in crate::worker) fn local_address(&self) -> Option<SocketAddr> {
-        self.kernel()?.local_addr().ok()?.as_socket()
+        self.os_socket()?.local_addr().ok()?.as_socket()
     }
 
     /// Reads available data. Only an in-memory client needs a waker.
@@ -94,8 +94,9 @@ impl RawSocket {
 
     /// Makes the kernel drop unsent data after `timeout` without progress. Unix sockets do not
     /// support this, and drop it on close.
-    pub(in crate::worker) fn give_up_after(&self, timeout: Duration) {
-        if let Some(Err(error)) = self.kernel().map(|it| it.set_tcp_user_timeout(Some(timeout))) {
+    pub(in crate::worker) fn set_unsent_data_timeout(&self, timeout: Duration) {
+        if let Some(Err(error)) = self.os_socket().map(|it| it.set_tcp_user_timeout(Some(timeout)))
+        {
             tracing::debug!(%error, "cannot set the TCP user timeout");
         }
     }

@@ -55,7 +55,7 @@ impl Tls {
     }
 
     /// Whether the client may still send.
-    pub(super) const fn client(&self) -> Side {
+    pub(super) const fn client_side(&self) -> Side {
         self.client
     }
 
@@ -70,7 +70,7 @@ impl Tls {
         let decrypted = self.join_and_process(raw, take);
         if decrypted.is_err() {
             self.has_failed = true;
-            self.take_alert();
+            self.queue_alert();
         }
         decrypted.map(|()| self.client)
     }
@@ -123,7 +123,7 @@ impl Tls {
     }
 
     /// Queues the alert for a fatal error.
-    fn take_alert(&mut self) {
+    fn queue_alert(&mut self) {
         // rustls emits queued output before it processes input.
         while self.connection.wants_write()
             && let Ok(ConnectionState::EncodeTlsData(record)) =

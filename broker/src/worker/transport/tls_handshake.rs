@@ -33,10 +33,10 @@ impl TlsStream {
         listener: &Listener,
     ) -> io::Result<Self> {
         let (hello, mut raw) = read_hello(&mut stream).await?;
-        let config = hello.adapt(config, listener);
+        let config = hello.adapt_config(config, listener);
         let has_small_records = config.max_fragment_size.is_some();
         let mut this = Self { stream, tls: Tls::new(config)? };
-        this.receive(&mut raw).map_err(|error| hello.explain(error))?;
+        this.receive(&mut raw).map_err(|error| hello.explain_error(error))?;
         drop(raw);
         loop {
             if has_small_records {
@@ -47,7 +47,7 @@ impl TlsStream {
                 return Ok(this);
             }
             let side = poll_fn(|context| this.poll_receive(context)).await;
-            if side.map_err(|error| hello.explain(error))? == Side::Closed {
+            if side.map_err(|error| hello.explain_error(error))? == Side::Closed {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }
@@ -55,7 +55,7 @@ impl TlsStream {
 
     /// Reads the socket once, unless the client has closed its side.
     fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Side>> {
-        if self.tls.client() == Side::Closed {
+        if self.tls.client_side() == Side::Closed {
             return Poll::Ready(Ok(Side::Closed));
         }
         let mut buffer = [0; READ_BYTES];
@@ -75,7 +75,7 @@ impl TlsStream {
     }
 
     /// Retries a write until the socket is writable.
-    fn poll_with_room<T>(
+    fn poll_when_writable<T>(
         &mut self,
         context: &mut Context<'_>,
         write: impl Fn(&mut Tls, &Stream) -> io::Result<T>,
@@ -140,11 +140,11 @@ impl AsyncWrite for TlsStream {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.poll_with_room(context, |tls, stream| tls.write(stream, bytes))
+        self.poll_when_writable(context, |tls, stream| tls.write(stream, bytes))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.poll_with_room(context, Tls::flush)
+        self.poll_when_writable(context, Tls::flush)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -103,7 +103,7 @@ impl WebSocket {
             if let [first, second, ..] = *self.header
                 && self.header.len() == header_bytes(second)
             {
-                let frame = self.frame_of(first, second)?;
+                let frame = self.parse_frame_header(first, second)?;
                 self.header.clear();
                 return Ok(Some(frame));
             }
@@ -111,7 +111,7 @@ impl WebSocket {
         Ok(None)
     }
 
-    fn frame_of(&mut self, first: u8, second: u8) -> io::Result<Frame> {
+    fn parse_frame_header(&mut self, first: u8, second: u8) -> io::Result<Frame> {
         let broken = |text: &'static str| Err(io::Error::other(text));
         let (is_last, opcode) = (first & 0x80 != 0, first & 0x0F);
         if first & 0x70 != 0 {
@@ -173,20 +173,20 @@ impl WebSocket {
             Kind::Ping if self.has_sent_close => {}
             Kind::Ping => {
                 let payload = std::mem::take(&mut self.control);
-                self.put(PONG, &payload);
+                self.queue_frame(PONG, &payload);
             }
             Kind::Close => {
                 self.has_closed = true;
                 let payload = std::mem::take(&mut self.control);
                 if !std::mem::replace(&mut self.has_sent_close, true) {
                     // Echo the client's status code. RFC 6455 section 5.5.1.
-                    self.put(CLOSE, payload.get(..2).unwrap_or_default());
+                    self.queue_frame(CLOSE, payload.get(..2).unwrap_or_default());
                 }
             }
         }
     }
 
-    fn put(&mut self, first: u8, payload: &[u8]) {
+    fn queue_frame(&mut self, first: u8, payload: &[u8]) {
         self.out.put_u8(first);
         match payload.len() {
             short @ 0..126 => self.out.put_u8(short as u8),
@@ -213,14 +213,14 @@ impl WebSocket {
             return Err(io::Error::other("the WebSocket connection is closing"));
         }
         let taken = bytes.len().min(FRAME_BYTES_MAX);
-        self.put(BINARY, &bytes[..taken]);
+        self.queue_frame(BINARY, &bytes[..taken]);
         Ok(taken)
     }
 
     /// Queues a Close frame, at most once.
     pub(super) fn close(&mut self) {
         if !std::mem::replace(&mut self.has_sent_close, true) {
-            self.put(CLOSE, &[]);
+            self.queue_frame(CLOSE, &[]);
         }
     }
 
@@ -230,7 +230,7 @@ impl WebSocket {
     }
 
     /// Removes sent bytes from the output buffer.
-    pub(super) fn sent(&mut self, bytes: usize) {
+    pub(super) fn consume_output(&mut self, bytes: usize) {
         self.out.advance(bytes.min(self.out.len()));
         if self.out.is_empty() && self.out.capacity() > SPARE_BYTES_MAX {
             self.out = BytesMut::new();
@@ -239,7 +239,7 @@ impl WebSocket {
 
     /// Whether the output limit is exceeded. A client that pings but never reads must not exhaust
     /// memory.
-    pub(super) fn is_overfull(&self) -> bool {
+    pub(super) fn is_over_output_limit(&self) -> bool {
         self.out.len() > PENDING_BYTES_MAX
     }
 }
@@ -336,7 +336,7 @@ mod tests {
         let ping = frame(0x89, &[b'x'; 125]);
         let pings = (0..).take_while(|_| {
             let _ = read(&mut websocket, &ping);
-            !websocket.is_overfull()
+            !websocket.is_over_output_limit()
         });
         assert!(pings.count() < PENDING_BYTES_MAX / 125 + 1);
     }
@@ -346,7 +346,7 @@ mod tests {
         let mut websocket = WebSocket::default();
         assert_eq!(read(&mut websocket, &frame(0x89, b"x")).0.unwrap(), Side::Open);
         assert_eq!(*websocket.pending(), [0x8A, 1, b'x']);
-        websocket.sent(3);
+        websocket.consume_output(3);
         let (side, _) = read(&mut websocket, &frame(0x88, &1000_u16.to_be_bytes()));
         assert_eq!(side.unwrap(), Side::Closed);
         assert_eq!(websocket.pending()[0], 0x88);
@@ -357,12 +357,12 @@ mod tests {
         let mut websocket = WebSocket::default();
         assert_eq!(websocket.write(b"abc").unwrap(), 3);
         assert_eq!(websocket.pending(), [0x82, 3, b'a', b'b', b'c']);
-        websocket.sent(2);
+        websocket.consume_output(2);
         assert_eq!(websocket.pending(), b"abc");
-        websocket.sent(3);
+        websocket.consume_output(3);
         let long = vec![0; FRAME_BYTES_MAX + 1];
         assert_eq!(websocket.write(&long).unwrap(), FRAME_BYTES_MAX);
-        websocket.sent(usize::MAX);
+        websocket.consume_output(usize::MAX);
         assert_eq!(websocket.out.capacity(), 0, "an idle connection keeps no large buffer");
     }
 }

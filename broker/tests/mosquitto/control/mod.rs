@@ -6,7 +6,7 @@ mod standalone;
 
 use std::net::SocketAddr;
 
-use broker_control::{DYNAMIC_SECURITY_TOPIC, first_records, hash_password, response_topic};
+use broker_control::{DYNAMIC_SECURITY_TOPIC, default_records, hash_password, response_topic};
 use broker_policy::dynsec_json::{DocumentForm, export};
 use serde_json::Value;
 
@@ -22,7 +22,7 @@ const CREATE_ANN: &str =
 
 /// A document with the user `admin`, whose password is `secret`.
 fn document(form: DocumentForm) -> String {
-    export(&first_records(vec![hash_password("secret", &Default::default())]), form)
+    export(&default_records(vec![hash_password("secret", &Default::default())]), form)
 }
 
 /// The files of a stand-alone broker with the plugin and these further lines.

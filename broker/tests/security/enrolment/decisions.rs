@@ -12,7 +12,7 @@ const TOKENS: &str =
     "token-for-anybody name=*\ntoken-for-a-while name=pump-* expires=1970-01-01T00:01:40Z\n";
 
 fn at(seconds: u32) -> Now {
-    Now { unix: seconds.into(), steady: Duration::from_secs(seconds.into()) }
+    Now { unix: seconds.into(), monotonic: Duration::from_secs(seconds.into()) }
 }
 
 fn registrar(limits: EnrolmentLimits) -> Registrar {
@@ -21,21 +21,21 @@ fn registrar(limits: EnrolmentLimits) -> Registrar {
 
 fn show(registrar: &mut Registrar, address: &str, token: &str, now: u32) -> Result<Grant, Refusal> {
     let (address, token) = (address.parse().unwrap(), Some(token.as_bytes()));
-    let applicant = Applicant { address, token, certificate: PresentedCert::Nothing };
-    registrar.authenticate(Operation::Enrol, applicant, &Tokens::parse(TOKENS).unwrap(), at(now))
+    let requester = Applicant { address, token, certificate: PresentedCert::Nothing };
+    registrar.authenticate(Operation::Enrol, requester, &Tokens::parse(TOKENS).unwrap(), at(now))
 }
 
 fn renew(registrar: &mut Registrar, name: &str, now: u32) -> Result<(), Refusal> {
     let name: Arc<str> = name.into();
-    registrar.allow(&Grant::Renewal(Arc::clone(&name)), &name, at(now))
+    registrar.authorize_name(&Grant::Renewal(Arc::clone(&name)), &name, at(now))
 }
 
 #[test]
 fn a_token_is_valid_only_for_its_names_and_until_it_expires() {
     let mut registrar = registrar(EnrolmentLimits::default());
     let grant = show(&mut registrar, "192.0.2.1", "token-for-a-while", 99).unwrap();
-    assert_eq!(registrar.allow(&grant, &"pump-1".into(), at(99)), Ok(()));
-    let other = registrar.allow(&grant, &"valve-1".into(), at(99));
+    assert_eq!(registrar.authorize_name(&grant, &"pump-1".into(), at(99)), Ok(()));
+    let other = registrar.authorize_name(&grant, &"valve-1".into(), at(99));
     assert_eq!(other, Err(Refusal::NotTokenName("pump-*".into())));
     let late = show(&mut registrar, "192.0.2.1", "token-for-a-while", 100);
     assert_eq!(late, Err(Refusal::ExpiredToken));
@@ -100,7 +100,7 @@ fn a_flood_of_names_takes_bounded_memory_and_frees_no_name_at_its_limit() {
     while renew(&mut registrar, "greedy", 0).is_ok() {}
     for number in 0..250_000 {
         assert_eq!(renew(&mut registrar, &number.to_string(), number / 5_000), Ok(()));
-        assert!(registrar.remembered() <= 100_000);
+        assert!(registrar.tracked_count() <= 100_000);
     }
     assert!(matches!(renew(&mut registrar, "greedy", 50), Err(Refusal::NameLimit(_))));
 }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use broker_cluster::inter_thread::{GateHandle, GateState};
+use broker_cluster::inter_thread::{ReadinessGateHandle, ReadinessGateState};
 use broker_config::Config;
 use broker_services::enrolment::Endpoint;
 use broker_tls::{TlsFiles, TlsStore};
@@ -41,11 +41,11 @@ impl Running {
         );
         let config = Config::parse(&text.replace('@', dir.0.dir().to_str().unwrap())).unwrap();
         let files =
-            TlsFiles::new(config.tls.as_ref(), None, "alone").unwrap().with_sources(&config);
+            TlsFiles::new(config.tls.as_ref(), None, "alone").unwrap().with_provider_cas(&config);
         let clock = Arc::new(Clock::of_today());
         let store = Arc::new(TlsStore::load_with_clock(files, clock.clone()).unwrap());
-        let (handle, gate) = GateHandle::closed("starting");
-        handle.set(GateState::Open);
+        let (handle, gate) = ReadinessGateHandle::closed("starting");
+        handle.set(ReadinessGateState::Open);
         let (runtime, mut tasks) = (Builder::new_current_thread().build().unwrap(), JoinSet::new());
         let endpoint = Endpoint::open(&config, &store).unwrap().unwrap();
         let address =

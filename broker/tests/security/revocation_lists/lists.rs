@@ -120,11 +120,11 @@ fn a_root_with_the_serial_number_of_a_revoked_device_locks_no_other_device_out()
         .map(|name| CertificateDer::from_pem_file(ca.path(&format!("{name}.crt"))).unwrap());
     assert_eq!(CertificateId::of(&root), CertificateId::of(&lost));
     let revoked = Revoked::default();
-    revoked.replace("works", CertificateId::of(&lost).into_iter().collect());
-    assert!(!revoked.listed().refuses(&[pump.clone(), root.clone()]));
-    assert!(revoked.listed().refuses(&[lost.clone(), root.clone()]));
-    assert!(revoked.listed().refuses(&[pump, lost]), "as an intermediate");
-    assert!(revoked.listed().refuses(&[root]), "as a device that is its own issuer");
+    revoked.replace_source("works", CertificateId::of(&lost).into_iter().collect());
+    assert!(!revoked.snapshot().is_chain_revoked(&[pump.clone(), root.clone()]));
+    assert!(revoked.snapshot().is_chain_revoked(&[lost.clone(), root.clone()]));
+    assert!(revoked.snapshot().is_chain_revoked(&[pump, lost]), "as an intermediate");
+    assert!(revoked.snapshot().is_chain_revoked(&[root]), "as a device that is its own issuer");
 }
 
 #[test]

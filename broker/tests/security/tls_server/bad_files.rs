@@ -184,7 +184,7 @@ fn a_refused_file_keeps_its_old_expiry_dates_and_blocks_no_update_of_others() {
     let store =
         files.member("[[tls.named_certificates]]\ncertificate = '@/old.crt'\nkey = '@/old.key'");
     let days_left = |name: &str| {
-        let ends = store.file_ends();
+        let ends = store.earliest_expiries();
         let (_, end) = ends.iter().find(|(file, _)| file.ends_with(name)).unwrap();
         (end.cast_signed() - files.clock.unix()) / DAY
     };

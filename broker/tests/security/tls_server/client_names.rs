@@ -55,7 +55,10 @@ fn the_first_name_of_the_field_that_matches_the_pattern_is_the_user_name() {
 fn a_search_finds_a_name_in_every_string_type() {
     for mask in ["0x4", "0x800", "0x2000"].into_iter().filter(|_| test_kit::has(&["openssl"])) {
         let certificate = certificate("/CN=pümpe_1", mask, "DNS:a");
-        let glance = SearchFields::of(&certificate).unwrap();
-        assert!(glance.has("pümpe") && glance.has("e_1") && !glance.has("pumpe"), "{mask}");
+        let input = SearchFields::of(&certificate).unwrap();
+        assert!(
+            input.contains("pümpe") && input.contains("e_1") && !input.contains("pumpe"),
+            "{mask}"
+        );
     }
 }

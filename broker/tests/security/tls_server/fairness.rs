@@ -21,7 +21,7 @@ const CROWD: u64 = 3 * SHARE;
 fn the_other_has_a_share_of_its_own(node: &Node, connect: impl Fn(u8) -> TcpStream) {
     let all: Vec<TcpStream> = (0..CROWD).map(|_| 1).chain([2]).map(connect).collect();
     eventually("all are accepted", || node.admission.read().open == CROWD + 1);
-    let hold = node.admission.hold();
+    let hold = node.admission.pause_admission();
     let hello = |mut tcp: TcpStream| {
         let name = ServerName::try_from("localhost").unwrap();
         let mut tls = ClientConnection::new(node.pki.device(), name).unwrap();

@@ -53,7 +53,7 @@ fn the_admin_api_shows_the_main_chain_for_every_name() {
     files.put("old", &old);
     let store = files.member(OLD);
     assert!(shows(listener(&store), &old_root, "localhost", &old));
-    assert!(shows(store.admin().unwrap(), &files.root, "localhost", &main));
+    assert!(shows(store.admin_config().unwrap(), &files.root, "localhost", &main));
 }
 
 #[test]
@@ -62,7 +62,8 @@ fn a_listener_has_named_certificates_of_its_own_and_reads_them_again() {
     files.put("old", &old_root.localhost(ALWAYS));
     let config = files.config("listeners.tls", &OLD.replace("[[tls", "[[listeners.tls")).unwrap();
     let own = [(0, config.listeners[0].tls.clone().unwrap())];
-    let store = files.load(TlsFiles::new(None, None, "alone").unwrap().with_own(own)).unwrap();
+    let store =
+        files.load(TlsFiles::new(None, None, "alone").unwrap().with_listener_files(own)).unwrap();
     let renewed = old_root.localhost(ALWAYS);
     files.put("old", &renewed);
     assert_eq!(reload(&store), None);

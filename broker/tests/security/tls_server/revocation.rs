@@ -46,7 +46,7 @@ impl Running {
 
     /// Whether the workers close its connections.
     fn closes(&self, device: &Leaf) -> bool {
-        self.store.revoked().listed().refuses(&[der(&device.alone)])
+        self.store.revoked().snapshot().is_chain_revoked(&[der(&device.alone)])
     }
 
     fn checks(&self) -> Vec<RevocationCheck> {

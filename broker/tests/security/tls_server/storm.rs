@@ -40,7 +40,7 @@ fn comes_in_after(connect_timeout_seconds: u16) -> Option<()> {
     let node = node(connect_timeout_seconds);
     let mut both = accepted(&node, 2);
     let (mut silent, first) = (Client::Plain(both.pop().unwrap()), both.pop().unwrap());
-    let hold = node.admission.hold();
+    let hold = node.admission.pause_admission();
     let mut waiting = hello(&node, first);
     // This client's timeout started later, and has expired.
     silent.until_closed();
@@ -67,7 +67,7 @@ fn clients_that_leave_the_queue_free_their_slots_immediately_and_do_not_count_as
     let mut inside = Client::secure(node.secure, &node.pki.device()).log_in("inside");
     let failed = node.worker_readings()[0].tls_handshakes_failed;
     let crowd = accepted(&node, CROWD);
-    let hold = node.admission.hold();
+    let hold = node.admission.pause_admission();
     let mut crowd: Vec<_> = crowd.into_iter().map(|tcp| hello(&node, tcp)).collect();
     inside.ping();
     crowd.truncate(10);

@@ -109,7 +109,7 @@ fn a_session_without_a_client_certificate_does_not_resume_where_one_is_requested
             let shaken = shake(asking, device, "localhost").unwrap();
             assert!(!shaken.is_resumed && shaken.knows_client);
         }
-        assert!(!shake(store.admin().unwrap(), device, "localhost").unwrap().is_resumed);
+        assert!(!shake(store.admin_config().unwrap(), device, "localhost").unwrap().is_resumed);
     });
 }
 

@@ -55,11 +55,13 @@ impl Files {
     fn trusted(&self, names: &[&str], lists: &[&str]) -> ClientTrust {
         let paths: Vec<_> = lists.iter().map(|name| self.openssl.path(name)).collect();
         let lists =
-            paths.iter().flat_map(|path| Crl::all_of(&std::fs::read(path).unwrap()).unwrap());
+            paths.iter().flat_map(|path| Crl::parse_all(&std::fs::read(path).unwrap()).unwrap());
         let file = paths.first().map(|path| path.as_path());
         let checker = RevocationChecker::new("tls".into(), &Default::default(), file, None);
-        checker.trust(&self.certificates(names), &lists.collect::<Vec<_>>());
-        ClientTrust::listed(&self.certificates(names)).unwrap().checked_by(&checker)
+        checker.set_trusted(&self.certificates(names), &lists.collect::<Vec<_>>());
+        ClientTrust::of_clients(&self.certificates(names))
+            .unwrap()
+            .with_revocation_checker(&checker)
     }
 }
 
@@ -84,7 +86,7 @@ fn a_v1_certificate_from_a_trusted_ca_is_accepted_while_it_is_valid() {
         assert_eq!(files.shown(&trusted, &[name]), Ok(()), "{name}");
     }
     assert_eq!(files.shown_after(31, &trusted, &["old"]), Err(CertificateError::Expired));
-    let lenient = files.trusted(&["mine", "root1"], &[]).whatever_their_dates(true);
+    let lenient = files.trusted(&["mine", "root1"], &[]).ignoring_dates(true);
     for name in ["old", "new", "below1", "below3"] {
         assert_eq!(files.shown_after(31, &lenient, &[name]), Ok(()), "{name}");
     }

@@ -16,7 +16,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DistinguishedName, Error};
 
-use super::handshake_failure::remember;
+use super::handshake_failure::store_rejected_certificate;
 use super::identity_provider_cas::ExternalCa;
 use super::revocation_checks::RevocationChecker;
 
@@ -40,18 +40,18 @@ impl ClientTrust {
         Ok(Self { trust: Trust::strict(certificates)?.into(), ..Self::default() })
     }
 
-    /// As [`Trust::of_clients`].
-    pub(super) fn listed(certificates: &[CertificateDer<'static>]) -> Result<Self, ChainError> {
-        Ok(Self { trust: Trust::of_clients(certificates)?.into(), ..Self::default() })
+    /// As [`Trust::for_clients`].
+    pub(super) fn of_clients(certificates: &[CertificateDer<'static>]) -> Result<Self, ChainError> {
+        Ok(Self { trust: Trust::for_clients(certificates)?.into(), ..Self::default() })
     }
 
     /// Rejects certificates that `checker` reports as revoked.
-    pub(super) fn checked_by(self, checker: &Arc<RevocationChecker>) -> Self {
+    pub(super) fn with_revocation_checker(self, checker: &Arc<RevocationChecker>) -> Self {
         Self { checker: checker.checks_clients().then(|| Arc::clone(checker)), ..self }
     }
 
     /// Also accepts expired and not yet valid certificates.
-    pub(super) fn whatever_their_dates(self, ignores_dates: bool) -> Self {
+    pub(super) fn ignoring_dates(self, ignores_dates: bool) -> Self {
         Self { ignores_dates, ..self }
     }
 
@@ -69,7 +69,7 @@ impl ClientTrust {
         let verify_at = |now| self.trust.verify(certificate, sent, Purpose::Client, now);
         match verify_at(now) {
             Err(fault @ (ChainError::Expired | ChainError::NotValidYet)) if self.ignores_dates => {
-                verify_at(CertificateFields::of(certificate).ok_or(fault)?.not_before)?;
+                verify_at(CertificateFields::parse(certificate).ok_or(fault)?.not_before)?;
             }
             verdict => verdict?,
         }
@@ -84,11 +84,12 @@ impl ClientTrust {
         outside: &[Arc<ExternalCa>],
     ) -> Arc<dyn ClientCertVerifier> {
         let is_required = asks == ClientCertificates::Required;
-        let bytes: usize = self.trust.hints().iter().map(|name| name.as_ref().len() + 2).sum();
+        let bytes: usize =
+            self.trust.ca_name_hints().iter().map(|name| name.as_ref().len() + 2).sum();
         let has_hints = bytes <= HINTS_BYTES_MAX && outside.is_empty();
         Arc::new(Verifier {
             trusted: self.clone(),
-            outside: outside.to_vec(),
+            external_cas: outside.to_vec(),
             is_required,
             has_hints,
             evaluates_chain: true,
@@ -101,7 +102,7 @@ impl ClientTrust {
 pub(super) fn key_verifier() -> Arc<dyn ClientCertVerifier> {
     Arc::new(Verifier {
         trusted: ClientTrust::default(),
-        outside: Vec::new(),
+        external_cas: Vec::new(),
         is_required: false,
         has_hints: false,
         evaluates_chain: false,
@@ -111,7 +112,7 @@ pub(super) fn key_verifier() -> Arc<dyn ClientCertVerifier> {
 /// Verifies client certificates, and records a rejected one for logging.
 struct Verifier {
     trusted: ClientTrust,
-    outside: Vec<Arc<ExternalCa>>,
+    external_cas: Vec<Arc<ExternalCa>>,
     is_required: bool,
     has_hints: bool,
     /// If `false`, only possession of the private key is verified.
@@ -137,7 +138,7 @@ impl Verifier {
         }
         let now = unix_seconds(now);
         let Err(mut reason) = self.trusted.verify(certificate, sent, now) else { return Ok(()) };
-        for authority in &self.outside {
+        for authority in &self.external_cas {
             match authority.trusted.load().verify(certificate, sent, now) {
                 Ok(()) => return Ok(()),
                 Err(error) if reason == Error::from(CertificateError::UnknownIssuer) => {
@@ -156,7 +157,7 @@ impl ClientCertVerifier for Verifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        if self.has_hints { self.trusted.trust.hints() } else { &[] }
+        if self.has_hints { self.trusted.trust.ca_name_hints() } else { &[] }
     }
 
     fn verify_client_cert(
@@ -168,11 +169,11 @@ impl ClientCertVerifier for Verifier {
         match self.verify(end_entity, intermediates, now) {
             Ok(()) => Ok(ClientCertVerified::assertion()),
             Err(error) => {
-                remember(end_entity);
+                store_rejected_certificate(end_entity);
                 Err(error)
             }
         }
     }
 
-    verify_signatures!(remember);
+    verify_signatures!(store_rejected_certificate);
 }

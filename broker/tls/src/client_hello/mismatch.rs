@@ -18,19 +18,19 @@ thread_local! {
     static SERVER_KEY: Cell<Option<SignatureAlgorithm>> = const { Cell::new(None) };
 }
 
-pub(crate) fn note_server_key(algorithm: SignatureAlgorithm) {
+pub(crate) fn record_server_key(algorithm: SignatureAlgorithm) {
     SERVER_KEY.set(Some(algorithm));
 }
 
 impl ClientHello {
     /// Replaces rustls's error with its cause, if the ClientHello shows one.
     #[must_use]
-    pub fn explain(&self, error: io::Error) -> io::Error {
+    pub fn explain_error(&self, error: io::Error) -> io::Error {
         let Some(Error::PeerIncompatible(why)) = tls_error(&error) else { return error };
-        self.cause(why, SERVER_KEY.take()).map_or(error, io::Error::other)
+        self.mismatch_cause(why, SERVER_KEY.take()).map_or(error, io::Error::other)
     }
 
-    fn cause(&self, why: &P, key: Option<SignatureAlgorithm>) -> Option<String> {
+    fn mismatch_cause(&self, why: &P, key: Option<SignatureAlgorithm>) -> Option<String> {
         if self.suites.is_empty() {
             return None;
         }
@@ -51,7 +51,9 @@ impl ClientHello {
                 "offers no supported cipher suite for its highest TLS version: enable AES-GCM or \
                  ChaCha20-Poly1305 for that version"
             }
-            P::NoCipherSuitesInCommon | P::NoSignatureSchemesInCommon => return key.map(wrong_key),
+            P::NoCipherSuitesInCommon | P::NoSignatureSchemesInCommon => {
+                return key.map(key_mismatch_message);
+            }
             P::NoKxGroupsInCommon | P::NamedGroupsExtensionRequired => {
                 "offers no supported curve for the key exchange: enable X25519, P-256 or P-384"
             }
@@ -65,7 +67,8 @@ impl ClientHello {
     }
 
     fn unsupported_suites(&self) -> String {
-        let kinds: BTreeSet<_> = self.suites.iter().copied().filter_map(kind_of).collect();
+        let kinds: BTreeSet<_> =
+            self.suites.iter().copied().filter_map(unsupported_suite_reason).collect();
         format!(
             "the client offers only unsupported cipher suites ({}): enable ECDHE with AES-GCM or \
              ChaCha20-Poly1305 in the client, or terminate its TLS at a proxy",
@@ -74,7 +77,7 @@ impl ClientHello {
     }
 }
 
-fn wrong_key(key: SignatureAlgorithm) -> String {
+fn key_mismatch_message(key: SignatureAlgorithm) -> String {
     let (has, other, needed) = match key {
         SignatureAlgorithm::RSA => ("RSA", "EC", "ECDHE-RSA and RSA-PSS with SHA-256"),
         SignatureAlgorithm::ECDSA => ("EC", "RSA", "ECDSA with that key's curve"),
@@ -87,7 +90,7 @@ fn wrong_key(key: SignatureAlgorithm) -> String {
 }
 
 /// Why a cipher suite is unsupported, by IANA number; `None` for signalling values.
-const fn kind_of(suite: u16) -> Option<&'static str> {
+const fn unsupported_suite_reason(suite: u16) -> Option<&'static str> {
     Some(match suite {
         0xFF | 0x5600 => return None,
         0x2C..=0x2E | 0x8A..=0x95 | 0xA8..=0xB9 | 0xC033..=0xC03B | 0xC064..=0xC071 => "PSK",

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use broker_config::Listener;
 use rustls::ServerConfig;
 
-pub(super) use self::mismatch::note_server_key;
+pub(super) use self::mismatch::record_server_key;
 use super::tickets::NoTickets;
 use super::wire_reader::WireReader;
 
@@ -54,7 +54,8 @@ impl ClientHello {
     pub fn read(bytes: &[u8]) -> Option<Self> {
         let (messages, rest) = handshake_records(bytes);
         let is_hello = messages.first().is_none_or(|kind| *kind == CLIENT_HELLO);
-        if is_hello && let Some(body) = messages.get(1..).and_then(|it| WireReader(it).counted(3)) {
+        if is_hello && let Some(body) = messages.get(1..).and_then(|it| WireReader(it).prefixed(3))
+        {
             return Some(Self::parse(body).unwrap_or_default());
         }
         let continues = matches!(
@@ -72,16 +73,16 @@ impl ClientHello {
         let mut body = WireReader(body);
         let offers_tls12 = body.number(2)? >= 0x0303;
         let _random = body.take(32)?;
-        let session_id = body.counted(1)?;
+        let session_id = body.prefixed(1)?;
         let suites =
-            body.counted(2)?.as_chunks().0.iter().copied().map(u16::from_be_bytes).collect();
-        let _compression = body.counted(1)?;
-        let mut extensions = WireReader(body.counted(2).unwrap_or_default());
+            body.prefixed(2)?.as_chunks().0.iter().copied().map(u16::from_be_bytes).collect();
+        let _compression = body.prefixed(1)?;
+        let mut extensions = WireReader(body.prefixed(2).unwrap_or_default());
         let (mut fragment, mut record, mut offers_psk_ke) = (None, None, false);
         let mut order = &WOLFSSL_ORDER[..];
         while let Some(kind) = extensions.number(2) {
             order = order.strip_prefix(&[kind]).unwrap_or(order);
-            match (kind, extensions.counted(2)?) {
+            match (kind, extensions.prefixed(2)?) {
                 (MAX_FRAGMENT_LENGTH, &[code @ 1..=4]) => fragment = Some(256 << code),
                 // In TLS 1.3 the limit includes one byte for the content type.
                 (RECORD_SIZE_LIMIT, limit) => record = WireReader(limit).number(2)?.checked_sub(1),
@@ -97,7 +98,11 @@ impl ClientHello {
 
     /// The configuration for this client on `listener`. It is copied only if it changes.
     #[must_use]
-    pub fn adapt(&self, mut config: Arc<ServerConfig>, listener: &Listener) -> Arc<ServerConfig> {
+    pub fn adapt_config(
+        &self,
+        mut config: Arc<ServerConfig>,
+        listener: &Listener,
+    ) -> Arc<ServerConfig> {
         let limits = listener.tls_record_bytes_max.map(|bytes| bytes as usize).into_iter();
         if let Some(bytes @ ..RECORD_BYTES_MAX) = limits.chain(self.record_bytes_max).min() {
             let bytes = bytes.max(RECORD_BYTES_MIN) + RECORD_HEADER_BYTES;
@@ -139,7 +144,7 @@ pub fn one_message_per_record(flight: &[u8]) -> Vec<u8> {
 fn handshake_records(mut bytes: &[u8]) -> (Vec<u8>, &[u8]) {
     let mut content = Vec::new();
     while let [HANDSHAKE_RECORD, 3, _, record @ ..] = bytes
-        && let Some(fragment) = WireReader(record).counted(2)
+        && let Some(fragment) = WireReader(record).prefixed(2)
     {
         content.extend(fragment);
         bytes = &bytes[RECORD_HEADER_BYTES + fragment.len()..];

@@ -8,10 +8,10 @@ use std::io::Read as _;
 use std::path::Path;
 use std::sync::Arc;
 
-use broker_certificates::pem::plain;
+use broker_certificates::pem::to_ascii;
 use zeroize::Zeroizing;
 
-pub(super) use self::fetch::{follow, restore};
+pub(super) use self::fetch::{refresh_loop, restore_cached};
 pub(super) use self::parse::Crl;
 pub(super) use self::store::CrlStore;
 #[cfg(test)]
@@ -24,7 +24,7 @@ use super::files::warn_of_damage;
 const BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Reads the CRL file, if configured. It must contain at least one CRL.
-pub(super) fn read_lists(
+pub(super) fn read_crl_file(
     path: Option<&Path>,
     intake: &mut TrustDefects,
 ) -> Result<Vec<Arc<Crl>>, TlsError> {
@@ -36,9 +36,9 @@ pub(super) fn read_lists(
     if bytes.len() > BYTES_MAX {
         return Err(TlsError::TooLong { path: path.to_owned(), max: BYTES_MAX as u64 });
     }
-    let text = plain(Zeroizing::new(bytes));
+    let text = to_ascii(Zeroizing::new(bytes));
     warn_of_damage(path, &text);
-    intake.note_text(path, &text);
-    let (what, lists) = ("revocation list", Crl::all_of(&text));
+    intake.check_file_content(path, &text);
+    let (what, lists) = ("revocation list", Crl::parse_all(&text));
     lists.map_err(|reason| TlsError::Pem { path: path.to_owned(), what, reason })
 }

@@ -53,7 +53,7 @@ pub(crate) struct Crl {
     /// The verified signing key, cached because a CRL may be megabytes long.
     signer: OnceLock<Vec<u8>>,
     /// Keys that failed signature verification.
-    refuted: Mutex<HashSet<Vec<u8>>>,
+    failed_keys: Mutex<HashSet<Vec<u8>>>,
 }
 
 impl Crl {
@@ -61,7 +61,7 @@ impl Crl {
     ///
     /// # Errors
     /// A description of the invalid content, with a remedy.
-    pub(crate) fn all_of(bytes: &[u8]) -> Result<Vec<Arc<Self>>, String> {
+    pub(crate) fn parse_all(bytes: &[u8]) -> Result<Vec<Arc<Self>>, String> {
         let (mut lists, mut unread) = (Vec::new(), None);
         for der in split(bytes)? {
             let Ok(([], parsed)) = CertificateRevocationList::from_der(&der) else {
@@ -97,7 +97,7 @@ impl Crl {
             number: parsed.crl_number().cloned(),
             scope,
             signer: OnceLock::new(),
-            refuted: Mutex::default(),
+            failed_keys: Mutex::default(),
         }
     }
 
@@ -107,16 +107,16 @@ impl Crl {
     }
 
     /// Whether the CRL was signed with this issuer name and key.
-    pub(super) fn is_signed_as(&self, name: &[u8], key: &[u8]) -> bool {
+    pub(super) fn is_signed_by(&self, name: &[u8], key: &[u8]) -> bool {
         if self.issuer == name && self.signer().is_none() {
-            self.try_key(key);
+            self.verify_with_key(key);
         }
         self.issuer == name && self.signer() == Some(key)
     }
 
     /// Verifies the signature once per key. Other threads wait for the result.
-    fn try_key(&self, key: &[u8]) {
-        let mut refuted = lock(&self.refuted);
+    fn verify_with_key(&self, key: &[u8]) {
+        let mut refuted = lock(&self.failed_keys);
         if self.signer().is_some() || refuted.contains(key) {
             return;
         }
@@ -129,19 +129,20 @@ impl Crl {
 
     /// Whether this CA issued the CRL. A verified CRL stays valid if its CA is reissued without
     /// `cRLSign`.
-    pub(super) fn is_of(&self, issuer: &CertificateFields) -> bool {
-        (issuer.may_sign_lists() || self.signer().is_some())
-            && self.is_signed_as(&issuer.subject, &issuer.key)
+    pub(super) fn is_issued_by(&self, issuer: &CertificateFields) -> bool {
+        (issuer.can_sign_crls() || self.signer().is_some())
+            && self.is_signed_by(&issuer.subject, &issuer.key)
     }
 
     /// Whether both are versions of the same CRL.
-    pub(super) fn is_like(&self, other: &Self) -> bool {
+    pub(super) fn is_version_of(&self, other: &Self) -> bool {
         self.issuer == other.issuer && self.scope == other.scope && self.signer() == other.signer()
     }
 
     /// Compares dates first, because a CA restored from a backup reuses CRL numbers.
     pub(super) fn is_newer_than(&self, other: &Self) -> bool {
-        self.is_like(other) && (self.this_update, &self.number) > (other.this_update, &other.number)
+        self.is_version_of(other)
+            && (self.this_update, &self.number) > (other.this_update, &other.number)
     }
 
     pub(super) fn is_stale(&self, now: i64) -> bool {
@@ -152,12 +153,12 @@ impl Crl {
     pub(super) fn covers(&self, certificate: &[u8]) -> bool {
         let Some(own) = &self.scope.points else { return !self.scope.only_authorities };
         let is_named = |named: Vec<Point>| named.iter().any(|point| own.contains(point));
-        !self.scope.only_authorities && points_of(certificate).is_none_or(is_named)
+        !self.scope.only_authorities && distribution_points(certificate).is_none_or(is_named)
     }
 }
 
 fn split(bytes: &[u8]) -> Result<Vec<Vec<u8>>, String> {
-    let lists = pem::lists(bytes).ok_or(BROKEN)?;
+    let lists = pem::parse_crls(bytes).ok_or(BROKEN)?;
     let instead = match bytes.trim_ascii() {
         _ if !lists.is_empty() => return Ok(lists),
         [] => "the content is empty",
@@ -193,7 +194,7 @@ fn scope_of(list: &CertificateRevocationList<'_>) -> Result<Scope, &'static str>
 }
 
 /// The names of a certificate's distribution points; `None`: it has none.
-fn points_of(certificate: &[u8]) -> Option<Vec<Point>> {
+fn distribution_points(certificate: &[u8]) -> Option<Vec<Point>> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     parsed.extensions().iter().find_map(|extension| match extension.parsed_extension() {
         ParsedExtension::CRLDistributionPoints(points) => {

@@ -4,7 +4,7 @@ use std::io;
 
 use broker_certificates::name::printable_der;
 use broker_certificates::{
-    CertificateFields, ChainError, USABLE, alert_in_words, date, in_words, tls_error,
+    CertificateFields, ChainError, USABLE, alert_name, describe_tls_error, format_date, tls_error,
 };
 use rustls::pki_types::CertificateDer;
 use rustls::{AlertDescription, CertificateError, Error};
@@ -16,19 +16,19 @@ const CRL_SETTINGS: &str =
     "spec.authentication[].certificates (stand-alone: client_crl or crlfile)";
 
 /// Whether the client certificate or its proof of key possession was rejected.
-pub(super) fn is_about_certificate(error: &io::Error) -> bool {
+pub(super) fn is_certificate_error(error: &io::Error) -> bool {
     matches!(tls_error(error), Some(Error::InvalidCertificate(_)))
 }
 
 /// Explains a handshake failure. `certificate` is the rejected certificate, if any.
 pub(super) fn reason(error: &io::Error, certificate: Option<&CertificateDer<'static>>) -> String {
-    let for_listeners = tls_error(error).and_then(|error| of_tls(error, certificate));
-    if let Some(words) = for_listeners.or_else(|| in_words(error)) {
+    let for_listeners = tls_error(error).and_then(|error| explain_tls_error(error, certificate));
+    if let Some(words) = for_listeners.or_else(|| describe_tls_error(error)) {
         return words;
     }
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<tungstenite::Error>());
     if let Some(error) = inner {
-        return of_websocket(error);
+        return explain_websocket_error(error);
     }
     match error.kind() {
         io::ErrorKind::UnexpectedEof
@@ -43,7 +43,7 @@ pub(super) fn reason(error: &io::Error, certificate: Option<&CertificateDer<'sta
     }
 }
 
-fn of_websocket(error: &tungstenite::Error) -> String {
+fn explain_websocket_error(error: &tungstenite::Error) -> String {
     let body = match error {
         tungstenite::Error::Http(response) => response.body().as_ref(),
         _ => None,
@@ -55,16 +55,19 @@ fn of_websocket(error: &tungstenite::Error) -> String {
 }
 
 /// Returns `None` if there is no listener-specific explanation.
-fn of_tls(error: &Error, certificate: Option<&CertificateDer<'static>>) -> Option<String> {
+fn explain_tls_error(
+    error: &Error,
+    certificate: Option<&CertificateDer<'static>>,
+) -> Option<String> {
     Some(match error {
         Error::InvalidCertificate(error) => {
-            of_certificate(error, &CertificateFields::of(certificate?)?)
+            explain_certificate_error(error, &CertificateFields::parse(certificate?)?)
         }
         Error::NoCertificatesPresented => format!(
             "the client presented no usable certificate, and this listener requires one: configure \
              a client certificate and key ({USABLE})"
         ),
-        Error::AlertReceived(alert) => of_alert(*alert),
+        Error::AlertReceived(alert) => explain_alert(*alert),
         Error::InvalidMessage(_) => {
             "the client did not use TLS: enable TLS in the client, or use a plaintext listener"
                 .to_owned()
@@ -73,7 +76,7 @@ fn of_tls(error: &Error, certificate: Option<&CertificateDer<'static>>) -> Optio
     })
 }
 
-fn of_certificate(error: &CertificateError, facts: &CertificateFields) -> String {
+fn explain_certificate_error(error: &CertificateError, facts: &CertificateFields) -> String {
     use CertificateError as E;
     let issuer = format!("\"{}\"", printable_der(&facts.issuer));
     if let Some(key) = facts.unverifiable_key() {
@@ -85,13 +88,13 @@ fn of_certificate(error: &CertificateError, facts: &CertificateFields) -> String
         E::Expired => {
             format!(
                 "the client's certificate (valid until {}) or one of its issuers has expired: renew it",
-                date(facts.not_after)
+                format_date(facts.not_after)
             )
         }
         E::NotValidYet => format!(
             "the client's certificate is not valid until {}: check the clocks of the broker and \
              the issuer",
-            date(facts.not_before)
+            format_date(facts.not_before)
         ),
         E::Revoked => {
             "the client's certificate is revoked: issue a new certificate, or update the CRL if \
@@ -127,7 +130,7 @@ fn of_certificate(error: &CertificateError, facts: &CertificateFields) -> String
 }
 
 /// Explains an alert sent by the client.
-fn of_alert(alert: AlertDescription) -> String {
+fn explain_alert(alert: AlertDescription) -> String {
     use AlertDescription as A;
     match alert {
         A::UnknownCA => {
@@ -150,6 +153,6 @@ fn of_alert(alert: AlertDescription) -> String {
              shorten the broker's certificate chain"
                 .to_owned()
         }
-        other => format!("the client aborted with the alert {}", alert_in_words(other)),
+        other => format!("the client aborted with the alert {}", alert_name(other)),
     }
 }

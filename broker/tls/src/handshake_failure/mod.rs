@@ -7,7 +7,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use broker_certificates::name::{client_name, name_of};
+use broker_certificates::name::{client_name, printable_subject};
 use rustls::pki_types::CertificateDer;
 
 use self::explain::reason;
@@ -22,8 +22,8 @@ thread_local! {
     static REFUSED: RefCell<Option<CertificateDer<'static>>> = const { RefCell::new(None) };
 }
 
-/// Stores a rejected certificate for [`tell`].
-pub(super) fn remember(certificate: &CertificateDer<'_>) {
+/// Stores a rejected certificate for [`log_failure`].
+pub(super) fn store_rejected_certificate(certificate: &CertificateDer<'_>) {
     REFUSED.set(Some(certificate.clone().into_owned()));
 }
 
@@ -43,7 +43,7 @@ pub struct FailedHandshake {
 
 /// Logs why a client handshake failed, subject to a rate limit. Returns `None` if the client sent
 /// no data.
-pub fn tell(
+pub fn log_failure(
     listener: &str,
     address: Option<SocketAddr>,
     error: &io::Error,
@@ -54,13 +54,13 @@ pub fn tell(
         tracing::debug!(?address, listener, "a client disconnected without sending data");
         return None;
     }
-    let certificate = refused.as_ref().filter(|_| explain::is_about_certificate(error));
+    let certificate = refused.as_ref().filter(|_| explain::is_certificate_error(error));
     let reason = reason(error, certificate);
-    if LIMIT.allows_one() {
+    if LIMIT.allows_line() {
         tracing::warn!(
             listener,
             address = address.map(tracing::field::display),
-            certificate = certificate.map(name_of),
+            certificate = certificate.map(printable_subject),
             "a client's handshake failed: {reason}"
         );
     }

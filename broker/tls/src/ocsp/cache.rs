@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use super::message::{Responder, Status, VerifiedResponse};
-use crate::revocation_checks::{after_failure, after_success};
+use crate::revocation_checks::{delay_after_failure, delay_after_success};
 
 /// Maximum interned responders. Beyond it, each entry has its own copy.
 const SHARED_MAX: usize = 1_024;
@@ -19,7 +19,7 @@ pub(crate) struct StatusQuery {
 }
 
 struct Entry {
-    question: StatusQuery,
+    query: StatusQuery,
     /// The certificate's expiry.
     not_after: i64,
     /// The sequence number of its latest handshake.
@@ -90,16 +90,16 @@ impl Cache {
     }
 
     /// Registers a handshake's certificate, and returns whether it is known to be revoked.
-    pub(crate) fn note(&mut self, responder: Responder, serial: &[u8], not_after: i64) -> bool {
+    pub(crate) fn track(&mut self, responder: Responder, serial: &[u8], not_after: i64) -> bool {
         let responder =
             self.responders.get(&responder).cloned().unwrap_or_else(|| responder.into());
         if self.responders.len() < SHARED_MAX {
             self.responders.insert(Arc::clone(&responder));
         }
-        let question = StatusQuery { responder, serial: serial.into() };
+        let query = StatusQuery { responder, serial: serial.into() };
         self.handshakes += 1;
         let seen = self.handshakes;
-        if let Some(&number) = self.numbers.get(&question)
+        if let Some(&number) = self.numbers.get(&query)
             && let Some(entry) = self.remove(number)
         {
             let is_revoked = entry.is_revoked;
@@ -114,7 +114,7 @@ impl Cache {
             self.generation += u64::from(is_revoked);
         }
         let (due, as_of) = (Some(0), i64::MIN);
-        let entry = Entry { question, not_after, seen, due, as_of, is_revoked: false, failures: 0 };
+        let entry = Entry { query, not_after, seen, due, as_of, is_revoked: false, failures: 0 };
         self.insert(seen, entry);
         false
     }
@@ -122,7 +122,7 @@ impl Cache {
     fn insert(&mut self, number: u64, entry: Entry) {
         self.due.extend(entry.due.map(|due| (due, number)));
         self.oldest.insert((entry.is_revoked, entry.seen, number));
-        self.numbers.insert(entry.question.clone(), number);
+        self.numbers.insert(entry.query.clone(), number);
         self.entries.insert(number, entry);
     }
 
@@ -132,21 +132,21 @@ impl Cache {
             self.due.remove(&(due, number));
         }
         self.oldest.remove(&(entry.is_revoked, entry.seen, number));
-        self.numbers.remove(&entry.question);
+        self.numbers.remove(&entry.query);
         Some(entry)
     }
 
     /// Returns the next due request. Unchecked certificates come first.
-    pub(crate) fn next_question(&mut self, now: i64) -> Option<StatusQuery> {
+    pub(crate) fn next_query(&mut self, now: i64) -> Option<StatusQuery> {
         self.due.first().filter(|(due, _)| *due <= now)?;
         let (_, number) = self.due.pop_first()?;
         let entry = self.entries.get_mut(&number)?;
         entry.due = None;
-        Some(entry.question.clone())
+        Some(entry.query.clone())
     }
 
     /// Records a request's result. Only a newer `good` overrides `revoked`.
-    pub(crate) fn answer(
+    pub(crate) fn record_response(
         &mut self,
         question: &StatusQuery,
         result: Result<VerifiedResponse, String>,
@@ -164,9 +164,9 @@ impl Cache {
         let wait = match result {
             Err(_) => {
                 entry.failures = entry.failures.saturating_add(1);
-                after_failure(entry.failures).min(self.refresh)
+                delay_after_failure(entry.failures).min(self.refresh)
             }
-            Ok(VerifiedResponse { status, this_update, end }) => {
+            Ok(VerifiedResponse { status, this_update, valid_until }) => {
                 let is_revoked = match status {
                     Status::Revoked => entry.is_revoked || this_update >= entry.as_of,
                     Status::Good => entry.is_revoked && this_update <= entry.as_of,
@@ -177,7 +177,7 @@ impl Cache {
                 }
                 self.generation += u64::from(is_revoked != entry.is_revoked);
                 (entry.is_revoked, entry.failures) = (is_revoked, 0);
-                after_success(Some(end), self.refresh, now)
+                delay_after_success(Some(valid_until), self.refresh, now)
             }
         };
         if entry.is_revoked || entry.not_after >= now {
@@ -193,7 +193,7 @@ impl Cache {
     /// The certificates that are known to be revoked.
     pub(crate) fn revoked(&self) -> impl Iterator<Item = &StatusQuery> {
         let revoked = self.oldest.range((true, 0, 0)..);
-        revoked.filter_map(|(_, _, number)| Some(&self.entries.get(number)?.question))
+        revoked.filter_map(|(_, _, number)| Some(&self.entries.get(number)?.query))
     }
 
     /// The latest request's error.

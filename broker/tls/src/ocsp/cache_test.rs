@@ -8,15 +8,15 @@ const NOW: i64 = 1_000_000;
 
 fn show(cache: &mut Cache, serial: u8) -> bool {
     let responder = Responder { url: "http://ca".into(), issuer: vec![1], key: vec![2] };
-    cache.note(responder, &[serial], NOW + 100_000)
+    cache.track(responder, &[serial], NOW + 100_000)
 }
 
 const fn says(status: Status, this_update: i64) -> VerifiedResponse {
-    VerifiedResponse { status, this_update, end: this_update + 1_000 }
+    VerifiedResponse { status, this_update, valid_until: this_update + 1_000 }
 }
 
 fn due(cache: &mut Cache, now: i64) -> Vec<StatusQuery> {
-    std::iter::from_fn(|| cache.next_question(now)).collect()
+    std::iter::from_fn(|| cache.next_query(now)).collect()
 }
 
 fn serials(questions: &[StatusQuery]) -> Vec<u8> {
@@ -33,7 +33,7 @@ fn a_storm_makes_one_ocsp_request_per_certificate_and_new_ones_come_first() {
     assert_eq!(serials(&asked), [1, 2]);
     show(&mut cache, 1);
     assert!(due(&mut cache, NOW).is_empty(), "its question is under way");
-    cache.answer(&asked[0], Ok(says(Status::Good, NOW)), NOW);
+    cache.record_response(&asked[0], Ok(says(Status::Good, NOW)), NOW);
     assert!(due(&mut cache, NOW + 499).is_empty());
     show(&mut cache, 3);
     assert_eq!(serials(&due(&mut cache, NOW + 500)), [3, 1]);
@@ -54,7 +54,7 @@ fn only_a_newer_good_response_clears_a_revocation() {
         (Ok(says(Status::Good, NOW + 1)), false),
         (Ok(says(Status::Revoked, NOW)), false),
     ] {
-        cache.answer(&question, result.clone(), NOW);
+        cache.record_response(&question, result.clone(), NOW);
         assert_eq!(show(&mut cache, 1), is_revoked, "{result:?}");
         assert_eq!(cache.revoked().count(), usize::from(is_revoked));
     }
@@ -66,7 +66,7 @@ fn a_full_cache_evicts_the_least_recently_seen_and_keeps_revoked_entries() {
     let mut cache = Cache::new(3, 86_400);
     show(&mut cache, 1);
     let question = due(&mut cache, NOW).remove(0);
-    cache.answer(&question, Ok(says(Status::Revoked, NOW)), NOW);
+    cache.record_response(&question, Ok(says(Status::Revoked, NOW)), NOW);
     for serial in [2, 3, 2, 4] {
         show(&mut cache, serial);
     }
@@ -83,31 +83,31 @@ fn a_failed_request_is_retried_with_backoff_until_the_certificate_expires() {
     let mut now = NOW;
     for wait in [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300] {
         let question = due(&mut cache, now).remove(0);
-        cache.answer(&question, Err("down".into()), now);
+        cache.record_response(&question, Err("down".into()), now);
         now += wait;
         assert!(due(&mut cache, now - 1).is_empty(), "{wait}");
     }
     let question = due(&mut cache, now).remove(0);
-    cache.answer(&question, Err("down".into()), NOW + 100_001);
+    cache.record_response(&question, Err("down".into()), NOW + 100_001);
     assert_eq!(cache.counts(now).entries, 0);
 }
 
 #[test]
 fn a_staple_is_refreshed_at_half_life_and_dropped_at_its_end() {
     let mut state = State::new();
-    state.answer(Ok((says(Status::Good, NOW), "first")), NOW);
+    state.record_response(Ok((says(Status::Good, NOW), "first")), NOW);
     assert_eq!(state.due, NOW + 500);
     for result in [
         Err("down".to_owned()),
         Ok((says(Status::Good, NOW - 1), "older")),
         Ok((says(Status::Unknown, NOW + 1), "unknown")),
     ] {
-        state.answer(result, NOW + 500);
-        assert_eq!(state.stapled(NOW + 1_000), Some(&"first"));
+        state.record_response(result, NOW + 500);
+        assert_eq!(state.response_to_staple(NOW + 1_000), Some(&"first"));
     }
-    assert_eq!(state.stapled(NOW + 1_001), None);
-    state.answer(Ok((says(Status::Good, NOW + 600), "second")), NOW + 600);
-    assert_eq!(state.stapled(NOW + 1_001), Some(&"second"));
-    state.answer(Ok((says(Status::Revoked, NOW + 700), "revoked")), NOW + 700);
-    assert_eq!(state.stapled(NOW + 700), None);
+    assert_eq!(state.response_to_staple(NOW + 1_001), None);
+    state.record_response(Ok((says(Status::Good, NOW + 600), "second")), NOW + 600);
+    assert_eq!(state.response_to_staple(NOW + 1_001), Some(&"second"));
+    state.record_response(Ok((says(Status::Revoked, NOW + 700), "revoked")), NOW + 700);
+    assert_eq!(state.response_to_staple(NOW + 700), None);
 }

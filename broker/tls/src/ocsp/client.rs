@@ -11,7 +11,7 @@ use futures::StreamExt as _;
 use super::cache::{Cache, StatusQuery};
 use super::message::Responder;
 use crate::clock::TlsClock;
-use crate::revocation_checks::shown;
+use crate::revocation_checks::redact_url;
 use broker_process::poison_free_lock::lock;
 
 const REFRESH_SECONDS: u32 = 86_400;
@@ -41,7 +41,7 @@ impl OcspClient {
 
     /// Registers a verified certificate, and returns whether it is known to be revoked. Never waits
     /// for a responder.
-    pub(crate) fn note(
+    pub(crate) fn track(
         &self,
         certificate: &[u8],
         facts: &CertificateFields,
@@ -49,12 +49,12 @@ impl OcspClient {
     ) -> bool {
         let ClientOcsp { url, url_from_certificate, .. } = &self.settings;
         Responder::of(certificate, issuer, url.as_deref(), *url_from_certificate)
-            .is_some_and(|responder| self.cache().note(responder, &facts.serial, facts.not_after))
+            .is_some_and(|responder| self.cache().track(responder, &facts.serial, facts.not_after))
     }
 
     pub(crate) fn report(&self) -> RevocationCheck {
         let cache = self.cache();
-        let origin = self.settings.url.as_deref().map(shown);
+        let origin = self.settings.url.as_deref().map(redact_url);
         RevocationCheck {
             check: "ocsp".to_owned(),
             origin: origin.unwrap_or_else(|| "the responders in the certificates".to_owned()),
@@ -70,14 +70,16 @@ impl OcspClient {
         let pause = Duration::from_secs(1) / per_second.max(1);
         let questions = futures::stream::unfold((), |()| async move {
             tokio::time::sleep(pause).await;
-            Some((self.next_question(clock).await, ()))
+            Some((self.next_query(clock).await, ()))
         });
-        questions.for_each_concurrent(REQUESTS_MAX, |question| self.ask(question, clock)).await;
+        questions
+            .for_each_concurrent(REQUESTS_MAX, |question| self.send_query(question, clock))
+            .await;
     }
 
-    async fn next_question(&self, clock: &dyn TlsClock) -> StatusQuery {
+    async fn next_query(&self, clock: &dyn TlsClock) -> StatusQuery {
         loop {
-            let next = self.cache().next_question(clock.unix());
+            let next = self.cache().next_query(clock.unix());
             match next {
                 Some(question) => return question,
                 None => tokio::time::sleep(IDLE).await,
@@ -85,8 +87,8 @@ impl OcspClient {
         }
     }
 
-    async fn ask(&self, question: StatusQuery, clock: &dyn TlsClock) {
-        let result = super::ask(&question.responder, &question.serial, clock).await;
-        self.cache().answer(&question, result.map(|(answer, _)| answer), clock.unix());
+    async fn send_query(&self, question: StatusQuery, clock: &dyn TlsClock) {
+        let result = super::query_status(&question.responder, &question.serial, clock).await;
+        self.cache().record_response(&question, result.map(|(answer, _)| answer), clock.unix());
     }
 }

@@ -1,6 +1,6 @@
 //! Encodes OCSP requests and verifies responses. Source: RFC 6960, RFC 5019. Pure.
 
-use broker_certificates::{CertificateFields, date, is_signature, is_signed_by};
+use broker_certificates::{CertificateFields, format_date, is_signed_by, is_valid_signature};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use rustls::pki_types::CertificateDer;
 use x509_cert::der::asn1::{AnyRef, Null, ObjectIdentifier, OctetString};
@@ -50,7 +50,7 @@ pub(crate) struct VerifiedResponse {
     pub status: Status,
     pub this_update: i64,
     /// The last second of validity.
-    pub end: i64,
+    pub valid_until: i64,
 }
 
 impl Responder {
@@ -61,12 +61,12 @@ impl Responder {
         url: Option<&str>,
         from_certificate: bool,
     ) -> Option<Self> {
-        let own = from_certificate.then(|| url_in(certificate)).flatten();
+        let own = from_certificate.then(|| responder_url(certificate)).flatten();
         let url = own.or_else(|| url.map(str::to_owned))?;
         Some(Self { url, issuer: issuer.subject.clone(), key: issuer.key.clone() })
     }
 
-    fn id(&self, serial: &[u8]) -> der::Result<CertId> {
+    fn cert_id(&self, serial: &[u8]) -> der::Result<CertId> {
         let hash =
             |bytes: &[u8]| OctetString::new(digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes).as_ref());
         let key = SubjectPublicKeyInfoRef::from_der(&self.key)?;
@@ -79,8 +79,8 @@ impl Responder {
     }
 
     /// Encodes a request for one certificate. It has no nonce, so responders may use their cache.
-    pub(crate) fn request(&self, serial: &[u8]) -> Result<Vec<u8>, String> {
-        let request = self.id(serial).and_then(|req_cert| {
+    pub(crate) fn encode_request(&self, serial: &[u8]) -> Result<Vec<u8>, String> {
+        let request = self.cert_id(serial).and_then(|req_cert| {
             let request_list = vec![Request { req_cert, single_request_extensions: None }];
             let tbs_request = TbsRequest { request_list, ..TbsRequest::default() };
             OcspRequest { tbs_request, optional_signature: None }.to_der()
@@ -106,14 +106,14 @@ impl Responder {
         let bytes = response.response_bytes.filter(|bytes| bytes.response_type == BASIC_RESPONSE);
         let bytes = bytes.ok_or("the response is not of the basic type")?.response;
         let basic = BasicOcspResponse::from_der(bytes.as_bytes()).map_err(unreadable)?;
-        let signer_end = self.signer_end(bytes.as_bytes(), &basic, now).map_err(unreadable)?;
+        let signer_end = self.signer_expiry(bytes.as_bytes(), &basic, now).map_err(unreadable)?;
         let signer_end = signer_end.ok_or(
             "the response is signed neither by the issuer nor by a valid delegated OCSP signer: \
              check the URL and the responder's certificate. SHA-1 is not accepted",
         )?;
-        let id = self.id(serial).map_err(unreadable)?;
+        let id = self.cert_id(serial).map_err(unreadable)?;
         let data = &basic.tbs_response_data;
-        let about = data.responses.iter().filter(|single| is_same(&single.cert_id, &id));
+        let about = data.responses.iter().filter(|single| is_same_cert_id(&single.cert_id, &id));
         let single =
             about.max_by_key(|single| matches!(single.cert_status, CertStatus::Revoked(_)));
         let single =
@@ -128,8 +128,8 @@ impl Responder {
             return Err(format!(
                 "the response is valid only from {} to {}: check the clocks of the broker and the \
                  responder",
-                date(this_update),
-                date(end),
+                format_date(this_update),
+                format_date(end),
             ));
         }
         let status = match single.cert_status {
@@ -137,11 +137,11 @@ impl Responder {
             CertStatus::Revoked(_) => Status::Revoked,
             CertStatus::Unknown(_) => Status::Unknown,
         };
-        Ok(VerifiedResponse { status, this_update, end: end.min(signer_end) })
+        Ok(VerifiedResponse { status, this_update, valid_until: end.min(signer_end) })
     }
 
     /// When the signer's authorisation by the issuer expires; `None` if it is not authorised.
-    fn signer_end(
+    fn signer_expiry(
         &self,
         raw: &[u8],
         basic: &BasicOcspResponse,
@@ -152,17 +152,17 @@ impl Responder {
         let message = reader.tlv_bytes()?;
         let algorithm = AnyRef::from_der(reader.tlv_bytes()?)?.value();
         let Some(signature) = basic.signature.as_bytes() else { return Ok(None) };
-        if is_signature(message, algorithm, signature, &self.key) {
+        if is_valid_signature(message, algorithm, signature, &self.key) {
             return Ok(Some(i64::MAX));
         }
         for certificate in basic.certs.iter().flatten().take(SIGNERS_MAX) {
             let certificate = CertificateDer::from(certificate.to_der()?);
-            if let Some(facts) = CertificateFields::of(&certificate)
+            if let Some(facts) = CertificateFields::parse(&certificate)
                 && facts.issuer == self.issuer
                 && facts.is_valid_at(now)
-                && is_for_ocsp(&certificate)
+                && has_ocsp_signing_usage(&certificate)
                 && is_signed_by(&certificate, &self.key)
-                && is_signature(message, algorithm, signature, &facts.key)
+                && is_valid_signature(message, algorithm, signature, &facts.key)
             {
                 return Ok(Some(facts.not_after));
             }
@@ -176,7 +176,7 @@ fn unreadable(_: der::Error) -> String {
 }
 
 /// The parameters of the hash may be absent or NULL.
-fn is_same(one: &CertId, other: &CertId) -> bool {
+fn is_same_cert_id(one: &CertId, other: &CertId) -> bool {
     one.hash_algorithm.oid == other.hash_algorithm.oid
         && one.issuer_name_hash == other.issuer_name_hash
         && one.issuer_key_hash == other.issuer_key_hash
@@ -188,14 +188,14 @@ fn seconds(time: OcspGeneralizedTime) -> i64 {
 }
 
 /// Source: RFC 6960 section 4.2.2.2.
-fn is_for_ocsp(certificate: &[u8]) -> bool {
+fn has_ocsp_signing_usage(certificate: &[u8]) -> bool {
     X509Certificate::from_der(certificate).is_ok_and(|(_, parsed)| {
         matches!(parsed.extended_key_usage(), Ok(Some(usage)) if usage.value.ocsp_signing)
     })
 }
 
 /// The first HTTP responder in a certificate's authority information access.
-fn url_in(certificate: &[u8]) -> Option<String> {
+fn responder_url(certificate: &[u8]) -> Option<String> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     let access = parsed.extensions().iter().find_map(|one| match one.parsed_extension() {
         ParsedExtension::AuthorityInfoAccess(access) => Some(access),

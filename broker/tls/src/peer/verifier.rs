@@ -50,7 +50,7 @@ impl fmt::Display for RefusedCertificate {
 impl std::error::Error for RefusedCertificate {}
 
 /// A foreign CA yields a bad signature if it has the same name, otherwise an unknown issuer.
-fn name_refusal(certificate: &CertificateDer<'_>, fault: &ChainError) -> rustls::Error {
+fn rejection_with_names(certificate: &CertificateDer<'_>, fault: &ChainError) -> rustls::Error {
     let reason = match fault {
         ChainError::BadSignature | ChainError::UnknownIssuer => {
             "it is not signed by this cluster's peer CA: issue the broker's certificate from that CA"
@@ -86,25 +86,25 @@ pub fn refused_certificate(error: &std::io::Error) -> Option<&RefusedCertificate
 pub(super) struct PeerVerifier {
     trust: Trust,
     /// The start of this broker's own certificate, in Unix seconds.
-    own_start: i64,
+    own_not_before: i64,
 }
 
 impl PeerVerifier {
     pub(super) fn new(trust: Trust, own_chain: &[CertificateDer<'_>]) -> Self {
-        Self { trust, own_start: own_chain.first().map_or(i64::MIN, start_of) }
+        Self { trust, own_not_before: own_chain.first().map_or(i64::MIN, not_before) }
     }
 
     /// The date on which to verify a peer. A clock that precedes the broker's own certificate is
     /// behind, and the broker can only learn the date from its peers. A later date never admits an
     /// expired certificate.
-    fn date(&self, now: UnixTime, peer: &CertificateDer<'_>) -> i64 {
+    fn verification_time(&self, now: UnixTime, peer: &CertificateDer<'_>) -> i64 {
         let now = unix_seconds(now);
-        if now < self.own_start { self.own_start.max(start_of(peer)) } else { now }
+        if now < self.own_not_before { self.own_not_before.max(not_before(peer)) } else { now }
     }
 }
 
-fn start_of(certificate: &CertificateDer<'_>) -> i64 {
-    CertificateFields::of(certificate).map_or(i64::MIN, |fields| fields.not_before)
+fn not_before(certificate: &CertificateDer<'_>) -> i64 {
+    CertificateFields::parse(certificate).map_or(i64::MIN, |fields| fields.not_before)
 }
 
 impl ServerCertVerifier for PeerVerifier {
@@ -116,9 +116,9 @@ impl ServerCertVerifier for PeerVerifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let now = self.date(now, end_entity);
+        let now = self.verification_time(now, end_entity);
         let verdict = self.trust.verify_host(end_entity, intermediates, server_name, now);
-        verdict.map_err(|fault| name_refusal(end_entity, &fault))?;
+        verdict.map_err(|fault| rejection_with_names(end_entity, &fault))?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -127,7 +127,7 @@ impl ServerCertVerifier for PeerVerifier {
 
 impl ClientCertVerifier for PeerVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.trust.hints()
+        self.trust.ca_name_hints()
     }
 
     fn verify_client_cert(
@@ -136,9 +136,9 @@ impl ClientCertVerifier for PeerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        let now = self.date(now, end_entity);
+        let now = self.verification_time(now, end_entity);
         let verdict = self.trust.verify(end_entity, intermediates, Purpose::Client, now);
-        verdict.map_err(|fault| name_refusal(end_entity, &fault))?;
+        verdict.map_err(|fault| rejection_with_names(end_entity, &fault))?;
         Ok(ClientCertVerified::assertion())
     }
 

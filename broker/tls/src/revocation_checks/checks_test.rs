@@ -10,7 +10,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use test_kit::Openssl;
 
-use super::{RevocationChecker, after_success};
+use super::{RevocationChecker, delay_after_success};
 use crate::clock::{SystemClock, TlsClock as _};
 use crate::crl::{Crl, merge};
 use crate::ocsp::{Responder, Status};
@@ -30,7 +30,7 @@ fn certificate(ca: &Openssl, name: &str) -> CertificateDer<'static> {
 fn by_file(ca: &Openssl, bytes: &[u8], when_stale: Option<WhenStale>) -> Arc<RevocationChecker> {
     let settings = RevocationChecks { when_stale, ..RevocationChecks::default() };
     let checker = RevocationChecker::new("tls".into(), &settings, Some(Path::new("ca.crl")), None);
-    checker.trust(&[certificate(ca, "ca")], &Crl::all_of(bytes).unwrap());
+    checker.set_trusted(&[certificate(ca, "ca")], &Crl::parse_all(bytes).unwrap());
     checker
 }
 
@@ -38,14 +38,14 @@ fn by_url(ca: &Openssl, when_stale: Option<WhenStale>) -> Arc<RevocationChecker>
     let crl_urls = vec!["http://ca.example/crl?key=secret".to_owned()];
     let settings = RevocationChecks { crl_urls, when_stale, ..RevocationChecks::default() };
     let checker = RevocationChecker::new("tls".into(), &settings, None, None);
-    checker.trust(&[certificate(ca, "ca")], &[]);
+    checker.set_trusted(&[certificate(ca, "ca")], &[]);
     checker
 }
 
 /// Returns the error, if any.
 fn download(checker: &RevocationChecker, bytes: &[u8], now: i64) -> Option<String> {
-    let result = merge(checker.lists().unwrap().of_url(0), bytes, &checker.authorities(), now);
-    checker.change_lists(|held| held.set_url(0, result.clone()));
+    let result = merge(checker.crls().unwrap().crls_of_url(0), bytes, &checker.authorities(), now);
+    checker.update_crls(|held| held.record_fetch_result(0, result.clone()));
     checker.report(now).remove(0).failure
 }
 
@@ -186,8 +186,8 @@ fn a_file_from_a_wrong_signer_leaves_the_earlier_crl_in_effect() {
     }
     let ca = Openssl::works("issue good; issue lost; revoke lost; list a");
     let (checker, now) = (by_file(&ca, &ca.read("a.pem"), None), unix_now());
-    let wrong = Crl::all_of(&Openssl::works("list a").read("a.pem")).unwrap();
-    checker.trust(&[certificate(&ca, "ca")], &wrong);
+    let wrong = Crl::parse_all(&Openssl::works("list a").read("a.pem")).unwrap();
+    checker.set_trusted(&[certificate(&ca, "ca")], &wrong);
     assert_eq!(check(&checker, &ca, "good", now), None);
     assert_eq!(check(&checker, &ca, "lost", now), Some(Revoked));
     let report = checker.report(now).remove(0);
@@ -204,10 +204,10 @@ fn a_wrong_signature_is_verified_once_for_each_issuer() {
         let settings = RevocationChecks::default();
         let checker =
             RevocationChecker::new("tls".into(), &settings, Some(Path::new("ca.crl")), None);
-        checker.trust(&[certificate(ca, "ca")], lists);
+        checker.set_trusted(&[certificate(ca, "ca")], lists);
         check(&checker, ca, "good", unix_now())
     };
-    let mut lists = Crl::all_of(&namesake.read("a.der")).unwrap();
+    let mut lists = Crl::parse_all(&namesake.read("a.der")).unwrap();
     assert_eq!(verdict(&ca, &lists), Some(UnknownRevocationStatus));
     // A second verification would find these bytes, and take them.
     Arc::get_mut(&mut lists[0]).unwrap().der = ca.read("a.der");
@@ -244,13 +244,13 @@ fn the_crl_of_an_intermediate_sent_only_by_clients_applies_from_its_first_client
     ));
     let (checker, now) = (by_file(&root, &ca.read("a.pem"), None), unix_now());
     assert_eq!(checker.check(&certificate(&ca, "lost"), &[certificate(&ca, "ca")], now), Ok(()));
-    checker.trust(&[certificate(&root, "ca")], &Crl::all_of(&ca.read("b.pem")).unwrap());
-    assert_eq!(checker.lists().unwrap().in_effect(now)[0].serials.len(), 1);
+    checker.set_trusted(&[certificate(&root, "ca")], &Crl::parse_all(&ca.read("b.pem")).unwrap());
+    assert_eq!(checker.crls().unwrap().in_effect(now)[0].serials.len(), 1);
 }
 
 #[test]
 fn a_crl_is_refetched_at_half_its_remaining_lifetime_or_sooner() {
-    let wait = |left: Option<i64>| after_success(left.map(|left| 5_000 + left), 3_600, 5_000);
+    let wait = |left: Option<i64>| delay_after_success(left.map(|left| 5_000 + left), 3_600, 5_000);
     assert_eq!(
         [None, Some(DAY), Some(600), Some(1), Some(-1)].map(wait),
         [3_600, 3_600, 300, 10, 60]
@@ -266,10 +266,11 @@ fn an_ocsp_response_must_be_current_match_the_certificate_and_come_from_issuer_o
     let ca = Openssl::works(
         "issue good; issue lost; revoke lost; issue ocsp extendedKeyUsage=OCSPSigning",
     );
-    let facts = |name| CertificateFields::of(&certificate(&ca, name)).unwrap();
+    let facts = |name| CertificateFields::parse(&certificate(&ca, name)).unwrap();
     let responder = Responder::of(&[], &facts("ca"), Some("http://ca.example"), false).unwrap();
-    let respond =
-        |serial: &[u8], signer: &str| ca.respond(&responder.request(serial).unwrap(), signer);
+    let respond = |serial: &[u8], signer: &str| {
+        ca.respond(&responder.encode_request(serial).unwrap(), signer)
+    };
     let verdict = |response: &[u8], serial: &[u8], off: i64| {
         responder.verify(response, serial, unix_now() + off).map(|answer| answer.status)
     };
@@ -309,7 +310,7 @@ fn a_ca_may_be_removed_before_its_crl_without_an_alarm() {
     let both = [old.read("a.pem"), new.read("a.pem")].concat();
     let checker = by_file(&old, &both, None);
     for bytes in [&both, &both, &new.read("a.pem")] {
-        checker.trust(&[certificate(&new, "ca")], &Crl::all_of(bytes).unwrap());
+        checker.set_trusted(&[certificate(&new, "ca")], &Crl::parse_all(bytes).unwrap());
         assert_eq!(checker.report(0).remove(0).failure, None);
     }
 }

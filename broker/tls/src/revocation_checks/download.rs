@@ -12,7 +12,7 @@ use hyper::header::CONTENT_TYPE;
 use hyper::{Request, StatusCode};
 
 /// Redacts a URL for logs and statuses, since its query may contain a key.
-pub(crate) fn shown(url: &str) -> String {
+pub(crate) fn redact_url(url: &str) -> String {
     url.split('?').next().unwrap_or_default().to_owned()
 }
 
@@ -51,7 +51,7 @@ async fn exchange(
             .header(CONTENT_TYPE, "application/ocsp-request")
             .body(Bytes::from(body))?,
     };
-    let mut connection = endpoint.connect().await.map_err(|why| why.at("cannot connect"))?;
+    let mut connection = endpoint.connect().await.map_err(|why| why.context("cannot connect"))?;
     let (head, body) = endpoint.send(&mut connection, request).await?.into_parts();
     if head.status != StatusCode::OK {
         let advice = match head.status.is_redirection() {

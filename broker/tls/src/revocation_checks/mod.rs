@@ -20,9 +20,9 @@ use broker_config::{OcspStapling, RevocationChecks, TlsPaths};
 use rustls::CertificateError;
 use rustls::pki_types::CertificateDer;
 
-pub(super) use self::download::{fetch, shown};
+pub(super) use self::download::{fetch, redact_url};
 pub use self::run::start;
-pub(super) use self::schedule::{after_failure, after_success};
+pub(super) use self::schedule::{delay_after_failure, delay_after_success};
 use super::ca_reload::TrustDefects;
 use super::crl::{Crl, CrlStore};
 use super::error::TlsError;
@@ -39,14 +39,14 @@ pub(super) struct RevocationChecker {
     pub(super) settings: RevocationChecks,
     authorities: ArcSwap<Vec<CertificateFields>>,
     /// Defects of the active files; `None` if they never loaded.
-    intake: Mutex<Option<TrustDefects>>,
-    lists: Option<ArcSwap<CrlStore>>,
-    asker: Option<Arc<OcspClient>>,
+    defects: Mutex<Option<TrustDefects>>,
+    crls: Option<ArcSwap<CrlStore>>,
+    ocsp_client: Option<Arc<OcspClient>>,
     pub(super) stapler: Option<Arc<Stapler>>,
 }
 
 impl RevocationChecker {
-    /// `file` is the CRL file, whose content is supplied through [`Self::trust`].
+    /// `file` is the CRL file, whose content is supplied through [`Self::set_trusted`].
     pub(super) fn new(
         scope: String,
         settings: &RevocationChecks,
@@ -57,9 +57,9 @@ impl RevocationChecker {
             scope,
             settings: settings.clone(),
             authorities: ArcSwap::default(),
-            intake: Mutex::default(),
-            lists: CrlStore::new(settings, file).map(ArcSwap::from_pointee),
-            asker: settings.ocsp.as_ref().map(|ocsp| Arc::new(OcspClient::new(ocsp))),
+            defects: Mutex::default(),
+            crls: CrlStore::new(settings, file).map(ArcSwap::from_pointee),
+            ocsp_client: settings.ocsp.as_ref().map(|ocsp| Arc::new(OcspClient::new(ocsp))),
             stapler: stapling.map(|stapling| Arc::new(Stapler::new(stapling))),
         })
     }
@@ -77,26 +77,26 @@ impl RevocationChecker {
 
     /// Whether client certificates are checked for revocation.
     pub(super) const fn checks_clients(&self) -> bool {
-        self.lists.is_some() || self.asker.is_some()
+        self.crls.is_some() || self.ocsp_client.is_some()
     }
 
     /// Records the defects of newly loaded files.
     ///
     /// # Errors
     /// They have a defect that the active files lack. The active files are kept.
-    pub(super) fn admit(&self, intake: TrustDefects) -> Result<(), TlsError> {
-        let mut in_use = lock(&self.intake);
-        intake.check(in_use.as_ref())?;
+    pub(super) fn check_and_record_defects(&self, intake: TrustDefects) -> Result<(), TlsError> {
+        let mut in_use = lock(&self.defects);
+        intake.reject_new_defects(in_use.as_ref())?;
         *in_use = Some(intake);
         Ok(())
     }
 
     /// Sets the trusted certificates and the file's CRLs.
-    pub(super) fn trust(&self, certificates: &[CertificateDer<'static>], lists: &[Arc<Crl>]) {
+    pub(super) fn set_trusted(&self, certificates: &[CertificateDer<'static>], lists: &[Arc<Crl>]) {
         if self.checks_clients() {
             let authorities: Vec<CertificateFields> =
-                certificates.iter().filter_map(CertificateFields::of).collect();
-            self.change_lists(|held| held.set_file(lists.to_vec(), &authorities));
+                certificates.iter().filter_map(CertificateFields::parse).collect();
+            self.update_crls(|held| held.set_file_crls(lists.to_vec(), &authorities));
             self.authorities.store(Arc::new(authorities));
         }
     }
@@ -105,13 +105,13 @@ impl RevocationChecker {
         self.authorities.load_full()
     }
 
-    pub(super) fn lists(&self) -> Option<Arc<CrlStore>> {
-        self.lists.as_ref().map(ArcSwap::load_full)
+    pub(super) fn crls(&self) -> Option<Arc<CrlStore>> {
+        self.crls.as_ref().map(ArcSwap::load_full)
     }
 
     /// `change` may be called more than once.
-    pub(super) fn change_lists(&self, change: impl Fn(&mut CrlStore)) {
-        let Some(lists) = &self.lists else { return };
+    pub(super) fn update_crls(&self, change: impl Fn(&mut CrlStore)) {
+        let Some(lists) = &self.crls else { return };
         lists.rcu(|before| {
             let mut held = CrlStore::clone(before);
             change(&mut held);
@@ -129,13 +129,17 @@ impl RevocationChecker {
         sent: &[CertificateDer<'_>],
         now: i64,
     ) -> Result<(), CertificateError> {
-        let facts = CertificateFields::of(certificate).ok_or(CertificateError::BadEncoding)?;
+        let facts = CertificateFields::parse(certificate).ok_or(CertificateError::BadEncoding)?;
         let issuer = issuer_of(certificate, &facts, &self.authorities.load(), sent);
         let issuer = issuer.ok_or(CertificateError::UnknownRevocationStatus)?;
-        if let Some(lists) = &self.lists {
+        if let Some(lists) = &self.crls {
             lists.load().check(certificate, &facts.serial, &issuer, now)?;
         }
-        match self.asker.as_ref().is_some_and(|asker| asker.note(certificate, &facts, &issuer)) {
+        match self
+            .ocsp_client
+            .as_ref()
+            .is_some_and(|requester| requester.track(certificate, &facts, &issuer))
+        {
             true => Err(CertificateError::Revoked),
             false => Ok(()),
         }
@@ -143,8 +147,8 @@ impl RevocationChecker {
 
     /// The state of each file, URL, responder and staple.
     pub(super) fn report(&self, now: i64) -> Vec<RevocationCheck> {
-        let lists = self.lists().map(|held| held.report(&self.authorities.load(), now));
-        let asked = self.asker.as_deref().map(OcspClient::report);
+        let lists = self.crls().map(|held| held.report(&self.authorities.load(), now));
+        let asked = self.ocsp_client.as_deref().map(OcspClient::report);
         let stapled = self.stapler.as_ref().map(|stapler| stapler.report(now));
         let all = lists.into_iter().flatten().chain(asked).chain(stapled.into_iter().flatten());
         all.map(|check| RevocationCheck { scope: self.scope.clone(), ..check }).collect()
@@ -152,7 +156,7 @@ impl RevocationChecker {
 
     /// Returns OCSP statistics for client certificates.
     pub(super) fn ocsp_counts(&self, now: i64) -> Option<(String, OcspCounts)> {
-        Some((self.scope.clone(), self.asker.as_ref()?.cache().counts(now)))
+        Some((self.scope.clone(), self.ocsp_client.as_ref()?.cache().counts(now)))
     }
 }
 
@@ -167,7 +171,7 @@ fn issuer_of(
     let trusted: Vec<&CertificateFields> =
         trusted.iter().filter(|one| one.subject == facts.issuer).collect();
     let sent =
-        sent.iter().filter_map(CertificateFields::of).filter(|one| one.subject == facts.issuer);
+        sent.iter().filter_map(CertificateFields::parse).filter(|one| one.subject == facts.issuer);
     let sent: Vec<CertificateFields> = sent.collect();
     let first = trusted.first().copied().or(sent.first())?;
     if trusted.iter().copied().chain(&sent).all(|one| one.key == first.key) {

@@ -7,7 +7,7 @@ use broker_admin_api::RevocationCheck;
 use tokio::task::JoinSet;
 
 use super::RevocationChecker;
-use crate::crl::{Crl, follow, restore};
+use crate::crl::{Crl, refresh_loop, restore_cached};
 use crate::ocsp::OcspClient;
 use crate::revoked::{CertificateId, IssuerId, RevokedSet};
 use crate::store::TlsStore;
@@ -17,13 +17,13 @@ use crate::watch::WATCH_INTERVAL;
 pub fn start(tasks: &mut JoinSet<()>, store: &Arc<TlsStore>, data_dir: &Path) {
     let clock = || Arc::clone(store.clock());
     for checker in &store.checkers() {
-        restore(checker, data_dir);
+        restore_cached(checker, data_dir);
         for at in 0..checker.settings.crl_urls.len() {
-            tasks.spawn(follow(Arc::clone(checker), at, data_dir.to_owned(), clock()));
+            tasks.spawn(refresh_loop(Arc::clone(checker), at, data_dir.to_owned(), clock()));
         }
-        if let Some(asker) = checker.asker.clone() {
+        if let Some(requester) = checker.ocsp_client.clone() {
             let clock = clock();
-            tasks.spawn(async move { asker.run(&*clock).await });
+            tasks.spawn(async move { requester.run(&*clock).await });
         }
         if let Some(stapler) = checker.stapler.clone() {
             let clock = clock();
@@ -41,26 +41,28 @@ async fn watch(store: Arc<TlsStore>, checker: Arc<RevocationChecker>) {
     let mut told = Vec::new();
     loop {
         let now = store.clock().unix();
-        let lists = checker.lists().map(|held| held.in_effect(now)).unwrap_or_default();
+        let lists = checker.crls().map(|held| held.in_effect(now)).unwrap_or_default();
         if !lists.iter().map(Arc::as_ptr).eq(fed.iter().map(Arc::as_ptr)) {
-            store.revoked().replace(&format!("lists of {}", checker.scope), named_by(&lists));
+            store
+                .revoked()
+                .replace_source(&format!("lists of {}", checker.scope), revoked_by_crls(&lists));
             fed = lists;
         }
-        if let Some(asker) = &checker.asker
-            && let Some(revoked) = news_of(asker, &mut generation)
+        if let Some(requester) = &checker.ocsp_client
+            && let Some(revoked) = changed_ocsp_revocations(requester, &mut generation)
         {
-            store.revoked().replace(&format!("responders of {}", checker.scope), revoked);
+            store.revoked().replace_source(&format!("responders of {}", checker.scope), revoked);
         }
         let report = checker.report(now);
         for check in &report {
-            tell(told.iter().find(|old: &&RevocationCheck| is_same(old, check)), check);
+            log_state_change(told.iter().find(|old: &&RevocationCheck| is_same(old, check)), check);
         }
         told = report;
         tokio::time::sleep(WATCH_INTERVAL).await;
     }
 }
 
-fn named_by(lists: &[Arc<Crl>]) -> RevokedSet {
+fn revoked_by_crls(lists: &[Arc<Crl>]) -> RevokedSet {
     let ids = lists.iter().flat_map(|list| {
         let issuer = Some(IssuerId::of_name(&list.issuer));
         list.serials.iter().map(move |serial| CertificateId::new(issuer, serial))
@@ -69,8 +71,8 @@ fn named_by(lists: &[Arc<Crl>]) -> RevokedSet {
 }
 
 /// Returns the certificates revoked by OCSP, if the set has changed since `generation`.
-fn news_of(asker: &OcspClient, generation: &mut u64) -> Option<RevokedSet> {
-    let cache = asker.cache();
+fn changed_ocsp_revocations(requester: &OcspClient, generation: &mut u64) -> Option<RevokedSet> {
+    let cache = requester.cache();
     if std::mem::replace(generation, cache.generation()) == cache.generation() {
         return None;
     }
@@ -88,7 +90,7 @@ fn is_same(one: &RevocationCheck, other: &RevocationCheck) -> bool {
 }
 
 /// Logs state changes.
-fn tell(before: Option<&RevocationCheck>, now: &RevocationCheck) {
+fn log_state_change(before: Option<&RevocationCheck>, now: &RevocationCheck) {
     let RevocationCheck { check, scope, origin, revoked, next_update, .. } = now;
     let was_stale = before.and_then(|before| before.stale.as_ref());
     let had_failed = before.and_then(|before| before.failure.as_ref());

@@ -9,7 +9,7 @@ const WAIT_STALE: u32 = 60;
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
 /// Seconds until the next fetch: half the time until `end`, and at most `refresh`.
-pub(crate) fn after_success(end: Option<i64>, refresh: u32, now: i64) -> u32 {
+pub(crate) fn delay_after_success(end: Option<i64>, refresh: u32, now: i64) -> u32 {
     let wait = match end.map(|end| end.saturating_sub(now)) {
         None => refresh,
         Some(..0) => WAIT_STALE,
@@ -19,7 +19,7 @@ pub(crate) fn after_success(end: Option<i64>, refresh: u32, now: i64) -> u32 {
 }
 
 /// Backoff in seconds after consecutive failures: 1, 2, 4 and so on.
-pub(crate) fn after_failure(failures: u32) -> u32 {
+pub(crate) fn delay_after_failure(failures: u32) -> u32 {
     let earlier = failures.saturating_sub(1);
     broker_backoff::delay(Duration::from_secs(1), BACKOFF_MAX, earlier).as_secs() as u32
 }

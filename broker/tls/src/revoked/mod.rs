@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use arc_swap::{ArcSwap, Guard};
 use broker_policy::{Catalogue, Policy};
 use broker_records::Kind as _;
-use broker_revocation::{Shard, mark_of};
+use broker_revocation::{Shard, shard_fingerprint};
 use tokio::sync::watch;
 
 pub use broker_revocation::{CertificateId, IssuerId};
@@ -22,18 +22,18 @@ use broker_process::poison_free_lock::lock;
 /// The registry, available from [`TlsStore::revoked`](super::TlsStore::revoked).
 #[derive(Debug, Default)]
 pub struct Revoked {
-    listed: ArcSwap<RevokedSnapshot>,
+    snapshot: ArcSwap<RevokedSnapshot>,
     /// The serial and records of the last policy. The lock serialises all writers.
-    followed: Mutex<(u64, Catalogue)>,
+    last_policy: Mutex<(u64, Catalogue)>,
     changed: watch::Sender<()>,
 }
 
 impl Revoked {
     /// Replaces one source's revocations; an empty set removes the source. Workers then close the
     /// affected connections with 0x98.
-    pub fn replace(&self, source: &str, set: RevokedSet) {
-        let _writer = lock(&self.followed);
-        let mut next = RevokedSnapshot::clone(&self.listed.load());
+    pub fn replace_source(&self, source: &str, set: RevokedSet) {
+        let _writer = lock(&self.last_policy);
+        let mut next = RevokedSnapshot::clone(&self.snapshot.load());
         if next.set_source(source, set) {
             self.store(next);
         }
@@ -41,13 +41,13 @@ impl Revoked {
 
     /// The current snapshot. Do not hold it across an await.
     #[must_use]
-    pub fn listed(&self) -> Guard<Arc<RevokedSnapshot>> {
-        self.listed.load()
+    pub fn snapshot(&self) -> Guard<Arc<RevokedSnapshot>> {
+        self.snapshot.load()
     }
 
     /// Applies the policy's revocation records. Every worker calls this; the first does the work.
-    pub fn follow(&self, policy: &Policy) {
-        let mut followed = lock(&self.followed);
+    pub fn apply_policy(&self, policy: &Policy) {
+        let mut followed = lock(&self.last_policy);
         if policy.serial() < followed.0 {
             return;
         }
@@ -57,24 +57,24 @@ impl Revoked {
         if keys.is_empty() {
             return;
         }
-        let mut next = RevokedSnapshot::clone(&self.listed.load());
+        let mut next = RevokedSnapshot::clone(&self.snapshot.load());
         for name in keys.iter().map(broker_policy::RecordKey::name) {
             let Some(number) = Shard::number_of(name) else { continue };
             let shard = policy.get::<Shard>(name);
             let ids = shard.iter().flat_map(Shard::entries).map(|entry| entry.id());
-            next.set_shard(number, mark_of(policy, name).unwrap_or(0), ids.collect());
+            next.set_shard(number, shard_fingerprint(policy, name).unwrap_or(0), ids.collect());
         }
         self.store(next);
     }
 
     /// Subscribes to changes.
-    pub fn changes(&self) -> watch::Receiver<()> {
+    pub fn subscribe(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
 
     fn store(&self, mut next: RevokedSnapshot) {
         next.version += 1;
-        self.listed.store(Arc::new(next));
+        self.snapshot.store(Arc::new(next));
         self.changed.send_replace(());
     }
 }

@@ -66,11 +66,12 @@ impl RevokedSnapshot {
     /// Whether any certificate in a client's chain is revoked. A client-sent root is ignored: many
     /// roots share serial number 1 with the first certificate that they issue.
     #[must_use]
-    pub fn refuses(&self, chain: &[CertificateDer<'_>]) -> bool {
+    pub fn is_chain_revoked(&self, chain: &[CertificateDer<'_>]) -> bool {
         !self.is_empty()
             && chain.iter().enumerate().any(|(at, certificate)| {
                 let is_root = || {
-                    CertificateFields::of(certificate).is_some_and(|facts| facts.is_self_issued())
+                    CertificateFields::parse(certificate)
+                        .is_some_and(|facts| facts.is_self_issued())
                 };
                 CertificateId::of(certificate).is_some_and(|id| self.contains(id))
                     && (at == 0 || !is_root())
@@ -78,12 +79,12 @@ impl RevokedSnapshot {
     }
 
     /// The version mark of the cluster's list, for detecting stale copies.
-    pub fn mark(&self) -> u64 {
+    pub fn fingerprint(&self) -> u64 {
         self.shards.values().fold(0, |all, (mark, _)| all ^ mark)
     }
 
     /// The number of certificates on the cluster's list.
-    pub fn own_entries(&self) -> usize {
+    pub fn cluster_entry_count(&self) -> usize {
         self.shards.values().flat_map(|(_, set)| set.0.iter()).filter(|id| !id.is_key()).count()
     }
 

@@ -23,7 +23,7 @@ pub(crate) struct Handshake {
 }
 
 impl Handshake {
-    pub(super) fn note(&self, chain: Chain) {
+    pub(super) fn record_chain(&self, chain: Chain) {
         let mut chains = lock(&self.chains);
         if !chains.contains(&chain) {
             chains.push(chain);
@@ -62,7 +62,9 @@ impl ClientCertVerifier for Recording {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let verified = self.0.verify_client_cert(leaf, sent, now)?;
-        self.1.note([leaf].into_iter().chain(sent).map(|der| der.clone().into_owned()).collect());
+        self.1.record_chain(
+            [leaf].into_iter().chain(sent).map(|der| der.clone().into_owned()).collect(),
+        );
         Ok(verified)
     }
 

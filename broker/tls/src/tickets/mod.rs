@@ -38,7 +38,7 @@ pub(super) struct TicketKeys {
     shares: ArcSwap<Shares>,
     /// A random in-memory key, rotated every six hours.
     local: Arc<dyn ProducesTickets>,
-    surroundings: TlsContext,
+    tls_context: TlsContext,
 }
 
 struct Shares {
@@ -48,36 +48,36 @@ struct Shares {
 }
 
 impl TicketKeys {
-    pub(super) fn new(current: KeyShare, surroundings: TlsContext) -> Result<Self, TlsError> {
+    pub(super) fn new(current: KeyShare, tls_context: TlsContext) -> Result<Self, TlsError> {
         let local = rustls::crypto::ring::Ticketer::new();
         let local = local.map_err(|error| TlsError::Tickets { reason: error.to_string() })?;
         let shares = ArcSwap::from_pointee(Shares { current, replaced: None });
-        Ok(Self { shares, local, surroundings })
+        Ok(Self { shares, local, tls_context })
     }
 
     /// Encrypts new tickets with this key share.
-    pub(super) fn follow(&self, current: &KeyShare) {
+    pub(super) fn set_key_share(&self, current: &KeyShare) {
         let before = self.shares.load().current.clone();
         if before != *current {
-            let until = self.surroundings.now().saturating_add(REPLACED_KEY_LIFETIME);
+            let until = self.tls_context.now().saturating_add(REPLACED_KEY_LIFETIME);
             let shares = Shares { current: current.clone(), replaced: Some((before, until)) };
             self.shares.store(Arc::new(shares));
         }
     }
 
     fn seal(&self, plain: &[u8], may_share: bool) -> Option<Vec<u8>> {
-        let Some(secret) = self.surroundings.cluster_secret().filter(|_| may_share) else {
+        let Some(secret) = self.tls_context.cluster_secret().filter(|_| may_share) else {
             return Some([&[LOCAL][..], &self.local.encrypt(plain)?].concat());
         };
         let salt = ring::rand::generate(&SystemRandom::new()).ok()?.expose();
-        seal(secret, &self.shares.load().current, self.surroundings.now(), salt, plain)
+        seal(secret, &self.shares.load().current, self.tls_context.now(), salt, plain)
     }
 
     fn open(&self, ticket: &[u8]) -> Option<Vec<u8>> {
         match ticket.split_first()? {
             (&LOCAL, rest) => self.local.decrypt(rest),
             (&SHARED, _) => {
-                let (secret, now) = (self.surroundings.cluster_secret()?, self.surroundings.now());
+                let (secret, now) = (self.tls_context.cluster_secret()?, self.tls_context.now());
                 let shares = self.shares.load();
                 open(secret, &shares.current, now, ticket).or_else(|| {
                     let (share, _) = shares.replaced.as_ref().filter(|(_, until)| now <= *until)?;
@@ -117,11 +117,11 @@ impl fmt::Debug for Ticketer {
 
 impl Ticketer {
     /// Whether a full handshake would now accept each of a ticket's chains, or their absence.
-    fn admits(&self, chains: &[Chain]) -> bool {
+    fn accepts_chains(&self, chains: &[Chain]) -> bool {
         let Some(verifier) = &self.verifier else { return chains.is_empty() };
-        let now = self.keys.surroundings.clock.current_time();
+        let now = self.keys.tls_context.clock.current_time();
         let is_valid = |chain: &Chain| {
-            !self.keys.surroundings.revoked.listed().refuses(chain)
+            !self.keys.tls_context.revoked.snapshot().is_chain_revoked(chain)
                 && chain.split_first().zip(now).is_some_and(|((leaf, sent), now)| {
                     verifier.verify_client_cert(leaf, sent, now).is_ok()
                 })
@@ -142,7 +142,7 @@ impl ProducesTickets for Ticketer {
     fn encrypt(&self, session: &[u8]) -> Option<Vec<u8>> {
         // A TLS 1.2 ticket can decrypt its whole recorded session. A stand-alone broker keeps its
         // data and key on one disk, often for years, so such tickets use the in-memory key.
-        let may_share = self.handshake.is_tls13() || !self.keys.surroundings.is_alone;
+        let may_share = self.handshake.is_tls13() || !self.keys.tls_context.is_standalone;
         let chains = Some(self.handshake.chains()).filter(|all| all.len() <= CHAINS_MAX)?;
         // With spare capacity, so that no reallocation leaves a copy of the secret behind.
         let copies: usize = chains.iter().flatten().map(|der| der.len() + 16).sum();
@@ -158,8 +158,8 @@ impl ProducesTickets for Ticketer {
         }
         let plain = Zeroizing::new(self.keys.open(ticket)?);
         let (session, chains) = session::read(plain.strip_prefix(&[self.audience as u8])?)?;
-        self.admits(&chains).then(|| {
-            chains.into_iter().for_each(|chain| self.handshake.note(chain));
+        self.accepts_chains(&chains).then(|| {
+            chains.into_iter().for_each(|chain| self.handshake.record_chain(chain));
             session.to_vec()
         })
     }

@@ -16,27 +16,27 @@ const NUMBER_BYTES: usize = 3;
 pub(super) type Chain = Vec<CertificateDer<'static>>;
 
 pub(super) fn write(session: &[u8], chains: &[Chain], into: &mut Vec<u8>) {
-    put_counted(session, into);
+    put_length_prefixed(session, into);
     for chain in chains {
         let mut list = Vec::new();
         for der in chain {
             let start = (0..session.len()).find(|start| session[*start..].starts_with(der));
             put_number(start.unwrap_or(0), &mut list);
             put_number(start.map_or(0, |_| der.len()), &mut list);
-            put_counted(if start.is_some() { &[] } else { der }, &mut list);
+            put_length_prefixed(if start.is_some() { &[] } else { der }, &mut list);
         }
-        put_counted(&list, into);
+        put_length_prefixed(&list, into);
     }
 }
 
 pub(super) fn read(content: &[u8]) -> Option<(&[u8], Vec<Chain>)> {
     let mut rest = WireReader(content);
-    let (session, mut chains) = (rest.counted(NUMBER_BYTES)?, Vec::new());
+    let (session, mut chains) = (rest.prefixed(NUMBER_BYTES)?, Vec::new());
     while !rest.0.is_empty() {
-        let (mut list, mut chain) = (WireReader(rest.counted(NUMBER_BYTES)?), Chain::new());
+        let (mut list, mut chain) = (WireReader(rest.prefixed(NUMBER_BYTES)?), Chain::new());
         while !list.0.is_empty() {
             let (start, length) = (list.number(NUMBER_BYTES)?, list.number(NUMBER_BYTES)?);
-            let parts = [session.get(start..start + length)?, list.counted(NUMBER_BYTES)?];
+            let parts = [session.get(start..start + length)?, list.prefixed(NUMBER_BYTES)?];
             chain.push(parts.concat().into());
         }
         chains.push(chain);
@@ -48,7 +48,7 @@ fn put_number(number: usize, into: &mut Vec<u8>) {
     into.extend(&number.to_be_bytes()[size_of::<usize>() - NUMBER_BYTES..]);
 }
 
-fn put_counted(bytes: &[u8], into: &mut Vec<u8>) {
+fn put_length_prefixed(bytes: &[u8], into: &mut Vec<u8>) {
     put_number(bytes.len(), into);
     into.extend(bytes);
 }

@@ -395,9 +395,9 @@ fn import_all(files: &[(&str, &[u8])]) {
     // A carriage return on its own also ends a line, as in old spreadsheets' CSV.
     let lines = text.replace("\r\n", "\n").split(['\n', '\r']).count();
     let options = Options { name: "a", version: "0.2.0", ..Options::default() };
-    let result = match operator_hivemq::is_source(&input) {
+    let result = match operator_hivemq::is_hivemq_input(&input) {
         true => operator_hivemq::import(&input, options),
-        false if operator_emqx::is_source(&input) => operator_emqx::import(input, &[], options),
+        false if operator_emqx::is_emqx_input(&input) => operator_emqx::import(input, &[], options),
         false => return,
     };
     match result {

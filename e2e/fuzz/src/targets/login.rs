@@ -44,7 +44,7 @@ pub(super) const ACL_TARGET: Target = Target {
 fn check_hash(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let (scheme, hash) = text.split_once(' ').unwrap_or_default();
-    drop(PasswordHash::parse_outside(hash, "salt"));
+    drop(PasswordHash::parse_external(hash, "salt"));
     let parsed = [PasswordHash::from_emqx(scheme, hash, b"salt"), PasswordHash::parse_any(hash)];
     for hash in parsed.into_iter().flatten() {
         let stored = PasswordHash::parse_any(hash.as_str());

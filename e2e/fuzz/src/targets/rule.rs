@@ -177,7 +177,7 @@ fn check(input: &[u8]) {
     let Ok(template) = Template::parse(r#"{"row": ${.}, "text": "${.}"}"#) else { return };
     let run = || {
         let reading = Arc::new(SharedInput::new(payload.len(), readers));
-        let rows = query.run_among(&reading, &message, &Context::default()).unwrap_or_default();
+        let rows = query.run_shared(&reading, &message, &Context::default()).unwrap_or_default();
         Vec::from_iter(rows.iter().filter_map(|row| template.render(row).ok()))
     };
     let mut time = Duration::ZERO;

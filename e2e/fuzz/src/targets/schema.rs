@@ -200,7 +200,7 @@ impl Format {
             agree(&schemas, TOPICS[0], &payload);
         }
         let compare = |other: &SchemaVersion| {
-            compile(&[other.clone(), version.clone()]).map(|both| both.all()[0].compatibility(None))
+            compile(&[other.clone(), version.clone()]).map(|both| both.all()[0].check_compat(None))
         };
         assert!(matches!(compare(&version), Some(Ok(_))), "a version doesn't read itself");
         compare(&own.all()[0].spec().versions[0]);
@@ -208,14 +208,14 @@ impl Format {
 }
 
 fn agree(schemas: &Schemas, topic: &str, payload: &[u8]) {
-    let meter = Meter::for_gate(payload.len());
+    let meter = Meter::for_checks(payload.len());
     let coding =
         CodecCall { schema: "s", arrival: Arrival::Now, message: None, topic, meter: &meter };
     let schema = &schemas.all()[0];
     let ((checked, decoded), taken) =
         measure(|| (schema.check(topic, payload), Codecs::decode(schemas, &coding, payload)));
     assert!(taken.peak <= MESSAGE_BYTES_MAX, "{taken:?}");
-    if meter.has_refused() {
+    if meter.was_exceeded() {
         return;
     }
     assert_eq!(checked.is_ok(), decoded.is_ok(), "{checked:?}, but {decoded:?}");

@@ -33,8 +33,8 @@ fn check(input: &[u8]) {
     assert_eq!(prefix.split('/').nth(1), Some(stream));
     assert_eq!(StreamAddress::has_start(&text), start.is_some());
     for now in [0, u64::MAX] {
-        if let Some(Ok(start)) = start.map(|start| start.reached_at(now)) {
-            assert_eq!(start.least_id(now).is_none(), start == Start::New);
+        if let Some(Ok(start)) = start.map(|start| start.validate_at(now)) {
+            assert_eq!(start.min_id(now).is_none(), start == Start::New);
         }
     }
 }

@@ -36,11 +36,11 @@ pub(crate) async fn read_retained(
     let mut found: Vec<MessageId> = Vec::new();
     let mut is_subscribed = false;
     loop {
-        let patience = if is_subscribed { QUIET } else { SUBACK_MAX };
+        let timeout = if is_subscribed { QUIET } else { SUBACK_MAX };
         let packet = tokio::select! {
             biased;
             packet = connection.receive() => packet,
-            () = sleep(patience) => break,
+            () = sleep(timeout) => break,
         };
         match packet {
             None => return false,

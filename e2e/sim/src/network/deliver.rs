@@ -127,7 +127,7 @@ impl Network {
                 });
                 let Some((handler, sender)) = found else { return };
                 let replier = match call {
-                    0 => Replier::silent(),
+                    0 => Replier::one_way(),
                     call => Replier::new(Arc::new(Answers { network: self.clone(), serial }), call),
                 };
                 handler.peer_frame(sender, kind, body, replier);

@@ -97,7 +97,7 @@ impl Extension {
         if self.is_poison(&hook, number) {
             let passes = Passes { any: state.passes, with_service: 0 };
             let suspect = state.suspects.entry(number).or_insert(Suspect::new(now, passes));
-            if !suspect.fail(now, passes, FailureKind::Module) {
+            if !suspect.record_failure(now, passes, FailureKind::Module) {
                 return HookResult::Failed(failure);
             }
             state.dead_letters.insert(number);

@@ -114,7 +114,7 @@ impl Ledger {
             let lost = self.with(|it| it.promised.difference(&it.arrived).copied().find(is_lost));
             let lost = lost.filter(|_| !cluster.features.in_memory);
             let mut nodes = cluster.nodes().into_iter();
-            let waiting = nodes.find(|node| node.meta.state().unjudged_numbers().is_some());
+            let waiting = nodes.find(|node| node.meta.state().unvalidated_numbers().is_some());
             lost.map(|seq| format!("{STEADY}:{seq} was acknowledged and has not arrived"))
                 .or(self
                     .with(|state| state.unchecked)
@@ -137,12 +137,17 @@ pub(crate) fn entry_of(cluster: &Cluster, node: &Node) -> Feeds<Simulated> {
             Box::new(move |it, _| {
                 let decision = gate.decide(it);
                 let ask = |made: &Publish<'_>| extension.call(it.now, HookEvent::Publish(made));
-                let result = Decision::outcome(decision.as_deref(), it.now, it.publish, ask);
-                Decision::ruled(decision, result.unwrap_or(HookResult::Pass), it, Some(&mut gate))
+                let result = Decision::with_validated(decision.as_deref(), it.now, it.publish, ask);
+                Decision::with_hook_result(
+                    decision,
+                    result.unwrap_or(HookResult::Pass),
+                    it,
+                    Some(&mut gate),
+                )
             })
         }))
     });
-    Feeds::new(node.meta.clone()).with_gates(gates)
+    Feeds::new(node.meta.clone()).with_validators(gates)
 }
 
 /// Applies the permanent schema, and starts the clients.

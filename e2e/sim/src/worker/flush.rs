@@ -27,7 +27,7 @@ impl Worker {
                 effects.drain(..).for_each(|effect| self.carry_out(effect));
                 continue;
             }
-            self.engine.take_touched(&mut touched);
+            self.engine.take_pending_writers(&mut touched);
             if touched.is_empty() {
                 break;
             }
@@ -55,7 +55,7 @@ impl Worker {
                 // The client may have disconnected.
                 drop(bytes.try_send(output));
             });
-            self.engine.output_written(now, id, length);
+            self.engine.on_output_written(now, id, length);
         }
         if self.sockets.get(&id).is_some_and(|socket| socket.is_closing) {
             self.forget(now, id);
@@ -72,7 +72,7 @@ impl Worker {
                 self.write(connection);
             }
             Effect::Authenticate { connection, request } => {
-                self.engine.authenticated(now, connection, authenticate(&request));
+                self.engine.on_authenticated(now, connection, authenticate(&request));
             }
             // Simulated clients don't use enhanced authentication.
             Effect::BeginExchange { .. } | Effect::ContinueExchange { .. } => {}

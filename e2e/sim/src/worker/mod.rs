@@ -46,7 +46,7 @@ const DELAYED: DelayedLimits = DelayedLimits {
     messages_max: 1_000,
     bytes_max: 1 << 20,
     seconds_max: 60,
-    kept: DelayLimits { messages_max: 1_000, bytes_max: 1 << 20 },
+    replicated: DelayLimits { messages_max: 1_000, bytes_max: 1 << 20 },
 };
 
 /// Input from a client, with its connection number.
@@ -127,7 +127,7 @@ pub(crate) fn start(mut parts: WorkerParts) {
         false => engine.with_durable_sessions(Arc::clone(&parts.sessions)),
         true => engine.with_feeds_only(Arc::clone(&parts.sessions)),
     };
-    engine.set_gate(gate_of(&parts.policy));
+    engine.set_validator(gate_of(&parts.policy));
     let worker = Worker {
         parts,
         engine,
@@ -177,7 +177,7 @@ impl Worker {
                     }
                 }
                 Some((ticket, result)) = hook_results.recv() => {
-                    self.engine.ruled(self.now(), ticket, result);
+                    self.engine.on_hook_result(self.now(), ticket, result);
                 }
                 () = sleep(due) => self.handle_timeout(),
                 () = std::future::poll_fn(|context| self.engine.poll_streams(context)) => {
@@ -198,7 +198,7 @@ impl Worker {
         let now = self.now();
         self.engine.handle_timeout(now);
         if self.drains_at.is_some_and(|at| at <= instant()) {
-            self.engine.drain_some(now, DRAINED_AT_ONCE);
+            self.engine.drain_batch(now, DRAINED_AT_ONCE);
             self.drains_at = Some(instant() + DRAIN_INTERVAL);
         }
     }
@@ -209,7 +209,7 @@ impl Worker {
         let worker = self.parts.worker;
         let engine = &mut self.engine;
         match message {
-            ToWorker::Claimed { connection, outcome } => engine.claimed(now, connection, outcome),
+            ToWorker::Claimed { connection, outcome } => engine.on_claim(now, connection, outcome),
             ToWorker::TakeOver { client_id, claim, clean_start, reply } => {
                 if self.held.contains_key(&client_id) {
                     self.parts.history.count(Count::TakenOver);
@@ -222,34 +222,36 @@ impl Worker {
                 engine.set_remote_interest(&table, &changes);
                 self.applied = Some(update);
             }
-            ToWorker::GiveRest { claim } => engine.give_rest(claim),
+            ToWorker::GiveRest { claim } => engine.request_remainder(claim),
             ToWorker::RestFetched { claim, messages } => {
-                engine.rest_fetched(now, claim, messages);
+                engine.on_remainder(now, claim, messages);
             }
-            ToWorker::InterestConfirmed { seq } => engine.interest_confirmed(now, seq),
-            ToWorker::Deliver { from, batch } => engine.deliver_from(now, from, &batch),
+            ToWorker::InterestConfirmed { seq } => engine.on_interest_confirmed(now, seq),
+            ToWorker::Deliver { from, batch } => engine.deliver_forwarded_from(now, from, &batch),
             ToWorker::DeliverLocal { from, batch } => {
-                engine.deliver_from(now, Some(from.destination()), &batch)
+                engine.deliver_forwarded_from(now, Some(from.destination()), &batch)
             }
             ToWorker::Policy(policy) => {
                 let serial = policy.serial();
-                engine.set_gate(gate_of(&policy));
+                engine.set_validator(gate_of(&policy));
                 engine.set_policy(now, policy);
                 self.tell_hub(ToHub::PolicyEnforced { worker, serial });
             }
             ToWorker::Control(_) => {}
-            ToWorker::Committed { proposal, outcome } => engine.committed(now, proposal, outcome),
+            ToWorker::Committed { proposal, outcome } => {
+                engine.on_committed(now, proposal, outcome)
+            }
             ToWorker::SessionsCommitted { proposal, outcome } => {
-                engine.sessions_committed(now, proposal, outcome);
+                engine.on_batch_committed(now, proposal, outcome);
             }
             ToWorker::SessionsReady { sessions } => {
-                engine.sessions_ready(now, sessions.as_deref());
+                engine.wake_sessions(now, sessions.as_deref());
             }
             ToWorker::PublishLive(messages) => {
                 messages.iter().for_each(|message| engine.publish_live(now, message));
             }
             ToWorker::PublishLocal(messages) => engine.publish_local(now, &messages),
-            ToWorker::BarrierPassed(barrier) => engine.barrier_passed(now, barrier),
+            ToWorker::BarrierPassed(barrier) => engine.on_barrier_passed(now, barrier),
             ToWorker::SessionDrops(drops) => engine.count_drops(&drops),
             ToWorker::Drain { clients_per_second, .. } => {
                 self.drains_at = (clients_per_second > 0).then(instant);
@@ -270,7 +272,7 @@ impl Worker {
         let now = self.now();
         match message {
             FromClient::Open { connection: number, bytes } => {
-                let id = self.engine.connection_opened(now, ConnectionOrigin::default());
+                let id = self.engine.on_connection_opened(now, ConnectionOrigin::default());
                 let waiting = Vec::new();
                 let (last, is_paused, is_closing) = (None, false, false);
                 let socket = Socket {
@@ -320,7 +322,7 @@ impl Worker {
     fn forget(&mut self, now: Millis, id: ConnectionId) {
         if let Some(socket) = self.sockets.remove(&id) {
             self.by_number.remove(&socket.number);
-            self.engine.connection_closed(now, id);
+            self.engine.on_connection_closed(now, id);
         }
     }
 }

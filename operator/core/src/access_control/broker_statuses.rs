@@ -26,9 +26,9 @@ pub enum SyncState {
 #[derive(Clone, Debug, Default)]
 pub struct BrokerStatuses {
     /// The statuses, by broker name.
-    pub answers: BTreeMap<String, BrokerStatus>,
+    pub by_broker: BTreeMap<String, BrokerStatus>,
     /// Unreachable brokers, which may still have clients.
-    pub silent: Vec<String>,
+    pub unreachable: Vec<String>,
 }
 
 impl BrokerStatuses {
@@ -36,8 +36,9 @@ impl BrokerStatuses {
     #[must_use]
     pub fn coverage(&self, revision: Revision) -> Coverage {
         let revision = revision.to_string();
-        let mut coverage = Coverage { silent: self.silent.clone(), ..Coverage::default() };
-        for (name, status) in self.answers.iter().filter(|(_, status)| is_serving(status)) {
+        let mut coverage =
+            Coverage { unreachable: self.unreachable.clone(), ..Coverage::default() };
+        for (name, status) in self.by_broker.iter().filter(|(_, status)| is_serving(status)) {
             if status.policy.enforced_revision == revision {
                 coverage.enforced.push(name.clone());
             } else {
@@ -49,21 +50,21 @@ impl BrokerStatuses {
 
     /// The names of the reachable brokers. The leader is first, because pushing to it saves a hop.
     #[must_use]
-    pub fn leader_first(&self) -> Vec<&str> {
-        let mut answers: Vec<_> = self.answers.iter().collect();
+    pub fn names_leader_first(&self) -> Vec<&str> {
+        let mut answers: Vec<_> = self.by_broker.iter().collect();
         answers.sort_by_key(|(_, status)| (!is_leader(status), Reverse(status.raft.term)));
         answers.into_iter().map(|(name, _)| name.as_str()).collect()
     }
 
     /// The revision that the leader has applied; `None` without a leader.
     #[must_use]
-    pub fn applied(&self) -> Option<Revision> {
+    pub fn applied_revision(&self) -> Option<Revision> {
         self.leader()?.1.policy.applied_revision.parse().ok()
     }
 
     /// The name and status of the leader with the highest term.
     pub(super) fn leader(&self) -> Option<(&str, &BrokerStatus)> {
-        let leaders = self.answers.iter().filter(|(_, status)| is_leader(status));
+        let leaders = self.by_broker.iter().filter(|(_, status)| is_leader(status));
         leaders.max_by_key(|(_, status)| status.raft.term).map(|(name, status)| (&**name, status))
     }
 }
@@ -76,19 +77,19 @@ pub struct Coverage {
     /// Brokers that enforce another one.
     pub pending: Vec<String>,
     /// Unreachable brokers, which may still have clients.
-    pub silent: Vec<String>,
+    pub unreachable: Vec<String>,
 }
 
 impl Coverage {
     /// Whether at least one broker serves, and all serving brokers enforce the revision.
     #[must_use]
     pub fn is_complete(&self) -> bool {
-        self.pending.is_empty() && self.silent.is_empty() && !self.enforced.is_empty()
+        self.pending.is_empty() && self.unreachable.is_empty() && !self.enforced.is_empty()
     }
 
     /// Whether no broker serves.
     pub(super) fn is_empty(&self) -> bool {
-        self.pending.is_empty() && self.silent.is_empty() && self.enforced.is_empty()
+        self.pending.is_empty() && self.unreachable.is_empty() && self.enforced.is_empty()
     }
 }
 

@@ -3,10 +3,10 @@
 //! The [`Driver`] is the state machine. A platform stores objects, credentials and statuses, and
 //! repeats these steps:
 //!
-//! 1. [`Driver::compile`], if an object or a credential has changed, and [`Driver::integrate`].
+//! 1. [`Driver::compile`], if an object or a credential has changed, and [`Driver::compile_integrations`].
 //! 2. [`Driver::observe`], with the polled [`BrokerStatuses`].
-//! 3. Unless [`Driver::holds_first_push`], [`Driver::due`] returns the records to send.
-//!    [`Driver::pushed`] or [`Driver::push_failed`] records the result.
+//! 3. Unless [`Driver::delays_first_push`], [`Driver::records_to_push`] returns the records to send.
+//!    [`Driver::on_pushed`] or [`Driver::on_push_failed`] records the result.
 //! 4. [`Driver::report`] returns the statuses to write.
 
 mod broker_statuses;

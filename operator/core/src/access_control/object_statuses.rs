@@ -28,7 +28,7 @@ impl Report<'_> {
 
     /// A user's new status; `None` if unchanged. `credentials` is its credential error, if any.
     #[must_use]
-    pub fn user(
+    pub fn user_status(
         &self,
         user: &MqttUser,
         before: Option<&MqttUserStatus>,
@@ -36,31 +36,35 @@ impl Report<'_> {
         certificate: Option<&CertificateReport>,
     ) -> Option<MqttUserStatus> {
         let facts = self.compiled.users.get(&*user.key());
-        let enforcement = &self.progress.of_user(before, user.metadata.generation, facts);
+        let enforcement = &self.progress.user_enforcement(before, user.metadata.generation, facts);
         let now = self.now;
         let input =
             UserStatusInput { user, before, credentials, certificate, facts, enforcement, now };
         if self.skips_waiting && user_status::waits_for_brokers(&input) {
             return None;
         }
-        user_status::changed(&input)
+        user_status::changed_status(&input)
     }
 
     /// An MqttAcl's new status; `None` if unchanged.
     #[must_use]
-    pub fn acl(&self, acl: &MqttAcl, before: Option<&MqttAclStatus>) -> Option<MqttAclStatus> {
+    pub fn acl_status(
+        &self,
+        acl: &MqttAcl,
+        before: Option<&MqttAclStatus>,
+    ) -> Option<MqttAclStatus> {
         let facts = self.compiled.acls.get(&*acl.key());
-        let enforcement = &self.progress.of_acl(before, acl.metadata.generation, facts);
+        let enforcement = &self.progress.acl_enforcement(before, acl.metadata.generation, facts);
         let input = AclStatusInput { acl, before, facts, enforcement, now: self.now };
         if self.skips_waiting && acl_status::waits_for_brokers(&input) {
             return None;
         }
-        acl_status::changed(&input)
+        acl_status::changed_status(&input)
     }
 
     /// The status of a declared object; `None` if it is too early to tell.
     #[must_use]
-    pub fn integration(&self, object: &Object, before: Option<&Status>) -> Option<Status> {
+    pub fn integration_status(&self, object: &Object, before: Option<&Status>) -> Option<Status> {
         if self.skips_waiting {
             return None;
         }
@@ -69,7 +73,7 @@ impl Report<'_> {
 
     /// Whether every serving broker has dropped a user that the policy no longer holds.
     #[must_use]
-    pub fn is_forgotten(&self, username: &str) -> bool {
-        self.progress.is_forgotten(username)
+    pub fn is_removal_enforced(&self, username: &str) -> bool {
+        self.progress.is_removal_enforced(username)
     }
 }

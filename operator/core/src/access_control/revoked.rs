@@ -19,7 +19,7 @@ pub struct ListSource {
     /// The leader's name.
     pub broker: String,
     /// A value that changes with its revocation list.
-    pub mark: u64,
+    pub list_version: u64,
 }
 
 impl ListSource {
@@ -27,7 +27,10 @@ impl ListSource {
     pub(super) fn of(survey: &BrokerStatuses) -> Option<Self> {
         let (broker, status) = survey.leader()?;
         let serves = matches!(status.state, BrokerState::Serving | BrokerState::Draining);
-        serves.then(|| Self { broker: broker.to_owned(), mark: status.policy.revocation_mark })
+        serves.then(|| Self {
+            broker: broker.to_owned(),
+            list_version: status.policy.revocation_mark,
+        })
     }
 }
 
@@ -43,14 +46,14 @@ pub(super) struct Declared {
 
 impl Declared {
     /// Returns whether the policy may change. An invalid entry does not affect the others.
-    pub(super) fn want(&mut self, wanted: &[RevokedCertificate]) -> bool {
+    pub(super) fn set_desired(&mut self, wanted: &[RevokedCertificate]) -> bool {
         if self.wanted == wanted {
             return false;
         }
         self.problems.clear();
         let mut entries = Vec::new();
         for (index, certificate) in wanted.iter().enumerate() {
-            match entry(certificate) {
+            match parse_revocation(certificate) {
                 Ok(entry) => entries.push(entry),
                 Err(advice) => self.problems.push(Problem::new(
                     ProblemReason::InvalidSpec,
@@ -66,15 +69,15 @@ impl Declared {
     }
 
     /// The feature level that the list needs, unless it is empty.
-    pub(super) fn level(&self) -> Option<u32> {
+    pub(super) fn required_level(&self) -> Option<u32> {
         self.record.is_some().then_some(REVOCATION_LEVEL)
     }
 
     /// Records the cluster's feature level. Returns whether the policy may change.
-    pub(super) fn learn_level(&mut self, survey: &BrokerStatuses) -> bool {
+    pub(super) fn update_feature_level(&mut self, survey: &BrokerStatuses) -> bool {
         let knows = |status: &BrokerStatus| status.cluster_feature_level >= REVOCATION_LEVEL;
         let before = self.is_supported;
-        if survey.answers.values().any(knows) {
+        if survey.by_broker.values().any(knows) {
             self.is_supported = Some(true);
         } else if survey.leader().is_some() {
             // A broker that is still joining doesn't know the level.
@@ -100,13 +103,13 @@ impl Declared {
             return;
         }
         let gone = record.is_none().then_some(key);
-        if let Ok(records) = policy.records.derive(record, gone) {
+        if let Ok(records) = policy.records.with_changes(record, gone) {
             policy.records = records;
         }
     }
 }
 
-fn entry(certificate: &RevokedCertificate) -> Result<Revocation, String> {
+fn parse_revocation(certificate: &RevokedCertificate) -> Result<Revocation, String> {
     let reason = match certificate.reason {
         None => Reason::Unspecified,
         Some(RevocationReason::KeyCompromise) => Reason::KeyCompromise,

@@ -52,19 +52,19 @@ pub struct Driver {
     reports: Reports,
     revoked: Declared,
     list_source: Option<ListSource>,
-    home: OwningCluster,
+    owning_cluster: OwningCluster,
     /// The desired policy, without the records that others own.
     compiled: Option<CompiledPolicy>,
     /// The keys of those records.
     foreign: BTreeMap<RecordKey, Owner>,
     /// The policy with those records, while there are any.
-    whole: Option<CompiledPolicy>,
+    with_foreign: Option<CompiledPolicy>,
     /// Whether the brokers can refuse certificates that are older than their user.
-    knows_dates: bool,
+    supports_cutoffs: bool,
     /// Whether `compiled` contains certificate cut-off dates.
-    is_dated: bool,
+    has_cutoffs: bool,
     /// Whether an MqttAcl has the action `Replay`.
-    names_replay: bool,
+    uses_replay: bool,
     /// The feature levels that password hashes need, and why the compiled policy lacks those hashes.
     hash_levels: BTreeMap<u32, Option<ProblemReason>>,
     enforced: EnforcedRecords,
@@ -73,7 +73,7 @@ pub struct Driver {
     /// The result of the last status poll.
     coverage: Option<Coverage>,
     /// When the leader was first seen without records.
-    new_since: Option<Instant>,
+    empty_since: Option<Instant>,
     behind_since: Option<Instant>,
     failure: Option<PushFailure>,
     failures_in_a_row: u32,
@@ -93,18 +93,18 @@ impl Driver {
             reports: Reports::default(),
             revoked: Declared::default(),
             list_source: None,
-            home: OwningCluster::default(),
+            owning_cluster: OwningCluster::default(),
             compiled: None,
             foreign: BTreeMap::new(),
-            whole: None,
-            knows_dates: false,
-            is_dated: false,
-            names_replay: false,
+            with_foreign: None,
+            supports_cutoffs: false,
+            has_cutoffs: false,
+            uses_replay: false,
             hash_levels: BTreeMap::new(),
             enforced: EnforcedRecords::default(),
             sent: None,
             coverage: None,
-            new_since: None,
+            empty_since: None,
             behind_since: None,
             failure: None,
             failures_in_a_row: 0,
@@ -126,37 +126,39 @@ impl Driver {
             _ if all.any(|metadata| unreadable(metadata).is_some()) => LastRecords::Needed,
             _ => LastRecords::Unknown,
         };
-        self.is_dated = self.wants_dates(cluster);
-        if !self.is_dated {
+        self.has_cutoffs = self.needs_cutoffs(cluster);
+        if !self.has_cutoffs {
             let undated = |UserInput { user, credential }| UserInput {
                 user,
-                credential: credential.undated(),
+                credential: credential.without_cutoff(),
             };
             users = users.into_iter().map(undated).collect();
         }
         self.hash_levels.clear();
         for user in &mut users {
             let Some(level) = user.credential.hash_level() else { continue };
-            let why =
-                self.hash_levels.entry(level).or_insert_with(|| self.integrations.why_below(level));
+            let why = self
+                .hash_levels
+                .entry(level)
+                .or_insert_with(|| self.integrations.below_level_reason(level));
             // Such brokers would refuse the whole change, revocations included.
             if let Some(reason) = *why {
                 user.credential = UserCredential::HeldBack(reason, level);
             }
         }
-        self.home = OwningCluster {
+        self.owning_cluster = OwningCluster {
             namespace: cluster.namespace.clone(),
             name: cluster.name.clone(),
             editor: cluster.editor.clone(),
         };
-        self.compiler.has_sources = !cluster.authentication.is_empty();
+        self.compiler.has_providers = !cluster.authentication.is_empty();
         self.compiler.has_service_accounts = cluster.token_audience.is_some();
         self.compiler.teams.clone_from(&self.teams);
-        self.names_replay = acls
+        self.uses_replay = acls
             .iter()
             .flat_map(|acl| &acl.spec.rules)
             .any(|rule| rule.actions.contains(&RuleAction::Replay));
-        self.compiler.holds_back_replay = self.why_replay_waits();
+        self.compiler.holds_back_replay = self.replay_block_reason();
         let compiled = self.compiler.compile(&PolicyInput {
             namespace: &cluster.namespace,
             cluster: &cluster.name,
@@ -164,24 +166,24 @@ impl Driver {
             users,
             acls,
         });
-        self.want(compiled);
+        self.set_desired(compiled);
     }
 
     /// Compiles the declared objects if they have changed. Until the first call, those
     /// on the brokers stay as they are.
-    pub fn integrate(&mut self, wanted: DesiredRecords) {
-        if self.integrations.want(wanted) {
-            self.want_again();
+    pub fn compile_integrations(&mut self, wanted: DesiredRecords) {
+        if self.integrations.set_desired(wanted) {
+            self.rebuild_desired();
         }
     }
 
     /// Loads `spec.tls.revocation` and `spec.allowedNamespaces`, which apply even if the rest of the
     /// spec is invalid. Call this before the first compilation, which would otherwise undo them.
-    pub fn declare(&mut self, cluster: &MqttCluster) {
+    pub fn load_cluster_spec(&mut self, cluster: &MqttCluster) {
         self.teams = Teams::of(cluster);
         let spec = cluster.spec.tls.revocation.as_ref();
-        if self.revoked.want(spec.map_or(&[], |spec| spec.certificates.as_slice())) {
-            self.want_again();
+        if self.revoked.set_desired(spec.map_or(&[], |spec| spec.certificates.as_slice())) {
+            self.rebuild_desired();
         }
     }
 
@@ -199,82 +201,82 @@ impl Driver {
 
     /// Loads the brokers' integration records that a push would remove or must be compared with.
     /// The desired revision changes if any must be kept.
-    pub fn recall(&mut self, running: Vec<Record>) {
-        self.integrations.recall(running);
+    pub fn load_integrations(&mut self, running: Vec<Record>) {
+        self.integrations.load_from_brokers(running);
         // This is part of a push, so the backoff must continue.
         let failures = self.failures_in_a_row;
-        self.want_again();
+        self.rebuild_desired();
         self.failures_in_a_row = failures;
     }
 
-    /// Whether [`Self::recall_access`] must come before the next push.
+    /// Whether [`Self::load_access_records`] must come before the next push.
     #[must_use]
-    pub fn must_recall_access(&self) -> bool {
+    pub fn needs_access_records(&self) -> bool {
         self.last_records == LastRecords::Needed
     }
 
     /// Loads the brokers' users, groups and roles that differ from the compiled ones. Recompile
     /// before the next push.
-    pub fn recall_access(&mut self, running: Vec<(RecordKey, Option<RightsRecord>)>) {
+    pub fn load_access_records(&mut self, running: Vec<(RecordKey, Option<RightsRecord>)>) {
         self.compiler.recall(running);
         self.last_records = LastRecords::Recalled;
     }
 
     /// The copies of Secrets that the brokers need for sinks and bridges.
     #[must_use]
-    pub fn copies(&self) -> Copies {
-        self.integrations.copies(self.enforced.is_settled())
+    pub fn secret_copies(&self) -> Copies {
+        self.integrations.secret_copies(self.enforced.are_all_enforced())
     }
 
     /// The modules of the extensions in the policy.
     #[must_use]
-    pub const fn stock(&self) -> &ModuleCache {
-        &self.integrations.stock
+    pub const fn module_cache(&self) -> &ModuleCache {
+        &self.integrations.module_cache
     }
 
-    fn want_again(&mut self) {
-        if let Some(whole) = self.whole.take().or_else(|| self.compiled.take()) {
-            self.want(whole);
+    fn rebuild_desired(&mut self) {
+        if let Some(whole) = self.with_foreign.take().or_else(|| self.compiled.take()) {
+            self.set_desired(whole);
         }
     }
 
-    fn want(&mut self, mut whole: CompiledPolicy) {
+    fn set_desired(&mut self, mut whole: CompiledPolicy) {
         self.integrations.add_to(&mut whole);
         self.revoked.add_to(&mut whole);
         self.foreign.retain(|key, _| whole.records.get(key).is_some());
         let compiled;
-        (compiled, self.whole) = match self.foreign.is_empty() {
+        (compiled, self.with_foreign) = match self.foreign.is_empty() {
             true => (whole, None),
-            false => (whole.without(&self.foreign), Some(whole)),
+            false => (whole.without_foreign(&self.foreign), Some(whole)),
         };
-        self.enforced.note(&compiled.records, false);
+        self.enforced.set_desired(&compiled.records, false);
         self.compiled = Some(compiled);
         self.retry_now();
     }
 
     /// The keys omitted from the policy because other writers own them.
     #[must_use]
-    pub fn foreign(&self) -> Vec<RecordKey> {
+    pub fn foreign_keys(&self) -> Vec<RecordKey> {
         self.foreign.keys().cloned().collect()
     }
 
     /// Records that other writers own the keys in `owned`, and that the other `asked` keys are
     /// free. A change of ownership changes the desired revision.
-    pub fn learn_owners(&mut self, asked: &[RecordKey], owned: &[Ownership]) {
+    pub fn record_owners(&mut self, asked: &[RecordKey], owned: &[Ownership]) {
         let before = self.foreign.clone();
         for key in asked {
             self.foreign.remove(key);
         }
         self.foreign.extend(owned.iter().map(|owned| (owned.key.clone(), owned.owner)));
         if self.foreign != before {
-            self.want_again();
+            self.rebuild_desired();
         }
     }
 
     /// The provenance of the desired records; `None` before the first compilation.
     #[must_use]
     pub fn provenances(&self) -> Option<Provenances<'_>> {
-        Some(Provenances::new(&self.home, self.compiled.as_ref()?))
+        Some(Provenances::new(&self.owning_cluster, self.compiled.as_ref()?))
     }
 
     /// Whether the policy must be compiled even if no user or rule has changed.
@@ -282,69 +284,72 @@ impl Driver {
     pub fn must_compile(&self, cluster: &ValidatedCluster) -> bool {
         self.compiled.is_none()
             || self.last_records == LastRecords::Recalled
-            || self.is_dated != self.wants_dates(cluster)
-            || self.compiler.has_sources == cluster.authentication.is_empty()
+            || self.has_cutoffs != self.needs_cutoffs(cluster)
+            || self.compiler.has_providers == cluster.authentication.is_empty()
             || self.compiler.has_service_accounts != cluster.token_audience.is_some()
             || self.compiler.teams != self.teams
-            || self.is_held_back_differently()
+            || self.has_level_gating_changed()
     }
 
-    fn is_held_back_differently(&self) -> bool {
-        self.compiler.holds_back_replay != self.why_replay_waits()
+    fn has_level_gating_changed(&self) -> bool {
+        self.compiler.holds_back_replay != self.replay_block_reason()
             || self
                 .hash_levels
                 .iter()
-                .any(|(level, why)| self.integrations.why_below(*level) != *why)
+                .any(|(level, why)| self.integrations.below_level_reason(*level) != *why)
     }
 
-    fn why_replay_waits(&self) -> Option<ProblemReason> {
-        self.integrations.why_below(REPLAY_LEVEL).filter(|_| self.names_replay)
+    fn replay_block_reason(&self) -> Option<ProblemReason> {
+        self.integrations.below_level_reason(REPLAY_LEVEL).filter(|_| self.uses_replay)
     }
 
     /// An external CA may have issued a certificate before its user existed, so it gets no cut-off
     /// date.
-    fn wants_dates(&self, cluster: &ValidatedCluster) -> bool {
-        self.knows_dates && cluster.authority_secret.is_none()
+    fn needs_cutoffs(&self, cluster: &ValidatedCluster) -> bool {
+        self.supports_cutoffs && cluster.authority_secret.is_none()
     }
 
     /// Records the cluster's feature level, which never decreases. Returns `true` if that affects
     /// certificate cut-off dates or `Replay`: recompile before the next push.
-    pub fn learn_level(&mut self, survey: &BrokerStatuses) -> bool {
-        let concerns_revoked = self.revoked.learn_level(survey);
-        if self.integrations.learn_level(survey) || concerns_revoked {
-            self.want_again();
+    pub fn update_feature_level(&mut self, observation: &BrokerStatuses) -> bool {
+        let concerns_revoked = self.revoked.update_feature_level(observation);
+        if self.integrations.update_feature_level(observation) || concerns_revoked {
+            self.rebuild_desired();
         }
-        let mut levels = survey.answers.values().map(|status| status.cluster_feature_level);
-        let is_news = !self.knows_dates && levels.any(|level| level >= DATED_CERTIFICATES_LEVEL);
-        self.knows_dates |= is_news;
-        is_news || self.is_held_back_differently()
+        let mut levels = observation.by_broker.values().map(|status| status.cluster_feature_level);
+        let is_news =
+            !self.supports_cutoffs && levels.any(|level| level >= DATED_CERTIFICATES_LEVEL);
+        self.supports_cutoffs |= is_news;
+        is_news || self.has_level_gating_changed()
     }
 
     /// Records the revisions that the brokers enforce.
-    pub fn observe(&mut self, survey: &BrokerStatuses, now: Instant) -> SyncState {
-        self.reports = Reports::of(survey);
-        self.list_source = ListSource::of(survey);
-        self.integrations.observe(survey);
-        self.new_since = self.new_since.or(Some(now)).filter(|_| self.integrations.is_new());
+    pub fn observe(&mut self, observation: &BrokerStatuses, now: Instant) -> SyncState {
+        self.reports = Reports::of(observation);
+        self.list_source = ListSource::of(observation);
+        self.integrations.observe(observation);
+        self.empty_since =
+            self.empty_since.or(Some(now)).filter(|_| self.integrations.has_empty_leader());
         let Some(compiled) = &self.compiled else { return SyncState::Unknown };
-        if self.coverage.insert(survey.coverage(compiled.revision())).is_complete() {
-            self.enforced.note(&compiled.records, true);
+        if self.coverage.insert(observation.coverage(compiled.revision())).is_complete() {
+            self.enforced.set_desired(&compiled.records, true);
             self.sent = None;
             self.last_records = LastRecords::Known;
-            self.integrations.stock.is_complete = true;
-            self.forget_failure();
+            self.integrations.module_cache.is_complete = true;
+            self.clear_failure();
             return SyncState::Enforced { took: self.behind_since.take().map(|since| now - since) };
         }
         // Under continuous edits the brokers never have the latest revision, but they do enforce
         // the earlier edits.
-        if let Some(sent) = self.sent.take_if(|sent| survey.coverage(sent.revision()).is_complete())
+        if let Some(sent) =
+            self.sent.take_if(|sent| observation.coverage(sent.revision()).is_complete())
         {
-            self.enforced.note(&sent, true);
-            self.enforced.note(&compiled.records, false);
+            self.enforced.set_desired(&sent, true);
+            self.enforced.set_desired(&compiled.records, false);
             self.behind_since = None;
         }
-        if survey.answers.is_empty() {
-            self.forget_failure();
+        if observation.by_broker.is_empty() {
+            self.clear_failure();
             return SyncState::Unknown;
         }
         self.mark_behind(now);
@@ -357,19 +362,19 @@ impl Driver {
         self.behind_since.get_or_insert(now);
     }
 
-    /// Whether a new cluster's first push waits for [`Self::integrate`] or for the feature level.
+    /// Whether a new cluster's first push waits for [`Self::compile_integrations`] or for the feature level.
     /// Users would otherwise get in before their schemas, streams and revocations, or be
     /// rejected by a cluster that is ready but lacks their password hashes.
     #[must_use]
-    pub fn holds_first_push(&self, now: Instant) -> bool {
-        let levels = self.hash_levels.keys().copied().chain(self.revoked.level());
-        self.new_since.is_none_or(|since| now < since + FIRST_PUSH_WAIT)
+    pub fn delays_first_push(&self, now: Instant) -> bool {
+        let levels = self.hash_levels.keys().copied().chain(self.revoked.required_level());
+        self.empty_since.is_none_or(|since| now < since + FIRST_PUSH_WAIT)
             && self.integrations.is_first_push_incomplete(levels)
     }
 
     /// The records to push; `None` before the first compilation and during backoff.
     #[must_use]
-    pub fn due(&self, now: Instant) -> Option<&RecordSet> {
+    pub fn records_to_push(&self, now: Instant) -> Option<&RecordSet> {
         let compiled = self.compiled.as_ref()?;
         self.retry_at.is_none_or(|at| now >= at).then_some(&compiled.records)
     }
@@ -377,26 +382,33 @@ impl Driver {
     /// Stores the keys where the leader's policy differed from the compiled one. After an operator
     /// restart this proves all other records enforced, provided that every serving broker enforced
     /// the leader's policy.
-    pub fn compared(&mut self, survey: &BrokerStatuses, differing: &HashSet<RecordKey>) {
-        if survey.applied().is_some_and(|applied| survey.coverage(applied).is_complete()) {
-            self.enforced.note_differing(differing);
+    pub fn record_differences(
+        &mut self,
+        observation: &BrokerStatuses,
+        differing: &HashSet<RecordKey>,
+    ) {
+        if observation
+            .applied_revision()
+            .is_some_and(|applied| observation.coverage(applied).is_complete())
+        {
+            self.enforced.mark_enforced_except(differing);
         }
     }
 
     /// Records that the brokers have committed the compiled policy.
-    pub fn pushed(&mut self) {
+    pub fn on_pushed(&mut self) {
         self.sent = self.compiled.as_ref().map(|compiled| compiled.records.clone());
-        self.integrations.stock.is_complete = true;
-        self.forget_failure();
+        self.integrations.module_cache.is_complete = true;
+        self.clear_failure();
     }
 
     /// Records a failed push and starts the backoff. `random`, from 0 to 1, sets the jitter.
-    pub fn push_failed(&mut self, failure: PushFailure, now: Instant, random: f64) {
+    pub fn on_push_failed(&mut self, failure: PushFailure, now: Instant, random: f64) {
         self.retry_at =
             Some(now + self.schedule.delay(failure.kind, self.failures_in_a_row, random));
         self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
         // Brokers that are not serving yet cannot accept a policy, so this failure is expected.
-        let is_expected = failure.kind == FailureKind::NoBroker && self.is_unserved();
+        let is_expected = failure.kind == FailureKind::NoBroker && self.has_no_serving_broker();
         self.failure = (!is_expected).then_some(failure);
     }
 
@@ -405,12 +417,12 @@ impl Driver {
         (self.failures_in_a_row, self.retry_at) = (0, None);
     }
 
-    fn forget_failure(&mut self) {
+    fn clear_failure(&mut self) {
         self.failure = None;
         self.retry_now();
     }
 
-    fn is_unserved(&self) -> bool {
+    fn has_no_serving_broker(&self) -> bool {
         self.coverage.as_ref().is_some_and(Coverage::is_empty)
     }
 
@@ -428,7 +440,7 @@ impl Driver {
 
     /// The number of brokers that enforced the desired revision at the last poll.
     #[must_use]
-    pub fn enforced_by(&self) -> usize {
+    pub fn enforcing_count(&self) -> usize {
         self.coverage.as_ref().map_or(0, |coverage| coverage.enforced.len())
     }
 
@@ -459,8 +471,8 @@ impl Driver {
     /// Why pending objects wait. Only the cluster's condition names brokers that lag: each change of this message costs a
     /// write for every pending object.
     #[must_use]
-    pub fn obstacle(&self) -> Obstacle {
-        if self.is_unserved() {
+    pub fn pending_reason(&self) -> Obstacle {
+        if self.has_no_serving_broker() {
             return Obstacle {
                 reason: "NoBrokerServes",
                 message: "no broker is serving yet".into(),
@@ -471,10 +483,10 @@ impl Driver {
         }
         let mut message = "not every serving broker enforces it yet".to_owned();
         if let Some(coverage) = &self.coverage
-            && !coverage.silent.is_empty()
+            && !coverage.unreachable.is_empty()
         {
             message.push_str("; no response from ");
-            message.push_str(&coverage.silent.join(", "));
+            message.push_str(&coverage.unreachable.join(", "));
         }
         Obstacle { reason: "Propagating", message }
     }
@@ -483,7 +495,7 @@ impl Driver {
     #[must_use]
     pub fn report(&self, now: Timestamp) -> Option<Report<'_>> {
         let compiled = self.compiled.as_ref()?;
-        let Obstacle { reason, message } = self.obstacle();
+        let Obstacle { reason, message } = self.pending_reason();
         let revision = compiled.revision().short();
         let progress = Progress { pending: self.enforced.pending(), revision, reason, message };
         Some(Report { compiled, reports: &self.reports, progress, now, skips_waiting: false })

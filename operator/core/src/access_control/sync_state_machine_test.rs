@@ -40,9 +40,9 @@ fn user(name: &str) -> MqttUser {
 impl World {
     /// Brokers `b-0` to `b-2` enforce a policy with the user `old`.
     fn new() -> Self {
-        let simulated = SimulatedCluster::formed(3);
+        let simulated = SimulatedCluster::bootstrapped(3);
         let answers = simulated.brokers.iter().map(|b| (b.name.clone(), simulated.status(b)));
-        let survey = BrokerStatuses { answers: answers.collect(), silent: Vec::new() };
+        let survey = BrokerStatuses { by_broker: answers.collect(), unreachable: Vec::new() };
         #[expect(clippy::disallowed_methods, reason = "only the origin of the virtual time")]
         let now = Instant::now();
         let cluster = validated("{version: 0.1.0}");
@@ -62,11 +62,11 @@ impl World {
     }
 
     fn broker(&mut self, name: &str) -> &mut BrokerStatus {
-        self.survey.answers.get_mut(name).unwrap()
+        self.survey.by_broker.get_mut(name).unwrap()
     }
 
     fn enforce(&mut self, revision: Revision) {
-        for status in self.survey.answers.values_mut() {
+        for status in self.survey.by_broker.values_mut() {
             status.policy.applied_revision = revision.to_string();
             status.policy.enforced_revision = revision.to_string();
         }
@@ -80,7 +80,7 @@ impl World {
     fn fail(&mut self, kind: FailureKind) -> u64 {
         let failure =
             PushFailure { kind, reason: "Failed", summary: "short".into(), detail: "long".into() };
-        self.driver.push_failed(failure, self.now, 0.5);
+        self.driver.on_push_failed(failure, self.now, 0.5);
         self.driver.retry_in(self.now).as_secs()
     }
 
@@ -90,7 +90,7 @@ impl World {
 
     /// The reason of a user's condition `Ready`.
     fn reason(&self, name: &str) -> String {
-        let status = self.report().user(&user(name), None, None, None).unwrap();
+        let status = self.report().user_status(&user(name), None, None, None).unwrap();
         status.conditions.into_iter().find(|condition| condition.type_ == "Ready").unwrap().reason
     }
 }
@@ -100,11 +100,11 @@ fn a_new_user_is_pending_from_its_compilation_until_the_last_broker_enforces_it(
     let mut world = World::new();
     let revision = world.compile(&["old", "new"]);
     assert_eq!([world.reason("old"), world.reason("new")], ["Enforced", "Propagating"]);
-    world.driver.pushed();
+    world.driver.on_pushed();
     world.enforce(revision);
     world.broker("b-2").policy.enforced_revision.clear();
     assert_eq!(world.observe(), SyncState::Behind);
-    assert_eq!((world.driver.enforced_by(), &*world.reason("new")), (2, "Propagating"));
+    assert_eq!((world.driver.enforcing_count(), &*world.reason("new")), (2, "Propagating"));
     world.enforce(revision);
     world.now += 5 * SECOND;
     assert_eq!(world.observe(), SyncState::Enforced { took: Some(5 * SECOND) });
@@ -117,7 +117,7 @@ fn an_earlier_edit_is_enforced_while_a_later_one_is_pending() {
     let mut world = World::new();
     let first = world.compile(&["first"]);
     world.observe();
-    world.driver.pushed();
+    world.driver.on_pushed();
     world.compile(&["first", "second"]);
     world.enforce(first);
     world.now += 5 * SECOND;
@@ -131,14 +131,14 @@ fn a_deleted_user_is_tracked_while_an_unresponsive_broker_may_still_have_it() {
     let mut world = World::new();
     let revision = world.compile(&[]);
     world.enforce(revision);
-    world.survey.answers.remove("b-2");
-    world.survey.silent.push("b-2".into());
+    world.survey.by_broker.remove("b-2");
+    world.survey.unreachable.push("b-2".into());
     world.observe();
-    assert!(!world.report().is_forgotten("old"));
-    assert!(world.driver.obstacle().message.ends_with("no response from b-2"));
-    world.survey.silent.clear();
+    assert!(!world.report().is_removal_enforced("old"));
+    assert!(world.driver.pending_reason().message.ends_with("no response from b-2"));
+    world.survey.unreachable.clear();
     world.observe();
-    assert!(world.report().is_forgotten("old"));
+    assert!(world.report().is_removal_enforced("old"));
 }
 
 #[test]
@@ -160,21 +160,21 @@ fn a_report_that_skips_waiting_users_still_has_problems_and_enforced_users() {
     world.compile(&["old", "new"]);
     let mut report = world.report();
     report.skip_waiting();
-    assert_eq!(report.user(&user("new"), None, None, None), None);
+    assert_eq!(report.user_status(&user("new"), None, None, None), None);
     assert!(
         report
-            .user(&user("new"), None, Some(&Problem::unknown_cluster("iot", "x")), None)
+            .user_status(&user("new"), None, Some(&Problem::unknown_cluster("iot", "x")), None)
             .is_some()
     );
-    let written = report.user(&user("old"), None, None, None).unwrap();
-    assert_eq!(report.user(&user("old"), Some(&written), None, None), None);
+    let written = report.user_status(&user("old"), None, None, None).unwrap();
+    assert_eq!(report.user_status(&user("old"), Some(&written), None, None), None);
 }
 
 #[test]
 fn delays_double_up_to_a_limit_that_depends_on_the_failure() {
     let mut world = World::new();
     assert_eq!([FailureKind::Refused; 6].map(|kind| world.fail(kind)), [1, 2, 4, 8, 10, 10]);
-    world.driver.pushed();
+    world.driver.on_pushed();
     assert_eq!([FailureKind::NoBroker; 4].map(|kind| world.fail(kind)), [1, 2, 3, 3]);
     let delay = |random| SCHEDULE.delay(FailureKind::Contended, u32::MAX, random).as_millis();
     assert_eq!([0.0, 1.0].map(delay), [2_250, 3_750]);
@@ -185,10 +185,10 @@ fn a_failed_push_waits_for_its_delay_but_an_edit_does_not() {
     let mut world = World::new();
     world.compile(&["old", "new"]);
     world.fail(FailureKind::Refused);
-    assert!(world.driver.due(world.now).is_none());
-    assert!(world.driver.due(world.now + SECOND).is_some());
+    assert!(world.driver.records_to_push(world.now).is_none());
+    assert!(world.driver.records_to_push(world.now + SECOND).is_some());
     world.compile(&["new"]);
-    assert!(world.driver.due(world.now).is_some());
+    assert!(world.driver.records_to_push(world.now).is_some());
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn pending_users_show_a_failure_until_the_edit_is_reverted() {
     world.fail(FailureKind::Refused);
     world.observe();
     assert_eq!([world.reason("old"), world.reason("new")], ["Enforced", "Failed"]);
-    assert_eq!(world.driver.obstacle().message, "short");
+    assert_eq!(world.driver.pending_reason().message, "short");
     world.compile(&["old"]);
     world.observe();
     assert_eq!(world.driver.failure(), None);
@@ -208,7 +208,11 @@ fn pending_users_show_a_failure_until_the_edit_is_reverted() {
 fn a_push_to_brokers_that_do_not_serve_yet_is_delayed_but_no_failure() {
     let mut world = World::new();
     world.compile(&["new"]);
-    world.survey.answers.values_mut().for_each(|status| status.state = BrokerState::Uninitialised);
+    world
+        .survey
+        .by_broker
+        .values_mut()
+        .for_each(|status| status.state = BrokerState::Uninitialised);
     world.observe();
     assert_eq!(world.fail(FailureKind::NoBroker), 1);
     assert_eq!(world.driver.failure(), None);
@@ -225,7 +229,7 @@ fn after_a_restart_unchanged_users_are_enforced_only_if_all_brokers_agree_with_t
             world.broker("b-2").policy.enforced_revision.clear();
         }
         world.observe();
-        world.driver.compared(&world.survey, &HashSet::from([RecordKey::client("new")]));
+        world.driver.record_differences(&world.survey, &HashSet::from([RecordKey::client("new")]));
         assert_eq!([world.reason("old"), world.reason("new")], [reason, "Propagating"]);
     }
 }
@@ -233,11 +237,11 @@ fn after_a_restart_unchanged_users_are_enforced_only_if_all_brokers_agree_with_t
 #[test]
 fn certificates_are_dated_once_the_brokers_support_it_unless_the_authority_is_external() {
     let mut world = World::new();
-    assert!(!world.driver.learn_level(&world.survey));
+    assert!(!world.driver.update_feature_level(&world.survey));
     let undated = world.compile(&["old"]);
     world.broker("b-1").cluster_feature_level = DATED_CERTIFICATES_LEVEL;
-    assert!(world.driver.learn_level(&world.survey));
-    assert!(!world.driver.learn_level(&world.survey), "it is news once");
+    assert!(world.driver.update_feature_level(&world.survey));
+    assert!(!world.driver.update_feature_level(&world.survey), "it is news once");
     assert!(world.driver.must_compile(&world.cluster));
     assert_ne!(world.compile(&["old"]), undated);
     assert!(!world.driver.must_compile(&world.cluster));
@@ -255,8 +259,8 @@ fn of_two_leaders_the_one_with_the_higher_term_counts() {
     newer.raft.role = Role::Leader;
     newer.raft.term += 1;
     newer.policy.applied_revision = revision.to_string();
-    assert_eq!(world.survey.leader_first(), ["b-2", "b-0", "b-1"]);
-    assert_eq!(world.survey.applied(), Some(revision));
+    assert_eq!(world.survey.names_leader_first(), ["b-2", "b-0", "b-1"]);
+    assert_eq!(world.survey.applied_revision(), Some(revision));
 }
 
 #[test]
@@ -267,9 +271,9 @@ fn replay_waits_for_its_feature_level_and_the_other_actions_do_not() {
     let compile = |world: &mut World| {
         let users = vec![UserInput { user: &user, credential: UserCredential::Certificate }];
         world.driver.compile(&world.cluster, users, vec![&acl]);
-        let policy = Policy::from(world.driver.due(world.now).unwrap().clone());
+        let policy = Policy::from(world.driver.records_to_push(world.now).unwrap().clone());
         let permissions = policy.authorizer(Some("old"), "c");
-        let conditions = world.report().acl(&acl, None).unwrap().conditions;
+        let conditions = world.report().acl_status(&acl, None).unwrap().conditions;
         let ready = conditions.into_iter().find(|condition| condition.type_ == "Ready").unwrap();
         (
             [Action::Subscribe, Action::Replay].map(|action| permissions.allows(action, "a")),
@@ -284,13 +288,14 @@ fn replay_waits_for_its_feature_level_and_the_other_actions_do_not() {
         (REPLAY_LEVEL, REPLAY_LEVEL - 1, false, "Propagating"),
         (REPLAY_LEVEL, REPLAY_LEVEL, true, "Propagating"),
     ] {
-        world.survey.answers.values_mut().for_each(|broker| broker.feature_level = known);
+        world.survey.by_broker.values_mut().for_each(|broker| broker.feature_level = known);
         world.broker("b-1").cluster_feature_level = level;
         assert!(
-            world.driver.learn_level(&world.survey) && world.driver.must_compile(&world.cluster)
+            world.driver.update_feature_level(&world.survey)
+                && world.driver.must_compile(&world.cluster)
         );
         assert_eq!(compile(&mut world), ([true, replays], reason.to_owned()));
-        assert!(!world.driver.learn_level(&world.survey));
+        assert!(!world.driver.update_feature_level(&world.survey));
     }
 }
 
@@ -307,13 +312,13 @@ fn assert_held_back_below(needed: u32, hash: &str) {
     for (level, has_password, reason) in
         [(needed - 1, false, "BrokersTooOld"), (needed, true, "Propagating")]
     {
-        for broker in world.survey.answers.values_mut() {
+        for broker in world.survey.by_broker.values_mut() {
             (broker.feature_level, broker.cluster_feature_level) = (level, level);
         }
-        assert!(world.driver.learn_level(&world.survey));
+        assert!(world.driver.update_feature_level(&world.survey));
         let users = vec![UserInput { user: &user, credential: credential.clone() }];
         world.driver.compile(&world.cluster, users, Vec::new());
-        let policy = Policy::from(world.driver.due(world.now).unwrap().clone());
+        let policy = Policy::from(world.driver.records_to_push(world.now).unwrap().clone());
         assert_eq!(policy.client("old").unwrap().password.is_some(), has_password);
         assert_eq!(world.reason("old"), reason);
     }
@@ -321,7 +326,7 @@ fn assert_held_back_below(needed: u32, hash: &str) {
 
 fn revocation(world: &mut World) {
     let tls = "tls: {revocation: {certificates: [{serialNumber: 4f0a4f0a4f0a4f0a}]}}";
-    world.driver.declare(&cluster(&format!("{{version: 0.1.0, {tls}}}")));
+    world.driver.load_cluster_spec(&cluster(&format!("{{version: 0.1.0, {tls}}}")));
     world.integrate(&[]);
 }
 
@@ -347,17 +352,17 @@ impl World {
     }
 
     fn integrate(&mut self, objects: &[Object]) {
-        self.driver.integrate(self.desired(objects));
+        self.driver.compile_integrations(self.desired(objects));
     }
 
     /// Whether the push is held when the brokers support one feature level and run at another.
     fn is_held_at(&mut self, supported: u32, level: u32) -> bool {
-        for broker in self.survey.answers.values_mut() {
+        for broker in self.survey.by_broker.values_mut() {
             (broker.feature_level, broker.cluster_feature_level) = (supported, level);
         }
-        self.driver.learn_level(&self.survey);
+        self.driver.update_feature_level(&self.survey);
         self.observe();
-        self.driver.holds_first_push(self.now)
+        self.driver.delays_first_push(self.now)
     }
 }
 
@@ -380,7 +385,10 @@ fn a_new_cluster_gets_its_users_only_together_with_its_schemas_and_revocations()
                 world.enforce(RecordSet::default().revision());
             }
             assert_eq!(world.is_held_at(supported, level), waits, "{is_new} {supported} {level}");
-            assert!(!world.driver.holds_first_push(world.now + 15 * SECOND), "the wait is bounded");
+            assert!(
+                !world.driver.delays_first_push(world.now + 15 * SECOND),
+                "the wait is bounded"
+            );
         }
     }
 }
@@ -408,7 +416,7 @@ fn the_first_push_waits_for_a_leader_and_for_the_list_of_objects() {
     assert!(world.is_held_at(9, 9));
     let mut unlisted = world.desired(&[]);
     unlisted.keep_unlisted(&["MqttSchema"]);
-    world.driver.integrate(unlisted);
+    world.driver.compile_integrations(unlisted);
     assert!(world.is_held_at(9, 9), "a failed list may hide a schema");
     world.integrate(&[]);
     assert!(!world.is_held_at(9, 9));
@@ -416,7 +424,7 @@ fn the_first_push_waits_for_a_leader_and_for_the_list_of_objects() {
     world.driver = Driver::new(SCHEDULE);
     revocation(&mut world);
     world.compile(&["old"]);
-    for broker in world.survey.answers.values_mut() {
+    for broker in world.survey.by_broker.values_mut() {
         broker.raft.role = Role::Follower;
     }
     assert!(world.is_held_at(9, 1));

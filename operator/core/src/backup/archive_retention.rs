@@ -48,7 +48,7 @@ impl ArchiveSelector {
             None | Some("latest") => Ok(Self::Latest),
             Some(name) if stem(name).is_some() => Ok(Self::Name(name.to_owned())),
             Some(time) => time.parse().map(Self::Time).map_err(|_| {
-                Reason::InvalidSource.because(format!(
+                Reason::InvalidSource.with_message(format!(
                     "foundedFrom.backup.at is {time:?}: use latest, an archive name (*{SUFFIX}), \
                      or a time such as 2026-03-01T12:00:00Z"
                 ))
@@ -110,7 +110,7 @@ impl Series {
 
     /// The times of the series' archives in Unix seconds, oldest first.
     #[must_use]
-    pub fn times(&self, listing: &[String]) -> Vec<i64> {
+    pub fn archive_times(&self, listing: &[String]) -> Vec<i64> {
         self.entries(listing).iter().map(|entry| entry.at.as_second()).collect()
     }
 
@@ -146,7 +146,7 @@ impl Series {
                 newest.at.checked_add(SignedDuration::from_secs(1)).unwrap_or(now).max(now)
             }
             Some(newest) => {
-                return Err(Reason::ForeignArchive.because(format!(
+                return Err(Reason::ForeignArchive.with_message(format!(
                     "the destination holds archives of an earlier cluster {cluster}, such as {}, \
                      and they stay untouched. To restore them, delete this cluster with its \
                      volumes and create it with foundedFrom: {{backup: {{name: {backup}}}}}. To \
@@ -160,14 +160,14 @@ impl Series {
 
     /// The archives of the series beyond the newest `keep`. The newest one always stays.
     #[must_use]
-    pub fn expired<'a>(&self, listing: &'a [String], keep: u32) -> Vec<&'a str> {
+    pub fn expired_archives<'a>(&self, listing: &'a [String], keep: u32) -> Vec<&'a str> {
         let newest_first = self.entries(listing).into_iter().rev();
         newest_first.skip(keep.max(1) as usize).map(|entry| entry.name).collect()
     }
 
     /// The archive before the one of this name.
     #[must_use]
-    pub fn before<'a>(&self, listing: &'a [String], name: &str) -> Option<&'a str> {
+    pub fn previous_archive<'a>(&self, listing: &'a [String], name: &str) -> Option<&'a str> {
         let names = self.entries(listing).into_iter().map(|entry| entry.name);
         names.take_while(|older| *older != name).last()
     }
@@ -176,7 +176,7 @@ impl Series {
     ///
     /// # Errors
     /// There is none. The message names archives that exist.
-    pub fn pick<'a>(
+    pub fn select_archive<'a>(
         &self,
         listing: &'a [String],
         at: &ArchiveSelector,
@@ -195,7 +195,7 @@ impl Series {
             return Ok(picked);
         }
         if let (Some(oldest), Some(newest)) = (entries.first(), entries.last()) {
-            return Err(Reason::ArchiveMissing.because(format!(
+            return Err(Reason::ArchiveMissing.with_message(format!(
                 "no archive matches foundedFrom.backup.at: choose one from {} to {}",
                 oldest.name, newest.name
             )));
@@ -209,7 +209,7 @@ impl Series {
                     other.name, other.series.cluster
                 )
             });
-        Err(Reason::ArchiveMissing.because(format!(
+        Err(Reason::ArchiveMissing.with_message(format!(
             "the destination contains no archive of cluster {} from MqttBackup {}: {advice}",
             self.cluster, self.backup
         )))

@@ -9,7 +9,7 @@ use operator_api::{MqttBackup, MqttBackupStatus, MqttClusterStatus};
 
 use super::job::{JobKind, JobRequest, Progress, build, progress};
 use super::restore::{Step, next_step};
-use super::status::{advance, finish, is_failing, obstacle, running};
+use super::status::{advance, find_blocker, finish_attempt, is_failing, running};
 use super::{ArchiveSelector, Identities, IdentityImport, Reason, Series};
 use crate::cluster::fixture::{cluster, validated};
 use crate::user::SecretData;
@@ -42,7 +42,12 @@ fn runs(
     if has_started {
         let archive =
             ArchiveReport { name: time.into(), at: Time(now), bytes: 1, revision: "r".into() };
-        finish(status, of, failure.map_or(Ok(archive), |reason| Err(reason.because("no"))), now);
+        finish_attempt(
+            status,
+            of,
+            failure.map_or(Ok(archive), |reason| Err(reason.with_message("no"))),
+            now,
+        );
     }
     has_started
 }
@@ -95,9 +100,9 @@ fn encrypted_and_plain_archives_are_one_series() {
         ["1T000000Z_AAAAAAAA.backup", "2T000000Z_AAAAAAAA.backup.age", "3T000000Z_AAAAAAAA.age"];
     let (listing, series) =
         (listing.map(|end| format!("iot_fleet_nightly_2026030{end}")), Series::of(&backup("")));
-    assert_eq!(series.expired(&listing, 1), [&listing[0]]);
+    assert_eq!(series.expired_archives(&listing, 1), [&listing[0]]);
     for at in [ArchiveSelector::Latest, ArchiveSelector::parse(Some(&listing[1])).unwrap()] {
-        assert_eq!(series.pick(&listing, &at).unwrap(), listing[1]);
+        assert_eq!(series.select_archive(&listing, &at).unwrap(), listing[1]);
     }
 }
 
@@ -136,7 +141,7 @@ fn a_schedule_is_failing_from_a_failure_until_the_next_success() {
 #[test]
 fn a_cluster_that_is_not_bootstrapped_is_not_backed_up() {
     let (backup, mut status) = (backup(""), MqttBackupStatus::default());
-    let waits = obstacle(&backup, Some(&MqttClusterStatus::default()), None);
+    let waits = find_blocker(&backup, Some(&MqttClusterStatus::default()), None);
     advance(&mut status, &backup, waits.as_ref(), at("01T12:00"));
     assert_eq!((running(&status), &*status.conditions[0].reason), (None, "ClusterNotReady"));
 }
@@ -157,15 +162,16 @@ fn listing() -> [String; 7] {
 #[test]
 fn retention_removes_only_the_old_archives_of_its_own_series() {
     let (series, listing) = (Series::of(&backup("")), listing());
-    assert_eq!(series.expired(&listing, 1), [&listing[1]]);
-    assert!(series.expired(&listing, 2).is_empty());
+    assert_eq!(series.expired_archives(&listing, 1), [&listing[1]]);
+    assert!(series.expired_archives(&listing, 2).is_empty());
 }
 
 #[test]
 fn an_archive_is_chosen_as_the_latest_by_name_or_by_time() {
     let (series, listing) = (Series::of(&backup("")), listing());
-    let pick =
-        |text: &str| ArchiveSelector::parse(Some(text)).and_then(|at| series.pick(&listing, &at));
+    let pick = |text: &str| {
+        ArchiveSelector::parse(Some(text)).and_then(|at| series.select_archive(&listing, &at))
+    };
     assert_eq!(pick("latest").unwrap(), listing[0]);
     assert_eq!(pick("2026-03-02T03:00:00Z").unwrap(), listing[0]);
     assert_eq!(pick("2026-03-02T03:30:00+01:00").unwrap(), listing[1]);
@@ -176,7 +182,7 @@ fn an_archive_is_chosen_as_the_latest_by_name_or_by_time() {
     assert_eq!(pick("yesterday").unwrap_err().reason, Reason::InvalidSource);
     assert!(
         series
-            .pick(&listing[4..], &ArchiveSelector::Latest)
+            .select_archive(&listing[4..], &ArchiveSelector::Latest)
             .unwrap_err()
             .message
             .contains("lab/fleet")
@@ -219,16 +225,16 @@ fn an_archived_user_has_a_placeholder_until_it_is_claimed_dropped_or_a_day_has_p
         IdentityImport { source: None, archive: "x".into(), identities, restored_at: None };
     let (restored, new) =
         (validated("{version: 0.1.0, foundedFrom: Backup}"), validated("version: 0.1.0"));
-    let open = fetched.settled(&restored, users[..1].iter(), at("01T00:00")).unwrap();
-    let stand_ins = super::stand_ins(&restored, open.unclaimed(), [].iter());
+    let open = fetched.after_enforcement(&restored, users[..1].iter(), at("01T00:00")).unwrap();
+    let stand_ins = super::placeholder_users(&restored, open.unclaimed_users(), [].iter());
     assert_eq!(stand_ins.iter().map(MqttUser::username).collect::<Vec<_>>(), ["b"]);
-    assert!(super::stand_ins(&restored, open.unclaimed(), users.iter()).is_empty());
-    assert_eq!(open.settled(&restored, [].iter(), at("01T23:59")), None);
+    assert!(super::placeholder_users(&restored, open.unclaimed_users(), users.iter()).is_empty());
+    assert_eq!(open.after_enforcement(&restored, [].iter(), at("01T23:59")), None);
     for (cluster, claimed, time) in
         [(&restored, 2, "01T00:01"), (&new, 0, "01T00:01"), (&restored, 0, "02T00:00")]
     {
-        let receipt = open.settled(cluster, users[..claimed].iter(), at(time)).unwrap();
-        assert!(!receipt.is_open() && receipt.unclaimed().next().is_none());
+        let receipt = open.after_enforcement(cluster, users[..claimed].iter(), at(time)).unwrap();
+        assert!(!receipt.is_unfinished() && receipt.unclaimed_users().next().is_none());
     }
 }
 
@@ -250,9 +256,10 @@ fn archived_credentials_and_placeholders_stay_in_their_namespace() {
         assert_eq!(identities.secret_of(other, None), None);
         let open =
             IdentityImport { source: None, archive: "x".into(), identities, restored_at: None };
-        let open = open.settled(&restored, [other].into_iter(), at("01T00:00")).unwrap();
-        assert_eq!(open.reserves(other), other.team().is_some());
-        let [stand_in] = &super::stand_ins(&restored, open.unclaimed(), [other].into_iter())[..]
+        let open = open.after_enforcement(&restored, [other].into_iter(), at("01T00:00")).unwrap();
+        assert_eq!(open.is_username_reserved(other), other.team().is_some());
+        let [stand_in] =
+            &super::placeholder_users(&restored, open.unclaimed_users(), [other].into_iter())[..]
         else {
             panic!()
         };
@@ -308,10 +315,10 @@ fn the_job_of_an_encrypted_backup_has_an_argument_that_an_older_image_refuses() 
             cluster: &validated("{version: 0.1.0}"),
             owner: yaml("{apiVersion: v1, kind: MqttBackup, name: daily, uid: u}"),
             name: "daily-1".into(),
-            work: JobKind::BackUp { parts: 1 },
+            kind: JobKind::BackUp { parts: 1 },
             spec: &yaml(&format!("{{{place}{more}}}")),
             image: "operator",
-            order: String::new(),
+            instructions: String::new(),
         });
         job.spec.unwrap().template.spec.unwrap().containers.remove(0).args.unwrap()
     };
@@ -327,10 +334,10 @@ fn a_job_and_its_pod_get_the_clusters_labels_and_annotations_below_the_operators
         cluster: &validated(&format!("{{version: 0.1.0, jobs: {jobs}}}")),
         owner: yaml("{apiVersion: v1, kind: MqttBackup, name: daily, uid: u}"),
         name: "daily-1".into(),
-        work: JobKind::Fetch,
+        kind: JobKind::Fetch,
         spec: &backup("").spec,
         image: "operator",
-        order: String::new(),
+        instructions: String::new(),
     });
     for metadata in [job.metadata, job.spec.unwrap().template.metadata.unwrap()] {
         let (labels, annotations) = (metadata.labels.unwrap(), metadata.annotations.unwrap());

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::user::SecretData;
 use crate::user::credentials::{
-    CA, CERTIFICATE, URI, entries, stored_certificates_since, with_cut_off,
+    CA, CERTIFICATE, URI, stored_certificates_since, to_api_entries, with_cut_off,
 };
 
 /// A private key in the CA Secret that survives renewals.
@@ -23,7 +23,7 @@ const TEAM_SECRET_BYTES_MAX: usize = 64 << 10;
 /// The entries of a Secret, which JSON holds as base64.
 type Entries = BTreeMap<String, ByteString>;
 
-fn data(entries: &Entries) -> SecretData {
+fn to_secret_data(entries: &Entries) -> SecretData {
     entries.iter().map(|(key, value)| (key.clone(), value.0.clone())).collect()
 }
 
@@ -66,15 +66,18 @@ impl Identities {
         users.sort_by_key(|&(user, _)| {
             (user.team().is_some(), &user.metadata.creation_timestamp, &user.metadata.name)
         });
-        let users = users.into_iter().rev().map(|(user, data)| (user.username(), kept(user, data)));
-        let (cluster_id, authority) = (cluster_id.to_owned(), entries(authority));
+        let users = users
+            .into_iter()
+            .rev()
+            .map(|(user, data)| (user.username(), entries_to_archive(user, data)));
+        let (cluster_id, authority) = (cluster_id.to_owned(), to_api_entries(authority));
         Self { cluster, cluster_id, authority, enrolment: Entries::new(), users: users.collect() }
     }
 
     /// Adds the Secret of the enrolment CA, if the cluster has one.
     #[must_use]
     pub fn with_enrolment_ca(self, secret: Option<SecretData>) -> Self {
-        Self { enrolment: entries(secret.unwrap_or_default()), ..self }
+        Self { enrolment: to_api_entries(secret.unwrap_or_default()), ..self }
     }
 
     /// The enrolment CA of a restored cluster. The archived one replaces an `existing` one, unless
@@ -83,13 +86,13 @@ impl Identities {
     pub fn enrolment_ca(&self, existing: Option<SecretData>) -> Option<SecretData> {
         let Some(key) = self.enrolment.get("tls.key") else { return existing };
         let is_same = |own: &SecretData| own.get("tls.key") == Some(&key.0);
-        existing.filter(is_same).or_else(|| Some(data(&self.enrolment)))
+        existing.filter(is_same).or_else(|| Some(to_secret_data(&self.enrolment)))
     }
 
     /// The content of the CA Secret.
     #[must_use]
     pub fn authority(&self) -> SecretData {
-        data(&self.authority)
+        to_secret_data(&self.authority)
     }
 
     /// Whether `authority` has the same keys. Its certificates may have been renewed, and a
@@ -104,7 +107,7 @@ impl Identities {
     /// `existing` one, unless that holds a renewal of the archived certificate.
     #[must_use]
     pub fn secret_of(&self, user: &MqttUser, existing: Option<SecretData>) -> Option<SecretData> {
-        let Some(mut archived) = self.entries_of(user).map(data) else { return existing };
+        let Some(mut archived) = self.entries_of(user).map(to_secret_data) else { return existing };
         archived.remove(TEAM);
         let wants_certificate = user.spec.authentication.x509.is_some();
         if wants_certificate != archived.contains_key(CERTIFICATE) {
@@ -124,7 +127,7 @@ impl Identities {
 }
 
 /// A user's Secret without the entries that the new cluster derives.
-fn kept(user: &MqttUser, mut data: SecretData) -> Entries {
+fn entries_to_archive(user: &MqttUser, mut data: SecretData) -> Entries {
     data.remove(URI);
     // A team can add to its Secrets, which must not make the cluster's backup too large.
     let bytes: usize = data.iter().map(|(key, value)| key.len() + value.len()).sum();
@@ -135,5 +138,5 @@ fn kept(user: &MqttUser, mut data: SecretData) -> Entries {
     if !data.contains_key(CERTIFICATE) {
         data.remove(CA);
     }
-    entries(with_cut_off(user, data))
+    to_api_entries(with_cut_off(user, data))
 }

@@ -58,7 +58,7 @@ pub struct Failure {
 
 impl Reason {
     /// A failure of this kind.
-    pub fn because(self, message: impl Into<String>) -> Failure {
+    pub fn with_message(self, message: impl Into<String>) -> Failure {
         Failure { reason: self, message: message.into() }
     }
 }
@@ -67,18 +67,18 @@ impl Failure {
     /// The failure of an MqttBackup whose spec is [unreadable](crate::lenient_decode).
     #[must_use]
     pub fn unreadable(backup: &MqttBackup) -> Option<Self> {
-        Some(Reason::Unreadable.because(crate::lenient_decode::unreadable(&backup.metadata)?))
+        Some(Reason::Unreadable.with_message(crate::lenient_decode::unreadable(&backup.metadata)?))
     }
 
     /// The `Ready` condition that reports it.
     #[must_use]
-    pub fn finding(&self) -> Finding {
+    pub fn ready_condition(&self) -> Finding {
         Finding::new("Ready", false, format!("{:?}", self.reason), &self.message)
     }
 
     /// The same failure, with `context` before its message.
     #[must_use]
-    pub fn within(self, context: impl std::fmt::Display) -> Self {
-        self.reason.because(format!("{context}: {self}"))
+    pub fn with_context(self, context: impl std::fmt::Display) -> Self {
+        self.reason.with_message(format!("{context}: {self}"))
     }
 }

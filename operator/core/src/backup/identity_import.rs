@@ -31,7 +31,7 @@ pub struct ExpectedUser {
 
 /// Placeholders for the `expected` users that are not `present`. Compile them without credentials.
 /// Each stays in its namespace, because a delayed will is published with its permissions.
-pub fn stand_ins<'a>(
+pub fn placeholder_users<'a>(
     cluster: &ValidatedCluster,
     expected: impl Iterator<Item = ExpectedUser>,
     present: impl Iterator<Item = &'a MqttUser>,
@@ -89,7 +89,7 @@ impl IdentityImport {
 
     /// The reverse of [`claims_since`](Self::claims_since).
     #[must_use]
-    pub fn after(mut self, claims: Claims) -> Self {
+    pub fn with_claims(mut self, claims: Claims) -> Self {
         let mut claimed = claims.claimed.into_iter();
         self.identities.users.retain(|_, _| claimed.next() != Some(true));
         Self { restored_at: claims.restored_at, ..self }
@@ -97,12 +97,12 @@ impl IdentityImport {
 
     /// Whether the import is unfinished and still contains secrets.
     #[must_use]
-    pub fn is_open(&self) -> bool {
+    pub fn is_unfinished(&self) -> bool {
         !self.identities.authority.is_empty()
     }
 
     /// The archived users that no MqttUser has claimed yet.
-    pub fn unclaimed(&self) -> impl Iterator<Item = ExpectedUser> {
+    pub fn unclaimed_users(&self) -> impl Iterator<Item = ExpectedUser> {
         self.identities.users.iter().map(|(username, entries)| ExpectedUser {
             team: team_of(entries).map(str::to_owned),
             username: username.clone(),
@@ -111,14 +111,14 @@ impl IdentityImport {
 
     /// Whether a team's user has the username of an unclaimed user of the owner.
     #[must_use]
-    pub fn reserves(&self, user: &MqttUser) -> bool {
+    pub fn is_username_reserved(&self, user: &MqttUser) -> bool {
         let archived = user.team().and_then(|_| self.identities.users.get(&user.username()));
         archived.is_some_and(|entries| team_of(entries).is_none())
     }
 
     /// The import after the manifests were enforced; `None` if unchanged. The `claimed` users are
     /// removed, so a recreated MqttUser gets new credentials.
-    pub fn settled<'a>(
+    pub fn after_enforcement<'a>(
         &self,
         cluster: &ValidatedCluster,
         claimed: impl Iterator<Item = &'a MqttUser>,

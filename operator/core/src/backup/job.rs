@@ -42,7 +42,7 @@ const STARTS_WITHIN: SignedDuration = SignedDuration::from_secs(30);
 
 /// The Secret with one part of an identity import. Cluster names contain no dots.
 #[must_use]
-pub fn handover_secret(cluster: &str, part: usize) -> String {
+pub fn import_secret_name(cluster: &str, part: usize) -> String {
     format!("{cluster}.restored-{part}")
 }
 
@@ -82,19 +82,19 @@ pub struct JobRequest<'a> {
     /// The Job's name.
     pub name: String,
     /// The Job's task.
-    pub work: JobKind,
+    pub kind: JobKind,
     /// The destination and encryption keys of the archives.
     pub spec: &'a MqttBackupSpec,
     /// The operator's image.
     pub image: &'a str,
     /// The Job's instructions, as JSON.
-    pub order: String,
+    pub instructions: String,
 }
 
 impl JobRequest<'_> {
     /// The pod's ServiceAccount; `None` for the namespace's default.
     fn service_account(&self) -> Option<String> {
-        let own = (self.work == JobKind::Fetch).then(|| account_name(&self.cluster.name));
+        let own = (self.kind == JobKind::Fetch).then(|| account_name(&self.cluster.name));
         self.spec.destination.service_account().map(str::to_owned).or(own)
     }
 }
@@ -107,7 +107,7 @@ impl JobRequest<'_> {
 pub fn admit(s3: &S3, name: &str, account: Option<&ServiceAccount>) -> Result<(), Failure> {
     let Some(account) = account else {
         let message = format!("ServiceAccount {name} is missing: create it in this namespace");
-        return Err(Reason::CredentialsMissing.because(message));
+        return Err(Reason::CredentialsMissing.with_message(message));
     };
     let listed =
         account.metadata.annotations.as_ref().and_then(|all| all.get(ENDPOINTS_ANNOTATION));
@@ -116,13 +116,13 @@ pub fn admit(s3: &S3, name: &str, account: Option<&ServiceAccount>) -> Result<()
     if listed.any(|one| one.trim().trim_end_matches('/') == endpoint) {
         return Ok(());
     }
-    Err(Reason::AccessDenied.because(format!(
+    Err(Reason::AccessDenied.with_message(format!(
         "ServiceAccount {name} does not allow backups to {endpoint}: add that to its annotation \
          {ENDPOINTS_ANNOTATION}"
     )))
 }
 
-fn typed<K: DeserializeOwned + Default>(object: Value) -> K {
+fn from_json<K: DeserializeOwned + Default>(object: Value) -> K {
     serde_json::from_value(object).unwrap_or_default()
 }
 
@@ -136,7 +136,7 @@ pub fn owned(namespace: &str, name: &str, cluster: &str, owner: &OwnerReference)
     // Blocking the owner's deletion would require another RBAC permission.
     let owner = OwnerReference { block_owner_deletion: None, ..owner.clone() };
     let labels = labels(cluster);
-    typed(
+    from_json(
         json!({"name": name, "namespace": namespace, "labels": labels, "ownerReferences": [owner]}),
     )
 }
@@ -144,8 +144,8 @@ pub fn owned(namespace: &str, name: &str, cluster: &str, owner: &OwnerReference)
 /// Builds a Job. Its pod passes the `restricted` standard and may run on the brokers' nodes.
 #[must_use]
 pub fn build(request: &JobRequest<'_>) -> Job {
-    let JobRequest { cluster, work, .. } = *request;
-    let is_backup = matches!(work, JobKind::BackUp { .. });
+    let JobRequest { cluster, kind, .. } = *request;
+    let is_backup = matches!(kind, JobKind::BackUp { .. });
     let volumes = volumes(request);
     let mounts = volumes.iter().filter_map(|volume| volume["name"].as_str()).map(|name| {
         json!({"name": name, "mountPath": format!("{MOUNTS}/{name}"), "readOnly": !is_backup})
@@ -156,7 +156,7 @@ pub fn build(request: &JobRequest<'_>) -> Job {
         "name": "backup",
         "image": request.image,
         "args": std::iter::once("backup-job").chain(encrypted).collect::<Vec<_>>(),
-        "env": [{"name": ORDER_VARIABLE, "value": request.order}],
+        "env": [{"name": ORDER_VARIABLE, "value": request.instructions}],
         "volumeMounts": mounts.collect::<Vec<_>>(),
         "terminationMessagePolicy": "FallbackToLogsOnError",
         "resources": {
@@ -174,7 +174,7 @@ pub fn build(request: &JobRequest<'_>) -> Job {
     let pod = json!({
         "restartPolicy": "Never",
         "serviceAccountName": request.service_account(),
-        "automountServiceAccountToken": work == JobKind::Fetch,
+        "automountServiceAccountToken": kind == JobKind::Fetch,
         "enableServiceLinks": false,
         "terminationGracePeriodSeconds": 1,
         "imagePullSecrets": pull_secrets,
@@ -190,7 +190,7 @@ pub fn build(request: &JobRequest<'_>) -> Job {
     metadata.labels = Some(labels);
     metadata.annotations = Some(cluster.jobs.annotations.clone()).filter(|all| !all.is_empty());
     let of_pod = json!({"labels": metadata.labels, "annotations": metadata.annotations});
-    typed(json!({
+    from_json(json!({
         "metadata": metadata,
         "spec": {
             "backoffLimit": 0,
@@ -219,11 +219,11 @@ fn volumes(request: &JobRequest<'_>) -> Vec<Value> {
     if let Some(keys) = keys {
         volumes.push(secrets(KEYS_MOUNT, vec![json!({"name": keys.name, "optional": true})]));
     }
-    if request.work != JobKind::Fetch {
+    if request.kind != JobKind::Fetch {
         let secret = json!({"name": request.cluster.names.admin_secret()});
         volumes.push(secrets(ADMIN_MOUNT, vec![secret]));
     }
-    if let JobKind::BackUp { parts } = request.work {
+    if let JobKind::BackUp { parts } = request.kind {
         let part = |part| {
             let item = json!({"key": PART_ENTRY, "path": format!("{part:03}")});
             json!({"name": identities_secret(&request.owner.name, part), "items": [item]})
@@ -236,7 +236,7 @@ fn volumes(request: &JobRequest<'_>) -> Vec<Value> {
 /// Lets the cluster's Jobs reach the admin API of its brokers.
 #[must_use]
 pub fn network_policy(cluster: &ValidatedCluster) -> NetworkPolicy {
-    typed(json!({
+    from_json(json!({
         "metadata": metadata(cluster, format!("{}.backup", cluster.name)),
         "spec": {
             "podSelector": {"matchLabels": cluster.names.selector_labels()},
@@ -252,11 +252,12 @@ pub fn network_policy(cluster: &ValidatedCluster) -> NetworkPolicy {
 /// RBAC objects that allow only applying the Secrets of the cluster's identity import. The
 /// RoleBinding refers to the account that the Job runs as.
 #[must_use]
-pub fn account(request: &JobRequest<'_>) -> (ServiceAccount, Role, RoleBinding) {
+pub fn import_rbac(request: &JobRequest<'_>) -> (ServiceAccount, Role, RoleBinding) {
     let (cluster, subject) = (request.cluster, request.service_account());
     let name = account_name(&cluster.name);
     let metadata = metadata(cluster, name.clone());
-    let secrets: Vec<_> = (0..PARTS_MAX).map(|part| handover_secret(&cluster.name, part)).collect();
+    let secrets: Vec<_> =
+        (0..PARTS_MAX).map(|part| import_secret_name(&cluster.name, part)).collect();
     let rule = json!({
         "apiGroups": [""],
         "resources": ["secrets"],
@@ -269,7 +270,7 @@ pub fn account(request: &JobRequest<'_>) -> (ServiceAccount, Role, RoleBinding) 
         "subjects": [{"kind": "ServiceAccount", "name": subject, "namespace": cluster.namespace}],
     });
     let role = json!({"metadata": metadata, "rules": [rule]});
-    (typed(json!({"metadata": metadata})), typed(role), typed(binding))
+    (from_json(json!({"metadata": metadata})), from_json(role), from_json(binding))
 }
 
 /// The state of a Job.
@@ -289,7 +290,7 @@ pub fn progress<T: DeserializeOwned>(job: &Job, pod: Option<&Pod>, now: Timestam
     let name = job.metadata.name.as_deref().unwrap_or_default();
     let failed = |cause: String| {
         Progress::Ended(Err(
-            Reason::JobFailed.because(format!("Job {name} failed: {}", cause.trim()))
+            Reason::JobFailed.with_message(format!("Job {name} failed: {}", cause.trim()))
         ))
     };
     let text = |reason: &Option<String>, message: &Option<String>| {
@@ -323,7 +324,7 @@ pub fn progress<T: DeserializeOwned>(job: &Job, pod: Option<&Pod>, now: Timestam
         (None, Some(waiting)) => text(&waiting.reason, &waiting.message),
         (None, None) => "it has no running pod".to_owned(),
     };
-    Progress::Stuck(Reason::JobPending.because(format!(
+    Progress::Stuck(Reason::JobPending.with_message(format!(
         "Job {name} does not start ({cause}): see the Events of the Job and its pod"
     )))
 }

@@ -20,4 +20,4 @@ pub use archive_retention::{ArchiveSelector, ENCRYPTED_SUFFIX, Series};
 pub use ca_and_credentials::Identities;
 pub use failure::{Failure, Reason};
 pub(crate) use identity_import::CLAIM_WITHIN;
-pub use identity_import::{Claims, ExpectedUser, IdentityImport, stand_ins};
+pub use identity_import::{Claims, ExpectedUser, IdentityImport, placeholder_users};

@@ -93,7 +93,7 @@ pub struct PackIndex {
 impl PackIndex {
     /// Whether a file of this name is an index.
     #[must_use]
-    pub fn is_name(name: &str) -> bool {
+    pub fn is_index_name(name: &str) -> bool {
         name.ends_with(INDEX_SUFFIX) && file_time(name).is_some()
     }
 
@@ -139,7 +139,7 @@ impl Catalogue {
     pub fn new(archives: &[i64], listing: &[String]) -> Self {
         let packs = listing.iter().filter_map(|name| Some((PackFile::parse(name)?, true)));
         let indexes =
-            BTreeSet::from_iter(listing.iter().filter(|n| PackIndex::is_name(n)).cloned());
+            BTreeSet::from_iter(listing.iter().filter(|n| PackIndex::is_index_name(n)).cloned());
         let indexed = BTreeSet::from_iter(indexes.iter().filter_map(|name| file_time(name)));
         Self {
             packs: packs.collect(),
@@ -188,7 +188,7 @@ impl Catalogue {
 
     /// The newest intact index; empty if there is none.
     #[must_use]
-    pub const fn newest(&self) -> &PackIndex {
+    pub const fn newest_index(&self) -> &PackIndex {
         &self.newest.1
     }
 
@@ -203,7 +203,7 @@ impl Catalogue {
     /// The reusable packs, and whether to verify each first. Large series are verified in rotation,
     /// but the packs of an interrupted backup always.
     #[must_use]
-    pub fn reusable(&self) -> Vec<(PackFile, bool)> {
+    pub fn reusable_packs(&self) -> Vec<(PackFile, bool)> {
         let files = || self.packs.iter().filter(|(_, is_reusable)| **is_reusable).map(|(f, _)| *f);
         let bytes: u64 = files().map(|file| u64::from(file.bytes)).sum();
         let (rounds, (time, index)) = (bytes.div_ceil(VERIFIED_BYTES_MAX).max(1), &self.newest);
@@ -213,10 +213,10 @@ impl Catalogue {
 
     /// The files to delete, in order. An archive without an intact index may need any older pack.
     #[must_use]
-    pub fn garbage(&self) -> Vec<String> {
+    pub fn files_to_delete(&self) -> Vec<String> {
         let unknown = self.unknown.iter().copied().max();
         let is_replaced = |file: &PackFile| {
-            let next = self.newest().files.range(*file..).next();
+            let next = self.newest_index().files.range(*file..).next();
             next.is_some_and(|next| {
                 next.id == file.id && next.time > file.time && self.packs.contains_key(next)
             })

@@ -9,7 +9,7 @@ use operator_api::latest::MqttCluster;
 use operator_api::{MqttBackup, MqttClusterStatus};
 
 use super::{Failure, IdentityImport, Reason, Series};
-use crate::cluster::failure_status::refuse;
+use crate::cluster::failure_status::report_not_ready;
 use crate::membership::WaitReason;
 
 /// The next step of a restore.
@@ -29,7 +29,7 @@ pub enum Step<'a> {
 
 /// Whether the brokers are empty and wait for a backup.
 #[must_use]
-pub fn is_awaited(status: &MqttClusterStatus) -> bool {
+pub fn is_awaiting_backup(status: &MqttClusterStatus) -> bool {
     let awaited = WaitReason::BackupAwaited.as_str();
     !status.founded && status.conditions.iter().any(|condition| condition.reason == awaited)
 }
@@ -49,14 +49,14 @@ pub fn next_step<'a>(
         FoundedFrom::New | FoundedFrom::Backup => return Step::Nothing,
         FoundedFrom::Archive(source) => source,
         FoundedFrom::Unknown(value) => {
-            return Step::Refuse(Reason::InvalidSource.because(format!(
+            return Step::Refuse(Reason::InvalidSource.with_message(format!(
                 "spec.foundedFrom is {value}: use New, Backup, or backup: {{name: nightly}}"
             )));
         }
     };
     match handover.filter(|handover| handover.source.as_ref() == Some(source)) {
-        Some(handover) if is_awaited(status) => Step::Restore(source, &handover.archive),
-        None if !has_volumes || is_awaited(status) => Step::Fetch(source),
+        Some(handover) if is_awaiting_backup(status) => Step::Restore(source, &handover.archive),
+        None if !has_volumes || is_awaiting_backup(status) => Step::Fetch(source),
         _ => Step::Nothing,
     }
 }
@@ -71,7 +71,7 @@ pub fn series(source: &BackupSource, backup: &MqttBackup) -> Series {
 /// The failure for a `source` whose MqttBackup does not exist.
 #[must_use]
 pub fn backup_missing(source: &BackupSource) -> Failure {
-    Reason::InvalidSource.because(format!(
+    Reason::InvalidSource.with_message(format!(
         "foundedFrom.backup refers to MqttBackup {}, which does not exist in this namespace: \
          create it with the destination that contains the archives",
         source.name
@@ -80,18 +80,19 @@ pub fn backup_missing(source: &BackupSource) -> Failure {
 
 /// The status of a restore in progress.
 #[must_use]
-pub fn under_way(source: &BackupSource) -> Failure {
-    Reason::Restoring.because(format!("an archive of MqttBackup {} is being restored", source.name))
+pub fn in_progress_status(source: &BackupSource) -> Failure {
+    Reason::Restoring
+        .with_message(format!("an archive of MqttBackup {} is being restored", source.name))
 }
 
 /// Reports a restore in the cluster's `Ready` condition.
-pub fn explain(
+pub fn report_in_status(
     status: &mut MqttClusterStatus,
     report: Option<&Failure>,
     cluster: &MqttCluster,
     now: Timestamp,
 ) {
-    if let Some(ready) = report.filter(|_| !status.founded).map(Failure::finding) {
-        refuse(status, &ready.reason, &ready.message, cluster.metadata.generation, now);
+    if let Some(ready) = report.filter(|_| !status.founded).map(Failure::ready_condition) {
+        report_not_ready(status, &ready.reason, &ready.message, cluster.metadata.generation, now);
     }
 }

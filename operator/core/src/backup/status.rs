@@ -1,7 +1,7 @@
 //! The status and scheduling of an MqttBackup. Pure.
 //!
 //! A platform stores the result of [`advance`], runs the attempt that [`running`] returns, and
-//! reports the outcome with [`finish`].
+//! reports the outcome with [`finish_attempt`].
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use operator_api::backup::{ArchiveReport, Attempt, RUN_ANNOTATION};
 use operator_api::{MqttBackup, MqttBackupStatus, MqttClusterStatus};
 
 use super::{Failure, IdentityImport, Reason};
-use crate::condition::{Finding, set_conditions, stall, whole_seconds};
+use crate::condition::{Finding, mark_stalled, set_conditions, whole_seconds};
 use crate::cron_schedule::Schedule;
 use crate::policy::Problem;
 
@@ -26,7 +26,7 @@ const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_mins(5);
 
 /// Why the cluster of `backup` can't be backed up now. `cluster` is `None` if it does not exist.
 #[must_use]
-pub fn obstacle(
+pub fn find_blocker(
     backup: &MqttBackup,
     cluster: Option<&MqttClusterStatus>,
     handover: Option<&IdentityImport>,
@@ -35,7 +35,7 @@ pub fn obstacle(
     let Some(cluster) = cluster else {
         let namespace = backup.metadata.namespace.as_deref().unwrap_or_default();
         return Some(
-            Reason::UnknownCluster.because(Problem::unknown_cluster(namespace, name).message),
+            Reason::UnknownCluster.with_message(Problem::unknown_cluster(namespace, name).message),
         );
     };
     let serves = cluster.conditions.iter().any(|c| c.type_ == "Available" && c.status == "True");
@@ -45,14 +45,14 @@ pub fn obstacle(
         _ => return None,
     };
     let message = format!("the backup waits until MqttCluster {name} {until}: see its conditions");
-    Some(Reason::ClusterNotReady.because(message))
+    Some(Reason::ClusterNotReady.with_message(message))
 }
 
 /// The operator lacks the keys of the cluster's CA, so an archive would be incomplete.
 #[must_use]
-pub fn no_authority() -> Failure {
+pub fn missing_ca_failure() -> Failure {
     Reason::ClusterNotReady
-        .because("the cluster's CA is not loaded: see its CertificatesValid condition")
+        .with_message("the cluster's CA is not loaded: see its CertificatesValid condition")
 }
 
 /// Checks that an archive would hold the enrolment CA. One without it would displace those that do.
@@ -64,7 +64,11 @@ pub fn check_enrolment_ca(
     secret: Option<&crate::user::SecretData>,
 ) -> Result<(), Failure> {
     let is_there = secret.is_some_and(|secret| secret.contains_key("tls.key"));
-    if is_there || cluster.own_enrolment_ca().is_none() { Ok(()) } else { Err(no_authority()) }
+    if is_there || cluster.managed_enrolment_ca().is_none() {
+        Ok(())
+    } else {
+        Err(missing_ca_failure())
+    }
 }
 
 /// The attempt in progress, if any.
@@ -98,12 +102,16 @@ pub fn advance(
             return;
         }
         // The edit may fix a hung attempt.
-        end(status, Err(Reason::JobFailed.because("an edit interrupted the backup")), now);
+        record_outcome(
+            status,
+            Err(Reason::JobFailed.with_message("an edit interrupted the backup")),
+            now,
+        );
     }
     status.next = None;
     let due = match schedule(backup) {
-        Ok(schedule) => due(status, backup, schedule.as_ref()),
-        Err(failure) => return fail(status, &failure, now),
+        Ok(schedule) => next_attempt_time(status, backup, schedule.as_ref()),
+        Err(failure) => return record_failure(status, &failure, now),
     };
     // An attempt that a fast clock dated would postpone all backups until that date.
     let ended = status.attempt.as_ref().and_then(|attempt| attempt.ended_at.as_ref());
@@ -113,38 +121,43 @@ pub fn advance(
     status.next = due.filter(|_| !is_due).map(Time);
     match obstacle {
         _ if backup.spec.suspended && due.is_none() && !has_failed(status, backup) => {
-            say(status, Finding::new("Ready", true, "Suspended", "spec.suspended is set"), now);
+            set_ready(
+                status,
+                Finding::new("Ready", true, "Suspended", "spec.suspended is set"),
+                now,
+            );
         }
         Some(obstacle)
             if is_due || (due.is_some() && obstacle.reason == Reason::UnknownCluster) =>
         {
-            say(status, obstacle.finding(), now);
+            set_ready(status, obstacle.ready_condition(), now);
         }
-        None if is_due => start(status, backup, now),
-        _ => say_success(status, backup, now),
+        None if is_due => start_attempt(status, backup, now),
+        _ => set_success_condition(status, backup, now),
     }
 }
 
 /// Records the outcome of the running attempt.
-pub fn finish(
+pub fn finish_attempt(
     status: &mut MqttBackupStatus,
     backup: &MqttBackup,
     outcome: Result<ArchiveReport, Failure>,
     now: Timestamp,
 ) {
-    end(status, outcome, now);
-    say_success(status, backup, now);
-    status.next = due(status, backup, schedule(backup).ok().flatten().as_ref()).map(Time);
+    record_outcome(status, outcome, now);
+    set_success_condition(status, backup, now);
+    status.next =
+        next_attempt_time(status, backup, schedule(backup).ok().flatten().as_ref()).map(Time);
 }
 
 /// Sets the `Ready` condition.
-pub fn say(status: &mut MqttBackupStatus, ready: Finding, now: Timestamp) {
+pub fn set_ready(status: &mut MqttBackupStatus, ready: Finding, now: Timestamp) {
     set_conditions(&mut status.conditions, &[ready], status.observed_generation, now);
 }
 
-fn fail(status: &mut MqttBackupStatus, failure: &Failure, now: Timestamp) {
-    say(status, failure.finding(), now);
-    stall(&mut status.conditions);
+fn record_failure(status: &mut MqttBackupStatus, failure: &Failure, now: Timestamp) {
+    set_ready(status, failure.ready_condition(), now);
+    mark_stalled(&mut status.conditions);
 }
 
 fn schedule(backup: &MqttBackup) -> Result<Option<Schedule>, Failure> {
@@ -154,7 +167,7 @@ fn schedule(backup: &MqttBackup) -> Result<Option<Schedule>, Failure> {
     }
     let parse = |text| Schedule::parse(text, backup.spec.time_zone.as_deref());
     let parsed = backup.spec.schedule.as_deref().map(parse).transpose();
-    parsed.map_err(|error| Reason::InvalidSchedule.because(error.to_string()))
+    parsed.map_err(|error| Reason::InvalidSchedule.with_message(error.to_string()))
 }
 
 /// The destination and the public keys. A change of either makes a backup due.
@@ -168,7 +181,7 @@ fn target(backup: &MqttBackup) -> String {
     format!("{destination} (encrypted for {})", keys.join(", "))
 }
 
-fn request(backup: &MqttBackup) -> Option<&String> {
+fn run_request(backup: &MqttBackup) -> Option<&String> {
     backup.metadata.annotations.as_ref()?.get(RUN_ANNOTATION)
 }
 
@@ -179,13 +192,13 @@ fn has_failed(status: &MqttBackupStatus, backup: &MqttBackup) -> bool {
 }
 
 /// The time of the next attempt. Missed runs are coalesced into one.
-fn due(
+fn next_attempt_time(
     status: &MqttBackupStatus,
     backup: &MqttBackup,
     schedule: Option<&Schedule>,
 ) -> Option<Timestamp> {
     let served = status.attempt.as_ref().and_then(|attempt| attempt.request.as_ref());
-    let is_requested = request(backup).is_some_and(|request| Some(request) != served);
+    let is_requested = run_request(backup).is_some_and(|request| Some(request) != served);
     if backup.spec.suspended && !is_requested {
         return None;
     }
@@ -203,45 +216,49 @@ fn due(
     retry.into_iter().chain(scheduled).min()
 }
 
-fn start(status: &mut MqttBackupStatus, backup: &MqttBackup, now: Timestamp) {
+fn start_attempt(status: &mut MqttBackupStatus, backup: &MqttBackup, now: Timestamp) {
     let destination = target(backup);
     // A routine run keeps the previous run's `Ready` condition.
     if !has_failed(status, backup) {
         let message = format!("a backup to {destination} is running");
         let running = Finding::new("Ready", false, RUNNING, message);
-        let ready = success(status, backup).unwrap_or(running);
-        say(status, ready, now);
+        let ready = success_condition(status, backup).unwrap_or(running);
+        set_ready(status, ready, now);
     }
     status.attempt = Some(Attempt {
         started_at: Time(now),
         ended_at: None,
         generation: backup.metadata.generation.unwrap_or_default(),
         destination,
-        request: request(backup).cloned(),
+        request: run_request(backup).cloned(),
         failures: status.attempt.as_ref().map_or(0, |attempt| attempt.failures),
     });
 }
 
-fn end(status: &mut MqttBackupStatus, outcome: Result<ArchiveReport, Failure>, now: Timestamp) {
+fn record_outcome(
+    status: &mut MqttBackupStatus,
+    outcome: Result<ArchiveReport, Failure>,
+    now: Timestamp,
+) {
     let Some(attempt) = &mut status.attempt else { return };
     attempt.ended_at = Some(Time(whole_seconds(now)));
     attempt.failures = if outcome.is_ok() { 0 } else { attempt.failures.saturating_add(1) };
     match outcome {
         Ok(archive) => status.last = Some(archive),
-        Err(failure) => fail(status, &failure, now),
+        Err(failure) => record_failure(status, &failure, now),
     }
 }
 
 /// The condition if the newest attempt succeeded, and at the current destination.
-fn success(status: &MqttBackupStatus, backup: &MqttBackup) -> Option<Finding> {
+fn success_condition(status: &MqttBackupStatus, backup: &MqttBackup) -> Option<Finding> {
     let (attempt, last) = (status.attempt.as_ref()?, status.last.as_ref()?);
     let message = format!("{} was written to {} and read back", last.name, attempt.destination);
     (attempt.failures == 0 && attempt.destination == target(backup))
         .then(|| Finding::new("Ready", true, "BackedUp", message))
 }
 
-fn say_success(status: &mut MqttBackupStatus, backup: &MqttBackup, now: Timestamp) {
-    if let Some(ready) = success(status, backup) {
-        say(status, ready, now);
+fn set_success_condition(status: &mut MqttBackupStatus, backup: &MqttBackup, now: Timestamp) {
+    if let Some(ready) = success_condition(status, backup) {
+        set_ready(status, ready, now);
     }
 }

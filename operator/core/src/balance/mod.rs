@@ -13,8 +13,8 @@
 mod planner;
 mod supervisor;
 
-pub use planner::{Move, Outcome, Pace, RoundState, Step, is_even};
-pub use supervisor::{BalanceInput, Decision, spread, step_for};
+pub use planner::{Move, Outcome, Pace, RoundState, Step, is_balanced};
+pub use supervisor::{BalanceInput, Decision, describe_distribution, step_for};
 
 #[cfg(test)]
 mod planner_test;

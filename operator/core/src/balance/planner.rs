@@ -30,7 +30,7 @@ pub struct Pace {
     /// Disconnects per second, cluster-wide; 0 for the default [`pace`](crate::rollout::pace).
     pub clients_per_second: u32,
     /// Whether ineffective moves are retried for a few minutes.
-    pub is_patient: bool,
+    pub retries_moves: bool,
 }
 
 /// The state carried from one round to the next.
@@ -113,8 +113,8 @@ impl fmt::Display for Outcome {
 
 /// Whether each broker is within 20 % of its share, or within ten clients of it.
 #[must_use]
-pub fn is_even(clients: &[u64]) -> bool {
-    Load::of(clients).is_even()
+pub fn is_balanced(clients: &[u64]) -> bool {
+    Load::of(clients).is_balanced()
 }
 
 /// The next step, given the client counts of brokers with no moves in progress. `ledger` is the
@@ -128,15 +128,15 @@ pub(super) fn next_step(
 ) -> Step {
     let load = Load::of(clients);
     let awaited = ledger.filter(|ledger| ledger.round > 0);
-    if let Some(step) = awaited.and_then(|ledger| ledger.await_return(load.total, now)) {
+    if let Some(step) = awaited.and_then(|ledger| ledger.await_reconnects(load.total, now)) {
         return step;
     }
-    if load.is_even() {
+    if load.is_balanced() {
         return Step::End(Outcome::Even);
     }
     // Shares are based on the peak, so that a client that stays offline is not progress.
     let peak = ledger.map_or(0, |ledger| ledger.peak.into()).max(load.total);
-    let (lack, probe) = (load.lack(peak), (FEW * load.brokers()).max(peak / 200));
+    let (lack, probe) = (load.deficit(peak), (FEW * load.brokers()).max(peak / 200));
     let (mut credit, mut retries, mut moved) = (probe, 0, 0);
     if let Some(ledger) = ledger {
         // Random routing over n brokers takes n moves per useful one. Each earns twice that.
@@ -144,7 +144,7 @@ pub(super) fn next_step(
         credit = i64::from(ledger.credit).min(probe) + earned;
         (retries, moved) = (ledger.retries, ledger.moved.into());
         if credit <= 0 {
-            let pause = RETRY_SECONDS.get(usize::from(retries)).filter(|_| pace.is_patient);
+            let pause = RETRY_SECONDS.get(usize::from(retries)).filter(|_| pace.retries_moves);
             if now.duration_since(ledger.ends_at).as_secs() < *pause.unwrap_or(&RETRY_SECONDS[0]) {
                 // Clients that leave during the backoff are not attributed to the last round.
                 let back = RoundState { round: 0, ..*ledger };
@@ -155,22 +155,22 @@ pub(super) fn next_step(
             (credit, retries) = (probe, retries + 1);
         }
     }
-    let rate = i64::from(crate::rollout::pace(pace.clients_per_second, peak.unsigned_abs()));
+    let rate = i64::from(crate::rollout::drain_rate(pace.clients_per_second, peak.unsigned_abs()));
     let budget = 2 * peak + 4 * probe - moved;
     if budget <= 0 {
         return Step::End(Outcome::Stuck);
     }
-    let moves = load.moves(credit.min(budget).min(rate * ROUND_SECONDS), rate);
+    let moves = load.plan_moves(credit.min(budget).min(rate * ROUND_SECONDS), rate);
     let round: i64 = moves.iter().map(|one| i64::from(one.clients)).sum();
     let millis = |one: &Move| i64::from(one.clients) * 1_000 / i64::from(one.clients_per_second);
     let takes = SignedDuration::from_millis(moves.iter().map(millis).max().unwrap_or(0));
     let ledger = RoundState {
-        clients: narrow(load.total),
-        peak: narrow(peak),
-        lack: narrow(lack),
-        credit: narrow(credit - round),
-        round: narrow(round),
-        moved: narrow(moved + round),
+        clients: clamp_to_u32(load.total),
+        peak: clamp_to_u32(peak),
+        lack: clamp_to_u32(lack),
+        credit: clamp_to_u32(credit - round),
+        round: clamp_to_u32(round),
+        moved: clamp_to_u32(moved + round),
         retries,
         ends_at: now.checked_add(takes + COUNTED).unwrap_or(now),
     };
@@ -179,7 +179,7 @@ pub(super) fn next_step(
 
 impl RoundState {
     /// The step while the last round's clients are offline; `None` once enough have reconnected.
-    fn await_return(&self, total: i64, now: Timestamp) -> Option<Step> {
+    fn await_reconnects(&self, total: i64, now: Timestamp) -> Option<Step> {
         let late = now.duration_since(self.ends_at);
         let missing = i64::from(self.clients) - total;
         // Other clients come and go meanwhile.
@@ -190,7 +190,8 @@ impl RoundState {
         if late.is_negative() || missing > 0 && late < ALL_BACK || are_many && late < MOST_BACK {
             return Some(Step::Wait);
         }
-        (are_many && late < STALE).then(|| Step::End(Outcome::Missing(narrow(missing.max(lost)))))
+        (are_many && late < STALE)
+            .then(|| Step::End(Outcome::Missing(clamp_to_u32(missing.max(lost)))))
     }
 }
 
@@ -210,26 +211,26 @@ impl Load {
         self.clients.len() as i64
     }
 
-    fn is_even(&self) -> bool {
+    fn is_balanced(&self) -> bool {
         let tolerance = (self.total / 5).max(FEW * self.brokers());
         self.clients.iter().all(|count| (count * self.brokers() - self.total).abs() <= tolerance)
     }
 
     /// The brokers' total deficit against their shares of `total` clients.
-    fn lack(&self, total: i64) -> i64 {
+    fn deficit(&self, total: i64) -> i64 {
         self.clients.iter().map(|count| (total / self.brokers() - count).max(0)).sum()
     }
 
     /// Splits `rate` and up to `clients_max` moves among the brokers by their surplus.
-    fn moves(&self, clients_max: i64, rate: i64) -> Vec<Move> {
+    fn plan_moves(&self, clients_max: i64, rate: i64) -> Vec<Move> {
         let surplus = self.clients.iter().map(|count| count - self.total / self.brokers());
         let mut full: Vec<_> = surplus.enumerate().filter(|(_, surplus)| *surplus > 0).collect();
         full.sort_by_key(|(_, surplus)| Reverse(*surplus));
         // Each broker moves at least one client, at a rate of at least one per second.
-        full.truncate(narrow(clients_max.min(rate)) as usize);
+        full.truncate(clamp_to_u32(clients_max.min(rate)) as usize);
         let (count, all) =
             (full.len() as i64, full.iter().map(|(_, surplus)| surplus).sum::<i64>());
-        let part = |whole: i64, surplus: i64| narrow(1 + (whole - count) * surplus / all);
+        let part = |whole: i64, surplus: i64| clamp_to_u32(1 + (whole - count) * surplus / all);
         let one = |&(broker, surplus): &(usize, i64)| Move {
             broker,
             clients: part(clients_max.min(all), surplus),
@@ -239,6 +240,6 @@ impl Load {
     }
 }
 
-fn narrow(number: i64) -> u32 {
+fn clamp_to_u32(number: i64) -> u32 {
     u32::try_from(number.max(0)).unwrap_or(u32::MAX)
 }

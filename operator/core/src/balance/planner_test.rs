@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::planner::next_step;
-use super::{Outcome, Pace, Step, is_even};
+use super::{Outcome, Pace, Step, is_balanced};
 
 /// How a disconnected client reconnects.
 #[derive(Clone, Copy, Debug)]
@@ -67,8 +67,8 @@ fn the_default_rate_balances_a_million_clients_within_minutes() {
 fn run(start: &[u64], habit: Habit, rate: u32, churn: u64, mut seed: u64) -> Run {
     let (mut clients, brokers) = (start.to_vec(), start.len() as u64);
     let (mut ledger, mut away, mut moved) = (None, Vec::new(), 0);
-    let pace = Pace { clients_per_second: rate, is_patient: true };
-    let rate = crate::rollout::pace(rate, start.iter().sum());
+    let pace = Pace { clients_per_second: rate, retries_moves: true };
+    let rate = crate::rollout::drain_rate(rate, start.iter().sum());
     for second in 0..1_000_000 {
         away.extract_if(.., |(at, _)| *at <= second)
             .for_each(|(_, to): (i64, usize)| clients[to] += 1);
@@ -85,7 +85,7 @@ fn run(start: &[u64], habit: Habit, rate: u32, churn: u64, mut seed: u64) -> Run
                 moves
             }
         };
-        assert!(!is_even(&clients), "{clients:?}: {moves:?}");
+        assert!(!is_balanced(&clients), "{clients:?}: {moves:?}");
         assert!(moves.iter().map(|one| one.clients_per_second).sum::<u32>() <= rate, "{moves:?}");
         assert!(moves.iter().map(|one| one.clients).sum::<u32>() <= rate * 10, "{moves:?}");
         let share = clients.iter().sum::<u64>() / brokers;
@@ -104,11 +104,11 @@ fn run(start: &[u64], habit: Habit, rate: u32, churn: u64, mut seed: u64) -> Run
 #[test]
 fn a_broker_is_balanced_within_a_fifth_of_its_share_or_within_ten_clients() {
     for even in [&[][..], &[500], &[0, 0, 0], &[15, 0, 0], &[80, 100, 120]] {
-        assert!(is_even(even), "{even:?}");
+        assert!(is_balanced(even), "{even:?}");
         assert_eq!(run(even, Habit::Returns, 200, 0, 0).moved, 0);
     }
     for uneven in [&[16, 0, 0][..], &[79, 110, 111], &[90, 89, 121], &[u64::MAX, 0]] {
-        assert!(!is_even(uneven), "{uneven:?}");
+        assert!(!is_balanced(uneven), "{uneven:?}");
     }
 }
 
@@ -166,7 +166,7 @@ proptest! {
         start in fleets(), rate in rates(), delay in 0..40_i64, seed: u64,
     ) {
         let run = run(&start, Habit::Random(delay), rate, 0, seed);
-        prop_assert!(run.outcome == Outcome::Even && is_even(&run.clients), "{run:?}");
+        prop_assert!(run.outcome == Outcome::Even && is_balanced(&run.clients), "{run:?}");
     }
 
     #[test]
@@ -174,14 +174,14 @@ proptest! {
         start in fleets(), rate in rates(),
     ) {
         let run = run(&start, Habit::Returns, rate, 0, 0);
-        prop_assert_eq!(run.outcome == Outcome::Even, is_even(&start));
+        prop_assert_eq!(run.outcome == Outcome::Even, is_balanced(&start));
         prop_assert!(run.moved <= 40 * start.len() as u64, "{run:?}");
     }
 
     #[test]
     fn clients_that_stay_away_end_it_after_the_first_few(start in fleets(), rate in 200..1_000_u32) {
         let run = run(&start, Habit::StaysAway, rate, 0, 0);
-        prop_assert!(is_even(&start) || matches!(run.outcome, Outcome::Missing(_)), "{run:?}");
+        prop_assert!(is_balanced(&start) || matches!(run.outcome, Outcome::Missing(_)), "{run:?}");
         prop_assert!(run.moved <= 10 * start.len() as u64, "{run:?}");
     }
 

@@ -28,9 +28,9 @@ pub struct Decision {
     /// Requests by broker name. The first stores the checkpoint: if it fails, the rest are skipped.
     pub requests: Vec<(String, MoveRequest)>,
     /// The Event to publish once the checkpoint is stored.
-    pub news: Option<StatusEvent>,
+    pub event: Option<StatusEvent>,
     /// Whether the cluster should be reconciled again soon.
-    pub is_under_way: bool,
+    pub is_in_progress: bool,
 }
 
 /// The rebalancing state that the first broker stores for the operator.
@@ -53,7 +53,8 @@ impl BalanceInput<'_> {
         if !self.rollout.rebalance || !self.is_settled || self.observed.len() < 2 {
             return None;
         }
-        let brokers: Vec<_> = self.observed.iter().map(taking_clients).collect::<Option<_>>()?;
+        let brokers: Vec<_> =
+            self.observed.iter().map(status_if_accepting).collect::<Option<_>>()?;
         // An older broker neither reports nor supports moves.
         let moves: Vec<_> = brokers.iter().map(|one| one.moves.as_ref()).collect::<Option<_>>()?;
         let lives = brokers.iter().zip(&moves);
@@ -67,13 +68,14 @@ impl BalanceInput<'_> {
         };
         let rollout = self.rollout;
         let is_held = rollout.paused || rollout.windows.closed_until(self.now).is_some();
-        let pace = Pace { clients_per_second: rollout.clients_moved_per_second, is_patient: true };
+        let pace =
+            Pace { clients_per_second: rollout.clients_moved_per_second, retries_moves: true };
         let step = step_for(brokers.iter().copied(), ledger.as_ref(), pace, self.now);
-        let news = news(&step, ledger.is_some(), &brokers);
+        let event = rebalance_event(&step, ledger.is_some(), &brokers);
         let (round, ledger) = match step {
             Step::End(_) => (Vec::new(), None),
             _ if is_held => return None,
-            Step::Wait => return Some(Decision { is_under_way: true, ..Decision::default() }),
+            Step::Wait => return Some(Decision { is_in_progress: true, ..Decision::default() }),
             Step::Round(round, ledger) => (round, Some(ledger)),
         };
         let note = serde_json::to_string(&Checkpoint { occasion, ledger }).ok();
@@ -82,7 +84,7 @@ impl BalanceInput<'_> {
         requests.extend(
             round.iter().map(|one| (self.observed[one.broker].name.clone(), one.request())),
         );
-        Some(Decision { requests, news, is_under_way: ledger.is_some() })
+        Some(Decision { requests, event, is_in_progress: ledger.is_some() })
     }
 }
 
@@ -104,14 +106,14 @@ pub fn step_for<'a>(
 }
 
 /// The status of a broker that the platform sends clients to.
-fn taking_clients(broker: &Observed) -> Option<&BrokerStatus> {
+fn status_if_accepting(broker: &Observed) -> Option<&BrokerStatus> {
     let is_staying = broker.instance.as_ref().is_some_and(|instance| !instance.is_terminating);
     let status = broker.status.as_ref().ok()?;
     (status.ready && is_staying && broker.is_ready_for_platform()).then_some(status)
 }
 
 /// The Event for the first round or the outcome. An already balanced cluster gets none.
-fn news(step: &Step, has_begun: bool, brokers: &[&BrokerStatus]) -> Option<StatusEvent> {
+fn rebalance_event(step: &Step, has_begun: bool, brokers: &[&BrokerStatus]) -> Option<StatusEvent> {
     let (is_problem, reason, what) = match (step, has_begun) {
         (Step::Round(..), false) => {
             (false, "Rebalancing", "moving clients to rebalance the load".into())
@@ -120,12 +122,12 @@ fn news(step: &Step, has_begun: bool, brokers: &[&BrokerStatus]) -> Option<Statu
         (Step::End(outcome), true) => (true, "NotRebalanced", outcome.to_string()),
         _ => return None,
     };
-    let note = format!("{what}: {}", spread(brokers.iter().copied()));
+    let note = format!("{what}: {}", describe_distribution(brokers.iter().copied()));
     Some(StatusEvent { is_problem, reason: reason.to_owned(), note })
 }
 
 /// The clients of each broker, as `fleet-0 has 90, fleet-1 has 0`.
-pub fn spread<'a>(brokers: impl IntoIterator<Item = &'a BrokerStatus>) -> String {
+pub fn describe_distribution<'a>(brokers: impl IntoIterator<Item = &'a BrokerStatus>) -> String {
     let one = |broker: &BrokerStatus| format!("{} has {}", broker.name, broker.connections);
     brokers.into_iter().map(one).collect::<Vec<_>>().join(", ")
 }

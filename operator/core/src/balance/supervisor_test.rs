@@ -19,7 +19,7 @@ struct Brokers {
 
 impl Brokers {
     fn with(clients: [u64; 3]) -> Self {
-        let (cluster, now) = (SimulatedCluster::formed(3), Timestamp::UNIX_EPOCH);
+        let (cluster, now) = (SimulatedCluster::bootstrapped(3), Timestamp::UNIX_EPOCH);
         let observed = cluster.observe().into_iter().zip(clients).map(|(broker, connections)| {
             let moves = Some(MoveStatus::default());
             let instance = Instance {
@@ -65,7 +65,7 @@ impl Brokers {
         let decisions: Vec<_> = (0..60).map(|_| self.pass()).collect();
         let requests = decisions.iter().flat_map(|decision| &decision.requests);
         let moved = requests.map(|(_, request)| request.clients).sum();
-        (moved, decisions.into_iter().filter_map(|one| Some(one.news?.reason)).collect())
+        (moved, decisions.into_iter().filter_map(|one| Some(one.event?.reason)).collect())
     }
 }
 

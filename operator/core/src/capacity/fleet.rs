@@ -145,31 +145,31 @@ impl Fleet {
     }
 
     /// Deliveries per second.
-    pub(super) fn deliveries(&self) -> f64 {
+    pub(super) fn delivery_rate(&self) -> f64 {
         self.devices as f64 * self.deliveries_per_device()
     }
 
     /// Published messages per second.
-    pub(super) fn messages(&self) -> f64 {
+    pub(super) fn publish_rate(&self) -> f64 {
         self.devices as f64 * self.rate
     }
 
     /// The bytes of the stream on every broker.
     pub(super) fn stream_bytes(&self) -> u64 {
-        let kept = self.messages() * self.stream_seconds.unwrap_or(0) as f64;
+        let kept = self.publish_rate() * self.stream_seconds.unwrap_or(0) as f64;
         (kept.ceil() as u64).saturating_mul(self.packet_bytes() + STAMP_BYTES)
     }
 
     /// The bytes per second that every broker writes. Subscribers and stream readers share one copy
     /// of a message in the Raft log, and offline devices another in a segment.
     pub(super) fn disk_bandwidth(&self) -> u64 {
-        let (messages, packet) = (self.messages(), self.packet_bytes() as f64);
+        let (messages, packet) = (self.publish_rate(), self.packet_bytes() as f64);
         let (logged, streamed) = match (self.stream_seconds, self.qos) {
             (Some(_), _) => (packet + STAMP_BYTES as f64, packet + STAMP_BYTES as f64),
             (None, 0) => return 0,
             (None, _) => (packet, 0.0),
         };
-        let deliveries = if self.qos == 0 { 0.0 } else { self.deliveries() };
+        let deliveries = if self.qos == 0 { 0.0 } else { self.delivery_rate() };
         let queued = messages.min(deliveries * self.offline) * packet;
         let acknowledgements = deliveries * f64::from(self.qos) * ACKNOWLEDGEMENT_BYTES;
         let pages = messages.min(SYNCS_PER_SECOND) * PAGE_BYTES;

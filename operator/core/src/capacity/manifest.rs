@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::fleet::QUEUE_LENGTH_MAX;
 use super::plan::Plan;
 use super::quantity::{Bytes, MIB, round_up};
-use super::queue_limits::{default_budget, start_minutes};
+use super::queue_limits::{default_budget, startup_minutes};
 
 impl Plan {
     /// The manifest of one cluster. It raises each default limit that the fleet would exceed.
@@ -29,12 +29,12 @@ impl Plan {
                 "queued_messages_total_max": self.queued_messages_total_max,
             }},
         });
-        let minutes = start_minutes(Some(size.memory_bytes));
-        if minutes > start_minutes(None) {
+        let minutes = startup_minutes(Some(size.memory_bytes));
+        if minutes > startup_minutes(None) {
             spec["rollout"] = json!({"progressDeadline": format!("{minutes}m")});
         }
         let budget = Some(default_budget(size.memory_bytes));
-        if size.connections > u64::from(ListenerLimits::default().within(budget).connections) {
+        if size.connections > u64::from(ListenerLimits::default().with_budget(budget).connections) {
             let Listener { name, port, .. } = Listener::tls();
             spec["listeners"] =
                 json!([{"name": name, "port": port, "limits": {"connections": size.connections}}]);
@@ -45,7 +45,7 @@ impl Plan {
             spec["brokerConfig"]["mqtt"] =
                 json!({"packet_bytes_max": packet, "output_bytes_max": output});
         }
-        self.raise_session_limits(&mut spec, Sessions::default().within(budget));
+        self.raise_session_limits(&mut spec, Sessions::default().with_budget(budget));
         json!({
             "apiVersion": format!("{GROUP}/{VERSION}"),
             "kind": "MqttCluster",

@@ -53,7 +53,7 @@ impl Memory {
             (spread(device.client, 1), spread(device.filter, u64::from(fleet.filters) - 1));
         let [own_clients, other_clients, claims] =
             [0, 1, 2].map(|at| sum([client[at], filters[at]]));
-        let buffered = (fleet.deliveries() * fleet.packet_bytes() as f64) as u64;
+        let buffered = (fleet.delivery_rate() * fleet.packet_bytes() as f64) as u64;
         let tls = connection.memory_bytes.saturating_sub(devices.plain_connection_bytes);
         let cached = waiting.saturating_mul(fleet.packet_bytes()).min(DURABLE_CACHE_BYTES);
         // An entry is so small that the noise of a measurement can hide it.

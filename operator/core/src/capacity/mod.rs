@@ -20,9 +20,9 @@ pub use fleet::{Fleet, FleetError};
 pub use memory::Memory;
 pub use plan::{Bottleneck, Plan, Size, plan};
 pub use quantity::Bytes;
-pub use queue_limits::{QUEUES_FIT, queue_warning, queues_fit, queues_fit_in};
-pub(crate) use queue_limits::{memory_limit, start_minutes, stream_disk};
-pub use utilisation::fullness;
+pub use queue_limits::{QUEUES_FIT, queue_warning, queues_fit, queues_fit_in_pod};
+pub(crate) use queue_limits::{memory_limit, startup_minutes, stream_disk};
+pub use utilisation::utilisation_summary;
 pub(crate) use workers::worker_count;
 
 /// The percentage of its memory budget at which a broker applies backpressure to publishers.

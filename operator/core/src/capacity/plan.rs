@@ -108,11 +108,11 @@ pub enum Bottleneck {
 ///
 /// # Errors
 /// A number is out of range, or no number of clusters can serve such devices.
-pub fn plan(fleet: &Fleet, figures: &MeasuredCosts) -> Result<Plan, FleetError> {
+pub fn plan(fleet: &Fleet, costs: &MeasuredCosts) -> Result<Plan, FleetError> {
     fleet.check()?;
     let split = |clusters| {
         let fleet = Fleet { devices: fleet.devices.div_ceil(clusters), ..*fleet };
-        Model { fleet, figures }.smallest().map(|plan| Plan { clusters, ..plan })
+        Model { fleet, costs }.smallest_plan().map(|plan| Plan { clusters, ..plan })
     };
     let bottleneck = match split(1) {
         Ok(plan) => return Ok(plan),
@@ -133,23 +133,24 @@ pub fn plan(fleet: &Fleet, figures: &MeasuredCosts) -> Result<Plan, FleetError> 
 /// The costs of one cluster.
 struct Model<'a> {
     fleet: Fleet,
-    figures: &'a MeasuredCosts,
+    costs: &'a MeasuredCosts,
 }
 
 impl Model<'_> {
-    fn smallest(&self) -> Result<Plan, Bottleneck> {
+    fn smallest_plan(&self) -> Result<Plan, Bottleneck> {
         if let Some(most) = self.exceeded_log_rate() {
             return Err(Bottleneck::Leader(most as u64));
         }
         if let Some(brokers) = self.fleet.brokers {
-            return Ok(self.sized(brokers));
+            return Ok(self.plan_for(brokers));
         }
-        let smaller = (BROKERS_MIN..BROKERS_MAX).find_map(|brokers| self.fitting(brokers).ok());
-        smaller.map_or_else(|| self.fitting(BROKERS_MAX), Ok)
+        let smaller =
+            (BROKERS_MIN..BROKERS_MAX).find_map(|brokers| self.plan_if_fits(brokers).ok());
+        smaller.map_or_else(|| self.plan_if_fits(BROKERS_MAX), Ok)
     }
 
-    fn fitting(&self, brokers: u64) -> Result<Plan, Bottleneck> {
-        let plan = self.sized(brokers);
+    fn plan_if_fits(&self, brokers: u64) -> Result<Plan, Bottleneck> {
+        let plan = self.plan_for(brokers);
         let Size { connections, millicores, memory_bytes, disk_bytes_per_second, .. } =
             plan.per_broker;
         if connections > u64::from(self.fleet.broker_connections_max) {
@@ -165,13 +166,14 @@ impl Model<'_> {
         }
     }
 
-    fn sized(&self, brokers: u64) -> Plan {
+    fn plan_for(&self, brokers: u64) -> Plan {
         let fleet = self.fleet;
         let more = |need: u64, step| round_up(fleet.with_headroom(need as f64), step);
         let queued = fleet.offline_devices().saturating_mul(fleet.queue_length());
-        let lagging = self.durable().map_or(0.0, |_| fleet.deliveries() * LAG_SECONDS);
+        let lagging =
+            self.durable_cost_index().map_or(0.0, |_| fleet.delivery_rate() * LAG_SECONDS);
         let waiting = queued.saturating_add(lagging as u64);
-        let (expected, memory) = self.expected(brokers, waiting);
+        let (expected, memory) = self.expected_usage(brokers, waiting);
         let messages_max = more(waiting, 1000).max(QUEUES_MIN.0);
         let bytes_max = more(waiting.saturating_mul(fleet.packet_bytes()), MIB).max(QUEUES_MIN.1);
         // The default limits of other queues and retained messages claim half of the usable memory.
@@ -185,12 +187,15 @@ impl Model<'_> {
         // A lower limit would leave some of the planned cores without a worker.
         let limit = limit.max((self.workers(expected.millicores) * WORKER_MEMORY_BYTES) as f64);
         let memory_bytes = round_up(limit, if limit > (4 * GIB) as f64 { GIB } else { 512 * MIB });
-        let retained = Retained::default().within(Some(default_budget(memory_bytes))).bytes_max;
+        let retained =
+            Retained::default().with_budget(Some(default_budget(memory_bytes))).bytes_max;
         let state = more(self.session_disk_bytes(), 1).saturating_add(retained);
         let stream_bytes = fleet.stream_seconds.map(|_| more(fleet.stream_bytes(), MIB).max(MIB));
         let disk = disk_needed(bytes_max, messages_max, state)
             .saturating_add(stream_bytes.map_or(0, stream_disk));
-        let curve = self.logged().map_or(self.live(), |(at, _)| &self.figures.traffic.durable[at]);
+        let curve = self
+            .raft_log_load()
+            .map_or(self.live_cost_curve(), |(at, _)| &self.costs.traffic.durable[at]);
         Plan {
             clusters: 1,
             bottleneck: None,
@@ -206,8 +211,8 @@ impl Model<'_> {
             expected,
             memory,
             steady_millicores: (self.cores(brokers) * 1e3).round() as u64,
-            deliveries_per_second: fleet.deliveries(),
-            is_extrapolated: fleet.deliveries() > curve.rate_max(),
+            deliveries_per_second: fleet.delivery_rate(),
+            is_extrapolated: fleet.delivery_rate() > curve.rate_max(),
             queued_messages: queued,
             queued_messages_total_max: messages_max,
             durable_bytes_max: bytes_max,
@@ -215,15 +220,15 @@ impl Model<'_> {
         }
     }
 
-    fn expected(&self, brokers: u64, waiting: u64) -> (Size, Memory) {
-        let (fleet, MeasuredCosts { connection, queues, .. }) = (self.fleet, self.figures);
+    fn expected_usage(&self, brokers: u64, waiting: u64) -> (Size, Memory) {
+        let (fleet, MeasuredCosts { connection, queues, .. }) = (self.fleet, self.costs);
         // Offline devices count too, because they all reconnect.
         let connections = fleet.devices.div_ceil(brokers - 1);
         let handshakes = connections as f64 / brokers as f64 / RECONNECT_SECONDS;
         let cores = self.cores(brokers - 1) + handshakes * f64::from(connection.cpu_micros) / 1e6;
         let millicores = (cores * 1e3).round() as u64;
         let workers = self.workers(millicores);
-        let memory = Memory::of(&fleet, self.figures, workers, connections, waiting);
+        let memory = Memory::of(&fleet, self.costs, workers, connections, waiting);
         let stored =
             fleet.packet_bytes().max(fleet.payload_bytes + u64::from(queues.message_disk_bytes));
         let size = Size {
@@ -252,19 +257,19 @@ impl Model<'_> {
     /// The sessions, filters and wills in a snapshot.
     fn session_disk_bytes(&self) -> u64 {
         let fleet = self.fleet;
-        let kept = self.durable().map_or(0, |_| 1 + u64::from(fleet.filters));
+        let kept = self.durable_cost_index().map_or(0, |_| 1 + u64::from(fleet.filters));
         fleet.devices * (kept + u64::from(fleet.wills)) * RECORD_DISK_BYTES
     }
 
     /// The busiest broker's cores. Brokers share the clients, but each one handles the whole log.
     fn cores(&self, serving: u64) -> f64 {
-        let (fleet, traffic) = (self.fleet, &self.figures.traffic);
+        let (fleet, traffic) = (self.fleet, &self.costs.traffic);
         let at = |curve: &Curve, byte_nanos: f64, rate: f64| {
-            curve.cores(rate) + rate * self.further_bytes() * byte_nanos / 1e9
+            curve.cores(rate) + rate * self.extra_payload_bytes() * byte_nanos / 1e9
         };
-        let live = |rate| at(self.live(), traffic.live_byte_nanos, rate);
-        let (rate, share) = (fleet.deliveries(), BROKERS_MIN as f64 / serving as f64);
-        let log = self.logged().map_or(0.0, |(index, rate)| {
+        let live = |rate| at(self.live_cost_curve(), traffic.live_byte_nanos, rate);
+        let (rate, share) = (fleet.delivery_rate(), BROKERS_MIN as f64 / serving as f64);
+        let log = self.raft_log_load().map_or(0.0, |(index, rate)| {
             (at(&traffic.durable[index], traffic.durable_byte_nanos, rate) - live(rate)).max(0.0)
         });
         // A ping is a read and a write, like a message of QoS 0.
@@ -275,30 +280,30 @@ impl Model<'_> {
     /// The durable message rate that saturates the Raft log's single thread, less headroom; `None`
     /// if the fleet stays below it.
     fn exceeded_log_rate(&self) -> Option<f64> {
-        let (index, rate) = self.logged()?;
-        let traffic = &self.figures.traffic;
-        let micros =
-            traffic.log_micros[index] + self.further_bytes() * traffic.durable_byte_nanos / 1e3;
+        let (index, rate) = self.raft_log_load()?;
+        let traffic = &self.costs.traffic;
+        let micros = traffic.log_micros[index]
+            + self.extra_payload_bytes() * traffic.durable_byte_nanos / 1e3;
         Some(1e6 / self.fleet.with_headroom(micros)).filter(|most| rate > *most)
     }
 
     /// The payload's bytes beyond those that were measured.
-    fn further_bytes(&self) -> f64 {
-        self.fleet.payload_bytes.saturating_sub(self.figures.traffic.payload_bytes.into()) as f64
+    fn extra_payload_bytes(&self) -> f64 {
+        self.fleet.payload_bytes.saturating_sub(self.costs.traffic.payload_bytes.into()) as f64
     }
 
-    fn live(&self) -> &Curve {
-        &self.figures.traffic.live[usize::from(self.fleet.qos)]
+    fn live_cost_curve(&self) -> &Curve {
+        &self.costs.traffic.live[usize::from(self.fleet.qos)]
     }
 
     /// The index into the Raft log's costs, and its message rate. A stream logs QoS 0 too.
-    fn logged(&self) -> Option<(usize, f64)> {
-        let of_stream = self.fleet.stream_seconds.map(|_| (0, self.fleet.messages()));
-        self.durable().map(|index| (index, self.fleet.deliveries())).or(of_stream)
+    fn raft_log_load(&self) -> Option<(usize, f64)> {
+        let of_stream = self.fleet.stream_seconds.map(|_| (0, self.fleet.publish_rate()));
+        self.durable_cost_index().map(|index| (index, self.fleet.delivery_rate())).or(of_stream)
     }
 
     /// The index into the costs of persistent sessions; `None` at QoS 0.
-    fn durable(&self) -> Option<usize> {
+    fn durable_cost_index(&self) -> Option<usize> {
         usize::from(self.fleet.qos).checked_sub(1)
     }
 }

@@ -246,12 +246,12 @@ fn every_manifest_is_admitted_raises_no_warning_and_has_limits_that_hold_the_fle
         let cluster: MqttCluster = admission.admit(&plan.manifest("fleet", "0.1.0"), None).unwrap();
         let cluster = validate(&cluster, &fixture::facts()).unwrap();
         let finding = queues_fit(&cluster).unwrap();
-        prop_assert_eq!(finding.verdict, ConditionStatus::True, "{}", finding.message);
-        let config = configuration::effective(&cluster).unwrap();
+        prop_assert_eq!(finding.status, ConditionStatus::True, "{}", finding.message);
+        let config = configuration::effective_config(&cluster).unwrap();
         let budget = Some(queue_limits::default_budget(plan.per_broker.memory_bytes));
-        let (fleet, sessions) = (plan.fleet, config.sessions.within(budget));
+        let (fleet, sessions) = (plan.fleet, config.sessions.with_budget(budget));
         let (length, packet) = (fleet.queue_length(), fleet.packet_bytes());
-        let connections = u64::from(config.listeners[0].limits.within(budget).connections);
+        let connections = u64::from(config.listeners[0].limits.with_budget(budget).connections);
         prop_assert!(connections * (plan.brokers - 1) >= fleet.devices);
         prop_assert!(u64::from(config.mqtt.packet_bytes_max) >= packet);
         prop_assert!(u64::from(sessions.queued_messages_max) >= length);

@@ -43,7 +43,7 @@ pub(crate) const fn stream_disk(bytes: u64) -> u64 {
 }
 
 /// How long a broker may take to load the state that fits its memory limit: a minute for each 2 GiB.
-pub(crate) fn start_minutes(limit: Option<u64>) -> i32 {
+pub(crate) fn startup_minutes(limit: Option<u64>) -> i32 {
     limit.unwrap_or(0).div_ceil(2 * GIB).clamp(5, 60) as i32
 }
 
@@ -55,24 +55,24 @@ pub(super) const fn default_budget(limit: u64) -> u64 {
 /// The condition [`QUEUES_FIT`]; `None` if the brokers' configuration is invalid.
 #[must_use]
 pub fn queues_fit(cluster: &ValidatedCluster) -> Option<Finding> {
-    fit(cluster, memory_limit(cluster))
+    queues_fit_limit(cluster, memory_limit(cluster))
 }
 
 /// As [`queues_fit`], for a memory limit that only the pod has, such as from a LimitRange. `None`
 /// in every other case.
 #[must_use]
-pub fn queues_fit_in(cluster: &ValidatedCluster, pod: &Pod) -> Option<Finding> {
+pub fn queues_fit_in_pod(cluster: &ValidatedCluster, pod: &Pod) -> Option<Finding> {
     if memory_limit(cluster).is_some() {
         return None;
     }
     let broker =
         pod.spec.as_ref()?.containers.iter().find(|container| container.name == "broker")?;
     let limit = broker.resources.as_ref()?.limits.as_ref()?.get("memory")?;
-    fit(cluster, Some(bytes(&limit.0)?))
+    queues_fit_limit(cluster, Some(parse_bytes(&limit.0)?))
 }
 
-fn fit(cluster: &ValidatedCluster, limit: Option<u64>) -> Option<Finding> {
-    let config = configuration::effective(cluster)?;
+fn queues_fit_limit(cluster: &ValidatedCluster, limit: Option<u64>) -> Option<Finding> {
+    let config = configuration::effective_config(cluster)?;
     // Without Kubernetes, `resources` and `storage.size` have no effect.
     let is_kubernetes = cluster.platform != Platform::Local;
     let limit = limit.filter(|_| is_kubernetes);
@@ -88,9 +88,12 @@ fn fit(cluster: &ValidatedCluster, limit: Option<u64>) -> Option<Finding> {
     };
     let allowed = Allowed::of(&config, budget);
     let problems = [
-        ("MemoryTooSmall", usable.and_then(|usable| allowed.beyond_memory(usable, memory_key))),
-        ("DiskTooSmall", allowed.beyond_disk(cluster.storage.size_bytes).filter(|_| is_kubernetes)),
-        ("QueueAboveTotal", allowed.beyond_total()),
+        ("MemoryTooSmall", usable.and_then(|usable| allowed.memory_warning(usable, memory_key))),
+        (
+            "DiskTooSmall",
+            allowed.disk_warning(cluster.storage.size_bytes).filter(|_| is_kubernetes),
+        ),
+        ("QueueAboveTotal", allowed.total_limit_warning()),
     ];
     let (reasons, messages): (Vec<_>, Vec<_>) =
         problems.into_iter().filter_map(|(reason, message)| Some((reason, message?))).unzip();
@@ -120,10 +123,10 @@ pub(crate) fn memory_limit(cluster: &ValidatedCluster) -> Option<u64> {
         Some(value) => value.as_str().map_or_else(|| value.to_string(), str::to_owned),
         None => cluster.resources.limits.get("memory")?.0.clone(),
     };
-    bytes(&text)
+    parse_bytes(&text)
 }
 
-fn bytes(quantity: &str) -> Option<u64> {
+fn parse_bytes(quantity: &str) -> Option<u64> {
     u64::try_from(measure::quantity(quantity)? / 1_000_000_000).ok().filter(|bytes| *bytes > 0)
 }
 
@@ -141,7 +144,7 @@ struct Allowed {
 impl Allowed {
     fn of(config: &Config, budget: Option<u64>) -> Self {
         let budget = budget.or(Some(0));
-        let sessions = config.sessions.within(budget);
+        let sessions = config.sessions.with_budget(budget);
         let is_durable = config.durability != Durability::Memory;
         let durable = |limit: u64| if is_durable { limit } else { 0 };
         let index =
@@ -153,11 +156,11 @@ impl Allowed {
             durable_queues: durable(sessions.durable_bytes_max),
             durable_messages: durable(sessions.queued_messages_total_max),
             durable_in_memory: durable(sessions.durable_cache_bytes).saturating_add(index),
-            retained: config.retained.within(budget).bytes_max,
+            retained: config.retained.with_budget(budget).bytes_max,
         }
     }
 
-    fn beyond_memory(&self, usable: u64, memory_key: &str) -> Option<String> {
+    fn memory_warning(&self, usable: u64, memory_key: &str) -> Option<String> {
         let needed =
             self.live_queues.saturating_add(self.durable_in_memory).saturating_add(self.retained);
         let [live, durable, retained] =
@@ -173,7 +176,7 @@ impl Allowed {
         })
     }
 
-    fn beyond_disk(&self, size: u64) -> Option<String> {
+    fn disk_warning(&self, size: u64) -> Option<String> {
         let (key, queues) = match self.durable_queues {
             // The total is unknown, but one queue must fit.
             0 if self.is_durable => ("sessions.queuedBytesMax", self.one_queue),
@@ -189,7 +192,7 @@ impl Allowed {
         })
     }
 
-    fn beyond_total(&self) -> Option<String> {
+    fn total_limit_warning(&self) -> Option<String> {
         let (key, total) = match self.is_durable {
             true => ("durable_bytes_max", self.durable_queues),
             false => ("queued_bytes_total_max", self.live_queues),

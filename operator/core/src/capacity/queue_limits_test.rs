@@ -13,16 +13,16 @@ fn finding(fields: &str) -> Finding {
 #[track_caller]
 fn warns(fields: &str, reason: &str, text: &str) {
     let finding = finding(fields);
-    assert_eq!((finding.verdict, &*finding.reason), (ConditionStatus::False, reason));
+    assert_eq!((finding.status, &*finding.reason), (ConditionStatus::False, reason));
     assert!(finding.message.contains(text), "{}", finding.message);
 }
 
 #[test]
 fn default_limits_raise_no_warning() {
-    assert_eq!(finding("").verdict, ConditionStatus::True);
+    assert_eq!(finding("").status, ConditionStatus::True);
     for memory in ["512Mi", "1.5Gi", "8Gi"] {
         let finding = finding(&format!("resources: {{limits: {{memory: {memory}}}}}"));
-        assert_eq!(finding.verdict, ConditionStatus::True, "{finding:?}");
+        assert_eq!(finding.status, ConditionStatus::True, "{finding:?}");
     }
 }
 
@@ -44,10 +44,10 @@ fn limits_beyond_the_disk_raise_a_warning_with_the_required_size() {
     let queues = "brokerConfig: {sessions: {durable_bytes_max: 5368709120}}";
     warns(queues, "DiskTooSmall", "need 13Gi of disk");
     assert_eq!(
-        finding(&format!("{queues}, storage: {{size: 13Gi}}")).verdict,
+        finding(&format!("{queues}, storage: {{size: 13Gi}}")).status,
         ConditionStatus::True
     );
-    assert_eq!(finding(&format!("{queues}, durability: memory")).verdict, ConditionStatus::True);
+    assert_eq!(finding(&format!("{queues}, durability: memory")).status, ConditionStatus::True);
     warns("resources: {limits: {memory: 32Gi}}", "DiskTooSmall", "storage.size is 10Gi");
     warns("sessions: {queuedBytesMax: 20Gi}", "DiskTooSmall", "sessions.queuedBytesMax (20Gi)");
     warns(&format!("{queues}, {GIGABYTE}"), "MemoryTooSmall", "of disk");
@@ -60,7 +60,7 @@ fn fifty_million_messages_fit_into_a_small_memory_and_one_session_may_hold_milli
          sessions: {queuedMessagesMax: 30000000, queuedBytesMax: 16Gi}, \
          brokerConfig: {sessions: {durable_bytes_max: 29000000000, queued_messages_total_max: 50000000}}",
     );
-    assert_eq!(finding.verdict, ConditionStatus::True, "{finding:?}");
+    assert_eq!(finding.status, ConditionStatus::True, "{finding:?}");
 }
 
 #[test]
@@ -82,5 +82,5 @@ fn without_kubernetes_resources_and_volumes_do_not_count() {
     let mut cluster =
         validated(&format!("{{version: 0.1.0, {GIGABYTE}, retained: {{bytesMax: 20Gi}}}}"));
     cluster.platform = crate::cluster::Platform::Local;
-    assert_eq!(queues_fit(&cluster).unwrap().verdict, ConditionStatus::True);
+    assert_eq!(queues_fit(&cluster).unwrap().status, ConditionStatus::True);
 }

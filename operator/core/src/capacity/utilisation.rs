@@ -16,11 +16,14 @@ const HYSTERESIS: u64 = 5;
 ///
 /// `before` is the line in the status now. `None` if no broker reports its usage.
 #[must_use]
-pub fn fullness(brokers: impl Iterator<Item = Usage>, before: Option<&str>) -> Option<String> {
+pub fn utilisation_summary(
+    brokers: impl Iterator<Item = Usage>,
+    before: Option<&str>,
+) -> Option<String> {
     let highest =
         brokers.map(percentages).reduce(|a, b| std::array::from_fn(|at| a[at].max(b[at])))?;
     let mut steps = highest.map(|(name, percent)| {
-        let shown = before.and_then(|line| shown(line, name));
+        let shown = before.and_then(|line| parse_percentage(line, name));
         let kept = shown.filter(|shown| percent + HYSTERESIS >= *shown);
         (name, (percent / STEP * STEP).max(kept.unwrap_or(0)))
     });
@@ -42,7 +45,7 @@ fn percentages(usage: Usage) -> [(&'static str, u64); 6] {
     ]
 }
 
-fn shown(line: &str, name: &str) -> Option<u64> {
+fn parse_percentage(line: &str, name: &str) -> Option<u64> {
     line.split(", ")
         .find_map(|part| part.strip_prefix(name)?.trim().strip_suffix('%')?.parse().ok())
 }
@@ -65,7 +68,7 @@ mod tests {
         };
         let other =
             Usage { connections: fill(25), retained_bytes: fill(130), memory: fill(35), ..one };
-        let line = fullness([one, other, one].into_iter(), None).unwrap();
+        let line = utilisation_summary([one, other, one].into_iter(), None).unwrap();
         assert_eq!(line, "retained 100%, memory 50%, queues 40%, connections 20%");
     }
 
@@ -74,7 +77,7 @@ mod tests {
         let mut line = None;
         let lines = [9, 10, 9, 11, 5, 19, 4].map(|used| {
             let usage = Usage { queued_bytes: fill(used), ..Usage::default() };
-            line = fullness([usage].into_iter(), line.as_deref());
+            line = utilisation_summary([usage].into_iter(), line.as_deref());
             line.clone().unwrap()
         });
         assert_eq!(lines[1..6], ["queues 10%"; 5]);
@@ -83,6 +86,6 @@ mod tests {
 
     #[test]
     fn without_reports_there_is_no_line() {
-        assert_eq!(fullness(std::iter::empty(), Some("disk 10%")), None);
+        assert_eq!(utilisation_summary(std::iter::empty(), Some("disk 10%")), None);
     }
 }

@@ -9,7 +9,7 @@ use operator_api::{IssuerRef, KeyAlgorithm};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use super::{PATIENCE, condition, issuer_ref, quote, since};
+use super::{PATIENCE, find_condition, issuer_ref, message_or_reason, transition_time};
 use crate::cluster::names::WATCH_LABEL;
 use crate::cluster::{ClusterNames, Problem, ProblemReason};
 
@@ -31,7 +31,7 @@ pub fn authority_secret(cluster: &str) -> String {
 
 /// The Secret of an externally managed CA, from `secretName` or `issuerRef`.
 #[must_use]
-pub fn given_authority_secret(cluster: &MqttCluster) -> Option<String> {
+pub fn external_ca_secret(cluster: &MqttCluster) -> Option<String> {
     let (name, authority) = (cluster.metadata.name.as_deref(), &cluster.spec.tls.authority);
     let ordered = authority.issuer_ref.as_ref().and(name).map(authority_secret);
     authority.secret_name.clone().or(ordered)
@@ -70,7 +70,7 @@ pub struct Order {
 
 /// The `Certificate`s that a spec requires.
 #[must_use]
-pub fn orders(cluster: &MqttCluster) -> Vec<Order> {
+pub fn required_certificates(cluster: &MqttCluster) -> Vec<Order> {
     let (name, tls) = (cluster.metadata.name.as_deref().unwrap_or_default(), &cluster.spec.tls);
     let authority = tls.authority.issuer_ref.iter().map(|issuer| {
         let spec = json!({
@@ -121,7 +121,7 @@ pub struct Delay {
     /// The problem to report.
     pub problem: Problem,
     /// Whether to warn even while an earlier certificate is in use.
-    pub is_alarming: bool,
+    pub needs_warning: bool,
 }
 
 impl Order {
@@ -163,13 +163,13 @@ impl Order {
         let message = format!("{}: {message}", self.field);
         Delay {
             problem: Problem::new(ProblemReason::CertificateNotIssued, message),
-            is_alarming: true,
+            needs_warning: true,
         }
     }
 
     /// Why the issuer (as JSON) can never issue this `Certificate`, which is then not created.
     #[must_use]
-    pub fn refusal_by(&self, issuer: &Value) -> Option<Delay> {
+    pub fn issuer_rejection(&self, issuer: &Value) -> Option<Delay> {
         (self.is_authority() && issuer["spec"]["acme"].is_object()).then(|| {
             let issuer = &self.issuer;
             self.failure(&format!("the {issuer} uses ACME, which issues no CA: {NO_CA_ADVICE}"))
@@ -178,23 +178,28 @@ impl Order {
 
     /// Why the issuer cannot sign now. `issuer` is its JSON, or `null` if it does not exist.
     #[must_use]
-    pub fn obstacle_of(&self, issuer: &Value) -> Option<Delay> {
+    pub fn issuer_blocker(&self, issuer: &Value) -> Option<Delay> {
         let name = &self.issuer;
         if issuer.is_null() {
             return Some(self.failure(&format!(
                 "there is no {name}: create it, or correct the name and the kind (Issuer or ClusterIssuer)"
             )));
         }
-        let why = quote(condition(&issuer["status"], "Ready", false)?);
+        let why = message_or_reason(find_condition(&issuer["status"], "Ready", false)?);
         Some(self.failure(&format!("the {name} is not ready: {why}. Repair the issuer")))
     }
 
     /// Why the `Certificate` with this generation and status is pending; `None` if issued.
     #[must_use]
-    pub fn delay(&self, generation: Option<i64>, status: &Value, now: Timestamp) -> Option<Delay> {
+    pub fn pending_reason(
+        &self,
+        generation: Option<i64>,
+        status: &Value,
+        now: Timestamp,
+    ) -> Option<Delay> {
         let Self { name, issuer, field, .. } = self;
         let current = |type_, is_true| {
-            condition(status, type_, is_true).filter(|found| {
+            find_condition(status, type_, is_true).filter(|found| {
                 found["observedGeneration"].as_i64().is_none_or(|seen| Some(seen) == generation)
             })
         };
@@ -204,10 +209,10 @@ impl Order {
             return Some(self.failure(&format!(
                 "the {issuer} did not issue the Certificate {name}: {}. Remove the cause and delete \
                  the Certificate to try again at once{more}",
-                quote(failed)
+                message_or_reason(failed)
             )));
         }
-        let issuing = condition(status, "Issuing", true);
+        let issuing = find_condition(status, "Issuing", true);
         if issuing.is_none() && current("Ready", true).is_some() {
             return None;
         }
@@ -216,30 +221,30 @@ impl Order {
              check that cert-manager is running and has approved the request: kubectl describe \
              certificate {name}"
         );
-        let is_alarming =
-            issuing.and_then(since).is_some_and(|at| now.duration_since(at) > PATIENCE);
+        let needs_warning =
+            issuing.and_then(transition_time).is_some_and(|at| now.duration_since(at) > PATIENCE);
         Some(Delay {
             problem: Problem::new(ProblemReason::CertificatePending, message),
-            is_alarming,
+            needs_warning,
         })
     }
 }
 
 /// The problem of a field whose Secret cert-manager has not written yet.
 #[must_use]
-pub fn pending(field: &str, secret: &str) -> Problem {
+pub fn pending_problem(field: &str, secret: &str) -> Problem {
     let message = format!("{field}: cert-manager has not written the Secret {secret} yet");
     Problem::new(ProblemReason::CertificatePending, message)
 }
 
-/// Replaces each problem of [`pending`] by the delay that explains it. Returns the alarming delays of other fields: their
+/// Replaces each problem of [`pending_problem`] by the delay that explains it. Returns the alarming delays of other fields: their
 /// earlier certificates are in use.
-pub fn explain(problems: &mut [Problem], mut delays: Vec<Delay>) -> Vec<Problem> {
+pub fn explain_pending(problems: &mut [Problem], mut delays: Vec<Delay>) -> Vec<Problem> {
     let field = |problem: &Problem| problem.message.split(": ").next().map(str::to_owned);
     for problem in problems.iter_mut().filter(|p| p.reason == ProblemReason::CertificatePending) {
         if let Some(at) = delays.iter().position(|delay| field(&delay.problem) == field(problem)) {
             *problem = delays.remove(at).problem;
         }
     }
-    delays.into_iter().filter(|delay| delay.is_alarming).map(|delay| delay.problem).collect()
+    delays.into_iter().filter(|delay| delay.needs_warning).map(|delay| delay.problem).collect()
 }

@@ -33,19 +33,19 @@ fn issuer_ref(issuer: &IssuerRef) -> Value {
 }
 
 /// The condition of this type and status in an object's status.
-fn condition<'a>(status: &'a Value, type_: &str, is_true: bool) -> Option<&'a Value> {
+fn find_condition<'a>(status: &'a Value, type_: &str, is_true: bool) -> Option<&'a Value> {
     let wanted = if is_true { "True" } else { "False" };
     let conditions = status["conditions"].as_array()?;
     conditions.iter().find(|one| one["type"] == type_ && one["status"] == wanted)
 }
 
 /// A condition's message, or else its reason.
-fn quote(condition: &Value) -> String {
+fn message_or_reason(condition: &Value) -> String {
     let words = ["message", "reason"].into_iter().filter_map(|field| condition[field].as_str());
     let words = words.map(|text| text.trim().trim_end_matches('.')).find(|text| !text.is_empty());
     words.unwrap_or("no reason is given").chars().take(QUOTE_MAX).collect()
 }
 
-fn since(condition: &Value) -> Option<Timestamp> {
+fn transition_time(condition: &Value) -> Option<Timestamp> {
     condition["lastTransitionTime"].as_str()?.parse().ok()
 }

@@ -9,7 +9,7 @@ use operator_api::IssuerRef;
 use operator_api::latest::CertificateSource;
 use serde_json::{Value, json};
 
-use super::{condition, issuer_ref, quote};
+use super::{find_condition, issuer_ref, message_or_reason};
 use crate::cluster::ValidatedCluster;
 use crate::policy::{Problem, ProblemReason};
 
@@ -20,7 +20,7 @@ pub const RETRY_AFTER: SignedDuration = SignedDuration::from_hours(1);
 ///
 /// # Errors
 /// It has none.
-pub fn offer<'a>(
+pub fn provider_for_issuer<'a>(
     cluster: &'a ValidatedCluster,
     issuer: &IssuerRef,
 ) -> Result<&'a CertificateSource, Problem> {
@@ -40,7 +40,7 @@ pub fn offer<'a>(
 
 /// The spec that asks an issuer to sign a PKCS#10 request in DER.
 #[must_use]
-pub fn spec(issuer: &IssuerRef, request: &[u8], lifetime: Duration) -> Value {
+pub fn request_spec(issuer: &IssuerRef, request: &[u8], lifetime: Duration) -> Value {
     let pem = broker_certificates::pem::encode("CERTIFICATE REQUEST", request);
     json!({
         "issuerRef": issuer_ref(issuer),
@@ -54,26 +54,29 @@ pub fn spec(issuer: &IssuerRef, request: &[u8], lifetime: Duration) -> Value {
 ///
 /// # Errors
 /// [`ProblemReason::CertificatePending`], or [`ProblemReason::CertificateNotIssued`] if this request will never get one.
-pub fn answer(name: &str, issuer: &IssuerRef, status: &Value) -> Result<Vec<u8>, Problem> {
-    let not_ready = condition(status, "Ready", false);
-    let failed = condition(status, "InvalidRequest", true)
+pub fn issued_chain(name: &str, issuer: &IssuerRef, status: &Value) -> Result<Vec<u8>, Problem> {
+    let not_ready = find_condition(status, "Ready", false);
+    let failed = find_condition(status, "InvalidRequest", true)
         .or(not_ready.filter(|ready| ready["reason"] == "Failed"));
-    if let Some(denied) = condition(status, "Denied", true) {
-        return Err(failure(name, &format!("it was denied: {}", quote(denied))));
+    if let Some(denied) = find_condition(status, "Denied", true) {
+        return Err(failure(name, &format!("it was denied: {}", message_or_reason(denied))));
     }
     if let Some(failed) = failed {
-        return Err(failure(name, &format!("the {issuer} refused it: {}", quote(failed))));
+        return Err(failure(
+            name,
+            &format!("the {issuer} refused it: {}", message_or_reason(failed)),
+        ));
     }
     let chain = status["certificate"].as_str().and_then(|chain| STANDARD.decode(chain).ok());
     if let Some(chain) = chain.filter(|chain| !chain.is_empty()) {
         return Ok(chain);
     }
     let why = match not_ready {
-        _ if condition(status, "Approved", true).is_none() => {
+        _ if find_condition(status, "Approved", true).is_none() => {
             "is waiting for approval. If this persists, approve it or check that cert-manager is running".into()
         }
         Some(ready) => {
-            format!("is waiting for the {issuer}: {}. If this persists, check the issuer", quote(ready))
+            format!("is waiting for the {issuer}: {}. If this persists, check the issuer", message_or_reason(ready))
         }
         None => format!("is waiting for the {issuer}. If this persists, check the issuer"),
     };
@@ -93,7 +96,7 @@ pub fn failure(name: &str, why: &str) -> Problem {
 
 /// When to poll a pending request created at `made`: soon at first, then once a minute.
 #[must_use]
-pub fn next_look(made: Timestamp, now: Timestamp) -> Timestamp {
+pub fn next_poll_time(made: Timestamp, now: Timestamp) -> Timestamp {
     let pause = now.duration_since(made);
     let pause = pause.clamp(SignedDuration::from_secs(1), SignedDuration::from_mins(1));
     now.checked_add(pause).unwrap_or(now)

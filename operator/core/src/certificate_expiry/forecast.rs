@@ -25,7 +25,7 @@ pub struct Warning {
     /// The certificate's purpose.
     pub role: Role,
     /// Its location; `None` for MqttUser certificates.
-    pub place: Option<Place>,
+    pub location: Option<Place>,
     /// The number of certificates covered.
     pub count: usize,
     /// The certificate, its expiry time and the remedy. Differs between stages.
@@ -38,7 +38,7 @@ pub struct Forecast {
     /// The most urgent first.
     pub warnings: Vec<Warning>,
     /// The earliest expiry for each role.
-    pub ends: BTreeMap<Role, Timestamp>,
+    pub expiries: BTreeMap<Role, Timestamp>,
     /// The first failure to expect if the operator stops renewing and copying.
     pub budget: Option<OperatorDownBudget>,
     /// When the next certificate passes a threshold.
@@ -48,22 +48,27 @@ pub struct Forecast {
 impl Inventory {
     /// Evaluates all certificates at `now`.
     #[must_use]
-    pub fn outlook(&self, now: Timestamp) -> Forecast {
-        let mut ends = BTreeMap::new();
+    pub fn forecast(&self, now: Timestamp) -> Forecast {
+        let mut expiries = BTreeMap::new();
         let mut user_stages: BTreeMap<Stage, usize> = BTreeMap::new();
         for stage in self.users.iter().filter_map(|validity| validity.stage(now)) {
             *user_stages.entry(stage).or_default() += 1;
         }
         for (role, validity, _) in self.all() {
-            let end = ends.entry(role).or_insert(validity.not_after);
+            let end = expiries.entry(role).or_insert(validity.not_after);
             *end = validity.not_after.min(*end);
         }
         let own = self.certificates.values().filter_map(|one| warning(one, now));
         let users = user_stages.into_iter().map(|(stage, count)| warning_of_users(stage, count));
         let mut warnings: Vec<Warning> = own.chain(users).collect();
-        warnings.sort_by_key(|one| (Reverse(one.stage), one.role, one.place.clone()));
+        warnings.sort_by_key(|one| (Reverse(one.stage), one.role, one.location.clone()));
         let thresholds = self.all().filter_map(|(_, validity, _)| validity.next_threshold(now));
-        Forecast { warnings, ends, budget: self.budget(now), next_threshold: thresholds.min() }
+        Forecast {
+            warnings,
+            expiries,
+            budget: self.operator_down_budget(now),
+            next_threshold: thresholds.min(),
+        }
     }
 
     fn all(&self) -> impl Iterator<Item = (Role, Validity, Option<&Certificate>)> {
@@ -72,36 +77,44 @@ impl Inventory {
     }
 
     /// Externally renewed certificates count too, because only the operator copies them.
-    fn budget(&self, now: Timestamp) -> Option<OperatorDownBudget> {
-        let own_lists = self.lists.iter().map(|list| Break {
+    fn operator_down_budget(&self, now: Timestamp) -> Option<OperatorDownBudget> {
+        let own_lists = self.crls.iter().map(|list| Break {
             at: list.not_after,
-            shown: list.rounded_end(),
-            what: "systems that read the cluster's CRL find it past its next update".to_owned(),
+            displayed_at: list.rounded_end(),
+            description: "systems that read the cluster's CRL find it past its next update"
+                .to_owned(),
         });
-        let needed_lists = self.needed_lists.iter().map(|(at, list)| {
-            let what = format!(
+        let needed_lists = self.required_crls.iter().map(|(at, list)| {
+            let description = format!(
                 "brokers refuse the devices of identity provider {:?}: the CRL in {}, passes its \
                  next update",
-                list.source, list.place
+                list.provider, list.location
             );
-            Break { at: *at, shown: *at, what }
+            Break { at: *at, displayed_at: *at, description }
         });
         let all = self.first_expiry(now).into_iter().chain(needed_lists).chain(own_lists);
         let first = all.filter(|one| one.at > now).min_by_key(|one| one.at)?;
-        Some(OperatorDownBudget { until: Some(Time(first.shown)), breaks_first: first.what })
+        Some(OperatorDownBudget {
+            until: Some(Time(first.displayed_at)),
+            breaks_first: first.description,
+        })
     }
 
     fn first_expiry(&self, now: Timestamp) -> Option<Break> {
         let valid = self.all().filter(|(_, validity, _)| validity.not_after > now);
         let (role, validity, first) = valid.min_by_key(|(role, validity, one)| {
-            (validity.not_after, *role, one.map(|one| &one.place))
+            (validity.not_after, *role, one.map(|one| &one.location))
         })?;
-        let (shown, cause) = match first {
-            Some(first) => (validity.not_after, format!("{} expires", named(first))),
+        let (displayed_at, cause) = match first {
+            Some(first) => (validity.not_after, format!("{} expires", describe_certificate(first))),
             None => (validity.rounded_end(), "their certificates begin to expire".to_owned()),
         };
-        let effect = effect(role, first.is_some_and(|first| first.is_authority));
-        Some(Break { at: validity.not_after, shown, what: format!("{effect}: {cause}") })
+        let effect = expiry_impact(role, first.is_some_and(|first| first.is_authority));
+        Some(Break {
+            at: validity.not_after,
+            displayed_at,
+            description: format!("{effect}: {cause}"),
+        })
     }
 }
 
@@ -109,41 +122,46 @@ impl Inventory {
 struct Break {
     at: Timestamp,
     /// The time for the status: rounded down where `at` moves often.
-    shown: Timestamp,
-    what: String,
+    displayed_at: Timestamp,
+    description: String,
 }
 
 impl Forecast {
     /// Writes the condition and the budget into a status.
     pub fn report(&self, status: &mut MqttClusterStatus, generation: Option<i64>, now: Timestamp) {
         status.operator_down_budget.clone_from(&self.budget);
-        set_conditions(&mut status.conditions, &[self.finding()], generation, now);
+        set_conditions(&mut status.conditions, &[self.condition()], generation, now);
     }
 
     /// The warnings not yet in `before`. Comparing with the status reports each threshold of each
     /// certificate once, even across restarts.
-    pub fn news<'a>(&'a self, before: &'a MqttClusterStatus) -> impl Iterator<Item = &'a Warning> {
+    pub fn new_warnings<'a>(
+        &'a self,
+        before: &'a MqttClusterStatus,
+    ) -> impl Iterator<Item = &'a Warning> {
         let told = before.conditions.iter().find(|one| one.type_ == CERTIFICATES_RENEWED);
-        self.named().filter(move |one| told.is_none_or(|told| !told.message.contains(&one.message)))
+        self.listed_warnings()
+            .filter(move |one| told.is_none_or(|told| !told.message.contains(&one.message)))
     }
 
     /// `pause`, or the time to the next threshold if that is shorter.
     #[must_use]
-    pub fn shorten(&self, pause: Duration, now: Timestamp) -> Duration {
+    pub fn cap_requeue_delay(&self, pause: Duration, now: Timestamp) -> Duration {
         let left = |at: Timestamp| Duration::try_from(at.duration_since(now)).unwrap_or_default();
         self.next_threshold.map_or(pause, |at| left(at).min(pause))
     }
 
-    fn named(&self) -> impl Iterator<Item = &Warning> {
+    fn listed_warnings(&self) -> impl Iterator<Item = &Warning> {
         self.warnings.iter().take(NAMED_MAX)
     }
 
-    fn finding(&self) -> Finding {
+    fn condition(&self) -> Finding {
         let Some(worst) = self.warnings.first() else {
             let message = "no certificate is near its end";
             return Finding::new(CERTIFICATES_RENEWED, true, "InTime", message);
         };
-        let mut message = self.named().map(|one| &*one.message).collect::<Vec<_>>().join("; ");
+        let mut message =
+            self.listed_warnings().map(|one| &*one.message).collect::<Vec<_>>().join("; ");
         if let more @ 1.. = self.warnings.len().saturating_sub(NAMED_MAX) {
             message += &format!("; and {more} more");
         }
@@ -151,15 +169,15 @@ impl Forecast {
     }
 }
 
-fn named(certificate: &Certificate) -> String {
-    format!("the certificate \"{}\" in {},", certificate.name, certificate.place)
+fn describe_certificate(certificate: &Certificate) -> String {
+    format!("the certificate \"{}\" in {},", certificate.name, certificate.location)
 }
 
 fn warning(certificate: &Certificate, now: Timestamp) -> Option<Warning> {
     let Certificate { role, validity, .. } = *certificate;
     let stage = validity.stage(now)?;
     let advice = match (certificate.is_managed, certificate.is_authority) {
-        (_, true) if role == Role::Authority && certificate.place.entry.starts_with("old.") => {
+        (_, true) if role == Role::Authority && certificate.location.entry.starts_with("old.") => {
             "it is retired, so make sure that every device has the new bundle and certificate"
         }
         (true, _) => {
@@ -168,9 +186,9 @@ fn warning(certificate: &Certificate, now: Timestamp) -> Option<Warning> {
         (false, true) => "put a renewed one there, or remove it if nothing depends on it",
         (false, false) => "put a renewed certificate and its key there",
     };
-    let (name, end) = (named(certificate), validity.not_after);
-    let message = format!("{name} {} at {end}: {advice}", stage.words());
-    Some(Warning { stage, role, place: Some(certificate.place.clone()), count: 1, message })
+    let (name, end) = (describe_certificate(certificate), validity.not_after);
+    let message = format!("{name} {} at {end}: {advice}", stage.expiry_phrase());
+    Some(Warning { stage, role, location: Some(certificate.location.clone()), count: 1, message })
 }
 
 /// It names neither users nor their number: in a large fleet both change all the time.
@@ -179,10 +197,10 @@ fn warning_of_users(stage: Stage, count: usize) -> Warning {
         "MqttUsers report {}: their condition {CERTIFICATE_RENEWED} names the Secret and what to do",
         stage.as_str()
     );
-    Warning { stage, role: Role::User, place: None, count, message }
+    Warning { stage, role: Role::User, location: None, count, message }
 }
 
-fn effect(role: Role, is_authority: bool) -> &'static str {
+fn expiry_impact(role: Role, is_authority: bool) -> &'static str {
     match role {
         Role::Server => "clients refuse the brokers",
         Role::Peer => "a broker cannot connect to its peers",

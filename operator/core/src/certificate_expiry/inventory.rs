@@ -78,7 +78,7 @@ pub struct Certificate {
     /// Its purpose.
     pub role: Role,
     /// The entry to update when replacing it.
-    pub place: Place,
+    pub location: Place,
     /// Its common name.
     pub name: String,
     /// Identifies its subject and key, which a re-signed certificate shares.
@@ -93,8 +93,8 @@ pub struct Certificate {
 
 impl Certificate {
     /// Whether `other` is the same certificate in the same Secret.
-    fn is_repeated_by(&self, other: &Self) -> bool {
-        self.place.name == other.place.name
+    fn is_duplicate_of(&self, other: &Self) -> bool {
+        self.location.name == other.location.name
             && self.identity == other.identity
             && self.validity == other.validity
     }
@@ -108,9 +108,9 @@ pub struct Inventory {
     /// MqttUser certificates. Their own statuses have the details.
     pub(super) users: Vec<Validity>,
     /// The CRLs that the operator signs, up to their next update.
-    pub(super) lists: Vec<Validity>,
+    pub(super) crls: Vec<Validity>,
     /// The required external CRLs, each with its next update time.
-    pub(super) needed_lists: Vec<(Timestamp, RequiredCrl)>,
+    pub(super) required_crls: Vec<(Timestamp, RequiredCrl)>,
 }
 
 impl Inventory {
@@ -125,10 +125,10 @@ impl Inventory {
             entry = entry.pop().into_iter().collect();
         }
         for found in entry {
-            if self.certificates.values().any(|known| known.is_repeated_by(&found)) {
+            if self.certificates.values().any(|known| known.is_duplicate_of(&found)) {
                 continue;
             }
-            let place = (found.role != Role::Authority).then(|| found.place.clone());
+            let place = (found.role != Role::Authority).then(|| found.location.clone());
             let validity = found.validity;
             let known = self.certificates.entry((place, found.identity.clone())).or_insert(found);
             if validity.not_after > known.validity.not_after {
@@ -139,12 +139,12 @@ impl Inventory {
 
     /// Adds a CRL that the operator signs. It affects only the operator-down budget.
     pub fn add_revocation_list(&mut self, validity: Validity) {
-        self.lists.push(validity);
+        self.crls.push(validity);
     }
 
     /// Adds the brokers' copy of an external CRL. It affects only the operator-down budget.
-    pub fn add_needed_list(&mut self, list: RequiredCrl, next_update: Timestamp) {
-        self.needed_lists.push((next_update, list));
+    pub fn add_required_crl(&mut self, list: RequiredCrl, next_update: Timestamp) {
+        self.required_crls.push((next_update, list));
     }
 
     /// Adds the certificate that a user's status reports. A suspended or deleted user has none in use.

@@ -12,7 +12,7 @@ mod user;
 pub use forecast::{Forecast, Warning};
 pub use inventory::{Certificate, Inventory, Place, Role};
 pub use thresholds::{Stage, Validity};
-pub(crate) use user::finding_of_user;
+pub(crate) use user::user_expiry_condition;
 
 /// The cluster condition for expiring certificates. It does not affect `Ready`.
 pub const CERTIFICATES_RENEWED: &str = "CertificatesRenewed";

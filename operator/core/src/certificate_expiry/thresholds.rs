@@ -1,6 +1,6 @@
 //! Certificate expiry thresholds of 30, 14 and 7 days. Pure.
 
-use broker_certificates::expiry::threshold;
+use broker_certificates::expiry::warning_time;
 use jiff::Timestamp;
 
 const MINUTE: i64 = 60;
@@ -36,7 +36,7 @@ impl Stage {
 
     /// The days that a long-lived certificate has left when the stage begins.
     #[must_use]
-    pub fn days(self) -> i64 {
+    pub fn days_left(self) -> i64 {
         match self {
             Self::NotRenewed => 30,
             Self::Expiring => 14,
@@ -46,7 +46,7 @@ impl Stage {
     }
 
     /// The phrase that precedes the expiry time in a message.
-    pub(super) fn words(self) -> &'static str {
+    pub(super) fn expiry_phrase(self) -> &'static str {
         match self {
             Self::NotRenewed => "is due for renewal and expires",
             Self::Expiring => "expires soon,",
@@ -69,31 +69,31 @@ impl Validity {
     /// The stage at `now`; `None` before the first.
     #[must_use]
     pub fn stage(self, now: Timestamp) -> Option<Stage> {
-        Stage::ALL.into_iter().rev().find(|stage| now.as_second() >= self.start_of(*stage))
+        Stage::ALL.into_iter().rev().find(|stage| now.as_second() >= self.stage_start(*stage))
     }
 
     /// When the next stage starts; `None` after expiry.
     #[must_use]
     pub fn next_threshold(self, now: Timestamp) -> Option<Timestamp> {
-        let starts = Stage::ALL.into_iter().map(|stage| self.start_of(stage));
+        let starts = Stage::ALL.into_iter().map(|stage| self.stage_start(stage));
         Timestamp::from_second(starts.filter(|start| *start > now.as_second()).min()?).ok()
     }
 
     /// The expiry, rounded down by a small fraction of the lifetime. In a large fleet the earliest
     /// expiry changes every few minutes, which must not cause status writes.
     pub(super) fn rounded_end(self) -> Timestamp {
-        let step = [DAY, HOUR].into_iter().find(|step| self.life() >= 30 * step);
+        let step = [DAY, HOUR].into_iter().find(|step| self.lifetime_seconds() >= 30 * step);
         let end = self.not_after.as_second();
         let rounded = end - end.rem_euclid(step.unwrap_or(5 * MINUTE));
         Timestamp::from_second(rounded).unwrap_or(self.not_after)
     }
 
-    fn life(self) -> i64 {
+    fn lifetime_seconds(self) -> i64 {
         (self.not_after.as_second() - self.not_before.as_second()).max(0)
     }
 
     /// Unix seconds.
-    fn start_of(self, stage: Stage) -> i64 {
-        threshold(self.not_before.as_second(), self.not_after.as_second(), stage.days())
+    fn stage_start(self, stage: Stage) -> i64 {
+        warning_time(self.not_before.as_second(), self.not_after.as_second(), stage.days_left())
     }
 }

@@ -26,7 +26,7 @@ pub(super) fn validity_of_user(user: &MqttUser, status: &MqttUserStatus) -> Opti
 }
 
 /// The user's condition; `None` while its certificate is far from expiry.
-pub(crate) fn finding_of_user(
+pub(crate) fn user_expiry_condition(
     user: &MqttUser,
     status: &MqttUserStatus,
     now: Timestamp,
@@ -37,7 +37,7 @@ pub(crate) fn finding_of_user(
         "the certificate in {}, {} at {}: fix the problem that CredentialsIssued reports, then \
          give the device the new certificate",
         Place::secret(&user.secret_name(), CERTIFICATE),
-        stage.words(),
+        stage.expiry_phrase(),
         validity.not_after,
     );
     Some(Finding::new(CERTIFICATE_RENEWED, false, stage.as_str(), message))

@@ -18,7 +18,7 @@ struct Accepted {
 
 /// Serialises a validated spec and its rollout history as JSON.
 #[must_use]
-pub fn record(cluster: &MqttCluster, history: &History) -> String {
+pub fn serialize(cluster: &MqttCluster, history: &History) -> String {
     let (spec, history) = (cluster.spec.clone(), history.clone());
     let accepted = Accepted { generation: cluster.metadata.generation, spec, history };
     serde_json::to_string(&accepted).unwrap_or_default()
@@ -27,7 +27,7 @@ pub fn record(cluster: &MqttCluster, history: &History) -> String {
 /// The cluster with the spec, and its generation, that was last accepted; `None` when the ConfigMap
 /// is another cluster's or holds none.
 #[must_use]
-pub fn recall(cluster: &MqttCluster, config_map: &ConfigMap) -> Option<MqttCluster> {
+pub fn last_accepted(cluster: &MqttCluster, config_map: &ConfigMap) -> Option<MqttCluster> {
     let accepted = read(cluster, config_map)?;
     let mut cluster = cluster.clone();
     cluster.metadata.generation = accepted.generation;
@@ -37,9 +37,9 @@ pub fn recall(cluster: &MqttCluster, config_map: &ConfigMap) -> Option<MqttClust
 }
 
 /// An unreadable cluster with the last accepted spec in place of its incomplete one. Certificates
-/// that either spec revokes are revoked, and readable `allowedNamespaces` apply. `None` as for [`recall`].
+/// that either spec revokes are revoked, and readable `allowedNamespaces` apply. `None` as for [`last_accepted`].
 #[must_use]
-pub fn complete(cluster: &MqttCluster, config_map: &ConfigMap) -> Option<MqttCluster> {
+pub fn with_accepted_spec(cluster: &MqttCluster, config_map: &ConfigMap) -> Option<MqttCluster> {
     let mut spec = read(cluster, config_map)?.spec;
     for revoked in cluster.spec.tls.revocation.iter().flat_map(|it| &it.certificates) {
         let all = &mut spec.tls.revocation.get_or_insert_default().certificates;
@@ -55,7 +55,7 @@ pub fn complete(cluster: &MqttCluster, config_map: &ConfigMap) -> Option<MqttClu
     Some(cluster)
 }
 
-/// The history of the cluster's rollouts; `None` as for [`recall`].
+/// The history of the cluster's rollouts; `None` as for [`last_accepted`].
 #[must_use]
 pub fn history(cluster: &MqttCluster, config_map: &ConfigMap) -> Option<History> {
     Some(read(cluster, config_map)?.history)
@@ -83,7 +83,7 @@ mod tests {
             replicas: valid.replicas,
             configuration: render(&valid, &Placement::kubernetes(&valid)).unwrap(),
             trust: build::TrustAnchors::default(),
-            accepted: record(&cluster(spec), &History::default()),
+            accepted: serialize(&cluster(spec), &History::default()),
             existing_volume_size: None,
             has_default_requests: true,
             derives_workers: true,
@@ -96,11 +96,11 @@ mod tests {
         let spec = "{version: 0.1.0, replicas: 5, podTemplate: {spec: {nodeName: a}}}";
         let mut edited = cluster("{version: 0.2.0}");
         edited.metadata.generation = Some(7);
-        let recalled = recall(&edited, &config_map(spec)).unwrap();
+        let recalled = last_accepted(&edited, &config_map(spec)).unwrap();
         assert_eq!(recalled.metadata.generation, Some(1));
         assert_eq!(recalled.spec, cluster(spec).spec);
         let history = History::default();
-        assert_eq!(record(&recalled, &history), record(&cluster(spec), &history));
+        assert_eq!(serialize(&recalled, &history), serialize(&cluster(spec), &history));
     }
 
     #[test]
@@ -115,6 +115,6 @@ mod tests {
     fn the_accepted_spec_of_an_earlier_cluster_of_the_same_name_is_ignored() {
         let mut recreated = cluster("{version: 0.1.0}");
         recreated.metadata.uid = Some("another".into());
-        assert_eq!(recall(&recreated, &config_map("{version: 0.1.0}")), None);
+        assert_eq!(last_accepted(&recreated, &config_map("{version: 0.1.0}")), None);
     }
 }

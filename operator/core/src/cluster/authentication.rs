@@ -12,7 +12,7 @@ use operator_api::{SecretName, measure};
 use super::secret_files::{Content, SecretFiles};
 use super::{Problem, ProblemReason, ValidatedCluster};
 use crate::enum_conversion::ToConfig;
-use crate::policy::check_outside_group;
+use crate::policy::check_external_group;
 
 pub(crate) const CERTIFICATE: Content = Content::Pem("CERTIFICATE");
 
@@ -47,26 +47,27 @@ pub(super) fn check(cluster: &ValidatedCluster) -> Vec<Problem> {
         if let Some(group) = groups(source).find(|group| group.starts_with('$')) {
             note(format!("groups that start with $ are reserved: rename {group:?}"));
         }
-        groups(source).filter_map(|group| check_outside_group(group).err()).for_each(note);
+        groups(source).filter_map(|group| check_external_group(group).err()).for_each(note);
     }
     problems
 }
 
 /// `[control]`; `None` if no client could use it.
-pub(super) fn control(
+pub(super) fn control_config(
     cluster: &ValidatedCluster,
     files: &mut SecretFiles,
 ) -> Option<config::Control> {
     files.field = "policy.dynamicSecuritySecretRef".into();
     let document = cluster.policy.dynamic_security_secret_ref.as_ref();
     cluster.policy.has_dynamic_security().then(|| config::Control {
-        initial_document: document.map(|at| files.key(at, "dynamic-security.json", Content::Text)),
+        initial_document: document
+            .map(|at| files.add_ref(at, "dynamic-security.json", Content::Text)),
         ..config::Control::default()
     })
 }
 
 /// `[[authentication]]`. It refers to files and contains no secrets.
-pub(super) fn sources(
+pub(super) fn provider_configs(
     cluster: &ValidatedCluster,
     files: &mut SecretFiles,
 ) -> Vec<config::RawProvider> {
@@ -74,18 +75,21 @@ pub(super) fn sources(
     let accounts = super::service_accounts::provider(cluster, files);
     accounts
         .into_iter()
-        .chain(cluster.authentication.iter().map(|spec| source(spec, files)))
+        .chain(cluster.authentication.iter().map(|spec| provider_config(spec, files)))
         .collect()
 }
 
-fn source(spec: &latest::IdentitySource, files: &mut SecretFiles) -> config::RawProvider {
+fn provider_config(spec: &latest::IdentitySource, files: &mut SecretFiles) -> config::RawProvider {
     files.field = format!("authentication {:?}", spec.name);
     config::RawProvider {
         name: spec.name.clone(),
-        cache_seconds: spec.cache.as_deref().map(seconds),
-        refusal_cache_seconds: spec.refusal_cache.as_deref().map(seconds),
-        grace_seconds: spec.grace.as_deref().map(seconds),
-        timeout_milliseconds: spec.timeout.as_deref().map(|t| seconds(t).saturating_mul(1000)),
+        cache_seconds: spec.cache.as_deref().map(parse_seconds),
+        refusal_cache_seconds: spec.refusal_cache.as_deref().map(parse_seconds),
+        grace_seconds: spec.grace.as_deref().map(parse_seconds),
+        timeout_milliseconds: spec
+            .timeout
+            .as_deref()
+            .map(|t| parse_seconds(t).saturating_mul(1000)),
         cache_entries_max: spec.cache_entries_max,
         requests_max: spec.requests_max,
         continue_on_refusal: spec.continue_on_refusal,
@@ -106,14 +110,14 @@ fn source(spec: &latest::IdentitySource, files: &mut SecretFiles) -> config::Raw
         authorization: spec.authorization.as_ref().map(|spec| config::HttpAuthorization {
             request: template(&spec.request, files),
             before_acls: spec.before_acls,
-            cache_seconds: spec.cache.as_deref().map(seconds),
+            cache_seconds: spec.cache.as_deref().map(parse_seconds),
         }),
     }
 }
 
 fn template(spec: &latest::HttpTemplate, files: &mut SecretFiles) -> config::HttpTemplate {
     let mut secret =
-        |at: &Option<_>, key| Some(from_file(files.key(at.as_ref()?, key, Content::Text)));
+        |at: &Option<_>, key| Some(from_file(files.add_ref(at.as_ref()?, key, Content::Text)));
     config::HttpTemplate {
         method: spec.method.to_config(),
         url: spec.url.clone(),
@@ -129,7 +133,7 @@ fn groups(spec: &latest::IdentitySource) -> impl Iterator<Item = &String> {
 }
 
 /// A malformed duration becomes a number that the broker's own checks refuse.
-pub(crate) fn seconds(text: &str) -> u32 {
+pub(crate) fn parse_seconds(text: &str) -> u32 {
     measure::duration(text).and_then(|time| time.as_secs().try_into().ok()).unwrap_or(u32::MAX)
 }
 
@@ -144,16 +148,16 @@ fn credentials(
     files: &mut SecretFiles,
 ) -> [Option<Secret>; 2] {
     [("username", username), ("password", password)]
-        .map(|(key, content)| Some(from_file(files.entry(&secret?.name, key, content))))
+        .map(|(key, content)| Some(from_file(files.register(&secret?.name, key, content))))
 }
 
 pub(crate) fn tls(spec: &RemoteTls, files: &mut SecretFiles) -> config::RemoteTls {
     let own = spec.certificate_secret_ref.as_ref();
     config::RemoteTls {
         mode: spec.mode.to_config(),
-        ca_file: spec.ca_secret_ref.as_ref().map(|at| files.key(at, "ca.crt", CERTIFICATE)),
-        certificate_file: own.map(|own| files.entry(&own.name, "tls.crt", CERTIFICATE)),
-        key_file: own.map(|own| files.entry(&own.name, "tls.key", Content::Pem("PRIVATE KEY"))),
+        ca_file: spec.ca_secret_ref.as_ref().map(|at| files.add_ref(at, "ca.crt", CERTIFICATE)),
+        certificate_file: own.map(|own| files.register(&own.name, "tls.crt", CERTIFICATE)),
+        key_file: own.map(|own| files.register(&own.name, "tls.key", Content::Pem("PRIVATE KEY"))),
     }
 }
 
@@ -165,12 +169,12 @@ fn jwt(spec: &api::JwtSource, files: &mut SecretFiles) -> config::JwtSource {
         jwks_url: spec.jwks_url.clone(),
         username_claim: spec.username_claim.clone(),
         groups_claim: spec.groups_claim.clone(),
-        keys_file: keys.map(|at| files.key(at, "jwks.json", Content::Text)),
-        secret: shared.map(|at| from_file(files.key(at, "secret", Content::Text))),
+        keys_file: keys.map(|at| files.add_ref(at, "jwks.json", Content::Text)),
+        secret: shared.map(|at| from_file(files.add_ref(at, "secret", Content::Text))),
         token_from: spec.token_from.to_config(),
         allow_missing_expiry: spec.allow_missing_expiry,
-        leeway_seconds: spec.leeway.as_deref().map(seconds),
-        keys_refresh_seconds: spec.keys_refresh.as_deref().map(seconds),
+        leeway_seconds: spec.leeway.as_deref().map(parse_seconds),
+        keys_refresh_seconds: spec.keys_refresh.as_deref().map(parse_seconds),
         tls: tls(&spec.tls, files),
         service: spec.service.as_ref().map(|service| Box::new(http(service, files))),
         ..config::JwtSource::default()
@@ -183,7 +187,7 @@ pub(crate) fn headers(
 ) -> BTreeMap<String, Secret> {
     let headers = spec.iter().map(|header| {
         let value = match &header.secret_ref {
-            Some(at) => from_file(files.key(at, "value", Content::Text)),
+            Some(at) => from_file(files.add_ref(at, "value", Content::Text)),
             None => Secret::Text(header.value.clone().unwrap_or_default()),
         };
         (header.name.clone(), value)
@@ -200,7 +204,7 @@ fn http(spec: &api::HttpSource, files: &mut SecretFiles) -> config::HttpSource {
         request: spec.request.to_config(),
         response: spec.response.to_config(),
         headers: headers(&spec.headers, files),
-        bearer_token: token.map(|at| from_file(files.key(at, "token", Content::Text))),
+        bearer_token: token.map(|at| from_file(files.add_ref(at, "token", Content::Text))),
         tls: tls(&spec.tls, files),
     }
 }
@@ -286,10 +290,11 @@ fn certificates(
 ) -> config::CertificateSource {
     let lists = spec.crl_secret_ref.as_ref();
     config::CertificateSource {
-        ca_file: files.key(&spec.ca_secret_ref, "ca.crt", Content::ClientCas),
-        crl_file: lists
-            .map(|at| files.key(at, super::revocation_checks::LIST_KEY, Content::RevocationList)),
-        revocation: super::revocation_checks::of_source(spec),
+        ca_file: files.add_ref(&spec.ca_secret_ref, "ca.crt", Content::ClientCas),
+        crl_file: lists.map(|at| {
+            files.add_ref(at, super::revocation_checks::LIST_KEY, Content::RevocationList)
+        }),
+        revocation: super::revocation_checks::provider_config(spec),
         username_from: spec.username_from.to_config(),
         identity: spec.identity.as_ref().map(|identity| config::CertificateIdentity {
             field: identity.field.to_config(),

@@ -50,7 +50,7 @@ fn retains_ca(cluster: &ValidatedCluster, claim: &Claim) -> bool {
 
 /// The annotations to change now on one of the cluster's own claims. `None` removes one.
 #[must_use]
-pub fn annotations_due<'a>(
+pub fn pending_annotations<'a>(
     cluster: &'a ValidatedCluster,
     claim: &Claim,
     secrets: CaSecrets<'a>,
@@ -69,7 +69,7 @@ pub fn annotations_due<'a>(
         let is_owner = secrets.owners.iter().any(|owner| owner.uid == claim.uid);
         if retains_ca(cluster, claim) && !is_owner {
             // A root that a rotation has announced must not be overwritten.
-            if claim.next_authority.is_none() && !claim.names_root(root) {
+            if claim.next_authority.is_none() && !claim.has_root_fingerprint(root) {
                 due.insert(NEXT_AUTHORITY_ANNOTATION, Some(root));
             }
             return due;
@@ -105,7 +105,7 @@ pub fn gate_bootstrap(
     let is_annotated = |claim: &Claim| {
         claim.cluster_id.as_ref() == Some(&cluster.cluster_id)
             && claim.authority.is_some()
-            && (claim.enrolment_ca.is_some() || cluster.own_enrolment_ca().is_none())
+            && (claim.enrolment_ca.is_some() || cluster.managed_enrolment_ca().is_none())
     };
     let mut own = claims.iter().filter(|claim| !claim.is_terminating && known.is_own(claim));
     own.find(|claim| !is_annotated(claim)).map_or(step, |claim| Step::Wait {

@@ -20,7 +20,7 @@ pub(crate) const BROKER_CANNOT_START: &str = "BrokerCannotStart";
 /// A broker that has started more recently may still be waiting for its peers to start.
 const PEERS_START_SECONDS: u64 = 30;
 
-fn serves(answer: &BrokerStatus) -> bool {
+fn is_serving(answer: &BrokerStatus) -> bool {
     answer.state == BrokerState::Serving && answer.ready
 }
 
@@ -38,7 +38,7 @@ impl<'a> ConditionBuilder<'a> {
         let answers = || input.brokers.iter().filter_map(|broker| broker.status.as_ref().ok());
         Self {
             input,
-            serving: answers().filter(|answer| serves(answer)).collect(),
+            serving: answers().filter(|answer| is_serving(answer)).collect(),
             leader: answers()
                 .filter(|answer| answer.raft.role == Role::Leader)
                 .max_by_key(|answer| answer.raft.term),
@@ -46,13 +46,13 @@ impl<'a> ConditionBuilder<'a> {
     }
 
     /// The statuses of the reachable brokers.
-    pub(super) fn answers(&self) -> impl Iterator<Item = &'a BrokerStatus> + use<'a> {
+    pub(super) fn statuses(&self) -> impl Iterator<Item = &'a BrokerStatus> + use<'a> {
         self.input.brokers.iter().filter_map(|broker| broker.status.as_ref().ok())
     }
 
     /// The brokers' version, if all are reachable and run the same one.
     pub(super) fn common_version(&self) -> Option<String> {
-        let mut versions = self.answers().map(|answer| &answer.version);
+        let mut versions = self.statuses().map(|answer| &answer.version);
         let first = versions.next()?;
         let is_common = self.input.brokers.iter().all(|broker| broker.status.is_ok())
             && versions.all(|version| version == first);
@@ -69,13 +69,13 @@ impl<'a> ConditionBuilder<'a> {
     /// these.
     pub(super) fn ready_count(&self) -> usize {
         let is_ready = |broker: &&Observed| {
-            broker.is_ready_for_platform() && broker.status.as_ref().is_ok_and(serves)
+            broker.is_ready_for_platform() && broker.status.as_ref().is_ok_and(is_serving)
         };
         self.input.brokers.iter().filter(is_ready).count()
     }
 
     /// Whether every broker runs the desired version and template.
-    pub(super) fn all_current(&self) -> bool {
+    pub(super) fn are_all_up_to_date(&self) -> bool {
         let wanted = self.input.wanted;
         self.input.brokers.iter().all(|broker| {
             broker.instance.as_ref().is_some_and(|instance| {
@@ -92,7 +92,7 @@ impl<'a> ConditionBuilder<'a> {
     }
 
     /// All conditions, `Ready` first.
-    pub(super) fn findings(&self) -> Vec<Finding> {
+    pub(super) fn all_conditions(&self) -> Vec<Finding> {
         let others = [
             self.available(),
             self.quorum_healthy(),
@@ -101,17 +101,22 @@ impl<'a> ConditionBuilder<'a> {
             self.certificates_valid(),
         ];
         let upgrading = self.upgrading();
-        let hosts =
-            disk_clock_conditions::findings(&self.input.before.conditions, self.input.brokers);
+        let hosts = disk_clock_conditions::fault_conditions(
+            &self.input.before.conditions,
+            self.input.brokers,
+        );
         let disks = hosts.iter().find(|finding| finding.type_ == DISK_SPACE_AVAILABLE);
         let mut findings = vec![self.ready(disks, &others, &upgrading)];
         findings.extend(others);
         findings.push(upgrading);
         findings.push(self.paused());
-        findings.extend(self.sources_answer());
+        findings.extend(self.providers_reachable());
         findings.extend(self.links_stable());
         findings.extend(hosts);
-        findings.extend(super::revocation_checks::finding(self.input.cluster, self.answers()));
+        findings.extend(super::revocation_checks::revocation_condition(
+            self.input.cluster,
+            self.statuses(),
+        ));
         findings
     }
 
@@ -121,7 +126,7 @@ impl<'a> ConditionBuilder<'a> {
         let because = |finding: &Finding| {
             Finding::new("Ready", false, finding.reason.clone(), finding.message.clone())
         };
-        if let Some(cause) = self.cannot_start() {
+        if let Some(cause) = self.start_failure_condition() {
             return cause;
         }
         // A lost quorum and full disks come first, because they cause the other failures.
@@ -130,12 +135,12 @@ impl<'a> ConditionBuilder<'a> {
             .into_iter()
             .chain(disks)
             .chain(others)
-            .filter(|finding| finding.verdict != true.into());
+            .filter(|finding| finding.status != true.into());
         // An unreachable broker is reported as not serving, unless it is being removed.
         if let Some(failing) = failing.clone().find(|finding| finding.reason != BROKER_SILENT) {
             return because(failing);
         }
-        if upgrading.verdict == true.into() {
+        if upgrading.status == true.into() {
             let (reason, message) = (upgrading.reason.clone(), upgrading.message.clone());
             return Finding::new("Ready", false, reason, message);
         }
@@ -146,7 +151,7 @@ impl<'a> ConditionBuilder<'a> {
         if let Some(failing) = failing.next() {
             return because(failing);
         }
-        if self.input.wanted.template.is_empty() && !self.all_current() {
+        if self.input.wanted.template.is_empty() && !self.are_all_up_to_date() {
             let message = "the StatefulSet is being updated";
             return Finding::new("Ready", false, "BrokerNotSettled", message);
         }
@@ -155,16 +160,16 @@ impl<'a> ConditionBuilder<'a> {
 
     /// Start failures that the platform reports. They take precedence over their effects, but not
     /// over conditions with a more specific cause.
-    fn cannot_start(&self) -> Option<Finding> {
+    fn start_failure_condition(&self) -> Option<Finding> {
         let input = self.input;
         let is_explained = matches!(input.rollout, NextStep::Halt { .. })
             || matches!(input.membership, Step::Refuse { .. })
             || !input.certificate_problems.is_empty();
-        if is_explained || !input.brokers.iter().any(|broker| broker.is_kept_down(input.now)) {
+        if is_explained || !input.brokers.iter().any(|broker| broker.is_start_blocked(input.now)) {
             return None;
         }
         let (serving, wanted) = (self.ready_count(), input.cluster.replicas);
-        let troubles = self.troubles().collect::<Vec<_>>().join("; ");
+        let troubles = self.start_failures().collect::<Vec<_>>().join("; ");
         let message = format!("{serving} of {wanted} brokers are serving: {troubles}");
         Some(Finding::new("Ready", false, BROKER_CANNOT_START, message))
     }
@@ -172,7 +177,7 @@ impl<'a> ConditionBuilder<'a> {
     /// `Available`: at least one broker accepts clients.
     fn available(&self) -> Finding {
         if self.serving.is_empty() {
-            let troubles: Vec<String> = self.troubles().collect();
+            let troubles: Vec<String> = self.start_failures().collect();
             let message = if troubles.is_empty() {
                 "no broker is serving yet".to_owned()
             } else {
@@ -185,7 +190,7 @@ impl<'a> ConditionBuilder<'a> {
     }
 
     /// The start failure of each affected broker.
-    fn troubles(&self) -> impl Iterator<Item = String> + use<'a> {
+    fn start_failures(&self) -> impl Iterator<Item = String> + use<'a> {
         self.input.brokers.iter().filter_map(|broker| {
             let failure = broker.instance.as_ref().and_then(|instance| instance.failure.as_ref());
             Some(format!("{}: {}", broker.name, failure?))
@@ -197,13 +202,13 @@ impl<'a> ConditionBuilder<'a> {
             return Finding::new("QuorumHealthy", false, "QuorumLost", message.clone());
         }
         let no_leader = Finding::new("QuorumHealthy", false, "NoLeader", "there is no Raft leader");
-        let member = newest_member(self.answers());
+        let member = newest_member(self.statuses());
         let member = member.filter(|it| it.uptime_seconds >= PEERS_START_SECONDS);
         let Some(member) = self.leader.or(member) else { return no_leader };
         let voters: Vec<_> = member.raft.members.iter().filter(|member| member.voter).collect();
         let missing: Vec<&str> = voters
             .iter()
-            .filter(|voter| !self.answers().any(|answer| answer.node_id == voter.node_id))
+            .filter(|voter| !self.statuses().any(|answer| answer.node_id == voter.node_id))
             .map(|voter| voter.name.as_str())
             .collect();
         let alive = voters.len() - missing.len();
@@ -225,7 +230,7 @@ impl<'a> ConditionBuilder<'a> {
 
     fn members_aligned(&self) -> Finding {
         let (verdict, reason, message) = match self.input.membership {
-            Step::Aligned => (true, "Aligned", self.aligned()),
+            Step::Aligned => (true, "Aligned", self.aligned_message()),
             Step::Wait { reason, message } => (false, reason.as_str(), message.clone()),
             Step::Refuse { reason, message } => (false, reason.as_str(), message.clone()),
             step => (false, step.as_str(), format!("{} is in progress", step.as_str())),
@@ -233,7 +238,7 @@ impl<'a> ConditionBuilder<'a> {
         Finding::new("MembersAligned", verdict, reason, message)
     }
 
-    fn aligned(&self) -> String {
+    fn aligned_message(&self) -> String {
         let cluster = self.input.cluster;
         if cluster.voters == cluster.replicas {
             return "every broker is a voter".to_owned();
@@ -251,7 +256,7 @@ impl<'a> ConditionBuilder<'a> {
             return Finding::new(type_, false, "PolicyNotApplied", problem.clone());
         }
         let Some(wanted) = &policy.wanted_revision else {
-            return self.policy_as_before(type_);
+            return self.previous_policy_condition(type_);
         };
         let behind: Vec<&str> = self
             .serving
@@ -281,7 +286,7 @@ impl<'a> ConditionBuilder<'a> {
     }
 
     /// Keeps the previous condition until a restarted operator has compiled the policy.
-    fn policy_as_before(&self, type_: &'static str) -> Finding {
+    fn previous_policy_condition(&self, type_: &'static str) -> Finding {
         let before = self.input.before.conditions.iter().find(|before| before.type_ == type_);
         match before {
             Some(before) => {
@@ -301,7 +306,7 @@ impl<'a> ConditionBuilder<'a> {
         if !self.input.certificate_problems.is_empty() {
             return certificates_invalid(self.input.certificate_problems);
         }
-        let refused = self.answers().find_map(|answer| {
+        let refused = self.statuses().find_map(|answer| {
             let error = answer.certificates.last_reload_error.as_ref()?;
             Some(format!("{} keeps its old certificate: {}", answer.name, error.message))
         });
@@ -309,7 +314,7 @@ impl<'a> ConditionBuilder<'a> {
             return Finding::new(type_, false, "CertificateRefused", message);
         }
         let now = self.input.now.as_second();
-        let ends = self.answers().filter_map(|answer| {
+        let ends = self.statuses().filter_map(|answer| {
             Some((answer.certificates.server.as_ref()?.not_after, answer.name.as_str()))
         });
         match ends.min() {
@@ -324,7 +329,7 @@ impl<'a> ConditionBuilder<'a> {
     fn upgrading(&self) -> Finding {
         let type_ = "Upgrading";
         let wanted = self.input.wanted;
-        let outdated = self.input.brokers.iter().filter_map(|b| b.outdated(wanted)).count();
+        let outdated = self.input.brokers.iter().filter_map(|b| b.restart_reason(wanted)).count();
         let left = match outdated {
             0 => "the replaced brokers have yet to prove stable".to_owned(),
             1 => "1 broker to replace".to_owned(),
@@ -334,8 +339,8 @@ impl<'a> ConditionBuilder<'a> {
             NextStep::Halt { reason, message, .. } => {
                 Finding::new(type_, true, reason.as_str(), message.clone())
             }
-            _ if outdated == 0 && !self.input.is_on_trial => {
-                Finding::new(type_, false, "UpToDate", self.up_to_date())
+            _ if outdated == 0 && !self.input.is_unproven => {
+                Finding::new(type_, false, "UpToDate", self.up_to_date_message())
             }
             NextStep::Wait { reason, message } => {
                 let message = format!("{left}; {message}");
@@ -346,10 +351,10 @@ impl<'a> ConditionBuilder<'a> {
     }
 
     /// The message when no broker is outdated. Only a reachable broker counts as running.
-    fn up_to_date(&self) -> String {
+    fn up_to_date_message(&self) -> String {
         let version = &self.input.wanted.version;
         let all = self.input.brokers.len().max(usize::from(self.input.cluster.replicas));
-        let answering = self.answers().count();
+        let answering = self.statuses().count();
         if answering == all {
             return format!("every broker runs {version}");
         }
@@ -357,10 +362,10 @@ impl<'a> ConditionBuilder<'a> {
     }
 
     /// A warning that does not affect `Ready`; `None` without identity providers.
-    fn sources_answer(&self) -> Option<Finding> {
+    fn providers_reachable(&self) -> Option<Finding> {
         self.input.cluster.authentication.first()?;
         let mut failing = BTreeMap::new();
-        for answer in self.answers() {
+        for answer in self.statuses() {
             for (source, cause) in &answer.failing_sources {
                 failing.entry(source).or_insert((cause, Vec::new())).1.push(&*answer.name);
             }
@@ -382,7 +387,7 @@ impl<'a> ConditionBuilder<'a> {
     /// A warning that does not affect `Ready`; `None` until a peer link has been unstable.
     fn links_stable(&self) -> Option<Finding> {
         const TYPE: &str = "LinksStable";
-        let links = Vec::from_iter(self.answers().flat_map(|answer| {
+        let links = Vec::from_iter(self.statuses().flat_map(|answer| {
             answer.unstable_links.iter().map(|peer| format!("from {} to {peer}", answer.name))
         }));
         if links.is_empty() {

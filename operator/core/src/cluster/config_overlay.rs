@@ -21,9 +21,9 @@ const OPEN_KEYS: [&str; 11] = [
 ];
 
 /// Restricted tables with their allowed keys. The spec or the operator sets the other keys.
-fn partly_open() -> [(&'static str, Vec<String>); 3] {
+fn restricted_tables() -> [(&'static str, Vec<String>); 3] {
     let without_field = |table: &'static str, mut keys: Vec<String>| {
-        keys.retain(|key| field(&format!("{table}.{key}")).is_none());
+        keys.retain(|key| spec_field_for(&format!("{table}.{key}")).is_none());
         (table, keys)
     };
     [
@@ -54,14 +54,15 @@ const FIELDS: &[(&str, &str)] = &[
     ("retained.bytes_max", "spec.retained.bytesMax"),
 ];
 
-fn field(key: &str) -> Option<&'static str> {
+fn spec_field_for(key: &str) -> Option<&'static str> {
     FIELDS.iter().find(|(own, _)| *own == key).map(|(_, field)| *field)
 }
 
 /// The broker's validation error, prefixed with the corresponding spec field.
-pub(super) fn refused(error: ConfigError) -> Problem {
+pub(super) fn validation_problem(error: ConfigError) -> Problem {
     let path = error.path().unwrap_or_default();
-    match FIELDS.iter().find(|(key, _)| path.steps().starts_with(KeyPath::from(*key).steps())) {
+    match FIELDS.iter().find(|(key, _)| path.segments().starts_with(KeyPath::from(*key).segments()))
+    {
         Some((_, field)) => invalid(format!("{field}: {error}")),
         None => invalid(error.to_string()),
     }
@@ -71,7 +72,10 @@ pub(super) fn refused(error: ConfigError) -> Problem {
 ///
 /// # Errors
 /// [`ProblemReason::InvalidConfiguration`] for a forbidden or unknown key.
-pub(super) fn merged(raw: RawConfig, overlay: &Map<String, Value>) -> Result<RawConfig, Problem> {
+pub(super) fn apply_overlay(
+    raw: RawConfig,
+    overlay: &Map<String, Value>,
+) -> Result<RawConfig, Problem> {
     if overlay.is_empty() {
         return Ok(raw);
     }
@@ -93,11 +97,11 @@ fn check(key: &str, value: &Value) -> Result<(), Problem> {
     if OPEN_KEYS.contains(&key) {
         return Ok(());
     }
-    let partly_open = partly_open();
+    let partly_open = restricted_tables();
     let Some((_, open)) = partly_open.iter().find(|(table, _)| *table == key) else {
         let tables = partly_open.iter().map(|(table, _)| *table);
         let open: Vec<&str> = OPEN_KEYS.into_iter().chain(tables).collect();
-        return Err(closed(key, &open.join(", ")));
+        return Err(forbidden_key_problem(key, &open.join(", ")));
     };
     let Value::Object(table) = value else {
         return Err(invalid(format!(
@@ -106,13 +110,13 @@ fn check(key: &str, value: &Value) -> Result<(), Problem> {
         )));
     };
     match table.keys().find(|name| !open.contains(name)) {
-        Some(name) => Err(closed(&format!("{key}.{name}"), &open.join(", "))),
+        Some(name) => Err(forbidden_key_problem(&format!("{key}.{name}"), &open.join(", "))),
         None => Ok(()),
     }
 }
 
-fn closed(path: &str, open: &str) -> Problem {
-    if let Some(field) = field(path) {
+fn forbidden_key_problem(path: &str, open: &str) -> Problem {
+    if let Some(field) = spec_field_for(path) {
         return invalid(format!("brokerConfig.{path} cannot be set here: set {field} instead"));
     }
     invalid(format!(
@@ -153,7 +157,7 @@ mod tests {
             );
             let history = serde_json::from_value(serde_json::json!({"level": level})).unwrap();
             assert_eq!(cluster.hold_back(&history).is_some(), expected.is_none());
-            let config = crate::cluster::configuration::effective(&cluster).unwrap();
+            let config = crate::cluster::configuration::effective_config(&cluster).unwrap();
             assert_eq!(config.limits.orphan_retention_seconds, expected);
             assert_eq!(config.devices.enabled, expected.map(|_| true));
         }
@@ -223,7 +227,7 @@ mod tests {
 
     #[test]
     fn each_key_of_a_partly_overridable_table_is_overridable_or_has_a_spec_field() {
-        let [_, (_, sessions), (_, retained)] = super::partly_open();
+        let [_, (_, sessions), (_, retained)] = super::restricted_tables();
         let keys =
             super::keys_of::<super::Sessions>().len() + super::keys_of::<super::Retained>().len();
         let fields = super::FIELDS

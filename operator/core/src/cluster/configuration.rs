@@ -16,7 +16,7 @@ use operator_api::latest;
 use sha2::{Digest, Sha256};
 
 use super::build::TOKEN_DIR;
-use super::config_overlay::{merged, refused};
+use super::config_overlay::{apply_overlay, validation_problem};
 use super::names::{ADMIN_PORT, PEER_PORT};
 use super::{Problem, SecretFiles, ValidatedCluster, authentication};
 use crate::enum_conversion::ToConfig;
@@ -110,20 +110,20 @@ pub struct Configuration {
 pub fn render(cluster: &ValidatedCluster, placement: &Placement) -> Result<Configuration, Problem> {
     let mut raw = with_overlay(cluster, placement)?;
     super::enrolment::configure(&mut raw, cluster, placement);
-    Config::try_from(raw.clone()).map_err(refused)?;
+    Config::try_from(raw.clone()).map_err(validation_problem)?;
     let text = raw.render();
     let digest = HEXLOWER.encode(&Sha256::digest(text.as_bytes()));
     Ok(Configuration { text, digest })
 }
 
 /// The settings that the brokers read from the rendered file; `None` where [`render`] fails.
-pub(crate) fn effective(cluster: &ValidatedCluster) -> Option<Config> {
+pub(crate) fn effective_config(cluster: &ValidatedCluster) -> Option<Config> {
     Config::try_from(with_overlay(cluster, &Placement::kubernetes(cluster)).ok()?).ok()
 }
 
 /// The settings, overridden first by `brokerConfig` and then by the feature level hold.
 fn with_overlay(cluster: &ValidatedCluster, placement: &Placement) -> Result<RawConfig, Problem> {
-    let mut raw = merged(raw(cluster, placement), &cluster.broker_config)?;
+    let mut raw = apply_overlay(raw_config(cluster, placement), &cluster.broker_config)?;
     if let Some(table) = raw.cluster.as_mut().filter(|_| cluster.rollout.holds_level) {
         // A cap never lowers the level, so the lowest cap freezes any level, even an unknown one.
         table.feature_level_max = Some(1);
@@ -131,8 +131,8 @@ fn with_overlay(cluster: &ValidatedCluster, placement: &Placement) -> Result<Raw
     Ok(raw)
 }
 
-fn raw(cluster: &ValidatedCluster, placement: &Placement) -> RawConfig {
-    let mut files = SecretFiles::within(&placement.copies_dir);
+fn raw_config(cluster: &ValidatedCluster, placement: &Placement) -> RawConfig {
+    let mut files = SecretFiles::in_dir(&placement.copies_dir);
     RawConfig {
         data_dir: placement.data_dir.clone(),
         durability: cluster.durability.to_config(),
@@ -162,9 +162,9 @@ fn raw(cluster: &ValidatedCluster, placement: &Placement) -> RawConfig {
                 durability: rule.durability.to_config(),
             })
             .collect(),
-        authentication: authentication::sources(cluster, &mut files),
-        control: authentication::control(cluster, &mut files),
-        console: super::console::table(cluster, placement),
+        authentication: authentication::provider_configs(cluster, &mut files),
+        control: authentication::control_config(cluster, &mut files),
+        console: super::console::console_config(cluster, placement),
         ..RawConfig::default()
     }
 }
@@ -183,9 +183,9 @@ fn raw_tls(cluster: &ValidatedCluster, placement: &Placement) -> RawTls {
         admin_ca: Some(placement.trust_dir.join("admin-ca.crt")),
         ocsp_stapling: super::revocation_checks::stapling(cluster),
         client_ca: asks_for_certificates.then(|| placement.trust_dir.join("client-ca.crt")),
-        named_certificates: super::server_certificates::named(
+        named_certificates: super::server_certificates::named_certificates(
             cluster,
-            &mut SecretFiles::within(&placement.copies_dir),
+            &mut SecretFiles::in_dir(&placement.copies_dir),
         ),
         ..RawTls::default()
     }
@@ -194,7 +194,7 @@ fn raw_tls(cluster: &ValidatedCluster, placement: &Placement) -> RawTls {
 fn raw_listener(listener: &latest::Listener, placement: &Placement) -> RawListener {
     let port = placement.listener_ports.get(&listener.name).copied();
     let (proxy_protocol, forwarded_header, trusted_proxies) =
-        super::proxies::keys(listener.proxy.as_ref());
+        super::proxies::proxy_settings(listener.proxy.as_ref());
     RawListener {
         name: listener.name.clone(),
         protocol: listener.protocol.to_config(),

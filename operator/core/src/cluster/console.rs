@@ -78,19 +78,19 @@ pub(super) fn check(cluster: &ValidatedCluster) -> Option<Problem> {
 }
 
 /// `[console]`. A port on loopback speaks plain HTTP, so that a browser needs no CA.
-pub(super) fn table(cluster: &ValidatedCluster, placement: &Placement) -> config::Console {
+pub(super) fn console_config(cluster: &ValidatedCluster, placement: &Placement) -> config::Console {
     let listen = placement.console_listen;
     let (Some(address), Some(spec)) = (listen, &cluster.console) else {
         return config::Console { listen, ..config::Console::default() };
     };
     let is_open = !address.ip().is_loopback();
     let tls = is_open && spec.protocol == ConsoleProtocol::Https;
-    let mut files = SecretFiles::within(&placement.copies_dir);
+    let mut files = SecretFiles::in_dir(&placement.copies_dir);
     // With an external URL, the broker refuses other names that look public.
     let service = format!("{}.{}", cluster.names.listener_service(CONSOLE), cluster.namespace);
     let is_host_checked = is_open && !tls && spec.external_url.is_some();
     let (proxy_protocol, forwarded_header, trusted_proxies) =
-        super::proxies::keys(spec.proxy.as_ref());
+        super::proxies::proxy_settings(spec.proxy.as_ref());
     let routed = spec.gateway.iter().flat_map(|gateway| &gateway.hostnames);
     let hosts = routed.filter(|name| !name.starts_with('*')).cloned().chain([service]);
     config::Console {
@@ -108,7 +108,7 @@ pub(super) fn table(cluster: &ValidatedCluster, placement: &Placement) -> config
 }
 
 /// Registers the Secret entries that brokers read for console logins.
-pub(super) fn note_files(cluster: &ValidatedCluster, files: &mut SecretFiles) {
+pub(super) fn register_files(cluster: &ValidatedCluster, files: &mut SecretFiles) {
     if let Some(spec) = cluster.console.as_ref().and_then(|console| console.oidc.as_ref()) {
         oidc(spec, files);
     }
@@ -125,7 +125,7 @@ fn oidc(spec: &ConsoleOidc, files: &mut SecretFiles) -> config::ConsoleOidc {
     config::ConsoleOidc {
         issuer: spec.issuer.clone(),
         client_id: spec.client_id.clone(),
-        client_secret: secret.map(|at| from_file(files.key(at, "clientSecret", Content::Text))),
+        client_secret: secret.map(|at| from_file(files.add_ref(at, "clientSecret", Content::Text))),
         scopes: spec.scopes.clone(),
         username_claim: spec.username_claim.clone(),
         groups_claim: spec.groups_claim.clone(),

@@ -3,7 +3,7 @@
 use broker_config::{CertificateField, CertificateIdentity, ProviderKind};
 
 use super::ProblemReason;
-use super::configuration::effective;
+use super::configuration::effective_config;
 use super::fixture::validated;
 use crate::rollout::History;
 
@@ -18,7 +18,7 @@ const SPEC: &str = "{version: 0.3.0, brokerConfig: {cluster: {feature_level_max:
 fn the_settings_reach_brokers_that_support_them() {
     let mut cluster = validated(SPEC);
     assert_eq!(cluster.hold_back(&serde_json::from_str(r#"{"level": 9}"#).unwrap()), None);
-    let config = effective(&cluster).unwrap();
+    let config = effective_config(&cluster).unwrap();
     let listener = &config.listeners[0];
     assert_eq!((listener.tls_record_bytes_max, listener.tls_session_tickets), (Some(1024), false));
     let ProviderKind::Certificates(mesh) = &config.authentication[0].kind else { panic!() };

@@ -29,7 +29,7 @@ const HEALTHY: [(&str, &str); 3] = [
 
 const SEPARATOR: &str = "; ";
 
-const fn type_of(fault: HostFault) -> &'static str {
+const fn condition_type(fault: HostFault) -> &'static str {
     match fault {
         HostFault::DiskPressure => DISK_SPACE_AVAILABLE,
         HostFault::ClockSkew => CLOCKS_IN_SYNC,
@@ -40,29 +40,29 @@ const fn type_of(fault: HostFault) -> &'static str {
 }
 
 /// Describes one fault.
-pub(crate) fn entry(report: &HostReport) -> String {
+pub(crate) fn describe_fault(report: &HostReport) -> String {
     let at = report.at.and_then(|at| Timestamp::from_second(at).ok());
     let at = at.map(|at| format!(" ({at})")).unwrap_or_default();
     format!("{}{at}: {}", report.summary, report.detail).replace(SEPARATOR, ", ")
 }
 
 /// The faults that a condition lists; none for conditions of other types.
-pub fn entries(condition: &Condition) -> impl Iterator<Item = &str> {
+pub fn listed_faults(condition: &Condition) -> impl Iterator<Item = &str> {
     let is_own = HEALTHY.iter().any(|(type_, _)| *type_ == condition.type_);
     condition.message.split(SEPARATOR).filter(move |entry| is_own && !entry.is_empty())
 }
 
 /// The faults that a condition lists for the first time. Each is reported as an Event.
 #[must_use]
-pub fn new_entries<'a>(before: &[Condition], condition: &'a Condition) -> Vec<&'a str> {
-    entries(condition).filter(|entry| !is_listed(before, entry)).collect()
+pub fn new_faults<'a>(before: &[Condition], condition: &'a Condition) -> Vec<&'a str> {
+    listed_faults(condition).filter(|entry| !is_listed(before, entry)).collect()
 }
 
 fn is_listed(conditions: &[Condition], entry: &str) -> bool {
-    conditions.iter().flat_map(entries).any(|listed| listed == entry)
+    conditions.iter().flat_map(listed_faults).any(|listed| listed == entry)
 }
 
-pub(super) fn findings(before: &[Condition], brokers: &[Observed]) -> Vec<Finding> {
+pub(super) fn fault_conditions(before: &[Condition], brokers: &[Observed]) -> Vec<Finding> {
     let of_broker = |broker: &Observed| match &broker.status {
         Ok(status) => HostReport::of(status),
         Err(error) => Vec::from_iter(HostReport::of_error(&broker.name, error)),
@@ -74,11 +74,11 @@ pub(super) fn findings(before: &[Condition], brokers: &[Observed]) -> Vec<Findin
     };
     let finding = |(type_, healthy): (&'static str, &str)| {
         let was = before.iter().find(|condition| condition.type_ == type_);
-        let mut own = reports.iter().filter(|report| type_of(report.fault) == type_);
-        let listed: Vec<_> = own.clone().map(entry).collect();
+        let mut own = reports.iter().filter(|report| condition_type(report.fault) == type_);
+        let listed: Vec<_> = own.clone().map(describe_fault).collect();
         // A restart neither clears a broker's faults nor repeats their Events.
         if let Some(was) = was
-            && entries(was).any(is_unreachable)
+            && listed_faults(was).any(is_unreachable)
             && listed.iter().all(|entry| is_listed(before, entry))
         {
             return Some(Finding::new(type_, was.status == "True", &was.reason, &was.message));

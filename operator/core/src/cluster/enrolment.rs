@@ -7,11 +7,11 @@ use broker_config as config;
 use operator_api::cluster::AuthenticationMethod;
 use operator_api::latest::{Enrolment, Listener};
 
-use super::authentication::{CERTIFICATE, seconds};
+use super::authentication::{CERTIFICATE, parse_seconds};
 use super::configuration::Placement;
 use super::secret_files::{Content, SecretFiles};
 use super::{ClusterNames, Problem, ProblemReason, ValidatedCluster};
-use crate::policy::check_outside_group;
+use crate::policy::check_external_group;
 use crate::rollout::History;
 use crate::user::SecretData;
 
@@ -42,7 +42,7 @@ impl ValidatedCluster {
 
     /// The Secret of the enrolment CA, if the operator manages it.
     #[must_use]
-    pub fn own_enrolment_ca(&self) -> Option<String> {
+    pub fn managed_enrolment_ca(&self) -> Option<String> {
         let spec = self.enrolment.as_ref()?;
         spec.ca_secret_ref.is_none().then(|| self.names.enrolment_ca_secret())
     }
@@ -76,7 +76,7 @@ pub(super) fn check(cluster: &ValidatedCluster) -> Vec<Problem> {
     let reserved = spec.groups.iter().filter(|group| group.starts_with('$'));
     advice
         .extend(reserved.map(|it| format!("groups that start with $ are reserved: rename {it:?}")));
-    advice.extend(spec.groups.iter().filter_map(|group| check_outside_group(group).err()));
+    advice.extend(spec.groups.iter().filter_map(|group| check_external_group(group).err()));
     let problem =
         |advice| Problem::new(ProblemReason::InvalidValue, format!("enrolment: {advice}"));
     advice.into_iter().map(problem).collect()
@@ -89,7 +89,7 @@ pub(super) fn configure(
     placement: &Placement,
 ) {
     let Some(spec) = &cluster.enrolment else { return };
-    let paths = paths(cluster, spec, &mut SecretFiles::within(&placement.copies_dir));
+    let paths = paths(cluster, spec, &mut SecretFiles::in_dir(&placement.copies_dir));
     let port = placement.listener_ports.get(ENROLMENT).copied();
     let port = port.unwrap_or_else(|| u16::try_from(spec.port).unwrap_or(0));
     let (limits, usual) = (&spec.limits, config::EnrolmentLimits::default());
@@ -101,7 +101,7 @@ pub(super) fn configure(
         certificates: Some(certificates),
         ..Default::default()
     });
-    let (proxy_protocol, _, trusted_proxies) = super::proxies::keys(spec.proxy.as_ref());
+    let (proxy_protocol, _, trusted_proxies) = super::proxies::proxy_settings(spec.proxy.as_ref());
     raw.enrolment = Some(config::Enrolment {
         proxy_protocol,
         trusted_proxies,
@@ -113,7 +113,7 @@ pub(super) fn configure(
         factory_ca_file: paths.factory,
         factory_crl_file: paths.factory_lists,
         names: spec.names.clone(),
-        lifetime_seconds: seconds(&spec.lifetime),
+        lifetime_seconds: parse_seconds(&spec.lifetime),
         line_breaks: spec.line_breaks,
         limits: config::EnrolmentLimits {
             per_name_per_hour: limits.per_name_per_hour.unwrap_or(usual.per_name_per_hour),
@@ -127,10 +127,10 @@ pub(super) fn configure(
 }
 
 /// Registers the Secret entries that brokers read for enrolment.
-pub(super) fn note_files(cluster: &ValidatedCluster, files: &mut SecretFiles) {
+pub(super) fn register_files(cluster: &ValidatedCluster, files: &mut SecretFiles) {
     if let Some(spec) = &cluster.enrolment {
         paths(cluster, spec, files);
-        files.made_by_operator = cluster.own_enrolment_ca();
+        files.made_by_operator = cluster.managed_enrolment_ca();
     }
 }
 
@@ -150,12 +150,15 @@ fn paths(cluster: &ValidatedCluster, spec: &Enrolment, files: &mut SecretFiles) 
     let ca = given.unwrap_or_else(|| cluster.names.enrolment_ca_secret());
     let (factory, lists) = (&spec.factory_ca_secret_ref, &spec.factory_crl_secret_ref);
     Paths {
-        certificate: files.entry(&ca, "tls.crt", CERTIFICATE),
-        key: files.entry(&ca, "tls.key", Content::Pem("PRIVATE KEY")),
-        trusted: files.entry(&ca, "previous.crt", Content::EnrolmentCas),
-        tokens: spec.tokens_secret_ref.as_ref().map(|at| files.key(at, "tokens", Content::Tokens)),
-        factory: factory.as_ref().map(|at| files.key(at, "ca.crt", Content::ClientCas)),
-        factory_lists: lists.as_ref().map(|at| files.key(at, "ca.crl", Content::Pem("CRL"))),
+        certificate: files.register(&ca, "tls.crt", CERTIFICATE),
+        key: files.register(&ca, "tls.key", Content::Pem("PRIVATE KEY")),
+        trusted: files.register(&ca, "previous.crt", Content::EnrolmentCas),
+        tokens: spec
+            .tokens_secret_ref
+            .as_ref()
+            .map(|at| files.add_ref(at, "tokens", Content::Tokens)),
+        factory: factory.as_ref().map(|at| files.add_ref(at, "ca.crt", Content::ClientCas)),
+        factory_lists: lists.as_ref().map(|at| files.add_ref(at, "ca.crl", Content::Pem("CRL"))),
     }
 }
 

@@ -35,9 +35,9 @@ fn every_port_trusts_only_its_own_proxies() {
     for port in [config.listeners[0].proxy(), config.enrolment.as_ref().unwrap().proxy()] {
         assert!(port.expects_protocol(proxy) && !port.expects_protocol(stranger));
     }
-    let headers = [proxy, stranger].map(|peer| config.console.proxy().header_of(peer));
+    let headers = [proxy, stranger].map(|peer| config.console.proxy().trusted_header(peer));
     assert_eq!(headers, [Some(ForwardedHeader::Forwarded), None]);
-    assert_eq!(config.listeners[1].proxy().header_of(proxy), None);
+    assert_eq!(config.listeners[1].proxy().trusted_header(proxy), None);
     assert!(!config.listeners[2].proxy().expects_protocol(proxy));
 
     let problems = validate(&cluster(&SPEC.replace("'fd00::1'", "10.0.0.0/33")), &facts());
@@ -101,7 +101,7 @@ fn only_the_route_status_of_the_current_generation_counts() {
         let condition = |(type_, status, at): &(&str, &str, i64)| json!({"type": type_, "status": status, "observedGeneration": at});
         let parent = json!({"conditions": Value::from_iter(conditions.iter().map(condition))});
         let live = json!({"metadata": {"generation": 2}, "status": {"parents": [parent]}});
-        routes::obstacle("TLSRoute", &live).map(|it| it.reason)
+        routes::route_blocker("TLSRoute", &live).map(|it| it.reason)
     };
     assert_eq!(reason(&[("Accepted", "True", 2)]), None);
     assert_eq!(reason(&[("Accepted", "True", 1)]), Some("RoutePending"));

@@ -6,18 +6,18 @@ use operator_api::MqttClusterStatus;
 use operator_api::latest::MqttCluster;
 
 use super::Problem;
-use crate::condition::{Finding, is_true, set_conditions, stall};
+use crate::condition::{Finding, is_true, mark_stalled, set_conditions};
 
 /// The status for an invalid spec. The previous broker state is preserved.
 #[must_use]
 pub fn invalid(cluster: &MqttCluster, problems: &[Problem], now: Timestamp) -> MqttClusterStatus {
     let mut status = cluster.status.clone().unwrap_or_default();
-    refuse_spec(&mut status, problems, cluster.metadata.generation, now);
+    report_invalid_spec(&mut status, problems, cluster.metadata.generation, now);
     status
 }
 
 /// Reports why this generation of the spec cannot be applied.
-pub fn refuse_spec(
+pub fn report_invalid_spec(
     status: &mut MqttClusterStatus,
     problems: &[Problem],
     generation: Option<i64>,
@@ -25,14 +25,14 @@ pub fn refuse_spec(
 ) {
     let reason = problems.first().map_or("Invalid", |problem| problem.reason.as_str());
     let messages: Vec<&str> = problems.iter().map(|problem| problem.message.as_str()).collect();
-    refuse(status, reason, &messages.join("; "), generation, now);
+    report_not_ready(status, reason, &messages.join("; "), generation, now);
     if problems.iter().any(|problem| problem.reason.needs_edit()) {
-        stall(&mut status.conditions);
+        mark_stalled(&mut status.conditions);
     }
 }
 
 /// Reports that the cluster does not match this generation, with a reason and a message.
-pub fn refuse(
+pub fn report_not_ready(
     status: &mut MqttClusterStatus,
     reason: &str,
     message: &str,
@@ -54,12 +54,12 @@ pub fn await_certificate(
     if !brokers.is_empty() && is_true(&status.conditions, "Ready", generation) {
         let message =
             format!("the new server certificate is not served yet by {}", brokers.join(", "));
-        refuse(status, "Propagating", &message, generation, now);
+        report_not_ready(status, "Propagating", &message, generation, now);
     }
 }
 
 /// Reports that certificates cannot be used or issued, which blocks all broker operations.
-pub fn refuse_certificates(
+pub fn report_certificate_errors(
     status: &mut MqttClusterStatus,
     problems: &[String],
     generation: Option<i64>,
@@ -114,7 +114,7 @@ mod tests {
     fn unusable_certificates_are_reported_in_two_conditions_with_a_count() {
         let mut status = MqttClusterStatus::default();
         let problems = ["a".to_owned(), "b".to_owned(), "c".to_owned()];
-        refuse_certificates(&mut status, &problems, Some(1), Timestamp::UNIX_EPOCH);
+        report_certificate_errors(&mut status, &problems, Some(1), Timestamp::UNIX_EPOCH);
         let said: Vec<_> =
             status.conditions.iter().map(|c| (&*c.type_, &*c.status, &*c.message)).collect();
         let message = "a (and 2 more)";

@@ -2,7 +2,7 @@
 
 use operator_api::cluster::AuthenticationMethod::Password;
 
-use super::configuration::effective;
+use super::configuration::effective_config;
 use super::fixture::validated;
 use super::{ProblemReason, ValidatedCluster};
 use crate::rollout::History;
@@ -18,7 +18,7 @@ fn cluster(listeners: &[&str], more: &str) -> ValidatedCluster {
 #[test]
 fn an_https_listener_publishes_and_users_are_still_sent_to_mqtt() {
     let both = cluster(&[WEB, PLAIN], "");
-    let listeners = effective(&both).unwrap().listeners;
+    let listeners = effective_config(&both).unwrap().listeners;
     assert!(listeners[0].http_publish && listeners[0].protocol.is_tls());
     assert!(!listeners[1].http_publish);
     assert_eq!(uri(&both, Password), "mqtt://fleet-plain.iot.svc:1883");

@@ -32,7 +32,7 @@ impl MissingFields {
             for part in ["spec", "status"] {
                 let [built, installed] =
                     [&built["openAPIV3Schema"], installed].map(|it| &it["properties"][part]);
-                compare(built, installed, &format!("{} {part}", kind.name()), &mut missing);
+                collect_missing(built, installed, &format!("{} {part}", kind.name()), &mut missing);
             }
         }
         Self(missing)
@@ -66,20 +66,20 @@ impl MissingFields {
     }
 }
 
-fn compare(built: &Value, installed: &Value, path: &str, missing: &mut Vec<String>) {
+fn collect_missing(built: &Value, installed: &Value, path: &str, missing: &mut Vec<String>) {
     if installed["x-kubernetes-preserve-unknown-fields"] == true {
         return;
     }
     for (name, field) in built["properties"].as_object().into_iter().flatten() {
         let path = format!("{path}.{name}");
         match installed["properties"].get(name) {
-            Some(known) => compare(field, known, &path, missing),
+            Some(known) => collect_missing(field, known, &path, missing),
             None => missing.push(path),
         }
     }
     for inner in ["items", "additionalProperties"] {
         if built[inner].is_object() {
-            compare(&built[inner], &installed[inner], path, missing);
+            collect_missing(&built[inner], &installed[inner], path, missing);
         }
     }
 }

@@ -91,7 +91,7 @@ impl ClusterNames {
 
     /// The Secret with the active state of an external CA.
     #[must_use]
-    pub fn ca_in_effect_secret(&self) -> String {
+    pub fn active_ca_secret(&self) -> String {
         format!("{}-ca-in-force", self.name)
     }
 

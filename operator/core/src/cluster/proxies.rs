@@ -11,7 +11,9 @@ use crate::rollout::History;
 const LEVEL: u32 = 9;
 
 /// The broker's keys `proxy_protocol`, `forwarded_header` and `trusted_proxies`.
-pub(super) fn keys(spec: Option<&Proxy>) -> (bool, Option<ForwardedHeader>, TrustedProxies) {
+pub(super) fn proxy_settings(
+    spec: Option<&Proxy>,
+) -> (bool, Option<ForwardedHeader>, TrustedProxies) {
     // With an empty list the broker would trust every peer.
     let trusted = spec.and_then(|spec| TrustedProxies::try_from(spec.trusted.clone()).ok());
     let Some((spec, trusted)) = spec.zip(trusted.filter(|it| !it.is_empty())) else {

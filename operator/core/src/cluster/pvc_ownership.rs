@@ -95,13 +95,13 @@ impl Claim {
 
     /// Whether the PVC is annotated with this root fingerprint.
     #[must_use]
-    pub fn names_root(&self, fingerprint: &str) -> bool {
+    pub fn has_root_fingerprint(&self, fingerprint: &str) -> bool {
         self.authority.iter().chain(&self.next_authority).any(|named| named == fingerprint)
     }
 
     /// Compares the requested size with `size_bytes`; `None` if it cannot be parsed.
     #[must_use]
-    pub fn compared_with(&self, size_bytes: u64) -> Option<Ordering> {
+    pub fn compare_size(&self, size_bytes: u64) -> Option<Ordering> {
         Some(measure::bytes(&self.size)?.cmp(&size_bytes))
     }
 
@@ -122,7 +122,7 @@ impl Claim {
 /// The cluster ID that a new cluster adopts from existing volumes, the newest if there are several.
 /// With `None` it gets a new ID.
 #[must_use]
-pub fn identity(claims: &[Claim], replicas: u16) -> Option<&str> {
+pub fn adoptable_id(claims: &[Claim], replicas: u16) -> Option<&str> {
     let stays = |claim: &&Claim| !claim.is_terminating && !claim.is_owned;
     let wanted = claims.iter().filter(|claim| claim.ordinal < replicas).filter(stays);
     wanted.filter_map(|claim| claim.cluster_id.as_deref()).max()
@@ -131,22 +131,22 @@ pub fn identity(claims: &[Claim], replicas: u16) -> Option<&str> {
 /// The minimum initial replica count of a cluster without a StatefulSet. It covers all the
 /// cluster's volumes, because the quorum may need any of them.
 #[must_use]
-pub fn brokers_of(claims: &[Claim], cluster_id: &str) -> u16 {
+pub fn min_replicas(claims: &[Claim], cluster_id: &str) -> u16 {
     let own = claims.iter().filter(|claim| claim.cluster_id.as_deref() == Some(cluster_id));
     own.map(|claim| claim.ordinal + 1).max().unwrap_or(0)
 }
 
 /// Whether any of the PVCs is annotated with this CA.
 #[must_use]
-pub fn is_authority_of(claims: &[Claim], fingerprint: &str) -> bool {
-    claims.iter().any(|claim| claim.names_root(fingerprint))
+pub fn any_claim_has_ca(claims: &[Claim], fingerprint: &str) -> bool {
+    claims.iter().any(|claim| claim.has_root_fingerprint(fingerprint))
 }
 
 /// A note that volumes never shrink, if a PVC is larger than `storage.size`.
 #[must_use]
-pub fn larger_than_wanted(claims: &[Claim], wanted: &ValidatedStorage) -> Option<String> {
+pub fn oversize_note(claims: &[Claim], wanted: &ValidatedStorage) -> Option<String> {
     let is_larger = |claim: &&Claim| {
-        claim.compared_with(wanted.size_bytes) == Some(Ordering::Greater) && !claim.is_terminating
+        claim.compare_size(wanted.size_bytes) == Some(Ordering::Greater) && !claim.is_terminating
     };
     let larger: Vec<String> = claims
         .iter()
@@ -191,7 +191,7 @@ impl VolumeOwnership<'_> {
 
     /// Whether a volume prevents its broker from starting: it is annotated with another cluster ID,
     /// or it predates this cluster and the broker fails.
-    fn is_obstacle(&self, claim: &Claim) -> bool {
+    fn blocks_start(&self, claim: &Claim) -> bool {
         let Some(broker) = self.broker(claim) else { return false };
         let instance = broker.instance.as_ref();
         let fails = instance.is_some_and(|instance| instance.failure.is_some());
@@ -200,8 +200,8 @@ impl VolumeOwnership<'_> {
 
     /// Describes the volumes that prevent brokers from starting, if any.
     #[must_use]
-    pub fn obstacles(&self, claims: &[Claim], namespace: &str) -> Option<BlockingVolumes> {
-        let found: Vec<&Claim> = claims.iter().filter(|claim| self.is_obstacle(claim)).collect();
+    pub fn blocking_volumes(&self, claims: &[Claim], namespace: &str) -> Option<BlockingVolumes> {
+        let found: Vec<&Claim> = claims.iter().filter(|claim| self.blocks_start(claim)).collect();
         if found.is_empty() {
             return None;
         }
@@ -219,14 +219,14 @@ impl VolumeOwnership<'_> {
              continue with empty volumes: {}",
             self.cluster_id,
             said.join(", "),
-            self.way_to_keep(&found, claims, namespace).unwrap_or_default(),
-            self.way_to_replace(&found, namespace)
+            self.keep_data_steps(&found, claims, namespace).unwrap_or_default(),
+            self.replace_command(&found, namespace)
         );
         Some(BlockingVolumes { brokers, message })
     }
 
     /// The command that replaces these PVCs with empty ones.
-    pub(super) fn way_to_replace(&self, claims: &[&Claim], namespace: &str) -> String {
+    pub(super) fn replace_command(&self, claims: &[&Claim], namespace: &str) -> String {
         let names = Vec::from_iter(claims.iter().map(|claim| claim.name.as_str())).join(" ");
         let pods = Vec::from_iter(claims.iter().map(|claim| self.names.broker(claim.ordinal)));
         format!(
@@ -237,7 +237,12 @@ impl VolumeOwnership<'_> {
     }
 
     /// The steps that keep the data of claims without an annotation; `None` if every obstacle has one.
-    fn way_to_keep(&self, found: &[&Claim], claims: &[Claim], namespace: &str) -> Option<String> {
+    fn keep_data_steps(
+        &self,
+        found: &[&Claim],
+        claims: &[Claim],
+        namespace: &str,
+    ) -> Option<String> {
         let failing = found.iter().find(|claim| claim.cluster_id.is_none())?;
         let broker = self.names.broker(failing.ordinal);
         let (mut own, mut unknown) = (Vec::new(), Vec::new());

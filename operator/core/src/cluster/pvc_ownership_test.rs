@@ -2,10 +2,10 @@
 
 use jiff::Timestamp;
 
-use super::ca_retention::{CaSecrets, annotations_due, ca_owners};
+use super::ca_retention::{CaSecrets, ca_owners, pending_annotations};
 use super::names::ClusterNames;
 use super::pvc_ownership::*;
-use super::workload_faults::{of_missing_pods, of_volumes};
+use super::workload_faults::{missing_pod_fault, volume_fault};
 use crate::cluster::fixture::validated;
 use crate::membership::{Step, WaitReason};
 use crate::rollout::{HaltReason, Instance, NextStep, Observed, Readiness};
@@ -56,10 +56,10 @@ fn a_claim_requires_the_cas_only_once_it_owns_their_secret() {
     let secrets = CaSecrets { root, owners: &[], owns_enrolment_ca: true };
     assert!(ca_owners(&cluster, &[claim(0, None), claim(1, Some(OLD))]).is_empty());
     let first = [(CLUSTER_ID_ANNOTATION, id), (NEXT_AUTHORITY_ANNOTATION, root)];
-    assert_eq!(annotations_due(&cluster, &claim(0, None), secrets), first.into());
+    assert_eq!(pending_annotations(&cluster, &claim(0, None), secrets), first.into());
 
     let announced = Claim { authority: None, next_authority: Some("root".into()), ..claim(0, id) };
-    assert!(annotations_due(&cluster, &announced, secrets).is_empty());
+    assert!(pending_annotations(&cluster, &announced, secrets).is_empty());
     let owners = ca_owners(&cluster, std::slice::from_ref(&announced));
     let owned = CaSecrets { owners: &owners, ..secrets };
     let last = [
@@ -67,9 +67,11 @@ fn a_claim_requires_the_cas_only_once_it_owns_their_secret() {
         (NEXT_AUTHORITY_ANNOTATION, None),
         (ENROLMENT_CA_ANNOTATION, Some("true")),
     ];
-    assert_eq!(annotations_due(&cluster, &announced, owned), last.into());
+    assert_eq!(pending_annotations(&cluster, &announced, owned), last.into());
     let alone = CaSecrets { owns_enrolment_ca: false, ..owned };
-    assert!(!annotations_due(&cluster, &announced, alone).contains_key(ENROLMENT_CA_ANNOTATION));
+    assert!(
+        !pending_annotations(&cluster, &announced, alone).contains_key(ENROLMENT_CA_ANNOTATION)
+    );
 }
 
 #[test]
@@ -83,27 +85,27 @@ fn a_brokers_claim_owns_the_ca_secret_until_the_delete_policy_reaches_it() {
 #[test]
 fn a_new_cluster_adopts_the_newest_cluster_id_on_its_own_brokers_volumes() {
     let claims = [claim(0, Some(NEW)), claim(1, Some(OLD)), claim(2, None)];
-    assert_eq!(identity(&claims, 3), Some(NEW));
-    assert_eq!(identity(&claims[1..], 3), Some(OLD));
-    assert_eq!(identity(&claims[2..], 3), None, "nobody knows whose it is");
-    assert_eq!(identity(&[claim(3, Some(OLD))], 3), None, "of a broker that is not wanted");
+    assert_eq!(adoptable_id(&claims, 3), Some(NEW));
+    assert_eq!(adoptable_id(&claims[1..], 3), Some(OLD));
+    assert_eq!(adoptable_id(&claims[2..], 3), None, "nobody knows whose it is");
+    assert_eq!(adoptable_id(&[claim(3, Some(OLD))], 3), None, "of a broker that is not wanted");
     let owned = Claim { is_owned: true, ..claim(0, Some(OLD)) };
-    assert_eq!(identity(&[owned], 3), None, "it goes with the cluster before");
+    assert_eq!(adoptable_id(&[owned], 3), None, "it goes with the cluster before");
 }
 
 #[test]
 fn every_broker_with_a_volume_of_the_cluster_is_started_with_it() {
     let claims = [claim(0, Some(NEW)), claim(2, Some(NEW)), claim(4, Some(OLD))];
-    assert_eq!(brokers_of(&claims, NEW), 3);
-    assert_eq!(brokers_of(&[], NEW), 0);
+    assert_eq!(min_replicas(&claims, NEW), 3);
+    assert_eq!(min_replicas(&[], NEW), 0);
 }
 
 #[test]
 fn only_a_ca_that_is_recorded_on_a_volume_is_adopted() {
     let claims = [claim(0, Some(OLD)), claim(1, None)];
-    assert!(is_authority_of(&claims, "root of 01AAA"));
-    assert!(!is_authority_of(&claims, "root of somebody"));
-    assert!(!is_authority_of(&[], "root of 01AAA"));
+    assert!(any_claim_has_ca(&claims, "root of 01AAA"));
+    assert!(!any_claim_has_ca(&claims, "root of somebody"));
+    assert!(!any_claim_has_ca(&[], "root of 01AAA"));
 }
 
 #[test]
@@ -129,7 +131,7 @@ fn volumes_of_an_earlier_cluster_are_reported_with_a_fix_command_and_no_other_ve
         names: &names,
     };
     let claims = [claim(0, None), claim(1, None), claim(2, Some(OLD)), claim(3, Some(OLD))];
-    let obstacles = known.obstacles(&claims, "iot").unwrap();
+    let obstacles = known.blocking_volumes(&claims, "iot").unwrap();
     assert_eq!(obstacles.brokers, ["fleet-1", "fleet-2"], "0 may still start, 3 is not wanted");
     for part in [
         "data-fleet-1, data-fleet-2 (cluster 01AAA)",
@@ -148,7 +150,7 @@ fn volumes_of_an_earlier_cluster_are_reported_with_a_fix_command_and_no_other_ve
     let wait = Step::Wait { reason: WaitReason::BrokerUnreachable, message: String::new() };
     assert!(matches!(obstacles.explain_membership(wait), Step::Refuse { .. }));
     assert_eq!(obstacles.explain_membership(Step::RecordFounded), Step::RecordFounded);
-    assert_eq!(known.obstacles(&claims[..1], "iot"), None);
+    assert_eq!(known.blocking_volumes(&claims[..1], "iot"), None);
 }
 
 #[test]
@@ -161,7 +163,7 @@ fn volumes_without_an_annotation_are_named_with_the_way_to_keep_their_data() {
         brokers: &brokers,
         names: &names,
     };
-    let said = |claims: &[Claim]| known.obstacles(claims, "iot").unwrap().message;
+    let said = |claims: &[Claim]| known.blocking_volumes(claims, "iot").unwrap().message;
     let all = said(&[claim(0, None), claim(1, None), claim(2, Some(OLD))]);
     assert!(all.contains("logs fleet-1 --previous"), "{all}");
     assert!(all.contains("pvc data-fleet-0 data-fleet-1 mqtt.dunlin.io/cluster-id=ID"), "{all}");
@@ -174,7 +176,7 @@ fn volumes_without_an_annotation_are_named_with_the_way_to_keep_their_data() {
 fn a_size_below_that_of_existing_volumes_is_only_reported() {
     let wanted = |size: &str| validated(&format!("{{version: 0.1.0, storage: {{size: {size}}}}}"));
     let claims = [claim(0, Some(NEW)), Claim { size: "20Gi".into(), ..claim(1, Some(NEW)) }];
-    let said = |size| larger_than_wanted(&claims, &wanted(size).storage);
+    let said = |size| oversize_note(&claims, &wanted(size).storage);
     assert_eq!(said("10Gi").unwrap(), "volumes never shrink: data-fleet-1 has 20Gi");
     assert_eq!(said("20Gi"), None);
 }
@@ -199,7 +201,7 @@ fn only_an_unbound_claim_of_another_class_is_to_be_replaced() {
             brokers: &brokers,
             names: &names,
         };
-        assert_eq!(of_volumes(&validated(spec), &known, &[claim]).is_some(), is_said, "{case}");
+        assert_eq!(volume_fault(&validated(spec), &known, &[claim]).is_some(), is_said, "{case}");
     }
 }
 
@@ -211,7 +213,7 @@ fn a_pod_creation_failure_is_reported_until_that_pod_is_created() {
         serde_json::from_value(event).unwrap()
     };
     let mut events = vec![event("Warning", "fleet-1", 1), event("Normal", "fleet-0", 2)];
-    assert!(of_missing_pods(&["fleet-0", "fleet-1"], &events).is_some());
+    assert!(missing_pod_fault(&["fleet-0", "fleet-1"], &events).is_some());
     events.push(event("Normal", "fleet-1", 3));
-    assert_eq!(of_missing_pods(&["fleet-1"], &events), None);
+    assert_eq!(missing_pod_fault(&["fleet-1"], &events), None);
 }

@@ -6,7 +6,7 @@ use broker_config as config;
 use operator_api::cluster as api;
 use operator_api::latest::CertificateSource;
 
-use super::authentication::seconds;
+use super::authentication::parse_seconds;
 use super::secret_files::{Content, SecretFiles};
 use super::status::REVOCATION_CURRENT;
 use super::{Problem, ProblemReason, ValidatedCluster};
@@ -25,23 +25,23 @@ pub(super) const LIST_KEY: &str = "ca.crl";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequiredCrl {
     /// The identity provider whose devices are rejected once the CRLs are stale.
-    pub source: String,
+    pub provider: String,
     /// The user's Secret entry with the CRLs.
-    pub place: Place,
+    pub location: Place,
     /// The entry with the brokers' copy.
     pub copy: String,
 }
 
 /// `[authentication.certificates.revocation]`.
-pub(super) fn of_source(spec: &CertificateSource) -> config::RevocationChecks {
+pub(super) fn provider_config(spec: &CertificateSource) -> config::RevocationChecks {
     config::RevocationChecks {
         crl_urls: spec.crl_urls.clone(),
-        crl_refresh_seconds: spec.crl_refresh.as_deref().map(seconds),
+        crl_refresh_seconds: spec.crl_refresh.as_deref().map(parse_seconds),
         when_stale: spec.when_stale.map(ToConfig::to_config),
         ocsp: spec.ocsp.as_ref().map(|ocsp| config::ClientOcsp {
             url: ocsp.url.clone(),
             url_from_certificate: ocsp.url_from_certificate,
-            refresh_seconds: ocsp.refresh.as_deref().map(seconds),
+            refresh_seconds: ocsp.refresh.as_deref().map(parse_seconds),
             requests_per_second: ocsp.requests_per_second,
             cache_entries_max: ocsp.cache_entries_max,
         }),
@@ -56,35 +56,36 @@ pub(super) fn stapling(cluster: &ValidatedCluster) -> Option<config::OcspStaplin
     })
 }
 
-fn sources(cluster: &ValidatedCluster) -> impl Iterator<Item = &CertificateSource> {
+fn certificate_providers(cluster: &ValidatedCluster) -> impl Iterator<Item = &CertificateSource> {
     cluster.authentication.iter().filter_map(|source| source.certificates.as_ref())
 }
 
 fn needs_level(cluster: &ValidatedCluster) -> bool {
     cluster.ocsp_stapling.is_some()
-        || sources(cluster).any(|source| of_source(source) != config::RevocationChecks::default())
+        || certificate_providers(cluster)
+            .any(|source| provider_config(source) != config::RevocationChecks::default())
 }
 
 /// Whether the cluster has the condition.
 pub(super) fn is_used(cluster: &ValidatedCluster) -> bool {
     needs_level(cluster)
-        || sources(cluster).any(|source| source.crl_secret_ref.is_some())
+        || certificate_providers(cluster).any(|source| source.crl_secret_ref.is_some())
         || cluster.enrolment.as_ref().is_some_and(|spec| spec.factory_crl_secret_ref.is_some())
 }
 
 impl ValidatedCluster {
     /// The fail-closed CRLs of `crlSecretRef`. With `crlURLs`, brokers fetch updates themselves.
     #[must_use]
-    pub fn needed_lists(&self) -> Vec<RequiredCrl> {
+    pub fn required_crls(&self) -> Vec<RequiredCrl> {
         let needed = self.authentication.iter().filter_map(|source| {
             let spec = source.certificates.as_ref().filter(|spec| {
                 spec.when_stale != Some(api::WhenStale::Keep) && spec.crl_urls.is_empty()
             })?;
             let at = spec.crl_secret_ref.as_ref()?;
-            let copy = SecretFiles::default().key(at, LIST_KEY, Content::RevocationList);
+            let copy = SecretFiles::default().add_ref(at, LIST_KEY, Content::RevocationList);
             Some(RequiredCrl {
-                source: source.name.clone(),
-                place: Place::secret(&at.name, at.key.as_deref().unwrap_or(LIST_KEY)),
+                provider: source.name.clone(),
+                location: Place::secret(&at.name, at.key.as_deref().unwrap_or(LIST_KEY)),
                 copy: copy.to_string_lossy().into_owned(),
             })
         });
@@ -97,7 +98,7 @@ impl ValidatedCluster {
         if !needs_level(self) {
             return None;
         }
-        let (level, advice) = self.level_below(history, LEVEL)?;
+        let (level, advice) = self.insufficient_level(history, LEVEL)?;
         self.ocsp_stapling = None;
         for source in self.authentication.iter_mut().filter_map(|one| one.certificates.as_mut()) {
             source.crl_urls.clear();
@@ -113,7 +114,7 @@ impl ValidatedCluster {
 }
 
 /// A warning that does not affect `Ready`; `None` without CRLs or OCSP responders.
-pub(super) fn finding<'a>(
+pub(super) fn revocation_condition<'a>(
     cluster: &ValidatedCluster,
     answers: impl Iterator<Item = &'a BrokerStatus>,
 ) -> Option<Finding> {

@@ -38,7 +38,8 @@ fn a_list_of_factory_certificates_alone_gives_the_condition() {
     let has_condition = |more: &str| {
         let spec =
             format!("{{version: 0.1.0, enrolment: {{factoryCaSecretRef: {{name: f}}{more}}}}}");
-        super::revocation_checks::finding(&validated(&spec), std::iter::empty()).is_some()
+        super::revocation_checks::revocation_condition(&validated(&spec), std::iter::empty())
+            .is_some()
     };
     assert!(has_condition(", factoryCrlSecretRef: {name: f}"));
     assert!(!has_condition(""));

@@ -84,7 +84,7 @@ fn backend_tls(cluster: &ValidatedCluster, service: &str) -> Value {
 
 /// Reads the status of a `live` object of this kind; `None` if its Gateway serves it.
 #[must_use]
-pub fn obstacle(kind: &str, live: &Value) -> Option<Obstacle> {
+pub fn route_blocker(kind: &str, live: &Value) -> Option<Obstacle> {
     let is_policy = kind == BACKEND_TLS;
     let parents = live["status"][if is_policy { "ancestors" } else { "parents" }].as_array();
     let conditions = parents.into_iter().flatten().filter_map(|it| it["conditions"].as_array());
@@ -117,7 +117,7 @@ pub fn obstacle(kind: &str, live: &Value) -> Option<Obstacle> {
 
 /// The condition, from the obstacle of each named object.
 #[must_use]
-pub fn finding(obstacles: &[(String, Obstacle)]) -> Finding {
+pub fn routes_condition(obstacles: &[(String, Obstacle)]) -> Finding {
     let Some((_, first)) = obstacles.first() else {
         return Finding::new(ROUTES_ACCEPTED, true, "Accepted", "the Gateways accept every route");
     };

@@ -80,7 +80,7 @@ struct Entry {
 impl Entry {
     /// The name of the copy. It depends on the Secret, so that during a rollout an old broker never
     /// sends a new server's password to the old server.
-    fn file(&self) -> String {
+    fn file_name(&self) -> String {
         let digest = Sha256::digest(format!("{}/{}", self.secret, self.key));
         let digest = HEXLOWER.encode(&digest[..8]);
         let name = format!("{:.100}.{:.100}.{digest}", self.secret, self.key);
@@ -143,13 +143,13 @@ pub struct SecretFiles {
 
 impl SecretFiles {
     /// No entries yet; brokers find the copies in `dir`.
-    pub(super) fn within(dir: &Path) -> Self {
+    pub(super) fn in_dir(dir: &Path) -> Self {
         Self { dir: dir.to_owned(), ..Self::default() }
     }
 
-    /// As [`Self::within`], for the entries of one `field` whose copies start with `prefix`.
-    pub(crate) fn named(dir: &Path, prefix: &'static str, field: &str) -> Self {
-        Self { prefix: Some(prefix), field: field.to_owned(), ..Self::within(dir) }
+    /// As [`Self::in_dir`], for the entries of one `field` whose copies start with `prefix`.
+    pub(crate) fn with_prefix(dir: &Path, prefix: &'static str, field: &str) -> Self {
+        Self { prefix: Some(prefix), field: field.to_owned(), ..Self::in_dir(dir) }
     }
 
     /// The copies of all entries, or the first problem.
@@ -157,7 +157,8 @@ impl SecretFiles {
         &self,
         secret: impl Fn(&str) -> Option<SecretData>,
     ) -> Result<SecretData, Problem> {
-        let read = |entry: &Entry| Ok((entry.file(), entry.read(secret(&entry.secret).as_ref())?));
+        let read =
+            |entry: &Entry| Ok((entry.file_name(), entry.read(secret(&entry.secret).as_ref())?));
         self.entries.iter().map(read).collect()
     }
 
@@ -165,11 +166,11 @@ impl SecretFiles {
     #[must_use]
     pub fn of(cluster: &ValidatedCluster) -> Self {
         let mut files = Self::default();
-        authentication::sources(cluster, &mut files);
-        authentication::control(cluster, &mut files);
-        enrolment::note_files(cluster, &mut files);
-        super::console::note_files(cluster, &mut files);
-        super::server_certificates::named(cluster, &mut files);
+        authentication::provider_configs(cluster, &mut files);
+        authentication::control_config(cluster, &mut files);
+        enrolment::register_files(cluster, &mut files);
+        super::console::register_files(cluster, &mut files);
+        super::server_certificates::named_certificates(cluster, &mut files);
         files
     }
 
@@ -189,7 +190,9 @@ impl SecretFiles {
             key,
             content: Content::Text,
         });
-        entries.find(|entry| file.ends_with(&entry.file())).map(|entry| (entry.secret, entry.key))
+        entries
+            .find(|entry| file.ends_with(&entry.file_name()))
+            .map(|entry| (entry.secret, entry.key))
     }
 
     /// Whether there are no entries.
@@ -217,30 +220,35 @@ impl SecretFiles {
 
     /// The brokers' copy of an entry.
     #[must_use]
-    pub fn copy_in<'a>(&self, copies: &'a SecretData, secret: &str, key: &str) -> Option<&'a [u8]> {
+    pub fn find_copy<'a>(
+        &self,
+        copies: &'a SecretData,
+        secret: &str,
+        key: &str,
+    ) -> Option<&'a [u8]> {
         let entry = self.entries.iter().find(|entry| entry.secret == secret && entry.key == key)?;
-        copies.get(&entry.file()).map(Vec::as_slice)
+        copies.get(&entry.file_name()).map(Vec::as_slice)
     }
 
     /// Whether `copies` contains every required entry of a Secret.
     #[must_use]
     pub fn are_copied(&self, copies: &SecretData, secret: &str) -> bool {
         let mut entries = self.entries.iter().filter(|entry| entry.secret == secret);
-        entries.all(|entry| copies.contains_key(&entry.file()))
+        entries.all(|entry| copies.contains_key(&entry.file_name()))
     }
 
     /// Registers an entry, and returns the path of its copy.
-    pub(crate) fn entry(&mut self, secret: &str, key: &str, content: Content) -> PathBuf {
+    pub(crate) fn register(&mut self, secret: &str, key: &str, content: Content) -> PathBuf {
         let (field, secret, key) = (self.field.clone(), secret.to_owned(), key.to_owned());
         let entry = Entry { field, prefix: self.prefix.unwrap_or("secret."), secret, key, content };
-        let path = self.dir.join(entry.file());
+        let path = self.dir.join(entry.file_name());
         self.entries.push(entry);
         path
     }
 
-    /// As [`Self::entry`], for a reference whose default key is `key`.
-    pub(crate) fn key(&mut self, at: &SecretKeyRef, key: &str, content: Content) -> PathBuf {
-        self.entry(&at.name, at.key.as_deref().unwrap_or(key), content)
+    /// As [`Self::register`], for a reference whose default key is `key`.
+    pub(crate) fn add_ref(&mut self, at: &SecretKeyRef, key: &str, content: Content) -> PathBuf {
+        self.register(&at.name, at.key.as_deref().unwrap_or(key), content)
     }
 
     /// Checks the entries. `secret` finds a user's Secret by its name.
@@ -271,7 +279,7 @@ impl SecretFiles {
     ) -> SecretData {
         let generation = cluster.metadata.generation;
         if cluster.status.as_ref().is_some_and(|s| is_true(&s.conditions, "Ready", generation)) {
-            let named: Vec<String> = self.entries.iter().map(Entry::file).collect();
+            let named: Vec<String> = self.entries.iter().map(Entry::file_name).collect();
             copies.retain(|file, _| named.contains(file));
         }
         let names: BTreeSet<&str> = self.entries.iter().map(|entry| &*entry.secret).collect();
@@ -279,7 +287,7 @@ impl SecretFiles {
             let data = secret(name);
             let entries = self.entries.iter().filter(|entry| entry.secret == name);
             let read: Option<SecretData> = entries
-                .map(|entry| Some((entry.file(), entry.read(data.as_ref()).ok()?)))
+                .map(|entry| Some((entry.file_name(), entry.read(data.as_ref()).ok()?)))
                 .collect();
             copies.extend(read.unwrap_or_default());
         }

@@ -21,7 +21,7 @@ pub struct ServerChain {
     /// The Secret with the chain and its key.
     pub secret: String,
     /// Whether cert-manager writes that Secret.
-    pub is_ordered: bool,
+    pub is_from_cert_manager: bool,
     /// The server names that select it; empty for those in the certificate.
     pub server_names: Vec<String>,
 }
@@ -29,9 +29,9 @@ pub struct ServerChain {
 impl ServerChain {
     /// `tls.crt` and `tls.key` as the brokers have them, from the cluster's copies.
     #[must_use]
-    pub fn copy_in(&self, copies: &SecretData) -> Option<SecretData> {
+    pub fn find_copy(&self, copies: &SecretData) -> Option<SecretData> {
         let copy = |key: &str| {
-            let file = SecretFiles::default().entry(&self.secret, key, Content::Checked);
+            let file = SecretFiles::default().register(&self.secret, key, Content::Checked);
             Some((key.to_owned(), copies.get(file.to_str()?)?.clone()))
         };
         ENTRIES.into_iter().map(copy).collect()
@@ -61,14 +61,17 @@ impl ValidatedCluster {
 }
 
 /// Whether cert-manager can be available. Local mode ignores issuer fields.
-fn has_issuers(facts: &ClusterFacts) -> bool {
+fn supports_issuers(facts: &ClusterFacts) -> bool {
     facts.platform != Platform::Local
 }
 
 /// The Secret in which cert-manager keeps the cluster's CA, if it does.
-pub(super) fn ordered_authority(cluster: &MqttCluster, facts: &ClusterFacts) -> Option<String> {
+pub(super) fn cert_manager_ca_secret(
+    cluster: &MqttCluster,
+    facts: &ClusterFacts,
+) -> Option<String> {
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
-    let is_ordered = cluster.spec.tls.authority.issuer_ref.is_some() && has_issuers(facts);
+    let is_ordered = cluster.spec.tls.authority.issuer_ref.is_some() && supports_issuers(facts);
     is_ordered.then(|| cert_manager::authority_secret(name))
 }
 
@@ -76,25 +79,28 @@ pub(super) fn ordered_authority(cluster: &MqttCluster, facts: &ClusterFacts) -> 
 pub(super) fn chains(cluster: &MqttCluster, facts: &ClusterFacts) -> Vec<ServerChain> {
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     let specs = cluster.spec.tls.server_certificates.iter().enumerate();
-    let specs = specs.filter(|(_, spec)| spec.secret_ref.is_some() || has_issuers(facts));
+    let specs = specs.filter(|(_, spec)| spec.secret_ref.is_some() || supports_issuers(facts));
     let chains = specs.map(|(at, spec)| ServerChain {
         field: format!("tls.serverCertificates[{at}]"),
         secret: match &spec.secret_ref {
             Some(secret) => secret.name.clone(),
             None => cert_manager::server_secret(name, spec),
         },
-        is_ordered: spec.secret_ref.is_none(),
+        is_from_cert_manager: spec.secret_ref.is_none(),
         server_names: cert_manager::dns_names(spec),
     });
     chains.collect()
 }
 
 /// `[[tls.named_certificates]]`.
-pub(super) fn named(cluster: &ValidatedCluster, files: &mut SecretFiles) -> Vec<NamedCertificate> {
+pub(super) fn named_certificates(
+    cluster: &ValidatedCluster,
+    files: &mut SecretFiles,
+) -> Vec<NamedCertificate> {
     let named = cluster.server_chains.iter().map(|chain| {
         files.field.clone_from(&chain.field);
         let [certificate, key] =
-            ENTRIES.map(|key| files.entry(&chain.secret, key, Content::Checked));
+            ENTRIES.map(|key| files.register(&chain.secret, key, Content::Checked));
         NamedCertificate { certificate, key, server_names: chain.server_names.clone() }
     });
     named.collect()

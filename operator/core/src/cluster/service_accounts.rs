@@ -29,7 +29,7 @@ pub(super) fn provider(cluster: &ValidatedCluster, files: &mut SecretFiles) -> O
     files.field = "serviceAccounts".into();
     let jwt = JwtSource {
         audience: Some(audience),
-        keys_file: Some(files.entry(KEYS_SECRET, KEYS_ENTRY, Content::Checked)),
+        keys_file: Some(files.register(KEYS_SECRET, KEYS_ENTRY, Content::Checked)),
         groups_claim: Some(String::new()),
         ..JwtSource::default()
     };

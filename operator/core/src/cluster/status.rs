@@ -10,7 +10,7 @@ use super::conditions::ConditionBuilder;
 use super::names::ClusterNames;
 use super::revocation_checks;
 use super::validate::{Platform, ValidatedCluster};
-use crate::capacity::{fullness, queues_fit};
+use crate::capacity::{queues_fit, utilisation_summary};
 use crate::condition::set_conditions;
 use crate::membership::{RefuseReason, Step};
 use crate::rollout::{NextStep, Observed, RolloutTarget};
@@ -63,7 +63,7 @@ pub struct StatusInput<'a> {
     /// The rollout planner's step.
     pub rollout: &'a NextStep,
     /// Whether the active release has yet to prove stable, and so is not a rollback target.
-    pub is_on_trial: bool,
+    pub is_unproven: bool,
     /// The remaining rollout steps.
     pub plan: &'a [PlannedStep],
     /// The policy.
@@ -100,9 +100,10 @@ pub fn build(input: &StatusInput<'_>) -> MqttClusterStatus {
     if let Some(version) = found.common_version() {
         status.version = Some(version);
     }
-    let is_reached = status.version.as_deref() == Some(&*wanted.version) && found.all_current();
+    let is_reached =
+        status.version.as_deref() == Some(&*wanted.version) && found.are_all_up_to_date();
     status.target_version = (!is_reached).then(|| wanted.version.clone());
-    let level = found.answers().map(|answer| answer.cluster_feature_level).max();
+    let level = found.statuses().map(|answer| answer.cluster_feature_level).max();
     status.feature_level = level.filter(|level| *level > 0).map(i64::from).or(before.feature_level);
     status.supported_feature_level =
         found.supported_level().map(i64::from).or(before.supported_feature_level);
@@ -112,11 +113,11 @@ pub fn build(input: &StatusInput<'_>) -> MqttClusterStatus {
     status.replicas = i32::try_from(brokers.iter().filter(|b| b.instance.is_some()).count()).ok();
     status.ready_brokers = Some(format!("{}/{}", found.ready_count(), cluster.replicas));
     status.selector = Some(cluster.names.selector());
-    let connections: u64 = found.answers().map(|answer| answer.connections).sum();
+    let connections: u64 = found.statuses().map(|answer| answer.connections).sum();
     status.connections = i64::try_from(connections).ok();
-    let usage = found.answers().filter_map(|answer| answer.usage);
-    status.capacity = fullness(usage, before.capacity.as_deref());
-    status.brokers = brokers.iter().map(report).collect();
+    let usage = found.statuses().filter_map(|answer| answer.usage);
+    status.capacity = utilisation_summary(usage, before.capacity.as_deref());
+    status.brokers = brokers.iter().map(broker_report).collect();
     let mut policy = before.policy.clone().unwrap_or_default();
     policy.revision = found.common_revision().map(|revision| short_revision(&revision));
     if input.policy.is_known() {
@@ -134,16 +135,16 @@ pub fn build(input: &StatusInput<'_>) -> MqttClusterStatus {
     if cluster.authentication.is_empty() {
         status.conditions.retain(|condition| condition.type_ != SOURCES_ANSWER);
     }
-    set_conditions(&mut status.conditions, &found.findings(), generation, input.now);
+    set_conditions(&mut status.conditions, &found.all_conditions(), generation, input.now);
     set_conditions(&mut status.conditions, queues_fit(cluster).as_slice(), generation, input.now);
     if matches!(input.membership, Step::Refuse { reason: RefuseReason::QuorumLost, .. }) {
-        crate::condition::stall(&mut status.conditions);
+        crate::condition::mark_stalled(&mut status.conditions);
     }
     status
 }
 
 /// Appends a note to the `Ready` message if the condition is True.
-pub fn add_to_ready(status: &mut MqttClusterStatus, note: &str) {
+pub fn append_ready_message(status: &mut MqttClusterStatus, note: &str) {
     let mut conditions = status.conditions.iter_mut();
     let ready = conditions.find(|found| found.type_ == "Ready" && found.status == "True");
     if let Some(ready) = ready {
@@ -166,7 +167,7 @@ pub fn differs_beyond_counters(before: &MqttClusterStatus, after: &MqttClusterSt
     without_counters(before) != without_counters(after)
 }
 
-fn report(broker: &Observed) -> BrokerReport {
+fn broker_report(broker: &Observed) -> BrokerReport {
     let name = broker.name.clone();
     let Ok(status) = &broker.status else {
         return BrokerReport { name, role: Some("Unreachable".into()), ..BrokerReport::default() };

@@ -135,7 +135,7 @@ impl Case {
             wanted: &self.wanted,
             membership: &self.membership,
             rollout: &self.rollout,
-            is_on_trial: self.is_on_trial,
+            is_unproven: self.is_on_trial,
             plan: &[],
             policy: &self.policy,
             certificate_problems: &self.certificate_problems,
@@ -172,7 +172,7 @@ fn writing_the_same_status_again_changes_nothing() {
         wanted: &case.wanted,
         membership: &case.membership,
         rollout: &case.rollout,
-        is_on_trial: false,
+        is_unproven: false,
         plan: &[],
         policy: &case.policy,
         certificate_problems: &[],
@@ -372,7 +372,7 @@ impl Case {
         let before = std::mem::replace(&mut self.before, after);
         let events = self.before.conditions.iter().flat_map(|it| {
             let entries =
-                super::disk_clock_conditions::new_entries(&before.conditions, it).into_iter();
+                super::disk_clock_conditions::new_faults(&before.conditions, it).into_iter();
             entries.map(move |entry| format!("{} {} {}: {entry}", it.type_, it.status, it.reason))
         });
         events.collect()
@@ -403,11 +403,11 @@ fn each_host_fault_names_its_broker_in_a_condition_an_event_the_plugin_and_the_c
         let answer = case.brokers[2].status.clone();
         let console = broker_problems::HealthInputs {
             statuses: answer.iter().collect(),
-            silent: &[],
+            unresponsive: &[],
             has_quorum: true,
-            is_losing: false,
+            is_dropping: false,
             diagnosis: None,
-            is_alone: false,
+            is_standalone: false,
             now: now().as_second(),
         };
         let (overall, problems) = console.evaluate(Default::default());
@@ -419,7 +419,7 @@ fn each_host_fault_names_its_broker_in_a_condition_an_event_the_plugin_and_the_c
         let mut evidence = Evidence::new(object, String::new(), now());
         evidence.brokers.push(BrokerEvidence {
             name: "fleet-2".into(),
-            answer: Some(answer),
+            response: Some(answer),
             pod: None,
         });
         let mut symptoms = diagnose(&evidence).symptoms;

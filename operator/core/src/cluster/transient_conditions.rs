@@ -32,12 +32,12 @@ fn is_true(status: &MqttClusterStatus, type_: &str) -> bool {
 impl StatusTransition<'_> {
     /// The condition types that are False only while an operation is in progress.
     #[must_use]
-    pub fn passing(&self) -> Vec<String> {
+    pub fn transient_types(&self) -> Vec<String> {
         let unmet = self.after.conditions.iter().filter(|one| one.status == "False");
-        unmet.filter(|one| self.passes(one)).map(|one| one.type_.clone()).collect()
+        unmet.filter(|one| self.is_transient(one)).map(|one| one.type_.clone()).collect()
     }
 
-    fn passes(&self, condition: &Condition) -> bool {
+    fn is_transient(&self, condition: &Condition) -> bool {
         // A missing broker causes a warning only if it degrades the cluster unexpectedly.
         let is_edited = self.before.observed_generation != self.after.observed_generation;
         let is_expected =
@@ -58,7 +58,9 @@ impl StatusTransition<'_> {
             // `Ready` repeats the first condition that has its reason.
             ("Ready", reason) => {
                 let mut others = self.after.conditions.iter().filter(|one| one.type_ != "Ready");
-                others.find(|one| one.reason == reason).is_some_and(|cause| self.passes(cause))
+                others
+                    .find(|one| one.reason == reason)
+                    .is_some_and(|cause| self.is_transient(cause))
             }
             _ => false,
         }

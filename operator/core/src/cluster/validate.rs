@@ -18,7 +18,7 @@ use super::console::CONSOLE;
 use super::names::ClusterNames;
 use super::server_certificates::{self, ServerChain};
 use super::{Problem, ProblemReason, authentication};
-use crate::cert_manager::cluster::{AUTHORITY_FIELD, pending};
+use crate::cert_manager::cluster::{AUTHORITY_FIELD, pending_problem};
 use crate::enum_conversion::ToConfig;
 use crate::lenient_decode::is_dropped;
 use crate::policy::Editor;
@@ -184,10 +184,10 @@ pub fn validate(
     let mut problems = Vec::new();
     let spec = &cluster.spec;
     let authority = &spec.tls.authority;
-    if let Some(secret) = server_certificates::ordered_authority(cluster, facts)
+    if let Some(secret) = server_certificates::cert_manager_ca_secret(cluster, facts)
         && !facts.has_authority_secret
     {
-        problems.push(pending(AUTHORITY_FIELD, &secret));
+        problems.push(pending_problem(AUTHORITY_FIELD, &secret));
     }
     if let Some(secret) = &authority.secret_name
         && !facts.has_authority_secret
@@ -204,7 +204,7 @@ pub fn validate(
     }
     problems.extend(check_overlay(&spec.pod_template));
     problems.extend(check_account(cluster));
-    let validated = typed(cluster, facts, &mut problems);
+    let validated = convert_spec(cluster, facts, &mut problems);
     problems.extend(authentication::check(&validated));
     problems.extend(super::enrolment::check(&validated));
     problems.extend(super::console::check(&validated));
@@ -226,10 +226,10 @@ pub fn validate(
 pub fn for_access_control(cluster: &MqttCluster, facts: &ClusterFacts) -> Option<ValidatedCluster> {
     let required = ["spec.policy", "spec.tls.revocation", "spec.allowedNamespaces"];
     let is_complete = !required.iter().any(|field| is_dropped(&cluster.metadata, field));
-    is_complete.then(|| typed(cluster, facts, &mut Vec::new()))
+    is_complete.then(|| convert_spec(cluster, facts, &mut Vec::new()))
 }
 
-fn typed(
+fn convert_spec(
     cluster: &MqttCluster,
     facts: &ClusterFacts,
     problems: &mut Vec<Problem>,
@@ -266,7 +266,7 @@ fn typed(
         enrolment: spec.enrolment.clone(),
         console: spec.console.clone(),
         metrics_token: spec.monitoring.token_secret_ref.clone(),
-        authority_secret: server_certificates::ordered_authority(cluster, facts)
+        authority_secret: server_certificates::cert_manager_ca_secret(cluster, facts)
             .or_else(|| spec.tls.authority.secret_name.clone()),
         rotation: spec.tls.authority.rotation.clone(),
         server_chains: server_certificates::chains(cluster, facts),
@@ -379,13 +379,13 @@ pub(crate) struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    pub(crate) fn note(&mut self, message: String) {
+    pub(crate) fn add_problem(&mut self, message: String) {
         self.problems.push(Problem::new(ProblemReason::InvalidValue, message));
     }
 
     pub(crate) fn duration(&mut self, field: &str, text: &str) -> Duration {
         measure::duration(text).unwrap_or_else(|| {
-            self.note(format!(
+            self.add_problem(format!(
                 "{field} {text:?} is not a duration: use a value such as 168h or 10s"
             ));
             Duration::ZERO
@@ -394,7 +394,9 @@ impl Reader<'_> {
 
     fn bytes(&mut self, field: &str, text: &str) -> u64 {
         measure::bytes(text).unwrap_or_else(|| {
-            self.note(format!("{field} {text:?} is not a byte quantity: use a value such as 64Ki"));
+            self.add_problem(format!(
+                "{field} {text:?} is not a byte quantity: use a value such as 64Ki"
+            ));
             0
         })
     }
@@ -403,7 +405,7 @@ impl Reader<'_> {
         match replicas {
             1 | 3..=15 => u16::try_from(replicas).unwrap_or(1),
             other => {
-                self.note(format!("replicas {other} is invalid: use 1, or 3 to 15"));
+                self.add_problem(format!("replicas {other} is invalid: use 1, or 3 to 15"));
                 1
             }
         }
@@ -413,7 +415,9 @@ impl Reader<'_> {
         match voters {
             1 | 3 | 5 | 7 if voters <= replicas => u16::try_from(voters).unwrap_or(1),
             other => {
-                self.note(format!("voters {other} is invalid: use 1, 3, 5 or 7, at most replicas"));
+                self.add_problem(format!(
+                    "voters {other} is invalid: use 1, 3, 5 or 7, at most replicas"
+                ));
                 1
             }
         }

@@ -20,7 +20,7 @@ fn the_minimal_manifest_is_completed_with_defaults() {
 #[test]
 fn the_defaults_of_the_resource_are_those_of_the_broker() {
     let validated = validate(&cluster("{version: 0.1.0}"), &facts()).unwrap();
-    let config = configuration::effective(&validated).unwrap();
+    let config = configuration::effective_config(&validated).unwrap();
     assert_eq!((config.sessions, config.retained), Default::default());
     assert_eq!(config.listeners[0].limits, Default::default());
 }

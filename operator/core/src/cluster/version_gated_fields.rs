@@ -28,11 +28,11 @@ const QUOTAS_LEVEL: u32 = 10;
 impl ValidatedCluster {
     /// The brokers don't raise the feature level above this.
     pub(crate) fn level_cap(&self) -> Option<u32> {
-        configuration::effective(self)?.cluster?.feature_level_max.map(u32::from)
+        configuration::effective_config(self)?.cluster?.feature_level_max.map(u32::from)
     }
 
     /// The cluster's feature level and advice on raising it, if it stays below `needed`.
-    pub(super) fn level_below(
+    pub(super) fn insufficient_level(
         &self,
         history: &History,
         needed: u32,
@@ -43,7 +43,7 @@ impl ValidatedCluster {
         // A cap doesn't lower a level that the cluster has reached.
         match cap.map(|cap| cap.max(history.level())).filter(is_low) {
             Some(level) => Some((level, REMOVE_CAP)),
-            None => Some((history.proven_level().filter(is_low)?, "upgrade all brokers")),
+            None => Some((history.last_good_level().filter(is_low)?, "upgrade all brokers")),
         }
     }
 
@@ -140,7 +140,7 @@ impl ValidatedCluster {
             ),
             ("httpAlways200", listeners().any(|it| it.http_always_200)),
             ("certificates.identity", providers.any(|it| it.identity.is_some())),
-            ("sessions.whenFull", self.sessions.refuses()),
+            ("sessions.whenFull", self.sessions.rejects_when_full()),
         ];
         let used: Vec<&str> = fields.iter().filter(|field| field.1).map(|field| field.0).collect();
         let problem =
@@ -172,7 +172,7 @@ impl ValidatedCluster {
             source.listeners.retain(|name| rest.listeners.iter().any(|kept| kept.name == *name));
             is_for_all || !source.listeners.is_empty()
         });
-        if configuration::effective(&rest).is_some() {
+        if configuration::effective_config(&rest).is_some() {
             *self = rest;
         }
         Some(problem)
@@ -197,7 +197,7 @@ impl ValidatedCluster {
 
     /// The problem of the `used` fields if the brokers lack the feature level that they need.
     pub(super) fn too_old(&self, history: &History, needed: u32, used: &[&str]) -> Option<Problem> {
-        let (level, advice) = self.level_below(history, needed)?;
+        let (level, advice) = self.insufficient_level(history, needed)?;
         let message = format!(
             "the brokers have feature level {level}, and need {needed} for {}: {advice}. The rest \
              of the spec is applied",

@@ -18,7 +18,7 @@ const WARNING: &str = "Warning";
 
 /// The `Ready` condition, if a current or desired broker has a faulty PVC.
 #[must_use]
-pub fn of_volumes(
+pub fn volume_fault(
     cluster: &ValidatedCluster,
     known: &VolumeOwnership<'_>,
     claims: &[Claim],
@@ -27,10 +27,11 @@ pub fn of_volumes(
     let (deleted, mut others): (Vec<&Claim>, Vec<&Claim>) =
         used.partition(|claim| claim.is_terminating);
     others.retain(|claim| has_other_class(cluster, known, claim));
-    being_deleted(cluster, &deleted).or_else(|| of_other_class(cluster, known, &others))
+    terminating_pvc_fault(cluster, &deleted)
+        .or_else(|| storage_class_fault(cluster, known, &others))
 }
 
-fn being_deleted(cluster: &ValidatedCluster, claims: &[&Claim]) -> Option<Finding> {
+fn terminating_pvc_fault(cluster: &ValidatedCluster, claims: &[&Claim]) -> Option<Finding> {
     let (namespace, first) = (&cluster.namespace, cluster.names.broker(claims.first()?.ordinal));
     let then = match cluster.replicas {
         1 => "Then delete the MqttCluster, and restore the backup into a new one".to_owned(),
@@ -57,7 +58,7 @@ fn has_other_class(cluster: &ValidatedCluster, known: &VolumeOwnership<'_>, clai
     !claim.is_bound && claim.class_name != *wanted && (wanted.is_some() || is_left && fails)
 }
 
-fn of_other_class(
+fn storage_class_fault(
     cluster: &ValidatedCluster,
     known: &VolumeOwnership<'_>,
     claims: &[&Claim],
@@ -69,7 +70,7 @@ fn of_other_class(
         Vec::from_iter(claims.iter().map(|claim| claim.name.as_str())).join(", "),
         class(&claims.first()?.class_name),
         class(&cluster.storage.class_name),
-        known.way_to_replace(claims, &cluster.namespace)
+        known.replace_command(claims, &cluster.namespace)
     );
     Some(Finding::new("Ready", false, STORAGE_CLASS_DIFFERS, message))
 }
@@ -77,7 +78,7 @@ fn of_other_class(
 /// The `Ready` condition, if the StatefulSet's latest Event about a `missing` pod is a failure.
 /// Only its `events` report this, not its status.
 #[must_use]
-pub fn of_missing_pods(missing: &[&str], events: &[Event]) -> Option<Finding> {
+pub fn missing_pod_fault(missing: &[&str], events: &[Event]) -> Option<Finding> {
     let is_failure = |event: &Event| event.type_.as_deref() == Some(WARNING);
     missing.iter().find_map(|pod| {
         let names_it = |text: &str| text.split(' ').any(|word| word == *pod);

@@ -2,12 +2,12 @@
 
 use broker_admin_api::ProblemSeverity;
 use broker_admin_api::latest::BrokerStatus;
-use broker_problems::{BrokerProblem, HostFault, HostReport, limits};
+use broker_problems::{BrokerProblem, HostFault, HostReport, limit_problems};
 use jiff::{SignedDuration, Timestamp};
 
-use super::objects::certificate;
+use super::objects::overdue_renewal;
 use super::{Area, BrokerEvidence, Evidence, PodEvidence, Symptom};
-use crate::cluster::disk_clock_conditions::entry;
+use crate::cluster::disk_clock_conditions::describe_fault;
 
 /// A crash is mentioned for this long.
 const CRASH_REMEMBERED: SignedDuration = SignedDuration::from_hours(1);
@@ -17,18 +17,18 @@ pub(super) fn symptoms(evidence: &Evidence, broker: &BrokerEvidence) -> Vec<Symp
     if let Some(pod) = &broker.pod {
         // A reachable broker reports a more precise reason itself.
         if !pod.is_ready() && broker.status().is_none() {
-            symptoms.push(of_pod(evidence, broker, pod));
+            symptoms.push(pod_symptom(evidence, broker, pod));
         }
-        symptoms.extend(crash(evidence, broker, pod));
+        symptoms.extend(crash_symptom(evidence, broker, pod));
     }
     let silent =
-        |error, advice: &str| Symptom::problem(Area::Broker, &broker.object(), error, advice);
-    match (&broker.answer, &broker.pod) {
-        (Some(Ok(status)), _) => symptoms.extend(of_answer(evidence, broker, status)),
+        |error, advice: &str| Symptom::problem(Area::Broker, &broker.object_name(), error, advice);
+    match (&broker.response, &broker.pod) {
+        (Some(Ok(status)), _) => symptoms.extend(status_symptoms(evidence, broker, status)),
         (Some(Err(error)), _) if error.contains(HostReport::DATES_REJECTED) => {
             symptoms.push(silent(error, HostFault::ClockSkew.advice()));
         }
-        (Some(Err(error)), None) => symptoms.push(silent(error, &logs(evidence, broker))),
+        (Some(Err(error)), None) => symptoms.push(silent(error, &logs_command(evidence, broker))),
         (Some(Err(error)), Some(pod)) if pod.is_ready() => {
             let advice = "its pod is ready: check that kubectl port-forward works for you";
             symptoms.push(silent(error, advice).into_warning());
@@ -42,25 +42,26 @@ pub(super) fn symptoms(evidence: &Evidence, broker: &BrokerEvidence) -> Vec<Symp
 pub(super) fn reached_limits(evidence: &Evidence) -> impl Iterator<Item = Symptom> {
     let responding = Vec::from_iter(evidence.brokers.iter().filter_map(BrokerEvidence::status));
     let severities = [ProblemSeverity::Critical, ProblemSeverity::Warning];
-    severities.map(|it| limits(&responding, it)).into_iter().flatten().map(|it| {
+    severities.map(|it| limit_problems(&responding, it)).into_iter().flatten().map(|it| {
         let message = format!("{}. {}", it.title, it.detail);
-        let symptom = Symptom::problem(Area::Capacity, &evidence.object(), message, &it.next_step);
+        let symptom =
+            Symptom::problem(Area::Capacity, &evidence.object_name(), message, &it.next_step);
         if it.severity == ProblemSeverity::Critical { symptom } else { symptom.into_warning() }
     })
 }
 
-fn logs(evidence: &Evidence, broker: &BrokerEvidence) -> String {
+fn logs_command(evidence: &Evidence, broker: &BrokerEvidence) -> String {
     format!("{} logs {}", evidence.command, broker.name)
 }
 
-fn of_pod(evidence: &Evidence, broker: &BrokerEvidence, seen: &PodEvidence) -> Symptom {
+fn pod_symptom(evidence: &Evidence, broker: &BrokerEvidence, seen: &PodEvidence) -> Symptom {
     let metadata = &evidence.cluster.metadata;
     let namespace = metadata.namespace.as_deref().unwrap_or_default();
     let describe =
         |kind: &str, name: &str| format!("kubectl -n {namespace} describe {kind} {name}");
     let symptom = |area, fact: &str, cause: &Option<String>, advice: String| {
         let message = cause.as_ref().map_or(fact.to_owned(), |cause| format!("{fact}: {cause}"));
-        Symptom::problem(area, &broker.object(), message, &advice)
+        Symptom::problem(area, &broker.object_name(), message, &advice)
     };
     let Some(pod) = &seen.pod else {
         let advice = describe("statefulset", metadata.name.as_deref().unwrap_or_default());
@@ -77,7 +78,7 @@ fn of_pod(evidence: &Evidence, broker: &BrokerEvidence, seen: &PodEvidence) -> S
             symptom(Area::Pod, "its pod is terminating", &None, advice)
         }
         Some(failure) if failure.starts_with("CrashLoopBackOff") => {
-            let advice = format!("{} --previous", logs(evidence, broker));
+            let advice = format!("{} --previous", logs_command(evidence, broker));
             symptom(Area::Pod, "it keeps crashing", &seen.failure, advice)
         }
         Some(_) => symptom(Area::Pod, "its pod does not start", &seen.failure, advice),
@@ -85,7 +86,11 @@ fn of_pod(evidence: &Evidence, broker: &BrokerEvidence, seen: &PodEvidence) -> S
     }
 }
 
-fn crash(evidence: &Evidence, broker: &BrokerEvidence, seen: &PodEvidence) -> Option<Symptom> {
+fn crash_symptom(
+    evidence: &Evidence,
+    broker: &BrokerEvidence,
+    seen: &PodEvidence,
+) -> Option<Symptom> {
     let containers = seen.pod.as_ref()?.status.as_ref()?.container_statuses.as_ref()?;
     containers.iter().find_map(|container| {
         let end = container.last_state.as_ref()?.terminated.as_ref()?;
@@ -93,15 +98,20 @@ fn crash(evidence: &Evidence, broker: &BrokerEvidence, seen: &PodEvidence) -> Op
         let message = format!("container {} terminated at {at}: {reason}", container.name);
         let advice = match reason {
             "OOMKilled" => "raise spec.resources.limits.memory".to_owned(),
-            _ => format!("{} --previous", logs(evidence, broker)),
+            _ => format!("{} --previous", logs_command(evidence, broker)),
         };
-        (evidence.now.duration_since(at) < CRASH_REMEMBERED)
-            .then(|| Symptom::problem(Area::Pod, &broker.object(), message, &advice).into_warning())
+        (evidence.now.duration_since(at) < CRASH_REMEMBERED).then(|| {
+            Symptom::problem(Area::Pod, &broker.object_name(), message, &advice).into_warning()
+        })
     })
 }
 
-fn of_answer(evidence: &Evidence, broker: &BrokerEvidence, status: &BrokerStatus) -> Vec<Symptom> {
-    let object = broker.object();
+fn status_symptoms(
+    evidence: &Evidence,
+    broker: &BrokerEvidence,
+    status: &BrokerStatus,
+) -> Vec<Symptom> {
+    let object = broker.object_name();
     let responding = Vec::from_iter(evidence.brokers.iter().filter_map(BrokerEvidence::status));
     let symptom = |problem| match problem {
         BrokerProblem::ManuallyDrained => {
@@ -111,7 +121,12 @@ fn of_answer(evidence: &Evidence, broker: &BrokerEvidence, status: &BrokerStatus
         }
         BrokerProblem::NotReady => {
             let message = format!("it accepts no clients: {}", status.ready_message);
-            Some(Symptom::problem(Area::Readiness, &object, message, &logs(evidence, broker)))
+            Some(Symptom::problem(
+                Area::Readiness,
+                &object,
+                message,
+                &logs_command(evidence, broker),
+            ))
         }
         BrokerProblem::Link(peer, error) => {
             let message = format!("it has no link to {peer}: {}", error?);
@@ -122,7 +137,7 @@ fn of_answer(evidence: &Evidence, broker: &BrokerEvidence, status: &BrokerStatus
     let problems = BrokerProblem::of(status, &responding);
     let mut symptoms = Vec::from_iter(problems.into_iter().filter_map(symptom));
     symptoms.extend(HostReport::of(status).iter().map(|report| {
-        let message = format!("{:?}: {}", report.fault, entry(report));
+        let message = format!("{:?}: {}", report.fault, describe_fault(report));
         let symptom = Symptom::problem(Area::Host, &object, message, report.fault.advice());
         if report.fault == HostFault::Repaired { symptom.into_warning() } else { symptom }
     }));
@@ -130,6 +145,6 @@ fn of_answer(evidence: &Evidence, broker: &BrokerEvidence, status: &BrokerStatus
     let end = served.into_iter().flatten().map(|served| served.not_after).min();
     let end = end.and_then(|end| Timestamp::from_second(end).ok());
     let lifetime = &evidence.cluster.spec.tls.leaf_lifetime;
-    symptoms.extend(end.and_then(|end| certificate(&object, end, lifetime, evidence.now)));
+    symptoms.extend(end.and_then(|end| overdue_renewal(&object, end, lifetime, evidence.now)));
     symptoms
 }

@@ -17,8 +17,8 @@ pub(super) const CHECK_OPERATOR: &str =
 const PLANNED_WAITS: [&str; 3] = ["Paused", "WindowClosed", "OtherClustersFirst"];
 
 pub(super) fn symptoms(evidence: &Evidence) -> Vec<Symptom> {
-    let object = evidence.object();
-    if let Some(stopped) = &evidence.stopped {
+    let object = evidence.object_name();
+    if let Some(stopped) = &evidence.stopped_message {
         return vec![Symptom::problem(Area::Operator, &object, stopped, "start the operator")];
     }
     let conditions = evidence.conditions();
@@ -33,10 +33,12 @@ pub(super) fn symptoms(evidence: &Evidence) -> Vec<Symptom> {
         let advice = "use the plugin of the operator's version";
         symptoms.push(Symptom::problem(Area::Spec, &object, message, advice).into_warning());
     }
-    symptoms.extend(evidence.refusals.iter().map(|refusal| {
+    symptoms.extend(evidence.manifest_errors.iter().map(|refusal| {
         Symptom::problem(Area::Spec, "manifests", refusal, "correct the file").into_warning()
     }));
-    if let Some((left, all)) = evidence.unreported_loss().filter(|(left, all)| *left <= all / 2) {
+    if let Some((left, all)) =
+        evidence.unreported_voter_loss().filter(|(left, all)| *left <= all / 2)
+    {
         let message = format!("it has no quorum: {left} of {all} voters are reachable");
         symptoms.push(Symptom::problem(
             Area::Quorum,
@@ -48,11 +50,11 @@ pub(super) fn symptoms(evidence: &Evidence) -> Vec<Symptom> {
     let unready = ready.filter(|ready| ready.status != "True");
     let mut is_explained = false;
     for condition in conditions {
-        let Some((area, is_problem)) = meaning(condition) else { continue };
+        let Some((area, is_problem)) = classify_condition(condition) else { continue };
         let explains = unready
             .is_some_and(|ready| [&condition.reason, &condition.type_].contains(&&ready.reason));
         is_explained |= explains;
-        let symptom = of_condition(area, &object, condition);
+        let symptom = condition_symptom(area, &object, condition);
         // Two conditions report lost data. Only the one that sorts before pending repairs is shown.
         symptoms.retain(|known| known.area != Area::Quorum || known.message != symptom.message);
         let is_problem = is_problem || explains && !PLANNED_WAITS.contains(&&*condition.reason);
@@ -71,7 +73,7 @@ pub(super) fn symptoms(evidence: &Evidence) -> Vec<Symptom> {
             VOLUME_DELETED | STORAGE_CLASS_DIFFERS => Area::Volume,
             _ => Area::Spec,
         };
-        symptoms.push(of_condition(area, &object, ready));
+        symptoms.push(condition_symptom(area, &object, ready));
     }
     symptoms
 }
@@ -81,12 +83,12 @@ fn absent_operator(evidence: &Evidence) -> Option<Symptom> {
     let message = "no operator is running: edits have no effect, nothing is renewed or repaired, \
         and the conditions may be out of date";
     let advice = format!("kubectl -n {namespace} get deployments,pods");
-    Some(Symptom::problem(Area::Operator, &evidence.object(), message, &advice))
+    Some(Symptom::problem(Area::Operator, &evidence.object_name(), message, &advice))
 }
 
 /// A cluster that waits for its backup has no leader by design. Its empty brokers would advise a
 /// bootstrap, which rules the restore out.
-pub(super) fn reduce_to_restore(evidence: &Evidence, symptoms: &mut Vec<Symptom>) {
+pub(super) fn keep_restore_symptoms(evidence: &Evidence, symptoms: &mut Vec<Symptom>) {
     let Some(awaited) = symptoms.iter_mut().find(|one| one.message.starts_with("BackupAwaited:"))
     else {
         return;
@@ -102,7 +104,7 @@ pub(super) fn reduce_to_restore(evidence: &Evidence, symptoms: &mut Vec<Symptom>
 }
 
 /// The area of a condition that deserves attention, and whether it is a problem by itself.
-fn meaning(condition: &Condition) -> Option<(Area, bool)> {
+fn classify_condition(condition: &Condition) -> Option<(Area, bool)> {
     Some(match (&*condition.type_, &*condition.status, &*condition.reason) {
         ("CertificatesValid", "False", _) => (Area::Certificate, true),
         // These two repeat `QuorumHealthy` and `Available`.
@@ -125,7 +127,7 @@ fn meaning(condition: &Condition) -> Option<(Area, bool)> {
     })
 }
 
-pub(super) fn of_condition(area: Area, object: &str, condition: &Condition) -> Symptom {
+pub(super) fn condition_symptom(area: Area, object: &str, condition: &Condition) -> Symptom {
     let Condition { type_, reason, message, .. } = condition;
     // A restore uses the backup reasons. Users and ACLs also use `UnknownCluster`.
     let is_of_restore = area == Area::Spec

@@ -27,7 +27,7 @@ impl Findings {
     #[must_use]
     pub fn of(evidence: &Evidence) -> Self {
         let mut symptoms = conditions::symptoms(evidence);
-        conditions::reduce_to_restore(evidence, &mut symptoms);
+        conditions::keep_restore_symptoms(evidence, &mut symptoms);
         let generation = evidence.cluster.status.as_ref().and_then(|it| it.observed_generation);
         let is_cluster_ready = is_true(evidence.conditions(), "Ready", generation);
         Self { symptoms, is_cluster_ready, now: evidence.now }
@@ -41,7 +41,7 @@ impl Findings {
 
     /// Adds the findings for a dependent object. `conditions` is `None` without a status.
     pub fn add(&mut self, kind: &str, metadata: &ObjectMeta, conditions: Option<&[Condition]>) {
-        let found = objects::of_object(kind, metadata, conditions.unwrap_or_default());
+        let found = objects::object_symptoms(kind, metadata, conditions.unwrap_or_default());
         self.symptoms.extend(found.into_iter().map(Symptom::into_warning));
     }
 
@@ -49,7 +49,7 @@ impl Findings {
     pub fn add_user(&mut self, user: &MqttUser, status: Option<&MqttUserStatus>) {
         let Some(status) = status else { return };
         self.add("MqttUser", &user.metadata, Some(&status.conditions));
-        let overdue = objects::of_certificate(user, status, self.now);
+        let overdue = objects::user_certificate_symptom(user, status, self.now);
         self.symptoms.extend(overdue.map(Symptom::into_warning));
     }
 

@@ -36,7 +36,7 @@ fn evidence(conditions: &[Row<'_>]) -> Evidence {
 
 fn silent(name: &str, status: &Value, pod: PodEvidence) -> BrokerEvidence {
     let pod = PodEvidence { pod: serde_json::from_value(json!({"status": status})).ok(), ..pod };
-    BrokerEvidence { name: name.into(), answer: Some(Err("no answer".into())), pod: Some(pod) }
+    BrokerEvidence { name: name.into(), response: Some(Err("no answer".into())), pod: Some(pod) }
 }
 
 fn areas(symptoms: &[Symptom]) -> Vec<Area> {
@@ -132,7 +132,10 @@ fn a_certificate_is_mentioned_once_its_renewal_is_overdue() {
     for (hours, severity) in [(7, None), (3, Some(Severity::Warning)), (0, Some(Severity::Problem))]
     {
         let end = now + jiff::SignedDuration::from_hours(hours);
-        assert_eq!(objects::certificate("a", end, "24h", now).map(|one| one.severity), severity);
+        assert_eq!(
+            objects::overdue_renewal("a", end, "24h", now).map(|one| one.severity),
+            severity
+        );
     }
 }
 
@@ -151,7 +154,7 @@ fn free_form_values_of_objects_are_redacted_and_references_stay() {
 fn known_secrets_private_keys_and_logins_are_redacted_from_text() {
     let mut redactor = Redactor::default();
     let entries = [("password", "hun\"ter2"), ("username", "pump-17")];
-    redactor.learn(&entries.map(|(key, value)| (key.to_owned(), value.into())).into());
+    redactor.register_secret(&entries.map(|(key, value)| (key.to_owned(), value.into())).into());
     for (text, clean) in [
         (r#"ä pump-17 hun"ter2 hun\"ter2 aHVuInRlcjI="#, "ä pump-17 * * *"),
         ("https://me:p@ss@host/a@b x://@y", "https://*@host/a@b x://*@y"),
@@ -193,8 +196,11 @@ fn a_shared_limit_that_is_near_or_reached_names_its_largest_users() {
         status.near_limits = serde_json::from_value(near).unwrap();
         status.usage = Some(Default::default());
         let mut seen = evidence(&WELL);
-        seen.brokers =
-            vec![BrokerEvidence { name: status.name.clone(), answer: Some(Ok(status)), pod: None }];
+        seen.brokers = vec![BrokerEvidence {
+            name: status.name.clone(),
+            response: Some(Ok(status)),
+            pod: None,
+        }];
         let found = diagnose(&seen);
         let symptom = found.symptoms.iter().find(|it| it.area == Area::Capacity).unwrap();
         let names = r#"Largest users: user "dashboard" with 80 (client "tab-7")."#;

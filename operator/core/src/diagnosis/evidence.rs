@@ -19,13 +19,13 @@ pub struct Evidence {
     /// Its users, rules and backups.
     pub dependents: Vec<Dependent>,
     /// In local mode: the message for a cluster that is not running.
-    pub stopped: Option<String>,
+    pub stopped_message: Option<String>,
     /// Whether its operator's Lease shows that no operator runs.
     pub lacks_operator: bool,
     /// Whether that Lease could not be read.
     pub is_operator_unchecked: bool,
     /// In local mode: a message for each rejected manifest.
-    pub refusals: Vec<String>,
+    pub manifest_errors: Vec<String>,
     /// The command that advice begins with, such as `kubectl mqtt -n iot`.
     pub command: String,
     /// The time.
@@ -38,7 +38,7 @@ pub struct BrokerEvidence {
     /// Its name.
     pub name: String,
     /// Its status or the request error; `None` if it could not be queried.
-    pub answer: Option<Result<BrokerStatus, String>>,
+    pub response: Option<Result<BrokerStatus, String>>,
     /// Its pod; `None` in local mode, or without permission to read pods.
     pub pod: Option<PodEvidence>,
 }
@@ -58,15 +58,15 @@ impl Evidence {
     /// Evidence from the MqttCluster object only.
     #[must_use]
     pub fn new(cluster: MqttCluster, command: String, now: Timestamp) -> Self {
-        let (brokers, dependents, refusals) = (Vec::new(), Vec::new(), Vec::new());
+        let (brokers, dependents, manifest_errors) = (Vec::new(), Vec::new(), Vec::new());
         Self {
             cluster,
             brokers,
             dependents,
-            stopped: None,
+            stopped_message: None,
             lacks_operator: false,
             is_operator_unchecked: false,
-            refusals,
+            manifest_errors,
             command,
             now,
         }
@@ -74,7 +74,7 @@ impl Evidence {
 
     /// The cluster, as `mqttcluster/fleet`.
     #[must_use]
-    pub fn object(&self) -> String {
+    pub fn object_name(&self) -> String {
         format!("mqttcluster/{}", self.cluster.metadata.name.as_deref().unwrap_or_default())
     }
 
@@ -92,7 +92,7 @@ impl Evidence {
 
     /// Describes the feature level. Uses the brokers' reports if the operator reports none.
     #[must_use]
-    pub fn feature_level(&self) -> Option<String> {
+    pub fn describe_feature_level(&self) -> Option<String> {
         let status = self.cluster.status.as_ref()?;
         let answers = self.brokers.iter().filter_map(BrokerEvidence::status);
         let levels = answers.map(|answer| i64::from(answer.cluster_feature_level));
@@ -111,21 +111,21 @@ impl Evidence {
 
     /// Describes the quorum. Uses the cluster status unless the brokers contradict it.
     #[must_use]
-    pub fn quorum(&self) -> Option<String> {
-        let said = self.said_of_quorum().filter(|_| self.stopped.is_none())?;
-        Some(match self.unreported_loss() {
+    pub fn describe_quorum(&self) -> Option<String> {
+        let said = self.quorum_condition().filter(|_| self.stopped_message.is_none())?;
+        Some(match self.unreported_voter_loss() {
             Some((left, voters)) => format!("{left} of {voters} voters are reachable"),
             None => said.message.clone(),
         })
     }
 
-    fn said_of_quorum(&self) -> Option<&Condition> {
+    fn quorum_condition(&self) -> Option<&Condition> {
         self.conditions().iter().find(|condition| condition.type_ == "QuorumHealthy")
     }
 
     /// The remaining and total voter counts, if the status does not reflect a failure yet.
-    pub(super) fn unreported_loss(&self) -> Option<(usize, usize)> {
-        let said = self.said_of_quorum().filter(|said| said.status == "True")?;
+    pub(super) fn unreported_voter_loss(&self) -> Option<(usize, usize)> {
+        let said = self.quorum_condition().filter(|said| said.status == "True")?;
         let answers = self.brokers.iter().filter_map(BrokerEvidence::status);
         let voters: Vec<&String> = match answers.max_by_key(|one| one.raft.membership_log_index) {
             Some(newest) => {
@@ -134,8 +134,8 @@ impl Evidence {
             None => self.brokers.iter().map(|one| &one.name).collect(),
         };
         let lost = self.brokers.iter().filter(|one| {
-            matches!(one.answer, Some(Err(_)))
-                && one.serves() == Some(false)
+            matches!(one.response, Some(Err(_)))
+                && one.is_serving() == Some(false)
                 && voters.contains(&&one.name)
         });
         let (left, all) = (voters.len() - lost.count(), voters.len());
@@ -143,34 +143,34 @@ impl Evidence {
     }
 
     pub(super) fn has_quorum(&self) -> bool {
-        self.said_of_quorum().is_none_or(|said| said.status != "False")
-            && self.unreported_loss().is_none_or(|(left, all)| left > all / 2)
+        self.quorum_condition().is_none_or(|said| said.status != "False")
+            && self.unreported_voter_loss().is_none_or(|(left, all)| left > all / 2)
     }
 
     pub(super) fn is_available(&self) -> bool {
-        let seen = self.brokers.iter().filter_map(BrokerEvidence::serves).max();
+        let seen = self.brokers.iter().filter_map(BrokerEvidence::is_serving).max();
         let said = |one: &Condition| one.type_ == "Available" && one.status == "True";
-        self.stopped.is_none() && seen.unwrap_or_else(|| self.conditions().iter().any(said))
+        self.stopped_message.is_none() && seen.unwrap_or_else(|| self.conditions().iter().any(said))
     }
 }
 
 impl BrokerEvidence {
     /// The broker, as `broker/fleet-0`.
     #[must_use]
-    pub fn object(&self) -> String {
+    pub fn object_name(&self) -> String {
         format!("broker/{}", self.name)
     }
 
     /// Its status, if it responded.
     #[must_use]
     pub fn status(&self) -> Option<&BrokerStatus> {
-        self.answer.as_ref()?.as_ref().ok()
+        self.response.as_ref()?.as_ref().ok()
     }
 
     /// Whether it accepts clients; `None` if unknown. Uses pod readiness for an unreachable broker,
     /// because the port-forward may be at fault.
-    pub(super) fn serves(&self) -> Option<bool> {
-        match (&self.answer, &self.pod) {
+    pub(super) fn is_serving(&self) -> Option<bool> {
+        match (&self.response, &self.pod) {
             (Some(Ok(status)), _) => Some(status.ready),
             (_, Some(pod)) => Some(pod.is_ready()),
             (Some(Err(_)), None) => Some(false),
@@ -202,11 +202,12 @@ impl Evidence {
         for broker in &mut self.brokers {
             let pod = pods.iter().find(|pod| pod.metadata.name.as_ref() == Some(&broker.name));
             let failure = match pod {
-                Some(pod) => pod_failure(pod)
-                    .or_else(|| warning(events, |e| e.involved_object.uid == pod.metadata.uid)),
-                None => {
-                    warning(events, |event| is_about(event, "StatefulSet", &names.stateful_set()))
-                }
+                Some(pod) => pod_failure(pod).or_else(|| {
+                    latest_warning(events, |e| e.involved_object.uid == pod.metadata.uid)
+                }),
+                None => latest_warning(events, |event| {
+                    is_about(event, "StatefulSet", &names.stateful_set())
+                }),
             };
             let claim = names.ordinal(&broker.name).map(|ordinal| names.volume_claim(ordinal));
             let claim = claim.filter(|name| {
@@ -214,7 +215,7 @@ impl Evidence {
             });
             let unbound_claim = claim.map(|name| {
                 let cause =
-                    warning(events, |event| is_about(event, "PersistentVolumeClaim", &name));
+                    latest_warning(events, |event| is_about(event, "PersistentVolumeClaim", &name));
                 (name, cause)
             });
             broker.pod = Some(PodEvidence { pod: pod.cloned(), failure, unbound_claim });
@@ -228,7 +229,7 @@ fn is_about(event: &Event, kind: &str, name: &str) -> bool {
 }
 
 /// The latest Warning among these Events. A failed probe is an effect, and doesn't count.
-fn warning(events: &[Event], is_meant: impl Fn(&Event) -> bool) -> Option<String> {
+fn latest_warning(events: &[Event], is_meant: impl Fn(&Event) -> bool) -> Option<String> {
     let is_cause = |event: &Event| {
         event.type_.as_deref() == Some("Warning") && event.reason.as_deref() != Some("Unhealthy")
     };

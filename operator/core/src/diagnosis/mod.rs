@@ -111,7 +111,7 @@ impl Symptom {
 
     /// Whether its object waits. A rollout also waits while nothing is broken.
     #[must_use]
-    pub fn is_wait(&self) -> bool {
+    pub fn is_waiting(&self) -> bool {
         self.is_problem() || self.area == Area::Rollout
     }
 }
@@ -137,7 +137,7 @@ pub fn diagnose(evidence: &Evidence) -> Diagnosis {
     // A broken user or backup does not keep the cluster from serving.
     let dependents = evidence.dependents.iter().flat_map(|one| one.symptoms(evidence.now));
     symptoms.extend(dependents.map(Symptom::into_warning));
-    conditions::reduce_to_restore(evidence, &mut symptoms);
+    conditions::keep_restore_symptoms(evidence, &mut symptoms);
     symptoms.sort_by_key(|symptom| (symptom.severity, symptom.area));
     let health = if !evidence.is_available() || !evidence.has_quorum() {
         Health::Down

@@ -8,7 +8,7 @@ use operator_api::{Condition, MqttBackup, MqttUserStatus, measure};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::conditions::{CHECK_OPERATOR, UNSEEN, of_condition};
+use super::conditions::{CHECK_OPERATOR, UNSEEN, condition_symptom};
 use super::{Area, Symptom};
 use crate::kinds::{self, QUEUES_FIT};
 use crate::lenient_decode::decode;
@@ -36,7 +36,7 @@ impl Dependent {
     #[must_use]
     pub fn kinds() -> Vec<&'static Kind> {
         let mut all = Vec::from_iter(KINDS.iter().filter(|kind| kind.name() != "MqttCluster"));
-        all.sort_by_key(|kind| kinds::Kind::named(kind.name()).map(|it| !it.traits.names_others));
+        all.sort_by_key(|kind| kinds::Kind::named(kind.name()).map(|it| !it.traits.has_references));
         all
     }
 
@@ -78,28 +78,30 @@ impl Dependent {
 
     /// Its kind and name, as `mqttuser/pump-17`.
     #[must_use]
-    pub fn object(&self) -> String {
-        object(self.kind.name(), &self.metadata)
+    pub fn object_name(&self) -> String {
+        object_name(self.kind.name(), &self.metadata)
     }
 
     pub(super) fn symptoms(&self, now: Timestamp) -> Vec<Symptom> {
-        let mut symptoms = of_object(self.kind.name(), &self.metadata, &self.conditions);
+        let mut symptoms = object_symptoms(self.kind.name(), &self.metadata, &self.conditions);
         let user = self.user.as_ref();
-        symptoms.extend(user.and_then(|user| of_certificate(user, user.status.as_ref()?, now)));
+        symptoms.extend(
+            user.and_then(|user| user_certificate_symptom(user, user.status.as_ref()?, now)),
+        );
         symptoms
     }
 }
 
-fn object(kind: &str, metadata: &ObjectMeta) -> String {
+fn object_name(kind: &str, metadata: &ObjectMeta) -> String {
     format!("{}/{}", kind.to_lowercase(), metadata.name.as_deref().unwrap_or_default())
 }
 
-pub(super) fn of_object(
+pub(super) fn object_symptoms(
     kind: &str,
     metadata: &ObjectMeta,
     conditions: &[Condition],
 ) -> Vec<Symptom> {
-    let object = object(kind, metadata);
+    let object = object_name(kind, metadata);
     let area = match kind {
         "MqttUser" | "MqttAcl" => Area::Rights,
         "MqttBackup" => Area::Backup,
@@ -114,32 +116,32 @@ pub(super) fn of_object(
     let ready = find("Ready").filter(|ready| ready.observed_generation >= metadata.generation);
     let mut symptoms = match ready {
         None => vec![Symptom::problem(area, &object, UNSEEN, CHECK_OPERATOR)],
-        Some(ready) if ready.status != "True" => vec![of_condition(area, &object, ready)],
+        Some(ready) if ready.status != "True" => vec![condition_symptom(area, &object, ready)],
         Some(_) => Vec::new(),
     };
     let conflicts = find("Conflicts").filter(|conflicts| conflicts.status == "True");
     let warning = conflicts.or_else(|| find(QUEUES_FIT).filter(|fit| fit.status == "False"));
-    symptoms.extend(warning.map(|one| of_condition(area, &object, one).into_warning()));
+    symptoms.extend(warning.map(|one| condition_symptom(area, &object, one).into_warning()));
     // An integration may be ready while its messages pile up.
     let delivery = ["Connected", "QueueHasRoom"].into_iter().filter_map(find).filter(|one| {
         one.status == "False" && ready.is_some_and(|ready| ready.reason != one.reason)
     });
-    symptoms.extend(delivery.map(|one| of_condition(area, &object, one)));
+    symptoms.extend(delivery.map(|one| condition_symptom(area, &object, one)));
     symptoms
 }
 
-pub(super) fn of_certificate(
+pub(super) fn user_certificate_symptom(
     user: &MqttUser,
     status: &MqttUserStatus,
     now: Timestamp,
 ) -> Option<Symptom> {
     let end = status.certificate.as_ref()?.not_after.as_ref()?.0;
     let lifetime = &user.spec.authentication.x509.as_ref()?.lifetime;
-    certificate(&object("MqttUser", &user.metadata), end, lifetime, now)
+    overdue_renewal(&object_name("MqttUser", &user.metadata), end, lifetime, now)
 }
 
 /// A certificate is renewed with a third of its lifetime left. With a sixth left, that is overdue.
-pub(super) fn certificate(
+pub(super) fn overdue_renewal(
     object: &str,
     end: Timestamp,
     lifetime: &str,

@@ -75,19 +75,19 @@ pub struct Why<'a> {
 
 impl<'a> Why<'a> {
     fn new(object: String, symptoms: Vec<Symptom>, conditions: &'a [Condition]) -> Self {
-        Self { object, waits: symptoms.iter().any(Symptom::is_wait), symptoms, conditions }
+        Self { object, waits: symptoms.iter().any(Symptom::is_waiting), symptoms, conditions }
     }
 
     /// For the cluster.
     #[must_use]
     pub fn cluster(evidence: &'a Evidence) -> Self {
-        Self::new(evidence.object(), diagnose(evidence).symptoms, evidence.conditions())
+        Self::new(evidence.object_name(), diagnose(evidence).symptoms, evidence.conditions())
     }
 
     /// For one broker. If it does not serve, the cluster's problems are among its symptoms.
     #[must_use]
     pub fn broker(evidence: &Evidence, broker: &BrokerEvidence) -> Self {
-        let (object, waits) = (broker.object(), broker.serves() != Some(true));
+        let (object, waits) = (broker.object_name(), broker.is_serving() != Some(true));
         let mut symptoms = diagnose(evidence).symptoms;
         symptoms.retain(|it| {
             it.object == object || waits && it.is_problem() && it.area < Area::Readiness
@@ -105,6 +105,6 @@ impl<'a> Why<'a> {
         {
             symptoms.extend(cluster.symptoms.into_iter().filter(Symptom::is_problem));
         }
-        Self::new(object.object(), symptoms, &object.conditions)
+        Self::new(object.object_name(), symptoms, &object.conditions)
     }
 }

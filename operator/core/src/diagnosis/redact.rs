@@ -85,7 +85,7 @@ pub struct Redactor {
 
 impl Redactor {
     /// Registers a Secret's values: in Base64, and each line both verbatim and JSON-escaped.
-    pub fn learn(&mut self, secret: &SecretData) {
+    pub fn register_secret(&mut self, secret: &SecretData) {
         let is_public = |key: &str| key.ends_with(".crt") || PUBLIC_ENTRIES.contains(&key);
         for (_, value) in secret.iter().filter(|(key, _)| !is_public(key)) {
             self.add(&STANDARD.encode(value));
@@ -94,7 +94,7 @@ impl Redactor {
     }
 
     /// Registers the headers and URL paths in a cluster's spec, which `broker.toml` repeats.
-    pub fn learn_spec(&mut self, spec: &Value) {
+    pub fn register_spec(&mut self, spec: &Value) {
         let mut open = vec![("", spec)];
         while let Some((key, value)) = open.pop() {
             match value {
@@ -128,8 +128,9 @@ impl Redactor {
     pub fn redact(&self, text: &str) -> String {
         let (mut clean, mut rest) = (String::with_capacity(text.len()), text);
         while let Some(next) = rest.chars().next() {
-            let login = || clean.ends_with("://").then(|| login_length(rest)).flatten();
-            let hidden = key_length(rest).or_else(login).or_else(|| self.known_length(rest));
+            let login = || clean.ends_with("://").then(|| userinfo_length(rest)).flatten();
+            let hidden =
+                private_key_length(rest).or_else(login).or_else(|| self.secret_prefix_length(rest));
             match hidden {
                 Some(_) => clean.push_str(REDACTED),
                 None => clean.push(next),
@@ -140,14 +141,14 @@ impl Redactor {
     }
 
     /// The length of the longest known secret at the start of `text`.
-    fn known_length(&self, text: &str) -> Option<usize> {
+    fn secret_prefix_length(&self, text: &str) -> Option<usize> {
         let candidates = self.known.get(text.as_bytes().first_chunk::<SECRET_BYTES_MIN>()?)?;
         candidates.iter().filter(|secret| text.starts_with(*secret)).map(String::len).max()
     }
 }
 
 /// The length of the PEM private key, possibly truncated, at the start of `text`.
-fn key_length(text: &str) -> Option<usize> {
+fn private_key_length(text: &str) -> Option<usize> {
     let (label, body) = text.strip_prefix("-----BEGIN ")?.split_once("-----")?;
     let is_body = |c: char| c.is_ascii_alphanumeric() || c.is_whitespace() || "+/=\\".contains(c);
     let rest = body.trim_start_matches(is_body);
@@ -156,6 +157,6 @@ fn key_length(text: &str) -> Option<usize> {
 }
 
 /// The `user:password` that the rest of a URL begins with.
-fn login_length(text: &str) -> Option<usize> {
+fn userinfo_length(text: &str) -> Option<usize> {
     text.split(|c: char| c.is_whitespace() || "/\"".contains(c)).next()?.rfind('@')
 }

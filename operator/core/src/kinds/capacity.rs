@@ -38,11 +38,14 @@ impl StorageDemand {
 }
 
 /// Describes the brokers' capacity shortfall, with advice; `None` if there is none.
-pub(super) fn shortage(cluster: &ValidatedCluster, room: StorageDemand) -> Option<String> {
-    of_queues(cluster, room).or_else(|| of_streams(cluster, room))
+pub(super) fn capacity_shortfall(
+    cluster: &ValidatedCluster,
+    room: StorageDemand,
+) -> Option<String> {
+    queue_shortfall(cluster, room).or_else(|| stream_shortfall(cluster, room))
 }
 
-fn of_streams(cluster: &ValidatedCluster, room: StorageDemand) -> Option<String> {
+fn stream_shortfall(cluster: &ValidatedCluster, room: StorageDemand) -> Option<String> {
     let queues = room.queued_bytes.saturating_mul(VOLUME_PER_QUEUED_BYTE);
     let (needed, size) =
         (stream_disk(room.stream_bytes).saturating_add(queues), cluster.storage.size_bytes);
@@ -56,7 +59,7 @@ fn of_streams(cluster: &ValidatedCluster, room: StorageDemand) -> Option<String>
     })
 }
 
-fn of_queues(cluster: &ValidatedCluster, room: StorageDemand) -> Option<String> {
+fn queue_shortfall(cluster: &ValidatedCluster, room: StorageDemand) -> Option<String> {
     let bytes = room.queued_bytes;
     let bytes_max = cluster.storage.size_bytes / VOLUME_PER_QUEUED_BYTE;
     if bytes > bytes_max {

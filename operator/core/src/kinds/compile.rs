@@ -7,9 +7,9 @@ use broker_policy::{Record, RecordKey, RecordSet, records};
 use operator_api::admit::is_object_name;
 
 use super::desired::Draft;
-use super::secret_copies::{Copies, named_by};
+use super::secret_copies::{Copies, referenced_files};
 use super::{
-    DECLARED, DesiredRecords, Kind, ModuleCache, Placeholder, StorageDemand, is_of_module,
+    DECLARED, DesiredRecords, Kind, ModuleCache, Placeholder, StorageDemand, is_module_record,
 };
 use crate::access_control::BrokerStatuses;
 use crate::cluster::REMOVE_CAP;
@@ -38,51 +38,51 @@ pub struct Facts {
 pub struct OtherObjects<'a> {
     compiler: &'a Compiler,
     /// Whether the check's result depends on another object.
-    was_asked: Cell<bool>,
+    was_queried: Cell<bool>,
 }
 
 impl OtherObjects<'_> {
     /// The last valid record of this name.
     #[must_use]
     pub fn record<R: records::Kind>(&self, name: &str) -> Option<&Record> {
-        self.asked().records.get(&RecordKey::of::<R>(name))
+        self.compiler().records.get(&RecordKey::of::<R>(name))
     }
 
     /// The last valid record of the object that is being checked.
     #[must_use]
-    pub fn in_effect<R: records::Kind>(&self, own_name: &str) -> Option<R> {
+    pub fn active_record<R: records::Kind>(&self, own_name: &str) -> Option<R> {
         self.compiler.records.get(&RecordKey::of::<R>(own_name))?.read()
     }
 
     /// The storage that all objects need at their limits.
-    pub(super) fn room(&self) -> StorageDemand {
-        self.asked().wanted.room
+    pub(super) fn storage_demand(&self) -> StorageDemand {
+        self.compiler().wanted.storage_demand
     }
 
     /// The error for a reference to this record, if the brokers are too old for its kind.
     pub(super) fn too_old(&self, key: &RecordKey) -> Option<Problem> {
-        self.asked().too_old(Kind::of_record(key)?)
+        self.compiler().too_old(Kind::of_record(key)?)
     }
 
     /// Fails if the brokers are too old for `setting`, which needs [`SETTINGS_LEVEL`].
     pub(super) fn require_level_9(&self, setting: &str) -> Result<(), Problem> {
         let level = SETTINGS_LEVEL;
-        self.asked().upgrade_advice(level).map_or(Ok(()), |advice| {
+        self.compiler().upgrade_advice(level).map_or(Ok(()), |advice| {
             let message = format!("{setting} requires feature level {level}: {advice}");
             Err(Problem::new(ProblemReason::BrokersTooOld, message))
         })
     }
 
-    fn asked(&self) -> &Compiler {
-        self.was_asked.set(true);
+    fn compiler(&self) -> &Compiler {
+        self.was_queried.set(true);
         self.compiler
     }
 
     /// Advice for a reference to this record; `None` if the record exists.
     #[must_use]
-    pub fn missing(&self, key: &RecordKey) -> Option<String> {
+    pub fn advice(&self, key: &RecordKey) -> Option<String> {
         let (kind, name) = (Kind::of_record(key)?.name(), key.name());
-        Some(match self.asked().facts.get(key).and_then(|facts| facts.problem.as_ref()) {
+        Some(match self.compiler().facts.get(key).and_then(|facts| facts.problem.as_ref()) {
             _ if self.compiler.records.contains_key(key) => return None,
             // Objects that refer to each other would otherwise nest their messages endlessly.
             Some(Problem {
@@ -94,7 +94,9 @@ impl OtherObjects<'_> {
             None if !is_object_name(name) => {
                 format!("no {kind} can be named {name:?}: use lower-case letters, digits, - and .")
             }
-            None => format!("this cluster has no {kind} {name:?}: create it, or correct the name"),
+            None => {
+                format!("this cluster has no {kind} {name:?}: create it, or correct the name")
+            }
         })
     }
 }
@@ -104,7 +106,7 @@ impl DesiredRecords {
     #[must_use]
     pub fn problems(self) -> BTreeMap<RecordKey, Problem> {
         let mut compiler = Compiler::default();
-        compiler.want(self);
+        compiler.set_desired(self);
         compiler.facts.into_iter().filter_map(|(key, facts)| Some((key, facts.problem?))).collect()
     }
 }
@@ -133,21 +135,21 @@ pub(crate) struct Compiler {
     /// The last valid record of each object.
     records: BTreeMap<RecordKey, Record>,
     /// The modules that those records refer to.
-    pub(crate) stock: ModuleCache,
+    pub(crate) module_cache: ModuleCache,
     facts: BTreeMap<RecordKey, Facts>,
     /// The objects whose check need not run again until they change.
-    settled: BTreeSet<RecordKey>,
+    validated: BTreeSet<RecordKey>,
     /// The records that have had an object, while restored ones still wait for theirs.
     claimed: BTreeSet<RecordKey>,
     /// The objects without a valid record whose placeholders are sent.
-    closed: BTreeSet<RecordKey>,
+    placeholder_keys: BTreeSet<RecordKey>,
     /// Whether the leader had no records in the last poll; `None` until there is a leader.
     is_new_cluster: Option<bool>,
 }
 
 impl Compiler {
     /// Compiles the objects if they or their Secrets have changed, and returns whether they have.
-    pub(crate) fn want(&mut self, wanted: DesiredRecords) -> bool {
+    pub(crate) fn set_desired(&mut self, wanted: DesiredRecords) -> bool {
         if !["", wanted.cluster_id.as_str()].contains(&self.wanted.cluster_id.as_str()) {
             // The cluster was recreated under the same name.
             *self = Self::default();
@@ -157,7 +159,7 @@ impl Compiler {
             let before = self.wanted.drafts.iter().map(|draft| (&draft.key, &draft.record));
             let before = BTreeMap::from_iter(before);
             let same = wanted.drafts.iter().filter(|it| before.get(&it.key) == Some(&&it.record));
-            self.settled = same.filter_map(|draft| self.settled.take(&draft.key)).collect();
+            self.validated = same.filter_map(|draft| self.validated.take(&draft.key)).collect();
             self.wanted = wanted;
             self.compile();
         }
@@ -165,17 +167,17 @@ impl Compiler {
     }
 
     /// Records the brokers' feature levels. Returns whether the policy may change.
-    pub(crate) fn learn_level(&mut self, survey: &BrokerStatuses) -> bool {
+    pub(crate) fn update_feature_level(&mut self, observation: &BrokerStatuses) -> bool {
         let required = || DECLARED.iter().map(|kind| kind.traits.level).chain([SETTINGS_LEVEL]);
         let supports = |it: &Self| Vec::from_iter(required().map(|level| it.support(level)));
-        let (before, answers) = (supports(self), || survey.answers.values());
+        let (before, answers) = (supports(self), || observation.by_broker.values());
         let was_assumed = self.level_lowest.is_none();
         let levels = answers().map(|one| one.cluster_feature_level);
         self.level_reached = levels.fold(self.level_reached, u32::max);
         self.level_lowest = answers().map(|one| one.feature_level).min().or(self.level_lowest);
-        self.observe(survey);
+        self.observe(observation);
         if supports(self) == before || self.facts.is_empty() {
-            return self.close_topics();
+            return self.select_placeholders();
         }
         self.compile();
         if was_assumed {
@@ -189,21 +191,21 @@ impl Compiler {
     }
 
     /// Records whether the cluster is new, which it is until its first push.
-    pub(crate) fn observe(&mut self, survey: &BrokerStatuses) {
-        if let Some(applied) = survey.applied() {
+    pub(crate) fn observe(&mut self, observation: &BrokerStatuses) {
+        if let Some(applied) = observation.applied_revision() {
             self.is_new_cluster = Some(applied == RecordSet::default().revision());
         }
     }
 
     /// Why the cluster is below `level`; `None` if it is not, or no broker has responded.
-    pub(crate) fn why_below(&self, level: u32) -> Option<ProblemReason> {
+    pub(crate) fn below_level_reason(&self, level: u32) -> Option<ProblemReason> {
         let lowest = self.level_lowest.filter(|_| self.level_reached < level)?;
         let rises = lowest >= level && self.wanted.level_max.is_none_or(|max| max >= level);
         Some(if rises { ProblemReason::Propagating } else { ProblemReason::BrokersTooOld })
     }
 
     /// Whether the leader had no records in the last poll.
-    pub(crate) fn is_new(&self) -> bool {
+    pub(crate) fn has_empty_leader(&self) -> bool {
         self.is_new_cluster == Some(true)
     }
 
@@ -216,7 +218,7 @@ impl Compiler {
         let cap = level_max.filter(|_| !is_level_held).unwrap_or(u32::MAX);
         let kinds = drafts.iter().filter_map(|draft| Kind::of_record(&draft.key));
         let mut levels = kinds.map(|kind| kind.traits.level).chain(others);
-        self.is_new() && (cluster_id.is_empty() || !unlisted.is_empty())
+        self.has_empty_leader() && (cluster_id.is_empty() || !unlisted.is_empty())
             || self.is_new_cluster != Some(false)
                 && levels.any(|level| level <= cap && self.support(level) == Support::NotYet)
     }
@@ -231,21 +233,21 @@ impl Compiler {
     }
 
     /// Loads records read back from the brokers. Those of invalid objects stay in the policy.
-    pub(crate) fn recall(&mut self, running: Vec<Record>) {
+    pub(crate) fn load_from_brokers(&mut self, running: Vec<Record>) {
         let (mut parts, running): (Vec<_>, Vec<_>) =
-            running.into_iter().partition(|record| is_of_module(&record.key()));
+            running.into_iter().partition(|record| is_module_record(&record.key()));
         for record in running.into_iter().filter(|record| record.validate().is_ok()) {
             let key = record.key();
             let Some(Kind { traits, .. }) = Kind::of_record(&key) else { continue };
             self.level_reached = self.level_reached.max(traits.level);
-            if Placeholder::is(&record) {
-                self.closed.insert(key);
+            if Placeholder::is_placeholder(&record) {
+                self.placeholder_keys.insert(key);
                 continue;
             }
             // After a restart, such a record was accepted without comparing it to the active one.
-            if traits.follows_record || !self.records.contains_key(&key) {
-                self.settled.remove(&key);
-                self.stock.recall(&record, &mut parts);
+            if traits.needs_active_record || !self.records.contains_key(&key) {
+                self.validated.remove(&key);
+                self.module_cache.recover_module(&record, &mut parts);
                 self.records.insert(key, record);
             }
         }
@@ -265,19 +267,19 @@ impl Compiler {
         let is_deleted =
             |key: &RecordKey| *is_complete && is_listed(key) || self.claimed.contains(key);
         self.records.retain(|key, _| keys.contains(key) || !is_deleted(key));
-        self.stock.modules.retain(|key, _| self.records.contains_key(key));
-        let (naming, named): (Vec<_>, Vec<_>) = drafts.iter().partition(|it| it.names_others);
+        self.module_cache.modules.retain(|key, _| self.records.contains_key(key));
+        let (naming, named): (Vec<_>, Vec<_>) = drafts.iter().partition(|it| it.has_references);
         // The second round resolves references to newer objects of the same kind.
         for draft in named.iter().chain(&named).chain(&naming) {
             let (key, shortage) = (&draft.key, self.wanted.shortage.clone());
             let (problem, warnings) = match self.facts.remove(key) {
-                Some(facts) if self.settled.contains(key) => (facts.problem, facts.warnings),
+                Some(facts) if self.validated.contains(key) => (facts.problem, facts.warnings),
                 _ => {
-                    let others = OtherObjects { compiler: self, was_asked: Cell::new(false) };
+                    let others = OtherObjects { compiler: self, was_queried: Cell::new(false) };
                     let record = draft.record.as_ref().map_err(Problem::clone);
                     let checked = record.and_then(|record| record.check(&others));
-                    if !others.was_asked.get() {
-                        self.settled.insert(key.clone());
+                    if !others.was_queried.get() {
+                        self.validated.insert(key.clone());
                     }
                     match checked {
                         Ok((record, warnings)) => {
@@ -289,26 +291,29 @@ impl Compiler {
                 }
             };
             if let Some(module) = draft.module.as_ref().filter(|_| problem.is_none()) {
-                self.stock.modules.insert(key.clone(), module.clone());
+                self.module_cache.modules.insert(key.clone(), module.clone());
             }
             let (kind, editor) = (draft.kind, draft.editor.clone());
             self.facts.insert(key.clone(), Facts { kind, editor, problem, warnings, shortage });
         }
-        self.close_topics();
+        self.select_placeholders();
     }
 
     /// Selects the placeholders to send, and returns whether they have changed.
-    fn close_topics(&mut self) -> bool {
+    fn select_placeholders(&mut self) -> bool {
         let is_closed = |draft: &&Draft| {
             draft.placeholder.as_ref().is_some_and(|it| {
                 // Until the brokers' records are compared, they may have a valid version.
-                let is_due = self.stock.is_complete && (it.is_required || !self.wanted.is_complete);
+                let is_due =
+                    self.module_cache.is_complete && (it.is_required || !self.wanted.is_complete);
                 !self.records.contains_key(&draft.key)
-                    && (self.is_new() || is_due || self.closed.contains(&draft.key))
+                    && (self.has_empty_leader()
+                        || is_due
+                        || self.placeholder_keys.contains(&draft.key))
             })
         };
         let closed = self.wanted.drafts.iter().filter(is_closed).map(|it| it.key.clone()).collect();
-        std::mem::replace(&mut self.closed, closed) != self.closed
+        std::mem::replace(&mut self.placeholder_keys, closed) != self.placeholder_keys
     }
 
     /// Replaces the declared records of a policy.
@@ -316,21 +321,23 @@ impl Compiler {
         let is_sent = |key: &RecordKey| {
             let support = Kind::of_record(key).map(|kind| self.support(kind.traits.level));
             matches!(support, Some(Support::Assumed | Support::Proven))
-                && (self.records.contains_key(key) || self.closed.contains(key))
+                && (self.records.contains_key(key) || self.placeholder_keys.contains(key))
         };
         let others =
             policy.records.records().filter(|record| matches!(***record, Record::Other(_)));
-        let modules = self.stock.records(is_sent);
-        let gone = others.map(|record| record.key()).filter(|key| match is_of_module(key) {
+        let modules = self.module_cache.records(is_sent);
+        let gone = others.map(|record| record.key()).filter(|key| match is_module_record(key) {
             true => modules.get(key).is_none(),
             false => Kind::of_record(key).is_some() && !is_sent(key),
         });
-        let closed = self.wanted.drafts.iter().filter(|it| self.closed.contains(&it.key));
+        let closed = self.wanted.drafts.iter().filter(|it| self.placeholder_keys.contains(&it.key));
         let closed = closed.filter_map(|it| Some((&it.key, &it.placeholder.as_ref()?.record)));
         let sent = self.records.iter().chain(closed).filter(|(key, _)| is_sent(key));
         // Each record was checked.
-        if let Ok(records) = policy.records.derive(sent.map(|(_, record)| record.clone()), gone) {
-            policy.records = records.joined(&modules);
+        if let Ok(records) =
+            policy.records.with_changes(sent.map(|(_, record)| record.clone()), gone)
+        {
+            policy.records = records.merged_with(&modules);
         }
         policy.integrations.clone_from(&self.facts);
         for (key, facts) in &mut policy.integrations {
@@ -358,10 +365,11 @@ impl Compiler {
     }
 
     /// The Secret copies that records use. Others are removed once the policy `is_enforced`.
-    pub(crate) fn copies(&self, is_enforced: bool) -> Copies {
-        let named: BTreeSet<_> = self.records.values().flat_map(named_by).map(Into::into).collect();
+    pub(crate) fn secret_copies(&self, is_enforced: bool) -> Copies {
+        let named: BTreeSet<_> =
+            self.records.values().flat_map(referenced_files).map(Into::into).collect();
         let mut fresh = self.wanted.copies.fresh.clone();
         fresh.retain(|file, _| named.contains(file));
-        Copies { fresh, named: is_enforced.then_some(named) }
+        Copies { fresh, referenced: is_enforced.then_some(named) }
     }
 }

@@ -44,7 +44,7 @@ impl<'a> Credentials<'a> {
 
     fn file(&mut self, key: &str, content: Content) -> Option<std::path::PathBuf> {
         self.is_used = true;
-        Some(self.files.entry(self.name?, key, content))
+        Some(self.files.register(self.name?, key, content))
     }
 
     /// An entry that the Secret must have; `None` if the spec names no Secret.

@@ -35,7 +35,7 @@ pub struct DesiredRecords {
     /// Whether that cap comes from `spec.rollout.holdFeatureLevel`.
     pub(super) is_level_held: bool,
     /// The storage that all drafts need at their limits.
-    pub(super) room: StorageDemand,
+    pub(super) storage_demand: StorageDemand,
     /// The brokers' capacity shortfall, if any.
     pub(super) shortage: Option<String>,
 }
@@ -45,7 +45,7 @@ pub(super) struct Draft {
     pub(super) key: RecordKey,
     pub(super) kind: &'static str,
     pub(super) editor: Editor,
-    pub(super) names_others: bool,
+    pub(super) has_references: bool,
     pub(super) record: Result<Box<dyn Unchecked>, Problem>,
     /// The module that the record refers to.
     pub(super) module: Option<Module>,
@@ -67,7 +67,7 @@ impl DesiredRecords {
             let (kind, editor) = (object.kind(), Editor::of(object.metadata()));
             let count = counts.entry(kind).or_insert(0);
             *count += 1;
-            let Traits { objects_max, names_others, .. } = object.traits();
+            let Traits { objects_max, has_references, .. } = object.traits();
             let found = Cell::new(None);
             let module = |order: ModuleRequest| {
                 (find.module)(order).inspect(|it| found.set(Some(it.clone())))
@@ -85,19 +85,19 @@ impl DesiredRecords {
                 key,
                 kind,
                 editor,
-                names_others,
+                has_references,
                 record,
                 module,
                 placeholder: object.placeholder(),
             });
         }
-        wanted.room = StorageDemand::of_all(&wanted.drafts);
-        wanted.shortage = capacity::shortage(cluster, wanted.room);
+        wanted.storage_demand = StorageDemand::of_all(&wanted.drafts);
+        wanted.shortage = capacity::capacity_shortfall(cluster, wanted.storage_demand);
         wanted
     }
 
     /// Keeps the records of a backup, and their queues, while their objects may still arrive.
-    pub fn await_restored(
+    pub fn keep_restored_records(
         &mut self,
         cluster: &ValidatedCluster,
         object: &MqttCluster,
@@ -119,7 +119,7 @@ impl DesiredRecords {
         dir: &Path,
         find: Find<'_>,
     ) -> Result<Box<dyn Unchecked>, Problem> {
-        let mut files = SecretFiles::named(dir, PREFIX, "spec");
+        let mut files = SecretFiles::with_prefix(dir, PREFIX, "spec");
         let record = object.compile(&mut files, find)?;
         let mut read = files.read(find.secret).map_err(|problem| {
             let reason = match problem.reason {

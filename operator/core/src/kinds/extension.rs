@@ -48,7 +48,7 @@ impl Declared for MqttExtension {
         if let Some(at) = &self.spec.secret_ref {
             secrets = secret("secretRef", &at.name, find)?;
             let file =
-                |key: &String| (key.clone(), files.entry(&at.name, key, Content::Optional("")));
+                |key: &String| (key.clone(), files.register(&at.name, key, Content::Optional("")));
             spec.secrets = secrets.keys().map(file).collect();
         }
         spec.validate().map_err(invalid)?;
@@ -56,12 +56,13 @@ impl Declared for MqttExtension {
         let sha256 = given.map(|given| given.trim_start_matches("sha256:").to_lowercase());
         let source = source(&self.spec.module, find)?;
         let module = (find.module)(ModuleRequest { spec: spec.clone(), secrets, source, sha256 })?;
-        Ok(ExtensionRecord::new(&spec, module.facts))
+        Ok(ExtensionRecord::new(&spec, module.metadata))
     }
 
     fn check(record: &ExtensionRecord, _: &OtherObjects<'_>) -> Result<Vec<String>, Problem> {
         let checked = record.check_hooks().map(|()| Vec::new());
-        checked.map_err(|mistake| invalid(mistake.of(ExtensionRecord::KIND, &record.spec.name)))
+        checked
+            .map_err(|mistake| invalid(mistake.for_entry(ExtensionRecord::KIND, &record.spec.name)))
     }
 
     fn placeholder(&self) -> Option<Placeholder> {
@@ -132,7 +133,7 @@ fn source(module: &api::Module, find: Find<'_>) -> Result<Source, Problem> {
     let mut access = Access { ca: None, allows_plaintext: module.acknowledge_plaintext };
     if let Some(at) = &module.ca_secret_ref {
         let key = at.key.as_deref().unwrap_or("ca.crt");
-        access.ca = Some(value("module.caSecretRef", &at.name, key, find)?);
+        access.ca = Some(secret_value("module.caSecretRef", &at.name, key, find)?);
     }
     let wrong = |message: String| Problem::new(ProblemReason::InvalidSpec, message);
     match (&module.url, &module.sha256, &module.image) {
@@ -154,7 +155,7 @@ fn logins(
     find: Find<'_>,
 ) -> Result<Vec<RegistryLogin>, Problem> {
     let secrets = module.pull_secrets.iter().map(|at| {
-        let read = |key| value("module.pullSecrets", &at.name, key, find);
+        let read = |key| secret_value("module.pullSecrets", &at.name, key, find);
         read(".dockerconfigjson").or_else(|problem| read(".dockercfg").or(Err(problem)))
     });
     let logins = super::pull_secret::logins(image, &secrets.collect::<Result<Vec<_>, _>>()?);
@@ -179,7 +180,7 @@ fn secret(field: &str, name: &str, find: Find<'_>) -> Result<SecretData, Problem
     })
 }
 
-fn value(field: &str, name: &str, key: &str, find: Find<'_>) -> Result<Vec<u8>, Problem> {
+fn secret_value(field: &str, name: &str, key: &str, find: Find<'_>) -> Result<Vec<u8>, Problem> {
     secret(field, name, find)?.remove(key).ok_or_else(|| {
         let message =
             format!("spec.{field}: the Secret {name:?} needs a value under the key {key:?}");

@@ -31,7 +31,7 @@ fn order(fields: &str) -> Result<ModuleRequest, Problem> {
         Ok(small(0))
     };
     let find = Find { secret: &secret, config_map: &|_| None, module: &module };
-    object.compile(&mut SecretFiles::named(Path::new("/etc"), "copy.", "spec"), find)?;
+    object.compile(&mut SecretFiles::with_prefix(Path::new("/etc"), "copy.", "spec"), find)?;
     Ok(given.take().unwrap())
 }
 
@@ -51,8 +51,8 @@ fn quantities_become_numbers_and_each_secret_entry_becomes_a_file() {
     assert_eq!((allow.store_bytes, limits.memory_bytes), (1 << 20, 64 << 10));
     assert_eq!((limits.timeout_ms, limits.fuel, *place), (60_020, 100_000_000, -1));
     assert!(secrets["token"].to_string_lossy().starts_with("/etc/copy.s.token."));
-    assert!(secrets.keys().eq(given.secrets.keys()) && given.is_dry_run());
-    assert!(!order(&format!("{fields}, limits: {{memory: 128Mi}}")).unwrap().is_dry_run());
+    assert!(secrets.keys().eq(given.secrets.keys()) && given.can_dry_run());
+    assert!(!order(&format!("{fields}, limits: {{memory: 128Mi}}")).unwrap().can_dry_run());
 }
 
 #[test]
@@ -121,29 +121,34 @@ fn a_cached_module_needs_no_fetch_until_its_reference_changes() {
     assert_eq!((sent.len(), before.records(|_| false).len()), (3, 0));
 
     let mut stock = ModuleCache::default();
-    let record = Record::of(&ExtensionRecord::new(&pulled.spec, module.facts.clone())).unwrap();
-    stock.recall(&record, &mut sent.records().map(|one| Record::clone(one)).collect());
-    assert_eq!(stock.held(&pulled).unwrap().bytes().unwrap().len(), 600 << 10);
+    let record = Record::of(&ExtensionRecord::new(&pulled.spec, module.metadata.clone())).unwrap();
+    stock.recover_module(&record, &mut sent.records().map(|one| Record::clone(one)).collect());
+    assert_eq!(stock.cached_module(&pulled).unwrap().bytes().unwrap().len(), 600 << 10);
     assert_eq!(stock.records(|_| true).revision(), sent.revision());
-    assert!(stock.held(&order("module: {image: 'r.example/a:2'}").unwrap()).is_none());
+    assert!(stock.cached_module(&order("module: {image: 'r.example/a:2'}").unwrap()).is_none());
 
-    let pinned = ModuleRequest { sha256: Some(small(0).facts.sha256), ..pulled };
-    assert!(stock.held(&pinned).is_none());
+    let pinned = ModuleRequest { sha256: Some(small(0).metadata.sha256), ..pulled };
+    assert!(stock.cached_module(&pinned).is_none());
     let by_url = ModuleRequest { source: Source::Url(String::new(), Access::default()), ..pinned };
-    assert!(stock.held(&by_url).is_none());
-    assert!(stock.held(&ModuleRequest { sha256: Some(module.facts.sha256), ..by_url }).is_some());
+    assert!(stock.cached_module(&by_url).is_none());
+    assert!(
+        stock
+            .cached_module(&ModuleRequest { sha256: Some(module.metadata.sha256), ..by_url })
+            .is_some()
+    );
 }
 
 #[test]
 fn the_limit_counts_a_shared_module_once_and_a_replaced_one_not_at_all() {
     let large = |byte: u8| {
         let mut module = small(byte);
-        module.facts.bytes = 16 << 20;
+        module.metadata.bytes = 16 << 20;
         module
     };
     let modules = [("a", 1), ("b", 2), ("c", 3)].map(|(name, byte)| (key(name), large(byte)));
     let (stock, coming) = (ModuleCache { modules: modules.into(), is_complete: true }, large(4));
-    let refusal = |name, byte| stock.admit(name, large(byte), &[&coming]).err().map(|it| it.reason);
+    let refusal =
+        |name, byte| stock.admit_module(name, large(byte), &[&coming]).err().map(|it| it.reason);
     assert_eq!(refusal("e", 5), Some(ProblemReason::LimitReached));
     assert_eq!([refusal("e", 1), refusal("a", 5)], [None, None]);
 }

@@ -9,7 +9,7 @@ use operator_api::measure;
 
 use super::credentials::{Credentials, FindSecret, Login};
 use crate::cluster::SecretFiles;
-use crate::cluster::authentication::{from_file, headers, seconds, sentinel};
+use crate::cluster::authentication::{from_file, headers, parse_seconds, sentinel};
 use crate::cluster::secret_files::Content;
 use crate::enum_conversion::ToConfig;
 
@@ -37,11 +37,11 @@ pub fn sink_spec(object: &MqttSink) -> config::SinkSpec {
     sink(object, &mut SecretFiles::default(), &|_| None)
 }
 
-fn bytes(text: &str) -> u32 {
+fn parse_bytes(text: &str) -> u32 {
     measure::bytes(text).and_then(|bytes| bytes.try_into().ok()).unwrap_or(u32::MAX)
 }
 
-fn milliseconds(text: &str) -> u32 {
+fn parse_milliseconds(text: &str) -> u32 {
     measure::duration(text).and_then(|time| time.as_millis().try_into().ok()).unwrap_or(u32::MAX)
 }
 
@@ -60,11 +60,11 @@ fn queue(spec: &Queue, when_full: Option<WhenFull>) -> config::QueueSpec {
 
 fn action(spec: &rule::Action) -> Option<config::ActionSpec> {
     if let Some(spec) = &spec.republish {
-        return Some(config::ActionSpec::Republish(publication(spec)));
+        return Some(config::ActionSpec::Republish(republish_action(spec)));
     }
     if let Some(spec) = &spec.bridge {
         let config::RepublishAction { topic, qos, retain, payload, user_properties } =
-            publication(&spec.message);
+            republish_action(&spec.message);
         let name = spec.name.clone();
         let action = config::BridgeAction { name, topic, qos, retain, payload, user_properties };
         return Some(config::ActionSpec::Bridge(action));
@@ -84,7 +84,7 @@ fn action(spec: &rule::Action) -> Option<config::ActionSpec> {
     }))
 }
 
-fn publication(spec: &rule::Publication) -> config::RepublishAction {
+fn republish_action(spec: &rule::Publication) -> config::RepublishAction {
     use config::Setting::{Fixed, Template};
     config::RepublishAction {
         topic: spec.topic.clone(),
@@ -106,11 +106,12 @@ pub(super) fn sink(
     config::SinkSpec {
         name: object.metadata.name.clone().unwrap_or_default(),
         connections_max: spec.connections_max.unwrap_or(default.connections_max),
-        timeout_milliseconds: timeout.map_or(default.timeout_milliseconds, milliseconds),
+        timeout_milliseconds: timeout.map_or(default.timeout_milliseconds, parse_milliseconds),
         batch: config::BatchSpec {
             messages_max: batch.messages_max.unwrap_or(default.batch.messages_max),
-            bytes_max: batch.bytes_max.as_deref().map_or(default.batch.bytes_max, bytes),
-            linger_milliseconds: linger.map_or(default.batch.linger_milliseconds, milliseconds),
+            bytes_max: batch.bytes_max.as_deref().map_or(default.batch.bytes_max, parse_bytes),
+            linger_milliseconds: linger
+                .map_or(default.batch.linger_milliseconds, parse_milliseconds),
         },
         postgresql: spec.postgresql.as_ref().map(|spec| sql(spec, files, find)),
         mysql: spec.mysql.as_ref().map(|spec| sql(spec, files, find)),
@@ -164,7 +165,7 @@ fn kafka(
         username,
         password,
         tls,
-        request_bytes_max: spec.request_bytes_max.as_deref().map(bytes),
+        request_bytes_max: spec.request_bytes_max.as_deref().map(parse_bytes),
         mechanism: spec.mechanism.to_config(),
         compression: spec.compression.to_config(),
     }
@@ -183,8 +184,8 @@ fn http(
         username,
         password,
         tls,
-        bearer_token: token.map(|at| from_file(files.key(at, "token", Content::Text))),
-        query: query.map(|at| from_file(files.key(at, "query", Content::Text))),
+        bearer_token: token.map(|at| from_file(files.add_ref(at, "token", Content::Text))),
+        query: query.map(|at| from_file(files.add_ref(at, "query", Content::Text))),
         json_array: spec.json_array,
         lines: spec.lines.map(|format| match format {
             LineFormat::Influx => config::LineFormat::Influx,
@@ -248,7 +249,8 @@ fn remote(
         bridge::Profile::AzureIotHub => (config::BridgeProfile::AzureIotHub, AZURE_KEY),
     };
     let Login { username, password, tls } = credentials.login(&spec.tls, expected);
-    let keep_alive = spec.keep_alive.as_deref().map(|text| seconds(text).try_into().unwrap_or(0));
+    let keep_alive =
+        spec.keep_alive.as_deref().map(|text| parse_seconds(text).try_into().unwrap_or(0));
     let default = config::BridgeRemote::default();
     config::BridgeRemote {
         addresses: [&spec.address].into_iter().chain(&spec.fallback_addresses).cloned().collect(),
@@ -264,10 +266,10 @@ fn remote(
         alpn: spec.alpn.clone(),
         keep_alive_seconds: keep_alive.unwrap_or(default.keep_alive_seconds),
         clean_start: spec.clean_start,
-        session_expiry_seconds: spec.session_expiry.as_deref().map(seconds),
+        session_expiry_seconds: spec.session_expiry.as_deref().map(parse_seconds),
         try_private: spec.try_private.unwrap_or(default.try_private),
         outgoing_retain: spec.outgoing_retain.unwrap_or(default.outgoing_retain),
-        packet_bytes_max: spec.packet_bytes_max.as_deref().map(bytes),
+        packet_bytes_max: spec.packet_bytes_max.as_deref().map(parse_bytes),
         inflight_max: spec.inflight_max,
         ..default
     }

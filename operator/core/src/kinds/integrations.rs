@@ -9,8 +9,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::IntegrationStatus;
 use operator_api::latest::{MqttBridge, MqttRule, MqttSink};
 
-use super::schema::need_schemas;
-use super::status::{last_error, time};
+use super::schema::require_schemas;
+use super::status::{last_error, to_timestamp};
 use super::{Declared, Find, Inputs, OtherObjects, StorageDemand, Traits, integration_config};
 use crate::cluster::SecretFiles;
 use crate::policy::{Problem, ProblemReason, ProblemReason::OfKind, Remedy};
@@ -24,7 +24,7 @@ const STREAM_MISSING: ProblemReason = OfKind("StreamMissing", Remedy::External);
 
 impl Declared for MqttSink {
     type Record = SinkRecord;
-    const TRAITS: Traits = Traits { connects: true, ..Traits::at_level(5) };
+    const TRAITS: Traits = Traits { has_target: true, ..Traits::at_level(5) };
 
     fn inputs(&self) -> Inputs<'_> {
         Inputs { cluster: &self.spec.cluster_ref.name, ..Inputs::default() }
@@ -84,7 +84,7 @@ impl Declared for MqttBridge {
 
 impl Declared for MqttRule {
     type Record = RuleRecord;
-    const TRAITS: Traits = Traits { names_others: true, ..MqttBridge::TRAITS };
+    const TRAITS: Traits = Traits { has_references: true, ..MqttBridge::TRAITS };
 
     fn inputs(&self) -> Inputs<'_> {
         Inputs { cluster: &self.spec.cluster_ref.name, ..Inputs::default() }
@@ -103,18 +103,18 @@ impl Declared for MqttRule {
         let bridge = |name: &str| others.record::<BridgeRecord>(name).is_some();
         let error = match Rule::compile(rule, sink, bridge) {
             Ok(compiled) => {
-                need_stream(rule, &compiled, others)?;
+                require_stream(rule, &compiled, others)?;
                 let named = compiled.query.schemas().unwrap_or_default();
-                return need_schemas("sql", named, others).map(|()| Vec::new());
+                return require_schemas("sql", named, others).map(|()| Vec::new());
             }
             Err(error) => error,
         };
-        let advice = match &error.mistake.cause {
-            KeyErrorCause::NoSink(name) => others.missing(&RecordKey::of::<SinkRecord>(name)),
-            KeyErrorCause::NoBridge(name) => others.missing(&RecordKey::of::<BridgeRecord>(name)),
+        let advice = match &error.error.cause {
+            KeyErrorCause::NoSink(name) => others.advice(&RecordKey::of::<SinkRecord>(name)),
+            KeyErrorCause::NoBridge(name) => others.advice(&RecordKey::of::<BridgeRecord>(name)),
             _ => None,
         };
-        let (Some(advice), [_, Step::Index(at), ..]) = (advice, error.mistake.path.steps()) else {
+        let (Some(advice), [_, Step::Index(at), ..]) = (advice, error.error.path.segments()) else {
             return Err(invalid(error));
         };
         Err(Problem::new(TARGET_MISSING, format!("spec.actions[{at}]: {advice}")))
@@ -132,10 +132,10 @@ impl Declared for MqttRule {
 }
 
 /// Fails unless the rule's stream, if any, is active and stores the rule's topics.
-fn need_stream(spec: &RuleSpec, rule: &Rule, others: &OtherObjects<'_>) -> Result<(), Problem> {
+fn require_stream(spec: &RuleSpec, rule: &Rule, others: &OtherObjects<'_>) -> Result<(), Problem> {
     let Some(stream) = &spec.stream else { return Ok(()) };
     let key = RecordKey::of::<StreamRecord>(&stream.name);
-    let missing = || Some(Problem::new(STREAM_MISSING, others.missing(&key)?));
+    let missing = || Some(Problem::new(STREAM_MISSING, others.advice(&key)?));
     if let Some(Problem { reason, message }) = others.too_old(&key).or_else(missing) {
         return Err(Problem::new(reason, format!("spec.stream: {message}")));
     }
@@ -151,7 +151,7 @@ fn count(status: &mut IntegrationStatus, whole: &Reported) {
     status.failed = Some(counts.failed);
     status.waiting = queue.map(|queue| queue.messages);
     status.dropped = queue.map(|queue| queue.dropped);
-    status.oldest_waiting = queue.and_then(|queue| queue.oldest_at).map(time).map(Time);
+    status.oldest_waiting = queue.and_then(|queue| queue.oldest_at).map(to_timestamp).map(Time);
     status.dead_letters = dead_letters.map(|letters| letters.messages);
     status.last_error = last_error(whole);
 }
@@ -175,8 +175,8 @@ const FIELDS: &[(&str, &str)] = &[
 
 /// Converts a broker validation error, using the manifest's field name.
 pub(super) fn invalid(error: EntryError) -> Problem {
-    let KeyError { path, cause } = error.mistake;
-    let field = path.spelled(|key| match FIELDS.iter().find(|(own, _)| *own == key) {
+    let KeyError { path, cause } = error.error;
+    let field = path.format_with(|key| match FIELDS.iter().find(|(own, _)| *own == key) {
         Some((_, field)) => (*field).to_owned(),
         None => key.to_lower_camel_case(),
     });
@@ -193,7 +193,7 @@ mod tests {
 
     #[test]
     fn a_key_becomes_its_field_and_a_name_that_the_user_chose_stays() {
-        let said = |path, cause| invalid(KeyError { path, cause }.of("rule", "a")).message;
+        let said = |path, cause| invalid(KeyError { path, cause }.for_entry("rule", "a")).message;
         let name =
             broker_config::KeyPath::from("user_properties").join(Step::Name("up_seconds".into()));
         assert_eq!(

@@ -96,13 +96,13 @@ pub struct Traits {
     /// The maximum number of objects per cluster.
     pub objects_max: usize,
     /// Whether it refers to objects of other kinds, and so is validated after them.
-    pub names_others: bool,
+    pub has_references: bool,
     /// Whether it stores messages, which are lost on deletion.
     pub has_queue: bool,
     /// Whether it has a target, and so the condition `Connected`.
-    pub connects: bool,
+    pub has_target: bool,
     /// Whether validation compares with the active record, which must then be read before a push.
-    pub follows_record: bool,
+    pub needs_active_record: bool,
     /// Derives a condition of its own from the brokers' merged reports.
     pub condition: fn(&Reported) -> Option<Finding>,
 }
@@ -113,10 +113,10 @@ impl Traits {
         Self {
             level,
             objects_max: broker_config::INTEGRATIONS_MAX,
-            names_others: false,
+            has_references: false,
             has_queue: false,
-            connects: false,
-            follows_record: false,
+            has_target: false,
+            needs_active_record: false,
             condition: |_| None,
         }
     }
@@ -125,7 +125,7 @@ impl Traits {
 /// The declared kinds. Kinds that refer to others come last.
 pub static DECLARED: LazyLock<Vec<Kind>> = LazyLock::new(|| {
     let mut kinds = Vec::from(each_declared_latest!(K => Kind::of::<K>()));
-    kinds.sort_by_key(|kind| kind.traits.names_others);
+    kinds.sort_by_key(|kind| kind.traits.has_references);
     kinds
 });
 
@@ -239,15 +239,15 @@ impl<K: Declared> AnyObject for Arc<K> {
         K::meta_mut(Arc::make_mut(self))
     }
     fn status(&self) -> Option<Status> {
-        K::status(self).map(converted)
+        K::status(self).map(convert_status)
     }
     fn set_status(&mut self, status: Option<&Status>) {
-        *K::status_mut(Arc::make_mut(self)) = status.map(converted);
+        *K::status_mut(Arc::make_mut(self)) = status.map(convert_status);
     }
     fn count(&self, status: &mut Status, whole: &Reported) {
-        let mut typed: K::Status = converted(status);
+        let mut typed: K::Status = convert_status(status);
         K::count(&mut typed, whole);
-        status.own = converted::<Status>(&typed).own;
+        status.own = convert_status::<Status>(&typed).own;
     }
     fn config_maps(&self) -> BTreeSet<&str> {
         K::inputs(self).config_maps
@@ -272,7 +272,7 @@ impl<K: Declared> AnyObject for Arc<K> {
 }
 
 /// A kind's own status as a [`Status`], or the reverse.
-fn converted<T: Default + DeserializeOwned>(status: &impl Serialize) -> T {
+fn convert_status<T: Default + DeserializeOwned>(status: &impl Serialize) -> T {
     serde_json::from_value(json!(status)).unwrap_or_default()
 }
 

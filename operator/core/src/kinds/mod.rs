@@ -42,7 +42,7 @@ pub use pull_secret::RegistryLogin;
 pub use schema_spec::{ConfigMapData, FindConfigMap, config_map_data, schema_spec};
 pub use secret_copies::Copies;
 pub(crate) use status::{QUEUE_HAS_ROOM, QUEUES_FIT, Reports};
-pub use status::{Status, details_every, is_urgent, refused};
+pub use status::{Status, details_interval, is_urgent, rejected_status};
 pub use wasm_module::{
-    Access, FindModule, Module, ModuleCache, ModuleRequest, Source, is_of_module,
+    Access, FindModule, Module, ModuleCache, ModuleRequest, Source, is_module_record,
 };

@@ -56,7 +56,7 @@ impl Placeholder {
     }
 
     /// Whether a record from the brokers is a placeholder.
-    pub(super) fn is(record: &Record) -> bool {
+    pub(super) fn is_placeholder(record: &Record) -> bool {
         let is_marked =
             |it: &SchemaVersion| it.json_schema.as_ref().is_some_and(|text| text.source == MARK);
         record.read().is_some_and(|it: ExtensionRecord| it.module.sha256 == MARK)

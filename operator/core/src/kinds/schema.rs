@@ -11,7 +11,7 @@ use operator_api::kinds::schema::{Failure, VersionStatus};
 use operator_api::latest::MqttSchema;
 
 use super::integrations::INVALID_SQL;
-use super::status::time;
+use super::status::to_timestamp;
 use super::{Declared, Find, Inputs, OtherObjects, Placeholder, Traits, schema_spec};
 use crate::cluster::SecretFiles;
 use crate::policy::{Problem, ProblemReason, ProblemReason::OfKind, Remedy};
@@ -30,7 +30,7 @@ const SCHEMA_MISSING: ProblemReason = OfKind("SchemaMissing", Remedy::Dependency
 
 impl Declared for MqttSchema {
     type Record = SchemaRecord;
-    const TRAITS: Traits = Traits { follows_record: true, ..Traits::at_level(6) };
+    const TRAITS: Traits = Traits { needs_active_record: true, ..Traits::at_level(6) };
 
     fn inputs(&self) -> Inputs<'_> {
         let config_maps = self.spec.config_maps();
@@ -47,13 +47,13 @@ impl Declared for MqttSchema {
             others.require_level_9("spec.json")?;
         }
         let schema = Schema::compile(&record.0).map_err(|error| invalid(record, &error))?;
-        let in_effect = others.in_effect::<SchemaRecord>(name).filter(|old| old != record);
+        let in_effect = others.active_record::<SchemaRecord>(name).filter(|old| old != record);
         let in_effect = in_effect.and_then(|old| Schema::compile(&old.0).ok());
         let mut warnings = schema
-            .compatibility(in_effect.as_ref())
-            .map_err(|error| Problem::new(INCOMPATIBLE, said(&error)))?;
-        let named = schema.named_schemas().iter().filter(|named| *named != name);
-        need_schemas("transform", named, others)?;
+            .check_compat(in_effect.as_ref())
+            .map_err(|error| Problem::new(INCOMPATIBLE, format_error(&error)))?;
+        let named = schema.referenced_schemas().iter().filter(|named| *named != name);
+        require_schemas("transform", named, others)?;
         warnings.truncate(WARNINGS_MAX);
         Ok(warnings)
     }
@@ -68,7 +68,7 @@ impl Declared for MqttSchema {
             // A broker that restarts forgets when it saw a version.
             let before = status.versions.iter().find(|before| before.version == one.version);
             let before = before.and_then(|before| before.last_seen.clone());
-            let last_seen = one.last_seen.map(|second| Time(time(second))).max(before);
+            let last_seen = one.last_seen.map(|second| Time(to_timestamp(second))).max(before);
             VersionStatus { version: one.version, passed: one.passed, last_seen }
         });
         status.versions = versions.collect();
@@ -77,36 +77,36 @@ impl Declared for MqttSchema {
         status.flagged = whole.queue.map(|queue| queue.messages);
         if let Some(newest) = tally.last_failures.first() {
             let SchemaFailure { at_ms, topic, client_id, reason, outcome } = newest.clone();
-            let (time, outcome) = (Time(time(at_ms / 1000)), format!("{outcome:?}"));
+            let (time, outcome) = (Time(to_timestamp(at_ms / 1000)), format!("{outcome:?}"));
             status.last_failure = Some(Failure { time, topic, client_id, reason, outcome });
         }
     }
 }
 
 /// Fails unless the schemas that the SQL in `field` refers to are active.
-pub(super) fn need_schemas<'a>(
+pub(super) fn require_schemas<'a>(
     field: &str,
     names: impl IntoIterator<Item = &'a String>,
     others: &OtherObjects<'_>,
 ) -> Result<(), Problem> {
-    let missing = |name: &String| others.missing(&RecordKey::of::<SchemaRecord>(name));
+    let missing = |name: &String| others.advice(&RecordKey::of::<SchemaRecord>(name));
     let Some(advice) = names.into_iter().find_map(missing) else { return Ok(()) };
     Err(Problem::new(SCHEMA_MISSING, format!("spec.{field}: {advice}")))
 }
 
 /// Formats the error with the manifest's field name.
-fn said(error: &SchemaError) -> String {
-    format!("spec.{}: {}", error.path.spelled(|key| key.to_lower_camel_case()), error.mistake)
+fn format_error(error: &SchemaError) -> String {
+    format!("spec.{}: {}", error.path.format_with(|key| key.to_lower_camel_case()), error.error)
 }
 
 fn invalid(SchemaRecord(spec): &SchemaRecord, error: &SchemaError) -> Problem {
-    let mut message = said(error);
-    let reason = match error.path.steps() {
+    let mut message = format_error(error);
+    let reason = match error.path.segments() {
         [_, Step::Index(at), ..] if message.starts_with("spec.versions") => {
             let text =
                 spec.versions.get(*at).and_then(|it| it.json_schema.iter().chain(&it.avro).next());
             // Kubernetes reformats an inline definition, so the line number alone is useless.
-            let line = text.zip(error.mistake.place).and_then(|(text, (line, _))| {
+            let line = text.zip(error.error.position).and_then(|(text, (line, _))| {
                 text.source.lines().nth(line.saturating_sub(1) as usize)
             });
             if let Some(line) = line.map(|line| line.trim().trim_end_matches(',')) {

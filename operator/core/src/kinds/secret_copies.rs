@@ -16,14 +16,14 @@ pub struct Copies {
     /// The entries that can be read now.
     pub(super) fresh: SecretData,
     /// All files that records refer to; `None` while brokers may still have other records.
-    pub(super) named: Option<BTreeSet<String>>,
+    pub(super) referenced: Option<BTreeSet<String>>,
 }
 
 impl Copies {
     /// Updates the stored copies. Copies of a deleted Secret stay while a record uses them.
     #[must_use]
     pub fn update(&self, mut stored: SecretData) -> SecretData {
-        stored.retain(|file, _| self.named.as_ref().is_none_or(|named| named.contains(file)));
+        stored.retain(|file, _| self.referenced.as_ref().is_none_or(|named| named.contains(file)));
         stored.extend(self.fresh.clone());
         stored
     }
@@ -42,7 +42,7 @@ impl fmt::Debug for Copies {
 }
 
 /// The copies that a record names. The body is not parsed: another version may have written it.
-pub(super) fn named_by(record: &Record) -> impl Iterator<Item = &str> {
+pub(super) fn referenced_files(record: &Record) -> impl Iterator<Item = &str> {
     let body = if let Record::Other(other) = record { other.body.as_str() } else { "" };
     body.split(['/', '"']).filter(|part| part.starts_with(PREFIX))
 }

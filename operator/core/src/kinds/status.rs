@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 
 use super::Object;
 use crate::access_control::{BrokerStatuses, is_serving};
-use crate::condition::{ConditionStatus, Finding, is_true, set_conditions, stall};
+use crate::condition::{ConditionStatus, Finding, is_true, mark_stalled, set_conditions};
 use crate::policy::{CompiledPolicy, Problem, ProblemReason, Progress, Remedy};
 
 /// The condition that compares the limits of all queues with the brokers' volume and memory.
@@ -50,26 +50,26 @@ pub struct Status {
 
 /// The interval between status writes for counters and messages, given the object count.
 #[must_use]
-pub fn details_every(objects: usize) -> Duration {
+pub fn details_interval(objects: usize) -> Duration {
     Duration::from_secs((objects as u64 / 2).max(10))
 }
 
 /// Whether a status differs in more than counters and broker messages, which change often.
 #[must_use]
 pub fn is_urgent(before: Option<&Status>, after: &Status) -> bool {
-    fn gist(one: &Condition) -> (&str, &str, Option<i64>, Option<&str>) {
+    fn key_fields(one: &Condition) -> (&str, &str, Option<i64>, Option<&str>) {
         let message = (one.type_ == "Compiled").then_some(one.message.as_str());
         (&one.status, &one.reason, one.observed_generation, message)
     }
     before.is_none_or(|was| {
         was.warnings != after.warnings
-            || was.conditions.iter().map(gist).ne(after.conditions.iter().map(gist))
+            || was.conditions.iter().map(key_fields).ne(after.conditions.iter().map(key_fields))
     })
 }
 
 /// The status of an object whose cluster is missing or unusable.
 #[must_use]
-pub fn refused(
+pub fn rejected_status(
     object: &Object,
     before: Option<&Status>,
     problem: &Problem,
@@ -89,13 +89,13 @@ pub(crate) struct Reports {
     /// By the record's key, then by the broker's name.
     by_key: HashMap<String, BTreeMap<String, Reported>>,
     serving: usize,
-    silent: usize,
+    unreachable: usize,
 }
 
 impl Reports {
     pub(crate) fn of(survey: &BrokerStatuses) -> Self {
-        let mut reports = Self { silent: survey.silent.len(), ..Self::default() };
-        for (broker, status) in survey.answers.iter().filter(|(_, status)| is_serving(status)) {
+        let mut reports = Self { unreachable: survey.unreachable.len(), ..Self::default() };
+        for (broker, status) in survey.by_broker.iter().filter(|(_, status)| is_serving(status)) {
             reports.serving += 1;
             for one in &status.integrations {
                 let key = format!("{}/{}", one.kind.as_str(), one.name);
@@ -117,7 +117,7 @@ impl Reports {
         let (key, generation) = (object.key(), object.metadata().generation);
         let facts = policy.integrations.get(&key)?;
         let problem = facts.problem.as_ref();
-        if is_checked_again(problem, before, generation) {
+        if is_revalidating(problem, before, generation) {
             return None;
         }
         let all: Vec<_> = self.by_key.get(key.as_str()).into_iter().flatten().collect();
@@ -131,19 +131,19 @@ impl Reports {
         let mut status = before.cloned().unwrap_or_default();
         // An unreachable broker does not reset the condition.
         let was_running = is_true(&status.conditions, "Running", generation);
-        let expected = self.serving + if was_running { 0 } else { self.silent };
+        let expected = self.serving + if was_running { 0 } else { self.unreachable };
         let running = match problem {
             Some(_) if version.is_none() => {
                 Finding::new("Running", false, "NotCompiled", "no broker runs it")
             }
-            _ => running(&current, expected, problem.is_some(), progress),
+            _ => running_condition(&current, expected, problem.is_some(), progress),
         };
-        let mut findings = vec![compiled(problem, version.is_some()), running];
+        let mut findings = vec![compiled_condition(problem, version.is_some()), running];
         let traits = object.traits();
-        findings.extend(traits.connects.then(|| connected(&current)));
-        let ready = match findings.iter().find(|finding| finding.verdict != ConditionStatus::True) {
+        findings.extend(traits.has_target.then(|| connected_condition(&current)));
+        let ready = match findings.iter().find(|finding| finding.status != ConditionStatus::True) {
             Some(cause) => Finding::new("Ready", false, &cause.reason, &cause.message),
-            None if traits.connects => {
+            None if traits.has_target => {
                 Finding::new("Ready", true, "Running", "it is active and connected")
             }
             None => Finding::new("Ready", true, "Running", "every serving broker enforces it"),
@@ -151,7 +151,7 @@ impl Reports {
         if std::mem::replace(&mut status.observed_generation, generation) != generation {
             status.revision = None;
         }
-        if ready.verdict == ConditionStatus::True {
+        if ready.status == ConditionStatus::True {
             status.revision.get_or_insert_with(|| progress.revision.clone());
         }
         findings.insert(0, ready);
@@ -165,14 +165,17 @@ impl Reports {
         // Without a report the old counters stay.
         if let Some(whole) = Reported::merge(all.iter().map(|(_, one)| *one)).first() {
             findings.extend(
-                whole.queue.filter(|_| traits.has_queue).map(|queue| room(&queue, &status)),
+                whole
+                    .queue
+                    .filter(|_| traits.has_queue)
+                    .map(|queue| capacity_condition(&queue, &status)),
             );
             findings.extend((traits.condition)(whole));
             object.count(&mut status, whole);
         }
         set_conditions(&mut status.conditions, &findings, generation, now);
         if problem.is_some_and(|problem| problem.reason.needs_edit()) {
-            stall(&mut status.conditions);
+            mark_stalled(&mut status.conditions);
         }
         Some(status)
     }
@@ -183,7 +186,7 @@ type ByBroker<'a> = [(&'a String, &'a Reported)];
 
 /// Whether an already evaluated generation is being revalidated. The old result is kept meanwhile,
 /// so that an operator restart does not reset the status.
-fn is_checked_again(
+fn is_revalidating(
     problem: Option<&Problem>,
     before: Option<&Status>,
     generation: Option<i64>,
@@ -194,7 +197,7 @@ fn is_checked_again(
         && before.is_some_and(|before| before.conditions.iter().any(is_verdict))
 }
 
-fn compiled(problem: Option<&Problem>, has_record: bool) -> Finding {
+fn compiled_condition(problem: Option<&Problem>, has_record: bool) -> Finding {
     let Some(Problem { reason, message }) = problem else {
         return Finding::new("Compiled", true, "Compiled", "the spec is valid");
     };
@@ -202,14 +205,14 @@ fn compiled(problem: Option<&Problem>, has_record: bool) -> Finding {
     Finding::new("Compiled", false, reason.as_str(), format!("{message}{kept}"))
 }
 
-fn running(
+fn running_condition(
     current: &ByBroker<'_>,
     expected: usize,
     is_earlier: bool,
     progress: &Progress,
 ) -> Finding {
     use IntegrationState::{Failed, Running, Standby};
-    if let Some(message) = complaint(current, |one| one.state == Failed) {
+    if let Some(message) = first_problem(current, |one| one.state == Failed) {
         return Finding::new("Running", false, "FailedOnBroker", message);
     }
     let in_effect = current.iter().filter(|(_, one)| matches!(one.state, Running | Standby));
@@ -222,8 +225,8 @@ fn running(
     }
 }
 
-fn connected(current: &ByBroker<'_>) -> Finding {
-    if let Some(message) = complaint(current, |one| one.connected == Some(false)) {
+fn connected_condition(current: &ByBroker<'_>) -> Finding {
+    if let Some(message) = first_problem(current, |one| one.connected == Some(false)) {
         return Finding::new("Connected", false, "TargetDown", message);
     }
     if current.iter().any(|(_, one)| one.connected == Some(true)) {
@@ -233,7 +236,7 @@ fn connected(current: &ByBroker<'_>) -> Finding {
 }
 
 /// The problem of the first broker that `has_problem`.
-fn complaint(reports: &ByBroker<'_>, has_problem: fn(&Reported) -> bool) -> Option<String> {
+fn first_problem(reports: &ByBroker<'_>, has_problem: fn(&Reported) -> bool) -> Option<String> {
     let (broker, one) = reports.iter().find(|(_, one)| has_problem(one))?;
     let problem = one.problem.as_deref().unwrap_or("see its log");
     let is_paused = one.extension.as_ref().is_some_and(|tally| tally.is_paused);
@@ -243,7 +246,7 @@ fn complaint(reports: &ByBroker<'_>, has_problem: fn(&Reported) -> bool) -> Opti
     })
 }
 
-fn room(queue: &QueueStatus, before: &Status) -> Finding {
+fn capacity_condition(queue: &QueueStatus, before: &Status) -> Finding {
     let percent = |used: u64, max: u64| used.saturating_mul(100).checked_div(max).unwrap_or(0);
     let (percent, limit) = (percent(queue.messages, queue.messages_max), "messagesMax")
         .max((percent(queue.bytes, queue.bytes_max), "bytesMax"));
@@ -268,12 +271,12 @@ fn room(queue: &QueueStatus, before: &Status) -> Finding {
 }
 
 /// A broker's Unix seconds.
-pub(super) fn time(second: i64) -> Timestamp {
+pub(super) fn to_timestamp(second: i64) -> Timestamp {
     Timestamp::from_second(second).unwrap_or_default()
 }
 
 /// The value of `status.lastError`. It lasts only while a broker reports it, so a rolling update
 /// removes the errors of version 0.2.0, which may quote a payload.
 pub(super) fn last_error(whole: &Reported) -> Option<String> {
-    whole.last_error.as_ref().map(|last| format!("{}: {}", time(last.at), last.message))
+    whole.last_error.as_ref().map(|last| format!("{}: {}", to_timestamp(last.at), last.message))
 }

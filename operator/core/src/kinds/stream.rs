@@ -11,7 +11,7 @@ use operator_api::latest::{Group, MqttStream};
 use operator_api::{MqttStreamStatus, measure};
 
 use super::integrations::invalid;
-use super::status::{QUEUE_HAS_ROOM, time};
+use super::status::{QUEUE_HAS_ROOM, to_timestamp};
 use super::{Declared, Find, Inputs, OtherObjects, StorageDemand, Traits};
 use crate::backup::pack_retention::{ARCHIVE_BYTES_MAX, STREAM_BYTES_MAX};
 use crate::capacity::Bytes;
@@ -27,7 +27,7 @@ impl Declared for MqttStream {
     type Record = StreamRecord;
     const TRAITS: Traits = Traits {
         has_queue: true,
-        condition: |whole| Some(stream_room(whole.stream.as_ref()?.refusing)),
+        condition: |whole| Some(capacity_condition(whole.stream.as_ref()?.refusing)),
         ..Traits::at_level(8)
     };
 
@@ -42,7 +42,7 @@ impl Declared for MqttStream {
             name: self.metadata.name.clone().unwrap_or_default(),
             topics: spec.topics.clone(),
             retention: StreamRetention {
-                age_seconds: spec.retention.age.as_deref().map(seconds).map(u64::from),
+                age_seconds: spec.retention.age.as_deref().map(parse_seconds).map(u64::from),
                 bytes: measure::bytes(&spec.retention.bytes).unwrap_or(0),
             },
             when_full: spec.when_full.to_config(),
@@ -64,7 +64,7 @@ impl Declared for MqttStream {
                 "once it is full, it stays full and refuses all messages: set spec.retention.age";
             warnings.push(warning.to_owned());
         }
-        let StorageDemand { stream_bytes, queued_bytes, .. } = others.room();
+        let StorageDemand { stream_bytes, queued_bytes, .. } = others.storage_demand();
         for (what, bytes, limit, field) in [
             ("streams", stream_bytes, STREAM_BYTES_MAX, "spec.retention.bytes"),
             ("queues", queued_bytes, ARCHIVE_BYTES_MAX, "their spec.queue.bytesMax"),
@@ -84,7 +84,7 @@ impl Declared for MqttStream {
         let Some(stream) = &whole.stream else { return };
         status.messages = Some(stream.messages);
         status.bytes = Some(stream.bytes);
-        status.oldest = stream.oldest_at.map(time).map(Time);
+        status.oldest = stream.oldest_at.map(to_timestamp).map(Time);
         status.refused = Some(stream.refused);
         let mut groups = Vec::from_iter(stream.groups.iter().cloned().map(|group| {
             let StreamGroupStatus { name, members, lag, given_up, missed, .. } = group;
@@ -102,7 +102,7 @@ impl Declared for MqttStream {
 }
 
 /// A full stream that drops its oldest messages works as it should.
-fn stream_room(is_refusing: bool) -> Finding {
+fn capacity_condition(is_refusing: bool) -> Finding {
     if !is_refusing {
         return Finding::new(QUEUE_HAS_ROOM, true, "HasRoom", "the stream accepts new messages");
     }
@@ -111,7 +111,7 @@ fn stream_room(is_refusing: bool) -> Finding {
     Finding::new(QUEUE_HAS_ROOM, false, "StreamFull", message)
 }
 
-fn seconds(text: &str) -> u32 {
+fn parse_seconds(text: &str) -> u32 {
     measure::duration(text).and_then(|time| time.as_secs().try_into().ok()).unwrap_or(0)
 }
 
@@ -123,7 +123,7 @@ fn group(spec: &Group) -> StreamGroup {
         ack_timeout_seconds: spec
             .ack_timeout
             .as_deref()
-            .map_or(default.ack_timeout_seconds, seconds),
+            .map_or(default.ack_timeout_seconds, parse_seconds),
         tries_max: spec.tries_max.unwrap_or(default.tries_max),
         ordered: spec.ordered,
     }

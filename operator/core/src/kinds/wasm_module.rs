@@ -79,7 +79,7 @@ impl ModuleRequest {
 
     /// Whether the operator can afford a dry run of `start`. Otherwise only the brokers run it.
     #[must_use]
-    pub const fn is_dry_run(&self) -> bool {
+    pub const fn can_dry_run(&self) -> bool {
         let bytes = self.spec.limits.memory_bytes.saturating_add(self.spec.allow.store_bytes);
         bytes <= DRY_RUN_BYTES_MAX && self.spec.limits.fuel <= DRY_RUN_FUEL_MAX
     }
@@ -89,10 +89,10 @@ impl ModuleRequest {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Module {
     /// Its part of the extension's record.
-    pub facts: ModuleMetadata,
+    pub metadata: ModuleMetadata,
     /// The image that it was pulled as.
     pub image: Option<String>,
-    pieces: RecordSet,
+    chunks: RecordSet,
 }
 
 impl Module {
@@ -101,10 +101,10 @@ impl Module {
     /// # Errors
     /// None for a module of up to 16 MiB.
     pub fn new(bytes: &[u8], hooks: Vec<String>) -> Result<Self, String> {
-        let facts = ModuleMetadata::of(bytes, hooks);
-        let pieces = facts.pieces(bytes).map_err(|error| error.to_string())?;
+        let metadata = ModuleMetadata::of(bytes, hooks);
+        let pieces = metadata.chunk_records(bytes).map_err(|error| error.to_string())?;
         let pieces = RecordSet::from_records(pieces.into_iter().map(Record::Other));
-        Ok(Self { facts, image: None, pieces: pieces.map_err(|error| error.to_string())? })
+        Ok(Self { metadata, image: None, chunks: pieces.map_err(|error| error.to_string())? })
     }
 
     /// Reassembles the module.
@@ -112,7 +112,7 @@ impl Module {
     /// # Errors
     /// A chunk is missing or damaged.
     pub fn bytes(&self) -> Result<Vec<u8>, String> {
-        self.facts.assemble(|name| self.pieces.get(&RecordKey::of::<ModuleChunk>(name))?.read())
+        self.metadata.assemble(|name| self.chunks.get(&RecordKey::of::<ModuleChunk>(name))?.read())
     }
 }
 
@@ -139,7 +139,7 @@ impl Kind for Pulled {
 
 /// Whether a record is part of a module. Such a record has no object of its own.
 #[must_use]
-pub fn is_of_module(key: &RecordKey) -> bool {
+pub fn is_module_record(key: &RecordKey) -> bool {
     [CONTENT_KIND, Pulled::KIND].contains(&key.kind_name())
 }
 
@@ -155,9 +155,9 @@ pub struct ModuleCache {
 impl ModuleCache {
     /// The cached module for a remote request, if no fetch is needed.
     #[must_use]
-    pub fn held(&self, order: &ModuleRequest) -> Option<&Module> {
+    pub fn cached_module(&self, order: &ModuleRequest) -> Option<&Module> {
         let has_digest =
-            |it: &&Module| order.sha256.as_ref().is_none_or(|sha| *sha == it.facts.sha256);
+            |it: &&Module| order.sha256.as_ref().is_none_or(|sha| *sha == it.metadata.sha256);
         match &order.source {
             Source::ConfigMap(_) | Source::File(_) => None,
             Source::Url(..) => self.modules.values().find(has_digest),
@@ -172,11 +172,16 @@ impl ModuleCache {
     ///
     /// # Errors
     /// The cluster's modules would be too large together.
-    pub fn admit(&self, name: &str, module: Module, coming: &[&Module]) -> Result<Module, Problem> {
+    pub fn admit_module(
+        &self,
+        name: &str,
+        module: Module,
+        coming: &[&Module],
+    ) -> Result<Module, Problem> {
         let own = RecordKey::of::<ExtensionRecord>(name);
         let others = self.modules.iter().filter(|(key, _)| **key != own).map(|(_, other)| other);
         let all = others.chain(coming.iter().copied()).chain([&module]);
-        let sizes = BTreeMap::from_iter(all.map(|one| (&one.facts.sha256, one.facts.bytes)));
+        let sizes = BTreeMap::from_iter(all.map(|one| (&one.metadata.sha256, one.metadata.bytes)));
         if sizes.values().sum::<usize>() <= MODULES_BYTES_MAX {
             return Ok(module);
         }
@@ -190,7 +195,7 @@ impl ModuleCache {
 
     /// Recovers a module from the brokers' records. `parts` are the records that a push would
     /// remove, which include its chunks unless another extension shares them.
-    pub(super) fn recall(&mut self, record: &Record, parts: &mut Vec<Record>) {
+    pub(super) fn recover_module(&mut self, record: &Record, parts: &mut Vec<Record>) {
         /// A later version may have written fields of `spec` that this one refuses.
         #[derive(Deserialize)]
         struct WithModule {
@@ -200,29 +205,30 @@ impl ModuleCache {
         if other.kind != ExtensionRecord::KIND {
             return;
         }
-        let Ok(WithModule { module: facts }) = serde_json::from_str(&other.body) else { return };
-        let pieces = match self.modules.values().find(|one| one.facts.sha256 == facts.sha256) {
-            Some(shared) => shared.pieces.clone(),
+        let Ok(WithModule { module: metadata }) = serde_json::from_str(&other.body) else { return };
+        let chunks = match self.modules.values().find(|one| one.metadata.sha256 == metadata.sha256)
+        {
+            Some(shared) => shared.chunks.clone(),
             None => {
-                let keys = Vec::from_iter(facts.keys());
+                let keys = Vec::from_iter(metadata.chunk_keys());
                 let own = parts.extract_if(.., |part| keys.contains(&part.key()));
                 RecordSet::from_records(own).unwrap_or_default()
             }
         };
         let mut pulled = parts.iter().filter_map(Record::read::<Pulled>);
-        let pulled = pulled.find(|it| it.extension == other.name && it.sha256 == facts.sha256);
+        let pulled = pulled.find(|it| it.extension == other.name && it.sha256 == metadata.sha256);
         self.modules
-            .insert(record.key(), Module { facts, image: pulled.map(|it| it.image), pieces });
+            .insert(record.key(), Module { metadata, image: pulled.map(|it| it.image), chunks });
     }
 
     /// The module records of the extensions that are sent. No chunk is copied or hashed.
     pub(super) fn records(&self, is_sent: impl Fn(&RecordKey) -> bool) -> RecordSet {
         let sent = Vec::from_iter(self.modules.iter().filter(|(key, _)| is_sent(key)));
         let pulled = sent.iter().filter_map(|(key, module)| {
-            let (image, sha256) = (module.image.clone()?, module.facts.sha256.clone());
+            let (image, sha256) = (module.image.clone()?, module.metadata.sha256.clone());
             Record::of(&Pulled { extension: key.name().to_owned(), image, sha256 }).ok()
         });
         let pulled = RecordSet::from_records(pulled).unwrap_or_default();
-        sent.iter().fold(pulled, |all, (_, module)| all.joined(&module.pieces))
+        sent.iter().fold(pulled, |all, (_, module)| all.merged_with(&module.chunks))
     }
 }

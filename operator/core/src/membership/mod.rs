@@ -20,7 +20,7 @@ mod voters;
 pub use planner::next_step;
 pub(crate) use planner::{RECOVERY_ADVICE, majority, newest_member};
 pub use planner_types::{Desired, ObservedBroker, RefuseReason, Step, WaitReason};
-pub use scale::brokers_now;
+pub use scale::replicas_to_apply;
 pub use voters::VOTER_AWAY_MAX;
 
 #[cfg(test)]

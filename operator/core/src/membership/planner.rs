@@ -17,17 +17,17 @@ pub(crate) const RECOVERY_ADVICE: &str = "if the missing data cannot be brought 
 #[must_use]
 pub fn next_step(desired: &Desired, observed: &[ObservedBroker]) -> Step {
     let view = View { desired, observed };
-    if let Some(step) = view.foreign_broker() {
+    if let Some(step) = view.check_foreign_broker() {
         return step;
     }
     let has_members = view.statuses().any(|status| !status.raft.members.is_empty());
     match (desired.is_bootstrapped, has_members) {
-        (false, false) => view.found(),
+        (false, false) => view.bootstrap_step(),
         (false, true) => Step::RecordFounded,
-        (true, _) => match (view.lost_quorum(), view.leader()) {
+        (true, _) => match (view.check_quorum_loss(), view.leader()) {
             (Some(refusal), _) => refusal,
             (None, Some(leader)) => LeaderView::new(view, leader).next_step(),
-            (None, None) => view.without_leader(),
+            (None, None) => view.leaderless_step(),
         },
     }
 }
@@ -50,7 +50,7 @@ impl<'a> View<'a> {
         self.desired.brokers.iter().any(|broker| broker == name)
     }
 
-    fn foreign_broker(&self) -> Option<Step> {
+    fn check_foreign_broker(&self) -> Option<Step> {
         let foreign =
             self.statuses().find(|status| status.cluster_id != self.desired.cluster_id)?;
         Some(Step::Refuse {
@@ -65,7 +65,7 @@ impl<'a> View<'a> {
 
     /// Bootstrap requires a reachable majority of the desired brokers. If an earlier cluster still
     /// had a quorum, that majority would include one of its members.
-    fn found(&self) -> Step {
+    fn bootstrap_step(&self) -> Step {
         let wanted = &self.desired.brokers;
         let empty: Vec<&BrokerStatus> = wanted
             .iter()
@@ -98,7 +98,7 @@ impl<'a> View<'a> {
     }
 
     /// Refuses if too many voters have lost their data. A survivor may still report that it leads.
-    fn lost_quorum(&self) -> Option<Step> {
+    fn check_quorum_loss(&self) -> Option<Step> {
         let members = &newest_member(self.statuses())?.raft.members;
         // A leader can still repair damaged voters, but they cannot elect one.
         let is_lost = |voter: &&Member| {
@@ -113,7 +113,7 @@ impl<'a> View<'a> {
     }
 
     /// Waits for an election, unless all brokers have lost their data.
-    fn without_leader(&self) -> Step {
+    fn leaderless_step(&self) -> Step {
         let Some(newest) = newest_member(self.statuses()) else {
             let is_empty = |name: &String| {
                 self.status(name).is_some_and(|status| is_empty(status) || status.health.abstains)

@@ -53,7 +53,7 @@ fn bootstrap_waits_until_most_brokers_answer() {
 fn a_bootstrap_that_was_not_recorded_is_recorded_and_not_repeated() {
     let mut cluster = SimulatedCluster::new(3);
     let bootstrap = step(&cluster, false);
-    cluster.take(&bootstrap);
+    cluster.execute(&bootstrap);
     assert_eq!(step(&cluster, false), Step::RecordFounded);
 }
 
@@ -63,7 +63,7 @@ fn a_new_cluster_adds_one_learner_at_a_time_until_it_has_all_voters() {
     let mut steps = Vec::new();
     for round in 0..10 {
         let next = step(&cluster, round > 0);
-        cluster.take(&next);
+        cluster.execute(&next);
         cluster.replicate();
         steps.push(next.as_str());
         if next == Step::Aligned {
@@ -76,11 +76,11 @@ fn a_new_cluster_adds_one_learner_at_a_time_until_it_has_all_voters() {
 
 #[test]
 fn a_learner_is_promoted_only_when_it_has_caught_up() {
-    let mut cluster = SimulatedCluster::formed(2);
+    let mut cluster = SimulatedCluster::bootstrapped(2);
     cluster.add_broker();
     let learner = step(&cluster, true);
     assert!(matches!(learner, Step::AddLearner { .. }));
-    cluster.take(&learner);
+    cluster.execute(&learner);
     assert_eq!(wait_reason(&step(&cluster, true)), WaitReason::LearnerCatchingUp);
     cluster.brokers[2].matched = 399;
     assert_eq!(wait_reason(&step(&cluster, true)), WaitReason::LearnerCatchingUp);
@@ -90,7 +90,7 @@ fn a_learner_is_promoted_only_when_it_has_caught_up() {
 
 #[test]
 fn an_empty_disk_in_a_bootstrapped_cluster_never_causes_a_second_bootstrap() {
-    let mut cluster = SimulatedCluster::formed(3);
+    let mut cluster = SimulatedCluster::bootstrapped(3);
     for index in 0..3 {
         cluster.lose_disk(index);
     }
@@ -101,14 +101,14 @@ fn an_empty_disk_in_a_bootstrapped_cluster_never_causes_a_second_bootstrap() {
 
 #[test]
 fn a_single_broker_that_lost_its_disk_is_refused() {
-    let mut cluster = SimulatedCluster::formed(1);
+    let mut cluster = SimulatedCluster::bootstrapped(1);
     cluster.lose_disk(0);
     assert_eq!(refuse_reason(&step(&cluster, true)), RefuseReason::QuorumLost);
 }
 
 #[test]
 fn empty_surplus_brokers_do_not_hide_that_the_data_is_lost() {
-    let mut cluster = SimulatedCluster::formed(1);
+    let mut cluster = SimulatedCluster::bootstrapped(1);
     cluster.add_broker();
     cluster.lose_disk(0);
     let next = next_step(&scaled(&cluster, 1), &cluster.observe());
@@ -117,14 +117,14 @@ fn empty_surplus_brokers_do_not_hide_that_the_data_is_lost() {
 
 #[test]
 fn a_broker_that_lost_its_disk_is_removed_and_rejoins_under_a_new_node_id() {
-    let mut cluster = SimulatedCluster::formed(3);
+    let mut cluster = SimulatedCluster::bootstrapped(3);
     let old = cluster.brokers[1].node_id;
     cluster.lose_disk(1);
     let new = cluster.brokers[1].node_id;
     let mut steps = Vec::new();
     loop {
         let next = step(&cluster, true);
-        cluster.take(&next);
+        cluster.execute(&next);
         cluster.replicate();
         if next == Step::Aligned {
             break;
@@ -139,7 +139,7 @@ fn a_broker_that_lost_its_disk_is_removed_and_rejoins_under_a_new_node_id() {
 
 #[test]
 fn a_survivor_that_still_leads_does_not_hide_a_lost_quorum() {
-    let mut cluster = SimulatedCluster::formed(3);
+    let mut cluster = SimulatedCluster::bootstrapped(3);
     cluster.lose_disk(1);
     cluster.lose_disk(2);
     let mut observed = cluster.observe();
@@ -150,7 +150,7 @@ fn a_survivor_that_still_leads_does_not_hide_a_lost_quorum() {
 
 #[test]
 fn damaged_voters_cost_the_quorum_only_as_a_majority_without_a_leader() {
-    let cluster = SimulatedCluster::formed(3);
+    let cluster = SimulatedCluster::bootstrapped(3);
     for (damaged, has_leader, is_lost) in [(1, false, false), (2, true, false), (2, false, true)] {
         let mut observed = cluster.observe();
         for (at, broker) in observed.iter_mut().rev().enumerate() {
@@ -167,7 +167,7 @@ fn damaged_voters_cost_the_quorum_only_as_a_majority_without_a_leader() {
 
 #[test]
 fn losing_most_disks_blocks_the_plan_and_reports_how_many() {
-    let mut cluster = SimulatedCluster::formed(3);
+    let mut cluster = SimulatedCluster::bootstrapped(3);
     cluster.lose_disk(0);
     cluster.lose_disk(2);
     let refused = step(&cluster, true);
@@ -177,7 +177,7 @@ fn losing_most_disks_blocks_the_plan_and_reports_how_many() {
 
 #[test]
 fn a_broker_of_a_foreign_cluster_is_refused_by_name() {
-    let cluster = SimulatedCluster::formed(3);
+    let cluster = SimulatedCluster::bootstrapped(3);
     let mut observed = cluster.observe();
     observed[2].status.as_mut().unwrap().cluster_id = "01X".to_owned();
     let refused = next_step(&desired(&cluster, true), &observed);
@@ -187,7 +187,7 @@ fn a_broker_of_a_foreign_cluster_is_refused_by_name() {
 
 #[test]
 fn a_voter_that_is_merely_down_stays_a_member() {
-    let mut cluster = SimulatedCluster::formed(3);
+    let mut cluster = SimulatedCluster::bootstrapped(3);
     cluster.brokers[1].is_up = false;
     cluster.elect();
     assert_eq!(step(&cluster, true), Step::Aligned);
@@ -195,7 +195,7 @@ fn a_voter_that_is_merely_down_stays_a_member() {
 
 #[test]
 fn without_a_leader_nothing_is_changed() {
-    let mut cluster = SimulatedCluster::formed(3);
+    let mut cluster = SimulatedCluster::bootstrapped(3);
     (cluster.brokers[1].is_up, cluster.brokers[2].is_up) = (false, false);
     cluster.elect();
     assert_eq!(wait_reason(&step(&cluster, true)), WaitReason::NoLeader);
@@ -203,7 +203,7 @@ fn without_a_leader_nothing_is_changed() {
 
 #[test]
 fn an_unsettled_membership_is_waited_for() {
-    let cluster = SimulatedCluster::formed(3);
+    let cluster = SimulatedCluster::bootstrapped(3);
     let mut observed = cluster.observe();
     observed[0].status.as_mut().unwrap().raft.membership_settled = false;
     let next = next_step(&desired(&cluster, true), &observed);
@@ -212,7 +212,7 @@ fn an_unsettled_membership_is_waited_for() {
 
 #[test]
 fn a_broker_without_a_link_to_the_leader_is_waited_for() {
-    let mut cluster = SimulatedCluster::formed(2);
+    let mut cluster = SimulatedCluster::bootstrapped(2);
     cluster.add_broker();
     let mut observed = cluster.observe();
     observed[0].status.as_mut().unwrap().raft.membership_settled = true;
@@ -223,7 +223,7 @@ fn a_broker_without_a_link_to_the_leader_is_waited_for() {
 
 #[test]
 fn removing_a_lost_disk_waits_while_another_voter_is_down() {
-    let mut cluster = SimulatedCluster::formed(4);
+    let mut cluster = SimulatedCluster::bootstrapped(4);
     cluster.lose_disk(1);
     cluster.brokers[3].is_up = false;
     cluster.elect();
@@ -235,7 +235,7 @@ fn removing_a_lost_disk_waits_while_another_voter_is_down() {
 
 #[test]
 fn surplus_brokers_are_removed_highest_ordinal_first() {
-    let cluster = SimulatedCluster::formed(5);
+    let cluster = SimulatedCluster::bootstrapped(5);
     let wanted = scaled(&cluster, 3);
     let next = next_step(&wanted, &cluster.observe());
     assert!(matches!(&next, Step::Demote { broker, .. } if broker == "b-4"), "{next:?}");
@@ -253,7 +253,7 @@ fn run(cluster: &mut SimulatedCluster, wanted: &Desired) -> Vec<String> {
     for _ in 0..40 {
         cluster.replicate();
         let step = next_step(wanted, &cluster.observe());
-        cluster.take(&step);
+        cluster.execute(&step);
         match &step {
             Step::Aligned => return steps,
             Step::Promote { broker, .. }
@@ -270,7 +270,7 @@ fn run(cluster: &mut SimulatedCluster, wanted: &Desired) -> Vec<String> {
 
 #[test]
 fn brokers_beyond_the_voter_count_join_and_leave_as_learners() {
-    let mut cluster = SimulatedCluster::formed(3);
+    let mut cluster = SimulatedCluster::bootstrapped(3);
     cluster.add_broker();
     cluster.add_broker();
     let wanted = scaled(&cluster, 5);
@@ -281,7 +281,7 @@ fn brokers_beyond_the_voter_count_join_and_leave_as_learners() {
 
 #[test]
 fn an_older_leader_is_not_asked_to_demote_voters() {
-    let mut cluster = SimulatedCluster::formed(5);
+    let mut cluster = SimulatedCluster::bootstrapped(5);
     cluster.feature_level = 0;
     let wanted = Desired { voters: 3, ..desired(&cluster, true) };
     assert_eq!(run(&mut cluster, &wanted), [""; 0]);
@@ -289,7 +289,7 @@ fn an_older_leader_is_not_asked_to_demote_voters() {
 
 #[test]
 fn a_caught_up_learner_is_promoted_before_a_voter_is_removed() {
-    let mut cluster = SimulatedCluster::formed(3);
+    let mut cluster = SimulatedCluster::bootstrapped(3);
     (0..2).for_each(|_| cluster.add_broker());
     let votes = [1, 3, 4];
     cluster.members.clear();
@@ -315,7 +315,7 @@ fn a_caught_up_learner_is_promoted_before_a_voter_is_removed() {
 
 #[test]
 fn a_voter_is_kept_while_no_learner_can_replace_it_yet() {
-    let mut cluster = SimulatedCluster::formed(4);
+    let mut cluster = SimulatedCluster::bootstrapped(4);
     let (id, name) = (cluster.brokers[2].node_id, cluster.brokers[2].name.clone());
     cluster.set_member(id, &name, false);
     cluster.brokers[2].is_up = false;
@@ -326,7 +326,7 @@ fn a_voter_is_kept_while_no_learner_can_replace_it_yet() {
 
 #[test]
 fn a_voter_that_stays_offline_is_replaced_and_returns_as_a_learner() {
-    let mut cluster = SimulatedCluster::formed(3);
+    let mut cluster = SimulatedCluster::bootstrapped(3);
     cluster.add_broker();
     let wanted = scaled(&cluster, 4);
     assert_eq!(run(&mut cluster, &wanted), ["AddLearner b-3"]);
@@ -342,7 +342,7 @@ fn a_voter_that_stays_offline_is_replaced_and_returns_as_a_learner() {
 
 #[test]
 fn a_voter_that_stays_offline_is_kept_if_no_broker_can_replace_it() {
-    let mut cluster = SimulatedCluster::formed(3);
+    let mut cluster = SimulatedCluster::bootstrapped(3);
     cluster.brokers[1].is_up = false;
     cluster.brokers[1].down_for = VOTER_AWAY_MAX * 2;
     let wanted = scaled(&cluster, 3);
@@ -351,7 +351,7 @@ fn a_voter_that_stays_offline_is_kept_if_no_broker_can_replace_it() {
 
 #[test]
 fn reducing_the_voter_count_demotes_unresponsive_voters_first() {
-    let mut cluster = SimulatedCluster::formed(5);
+    let mut cluster = SimulatedCluster::bootstrapped(5);
     cluster.brokers[1].is_up = false;
     let wanted = Desired { voters: 3, ..desired(&cluster, true) };
     assert_eq!(run(&mut cluster, &wanted), ["Demote b-1", "Demote b-4"]);
@@ -359,13 +359,13 @@ fn reducing_the_voter_count_demotes_unresponsive_voters_first() {
 
 #[test]
 fn a_broker_is_drained_before_it_is_removed() {
-    let mut cluster = SimulatedCluster::formed(4);
+    let mut cluster = SimulatedCluster::bootstrapped(4);
     cluster.brokers[3].connections = 7;
     let wanted = scaled(&cluster, 3);
     for expected in ["Demote", "Drain"] {
         let next = next_step(&wanted, &cluster.observe());
         assert_eq!(next.as_str(), expected, "{next:?}");
-        cluster.take(&next);
+        cluster.execute(&next);
     }
     let next = next_step(&wanted, &cluster.observe());
     assert_eq!(wait_reason(&next), WaitReason::Draining);
@@ -394,25 +394,25 @@ fn a_cluster_that_awaits_a_backup_is_not_bootstrapped_empty() {
 
 #[test]
 fn a_surplus_leader_transfers_leadership_before_it_is_removed() {
-    let mut cluster = SimulatedCluster::formed(3);
+    let mut cluster = SimulatedCluster::bootstrapped(3);
     cluster.leader = Some(cluster.brokers[2].node_id);
     let brokers = cluster.names()[..1].to_vec();
     let wanted = Desired { brokers, voters: 1, ..desired(&cluster, true) };
     let follower = next_step(&wanted, &cluster.observe());
     assert!(matches!(&follower, Step::Demote { broker, .. } if broker == "b-1"), "{follower:?}");
-    cluster.take(&follower);
+    cluster.execute(&follower);
     let next = next_step(&wanted, &cluster.observe());
     let Step::TransferLeadership { leader, to } = &next else { panic!("{next:?}") };
     assert_eq!(leader, "b-2");
     assert_ne!(*to, NodeId(0));
-    cluster.take(&next);
+    cluster.execute(&next);
     let next = next_step(&wanted, &cluster.observe());
     assert!(matches!(&next, Step::Demote { broker, .. } if broker == "b-2"), "{next:?}");
 }
 
 #[test]
 fn the_step_names_the_membership_that_it_was_planned_on() {
-    let mut cluster = SimulatedCluster::formed(2);
+    let mut cluster = SimulatedCluster::bootstrapped(2);
     cluster.add_broker();
     let next = step(&cluster, true);
     let Step::AddLearner { expected_membership_log_index, leader, .. } = next else { panic!() };

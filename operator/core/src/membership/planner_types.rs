@@ -205,7 +205,7 @@ impl Step {
 
     /// Whether the step sends a request to a broker.
     #[must_use]
-    pub fn is_act(&self) -> bool {
+    pub fn is_action(&self) -> bool {
         matches!(
             self,
             Self::Bootstrap { .. }

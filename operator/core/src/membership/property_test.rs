@@ -1,5 +1,5 @@
 //! Property tests of the membership planner under random failures and scaling. It never breaks the
-//! quorum ([`SimulatedCluster::take`] checks), bootstraps once, and converges after the faults stop
+//! quorum ([`SimulatedCluster::execute`] checks), bootstraps once, and converges after the faults stop
 //! without undoing its own steps.
 
 use jiff::SignedDuration;
@@ -62,7 +62,7 @@ impl Run {
 
     fn plan(&mut self) -> Step {
         let step = next_step(&self.desired, &self.cluster.observe());
-        self.cluster.take(&step);
+        self.cluster.execute(&step);
         if matches!(step, Step::Bootstrap { .. } | Step::RecordFounded) {
             self.desired.is_bootstrapped = true;
         }
@@ -76,7 +76,7 @@ impl Run {
             Event::Recover(at) => self.recover(at % count),
             Event::LoseDisk(at) => {
                 let was_voter = self.is_voter(at % count);
-                self.is_data_at_risk |= was_voter && self.cluster.foundings > 0;
+                self.is_data_at_risk |= was_voter && self.cluster.bootstraps > 0;
                 self.cluster.lose_disk(at % count);
             }
             Event::Replicate => self.cluster.replicate(),
@@ -150,7 +150,7 @@ impl Run {
     }
 
     fn check(&self, last: &Step) {
-        assert!(self.cluster.foundings <= 1);
+        assert!(self.cluster.bootstraps <= 1);
         let wanted = usize::from(self.desired.voters).min(self.desired.brokers.len());
         match last {
             Step::Aligned => {

@@ -10,7 +10,7 @@ use crate::cluster::ValidatedCluster;
 /// Scaling up is immediate. Scaling down keeps the highest ordinal that is still a member, and
 /// waits while there is no leader or the cluster is not bootstrapped.
 #[must_use]
-pub fn brokers_now<'a>(
+pub fn replicas_to_apply<'a>(
     cluster: &ValidatedCluster,
     running: u16,
     is_bootstrapped: bool,
@@ -39,7 +39,7 @@ mod tests {
     #[test]
     fn a_broker_that_is_still_a_member_is_kept() {
         let wanted = validated("{version: 0.1.0, replicas: 3}");
-        let mut cluster = SimulatedCluster::formed(5);
+        let mut cluster = SimulatedCluster::bootstrapped(5);
         for broker in &mut cluster.brokers {
             broker.name = broker.name.replace("b-", "fleet-");
         }
@@ -48,7 +48,7 @@ mod tests {
         }
         let now = |cluster: &SimulatedCluster, running, is_bootstrapped| {
             let statuses: Vec<_> = cluster.brokers.iter().map(|b| cluster.status(b)).collect();
-            brokers_now(&wanted, running, is_bootstrapped, statuses.iter())
+            replicas_to_apply(&wanted, running, is_bootstrapped, statuses.iter())
         };
         assert_eq!(now(&cluster, 1, true), 3, "it grows at once");
         assert_eq!(now(&cluster, 5, true), 5);

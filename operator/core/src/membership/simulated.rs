@@ -50,7 +50,7 @@ pub(crate) struct SimulatedCluster {
     pub(crate) membership_log_index: u64,
     pub(crate) leader: Option<NodeId>,
     pub(crate) term: u64,
-    pub(crate) foundings: usize,
+    pub(crate) bootstraps: usize,
     /// As brokers report it: 0 is an older broker.
     pub(crate) feature_level: u32,
     next_node_id: u64,
@@ -65,7 +65,7 @@ impl SimulatedCluster {
             membership_log_index: 0,
             leader: None,
             term: 0,
-            foundings: 0,
+            bootstraps: 0,
             feature_level: 1,
             next_node_id: 1,
         };
@@ -74,7 +74,7 @@ impl SimulatedCluster {
     }
 
     /// As [`SimulatedCluster::new`], but bootstrapped and with every broker a voter.
-    pub(crate) fn formed(count: usize) -> Self {
+    pub(crate) fn bootstrapped(count: usize) -> Self {
         let mut cluster = Self::new(count);
         for broker in &mut cluster.brokers {
             broker.has_state = true;
@@ -82,7 +82,7 @@ impl SimulatedCluster {
             let (node_id, name) = (broker.node_id, broker.name.clone());
             cluster.members.push(Member { node_id, name, voter: true, matched_index: None });
         }
-        cluster.foundings = 1;
+        cluster.bootstraps = 1;
         cluster.membership_log_index = 7;
         cluster.elect();
         cluster
@@ -165,15 +165,15 @@ impl SimulatedCluster {
     }
 
     /// Executes a step. Panics if it violates an invariant.
-    pub(crate) fn take(&mut self, step: &Step) {
+    pub(crate) fn execute(&mut self, step: &Step) {
         let had_quorum = self.has_quorum();
         match step {
             Step::Bootstrap { broker, node_id } => {
-                assert_eq!(self.foundings, 0, "founded twice");
+                assert_eq!(self.bootstraps, 0, "founded twice");
                 let at = self.position(*node_id);
                 assert!(self.brokers[at].name == *broker && !self.brokers[at].has_state);
                 self.brokers[at].has_state = true;
-                self.foundings += 1;
+                self.bootstraps += 1;
                 self.set_member(*node_id, broker, true);
                 self.elect();
                 self.replicate();
@@ -283,7 +283,7 @@ impl SimulatedCluster {
             connects: None,
             config_digest: String::new(),
             certificates: CertificateStatus::default(),
-            peers: self.links_of(broker),
+            peers: self.peer_links(broker),
             started_at: 0,
             uptime_seconds: 0,
             usage: None,
@@ -308,7 +308,7 @@ impl SimulatedCluster {
         }
     }
 
-    fn links_of(&self, broker: &SimulatedBroker) -> Vec<PeerLink> {
+    fn peer_links(&self, broker: &SimulatedBroker) -> Vec<PeerLink> {
         let others = self.brokers.iter().filter(|other| other.name != broker.name);
         others
             .map(|other| PeerLink {

@@ -46,11 +46,11 @@ impl<'a> LeaderView<'a> {
             Self::demote,
             Self::add_learner,
             Self::remove_unwanted,
-            Self::missing_vote,
+            Self::wait_for_voter,
         ];
         let mut waiting = None;
         for step in rules.iter().filter_map(|rule| rule(self)) {
-            if step.is_act() {
+            if step.is_action() {
                 return step;
             }
             waiting.get_or_insert(step);
@@ -72,18 +72,18 @@ impl<'a> LeaderView<'a> {
     }
 
     /// The voters to keep, unless there are too many.
-    fn staying(&self) -> impl Iterator<Item = &'a Member> {
-        self.voters().filter(|voter| self.stays(voter))
+    fn voters_to_keep(&self) -> impl Iterator<Item = &'a Member> {
+        self.voters().filter(|voter| self.should_keep(voter))
     }
 
-    fn stays(&self, voter: &Member) -> bool {
-        self.view.is_wanted(&voter.name) && !self.is_long_away(voter)
+    fn should_keep(&self, voter: &Member) -> bool {
+        self.view.is_wanted(&voter.name) && !self.is_long_offline(voter)
     }
 
-    fn is_long_away(&self, member: &Member) -> bool {
+    fn is_long_offline(&self, member: &Member) -> bool {
         let broker = self.view.observed.iter().find(|broker| broker.name == member.name);
         !self.view.is_alive(member)
-            && !self.is_linked(&member.name)
+            && !self.has_peer_link(&member.name)
             && broker.is_some_and(|broker| broker.unready_for >= VOTER_AWAY_MAX)
     }
 
@@ -99,7 +99,7 @@ impl<'a> LeaderView<'a> {
     /// Promotes a learner, exceeding the desired voter count by at most one.
     fn promote(&self) -> Option<Step> {
         let wanted = self.wanted_voters();
-        if self.staying().count() >= wanted || self.voters().count() > wanted {
+        if self.voters_to_keep().count() >= wanted || self.voters().count() > wanted {
             return None;
         }
         let learner = self.learners().find(|learner| {
@@ -124,13 +124,18 @@ impl<'a> LeaderView<'a> {
             return None;
         }
         let leads = |member: &Member| member.node_id == self.leader.node_id;
-        let surplus = self.voters().filter(|voter| !leads(voter) || !self.stays(voter));
+        let surplus = self.voters().filter(|voter| !leads(voter) || !self.should_keep(voter));
         let surplus = surplus.min_by_key(|voter| {
             let is_alive = self.view.is_alive(voter);
-            (self.stays(voter), leads(voter), is_alive, std::cmp::Reverse(ordinal(&voter.name)))
+            (
+                self.should_keep(voter),
+                leads(voter),
+                is_alive,
+                std::cmp::Reverse(ordinal(&voter.name)),
+            )
         })?;
         if leads(surplus) {
-            return Some(self.hand_over(surplus));
+            return Some(self.transfer_leadership(surplus));
         }
         let alive = self.alive_voters() - usize::from(self.view.is_alive(surplus));
         if !self.has_quorum_with(-1, alive) {
@@ -138,7 +143,7 @@ impl<'a> LeaderView<'a> {
         }
         let reason = match () {
             () if !self.view.is_wanted(&surplus.name) => NOT_WANTED,
-            () if self.is_long_away(surplus) => AWAY,
+            () if self.is_long_offline(surplus) => AWAY,
             () => TOO_MANY_VOTERS,
         };
         Some(Step::Demote {
@@ -150,9 +155,9 @@ impl<'a> LeaderView<'a> {
         })
     }
 
-    fn hand_over(&self, leader: &Member) -> Step {
+    fn transfer_leadership(&self, leader: &Member) -> Step {
         let heir = self
-            .staying()
+            .voters_to_keep()
             .filter(|voter| self.view.is_alive(voter))
             .max_by_key(|voter| voter.matched_index);
         match heir {
@@ -174,12 +179,12 @@ impl<'a> LeaderView<'a> {
                 && self.lag(learner).is_none_or(|lag| lag > PromoteRequest::LAG_MAX)
         });
         if let Some(learner) = lagging {
-            return Some(self.catching_up(learner));
+            return Some(self.wait_for_catch_up(learner));
         }
         let mut waiting = None;
         for name in missing {
             match self.view.status(name) {
-                Some(status) if self.is_linked(name) => {
+                Some(status) if self.has_peer_link(name) => {
                     return Some(Step::AddLearner {
                         leader: self.leader.name.clone(),
                         broker: name.clone(),
@@ -222,7 +227,7 @@ impl<'a> LeaderView<'a> {
     }
 
     /// Waits if a voter is needed but no learner can be promoted yet.
-    fn missing_vote(&self) -> Option<Step> {
+    fn wait_for_voter(&self) -> Option<Step> {
         if let Some(unwanted) = self.voters().find(|voter| !self.view.is_wanted(&voter.name)) {
             let message = format!(
                 "{} remains a voter until another broker has caught up and can replace it",
@@ -233,10 +238,10 @@ impl<'a> LeaderView<'a> {
         if self.voters().count() >= self.wanted_voters() {
             return None;
         }
-        self.learners().next().map(|learner| self.catching_up(learner))
+        self.learners().next().map(|learner| self.wait_for_catch_up(learner))
     }
 
-    fn catching_up(&self, learner: &Member) -> Step {
+    fn wait_for_catch_up(&self, learner: &Member) -> Step {
         let name = &learner.name;
         let message = match self.lag(learner) {
             _ if !self.view.is_alive(learner) => format!("broker {name} is unreachable"),
@@ -289,7 +294,7 @@ impl<'a> LeaderView<'a> {
         wait(WaitReason::QuorumAtRisk, message)
     }
 
-    fn is_linked(&self, name: &str) -> bool {
+    fn has_peer_link(&self, name: &str) -> bool {
         self.leader.peers.iter().any(|link| link.name == name && link.outbound)
     }
 }

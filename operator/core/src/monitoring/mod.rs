@@ -45,7 +45,7 @@ pub fn chart_files() -> Vec<(String, String)> {
     let all = dashboards::OF_CLUSTERS.iter().chain([&dashboards::OPERATOR]);
     let mut files: Vec<_> =
         all.map(|dashboard| (format!("{}.json", dashboard.name), dashboard.text(None))).collect();
-    let mut rules = alerts::of_operator("RELEASE_NAMESPACE", "RUNBOOK_URL");
+    let mut rules = alerts::operator_rules("RELEASE_NAMESPACE", "RUNBOOK_URL");
     rules.sort_all_objects();
     files.push(("operator-alerts.json".to_owned(), format!("{rules:#}\n")));
     files

@@ -141,7 +141,7 @@ pub fn build(
         network_policy: is_scraped.then(|| network_policy(cluster, &names, settings)),
         pod_monitor: is_scraped.then(|| custom(pod_monitor(cluster))),
         rule: (installed.rules && spec.alerts == Presence::Auto)
-            .then(|| custom(alerts::of_cluster(&subject, runbook))),
+            .then(|| custom(alerts::cluster_rules(&subject, runbook))),
         dashboards: (installed.pod_monitors && situation.owns_dashboards)
             .then(|| config_map(cluster, labelled(&names.dashboards), situation.is_namespaced)),
     }

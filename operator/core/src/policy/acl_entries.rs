@@ -15,7 +15,7 @@ use mqtt_protocol::topic::{covers, has_wildcard};
 use operator_api::acl::{RuleAction, TopicMatch};
 
 use super::rule::ValidRule;
-use super::validate_names_topics::has_name_level;
+use super::validate_names_topics::has_placeholder_level;
 
 /// A Deny ranks just above an Allow of the same priority; both stay within dynsec's limits.
 fn entry_priority(rule: &ValidRule<'_>) -> i32 {
@@ -53,17 +53,17 @@ impl Entries {
         };
         if rule.topic_match == TopicMatch::Literal && has_wildcard(topic) {
             let is_repeated = self.seen.contains(&(literal, topic.to_owned()));
-            if is_repeated || self.is_decided_before(rule, pattern, topic) {
+            if is_repeated || self.is_shadowed(rule, pattern, topic) {
                 return;
             }
             self.push(rule, literal, topic);
             if !rule.allows() {
-                self.push(rule, pattern, &shared(topic));
+                self.push(rule, pattern, &shared_filter(topic));
             }
             return;
         }
         self.push(rule, pattern, topic);
-        self.push(rule, pattern, &shared(topic));
+        self.push(rule, pattern, &shared_filter(topic));
     }
 
     fn push(&mut self, rule: &ValidRule<'_>, acl_type: AclType, topic: &str) {
@@ -75,10 +75,10 @@ impl Entries {
 
     /// Whether an earlier rule's pattern shadows the literal filter. With placeholders this is
     /// uncertain: an Allow then yields to a Deny, and a Deny is kept.
-    fn is_decided_before(&self, rule: &ValidRule<'_>, pattern: AclType, topic: &str) -> bool {
+    fn is_shadowed(&self, rule: &ValidRule<'_>, pattern: AclType, topic: &str) -> bool {
         self.acls.iter().filter(|acl| acl.acl_type == pattern).any(|acl| {
-            if has_name_level(&acl.topic) {
-                rule.allows() && !acl.allow && covers(&before_names(&acl.topic), topic)
+            if has_placeholder_level(&acl.topic) {
+                rule.allows() && !acl.allow && covers(&widen_at_placeholder(&acl.topic), topic)
             } else {
                 covers(&acl.topic, topic)
             }
@@ -87,12 +87,12 @@ impl Entries {
 }
 
 /// The filter of the shared subscriptions to a filter.
-pub(super) fn shared(topic: &str) -> String {
+pub(super) fn shared_filter(topic: &str) -> String {
     format!("$share/+/{topic}")
 }
 
 /// The filter with `#` in place of its first placeholder and all later levels.
-fn before_names(topic: &str) -> String {
+fn widen_at_placeholder(topic: &str) -> String {
     let levels = topic.split('/').take_while(|level| *level != "%u" && *level != "%c");
     levels.chain(["#"]).collect::<Vec<_>>().join("/")
 }

@@ -23,7 +23,7 @@ pub enum SourceChange {
 pub struct InputFingerprints {
     /// Ascending.
     users: Vec<u64>,
-    rest: u64,
+    others: u64,
 }
 
 impl InputFingerprints {
@@ -40,18 +40,18 @@ impl InputFingerprints {
         let mut hasher = DefaultHasher::new();
         acls.hash(&mut hasher);
         format!("{settings:?}").hash(&mut hasher);
-        Self { users, rest: hasher.finish() }
+        Self { users, others: hasher.finish() }
     }
 
     /// Classifies the change from these inputs to `now`.
     #[must_use]
-    pub fn change_to(&self, now: &Self) -> SourceChange {
+    pub fn classify_change(&self, now: &Self) -> SourceChange {
         if self == now {
             return SourceChange::Nothing;
         }
         let mut there = now.users.iter();
         let are_all_there = self.users.iter().all(|user| there.any(|other| other == user));
-        match self.rest == now.rest && are_all_there {
+        match self.others == now.others && are_all_there {
             true => SourceChange::NewUsers,
             false => SourceChange::Edit,
         }
@@ -95,14 +95,14 @@ mod tests {
     fn new_users_can_wait_but_changes_that_may_revoke_a_permission_cannot() {
         let users = ["a", "b", "c"].map(user);
         let before = sources(&users, &[acl(1)]);
-        assert_eq!(before.change_to(&sources(&users, &[acl(1)])), SourceChange::Nothing);
+        assert_eq!(before.classify_change(&sources(&users, &[acl(1)])), SourceChange::Nothing);
         let grown = [users.as_slice(), &[user("0"), user("d")]].concat();
-        assert_eq!(before.change_to(&sources(&grown, &[acl(1)])), SourceChange::NewUsers);
+        assert_eq!(before.classify_change(&sources(&grown, &[acl(1)])), SourceChange::NewUsers);
 
         let edited = |edit: fn(&mut MqttUser)| {
             let mut users = grown.clone();
             edit(&mut users[1]);
-            before.change_to(&sources(&users, &[acl(1)]))
+            before.classify_change(&sources(&users, &[acl(1)]))
         };
         assert_eq!(edited(|user| user.metadata.generation = Some(2)), SourceChange::Edit);
         assert_eq!(edited(|user| user.metadata.uid = Some("2".into())), SourceChange::Edit);
@@ -117,11 +117,11 @@ mod tests {
         assert_eq!(edited(leaves), SourceChange::Edit);
         assert_eq!(edited(|user| user.status = Some(Default::default())), SourceChange::NewUsers);
 
-        assert_eq!(before.change_to(&sources(&grown[1..], &[acl(1)])), SourceChange::Edit);
-        assert_eq!(before.change_to(&sources(&users, &[acl(2)])), SourceChange::Edit);
-        assert_eq!(before.change_to(&sources(&users, &[])), SourceChange::Edit);
+        assert_eq!(before.classify_change(&sources(&grown[1..], &[acl(1)])), SourceChange::Edit);
+        assert_eq!(before.classify_change(&sources(&users, &[acl(2)])), SourceChange::Edit);
+        assert_eq!(before.classify_change(&sources(&users, &[])), SourceChange::Edit);
         let settings = PolicySettings { anonymous: "guests".into(), ..PolicySettings::default() };
         let opened = InputFingerprints::new(users.iter(), [acl(1)].iter(), &settings);
-        assert_eq!(before.change_to(&opened), SourceChange::Edit);
+        assert_eq!(before.classify_change(&opened), SourceChange::Edit);
     }
 }

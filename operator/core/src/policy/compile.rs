@@ -29,7 +29,7 @@ pub struct Compiler {
     /// The result of the last compilation.
     pub(super) records: RecordSet,
     /// Whether the cluster has identity providers, which add members to groups.
-    pub(crate) has_sources: bool,
+    pub(crate) has_providers: bool,
     /// Whether pods can log in with their ServiceAccount's token.
     pub(crate) has_service_accounts: bool,
     /// The other namespaces whose objects are compiled.
@@ -41,7 +41,7 @@ pub struct Compiler {
 impl Compiler {
     /// As [`compile`], with the same outcome.
     pub fn compile(&mut self, input: &PolicyInput<'_>) -> CompiledPolicy {
-        let compiled = compile_after(self, input);
+        let compiled = compile_incrementally(self, input);
         self.records = compiled.records.clone();
         compiled
     }
@@ -52,14 +52,14 @@ impl Compiler {
 ///
 /// Cost: one pass over users and rules, and one assignment for each user that an MqttAcl concerns.
 pub fn compile(input: &PolicyInput<'_>) -> CompiledPolicy {
-    compile_after(&Compiler::default(), input)
+    compile_incrementally(&Compiler::default(), input)
 }
 
-fn compile_after(before: &Compiler, input: &PolicyInput<'_>) -> CompiledPolicy {
+fn compile_incrementally(before: &Compiler, input: &PolicyInput<'_>) -> CompiledPolicy {
     let mut problems = Vec::new();
     let anonymous_group = anonymous_group(input.settings, &mut problems);
     let mut users = compile_users(input, &before.teams);
-    undecodable_objects::keep_users(&before.records, &mut users);
+    undecodable_objects::keep_last_user_settings(&before.records, &mut users);
     let directory = Directory::new(&users.users, anonymous_group, input, before);
     let (contributions, mut acl_facts) = contributions(input, &directory, before);
     let administrators = dynsec_admin_role::subjects(input.settings, &directory, &mut problems);
@@ -74,19 +74,29 @@ fn compile_after(before: &Compiler, input: &PolicyInput<'_>) -> CompiledPolicy {
         groups.insert(ANONYMOUS_GROUP.to_owned(), Vec::new());
     }
     let mut records = vec![settings_record(input.settings, anonymous_group.is_some())];
-    for (contribution, acl) in contributions.iter().zip(input_order(input)) {
+    for (contribution, acl) in contributions.iter().zip(acls_in_order(input)) {
         let role = role_of(input, acl);
         if let Some(last) = undecodable_objects::LastRole::of(acl, &role, &before.records) {
-            records.extend(last.keep(&contribution.subjects, &mut users.users, &mut groups));
+            records.extend(last.keep_assignments(
+                &contribution.subjects,
+                &mut users.users,
+                &mut groups,
+            ));
             continue;
         }
-        assign(&role, &contribution.subjects, teams::priority(acl), &mut users.users, &mut groups);
+        assign_role(
+            &role,
+            &contribution.subjects,
+            teams::priority(acl),
+            &mut users.users,
+            &mut groups,
+        );
         records
             .push(Record::Role(Role { acls: acl_entries(&contribution.rules), ..Role::new(role) }));
     }
     if let Some(subjects) = &administrators {
         let (role, priority) = (dynsec_admin_role::ROLE, dynsec_admin_role::PRIORITY);
-        assign(role, subjects, priority, &mut users.users, &mut groups);
+        assign_role(role, subjects, priority, &mut users.users, &mut groups);
         records.push(dynsec_admin_role::role());
     }
     records.extend(before.teams.assign_roles(input.namespace, &mut users.users, &mut groups));
@@ -97,7 +107,7 @@ fn compile_after(before: &Compiler, input: &PolicyInput<'_>) -> CompiledPolicy {
             .into_iter()
             .map(|(name, roles)| Record::Group(Group { name, roles, ..Group::default() })),
     );
-    let (records, left_out) = checked(&before.records, records);
+    let (records, left_out) = validate_records(&before.records, records);
     let mut compiled = CompiledPolicy {
         records,
         problems,
@@ -106,7 +116,7 @@ fn compile_after(before: &Compiler, input: &PolicyInput<'_>) -> CompiledPolicy {
         integrations: BTreeMap::new(),
     };
     for (key, what) in left_out {
-        tell_left_out(&mut compiled, &key, &what);
+        report_omitted(&mut compiled, &key, &what);
     }
     compiled
 }
@@ -115,7 +125,7 @@ fn compile_after(before: &Compiler, input: &PolicyInput<'_>) -> CompiledPolicy {
 pub(super) type Groups = BTreeMap<String, Vec<RoleAssignment>>;
 
 /// The cluster's MqttAcls in evaluation order.
-fn input_order<'a>(input: &PolicyInput<'a>) -> Vec<&'a MqttAcl> {
+fn acls_in_order<'a>(input: &PolicyInput<'a>) -> Vec<&'a MqttAcl> {
     let is_ours = |acl: &&&MqttAcl| {
         acl.refers_to(input.namespace, input.cluster) && acl.metadata.deletion_timestamp.is_none()
     };
@@ -140,7 +150,7 @@ fn contributions<'a>(
 ) -> (Vec<Contribution<'a>>, BTreeMap<String, AclFacts>) {
     let mut contributions: Vec<Contribution<'a>> = Vec::new();
     let mut all_facts = BTreeMap::new();
-    for acl in input_order(input) {
+    for acl in acls_in_order(input) {
         let name = acl.key().into_owned();
         let mut facts = AclFacts {
             role: role_of(input, acl),
@@ -148,7 +158,7 @@ fn contributions<'a>(
             problems: Vec::from_iter(Problem::unreadable(&acl.metadata)),
             ..AclFacts::default()
         };
-        facts.problems.extend(compiler.teams.rejects(acl));
+        facts.problems.extend(compiler.teams.rejection_reason(acl));
         let subjects = directory.resolve(
             acl.team(),
             "spec.subjects",
@@ -162,7 +172,7 @@ fn contributions<'a>(
             rules.retain(|rule| !rule.allows());
         }
         if let Some(namespace) = acl.team() {
-            compiler.teams.confine(namespace, &mut rules);
+            compiler.teams.confine_rules(namespace, &mut rules);
         }
         if let Some(reason) = compiler.holds_back_replay {
             facts.problems.extend(hold_back_replay(&mut rules, reason));
@@ -178,7 +188,7 @@ fn contributions<'a>(
     (contributions, all_facts)
 }
 
-fn assign(
+fn assign_role(
     role: &str,
     subjects: &Subjects,
     priority: i32,
@@ -186,7 +196,7 @@ fn assign(
     groups: &mut Groups,
 ) {
     for user in &subjects.users {
-        users[*user as usize].assign(role, priority);
+        users[*user as usize].assign_role(role, priority);
     }
     let anonymous = subjects.anonymous.then_some(ANONYMOUS_GROUP);
     for group in subjects.groups.iter().map(String::as_str).chain(anonymous) {
@@ -235,7 +245,7 @@ fn anonymous_group<'a>(
 const RECORD_BYTES_MAX: usize = 1 << 20;
 
 /// Whether a record fits the size limit. An oversized role is reduced to its Deny rules.
-fn shortened(record: &mut Record) -> bool {
+fn shrink_to_fit(record: &mut Record) -> bool {
     let Record::Role(role) = record else { return false };
     role.acls.retain(|acl| !acl.allow);
     record.json_bytes() <= RECORD_BYTES_MAX
@@ -243,7 +253,10 @@ fn shortened(record: &mut Record) -> bool {
 
 /// The accepted records, and a message for each omitted one. After the earlier validation, only
 /// oversized records are omitted here.
-fn checked(before: &RecordSet, records: Vec<Record>) -> (RecordSet, Vec<(RecordKey, String)>) {
+fn validate_records(
+    before: &RecordSet,
+    records: Vec<Record>,
+) -> (RecordSet, Vec<(RecordKey, String)>) {
     let mut upserts = Vec::new();
     let mut left_out = Vec::new();
     let mut keys = Vec::with_capacity(records.len());
@@ -258,7 +271,7 @@ fn checked(before: &RecordSet, records: Vec<Record>) -> (RecordSet, Vec<(RecordK
                 continue;
             }
             if record.json_bytes() > RECORD_BYTES_MAX {
-                let is_kept = shortened(&mut record);
+                let is_kept = shrink_to_fit(&mut record);
                 let kept = if is_kept { " except for its Deny rules" } else { "" };
                 let message =
                     format!("is omitted from the policy{kept}: it exceeds 1 MiB; split the object");
@@ -278,11 +291,11 @@ fn checked(before: &RecordSet, records: Vec<Record>) -> (RecordSet, Vec<(RecordK
         let old = before.records().map(|record| record.key());
         removals.extend(old.filter(|key| !keys.contains(key)));
     }
-    (before.derive(upserts, removals).unwrap_or_default(), left_out)
+    (before.with_changes(upserts, removals).unwrap_or_default(), left_out)
 }
 
 /// Reports an omitted record on its object, and on the cluster unless it is a team's.
-fn tell_left_out(compiled: &mut CompiledPolicy, key: &RecordKey, what: &str) {
+fn report_omitted(compiled: &mut CompiledPolicy, key: &RecordKey, what: &str) {
     let message = format!("{key} {what}");
     let problem = Problem::new(ProblemReason::InvalidRule, message);
     let object = match key.kind() {

@@ -34,11 +34,13 @@ impl UserCredential {
     /// Excludes certificates issued to an earlier user with the same name. Use only with an
     /// operator-managed CA, which never issues before the user exists.
     #[must_use]
-    pub fn since_creation_of(self, user: &MqttUser) -> Self {
+    pub fn with_creation_cutoff(self, user: &MqttUser) -> Self {
         let first = match self {
             Self::Certificate => None,
             Self::CertificateSince(first) => Some(first),
-            Self::Pinned(key, own) => return Self::Pinned(key, own.since_creation_of(user).into()),
+            Self::Pinned(key, own) => {
+                return Self::Pinned(key, own.with_creation_cutoff(user).into());
+            }
             other => return other,
         };
         let created = user.metadata.creation_timestamp.as_ref().map(|time| time.0.as_second());
@@ -60,10 +62,10 @@ impl UserCredential {
 
     /// Removes the cut-off date, which accepts all certificates with the username.
     #[must_use]
-    pub fn undated(self) -> Self {
+    pub fn without_cutoff(self) -> Self {
         match self {
             Self::CertificateSince(_) => Self::Certificate,
-            Self::Pinned(key, own) => Self::Pinned(key, own.undated().into()),
+            Self::Pinned(key, own) => Self::Pinned(key, own.without_cutoff().into()),
             other => other,
         }
     }
@@ -118,7 +120,10 @@ pub fn hash_password(
 ///
 /// # Errors
 /// The content is no hash.
-pub fn given_hash(user: &MqttUser, given: Option<&[u8]>) -> Result<Option<PasswordHash>, Problem> {
+pub fn provided_hash(
+    user: &MqttUser,
+    given: Option<&[u8]>,
+) -> Result<Option<PasswordHash>, Problem> {
     let password = user.spec.authentication.password.as_ref();
     let Some(secret) = password.and_then(|password| password.hash_secret_ref.as_ref()) else {
         return Ok(None);
@@ -150,15 +155,15 @@ mod tests {
     fn certificates_of_an_earlier_user_of_the_name_are_not_accepted() {
         let spec = serde_yaml::from_str("{clusterRef: {name: fleet}}").unwrap();
         let mut user = MqttUser::new("pump", spec);
-        let of = |user: &MqttUser| UserCredential::Certificate.since_creation_of(user);
+        let of = |user: &MqttUser| UserCredential::Certificate.with_creation_cutoff(user);
         assert_eq!(of(&user), UserCredential::Certificate);
         user.metadata.creation_timestamp =
             Some(serde_yaml::from_str("1970-01-01T01:00:00Z").unwrap());
         assert_eq!(of(&user), UserCredential::CertificateSince(NonZeroU32::new(3_000).unwrap()));
-        assert_eq!(UserCredential::Missing.since_creation_of(&user), UserCredential::Missing);
+        assert_eq!(UserCredential::Missing.with_creation_cutoff(&user), UserCredential::Missing);
         let first = |second| {
             let first = Some(Timestamp::from_second(second).unwrap());
-            UserCredential::certificate_since(first).since_creation_of(&user)
+            UserCredential::certificate_since(first).with_creation_cutoff(&user)
         };
         let since = |second| UserCredential::CertificateSince(NonZeroU32::new(second).unwrap());
         assert_eq!(first(3_301), since(3_301), "to the second, where the first one is known");
@@ -168,7 +173,7 @@ mod tests {
             since(3_000),
             "its Secret was lost, and there were others before"
         );
-        assert_eq!(first(3_301).undated(), UserCredential::Certificate);
+        assert_eq!(first(3_301).without_cutoff(), UserCredential::Certificate);
     }
 
     #[test]

@@ -59,7 +59,7 @@ struct Known {
 
 impl EnforcedRecords {
     /// Stores the desired records, and whether every serving broker enforces them.
-    pub fn note(&mut self, wanted: &RecordSet, is_enforced: bool) {
+    pub fn set_desired(&mut self, wanted: &RecordSet, is_enforced: bool) {
         self.wanted = wanted.clone();
         if is_enforced {
             self.known = Some(Known { records: wanted.clone(), differing: HashSet::new() });
@@ -68,13 +68,13 @@ impl EnforcedRecords {
 
     /// Marks all desired records except `keys` as enforced, after an operator restart. More precise
     /// existing information takes precedence.
-    pub fn note_differing(&mut self, keys: &HashSet<RecordKey>) {
+    pub fn mark_enforced_except(&mut self, keys: &HashSet<RecordKey>) {
         self.known
             .get_or_insert_with(|| Known { records: self.wanted.clone(), differing: keys.clone() });
     }
 
     /// Whether all desired records are known to be enforced.
-    pub(crate) fn is_settled(&self) -> bool {
+    pub(crate) fn are_all_enforced(&self) -> bool {
         self.known.as_ref().is_some_and(|known| {
             known.differing.is_empty() && known.records.revision() == self.wanted.revision()
         })
@@ -138,7 +138,7 @@ pub struct Progress {
 impl Progress {
     /// Whether a user's record is enforced, given its previous status and its spec's generation.
     #[must_use]
-    pub fn of_user(
+    pub fn user_enforcement(
         &self,
         before: Option<&MqttUserStatus>,
         generation: Option<i64>,
@@ -149,14 +149,14 @@ impl Progress {
             return Enforcement::Pending { reason: "NoRecord", message };
         };
         let conditions = before.map(|status| status.conditions.as_slice());
-        self.of(conditions, generation, |pending| {
+        self.enforcement(conditions, generation, |pending| {
             !pending.is_empty() && pending.records.contains(&RecordKey::client(&facts.username))
         })
     }
 
     /// Whether every serving broker has dropped a user that was removed from the policy.
     #[must_use]
-    pub fn is_forgotten(&self, username: &str) -> bool {
+    pub fn is_removal_enforced(&self, username: &str) -> bool {
         let pending = self.pending.as_ref();
         pending.is_some_and(|pending| !pending.records.contains(&RecordKey::client(username)))
     }
@@ -164,7 +164,7 @@ impl Progress {
     /// Whether an MqttAcl's role and its assignments are enforced, given its previous status and
     /// its spec's generation.
     #[must_use]
-    pub fn of_acl(
+    pub fn acl_enforcement(
         &self,
         before: Option<&MqttAclStatus>,
         generation: Option<i64>,
@@ -175,10 +175,10 @@ impl Progress {
             return Enforcement::Pending { reason: "NotCompiled", message };
         };
         let conditions = before.map(|status| status.conditions.as_slice());
-        self.of(conditions, generation, |pending| pending.roles.contains(&facts.role))
+        self.enforcement(conditions, generation, |pending| pending.roles.contains(&facts.role))
     }
 
-    fn of(
+    fn enforcement(
         &self,
         conditions: Option<&[Condition]>,
         generation: Option<i64>,

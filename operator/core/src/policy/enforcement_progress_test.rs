@@ -63,11 +63,11 @@ fn waiting(objects: &Objects, compiled: &CompiledPolicy, progress: &Progress) ->
     let name = |name: &Option<String>| name.clone().unwrap();
     let users = objects.users.iter().filter(|user: &&MqttUser| {
         let facts = compiled.users.get(&name(&user.metadata.name));
-        is_pending(progress.of_user(user.status.as_ref(), user.metadata.generation, facts))
+        is_pending(progress.user_enforcement(user.status.as_ref(), user.metadata.generation, facts))
     });
     let acls = objects.acls.iter().filter(|acl: &&MqttAcl| {
         let facts = compiled.acls.get(&name(&acl.metadata.name));
-        is_pending(progress.of_acl(acl.status.as_ref(), acl.metadata.generation, facts))
+        is_pending(progress.acl_enforcement(acl.status.as_ref(), acl.metadata.generation, facts))
     });
     let users = users.map(|user| name(&user.metadata.name));
     users.chain(acls.map(|acl| name(&acl.metadata.name))).collect()
@@ -77,12 +77,12 @@ fn waiting(objects: &Objects, compiled: &CompiledPolicy, progress: &Progress) ->
 fn waiting_after(edit: impl FnOnce(&mut Objects)) -> Vec<String> {
     let mut objects = objects();
     let mut enforced = EnforcedRecords::default();
-    enforced.note(&objects.compile().records, true);
+    enforced.set_desired(&objects.compile().records, true);
     edit(&mut objects);
     let compiled = objects.compile();
-    enforced.note(&compiled.records, false);
+    enforced.set_desired(&compiled.records, false);
     let found = waiting(&objects, &compiled, &progress(&enforced));
-    enforced.note(&compiled.records, true);
+    enforced.set_desired(&compiled.records, true);
     assert!(waiting(&objects, &compiled, &progress(&enforced)).is_empty());
     found
 }
@@ -127,7 +127,7 @@ fn while_enforcement_is_unknown_the_last_status_of_the_generation_is_kept() {
     user(&mut objects, "valve-1").metadata.generation = Some(2);
     let compiled = objects.compile();
     let mut enforced = EnforcedRecords::default();
-    enforced.note(&compiled.records, false);
+    enforced.set_desired(&compiled.records, false);
     let progress = progress(&enforced);
     assert_eq!(progress.pending, None);
     assert_eq!(waiting(&objects, &compiled, &progress), ["valve-1"]);
@@ -138,12 +138,12 @@ fn after_a_restart_records_that_brokers_lack_are_pending_even_if_enforced_before
     let objects = objects();
     let compiled = objects.compile();
     let mut enforced = EnforcedRecords::default();
-    enforced.note(&compiled.records, false);
-    enforced.note_differing(&[RecordKey::client("pump-1")].into());
+    enforced.set_desired(&compiled.records, false);
+    enforced.mark_enforced_except(&[RecordKey::client("pump-1")].into());
     assert_eq!(waiting(&objects, &compiled, &progress(&enforced)), ["pump-1", "pumps"]);
     // Progress that was already recorded is not lost.
-    enforced.note(&compiled.records, true);
-    enforced.note_differing(&[RecordKey::client("pump-1")].into());
+    enforced.set_desired(&compiled.records, true);
+    enforced.mark_enforced_except(&[RecordKey::client("pump-1")].into());
     assert!(waiting(&objects, &compiled, &progress(&enforced)).is_empty());
 }
 
@@ -153,9 +153,9 @@ fn an_object_without_a_record_is_not_enforced() {
     user(&mut objects, "pump-1").spec.username = Some(String::new());
     let compiled = objects.compile();
     let mut enforced = EnforcedRecords::default();
-    enforced.note(&compiled.records, true);
+    enforced.set_desired(&compiled.records, true);
     let progress = progress(&enforced);
-    let found = progress.of_user(None, Some(1), compiled.users.get("pump-1"));
+    let found = progress.user_enforcement(None, Some(1), compiled.users.get("pump-1"));
     assert!(matches!(found, Enforcement::Pending { reason: "NoRecord", .. }), "{found:?}");
 }
 
@@ -163,12 +163,12 @@ fn an_object_without_a_record_is_not_enforced() {
 fn a_user_is_forgotten_once_every_broker_holds_the_policy_without_it() {
     let mut objects = objects();
     let mut enforced = EnforcedRecords::default();
-    assert!(!progress(&enforced).is_forgotten("pump-1"), "nothing is known of the brokers");
-    enforced.note(&objects.compile().records, true);
+    assert!(!progress(&enforced).is_removal_enforced("pump-1"), "nothing is known of the brokers");
+    enforced.set_desired(&objects.compile().records, true);
     objects.users.retain(|user| user.metadata.name.as_deref() != Some("pump-1"));
     let without = objects.compile().records;
-    enforced.note(&without, false);
-    assert!(!progress(&enforced).is_forgotten("pump-1"), "it is on its way");
-    enforced.note(&without, true);
-    assert!(progress(&enforced).is_forgotten("pump-1"));
+    enforced.set_desired(&without, false);
+    assert!(!progress(&enforced).is_removal_enforced("pump-1"), "it is on its way");
+    enforced.set_desired(&without, true);
+    assert!(progress(&enforced).is_removal_enforced("pump-1"));
 }

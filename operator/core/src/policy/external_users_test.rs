@@ -31,7 +31,7 @@ spec:
 fn with_providers_a_group_is_neither_empty_nor_covered_by_its_mqtt_users() {
     let (objects, mut compiler) = (Objects::from_yaml(FLEET), Compiler::default());
     for (has_sources, remarks) in [(false, 1), (true, 0)] {
-        compiler.has_sources = has_sources;
+        compiler.has_providers = has_sources;
         let compiled = objects.compile_with(&mut compiler);
         let open = &compiled.acls["open"];
         assert_eq!((open.notes.len(), open.conflicts.len()), (remarks, remarks), "{open:?}");
@@ -61,7 +61,7 @@ fn administrators_get_their_role_while_the_api_is_on_but_anonymous_clients_never
 fn a_name_owned_by_dynamic_security_affects_only_the_objects_that_use_it() {
     let whole = Objects::from_yaml(FLEET).compile();
     let keys = [RecordKey::client("p/17"), RecordKey::group("pumps")];
-    let rest = whole.without(&keys.map(|key| (key, Owner::Dynsec)).into());
+    let rest = whole.without_foreign(&keys.map(|key| (key, Owner::Dynsec)).into());
     assert_eq!(rest.records.len(), whole.records.len() - 2);
     let said = facts(&rest);
     assert_eq!(said.matches("OwnedByAnother").count(), 2, "{said}");

@@ -14,9 +14,9 @@ pub(super) struct CoverIndex {
 struct Node {
     children: HashMap<String, usize>,
     /// Values of the filters that end here, in order of insertion.
-    ends: Vec<usize>,
+    exact_values: Vec<usize>,
     /// Values of the filters that continue with `#`.
-    open: Vec<usize>,
+    wildcard_values: Vec<usize>,
 }
 
 impl CoverIndex {
@@ -27,7 +27,7 @@ impl CoverIndex {
         let mut at = 0;
         for level in filter.split('/') {
             if level == "#" {
-                self.nodes[at].open.push(value);
+                self.nodes[at].wildcard_values.push(value);
                 return;
             }
             let next = self.nodes.len();
@@ -36,12 +36,16 @@ impl CoverIndex {
                 self.nodes.push(Node::default());
             }
         }
-        self.nodes[at].ends.push(value);
+        self.nodes[at].exact_values.push(value);
     }
 
     /// Calls `visit` with the values of each filter that covers this one, in order of insertion
     /// for each filter.
-    pub(super) fn covering<'a>(&'a self, filter: &str, visit: &mut dyn FnMut(&'a [usize])) {
+    pub(super) fn for_each_covering<'a>(
+        &'a self,
+        filter: &str,
+        visit: &mut dyn FnMut(&'a [usize]),
+    ) {
         if self.nodes.is_empty() {
             return;
         }
@@ -57,9 +61,9 @@ impl CoverIndex {
 
     fn visit<'a>(&'a self, at: usize, levels: Option<&str>, visit: &mut dyn FnMut(&'a [usize])) {
         let node = &self.nodes[at];
-        visit(&node.open);
+        visit(&node.wildcard_values);
         let Some(levels) = levels else {
-            visit(&node.ends);
+            visit(&node.exact_values);
             return;
         };
         let (level, rest) = split_level(levels);
@@ -89,7 +93,7 @@ mod tests {
         let mut index = CoverIndex::default();
         filters.iter().enumerate().for_each(|(value, filter)| index.insert(filter, value));
         let mut found = Vec::new();
-        index.covering(covered, &mut |values| found.extend(values));
+        index.for_each_covering(covered, &mut |values| found.extend(values));
         found.sort_unstable();
         found
     }

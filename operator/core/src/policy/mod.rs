@@ -64,7 +64,7 @@ use operator_api::latest::{MqttAcl, MqttUser};
 pub use change_detection::{InputFingerprints, SourceChange};
 pub use compile::{Compiler, compile};
 pub use credential::{
-    DATED_CERTIFICATES_LEVEL, PasswordOrigin, given_hash, hash_password, salt_of_user,
+    DATED_CERTIFICATES_LEVEL, PasswordOrigin, hash_password, provided_hash, salt_of_user,
 };
 pub use enforcement_progress::{EnforcedRecords, Enforcement, Pending, Progress};
 pub use last_editor::{Editor, SOURCE_ANNOTATION};
@@ -75,8 +75,8 @@ pub use rule_lookup::{acl_of_role, rule_of_entry};
 pub use shadowed_rules::{Conflict, RuleRef};
 pub use teams::{Rejected, Teams};
 pub use undecodable_objects::ACL_ACTIONS;
-pub(crate) use users::seniority;
-pub(crate) use validate_names_topics::check_outside_group;
+pub(crate) use users::age_sort_key;
+pub(crate) use validate_names_topics::check_external_group;
 pub use validate_names_topics::{check_client_id, check_group, check_topic, check_username};
 
 /// The name prefix of operator-managed roles.

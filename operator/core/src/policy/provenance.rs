@@ -9,7 +9,7 @@ use broker_revocation::Shard;
 
 use super::enforcement_progress::{assignments, only_in};
 use super::{ANONYMOUS_GROUP, CompiledPolicy, Editor, acl_of_role};
-use crate::kinds::is_of_module;
+use crate::kinds::is_module_record;
 
 /// The MqttCluster of a policy.
 #[derive(Debug, Default)]
@@ -22,18 +22,18 @@ pub(crate) struct OwningCluster {
 /// Gives the provenance of a compiled policy's records.
 #[derive(Debug)]
 pub struct Provenances<'a> {
-    home: &'a OwningCluster,
+    owning_cluster: &'a OwningCluster,
     compiled: &'a CompiledPolicy,
     /// MqttUser keys by username, where the two differ.
     renamed: HashMap<&'a str, &'a str>,
 }
 
 impl<'a> Provenances<'a> {
-    pub(crate) fn new(home: &'a OwningCluster, compiled: &'a CompiledPolicy) -> Self {
+    pub(crate) fn new(owning_cluster: &'a OwningCluster, compiled: &'a CompiledPolicy) -> Self {
         let users = compiled.users.iter();
         let renamed = users.filter(|(name, facts)| facts.has_record && **name != facts.username);
         let renamed = renamed.map(|(name, facts)| (&*facts.username, &**name)).collect();
-        Self { home, compiled, renamed }
+        Self { owning_cluster, compiled, renamed }
     }
 
     /// The provenance of a record; `None` if the policy doesn't hold it.
@@ -45,8 +45,8 @@ impl<'a> Provenances<'a> {
     pub fn of(&self, key: &RecordKey, before: Option<&RecordSet>) -> Option<Provenance> {
         self.compiled.records.get(key)?;
         let roles = assignments(&self.compiled.records, key);
-        let first = roles.iter().find(|role| team::of_role(&role.name).is_none());
-        let namespace = &self.home.namespace;
+        let first = roles.iter().find(|role| team::namespace_of_role(&role.name).is_none());
+        let namespace = &self.owning_cluster.namespace;
         let (origin, editor) = match (key.kind(), first) {
             (RecordKind::Client, _) => {
                 let name = self.renamed.get(key.name()).copied().unwrap_or(key.name());
@@ -65,7 +65,7 @@ impl<'a> Provenances<'a> {
             {
                 self.of_cluster()
             }
-            (RecordKind::Other, _) if is_of_module(key) => {
+            (RecordKind::Other, _) if is_module_record(key) => {
                 (format!("spec.module of MqttExtensions in {namespace}"), None)
             }
             (RecordKind::Other, _) => {
@@ -91,7 +91,7 @@ impl<'a> Provenances<'a> {
     }
 
     fn of_cluster(&self) -> (String, Option<&'a Editor>) {
-        let OwningCluster { namespace, name, editor } = self.home;
+        let OwningCluster { namespace, name, editor } = self.owning_cluster;
         (format!("MqttCluster {namespace}/{name}"), Some(editor))
     }
 }

@@ -9,7 +9,7 @@ use operator_api::latest::MqttAcl;
 
 use super::REPLAY_LEVEL;
 use super::problem::{Problem, ProblemReason};
-use super::validate_names_topics::{check_topic, has_name_level};
+use super::validate_names_topics::{check_topic, has_placeholder_level};
 use crate::cluster::REMOVE_CAP;
 
 /// The valid part of a rule.
@@ -66,10 +66,10 @@ fn check_rule<'a>(index: usize, rule: &'a AclRule, problems: &mut Vec<Problem>) 
     for (position, topic) in rule.topics.iter().enumerate() {
         let field = format!(".topics[{position}]");
         let mut topic = Cow::Borrowed(topic.as_str());
-        if !is_literal && bad_placeholders::foreign(&topic).is_some() {
-            topic = bad_placeholders::translated(&topic).into();
+        if !is_literal && bad_placeholders::foreign_field(&topic).is_some() {
+            topic = bad_placeholders::translate_placeholders(&topic).into();
         }
-        if let Some(level) = bad_placeholders::foreign(&topic) {
+        if let Some(level) = bad_placeholders::foreign_field(&topic) {
             let mistake = PlaceholderError::Foreign(level.to_owned()).to_string();
             if rule.effect == Effect::Allow {
                 let message = format!("spec.rules[{index}]{field}: {mistake}");
@@ -78,11 +78,12 @@ fn check_rule<'a>(index: usize, rule: &'a AclRule, problems: &mut Vec<Problem>) 
             }
             report(ProblemReason::InvalidTopic, &field, &mistake);
             // Another MqttAcl, or the default access, may allow what this was meant to deny.
-            (topic, topic_match) = (bad_placeholders::widened(&topic).into(), TopicMatch::Pattern);
+            (topic, topic_match) =
+                (bad_placeholders::widen_placeholders(&topic).into(), TopicMatch::Pattern);
         }
         if let Err(message) = check_topic(&topic) {
             report(ProblemReason::InvalidTopic, &field, &message);
-        } else if is_literal && has_name_level(&topic) {
+        } else if is_literal && has_placeholder_level(&topic) {
             let message = format!(
                 "{topic:?}: %u and %c are placeholders only if match is Pattern; change the topic \
                  or match"

@@ -165,7 +165,7 @@ impl<'a> Claims<'a> {
     ) -> Option<&Claim<'a>> {
         let index = self.by_kind.get(&kind)?;
         let mut first: Option<&Claim<'a>> = None;
-        index.covering(loser.topic, &mut |values| {
+        index.for_each_covering(loser.topic, &mut |values| {
             let candidates = values.iter().take(CANDIDATES_MAX).map(|value| &self.claims[*value]);
             let mut earlier = candidates.take_while(|claim| claim.at < loser.at);
             if let Some(found) = earlier.find(|claim| is_included(claim.at.0))

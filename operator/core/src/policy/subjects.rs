@@ -11,7 +11,7 @@ use operator_api::latest::{AccessObject as _, Subject};
 use super::problem::{Problem, ProblemReason};
 use super::teams::{self, group_name};
 use super::users::CompiledUser;
-use super::validate_names_topics::check_outside_group;
+use super::validate_names_topics::check_external_group;
 use super::{Compiler, PolicyInput};
 
 /// A team's namespace; `None` for the cluster's.
@@ -88,7 +88,7 @@ impl<'a> Directory<'a> {
             by_label: HashMap::new(),
             by_group: HashMap::new(),
             anonymous_group,
-            has_external_users: compiler.has_sources || input.settings.has_dynamic_security(),
+            has_external_users: compiler.has_providers || input.settings.has_dynamic_security(),
         };
         for (index, user) in (0..).zip(users) {
             directory.by_object.insert((user.user.team(), user.object_name()), index);
@@ -160,7 +160,7 @@ impl<'a> Directory<'a> {
             (Some(selector), None, None, None, None) => Ok(self.add_selected(team, selector, subjects)),
             (None, Some(name), None, None, None) => Ok(self.add_named(team, name, subjects)),
             (None, None, Some(group), None, None) => {
-                check_outside_group(group)?;
+                check_external_group(group)?;
                 Ok(self.add_group(team, group, subjects))
             }
             (None, None, None, Some(name), None) => self.add_account(team, name, subjects),
@@ -190,7 +190,7 @@ impl<'a> Directory<'a> {
                 "{name:?} is not a ServiceAccount's name; put its namespace into the field namespace"
             ));
         }
-        if let Some(problem) = team.and_then(|_| teams::open_by_default(self.input.settings)) {
+        if let Some(problem) = team.and_then(|_| teams::check_default_access(self.input.settings)) {
             return Ok(Some(problem.message));
         }
         subjects.groups.insert(service_account::group(team.unwrap_or(self.input.namespace), name));
@@ -211,7 +211,8 @@ impl<'a> Directory<'a> {
             candidate.user.team() == team && selector.matches(candidate.labels())
         };
         // The rarest label leaves the fewest users to look at.
-        let rarest = selector.match_labels.iter().map(|(key, value)| self.labelled(key, value));
+        let rarest =
+            selector.match_labels.iter().map(|(key, value)| self.users_with_label(key, value));
         match rarest.min_by_key(|users| users.len()) {
             Some(users) => subjects.users.extend(users.iter().filter(|index| matches(index))),
             None => {
@@ -223,7 +224,7 @@ impl<'a> Directory<'a> {
         (!found).then(|| "no MqttUser of the cluster has these labels".to_owned())
     }
 
-    fn labelled(&self, key: &str, value: &str) -> &[u32] {
+    fn users_with_label(&self, key: &str, value: &str) -> &[u32] {
         let values = self.by_label.get(key);
         values.and_then(|values| values.get(value)).map_or(&[], Vec::as_slice)
     }

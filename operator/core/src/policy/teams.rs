@@ -72,7 +72,11 @@ impl Teams {
 
     /// Why one of the owner's users cannot connect, if it has a team's prefix. The team may hold a
     /// certificate for that name.
-    pub(super) fn reserves(&self, user: &MqttUser, username: &str) -> Option<Problem> {
+    pub(super) fn reserved_prefix_problem(
+        &self,
+        user: &MqttUser,
+        username: &str,
+    ) -> Option<Problem> {
         let namespace = self.of_username(username).filter(|_| user.team().is_none())?;
         let message = format!(
             "spec.username: {username:?} has the prefix of namespace {namespace:?}; rename the \
@@ -82,7 +86,7 @@ impl Teams {
     }
 
     /// Why the object's namespace is not admitted, if it is not.
-    pub(super) fn rejects(&self, object: &impl AccessObject) -> Option<Problem> {
+    pub(super) fn rejection_reason(&self, object: &impl AccessObject) -> Option<Problem> {
         let namespace = object.team().filter(|namespace| !self.admits(namespace))?;
         let message = format!(
             "spec.clusterRef: MqttCluster {}/{} does not admit this namespace; ask its owner to add \
@@ -95,18 +99,22 @@ impl Teams {
 
     /// Removes the objects of other namespaces than the admitted ones, and teams' users whose
     /// usernames the owner uses.
-    pub fn admit(&self, users: &mut Vec<Arc<MqttUser>>, acls: &mut Vec<Arc<MqttAcl>>) -> Rejected {
-        let mut rejected = extract(users, |user| self.rejects(user));
+    pub fn retain_admitted(
+        &self,
+        users: &mut Vec<Arc<MqttUser>>,
+        acls: &mut Vec<Arc<MqttAcl>>,
+    ) -> Rejected {
+        let mut rejected = extract(users, |user| self.rejection_reason(user));
         let owners = users.iter().filter(|user| !self.0.is_empty() && user.team().is_none());
         let names = owners.map(|user| user.username());
         let taken = Vec::from_iter(names.filter(|name| self.of_username(name).is_some()));
-        rejected.extend(self.reserve(taken.iter().map(String::as_str), users));
-        Rejected { users: rejected, acls: extract(acls, |acl| self.rejects(acl)) }
+        rejected.extend(self.reject_name_clashes(taken.iter().map(String::as_str), users));
+        Rejected { users: rejected, acls: extract(acls, |acl| self.rejection_reason(acl)) }
     }
 
     /// Removes teams' users with one of the owner's `usernames`, because a certificate for that
     /// name would be the owner's.
-    pub fn reserve<'a>(
+    pub fn reject_name_clashes<'a>(
         &self,
         usernames: impl Iterator<Item = &'a str>,
         users: &mut Vec<Arc<MqttUser>>,
@@ -131,11 +139,12 @@ impl Teams {
     ) -> Vec<Record> {
         for user in users {
             if let Some(namespace) = user.user.team() {
-                user.assign(&team::role_name(namespace), team::PRIORITY);
+                user.assign_role(&team::role_name(namespace), team::PRIORITY);
             }
         }
         for (group, roles) in groups {
-            if let Some((namespace, _)) = service_account::of_group(group).filter(|it| it.0 != home)
+            if let Some((namespace, _)) =
+                service_account::account_of_group(group).filter(|it| it.0 != home)
             {
                 roles.push(RoleAssignment::with_priority(
                     team::role_name(namespace),
@@ -152,7 +161,7 @@ impl Teams {
 
     /// Restricts a team's rules to its prefixes. An Allow outside them is skipped and reported. A
     /// Deny keeps the part that is inside.
-    pub(super) fn confine(&self, namespace: &str, rules: &mut [ValidRule<'_>]) {
+    pub(super) fn confine_rules(&self, namespace: &str, rules: &mut [ValidRule<'_>]) {
         let prefixes = self.0.get(namespace).map_or(&[][..], |it| &it.0);
         for rule in rules {
             let (index, allows) = (rule.index, rule.allows());
@@ -160,7 +169,7 @@ impl Teams {
                 rule.skipped.push(Problem::new(reason, format!("spec.rules[{index}]: {why}")));
             };
             for topic in std::mem::take(&mut rule.topics) {
-                if prefixes.iter().any(|prefix| is_below(&topic, prefix)) {
+                if prefixes.iter().any(|prefix| is_under_prefix(&topic, prefix)) {
                     rule.topics.push(topic);
                 } else if allows {
                     let why = format!(
@@ -169,7 +178,8 @@ impl Teams {
                     );
                     skip(ProblemReason::TopicNotAllowed, why);
                 } else if rule.topic_match == TopicMatch::Pattern {
-                    let inside = prefixes.iter().filter_map(|prefix| part_below(&topic, prefix));
+                    let inside =
+                        prefixes.iter().filter_map(|prefix| intersect_prefix(&topic, prefix));
                     rule.topics.extend(inside.map(Cow::Owned));
                 }
             }
@@ -194,12 +204,12 @@ fn extract<K>(
     extracted
 }
 
-fn is_below(filter: &str, prefix: &str) -> bool {
+fn is_under_prefix(filter: &str, prefix: &str) -> bool {
     filter.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// The intersection of a filter with a prefix and the levels below it. A placeholder may match.
-fn part_below(filter: &str, prefix: &str) -> Option<String> {
+fn intersect_prefix(filter: &str, prefix: &str) -> Option<String> {
     let mut levels = filter.split('/');
     for wanted in prefix.split('/') {
         match levels.next()? {
@@ -225,7 +235,7 @@ pub(super) fn priority(acl: &MqttAcl) -> i32 {
 }
 
 /// Why teams cannot connect, if the default access would let them use every topic.
-pub(super) fn open_by_default(settings: &PolicySettings) -> Option<Problem> {
+pub(super) fn check_default_access(settings: &PolicySettings) -> Option<Problem> {
     let access = &settings.default_access;
     let message = "the cluster's spec.policy.defaultAccess allows publish or subscribe on every topic; ask its owner to deny both";
     [access.publish, access.subscribe]

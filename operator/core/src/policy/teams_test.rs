@@ -128,7 +128,7 @@ fn compile(allowed: &str, parts: &[&Objects]) -> CompiledPolicy {
     all.acls.extend(parts.iter().flat_map(|part| part.acls.clone()));
     let mut compiler = Compiler {
         teams: teams(allowed),
-        has_sources: true,
+        has_providers: true,
         has_service_accounts: true,
         ..Compiler::default()
     };
@@ -304,7 +304,7 @@ fn an_owners_user_with_a_teams_prefix_keeps_its_sessions_but_has_no_login_and_no
 fn a_teams_user_with_the_username_of_an_owners_is_rejected_before_it_gets_credentials() {
     let owners = from_value(manifest("iot", "late", json!({"username": "a.u"}))).unwrap();
     let mut users = Vec::from_iter(pump().users.into_iter().chain([owners]).map(Arc::new));
-    let rejected = teams(ALLOWED).admit(&mut users, &mut Vec::new());
+    let rejected = teams(ALLOWED).retain_admitted(&mut users, &mut Vec::new());
     assert_eq!((users.len(), &*users[0].key()), (1, "late"));
     assert_eq!(rejected.users[0].1.reason, ProblemReason::UsernameTaken);
 }

@@ -32,7 +32,7 @@ pub const ACL_ACTIONS: [(AclAction, AclType); 7] = [
 ];
 
 /// Gives unreadable users their last groups and limits. They can still be suspended.
-pub(super) fn keep_users(last: &RecordSet, users: &mut CompiledUsers<'_>) {
+pub(super) fn keep_last_user_settings(last: &RecordSet, users: &mut CompiledUsers<'_>) {
     for CompiledUser { user, client } in &mut users.users {
         if unreadable(&user.metadata).is_some()
             && user.team().is_none()
@@ -65,7 +65,7 @@ impl<'a> LastRole<'a> {
 
     /// Assigns the role to its last subjects that are still among the readable `subjects`. Those
     /// that joined or left get only its Deny rules, so no edit of any object widens access.
-    pub(super) fn keep(
+    pub(super) fn keep_assignments(
         &self,
         subjects: &Subjects,
         users: &mut [CompiledUser<'_>],
@@ -119,17 +119,20 @@ impl Compiler {
         for (key, read) in running {
             let compiled = self.records.get(&key).map(|record| Record::clone(record));
             let own = read.filter(|read| read.source.owner == RecordOwner::Operator);
-            match own.and_then(|read| recalled(read, compiled)).filter(|it| it.validate().is_ok()) {
+            match own
+                .and_then(|read| merge_broker_record(read, compiled))
+                .filter(|it| it.validate().is_ok())
+            {
                 Some(record) => upserts.push(record),
                 None => removals.push(key),
             }
         }
-        self.records = self.records.derive(upserts, removals).unwrap_or_default();
+        self.records = self.records.with_changes(upserts, removals).unwrap_or_default();
     }
 }
 
 /// Fields that the admin API omits, such as credentials, keep their `compiled` values.
-fn recalled(read: RightsRecord, compiled: Option<Record>) -> Option<Record> {
+fn merge_broker_record(read: RightsRecord, compiled: Option<Record>) -> Option<Record> {
     let role = |it: RankedName| {
         RoleAssignment::with_priority(it.name, it.priority.unwrap_or(PRIORITY_UNSET))
     };
@@ -141,7 +144,7 @@ fn recalled(read: RightsRecord, compiled: Option<Record>) -> Option<Record> {
         Some(Record::Client(mut client)) => {
             let user = read.user?;
             client.disabled = user.disabled;
-            client.quotas = quotas_in(&read.manifest)?;
+            client.quotas = parse_manifest_quotas(&read.manifest)?;
             client.client_ids =
                 user.client_ids.iter().map(|id| ClientIdPattern::parse(id)).collect();
             client.groups =
@@ -162,7 +165,7 @@ fn recalled(read: RightsRecord, compiled: Option<Record>) -> Option<Record> {
 }
 
 /// The admin API returns a user's quotas only in its manifest, as a YAML flow mapping on one line.
-fn quotas_in(manifest: &str) -> Option<Quotas> {
+fn parse_manifest_quotas(manifest: &str) -> Option<Quotas> {
     let line = manifest.lines().find_map(|line| line.strip_prefix("  quotas: "));
     let fields = line.into_iter().flat_map(|line| line.trim_matches(['{', '}']).split(", "));
     let fields = fields.map(|field| {

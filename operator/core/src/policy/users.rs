@@ -40,7 +40,7 @@ impl CompiledUser<'_> {
         self.user.metadata.name.as_deref().unwrap_or_default()
     }
 
-    pub(super) fn assign(&mut self, role: &str, priority: i32) {
+    pub(super) fn assign_role(&mut self, role: &str, priority: i32) {
         self.client.roles.push(RoleAssignment::with_priority(role, priority));
     }
 }
@@ -48,7 +48,7 @@ impl CompiledUser<'_> {
 pub(super) fn compile_users<'a>(input: &PolicyInput<'a>, teams: &Teams) -> CompiledUsers<'a> {
     let mut candidates: Vec<&UserInput<'a>> =
         input.users.iter().filter(|user| is_of_cluster(user.user, input)).collect();
-    candidates.sort_by_key(|it| (it.user.team().is_some(), seniority(it.user)));
+    candidates.sort_by_key(|it| (it.user.team().is_some(), age_sort_key(it.user)));
     let mut compiled =
         CompiledUsers { users: Vec::new(), locked: Vec::new(), facts: BTreeMap::new() };
     let mut holders: HashMap<String, &str> = HashMap::new();
@@ -61,10 +61,10 @@ pub(super) fn compile_users<'a>(input: &PolicyInput<'a>, teams: &Teams) -> Compi
             problems: Vec::from_iter(Problem::unreadable(&candidate.user.metadata)),
             ..UserFacts::default()
         };
-        facts
-            .problems
-            .extend(candidate.user.team().and_then(|_| teams::open_by_default(input.settings)));
-        if let Some(problem) = teams.rejects(candidate.user) {
+        facts.problems.extend(
+            candidate.user.team().and_then(|_| teams::check_default_access(input.settings)),
+        );
+        if let Some(problem) = teams.rejection_reason(candidate.user) {
             facts.problems = vec![problem];
         } else if let Err(message) = check_username(&username) {
             let is_given = candidate.user.spec.username.is_some();
@@ -75,7 +75,7 @@ pub(super) fn compile_users<'a>(input: &PolicyInput<'a>, teams: &Teams) -> Compi
             facts.problems.push(username_taken(&username, holder));
         } else {
             let client = compile_client(candidate, &username, &mut facts.problems);
-            if let Some(problem) = teams.reserves(candidate.user, &username) {
+            if let Some(problem) = teams.reserved_prefix_problem(candidate.user, &username) {
                 facts.problems.insert(0, problem);
                 let Client { username, disabled, .. } = client;
                 compiled.locked.push(Client { username, disabled, ..Client::default() });
@@ -95,7 +95,7 @@ fn is_of_cluster(user: &MqttUser, input: &PolicyInput<'_>) -> bool {
 }
 
 /// Orders users by age: an object without a creation time counts as the youngest.
-pub(crate) fn seniority(user: &MqttUser) -> (bool, Option<Timestamp>, &str) {
+pub(crate) fn age_sort_key(user: &MqttUser) -> (bool, Option<Timestamp>, &str) {
     let created = user.metadata.creation_timestamp.as_ref().map(|time| time.0);
     (created.is_none(), created, user.metadata.name.as_deref().unwrap_or_default())
 }
@@ -111,7 +111,7 @@ fn username_taken(username: &str, holder: &str) -> Problem {
 fn compile_client(input: &UserInput<'_>, username: &str, problems: &mut Vec<Problem>) -> Client {
     let (spec, team) = (&input.user.spec, input.user.team());
     let client_ids = client_ids(input.user, problems);
-    let groups = valid(&spec.groups, check_group, |index, message| {
+    let groups = filter_valid(&spec.groups, check_group, |index, message| {
         let message = format!("spec.groups[{index}]: {message}");
         problems.push(Problem::new(ProblemReason::InvalidGroup, message));
     });
@@ -170,7 +170,7 @@ fn client_ids(user: &MqttUser, problems: &mut Vec<Problem>) -> Vec<ClientIdPatte
         }
         _ => check_client_id(id),
     };
-    let ids = valid(&user.spec.client_ids, check, |index, message| {
+    let ids = filter_valid(&user.spec.client_ids, check, |index, message| {
         let message = format!("spec.clientIDs[{index}]: {message}");
         problems.push(Problem::new(ProblemReason::InvalidClientId, message));
     });
@@ -181,7 +181,7 @@ fn client_ids(user: &MqttUser, problems: &mut Vec<Problem>) -> Vec<ClientIdPatte
 }
 
 /// The items that pass the check; the others are reported with their index.
-fn valid(
+fn filter_valid(
     items: &[String],
     check: impl Fn(&str) -> Result<(), String>,
     mut report: impl FnMut(usize, String),

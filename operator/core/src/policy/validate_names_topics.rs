@@ -1,7 +1,7 @@
 //! Validates names and topics. The checks repeat the CRD schemas, for objects that were stored
 //! without that validation. Pure.
 
-use broker_policy::bad_placeholders::{PlaceholderError, foreign};
+use broker_policy::bad_placeholders::{PlaceholderError, foreign_field};
 use mqtt_protocol::topic::{has_wildcard, validate_filter};
 
 use super::ROLE_PREFIX;
@@ -77,11 +77,11 @@ pub fn check_group(group: &str) -> Result<(), String> {
              letter or digit"
         ));
     }
-    check_outside_group(group)
+    check_external_group(group)
 }
 
 /// Checks a group name that may come from an identity provider, such as `Domain Users`.
-pub(crate) fn check_outside_group(group: &str) -> Result<(), String> {
+pub(crate) fn check_external_group(group: &str) -> Result<(), String> {
     check_length("group", group, OUTSIDE_GROUP_MAX)?;
     check_characters("group", group)?;
     if group.starts_with(ROLE_PREFIX) {
@@ -112,7 +112,7 @@ pub fn check_topic(topic: &str) -> Result<(), String> {
              covers shared subscriptions"
         ));
     }
-    if let Some(level) = foreign(topic) {
+    if let Some(level) = foreign_field(topic) {
         return Err(PlaceholderError::Foreign(level.to_owned()).to_string());
     }
     let is_part = |level: &str| level.len() > 2 && (level.contains("%u") || level.contains("%c"));
@@ -125,7 +125,7 @@ pub fn check_topic(topic: &str) -> Result<(), String> {
 }
 
 /// Whether the topic has a `%u` or `%c` level.
-pub(super) fn has_name_level(topic: &str) -> bool {
+pub(super) fn has_placeholder_level(topic: &str) -> bool {
     topic.split('/').any(|level| level == "%u" || level == "%c")
 }
 

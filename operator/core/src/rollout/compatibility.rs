@@ -7,7 +7,7 @@ use super::persisted_state::{Attempt, History, Release};
 use crate::cluster::{Problem, ProblemReason};
 
 /// Major, minor and patch. A suffix does not affect compatibility.
-fn numbers(version: &str) -> Option<(u64, u64, u64)> {
+fn parse_version(version: &str) -> Option<(u64, u64, u64)> {
     let version = semver::Version::parse(version.split('-').next()?).ok()?;
     Some((version.major, version.minor, version.patch))
 }
@@ -15,12 +15,13 @@ fn numbers(version: &str) -> Option<(u64, u64, u64)> {
 /// Whether a broker binary's version is `version` or later.
 #[must_use]
 pub fn is_at_least(program: &str, version: &str) -> bool {
-    program == version || numbers(version).is_some_and(|version| numbers(program) >= Some(version))
+    program == version
+        || parse_version(version).is_some_and(|version| parse_version(program) >= Some(version))
 }
 
 /// A minor version between two versions, as `0.2`; `None` if they are neighbours.
-fn skipped(from: &str, to: &str) -> Option<String> {
-    let (from, to) = (numbers(from)?, numbers(to)?);
+fn skipped_minor_version(from: &str, to: &str) -> Option<String> {
+    let (from, to) = (parse_version(from)?, parse_version(to)?);
     let (low, high) = (from.min(to), from.max(to));
     match high.0 - low.0 {
         0 if high.1 - low.1 <= 1 => None,
@@ -36,7 +37,7 @@ impl History {
     ///
     /// # Errors
     /// The version can't read the cluster's data, or can't form a cluster with the running one.
-    pub fn check(&mut self, cluster: &MqttCluster) -> Result<(), Problem> {
+    pub fn check_version(&mut self, cluster: &MqttCluster) -> Result<(), Problem> {
         let spec = &cluster.spec;
         let (image, number) = (Release::of(spec).image(), spec.rollout.attempt);
         self.asked.take_if(|asked| asked.image != image || asked.number > number);
@@ -44,7 +45,7 @@ impl History {
         let status = cluster.status.as_ref().filter(|status| status.founded);
         let Some(from) = status.and_then(|status| status.version.as_deref()) else { return Ok(()) };
         let to = spec.version.as_str();
-        if let Some(level) = self.level_at_most(to).filter(|level| *level < self.level) {
+        if let Some(level) = self.max_readable_level(to).filter(|level| *level < self.level) {
             let message = format!(
                 "version {to} reads feature level {level} at most, and the cluster has written \
                  level {}: set spec.version back to {from}, or restore an older backup into a new \
@@ -54,8 +55,10 @@ impl History {
             return Err(Problem::new(ProblemReason::DowngradeRefused, message));
         }
         let is_alone = spec.replicas == 1 && status.is_some_and(|status| status.brokers.len() <= 1);
-        let is_near = self.proven_version().is_some_and(|proven| skipped(proven, to).is_none());
-        match skipped(from, to).filter(|_| !insists && !is_alone && !is_near) {
+        let is_near = self
+            .last_good_version()
+            .is_some_and(|proven| skipped_minor_version(proven, to).is_none());
+        match skipped_minor_version(from, to).filter(|_| !insists && !is_alone && !is_near) {
             None => Ok(()),
             Some(between) => {
                 let message = format!(
@@ -70,18 +73,22 @@ impl History {
     }
 
     /// The highest feature level that a version can read. No version reads more than a later one.
-    fn level_at_most(&self, version: &str) -> Option<u32> {
+    fn max_readable_level(&self, version: &str) -> Option<u32> {
         self.levels.get(version).copied().or_else(|| {
-            let own = numbers(version)?;
-            let later = self.levels.iter().filter(|(other, _)| numbers(other) > Some(own));
+            let own = parse_version(version)?;
+            let later = self.levels.iter().filter(|(other, _)| parse_version(other) > Some(own));
             later.map(|(_, level)| *level).min()
         })
     }
 
     /// The plan's warning if the feature level will or may rise once all brokers run `version`.
-    pub(super) fn rise(&self, version: &str, cap: Option<u32>) -> Option<PlannedStep> {
+    pub(super) fn level_rise_warning(
+        &self,
+        version: &str,
+        cap: Option<u32>,
+    ) -> Option<PlannedStep> {
         let level = self.level;
-        let highest = self.level_at_most(version).into_iter().chain(cap).min();
+        let highest = self.max_readable_level(version).into_iter().chain(cap).min();
         if level == 0 || highest.is_some_and(|highest| highest <= level) {
             return None;
         }
@@ -106,9 +113,9 @@ impl History {
     pub(super) fn compatibility(&self, from: &str, to: &str) -> (&'static str, String) {
         if from == to {
             ("Compatible", format!("the version stays {to}"))
-        } else if let Some(between) = skipped(from, to) {
+        } else if let Some(between) = skipped_minor_version(from, to) {
             ("CompatibilityUnknown", format!("{from} to {to} skips {between}"))
-        } else if numbers(to) < numbers(from) && !self.levels.contains_key(to) {
+        } else if parse_version(to) < parse_version(from) && !self.levels.contains_key(to) {
             let level = self.level;
             ("CompatibilityUnknown", format!("{to} is older and must read feature level {level}"))
         } else {

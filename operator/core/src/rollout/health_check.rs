@@ -68,46 +68,48 @@ impl Observed {
 
     /// Whether the platform reports why it cannot start. A new pod may be unschedulable briefly
     /// while its volume is provisioned.
-    pub(crate) fn is_kept_down(&self, now: Timestamp) -> bool {
+    pub(crate) fn is_start_blocked(&self, now: Timestamp) -> bool {
         let lasts = |since| now.duration_since(since) >= FAULT_GRACE;
         let readiness = self.instance.as_ref().map(|instance| instance.readiness);
         let waits_long = matches!(readiness, Some(Readiness::Unready(since)) if lasts(since));
         self.cannot_start() || self.failure().is_some() && waits_long
     }
 
-    fn connects(&self) -> Option<Connects> {
+    fn connect_counts(&self) -> Option<Connects> {
         self.status.as_ref().ok()?.connects
     }
 }
 
 impl<'a> Roll<'a> {
     /// The brokers that run the desired release.
-    pub(super) fn replaced(&self) -> impl Iterator<Item = &'a Observed> {
-        self.observed
-            .iter()
-            .filter(|broker| broker.instance.is_some() && broker.outdated(self.wanted).is_none())
+    pub(super) fn updated_brokers(&self) -> impl Iterator<Item = &'a Observed> {
+        self.observed.iter().filter(|broker| {
+            broker.instance.is_some() && broker.restart_reason(self.wanted).is_none()
+        })
     }
 
     /// Checks the updated brokers. Connection failures count only for a new image, because new
     /// settings may reject clients on purpose.
-    pub(super) fn evaluate(
+    pub(super) fn check_health(
         &self,
         history: &mut History,
         is_new_image: bool,
     ) -> Option<FailedCheck> {
         let before = history.suspect.take();
         if is_new_image && history.baseline.is_empty() {
-            let counters = |(old, _): (&Observed, _)| Some((old.name.clone(), old.connects()?));
-            history.baseline = self.outdated().filter_map(counters).collect();
+            let counters =
+                |(old, _): (&Observed, _)| Some((old.name.clone(), old.connect_counts()?));
+            history.baseline = self.outdated_brokers().filter_map(counters).collect();
         }
-        let troubled = self.replaced().filter_map(|broker| {
+        let troubled = self.updated_brokers().filter_map(|broker| {
             // A broker that a full disk has stopped rejects clients in any version.
             let is_full = broker.has_disk_pressure() && !broker.is_serving();
-            if !is_full && self.turns_clients_away(broker, &history.baseline) {
+            if !is_full && self.is_rejecting_clients(broker, &history.baseline) {
                 let what = "rejects clients that the old brokers accept".to_owned();
                 return Some((broker, HaltReason::ClientsRefused, what));
             }
-            let what = self.own_trouble(broker).filter(|_| !broker.has_disk_pressure())?;
+            let what =
+                self.broker_specific_fault(broker).filter(|_| !broker.has_disk_pressure())?;
             Some((broker, HaltReason::BrokerNotReady, what))
         });
         // Keep the same suspect while it is unhealthy, so that its grace period can expire.
@@ -125,7 +127,7 @@ impl<'a> Roll<'a> {
         let grace = FAULT_GRACE.min(self.settings.ready_within);
         // A rollout may be held for days, and a node failure then is not the release's fault.
         let is_excused = history.is_resting && !broker.is_serving();
-        let is_late = !is_excused && lasts(since, self.patience(broker));
+        let is_late = !is_excused && lasts(since, self.settle_timeout(broker));
         Some(FailedCheck {
             is_final: is_late || has_fault && fault.is_some_and(|fault| lasts(fault, grace)),
             blames_image: is_new_image && !broker.fails_with(&NO_NODE),
@@ -135,19 +137,21 @@ impl<'a> Roll<'a> {
 
     /// An outdated broker with a fault of its own, while all brokers are ready and the updated ones
     /// are settled.
-    pub(super) fn straggler(&self) -> Option<(&'a Observed, RestartReason)> {
+    pub(super) fn faulty_outdated_broker(&self) -> Option<(&'a Observed, RestartReason)> {
         let stays = |broker: &Observed| {
             let is_stopped = broker.instance.as_ref().is_none_or(|pod| pod.is_terminating);
             broker.is_ready_for_platform() && !is_stopped
         };
-        let is_settled =
-            |broker: &Observed| broker.unsettled(self.wanted, self.settings, self.now).is_none();
-        let is_calm = self.observed.iter().all(stays) && self.replaced().all(is_settled);
-        self.outdated().find(|(broker, _)| is_calm && self.own_trouble(broker).is_some())
+        let is_settled = |broker: &Observed| {
+            broker.unsettled_reason(self.wanted, self.settings, self.now).is_none()
+        };
+        let is_calm = self.observed.iter().all(stays) && self.updated_brokers().all(is_settled);
+        self.outdated_brokers()
+            .find(|(broker, _)| is_calm && self.broker_specific_fault(broker).is_some())
     }
 
     /// How long a broker may take to settle.
-    pub(super) fn patience(&self, broker: &Observed) -> SignedDuration {
+    pub(super) fn settle_timeout(&self, broker: &Observed) -> SignedDuration {
         let deadline = self.settings.ready_within;
         match broker.instance.as_ref().map(|instance| instance.readiness) {
             Some(Readiness::Ready(_)) => deadline.saturating_add(self.settings.minimum_stable),
@@ -156,11 +160,11 @@ impl<'a> Roll<'a> {
     }
 
     /// Why a broker is not settled, unless the cause is cluster-wide.
-    fn own_trouble(&self, broker: &Observed) -> Option<String> {
+    fn broker_specific_fault(&self, broker: &Observed) -> Option<String> {
         if broker.is_draining() || broker.instance.as_ref()?.is_terminating {
             return None;
         }
-        let what = broker.unsettled(self.wanted, self.settings, self.now)?;
+        let what = broker.unsettled_reason(self.wanted, self.settings, self.now)?;
         let revision = |one: &Observed| {
             one.status.as_ref().ok().map(|status| status.policy.enforced_revision.clone())
         };
@@ -177,11 +181,15 @@ impl<'a> Roll<'a> {
 
     /// Whether connections fail on this broker but succeed on the old ones. Clients that stay
     /// offline are ignored. Wrong passwords and health checks fail on the old brokers too.
-    fn turns_clients_away(&self, broker: &Observed, baseline: &BTreeMap<String, Connects>) -> bool {
-        let Some(own) = broker.connects() else { return false };
+    fn is_rejecting_clients(
+        &self,
+        broker: &Observed,
+        baseline: &BTreeMap<String, Connects>,
+    ) -> bool {
+        let Some(own) = broker.connect_counts() else { return false };
         let mut old = Connects::default();
-        for (other, _) in self.outdated() {
-            if let Some((now, then)) = other.connects().zip(baseline.get(&other.name)) {
+        for (other, _) in self.outdated_brokers() {
+            if let Some((now, then)) = other.connect_counts().zip(baseline.get(&other.name)) {
                 let accepted = now.accepted.saturating_sub(then.accepted);
                 old.accepted = old.accepted.saturating_add(accepted);
                 // A counter that decreased was reset by a restart.
@@ -198,6 +206,6 @@ impl<'a> Roll<'a> {
     /// the new image.
     pub(super) fn is_level_known(&self) -> bool {
         let tells = |broker: &Observed| broker.is_serving() || broker.fails_with(&PULL_FAILURES);
-        self.outdated().next().is_some() || self.observed.iter().any(tells)
+        self.outdated_brokers().next().is_some() || self.observed.iter().any(tells)
     }
 }

@@ -53,7 +53,7 @@ impl Settings {
 
     /// The time needed to drain `clients`.
     pub(super) fn drain_time(&self, clients: u64) -> SignedDuration {
-        let seconds = clients.div_ceil(super::pace(self.clients_per_second, clients).into());
+        let seconds = clients.div_ceil(super::drain_rate(self.clients_per_second, clients).into());
         SignedDuration::from_secs(seconds.try_into().unwrap_or(i64::MAX))
     }
 }
@@ -142,7 +142,7 @@ impl Observed {
     }
 
     /// Why it is out of date, if it is.
-    pub(crate) fn outdated(&self, wanted: &RolloutTarget) -> Option<super::RestartReason> {
+    pub(crate) fn restart_reason(&self, wanted: &RolloutTarget) -> Option<super::RestartReason> {
         let instance = self.instance.as_ref()?;
         if instance.version != wanted.version {
             return Some(super::RestartReason::VersionChanged);
@@ -168,7 +168,7 @@ impl Observed {
     }
 
     /// Why it is not settled; `None` if it is.
-    pub(super) fn unsettled(
+    pub(super) fn unsettled_reason(
         &self,
         wanted: &RolloutTarget,
         settings: &Settings,
@@ -189,7 +189,7 @@ impl Observed {
             Err(problem) => return Some(format!("is unreachable: {problem}")),
             Ok(status) => status,
         };
-        if let Some(what) = unsettled_status(status, wanted) {
+        if let Some(what) = unsettled_status_reason(status, wanted) {
             return Some(what);
         }
         let stable = now.duration_since(since);
@@ -203,7 +203,7 @@ impl Observed {
     }
 }
 
-fn unsettled_status(status: &BrokerStatus, wanted: &RolloutTarget) -> Option<String> {
+fn unsettled_status_reason(status: &BrokerStatus, wanted: &RolloutTarget) -> Option<String> {
     if status.state != BrokerState::Serving {
         return Some(format!("is {}, not serving", status.state.as_str()));
     }

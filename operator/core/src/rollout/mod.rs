@@ -28,7 +28,7 @@ mod supervisor;
 mod window;
 
 pub use compatibility::is_at_least;
-pub use drain::pace;
+pub use drain::drain_rate;
 pub use health_check::PULL_FAILURES;
 pub use input::{Instance, Observed, Readiness, RolloutTarget, Settings};
 pub use other_clusters::OtherClusters;

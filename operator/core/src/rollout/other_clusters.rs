@@ -30,7 +30,7 @@ impl OtherClusters<'_> {
         Self { namespace: "", clusters: Vec::new(), limit: 1, are_all_known: true };
 
     /// Why this cluster cannot get a rollout slot now.
-    pub(super) fn occupied(&self, now: Timestamp) -> Option<String> {
+    pub(super) fn slot_wait_reason(&self, now: Timestamp) -> Option<String> {
         if !self.are_all_known {
             return Some("the operator is still reading its other namespaces".to_owned());
         }
@@ -50,8 +50,8 @@ impl OtherClusters<'_> {
     /// Why a cluster keeps its old release: the spec's image failed elsewhere, and no broker here has
     /// it yet.
     #[must_use]
-    pub fn withhold(&self, own: &History, spec: &MqttClusterSpec) -> Option<Problem> {
-        if own.is_mixed || own.is_reverted() || own.outgrown().is_some() {
+    pub fn check_failed_image(&self, own: &History, spec: &MqttClusterSpec) -> Option<Problem> {
+        if own.is_mixed || own.is_rolled_back() || own.incompatible_last_good().is_some() {
             return None;
         }
         let message = self.warning(own, &Release::of(spec).image(), spec.rollout.attempt)?;
@@ -62,7 +62,7 @@ impl OtherClusters<'_> {
     /// clusters at once forces it only until it fails in one.
     pub(super) fn warning(&self, own: &History, image: &str, attempt: u32) -> Option<String> {
         own.proven.as_ref().filter(|proven| proven.release.image() != image)?;
-        let (failed, name) = self.failures(image).into_iter().max()?;
+        let (failed, name) = self.image_failures(image).into_iter().max()?;
         let spent = failed.max(own.asked.as_ref().map_or(attempt, |asked| asked.number));
         (attempt <= spent).then(|| {
             format!(
@@ -75,7 +75,7 @@ impl OtherClusters<'_> {
 
     /// The relevant failures of an image, as attempt and cluster. Failures in other tenants count
     /// only if several tenants have them and the image is healthy nowhere.
-    fn failures(&self, image: &str) -> Vec<(u32, &str)> {
+    fn image_failures(&self, image: &str) -> Vec<(u32, &str)> {
         let failures = self.clusters.iter().filter_map(|(name, history)| {
             Some((history.failed.as_ref().filter(|failed| failed.image == image)?.number, *name))
         });

@@ -107,7 +107,7 @@ pub struct History {
 
 impl History {
     /// Records the latest valid spec. A new release or attempt clears a rollback.
-    pub fn accept(&mut self, spec: &MqttClusterSpec) {
+    pub fn accept_spec(&mut self, spec: &MqttClusterSpec) {
         self.reverted.take_if(|reverted| {
             reverted.release != Release::of(spec) || reverted.attempt != spec.rollout.attempt
         });
@@ -115,13 +115,13 @@ impl History {
 
     /// Whether the spec's release was rolled back.
     #[must_use]
-    pub fn is_reverted(&self) -> bool {
+    pub fn is_rolled_back(&self) -> bool {
         self.reverted.is_some()
     }
 
     /// The last version that was healthy on all brokers.
     #[must_use]
-    pub fn proven_version(&self) -> Option<&str> {
+    pub fn last_good_version(&self) -> Option<&str> {
         self.proven.as_ref().map(|proven| proven.release.version.as_str())
     }
 
@@ -133,13 +133,13 @@ impl History {
 
     /// The highest feature level that the last good version reads.
     #[must_use]
-    pub fn proven_level(&self) -> Option<u32> {
+    pub fn last_good_level(&self) -> Option<u32> {
         self.proven.as_ref().map(|proven| proven.level)
     }
 
     /// A copy of the cluster with the last known good release, if there is one.
     #[must_use]
-    pub fn with_proven(&self, cluster: &MqttCluster) -> MqttCluster {
+    pub fn with_last_good_release(&self, cluster: &MqttCluster) -> MqttCluster {
         let mut cluster = cluster.clone();
         if let Some(proven) = &self.proven {
             let spec = &mut cluster.spec;
@@ -155,23 +155,23 @@ impl History {
     }
 
     /// The last good release, if it can't read the cluster's data any more.
-    pub(super) fn outgrown(&self) -> Option<&Proven> {
+    pub(super) fn incompatible_last_good(&self) -> Option<&Proven> {
         self.proven.as_ref().filter(|proven| proven.level < self.level)
     }
 
     /// Records the feature levels that the brokers report.
-    pub(super) fn note_levels(&mut self, observed: &[Observed]) {
+    pub(super) fn record_levels(&mut self, observed: &[Observed]) {
         for status in observed.iter().filter_map(|broker| broker.status.as_ref().ok()) {
             self.level = self.level.max(status.cluster_feature_level);
             if self.levels.len() >= LEVELS_MAX && !self.levels.contains_key(&status.version) {
-                self.forget_a_level(observed);
+                self.evict_unused_level(observed);
             }
             let known = self.levels.entry(status.version.clone()).or_default();
             *known = status.feature_level.max(*known);
         }
     }
 
-    fn forget_a_level(&mut self, observed: &[Observed]) {
+    fn evict_unused_level(&mut self, observed: &[Observed]) {
         let runs = |version: &str| {
             observed.iter().any(|broker| broker.status.as_ref().is_ok_and(|s| s.version == version))
         };

@@ -172,20 +172,20 @@ pub fn next_step(
     now: Timestamp,
 ) -> NextStep {
     let roll = Roll::new(wanted, observed, settings, now);
-    if let Some(step) = roll.end_drain() {
+    if let Some(step) = roll.cancel_unneeded_drain() {
         return step;
     }
-    if roll.is_over() {
+    if roll.is_complete() {
         return NextStep::Done;
     }
-    if settings.is_paused && roll.outdated().next().is_some() {
+    if settings.is_paused && roll.outdated_brokers().next().is_some() {
         let message = "spec.rollout.paused is set".to_owned();
         return NextStep::Wait { reason: WaitReason::Paused, message };
     }
     roll.replace_broken()
-        .or_else(|| roll.halt())
+        .or_else(|| roll.halt_if_stuck())
         .or_else(|| roll.wait_for_unsettled())
-        .unwrap_or_else(|| roll.take_next())
+        .unwrap_or_else(|| roll.next_restart_step())
 }
 
 pub(super) struct Roll<'a> {
@@ -209,34 +209,39 @@ impl<'a> Roll<'a> {
         Self { wanted, all, observed, settings, now }
     }
 
-    fn is_over(&self) -> bool {
-        self.outdated().next().is_none() && self.unsettled().is_none()
+    fn is_complete(&self) -> bool {
+        self.outdated_brokers().next().is_none() && self.first_unsettled().is_none()
     }
 
-    pub(super) fn outdated(&self) -> impl Iterator<Item = (&'a Observed, RestartReason)> {
+    pub(super) fn outdated_brokers(&self) -> impl Iterator<Item = (&'a Observed, RestartReason)> {
         let wanted = self.wanted;
         self.observed
             .iter()
-            .filter_map(|broker| broker.outdated(wanted).map(|reason| (broker, reason)))
+            .filter_map(|broker| broker.restart_reason(wanted).map(|reason| (broker, reason)))
     }
 
     /// The first broker that is not settled, and why.
-    pub(super) fn unsettled(&self) -> Option<(&'a Observed, String)> {
-        self.observed.iter().filter(|broker| !self.is_making_way(broker)).find_map(|broker| {
-            broker.unsettled(self.wanted, self.settings, self.now).map(|what| (broker, what))
-        })
+    pub(super) fn first_unsettled(&self) -> Option<(&'a Observed, String)> {
+        self.observed.iter().filter(|broker| !self.is_draining_for_restart(broker)).find_map(
+            |broker| {
+                broker
+                    .unsettled_reason(self.wanted, self.settings, self.now)
+                    .map(|what| (broker, what))
+            },
+        )
     }
 
     /// Replaces an outdated, failed broker immediately, unless the quorum needs it.
     pub(super) fn replace_broken(&self) -> Option<NextStep> {
-        let (broker, reason) = self.broken().find(|(broker, _)| self.may_go(broker))?;
+        let (broker, reason) =
+            self.broken_brokers().find(|(broker, _)| self.can_stop_safely(broker))?;
         Some(NextStep::Restart { broker: broker.name.clone(), reason })
     }
 
     /// The outdated brokers that have failed, unreachable ones first.
-    pub(super) fn broken(&self) -> impl Iterator<Item = (&'a Observed, RestartReason)> {
+    pub(super) fn broken_brokers(&self) -> impl Iterator<Item = (&'a Observed, RestartReason)> {
         let mut broken: Vec<_> =
-            self.outdated().filter(|(broker, _)| self.is_broken(broker)).collect();
+            self.outdated_brokers().filter(|(broker, _)| self.is_broken(broker)).collect();
         broken.sort_by_key(|(broker, _)| broker.status.is_ok());
         broken.into_iter()
     }
@@ -255,7 +260,7 @@ impl<'a> Roll<'a> {
     }
 
     /// Whether the quorum survives without this broker, or is already lost.
-    pub(super) fn may_go(&self, broker: &Observed) -> bool {
+    pub(super) fn can_stop_safely(&self, broker: &Observed) -> bool {
         let Some((voters, alive)) = self.voters() else { return true };
         let is_alive = alive.contains(&broker.name.as_str());
         if !is_alive || alive.len() < majority(voters) {
@@ -291,8 +296,8 @@ impl<'a> Roll<'a> {
     }
 
     /// A broker that is up to date and did not become ready in time.
-    pub(super) fn halt(&self) -> Option<NextStep> {
-        self.outdated().next()?;
+    pub(super) fn halt_if_stuck(&self) -> Option<NextStep> {
+        self.outdated_brokers().next()?;
         let broker = self.observed.iter().find(|broker| self.is_stuck(broker))?;
         let instance = broker.instance.as_ref()?;
         let problem = match (&instance.failure, &broker.status) {
@@ -312,7 +317,7 @@ impl<'a> Roll<'a> {
     }
 
     fn is_stuck(&self, broker: &Observed) -> bool {
-        if broker.outdated(self.wanted).is_some()
+        if broker.restart_reason(self.wanted).is_some()
             || broker.is_draining()
             || broker.has_disk_pressure()
         {
@@ -328,49 +333,49 @@ impl<'a> Roll<'a> {
     }
 
     fn wait_for_unsettled(&self) -> Option<NextStep> {
-        let (broker, what) = self.unsettled()?;
+        let (broker, what) = self.first_unsettled()?;
         let message = format!("broker {} {what}", broker.name);
         Some(NextStep::Wait { reason: WaitReason::BrokerNotSettled, message })
     }
 
     /// The step for the next outdated broker, once all are settled.
-    fn take_next(&self) -> NextStep {
+    fn next_restart_step(&self) -> NextStep {
         if !self.wanted.is_membership_aligned {
             let message = "the membership is being changed".to_owned();
             return NextStep::Wait { reason: WaitReason::MembershipChanging, message };
         }
-        let Some((broker, reason)) = self.in_order().into_iter().next() else {
+        let Some((broker, reason)) = self.restart_order().into_iter().next() else {
             return NextStep::Done;
         };
         let Some((voters, _)) = self.voters() else {
             let message = "there is no Raft leader".to_owned();
             return NextStep::Wait { reason: WaitReason::NoLeader, message };
         };
-        if !self.may_go(broker) {
+        if !self.can_stop_safely(broker) {
             let message = format!("without {} the cluster would lose its quorum", broker.name);
             return NextStep::Wait { reason: WaitReason::QuorumNeedsBroker, message };
         }
-        match self.heir(broker) {
+        match self.next_leader(broker) {
             Some(to) if broker.is_leader() && voters > 1 => {
                 NextStep::TransferLeadership { broker: broker.name.clone(), to }
             }
             _ => self
-                .move_clients(broker)
+                .drain_step(broker)
                 .unwrap_or_else(|| NextStep::Restart { broker: broker.name.clone(), reason }),
         }
     }
 
     /// The outdated brokers in restart order: one that is already draining, then by descending
     /// ordinal, with the leader last.
-    pub(super) fn in_order(&self) -> Vec<(&'a Observed, RestartReason)> {
-        let mut outdated: Vec<_> = self.outdated().collect();
+    pub(super) fn restart_order(&self) -> Vec<(&'a Observed, RestartReason)> {
+        let mut outdated: Vec<_> = self.outdated_brokers().collect();
         outdated.reverse();
         outdated.sort_by_key(|(broker, _)| (!broker.is_drained_by_operator(), broker.is_leader()));
         outdated
     }
 
     /// The next leader: a settled voter, preferably with free disk space, updated and with the most recent log.
-    pub(super) fn heir(&self, leader: &Observed) -> Option<NodeId> {
+    pub(super) fn next_leader(&self, leader: &Observed) -> Option<NodeId> {
         let members = &leader.status.as_ref().ok()?.raft.members;
         self.observed
             .iter()
@@ -378,7 +383,7 @@ impl<'a> Roll<'a> {
             .filter_map(|broker| {
                 let id = broker.status.as_ref().ok()?.node_id;
                 let member = members.iter().find(|m| m.voter && m.node_id == id)?;
-                let is_updated = broker.outdated(self.wanted).is_none();
+                let is_updated = broker.restart_reason(self.wanted).is_none();
                 Some((!broker.has_disk_pressure(), is_updated, member.matched_index, id))
             })
             .max()

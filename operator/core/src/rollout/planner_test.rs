@@ -9,7 +9,7 @@ use super::{HaltReason, NextStep, Readiness, RestartReason, WaitReason};
 /// Settled brokers whose spec now has another version.
 fn upgrade(brokers: usize, version: &str) -> Roll {
     let mut roll = Roll::settled(brokers);
-    roll.want_version(version);
+    roll.set_desired_version(version);
     roll
 }
 
@@ -61,15 +61,15 @@ fn leadership_goes_to_a_broker_that_is_up_to_date() {
 #[test]
 fn the_next_broker_waits_until_the_last_one_has_been_ready_for_a_while() {
     let mut roll = upgrade(3, "0.2.0");
-    roll.take(&roll.next_step());
+    roll.execute(&roll.next_step());
     assert_eq!(wait_reason(&roll.next_step()), WaitReason::BrokerNotSettled);
-    roll.pass(seconds(5));
-    roll.becomes_ready(2);
-    roll.pass(seconds(9));
+    roll.advance_time(seconds(5));
+    roll.make_ready(2);
+    roll.advance_time(seconds(9));
     let step = roll.next_step();
     assert_eq!(wait_reason(&step), WaitReason::BrokerNotSettled);
     assert!(format!("{step:?}").contains("ready for 9 s of 10 s"), "{step:?}");
-    roll.pass(seconds(1));
+    roll.advance_time(seconds(1));
     assert_eq!(restarted(&roll.next_step()), "b-1");
 }
 
@@ -108,7 +108,7 @@ fn a_paused_rollout_restarts_nothing() {
 #[test]
 fn a_version_that_does_not_start_stops_the_rollout_after_one_broker() {
     let mut roll = upgrade(3, "9.9.9");
-    roll.take(&roll.next_step());
+    roll.execute(&roll.next_step());
     roll.brokers[2].failure = Some("ErrImagePull: not found".to_owned());
     let NextStep::Halt { broker, reason, message } = roll.next_step() else { panic!() };
     assert_eq!((broker.as_str(), reason), ("b-2", HaltReason::BrokerNotReady));
@@ -119,23 +119,23 @@ fn a_version_that_does_not_start_stops_the_rollout_after_one_broker() {
 #[test]
 fn a_broker_that_stays_unready_stops_the_rollout_at_the_deadline() {
     let mut roll = upgrade(3, "0.2.0");
-    roll.take(&roll.next_step());
-    roll.pass(SignedDuration::from_secs(299));
+    roll.execute(&roll.next_step());
+    roll.advance_time(SignedDuration::from_secs(299));
     assert_eq!(wait_reason(&roll.next_step()), WaitReason::BrokerNotSettled);
-    roll.pass(seconds(1));
+    roll.advance_time(seconds(1));
     assert!(matches!(roll.next_step(), NextStep::Halt { .. }));
 }
 
 #[test]
 fn setting_the_old_version_back_replaces_the_broken_broker_at_once() {
     let mut roll = upgrade(3, "9.9.9");
-    roll.take(&roll.next_step());
+    roll.execute(&roll.next_step());
     roll.brokers[2].failure = Some("ErrImagePull: not found".to_owned());
-    roll.want_version("0.1.0");
+    roll.set_desired_version("0.1.0");
     assert_eq!(restarted(&roll.next_step()), "b-2");
-    roll.take(&roll.next_step());
-    roll.becomes_ready(2);
-    roll.pass(seconds(10));
+    roll.execute(&roll.next_step());
+    roll.make_ready(2);
+    roll.advance_time(seconds(10));
     assert_eq!(roll.next_step(), NextStep::Done);
 }
 
@@ -143,11 +143,11 @@ fn setting_the_old_version_back_replaces_the_broken_broker_at_once() {
 fn broken_brokers_are_replaced_without_waiting_for_each_other() {
     let mut roll = upgrade(3, "0.2.0");
     for at in 0..3 {
-        roll.crashes(at, "CrashLoopBackOff");
+        roll.crash_broker(at, "CrashLoopBackOff");
     }
     roll.cluster.elect();
     let first = roll.next_step();
-    roll.take(&first);
+    roll.execute(&first);
     let second = roll.next_step();
     assert_ne!(restarted(&first), restarted(&second));
 }
@@ -159,14 +159,14 @@ fn brokers_that_are_unready_during_an_election_are_not_treated_as_broken() {
     for broker in &mut roll.brokers {
         broker.readiness = Readiness::Unready(roll.now);
     }
-    roll.pass(seconds(3));
+    roll.advance_time(seconds(3));
     assert_eq!(wait_reason(&roll.next_step()), WaitReason::BrokerNotSettled);
 }
 
 #[test]
 fn a_broken_broker_that_the_quorum_needs_is_not_restarted() {
     let mut roll = upgrade(3, "0.2.0");
-    roll.crashes(2, "CrashLoopBackOff");
+    roll.crash_broker(2, "CrashLoopBackOff");
     roll.brokers[2].version = "0.2.0".to_owned();
     roll.brokers[1].readiness = Readiness::Unready(Timestamp::UNIX_EPOCH);
     let step = roll.next_step();
@@ -183,12 +183,12 @@ fn a_single_broker_is_restarted_without_a_transfer() {
 fn clients_are_moved_away_before_their_broker_is_restarted() {
     let mut roll = Roll::settled(3);
     roll.cluster.brokers.iter_mut().for_each(|broker| broker.connections = 25);
-    roll.want_version("0.2.0");
+    roll.set_desired_version("0.2.0");
     let step = roll.next_step();
     assert_eq!(step, NextStep::Drain { broker: "b-2".to_owned() });
-    roll.take(&step);
+    roll.execute(&step);
     // Far longer than a broker may be unready otherwise.
-    roll.pass(SignedDuration::from_mins(20));
+    roll.advance_time(SignedDuration::from_mins(20));
     let step = roll.next_step();
     assert_eq!(wait_reason(&step), WaitReason::Draining);
     assert!(format!("{step:?}").contains("25 clients are still connected to b-2"), "{step:?}");
@@ -202,7 +202,7 @@ fn an_older_broker_is_restarted_without_a_drain() {
     let mut roll = Roll::settled(3);
     roll.cluster.brokers.iter_mut().for_each(|broker| broker.connections = 25);
     roll.cluster.feature_level = 0;
-    roll.want_version("0.2.0");
+    roll.set_desired_version("0.2.0");
     assert_eq!(restarted(&roll.next_step()), "b-2");
 }
 
@@ -210,23 +210,23 @@ fn an_older_broker_is_restarted_without_a_drain() {
 fn a_drain_ends_when_its_broker_is_not_to_be_restarted_any_more() {
     let mut roll = Roll::settled(3);
     roll.cluster.brokers[2].connections = 25;
-    roll.want_version("0.2.0");
-    roll.take(&roll.next_step());
+    roll.set_desired_version("0.2.0");
+    roll.execute(&roll.next_step());
     roll.settings.is_paused = true;
     let end = NextStep::EndDrain { broker: "b-2".to_owned() };
     assert_eq!(roll.next_step(), end);
     roll.settings.is_paused = false;
-    roll.want_version("0.1.0");
+    roll.set_desired_version("0.1.0");
     assert_eq!(roll.next_step(), end);
     // A halted rollout needs no broker to be drained.
-    roll.want_version("0.2.0");
+    roll.set_desired_version("0.2.0");
     roll.brokers[1].version = "0.2.0".to_owned();
-    roll.crashes(1, "CrashLoopBackOff");
+    roll.crash_broker(1, "CrashLoopBackOff");
     assert_eq!(roll.next_step(), end);
-    roll.becomes_ready(1);
+    roll.make_ready(1);
     roll.brokers[1].version = "0.1.0".to_owned();
-    roll.want_version("0.1.0");
-    roll.take(&end);
+    roll.set_desired_version("0.1.0");
+    roll.execute(&end);
     assert_eq!(wait_reason(&roll.next_step()), WaitReason::BrokerNotSettled);
     assert_eq!(roll.run_to_the_end(), [""; 0]);
 }
@@ -235,7 +235,7 @@ fn a_drain_ends_when_its_broker_is_not_to_be_restarted_any_more() {
 fn a_single_broker_keeps_its_clients_until_it_stops() {
     let mut roll = Roll::settled(1);
     roll.cluster.brokers[0].connections = 25;
-    roll.want_version("0.2.0");
+    roll.set_desired_version("0.2.0");
     assert_eq!(restarted(&roll.next_step()), "b-0");
 }
 
@@ -246,9 +246,9 @@ fn a_departing_broker_counts_for_the_quorum_while_it_is_a_voter() {
     roll.wanted.brokers = 2;
     roll.wanted.is_membership_aligned = false;
     roll.cluster.leader = Some(roll.cluster.brokers[2].node_id);
-    roll.want_version("0.2.0");
-    roll.crashes(0, "the disk is gone");
-    roll.pass(seconds(60));
+    roll.set_desired_version("0.2.0");
+    roll.crash_broker(0, "the disk is gone");
+    roll.advance_time(seconds(60));
     roll.brokers[1].readiness = Readiness::Unready(Timestamp::UNIX_EPOCH);
     // The one that is dead may be replaced; the other one is needed.
     let step = roll.next_step();
@@ -269,14 +269,14 @@ fn nothing_is_restarted_while_the_membership_changes() {
 #[test]
 fn a_spec_change_during_a_rollout_changes_which_brokers_are_outdated() {
     let mut roll = upgrade(3, "0.2.0");
-    roll.take(&roll.next_step());
-    roll.becomes_ready(2);
-    roll.pass(seconds(10));
-    roll.want_version("0.1.0");
+    roll.execute(&roll.next_step());
+    roll.make_ready(2);
+    roll.advance_time(seconds(10));
+    roll.set_desired_version("0.1.0");
     assert_eq!(restarted(&roll.next_step()), "b-2");
-    roll.take(&roll.next_step());
-    roll.becomes_ready(2);
-    roll.pass(seconds(10));
+    roll.execute(&roll.next_step());
+    roll.make_ready(2);
+    roll.advance_time(seconds(10));
     assert_eq!(roll.next_step(), NextStep::Done);
 }
 
@@ -311,7 +311,7 @@ fn a_new_version_is_planned_before_its_template_is_known() {
     let mut roll = Roll::settled(3);
     roll.wanted.template = String::new();
     assert!(roll.plan().is_empty());
-    roll.want_version("0.2.0");
+    roll.set_desired_version("0.2.0");
     assert_eq!(roll.plan().len(), 5);
 }
 

@@ -21,7 +21,12 @@ const EXPIRES_SOON: Duration = Duration::from_hours(24);
 
 impl RolloutInput<'_> {
     /// Returns the step and acquires a rollout slot, or returns the reason to wait.
-    pub(super) fn gate(&self, roll: &Roll<'_>, history: &mut History, step: NextStep) -> NextStep {
+    pub(super) fn precheck(
+        &self,
+        roll: &Roll<'_>,
+        history: &mut History,
+        step: NextStep,
+    ) -> NextStep {
         let (NextStep::Drain { broker }
         | NextStep::TransferLeadership { broker, .. }
         | NextStep::Restart { broker, .. }) = &step
@@ -32,11 +37,11 @@ impl RolloutInput<'_> {
         if roll.replace_broken().is_some() || self.observed.iter().any(is_begun) {
             return step;
         }
-        let is_urgent = roll.outdated().any(|(broker, _)| self.expires_soon(broker));
-        if !is_urgent && let Some((reason, message)) = self.hold(history) {
+        let is_urgent = roll.outdated_brokers().any(|(broker, _)| self.has_missed_renewal(broker));
+        if !is_urgent && let Some((reason, message)) = self.wait_reason(history) {
             return NextStep::Wait { reason, message };
         }
-        history.turn = history.turn.or_else(|| Some(self.turn(roll, history)));
+        history.turn = history.turn.or_else(|| Some(self.new_slot(roll, history)));
         let is_published = self.before.observed_generation >= self.cluster.generation
             && self.before.plan.iter().any(|planned| planned.broker.as_ref() == Some(broker));
         if is_published {
@@ -48,7 +53,7 @@ impl RolloutInput<'_> {
         }
     }
 
-    fn hold(&self, history: &mut History) -> Option<(WaitReason, String)> {
+    fn wait_reason(&self, history: &mut History) -> Option<(WaitReason, String)> {
         let rollout = &self.cluster.rollout;
         if let Some(message) = self.others.warning(history, &self.cluster.image, rollout.attempt) {
             return Some((WaitReason::ImageFailedElsewhere, message));
@@ -63,25 +68,26 @@ impl RolloutInput<'_> {
             Some(_) => {
                 "its rollout slot expired without progress, so other clusters go first".to_owned()
             }
-            None => self.others.occupied(self.now)?,
+            None => self.others.slot_wait_reason(self.now)?,
         };
         Some((WaitReason::OtherClustersFirst, message))
     }
 
     /// Extends the slot after each replaced broker, and releases it when it is not needed.
-    pub(super) fn tend_turn(&self, roll: &Roll<'_>, history: &mut History, step: &NextStep) {
+    pub(super) fn update_slot(&self, roll: &Roll<'_>, history: &mut History, step: &NextStep) {
         use WaitReason::{ImageFailedElsewhere, Paused, WindowClosed};
         history.turn = match step {
             NextStep::Done
             | NextStep::Wait { reason: Paused | WindowClosed | ImageFailedElsewhere, .. } => None,
             _ => history.turn.map(|turn| {
-                let goes_on = turn.until > self.now && turn.outdated != roll.outdated().count();
-                if goes_on { self.turn(roll, history) } else { turn }
+                let continues =
+                    turn.until > self.now && turn.outdated != roll.outdated_brokers().count();
+                if continues { self.new_slot(roll, history) } else { turn }
             }),
         };
     }
 
-    fn turn(&self, roll: &Roll<'_>, history: &History) -> RolloutSlot {
+    fn new_slot(&self, roll: &Roll<'_>, history: &History) -> RolloutSlot {
         let clients = self.observed.iter().map(Observed::clients).fold(0, u64::saturating_add);
         let end = |settings: &Settings| {
             let parts =
@@ -92,19 +98,19 @@ impl RolloutInput<'_> {
         // Other tenants wait according to the default settings, and not for a user-chosen release.
         // An operator-caused restart may fail everywhere, so they also wait for its deadline.
         let mut usual = Settings::default();
-        if self.is_new(history) {
+        if self.is_new_release(history) {
             usual.ready_within = SignedDuration::ZERO;
         }
         let until = end(roll.settings);
         RolloutSlot {
-            outdated: roll.outdated().count(),
+            outdated: roll.outdated_brokers().count(),
             until,
             for_others: Some(until.min(end(&usual))),
         }
     }
 
     /// Whether a broker has missed the renewal of a certificate.
-    fn expires_soon(&self, broker: &Observed) -> bool {
+    fn has_missed_renewal(&self, broker: &Observed) -> bool {
         let Ok(status) = &broker.status else { return false };
         let margin = (self.cluster.leaf_lifetime / 10).min(EXPIRES_SOON);
         let soon = self.now.as_second().saturating_add_unsigned(margin.as_secs());

@@ -1,5 +1,5 @@
 //! Property tests of the rollout planner under random failures. It never breaks the quorum
-//! ([`Roll::take`] checks), and converges after the faults stop.
+//! ([`Roll::execute`] checks), and converges after the faults stop.
 
 use proptest::prelude::*;
 
@@ -41,20 +41,20 @@ fn event() -> impl Strategy<Value = Event> {
 fn happens(roll: &mut Roll, event: Event) {
     let count = roll.brokers.len();
     match event {
-        Event::Crash(at) => roll.crashes(at % count, "exited"),
+        Event::Crash(at) => roll.crash_broker(at % count, "exited"),
         Event::Recover(at) => {
             let at = at % count;
             if !roll.cluster.brokers[at].is_up {
-                roll.becomes_ready(at);
+                roll.make_ready(at);
             }
         }
         Event::Stall(at) => roll.brokers[at % count].readiness = Readiness::Unready(roll.now),
-        Event::WantVersion(version) => roll.want_version(&format!("0.{version}.0")),
+        Event::WantVersion(version) => roll.set_desired_version(&format!("0.{version}.0")),
         Event::WantTemplate(template) => roll.wanted.template = format!("t{template}"),
-        Event::Pass(time) => roll.pass(seconds(time)),
+        Event::Pass(time) => roll.advance_time(seconds(time)),
         Event::Plan => {
             let step = roll.next_step();
-            roll.take(&step);
+            roll.execute(&step);
         }
         Event::LosePolicy => roll.wanted.policy_revision = Some("r2".to_owned()),
         Event::Connect(at, clients) => roll.cluster.brokers[at % count].connections = clients,
@@ -68,11 +68,11 @@ fn happens(roll: &mut Roll, event: Event) {
 /// broker would halt the rollout.
 fn end_faults(roll: &mut Roll) {
     for (at, observed) in roll.observe().iter().enumerate() {
-        let stalls_the_roll = observed.outdated(&roll.wanted).is_none()
+        let stalls_the_roll = observed.restart_reason(&roll.wanted).is_none()
             && !observed.is_draining()
             && matches!(roll.brokers[at].readiness, Readiness::Unready(_));
         if stalls_the_roll || !roll.cluster.brokers[at].is_up {
-            roll.becomes_ready(at);
+            roll.make_ready(at);
         }
     }
 }

@@ -40,7 +40,7 @@ impl Roll {
             failure: None,
         };
         Self {
-            cluster: SimulatedCluster::formed(count),
+            cluster: SimulatedCluster::bootstrapped(count),
             brokers: vec![running; count],
             wanted: RolloutTarget {
                 brokers: count,
@@ -54,11 +54,11 @@ impl Roll {
         }
     }
 
-    pub(super) fn want_version(&mut self, version: &str) {
+    pub(super) fn set_desired_version(&mut self, version: &str) {
         version.clone_into(&mut self.wanted.version);
     }
 
-    pub(super) fn pass(&mut self, time: SignedDuration) {
+    pub(super) fn advance_time(&mut self, time: SignedDuration) {
         self.now += time;
     }
 
@@ -90,14 +90,14 @@ impl Roll {
             .plan(&self.next_step(), &super::History::default())
     }
 
-    pub(super) fn crashes(&mut self, at: usize, failure: &str) {
+    pub(super) fn crash_broker(&mut self, at: usize, failure: &str) {
         self.cluster.brokers[at].is_up = false;
         self.brokers[at].readiness = Readiness::Unready(self.now);
         self.brokers[at].failure = Some(failure.to_owned());
         self.cluster.elect();
     }
 
-    pub(super) fn becomes_ready(&mut self, at: usize) {
+    pub(super) fn make_ready(&mut self, at: usize) {
         self.cluster.brokers[at].is_up = true;
         self.cluster.elect();
         self.cluster.replicate();
@@ -106,7 +106,7 @@ impl Roll {
     }
 
     /// Executes a step. Panics if it breaks the quorum.
-    pub(super) fn take(&mut self, step: &NextStep) {
+    pub(super) fn execute(&mut self, step: &NextStep) {
         match step {
             NextStep::Restart { broker, .. } => {
                 let at = self.position(broker);
@@ -153,7 +153,7 @@ impl Roll {
         let mut taken = Vec::new();
         for _ in 0..2_000 {
             let step = self.next_step();
-            self.take(&step);
+            self.execute(&step);
             match step {
                 NextStep::Done | NextStep::Halt { .. } => return taken,
                 NextStep::Restart { broker, .. } => taken.push(broker),
@@ -164,7 +164,7 @@ impl Roll {
                 NextStep::EndDrain { broker } => taken.push(format!("end drain {broker}")),
                 NextStep::Wait { .. } => {}
             }
-            self.pass(seconds(1));
+            self.advance_time(seconds(1));
             for broker in self.cluster.brokers.iter_mut().filter(|broker| broker.is_draining) {
                 broker.connections = broker.connections.saturating_sub(10);
             }
@@ -175,7 +175,7 @@ impl Roll {
                 };
                 let is_due = is_due && !self.cluster.brokers[at].is_draining;
                 if is_due && self.brokers[at].failure.is_none() {
-                    self.becomes_ready(at);
+                    self.make_ready(at);
                 }
             }
         }

@@ -43,7 +43,7 @@ impl ValidatedRollout {
         let rollout = &spec.rollout;
         let deadline = read.duration("rollout.progressDeadline", &rollout.progress_deadline);
         if deadline.is_zero() {
-            read.note(
+            read.add_problem(
                 "rollout.progressDeadline must be long enough for a broker to start, such as 5m"
                     .into(),
             );

@@ -14,8 +14,8 @@ impl Roll<'_> {
     /// The remaining steps; empty if every broker is up to date. The first step includes any reason
     /// to wait. The last reports version compatibility and the total time.
     pub(super) fn plan(&self, next: &NextStep, history: &History) -> Vec<PlannedStep> {
-        let mut order: Vec<(&Observed, RestartReason)> = self.broken().collect();
-        for next in self.in_order() {
+        let mut order: Vec<(&Observed, RestartReason)> = self.broken_brokers().collect();
+        for next in self.restart_order() {
             if !order.iter().any(|(broker, _)| broker.name == next.0.name) {
                 order.push(next);
             }
@@ -23,7 +23,7 @@ impl Roll<'_> {
         let to = self.wanted.version.as_str();
         let (mut steps, mut total, mut from) = (Vec::new(), SignedDuration::ZERO, to);
         for (broker, reason) in order {
-            if broker.is_leader() && self.heir(broker).is_some() {
+            if broker.is_leader() && self.next_leader(broker).is_some() {
                 steps.push(step("TransferLeadership", broker, "LeaderGoesLast", String::new()));
             }
             let why = match reason {

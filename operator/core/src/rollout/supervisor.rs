@@ -10,7 +10,7 @@ use super::other_clusters::OtherClusters;
 use super::persisted_state::{Attempt, History, Proven, Release, Reverted};
 use super::planner::{HaltReason, NextStep, Roll, WaitReason, next_step};
 use crate::cluster::ValidatedCluster;
-use crate::condition::{Finding, set_conditions, stall};
+use crate::condition::{Finding, mark_stalled, set_conditions};
 
 const REVERTED: &str = "Reverted";
 
@@ -28,7 +28,7 @@ pub struct RolloutInput<'a> {
     /// The operator's other clusters.
     pub others: &'a OtherClusters<'a>,
     /// Whether a volume keeps a broker from starting. The release is not to blame then.
-    pub is_obstructed: bool,
+    pub is_blocked: bool,
     /// The time.
     pub now: Timestamp,
 }
@@ -43,9 +43,9 @@ pub struct Decision {
     /// The updated history.
     pub history: History,
     /// Whether the active release has yet to become the rollback target.
-    pub is_on_trial: bool,
+    pub is_unproven: bool,
     /// Why a failed release cannot be rolled back.
-    no_rollback: Option<String>,
+    rollback_blocker: Option<String>,
 }
 
 impl RolloutInput<'_> {
@@ -54,35 +54,35 @@ impl RolloutInput<'_> {
     pub fn decide(&self, mut history: History) -> Decision {
         let settings = Settings::of(self.cluster);
         let roll = Roll::new(self.wanted, self.observed, &settings, self.now);
-        history.note_levels(self.observed);
-        if self.outgrown(&history).is_some() {
+        history.record_levels(self.observed);
+        if self.incompatible_data_message(&history).is_some() {
             // The last updated broker raised the feature level just before the rollback reached it.
             history.reverted = None;
         }
         let mut step = next_step(self.wanted, self.observed, &settings, self.now);
-        self.prove(&roll, &mut history, &step);
-        let mut no_rollback = None;
-        let trouble = self.try_release(&roll, &mut history);
+        self.record_good_release(&roll, &mut history, &step);
+        let mut rollback_blocker = None;
+        let trouble = self.check_new_release(&roll, &mut history);
         if let Some(trouble) = &trouble {
-            step = hold_for_clients(&roll, trouble).unwrap_or(step);
+            step = hold_while_rejecting(&roll, trouble).unwrap_or(step);
         }
-        if history.is_mixed && !self.is_new(&history) {
+        if history.is_mixed && !self.is_new_release(&history) {
             step = replace_failed(&roll, &history, &step).unwrap_or(step);
         } else {
-            step = self.gate(&roll, &mut history, step);
+            step = self.precheck(&roll, &mut history, step);
         }
-        step = replace_straggler(&roll, &mut history, &step).unwrap_or(step);
+        step = replace_unsettled(&roll, &mut history, &step).unwrap_or(step);
         if let Some(trouble) = trouble.filter(|trouble| trouble.is_final) {
-            no_rollback = self.fail(&roll, &mut history, &trouble);
+            rollback_blocker = self.handle_failure(&roll, &mut history, &trouble);
             if let NextStep::Wait { reason: WaitReason::BrokerNotSettled, .. } = step {
                 let Failure { broker, reason, message } = trouble.failure;
                 let message = format!("{message}; set spec.version to one that works");
                 step = NextStep::Halt { broker, reason, message };
             }
         }
-        self.tend_turn(&roll, &mut history, &step);
-        history.is_resting = self.is_resting(&roll, &history, &step);
-        Decision { no_rollback, ..self.suspend(history, step) }
+        self.update_slot(&roll, &mut history, &step);
+        history.is_resting = self.is_idle_between_slots(&roll, &history, &step);
+        Decision { rollback_blocker, ..self.suspend(history, step) }
     }
 
     /// The decision while the platform cannot roll out: the given step, and the plan.
@@ -92,17 +92,23 @@ impl RolloutInput<'_> {
         let roll = Roll::new(self.wanted, self.observed, &settings, self.now);
         let mut plan = roll.plan(&step, &history);
         if let Some(finish) = plan.pop() {
-            plan.extend(history.rise(&self.wanted.version, self.cluster.level_cap()));
+            plan.extend(history.level_rise_warning(&self.wanted.version, self.cluster.level_cap()));
             plan.push(finish);
         }
-        Decision { plan, step, is_on_trial: self.is_new(&history), history, no_rollback: None }
+        Decision {
+            plan,
+            step,
+            is_unproven: self.is_new_release(&history),
+            history,
+            rollback_blocker: None,
+        }
     }
 
     fn release(&self) -> &Release {
         &self.cluster.rollout.release
     }
 
-    pub(super) fn is_new(&self, history: &History) -> bool {
+    pub(super) fn is_new_release(&self, history: &History) -> bool {
         history.proven.as_ref().is_some_and(|proven| proven.release != *self.release())
     }
 
@@ -111,7 +117,7 @@ impl RolloutInput<'_> {
     }
 
     /// Records a release that is healthy on all brokers. The first release only has to serve.
-    fn prove(&self, roll: &Roll<'_>, history: &mut History, step: &NextStep) {
+    fn record_good_release(&self, roll: &Roll<'_>, history: &mut History, step: &NextStep) {
         let serves = |broker: &Observed| {
             let version = broker.instance.as_ref().map(|instance| &instance.version);
             broker.is_serving() && version == Some(&self.wanted.version)
@@ -128,29 +134,30 @@ impl RolloutInput<'_> {
     }
 
     /// A held rollout rests from when all brokers are settled until it gets its next slot.
-    fn is_resting(&self, roll: &Roll<'_>, history: &History, step: &NextStep) -> bool {
+    fn is_idle_between_slots(&self, roll: &Roll<'_>, history: &History, step: &NextStep) -> bool {
         use WaitReason::{Paused, WindowClosed};
         let is_held = matches!(step, NextStep::Wait { reason: Paused | WindowClosed, .. });
-        let begins = is_held && roll.replaced().next().is_some() && roll.unsettled().is_none();
+        let begins =
+            is_held && roll.updated_brokers().next().is_some() && roll.first_unsettled().is_none();
         // A new pod may be missing for a moment, but after another edit all brokers are outdated.
-        let goes_on = history.is_resting && roll.outdated().count() < roll.observed.len();
-        self.is_new(history) && history.turn.is_none() && (begins || goes_on)
+        let continues = history.is_resting && roll.outdated_brokers().count() < roll.observed.len();
+        self.is_new_release(history) && history.turn.is_none() && (begins || continues)
     }
 
-    fn try_release(&self, roll: &Roll<'_>, history: &mut History) -> Option<FailedCheck> {
-        let is_on_trial = self.is_new(history) && roll.replaced().next().is_some();
+    fn check_new_release(&self, roll: &Roll<'_>, history: &mut History) -> Option<FailedCheck> {
+        let is_on_trial = self.is_new_release(history) && roll.updated_brokers().next().is_some();
         history.is_mixed |= is_on_trial;
-        if !is_on_trial || self.is_obstructed {
+        if !is_on_trial || self.is_blocked {
             history.baseline.clear();
             history.suspect = None;
             return None;
         }
         let is_new_image = self.is_new_image(history);
-        roll.evaluate(history, is_new_image)
+        roll.check_health(history, is_new_image)
     }
 
     /// Warns other clusters, and rolls back if configured. Returns why a rollback is impossible.
-    fn fail(
+    fn handle_failure(
         &self,
         roll: &Roll<'_>,
         history: &mut History,
@@ -165,7 +172,7 @@ impl RolloutInput<'_> {
             return None;
         }
         let failure = trouble.failure.clone();
-        if let Some(why) = self.outgrown(history) {
+        if let Some(why) = self.incompatible_data_message(history) {
             return Some(format!("{}; {why}", failure.message));
         }
         if self.is_new_image(history) && !roll.is_level_known() {
@@ -180,8 +187,8 @@ impl RolloutInput<'_> {
     }
 
     /// A message if the old release can no longer read the cluster's data.
-    fn outgrown(&self, history: &History) -> Option<String> {
-        let proven = history.outgrown()?;
+    fn incompatible_data_message(&self, history: &History) -> Option<String> {
+        let proven = history.incompatible_last_good()?;
         Some(format!(
             "{} has written feature level {}, which {} can't read: set spec.version to a newer one",
             self.cluster.name, history.level, proven.release.version
@@ -190,7 +197,7 @@ impl RolloutInput<'_> {
 }
 
 /// Stops draining the old brokers while an updated broker rejects clients.
-fn hold_for_clients(roll: &Roll<'_>, trouble: &FailedCheck) -> Option<NextStep> {
+fn hold_while_rejecting(roll: &Roll<'_>, trouble: &FailedCheck) -> Option<NextStep> {
     let failure = &trouble.failure;
     if failure.reason != HaltReason::ClientsRefused {
         return None;
@@ -205,26 +212,27 @@ fn hold_for_clients(roll: &Roll<'_>, trouble: &FailedCheck) -> Option<NextStep> 
 fn replace_failed(roll: &Roll<'_>, history: &History, step: &NextStep) -> Option<NextStep> {
     let NextStep::Wait { reason: WaitReason::BrokerNotSettled, .. } = step else { return None };
     let failed = &history.reverted.as_ref()?.failure.broker;
-    let (broker, _) = roll.unsettled().filter(|(broker, _)| broker.name == *failed)?;
-    let reason = broker.outdated(roll.wanted)?;
-    (can_spare(roll, broker) && !broker.instance.as_ref()?.is_terminating)
+    let (broker, _) = roll.first_unsettled().filter(|(broker, _)| broker.name == *failed)?;
+    let reason = broker.restart_reason(roll.wanted)?;
+    (can_spare_broker(roll, broker) && !broker.instance.as_ref()?.is_terminating)
         .then(|| NextStep::Restart { broker: failed.clone(), reason })
 }
 
 /// An abandoned release may leave brokers that are ready and never settle. The planner would wait for
 /// them for ever, so each is repaired after the deadline.
-fn replace_straggler(roll: &Roll<'_>, history: &mut History, step: &NextStep) -> Option<NextStep> {
+fn replace_unsettled(roll: &Roll<'_>, history: &mut History, step: &NextStep) -> Option<NextStep> {
     let before = history.straggler.take();
     let NextStep::Wait { reason: WaitReason::BrokerNotSettled, .. } = step else { return None };
-    let (broker, reason) = roll.straggler().filter(|_| history.is_mixed)?;
+    let (broker, reason) = roll.faulty_outdated_broker().filter(|_| history.is_mixed)?;
     let since = before.filter(|(name, _)| *name == broker.name).map_or(roll.now, |(_, at)| at);
     history.straggler = Some((broker.name.clone(), since));
-    (roll.now.duration_since(since) >= roll.patience(broker) && can_spare(roll, broker))
-        .then(|| NextStep::Restart { broker: broker.name.clone(), reason })
+    (roll.now.duration_since(since) >= roll.settle_timeout(broker)
+        && can_spare_broker(roll, broker))
+    .then(|| NextStep::Restart { broker: broker.name.clone(), reason })
 }
 
-fn can_spare(roll: &Roll<'_>, broker: &Observed) -> bool {
-    roll.observed.iter().any(Observed::is_leader) && roll.may_go(broker)
+fn can_spare_broker(roll: &Roll<'_>, broker: &Observed) -> bool {
+    roll.observed.iter().any(Observed::is_leader) && roll.can_stop_safely(broker)
 }
 
 impl Decision {
@@ -236,19 +244,19 @@ impl Decision {
             NextStep::Wait { reason, .. } => {
                 matches!(reason, Paused | WindowClosed | OtherClustersFirst | ImageFailedElsewhere)
             }
-            NextStep::Done => self.history.is_reverted(),
+            NextStep::Done => self.history.is_rolled_back(),
             _ => false,
         }
     }
 
     /// Adds the `Reverted` condition. A rolled-back cluster is not `Ready`, because its spec is not
     /// applied.
-    pub fn report(&self, status: &mut MqttClusterStatus, now: Timestamp) {
+    pub fn report_rollback(&self, status: &mut MqttClusterStatus, now: Timestamp) {
         let history = &self.history;
         let reverted = history.reverted.as_ref().zip(history.proven.as_ref());
-        let findings = match (reverted, &self.no_rollback) {
+        let findings = match (reverted, &self.rollback_blocker) {
             (Some((reverted, proven)), _) => {
-                let message = explain(reverted, &proven.release);
+                let message = rollback_message(reverted, &proven.release);
                 vec![
                     Finding::new("Ready", false, REVERTED, message.clone()),
                     Finding::new(REVERTED, true, reverted.failure.reason.as_str(), message),
@@ -259,12 +267,12 @@ impl Decision {
         };
         set_conditions(&mut status.conditions, &findings, status.observed_generation, now);
         if reverted.is_some() || matches!(self.step, NextStep::Halt { .. }) {
-            stall(&mut status.conditions);
+            mark_stalled(&mut status.conditions);
         }
     }
 }
 
-fn explain(reverted: &Reverted, old: &Release) -> String {
+fn rollback_message(reverted: &Reverted, old: &Release) -> String {
     let new = &reverted.release;
     let (new, old) = if new.version != old.version {
         (format!("version {}", new.version), old.version.clone())

@@ -9,7 +9,7 @@ use super::{History, NextStep, Observed, OtherClusters, RolloutInput};
 use crate::cluster::fixture::{cluster, facts};
 use crate::cluster::validate;
 
-pub(super) struct Supervised {
+pub(super) struct RolloutHarness {
     pub(super) roll: Roll,
     pub(super) object: MqttCluster,
     pub(super) history: History,
@@ -23,9 +23,9 @@ pub(super) struct Supervised {
     pub(super) has_disk_pressure: bool,
 }
 
-impl Supervised {
+impl RolloutHarness {
     /// A cluster that has run 0.1.0 well at feature level 1, and is edited to `spec`.
-    pub(super) fn edited(brokers: usize, spec: &str) -> Self {
+    pub(super) fn after_spec_edit(brokers: usize, spec: &str) -> Self {
         let mut it = Self {
             roll: Roll::settled(brokers),
             object: cluster("{version: 0.1.0}"),
@@ -46,24 +46,24 @@ impl Supervised {
         it
     }
 
-    /// As [`Self::edited`], just after the restart of the first broker.
-    pub(super) fn begun(brokers: usize, spec: &str) -> Self {
-        let mut it = Self::edited(brokers, spec);
-        assert_eq!(it.after(0), "RollingOut");
-        assert_eq!(it.after(0), format!("restart b-{}", brokers - 1));
+    /// As [`Self::after_spec_edit`], just after the restart of the first broker.
+    pub(super) fn is_started(brokers: usize, spec: &str) -> Self {
+        let mut it = Self::after_spec_edit(brokers, spec);
+        assert_eq!(it.step_after(0), "RollingOut");
+        assert_eq!(it.step_after(0), format!("restart b-{}", brokers - 1));
         it.step();
         it
     }
 
     /// A broker can't start, and the operator sees that at once.
-    pub(super) fn crashes(&mut self, at: usize, failure: &str) {
-        self.roll.crashes(at, failure);
+    pub(super) fn crash_broker(&mut self, at: usize, failure: &str) {
+        self.roll.crash_broker(at, failure);
         self.step();
     }
 
     /// A summary of the step after `time` seconds.
-    pub(super) fn after(&mut self, time: i64) -> String {
-        self.roll.pass(seconds(time));
+    pub(super) fn step_after(&mut self, time: i64) -> String {
+        self.roll.advance_time(seconds(time));
         match self.step() {
             NextStep::Wait { reason, .. } => reason.as_str().to_owned(),
             NextStep::Halt { reason, .. } => reason.as_str().to_owned(),
@@ -75,11 +75,14 @@ impl Supervised {
     /// Decides repeatedly until the history is stable, then executes the step.
     pub(super) fn step(&mut self) -> NextStep {
         for _ in 0..5 {
-            self.history.check(&self.object).unwrap();
-            self.history.accept(&self.object.spec);
-            let old = self.history.is_reverted().then(|| self.history.with_proven(&self.object));
+            self.history.check_version(&self.object).unwrap();
+            self.history.accept_spec(&self.object.spec);
+            let old = self
+                .history
+                .is_rolled_back()
+                .then(|| self.history.with_last_good_release(&self.object));
             let cluster = validate(old.as_ref().unwrap_or(&self.object), &facts()).unwrap();
-            self.roll.want_version(&cluster.version);
+            self.roll.set_desired_version(&cluster.version);
             self.roll.wanted.template.clone_from(&cluster.image);
             let decision = RolloutInput {
                 cluster: &cluster,
@@ -91,15 +94,15 @@ impl Supervised {
                     clusters: vec![("iot/other", &self.other)],
                     ..OtherClusters::NONE
                 },
-                is_obstructed: false,
+                is_blocked: false,
                 now: self.roll.now,
             }
             .decide(self.history.clone());
             if decision.history == self.history {
                 self.status.observed_generation = cluster.generation;
-                decision.report(&mut self.status, self.roll.now);
+                decision.report_rollback(&mut self.status, self.roll.now);
                 self.status.plan = decision.plan;
-                self.roll.take(&decision.step);
+                self.roll.execute(&decision.step);
                 return decision.step;
             }
             let stored = serde_json::to_string(&decision.history).unwrap();
@@ -122,13 +125,13 @@ impl Supervised {
     }
 
     /// The condition `Reverted`, as "status reason: message".
-    pub(super) fn reverted(&self) -> String {
+    pub(super) fn reverted_condition(&self) -> String {
         let found = self.status.conditions.iter().find(|found| found.type_ == "Reverted").unwrap();
         format!("{} {}: {}", found.status, found.reason, found.message)
     }
 }
 
 #[track_caller]
-pub(super) fn says(text: &str, part: &str) {
+pub(super) fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "{text}");
 }

@@ -23,7 +23,7 @@ impl Windows {
     pub(crate) fn read(written: &[MaintenanceWindow], problems: &mut Vec<Problem>) -> Self {
         let mut windows = Vec::new();
         for (at, window) in written.iter().enumerate() {
-            match read_one(window) {
+            match parse_window(window) {
                 Ok(window) => windows.push(window),
                 Err(why) => {
                     let message = format!("rollout.maintenanceWindows[{at}]: {why}");
@@ -43,7 +43,7 @@ impl Windows {
     }
 }
 
-fn read_one(window: &MaintenanceWindow) -> Result<(Schedule, Duration), String> {
+fn parse_window(window: &MaintenanceWindow) -> Result<(Schedule, Duration), String> {
     let schedule = Schedule::parse(&window.schedule, window.time_zone.as_deref());
     let duration = measure::duration(&window.duration)
         .filter(|duration| (SHORTEST..=LONGEST).contains(duration))

@@ -2,7 +2,7 @@
 
 use operator_api::latest::MqttUser;
 
-use crate::policy::seniority;
+use crate::policy::age_sort_key;
 
 /// New users per batch: enough to amortise compilation, and few enough that the first become active
 /// soon.
@@ -16,7 +16,7 @@ pub fn next_batch<T>(
     is_new: impl Fn(&T) -> bool,
 ) -> Vec<T> {
     let order = |one: &T, other: &T| {
-        let (first, second) = (seniority(user(one)), seniority(user(other)));
+        let (first, second) = (age_sort_key(user(one)), age_sort_key(user(other)));
         is_new(one).cmp(&is_new(other)).then(first.cmp(&second))
     };
     let known = due.iter().filter(|one| !is_new(one)).count();

@@ -12,7 +12,8 @@ use operator_api::latest::{Listener, MqttUser};
 
 use crate::cluster::ValidatedCluster;
 use crate::policy::{
-    PasswordOrigin, Problem, ProblemReason, UserCredential, given_hash, hash_password, salt_of_user,
+    PasswordOrigin, Problem, ProblemReason, UserCredential, hash_password, provided_hash,
+    salt_of_user,
 };
 
 /// The entries of a Secret.
@@ -47,7 +48,7 @@ pub struct PasswordRequest<'a> {
     /// The Secret's current content.
     pub existing: Option<&'a SecretData>,
     /// The user-provided password or hash; `None` to generate a password.
-    pub chosen: Option<&'a [u8]>,
+    pub provided: Option<&'a [u8]>,
     /// Random bytes for a new password.
     pub random: [u8; PASSWORD_RANDOM_BYTES],
 }
@@ -58,13 +59,15 @@ pub struct PasswordRequest<'a> {
 /// # Errors
 /// The provided password is invalid.
 pub fn password_secret(request: &PasswordRequest<'_>) -> Result<SecretData, Problem> {
-    if let Some(hash) = given_hash(request.user, request.chosen)? {
+    if let Some(hash) = provided_hash(request.user, request.provided)? {
         return Ok(hash_secret(request, &hash));
     }
     let existing = |key: &str| request.existing.and_then(|data| data.get(key));
     let before = existing(PASSWORD).filter(|password| is_usable(password));
-    let (password, origin) = match (request.chosen, before) {
-        (Some(chosen), _) => (check_chosen(request.user, chosen)?, PasswordOrigin::Chosen),
+    let (password, origin) = match (request.provided, before) {
+        (Some(chosen), _) => {
+            (check_provided_password(request.user, chosen)?, PasswordOrigin::Chosen)
+        }
         (None, Some(before)) => (before.clone(), PasswordOrigin::Generated),
         (None, None) => {
             let generated = URL_SAFE_NO_PAD.encode(request.random);
@@ -172,7 +175,7 @@ pub fn stored_certificates_since(data: &SecretData) -> Option<Timestamp> {
 pub fn with_cut_off(user: &MqttUser, mut data: SecretData) -> SecretData {
     let stored = UserCredential::certificate_since(stored_certificates_since(&data));
     if data.contains_key(CERTIFICATE)
-        && let UserCredential::CertificateSince(second) = stored.since_creation_of(user)
+        && let UserCredential::CertificateSince(second) = stored.with_creation_cutoff(user)
         && let Ok(since) = Timestamp::from_second(second.get().into())
     {
         data.insert(CERTIFICATES_SINCE.into(), since.to_string().into_bytes());
@@ -182,7 +185,7 @@ pub fn with_cut_off(user: &MqttUser, mut data: SecretData) -> SecretData {
 
 /// The entries of a Secret as the API server has them, which JSON holds as base64.
 #[must_use]
-pub fn entries(data: SecretData) -> BTreeMap<String, ByteString> {
+pub fn to_api_entries(data: SecretData) -> BTreeMap<String, ByteString> {
     data.into_iter().map(|(key, value)| (key, ByteString(value))).collect()
 }
 
@@ -217,7 +220,7 @@ fn is_usable(password: &[u8]) -> bool {
     !password.is_empty() && password.len() <= PASSWORD_LENGTH_MAX
 }
 
-fn check_chosen(user: &MqttUser, chosen: &[u8]) -> Result<Vec<u8>, Problem> {
+fn check_provided_password(user: &MqttUser, chosen: &[u8]) -> Result<Vec<u8>, Problem> {
     let reference = user.spec.authentication.password.as_ref();
     let secret = reference.and_then(|password| password.secret_ref.as_ref());
     let secret = secret.map(|secret| secret.name.as_str()).unwrap_or_default();
@@ -259,7 +262,7 @@ mod tests {
             uri: "mqtts://fleet-tls.iot.svc:8883",
             ca: "CA",
             existing,
-            chosen: None,
+            provided: None,
             random: [7; PASSWORD_RANDOM_BYTES],
         }
     }
@@ -288,12 +291,12 @@ mod tests {
         let user = user("{clusterRef: {name: fleet}, authentication: {password: {scram: true}}}");
         let scram = |data: &SecretData| stored_password(data).unwrap().1.unwrap();
         let first = password_secret(&request(&user, None)).unwrap();
-        assert!(scram(&first).is_of(&first[PASSWORD]));
+        assert!(scram(&first).matches_password(&first[PASSWORD]));
         assert_eq!(password_secret(&request(&user, Some(&first))).unwrap(), first);
         let mut edited = first.clone();
         edited.insert(PASSWORD.into(), b"another".to_vec());
         let after = password_secret(&request(&user, Some(&edited))).unwrap();
-        assert!(scram(&after).is_of(b"another"));
+        assert!(scram(&after).matches_password(b"another"));
         let mut plain = user.clone();
         plain.spec.authentication = Default::default();
         let without = password_secret(&request(&plain, Some(&first))).unwrap();
@@ -305,7 +308,7 @@ mod tests {
         let user =
             user("{clusterRef: {name: fleet}, authentication: {password: {secretRef: {name: s}}}}");
         let with = |chosen| {
-            password_secret(&PasswordRequest { chosen: Some(chosen), ..request(&user, None) })
+            password_secret(&PasswordRequest { provided: Some(chosen), ..request(&user, None) })
         };
         assert!(with(b"").unwrap_err().message.contains("1 to 65535 bytes"));
         assert!(with(b"secret\n").unwrap_err().message.contains("line break"));

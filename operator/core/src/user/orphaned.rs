@@ -25,9 +25,9 @@ use super::SecretData;
 use super::credentials::{
     CA, CERTIFICATE, CERTIFICATES_SINCE, PASSWORD, PASSWORD_HASH, URI, stored_certificates_since,
 };
-use super::stale_credentials::listed;
+use super::stale_credentials::summarize_users;
 use crate::cluster::ValidatedCluster;
-use crate::policy::seniority;
+use crate::policy::age_sort_key;
 
 /// The value of the name label on an orphan's Secret.
 pub const APP: &str = "mqtt-orphaned-credentials";
@@ -134,7 +134,7 @@ impl Orphan {
         };
         let is_kept = orphan.has_secrets()
             && retention(&cluster.broker_config).is_positive()
-            && (orphan.can_hold(cluster) || orphan.certificates.is_empty())
+            && (orphan.can_skip_revocation(cluster) || orphan.certificates.is_empty())
             && (user.team().is_none() || bytes <= TEAM_BYTES_MAX);
         let deletion = digest(&format!("{:?} {deleted_at}", user.metadata.uid));
         is_kept.then(|| (user_prefix(&cluster.name, user) + &deletion, orphan))
@@ -183,7 +183,7 @@ impl Orphan {
 
     /// Whether brokers reject its certificates without a revocation. With a provided CA they do not
     /// check dates, and an identity provider may admit an issuer's certificate as an external user.
-    fn can_hold(&self, cluster: &ValidatedCluster) -> bool {
+    fn can_skip_revocation(&self, cluster: &ValidatedCluster) -> bool {
         let mut providers = cluster.authentication.iter().flat_map(|it| &it.certificates);
         cluster.authority_secret.is_none()
             && (!self.has_issuer || providers.all(|it| it.issuer_ref.is_some()))
@@ -197,10 +197,16 @@ impl Orphan {
 
     /// The step that is due, if any, given the brokers' revocation `list`.
     #[must_use]
-    pub fn step(&self, cluster: &ValidatedCluster, list: &List, now: Timestamp) -> Option<Step> {
-        let valid = || self.certificates.iter().filter(|it| !it.has_lapsed(now.as_second()));
+    pub fn due_step(
+        &self,
+        cluster: &ValidatedCluster,
+        list: &List,
+        now: Timestamp,
+    ) -> Option<Step> {
+        let valid = || self.certificates.iter().filter(|it| !it.has_expired(now.as_second()));
         let is_expired = now >= self.expires_at(retention(&cluster.broker_config));
-        let must_go = if valid().next().is_some() { !self.can_hold(cluster) } else { is_expired };
+        let must_go =
+            if valid().next().is_some() { !self.can_skip_revocation(cluster) } else { is_expired };
         if must_go || self.username.is_empty() || !list.is_empty() && self.has_tombstone(list) {
             return Some(Step::Delete(valid().cloned().collect()));
         }
@@ -243,14 +249,14 @@ impl Orphans {
 
     /// The orphans' certificates, as entries for the CRL.
     #[must_use]
-    pub fn holds(&self) -> Vec<Revocation> {
+    pub fn crl_holds(&self) -> Vec<Revocation> {
         let all = self.0.values().flat_map(|orphan| orphan.certificates.clone());
         all.map(|entry| Revocation { reason: Reason::CertificateHold, ..entry }).collect()
     }
 
     /// Whether each of the `deleted` users may leave an orphan. It may not if one of `all` users
     /// has its username, and is so old that the brokers would accept its certificate.
-    pub fn have_room<'a>(
+    pub fn can_leave_orphans<'a>(
         &self,
         deleted: &[&MqttUser],
         all: impl Iterator<Item = &'a MqttUser>,
@@ -277,7 +283,7 @@ fn predates(other: &MqttUser, user: &MqttUser) -> bool {
     let report = user.status.as_ref().and_then(|status| status.certificate.as_ref());
     let dates = report
         .and_then(|it| it.not_before.as_ref().zip(other.metadata.creation_timestamp.as_ref()));
-    seniority(other) < seniority(user)
+    age_sort_key(other) < age_sort_key(user)
         || dates.is_some_and(|(begins, created)| created.0.duration_since(begins.0) <= SKEW)
 }
 
@@ -285,7 +291,7 @@ fn predates(other: &MqttUser, user: &MqttUser) -> bool {
 ///
 /// # Errors
 /// There are several, and no time. The newest may be unused, and the oldest stolen.
-pub fn choose<'a>(
+pub fn select_orphan<'a>(
     orphans: &[&'a Orphan],
     as_of: Option<Timestamp>,
 ) -> Result<Option<&'a Orphan>, String> {
@@ -310,7 +316,7 @@ pub fn is_same_identity(one: &SecretData, other: &SecretData) -> bool {
 ///
 /// # Errors
 /// The user now authenticates in another way.
-pub fn restored(
+pub fn restored_secret(
     user: &MqttUser,
     mut earlier: SecretData,
     current: &SecretData,
@@ -337,7 +343,7 @@ pub fn restored_by(data: &SecretData) -> Option<String> {
 
 /// The user with any `actor` as its field manager, whom the audit trail names for its next change.
 #[must_use]
-pub fn edited_by(user: &Arc<MqttUser>, actor: Option<&String>) -> Arc<MqttUser> {
+pub fn with_editor(user: &Arc<MqttUser>, actor: Option<&String>) -> Arc<MqttUser> {
     let mut user = Arc::clone(user);
     if actor.is_some() {
         let entry = ManagedFieldsEntry { manager: actor.cloned(), ..Default::default() };
@@ -352,12 +358,12 @@ pub fn orphaned_note(usernames: &[String]) -> String {
     format!(
         "the credentials of {} are orphaned: to keep them, recreate the users and run `orphans \
          restore` before the deadline in `orphans list`",
-        listed(usernames)
+        summarize_users(usernames)
     )
 }
 
 /// The record of a restore.
 #[must_use]
 pub fn restored_note(users: &[String]) -> String {
-    format!("`orphans restore` has restored the earlier credentials of {}", listed(users))
+    format!("`orphans restore` has restored the earlier credentials of {}", summarize_users(users))
 }

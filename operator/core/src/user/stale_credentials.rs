@@ -16,7 +16,7 @@ const NAMED_MAX: usize = 5;
 #[derive(Clone, Copy)]
 pub struct SecretChange<'a> {
     /// Whether there was no Secret.
-    pub was_gone: bool,
+    pub was_missing: bool,
     /// The previous credential.
     pub before: Option<&'a UserCredential>,
     /// The current credential.
@@ -37,14 +37,14 @@ impl SecretChange<'_> {
                 old != new
             }
             (Some(UserCredential::Missing), UserCredential::Password(..)) => true,
-            _ => self.was_gone && x509.is_some_and(|x509| x509.issuer_ref.is_some()),
+            _ => self.was_missing && x509.is_some_and(|x509| x509.issuer_ref.is_some()),
         };
         was_issued && is_another && user.given_secret().is_none()
     }
 }
 
 /// The first few users, and the number of the others.
-pub(super) fn listed(users: &[String]) -> String {
+pub(super) fn summarize_users(users: &[String]) -> String {
     let mut names = users[..users.len().min(NAMED_MAX)].join(", ");
     if let more @ 1.. = users.len().saturating_sub(NAMED_MAX) {
         names += &format!(" and {more} more");
@@ -54,8 +54,8 @@ pub(super) fn listed(users: &[String]) -> String {
 
 /// The warning for users whose devices are locked out.
 #[must_use]
-pub fn warning(users: &[String]) -> String {
-    let names = listed(users);
+pub fn lockout_warning(users: &[String]) -> String {
+    let names = summarize_users(users);
     format!(
         "the password or key of {names} has changed, because the user's Secret was deleted or edited. \
          Devices with the earlier one are refused: give them the new one, or write the earlier one \

@@ -5,8 +5,8 @@ use operator_api::latest::MqttUser;
 use operator_api::user::CertificateReport;
 use operator_api::{Condition, MqttUserStatus};
 
-use crate::certificate_expiry::{CERTIFICATE_RENEWED, finding_of_user};
-use crate::condition::{Finding, set_conditions, stall};
+use crate::certificate_expiry::{CERTIFICATE_RENEWED, user_expiry_condition};
+use crate::condition::{Finding, mark_stalled, set_conditions};
 use crate::policy::{Enforcement, Problem, UserFacts};
 
 /// The inputs for a user's status.
@@ -30,8 +30,8 @@ pub struct UserStatusInput<'a> {
 
 /// The new status of a user; `None` if it is unchanged.
 #[must_use]
-pub fn changed(input: &UserStatusInput<'_>) -> Option<MqttUserStatus> {
-    if is_settled(input) {
+pub fn changed_status(input: &UserStatusInput<'_>) -> Option<MqttUserStatus> {
+    if is_still_healthy(input) {
         return None;
     }
     let status = build(input);
@@ -40,7 +40,7 @@ pub fn changed(input: &UserStatusInput<'_>) -> Option<MqttUserStatus> {
 
 /// The status of a user whose cluster is missing or unusable.
 #[must_use]
-pub fn refused(
+pub fn rejected_status(
     user: &MqttUser,
     before: Option<&MqttUserStatus>,
     problem: &Problem,
@@ -61,7 +61,7 @@ pub fn waits_for_brokers(input: &UserStatusInput<'_>) -> bool {
 
 /// Whether the user was and still is healthy. This fast path skips building the status for nearly
 /// all users.
-fn is_settled(input: &UserStatusInput<'_>) -> bool {
+fn is_still_healthy(input: &UserStatusInput<'_>) -> bool {
     let generation = input.user.metadata.generation;
     let Some(before) = input.before else { return false };
     let is_sound = input.credentials.is_none()
@@ -72,13 +72,13 @@ fn is_settled(input: &UserStatusInput<'_>) -> bool {
         && before.revision.is_some()
         && before.certificate.as_ref() == input.certificate
         && before.secret_name.as_ref().is_some_and(|name| *name == input.user.secret_name())
-        && has_all_good(&before.conditions, generation)
+        && has_healthy_conditions(&before.conditions, generation)
         && before.conditions.iter().all(|condition| condition.type_ != CERTIFICATE_RENEWED)
-        && finding_of_user(input.user, before, input.now).is_none()
+        && user_expiry_condition(input.user, before, input.now).is_none()
 }
 
 /// Whether the conditions are those of a healthy user.
-fn has_all_good(conditions: &[Condition], generation: Option<i64>) -> bool {
+fn has_healthy_conditions(conditions: &[Condition], generation: Option<i64>) -> bool {
     let good = [
         ("Ready", ENFORCED, ENFORCED_MESSAGE),
         ("CredentialsIssued", "Issued", ""),
@@ -122,7 +122,7 @@ pub fn build(input: &UserStatusInput<'_>) -> MqttUserStatus {
         }
     };
     let invalid = input.facts.and_then(|facts| facts.problems.first());
-    let enforced = enforced(input.enforcement);
+    let enforced = enforced_condition(input.enforcement);
     if let Enforcement::Enforced { revision } = input.enforcement {
         status.revision.get_or_insert_with(|| revision.clone());
     }
@@ -133,18 +133,18 @@ pub fn build(input: &UserStatusInput<'_>) -> MqttUserStatus {
         (None, None) => Finding { type_: "Ready", ..enforced.clone() },
     };
     set_conditions(&mut status.conditions, &[ready, issued, enforced], generation, input.now);
-    match finding_of_user(user, &status, input.now) {
+    match user_expiry_condition(user, &status, input.now) {
         Some(late) => set_conditions(&mut status.conditions, &[late], generation, input.now),
         None => status.conditions.retain(|condition| condition.type_ != CERTIFICATE_RENEWED),
     }
     if input.credentials.or(invalid).is_some_and(|problem| problem.reason.needs_edit()) {
-        stall(&mut status.conditions);
+        mark_stalled(&mut status.conditions);
     }
     status
 }
 
 /// The condition Enforced.
-pub(crate) fn enforced(enforcement: &Enforcement) -> Finding {
+pub(crate) fn enforced_condition(enforcement: &Enforcement) -> Finding {
     match enforcement {
         Enforcement::Enforced { .. } => Finding::new("Enforced", true, ENFORCED, ENFORCED_MESSAGE),
         Enforcement::Pending { reason, message } => {
@@ -242,8 +242,8 @@ mod tests {
                 let next = UserStatusInput { before: Some(&before), ..next.clone() };
                 let built = build(&next);
                 let expected = (built != before).then_some(built);
-                assert_eq!(changed(&next), expected, "{before:#?} {next:#?}");
-                unchanged += usize::from(is_settled(&next));
+                assert_eq!(changed_status(&next), expected, "{before:#?} {next:#?}");
+                unchanged += usize::from(is_still_healthy(&next));
             }
         }
         // Each of two users, with and without a certificate, after itself.

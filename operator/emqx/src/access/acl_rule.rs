@@ -8,13 +8,13 @@ use crate::erlang::{Term, text};
 
 /// The clients that a rule applies to.
 #[derive(Debug, Clone)]
-pub(super) enum Who {
+pub(super) enum RuleSubject {
     All,
     Username(String),
     UsernameMatches(Regex),
     ClientId(String),
-    And(Vec<Who>),
-    Or(Vec<Who>),
+    And(Vec<RuleSubject>),
+    Or(Vec<RuleSubject>),
     /// A condition that no MqttAcl can test, such as an address.
     Unknown,
 }
@@ -30,7 +30,7 @@ pub(super) struct Topic {
 #[derive(Debug, Clone)]
 pub(super) struct Rule {
     pub(super) allows: bool,
-    pub(super) who: Who,
+    pub(super) subject: RuleSubject,
     pub(super) publishes: bool,
     pub(super) subscribes: bool,
     /// Whether it applies only to some QoS levels or RETAIN flags.
@@ -52,17 +52,18 @@ fn exact_name(pattern: &str) -> Option<&str> {
 }
 
 /// Compiles `{re, PATTERN}` to match bytes, as EMQX does. `None` if it could match other names here.
-fn pattern(term: &Term) -> Option<Regex> {
+fn compile_pattern(term: &Term) -> Option<Regex> {
     let text = term.tagged().filter(|(tag, _)| *tag == "re")?.1.text()?;
     let is_portable = text.is_ascii() && !OTHER_SYNTAX.iter().any(|it| text.contains(it));
     (is_portable || exact_name(text).is_some())
         .then(|| RegexBuilder::new(text).unicode(false).build().ok())?
 }
 
-impl Who {
+impl RuleSubject {
     /// With `has_any_name`, `{user, all}` and `{client, all}` match every client, as in EMQX 4.
-    pub(super) fn of(term: &Term, has_any_name: bool) -> Self {
-        let all = |term: &Term| term.items().iter().map(|it| Self::of(it, has_any_name)).collect();
+    pub(super) fn from_term(term: &Term, has_any_name: bool) -> Self {
+        let all =
+            |term: &Term| term.items().iter().map(|it| Self::from_term(it, has_any_name)).collect();
         let known = match term.tagged() {
             None => (term.text() == Some("all")).then_some(Self::All),
             Some(("user" | "client", Term::Atom(name))) if has_any_name && name == "all" => {
@@ -71,7 +72,7 @@ impl Who {
             Some(("user" | "username", name)) => name
                 .text()
                 .map(|it| Self::Username(it.to_owned()))
-                .or_else(|| pattern(name).map(Self::UsernameMatches)),
+                .or_else(|| compile_pattern(name).map(Self::UsernameMatches)),
             Some(("client" | "clientid", id)) => id.text().map(|it| Self::ClientId(it.to_owned())),
             Some(("and", parts)) => Some(Self::And(all(parts))),
             Some(("or", parts)) => Some(Self::Or(all(parts))),
@@ -111,7 +112,7 @@ impl Who {
     /// Whether it can match usernames that it does not mention.
     pub(super) fn has_pattern(&self) -> bool {
         match self {
-            Self::UsernameMatches(_) => self.names().is_empty(),
+            Self::UsernameMatches(_) => self.usernames().is_empty(),
             Self::And(parts) | Self::Or(parts) => parts.iter().any(Self::has_pattern),
             _ => false,
         }
@@ -127,17 +128,17 @@ impl Who {
     }
 
     /// The usernames that it mentions, including those in patterns such as `^name$`.
-    pub(super) fn names(&self) -> Vec<&str> {
+    pub(super) fn usernames(&self) -> Vec<&str> {
         match self {
             Self::Username(name) => vec![name],
             Self::UsernameMatches(pattern) => Vec::from_iter(exact_name(pattern.as_str())),
-            Self::And(parts) | Self::Or(parts) => parts.iter().flat_map(Self::names).collect(),
+            Self::And(parts) | Self::Or(parts) => parts.iter().flat_map(Self::usernames).collect(),
             _ => Vec::new(),
         }
     }
 }
 
-fn topic(term: &Term) -> Option<Topic> {
+fn parse_topic(term: &Term) -> Option<Topic> {
     let (text, is_literal) = match term.tagged() {
         Some(("eq", text)) => (text.text()?, true),
         _ => term.text()?.strip_prefix("eq ").map_or((term.text()?, false), |text| (text, true)),
@@ -146,7 +147,7 @@ fn topic(term: &Term) -> Option<Topic> {
 }
 
 /// Whether an action's option excludes some packets.
-fn is_limiting(option: &Term) -> bool {
+fn excludes_packets(option: &Term) -> bool {
     match option.tagged() {
         Some(("qos", levels)) => !(0..=2).all(|level| {
             levels.items().contains(&Term::Integer(level.into()))
@@ -161,7 +162,7 @@ impl Rule {
     /// `None` if a part is malformed.
     pub(super) fn new(
         [permission, action, topics]: [&Term; 3],
-        who: Who,
+        subject: RuleSubject,
         at: &Location,
     ) -> Option<Self> {
         let (name, options) =
@@ -174,23 +175,23 @@ impl Rule {
         };
         let topics = match topics {
             Term::Atom(word) if word == "all" => None,
-            _ => Some(topics.items().iter().map(topic).collect::<Option<_>>()?),
+            _ => Some(topics.items().iter().map(parse_topic).collect::<Option<_>>()?),
         };
         let allows = ["deny", "allow"].iter().position(|it| permission.text() == Some(it))? == 1;
         Some(Self {
             allows,
-            who,
+            subject,
             publishes,
             subscribes,
-            has_flags: options.iter().any(is_limiting),
+            has_flags: options.iter().any(excludes_packets),
             topics,
             at: at.clone(),
         })
     }
 
     /// Whether it decides everything, so that EMQX never reaches a later rule.
-    pub(super) const fn is_final(&self) -> bool {
-        matches!(self.who, Who::All)
+    pub(super) const fn is_catch_all(&self) -> bool {
+        matches!(self.subject, RuleSubject::All)
             && self.publishes
             && self.subscribes
             && !self.has_flags
@@ -216,7 +217,7 @@ pub(super) fn parse_file(
     for (term, at) in &terms {
         // If the version is only a guess, it must not widen an Allow.
         let denies = term.tuple().first().and_then(Term::text) == Some("deny");
-        let who_of = |who| Who::of(who, is_certain || is_version_4 && denies);
+        let who_of = |who| RuleSubject::from_term(who, is_certain || is_version_4 && denies);
         let rule = match term.tuple() {
             [permission, who] => {
                 Rule::new([permission, &all, if denies { &all } else { &hash }], who_of(who), at)
@@ -229,7 +230,7 @@ pub(super) fn parse_file(
         let mut rule = rule.ok_or_else(|| {
             at.error("a rule must be {allow or deny, WHO, publish, subscribe or all, [TOPICS]}")
         })?;
-        if format!("{:?}", (&rule.who, &rule.topics)).contains(UNREADABLE) {
+        if format!("{:?}", (&rule.subject, &rule.topics)).contains(UNREADABLE) {
             return Err(at.error(UNREADABLE_ADVICE));
         }
         for topic in

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use broker_policy::bad_placeholders::foreign;
+use broker_policy::bad_placeholders::foreign_field;
 use mqtt_protocol::topic::{has_wildcard, validate_filter};
 use operator_core::policy::check_topic;
 use operator_migration::Difference::{Different, Translated, Unsupported};
 use operator_migration::{AclRule, Audience, EXPANSION_ADVICE, Plan, RuleTopic, expand_username};
 
-use super::acl_rule::{Rule, Topic, Who};
+use super::acl_rule::{Rule, RuleSubject, Topic};
 use super::providers;
 
 /// Maximum length of a group name, less its prefix `$user:`.
@@ -29,18 +29,21 @@ pub(super) struct Clients {
 }
 
 /// The clients of a rule, and whether they are exactly EMQX's.
-fn audience(rule: &Rule, clients: &Clients, plan: &Plan<'_>) -> (BTreeSet<Audience>, bool) {
+fn rule_audience(rule: &Rule, clients: &Clients, plan: &Plan<'_>) -> (BTreeSet<Audience>, bool) {
     let (mut audience, mut is_exact) = (BTreeSet::new(), true);
     let mut includes = |username, client_id| {
-        let matches = rule.who.matches(username, client_id);
+        let matches = rule.subject.matches(username, client_id);
         is_exact &= matches.is_some();
         matches.unwrap_or(!rule.allows)
     };
-    let names = rule.who.names();
+    let names = rule.subject.usernames();
     // A pattern such as `^name$` matches no other name.
     let is_named =
-        matches!(rule.who, Who::Username(_) | Who::UsernameMatches(_)) && !names.is_empty();
-    if matches!(rule.who, Who::All) || clients.lacks_users && !is_named && includes(None, None) {
+        matches!(rule.subject, RuleSubject::Username(_) | RuleSubject::UsernameMatches(_))
+            && !names.is_empty();
+    if matches!(rule.subject, RuleSubject::All)
+        || clients.lacks_users && !is_named && includes(None, None)
+    {
         audience.insert(Audience::Users);
     } else if is_named || clients.lacks_users {
         let exists = |name: &&str| clients.lacks_users || plan.users().contains_key(*name);
@@ -89,12 +92,12 @@ fn audience(rule: &Rule, clients: &Clients, plan: &Plan<'_>) -> (BTreeSet<Audien
 }
 
 /// The filter in an MqttAcl's syntax, and whether it is exact. Otherwise it matches more.
-fn filter(topic: &Topic) -> (String, bool) {
+fn translate_filter(topic: &Topic) -> (String, bool) {
     let mut is_exact = true;
     let levels = topic.text.split('/').map(|level| match level {
         "${username}" if !topic.is_literal => "%u",
         "${clientid}" if !topic.is_literal => "%c",
-        _ if level.contains("%u") || level.contains("%c") || foreign(level).is_some() => {
+        _ if level.contains("%u") || level.contains("%c") || foreign_field(level).is_some() => {
             is_exact = false;
             "?"
         }
@@ -124,8 +127,8 @@ fn with_hash_for_plus(filter: &str) -> Option<RuleTopic> {
 }
 
 /// The topics of an MqttAcl for one of a rule's, and whether they are exact.
-fn topics(rule: &Rule, topic: &Topic, clients: &Clients) -> (Vec<RuleTopic>, bool) {
-    let (mut text, mut is_exact) = filter(topic);
+fn translate_topics(rule: &Rule, topic: &Topic, clients: &Clients) -> (Vec<RuleTopic>, bool) {
+    let (mut text, mut is_exact) = translate_filter(topic);
     // EMQX authorises a shared subscription without its prefix, so these never match.
     let is_unmatched = ["$share", "$queue"].contains(&text.split('/').next().unwrap_or_default())
         || text.starts_with("$CONTROL");
@@ -187,21 +190,21 @@ fn has_username(topic: &Topic) -> bool {
 }
 
 /// Reports how a Deny differs for the users of identity providers.
-fn note_deny(rule: &Rule, plan: &mut Plan<'_>) {
-    if rule.who.has_username() || rule.topics.iter().flatten().any(has_username) {
+fn report_deny_difference(rule: &Rule, plan: &mut Plan<'_>) {
+    if rule.subject.has_username() || rule.topics.iter().flatten().any(has_username) {
         plan.username_restrictions.push(rule.at.to_string());
     }
     if providers::has_login_acls(plan) {
         let text = "These Deny rules also override the acl of a token or login response, which EMQX checks first. If one only ends the file, replace it with {deny, all}. and import again";
-        plan.note_line(Different, text, &rule.at);
+        plan.report_line(Different, text, &rule.at);
     }
 }
 
 /// Adds a rule after those before it. Returns whether it denies a filter that starts with a wildcard.
-pub(super) fn add(rule: &Rule, clients: &Clients, plan: &mut Plan<'_>) -> bool {
+pub(super) fn translate_rule(rule: &Rule, clients: &Clients, plan: &mut Plan<'_>) -> bool {
     if rule.has_flags
         && rule.allows
-        && !plan.keeps_without(
+        && !plan.may_omit_limit(
             "a rule's qos and retain conditions",
             "these Allow rules are",
             &rule.at,
@@ -209,19 +212,20 @@ pub(super) fn add(rule: &Rule, clients: &Clients, plan: &mut Plan<'_>) -> bool {
     {
         return false;
     }
-    let (audience, mut is_exact) = audience(rule, clients, plan);
+    let (audience, mut is_exact) = rule_audience(rule, clients, plan);
     let mut covers_new_users =
-        clients.lacks_users || audience.contains(&Audience::Users) || !rule.who.has_pattern();
+        clients.lacks_users || audience.contains(&Audience::Users) || !rule.subject.has_pattern();
     let everything = ["#", "$SYS/#"].map(|text| Topic { text: text.to_owned(), is_literal: false });
     let (mut all, mut denies_any_root) = (Vec::new(), false);
     for topic in rule.topics.as_deref().unwrap_or(&everything) {
-        let (translated, is_same) = topics(rule, topic, clients);
+        let (translated, is_same) = translate_topics(rule, topic, clients);
         let is_partial = !is_same && has_username(topic);
         let mut is_expanded = false;
         if is_partial && rule.allows {
             for (who, name) in usernames(&audience, plan) {
                 let Some(text) = expand_username(&topic.text, &name) else { continue };
-                let (topics, is_same) = topics(rule, &Topic { text, is_literal: false }, clients);
+                let (topics, is_same) =
+                    translate_topics(rule, &Topic { text, is_literal: false }, clients);
                 plan.add_rule(AclRule { allows: true, audience: [who].into(), topics });
                 is_expanded = is_same && !audience.contains(&Audience::External);
             }
@@ -233,13 +237,13 @@ pub(super) fn add(rule: &Rule, clients: &Clients, plan: &mut Plan<'_>) -> bool {
         all.extend(translated);
     }
     if !covers_new_users {
-        plan.note_line(Different, EXPANSION_ADVICE, &rule.at);
+        plan.report_line(Different, EXPANSION_ADVICE, &rule.at);
     }
     if !rule.allows {
-        note_deny(rule, plan);
+        report_deny_difference(rule, plan);
     } else if clients.has_external && rule.topics.iter().flatten().any(has_username) {
         let text = "These Allow rules do not apply to an identity provider's users whose names contain /, + or #. Write MqttAcls for them";
-        plan.note_line(Different, text, &rule.at);
+        plan.report_line(Different, text, &rule.at);
     }
     plan.add_rule(AclRule { allows: rule.allows, audience, topics: all });
     let (kind, text) = match (is_exact && (rule.allows || !rule.has_flags), rule.allows) {
@@ -253,6 +257,6 @@ pub(super) fn add(rule: &Rule, clients: &Clients, plan: &mut Plan<'_>) -> bool {
             "An MqttAcl cannot express a condition or topic of these Deny rules, so they may deny more. Narrow their MqttAcls",
         ),
     };
-    plan.note_line(kind, text, &rule.at);
+    plan.report_line(kind, text, &rule.at);
     denies_any_root
 }

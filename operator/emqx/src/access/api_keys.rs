@@ -9,7 +9,7 @@ use operator_migration::Difference::{Different, Translated, Unsupported};
 use operator_migration::{ClientCertificates, Error, Listener, Location, Password, Plan, User};
 use serde_json::Value;
 
-use super::users::is_current;
+use super::users::is_file_current;
 use crate::erlang::Term;
 use crate::listeners::Listeners;
 use crate::{Source, is_enabled};
@@ -33,15 +33,15 @@ fn may_publish(extra: &Term) -> bool {
 /// The API keys that may publish.
 fn api_keys(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<ApiKey>, Error> {
     let mut keys = Vec::new();
-    for (row, at) in source.rows("emqx_app")? {
+    for (row, at) in source.exported_rows("emqx_app")? {
         let [_, key, hash, enabled, extra, expiry, ..] = &row[..] else { continue };
         let has_expired = expiry.integer().is_some_and(|end| end <= plan.options.now.as_second());
         if !may_publish(extra) || has_expired || enabled.text() != Some("true") {
-            plan.note_line(Unsupported, CANNOT_PUBLISH, &at);
+            plan.report_line(Unsupported, CANNOT_PUBLISH, &at);
         } else if let (Some(key), Some((salt, hash))) =
             (key.text(), hash.bytes().and_then(|it| it.split_at_checked(4)))
             && (expiry.integer().is_none()
-                || plan.keeps_without("the expiry of an API key", "these keys are", &at))
+                || plan.may_omit_limit("the expiry of an API key", "these keys are", &at))
         {
             // EMQX generates these secrets, so a fast hash is enough.
             let hash = PasswordHash::from_emqx("sha256:prefix", &HEXLOWER.encode(hash), salt);
@@ -55,15 +55,15 @@ fn api_keys(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<ApiKey>, Err
     let root = source.config.root();
     let setting = root.get("api_key.bootstrap_file").or(root.get("dashboard.bootstrap_users_file"));
     let Some(path) = setting.text()?.filter(|path| !path.is_empty()) else { return Ok(keys) };
-    let Some(name) = source.find(path)? else {
-        plan.note(
+    let Some(name) = source.find_file(path)? else {
+        plan.remark(
             Unsupported,
             "The API keys are not in the input. Add the file if a backend publishes over HTTP",
             &setting,
         );
         return Ok(keys);
     };
-    if !is_current(source, &name, "emqx_app", plan) {
+    if !is_file_current(source, &name, "emqx_app", plan) {
         return Ok(keys);
     }
     keys.extend(read_key_file(&name, &source.input.text(&name)?, plan));
@@ -74,22 +74,23 @@ fn api_keys(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<ApiKey>, Err
 fn read_key_file(name: &str, text: &str, plan: &mut Plan<'_>) -> Vec<ApiKey> {
     let (mut keys, mut is_damaged) = (BTreeMap::new(), false);
     for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()) {
-        let (at, parts) = (Location::of(name).plus(number), Vec::from_iter(line.trim().split(':')));
+        let (at, parts) =
+            (Location::of_file(name).plus_lines(number), Vec::from_iter(line.trim().split(':')));
         is_damaged |= parts.contains(&"")
             || !matches!(parts[..], [_, _] | [_, _, "administrator" | "publisher" | "viewer"]);
         // This also applies to a malformed line, which a later version of EMQX may accept.
         if let Some((_, _, earlier)) = keys.remove(parts[0]) {
             let kind = if is_damaged { Unsupported } else { Translated };
-            plan.note_line(kind, "Omitted, because a later line has the same API key", &earlier);
+            plan.report_line(kind, "Omitted, because a later line has the same API key", &earlier);
         }
         match parts[..] {
             [key, secret] | [key, secret, "administrator" | "publisher"] if !is_damaged => {
                 keys.insert(key, (key.to_owned(), Ok(Password::Plain(secret.into())), at));
             }
-            _ if !is_damaged => plan.note_line(Unsupported, CANNOT_PUBLISH, &at),
+            _ if !is_damaged => plan.report_line(Unsupported, CANNOT_PUBLISH, &at),
             _ => {
                 let text = "These API keys are omitted, because EMQX stops at the first line that is not KEY:SECRET or KEY:SECRET:ROLE";
-                plan.note_line(Unsupported, text, &at);
+                plan.report_line(Unsupported, text, &at);
             }
         }
     }
@@ -97,7 +98,7 @@ fn read_key_file(name: &str, text: &str, plan: &mut Plan<'_>) -> Vec<ApiKey> {
 }
 
 /// Turns API keys into users that can only use the HTTP listener, and returns their names.
-pub(super) fn add(
+pub(super) fn import_api_keys(
     source: &Source<'_>,
     listeners: &Listeners,
     plan: &mut Plan<'_>,
@@ -116,7 +117,7 @@ pub(super) fn add(
     if !names.is_empty() {
         for name in names.iter().filter(|_| !plan.spec["authentication"].is_null()) {
             let text = "These API keys are MqttUsers, so an MQTT client with the same username cannot connect. Rename such a key";
-            plan.report.about(Different, text, name);
+            plan.report.entry_for(Different, text, name);
         }
         let http = source.config.root().get("dashboard.listeners.http");
         let (bind, is_served) = (http.get("bind"), is_enabled(&http)?);
@@ -124,12 +125,12 @@ pub(super) fn add(
             bind.text_or("18083")?.rsplit_once(':').unwrap_or(("", bind.text_or("18083")?));
         let Some(port) = port.parse().ok().filter(|port| is_served && *port > 0) else {
             let text = "The REST API has no plaintext port, so no listener is added for API keys. Add an https listener";
-            plan.note(Unsupported, text, &bind);
+            plan.remark(Unsupported, text, &bind);
             return Ok(names);
         };
         let restriction = "client certificates for MQTT users of the publish API";
         if needs_certificates
-            && !plan.keeps_without(restriction, "its listener is", bind.describe())
+            && !plan.may_omit_limit(restriction, "its listener is", bind.describe())
         {
             return Ok(names);
         }

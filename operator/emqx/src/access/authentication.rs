@@ -11,21 +11,21 @@ use super::users;
 use super::{database, http};
 use crate::listeners::Listeners;
 use crate::remote::Remote;
-use crate::units::millis;
-use crate::{Source, is_enabled, note_disabled};
+use crate::units::duration_millis;
+use crate::{Source, is_enabled, report_disabled};
 
 /// A provider's fields, or what to do instead.
 pub(super) type Provider = Result<Value, &'static str>;
 
 /// Returns the superusers of the built-in database, if it is used.
-pub(super) fn add(
+pub(super) fn import_authentication(
     source: &Source<'_>,
     files: &[String],
     listeners: &Listeners,
     plan: &mut Plan<'_>,
 ) -> Result<Option<Vec<String>>, Error> {
     let root = source.config.root();
-    let chain = enabled(&root, plan)?;
+    let chain = enabled_authenticators(&root, plan)?;
     add_open_access(source, listeners, chain.is_empty() && files.is_empty(), plan)?;
     let mut files = files.to_vec();
     files.extend(
@@ -45,18 +45,18 @@ pub(super) fn add(
         );
         let is_built_in = (mechanism, backend) == ("password_based", "built_in_database");
         if (lacks_earlier || is_built_in && !is_first)
-            && !plan.keeps_without(
+            && !plan.may_omit_limit(
                 "the rejections of an earlier authenticator",
                 "these later ones are",
                 setting.describe(),
             )
         {
-            plan.note(Unsupported, "These authenticators are omitted", setting);
+            plan.remark(Unsupported, "These authenticators are omitted", setting);
             superusers = superusers.or(is_built_in.then(Vec::new));
             continue;
         }
         if setting.get("precondition").text()?.is_some_and(|it| !it.is_empty()) {
-            plan.note(
+            plan.remark(
                 Wider,
                 "An identity provider has no precondition. Limit it to listeners instead",
                 &setting.get("precondition"),
@@ -66,13 +66,13 @@ pub(super) fn add(
         let can_reject = !["scram", "gssapi"].contains(&mechanism);
         is_first &= !can_reject;
         if is_built_in {
-            superusers = Some(users::add(source, setting, &mut files, plan)?);
+            superusers = Some(users::import_users(source, setting, &mut files, plan)?);
             lacks_earlier |= plan.has_omitted_users;
             continue;
         }
         let name = format!("{}-{number}", backend.replace('_', "-"));
         let remote = Remote { source, setting, name: &name };
-        let provider = provider(&remote, [mechanism, backend], listeners, plan)?;
+        let provider = translate_provider(&remote, [mechanism, backend], listeners, plan)?;
         // Dunlin passes on a token of another issuer, where EMQX rejects it.
         let passes_on = |it: &Value| it["jwt"]["issuer"].is_string();
         lacks_earlier |= can_reject && provider.as_ref().ok().is_none_or(passes_on);
@@ -83,15 +83,16 @@ pub(super) fn add(
         && (!files.is_empty() || !source.is_complete && source.tables.is_some())
     {
         plan.report.add(Different, "The input has no authenticator, so hashes are read as SHA-256 with a salt prefix. For another scheme, add emqx.conf");
-        superusers = Some(users::add(source, &root.get("authentication"), &mut files, plan)?);
+        superusers =
+            Some(users::import_users(source, &root.get("authentication"), &mut files, plan)?);
     }
-    note_unused_users(source, &files, superusers.is_some(), plan);
-    note_passwords(&chain, listeners, plan);
+    report_unused_users(source, &files, superusers.is_some(), plan);
+    report_passwordless(&chain, listeners, plan);
     Ok(superusers)
 }
 
 /// Reports the clients that Dunlin and EMQX treat differently when they send no password.
-fn note_passwords(chain: &[Setting<'_>], listeners: &Listeners, plan: &mut Plan<'_>) {
+fn report_passwordless(chain: &[Setting<'_>], listeners: &Listeners, plan: &mut Plan<'_>) {
     if !listeners.open.is_empty() && !plan.users().is_empty() {
         let text =
             "A client that sends an MqttUser's name needs its password on open listeners too";
@@ -99,11 +100,11 @@ fn note_passwords(chain: &[Setting<'_>], listeners: &Listeners, plan: &mut Plan<
     }
     for setting in chain.iter().skip(1).filter(|it| it.get("backend").mentions("http")) {
         let text = "These services also get clients without a password, which an earlier authenticator may reject in EMQX. Check that they deny an empty password";
-        plan.report.about(Different, text, setting.describe());
+        plan.report.entry_for(Different, text, setting.describe());
     }
 }
 
-fn note_unused_users(
+fn report_unused_users(
     source: &Source<'_>,
     files: &[String],
     has_database: bool,
@@ -111,11 +112,11 @@ fn note_unused_users(
 ) {
     for name in users::user_files(source).filter(|name| files.iter().all(|it| it != name)) {
         let text = "These user files were not read. If EMQX has their users, add each with --users";
-        plan.report.about(Unsupported, text, name);
+        plan.report.entry_for(Unsupported, text, name);
     }
-    let exported = source.table("emqx_authn_mnesia");
+    let exported = source.table_file("emqx_authn_mnesia");
     for name in files.iter().chain(&exported).filter(|_| !has_database) {
-        plan.report.about(
+        plan.report.entry_for(
             Unsupported,
             "No authenticator uses the built-in database, so any users in these files are omitted",
             name,
@@ -123,12 +124,15 @@ fn note_unused_users(
     }
 }
 
-fn enabled<'a>(root: &Setting<'a>, plan: &mut Plan<'_>) -> Result<Vec<Setting<'a>>, Error> {
+fn enabled_authenticators<'a>(
+    root: &Setting<'a>,
+    plan: &mut Plan<'_>,
+) -> Result<Vec<Setting<'a>>, Error> {
     let mut chain = Vec::new();
     for authenticator in root.get("authentication").items() {
         match is_enabled(&authenticator)? {
             true => chain.push(authenticator),
-            false => note_disabled(&authenticator, plan),
+            false => report_disabled(&authenticator, plan),
         }
     }
     Ok(chain)
@@ -145,12 +149,14 @@ fn add_provider(
         Ok(mut provider) if !listeners.authenticated.is_empty() => {
             (provider["name"], provider["listeners"]) =
                 (json!(name), json!(listeners.authenticated));
-            plan.push("authentication", provider);
+            plan.push_spec("authentication", provider);
         }
-        Ok(_) => plan.note(Unsupported, "No imported listener uses these authenticators", setting),
+        Ok(_) => {
+            plan.remark(Unsupported, "No imported listener uses these authenticators", setting)
+        }
         Err(advice) => {
             let text = "These authenticators are omitted, so their clients cannot connect";
-            plan.note(Unsupported, &format!("{text}. {advice}"), setting);
+            plan.remark(Unsupported, &format!("{text}. {advice}"), setting);
         }
     }
 }
@@ -178,13 +184,13 @@ fn add_open_access(
     }
     if !open.is_empty() {
         let text = "Any client can connect to these listeners, because the input has no authenticator for them. If you configured one in the dashboard, add cluster.hocon or an export, and import again";
-        open.iter().for_each(|name| plan.report.about(Different, text, name));
-        plan.accept_all(&open);
+        open.iter().for_each(|name| plan.report.entry_for(Different, text, name));
+        plan.accept_all_clients(&open);
     }
     Ok(())
 }
 
-fn provider(
+fn translate_provider(
     remote: &Remote<'_>,
     [mechanism, backend]: [&str; 2],
     listeners: &Listeners,
@@ -193,7 +199,7 @@ fn provider(
     let setting = remote.setting;
     if listeners.needs_username
         && (mechanism == "jwt" || backend == "http")
-        && !plan.keeps_without(
+        && !plan.may_omit_limit(
             "quick_deny_anonymous",
             "these authenticators are",
             setting.describe(),
@@ -202,18 +208,18 @@ fn provider(
         return Ok(Err("They could accept a client without a username"));
     }
     Ok(match (mechanism, backend) {
-        ("jwt", _) => jwt(remote, plan)?,
+        ("jwt", _) => jwt_provider(remote, plan)?,
         ("password_based", "http") => {
-            let timeout = millis(&setting.get("request_timeout"))?
+            let timeout = duration_millis(&setting.get("request_timeout"))?
                 .map(|it| format!("{}s", it.div_ceil(1_000).clamp(1, 60)));
-            let template = http::template(remote, TemplatePurpose::Authentication, plan)?;
+            let template = http::request_template(remote, TemplatePurpose::Authentication, plan)?;
             // EMQX asks once per connection, so Dunlin revalidates as rarely as it can.
             template
                 .map(|it| json!({"httpTemplate": it, "timeout": timeout, "cache": "24h"}))
                 .ok_or("Remove the placeholders that Dunlin lacks, and any login from the URL")
         }
         ("password_based", "postgresql" | "mysql" | "redis") => {
-            database::provider(remote, backend, plan)?
+            database::database_provider(remote, backend, plan)?
         }
         ("password_based", "ldap") => Err("Configure an ldap identity provider"),
         ("scram", _) => Err("Create MqttUsers with password.scram"),
@@ -224,7 +230,7 @@ fn provider(
 }
 
 /// The names and values of `verify_claims`, which is an object or an array.
-fn claims<'a>(given: &Setting<'a>) -> Result<Vec<(&'a str, &'a str)>, Error> {
+fn verified_claims<'a>(given: &Setting<'a>) -> Result<Vec<(&'a str, &'a str)>, Error> {
     let mut claims = Vec::new();
     for entry in given.items() {
         match (entry.get("name").text()?, entry.get("value").text()?) {
@@ -237,7 +243,7 @@ fn claims<'a>(given: &Setting<'a>) -> Result<Vec<(&'a str, &'a str)>, Error> {
     Ok(claims)
 }
 
-fn jwt(remote: &Remote<'_>, plan: &mut Plan<'_>) -> Result<Provider, Error> {
+fn jwt_provider(remote: &Remote<'_>, plan: &mut Plan<'_>) -> Result<Provider, Error> {
     let setting = remote.setting;
     let from = if setting.get("from").one_of(&["password", "username"])? == "username" {
         "Username"
@@ -247,7 +253,7 @@ fn jwt(remote: &Remote<'_>, plan: &mut Plan<'_>) -> Result<Provider, Error> {
     let mut jwt =
         json!({"groupsClaim": "", "allowMissingExpiry": true, "leeway": "0s", "tokenFrom": from});
     let given = setting.get("verify_claims");
-    for (name, value) in claims(&given)? {
+    for (name, value) in verified_claims(&given)? {
         let (field, value) = match (name, value) {
             (_, "${username}") => ("usernameClaim", name),
             ("iss", _) if !value.contains("${") => ("issuer", value),
@@ -256,7 +262,7 @@ fn jwt(remote: &Remote<'_>, plan: &mut Plan<'_>) -> Result<Provider, Error> {
         };
         if !field.is_empty() && jwt[field].is_null() {
             jwt[field] = json!(value);
-        } else if !plan.keeps_without_settings(
+        } else if !plan.may_drop_restrictions(
             [(true, "these verify_claims", given.clone())],
             "their authenticators are",
         ) {
@@ -266,29 +272,29 @@ fn jwt(remote: &Remote<'_>, plan: &mut Plan<'_>) -> Result<Provider, Error> {
     let claim = setting.get("acl_claim_name");
     let renamed =
         (claim.text_or("acl")? != "acl", "an ACL claim with another name than acl", claim);
-    if !plan.keeps_without_settings([renamed], "their authenticators are") {
+    if !plan.may_drop_restrictions([renamed], "their authenticators are") {
         return Ok(Err("Name the claim acl"));
     }
-    if let Err(advice) = add_keys(remote, &mut jwt, plan)? {
+    if let Err(advice) = add_jwt_keys(remote, &mut jwt, plan)? {
         return Ok(Err(advice));
     }
     let text = "A token's is_superuser is ignored: grant those users an MqttAcl. A token with an invalid signature is rejected, and not passed to later authenticators";
-    plan.report.about(Different, text, setting.describe());
+    plan.report.entry_for(Different, text, setting.describe());
     if !jwt["audience"].is_null() {
         let text = "An access token without aud is accepted if its client_id is the audience";
-        plan.report.about(Different, text, setting.describe());
+        plan.report.entry_for(Different, text, setting.describe());
     }
     if jwt["usernameClaim"].is_null() {
-        plan.report.about(Different, "A token determines the username, so it needs the claim sub. Set usernameClaim for another", setting.describe());
+        plan.report.entry_for(Different, "A token determines the username, so it needs the claim sub. Set usernameClaim for another", setting.describe());
     } else {
         let text = "A client whose username differs from its token's is not rejected, but gets the token's name and permissions";
-        plan.report.about(Different, text, given.describe());
+        plan.report.entry_for(Different, text, given.describe());
     }
     Ok(Ok(json!({"jwt": jwt})))
 }
 
 /// Adds the keys that verify tokens. The inner error says what to do instead.
-fn add_keys(
+fn add_jwt_keys(
     remote: &Remote<'_>,
     jwt: &mut Value,
     plan: &mut Plan<'_>,
@@ -300,15 +306,16 @@ fn add_keys(
                 "Keys from a JWKS URL need an issuer and an audience: add iss and aud to verify_claims",
             ));
         }
-        let url = setting.required("endpoint")?;
+        let url = setting.required_text("endpoint")?;
         if http::has_userinfo(url) {
             return Ok(Err("Remove the login from the JWKS URL"));
         }
-        (jwt["jwksURL"], jwt["tls"]) = (json!(url), remote.tls(url.starts_with("https:"), plan)?);
+        (jwt["jwksURL"], jwt["tls"]) =
+            (json!(url), remote.tls_spec(url.starts_with("https:"), plan)?);
     } else if setting.get("algorithm").one_of(&["hmac-based", "public-key"])? == "hmac-based" {
         let secret = remote
             .source
-            .secret(&setting.get("secret"))?
+            .read_secret(&setting.get("secret"))?
             .ok_or_else(|| setting.error("needs secret"))?;
         if is_variable(&secret) {
             return Ok(Err("The secret is a variable: replace it with its value"));
@@ -319,13 +326,14 @@ fn add_keys(
             }
             false => secret,
         };
-        jwt["sharedSecretRef"] = json!({"name": plan.secret(remote.name, [("secret", secret)])});
+        jwt["sharedSecretRef"] =
+            json!({"name": plan.add_secret(remote.name, [("secret", secret)])});
     } else {
-        let Some(pem) = remote.source.pem(&setting.get("public_key"))? else {
+        let Some(pem) = remote.source.read_pem(&setting.get("public_key"))? else {
             return Ok(Err("Add the public key to the input"));
         };
         jwt["jwksSecretRef"] =
-            json!({"name": plan.secret(remote.name, [("jwks.json", pem.into())])});
+            json!({"name": plan.add_secret(remote.name, [("jwks.json", pem.into())])});
     }
     Ok(Ok(()))
 }

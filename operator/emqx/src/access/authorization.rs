@@ -7,15 +7,15 @@ use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
 use operator_migration::{AclRule, Audience, Error, Location, NodeValue, Plan, RuleTopic, Setting};
 use serde_json::json;
 
-use super::acl_rule::{Rule, Who, parse_file};
+use super::acl_rule::{Rule, RuleSubject, parse_file};
 use super::acl_translation::{self, Clients};
 use super::providers::{has_login_acls, has_provider};
 use super::{acl_files, http, is_acl_file};
 use crate::config::container_path;
 use crate::erlang::Term;
 use crate::remote::Remote;
-use crate::units::millis;
-use crate::{Source, is_enabled, note_disabled};
+use crate::units::duration_millis;
+use crate::{Source, is_enabled, report_disabled};
 
 const REDIS_COMES_FIRST: &str = "Dunlin applies the mqtt_acl: hashes, even where an earlier authoriser denies. Delete the hashes, and write MqttAcls";
 const DEFAULT_FILE: &str = "${EMQX_ETC_DIR}/acl.conf";
@@ -33,21 +33,21 @@ enum Step<'a> {
 
 fn file_rules(source: &Source<'_>, name: &str) -> Result<Vec<Rule>, Error> {
     let is_alone = !source.is_complete && source.config.root().members().is_empty();
-    parse_file(&source.input.text(name)?, Location::of(name).plus(1), is_alone)
+    parse_file(&source.input.text(name)?, Location::of_file(name).plus_lines(1), is_alone)
 }
 
 /// EMQX asks for the client ID's rules, then for the username's, then for those of all clients.
 fn database_rules(source: &Source<'_>) -> Result<Vec<Rule>, Error> {
     let mut rules = Vec::new();
-    for (row, at) in source.rows("emqx_acl")? {
+    for (row, at) in source.exported_rows("emqx_acl")? {
         let unknown = || at.error("these ACL rules have an unknown format");
         let [key, list, ..] = &row[..] else { return Err(unknown()) };
         let name =
             || key.tuple().get(1).and_then(Term::text).map(str::to_owned).ok_or_else(unknown);
         let (order, who) = match key.tuple().first().unwrap_or(key).integer() {
-            Some(2) => (0, Who::ClientId(name()?)),
-            Some(1) => (1, Who::Username(name()?)),
-            Some(0) => (2, Who::All),
+            Some(2) => (0, RuleSubject::ClientId(name()?)),
+            Some(1) => (1, RuleSubject::Username(name()?)),
+            Some(0) => (2, RuleSubject::All),
             _ => return Err(unknown()),
         };
         for entry in list.items() {
@@ -59,7 +59,7 @@ fn database_rules(source: &Source<'_>) -> Result<Vec<Rule>, Error> {
                     let who = if more.text() == Some("all") {
                         who.clone()
                     } else {
-                        Who::And(vec![who.clone(), Who::of(more, false)])
+                        RuleSubject::And(vec![who.clone(), RuleSubject::from_term(more, false)])
                     };
                     Rule::new([permission, action, topic], who, &at)
                 }
@@ -83,27 +83,31 @@ fn default_steps<'a>(
         .main
         .clone()
         .filter(|name| source.input.text(name).is_ok_and(|it| is_acl_file(&it)));
-    let rules = match named
-        .map_or_else(|| acl_files::find(source, DEFAULT_FILE, plan), |name| Ok(Some(name)))?
-    {
+    let rules = match named.map_or_else(
+        || acl_files::find_acl_file(source, DEFAULT_FILE, plan),
+        |name| Ok(Some(name)),
+    )? {
         Some(name) => file_rules(source, &name)?,
-        None if let Some(other) = acl_files::all(&source.input).next() => {
+        None if let Some(other) = acl_files::list_acl_files(&source.input).next() => {
             let text = "These ACL files were not read. If EMQX uses one, copy it to etc/acl.conf and import again";
-            plan.report.about(Unsupported, text, other.0);
+            plan.report.entry_for(Unsupported, text, other.0);
             return Ok(vec![Step::Unknown(sources, "Add acl.conf to the input")]);
         }
         None if source.is_complete
             && !source.input.is_mounted(&container_path(DEFAULT_FILE, "")) =>
         {
             plan.report.add(Different, "The input has no acl.conf, so the rules of a new installation are assumed. If you have edited it, add it and import again");
-            parse_file(DEFAULT_RULES, Location::of("(default) acl.conf"), false)?
+            parse_file(DEFAULT_RULES, Location::of_file("(default) acl.conf"), false)?
         }
         None => return Ok(vec![Step::Unknown(sources, "Add emqx.conf and acl.conf to the input")]),
     };
     Ok(rules.into_iter().map(Step::Rule).collect())
 }
 
-fn steps<'a>(source: &'a Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<Step<'a>>, Error> {
+fn authorizer_steps<'a>(
+    source: &'a Source<'_>,
+    plan: &mut Plan<'_>,
+) -> Result<Vec<Step<'a>>, Error> {
     let sources = source.config.root().get("authorization.sources");
     if !sources.is_set() {
         return default_steps(source, sources, plan);
@@ -111,15 +115,15 @@ fn steps<'a>(source: &'a Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<Step<'a>
     let mut steps = Vec::new();
     for setting in sources.items() {
         if !is_enabled(&setting)? {
-            note_disabled(&setting, plan);
+            report_disabled(&setting, plan);
             continue;
         }
-        plan.note_unused(
+        plan.report_unused(
             Different,
             "An HTTP authoriser has the timeout of its identity provider",
             &setting.get("request_timeout"),
         );
-        let (inline, kind) = (setting.get("rules"), setting.required("type")?);
+        let (inline, kind) = (setting.get("rules"), setting.required_text("type")?);
         let rules = match kind {
             "file" if matches!(inline.value(), Some(NodeValue::List(_))) => {
                 Err("Write rules in the syntax of acl.conf")
@@ -128,12 +132,16 @@ fn steps<'a>(source: &'a Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<Step<'a>
                 Ok(parse_file(inline.text_or("")?, inline.location(), false)?)
             }
             "file" => {
-                match acl_files::find(source, setting.get("path").text_or(DEFAULT_FILE)?, plan)? {
+                match acl_files::find_acl_file(
+                    source,
+                    setting.get("path").text_or(DEFAULT_FILE)?,
+                    plan,
+                )? {
                     Some(name) => Ok(file_rules(source, &name)?),
                     None => Err("Add the ACL file to the input"),
                 }
             }
-            "built_in_database" if source.table("emqx_acl").is_some() => {
+            "built_in_database" if source.table_file("emqx_acl").is_some() => {
                 Ok(database_rules(source)?)
             }
             "built_in_database" => Err("Add the archive of `emqx ctl data export` to the input"),
@@ -182,18 +190,19 @@ fn allows_unmatched(
 }
 
 /// Makes every identity provider ask the service. Returns whether that is possible.
-fn add_service(
+fn add_http_authorizer(
     source: &Source<'_>,
     setting: &Setting<'_>,
     is_first: bool,
     plan: &mut Plan<'_>,
 ) -> Result<bool, Error> {
     let remote = Remote { source, setting, name: "authorization" };
-    let Some(request) = http::template(&remote, TemplatePurpose::Authorization, plan)? else {
+    let Some(request) = http::request_template(&remote, TemplatePurpose::Authorization, plan)?
+    else {
         return Ok(false);
     };
     let cache = source.config.root().get("authorization.cache");
-    let seconds = millis(&cache.get("ttl"))?.map_or(60, |it| (it / 1_000).min(86_400));
+    let seconds = duration_millis(&cache.get("ttl"))?.map_or(60, |it| (it / 1_000).min(86_400));
     let seconds =
         if is_enabled(&cache)? && cache.get("excludes").items().is_empty() { seconds } else { 0 };
     let service =
@@ -279,10 +288,10 @@ struct Chain {
 
 impl Chain {
     /// After an authoriser that these users lose, nothing may allow what it could have denied.
-    fn lose(&mut self, users: [bool; 2], setting: &Setting<'_>, plan: &mut Plan<'_>) {
+    fn omit_authorizer(&mut self, users: [bool; 2], setting: &Setting<'_>, plan: &mut Plan<'_>) {
         let restriction = "the denials of these authorisers";
         if users.contains(&true)
-            && !plan.keeps_without(
+            && !plan.may_omit_limit(
                 restriction,
                 "later Allow rules and no_match = allow are",
                 setting.describe(),
@@ -296,7 +305,7 @@ impl Chain {
     /// Whether this is a Redis authoriser whose Allow rules would override the chain so far.
     fn is_overridden_by(&self, setting: &Setting<'_>, is_over: bool, plan: &Plan<'_>) -> bool {
         (is_over || self.has_service || !self.may_default)
-            && setting.required("type").is_ok_and(|it| it == "redis")
+            && setting.required_text("type").is_ok_and(|it| it == "redis")
             && has_provider(plan, "redis")
     }
 
@@ -304,15 +313,17 @@ impl Chain {
         self.may_default && !self.denies_any_root
     }
 
-    fn allow_rest(&self, at: &Location, plan: &mut Plan<'_>) {
+    fn allow_unmatched(&self, at: &Location, plan: &mut Plan<'_>) {
         if self.allows_by_default() {
-            return plan
-                .set("policy.defaultAccess", json!({"publish": "Allow", "subscribe": "Allow"}));
+            return plan.set_spec(
+                "policy.defaultAccess",
+                json!({"publish": "Allow", "subscribe": "Allow"}),
+            );
         }
         // Default access would also allow the `$` topics that a Deny's wildcard may match in EMQX.
         let [allow, all] = ["allow", "all"].map(|name| Term::Atom(name.to_owned()));
-        if let Some(rule) = Rule::new([&allow, &all, &all], Who::All, at) {
-            acl_translation::add(&rule, &self.clients, plan);
+        if let Some(rule) = Rule::new([&allow, &all, &all], RuleSubject::All, at) {
+            acl_translation::translate_rule(&rule, &self.clients, plan);
         }
     }
 
@@ -324,7 +335,7 @@ impl Chain {
         plan: &mut Plan<'_>,
     ) -> Result<(), Error> {
         if allows_rest {
-            self.allow_rest(&Location::of(&section.get("no_match").describe()), plan);
+            self.allow_unmatched(&Location::of_file(&section.get("no_match").describe()), plan);
         }
         if self.has_rules && !(allows_rest && self.allows_by_default()) {
             let text = "Topics that start with $, such as $thing/up, need their own Allow rules, even with {allow, all} or no_match = allow";
@@ -345,12 +356,12 @@ impl Chain {
             plan.report.add(Different, text);
         }
         if section.get("deny_action").one_of(&["ignore", "disconnect"])? == "disconnect" {
-            plan.set("brokerConfig.mqtt.on_denial", "disconnect");
+            plan.set_spec("brokerConfig.mqtt.on_denial", "disconnect");
         }
         Ok(())
     }
 
-    fn service(
+    fn push_http_authorizer(
         &mut self,
         source: &Source<'_>,
         setting: &Setting<'_>,
@@ -358,15 +369,15 @@ impl Chain {
         plan: &mut Plan<'_>,
     ) -> Result<(), Error> {
         let is_usable = self.clients.has_external && !self.has_service && self.clients.grants[1];
-        if !is_usable || !add_service(source, setting, !self.has_rules, plan)? {
+        if !is_usable || !add_http_authorizer(source, setting, !self.has_rules, plan)? {
             let text = "These HTTP authorisers are omitted. One service can authorise the users of identity providers, with the placeholders that Dunlin has";
-            plan.note(Unsupported, text, setting);
-            self.lose([true, true], setting, plan);
+            plan.remark(Unsupported, text, setting);
+            self.omit_authorizer([true, true], setting, plan);
             return Ok(());
         }
         self.has_service = true;
         if has_users {
-            plan.report.about(
+            plan.report.entry_for(
                 Unsupported,
                 "An HTTP authoriser is not asked about MqttUsers. Write MqttAcls for them",
                 setting.describe(),
@@ -374,20 +385,21 @@ impl Chain {
         }
         // An MqttAcl comes either before or after the service, so a later Allow would bypass it.
         self.clients.grants[1] &= !self.has_rules;
-        self.lose([has_users, false], setting, plan);
+        self.omit_authorizer([has_users, false], setting, plan);
         Ok(())
     }
 }
 
 /// `superusers` is `None` without the built-in database.
-pub(super) fn add(
+pub(super) fn import_authorization(
     source: &Source<'_>,
     superusers: Option<&[String]>,
     publishers: &[String],
     plan: &mut Plan<'_>,
 ) -> Result<(), Error> {
     let (has_database, superusers) = (superusers.is_some(), superusers.unwrap_or_default());
-    let (section, steps) = (source.config.root().get("authorization"), steps(source, plan)?);
+    let (section, steps) =
+        (source.config.root().get("authorization"), authorizer_steps(source, plan)?);
     let has_users = plan.users().len() > superusers.len() + publishers.len();
     let has_providers = !plan.spec["authentication"].is_null();
     let lacks_users = plan.users().len() == publishers.len() && (has_database || !has_providers);
@@ -412,37 +424,40 @@ pub(super) fn add(
     for step in &steps {
         match step {
             Step::Unknown(setting, _) if chain.is_overridden_by(setting, is_over, plan) => {
-                plan.note(Wider, REDIS_COMES_FIRST, setting);
+                plan.remark(Wider, REDIS_COMES_FIRST, setting);
             }
-            Step::Rule(rule) if is_over => plan.note_line(
+            Step::Rule(rule) if is_over => plan.report_line(
                 Translated,
                 "Omitted, because an earlier rule decides everything",
                 &rule.at,
             ),
-            Step::Service(setting) | Step::Unknown(setting, _) if is_over => plan.note(
+            Step::Service(setting) | Step::Unknown(setting, _) if is_over => plan.remark(
                 Translated,
                 "Omitted, because an earlier rule decides everything",
                 setting,
             ),
-            Step::Rule(rule) if rule.is_final() => {
+            Step::Rule(rule) if rule.is_catch_all() => {
                 (allows_rest, is_over) = (rule.allows, true);
-                plan.note_line(Translated, "ACL rules", &rule.at);
+                plan.report_line(Translated, "ACL rules", &rule.at);
             }
             Step::Rule(rule) => {
                 if rule.allows && chain.clients.has_external && !chain.clients.grants[1] {
-                    plan.note_line(Unsupported, "These Allow rules follow an authoriser that could deny, so they do not apply to external users", &rule.at);
+                    plan.report_line(Unsupported, "These Allow rules follow an authoriser that could deny, so they do not apply to external users", &rule.at);
                 }
-                chain.denies_any_root |= acl_translation::add(rule, &chain.clients, plan);
+                chain.denies_any_root |=
+                    acl_translation::translate_rule(rule, &chain.clients, plan);
                 chain.has_rules = true;
             }
-            Step::Service(setting) => chain.service(source, setting, has_users, plan)?,
+            Step::Service(setting) => {
+                chain.push_http_authorizer(source, setting, has_users, plan)?
+            }
             Step::Unknown(setting, advice) => {
-                plan.note(
+                plan.remark(
                     Unsupported,
                     &format!("The rules of these authorisers are not imported. {advice}"),
                     setting,
                 );
-                chain.lose([true, true], setting, plan);
+                chain.omit_authorizer([true, true], setting, plan);
             }
         }
     }

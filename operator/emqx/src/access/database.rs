@@ -13,18 +13,18 @@ use crate::remote::Remote;
 const FIELDS: [&str; 5] =
     ["password_hash", "password", "salt", "is_superuser", "clientid_override"];
 
-pub(super) fn provider(
+pub(super) fn database_provider(
     remote: &Remote<'_>,
     backend: &str,
     plan: &mut Plan<'_>,
 ) -> Result<Provider, Error> {
     let setting = remote.setting;
-    let scheme = match Scheme::of(setting)? {
+    let scheme = match Scheme::from_authenticator(setting)? {
         Scheme::Plain(_) => return Ok(Err("Hash the passwords in the database")),
         Scheme::Bcrypt => None,
         Scheme::Hex(scheme, is_weak) => {
             if is_weak {
-                plan.note(
+                plan.remark(
                     Different,
                     Password::WEAK_ADVICE,
                     &setting.get("password_hash_algorithm"),
@@ -39,7 +39,7 @@ pub(super) fn provider(
         _ => ("query", "$1"),
     };
     let query = setting
-        .required(key)?
+        .required_text(key)?
         .replace("'${username}'", "${username}")
         .replace("\"${username}\"", "${username}");
     let query = query.trim().trim_end_matches(';').replace("${username}", parameter);
@@ -49,7 +49,7 @@ pub(super) fn provider(
     let mut names = Vec::from(FIELDS);
     let mut fields;
     if backend == "redis" {
-        fields = remote.redis(setting, plan)?;
+        fields = remote.redis_connection(setting, plan)?;
         let mut words = query.split_whitespace().skip(1).map(|it| it.trim_matches(['"', '\'']));
         let key = words.next().unwrap_or_default();
         names.retain(|name| words.clone().any(|it| it == *name));
@@ -59,15 +59,15 @@ pub(super) fn provider(
         fields["key"] = json!(key);
         if key.contains("mqtt_user:") && !has_acl_hashes(remote, key)? {
             let text = "Dunlin also applies the mqtt_acl: hash beside each user, which this EMQX does not read. Delete any such hashes";
-            plan.note(Wider, text, &setting.get("cmd"));
+            plan.remark(Wider, text, &setting.get("cmd"));
         }
     } else {
-        fields = remote.sql(plan)?;
+        fields = remote.sql_connection(plan)?;
         (fields["query"], fields["firstRow"]) = (json!(query), json!(true));
     }
     if query.contains("clientid_override") {
         let text = "Dunlin cannot replace a client ID, so it rejects the users that have a clientid_override";
-        plan.report.about(Unsupported, text, setting.get(key).describe());
+        plan.report.entry_for(Unsupported, text, setting.get(key).describe());
     }
     // EMQX queries the database at each login, so a deleted user is rejected at once.
     Ok(Ok(json!({backend: fields, "hashScheme": scheme, "emqxFields": names, "cache": "0s"})))
@@ -78,7 +78,7 @@ fn has_acl_hashes(remote: &Remote<'_>, key: &str) -> Result<bool, Error> {
     let hash = key.replace("mqtt_user:", "mqtt_acl:").replace("{username}", "${username}");
     for source in remote.source.config.root().get("authorization.sources").items() {
         let mut is_same = is_enabled(&source)?
-            && source.required("type")? == "redis"
+            && source.required_text("type")? == "redis"
             && source.get("cmd").text_or("")?.split_whitespace().nth(1) == Some(&hash);
         for (key, default) in [("server", ""), ("servers", ""), ("database", "0")] {
             let [own, other] = [&source, remote.setting].map(|it| it.get(key));

@@ -26,11 +26,11 @@ struct Adapter {
 }
 
 impl Adapter {
-    fn text(&self, text: &str) -> String {
+    fn translate_text(&self, text: &str) -> String {
         let adapted = replace_placeholders(text, |name| {
             let name = name.trim_start_matches('.');
-            let is_filled =
-                self.purpose.has(name) && (self.has_attributes || !name.starts_with(ATTRIBUTES));
+            let is_filled = self.purpose.has_placeholder(name)
+                && (self.has_attributes || !name.starts_with(ATTRIBUTES));
             Ok::<_, Infallible>(match name {
                 name if name == "$" || is_filled => format!("${{{name}}}"),
                 "zone" => "default".to_owned(),
@@ -48,31 +48,33 @@ impl Adapter {
         adapted.unwrap_or_default()
     }
 
-    fn note_differences(&self, service: &Setting<'_>, plan: &mut Plan<'_>) {
+    fn report_differences(&self, service: &Setting<'_>, plan: &mut Plan<'_>) {
         let text = "If one of these services fails, Dunlin rejects or disconnects the client instead of asking the next source";
-        plan.report.about(Different, text, service.describe());
+        plan.report.entry_for(Different, text, service.describe());
         if self.has_unknown_placeholder.get() {
             let text = "These services receive an unknown ${…} as it is, as from EMQX. If a script replaces it before EMQX starts, write its value and import again";
-            plan.report.about(Different, text, service.describe());
+            plan.report.entry_for(Different, text, service.describe());
         }
     }
 
-    fn json(&self, setting: &Setting<'_>) -> Result<Value, Error> {
+    fn translate_json(&self, setting: &Setting<'_>) -> Result<Value, Error> {
         Ok(match setting.value() {
-            Some(NodeValue::List(_)) => {
-                setting.items().iter().map(|it| self.json(it)).collect::<Result<_, _>>()?
-            }
+            Some(NodeValue::List(_)) => setting
+                .items()
+                .iter()
+                .map(|it| self.translate_json(it))
+                .collect::<Result<_, _>>()?,
             Some(NodeValue::Map(_)) | None => {
                 let members = setting
                     .members()
                     .into_iter()
-                    .map(|(key, it)| Ok((self.text(key), self.json(&it)?)));
+                    .map(|(key, it)| Ok((self.translate_text(key), self.translate_json(&it)?)));
                 members.collect::<Result<Map<_, _>, Error>>()?.into()
             }
             Some(_) => {
                 let text = setting.text_or("")?;
                 self.has_literal.set(self.has_literal.get() || is_literal(text));
-                self.text(text).into()
+                self.translate_text(text).into()
             }
         })
     }
@@ -84,7 +86,7 @@ pub(super) fn has_userinfo(url: &str) -> bool {
 }
 
 /// The request as an `httpTemplate`; `None` if it needs a value that Dunlin cannot send.
-pub(super) fn template(
+pub(super) fn request_template(
     remote: &Remote<'_>,
     purpose: TemplatePurpose,
     plan: &mut Plan<'_>,
@@ -93,26 +95,26 @@ pub(super) fn template(
     let adapter = Adapter {
         purpose,
         has_attributes: providers::reads_attributes(plan)
-            && remote.source.mqtt("client_attrs_init").items().is_empty(),
+            && remote.source.mqtt_setting("client_attrs_init").items().is_empty(),
         lacks_placeholder: Cell::new(false),
         has_unknown_placeholder: Cell::new(false),
         has_literal: Cell::new(false),
     };
-    let url = adapter.text(setting.required("url")?);
-    let body = match adapter.json(&setting.get("body"))? {
+    let url = adapter.translate_text(setting.required_text("url")?);
+    let body = match adapter.translate_json(&setting.get("body"))? {
         body @ Value::Object(_) => body.to_string(),
         _ => return Err(setting.get("body").error("must be an object")),
     };
     let mut headers = Vec::new();
     for (name, value) in setting.get("headers").members() {
-        headers.push((name, adapter.text(value.text_or("")?)));
+        headers.push((name, adapter.translate_text(value.text_or("")?)));
     }
     if adapter.lacks_placeholder.get() || has_userinfo(&url) {
         return Ok(None);
     }
     if plan.has_unseen_certificates
         && ["cert_common_name}", "cert_subject}"].iter().any(|it| setting.mentions(it))
-        && !plan.keeps_without(
+        && !plan.may_omit_limit(
             "decisions about optional or proxied client certificates",
             "these services are",
             setting.describe(),
@@ -123,17 +125,17 @@ pub(super) fn template(
     if matches!(purpose, TemplatePurpose::Authorization) && setting.mentions("username}") {
         plan.username_restrictions.push(setting.describe());
     }
-    let method = setting.get("method").parsed("get or post", |it| {
+    let method = setting.get("method").parse_with("get or post", |it| {
         [("get", "Get"), ("post", "Post")].into_iter().find(|(own, _)| *own == it)
     })?;
     let headers = Vec::from_iter(
-        headers.into_iter().filter_map(|(name, value)| remote.header(name, value, plan)),
+        headers.into_iter().filter_map(|(name, value)| remote.header_entry(name, value, plan)),
     );
     let mut template = json!({
         "method": method.map_or("Post", |(_, method)| method),
         "url": url,
         "headers": headers,
-        "tls": remote.tls(url.starts_with("https:"), plan)?,
+        "tls": remote.tls_spec(url.starts_with("https:"), plan)?,
     });
     if let Some((base, query)) = url.split_once('?')
         && query
@@ -142,15 +144,15 @@ pub(super) fn template(
     {
         template["url"] = base.into();
         template["querySecretRef"] =
-            json!({"name": plan.secret(remote.name, [("query", query.into())])});
+            json!({"name": plan.add_secret(remote.name, [("query", query.into())])});
     }
     match adapter.has_literal.get() {
         true => {
             template["bodySecretRef"] =
-                json!({"name": plan.secret(remote.name, [("body", body.into())])})
+                json!({"name": plan.add_secret(remote.name, [("body", body.into())])})
         }
         false => template["body"] = body.into(),
     }
-    adapter.note_differences(setting, plan);
+    adapter.report_differences(setting, plan);
     Ok(Some(template))
 }

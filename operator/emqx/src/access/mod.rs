@@ -15,7 +15,7 @@ mod users;
 use operator_migration::Difference::{Different, Wider};
 use operator_migration::{Error, Plan};
 
-pub(crate) use providers::note_username_restrictions;
+pub(crate) use providers::report_username_rules;
 pub(crate) use user_file::is_user_file;
 
 use crate::Source;
@@ -27,18 +27,20 @@ pub(crate) fn is_acl_file(text: &str) -> bool {
     rules.any(|rule| ["allow", "deny"].contains(&rule.split(',').next().unwrap_or_default().trim()))
 }
 
-pub(crate) fn add(
+pub(crate) fn import_access(
     source: &Source<'_>,
     user_files: &[String],
     listeners: &Listeners,
     plan: &mut Plan<'_>,
 ) -> Result<(), Error> {
-    let mut superusers = authentication::add(source, user_files, listeners, plan)?;
+    let mut superusers =
+        authentication::import_authentication(source, user_files, listeners, plan)?;
     // MqttUsers can log in on an open listener too, where EMQX does not look them up.
     if !listeners.open.is_empty() && !listeners.accepts_password_alone {
         let restriction = "client certificates for superusers on open listeners";
         for names in superusers.iter_mut() {
-            names.retain(|name| plan.keeps_without(restriction, "their superuser access is", name));
+            names
+                .retain(|name| plan.may_omit_limit(restriction, "their superuser access is", name));
         }
     }
     // A client that chooses its ID could take over another's session, or its `%c` topics.
@@ -46,15 +48,15 @@ pub(crate) fn add(
         Some((setting, true))
             if plan.spec["authentication"].is_null() && !plan.options.accepts_wider =>
         {
-            plan.note(Different, "Dunlin does not replace client IDs, so each user must send its username as its client ID. Set clientIDs on each MqttUser that you add. To allow any, add --accept-wider", &setting);
+            plan.remark(Different, "Dunlin does not replace client IDs, so each user must send its username as its client ID. Set clientIDs on each MqttUser that you add. To allow any, add --accept-wider", &setting);
         }
-        Some((setting, _)) => plan.note(
+        Some((setting, _)) => plan.remark(
             Wider,
             "Dunlin does not replace client IDs, so a client can use another's",
             &setting,
         ),
         None => {}
     }
-    let publishers = api_keys::add(source, listeners, plan)?;
-    authorization::add(source, superusers.as_deref(), &publishers, plan)
+    let publishers = api_keys::import_api_keys(source, listeners, plan)?;
+    authorization::import_authorization(source, superusers.as_deref(), &publishers, plan)
 }

@@ -19,14 +19,14 @@ pub(crate) fn is_user_file(text: &str) -> bool {
         || text.trim_start().starts_with('[') && text.contains("\"user_id\"")
 }
 
-pub(super) fn read(name: &str, text: &str) -> Result<Vec<Row>, Error> {
-    let file = Location::of(name);
+pub(super) fn parse_user_file(name: &str, text: &str) -> Result<Vec<Row>, Error> {
+    let file = Location::of_file(name);
     if let Some(line) = text.lines().position(|line| line.contains(UNREADABLE)) {
-        return Err(file.plus(line + 1).error(UNREADABLE_ADVICE));
+        return Err(file.plus_lines(line + 1).error(UNREADABLE_ADVICE));
     }
     if text.trim_start().starts_with('[') {
         let invalid = |error: serde_json::Error| {
-            file.plus(error.line()).error("this is not a JSON array of users")
+            file.plus_lines(error.line()).error("this is not a JSON array of users")
         };
         let users: Vec<BTreeMap<String, Value>> = serde_json::from_str(text).map_err(invalid)?;
         let mut lines = (1..)
@@ -43,7 +43,7 @@ pub(super) fn read(name: &str, text: &str) -> Result<Vec<Row>, Error> {
         };
         return Ok(users
             .into_iter()
-            .map(|user| (row(user), file.plus(lines.next().unwrap_or(0))))
+            .map(|user| (row(user), file.plus_lines(lines.next().unwrap_or(0))))
             .collect());
     }
     // Each part of a concatenated file may start with byte-order marks.
@@ -62,7 +62,7 @@ fn read_csv(file: &Location, text: &str) -> Result<Vec<Row>, Error> {
     let lines = || (1..).zip(text.lines()).filter(|(_, line)| !line.is_empty());
     // The reader would drop a stray quote, or continue its field on the next lines.
     if let Some((number, _)) = lines().find(|(_, line)| has_stray_quote(line, separator.into())) {
-        return Err(file.plus(number).error("a field starts with a quote that does not enclose it: put the field in quotes on one line, and double each quote in it"));
+        return Err(file.plus_lines(number).error("a field starts with a quote that does not enclose it: put the field in quotes on one line, and double each quote in it"));
     }
     let mut reader = csv::ReaderBuilder::new()
         .delimiter(separator)
@@ -74,7 +74,7 @@ fn read_csv(file: &Location, text: &str) -> Result<Vec<Row>, Error> {
         Vec::from_iter(reader.headers().map_err(invalid)?.iter().map(str::to_ascii_lowercase));
     let mut rows = Vec::new();
     for (record, (number, line)) in reader.records().zip(lines().skip(1)) {
-        let (record, at) = (record.map_err(invalid)?, file.plus(number));
+        let (record, at) = (record.map_err(invalid)?, file.plus_lines(number));
         if record.iter().skip(names.len()).any(|field| !field.is_empty()) {
             return Err(at.error("this record has more fields than the header: quote those that contain the separator"));
         }

@@ -20,7 +20,7 @@ pub(super) enum Scheme {
 }
 
 impl Scheme {
-    pub(super) fn of(authenticator: &Setting<'_>) -> Result<Self, Error> {
+    pub(super) fn from_authenticator(authenticator: &Setting<'_>) -> Result<Self, Error> {
         let algorithm = authenticator.get("password_hash_algorithm");
         let position = algorithm
             .get("salt_position")
@@ -36,7 +36,7 @@ impl Scheme {
             "pbkdf2" => {
                 let iterations = algorithm.get("iterations").number()?.unwrap_or(4_096);
                 Self::Hex(
-                    format!("{}:{iterations}", algorithm.required("mac_fun")?),
+                    format!("{}:{iterations}", algorithm.required_text("mac_fun")?),
                     iterations < Password::ITERATIONS_STRONG,
                 )
             }
@@ -51,7 +51,7 @@ impl Scheme {
         })
     }
 
-    fn password(&self, hash: &[u8], salt: &[u8]) -> Result<Password, String> {
+    fn convert_hash(&self, hash: &[u8], salt: &[u8]) -> Result<Password, String> {
         let text = String::from_utf8_lossy(hash);
         let parsed = match self {
             Self::Plain(position) => {
@@ -84,9 +84,9 @@ pub(super) fn user_files<'a>(source: &'a Source<'_>) -> impl Iterator<Item = &'a
     })
 }
 
-fn exported(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<Row>, Error> {
+fn exported_users(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<Row>, Error> {
     let mut rows = Vec::new();
-    for (row, at) in source.rows("emqx_authn_mnesia")? {
+    for (row, at) in source.exported_rows("emqx_authn_mnesia")? {
         let [key, hash, salt, superuser, ..] = &row[..] else {
             return Err(at.error("this user has an unknown format"));
         };
@@ -105,7 +105,7 @@ fn exported(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<Row>, Error>
                 at,
             ));
         } else {
-            plan.note_line(
+            plan.report_line(
                 Unsupported,
                 "The users of gateways and single listeners are omitted",
                 &at,
@@ -120,7 +120,7 @@ pub(super) fn replaces_client_id<'a>(
     source: &'a Source<'_>,
 ) -> Result<Option<(Setting<'a>, bool)>, Error> {
     let [flag, expression] =
-        ["use_username_as_clientid", "clientid_override"].map(|key| source.mqtt(key));
+        ["use_username_as_clientid", "clientid_override"].map(|key| source.mqtt_setting(key));
     Ok(match (flag.flag(false)?, expression.text_or("disabled")?) {
         (false, "disabled") => None,
         (true, "disabled") => Some((flag, true)),
@@ -129,13 +129,13 @@ pub(super) fn replaces_client_id<'a>(
 }
 
 /// Whether a bootstrap file still counts. Its entries may have been revoked since, as the table shows.
-pub(super) fn is_current(
+pub(super) fn is_file_current(
     source: &Source<'_>,
     file: &str,
     table: &str,
     plan: &mut Plan<'_>,
 ) -> bool {
-    let is_exported = source.table(table).is_some();
+    let is_exported = source.table_file(table).is_some();
     let text = match is_exported {
         true => {
             "These bootstrap files were not read, because the export has the current users and API keys"
@@ -144,7 +144,7 @@ pub(super) fn is_current(
             "EMQX may not have all users and API keys of these bootstrap files, because it stops at a mistake or an unknown role. Compare them with the dashboard, or add an export"
         }
     };
-    plan.report.about(Different, text, file);
+    plan.report.entry_for(Different, text, file);
     !is_exported
 }
 
@@ -157,45 +157,47 @@ fn select_password(rows: &mut [Row], kind: &Setting<'_>, is_hashed: bool, plan: 
             if !kind.is_set() {
                 if fields.get(ignored).is_some_and(|it| !it.is_empty()) {
                     let text = "EMQX loads a bootstrap file's hashes only with bootstrap_type = hash. Delete the users that it does not have";
-                    plan.report.about(Different, text, &at.file);
+                    plan.report.entry_for(Different, text, &at.file);
                 }
                 continue;
             }
             let text = "These users lack the password column that bootstrap_type selects";
-            plan.note_line(Unsupported, text, at);
+            plan.report_line(Unsupported, text, at);
         }
         fields.remove(ignored);
     }
 }
 
 /// Adds the users of the built-in database, and returns the superusers. `files` gains the bootstrap file.
-pub(super) fn add(
+pub(super) fn import_users(
     source: &Source<'_>,
     authenticator: &Setting<'_>,
     files: &mut Vec<String>,
     plan: &mut Plan<'_>,
 ) -> Result<Vec<String>, Error> {
-    let (scheme, file) = (Scheme::of(authenticator)?, authenticator.get("bootstrap_file"));
+    let (scheme, file) =
+        (Scheme::from_authenticator(authenticator)?, authenticator.get("bootstrap_file"));
     let kind = authenticator.get("bootstrap_type");
     let is_hashed = kind.one_of(&["plain", "hash"])? == "hash";
     let by_client_id =
         authenticator.get("user_id_type").one_of(&["username", "clientid"])? == "clientid";
     if by_client_id {
         let text = "Users are identified by username, so each device must send its client ID as its username";
-        plan.note(Different, text, &authenticator.get("user_id_type"));
+        plan.remark(Different, text, &authenticator.get("user_id_type"));
     }
     let pins_client_id = by_client_id
         || replaces_client_id(source)?
             .is_some_and(|(_, is_username)| is_username && !plan.options.accepts_wider);
-    let mut rows = exported(source, plan)?;
-    let bootstrap = source.find(file.text_or(DEFAULT_FILE)?)?;
+    let mut rows = exported_users(source, plan)?;
+    let bootstrap = source.find_file(file.text_or(DEFAULT_FILE)?)?;
     let lacks_file = bootstrap.is_none() && !file.text_or("")?.is_empty();
     let unnamed = bootstrap
         .clone()
         .filter(|name| !files.contains(name) && source.is_complete | file.is_set());
-    let current = unnamed.as_ref().filter(|it| is_current(source, it, "emqx_authn_mnesia", plan));
+    let current =
+        unnamed.as_ref().filter(|it| is_file_current(source, it, "emqx_authn_mnesia", plan));
     for name in files.iter().chain(current) {
-        let mut own = user_file::read(name, &source.input.text(name)?)?;
+        let mut own = user_file::parse_user_file(name, &source.input.text(name)?)?;
         if bootstrap.as_ref() == Some(name) {
             select_password(&mut own, &kind, is_hashed, plan);
         }
@@ -203,15 +205,15 @@ pub(super) fn add(
     }
     files.extend(unnamed);
     let lacks_users =
-        source.table("emqx_authn_mnesia").is_none() && (rows.is_empty() || lacks_file);
+        source.table_file("emqx_authn_mnesia").is_none() && (rows.is_empty() || lacks_file);
     // Another user could connect with the client ID that the database protects.
     plan.has_omitted_users |= lacks_users || by_client_id;
     if lacks_users {
         let text = "The input lacks users of the built-in database. Add its bootstrap file, or the archive of `emqx ctl data export`";
         match lacks_file && file.is_set() {
-            true => plan.note(Unsupported, text, &file),
+            true => plan.remark(Unsupported, text, &file),
             false => {
-                plan.report.about(Unsupported, text, file.or(authenticator.clone()).describe())
+                plan.report.entry_for(Unsupported, text, file.or(authenticator.clone()).describe())
             }
         }
     }
@@ -223,7 +225,7 @@ pub(super) fn add(
         let password = match field("password_hash") {
             _ if !field("namespace").is_empty() => Err("it belongs to a namespace".to_owned()),
             [] => Ok(Password::Plain(field("password").to_vec())),
-            hash => scheme.password(hash, field("salt")),
+            hash => scheme.convert_hash(hash, field("salt")),
         };
         let is_superuser = field("is_superuser") == b"true";
         if !is_superuser && field("is_superuser").eq_ignore_ascii_case(b"true") {

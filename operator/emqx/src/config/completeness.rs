@@ -23,7 +23,7 @@ pub(super) const RESTRICTING: [&str; 6] = [
 const RUNTIME_CHANGES: [&str; 3] = ["api/v5/auth", "ctl conf load", "ctl data import"];
 
 /// The files that may override settings, but that the input lacks.
-pub(super) fn gaps(
+pub(super) fn missing_config_files(
     input: &Input<'_>,
     deployment: &Deployment,
     layers: &[Option<String>],
@@ -37,28 +37,31 @@ pub(super) fn gaps(
         }
     }
     let is_override = |target: &&str| OVERRIDES.iter().any(|it| target.ends_with(it));
-    let is_missing = |target: &&str| input.mounted(target).is_none_or(|name| !input.has(&name));
+    let is_missing =
+        |target: &&str| input.mounted_name(target).is_none_or(|name| !input.has(&name));
     gaps.extend(input.mount_points().filter(is_override).filter(is_missing).map(str::to_owned));
     gaps
 }
 
 /// Reports the other deployments in the input, of which the import reads none.
-pub(super) fn note_other_deployments(source: &Source<'_>, plan: &mut Plan<'_>) {
+pub(super) fn report_other_deployments(source: &Source<'_>, plan: &mut Plan<'_>) {
     let deploys = |text: &str| ["/opt/emqx/", "emqxConfig"].iter().any(|it| text.contains(it));
-    for name in source.input.deployment_files(deploys).filter(|it| !source.read.contains(*it)) {
+    for name in
+        source.input.deployment_files(deploys).filter(|it| !source.parsed_files.contains(*it))
+    {
         let text = "These files may also configure EMQX. If production runs with other files than the ones that were read, import those";
-        plan.report.about(Different, text, name);
+        plan.report.entry_for(Different, text, name);
     }
 }
 
 /// Reports the restricting variables and sections in files that the import has not parsed. Returns those that are
 /// gaps. One that replaces an access setting with another value stops the import.
-pub(super) fn unread_variables(
+pub(super) fn report_unread_variables(
     source: &Source<'_>,
     variables: &Variables,
     plan: &mut Plan<'_>,
 ) -> Vec<String> {
-    let (input, read, mut gaps) = (&source.input, &source.read, Vec::new());
+    let (input, read, mut gaps) = (&source.input, &source.parsed_files, Vec::new());
     let has_dashboard = read.iter().any(|name| name.ends_with("cluster.hocon"));
     for name in input.names().filter(|name| may_deploy(name)) {
         let Ok(text) = input.text(name) else {
@@ -69,7 +72,8 @@ pub(super) fn unread_variables(
         let change = RUNTIME_CHANGES.iter().find(|it| !has_dashboard && text.contains(*it));
         gaps.extend(change.map(|it| format!("{name} {it}")));
         let is_read = read.contains(name);
-        let encoded = if is_read { Vec::new() } else { embedded::texts(input, name, &text) };
+        let encoded =
+            if is_read { Vec::new() } else { embedded::embedded_texts(input, name, &text) };
         let mut texts = encoded.iter().chain([&text]);
         if !is_read
             && texts.any(|it| has_access_section(it) && !source.has_read(it) || has_chart_key(it))
@@ -77,9 +81,9 @@ pub(super) fn unread_variables(
             gaps.push(name.to_owned());
         }
         // An encoded variable has no line in the file.
-        let in_secrets = encoded.iter().flat_map(|it| restricting(it));
+        let in_secrets = encoded.iter().flat_map(|it| restricting_variables(it));
         let in_secrets = in_secrets.map(|(_, word, value)| (0, word, value));
-        for (number, word, value) in restricting(&text).chain(in_secrets) {
+        for (number, word, value) in restricting_variables(&text).chain(in_secrets) {
             let own = variables.get(word).map(|(value, _)| value.as_deref());
             let setting =
                 source.config.root().get(&word["EMQX_".len()..].replace("__", ".").to_lowercase());
@@ -96,12 +100,12 @@ pub(super) fn unread_variables(
             };
             // A named file excludes its alternatives.
             let is_rival = !is_read && input.main.is_none();
-            let at = Location::of(name).plus(number);
+            let at = Location::of_file(name).plus_lines(number);
             match value {
                 _ if own.is_some() && (!is_rival || value.is_none()) => {}
                 Some(value) if is_rival && is_used(value) => {}
                 Some(_) if is_rival && used.is_some() && decides_access(setting.path()) => {
-                    plan.note_line(Wider, overrides::ADVICE, &at);
+                    plan.report_line(Wider, overrides::ADVICE, &at);
                 }
                 _ => gaps.push(format!("{at} {word}")),
             }
@@ -142,7 +146,7 @@ fn has_access_section(text: &str) -> bool {
 }
 
 /// The restricting variables that a text names: each line number, name and assigned value.
-fn restricting(text: &str) -> impl Iterator<Item = (usize, &str, Option<&str>)> {
+fn restricting_variables(text: &str) -> impl Iterator<Item = (usize, &str, Option<&str>)> {
     let is_code =
         |(_, line): &(_, &str)| line.contains("EMQX_") && !line.trim_start().starts_with("//");
     let lines = text.lines().map(|line| line.split('#').next().unwrap_or(line));
@@ -158,7 +162,7 @@ fn restricting(text: &str) -> impl Iterator<Item = (usize, &str, Option<&str>)> 
                 // An empty value stands for one that is elsewhere.
                 let of_entry =
                     || entry_value(rest).or_else(|| entry_value(next)).unwrap_or_default();
-                let value = assigned(rest).or_else(|| before.contains("name").then(of_entry));
+                let value = assigned_value(rest).or_else(|| before.contains("name").then(of_entry));
                 is_restricting(name).then_some((number, name, value))
             })
         },
@@ -166,7 +170,7 @@ fn restricting(text: &str) -> impl Iterator<Item = (usize, &str, Option<&str>)> 
 }
 
 /// The value at the start of the text that follows a name.
-fn assigned(text: &str) -> Option<&str> {
+fn assigned_value(text: &str) -> Option<&str> {
     let value = text.trim_start_matches([' ', '"', '\'']).strip_prefix(['=', ':'])?;
     Some(value.trim_matches([' ', '"', '\'', '\\', ',']))
 }
@@ -176,5 +180,5 @@ fn entry_value(text: &str) -> Option<&str> {
     let rest = text.trim_start_matches([' ', '"', '\'', ',']).strip_prefix("value")?;
     // In flow style, the entry's brace follows the value.
     let end = rest.rfind('}').filter(|_| rest.matches('}').count() > rest.matches('{').count());
-    assigned(&rest[..end.unwrap_or(rest.len())])
+    assigned_value(&rest[..end.unwrap_or(rest.len())])
 }

@@ -33,15 +33,15 @@ pub(super) struct Deployment {
 }
 
 /// Reports an object's fields other than those that are `read`.
-pub(super) fn note_unread(object: &Value, read: &[&str], lines: &Lines<'_>, plan: &mut Plan<'_>) {
+pub(super) fn report_unread(object: &Value, read: &[&str], lines: &Lines<'_>, plan: &mut Plan<'_>) {
     let text = "These deployment settings are not imported, because the operator manages the brokers' pods, volumes and Services. See the production guide";
     let keys = object.as_object().into_iter().flat_map(|fields| fields.keys());
     for key in keys.filter(|key| !read.contains(&key.as_str())) {
-        plan.report.about(Different, text, format!("{} {key}", lines.of(key)));
+        plan.report.entry_for(Different, text, format!("{} {key}", lines.locate(key)));
     }
 }
 
-fn is_resource(document: &Value) -> bool {
+fn is_emqx_resource(document: &Value) -> bool {
     document["kind"] == "EMQX"
 }
 
@@ -50,42 +50,44 @@ pub(super) fn deploys_emqx(input: &Input<'_>, name: &str) -> bool {
     let text = if is_yaml(name) { input.text(name).unwrap_or_default() } else { String::new() };
     text.to_ascii_lowercase().contains("emqx")
         && match documents(input, name) {
-            Ok(all) => {
-                all.iter().any(|it| is_resource(it) || compose::services(it).next().is_some())
-            }
+            Ok(all) => all
+                .iter()
+                .any(|it| is_emqx_resource(it) || compose::emqx_services(it).next().is_some()),
             Err(_) => text.contains("EMQX_") || text.contains("apps.emqx.io"),
         }
 }
 
-pub(super) fn read(
+pub(super) fn read_deployment(
     input: &mut Input<'_>,
     name: &str,
     plan: &mut Plan<'_>,
 ) -> Result<Deployment, Error> {
     let documents = documents(input, name)?;
-    let variants =
-        BTreeSet::from_iter(documents.iter().flat_map(compose::services).map(compose::variant));
+    let variants = BTreeSet::from_iter(
+        documents.iter().flat_map(compose::emqx_services).map(compose::access_signature),
+    );
     if variants.len() > 1 {
-        return Err(Location::of(name).error("its EMQX services have different profiles, configuration files or access variables: remove all but one of the services"));
+        return Err(Location::of_file(name).error("its EMQX services have different profiles, configuration files or access variables: remove all but one of the services"));
     }
-    if documents.iter().flat_map(compose::services).count() > 1 {
+    if documents.iter().flat_map(compose::emqx_services).count() > 1 {
         overrides::check_dashboards(input)?;
     }
-    let mut resources = documents.iter().filter(|it| is_resource(it));
+    let mut resources = documents.iter().filter(|it| is_emqx_resource(it));
     match (
         resources.next(),
         resources.next(),
-        documents.iter().find_map(|it| Some((compose::services(it).next()?, it))),
+        documents.iter().find_map(|it| Some((compose::emqx_services(it).next()?, it))),
     ) {
         (Some(_), Some(_), _) => {
-            Err(Location::of(name).error("it has several EMQX resources: import one at a time"))
+            Err(Location::of_file(name)
+                .error("it has several EMQX resources: import one at a time"))
         }
-        (Some(resource), ..) => resource::read(input, name, resource, plan),
+        (Some(resource), ..) => resource::read_resource(input, name, resource, plan),
         (.., Some((service, document))) => {
-            overrides::compose_files(input, name, service.0, plan);
-            compose::read(input, name, service, document, plan)
+            overrides::report_compose_files(input, name, service.0, plan);
+            compose::read_service(input, name, service, document, plan)
         }
-        _ => Err(Location::of(name)
+        _ => Err(Location::of_file(name)
             .error("it has no EMQX resource, and no Compose service with an emqx image")),
     }
 }

@@ -3,34 +3,34 @@
 use std::cell::Cell;
 
 use operator_migration::Difference::{Different, Wider};
-use operator_migration::yaml::{environment, list};
-use operator_migration::{EXPANSION_BYTES_MAX, Input, Plan, beside, file_name, may_deploy};
+use operator_migration::yaml::{as_items, environment};
+use operator_migration::{EXPANSION_BYTES_MAX, Input, Plan, file_name, may_deploy, resolve};
 use serde_json::Value;
 
-use super::overrides::names_settings;
+use super::overrides::mentions_settings;
 use super::variables::{Variables, interpolate, read_env_file};
 
 /// The parts of a service and of its env files that can restrict access, before interpolation.
 fn restricting_texts(input: &Input<'_>, service: &Value, env_files: &[String]) -> Vec<String> {
-    let variables = environment(service).into_iter().filter(|(name, _)| names_settings(name));
+    let variables = environment(service).into_iter().filter(|(name, _)| mentions_settings(name));
     let mut texts =
         Vec::from_iter(variables.map(|(name, value)| value.unwrap_or(format!("${name}"))));
     texts.extend(
-        list(&service["volumes"])
+        as_items(&service["volumes"])
             .map(Value::to_string)
             .filter(|it| ["/etc", "/opt/emqx/data"].iter().any(|dir| it.contains(dir))),
     );
     // The version determines the defaults.
     texts.push(service["image"].to_string());
-    texts.extend(list(&service["env_file"]).map(Value::to_string));
+    texts.extend(as_items(&service["env_file"]).map(Value::to_string));
     for text in env_files.iter().filter_map(|name| input.text(name).ok()) {
-        texts.extend(text.lines().filter(|line| names_settings(line)).map(str::to_owned));
+        texts.extend(text.lines().filter(|line| mentions_settings(line)).map(str::to_owned));
     }
     texts
 }
 
 /// `project` has the variables of the `.env` beside the Compose `file`, and `read` the env files in use.
-pub(super) fn note_alternatives(
+pub(super) fn report_alternatives(
     input: &Input<'_>,
     file: &str,
     service: &Value,
@@ -50,7 +50,7 @@ pub(super) fn note_alternatives(
     shell.retain(|name, _| name == "PWD");
     if differs(&shell) {
         let text = "Access settings have values from this file. If production uses another, put it in this one's place and import again";
-        plan.report.about(Different, text, beside(file, ".env").unwrap_or_default());
+        plan.report.entry_for(Different, text, resolve(file, ".env").unwrap_or_default());
     }
     let compose = input.text(file).unwrap_or_default();
     let is_env_file = |name: &&str| {
@@ -65,12 +65,12 @@ pub(super) fn note_alternatives(
         // Such a file replaces `.env`. Another may belong to an application, and lack its variables.
         let is_whole = file_name(name).starts_with(".env.")
             && !compose.contains(file_name(name))
-            && beside(file, file_name(name)).as_deref() == Some(name);
+            && resolve(file, file_name(name)).as_deref() == Some(name);
         let mut other = if is_whole { shell.clone() } else { project.clone() };
         other.extend(read_env_file(name, &input.text(name).unwrap_or_default(), &shell));
         if differs(&other) {
             let advice = "These env files give other access settings. Copy production's to .env, and remove the others";
-            plan.report.about(Wider, advice, name);
+            plan.report.entry_for(Wider, advice, name);
         }
     }
 }

@@ -28,12 +28,12 @@ pub(super) fn parse<'a>(
     include: Include<'a>,
 ) -> Result<Node, Error> {
     let mut parser = Parser { rest: text, at: start, include };
-    parser.skip(true);
+    parser.skip_whitespace(true);
     let root = match parser.eat("{") {
-        true => parser.members(depth, Some("}"))?,
-        false => parser.members(depth, None)?,
+        true => parser.parse_members(depth, Some("}"))?,
+        false => parser.parse_members(depth, None)?,
     };
-    parser.end(root)
+    parser.expect_end(root)
 }
 
 /// Parses the value of an environment variable, which is plain text unless it is HOCON.
@@ -42,22 +42,23 @@ pub(super) fn parse_value(text: &str, at: &Location) -> Result<Node, Error> {
         &mut |_: &str, at: &Location, _| Err(at.error("a variable cannot include a file"));
     let mut parser = Parser { rest: text.trim(), at: at.clone(), include };
     let plain = Node::new(NodeValue::Text(text.to_owned()), at.clone());
-    parser.skip(true);
+    parser.skip_whitespace(true);
     match parser.rest.chars().next() {
         Some(first @ ('{' | '[' | '"')) => {
-            match parser.value(0).and_then(|value| parser.end(value)) {
+            match parser.parse_node(0).and_then(|value| parser.expect_end(value)) {
                 Ok(value) => Ok(value),
                 // An IPv6 address also starts with a bracket.
                 Err(_) if first == '"' || text.contains("]:") => Ok(plain),
                 Err(error) => Err(error),
             }
         }
-        _ => word(parser.rest).map_or(Ok(plain), |word| Parser { rest: word, ..parser }.value(0)),
+        _ => single_word(parser.rest)
+            .map_or(Ok(plain), |word| Parser { rest: word, ..parser }.parse_node(0)),
     }
 }
 
 /// The word that a variable's value consists of, apart from a comment. Such a value is HOCON.
-pub(super) fn word(text: &str) -> Option<&str> {
+pub(super) fn single_word(text: &str) -> Option<&str> {
     let end = ["#", "//"].iter().filter_map(|it| text.find(it)).min();
     let word = text[..end.unwrap_or(text.len())].trim();
     let is_word = word.starts_with(|it: char| it.is_ascii_alphabetic())
@@ -66,7 +67,7 @@ pub(super) fn word(text: &str) -> Option<&str> {
 }
 
 /// Makes [`merge`] replace the earlier value with this one, even if both are objects.
-pub(super) fn replacing(mut node: Node) -> Node {
+pub(super) fn mark_as_replacement(mut node: Node) -> Node {
     if let NodeValue::Map(members) = &mut node.value {
         let null = Node::new(NodeValue::Unresolved(NULL.to_owned()), node.at.clone());
         members.insert(REPLACES.to_owned(), null);
@@ -85,7 +86,7 @@ pub(super) fn merge(base: &mut Node, new: Node) {
     match &mut base.value {
         NodeValue::List(items) if is_indexed => {
             let mut members =
-                Vec::from_iter(members.into_iter().map(|(key, node)| (index(&key), node)));
+                Vec::from_iter(members.into_iter().map(|(key, node)| (array_index(&key), node)));
             members.sort_by_key(|(index, _)| *index);
             for (index, node) in members {
                 match index.and_then(|index| items.get_mut(index)) {
@@ -118,7 +119,7 @@ pub(super) fn merge(base: &mut Node, new: Node) {
             base.value = NodeValue::Unresolved(String::new());
         }
         // What `base` has overridden in earlier files stays overridden.
-        _ => *base = replacing(Node::new(NodeValue::Map(members), new.at)),
+        _ => *base = mark_as_replacement(Node::new(NodeValue::Map(members), new.at)),
     }
 }
 
@@ -141,7 +142,7 @@ fn remove(node: &mut Node, is_removed: &dyn Fn(Option<&str>, &Node) -> bool) {
 }
 
 /// An object that has only `value`, at this path.
-pub(super) fn nested(path: Vec<String>, value: Node) -> Node {
+pub(super) fn nest_at_path(path: Vec<String>, value: Node) -> Node {
     path.into_iter().rev().fold(value, |value, key| {
         let at = value.at.clone();
         Node::new(NodeValue::Map([(key, value)].into()), at)
@@ -165,7 +166,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Skips spaces and comments, and optionally line ends.
-    fn skip(&mut self, crosses_lines: bool) {
+    fn skip_whitespace(&mut self, crosses_lines: bool) {
         loop {
             self.take_while(|next| next.is_whitespace() && (crosses_lines || next != '\n'));
             if !self.rest.starts_with('#') && !self.rest.starts_with("//") {
@@ -175,8 +176,8 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn end<T>(&mut self, result: T) -> Result<T, Error> {
-        self.skip(true);
+    fn expect_end<T>(&mut self, result: T) -> Result<T, Error> {
+        self.skip_whitespace(true);
         if self.rest.is_empty() {
             Ok(result)
         } else {
@@ -186,9 +187,9 @@ impl<'a> Parser<'a> {
 
     /// Skips to the next member or item. Returns `false` after the closing bracket.
     fn has_next(&mut self, opened: &Location, close: Option<&str>) -> Result<bool, Error> {
-        self.skip(true);
+        self.skip_whitespace(true);
         while self.eat(",") {
-            self.skip(true);
+            self.skip_whitespace(true);
         }
         match close {
             Some(close) if self.rest.is_empty() => {
@@ -199,23 +200,23 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn members(&mut self, depth: usize, close: Option<&str>) -> Result<Node, Error> {
+    fn parse_members(&mut self, depth: usize, close: Option<&str>) -> Result<Node, Error> {
         let opened = self.at.clone();
-        let mut object = Node::map(opened.clone());
+        let mut object = Node::empty_map(opened.clone());
         while self.has_next(&opened, close)? {
-            let (at, path) = (self.at.clone(), self.key()?);
+            let (at, path) = (self.at.clone(), self.parse_key()?);
             let depth = depth + path.len();
             if depth > DEPTH_MAX {
                 return Err(at.error(format!(
                     "settings and includes are nested more than {DEPTH_MAX} levels deep"
                 )));
             }
-            self.skip(true);
+            self.skip_whitespace(true);
             let member = if self.eat("=") || self.eat(":") || self.rest.starts_with(['{', '[']) {
-                self.skip(true);
-                nested(path, self.value(depth)?)
+                self.skip_whitespace(true);
+                nest_at_path(path, self.parse_node(depth)?)
             } else if path == ["include"] {
-                self.included(&at, depth)?
+                self.parse_include(&at, depth)?
             } else {
                 return Err(at.error("a key must be followed by =, : or {"));
             };
@@ -224,17 +225,18 @@ impl<'a> Parser<'a> {
         Ok(object)
     }
 
-    fn included(&mut self, at: &Location, depth: usize) -> Result<Node, Error> {
+    fn parse_include(&mut self, at: &Location, depth: usize) -> Result<Node, Error> {
         let brackets = ["required(", "file("].map(|word| self.eat(word));
-        let name = self.quoted()?.ok_or_else(|| at.error("include needs a file name in quotes"))?;
+        let name =
+            self.parse_quoted()?.ok_or_else(|| at.error("include needs a file name in quotes"))?;
         brackets.into_iter().filter(|is_open| *is_open).for_each(|_| _ = self.eat(")"));
         (self.include)(&name, at, depth)
     }
 
-    fn key(&mut self) -> Result<Vec<String>, Error> {
+    fn parse_key(&mut self) -> Result<Vec<String>, Error> {
         let mut path = Vec::new();
         loop {
-            let part = match self.quoted()? {
+            let part = match self.parse_quoted()? {
                 Some(part) => part,
                 None => match self
                     .take_while(|next| !next.is_whitespace() && !".=:{}[],#\"".contains(next))
@@ -250,32 +252,32 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn value(&mut self, depth: usize) -> Result<Node, Error> {
+    fn parse_node(&mut self, depth: usize) -> Result<Node, Error> {
         let at = self.at.clone();
         if depth > DEPTH_MAX {
             return Err(at.error(format!("arrays are nested more than {DEPTH_MAX} levels deep")));
         }
         if self.eat("{") {
             // EMQX evaluates an object in braces by itself, so it replaces nothing outside them.
-            let mut object = self.members(depth, Some("}"))?;
+            let mut object = self.parse_members(depth, Some("}"))?;
             remove(&mut object, &|key, _| key == Some(REPLACES));
             return Ok(object);
         }
         if !self.eat("[") {
-            return Ok(Node::new(self.scalar()?, at));
+            return Ok(Node::new(self.parse_scalar()?, at));
         }
         let mut items = Vec::new();
         while self.has_next(&at, Some("]"))? {
-            items.push(self.value(depth + 1)?);
+            items.push(self.parse_node(depth + 1)?);
         }
         Ok(Node::new(NodeValue::List(items), at))
     }
 
     /// Concatenates the parts of a value up to the end of its line. EMQX drops the spaces between them.
-    fn scalar(&mut self) -> Result<NodeValue, Error> {
+    fn parse_scalar(&mut self) -> Result<NodeValue, Error> {
         let (mut text, mut is_quoted, mut has_variable) = (String::new(), false, false);
         loop {
-            if let Some(part) = self.quoted()? {
+            if let Some(part) = self.parse_quoted()? {
                 (text, is_quoted) = (text + &part, true);
             } else if let Some(end) =
                 self.rest.strip_prefix("${").and_then(|rest| rest.find(['}', '\n']))
@@ -288,7 +290,7 @@ impl<'a> Parser<'a> {
                     part => text += part,
                 }
             }
-            self.skip(false);
+            self.skip_whitespace(false);
             if self.rest.is_empty()
                 || self.rest.starts_with([',', '}', ']', '\n'])
                 || self.is_at_member()
@@ -306,15 +308,16 @@ impl<'a> Parser<'a> {
     fn is_at_member(&mut self) -> bool {
         let (rest, line) = (self.rest, self.at.line);
         // The `$` of a substitution is no key.
-        let path = self.key().ok().filter(|path| !path.last().is_some_and(|it| it.ends_with('$')));
-        self.skip(true);
+        let path =
+            self.parse_key().ok().filter(|path| !path.last().is_some_and(|it| it.ends_with('$')));
+        self.skip_whitespace(true);
         let is_member =
             path.is_some_and(|path| self.rest.starts_with(['=', ':', '{']) || path == ["include"]);
         (self.rest, self.at.line) = (rest, line);
         is_member
     }
 
-    fn quoted(&mut self) -> Result<Option<String>, Error> {
+    fn parse_quoted(&mut self) -> Result<Option<String>, Error> {
         let at = self.at.clone();
         let unclosed = || at.error("this string needs a closing quote");
         if self.eat("\"\"\"") {
@@ -353,7 +356,7 @@ fn without_indent(text: &str) -> String {
 }
 
 /// The position that a key such as `1` addresses in an array.
-pub(super) fn index(key: &str) -> Option<usize> {
+pub(super) fn array_index(key: &str) -> Option<usize> {
     key.parse::<usize>().ok()?.checked_sub(1)
 }
 
@@ -361,5 +364,5 @@ pub(super) fn index(key: &str) -> Option<usize> {
 fn has_indexes(node: &Node) -> Option<bool> {
     let NodeValue::Map(members) = &node.value else { return None };
     let mut keys = members.keys().filter(|key| *key != REPLACES).peekable();
-    keys.peek().is_some().then(|| keys.all(|key| index(key).is_some()))
+    keys.peek().is_some().then(|| keys.all(|key| array_index(key).is_some()))
 }

@@ -16,14 +16,14 @@ mod version;
 use operator_migration::Difference::{Different, Note, Unsupported};
 use operator_migration::yaml::is_yaml;
 use operator_migration::{
-    Error, Input, Location, Node, NodeValue, Plan, Setting, beside, file_name, has_suffix,
+    Error, Input, Location, Node, NodeValue, Plan, Setting, file_name, has_suffix, resolve,
 };
 use serde_json::Value;
 
 use crate::{Source, access, archive};
 use deployment::{Deployment, InlineConfig, deploys_emqx};
 pub(crate) use paths::container_path;
-use paths::may_stand_for;
+use paths::may_substitute_for;
 use variables::{Variables, read_env_file};
 
 const HOME: &str = "/opt/emqx";
@@ -92,7 +92,7 @@ fn is_env_file(input: &Input<'_>, name: &str) -> bool {
 
 /// Whether the input is EMQX's.
 #[must_use]
-pub fn is_source(input: &Input<'_>) -> bool {
+pub fn is_emqx_input(input: &Input<'_>) -> bool {
     match &input.main {
         Some(main) => kind_of(input, main).is_some(),
         None => input.names().any(|name| {
@@ -119,12 +119,14 @@ pub(crate) fn load<'a>(
         Some((own, _)) if is_alone || (*own, kind) == (Kind::Variables, Kind::Deployment) => {
             Ok(None)
         }
-        _ => input.only(input.names().filter(|name| is_candidate(name))),
+        _ => input.topmost(input.names().filter(|name| is_candidate(name))),
     };
-    let mut read = Vec::new();
+    let mut parsed_files = Vec::new();
     let deployed = choose(&input, Kind::Deployment, &|name| deploys_emqx(&input, name))?;
-    let mut deployment =
-        deployed.as_ref().map(|name| deployment::read(&mut input, name, plan)).transpose()?;
+    let mut deployment = deployed
+        .as_ref()
+        .map(|name| deployment::read_deployment(&mut input, name, plan))
+        .transpose()?;
     if deployment.is_none()
         && let Some(name) = choose(&input, Kind::Variables, &|name| is_env_file(&input, name))?
     {
@@ -132,69 +134,74 @@ pub(crate) fn load<'a>(
             variables: read_env_file(&name, &input.text(&name)?, &Variables::new()),
             ..Deployment::default()
         });
-        read.push(name);
+        parsed_files.push(name);
     }
     let mut layers =
         if is_alone { vec![None; LAYERS.len()] } else { find_layers(&input, main.as_ref())? };
     let archive = choose(&input, Kind::Archive, &archive::is_export)?;
     if let Some(name) = archive.as_ref().filter(|_| !is_alone) {
-        archive::check_only(&input, name)?;
+        archive::check_single_export(&input, name)?;
     }
     let exported = archive.map(|name| archive::unpack(&mut input, &name)).transpose()?;
     if let Some(name) = layers[2]
         .as_ref()
         .filter(|_| deployed.is_some() && !input.is_mounted(&format!("{HOME}/{}", LAYERS[2])))
     {
-        plan.report.about(Different, UNMOUNTED, name);
+        plan.report.entry_for(Different, UNMOUNTED, name);
     }
     let has_node = deployment.is_some() || layers[2].is_some();
     let deployment = deployment.unwrap_or_default();
     let in_export =
         exported.as_ref().map(|dir| format!("{dir}/cluster.hocon")).filter(|it| input.has(it));
     let found = [layers[0].clone(), layers[1].clone().or(in_export.clone()), layers[2].clone()];
-    let gaps = completeness::gaps(&input, &deployment, &found);
+    let gaps = completeness::missing_config_files(&input, &deployment, &found);
     // An export may have only some sections, so it does not replace the file.
     layers.insert(2, in_export);
     let Deployment { variables, config: inline, image, service, files, .. } = deployment;
-    let tagged = version::of_image(&image);
+    let tagged = version::image_version(&image);
     check_version(tagged.is_some_and(|major| major < 5), deployed.as_deref())?;
-    let version = version::find(&input, &image, exported.as_deref(), plan);
-    read.extend(deployed);
-    let mut reader =
-        Reader { input: &input, variables: &variables, read, is_version_known: tagged.is_some() };
-    let config = reader.layers(&layers, inline, is_alone, plan)?;
+    let version = version::detect_version(&input, &image, exported.as_deref(), plan);
+    parsed_files.extend(deployed);
+    let mut reader = Reader {
+        input: &input,
+        variables: &variables,
+        read: parsed_files,
+        is_version_known: tagged.is_some(),
+    };
+    let config = reader.merge_layers(&layers, inline, is_alone, plan)?;
     check_chains(&config.root())?;
-    let read = reader.read;
-    read.iter()
-        .for_each(|name| plan.report.about(Note, "These configuration files were read", name));
-    let read = read.into_iter().chain(files).collect();
+    let parsed_files = reader.read;
+    parsed_files
+        .iter()
+        .for_each(|name| plan.report.entry_for(Note, "These configuration files were read", name));
+    let parsed_files = parsed_files.into_iter().chain(files).collect();
     let tables = exported.map(|dir| format!("{dir}/mnesia"));
     let mut source = Source {
         input,
         config,
         is_complete: false,
         version,
-        read,
+        parsed_files,
         tables,
-        guesses: Default::default(),
+        guessed_files: Default::default(),
     };
     source.is_complete =
-        is_complete(&source, gaps, (!is_alone).then_some(&variables), plan) && has_node;
+        check_completeness(&source, gaps, (!is_alone).then_some(&variables), plan) && has_node;
     Ok((source, service))
 }
 
 /// Reports the `gaps`. With the `variables` that were read, it looks for more in the other files.
-fn is_complete(
+fn check_completeness(
     source: &Source<'_>,
     mut gaps: Vec<String>,
     variables: Option<&Variables>,
     plan: &mut Plan<'_>,
 ) -> bool {
     if let Some(variables) = variables {
-        gaps.extend(completeness::unread_variables(source, variables, plan));
-        completeness::note_other_deployments(source, plan);
+        gaps.extend(completeness::report_unread_variables(source, variables, plan));
+        completeness::report_other_deployments(source, plan);
     }
-    gaps.iter().for_each(|item| plan.report.about(Unsupported, GAPS, item));
+    gaps.iter().for_each(|item| plan.report.entry_for(Unsupported, GAPS, item));
     gaps.is_empty()
 }
 
@@ -210,7 +217,7 @@ fn find_layers(
         let found = if place == Some(index) {
             named.cloned()
         } else {
-            input.find(&format!("{HOME}/{layer}"), |_| true)?
+            input.find_referenced(&format!("{HOME}/{layer}"), |_| true)?
         };
         // One file may be mounted under the name of another layer.
         layers.push(found.filter(|name| layers.iter().flatten().all(|known| known != name)));
@@ -220,7 +227,7 @@ fn find_layers(
 
 fn check_version(is_older: bool, file: Option<&str>) -> Result<(), Error> {
     let advice = "this configures EMQX 4 or older, of which only the ACL file can be imported: specify acl.conf itself";
-    if is_older { Err(Location::of(file.unwrap_or_default()).error(advice)) } else { Ok(()) }
+    if is_older { Err(Location::of_file(file.unwrap_or_default()).error(advice)) } else { Ok(()) }
 }
 
 /// An item of a chain that is set by its position, as in `…__2__TYPE`, needs those before it.
@@ -246,23 +253,24 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     /// Merges the files, of which the last is `emqx.conf`, with a resource's text and the variables.
-    fn layers(
+    fn merge_layers(
         &mut self,
         layers: &[Option<String>],
         inline: Option<InlineConfig>,
         is_alone: bool,
         plan: &mut Plan<'_>,
     ) -> Result<Node, Error> {
-        let mut config = Node::map(Location::of("(default)"));
+        let mut config = Node::empty_map(Location::of_file("(default)"));
         let mut dashboard = config.clone();
-        let inline = inline.map(|it| self.text(&it.text, it.at, 0).map(|node| (node, it.is_base)));
+        let inline =
+            inline.map(|it| self.parse_text(&it.text, it.at, 0).map(|node| (node, it.is_base)));
         let mut inline = inline.transpose()?;
         if let Some((base, _)) = inline.take_if(|(_, is_base)| *is_base) {
             hocon::merge(&mut config, base);
         }
         for (index, name) in layers.iter().enumerate() {
             let Some(name) = name else { continue };
-            let layer = self.file(name, 0)?;
+            let layer = self.parse_file(name, 0)?;
             if (1..layers.len() - 1).contains(&index) {
                 hocon::merge(&mut dashboard, layer.clone());
             }
@@ -272,46 +280,46 @@ impl Reader<'_> {
             hocon::merge(&mut config, last);
         }
         // A substitution has the value of the files, even if a variable overrides that setting.
-        resolve(&mut config, self.variables);
-        variables::apply(self.variables, &mut config)?;
-        variables::note_comments(self.variables, plan);
+        resolve_references(&mut config, self.variables);
+        variables::apply_overrides(self.variables, &mut config)?;
+        variables::report_comments(self.variables, plan);
         for path in OVERRIDES.iter().filter(|_| !is_alone) {
-            if let Some(name) = self.input.find(&format!("{HOME}/{path}"), |_| true)? {
-                hocon::merge(&mut config, self.file(&name, 0)?);
+            if let Some(name) = self.input.find_referenced(&format!("{HOME}/{path}"), |_| true)? {
+                hocon::merge(&mut config, self.parse_file(&name, 0)?);
             }
         }
-        resolve(&mut config, self.variables);
+        resolve_references(&mut config, self.variables);
         [&mut config, &mut dashboard].into_iter().for_each(hocon::remove_nulls);
-        for item in conflicts::overridden(&dashboard.root(), &config.root()) {
-            plan.report.about(Different, CONFLICTS, item);
+        for item in conflicts::overridden_settings(&dashboard.root(), &config.root()) {
+            plan.report.entry_for(Different, CONFLICTS, item);
         }
         Ok(config)
     }
 
-    fn file(&mut self, name: &str, depth: usize) -> Result<Node, Error> {
+    fn parse_file(&mut self, name: &str, depth: usize) -> Result<Node, Error> {
         let text = self.input.text(name)?;
         let has_older_keys =
             text.lines().any(|line| VERSION_4_KEYS.iter().any(|key| line.starts_with(key)));
         check_version(has_older_keys && !self.is_version_known, Some(name))?;
         self.read.push(name.to_owned());
-        self.text(&text, Location::of(name).plus(1), depth)
+        self.parse_text(&text, Location::of_file(name).plus_lines(1), depth)
     }
 
-    fn text(&mut self, text: &str, start: Location, depth: usize) -> Result<Node, Error> {
+    fn parse_text(&mut self, text: &str, start: Location, depth: usize) -> Result<Node, Error> {
         hocon::parse(text, start, depth, &mut |path, at, depth| {
             if self.read.len() > INCLUDES_MAX {
                 return Err(at.error(format!(
                     "there are more than {INCLUDES_MAX} includes: remove any cycle"
                 )));
             }
-            let own = self.input.mounted_at(&at.file);
+            let own = self.input.container_path_of(&at.file);
             let mounted =
-                own.and_then(|own| beside(&own, path)).filter(|it| self.input.is_mounted(it));
+                own.and_then(|own| resolve(&own, path)).filter(|it| self.input.is_mounted(it));
             let name =
-                beside(&at.file, path).filter(|name| mounted.is_none() && self.input.has(name));
+                resolve(&at.file, path).filter(|name| mounted.is_none() && self.input.has(name));
             let full = mounted.unwrap_or_else(|| container_path(path, "etc/"));
             let name = name.map_or_else(
-                || self.input.find(&full, |name| may_stand_for(name, &full)),
+                || self.input.find_referenced(&full, |name| may_substitute_for(name, &full)),
                 |name| Ok(Some(name)),
             )?;
             // EMQX skips a missing file, but this one may exist there and restrict access.
@@ -320,14 +328,14 @@ impl Reader<'_> {
                     "{path} is not in the input: copy it there, or remove the include"
                 ))
             })?;
-            self.file(&name, depth)
+            self.parse_file(&name, depth)
         })
     }
 }
 
 /// Resolves unquoted `${…}` from other settings. EMQX never reads them from the environment, but a
 /// deployment's `envsubst` replaces `${NAME}`.
-fn resolve(config: &mut Node, variables: &Variables) {
+fn resolve_references(config: &mut Node, variables: &Variables) {
     let known = config.clone();
     let find = |name: &str| match known.root().get(name.trim_start_matches('?')).value() {
         Some(NodeValue::Text(text)) => Some(text.clone()),
@@ -339,11 +347,11 @@ fn resolve(config: &mut Node, variables: &Variables) {
 impl Source<'_> {
     /// Whether a file with this text was parsed.
     pub(crate) fn has_read(&self, text: &str) -> bool {
-        self.read.iter().any(|name| self.input.text(name).is_ok_and(|own| own == text))
+        self.parsed_files.iter().any(|name| self.input.text(name).is_ok_and(|own| own == text))
     }
 
     /// A protocol setting. Listeners use the default zone, which overrides the global section.
-    pub(crate) fn mqtt(&self, key: &str) -> Setting<'_> {
+    pub(crate) fn mqtt_setting(&self, key: &str) -> Setting<'_> {
         let root = self.config.root();
         root.get("zones.default.mqtt").get(key).or(root.get("mqtt").get(key))
     }

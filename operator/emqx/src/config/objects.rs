@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use operator_migration::embedded::decode_base64;
-use operator_migration::yaml::{documents, is_yaml, scalar};
+use operator_migration::yaml::{documents, is_yaml, scalar_text};
 use operator_migration::{Error, Input, Location};
 use serde_json::Value;
 
@@ -28,14 +28,14 @@ impl Objects {
         for (source, object) in all.filter(|(_, it)| it["sops"].is_null()) {
             let kind = ["Secret", "ConfigMap"].into_iter().find(|kind| object["kind"] == *kind);
             let name = &object["metadata"]["name"];
-            let (Some(kind), Some(text)) = (kind, scalar(name)) else { continue };
+            let (Some(kind), Some(text)) = (kind, scalar_text(name)) else { continue };
             let own = decode(kind, &object);
             let earlier = objects.insert((kind, text), own.clone());
             let is_used = used.contains(&name.to_string());
             files.extend(is_used.then(|| source.to_owned()));
             if is_used && earlier.is_some_and(|it| it != own) {
                 let advice = format!("several {kind}s are named {name}: remove all but one");
-                return Err(Location::of(file).error(advice));
+                return Err(Location::of_file(file).error(advice));
             }
         }
         Ok(Self { all: objects, files })
@@ -44,11 +44,11 @@ impl Objects {
     /// The entries of the Secret with the first name, or else of the ConfigMap with the second.
     pub(super) fn entries(&self, [secret, map]: [&Value; 2]) -> Option<&Entries> {
         let (kind, name) = if secret.is_null() { ("ConfigMap", map) } else { ("Secret", secret) };
-        self.all.get(&(kind, scalar(name)?)).filter(|entries| !entries.is_empty())
+        self.all.get(&(kind, scalar_text(name)?)).filter(|entries| !entries.is_empty())
     }
 
     /// The text of one entry.
-    pub(super) fn text(&self, names: [&Value; 2], key: &Value) -> Option<String> {
+    pub(super) fn entry_text(&self, names: [&Value; 2], key: &Value) -> Option<String> {
         String::from_utf8(self.entries(names)?.get(key.as_str()?)?.clone()).ok()
     }
 }

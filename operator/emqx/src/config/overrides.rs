@@ -3,7 +3,7 @@
 
 use operator_migration::Difference::{Unsupported, Wider};
 use operator_migration::yaml::{Lines, documents, is_yaml};
-use operator_migration::{Error, Input, Location, Plan, beside, file_name};
+use operator_migration::{Error, Input, Location, Plan, file_name, resolve};
 use serde_json::Value;
 
 use super::completeness::RESTRICTING;
@@ -37,7 +37,7 @@ const SETTINGS: [&str; 11] = [
 const FILES: [&str; 4] = ["acl.conf", "emqx.conf", ".hocon", "ctl conf"];
 
 /// Whether the text names a file or variable that can restrict access.
-pub(super) fn names_settings(text: &str) -> bool {
+pub(super) fn mentions_settings(text: &str) -> bool {
     let upper = text.to_ascii_uppercase();
     RESTRICTING.iter().any(|it| upper.contains(it)) || FILES.iter().any(|it| text.contains(it))
 }
@@ -45,13 +45,13 @@ pub(super) fn names_settings(text: &str) -> bool {
 /// Whether a command names such settings, itself or in one of the input's scripts.
 fn can_replace_settings(input: &Input<'_>, command: &str) -> bool {
     let scripts = input.names().filter(|name| command.contains(file_name(name)));
-    names_settings(command)
-        || scripts.filter_map(|name| input.text(name).ok()).any(|it| names_settings(&it))
+    mentions_settings(command)
+        || scripts.filter_map(|name| input.text(name).ok()).any(|it| mentions_settings(&it))
 }
 
 /// Returns the sources and targets of the files that a service's Dockerfile copies, and reports its
 /// other instructions that can replace settings. `None` if the input lacks the Dockerfile.
-pub(super) fn dockerfile(
+pub(super) fn scan_dockerfile(
     input: &Input<'_>,
     file: &str,
     build: &Value,
@@ -62,7 +62,7 @@ pub(super) fn dockerfile(
     }
     let context = build.as_str().or(build["context"].as_str()).unwrap_or(".");
     let path = format!("{context}/{}", build["dockerfile"].as_str().unwrap_or("Dockerfile"));
-    let name = beside(file, &path)?;
+    let name = resolve(file, &path)?;
     let (mut copies, text) = (Vec::new(), input.text(&name).ok()?);
     let instruction =
         |line: &str| line.split_whitespace().next().unwrap_or("#").to_ascii_uppercase();
@@ -75,7 +75,7 @@ pub(super) fn dockerfile(
                 if is_copy && target.starts_with('/') && !source.contains('*') && !has_stages =>
             {
                 let source = format!("./{context}/{source}");
-                let is_file = beside(file, &source).is_some_and(|it| input.has(&it));
+                let is_file = resolve(file, &source).is_some_and(|it| input.has(&it));
                 let is_dir =
                     ["", "etc", "certs", "data", "configs", "authz"].contains(&file_name(target));
                 let target = match is_file && is_dir {
@@ -87,7 +87,7 @@ pub(super) fn dockerfile(
             [first, ..]
                 if is_copy || !first.starts_with('#') && can_replace_settings(input, line) =>
             {
-                plan.note_line(Wider, ADVICE, &Location::of(&name).plus(number));
+                plan.report_line(Wider, ADVICE, &Location::of_file(&name).plus_lines(number));
             }
             _ => {}
         }
@@ -96,7 +96,7 @@ pub(super) fn dockerfile(
 }
 
 /// Reports a container's commands.
-pub(super) fn commands(
+pub(super) fn report_commands(
     input: &Input<'_>,
     container: &Value,
     lines: &Lines<'_>,
@@ -105,19 +105,24 @@ pub(super) fn commands(
     for key in COMMANDS {
         let Some(command) = container.get(key).map(Value::to_string) else { continue };
         if can_replace_settings(input, &command) {
-            plan.note_line(Wider, ADVICE, &lines.of(key));
+            plan.report_line(Wider, ADVICE, &lines.locate(key));
         } else {
             let text =
                 "These commands are not run, so any users or settings that they add are missing";
-            plan.note_line(Unsupported, text, &lines.of(key));
+            plan.report_line(Unsupported, text, &lines.locate(key));
         }
     }
 }
 
 /// Reports the Compose files next to `file` that add settings to its service, without being a
 /// deployment of their own.
-pub(super) fn compose_files(input: &Input<'_>, file: &str, service: &str, plan: &mut Plan<'_>) {
-    let is_beside = |name: &&str| beside(file, file_name(name)).as_deref() == Some(name);
+pub(super) fn report_compose_files(
+    input: &Input<'_>,
+    file: &str,
+    service: &str,
+    plan: &mut Plan<'_>,
+) {
+    let is_beside = |name: &&str| resolve(file, file_name(name)).as_deref() == Some(name);
     for name in input.names().filter(|name| *name != file && is_yaml(name)).filter(is_beside) {
         for document in documents(input, name).unwrap_or_default() {
             let own = &document["services"][service];
@@ -128,26 +133,26 @@ pub(super) fn compose_files(input: &Input<'_>, file: &str, service: &str, plan: 
             };
             if is_partial && SETTINGS.iter().chain(&COMMANDS).any(matters) {
                 let text = input.text(name).unwrap_or_default();
-                plan.note_line(Wider, ADVICE, &Lines::new(name, &text).of("services"));
+                plan.report_line(Wider, ADVICE, &Lines::new(name, &text).locate("services"));
             }
         }
     }
 }
 
 /// Reports replicants whose settings differ from the cores', since clients connect to them.
-pub(super) fn replicants(spec: &Value, at: &Location, plan: &mut Plan<'_>) {
+pub(super) fn report_replicants(spec: &Value, at: &Location, plan: &mut Plan<'_>) {
     let [core, replicant] = ["coreTemplate", "replicantTemplate"].map(|it| &spec[it]["spec"]);
     let differs = |key: &&str| replicant[key] != core[key];
     if !replicant.is_null()
         && replicant["replicas"] != 0
         && SETTINGS.iter().chain(&COMMANDS).any(differs)
     {
-        plan.note_line(Wider, ADVICE, at);
+        plan.report_line(Wider, ADVICE, at);
     }
 }
 
 /// Rejects an input whose services have different dashboard settings, and so are not one cluster.
 pub(super) fn check_dashboards(input: &Input<'_>) -> Result<(), Error> {
     let mut all = input.names().filter(|name| file_name(name) == "cluster.hocon");
-    all.next().map_or(Ok(()), |first| input.check_same(first, all))
+    all.next().map_or(Ok(()), |first| input.check_same_text(first, all))
 }

@@ -15,7 +15,7 @@ pub(crate) fn container_path(path: &str, base: &str) -> String {
 
 /// An installation's `etc/` has a default `acl.conf` and a demo CA, so a file there must not stand in
 /// for one with the same name elsewhere.
-pub(super) fn may_stand_for(name: &str, path: &str) -> bool {
+pub(super) fn may_substitute_for(name: &str, path: &str) -> bool {
     let name = format!("/{name}");
     let Some((_, rest)) = name.rsplit_once("/etc/") else { return true };
     // The packages use /etc/emqx.
@@ -26,38 +26,38 @@ pub(super) fn may_stand_for(name: &str, path: &str) -> bool {
 impl Source<'_> {
     /// Whether the input has the mount that supplies a configured path.
     pub(crate) fn has_mount_for(&self, path: &str) -> bool {
-        self.input.mounted(&container_path(path, "")).is_some()
+        self.input.mounted_name(&container_path(path, "")).is_some()
     }
 
     /// The input's name for a configured path.
-    pub(crate) fn find(&self, path: &str) -> Result<Option<String>, Error> {
+    pub(crate) fn find_file(&self, path: &str) -> Result<Option<String>, Error> {
         let full = container_path(path, "");
-        let found = self.input.find(&full, |name| may_stand_for(name, &full))?;
+        let found = self.input.find_referenced(&full, |name| may_substitute_for(name, &full))?;
         let is_guess = |name: &&String| {
             !self.has_mount_for(path)
                 && (self.input.is_mount_point(&full)
                     || ["", "etc/"].iter().all(|dir| full != format!("{HOME}/{dir}{name}")))
         };
         let guess = found.iter().filter(is_guess).map(|name| format!("{name} for {path}"));
-        self.guesses.borrow_mut().extend(guess);
+        self.guessed_files.borrow_mut().extend(guess);
         Ok(found)
     }
 
     /// The PEM text that a setting contains or refers to.
-    pub(crate) fn pem(&self, setting: &Setting<'_>) -> Result<Option<String>, Error> {
+    pub(crate) fn read_pem(&self, setting: &Setting<'_>) -> Result<Option<String>, Error> {
         match setting.text()? {
             Some(text) if text.contains("-----BEGIN") => Ok(Some(text.to_owned())),
-            Some(path) => self.find(path)?.map(|name| self.input.text(&name)).transpose(),
+            Some(path) => self.find_file(path)?.map(|name| self.input.text(&name)).transpose(),
             None => Ok(None),
         }
     }
 
     /// A password, which may be in a file.
-    pub(crate) fn secret(&self, setting: &Setting<'_>) -> Result<Option<Vec<u8>>, Error> {
+    pub(crate) fn read_secret(&self, setting: &Setting<'_>) -> Result<Option<Vec<u8>>, Error> {
         let Some(text) = setting.text()?.filter(|text| !text.is_empty()) else { return Ok(None) };
         let Some(path) = text.strip_prefix("file://") else { return Ok(Some(text.into())) };
         let name = self
-            .find(path)?
+            .find_file(path)?
             .ok_or_else(|| setting.error(&format!("is in {path}: copy that file to the input")))?;
         Ok(Some(self.input.text(&name)?.trim_end().into()))
     }

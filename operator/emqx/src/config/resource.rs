@@ -1,11 +1,11 @@
 //! Reads an `EMQX` resource, with its Secrets and ConfigMaps.
 
 use operator_migration::Difference::{Different, Translated, Unsupported};
-use operator_migration::yaml::{Lines, list, scalar};
+use operator_migration::yaml::{Lines, as_items, scalar_text};
 use operator_migration::{EXPANSION_BYTES_MAX, Error, Input, Location, Plan};
 use serde_json::{Value, json};
 
-use super::deployment::{Deployment, InlineConfig, note_unread};
+use super::deployment::{Deployment, InlineConfig, report_unread};
 use super::objects::Objects;
 use super::overrides;
 use super::variables::Variables;
@@ -16,8 +16,8 @@ const SERVICE_RESTRICTIONS: [&str; 3] =
 
 /// Adds the entries of mounted Secrets and ConfigMaps to the input.
 fn mount_volumes(input: &mut Input<'_>, objects: &Objects, file: &str, core: &Value) {
-    for mount in list(&core["extraVolumeMounts"]) {
-        let volume = list(&core["extraVolumes"])
+    for mount in as_items(&core["extraVolumeMounts"]) {
+        let volume = as_items(&core["extraVolumes"])
             .find(|it| it["name"] == mount["name"])
             .unwrap_or(&Value::Null);
         let Some(path) = mount["mountPath"].as_str() else { continue };
@@ -30,10 +30,10 @@ fn mount_volumes(input: &mut Input<'_>, objects: &Objects, file: &str, core: &Va
         let name = format!("{dir}/{}", mount["subPath"].as_str().unwrap_or_default());
         input.mount(path, Some(name.trim_end_matches('/').to_owned()));
         let project = |item: &Value| {
-            Some((scalar(&item["path"])?, entries.get(item["key"].as_str()?)?.clone()))
+            Some((scalar_text(&item["path"])?, entries.get(item["key"].as_str()?)?.clone()))
         };
         let files = match volume["secret"].get("items").or(volume["configMap"].get("items")) {
-            Some(items) => list(items).filter_map(project).collect(),
+            Some(items) => as_items(items).filter_map(project).collect(),
             None => entries.clone(),
         };
         files.into_iter().for_each(|(key, content)| input.add(format!("{dir}/{key}"), content));
@@ -41,7 +41,7 @@ fn mount_volumes(input: &mut Input<'_>, objects: &Objects, file: &str, core: &Va
 }
 
 /// Replaces `$(NAME)` as the kubelet does. `None` if a value is unknown, or `room` is used up.
-fn expand(mut text: &str, variables: &Variables, room: &mut usize) -> Option<String> {
+fn expand_variables(mut text: &str, variables: &Variables, room: &mut usize) -> Option<String> {
     let mut made = String::new();
     while let Some((before, rest)) = text.split_once('$') {
         let value;
@@ -58,9 +58,9 @@ fn expand(mut text: &str, variables: &Variables, room: &mut usize) -> Option<Str
 /// The container's variables, and the sources of variables that are not in the input.
 fn environment(objects: &Objects, core: &Value, lines: &Lines<'_>) -> (Variables, Vec<Location>) {
     let (mut variables, mut gaps, mut room) = (Variables::new(), Vec::new(), EXPANSION_BYTES_MAX);
-    for source in list(&core["envFrom"]) {
+    for source in as_items(&core["envFrom"]) {
         let data = objects.entries(["secretRef", "configMapRef"].map(|it| &source[it]["name"]));
-        let (at, prefix) = (lines.of("envFrom"), source["prefix"].as_str().unwrap_or_default());
+        let (at, prefix) = (lines.locate("envFrom"), source["prefix"].as_str().unwrap_or_default());
         if data.is_none() {
             gaps.push(at.clone());
         }
@@ -71,31 +71,33 @@ fn environment(objects: &Objects, core: &Value, lines: &Lines<'_>) -> (Variables
             );
         }
     }
-    for variable in list(&core["env"]) {
+    for variable in as_items(&core["env"]) {
         let [secret, map] =
             ["secretKeyRef", "configMapKeyRef"].map(|it| &variable["valueFrom"][it]);
-        let value = match scalar(&variable["value"]) {
-            Some(text) => expand(&text, &variables, &mut room),
-            None => objects
-                .text([&secret["name"], &map["name"]], secret.get("key").unwrap_or(&map["key"])),
+        let value = match scalar_text(&variable["value"]) {
+            Some(text) => expand_variables(&text, &variables, &mut room),
+            None => objects.entry_text(
+                [&secret["name"], &map["name"]],
+                secret.get("key").unwrap_or(&map["key"]),
+            ),
         };
-        let name = scalar(&variable["name"]).unwrap_or_default();
-        variables.insert(name.clone(), (value, lines.of(&name)));
+        let name = scalar_text(&variable["name"]).unwrap_or_default();
+        variables.insert(name.clone(), (value, lines.locate(&name)));
     }
     (variables, gaps)
 }
 
 /// The listeners' Service, which stays internal if what limits its reach would be lost.
-fn service(template: &Value, plan: &mut Plan<'_>, lines: &Lines<'_>) -> Value {
+fn listener_service(template: &Value, plan: &mut Plan<'_>, lines: &Lines<'_>) -> Value {
     let spec = &template["spec"];
     let is_exposed = template["enabled"] != false
         && SERVICE_RESTRICTIONS
             .into_iter()
-            .filter(|key| list(&spec[key]).next().is_some())
-            .all(|key| plan.keeps_without(key, "the Service's type is", lines.of(key)));
-    if list(&spec["ports"]).any(|it| it.get("targetPort").is_some_and(|to| *to != it["port"])) {
+            .filter(|key| as_items(&spec[key]).next().is_some())
+            .all(|key| plan.may_omit_limit(key, "the Service's type is", lines.locate(key)));
+    if as_items(&spec["ports"]).any(|it| it.get("targetPort").is_some_and(|to| *to != it["port"])) {
         let text = "A Service uses its listener's port. Change the listener's port to the one that clients use";
-        plan.note_line(Different, text, &lines.of("targetPort"));
+        plan.report_line(Different, text, &lines.locate("targetPort"));
     }
     let kind = is_exposed.then(|| &spec["type"]);
     // Bans and services rely on the client's address, which only `Local` preserves.
@@ -103,7 +105,7 @@ fn service(template: &Value, plan: &mut Plan<'_>, lines: &Lines<'_>) -> Value {
     json!({"type": kind, "externalTrafficPolicy": policy, "annotations": template["metadata"]["annotations"]})
 }
 
-fn note_unread_fields(spec: &Value, lines: &Lines<'_>, plan: &mut Plan<'_>) {
+fn report_unread_spec(spec: &Value, lines: &Lines<'_>, plan: &mut Plan<'_>) {
     let templates = ["coreTemplate", "replicantTemplate", "listenersServiceTemplate"];
     let own = ["image", "config", "bootstrapConfig", "bootstrapAPIKeys"];
     let pod = ["replicas", "env", "envFrom", "extraVolumes", "extraVolumeMounts"];
@@ -124,7 +126,7 @@ fn note_unread_fields(spec: &Value, lines: &Lines<'_>, plan: &mut Plan<'_>) {
     ];
     for (pointer, read) in objects {
         let object = spec.pointer(pointer).unwrap_or(&Value::Null);
-        note_unread(object, read, &lines.within(pointer), plan);
+        report_unread(object, read, &lines.within(pointer), plan);
     }
 }
 
@@ -134,12 +136,13 @@ fn inline_config(file: &str, text: &str, resource: &Value) -> Option<InlineConfi
     let (skipped, first) =
         config.lines().enumerate().find(|(_, line)| !line.trim().is_empty()).unwrap_or_default();
     let line = text.lines().position(|line| line.trim() == first.trim());
-    let at = Location::of(file).plus(line.map_or(1, |index| (index + 1).saturating_sub(skipped)));
+    let at = Location::of_file(file)
+        .plus_lines(line.map_or(1, |index| (index + 1).saturating_sub(skipped)));
     let is_base = resource["apiVersion"] == "apps.emqx.io/v2";
     Some(InlineConfig { text: config.to_owned(), at, is_base })
 }
 
-pub(super) fn read(
+pub(super) fn read_resource(
     input: &mut Input<'_>,
     file: &str,
     resource: &Value,
@@ -152,21 +155,22 @@ pub(super) fn read(
         (lines.within("/coreTemplate/spec"), Objects::read(input, file, spec)?);
     let (mut variables, gaps) = environment(&objects, core, &core_lines);
     mount_volumes(input, &objects, file, core);
-    overrides::commands(input, core, &core_lines, plan);
-    overrides::replicants(spec, &lines.of("replicantTemplate"), plan);
+    overrides::report_commands(input, core, &core_lines, plan);
+    overrides::report_replicants(spec, &lines.locate("replicantTemplate"), plan);
     let mut keys = String::new();
-    for entry in list(&spec["bootstrapAPIKeys"]) {
+    for entry in as_items(&spec["bootstrapAPIKeys"]) {
         let [key, secret] = ["key", "secret"].map(|part| {
             let from = &entry["secretRef"][part];
-            scalar(&entry[part])
-                .or_else(|| objects.text([&from["secretName"], &Value::Null], &from["secretKey"]))
+            scalar_text(&entry[part]).or_else(|| {
+                objects.entry_text([&from["secretName"], &Value::Null], &from["secretKey"])
+            })
         });
         match key.zip(secret) {
             Some((key, secret)) => keys += &format!("{}:{}\n", key.trim(), secret.trim()),
-            None => plan.note_line(
+            None => plan.report_line(
                 Unsupported,
                 "These API keys are omitted. Add their Secrets to the input",
-                &lines.of("bootstrapAPIKeys"),
+                &lines.locate("bootstrapAPIKeys"),
             ),
         }
     }
@@ -174,27 +178,27 @@ pub(super) fn read(
         let name = format!("{file}/bootstrapAPIKeys");
         variables.insert(
             "EMQX_API_KEY__BOOTSTRAP_FILE".to_owned(),
-            (Some(name.clone()), lines.of("bootstrapAPIKeys")),
+            (Some(name.clone()), lines.locate("bootstrapAPIKeys")),
         );
         input.add(name, keys.to_vec());
     }
     let counts = [core, &spec["replicantTemplate"]["spec"]].map(|it| it["replicas"].as_u64());
     if plan.options.replicas.is_none() && counts != [None, None] {
         let count = counts.into_iter().flatten().fold(0, u64::saturating_add);
-        plan.set("replicas", if count == 1 { 1 } else { count.clamp(3, 15) });
-        plan.note_line(
+        plan.set_spec("replicas", if count == 1 { 1 } else { count.clamp(3, 15) });
+        plan.report_line(
             Translated,
             "The number of brokers, which is 1, or 3 to 15",
-            &core_lines.of("replicas"),
+            &core_lines.locate("replicas"),
         );
     }
     let config = inline_config(file, &text, resource);
-    let service = service(
+    let service = listener_service(
         &spec["listenersServiceTemplate"],
         plan,
         &lines.within("/listenersServiceTemplate"),
     );
-    note_unread_fields(spec, &lines, plan);
-    let image = scalar(&spec["image"]).unwrap_or_default();
+    report_unread_spec(spec, &lines, plan);
+    let image = scalar_text(&spec["image"]).unwrap_or_default();
     Ok(Deployment { variables, config, image, service, files: objects.files, gaps })
 }

@@ -8,7 +8,9 @@ use operator_migration::{
     DEPTH_MAX, EXPANSION_BYTES_MAX, Error, Location, Node, NodeValue, Plan, is_secret_reference,
 };
 
-use super::hocon::{index, merge, nested, parse_value, replacing, word};
+use super::hocon::{
+    array_index, mark_as_replacement, merge, nest_at_path, parse_value, single_word,
+};
 
 /// Environment variables by name. A value is `None` if it is not in the input.
 pub(super) type Variables = BTreeMap<String, (Option<String>, Location)>;
@@ -18,7 +20,7 @@ pub(super) type Variables = BTreeMap<String, (Option<String>, Location)>;
 pub(super) fn read_env_file(file: &str, text: &str, outer: &Variables) -> Variables {
     let (mut own, mut variables) = (Variables::new(), outer.clone());
     let (mut rest, room) = (text, Cell::new(EXPANSION_BYTES_MAX));
-    let mut at = Location::of(file).plus(1);
+    let mut at = Location::of_file(file).plus_lines(1);
     while !rest.is_empty() {
         let mut end = rest.find('\n').unwrap_or(rest.len());
         let line = &rest[..end];
@@ -29,7 +31,7 @@ pub(super) fn read_env_file(file: &str, text: &str, outer: &Variables) -> Variab
             line.split_once(['=', ':']).filter(|(name, _)| !name.contains('#'))
         {
             let start = end - value.trim_start().len();
-            let value = match quoted(&rest[start..]) {
+            let value = match parse_quoted(&rest[start..]) {
                 Some((value, length)) => {
                     end = rest[start + length..]
                         .find('\n')
@@ -60,7 +62,7 @@ pub(super) fn read_env_file(file: &str, text: &str, outer: &Variables) -> Variab
 }
 
 /// The content of the quotes that start the text, and their length.
-fn quoted(text: &str) -> Option<(String, usize)> {
+fn parse_quoted(text: &str) -> Option<(String, usize)> {
     let mut characters = text.char_indices();
     let (_, quote) = characters.next().filter(|(_, first)| ['"', '\''].contains(first))?;
     let mut content = String::new();
@@ -142,15 +144,15 @@ pub(super) fn uses_default(text: &str, variables: &Variables) -> bool {
 }
 
 /// Whether a path continues into an array without a position.
-fn lacks_position(node: &Node, path: &[String]) -> bool {
+fn lacks_array_index(node: &Node, path: &[String]) -> bool {
     let Some((key, rest)) = path.split_first() else { return false };
-    let child = match (&node.value, index(key)) {
+    let child = match (&node.value, array_index(key)) {
         (NodeValue::List(_), None) => return true,
         (NodeValue::List(items), Some(at)) => items.get(at),
         (NodeValue::Map(members), _) => members.get(key),
         _ => None,
     };
-    child.is_some_and(|child| lacks_position(child, rest))
+    child.is_some_and(|child| lacks_array_index(child, rest))
 }
 
 /// Rejects a path that EMQX's schema lacks, if it would replace other settings.
@@ -160,17 +162,17 @@ fn check_path(config: &Node, path: &[String]) -> Result<(), &'static str> {
         ["authentication", _, "verify_claims", _, ..] => Err("set VERIFY_CLAIMS as a whole"),
         // These are arrays even if no file says so.
         ["authentication", key, ..] | ["authorization", "sources", key, ..]
-            if index(key).is_none() =>
+            if array_index(key).is_none() =>
         {
             Err(POSITION)
         }
-        _ if lacks_position(config, path) => Err(POSITION),
+        _ if lacks_array_index(config, path) => Err(POSITION),
         _ => Ok(()),
     }
 }
 
 /// Replaces settings and whole objects. In a name, `__` separates the keys.
-pub(super) fn apply(variables: &Variables, config: &mut Node) -> Result<(), Error> {
+pub(super) fn apply_overrides(variables: &Variables, config: &mut Node) -> Result<(), Error> {
     let mut all = Vec::from_iter(variables.iter().filter_map(|(name, value)| {
         let keys = name.strip_prefix("EMQX_")?.split("__").filter(|key| !key.is_empty());
         let path = Vec::from_iter(keys.map(str::to_lowercase));
@@ -191,18 +193,18 @@ pub(super) fn apply(variables: &Variables, config: &mut Node) -> Result<(), Erro
             Some(text) => parse_value(text, at)?,
             None => Node::new(NodeValue::Unresolved(String::new()), at.clone()),
         };
-        merge(config, nested(path, replacing(value)));
+        merge(config, nest_at_path(path, mark_as_replacement(value)));
     }
     Ok(())
 }
 
 /// Reports the values that end at a comment, which may be an accident in a secret.
-pub(super) fn note_comments(variables: &Variables, plan: &mut Plan<'_>) {
-    let is_cut = |value: &str| word(value).is_some_and(|it| it != value.trim());
+pub(super) fn report_comments(variables: &Variables, plan: &mut Plan<'_>) {
+    let is_cut = |value: &str| single_word(value).is_some_and(|it| it != value.trim());
     for (name, (value, at)) in variables {
         if name.starts_with("EMQX_") && value.as_deref().is_some_and(is_cut) {
             let text = "EMQX ends these values at # or //, and so does the import. Replace a secret that is then too short";
-            plan.report.about(Different, text, format!("{at} {name}"));
+            plan.report.entry_for(Different, text, format!("{at} {name}"));
         }
     }
 }

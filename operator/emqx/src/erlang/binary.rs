@@ -28,7 +28,7 @@ pub fn table_rows(bytes: &[u8], table: &str) -> Result<Vec<Vec<Term>>, usize> {
     let mut rows = Vec::new();
     while !file.0.is_empty() {
         let offset = bytes.len() - file.0.len();
-        if let Term::Tuple(mut row) = file.item().ok_or(offset)?
+        if let Term::Tuple(mut row) = file.read_item().ok_or(offset)?
             && row.first().and_then(Term::text) == Some(table)
         {
             rows.push(row.split_off(1));
@@ -43,46 +43,46 @@ impl<'a> Reader<'a> {
     }
 
     /// A big-endian number of that many bytes.
-    fn number(&mut self, bytes: usize) -> Option<usize> {
+    fn read_number(&mut self, bytes: usize) -> Option<usize> {
         Some(self.take(bytes)?.iter().fold(0, |number, byte| number << 8 | usize::from(*byte)))
     }
 
     /// Bytes after their length, which has that many bytes.
-    fn sized(&mut self, bytes: usize) -> Option<&'a [u8]> {
-        let length = self.number(bytes)?;
+    fn read_prefixed(&mut self, bytes: usize) -> Option<&'a [u8]> {
+        let length = self.read_number(bytes)?;
         self.take(length)
     }
 
-    fn item(&mut self) -> Option<Term> {
-        let length = self.number(4)?;
+    fn read_item(&mut self) -> Option<Term> {
+        let length = self.read_number(4)?;
         (self.take(4)? == ITEM_MAGIC).then_some(())?;
         self.take(if length >= LARGE_ITEM_BYTES { 16 } else { 0 })?;
         let room = self.1.min(TERMS_PER_ITEM_MAX);
         let mut item = Reader(self.take(length)?.strip_prefix(&[VERSION])?, room);
-        let term = item.term(0);
+        let term = item.read_term(0);
         self.1 -= room - item.1;
         term
     }
 
-    fn terms(&mut self, length_bytes: usize, depth: usize) -> Option<Vec<Term>> {
-        (0..self.number(length_bytes)?).map(|_| self.term(depth + 1)).collect()
+    fn read_terms(&mut self, length_bytes: usize, depth: usize) -> Option<Vec<Term>> {
+        (0..self.read_number(length_bytes)?).map(|_| self.read_term(depth + 1)).collect()
     }
 
     /// Skips a node's name and the bytes after it.
-    fn of_node(&mut self, bytes: usize, depth: usize) -> Option<Term> {
-        self.term(depth + 1)?;
+    fn skip_node_term(&mut self, bytes: usize, depth: usize) -> Option<Term> {
+        self.read_term(depth + 1)?;
         self.take(bytes).map(|_| Term::Other)
     }
 
     /// Source: the External Term Format chapter of the ERTS User's Guide.
-    fn term(&mut self, depth: usize) -> Option<Term> {
+    fn read_term(&mut self, depth: usize) -> Option<Term> {
         let atom = |bytes: &[u8]| Term::Atom(String::from_utf8_lossy(bytes).into());
         self.1 = self.1.checked_sub(1)?;
         Some(match self.take(1).filter(|_| depth <= DEPTH_MAX)?[0] {
-            97 => Term::Integer(self.number(1)? as i64),
-            98 => Term::Integer((self.number(4)? as i32).into()),
+            97 => Term::Integer(self.read_number(1)? as i64),
+            98 => Term::Integer((self.read_number(4)? as i32).into()),
             110 => {
-                let (length, is_negative) = (self.number(1)?, self.number(1)? == 1);
+                let (length, is_negative) = (self.read_number(1)?, self.read_number(1)? == 1);
                 let mut digits = self.take(length)?.iter().rev();
                 let value = digits.try_fold(0_i64, |sum, digit| {
                     sum.checked_mul(256)?.checked_add((*digit).into())
@@ -91,34 +91,38 @@ impl<'a> Reader<'a> {
                     Term::Integer(if is_negative { -value } else { value })
                 })
             }
-            100 | 118 => atom(self.sized(2)?),
-            115 | 119 => atom(self.sized(1)?),
-            104 => Term::Tuple(self.terms(1, depth)?),
-            105 => Term::Tuple(self.terms(4, depth)?),
+            100 | 118 => atom(self.read_prefixed(2)?),
+            115 | 119 => atom(self.read_prefixed(1)?),
+            104 => Term::Tuple(self.read_terms(1, depth)?),
+            105 => Term::Tuple(self.read_terms(4, depth)?),
             106 => Term::List(Vec::new()),
-            107 => Term::Bytes(self.sized(2)?.to_vec()),
+            107 => Term::Bytes(self.read_prefixed(2)?.to_vec()),
             108 => {
-                let items = self.terms(4, depth)?;
-                self.term(depth + 1).map(|_tail| Term::List(items))?
+                let items = self.read_terms(4, depth)?;
+                self.read_term(depth + 1).map(|_tail| Term::List(items))?
             }
-            109 => Term::Bytes(self.sized(4)?.to_vec()),
+            109 => Term::Bytes(self.read_prefixed(4)?.to_vec()),
             116 => {
-                let entries = (0..self.number(4)?)
-                    .map(|_| Some((self.term(depth + 1)?, self.term(depth + 1)?)));
+                let entries = (0..self.read_number(4)?)
+                    .map(|_| Some((self.read_term(depth + 1)?, self.read_term(depth + 1)?)));
                 Term::Map(entries.collect::<Option<_>>()?)
             }
             // A float, a process, a port and a reference.
             70 => self.take(8).map(|_| Term::Other)?,
-            88 | 120 => self.of_node(12, depth)?,
-            89 => self.of_node(8, depth)?,
-            90 => self.number(2).and_then(|words| self.of_node(4 + 4 * words, depth))?,
+            88 | 120 => self.skip_node_term(12, depth)?,
+            89 => self.skip_node_term(8, depth)?,
+            90 => {
+                self.read_number(2).and_then(|words| self.skip_node_term(4 + 4 * words, depth))?
+            }
             // A function, whose length includes itself, and an exported one.
             112 => self
-                .number(4)?
+                .read_number(4)?
                 .checked_sub(4)
                 .and_then(|length| self.take(length))
                 .map(|_| Term::Other)?,
-            113 => (0..3).try_fold(Term::Other, |other, _| self.term(depth + 1).map(|_| other))?,
+            113 => {
+                (0..3).try_fold(Term::Other, |other, _| self.read_term(depth + 1).map(|_| other))?
+            }
             _ => return None,
         })
     }

@@ -17,7 +17,7 @@ pub fn parse(text: &str, start: Location) -> Result<Vec<(Term, Location)>, Error
     let (mut parser, mut terms) = (Parser { rest: text, at: start }, Vec::new());
     while parser.peek().is_some() {
         let at = parser.at.clone();
-        let term = parser.term(0)?;
+        let term = parser.parse_term(0)?;
         if !parser.eat(".") {
             return Err(at.error("this rule needs a full stop after it"));
         }
@@ -50,15 +50,15 @@ impl<'a> Parser<'a> {
         self.rest.strip_prefix(token).map(|rest| self.rest = rest).is_some()
     }
 
-    fn term(&mut self, depth: usize) -> Result<Term, Error> {
+    fn parse_term(&mut self, depth: usize) -> Result<Term, Error> {
         if depth > DEPTH_MAX {
             return Err(self
                 .at
                 .error(format!("terms are nested more than {DEPTH_MAX} levels deep")));
         }
         match self.peek() {
-            Some('{') if self.eat("{") => self.elements(depth, "}").map(Term::Tuple),
-            Some('[') if self.eat("[") => self.elements(depth, "]").map(Term::List),
+            Some('{') if self.eat("{") => self.parse_elements(depth, "}").map(Term::Tuple),
+            Some('[') if self.eat("[") => self.parse_elements(depth, "]").map(Term::List),
             Some('"') => Ok(Term::Bytes(self.quoted('"')?.into())),
             Some('\'') => self.quoted('\'').map(Term::Atom),
             Some('<') if self.eat("<<") => {
@@ -84,13 +84,13 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn elements(&mut self, depth: usize, close: &str) -> Result<Vec<Term>, Error> {
+    fn parse_elements(&mut self, depth: usize, close: &str) -> Result<Vec<Term>, Error> {
         let mut elements = Vec::new();
         while !self.eat(close) {
             if !elements.is_empty() && !self.eat(",") {
                 return Err(self.at.error(format!("expected a comma or {close}")));
             }
-            elements.push(self.term(depth + 1)?);
+            elements.push(self.parse_term(depth + 1)?);
         }
         Ok(elements)
     }

@@ -5,26 +5,32 @@ use operator_migration::Difference::Different;
 use operator_migration::Error;
 use serde_json::{Map, Value, json};
 
-use super::{Endpoint, Integrations, MQTT_ACTION, endpoint, publication, template};
+use super::{Endpoint, Integrations, MQTT_ACTION, find_endpoint, normalize_template, publish_spec};
 use crate::is_enabled;
 use crate::remote::{Remote, TUNING_ADVICE};
 
 impl Integrations<'_, '_> {
     /// The action with the ID `TYPE:NAME`; `None` if it has no equivalent.
-    pub(super) fn action(&mut self, id: &str, query: &Query) -> Result<Option<Value>, Error> {
-        let Some(endpoint) = endpoint(&self.source.config.root(), "actions", id)? else {
+    pub(super) fn translate_action(
+        &mut self,
+        id: &str,
+        query: &Query,
+    ) -> Result<Option<Value>, Error> {
+        let Some(endpoint) = find_endpoint(&self.source.config.root(), "actions", id)? else {
             return Ok(None);
         };
-        if !is_enabled(&endpoint.own)? || !is_enabled(&endpoint.connector)? {
+        if !is_enabled(&endpoint.setting)? || !is_enabled(&endpoint.connector)? {
             return Ok(None);
         }
         let Endpoint { kind, name, parameters, .. } = &endpoint;
         let text = |key: &str| {
-            Ok::<_, Error>(parameters.get(key).text()?.filter(|it| !it.is_empty()).map(template))
+            Ok::<_, Error>(
+                parameters.get(key).text()?.filter(|it| !it.is_empty()).map(normalize_template),
+            )
         };
         let mut action = match *kind {
             "mqtt" => {
-                let mut action = publication(
+                let mut action = publish_spec(
                     &parameters.get("egress.remote").or(parameters.clone()),
                     query,
                     MQTT_ACTION,
@@ -32,7 +38,7 @@ impl Integrations<'_, '_> {
                 action["name"] = json!(name);
                 if endpoint.connector.get("proto_ver").text_or("v4")? == "v5" {
                     let text = "These actions forward messages without their MQTT 5 properties. To keep those, add the topics to the MqttBridge instead";
-                    self.plan.report.about(Different, text, endpoint.own.describe());
+                    self.plan.report.entry_for(Different, text, endpoint.setting.describe());
                 }
                 self.add_bridge(name, &endpoint, Value::Null)?;
                 return Ok(Some(json!({"bridge": action})));
@@ -43,7 +49,7 @@ impl Integrations<'_, '_> {
             }
             "redis" => {
                 let words = parameters.get("command_template").items();
-                json!({"command": words.iter().map(|word| word.text_or("").map(template)).collect::<Result<Vec<_>, _>>()?})
+                json!({"command": words.iter().map(|word| word.text_or("").map(normalize_template)).collect::<Result<Vec<_>, _>>()?})
             }
             "http" => return self.http_action(&endpoint).map(Some),
             _ => return Ok(None),
@@ -51,19 +57,19 @@ impl Integrations<'_, '_> {
         action["name"] = json!(name);
         let remote = Remote { source: self.source, setting: &endpoint.connector, name };
         let sink = match *kind {
-            "mysql" => json!({"mysql": remote.sql(self.plan)?}),
+            "mysql" => json!({"mysql": remote.sql_connection(self.plan)?}),
             "redis" => {
-                json!({"redis": remote.redis(&remote.setting.get("parameters").or(remote.setting.clone()), self.plan)?})
+                json!({"redis": remote.redis_connection(&remote.setting.get("parameters").or(remote.setting.clone()), self.plan)?})
             }
-            "kafka_producer" => json!({"kafka": self.kafka(&remote)?}),
-            _ => json!({"postgresql": remote.sql(self.plan)?}),
+            "kafka_producer" => json!({"kafka": self.kafka_connection(&remote)?}),
+            _ => json!({"postgresql": remote.sql_connection(self.plan)?}),
         };
         self.plan.add_object("MqttSink", name, sink, endpoint.connector.describe());
-        self.plan.note_unused(Different, TUNING_ADVICE, &endpoint.own.get("resource_opts"));
+        self.plan.report_unused(Different, TUNING_ADVICE, &endpoint.setting.get("resource_opts"));
         Ok(Some(json!({"sink": action})))
     }
 
-    fn kafka(&mut self, remote: &Remote<'_>) -> Result<Value, Error> {
+    fn kafka_connection(&mut self, remote: &Remote<'_>) -> Result<Value, Error> {
         let login = remote.setting.get("authentication");
         let mechanism = match login.get("mechanism").text_or("plain")? {
             "scram_sha_256" => "ScramSha256",
@@ -71,35 +77,35 @@ impl Integrations<'_, '_> {
             _ => "Plain",
         };
         Ok(json!({
-            "address": remote.setting.required("bootstrap_hosts")?.replace(' ', ""),
+            "address": remote.setting.required_text("bootstrap_hosts")?.replace(' ', ""),
             "mechanism": mechanism,
-            "credentialsSecretRef": remote.credentials(&login, None, self.plan)?,
-            "tls": remote.tls(false, self.plan)?,
+            "credentialsSecretRef": remote.credentials_ref(&login, None, self.plan)?,
+            "tls": remote.tls_spec(false, self.plan)?,
         }))
     }
 
     /// Each action has its own sink, which keeps its constant headers and parameters in Secrets.
     fn http_action(
         &mut self,
-        Endpoint { name, own, connector, parameters, .. }: &Endpoint<'_>,
+        Endpoint { name, setting, connector, parameters, .. }: &Endpoint<'_>,
     ) -> Result<Value, Error> {
-        let name = match own.path() == connector.path() {
+        let name = match setting.path() == connector.path() {
             true => name.clone(),
             false => operator_migration::object_name(
-                own.path().trim_start_matches("actions.").replace('.', "-").as_str(),
+                setting.path().trim_start_matches("actions.").replace('.', "-").as_str(),
             ),
         };
-        let url = connector.required("url")?;
+        let url = connector.required_text("url")?;
         let (origin, path, query) = split_target(url, parameters.get("path").text_or("")?);
         if path.contains("${") {
             let text = "Values in the paths of these actions are percent-encoded, so a topic is one segment, such as a%2Fb. Check that the service decodes it";
-            self.plan.report.about(Different, text, own.describe());
+            self.plan.report.entry_for(Different, text, setting.describe());
         }
         let mut headers = Map::new();
         for (key, value) in
             [connector, parameters].into_iter().flat_map(|it| it.get("headers").members())
         {
-            headers.insert(key.to_ascii_lowercase(), template(value.text_or("")?).into());
+            headers.insert(key.to_ascii_lowercase(), normalize_template(value.text_or("")?).into());
         }
         // The action's content type decides how its body is escaped.
         let (templated, constant): (Map<_, _>, Map<_, _>) =
@@ -107,23 +113,23 @@ impl Integrations<'_, '_> {
                 key == "content-type" || value.as_str().is_some_and(|it| it.contains("${"))
             });
         let remote = Remote { source: self.source, setting: connector, name: &name };
-        let constant = constant
-            .iter()
-            .filter_map(|(key, value)| remote.header(key, value.as_str()?.to_owned(), self.plan));
-        let mut sink = json!({"url": origin, "headers": Vec::from_iter(constant), "tls": remote.tls(url.starts_with("https:"), self.plan)?});
+        let constant = constant.iter().filter_map(|(key, value)| {
+            remote.header_entry(key, value.as_str()?.to_owned(), self.plan)
+        });
+        let mut sink = json!({"url": origin, "headers": Vec::from_iter(constant), "tls": remote.tls_spec(url.starts_with("https:"), self.plan)?});
         if !query.is_empty() {
-            let secret = self.plan.secret(&format!("{name}-query"), [("query", query.into())]);
+            let secret = self.plan.add_secret(&format!("{name}-query"), [("query", query.into())]);
             sink["querySecretRef"] = json!({"name": secret});
         }
         self.plan.add_object("MqttSink", &name, json!({"http": sink}), connector.describe());
         let text = "The path, body, templated parameters and templated headers of these actions are in their MqttRules. Move any token to a Secret in the MqttSink's headers";
-        self.plan.report.about(Different, text, own.describe());
-        self.plan.note_unused(Different, TUNING_ADVICE, &own.get("resource_opts"));
+        self.plan.report.entry_for(Different, text, setting.describe());
+        self.plan.report_unused(Different, TUNING_ADVICE, &setting.get("resource_opts"));
         Ok(json!({"sink": {
             "name": name,
             "method": parameters.get("method").text_or("post")?.to_ascii_uppercase(),
-            "path": template(&path),
-            "body": parameters.get("body").text()?.filter(|it| !it.is_empty()).map(template),
+            "path": normalize_template(&path),
+            "body": parameters.get("body").text()?.filter(|it| !it.is_empty()).map(normalize_template),
             "headers": templated,
         }}))
     }

@@ -27,8 +27,8 @@ const GUARDS: [Guard; 2] = [
 ];
 
 /// The SQL with the conditions that it needs. The error says what to change.
-pub(super) fn add(sql: &str, query: &Query) -> Result<String, String> {
-    let guards = Vec::from_iter(GUARDS.iter().filter(|it| query.reads(it.topic)));
+pub(super) fn add_guard_conditions(sql: &str, query: &Query) -> Result<String, String> {
+    let guards = Vec::from_iter(GUARDS.iter().filter(|it| query.matches_topic(it.topic)));
     if let Some(field) = guards.iter().flat_map(|it| it.fields).find(|it| query.has_alias(it)) {
         return Err(format!("They need a condition on the field {field}: rename that alias"));
     }

@@ -12,14 +12,14 @@ use operator_migration::Difference::{Different, Translated, Unsupported};
 use operator_migration::{Error, NodeValue, Plan, Setting, object_name};
 use serde_json::{Value, json};
 
-use crate::{Source, is_enabled, note_disabled};
+use crate::{Source, is_enabled, report_disabled};
 
 /// An action or source, with its connection. Before EMQX 5.4, a *bridge* has both.
 struct Endpoint<'a> {
     kind: &'a str,
     /// The name of its MqttSink or MqttBridge.
     name: String,
-    own: Setting<'a>,
+    setting: Setting<'a>,
     connector: Setting<'a>,
     parameters: Setting<'a>,
 }
@@ -32,7 +32,7 @@ struct Integrations<'a, 'p> {
 }
 
 /// Finds `TYPE:NAME` in the section `actions` or `sources`, or among the bridges.
-fn endpoint<'a>(
+fn find_endpoint<'a>(
     root: &Setting<'a>,
     section: &str,
     id: &'a str,
@@ -50,33 +50,39 @@ fn endpoint<'a>(
             .find(Setting::is_set)
     };
     let kind = if kind.starts_with("redis") { "redis" } else { aliases[0] };
-    let Some(own) = find(section, name) else {
-        return Ok(find("bridges", name).map(|own| {
-            let parameters = own.get("kafka").or(own.clone());
+    let Some(setting) = find(section, name) else {
+        return Ok(find("bridges", name).map(|setting| {
+            let parameters = setting.get("kafka").or(setting.clone());
             Endpoint {
                 kind,
                 name: object_name(&format!("{kind}-{name}")),
-                connector: own.clone(),
+                connector: setting.clone(),
                 parameters,
-                own,
+                setting,
             }
         }));
     };
-    let name = own.required("connector")?;
+    let name = setting.required_text("connector")?;
     Ok(find("connectors", name).map(|connector| {
-        let parameters = own.get("parameters");
-        Endpoint { kind, name: object_name(&format!("{kind}-{name}")), connector, parameters, own }
+        let parameters = setting.get("parameters");
+        Endpoint {
+            kind,
+            name: object_name(&format!("{kind}-{name}")),
+            connector,
+            parameters,
+            setting,
+        }
     }))
 }
 
 /// EMQX also accepts a dot before a field's name.
-fn template(text: &str) -> String {
+fn normalize_template(text: &str) -> String {
     text.replace("${.}", "\0").replace("${.", "${").replace('\0', "${.}")
 }
 
 /// Whether the rule selects the fields of a template.
-fn selects(query: &Query, text: &str) -> bool {
-    Template::parse(text).is_ok_and(|template| query.check(&template).is_ok())
+fn selects_fields(query: &Query, text: &str) -> bool {
+    Template::parse(text).is_ok_and(|template| query.check_template(&template).is_ok())
 }
 
 /// Whether a condition may use the client's username, itself or through an alias.
@@ -98,7 +104,7 @@ fn reads_own_output(query: &Query, template: &str) -> bool {
         let value =
             |name| if name == "topic" { filter.replace(['+', '#'], "x") } else { "x".into() };
         replace_placeholders(template, |name| Ok::<_, ()>(value(name)))
-            .is_ok_and(|it| query.reads(&it))
+            .is_ok_and(|it| query.matches_topic(&it))
     })
 }
 
@@ -124,63 +130,63 @@ const REPUBLISH: Defaults = ["${payload}", "${qos}", "${retain}"];
 const MQTT_ACTION: Defaults = ["", "1", "false"];
 
 /// The message of a republish or MQTT action.
-fn publication(
+fn publish_spec(
     parameters: &Setting<'_>,
     query: &Query,
     [payload, qos, retain]: Defaults,
 ) -> Result<Value, Error> {
-    let payload = template(parameters.get("payload").text_or(payload)?);
+    let payload = normalize_template(parameters.get("payload").text_or(payload)?);
     let mut message = json!({
-        "topic": template(parameters.required("topic")?),
-        "payload": (!payload.is_empty() && (parameters.get("payload").is_set() || selects(query, &payload))).then_some(payload),
+        "topic": normalize_template(parameters.required_text("topic")?),
+        "payload": (!payload.is_empty() && (parameters.get("payload").is_set() || selects_fields(query, &payload))).then_some(payload),
     });
     // If a row's fields depend on the message, a missing `retain` would make it a dead letter.
-    let may_lack_retain = selects(query, "${_unselected}") && !query.has_alias("retain");
+    let may_lack_retain = selects_fields(query, "${_unselected}") && !query.has_alias("retain");
     for (key, default, unselected) in [("qos", qos, json!(0)), ("retain", retain, json!(false))] {
-        let text = template(parameters.get(key).text_or(default)?);
+        let text = normalize_template(parameters.get(key).text_or(default)?);
         match serde_json::from_str::<Value>(&text) {
             Ok(value) => message[key] = value,
             Err(_) if may_lack_retain && key == "retain" && text == default => {
                 message[key] = unselected
             }
-            Err(_) if selects(query, &text) => message[format!("{key}From")] = text.into(),
+            Err(_) if selects_fields(query, &text) => message[format!("{key}From")] = text.into(),
             Err(_) => message[key] = unselected,
         }
     }
     Ok(message)
 }
 
-pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
+pub(crate) fn import_integrations(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     let root = source.config.root();
     let mut integrations = Integrations { source, plan, bridged: BTreeSet::new() };
     for (id, rule) in root.get("rule_engine.rules").members() {
         if !is_enabled(&rule)? {
-            note_disabled(&rule, integrations.plan);
+            report_disabled(&rule, integrations.plan);
         } else if let Err(advice) =
-            integrations.rule(id, &rule).unwrap_or_else(|error| Err(error.to_string()))
+            integrations.translate_rule(id, &rule).unwrap_or_else(|error| Err(error.to_string()))
         {
-            integrations.plan.note(
+            integrations.plan.remark(
                 Unsupported,
                 &format!("These rules are omitted. {advice}"),
                 &rule,
             );
         }
     }
-    note_renamed_rules(&root.get("rule_engine.rules"), integrations.plan);
+    report_renamed_rules(&root.get("rule_engine.rules"), integrations.plan);
     for (kind, bridges) in root.get("bridges").members() {
         for (name, bridge) in bridges.members() {
-            integrations.without_rule(&format!("{kind}:{name}"), &bridge)?;
+            integrations.add_ruleless_bridge(&format!("{kind}:{name}"), &bridge)?;
         }
     }
     for section in ["connectors", "actions", "sources", "bridges"] {
         let text = "No imported rule uses these settings of connectors, actions and sources. Check the MqttSinks and MqttBridges";
-        plan.note_unused(Unsupported, text, &root.get(section));
+        plan.report_unused(Unsupported, text, &root.get(section));
     }
     Ok(())
 }
 
 /// A rule republishes with its ID as the client ID, which another rule may test.
-fn note_renamed_rules(rules: &Setting<'_>, plan: &mut Plan<'_>) {
+fn report_renamed_rules(rules: &Setting<'_>, plan: &mut Plan<'_>) {
     for (_, rule) in rules.members() {
         let Some(NodeValue::Text(sql)) = rule.get("sql").value() else { continue };
         let is_rule = |id: &&str| rules.member(id).is_set() && !reads_source(&rules.member(id));
@@ -189,13 +195,13 @@ fn note_renamed_rules(rules: &Setting<'_>, plan: &mut Plan<'_>) {
                 "These rules refer to a rule that is now named {}. Change their SQL",
                 object_name(id)
             );
-            plan.report.about(Different, &text, rule.describe());
+            plan.report.entry_for(Different, &text, rule.describe());
         }
     }
 }
 
 /// Reports the messages that a rule handles in EMQX, but not in Dunlin.
-fn note_losses(query: &Query, actions: &[Value], rule: &Setting<'_>, plan: &mut Plan<'_>) {
+fn report_missed(query: &Query, actions: &[Value], rule: &Setting<'_>, plan: &mut Plan<'_>) {
     let reads = |events: &[Event]| events.iter().any(|it| query.events().contains(it));
     let mut topics =
         actions.iter().flat_map(|it| [&it["republish"]["topic"], &it["bridge"]["topic"]]);
@@ -215,19 +221,23 @@ fn note_losses(query: &Query, actions: &[Value], rule: &Setting<'_>, plan: &mut 
         ),
     ];
     for (_, text) in losses.into_iter().filter(|(applies, _)| *applies) {
-        plan.report.about(Different, text, rule.describe());
+        plan.report.entry_for(Different, text, rule.describe());
     }
 }
 
 impl Integrations<'_, '_> {
     /// The inner error says why the rule is omitted.
-    fn rule(&mut self, id: &str, rule: &Setting<'_>) -> Result<Result<(), String>, Error> {
-        let (sql, listed) = (rule.required("sql")?, rule.get("actions").items());
+    fn translate_rule(
+        &mut self,
+        id: &str,
+        rule: &Setting<'_>,
+    ) -> Result<Result<(), String>, Error> {
+        let (sql, listed) = (rule.required_text("sql")?, rule.get("actions").items());
         for key in ["name", "description", "metadata"] {
-            self.plan.note_unused(Translated, "Descriptions, which are omitted", &rule.get(key));
+            self.plan.report_unused(Translated, "Descriptions, which are omitted", &rule.get(key));
         }
         if reads_source(rule) {
-            return self.inbound_rule(sql, &listed);
+            return self.add_inbound_rule(sql, &listed);
         }
         let query = match Query::parse(sql) {
             Ok(query) => query,
@@ -241,35 +251,35 @@ impl Integrations<'_, '_> {
         if let Some(advice) = tests_other_client_id(sql, &self.source.config.root()) {
             return Ok(Err(advice.to_owned()));
         }
-        let guarded = match guards::add(sql, &query) {
+        let guarded = match guards::add_guard_conditions(sql, &query) {
             Ok(guarded) => guarded,
             Err(advice) => return Ok(Err(advice)),
         };
         let mut actions = Vec::new();
         for action in &listed {
             let translated = match action.value() {
-                Some(NodeValue::Map(_)) if action.required("function")? == "republish" => {
-                    Some(self.republish(rule, action, &query)?)
+                Some(NodeValue::Map(_)) if action.required_text("function")? == "republish" => {
+                    Some(self.republish_action(rule, action, &query)?)
                 }
                 Some(NodeValue::Map(_)) => None,
-                _ => self.action(action.text_or("")?, &query)?,
+                _ => self.translate_action(action.text_or("")?, &query)?,
             };
             match translated {
                 Some(translated) => actions.push(translated),
                 None => {
                     let text = "These actions are omitted: they are disabled, missing, or of a type that Dunlin lacks. Use an HTTP or Kafka sink instead";
-                    self.plan.note(Unsupported, text, action);
+                    self.plan.remark(Unsupported, text, action);
                 }
             }
         }
         if actions.is_empty() {
             return Ok(Err("None of their actions is supported".to_owned()));
         }
-        note_losses(&query, &actions, rule, self.plan);
+        report_missed(&query, &actions, rule, self.plan);
         if tests_username(sql) {
             self.plan.username_restrictions.push(rule.describe());
             let text = "These rules test the username. A message of the publish API has its API key as its username, and none in EMQX";
-            self.plan.report.about(Different, text, rule.describe());
+            self.plan.report.entry_for(Different, text, rule.describe());
         }
         self.plan.add_object(
             "MqttRule",
@@ -278,31 +288,31 @@ impl Integrations<'_, '_> {
             rule.describe(),
         );
         let text = "A message becomes a dead letter if it lacks a field of a template, or if a value within a topic has a slash and its name does not end in topic. Rules also run in parallel unless you set ordered. Try these rules with `kubectl mqtt rule test`";
-        self.plan.report.about(Different, text, rule.describe());
+        self.plan.report.entry_for(Different, text, rule.describe());
         Ok(Ok(()))
     }
 
-    fn republish(
+    fn republish_action(
         &mut self,
         rule: &Setting<'_>,
         action: &Setting<'_>,
         query: &Query,
     ) -> Result<Value, Error> {
-        let message = publication(&action.get("args"), query, REPUBLISH)?;
+        let message = publish_spec(&action.get("args"), query, REPUBLISH)?;
         let topic = message["topic"].as_str().unwrap_or_default();
         if reads_own_output(query, topic) {
             let text = "These rules can match their own output, which EMQX skips and Dunlin republishes up to 8 times. Narrow FROM or WHERE";
-            self.plan.report.about(Different, text, rule.describe());
+            self.plan.report.entry_for(Different, text, rule.describe());
         }
         let text = "These actions republish without properties. List the User Properties in the MqttRule's republish.userProperties";
         for key in ["args.user_properties", "args.mqtt_properties"] {
-            self.plan.note_unused(Unsupported, text, &action.get(key));
+            self.plan.report_unused(Unsupported, text, &action.get(key));
         }
         Ok(json!({"republish": message}))
     }
 
     /// A bridge of EMQX 5.3 and older can forward a topic without a rule.
-    fn without_rule(&mut self, id: &str, bridge: &Setting<'_>) -> Result<(), Error> {
+    fn add_ruleless_bridge(&mut self, id: &str, bridge: &Setting<'_>) -> Result<(), Error> {
         if !is_enabled(bridge)? {
             return Ok(());
         }
@@ -314,16 +324,18 @@ impl Integrations<'_, '_> {
         {
             let sql = format!("SELECT * FROM \"{topic}\"");
             let query = Query::parse(&sql).ok().filter(|_| !topic.contains('"'));
-            let sql = query.as_ref().and_then(|query| guards::add(&sql, query).ok());
-            let action = query.as_ref().map(|query| self.action(id, query)).transpose()?.flatten();
+            let sql =
+                query.as_ref().and_then(|query| guards::add_guard_conditions(&sql, query).ok());
+            let action =
+                query.as_ref().map(|query| self.translate_action(id, query)).transpose()?.flatten();
             match query.zip(action) {
                 Some((query, action)) => {
                     let actions = [action];
-                    note_losses(&query, &actions, bridge, self.plan);
+                    report_missed(&query, &actions, bridge, self.plan);
                     let spec = json!({"sql": sql, "actions": actions});
                     self.plan.add_object("MqttRule", &object_name(id), spec, bridge.describe());
                 }
-                None => self.plan.note(
+                None => self.plan.remark(
                     Unsupported,
                     "These bridges are omitted. Use an HTTP or Kafka sink instead",
                     bridge,
@@ -332,9 +344,9 @@ impl Integrations<'_, '_> {
         }
         let local = bridge.get("ingress.local");
         if local.get("topic").is_set()
-            && let Err(advice) = self.inbound(id, &local)?
+            && let Err(advice) = self.add_inbound_bridge(id, &local)?
         {
-            self.plan.note(
+            self.plan.remark(
                 Unsupported,
                 &format!("These sources are omitted. {advice}"),
                 &bridge.get("ingress"),

@@ -212,7 +212,7 @@ fn an_authoriser_is_never_asked_with_attributes_that_only_emqx_would_fill() {
         let spec = spec(&there);
         assert_eq!(spec["authentication"][0]["authorization"].is_object(), is_kept, "{conf}");
         assert_eq!(spec["policy"]["defaultAccess"]["publish"] == "Allow", is_kept, "{conf}");
-        let warns = there.report.list(Different, 99).contains("cannot allow delayed messages");
+        let warns = there.report.bullets(Different, 99).contains("cannot allow delayed messages");
         assert_eq!(warns, is_kept, "{conf}");
     }
 }
@@ -333,7 +333,7 @@ fn the_report_always_mentions_when_dollar_topics_are_denied() {
         let acl = format!("{{deny, all, publish, [{denied:?}]}}. {{allow, all}}.");
         let there = imported(&[("emqx.conf", &conf), ("acl.conf", &acl)]);
         let may = policy(&there).authorizer(Some(&name), "c").allows(Publish, "$thing/up");
-        let says = there.report.list(Different, 9).contains("$thing/up");
+        let says = there.report.bullets(Different, 9).contains("$thing/up");
         assert_eq!([may, says], [is_open, !is_open], "{conf} {acl}");
     }
 }

@@ -29,9 +29,11 @@ fn encode(term: &Term) -> Vec<u8> {
 
 /// A table's file, from rows in Erlang's syntax.
 pub(crate) fn table(rows: &str) -> Vec<u8> {
-    let rows =
-        parse_terms(&format!("{{log_header}}. {{schema, name, []}}. {rows}"), Location::of(""))
-            .unwrap();
+    let rows = parse_terms(
+        &format!("{{log_header}}. {{schema, name, []}}. {rows}"),
+        Location::of_file(""),
+    )
+    .unwrap();
     let items = rows.iter().flat_map(|(row, _)| {
         let term = [vec![131], encode(row)].concat();
         let digest = vec![0; if term.len() >= 65_528 { 16 } else { 0 }];

@@ -282,7 +282,7 @@ fn the_dashboards_access_settings_are_applied_or_reported_as_overridden() {
     let with = |name, text: &str| {
         let there = imported(&[("etc/emqx.conf", &allow), ("etc/acl.conf", ""), (name, text)]);
         let is_open = spec(&there)["policy"]["defaultAccess"]["publish"] == "Allow";
-        (is_open, there.report.list(Different, usize::MAX).contains("are overridden"))
+        (is_open, there.report.bullets(Different, usize::MAX).contains("are overridden"))
     };
     assert_eq!(with("data/configs/cluster-override.conf", &deny), (false, false));
     assert_eq!(with("data/configs/local-override.conf", &deny), (false, false));

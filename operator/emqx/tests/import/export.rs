@@ -74,7 +74,7 @@ fn retained_messages_and_bans_are_in_the_backup_unless_they_have_expired() {
         StateSnapshot::read(&FileRange::new(Arc::new(content.clone()), 0, content.len() as u64))
             .unwrap();
     let retained = snapshot.to_plain().unwrap().retained;
-    let messages = Vec::from_iter(retained.values().map(|it| it.publish().unwrap()));
+    let messages = Vec::from_iter(retained.values().map(|it| it.as_publish().unwrap()));
     let found = messages.iter().map(|it| (it.topic, it.payload.len(), it.properties.content_type));
     assert_eq!(
         Vec::from_iter(found),
@@ -281,7 +281,7 @@ fn only_the_api_keys_that_may_publish_are_imported_and_the_others_are_listed() {
         (false, r#"role, "publisher""#, "infinity", false),
     ] {
         let there = import_rows(&[("emqx_app", &api_key("k", enabled, extra, expiry))]).unwrap();
-        let is_listed = there.report.list(Difference::Unsupported, 9).contains("emqx_app:1");
+        let is_listed = there.report.bullets(Difference::Unsupported, 9).contains("emqx_app:1");
         assert_eq!((there.manifests.users.len() == 1, is_listed), (is_kept, !is_kept), "{extra}");
     }
 }
@@ -346,6 +346,6 @@ fn the_publish_api_lets_no_user_skip_a_required_certificate() {
 #[test]
 fn a_table_that_is_not_read_is_listed() {
     let there = import_rows(&[("emqx_authn_mnesia_ns", ""), ("emqx_acl", "")]).unwrap();
-    let list = there.report.list(Difference::Unsupported, 9);
+    let list = there.report.bullets(Difference::Unsupported, 9);
     assert!(list.contains("`emqx_authn_mnesia_ns`") && !list.contains("`emqx_acl`"), "{list}");
 }

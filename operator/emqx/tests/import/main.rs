@@ -48,7 +48,7 @@ fn import_with_users(
     let files = BTreeMap::from_iter(files.iter().map(|(name, it)| (*name, it.as_ref())));
     let read = |name: &str| Ok(files[name].to_vec());
     let input = Input::new(files.keys().map(|name| (*name).to_owned()), None, &read);
-    assert!(operator_emqx::is_source(&input));
+    assert!(operator_emqx::is_emqx_input(&input));
     let now = jiff::Timestamp::from_second(NOW).unwrap();
     let options = Options { name: "e", version: "0.2.0", now, ..options };
     operator_emqx::import(input, user_files, options)
@@ -87,7 +87,7 @@ fn public_text(there: &Imported) -> String {
 
 #[track_caller]
 fn assert_says(there: &Imported, kind: Difference, parts: &[&str]) {
-    let list = there.report.list(kind, usize::MAX);
+    let list = there.report.bullets(kind, usize::MAX);
     for part in parts {
         assert!(list.contains(part), "{part:?} as {kind:?} in\n{}", there.report.render(20));
     }

@@ -87,7 +87,7 @@ fn every_setting_is_listed_and_no_translated_one_is_ignored() {
             if !there.report.render(usize::MAX).contains(&item) {
                 wrong.push(format!("{item} = {value} is not listed"));
             }
-            let is_translated = there.report.list(Translated, usize::MAX).contains(&item);
+            let is_translated = there.report.bullets(Translated, usize::MAX).contains(&item);
             is_translated.then(|| json!([there.manifests.cluster, there.manifests.acls]))
         });
         if one.is_some() && one == other {
@@ -130,7 +130,7 @@ fn the_settings_of_a_rejected_object_are_not_translated() {
         rule_engine.rules.r {sql = "SELECT * FROM t", actions = ["mqtt:m"]}"#;
     let there = imported(&[("emqx.conf", &conf.replace("FROM t", r#"FROM \"t\""#))]);
     assert_says(&there, Unsupported, &["would reject", "connectors.mqtt.c.server"]);
-    assert!(!there.report.list(Translated, 99).contains("connectors.mqtt.c"));
+    assert!(!there.report.bullets(Translated, 99).contains("connectors.mqtt.c"));
 }
 
 #[test]
@@ -138,12 +138,12 @@ fn an_unread_user_file_is_listed_and_keeps_the_cluster_closed() {
     let users = "user_id,password\npump,pw";
     for (name, is_listed) in [("more.csv", true), ("auth-built-in-db-bootstrap.csv", false)] {
         let there = imported(&[("emqx.conf", ""), (name, users)]);
-        assert_eq!(there.report.list(Unsupported, 9).contains(name), is_listed);
+        assert_eq!(there.report.bullets(Unsupported, 9).contains(name), is_listed);
         assert_eq!(spec(&there)["authentication"].is_null(), is_listed);
     }
     let conf = format!("authentication = {BUILT_IN}");
     let there = imported(&[("emqx.conf", &conf), ("users.csv", users), ("more.csv", users)]);
-    let list = there.report.list(Unsupported, 9);
+    let list = there.report.bullets(Unsupported, 9);
     assert!(list.contains("more.csv") && !list.contains("users.csv"), "{list}");
 }
 
@@ -209,7 +209,7 @@ fn a_disabled_quic_listener_and_a_missing_bootstrap_file_are_listed_once() {
         ("quic.b.enable", Unsupported),
         ("bootstrap_file", Unsupported),
     ] {
-        assert!(report.list(expected, 99).contains(item), "{item}");
+        assert!(report.bullets(expected, 99).contains(item), "{item}");
         assert_eq!(report.render(99).matches(item).count(), 1, "{item}");
     }
 }
@@ -255,7 +255,7 @@ fn a_changed_limit_is_reported_as_different() {
         "listeners.tcp.default.max_conn_rate = 1000001",
         "mqtt.max_mqueue_len = 31",
     ] {
-        let report = imported(&[("emqx.conf", setting)]).report.list(Different, usize::MAX);
+        let report = imported(&[("emqx.conf", setting)]).report.bullets(Different, usize::MAX);
         let mut entries = report.lines().filter(|line| line.contains("outside Dunlin's range"));
         assert!(entries.next().is_some(), "{setting}\n{report}");
     }

@@ -127,7 +127,7 @@ fn the_demo_ca_never_replaces_a_missing_one_and_other_guesses_are_reported() {
         let there = imported(&[("emqx.conf", &conf), (name, &ca)]);
         let mut secrets = there.manifests.secrets.values().flat_map(|it| it.values());
         assert_eq!(secrets.any(|it| it == ca.as_bytes()), is_used, "{name} for {path}");
-        let report = there.report.list(Difference::Different, usize::MAX);
+        let report = there.report.bullets(Difference::Different, usize::MAX);
         assert_eq!(report.contains(&format!("{name} for {path}")), is_guess, "{report}");
     }
 }

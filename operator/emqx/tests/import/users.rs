@@ -50,7 +50,7 @@ fn passwords_keep_working_in_each_scheme_and_weak_ones_get_a_warning() {
             has_password(&there, "pump", "pw") && !has_password(&there, "pump", "Pw"),
             "{algorithm}"
         );
-        assert_eq!(there.report.list(Different, 9).contains("is weak"), is_weak, "{algorithm}");
+        assert_eq!(there.report.bullets(Different, 9).contains("is weak"), is_weak, "{algorithm}");
         assert!(!public_text(&there).contains(hash), "{algorithm}");
     }
 }

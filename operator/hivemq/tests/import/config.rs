@@ -86,7 +86,7 @@ fn each_enabled_extension_that_is_not_translated_is_reported_with_its_replacemen
     ] {
         assert_says(&there, Unsupported, part);
     }
-    let list = there.report.list(Unsupported, 99);
+    let list = there.report.bullets(Unsupported, 99);
     assert!(!list.contains("mysql") && !list.contains("hivemq-allow-all"), "{list}");
 }
 
@@ -154,7 +154,7 @@ fn a_changed_limit_is_reported_as_different() {
     ] {
         let there = imported(&[("config.xml", &format!("<hivemq>{setting}</hivemq>"))]);
         assert_says(&there, Different, advice);
-        assert!(!there.report.list(Translated, 99).contains("max-"), "{setting}");
+        assert!(!there.report.bullets(Translated, 99).contains("max-"), "{setting}");
     }
 }
 
@@ -405,7 +405,7 @@ fn every_setting_is_listed_and_no_translated_one_is_ignored() {
             if !there.report.render(usize::MAX).contains(&item) {
                 wrong.push(format!("{item} = {value} is not listed"));
             }
-            there.report.list(Translated, usize::MAX).contains(&item).then(|| spec(&there))
+            there.report.bullets(Translated, usize::MAX).contains(&item).then(|| spec(&there))
         });
         if one.is_some() && one == other {
             wrong.push(format!("{item} has no effect"));

@@ -19,7 +19,7 @@ fn import_with(files: &[(&str, &str)], options: Options<'_>) -> Result<Imported,
     let files = BTreeMap::from_iter(files.iter().copied());
     let read = |name: &str| Ok(files[name].into());
     let input = Input::new(files.keys().map(|name| (*name).to_owned()), None, &read);
-    assert!(operator_hivemq::is_source(&input));
+    assert!(operator_hivemq::is_hivemq_input(&input));
     let options = Options { name: "h", version: "0.2.0", ..options };
     operator_hivemq::import(&input, options)
 }
@@ -40,6 +40,6 @@ fn spec(there: &Imported) -> Value {
 
 #[track_caller]
 fn assert_says(there: &Imported, kind: Difference, part: &str) {
-    let list = there.report.list(kind, usize::MAX);
+    let list = there.report.bullets(kind, usize::MAX);
     assert!(list.contains(part), "{part:?} as {kind:?} in\n{}", there.report.render(20));
 }

@@ -145,7 +145,7 @@ fn a_permission_with_a_condition_is_omitted_unless_the_user_accepts_it() {
             [true, accepts_wider]
         );
         assert_says(&there, if accepts_wider { Wider } else { Unsupported }, "credentials.xml:2");
-        assert!(!there.report.list(Translated, 99).contains("permission"));
+        assert!(!there.report.bullets(Translated, 99).contains("permission"));
     }
 }
 

@@ -115,13 +115,13 @@ impl Plan<'_> {
     }
 
     /// An MqttAcl names an MqttUser by its object name, which a later one must therefore have.
-    pub(super) fn note_missing_users(&mut self) {
+    pub(super) fn report_missing_users(&mut self) {
         for who in self.acls.rules.keys().flat_map(|(.., audience)| audience) {
             if let Audience::User(name) = who
                 && !self.users.contains_key(name)
             {
                 let text = "MqttAcls refer to these users, who are not imported. Their rules, including Deny rules, apply only if you give each MqttUser the name in brackets";
-                self.report.about(
+                self.report.entry_for(
                     Difference::Different,
                     text,
                     format!("{name} ({})", object_name(name)),
@@ -136,16 +136,16 @@ impl Plan<'_> {
             if *level > 2 * PRIORITY_MAX {
                 let reason =
                     "Allow and Deny alternate more than 2000 times: group the rules by effect";
-                return Err(Error::refused("MqttAcl", "priorities", &[reason]));
+                return Err(Error::invalid_object("MqttAcl", "priorities", &[reason]));
             }
-            let subjects = Vec::from_iter(audience.iter().map(subject));
-            let rules = rules(if *allows { Effect::Allow } else { Effect::Deny }, topics);
+            let subjects = Vec::from_iter(audience.iter().map(audience_subject));
+            let rules = build_rules(if *allows { Effect::Allow } else { Effect::Deny }, topics);
             let parts = subjects
                 .chunks(ENTRIES_MAX)
                 .flat_map(|it| rules.chunks(ENTRIES_MAX).map(move |rules| (it, rules)));
             for (part, (subjects, rules)) in parts.enumerate() {
                 let effect = if *allows { "allow" } else { "deny" };
-                let who = Vec::from_iter(audience.iter().map(label)).join(" ");
+                let who = Vec::from_iter(audience.iter().map(audience_label)).join(" ");
                 let name =
                     object_name(&format!("{}-{level}-{effect}-{who}-{part}", self.options.name));
                 let cluster = ClusterRef::new(self.options.name);
@@ -164,7 +164,7 @@ impl Plan<'_> {
     }
 }
 
-fn label(who: &Audience) -> String {
+fn audience_label(who: &Audience) -> String {
     match who {
         Audience::Users => "users".to_owned(),
         Audience::External => "external".to_owned(),
@@ -174,7 +174,7 @@ fn label(who: &Audience) -> String {
     }
 }
 
-fn subject(who: &Audience) -> Subject {
+fn audience_subject(who: &Audience) -> Subject {
     match who {
         Audience::Users => Subject::users(UserSelector::default()),
         Audience::External => Subject::group(EVERYONE),
@@ -184,7 +184,7 @@ fn subject(who: &Audience) -> Subject {
     }
 }
 
-fn rules(effect: Effect, topics: &BTreeSet<RuleTopic>) -> Vec<acl::AclRule> {
+fn build_rules(effect: Effect, topics: &BTreeSet<RuleTopic>) -> Vec<acl::AclRule> {
     let mut by_kind: [Vec<String>; 4] = Default::default();
     for topic in topics {
         match topic {

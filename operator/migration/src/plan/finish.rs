@@ -11,7 +11,7 @@ use operator_api::cluster::FoundedFrom;
 use operator_api::latest::{MqttBridge, MqttCluster, MqttRule, MqttSchema, MqttSink};
 use operator_core::kinds::{DesiredRecords, Find, Kind, Object};
 use operator_core::policy::{Problem, ProblemReason};
-use operator_pki::{CertificateFacts, ForeignRoot};
+use operator_pki::{CertificateFacts, ExternalRoot};
 use serde_json::Value;
 
 use super::{Imported, Plan};
@@ -27,14 +27,15 @@ impl Plan<'_> {
     pub fn finish(mut self) -> Result<Imported, Error> {
         let (name, options) = (self.options.name, self.options);
         if self.listeners().is_empty() {
-            self.check_wider()?;
-            let reason = format!("no listener is left\n\n{}", self.report.list(Unsupported, 3));
-            return Err(Error::refused("MqttCluster", name, &[reason]));
+            self.check_wider_access()?;
+            let reason = format!("no listener is left\n\n{}", self.report.bullets(Unsupported, 3));
+            return Err(Error::invalid_object("MqttCluster", name, &[reason]));
         }
         let cluster = Admission::of::<MqttCluster>()
             .admit(&self.manifest("MqttCluster", name, self.spec.clone()), None);
         let mut manifests = Manifests {
-            cluster: cluster.map_err(|refusals| Error::refused("MqttCluster", name, &refusals))?,
+            cluster: cluster
+                .map_err(|refusals| Error::invalid_object("MqttCluster", name, &refusals))?,
             users: self.user_manifests(),
             acls: self.acl_manifests()?,
             integrations: Vec::new(),
@@ -50,7 +51,7 @@ impl Plan<'_> {
             });
             adopt_ca(
                 &mut manifests,
-                ForeignRoot { certificate, key, signs_clients },
+                ExternalRoot { certificate, key, signs_clients },
                 options.now,
                 &mut self.report,
             )?;
@@ -60,21 +61,21 @@ impl Plan<'_> {
         if let Some((name, facts)) =
             compiled.acls.iter().find(|(_, facts)| !facts.problems.is_empty())
         {
-            return Err(Error::refused("MqttAcl", name, &facts.problems));
+            return Err(Error::invalid_object("MqttAcl", name, &facts.problems));
         }
-        self.check_wider()?;
-        self.note_missing_users();
+        self.check_wider_access()?;
+        self.report_missing_users();
         let text = "A persistent session belongs to its username and identity provider. A client that returns with another, such as a username with a timestamp, loses its queued messages";
         self.report.add(Different, text);
         let Manifests { users, acls, integrations, .. } = &manifests;
-        self.report.carried.push(format!(
+        self.report.imported.push(format!(
             "listeners: {}, users: {}, MqttAcls: {}, rules, sinks, bridges and schemas: {}",
             self.listeners().len(),
             users.len(),
             acls.len(),
             integrations.len(),
         ));
-        let backup = self.backup(compiled.records.into())?;
+        let backup = self.build_backup(compiled.records.into())?;
         if backup.is_some() {
             manifests.cluster.spec.founded_from = FoundedFrom::Backup;
         }
@@ -84,7 +85,7 @@ impl Plan<'_> {
     fn add_valid_objects(&mut self, manifests: &mut Manifests) -> Result<(), Error> {
         let (mut origins, mut specs) = (BTreeMap::new(), BTreeMap::new());
         for (manifest, origin) in std::mem::take(&mut self.objects) {
-            match admit(&manifest) {
+            match validate_manifest(&manifest) {
                 Ok(object) => match specs.insert(object.key(), manifest["spec"].clone()) {
                     None => {
                         origins.insert(object.key(), origin);
@@ -94,12 +95,14 @@ impl Plan<'_> {
                     Some(_) => {
                         let other = &origins[&object.key()];
                         let advice = format!("{other} has the same name: rename or remove one");
-                        return Err(Location::of(&origin).error(advice));
+                        return Err(Location::of_file(&origin).error(advice));
                     }
                 },
-                Err(reason) => {
-                    self.omit(manifest["kind"].as_str().unwrap_or_default(), &origin, &reason)
-                }
+                Err(reason) => self.report_omitted(
+                    manifest["kind"].as_str().unwrap_or_default(),
+                    &origin,
+                    &reason,
+                ),
             }
         }
         let find = Find {
@@ -113,14 +116,18 @@ impl Plan<'_> {
             },
         };
         let desired = DesiredRecords::of(
-            &manifests.validated()?,
+            &manifests.validated_cluster()?,
             &manifests.integrations,
             Path::new("/"),
             find,
         );
         let problems = desired.problems();
         for object in manifests.integrations.extract_if(.., |it| problems.contains_key(&it.key())) {
-            self.omit(object.kind(), &origins[&object.key()], &problems[&object.key()].message);
+            self.report_omitted(
+                object.kind(),
+                &origins[&object.key()],
+                &problems[&object.key()].message,
+            );
         }
         if manifests.integrations.iter().any(|it| it.kind() != "MqttSchema") {
             let text = "Rules and bridges start when they are applied. While both brokers run, enable each on only one of them";
@@ -129,24 +136,24 @@ impl Plan<'_> {
         Ok(())
     }
 
-    fn omit(&mut self, kind: &str, origin: &str, reason: &str) {
+    fn report_omitted(&mut self, kind: &str, origin: &str, reason: &str) {
         // Without its schema, a topic would accept any payload.
         let difference = if kind == "MqttSchema" { Wider } else { Unsupported };
         let text = format!(
             "The operator would reject these {kind}s, so they are omitted. Write them by hand"
         );
-        self.report.about(difference, &text, format!("{origin}: {reason}"));
+        self.report.entry_for(difference, &text, format!("{origin}: {reason}"));
         // An origin is a line, which may be followed by the path of its settings.
         let below = origin.rsplit_once(' ').map(|(_, path)| format!(" {path}."));
         let is_lost = |it: &str| it == origin || below.as_ref().is_some_and(|own| it.contains(own));
-        self.report.retract(difference, &text, is_lost);
+        self.report.reclassify(difference, &text, is_lost);
     }
 
-    fn backup(&mut self, policy: Policy) -> Result<Option<Vec<u8>>, Error> {
+    fn build_backup(&mut self, policy: Policy) -> Result<Option<Vec<u8>>, Error> {
         if self.retained.is_empty() && self.bans.is_empty() {
             return Ok(None);
         }
-        self.report.carried.push(format!(
+        self.report.imported.push(format!(
             "retained messages: {}, bans: {}",
             self.retained.len(),
             self.bans.len()
@@ -162,7 +169,7 @@ impl Plan<'_> {
 }
 
 /// Checks a manifest against its CRD.
-fn admit(manifest: &Value) -> Result<Object, String> {
+fn validate_manifest(manifest: &Value) -> Result<Object, String> {
     let kind = manifest["kind"].as_str().unwrap_or_default();
     let admission = match kind {
         "MqttSink" => Admission::of::<MqttSink>(),

@@ -44,20 +44,20 @@ pub struct Listener<'a> {
 
 impl Plan<'_> {
     /// Reports the obsolete ones among a listener's TLS versions.
-    pub fn note_tls_versions(&mut self, versions: &Setting<'_>) {
+    pub fn report_tls_versions(&mut self, versions: &Setting<'_>) {
         let is_obsolete = |version: &Setting<'_>| !matches!(version.value(), Some(NodeValue::Text(it)) if it.ends_with("1.2") || it.ends_with("1.3"));
         for version in versions.items().into_iter().filter(is_obsolete) {
             let text =
                 "Dunlin accepts only TLS 1.2 and 1.3. Terminate older versions at a load balancer";
-            self.note(Unsupported, text, &version);
+            self.remark(Unsupported, text, &version);
         }
     }
 
     /// Reports the setting with which a listener accepts a client certificate without requiring one.
-    pub fn note_optional_certificate(&mut self, setting: &Setting<'_>) {
+    pub fn report_optional_cert(&mut self, setting: &Setting<'_>) {
         let text = "These listeners no longer request a client certificate. If authentication uses its fields, add --ca-key and set clientCertificates: optional";
         self.has_unseen_certificates = true;
-        self.note(Different, text, setting);
+        self.remark(Different, text, setting);
     }
 
     /// The listeners so far.
@@ -87,9 +87,9 @@ impl Plan<'_> {
             || host.starts_with("127.")
             || host.trim_matches(['[', ']']) == "::1";
         if is_local
-            && !self.keeps_without("a loopback address", "these listeners are", setting.describe())
+            && !self.may_omit_limit("a loopback address", "these listeners are", setting.describe())
         {
-            self.note(Unsupported, "These listeners are omitted", setting);
+            self.remark(Unsupported, "These listeners are omitted", setting);
             return None;
         }
         let port =
@@ -97,7 +97,7 @@ impl Plan<'_> {
         if self.listeners().len() == LISTENERS_MAX
             || self.listeners().iter().any(|it| it["port"] == port)
         {
-            self.note(
+            self.remark(
                 Unsupported,
                 "A cluster has at most 16 listeners, each with its own port, so these are omitted",
                 setting,
@@ -107,16 +107,16 @@ impl Plan<'_> {
         if port != given {
             let text =
                 "These listeners have their port plus 10000. Map the old port in the load balancer";
-            self.report.about(Different, text, setting.describe());
+            self.report.entry_for(Different, text, setting.describe());
         }
         if !["", "0.0.0.0", "::"].contains(&host.trim_matches(['[', ']'])) {
             let text = "These listeners were bound to one address, and are now reachable through their Service. Restrict them with a NetworkPolicy";
-            self.note(Different, text, &bind);
+            self.remark(Different, text, &bind);
         }
         if has_proxy {
             self.has_unseen_certificates = true;
             let text = "These listeners trust every peer's PROXY header, as before. Narrow proxy.trusted to your load balancer";
-            self.report.about(Different, text, setting.describe());
+            self.report.entry_for(Different, text, setting.describe());
         }
         let is_valid = object_name(name) == name
             && name.len() <= 15
@@ -134,7 +134,7 @@ impl Plan<'_> {
             "proxy": has_proxy.then(|| json!({"protocol": true, "trusted": ["0.0.0.0/0", "::/0"]})),
             "limits": limits,
         });
-        self.push("listeners", listener);
+        self.push_spec("listeners", listener);
         Some(name)
     }
 }

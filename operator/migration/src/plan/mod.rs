@@ -112,12 +112,12 @@ impl<'a> Plan<'a> {
     }
 
     /// Sets a field of the spec by its dotted path.
-    pub fn set(&mut self, path: &str, value: impl Into<Value>) {
+    pub fn set_spec(&mut self, path: &str, value: impl Into<Value>) {
         *path.split('.').fold(&mut self.spec, |object, key| &mut object[key]) = value.into();
     }
 
     /// Appends to an array of the spec.
-    pub fn push(&mut self, path: &str, value: Value) {
+    pub fn push_spec(&mut self, path: &str, value: Value) {
         match path.split('.').fold(&mut self.spec, |object, key| &mut object[key]) {
             Value::Array(items) => items.push(value),
             unset => *unset = json!([value]),
@@ -125,22 +125,22 @@ impl<'a> Plan<'a> {
     }
 
     /// Reports a setting with all below it. An absent one is reported as a default.
-    pub fn note(&mut self, kind: Difference, text: &str, setting: &Setting<'_>) {
+    pub fn remark(&mut self, kind: Difference, text: &str, setting: &Setting<'_>) {
         let leaves = setting.leaves();
         if leaves.is_empty() || kind == Wider {
-            self.report.about(kind, text, setting.describe());
+            self.report.entry_for(kind, text, setting.describe());
         }
         for (leaf, usage) in leaves {
             if usage.replace(Usage::Reported) != Usage::Reported && kind != Wider {
-                self.report.about(kind, text, leaf.describe());
+                self.report.entry_for(kind, text, leaf.describe());
             }
         }
     }
 
     /// Reports the settings at or below `setting` that nothing has used.
-    pub fn note_unused(&mut self, kind: Difference, text: &str, setting: &Setting<'_>) {
+    pub fn report_unused(&mut self, kind: Difference, text: &str, setting: &Setting<'_>) {
         for (leaf, _) in setting.leaves().iter().filter(|(_, usage)| usage.get() == Usage::Unread) {
-            self.note(kind, text, leaf);
+            self.remark(kind, text, leaf);
         }
     }
 
@@ -148,24 +148,24 @@ impl<'a> Plan<'a> {
     ///
     /// # Errors
     /// A section is not an object.
-    pub fn note_rest(&mut self, root: &Setting<'_>) -> Result<(), Error> {
+    pub fn report_remaining(&mut self, root: &Setting<'_>) -> Result<(), Error> {
         if root.members().is_empty() {
             return Ok(());
         }
         root.check_objects()?;
         let text = "Dunlin has no equivalent, so its own behaviour applies. Check whether you depend on these";
-        self.note_unused(Unsupported, text, root);
+        self.report_unused(Unsupported, text, root);
         for (leaf, _) in root.leaves().iter().filter(|(_, usage)| usage.get() == Usage::Read) {
-            self.note(Translated, "Settings", leaf);
+            self.remark(Translated, "Settings", leaf);
         }
         Ok(())
     }
 
     /// Decides about something whose `restriction` Dunlin cannot enforce. Returns whether it is kept
     /// without the restriction, which the user must have accepted.
-    pub fn keeps_without(&mut self, restriction: &str, what: &str, item: impl ToString) -> bool {
+    pub fn may_omit_limit(&mut self, restriction: &str, what: &str, item: impl ToString) -> bool {
         if self.options.accepts_wider {
-            self.report.about(
+            self.report.entry_for(
                 Wider,
                 &format!("Dunlin cannot enforce {restriction}, but {what} kept"),
                 item,
@@ -174,20 +174,20 @@ impl<'a> Plan<'a> {
             let text = format!(
                 "Dunlin cannot enforce {restriction}, so {what} omitted. To keep that access without the restriction, add --accept-wider"
             );
-            self.report.about(Unsupported, &text, item);
+            self.report.entry_for(Unsupported, &text, item);
         }
         self.options.accepts_wider
     }
 
-    /// As [`Self::keeps_without`], for each restriction that applies, with the setting that asks for it.
-    pub fn keeps_without_settings<'s>(
+    /// As [`Self::may_omit_limit`], for each restriction that applies, with the setting that asks for it.
+    pub fn may_drop_restrictions<'s>(
         &mut self,
         restrictions: impl IntoIterator<Item = (bool, &'static str, Setting<'s>)>,
         what: &str,
     ) -> bool {
         let mut is_kept = true;
         for (_, restriction, setting) in restrictions.into_iter().filter(|(applies, ..)| *applies) {
-            is_kept = self.keeps_without(restriction, what, setting.describe());
+            is_kept = self.may_omit_limit(restriction, what, setting.describe());
             if is_kept {
                 setting.leaves().iter().for_each(|(_, usage)| usage.set(Usage::Reported));
             }
@@ -196,7 +196,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Stores values in a Secret that is named after `purpose`, and returns its name.
-    pub fn secret<'k>(
+    pub fn add_secret<'k>(
         &mut self,
         purpose: &str,
         values: impl IntoIterator<Item = (&'k str, Vec<u8>)>,
@@ -233,8 +233,8 @@ impl<'a> Plan<'a> {
     }
 
     /// Admits every client under any username, on these listeners.
-    pub fn accept_all(&mut self, listeners: &[String]) {
-        self.push(
+    pub fn accept_all_clients(&mut self, listeners: &[String]) {
+        self.push_spec(
             "authentication",
             json!({"name": "unauthenticated", "acceptAll": true, "listeners": listeners}),
         );
@@ -244,7 +244,7 @@ impl<'a> Plan<'a> {
     pub fn clamp(&mut self, value: u64, range: RangeInclusive<u64>, setting: &Setting<'_>) -> u64 {
         if setting.is_set() && !range.contains(&value) {
             let text = "These values are outside Dunlin's range, so the MqttCluster has the nearest one. Check that your clients stay within it";
-            self.note(Difference::Different, text, setting);
+            self.remark(Difference::Different, text, setting);
         }
         value.clamp(*range.start(), *range.end())
     }
@@ -252,18 +252,18 @@ impl<'a> Plan<'a> {
     /// Sets the packet size limit, which a cluster caps.
     pub fn limit_packets(&mut self, bytes: u64, setting: &Setting<'_>) {
         if bytes > PACKET_BYTES_MAX {
-            self.note(
+            self.remark(
                 Difference::Different,
                 "A cluster accepts packets of up to 7 MiB. Split larger messages",
                 setting,
             );
         }
         if bytes < 1_024 {
-            self.note(Difference::Different, "The lowest packet size limit is 1 KiB", setting);
+            self.remark(Difference::Different, "The lowest packet size limit is 1 KiB", setting);
         }
         let bytes = bytes.clamp(1_024, PACKET_BYTES_MAX);
-        self.set("brokerConfig.mqtt.packet_bytes_max", bytes);
-        self.set("brokerConfig.mqtt.output_bytes_max", (bytes > 4 << 20).then_some(bytes));
+        self.set_spec("brokerConfig.mqtt.packet_bytes_max", bytes);
+        self.set_spec("brokerConfig.mqtt.output_bytes_max", (bytes > 4 << 20).then_some(bytes));
     }
 
     /// Sets the limit on the length of client IDs.
@@ -275,32 +275,32 @@ impl<'a> Plan<'a> {
             return Ok(());
         };
         if bytes < CLIENT_ID_BYTES_MIN {
-            self.note(
+            self.remark(
                 Wider,
                 "Client IDs of 23 bytes are always accepted, as MQTT requires",
                 setting,
             );
         }
-        self.set("brokerConfig.mqtt.client_id_bytes_max", bytes.max(CLIENT_ID_BYTES_MIN));
+        self.set_spec("brokerConfig.mqtt.client_id_bytes_max", bytes.max(CLIENT_ID_BYTES_MIN));
         Ok(())
     }
 
     /// Sets the in-flight window and the queue limit, which includes the window in Dunlin.
     pub fn limit_queues(&mut self, inflight: u64, queued: u64, setting: &Setting<'_>) {
         let queued = self.clamp(queued, inflight..=100_000_000, setting);
-        self.set("sessions.inflightMax", inflight);
-        self.set("sessions.queuedMessagesMax", queued);
+        self.set_spec("sessions.inflightMax", inflight);
+        self.set_spec("sessions.queuedMessagesMax", queued);
     }
 
     /// Reports that the source drops the oldest message of a full queue.
-    pub fn note_drops_oldest(&mut self, setting: &Setting<'_>) {
+    pub fn report_drops_oldest(&mut self, setting: &Setting<'_>) {
         let text = "A full queue drops its newest message instead of its oldest. Raise spec.sessions.queuedMessagesMax, or set whenFull: Refuse";
-        self.note(Difference::Different, text, setting);
+        self.remark(Difference::Different, text, setting);
     }
 
     /// An error unless the user accepts the differences that allow more.
-    fn check_wider(&self) -> Result<(), Error> {
-        let list = self.report.list(Wider, 5);
+    fn check_wider_access(&self) -> Result<(), Error> {
+        let list = self.report.bullets(Wider, 5);
         if list.is_empty() || self.options.accepts_wider {
             Ok(())
         } else {
@@ -309,7 +309,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Reports an entry of a file.
-    pub fn note_line(&mut self, kind: Difference, text: &str, at: &Location) {
-        self.report.about(kind, text, at);
+    pub fn report_line(&mut self, kind: Difference, text: &str, at: &Location) {
+        self.report.entry_for(kind, text, at);
     }
 }

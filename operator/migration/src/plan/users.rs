@@ -78,14 +78,14 @@ impl Plan<'_> {
         if let Err(reason) = checked {
             self.has_omitted_users |= !self.users.contains_key(username);
             let text = "These users are omitted. Create MqttUsers for those that you need";
-            self.report.about(Unsupported, text, format!("{item}: {reason}"));
+            self.report.entry_for(Unsupported, text, format!("{item}: {reason}"));
             return false;
         }
         match user.password {
             Ok(Password::Hash(_, true)) => {
-                self.report.about(Different, Password::WEAK_ADVICE, item)
+                self.report.entry_for(Different, Password::WEAK_ADVICE, item)
             }
-            _ => self.report.about(Translated, "Users", item),
+            _ => self.report.entry_for(Translated, "Users", item),
         }
         self.users.insert(username.to_owned(), user);
         true

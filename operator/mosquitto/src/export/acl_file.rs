@@ -6,22 +6,22 @@ use broker_policy::{Acl, AclType, DefaultAccess, Policy, Role};
 use operator_api::acl::UserSelector;
 use operator_core::policy::role_name;
 
+use super::acls_for_username;
 use super::conf::{ACL, PASSWORDS};
-use super::personal;
 use crate::Manifests;
 use crate::acl_placeholders::has_level;
-use crate::roles::{clients, in_order};
+use crate::roles::{ordered_roles, sorted_clients};
 use operator_migration::name;
 
 /// Why the files cannot express the policy, as a clause that follows "because".
 type Obstacle = &'static str;
 
-pub(super) fn write(
+pub(super) fn render_files(
     manifests: &Manifests,
     policy: &Policy,
 ) -> Result<BTreeMap<&'static str, Vec<u8>>, Obstacle> {
     let mut passwords = String::new();
-    for client in clients(policy) {
+    for client in sorted_clients(policy) {
         let name = &client.username;
         if client.disabled || !client.client_ids.is_empty() {
             return Err("a user is suspended or bound to a client ID");
@@ -52,9 +52,9 @@ fn acl_text(manifests: &Manifests, policy: &Policy) -> Result<String, Obstacle> 
     let anonymous = policy.settings().anonymous_group.as_ref().map(|_| None);
     let names = anonymous
         .into_iter()
-        .chain(clients(policy).into_iter().map(|own| Some(own.username.as_str())));
+        .chain(sorted_clients(policy).into_iter().map(|own| Some(own.username.as_str())));
     let mut everybody: Vec<_> =
-        names.map(|username| (username, in_order(policy, username))).collect();
+        names.map(|username| (username, ordered_roles(policy, username))).collect();
     let all_users = Some(UserSelector::default());
     let general = manifests
         .acls
@@ -71,21 +71,24 @@ fn acl_text(manifests: &Manifests, policy: &Policy) -> Result<String, Obstacle> 
         everybody.iter_mut().for_each(|(_, roles)| roles.truncate(roles.len() - 1));
         patterns.insert(0, last);
     }
-    let mut text =
-        lines("pattern", &patterns.iter().flat_map(|role| role.acls.clone()).collect::<Vec<_>>())?;
+    let mut text = render_section(
+        "pattern",
+        &patterns.iter().flat_map(|role| role.acls.clone()).collect::<Vec<_>>(),
+    )?;
     for (username, roles) in everybody {
-        let acls: Vec<Acl> = roles.iter().flat_map(|role| personal(role, username)).collect();
+        let acls: Vec<Acl> =
+            roles.iter().flat_map(|role| acls_for_username(role, username)).collect();
         if acls.iter().any(|acl| has_level(&acl.topic, "%c")) {
             return Err("an ACL file supports %c only in rules for all clients");
         }
         text.extend(username.map(|name| format!("\nuser {name}\n")));
-        text += &lines("topic", &acls)?;
+        text += &render_section("topic", &acls)?;
     }
     Ok(text)
 }
 
 /// Renders one section. Its denials come first, and apply to both reading and writing.
-fn lines(word: &str, acls: &[Acl]) -> Result<String, Obstacle> {
+fn render_section(word: &str, acls: &[Acl]) -> Result<String, Obstacle> {
     let mut topics: BTreeMap<(bool, &str), [bool; 2]> = BTreeMap::new();
     let mut has_allowed = [false; 2];
     for acl in acls {

@@ -7,12 +7,12 @@ use broker_policy::Policy;
 use operator_api::cluster::{AuthenticationMethod, ClientCertificates, Protocol};
 use operator_api::latest::Listener;
 use operator_core::cluster::ValidatedCluster;
-use operator_pki::{LeafRequest, Purpose, ensure_leaf, given_authority};
+use operator_pki::{LeafRequest, Purpose, ensure_leaf, read_external_ca};
 use serde_json::Value;
 
 use super::{ExportOptions, Exported};
 use crate::Difference::{Gap, Note, Wider};
-use crate::roles::clients;
+use crate::roles::sorted_clients;
 use crate::{Error, Manifests, Report};
 
 pub(super) const PASSWORDS: &str = "passwords";
@@ -23,16 +23,16 @@ const KEY: &str = "server.key";
 const CA: &str = "ca.crt";
 const CERTIFICATE_LIFETIME: Duration = Duration::from_hours(365 * 24);
 
-pub(super) fn write(
+pub(super) fn write_conf(
     manifests: &Manifests,
     policy: &Policy,
     options: &ExportOptions<'_>,
     out: &mut Exported,
 ) -> Result<(), Error> {
-    let mut cluster = manifests.validated()?;
+    let mut cluster = manifests.validated_cluster()?;
     for own in cluster.listeners.extract_if(.., |own| own.protocol.is_http()) {
         let why = "Mosquitto does not accept messages over HTTP, so these listeners are omitted";
-        out.report.about(Gap, why, own.name);
+        out.report.entry_for(Gap, why, own.name);
     }
     let prefix = options.prefix.trim_end_matches('/');
     let mut text = format!(
@@ -46,31 +46,31 @@ pub(super) fn write(
             text += &format!("{directive} {prefix}/{file}\n");
         }
     }
-    text += &limits(&cluster, &mut out.report);
-    let has_certificates = clients(policy).iter().any(|client| client.certificate);
+    text += &render_limits(&cluster, &mut out.report);
+    let has_certificates = sorted_clients(policy).iter().any(|client| client.certificate);
     let mut ports: Vec<i32> = cluster.listeners.iter().map(|own| own.port).collect();
     for own in &cluster.listeners {
         let has = |method| own.authentication_methods().contains(&method);
         let takes_passwords = has(AuthenticationMethod::Password);
-        text += &listener(own, own.port, !takes_passwords, prefix, &mut out.report);
+        text += &render_listener(own, own.port, !takes_passwords, prefix, &mut out.report);
         if takes_passwords && has(AuthenticationMethod::X509) && has_certificates {
             let mut others = (own.port..=u16::MAX.into()).chain((1..own.port).rev());
             let port = others.find(|port| !ports.contains(port)).unwrap_or_default();
             ports.push(port);
             let why = "A Mosquitto listener accepts either passwords or certificates. Clients with \
                 certificates need another port";
-            out.report.about(Gap, why, format!("{port} in place of {}", own.port));
-            text += &listener(own, port, true, prefix, &mut out.report);
+            out.report.entry_for(Gap, why, format!("{port} in place of {}", own.port));
+            text += &render_listener(own, port, true, prefix, &mut out.report);
         }
     }
     if cluster.listeners.iter().any(|own| own.protocol.is_tls()) {
-        tls_files(manifests, &cluster, options, out)?;
+        write_tls_files(manifests, &cluster, options, out)?;
     }
     out.files.insert("mosquitto.conf", text.into());
     Ok(())
 }
 
-fn limits(cluster: &ValidatedCluster, report: &mut Report) -> String {
+fn render_limits(cluster: &ValidatedCluster, report: &mut Report) -> String {
     let sessions = &cluster.sessions;
     let packet =
         cluster.broker_config.get("mqtt").and_then(|mqtt| mqtt["packet_bytes_max"].as_u64());
@@ -100,7 +100,7 @@ fn limits(cluster: &ValidatedCluster, report: &mut Report) -> String {
                 "mqtt.upgrade_outgoing_qos" => "upgrade_outgoing_qos",
                 "sys.interval_seconds" => "sys_interval",
                 _ => {
-                    report.about(
+                    report.entry_for(
                         Note,
                         "These keys of spec.brokerConfig are omitted. Mosquitto's defaults apply",
                         key,
@@ -114,7 +114,7 @@ fn limits(cluster: &ValidatedCluster, report: &mut Report) -> String {
     text
 }
 
-fn listener(
+fn render_listener(
     own: &Listener,
     port: i32,
     by_certificate: bool,
@@ -126,7 +126,11 @@ fn listener(
         text += &format!("max_connections {}\n", own.limits.connections);
     }
     if own.limits.connections_per_second > 0 {
-        report.about(Wider, "Mosquitto has no connectionsPerSecond for these listeners", &own.name);
+        report.entry_for(
+            Wider,
+            "Mosquitto has no connectionsPerSecond for these listeners",
+            &own.name,
+        );
     }
     if matches!(own.protocol, Protocol::Ws | Protocol::Wss) {
         text += "protocol websockets\n";
@@ -147,7 +151,7 @@ fn listener(
 }
 
 /// Issues a server certificate from the cluster's CA, which devices already trust.
-fn tls_files(
+fn write_tls_files(
     manifests: &Manifests,
     cluster: &ValidatedCluster,
     options: &ExportOptions<'_>,
@@ -161,8 +165,8 @@ fn tls_files(
         out.report.add(Gap, text);
         return Ok(());
     };
-    let refused = |error| Error::refused("the Secret", &secret, &[error]);
-    let authority = given_authority(data, options.now).map_err(refused)?;
+    let refused = |error| Error::invalid_object("the Secret", &secret, &[error]);
+    let authority = read_external_ca(data, options.now).map_err(refused)?;
     let mut names = manifests.cluster.spec.tls.subject_alt_names.clone();
     names.extend(cluster.listeners.iter().map(|own| {
         format!("{}.{}.svc", cluster.names.listener_service(&own.name), cluster.namespace)

@@ -8,17 +8,17 @@ use broker_policy::{
     Acl, AclType, Client, Group, InvalidRecord, Policy, Record, Role, RoleAssignment,
 };
 
-use super::personal;
+use super::acls_for_username;
 use crate::Difference::Gap;
 use crate::Report;
 use crate::acl_placeholders::{has_level, replace_level};
-use crate::roles::{clients, in_order};
+use crate::roles::{ordered_roles, sorted_clients};
 
-pub(super) fn write(policy: &Policy, report: &mut Report) -> Result<String, InvalidRecord> {
+pub(super) fn render_json(policy: &Policy, report: &mut Report) -> Result<String, InvalidRecord> {
     let mut roles = BTreeMap::new();
     let mut assign = |username: Option<&str>| {
         let mut assigned = Vec::new();
-        let ordered = in_order(policy, username);
+        let ordered = ordered_roles(policy, username);
         // Rules for $SYS come before every role's guard against leading wildcards.
         let system = Vec::from_iter(ordered.iter().filter_map(|role| system_role(role)));
         for (priority, role) in (0..).zip(system.iter().chain(ordered).rev()) {
@@ -26,12 +26,12 @@ pub(super) fn write(policy: &Policy, report: &mut Report) -> Result<String, Inva
             let own = username.filter(|_| is_personal);
             let name = own.map_or_else(|| role.name.clone(), |own| format!("{}:{own}", role.name));
             assigned.push(RoleAssignment::with_priority(name.clone(), priority));
-            roles.entry(name).or_insert_with(|| acls(policy, role, own, report));
+            roles.entry(name).or_insert_with(|| role_acls(policy, role, own, report));
         }
         assigned
     };
     let mut records = vec![Record::Settings(policy.settings().clone())];
-    for client in clients(policy) {
+    for client in sorted_clients(policy) {
         let roles = assign(Some(&client.username));
         records.push(Record::Client(Client { roles, groups: Vec::new(), ..client.clone() }));
     }
@@ -50,13 +50,18 @@ fn system_role(role: &Role) -> Option<Role> {
     (!acls.is_empty()).then(|| Role { name: format!("{}:$SYS", role.name), acls, ..role.clone() })
 }
 
-fn acls(policy: &Policy, role: &Role, username: Option<&str>, report: &mut Report) -> Vec<Acl> {
-    let mut acls = personal(role, username);
+fn role_acls(
+    policy: &Policy,
+    role: &Role,
+    username: Option<&str>,
+    report: &mut Report,
+) -> Vec<Acl> {
+    let mut acls = acls_for_username(role, username);
     for acl in acls.iter_mut().filter(|acl| has_level(&acl.topic, "%c")) {
         if acl.allow {
-            report.about(Gap, "In these roles, ACLs with %c need Mosquitto 2.1", &role.name);
+            report.entry_for(Gap, "In these roles, ACLs with %c need Mosquitto 2.1", &role.name);
         } else {
-            report.about(
+            report.entry_for(
                 Gap,
                 "In these roles, denials with %c now apply to every client ID",
                 &role.name,

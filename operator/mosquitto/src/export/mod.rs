@@ -19,7 +19,7 @@ use operator_core::policy::{CompiledPolicy, ProblemReason};
 
 use crate::Difference::{Gap, Note, Wider};
 use crate::acl_placeholders::{has_level, replace_level};
-use crate::roles::clients;
+use crate::roles::sorted_clients;
 use crate::{Error, Manifests, Report};
 
 /// Characters of the salts that Mosquitto 2.0 reads.
@@ -59,11 +59,11 @@ pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Expo
     report_problems(&compiled, &mut out.report);
     for source in &manifests.cluster.spec.authentication {
         let text = "Mosquitto does not use these identity providers, so their users can't log in";
-        out.report.about(Gap, text, &source.name);
+        out.report.entry_for(Gap, text, &source.name);
     }
     for team in &manifests.cluster.spec.allowed_namespaces {
         let text = "The users and ACLs of these namespaces are not exported";
-        out.report.about(Gap, text, &team.name);
+        out.report.entry_for(Gap, text, &team.name);
     }
     if manifests.cluster.spec.service_accounts.is_some() {
         out.report.add(Gap, "Mosquitto does not accept ServiceAccount tokens");
@@ -72,12 +72,13 @@ pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Expo
         manifests.integrations.iter().filter(|object| object.cluster() == manifests.name())
     {
         let text = "These objects and their messages are not exported. Write a connection section for each bridge";
-        out.report.about(Gap, text, format!("{} {}", object.kind(), object.name()));
+        out.report.entry_for(Gap, text, format!("{} {}", object.kind(), object.name()));
     }
-    let refused =
-        |error: InvalidRecord| Error::refused("the access policy of", manifests.name(), &[error]);
-    let policy = without_replay(&compiled.records, &mut out.report).map_err(refused)?;
-    let plain = (!options.dynamic_security).then(|| acl_file::write(manifests, &policy));
+    let refused = |error: InvalidRecord| {
+        Error::invalid_object("the access policy of", manifests.name(), &[error])
+    };
+    let policy = without_replay_acls(&compiled.records, &mut out.report).map_err(refused)?;
+    let plain = (!options.dynamic_security).then(|| acl_file::render_files(manifests, &policy));
     let is_dynamic = !matches!(plain, Some(Ok(_)));
     if let Some(Err(why)) = plain {
         out.report.add(Note, format!("The ACLs need the dynamic-security plugin, because {why}"));
@@ -85,11 +86,12 @@ pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Expo
     match plain {
         Some(Ok(files)) => out.files = files,
         _ => {
-            let document = dynamic_security::write(&policy, &mut out.report).map_err(refused)?;
+            let document =
+                dynamic_security::render_json(&policy, &mut out.report).map_err(refused)?;
             out.files.insert(conf::DOCUMENT, document.into());
         }
     }
-    let clients = clients(&policy);
+    let clients = sorted_clients(&policy);
     clients.iter().for_each(|client| report_client(client, is_dynamic, &mut out.report));
     if manifests
         .users
@@ -98,8 +100,12 @@ pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Expo
     {
         out.report.add(Gap, "Mosquitto has no SCRAM. Clients must send their passwords");
     }
-    out.report.carried.push(format!("users: {}, MqttAcls: {}", clients.len(), compiled.acls.len()));
-    conf::write(manifests, &policy, options, &mut out)?;
+    out.report.imported.push(format!(
+        "users: {}, MqttAcls: {}",
+        clients.len(),
+        compiled.acls.len()
+    ));
+    conf::write_conf(manifests, &policy, options, &mut out)?;
     match &options.state {
         Some(state) => {
             let content = FileRange::new(Arc::new(state.clone()), 0, state.len() as u64);
@@ -123,13 +129,13 @@ pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Expo
     Ok(out)
 }
 
-fn without_replay(records: &RecordSet, report: &mut Report) -> Result<Policy, InvalidRecord> {
+fn without_replay_acls(records: &RecordSet, report: &mut Report) -> Result<Policy, InvalidRecord> {
     Policy::from_records(records.records().map(|record| {
         let mut record = Record::clone(record);
         if let Record::Role(role) = &mut record
-            && role.names_replay()
+            && role.has_replay_acl()
         {
-            report.about(Gap, "Mosquitto has no streams. These roles lose Replay", &role.name);
+            report.entry_for(Gap, "Mosquitto has no streams. These roles lose Replay", &role.name);
             role.acls.retain(|acl| acl.acl_type != AclType::Replay);
         }
         record
@@ -144,9 +150,9 @@ fn report_problems(compiled: &CompiledPolicy, report: &mut Report) {
         for problem in problems {
             match problem.reason {
                 ProblemReason::CredentialsMissing => {
-                    report.about(Gap, "These users can't log in, because their Secrets are not among the manifests", name);
+                    report.entry_for(Gap, "These users can't log in, because their Secrets are not among the manifests", name);
                 }
-                _ => report.about(
+                _ => report.entry_for(
                     Gap,
                     "These objects are invalid, and grant nothing",
                     format!("{name}: {problem}"),
@@ -159,14 +165,14 @@ fn report_problems(compiled: &CompiledPolicy, report: &mut Report) {
 fn report_client(client: &Client, is_dynamic: bool, report: &mut Report) {
     let name = &client.username;
     if !matches!(client.client_ids[..], [] | [ClientIdPattern::Literal(_)]) {
-        report.about(
+        report.entry_for(
             Wider,
             "Mosquitto binds a user to at most one client ID. These users may use any",
             name,
         );
     }
     if client.quotas != Quotas::default() {
-        report.about(Wider, "Mosquitto has no quotas for these users", name);
+        report.entry_for(Wider, "Mosquitto has no quotas for these users", name);
     }
     let is_read = client.password.as_ref().is_none_or(|hash| {
         match hash.as_str().split('$').collect::<Vec<_>>()[..] {
@@ -176,7 +182,7 @@ fn report_client(client: &Client, is_dynamic: bool, report: &mut Report) {
         }
     });
     if !is_read {
-        report.about(
+        report.entry_for(
             Gap,
             "Mosquitto 2.0 can't check the hashes of these users. Set their passwords again",
             name,
@@ -185,7 +191,7 @@ fn report_client(client: &Client, is_dynamic: bool, report: &mut Report) {
 }
 
 /// The ACLs of a role with the username in place of `%u`. Without a username, those ACLs match nothing.
-fn personal(role: &Role, username: Option<&str>) -> Vec<Acl> {
+fn acls_for_username(role: &Role, username: Option<&str>) -> Vec<Acl> {
     let acls = role.acls.iter().filter(|acl| username.is_some() || !has_level(&acl.topic, "%u"));
     acls.map(|acl| Acl {
         topic: replace_level(&acl.topic, "%u", username.unwrap_or_default()),

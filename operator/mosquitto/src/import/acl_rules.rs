@@ -8,7 +8,7 @@ use operator_core::policy::check_topic;
 
 use crate::Difference::{Gap, Wider};
 use crate::Report;
-use crate::acl_placeholders::{has_level, has_name, map_levels};
+use crate::acl_placeholders::{has_level, has_placeholder, map_levels};
 
 /// Maximum number of topics per rule.
 const TOPICS_MAX: usize = 32;
@@ -16,17 +16,17 @@ const TOPICS_MAX: usize = 32;
 const TOPIC_LENGTH_MAX: usize = 512;
 
 /// Whether each user needs separate rules, because `%u` is only part of a level.
-pub(super) fn is_personal(role: &Role) -> bool {
+pub(super) fn is_per_user(role: &Role) -> bool {
     let mut levels = role.acls.iter().flat_map(|acl| acl.topic.split('/'));
     role.substitution == Substitution::Anywhere
         && levels.any(|level| level != "%u" && level.contains("%u"))
 }
 
 /// The rules in the order of their evaluation, with priorities from 0 downwards.
-pub(super) fn rules(role: &Role, username: Option<&str>, report: &mut Report) -> Vec<AclRule> {
+pub(super) fn role_rules(role: &Role, username: Option<&str>, report: &mut Report) -> Vec<AclRule> {
     if !role.allow_wildcard_subscriptions {
         let text = "There is no allowwildcardsubs. Users of these roles may subscribe with wildcards where a rule allows it";
-        report.about(Wider, text, &role.name);
+        report.entry_for(Wider, text, &role.name);
     }
     // Deny wins at equal priority, so a Deny that follows an Allow starts a new tier.
     let mut tiers: BTreeMap<RuleAction, (i32, bool)> = BTreeMap::new();
@@ -35,7 +35,7 @@ pub(super) fn rules(role: &Role, username: Option<&str>, report: &mut Report) ->
         role.acls.iter().flat_map(|acl| [Some(acl.clone()), with_placeholders(acl)]).flatten()
     {
         let action = action(acl.acl_type);
-        let Some((topic, is_literal)) = topic(role, &acl, username, report) else {
+        let Some((topic, is_literal)) = translate_topic(role, &acl, username, report) else {
             continue;
         };
         if action == RuleAction::Subscribe && acl.allow {
@@ -95,13 +95,13 @@ const fn action(acl_type: AclType) -> RuleAction {
 
 /// The rule's topic, and whether it is a literal. Without an exact equivalent, a permission is
 /// omitted and a denial is widened.
-fn topic(
+fn translate_topic(
     role: &Role,
     acl: &Acl,
     username: Option<&str>,
     report: &mut Report,
 ) -> Option<(String, bool)> {
-    if acl.allow && bad_placeholders::foreign(&acl.topic).is_some() {
+    if acl.allow && bad_placeholders::foreign_field(&acl.topic).is_some() {
         // The file's reader has reported it. In an MqttAcl it could begin to grant access.
         return None;
     }
@@ -119,8 +119,8 @@ fn topic(
         } else {
             level.to_owned()
         };
-        is_exact &= !has_name(&level);
-        map_levels(&level, |part| if has_name(part) { "+" } else { part }.to_owned())
+        is_exact &= !has_placeholder(&level);
+        map_levels(&level, |part| if has_placeholder(part) { "+" } else { part }.to_owned())
     });
     if needs_user && username.is_none() {
         return None;
@@ -135,13 +135,13 @@ fn topic(
     let item = format!("{}: {}", role.name, acl.topic);
     if check_topic(&topic).is_err() || acl.topic.starts_with('$') != topic.starts_with('$') {
         if acl.allow {
-            report.about(
+            report.entry_for(
                 Gap,
                 "An MqttAcl cannot refer to $CONTROL or $share. These permissions are omitted",
                 item,
             );
         } else if !acl.topic.starts_with("$CONTROL") {
-            report.about(
+            report.entry_for(
                 Wider,
                 "An MqttAcl cannot refer to $share. These denials are omitted",
                 item,
@@ -154,10 +154,10 @@ fn topic(
     }
     let limits = "In an MqttAcl, %u and %c are placeholders for whole levels, and a topic has at most 512 characters";
     if acl.allow {
-        report.about(Gap, &format!("{limits}. These permissions are omitted"), item);
+        report.entry_for(Gap, &format!("{limits}. These permissions are omitted"), item);
         return None;
     }
-    report.about(
+    report.entry_for(
         Gap,
         &format!("{limits}. These denials now cover more"),
         format!("{item} is now {topic}"),

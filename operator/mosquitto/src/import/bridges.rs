@@ -12,7 +12,7 @@ use operator_core::user::SecretData;
 use serde_json::{Value, json};
 
 use super::Files;
-use super::go_auth::{local_host, variant};
+use super::go_auth::{local_host, variant_name};
 use crate::Difference::{Gap, Note};
 use crate::{Error, Manifests, Report};
 use operator_migration::object_name;
@@ -25,23 +25,25 @@ const SYSTEM_TRUST: [&str; 4] = [
     "/etc/pki/tls/certs/ca-bundle.crt",
 ];
 
-pub(super) fn add(
+pub(super) fn import_bridges(
     manifests: &mut Manifests,
-    survey: &ConfAnalysis,
+    observation: &ConfAnalysis,
     files: &mut dyn Files,
     report: &mut Report,
 ) {
     // A warning of the translation reports each suspended bridge.
-    for bridge in survey.translation.config.bridges.iter().filter(|it| !it.remote.suspended) {
-        match add_one(manifests, bridge, files) {
-            Ok(()) => describe(bridge, report),
-            Err(why) => {
-                report.about(Gap, "These bridges are omitted", format!("{}: {why}", bridge.name))
-            }
+    for bridge in observation.translation.config.bridges.iter().filter(|it| !it.remote.suspended) {
+        match import_bridge(manifests, bridge, files) {
+            Ok(()) => report_differences(bridge, report),
+            Err(why) => report.entry_for(
+                Gap,
+                "These bridges are omitted",
+                format!("{}: {why}", bridge.name),
+            ),
         }
     }
     if !manifests.integrations.is_empty() {
-        report.carried.push(format!("bridges: {}", manifests.integrations.len()));
+        report.imported.push(format!("bridges: {}", manifests.integrations.len()));
         report.add(
             Note,
             "A bridge connects as soon as it is applied, and consumes the messages \
@@ -51,20 +53,20 @@ pub(super) fn add(
     }
 }
 
-fn add_one(
+fn import_bridge(
     manifests: &mut Manifests,
     bridge: &BridgeSpec,
     files: &mut dyn Files,
 ) -> Result<(), String> {
     let secret = credentials(&bridge.remote, files)?;
     let secret_name = object_name(&format!("{}-{}-bridge", manifests.name(), bridge.name));
-    let spec = spec(bridge, manifests.name(), (!secret.is_empty()).then_some(&secret_name));
+    let spec = bridge_spec(bridge, manifests.name(), (!secret.is_empty()).then_some(&secret_name));
     let spec = serde_json::from_value(spec).map_err(|error| error.to_string())?;
     let mut object = MqttBridge::new(&object_name(&bridge.name), spec);
     object.metadata.namespace.clone_from(&manifests.cluster.metadata.namespace);
-    Admission::of::<MqttBridge>()
-        .admit::<MqttBridge>(&json!(object), None)
-        .map_err(|refusals| Error::refused("MqttBridge", &bridge.name, &refusals).to_string())?;
+    Admission::of::<MqttBridge>().admit::<MqttBridge>(&json!(object), None).map_err(
+        |refusals| Error::invalid_object("MqttBridge", &bridge.name, &refusals).to_string(),
+    )?;
     manifests.integrations.push(Box::new(Arc::new(object)));
     if !secret.is_empty() {
         manifests.secrets.insert(secret_name, secret);
@@ -72,13 +74,13 @@ fn add_one(
     Ok(())
 }
 
-fn spec(bridge: &BridgeSpec, cluster: &str, secret: Option<&String>) -> Value {
+fn bridge_spec(bridge: &BridgeSpec, cluster: &str, secret: Option<&String>) -> Value {
     let remote = &bridge.remote;
     let topics = bridge.topics.iter().map(|topic| {
         let [local, remote] = [&topic.local_prefix, &topic.remote_prefix]
             .map(|prefix| (!prefix.is_empty()).then_some(prefix));
         json!({
-            "direction": variant(topic.direction),
+            "direction": variant_name(topic.direction),
             "filter": topic.filter,
             "qos": topic.qos,
             "localPrefix": local,
@@ -91,11 +93,11 @@ fn spec(bridge: &BridgeSpec, cluster: &str, secret: Option<&String>) -> Value {
             "address": remote.addresses.first(),
             "fallbackAddresses": remote.addresses.get(1..),
             "roundRobin": remote.round_robin,
-            "protocol": variant(remote.protocol()),
-            "profile": variant(remote.profile),
+            "protocol": variant_name(remote.protocol()),
+            "profile": variant_name(remote.profile),
             "clientID": remote.client_id,
             "credentialsSecretRef": secret.map(|name| json!({"name": name})),
-            "tls": {"mode": variant(remote.tls.mode)},
+            "tls": {"mode": variant_name(remote.tls.mode)},
             "alpn": remote.alpn,
             "keepAlive": format!("{}s", remote.keep_alive_seconds),
             "cleanStart": remote.clean_start,
@@ -108,7 +110,7 @@ fn spec(bridge: &BridgeSpec, cluster: &str, secret: Option<&String>) -> Value {
         "topics": topics.collect::<Vec<_>>(),
         "notifications": match bridge.notifications {
             Notifications::Off => "None".to_owned(),
-            other => variant(other),
+            other => variant_name(other),
         },
         "notificationTopic": bridge.notification_topic,
         "forwardState": bridge.forward_state,
@@ -117,16 +119,16 @@ fn spec(bridge: &BridgeSpec, cluster: &str, secret: Option<&String>) -> Value {
         "queue": {
             "bytesMax": bridge.queue.bytes_max.to_string(),
             "messagesMax": bridge.queue.messages_max,
-            "whenFull": variant(bridge.queue.when_full),
+            "whenFull": variant_name(bridge.queue.when_full),
         },
     })
 }
 
-fn is_system(path: &Path) -> bool {
+fn is_system_ca_path(path: &Path) -> bool {
     SYSTEM_TRUST.iter().any(|system| path == Path::new(system))
 }
 
-fn read(path: &Path, files: &mut dyn Files) -> Result<String, String> {
+fn read_text(path: &Path, files: &mut dyn Files) -> Result<String, String> {
     files.read(&path.to_string_lossy()).map_err(|why| format!("{}: {why}", path.display()))
 }
 
@@ -141,14 +143,14 @@ fn credentials(remote: &BridgeRemote, files: &mut dyn Files) -> Result<SecretDat
         [("tls.crt", &remote.tls.certificate_file), ("tls.key", &remote.tls.key_file)]
     {
         if let Some(path) = path {
-            secret.insert(key.to_owned(), read(path, files)?.into());
+            secret.insert(key.to_owned(), read_text(path, files)?.into());
         }
     }
     // A CA directory contains each certificate twice: under its name and under its hash.
     let mut anchors = BTreeSet::new();
-    if let Some(dir) = remote.ca_dir.as_deref().filter(|path| !is_system(path)) {
+    if let Some(dir) = remote.ca_dir.as_deref().filter(|path| !is_system_ca_path(path)) {
         let names = files.list(&dir.to_string_lossy()).unwrap_or_default();
-        let texts = names.iter().filter_map(|name| read(&dir.join(name), files).ok());
+        let texts = names.iter().filter_map(|name| read_text(&dir.join(name), files).ok());
         anchors.extend(
             texts.filter(|pem| pem.contains("BEGIN CERTIFICATE") && !pem.contains("PRIVATE KEY")),
         );
@@ -156,8 +158,8 @@ fn credentials(remote: &BridgeRemote, files: &mut dyn Files) -> Result<SecretDat
             return Err(format!("{}: no readable certificate found", dir.display()));
         }
     }
-    if let Some(path) = remote.tls.ca_file.as_deref().filter(|path| !is_system(path)) {
-        let pem = read(path, files)?;
+    if let Some(path) = remote.tls.ca_file.as_deref().filter(|path| !is_system_ca_path(path)) {
+        let pem = read_text(path, files)?;
         // Without a trust anchor, the bridge would trust the public CAs.
         if !pem.contains("BEGIN CERTIFICATE") {
             return Err(format!("{}: it contains no PEM certificate", path.display()));
@@ -170,23 +172,23 @@ fn credentials(remote: &BridgeRemote, files: &mut dyn Files) -> Result<SecretDat
     Ok(secret)
 }
 
-fn describe(bridge: &BridgeSpec, report: &mut Report) {
+fn report_differences(bridge: &BridgeSpec, report: &mut Report) {
     let BridgeSpec { name, remote, .. } = bridge;
     if remote.client_id.is_none() {
         let text = "These bridges get a new client ID. To keep their sessions and notification \
             topics, set remote.clientID to Mosquitto's HOSTNAME.NAME";
-        report.about(Gap, text, name);
+        report.entry_for(Gap, text, name);
     }
     if remote.addresses.iter().any(|address| local_host(address).is_some()) {
-        report.about(
+        report.entry_for(
             Gap,
             "These bridges connected to Mosquitto's own host. Set an address that pods can reach",
             name,
         );
     }
-    if remote.ca_dir.iter().chain(&remote.tls.ca_file).any(|path| is_system(path)) {
+    if remote.ca_dir.iter().chain(&remote.tls.ca_file).any(|path| is_system_ca_path(path)) {
         let text = "The system CAs of these bridges are not copied. A bridge trusts ca.crt in its \
             Secret, or else the public CAs";
-        report.about(Note, text, name);
+        report.entry_for(Note, text, name);
     }
 }

@@ -19,18 +19,18 @@ const PACKET_BYTES_MAX: u32 = 7 << 20;
 /// Allowance for the topic and properties, in addition to the payload.
 const HEADER_BYTES: u32 = 64 << 10;
 
-pub(super) fn build(
-    survey: &ConfAnalysis,
+pub(super) fn build_cluster(
+    observation: &ConfAnalysis,
     listeners: &[Value],
     sources: &[Value],
     policy: &Policy,
     options: &ImportOptions<'_>,
     report: &mut Report,
 ) -> Result<MqttCluster, Error> {
-    let config = &survey.translation.config;
+    let config = &observation.translation.config;
     let (sessions, settings) = (&config.sessions, policy.settings());
-    let is_limited = |name| survey.model.global.integer(name).is_some_and(|limit| limit > 0);
-    let mqtt = mqtt(survey, report);
+    let is_limited = |name| observation.model.global.integer(name).is_some_and(|limit| limit > 0);
+    let mqtt = mqtt_spec(observation, report);
     let queued_bytes_max = match is_limited("max_queued_bytes") {
         true => sessions.queued_bytes_max.max(mqtt.packet_bytes_max.into()),
         false => Sessions::default().queued_bytes_max,
@@ -60,9 +60,9 @@ pub(super) fn build(
             },
         },
         "brokerConfig": {
-            "mqtt": changed(json!(mqtt), &json!(Mqtt::default())),
-            "limits": changed(json!(limits), &json!(Limits::default())),
-            "sys": changed(json!(config.sys), &json!(Sys::default())),
+            "mqtt": non_default_keys(json!(mqtt), &json!(Mqtt::default())),
+            "limits": non_default_keys(json!(limits), &json!(Limits::default())),
+            "sys": non_default_keys(json!(config.sys), &json!(Sys::default())),
             "retained": {"check_source": config.retained.check_source.then_some(true)},
             "delayed": {"messages_max": config.delayed.messages_max},
             "sessions": {
@@ -79,13 +79,13 @@ pub(super) fn build(
         "spec": spec,
     });
     let admitted = Admission::of::<MqttCluster>().admit(&manifest, None);
-    admitted.map_err(|refusals| Error::refused("MqttCluster", options.name, &refusals))
+    admitted.map_err(|refusals| Error::invalid_object("MqttCluster", options.name, &refusals))
 }
 
-fn mqtt(survey: &ConfAnalysis, report: &mut Report) -> Mqtt {
-    let config = &survey.translation.config;
+fn mqtt_spec(observation: &ConfAnalysis, report: &mut Report) -> Mqtt {
+    let config = &observation.translation.config;
     let mut wanted = config.mqtt.packet_bytes_max;
-    if survey.model.global.get("max_packet_size").is_none() {
+    if observation.model.global.get("max_packet_size").is_none() {
         let payloads = config.listeners.iter().map(|own| own.mqtt.payload_bytes_max + HEADER_BYTES);
         wanted = payloads.fold(wanted, u32::max);
     }
@@ -98,7 +98,7 @@ fn mqtt(survey: &ConfAnalysis, report: &mut Report) -> Mqtt {
 }
 
 /// The keys of a table that differ from their defaults, if any do.
-fn changed(table: Value, defaults: &Value) -> Option<Value> {
+fn non_default_keys(table: Value, defaults: &Value) -> Option<Value> {
     let Value::Object(mut table) = table else { return None };
     table.retain(|key, value| defaults[key] != *value);
     (!table.is_empty()).then_some(Value::Object(table))

@@ -24,7 +24,10 @@ pub(super) struct Providers {
 }
 
 /// Reports the providers that a cluster does not support, and returns the others.
-pub(super) fn importable(mut sources: Vec<RawProvider>, report: &mut Report) -> Vec<RawProvider> {
+pub(super) fn importable_providers(
+    mut sources: Vec<RawProvider>,
+    report: &mut Report,
+) -> Vec<RawProvider> {
     sources.retain(|source| {
         let sql = source.postgresql.as_ref().or(source.mysql.as_ref());
         let why = if source.file.is_some() {
@@ -38,13 +41,13 @@ pub(super) fn importable(mut sources: Vec<RawProvider>, report: &mut Report) -> 
         } else {
             return true;
         };
-        report.about(Gap, why, &source.name);
+        report.entry_for(Gap, why, &source.name);
         false
     });
     sources
 }
 
-pub(super) fn convert(
+pub(super) fn convert_providers(
     sources: &[RawProvider],
     cluster: &str,
     files: &mut dyn Files,
@@ -59,15 +62,15 @@ pub(super) fn convert(
             "cache": source.cache_seconds.map(|seconds| format!("{seconds}s")),
             "timeout": source.timeout_milliseconds.map(|millis| format!("{}s", millis / 1_000)),
             "continueOnRefusal": source.continue_on_refusal,
-            "postgresql": source.postgresql.as_ref().map(|sql| own.sql(sql)).transpose()?,
-            "mysql": source.mysql.as_ref().map(|sql| own.sql(sql)).transpose()?,
-            "redis": source.redis.as_ref().map(|redis| own.redis(redis)).transpose()?,
-            "http": source.http.as_ref().map(|http| own.http(http)).transpose()?,
-            "jwt": source.jwt.as_ref().map(|jwt| own.jwt(jwt)).transpose()?,
-            "ldap": source.ldap.as_ref().map(|ldap| own.ldap(ldap)).transpose()?,
+            "postgresql": source.postgresql.as_ref().map(|sql| own.convert_sql(sql)).transpose()?,
+            "mysql": source.mysql.as_ref().map(|sql| own.convert_sql(sql)).transpose()?,
+            "redis": source.redis.as_ref().map(|redis| own.convert_redis(redis)).transpose()?,
+            "http": source.http.as_ref().map(|http| own.convert_http(http)).transpose()?,
+            "jwt": source.jwt.as_ref().map(|jwt| own.convert_jwt(jwt)).transpose()?,
+            "ldap": source.ldap.as_ref().map(|ldap| own.convert_ldap(ldap)).transpose()?,
         }));
         out.secrets.extend((!own.secret.is_empty()).then_some((own.name, own.secret)));
-        report.carried.push(format!("identity provider: {}", source.name));
+        report.imported.push(format!("identity provider: {}", source.name));
     }
     Ok(out)
 }
@@ -82,49 +85,49 @@ struct Converter<'a> {
 }
 
 impl Converter<'_> {
-    fn sql(&mut self, sql: &SqlSource) -> Result<Value, Error> {
+    fn convert_sql(&mut self, sql: &SqlSource) -> Result<Value, Error> {
         Ok(json!({
-            "address": self.address(&sql.address),
+            "address": self.report_if_local(&sql.address),
             "database": sql.database,
-            "credentialsSecretRef": self.credentials(&sql.username, &sql.password),
+            "credentialsSecretRef": self.store_credentials(&sql.username, &sql.password),
             "query": sql.query,
             "firstRow": sql.first_row,
             "superuserQuery": sql.superuser_query,
             "aclQuery": sql.acl_query,
-            "saltEncoding": variant(sql.salt_encoding),
-            "tls": self.tls(&sql.tls)?,
+            "saltEncoding": variant_name(sql.salt_encoding),
+            "tls": self.convert_tls(&sql.tls)?,
         }))
     }
 
-    fn redis(&mut self, redis: &RedisSource) -> Result<Value, Error> {
+    fn convert_redis(&mut self, redis: &RedisSource) -> Result<Value, Error> {
         Ok(json!({
-            "address": self.address(&redis.address),
+            "address": self.report_if_local(&redis.address),
             "cluster": redis.cluster,
             "database": redis.database,
-            "credentialsSecretRef": self.credentials(&redis.username, &redis.password),
-            "layout": variant(redis.layout),
+            "credentialsSecretRef": self.store_credentials(&redis.username, &redis.password),
+            "layout": variant_name(redis.layout),
             "superusers": redis.superusers,
             "acls": redis.acls,
-            "saltEncoding": variant(redis.salt_encoding),
-            "tls": self.tls(&redis.tls)?,
+            "saltEncoding": variant_name(redis.salt_encoding),
+            "tls": self.convert_tls(&redis.tls)?,
         }))
     }
 
-    fn http(&mut self, http: &HttpSource) -> Result<Value, Error> {
+    fn convert_http(&mut self, http: &HttpSource) -> Result<Value, Error> {
         let headers =
             http.headers.iter().map(|(name, value)| json!({"name": name, "value": value}));
         Ok(json!({
-            "url": self.address(&http.url),
+            "url": self.report_if_local(&http.url),
             "superuserURL": http.superuser_url,
             "aclURL": http.acl_url,
-            "request": variant(http.request),
-            "response": variant(http.response),
+            "request": variant_name(http.request),
+            "response": variant_name(http.response),
             "headers": headers.collect::<Vec<_>>(),
-            "tls": self.tls(&http.tls)?,
+            "tls": self.convert_tls(&http.tls)?,
         }))
     }
 
-    fn jwt(&mut self, jwt: &JwtSource) -> Result<Value, Error> {
+    fn convert_jwt(&mut self, jwt: &JwtSource) -> Result<Value, Error> {
         if let Some(Secret::Text(text)) = &jwt.secret {
             self.secret.insert("secret".to_owned(), text.as_str().into());
         }
@@ -132,39 +135,39 @@ impl Converter<'_> {
             "sharedSecretRef": jwt.secret.as_ref().map(|_| json!({"name": self.name})),
             "usernameClaim": jwt.username_claim,
             "groupsClaim": jwt.groups_claim,
-            "tokenFrom": variant(jwt.token_from),
+            "tokenFrom": variant_name(jwt.token_from),
             "allowMissingExpiry": jwt.allow_missing_expiry,
             "leeway": jwt.leeway_seconds.map(|seconds| format!("{seconds}s")),
-            "service": jwt.service.as_ref().map(|http| self.http(http)).transpose()?,
+            "service": jwt.service.as_ref().map(|http| self.convert_http(http)).transpose()?,
         }))
     }
 
-    fn ldap(&mut self, ldap: &LdapSource) -> Result<Value, Error> {
+    fn convert_ldap(&mut self, ldap: &LdapSource) -> Result<Value, Error> {
         Ok(json!({
-            "url": self.address(&ldap.url),
-            "credentialsSecretRef": self.credentials(&ldap.bind_dn, &ldap.bind_password),
+            "url": self.report_if_local(&ldap.url),
+            "credentialsSecretRef": self.store_credentials(&ldap.bind_dn, &ldap.bind_password),
             "baseDN": ldap.base_dn,
             "userFilter": ldap.user_filter,
             "usernameAttribute": ldap.username_attribute,
             "groupBaseDN": ldap.group_base_dn,
             "groupFilter": ldap.group_filter,
-            "groupNames": variant(ldap.group_names),
+            "groupNames": variant_name(ldap.group_names),
             "superuserFilter": ldap.superuser_filter,
             "aclTopicAttribute": ldap.acl_topic_attribute,
             "aclAccessAttribute": ldap.acl_access_attribute,
-            "tls": self.tls(&ldap.tls)?,
+            "tls": self.convert_tls(&ldap.tls)?,
         }))
     }
 
-    fn address<'a>(&mut self, address: &'a str) -> &'a str {
+    fn report_if_local<'a>(&mut self, address: &'a str) -> &'a str {
         if let Some(host) = local_host(address) {
             let text = "These servers were on Mosquitto's host. In spec.authentication, set addresses that pods can reach";
-            self.report.about(Gap, text, host);
+            self.report.entry_for(Gap, text, host);
         }
         address
     }
 
-    fn credentials(
+    fn store_credentials(
         &mut self,
         username: &Option<Secret>,
         password: &Option<Secret>,
@@ -179,7 +182,7 @@ impl Converter<'_> {
         Some(json!({"name": self.name}))
     }
 
-    fn tls(&mut self, tls: &RemoteTls) -> Result<Value, Error> {
+    fn convert_tls(&mut self, tls: &RemoteTls) -> Result<Value, Error> {
         let verifies = matches!(tls.mode, TlsMode::VerifyFull | TlsMode::VerifyCa);
         if !verifies {
             self.report.add(
@@ -188,17 +191,17 @@ impl Converter<'_> {
                 TLS. Check tls.mode in spec.authentication",
             );
         }
-        self.file("tls.key", tls.key_file.as_deref())?;
+        self.store_file("tls.key", tls.key_file.as_deref())?;
         Ok(json!({
-            "mode": variant(tls.mode),
-            "caSecretRef": self.file("ca.crt", tls.ca_file.as_deref().filter(|_| verifies))?,
-            "certificateSecretRef": self.file("tls.crt", tls.certificate_file.as_deref())?,
+            "mode": variant_name(tls.mode),
+            "caSecretRef": self.store_file("ca.crt", tls.ca_file.as_deref().filter(|_| verifies))?,
+            "certificateSecretRef": self.store_file("tls.crt", tls.certificate_file.as_deref())?,
         }))
     }
 
-    fn file(&mut self, key: &str, path: Option<&Path>) -> Result<Option<Value>, Error> {
+    fn store_file(&mut self, key: &str, path: Option<&Path>) -> Result<Option<Value>, Error> {
         let Some(path) = path.map(Path::to_string_lossy) else { return Ok(None) };
-        let text = self.files.read(&path).map_err(Error::file(&path))?;
+        let text = self.files.read(&path).map_err(Error::for_file(&path))?;
         self.secret.insert(key.to_owned(), text.into());
         Ok(Some(json!({"name": self.name})))
     }
@@ -212,7 +215,7 @@ pub(super) fn local_host(address: &str) -> Option<&str> {
 }
 
 /// The resource's enums have the variants of the broker's.
-pub(super) fn variant(value: impl std::fmt::Debug) -> String {
+pub(super) fn variant_name(value: impl std::fmt::Debug) -> String {
     format!("{value:?}")
 }
 

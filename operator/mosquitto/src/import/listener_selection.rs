@@ -31,11 +31,15 @@ fn label(listener: &RawListener) -> String {
 }
 
 /// The indices of the listeners to import. The first one's files define the access policy.
-pub(super) fn choose(survey: &ConfAnalysis, report: &mut Report) -> Vec<usize> {
-    let all = &survey.translation.config.listeners;
+pub(super) fn select_listeners(observation: &ConfAnalysis, report: &mut Report) -> Vec<usize> {
+    let all = &observation.translation.config.listeners;
     let mut leave_out = |kept: &mut Vec<usize>, why: &str, is_out: &dyn Fn(usize) -> bool| {
         for index in kept.extract_if(.., |index| is_out(*index)) {
-            report.about(Gap, &format!("These listeners are omitted: {why}"), label(&all[index]));
+            report.entry_for(
+                Gap,
+                &format!("These listeners are omitted: {why}"),
+                label(&all[index]),
+            );
         }
     };
     let mut kept: Vec<usize> = (0..all.len()).collect();
@@ -44,7 +48,7 @@ pub(super) fn choose(survey: &ConfAnalysis, report: &mut Report) -> Vec<usize> {
         all[index].port.is_none()
             || all[index].mqtt.mount_point.is_some()
             || all[index].protocol.is_http()
-            || is_refused(survey, index)
+            || has_rejected_directive(observation, index)
     });
     let why = "a cluster does not accept TLS details from a proxy";
     leave_out(&mut kept, why, &|index| all[index].proxy_tls);
@@ -53,8 +57,9 @@ pub(super) fn choose(survey: &ConfAnalysis, report: &mut Report) -> Vec<usize> {
         leave_out(&mut kept, "they were reachable only from Mosquitto's own host", &is_local);
     }
     kept.sort_by_key(|index| {
-        let own = survey.model.security(*index);
-        let is_plugged = survey.model.plugins.iter().any(|plugin| plugin.listeners.contains(index));
+        let own = observation.model.security(*index);
+        let is_plugged =
+            observation.model.plugins.iter().any(|plugin| plugin.listeners.contains(index));
         (own.password_file.is_none() && !is_plugged, own.acl_file.is_none())
     });
     if let Some(&first) = kept.first() {
@@ -62,9 +67,9 @@ pub(super) fn choose(survey: &ConfAnalysis, report: &mut Report) -> Vec<usize> {
             "their users or ACLs differ from those of {}. Import them into a separate cluster",
             label(&all[first])
         );
-        let first = survey.model.security(first);
+        let first = observation.model.security(first);
         leave_out(&mut kept, &why, &|index| {
-            !shares_permissions(survey, &survey.model.security(index), &first)
+            !shares_permissions(observation, &observation.model.security(index), &first)
         });
     }
     let beyond: Vec<usize> = kept.iter().copied().skip(LISTENERS_MAX).collect();
@@ -72,22 +77,22 @@ pub(super) fn choose(survey: &ConfAnalysis, report: &mut Report) -> Vec<usize> {
     kept
 }
 
-fn is_refused(survey: &ConfAnalysis, index: usize) -> bool {
+fn has_rejected_directive(observation: &ConfAnalysis, index: usize) -> bool {
     let listener_of = |line: &Position| {
         let precedes = |at: &Position| at.file == line.file && at.line <= line.line;
-        survey.model.listeners.iter().rposition(|own| own.at.as_ref().is_none_or(precedes))
+        observation.model.listeners.iter().rposition(|own| own.at.as_ref().is_none_or(precedes))
     };
-    survey.faults.0.iter().any(|fault| {
+    observation.errors.0.iter().any(|fault| {
         matches!(fault, ConfError::Refused { at, name, .. }
             if ESSENTIAL.contains(&name.as_str()) && listener_of(at) == Some(index))
     })
 }
 
-fn shares_permissions(survey: &ConfAnalysis, own: &Security, first: &Security) -> bool {
+fn shares_permissions(observation: &ConfAnalysis, own: &Security, first: &Security) -> bool {
     let path = |file: &Option<Setting>| file.as_ref().map(|file| file.text.clone());
     let go_auth = |security: &Security| {
-        let own = GoAuth::read(&survey.model.plugins[security.go_auth?], security);
-        Some((own.policy, own.sources))
+        let own = GoAuth::read(&observation.model.plugins[security.go_auth?], security);
+        Some((own.policy, own.providers))
     };
     go_auth(own) == go_auth(first)
         && path(&own.acl_file) == path(&first.acl_file)
@@ -96,26 +101,30 @@ fn shares_permissions(survey: &ConfAnalysis, own: &Security, first: &Security) -
 }
 
 /// Whether two listeners are equivalent and share a port, as with one listener per address.
-fn is_twin(one: &RawListener, other: &RawListener) -> bool {
+fn is_duplicate(one: &RawListener, other: &RawListener) -> bool {
     let offer = |own: &RawListener| (own.port, own.protocol, own.client_certificates);
     offer(one) == offer(other) && one.authentication == other.authentication
 }
 
 /// The entries of `spec.listeners`.
-pub(super) fn convert(survey: &ConfAnalysis, kept: &[usize], report: &mut Report) -> Vec<Value> {
+pub(super) fn convert(
+    observation: &ConfAnalysis,
+    kept: &[usize],
+    report: &mut Report,
+) -> Vec<Value> {
     let mut taken = vec![PEER_PORT, ADMIN_PORT];
     let mut listeners = Vec::new();
-    let all = &survey.translation.config.listeners;
+    let all = &observation.translation.config.listeners;
     for (at, index) in kept.iter().enumerate() {
         let listener = &all[*index];
-        if let Some(host) = &survey.model.listeners[*index].host
+        if let Some(host) = &observation.model.listeners[*index].host
             && !listener.address.is_unspecified()
         {
             let text =
                 "These listeners were bound to one address. Every pod can reach their Services";
-            report.about(Wider, text, format!("{} {host}", label(listener)));
+            report.entry_for(Wider, text, format!("{} {host}", label(listener)));
         }
-        if kept[..at].iter().any(|earlier| is_twin(&all[*earlier], listener)) {
+        if kept[..at].iter().any(|earlier| is_duplicate(&all[*earlier], listener)) {
             continue;
         }
         let wanted = listener.port.unwrap_or_default();
@@ -124,7 +133,7 @@ pub(super) fn convert(survey: &ConfAnalysis, kept: &[usize], report: &mut Report
         taken.push(port);
         if port != wanted {
             let text = "These ports are in use or below 1024. Map the old port to the new one in your load balancer";
-            report.about(Gap, text, format!("{wanted} is now {port}"));
+            report.entry_for(Gap, text, format!("{wanted} is now {port}"));
         }
         let by_certificate = listener.authentication == [Authentication::X509];
         let protocol = json!(listener.protocol);

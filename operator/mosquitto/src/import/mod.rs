@@ -60,16 +60,24 @@ pub fn import(
     options: &ImportOptions<'_>,
 ) -> Result<Imported, Error> {
     let mut report = Report::default();
-    let (survey, is_whole) = read_conf::read(path, files, &mut report)?;
-    let kept = listener_selection::choose(&survey, &mut report);
-    let database = database_to_backup::read(&survey, files, options, &mut report)?;
-    let mut permissions = read_users_acls::read(&survey, &kept, is_whole, files, &mut report)?;
-    permissions.add_owners(&database.state);
-    let policy = permissions.policy(path)?;
-    let listeners = listener_selection::convert(&survey, &kept, &mut report);
-    let sources = go_auth::convert(&permissions.sources, options.name, files, &mut report)?;
-    let cluster =
-        cluster::build(&survey, &listeners, &sources.entries, &policy, options, &mut report)?;
+    let (observation, is_whole) = read_conf::read_config(path, files, &mut report)?;
+    let kept = listener_selection::select_listeners(&observation, &mut report);
+    let database = database_to_backup::load_database(&observation, files, options, &mut report)?;
+    let mut permissions =
+        read_users_acls::read_access_policy(&observation, &kept, is_whole, files, &mut report)?;
+    permissions.add_session_owners(&database.state);
+    let policy = permissions.build_policy(path)?;
+    let listeners = listener_selection::convert(&observation, &kept, &mut report);
+    let sources =
+        go_auth::convert_providers(&permissions.providers, options.name, files, &mut report)?;
+    let cluster = cluster::build_cluster(
+        &observation,
+        &listeners,
+        &sources.entries,
+        &policy,
+        options,
+        &mut report,
+    )?;
     let mut manifests = Manifests {
         cluster,
         users: Vec::new(),
@@ -77,22 +85,22 @@ pub fn import(
         integrations: Vec::new(),
         secrets: sources.secrets,
     };
-    tls::add(&mut manifests, &survey, &kept, files, options, &mut report)?;
-    users::add(&mut manifests, &policy, permissions.has_certificates, &mut report);
-    roles_to_acls::add(&mut manifests, &policy, &mut report)?;
+    tls::import_tls(&mut manifests, &observation, &kept, files, options, &mut report)?;
+    users::import_users(&mut manifests, &policy, permissions.has_certificates, &mut report);
+    roles_to_acls::import_acls(&mut manifests, &policy, &mut report)?;
     let (users, acls) = (manifests.users.len(), manifests.acls.len());
     report
-        .carried
+        .imported
         .push(format!("listeners: {}, users: {users}, MqttAcls: {acls}", listeners.len()));
-    bridges::add(&mut manifests, &survey, files, &mut report);
-    manifests.validated()?;
+    bridges::import_bridges(&mut manifests, &observation, files, &mut report);
+    manifests.validated_cluster()?;
     let compiled = manifests.compile();
     if let Some((name, facts)) = compiled.acls.iter().find(|(_, facts)| !facts.problems.is_empty())
     {
-        return Err(Error::refused("MqttAcl", name, &facts.problems));
+        return Err(Error::invalid_object("MqttAcl", name, &facts.problems));
     }
     let backup =
-        database_to_backup::backup(database, compiled.records.into(), options, &mut report)?;
+        database_to_backup::build_backup(database, compiled.records.into(), options, &mut report)?;
     if backup.is_some() {
         manifests.cluster.spec.founded_from = FoundedFrom::Backup;
     }

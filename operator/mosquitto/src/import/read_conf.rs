@@ -6,7 +6,7 @@ use std::path::Path;
 use broker_config::text_decoding::decode;
 use broker_config::{Config, ConfigError};
 use broker_mosquitto::{
-    ConfAnalysis, ConfError, ConfErrors, ConfSource, Line, Options, find, is_database, survey,
+    ConfAnalysis, ConfError, ConfErrors, ConfSource, Line, Options, analyse, find, is_database,
 };
 
 use super::Files;
@@ -16,14 +16,14 @@ use crate::{Difference, Error, Report};
 const NOT_ENFORCED: &str = "A cluster does not enforce these restrictions";
 
 /// Returns the configuration, and whether it is a real one or was synthesised for a single file.
-pub(super) fn read(
+pub(super) fn read_config(
     path: &str,
     files: &mut dyn Files,
     report: &mut Report,
 ) -> Result<(ConfAnalysis, bool), Error> {
     let bytes =
         files.bytes(path).and_then(|bytes| bytes.ok_or_else(|| "there is no such file".to_owned()));
-    let stand_in = directive_of(bytes.map_err(Error::file(path))?);
+    let stand_in = directive_of(bytes.map_err(Error::for_file(path))?);
     let options = Options {
         ports: &[],
         verbose: false,
@@ -31,55 +31,59 @@ pub(super) fn read(
         is_daemon: false,
         transient_dir: Path::new("data"),
     };
-    let survey = match stand_in {
-        Some(directive) => survey(
+    let observation = match stand_in {
+        Some(directive) => analyse(
             Some(path),
             &mut StandIn(format!("listener 1883\n{directive} {path}\n")),
             options,
         ),
-        None => survey(Some(path), files, options),
+        None => analyse(Some(path), files, options),
     };
     // A failed copy must not become a cluster that is open to everybody.
-    if survey.lines.is_empty() && survey.faults.0.is_empty() {
+    if observation.lines.is_empty() && observation.errors.0.is_empty() {
         let reason = "it has no directives; specify the mosquitto.conf that Mosquitto runs with";
-        return Err(Error::file(path)(reason.to_owned()));
+        return Err(Error::for_file(path)(reason.to_owned()));
     }
-    if !survey.lines.is_empty() && survey.lines.iter().all(|line| find(&line.name).is_none()) {
+    if !observation.lines.is_empty()
+        && observation.lines.iter().all(|line| find(&line.name).is_none())
+    {
         let reason = "not a Mosquitto file; specify mosquitto.conf or its directory";
-        return Err(Error::file(path)(reason.to_owned()));
+        return Err(Error::for_file(path)(reason.to_owned()));
     }
     let mut wrong = Vec::new();
-    for fault in &survey.faults.0 {
+    for fault in &observation.errors.0 {
         match fault {
             // Plugins are reported with the access policy.
             ConfError::Refused { name, .. } if name == "plugin" => {}
             ConfError::Refused { at, name, why } if name.starts_with("auth_opt_") => {
                 let text = "These options prevent go-auth backends from being imported";
-                report.about(Gap, text, format!("{at}: {name}: {why}"));
+                report.entry_for(Gap, text, format!("{at}: {name}: {why}"));
             }
-            ConfError::Refused { at, name, why } => {
-                report.about(Wider, NOT_ENFORCED, format!("{at}: {name}: {}", why.replace('`', "")))
-            }
+            ConfError::Refused { at, name, why } => report.entry_for(
+                Wider,
+                NOT_ENFORCED,
+                format!("{at}: {name}: {}", why.replace('`', "")),
+            ),
             // With a tab or `=` it is a known directive, which may restrict something.
             ConfError::Unknown { at, name, .. } if !name.contains(['\t', '=', ':']) => {
-                report.about(
+                report.entry_for(
                     Gap,
                     "These directives are unknown, and are omitted",
                     format!("{at}: {name}"),
                 );
             }
-            ConfError::Line { problem, .. } if is_shared_port(&survey, problem) => {}
+            ConfError::Line { problem, .. } if is_shared_port(&observation, problem) => {}
             fault => wrong.push(fault.clone()),
         }
     }
     ConfErrors(wrong).into_result()?;
-    report_lines(&survey, report);
-    Ok((survey, stand_in.is_none()))
+    report_directives(&observation, report);
+    Ok((observation, stand_in.is_none()))
 }
 
 /// Mosquitto opens one port for IPv4 and again for IPv6. The cluster's ports are chosen later.
-fn is_shared_port(survey: &ConfAnalysis, problem: &str) -> bool {
-    matches!(Config::try_from(survey.translation.config.clone()),
+fn is_shared_port(observation: &ConfAnalysis, problem: &str) -> bool {
+    matches!(Config::try_from(observation.translation.config.clone()),
         Err(error @ ConfigError::DuplicateAddress { .. }) if error.to_string() == problem)
 }
 
@@ -121,13 +125,13 @@ impl ConfSource for StandIn {
     }
 }
 
-fn report_lines(survey: &ConfAnalysis, report: &mut Report) {
-    for line in &survey.lines {
-        if let Some((kind, text)) = difference(line) {
-            report.about(kind, text, format!("{}: {} {}", line.at, line.name, line.value));
+fn report_directives(observation: &ConfAnalysis, report: &mut Report) {
+    for line in &observation.lines {
+        if let Some((kind, text)) = directive_difference(line) {
+            report.entry_for(kind, text, format!("{}: {} {}", line.at, line.name, line.value));
         }
     }
-    for warning in &survey.translation.warnings {
+    for warning in &observation.translation.warnings {
         // These concern only a stand-alone broker, or are reported above.
         let others = ["persistence:", "plugin:", "listener:", "log_", "memory_limit"];
         if !others.iter().any(|start| warning.message.starts_with(start)) {
@@ -137,7 +141,7 @@ fn report_lines(survey: &ConfAnalysis, report: &mut Report) {
 }
 
 /// None of these directives has a secret as its value.
-fn difference(line: &Line) -> Option<(Difference, &'static str)> {
+fn directive_difference(line: &Line) -> Option<(Difference, &'static str)> {
     Some(match (line.name.as_str(), line.value.split(' ').next()?) {
         ("max_qos" | "maximum_qos", "2") | ("message_size_limit", "0") => return None,
         ("max_qos" | "maximum_qos" | "message_size_limit", _)

@@ -27,7 +27,7 @@ struct Text {
 impl Text {
     fn read(file: Option<&Setting>, files: &mut dyn Files) -> Result<Option<Self>, Error> {
         let Some(Setting { at, text: path }) = file else { return Ok(None) };
-        let text = files.read(path).map_err(Error::file(&format!("{at}: {path}")))?;
+        let text = files.read(path).map_err(Error::for_file(&format!("{at}: {path}")))?;
         Ok(Some(Self { path: path.clone(), text }))
     }
 
@@ -41,39 +41,39 @@ pub(super) struct AccessPolicy {
     /// Whether a listener derives usernames from certificates.
     pub(super) has_certificates: bool,
     /// The go-auth backends that become identity providers.
-    pub(super) sources: Vec<RawProvider>,
+    pub(super) providers: Vec<RawProvider>,
     /// Whether Mosquitto accepted users that are in no file and no identity provider.
     has_unlisted: bool,
 }
 
 /// `is_whole`: the configuration is not synthesised, so it references every file in use.
-pub(super) fn read(
-    survey: &ConfAnalysis,
+pub(super) fn read_access_policy(
+    analysis: &ConfAnalysis,
     kept: &[usize],
     is_whole: bool,
     files: &mut dyn Files,
     report: &mut Report,
 ) -> Result<AccessPolicy, Error> {
-    let mut security = survey.model.security(kept.first().copied().unwrap_or_default());
-    let (go_auth, sources) = take_go_auth(survey, &mut security, report).unzip();
-    let sources = sources.unwrap_or_default();
+    let mut security = analysis.model.security(kept.first().copied().unwrap_or_default());
+    let (go_auth, providers) = extract_go_auth(analysis, &mut security, report).unzip();
+    let providers = providers.unwrap_or_default();
     if security.dynamic_security.is_some() {
         if let Some(file) = &security.acl_file {
             let text = "This ACL file may have denied something that dynamic security allows";
-            report.about(Wider, text, &file.text);
+            report.entry_for(Wider, text, &file.text);
         }
         for file in [security.password_file.take(), security.acl_file.take()].into_iter().flatten()
         {
             let text = "Dynamic security is in use, so the users and ACLs in these files are \
                 omitted. Write MqttUsers and MqttAcls for them";
-            report.about(Gap, text, file.text);
+            report.entry_for(Gap, text, file.text);
         }
     }
     let passwords = Text::read(security.password_file.as_ref(), files)?;
     let mut acl = Text::read(security.acl_file.as_ref(), files)?;
     let document = Text::read(security.dynamic_security.as_ref(), files)?;
-    let has_other_plugin = has_unknown_plugin(survey, kept, report);
-    let lacks_backends = sources.is_empty() && go_auth.is_some_and(|own| !own.mosquitto_acl);
+    let has_other_plugin = has_unknown_plugin(analysis, kept, report);
+    let lacks_backends = providers.is_empty() && go_auth.is_some_and(|own| !own.mosquitto_acl);
     let has_unknown_permissions = has_other_plugin || !is_whole || lacks_backends;
     let has = |way| {
         kept.iter().any(|index| survey.translation.config.listeners[*index].authentication == [way])
@@ -94,15 +94,19 @@ pub(super) fn read(
         password_file: passwords.as_ref().map(Text::named),
         acl_file: acl.as_ref().map(Text::named),
         document: document.as_ref().map(Text::named),
-        admits_anonymous: admits_anonymous(survey, kept, has_plugin, report),
+        admits_anonymous: admits_anonymous(analysis, kept, has_plugin, report),
         // The ACL file's users become MqttUsers, unless they may be external users.
-        admits_guests: go_auth.is_some() && (has_certificates || sources.is_empty()),
+        admits_guests: go_auth.is_some() && (has_certificates || providers.is_empty()),
         go_auth,
         ..PolicyTexts::default()
     })?;
     for warning in &read.warnings {
         let is_denial = warning.message.contains("although it denies");
-        report.about(if is_denial { Wider } else { Gap }, "These entries can't be used", warning);
+        report.entry_for(
+            if is_denial { Wider } else { Gap },
+            "These entries can't be used",
+            warning,
+        );
     }
     if go_auth.is_some() {
         go_auth::convert_hashes(&mut read.records);
@@ -121,48 +125,52 @@ pub(super) fn read(
             username needs an MqttUser and its password",
         );
     }
-    let has_unlisted = sources.is_empty()
+    let has_unlisted = providers.is_empty()
         && (has_certificates || believes || has_unknown_permissions || go_auth.is_some());
-    Ok(AccessPolicy { records: read.records, has_certificates, sources, has_unlisted })
+    Ok(AccessPolicy { records: read.records, has_certificates, providers, has_unlisted })
 }
 
 /// Puts the files of go-auth into `security`. Returns how they are read, and the other backends.
-fn take_go_auth(
-    survey: &ConfAnalysis,
+fn extract_go_auth(
+    analysis: &ConfAnalysis,
     security: &mut Security,
     report: &mut Report,
 ) -> Option<(GoAuthPolicy, Vec<RawProvider>)> {
     let index = security.go_auth.filter(|_| security.dynamic_security.is_none())?;
-    let plugin = &survey.model.plugins[index];
-    let GoAuth { sources, policy, .. } = GoAuth::read(plugin, security);
+    let plugin = &analysis.model.plugins[index];
+    let GoAuth { providers, policy, .. } = GoAuth::read(plugin, security);
     let setting =
         |path: PathBuf| Setting { at: plugin.at.clone(), text: path.display().to_string() };
     let mut how = policy.go_auth?;
     how.names_only &=
-        policy.password_file.is_some() && sources.iter().all(|own| own.file.is_none());
+        policy.password_file.is_some() && providers.iter().all(|own| own.file.is_none());
     security.acl_file = policy.acl_file.map(setting);
     if let Some(own) = policy.password_file.map(setting)
         && let Some(replaced) = security.password_file.replace(own)
     {
-        report.about(Wider, "The files of go-auth are imported in place of these", replaced.text);
+        report.entry_for(
+            Wider,
+            "The files of go-auth are imported in place of these",
+            replaced.text,
+        );
     }
-    Some((how, go_auth::importable(sources, report)))
+    Some((how, go_auth::importable_providers(providers, report)))
 }
 
 /// Whether an unknown plugin may control access on the imported listeners.
-fn has_unknown_plugin(survey: &ConfAnalysis, kept: &[usize], report: &mut Report) -> bool {
+fn has_unknown_plugin(analysis: &ConfAnalysis, kept: &[usize], report: &mut Report) -> bool {
     let mut has_other = false;
-    for plugin in survey.model.plugins.iter().filter(|plugin| !plugin.is_known()) {
+    for plugin in analysis.model.plugins.iter().filter(|plugin| !plugin.is_supported()) {
         let is_used = plugin.is_global || kept.iter().any(|index| plugin.listeners.contains(index));
         let item = format!("{}: {}", plugin.at, plugin.path);
-        report.about(
+        report.entry_for(
             Gap,
             "A cluster loads no plugins, but an MqttExtension can replace one \
              (docs/migrate/plugins.md). The users, ACLs and data of these plugins are not imported",
             &item,
         );
         if is_used && !WITHOUT_PERMISSIONS.contains(&plugin.file_stem()) {
-            report.about(
+            report.entry_for(
                 Wider,
                 "These plugins may have refused something that the imported files allow",
                 item,
@@ -175,13 +183,14 @@ fn has_unknown_plugin(survey: &ConfAnalysis, kept: &[usize], report: &mut Report
 
 /// A cluster admits anonymous clients at all listeners with passwords, or at none.
 fn admits_anonymous(
-    survey: &ConfAnalysis,
+    analysis: &ConfAnalysis,
     kept: &[usize],
     has_plugin: bool,
     report: &mut Report,
 ) -> bool {
-    let all =
-        || kept.iter().map(|index| survey.model.security(*index)).filter(|own| !own.by_certificate);
+    let all = || {
+        kept.iter().map(|index| analysis.model.security(*index)).filter(|own| !own.by_certificate)
+    };
     if !all().any(|own| own.anonymous) {
         return false;
     }
@@ -196,7 +205,7 @@ fn admits_anonymous(
 
 impl AccessPolicy {
     /// Adds the unlisted users that have sessions. Only the pattern ACLs apply to them.
-    pub(super) fn add_owners(&mut self, state: &PlainState) {
+    pub(super) fn add_session_owners(&mut self, state: &PlainState) {
         if !self.has_unlisted {
             return;
         }
@@ -214,8 +223,8 @@ impl AccessPolicy {
         self.records.extend(owners.filter(|owner| owner.validate().is_ok()));
     }
 
-    pub(super) fn policy(&self, path: &str) -> Result<Policy, Error> {
+    pub(super) fn build_policy(&self, path: &str) -> Result<Policy, Error> {
         Policy::from_records(self.records.iter().cloned())
-            .map_err(|error| Error::file(path)(error.to_string()))
+            .map_err(|error| Error::for_file(path)(error.to_string()))
     }
 }

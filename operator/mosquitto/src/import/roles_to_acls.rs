@@ -11,8 +11,8 @@ use broker_policy::{Policy, Record, Role};
 use operator_api::acl::UserSelector;
 use operator_api::latest::{ClusterRef, MqttAcl, MqttAclSpec, MqttUser, Subject};
 
-use super::acl_rules::{is_personal, rules};
-use crate::roles::in_order;
+use super::acl_rules::{is_per_user, role_rules};
+use crate::roles::ordered_roles;
 use crate::{Error, Manifests, Report};
 use operator_migration::object_name;
 
@@ -31,13 +31,13 @@ struct Holding<'a> {
     /// Indices of MqttUsers.
     users: Vec<usize>,
     /// Anonymous clients, and groups of external users.
-    others: Vec<Subject>,
+    other_subjects: Vec<Subject>,
 }
 
 /// Holdings by role, priority and the user whose name is written into the rules.
 type Holdings<'a> = BTreeMap<(&'a str, i32, Option<String>), Holding<'a>>;
 
-fn holdings<'a>(manifests: &Manifests, policy: &'a Policy) -> Result<Holdings<'a>, Error> {
+fn role_assignments<'a>(manifests: &Manifests, policy: &'a Policy) -> Result<Holdings<'a>, Error> {
     let mut holdings = Holdings::new();
     let mut hold = |mut roles: Vec<&'a Role>,
                     username: Option<&str>,
@@ -48,34 +48,38 @@ fn holdings<'a>(manifests: &Manifests, policy: &'a Policy) -> Result<Holdings<'a
         for (priority, role) in (0..).zip(roles.into_iter().rev()) {
             if priority > PRIORITY_MAX {
                 let reason = "it has more than 1,001 roles: merge some";
-                return Err(Error::refused("the user", username.unwrap_or_default(), &[reason]));
+                return Err(Error::invalid_object(
+                    "the user",
+                    username.unwrap_or_default(),
+                    &[reason],
+                ));
             }
             let key =
-                (&*role.name, priority, username.filter(|_| is_personal(role)).map(str::to_owned));
+                (&*role.name, priority, username.filter(|_| is_per_user(role)).map(str::to_owned));
             let holding = holdings.entry(key).or_insert(Holding {
                 role,
                 users: Vec::new(),
-                others: Vec::new(),
+                other_subjects: Vec::new(),
             });
             holding.users.extend(user);
-            holding.others.extend(other.clone());
+            holding.other_subjects.extend(other.clone());
         }
         Ok(())
     };
     for (index, user) in manifests.users.iter().enumerate() {
         let username = user.username();
-        hold(in_order(policy, Some(&username)), Some(&username), Some(index), None)?;
+        hold(ordered_roles(policy, Some(&username)), Some(&username), Some(index), None)?;
     }
     let anonymous = Subject::anonymous();
-    hold(in_order(policy, None), None, None, Some(anonymous))?;
+    hold(ordered_roles(policy, None), None, None, Some(anonymous))?;
     if !manifests.cluster.spec.authentication.is_empty() {
-        add_outside_groups(&mut holdings, policy);
+        add_external_groups(&mut holdings, policy);
     }
     Ok(holdings)
 }
 
 /// Assigns an ACL file's general lines to all external users, and a user's lines to its group.
-fn add_outside_groups<'a>(holdings: &mut Holdings<'a>, policy: &'a Policy) {
+fn add_external_groups<'a>(holdings: &mut Holdings<'a>, policy: &'a Policy) {
     let personal = group_of_user("");
     for record in policy.records().records() {
         let Record::Group(group) = &**record else { continue };
@@ -89,25 +93,25 @@ fn add_outside_groups<'a>(holdings: &mut Holdings<'a>, policy: &'a Policy) {
             if role.name == EVERYTHING_ROLE || is_general && group.name != EVERYONE {
                 continue;
             }
-            let key = (&*role.name, assigned.priority, is_personal(role).then(|| "%u".to_owned()));
+            let key = (&*role.name, assigned.priority, is_per_user(role).then(|| "%u".to_owned()));
             let holding = holdings.entry(key).or_insert(Holding {
                 role,
                 users: Vec::new(),
-                others: Vec::new(),
+                other_subjects: Vec::new(),
             });
-            holding.others.push(Subject::group(&group.name));
+            holding.other_subjects.push(Subject::group(&group.name));
         }
     }
 }
 
-pub(super) fn add(
+pub(super) fn import_acls(
     manifests: &mut Manifests,
     policy: &Policy,
     report: &mut Report,
 ) -> Result<(), Error> {
     let mut taken = BTreeSet::new();
-    for ((role, priority, username), holding) in holdings(manifests, policy)? {
-        let rules = rules(holding.role, username.as_deref(), report);
+    for ((role, priority, username), holding) in role_assignments(manifests, policy)? {
+        let rules = role_rules(holding.role, username.as_deref(), report);
         if rules.is_empty() {
             continue;
         }
@@ -144,10 +148,10 @@ fn subjects(
     name: &str,
 ) -> Vec<Subject> {
     let selecting = |selector| vec![Subject::users(selector)];
-    let mut subjects = if holding.role.name == PATTERN_ROLE && !is_personal(holding.role) {
+    let mut subjects = if holding.role.name == PATTERN_ROLE && !is_per_user(holding.role) {
         // Patterns also apply to users that are added later.
         selecting(UserSelector::default())
-    } else if let Some(group) = group_of(users, holding, policy) {
+    } else if let Some(group) = matching_group(users, holding, policy) {
         vec![Subject::group(&group)]
     } else if holding.users.len() <= NAMED_USERS_MAX {
         let names = holding.users.iter().filter_map(|index| users[*index].metadata.name.as_deref());
@@ -159,12 +163,12 @@ fn subjects(
         }
         selecting(UserSelector { match_labels, ..UserSelector::default() })
     };
-    subjects.extend(holding.others.iter().cloned());
+    subjects.extend(holding.other_subjects.iter().cloned());
     subjects
 }
 
 /// A group that has the role, and exactly these members.
-fn group_of(users: &[MqttUser], holding: &Holding<'_>, policy: &Policy) -> Option<String> {
+fn matching_group(users: &[MqttUser], holding: &Holding<'_>, policy: &Policy) -> Option<String> {
     let fits = |name: &&String| {
         let mut roles = policy.group(name).into_iter().flat_map(|group| &group.roles);
         let members = (0..users.len()).filter(|index| users[*index].spec.groups.contains(name));

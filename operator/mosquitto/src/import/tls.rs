@@ -3,21 +3,21 @@
 use broker_config::ClientCertificates;
 use broker_mosquitto::ConfAnalysis;
 use operator_migration::tls::{adopt_ca, host_names};
-use operator_pki::{CertificateFacts, ForeignRoot};
+use operator_pki::{CertificateFacts, ExternalRoot};
 
 use super::{Files, ImportOptions};
 use crate::Difference::Gap;
 use crate::{Error, Manifests, Report};
 
-pub(super) fn add(
+pub(super) fn import_tls(
     manifests: &mut Manifests,
-    survey: &ConfAnalysis,
+    observation: &ConfAnalysis,
     kept: &[usize],
     files: &mut dyn Files,
     options: &ImportOptions<'_>,
     report: &mut Report,
 ) -> Result<(), Error> {
-    let path = |index: &usize, name| survey.model.listeners[*index].settings.text(name);
+    let path = |index: &usize, name| observation.model.listeners[*index].settings.text(name);
     let certificates: Vec<&str> = kept.iter().filter_map(|index| path(index, "certfile")).collect();
     let read = certificates.iter().map(|path| (*path, files.read(path)));
     manifests.cluster.spec.tls.subject_alt_names = host_names(read, report);
@@ -46,7 +46,7 @@ pub(super) fn add(
     };
     let mut signs_clients = false;
     for index in kept {
-        let listener = &survey.translation.config.listeners[*index];
+        let listener = &observation.translation.config.listeners[*index];
         if listener.client_certificates == Some(ClientCertificates::None) {
             continue;
         }
@@ -56,12 +56,12 @@ pub(super) fn add(
         signs_clients |= is_same;
         if !is_same || path(index, "capath").is_some() {
             let text = "TLS: on these ports, clients with certificates from another CA need new certificates";
-            report.about(Gap, text, listener.port.unwrap_or_default());
+            report.entry_for(Gap, text, listener.port.unwrap_or_default());
         }
     }
     Ok(adopt_ca(
         manifests,
-        ForeignRoot { certificate: &certificate, key, signs_clients },
+        ExternalRoot { certificate: &certificate, key, signs_clients },
         options.now,
         report,
     )?)

@@ -19,22 +19,22 @@ const GROUPS_MAX: usize = 64;
 const COMMON_NAME_MAX: usize = 64;
 
 /// `has_certificates`: users without a password authenticated by certificate.
-pub(super) fn add(
+pub(super) fn import_users(
     manifests: &mut Manifests,
     policy: &Policy,
     has_certificates: bool,
     report: &mut Report,
 ) {
-    for client in crate::roles::clients(policy) {
+    for client in crate::roles::sorted_clients(policy) {
         let username = &client.username;
-        if let Err(reason) = check(client) {
-            report.about(Gap, "These users are omitted", format!("{username}: {reason}"));
+        if let Err(reason) = validate_client(client) {
+            report.entry_for(Gap, "These users are omitted", format!("{username}: {reason}"));
             continue;
         }
         let name = object_name(username);
         if name != *username {
             let text = "These usernames are unchanged, but their MqttUsers have different names";
-            report.about(Note, text, format!("{username} is {name}"));
+            report.entry_for(Note, text, format!("{username} is {name}"));
         }
         let groups = client.groups.iter().map(|group| group.name.clone());
         let groups = groups.filter(|group| check_group(group).is_ok() && group != ANONYMOUS_GROUP);
@@ -55,7 +55,7 @@ pub(super) fn add(
     }
 }
 
-fn check(client: &Client) -> Result<(), String> {
+fn validate_client(client: &Client) -> Result<(), String> {
     check_username(&client.username)?;
     client.client_ids.iter().try_for_each(|id| match id {
         ClientIdPattern::Literal(id) if id.contains('*') => {
@@ -74,7 +74,7 @@ fn authentication(
 ) -> Authentication {
     let username = &client.username;
     if client.scram.is_some() {
-        report.about(Gap, "SCRAM credentials are not imported", username);
+        report.entry_for(Gap, "SCRAM credentials are not imported", username);
     }
     let Some(hash) = &client.password else {
         if has_certificates && username.chars().count() <= COMMON_NAME_MAX {
@@ -82,12 +82,12 @@ fn authentication(
         }
         let text =
             "No file has a password for these users. Each gets a new one in its Secret NAME-mqtt";
-        report.about(Gap, text, username);
+        report.entry_for(Gap, text, username);
         return Authentication::default();
     };
     if has_certificates {
         let text = "A user has a password or a certificate, not both. These keep their passwords";
-        report.about(Note, text, username);
+        report.entry_for(Note, text, username);
     }
     let secret =
         format!("{}-passwords-{}", manifests.name(), manifests.users.len() / HASHES_PER_SECRET);

@@ -14,7 +14,7 @@ fn a_connection_becomes_a_bridge_with_its_credentials_in_a_secret() {
         bridge_cafile ca\nbridge_certfile crt\nbridge_keyfile key\nnotifications false\nbridge_max_packet_size 5000\n\
         bridge_session_expiry_interval 60\ntopic #\ntopic \"\" in 2 here there\n";
     let there = imported(&[("conf", conf), ("ca", CA), ("crt", "C"), ("key", "K")]);
-    assert!(!there.report.list(Gap, 9).contains("bridges"), "{}", there.report.render(9));
+    assert!(!there.report.bullets(Gap, 9).contains("bridges"), "{}", there.report.render(9));
     let spec = &there.manifests.integrations[0].to_json()["spec"];
     let topics = json!([
         {"direction": "In", "filter": "", "qos": 2, "localPrefix": "here", "remotePrefix": "there"},

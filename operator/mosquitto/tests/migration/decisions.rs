@@ -88,7 +88,8 @@ fn of_mosquitto(acl: Option<&str>, document: Option<&str>) -> Policy {
 
 /// A decision may differ only if the report says so, and may allow more only below `$SYS` and `$share`.
 fn compare(before: &Policy, after: &Policy, report: &Report) {
-    let (wider, gaps) = (report.list(Difference::Wider, 99), report.list(Difference::Gap, 99));
+    let (wider, gaps) =
+        (report.bullets(Difference::Wider, 99), report.bullets(Difference::Gap, 99));
     let messages =
         TOPICS.iter().flat_map(|topic| [(Action::Publish, topic), (Action::Receive, topic)]);
     let filters = TOPICS.iter().chain(FILTERS).map(|filter| (Action::Subscribe, filter));
@@ -127,13 +128,13 @@ fn there_and_back(before: &Policy, conf: &str, file: (&str, &str)) -> bool {
     for topic in ["a", "a/b", "b/#"] {
         let replays =
             |policy: &Policy| policy.authorizer(Some("a"), "b").allows(Action::Replay, topic);
-        let is_cut = !replays(&cluster) && there.report.list(Difference::Gap, 99).contains("%c");
+        let is_cut = !replays(&cluster) && there.report.bullets(Difference::Gap, 99).contains("%c");
         assert!(is_cut || replays(&cluster) == replays(before), "{topic}");
     }
     let mut files = text("acl").into_iter().chain(text("dynamic-security.json"));
     assert!(files.all(|file| !file.contains("replay")), "Mosquitto doesn't know it");
-    let is_told = back.report.list(Difference::Gap, 99).contains("lose Replay");
-    assert_eq!(is_told, cluster.roles().any(Role::names_replay));
+    let is_told = back.report.bullets(Difference::Gap, 99).contains("lose Replay");
+    assert_eq!(is_told, cluster.roles().any(Role::has_replay_acl));
     compare(&cluster, &of_mosquitto(text("acl"), text("dynamic-security.json")), &back.report);
     text("acl").is_some()
 }

@@ -39,7 +39,7 @@ fn known_passwords_are_hashed_and_lost_restrictions_are_named() {
             "ServiceAccount",
         ],
     );
-    assert!(!out.report.list(Gap, 9).contains("bound"));
+    assert!(!out.report.bullets(Gap, 9).contains("bound"));
     let document = std::str::from_utf8(&out.files["dynamic-security.json"]).unwrap();
     let back = policy(&imported(&[("json", document)]).manifests);
     let bound = back.client("bound").unwrap();

@@ -207,7 +207,7 @@ fn the_backup_has_the_policy_of_the_manifests_and_the_sessions_of_its_users() {
         ))
         .unwrap();
         assert_eq!(snapshot.to_plain().unwrap().sessions.len(), sessions);
-        assert_eq!(there.report.list(Gap, 9).contains("c3: no such user"), sessions == 0);
+        assert_eq!(there.report.bullets(Gap, 9).contains("c3: no such user"), sessions == 0);
         let mut state = ClusterState::default();
         state.install(snapshot);
         assert_eq!(state.policy().revision(), policy(&there.manifests).revision());
@@ -226,7 +226,7 @@ fn a_restricting_directive_is_carried_over_or_reported_as_wider() {
     let outcome = |line: &str| {
         let conf = format!("{WITH_PLUGIN}{line}\n");
         let there = imported(&[("conf", &conf), ("json", "{}"), ("acl", "pattern deny a\n")]);
-        (json!(there.manifests.cluster.spec), there.report.list(Wider, usize::MAX))
+        (json!(there.manifests.cluster.spec), there.report.bullets(Wider, usize::MAX))
     };
     let plain = outcome("");
     let ignored: Vec<_> = lines.split(',').filter(|line| outcome(line) == plain).collect();

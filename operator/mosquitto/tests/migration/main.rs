@@ -84,7 +84,7 @@ fn assert_admitted(manifests: &Manifests) {
 
 #[track_caller]
 fn assert_says(report: &Report, kind: Difference, parts: &[&str]) {
-    let list = report.list(kind, usize::MAX);
+    let list = report.bullets(kind, usize::MAX);
     for part in parts {
         assert!(list.contains(part), "{part:?} as {kind:?} in\n{}", report.render(20));
     }

@@ -1,6 +1,6 @@
 //! Tests rotations of external CAs, and edits to their Secrets.
 
-use operator_pki::{CaStage, Phase, Purpose, have_one_source};
+use operator_pki::{CaStage, Phase, Purpose, share_external_ca};
 
 use super::corporate_pki::{Ca, put, valid};
 use super::world::{DAY, World, count, start, text};
@@ -171,9 +171,9 @@ fn an_archive_is_recognised_by_the_ca_that_it_was_made_below() {
     let root = Ca::root("Root");
     let plant = root.issue("Plant", |_| {});
     let archived = World::founded(Some(root.secret(&plant))).secrets["in-force"].clone();
-    assert!(have_one_source(&archived, &root.secret(&root.reissue(&plant))));
-    assert!(!have_one_source(&archived, &root.secret(&root.issue("Plant", |_| {}))));
-    assert!(!have_one_source(&archived, &root.four()));
+    assert!(share_external_ca(&archived, &root.secret(&root.reissue(&plant))));
+    assert!(!share_external_ca(&archived, &root.secret(&root.issue("Plant", |_| {}))));
+    assert!(!share_external_ca(&archived, &root.four()));
 }
 
 #[test]

@@ -14,7 +14,7 @@ const HOUR: SignedDuration = SignedDuration::from_hours(1);
 
 fn assert_refused(world: &World, given: SecretData, entry: &str, words: &str) {
     let new = World::empty(Some(given.clone())).keep().unwrap_err();
-    assert!(new.is_of_given_authority(), "{new}");
+    assert!(new.is_external_ca_error(), "{new}");
     let mut after = World { given: Some(given), ..world.clone() };
     assert_eq!(after.settle().phase, Phase::Stable);
     assert!(after.secrets == world.secrets, "{words}");

@@ -19,7 +19,9 @@ fn an_authority_that_was_never_rotated_keeps_its_ten_entries() {
     assert_eq!(world.wait(4 * 365).phase, Phase::Stable);
     assert_ne!(world.secrets["ca"]["peer.crt"], before["ca"]["peer.crt"], "it was renewed");
     assert_eq!(world.secrets["ca"].len(), 10);
-    assert!(world.authority().is_plain() && world.authority().public_record().is_none());
+    assert!(
+        world.authority().is_managed_unrotated() && world.authority().public_record().is_none()
+    );
 }
 
 #[test]
@@ -46,7 +48,7 @@ fn counters_that_are_raised_during_a_rotation_take_effect_after_it() {
         (0..steps).for_each(|_| world.step());
         world.counters = Counters { peer: 2, client: 1, ..world.counters };
         world.settle();
-        let listed = world.authority().listed().into_iter().filter_map(|ca| ca.counter);
+        let listed = world.authority().list_cas().into_iter().filter_map(|ca| ca.counter);
         assert_eq!(listed.collect::<Vec<_>>(), [1, 0, 2, 1, 0]);
     }
 }

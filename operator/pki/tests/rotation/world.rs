@@ -8,7 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 use operator_pki::{
     Authority, Broker, BrokerTlsState, CaSecrets, CaSpec, CaStage, CertificateFacts, Counters,
     LeafRequest, Phase, Progress, Purpose, RotationInputs, SecretData, Source, advance_rotation,
-    ensure_leaf, keep_authority, trust_digest,
+    ensure_leaf, reconcile_authority, trust_digest,
 };
 use rustls::RootCertStore;
 use rustls::client::WebPkiServerVerifier;
@@ -102,8 +102,8 @@ impl World {
 
     /// The IDs of the CAs in this stage.
     pub(crate) fn ids(&self, standing: CaStage) -> Vec<String> {
-        let listed = self.authority().listed().into_iter();
-        listed.filter(|ca| ca.standing == standing).map(|ca| ca.id).collect()
+        let listed = self.authority().list_cas().into_iter();
+        listed.filter(|ca| ca.stage == standing).map(|ca| ca.id).collect()
     }
 
     pub(crate) fn bundle(&self) -> String {
@@ -170,9 +170,9 @@ impl World {
     }
 
     pub(crate) fn keep(&self) -> Result<operator_pki::ReconciledCa, operator_pki::PkiError> {
-        let [own, in_effect, admin] =
+        let [managed, active_external, admin] =
             ["ca", "in-force", "admin"].map(|name| self.secrets.get(name));
-        let wish = CaSpec {
+        let desired = CaSpec {
             cluster_name: "fleet",
             cluster_id: "id",
             server_names: &self.server_names,
@@ -182,7 +182,7 @@ impl World {
             is_bootstrapped: self.is_bootstrapped,
             in_use: operator_pki::CasInUse::default(),
         };
-        keep_authority(CaSecrets { own, in_effect, admin }, &wish, self.now)
+        reconcile_authority(CaSecrets { managed, active_external, admin }, &desired, self.now)
     }
 
     /// Runs a reconcile up to its first write.
@@ -243,7 +243,7 @@ impl World {
             peer_trust: Some(trust_digest(&text(loaded, &peer, "ca.crt"))),
             ..BrokerTlsState::default()
         };
-        Broker { name: format!("fleet-{at}"), seen: (self.silent != Some(at)).then_some(seen) }
+        Broker { name: format!("fleet-{at}"), tls_state: (self.silent != Some(at)).then_some(seen) }
     }
 
     /// Checks mutual trust, with both the loaded files and those that a restart would load.

@@ -36,20 +36,20 @@ pub(super) struct ProxyAuth {
 
 impl ProxyAuth {
     pub(super) fn new(port: u16) -> Self {
-        Self { port, prefix: format!("/{}", secret::<9>()), link: None, cookie: None }
+        Self { port, prefix: format!("/{}", random_token::<9>()), link: None, cookie: None }
     }
 
     /// Ends the browser's session, and returns the link for the next one.
     pub(super) fn new_link(&mut self) -> String {
         self.cookie = None;
-        let link = self.link.insert(secret::<32>());
+        let link = self.link.insert(random_token::<32>());
         format!("http://127.0.0.1:{}{}/#/login?link={link}", self.port, self.prefix)
     }
 
     /// Redeems the one-time link. Returns the value of `Set-Cookie`.
     pub(super) fn redeem(&mut self, link: &str) -> Option<String> {
-        self.link.take_if(|own| is_same(own, link))?;
-        let cookie = self.cookie.insert(secret::<32>());
+        self.link.take_if(|own| constant_time_eq(own, link))?;
+        let cookie = self.cookie.insert(random_token::<32>());
         Some(format!("{COOKIE}={cookie}; Path={}/; HttpOnly; SameSite=Strict", self.prefix))
     }
 
@@ -88,16 +88,16 @@ impl ProxyAuth {
         let lines = request.headers.get_all(header::COOKIE).into_iter();
         let pairs = lines.filter_map(|line| line.to_str().ok()).flat_map(|line| line.split(';'));
         let mut pairs = pairs.filter_map(|pair| pair.trim().split_once('='));
-        pairs.any(|(name, value)| name == COOKIE && is_same(own, value))
+        pairs.any(|(name, value)| name == COOKIE && constant_time_eq(own, value))
     }
 }
 
-fn secret<const BYTES: usize>() -> String {
-    URL_SAFE_NO_PAD.encode(crate::random::bytes::<BYTES>())
+fn random_token<const BYTES: usize>() -> String {
+    URL_SAFE_NO_PAD.encode(crate::random::secure_bytes::<BYTES>())
 }
 
 /// Compares digests, so that timing does not leak the secret.
-fn is_same(own: &str, given: &str) -> bool {
+fn constant_time_eq(own: &str, given: &str) -> bool {
     digest(&SHA256, own.as_bytes()).as_ref() == digest(&SHA256, given.as_bytes()).as_ref()
 }
 

@@ -26,13 +26,13 @@ use super::output::CommandOutput;
 #[derive(Debug, Args)]
 pub(super) struct ConsoleArgs {
     /// The MqttCluster.
-    #[arg(value_name = "CLUSTER", value_parser = super::args::name)]
+    #[arg(value_name = "CLUSTER", value_parser = super::args::parse_object_name)]
     name: Option<String>,
     /// Print a one-time link to the console port and exit. Requires spec.console on Kubernetes.
     #[arg(long, conflicts_with_all = ["port", "no_browser"])]
     print: bool,
     /// Give that link a lower role than yours.
-    #[arg(long, requires = "print", value_parser = super::admin_roles::role())]
+    #[arg(long, requires = "print", value_parser = super::admin_roles::role_parser())]
     role: Option<AdminRole>,
     /// The proxy's port on 127.0.0.1 [default: any free one].
     #[arg(long)]
@@ -42,17 +42,17 @@ pub(super) struct ConsoleArgs {
     no_browser: bool,
 }
 
-pub(super) async fn console(session: &Session, args: &ConsoleArgs) -> Result<CommandOutput> {
+pub(super) async fn run_console(session: &Session, args: &ConsoleArgs) -> Result<CommandOutput> {
     let cluster = session.cluster(args.name.as_deref()).await?;
     if args.print {
-        return link(session, &cluster, args.role).await;
+        return console_link(session, &cluster, args.role).await;
     }
     let port = args.port.unwrap_or(0);
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
     let listener =
         listener.with_context(|| format!("cannot listen on port {port}: choose another"))?;
     let proxy = Arc::new(Proxy {
-        gate: ProxyAuth::new(listener.local_addr()?.port()).into(),
+        auth: ProxyAuth::new(listener.local_addr()?.port()).into(),
         brokers: FailoverClient::open(session, &cluster).await?,
         is_json: session.is_json,
     });
@@ -66,7 +66,7 @@ pub(super) async fn console(session: &Session, args: &ConsoleArgs) -> Result<Com
         if !args.no_browser && !open_browser(&link) {
             session.progress.note("cannot start a browser: open the link yourself");
         }
-        proxy.brokers.keep(session).await
+        proxy.brokers.refresh_loop(session).await
     };
     tokio::select! {
         served = Arc::clone(&proxy).serve(listener) => served.context("the proxy has failed")?,
@@ -85,7 +85,7 @@ fn open_browser(link: &str) -> bool {
     command.process_group(0).spawn().is_ok()
 }
 
-async fn link(
+async fn console_link(
     session: &Session,
     cluster: &MqttCluster,
     role: Option<AdminRole>,
@@ -99,17 +99,18 @@ async fn link(
             "the brokers have no console: wait for them to start, or use a newer mqtt-broker"
         }
     })?;
-    let brokers = Brokers::of(session, cluster).await?;
+    let brokers = Brokers::for_cluster(session, cluster).await?;
     // A link needs no quorum, and the console is most useful when the cluster is down.
     let responding = async |error| {
         let answer = brokers.statuses().await.into_iter().find(|(_, status)| status.is_ok());
         answer.map(|(broker, _)| broker).ok_or(error)
     };
-    let broker = match brokers.newest().await {
+    let broker = match brokers.most_up_to_date().await {
         Ok(broker) => broker,
         Err(error) => responding(error).await?,
     };
-    let link: LoginLink = brokers.ask(broker, path::LOGIN_LINKS, &LinkRequest { role }).await?;
+    let link: LoginLink =
+        brokers.post_json(broker, path::LOGIN_LINKS, &LinkRequest { role }).await?;
     // Without Kubernetes, each broker has its own address.
     let own = brokers.all.iter().zip(urls).find(|(one, _)| *one == broker).map(|(_, url)| url);
     let external = cluster.spec.console.as_ref().and_then(|spec| spec.external_url.as_ref());
@@ -117,5 +118,5 @@ async fn link(
         session.progress.note("this address works inside Kubernetes: set spec.console.externalURL");
     }
     let url = link.at(external.or(own).unwrap_or(first));
-    Ok(CommandOutput::done(&url, json!({"url": url, "expires_at": link.expires_at})))
+    Ok(CommandOutput::success(&url, json!({"url": url, "expires_at": link.expires_at})))
 }

@@ -31,19 +31,19 @@ const KEPT_BACK: [&str; 4] =
     ["connection", "transfer-encoding", "set-cookie", "strict-transport-security"];
 
 pub(super) struct Proxy {
-    pub(super) gate: Mutex<ProxyAuth>,
+    pub(super) auth: Mutex<ProxyAuth>,
     pub(super) brokers: FailoverClient,
     pub(super) is_json: bool,
 }
 
 impl Proxy {
     pub(super) async fn serve(self: Arc<Self>, listener: TcpListener) -> std::io::Result<()> {
-        axum::serve(listener, Router::new().fallback(answer).with_state(self)).await
+        axum::serve(listener, Router::new().fallback(handle_request).with_state(self)).await
     }
 
     /// Ends the browser's session, and prints the link for the next one.
     pub(super) fn print_link(&self) -> String {
-        let link = self.gate.lock().new_link();
+        let link = self.auth.lock().new_link();
         // The browser can still use the link if standard output is closed.
         let _ = write_entry(self.is_json, &link, &json!({"url": link}));
         link
@@ -52,9 +52,9 @@ impl Proxy {
     async fn log_in(&self, body: Body) -> Response {
         let body = to_bytes(body, LOGIN_BYTES_MAX).await.unwrap_or_default();
         let link = serde_json::from_slice::<LoginRequest>(&body).ok().and_then(|it| it.link);
-        let Some(cookie) = link.and_then(|link| self.gate.lock().redeem(&link)) else {
+        let Some(cookie) = link.and_then(|link| self.auth.lock().redeem(&link)) else {
             let message = "the link is invalid or already used: run the `console` command again";
-            return refusal(Reason::Unauthenticated, message);
+            return error_response(Reason::Unauthenticated, message);
         };
         let mut whoami = http::Request::new(Bytes::new());
         *whoami.uri_mut() = http::Uri::from_static(path::WHOAMI);
@@ -63,10 +63,10 @@ impl Proxy {
             .into_response()
     }
 
-    async fn pass_on(&self, asker: Requester, head: &Parts, target: &str, body: Body) -> Response {
+    async fn forward(&self, asker: Requester, head: &Parts, target: &str, body: Body) -> Response {
         let limit = if asker == Requester::Caller { BODY_BYTES_MAX } else { 0 };
         let Ok(body) = to_bytes(body, limit).await else {
-            return refusal(
+            return error_response(
                 Reason::PayloadTooLarge,
                 &format!("the request body must be at most {limit} bytes"),
             );
@@ -77,7 +77,7 @@ impl Proxy {
         }
         match request.body(body) {
             Ok(request) => self.send(asker, &request).await,
-            Err(error) => refusal(Reason::BadRequest, &error.to_string()),
+            Err(error) => error_response(Reason::BadRequest, &error.to_string()),
         }
     }
 
@@ -90,7 +90,7 @@ impl Proxy {
                 let said = serde_json::from_slice::<ErrorBody>(answer.body()).map(|it| it.message);
                 let message =
                     format!("the broker rejected your certificate: {}", said.unwrap_or_default());
-                refusal(Reason::Unavailable, &message)
+                error_response(Reason::Unavailable, &message)
             }
             Ok(mut answer) => {
                 for name in KEPT_BACK {
@@ -98,20 +98,20 @@ impl Proxy {
                 }
                 answer.map(Body::from)
             }
-            Err(error) => refusal(Reason::Unavailable, &format!("{error:#}")),
+            Err(error) => error_response(Reason::Unavailable, &format!("{error:#}")),
         }
     }
 }
 
-async fn answer(State(proxy): State<Arc<Proxy>>, request: Request) -> Response {
+async fn handle_request(State(proxy): State<Arc<Proxy>>, request: Request) -> Response {
     let (head, body) = request.into_parts();
-    let verdict = proxy.gate.lock().evaluate(&head);
+    let verdict = proxy.auth.lock().evaluate(&head);
     match verdict {
         AuthDecision::Admitted(target) => {
-            proxy.pass_on(Requester::Caller, &head, target, body).await
+            proxy.forward(Requester::Caller, &head, target, body).await
         }
         AuthDecision::Anonymous(target) => {
-            proxy.pass_on(Requester::Stranger, &head, target, body).await
+            proxy.forward(Requester::Stranger, &head, target, body).await
         }
         AuthDecision::Login => proxy.log_in(body).await,
         AuthDecision::Logout => {
@@ -121,14 +121,15 @@ async fn answer(State(proxy): State<Arc<Proxy>>, request: Request) -> Response {
         AuthDecision::Methods => {
             Json(LoginMethods { oidc: false, accounts: false }).into_response()
         }
-        AuthDecision::Unauthenticated => {
-            refusal(Reason::Unauthenticated, "open the link printed by the `console` command")
-        }
-        AuthDecision::Forbidden(message) => refusal(Reason::Forbidden, message),
+        AuthDecision::Unauthenticated => error_response(
+            Reason::Unauthenticated,
+            "open the link printed by the `console` command",
+        ),
+        AuthDecision::Forbidden(message) => error_response(Reason::Forbidden, message),
     }
 }
 
-fn refusal(reason: Reason, message: &str) -> Response {
+fn error_response(reason: Reason, message: &str) -> Response {
     let status = StatusCode::from_u16(reason.http_status()).unwrap_or(StatusCode::BAD_GATEWAY);
     (status, Json(ErrorBody::new(reason, message))).into_response()
 }

@@ -15,7 +15,7 @@ use serde_json::{Map, Value, json};
 use url::{Position, Url};
 
 use super::outcome::{Exchange, Outcome};
-use super::sample::{Sample, SampleArgs, pair};
+use super::sample::{Sample, SampleArgs, parse_key_value};
 use super::source::Source;
 use crate::ctl::pub_sub::read_file;
 
@@ -31,16 +31,16 @@ pub(in crate::ctl) struct TestArgs {
     #[arg(long, requires = "file")]
     name: Option<String>,
     /// The hook that runs after start [default: publish, or the module's only one].
-    #[arg(long, value_parser = hook)]
+    #[arg(long, value_parser = parse_hook)]
     hook: Option<Hook>,
     /// A setting. May be repeated.
-    #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_key_value)]
     setting: Vec<(String, String)>,
     /// A secret. May be repeated.
-    #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_key_value)]
     secret: Vec<(String, String)>,
     /// A retained message. May be repeated.
-    #[arg(long, value_name = "TOPIC=PAYLOAD", value_parser = pair)]
+    #[arg(long, value_name = "TOPIC=PAYLOAD", value_parser = parse_key_value)]
     retained: Vec<(String, String)>,
     /// A mock response for URLs with this prefix. No real request is sent. May be repeated.
     #[arg(long, num_args = 3, value_names = ["URL", "STATUS", "BODY"])]
@@ -49,20 +49,20 @@ pub(in crate::ctl) struct TestArgs {
     sample: SampleArgs,
 }
 
-fn hook(name: &str) -> Result<Hook, String> {
+fn parse_hook(name: &str) -> Result<Hook, String> {
     let all = || Hook::ALL.iter().copied().collect::<Hooks>().names().join(", ");
-    Hook::named(name).ok_or_else(|| format!("the hooks are {}", all()))
+    Hook::from_name(name).ok_or_else(|| format!("the hooks are {}", all()))
 }
 
 /// Prints the module's effects. If the module fails, prints its log and returns an error.
-pub(super) fn test(args: &TestArgs, is_json: bool) -> Result<bool> {
+pub(super) fn run_test(args: &TestArgs, is_json: bool) -> Result<bool> {
     let files = [&args.module, &args.sample.payload_file].into_iter().flatten().chain(&args.file);
     let stdin = files.filter(|path| path.as_os_str() == "-");
     ensure!(stdin.count() <= 1, "standard input can be read only once: specify a file");
-    let answers = answers(&args.http)?;
+    let responses = parse_mock_responses(&args.http)?;
     let source = match args.file.first() {
         Some(_) => Source::read(&args.file, args.name.as_deref())?,
-        None => Source { spec: granting_all(&answers), secrets: BTreeMap::new() },
+        None => Source { spec: spec_with_all_grants(&responses), secrets: BTreeMap::new() },
     };
     let path = args.module.as_ref().or(source.spec.file.as_ref());
     let path =
@@ -73,27 +73,27 @@ pub(super) fn test(args: &TestArgs, is_json: bool) -> Result<bool> {
     let program = loaded.with_context(|| path.display().to_string())?;
     if !args.file.is_empty() {
         source
-            .check(&module, program.hooks())
-            .context(crate::manifest_files::display(&args.file))?;
+            .validate_module(&module, program.hooks())
+            .context(crate::manifest_files::format_paths(&args.file))?;
     }
     let Source { mut spec, mut secrets } = source;
     spec.settings.extend(args.setting.iter().cloned());
     secrets
         .extend(args.secret.iter().map(|(name, value)| (name.clone(), value.clone().into_bytes())));
-    let sample = Sample::new(&args.sample, choose(args.hook, program.hooks())?, &spec)?;
+    let sample = Sample::new(&args.sample, select_hook(args.hook, program.hooks())?, &spec)?;
     let retained = args.retained.iter().cloned().collect();
     let now_ms = Timestamp::now().as_millisecond().unsigned_abs();
-    let trial = TestRun { program, now_ms, secrets, retained, answers, sample };
+    let trial = TestRun { program, now_ms, secrets, retained, responses, sample };
     let outcome = trial.run(spec.clone())?;
-    let needs = match (args.file.first(), &outcome.run.ending.answer) {
-        (None, Ok(_)) => Some(trial.needs(&spec, &outcome)?),
+    let needs = match (args.file.first(), &outcome.run.outcome.result) {
+        (None, Ok(_)) => Some(trial.required_grants(&spec, &outcome)?),
         _ => None,
     };
-    let is_yes = outcome.answer(needs)?.print(is_json)?;
-    outcome.run.ending.answer.map(|_| is_yes).map_err(|why| Error::msg(why.reveal().to_owned()))
+    let is_yes = outcome.to_output(needs)?.print(is_json)?;
+    outcome.run.outcome.result.map(|_| is_yes).map_err(|why| Error::msg(why.reveal().to_owned()))
 }
 
-fn answers(words: &[String]) -> Result<Vec<(Url, Response)>> {
+fn parse_mock_responses(words: &[String]) -> Result<Vec<(Url, Response)>> {
     let answer = |[url, status, body]: &[String; 3]| -> Result<(Url, Response)> {
         let url = Url::parse(url).ok().filter(|url| ["http", "https"].contains(&url.scheme()));
         let url = url.context("the URL of --http must begin with https:// or http://")?;
@@ -104,7 +104,7 @@ fn answers(words: &[String]) -> Result<Vec<(Url, Response)>> {
     words.as_chunks::<3>().0.iter().map(answer).collect()
 }
 
-fn granting_all(answers: &[(Url, Response)]) -> ExtensionSpec {
+fn spec_with_all_grants(answers: &[(Url, Response)]) -> ExtensionSpec {
     let allow = ExtensionGrants {
         log: true,
         metrics: true,
@@ -119,7 +119,7 @@ fn granting_all(answers: &[(Url, Response)]) -> ExtensionSpec {
     ExtensionSpec { name: "test".to_owned(), allow, ..ExtensionSpec::default() }
 }
 
-fn choose(wanted: Option<Hook>, hooks: Hooks) -> Result<Hook> {
+fn select_hook(wanted: Option<Hook>, hooks: Hooks) -> Result<Hook> {
     let others: Vec<_> = hooks.iter().filter(|hook| *hook != Hook::Start).collect();
     let names = hooks.names().join(", ");
     match (wanted, &others[..]) {
@@ -138,29 +138,29 @@ struct TestRun<'a> {
     now_ms: u64,
     secrets: BTreeMap<String, Vec<u8>>,
     retained: BTreeMap<String, String>,
-    answers: Vec<(Url, Response)>,
+    responses: Vec<(Url, Response)>,
     sample: Sample<'a>,
 }
 
 impl TestRun<'_> {
     /// Starts a new instance, and calls the hook.
     fn run(&self, spec: ExtensionSpec) -> Result<Outcome> {
-        let mut world = StubEnv::at(self.now_ms);
+        let mut world = StubEnv::starting_at(self.now_ms);
         (world.retained, world.requested) = (self.retained.clone(), Some(Default::default()));
         let (world, limits) = (Arc::new(world), spec.limits);
         let setup = Setup::isolated(spec, self.secrets.clone(), Arc::clone(&world));
-        let (mut event, mut exchanges) = (self.sample.event(), Vec::new());
+        let (mut event, mut exchanges) = (self.sample.build_event(), Vec::new());
         let mut fetch = |request: &Request| {
             let scheme = if request.server.has_tls { "https" } else { "http" };
             let url = format!("{scheme}://{}{}", request.server.authority, request.target());
-            let found = self.answers.iter().rfind(|(start, _)| url.starts_with(start.as_str()));
+            let found = self.responses.iter().rfind(|(start, _)| url.starts_with(start.as_str()));
             let response = found.map(|(_, response)| response.clone());
             let status = response.as_ref().map(|response| response.status.as_u16());
             let missing = format!("tests send no requests: specify --http {url} STATUS BODY");
             exchanges.push(Exchange { request: request.clone(), url, status });
             response.ok_or(missing)
         };
-        let run = DryRun::of(&*self.program, setup, &mut event, &mut fetch).map_err(Error::msg)?;
+        let run = DryRun::run(&*self.program, setup, &mut event, &mut fetch).map_err(Error::msg)?;
         if !run.has_started || self.sample.hook == Hook::Start {
             event = Event::new(Hook::Start);
         }
@@ -169,7 +169,11 @@ impl TestRun<'_> {
     }
 
     /// Computes the `allow` grants needed to reproduce this outcome.
-    fn needs(&self, spec: &ExtensionSpec, outcome: &Outcome) -> Result<Map<String, Value>> {
+    fn required_grants(
+        &self,
+        spec: &ExtensionSpec,
+        outcome: &Outcome,
+    ) -> Result<Map<String, Value>> {
         let seen = outcome.facts()?;
         // Use of these services may be invisible, so deny each and look for the logged denial.
         let misses = |deny: fn(&mut ExtensionGrants)| {
@@ -178,7 +182,7 @@ impl TestRun<'_> {
             self.run(spec).and_then(|other| other.facts()).map(|facts| facts != seen)
         };
         let (mut publish, mut disconnects) = (BTreeSet::<&str>::new(), false);
-        for deed in &outcome.run.ending.deeds {
+        for deed in &outcome.run.outcome.side_effects {
             match deed {
                 SideEffect::Publish(message) => publish.extend(message.text(Field::Topic)),
                 SideEffect::Disconnect(_) => disconnects = true,

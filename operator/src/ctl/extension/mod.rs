@@ -31,20 +31,20 @@ pub(super) enum ExtensionCommand {
 }
 
 /// Runs the command and prints the result. Connects to a cluster only if needed.
-pub(super) async fn extension(
+pub(super) async fn run_extension(
     session: impl Future<Output = Result<Session>>,
     command: &ExtensionCommand,
     is_json: bool,
 ) -> Result<bool> {
     let name = match command {
         ExtensionCommand::New { name } => return scaffold::new(name)?.print(is_json),
-        ExtensionCommand::Test(args) => return dry_run::test(args, is_json),
+        ExtensionCommand::Test(args) => return dry_run::run_test(args, is_json),
         ExtensionCommand::List => None,
         ExtensionCommand::Log { name } => Some(name),
     };
     let session = session.await?;
     let answer = match name {
-        Some(name) => report::log(&session, name).await,
+        Some(name) => report::show_log(&session, name).await,
         None => report::list(&session).await,
     };
     session.progress.stop();
@@ -52,6 +52,6 @@ pub(super) async fn extension(
 }
 
 /// Formats a log level as the admin API does.
-fn level(level: broker_admin_api::ExtensionLevel) -> String {
+fn format_level(level: broker_admin_api::ExtensionLevel) -> String {
     format!("{level:?}").to_lowercase()
 }

@@ -8,16 +8,16 @@ use broker_admin_api::{
 use jiff::Timestamp;
 use serde_json::json;
 
-use super::level;
+use super::format_level;
 use crate::ctl::broker_connections::Brokers;
 use crate::ctl::command_context::Session;
-use crate::ctl::output::{CommandOutput, columns, or_dash, printable, relative, sections};
+use crate::ctl::output::{CommandOutput, columns, join_sections, or_dash, printable, relative};
 use crate::ctl::status::shortened;
 
-async fn all(session: &Session) -> Result<(Brokers, Gathered<ExtensionList>)> {
-    let brokers = Brokers::of(session, &session.cluster(None).await?).await?;
+async fn fetch_extensions(session: &Session) -> Result<(Brokers, Gathered<ExtensionList>)> {
+    let brokers = Brokers::for_cluster(session, &session.cluster(None).await?).await?;
     let all: Gathered<ExtensionList> =
-        brokers.read(brokers.newest().await?, path::EXTENSIONS).await?;
+        brokers.get_json(brokers.most_up_to_date().await?, path::EXTENSIONS).await?;
     for silent in &all.silent {
         session.progress.note(&format!("skipped {}: {}", silent.broker, silent.reason));
     }
@@ -25,11 +25,15 @@ async fn all(session: &Session) -> Result<(Brokers, Gathered<ExtensionList>)> {
 }
 
 pub(super) async fn list(session: &Session) -> Result<CommandOutput> {
-    let (_, all) = all(session).await?;
-    Ok(CommandOutput { text: table(&all.answer.extensions), json: json!(all), is_yes: true })
+    let (_, all) = fetch_extensions(session).await?;
+    Ok(CommandOutput {
+        text: format_table(&all.answer.extensions),
+        json: json!(all),
+        is_success: true,
+    })
 }
 
-fn table(extensions: &[ExtensionSummary]) -> String {
+fn format_table(extensions: &[ExtensionSummary]) -> String {
     if extensions.is_empty() {
         return "no extensions found\n".to_owned();
     }
@@ -54,11 +58,11 @@ fn table(extensions: &[ExtensionSummary]) -> String {
     });
     let heads =
         ["NAME", "STATE", "MODULE", "HOOKS", "TOPICS", "CALLS", "REFUSED", "FAILED", "FUEL/CALL"];
-    sections([columns(heads, rows), notes.collect()])
+    join_sections([columns(heads, rows), notes.collect()])
 }
 
-pub(super) async fn log(session: &Session, name: &str) -> Result<CommandOutput> {
-    let (brokers, all) = all(session).await?;
+pub(super) async fn show_log(session: &Session, name: &str) -> Result<CommandOutput> {
+    let (brokers, all) = fetch_extensions(session).await?;
     // A 404 would not distinguish a missing extension from a missing route.
     ensure!(
         all.answer.extensions.iter().any(|one| one.name == name),
@@ -66,14 +70,14 @@ pub(super) async fn log(session: &Session, name: &str) -> Result<CommandOutput> 
     );
     let request = ExtensionRequest { name: name.to_owned(), without_log: false };
     let found: Gathered<ExtensionDetail> =
-        brokers.ask(brokers.newest().await?, path::EXTENSION, &request).await?;
+        brokers.post_json(brokers.most_up_to_date().await?, path::EXTENSION, &request).await?;
     ensure!(
         !found.answer.is_log_withheld,
         "the log may contain payloads, so it requires the operator role"
     );
     let tally = found.answer.summary.tally;
     let lines: Vec<_> = tally.log.iter().rev().collect();
-    let mut text: String = lines.iter().copied().map(line).collect();
+    let mut text: String = lines.iter().copied().map(format_line).collect();
     if lines.is_empty() {
         text +=
             "the log is empty. It records failures and, with allow.log, the extension's output\n";
@@ -82,10 +86,11 @@ pub(super) async fn log(session: &Session, name: &str) -> Result<CommandOutput> 
         text += &format!("{} lines were dropped by the rate limit\n", tally.log_dropped);
     }
     let json = json!({"lines": lines, "dropped": tally.log_dropped, "silent": found.silent});
-    Ok(CommandOutput { text, json, is_yes: true })
+    Ok(CommandOutput { text, json, is_success: true })
 }
 
-fn line(line: &ExtensionLine) -> String {
+fn format_line(line: &ExtensionLine) -> String {
     let at = Timestamp::from_millisecond(line.at_ms).unwrap_or_default();
-    printable(&format!("{at:.3} {} {}: {}", line.broker, level(line.level), line.text)) + "\n"
+    printable(&format!("{at:.3} {} {}: {}", line.broker, format_level(line.level), line.text))
+        + "\n"
 }

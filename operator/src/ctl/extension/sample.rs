@@ -24,7 +24,7 @@ pub(super) struct SampleArgs {
     #[arg(short = 'm', long, alias = "message", allow_negative_numbers = true, group = "bytes")]
     payload: Option<String>,
     /// The payload in hexadecimal, such as "01 ff".
-    #[arg(short = 'x', long, value_name = "HEX", value_parser = hex, group = "bytes")]
+    #[arg(short = 'x', long, value_name = "HEX", value_parser = parse_hex, group = "bytes")]
     payload_hex: Option<Arc<[u8]>>,
     /// Read the payload from this file; - for standard input.
     #[arg(long, value_name = "FILE", group = "bytes")]
@@ -36,7 +36,7 @@ pub(super) struct SampleArgs {
     #[arg(short, long)]
     retain: bool,
     /// A user property. May be repeated.
-    #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_key_value)]
     property: Vec<(String, String)>,
     /// The Content Type.
     #[arg(long, value_name = "TYPE")]
@@ -66,7 +66,7 @@ pub(super) struct SampleArgs {
     #[arg(long, value_name = "LEVEL", default_value_t = 5, value_parser = value_parser!(u8).range(3..=5))]
     protocol: u8,
     /// An attribute of the connection. May be repeated.
-    #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_key_value)]
     attribute: Vec<(String, String)>,
     /// For authenticate: the password, or the Authentication Data.
     #[arg(short = 'P', long)]
@@ -96,12 +96,12 @@ enum Action {
     Subscribe,
 }
 
-pub(super) fn pair(text: &str) -> Result<(String, String), &'static str> {
+pub(super) fn parse_key_value(text: &str) -> Result<(String, String), &'static str> {
     let (name, value) = text.split_once('=').ok_or("expected two parts separated by =")?;
     Ok((name.to_owned(), value.to_owned()))
 }
 
-fn hex(text: &str) -> Result<Arc<[u8]>, &'static str> {
+fn parse_hex(text: &str) -> Result<Arc<[u8]>, &'static str> {
     let bytes = HEXLOWER_PERMISSIVE.decode(text.replace(char::is_whitespace, "").as_bytes());
     bytes.map(Arc::from).map_err(|_| "expected two hexadecimal digits for each byte")
 }
@@ -149,7 +149,7 @@ impl<'a> Sample<'a> {
     }
 
     /// Builds the event with the fields that a broker passes to this hook.
-    pub(super) fn event(&self) -> Box<Event> {
+    pub(super) fn build_event(&self) -> Box<Event> {
         let (args, mut event) = (self.args, Event::new(self.hook));
         if !matches!(self.hook, Hook::Start | Hook::Timer | Hook::Event) {
             self.add_client(&mut event);

@@ -75,7 +75,7 @@ pub(super) fn new(name: &str) -> Result<CommandOutput> {
 README.md explains how to deploy it to a cluster.
 "
     );
-    Ok(CommandOutput { text, json: json!({"folder": name, "module": module}), is_yes: true })
+    Ok(CommandOutput { text, json: json!({"folder": name, "module": module}), is_success: true })
 }
 
 fn write(path: &Path, text: &str) -> io::Result<()> {

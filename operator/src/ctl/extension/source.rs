@@ -29,27 +29,30 @@ pub(super) struct Source {
 impl Source {
     /// Reads the named extension, or the only one, from the files and directories.
     pub(super) fn read(values: &[PathBuf], name: Option<&str>) -> Result<Self> {
-        let (paths, mut extensions, mut others) = (manifest_files::expand(values)?, vec![], vec![]);
+        let (paths, mut extensions, mut others) =
+            (manifest_files::expand_paths(values)?, vec![], vec![]);
         for path in &paths {
             let (text, shown) =
                 (text_decoding::decode(read_file(path)?), path.display().to_string());
             if definition_files::is_toml(path) {
                 ensure!(paths.len() == 1, "{shown}: a .toml file must be the only value of --file");
-                return Self::of_table(&text, name).context(shown);
+                return Self::from_table(&text, name).context(shown);
             }
-            for object in definition_files::objects(&text).context(shown)? {
+            for object in definition_files::parse_objects(&text).context(shown)? {
                 match object["kind"] == "MqttExtension" {
                     true => extensions.push((object, path.with_file_name(""))),
                     false => others.push(object),
                 }
             }
         }
-        Self::of_manifest(&extensions, &others, name).context(manifest_files::display(values))
+        Self::from_manifest(&extensions, &others, name)
+            .context(manifest_files::format_paths(values))
     }
 
-    fn of_table(text: &str, name: Option<&str>) -> Result<Self> {
-        let tables = definition_files::tables(text)?.extensions;
-        let spec = choose(&tables, name, |spec| spec.name.as_str(), "[[extension]]")?.clone();
+    fn from_table(text: &str, name: Option<&str>) -> Result<Self> {
+        let tables = definition_files::parse_tables(text)?.extensions;
+        let spec =
+            select_by_name(&tables, name, |spec| spec.name.as_str(), "[[extension]]")?.clone();
         spec.validate()?;
         let mut secrets = BTreeMap::new();
         for (name, file) in &spec.secrets {
@@ -59,14 +62,18 @@ impl Source {
     }
 
     /// Each extension comes with the directory of its manifest.
-    fn of_manifest(all: &[(Value, PathBuf)], others: &[Value], name: Option<&str>) -> Result<Self> {
-        let (object, dir) = choose(all, name, |it| name_of(&it.0), "MqttExtension")?;
+    fn from_manifest(
+        all: &[(Value, PathBuf)],
+        others: &[Value],
+        name: Option<&str>,
+    ) -> Result<Self> {
+        let (object, dir) = select_by_name(all, name, |it| name_of(&it.0), "MqttExtension")?;
         let admitted = Admission::of::<MqttExtension>().admit::<MqttExtension>(object, None);
         let mut object = admitted.map_err(|refusals| {
             anyhow!("{}", Vec::from_iter(refusals.iter().map(ToString::to_string)).join("\n"))
         })?;
         let secrets = match &object.spec.secret_ref {
-            Some(at) => secret(others, &at.name)?,
+            Some(at) => secret_entries(others, &at.name)?,
             None => BTreeMap::new(),
         };
         // Run the operator's validation up to the module download, which a test skips.
@@ -87,7 +94,7 @@ impl Source {
     }
 
     /// Rejects a module that the brokers would not accept for this spec.
-    pub(super) fn check(&self, module: &[u8], hooks: Hooks) -> Result<()> {
+    pub(super) fn validate_module(&self, module: &[u8], hooks: Hooks) -> Result<()> {
         if let Some(given) = &self.spec.sha256 {
             ModuleMetadata::check_digest(module, given).map_err(Error::msg)?;
         }
@@ -100,7 +107,7 @@ fn name_of(object: &Value) -> &str {
     object["metadata"]["name"].as_str().unwrap_or_default()
 }
 
-fn choose<'a, T>(
+fn select_by_name<'a, T>(
     all: &'a [T],
     name: Option<&str>,
     name_of: fn(&T) -> &str,
@@ -119,7 +126,7 @@ fn choose<'a, T>(
 }
 
 /// The entries of a Secret in the same file. If it is absent, only `--secret` applies.
-fn secret(objects: &[Value], name: &str) -> Result<BTreeMap<String, Vec<u8>>> {
+fn secret_entries(objects: &[Value], name: &str) -> Result<BTreeMap<String, Vec<u8>>> {
     let found = objects.iter().find(|it| it["kind"] == "Secret" && name_of(it) == name);
     let Some(found) = found else { return Ok(BTreeMap::new()) };
     // The parser's error could quote a value.

@@ -32,7 +32,10 @@ pub(super) enum OrphanCommand {
     Restore(restore::RestoreArgs),
 }
 
-pub(super) async fn orphans(session: &Session, command: &OrphanCommand) -> Result<CommandOutput> {
+pub(super) async fn run_orphans(
+    session: &Session,
+    command: &OrphanCommand,
+) -> Result<CommandOutput> {
     let secrets = Secrets { session, cluster: &session.cluster(None).await? };
     match command {
         OrphanCommand::List => list(secrets).await,
@@ -45,22 +48,23 @@ async fn purge(secrets: Secrets<'_>, name: &str) -> Result<CommandOutput> {
     let missing = format!("{name:?} is not orphaned: see `orphans list`");
     if let Some(username) = name.strip_prefix(CREDENTIALS) {
         ensure!(secrets.purge(username, false).await? > 0, missing);
-        return Ok(CommandOutput::done(&format!("purged {name}"), json!({"deleted": true})));
+        return Ok(CommandOutput::success(&format!("purged {name}"), json!({"deleted": true})));
     }
-    let brokers = Brokers::of(secrets.session, secrets.cluster).await?;
-    let broker = brokers.newest().await?;
-    let OrphanList { orphans } = brokers.read(broker, path::ORPHANS).await?;
+    let brokers = Brokers::for_cluster(secrets.session, secrets.cluster).await?;
+    let broker = brokers.most_up_to_date().await?;
+    let OrphanList { orphans } = brokers.get_json(broker, path::ORPHANS).await?;
     ensure!(orphans.iter().any(|it| it.name == name), missing);
     let request = NameRequest { name: name.to_owned() };
-    let response: EntryDeleted = brokers.ask(broker, path::ORPHANS_PURGE, &request).await?;
+    let response: EntryDeleted = brokers.post_json(broker, path::ORPHANS_PURGE, &request).await?;
     ensure!(response.deleted, missing);
-    Ok(CommandOutput::done(&format!("purged {name}"), json!(response)))
+    Ok(CommandOutput::success(&format!("purged {name}"), json!(response)))
 }
 
 async fn list(secrets: Secrets<'_>) -> Result<CommandOutput> {
     let Secrets { session, cluster } = secrets;
-    let brokers = Brokers::of(session, cluster).await?;
-    let OrphanList { mut orphans } = brokers.read(brokers.newest().await?, path::ORPHANS).await?;
+    let brokers = Brokers::for_cluster(session, cluster).await?;
+    let OrphanList { mut orphans } =
+        brokers.get_json(brokers.most_up_to_date().await?, path::ORPHANS).await?;
     // A viewer may not read Secrets.
     let Orphans(credentials) = secrets.orphans().await.unwrap_or_else(|error| {
         session.progress.note(&format!("orphaned credentials are not listed: {error:#}"));
@@ -83,5 +87,5 @@ async fn list(secrets: Secrets<'_>) -> Result<CommandOutput> {
         true => "no orphans found\n".to_owned(),
         false => columns(["NAME", "MESSAGES", "SIZE", "ORPHANED", "EXPIRES"], rows),
     };
-    Ok(CommandOutput { text, json: json!({"items": orphans}), is_yes: true })
+    Ok(CommandOutput { text, json: json!({"items": orphans}), is_success: true })
 }

@@ -27,7 +27,7 @@ use crate::ctl::object_source::Platform;
 use crate::ctl::output::{CommandOutput, columns};
 use crate::ctl::revoke;
 use crate::kubernetes::{data_of, ensure_controlled_by};
-use crate::reconcile::revocation::note_earlier;
+use crate::reconcile::revocation::record_replaced;
 
 /// How long the operator may take to accept a further Secret.
 const ACCEPTS_WITHIN: Duration = Duration::from_secs(120);
@@ -40,10 +40,10 @@ pub(in crate::ctl) struct RestoreArgs {
     #[arg(value_name = "USER")]
     users: Vec<String>,
     /// Restore the MqttUsers with these labels, such as site=north,model=p3.
-    #[arg(short = 'l', long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = label)]
+    #[arg(short = 'l', long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = parse_label)]
     selector: Vec<(String, String)>,
     /// Restore the MqttUsers in this namespace: a team's, or the cluster's.
-    #[arg(long, value_name = "NAMESPACE", value_parser = crate::ctl::args::name)]
+    #[arg(long, value_name = "NAMESPACE", value_parser = crate::ctl::args::parse_object_name)]
     user_namespace: Option<String>,
     /// Take the credentials of the first deletion since this time, such as 2027-01-03T09:00:00Z.
     #[arg(long, value_name = "TIME", conflicts_with = "from_backup")]
@@ -59,7 +59,7 @@ pub(in crate::ctl) struct RestoreArgs {
     dry_run: bool,
 }
 
-fn label(text: &str) -> Result<(String, String), &'static str> {
+fn parse_label(text: &str) -> Result<(String, String), &'static str> {
     let pair = text.split_once('=').filter(|(key, it)| !key.ends_with('!') && !it.contains('='));
     pair.map(|(key, value)| (key.to_owned(), value.to_owned())).ok_or("write it as KEY=VALUE")
 }
@@ -80,43 +80,43 @@ type Outcome = (String, Result<&'static str, String>);
 
 pub(super) async fn restore(secrets: Secrets<'_>, args: &RestoreArgs) -> Result<CommandOutput> {
     if let Platform::Local(dir) = &secrets.session.platform
-        && let Some(stopped) = dir.stopped()
+        && let Some(stopped) = dir.not_running_message()
     {
         bail!(stopped);
     }
-    let keys = PrivateKeys::in_files(&args.key_file);
+    let keys = PrivateKeys::from_files(&args.key_file);
     let archive = match &args.from_backup {
-        Some(file) => Some(manual::identities_in(secrets.cluster, file, &keys).await?),
+        Some(file) => Some(manual::archive_identities(secrets.cluster, file, &keys).await?),
         None => None,
     };
-    let (users, orphans) = (selected(secrets, args).await?, secrets.orphans().await?);
-    let (archive, caller) = (archive.as_ref(), secrets.caller().await?);
+    let (users, orphans) = (select_users(secrets, args).await?, secrets.orphans().await?);
+    let (archive, caller) = (archive.as_ref(), secrets.caller_name().await?);
     let source = Source { secrets, orphans: &orphans, archive, as_of: args.as_of, caller };
     let (users, mut restores, mut outcomes) = (Vec::from_iter(&users), Vec::new(), Vec::new());
-    for (user, current) in users.iter().zip(secrets.of_users(&users).await?) {
-        match source.plan(user, current.as_ref()) {
+    for (user, current) in users.iter().zip(secrets.user_secrets(&users).await?) {
+        match source.plan_restore(user, current.as_ref()) {
             Ok(Some(restore)) => restores.push(restore),
             Ok(None) if args.users.is_empty() => {}
-            Ok(None) => outcomes.push((user.username(), Err(source.lacks().to_owned()))),
+            Ok(None) => outcomes.push((user.username(), Err(source.not_found().to_owned()))),
             Err(why) => outcomes.push((user.username(), Err(why))),
         }
     }
-    ensure!(restores.len() + outcomes.len() > 0, "nothing to restore: {}", source.lacks());
+    ensure!(restores.len() + outcomes.len() > 0, "nothing to restore: {}", source.not_found());
     if args.dry_run {
         let planned =
             |it: &Restore<'_>| if it.is_written { "unchanged" } else { "would be restored" };
         outcomes.extend(restores.iter().map(|it| (it.user.username(), Ok(planned(it)))));
     } else {
         revoke_others(secrets, &orphans, &restores).await?;
-        let restores = write(secrets, restores, &mut outcomes).await?;
-        let done = accepted(secrets, restores, &mut outcomes).await?;
+        let restores = write_secrets(secrets, restores, &mut outcomes).await?;
+        let done = wait_until_accepted(secrets, restores, &mut outcomes).await?;
         let used = done.iter().flat_map(|restore| {
             orphans.of_user(restore.user).into_iter().map(|(name, orphan)| {
                 let is_used = is_same_identity(&orphan.credentials(), &restore.data);
                 (name, (!is_used).then(|| orphan.purged()))
             })
         });
-        secrets.replace(used.collect()).await?;
+        secrets.replace_orphans(used.collect()).await?;
     }
     outcomes.sort();
     let rows = outcomes.iter().map(|(username, outcome)| {
@@ -128,12 +128,12 @@ pub(super) async fn restore(secrets: Secrets<'_>, args: &RestoreArgs) -> Result<
     Ok(CommandOutput {
         json: json!({"items": Vec::from_iter(items)}),
         text: columns(["USER", "RESULT"], rows),
-        is_yes: outcomes.iter().all(|(_, outcome)| outcome.is_ok()),
+        is_success: outcomes.iter().all(|(_, outcome)| outcome.is_ok()),
     })
 }
 
 /// The admitted users that match all arguments.
-async fn selected(secrets: Secrets<'_>, args: &RestoreArgs) -> Result<Vec<MqttUser>> {
+async fn select_users(secrets: Secrets<'_>, args: &RestoreArgs) -> Result<Vec<MqttUser>> {
     let Secrets { session, cluster } = secrets;
     let names =
         BTreeSet::from_iter(args.users.iter().map(|it| it.strip_prefix(CREDENTIALS).unwrap_or(it)));
@@ -172,7 +172,7 @@ struct Source<'a> {
 }
 
 impl Source<'_> {
-    fn lacks(&self) -> &'static str {
+    fn not_found(&self) -> &'static str {
         match self.archive {
             Some(_) => "the archive has no matching credentials",
             None => "no credentials are orphaned; see `orphans list`, or use --from-backup",
@@ -180,7 +180,7 @@ impl Source<'_> {
     }
 
     /// `None` if the user has no earlier credentials.
-    fn plan<'a>(
+    fn plan_restore<'a>(
         &self,
         user: &'a MqttUser,
         secret: Option<&Secret>,
@@ -210,7 +210,7 @@ impl Source<'_> {
                 let own =
                     Vec::from_iter(own.filter(|it| it.is_restorable(retention, Timestamp::now())));
                 // `--cascade=orphan` leaves a Secret without an owner.
-                orphaned::choose(&own, self.as_of)?
+                orphaned::select_orphan(&own, self.as_of)?
                     .map(|it| it.credentials())
                     .or(foreign.filter(|_| owner.is_none()).map(data_of))
             }
@@ -218,9 +218,9 @@ impl Source<'_> {
         let Some(earlier) = earlier else { return Ok(None) };
         let current = secret.map(data_of).unwrap_or_default();
         let is_written = foreign.is_none() && is_same_identity(&earlier, &current);
-        let mut data = orphaned::restored(user, earlier, &current, &self.caller)?;
+        let mut data = orphaned::restored_secret(user, earlier, &current, &self.caller)?;
         // The replaced certificate stays valid, as after a renewal.
-        note_earlier(Some(&current), &mut data, Timestamp::now());
+        record_replaced(Some(&current), &mut data, Timestamp::now());
         let version = secret.and_then(|it| it.resource_version());
         Ok(Some(Restore { user, data, version, is_written }))
     }
@@ -239,8 +239,9 @@ async fn revoke_others(
     });
     let certificates = Vec::from_iter(others.flat_map(|it| it.certificates.clone()));
     if !certificates.is_empty() {
-        let brokers = Brokers::of(secrets.session, secrets.cluster).await?;
-        let revoked = revoke::send(secrets.session, &brokers, &certificates, &[]).await?;
+        let brokers = Brokers::for_cluster(secrets.session, secrets.cluster).await?;
+        let revoked =
+            revoke::send_revocations(secrets.session, &brokers, &certificates, &[]).await?;
         ensure!(
             revoked.enforced,
             "a broker has not confirmed that the users' other certificates are revoked: run the command again"
@@ -250,7 +251,7 @@ async fn revoke_others(
 }
 
 /// Writes the users' Secrets. Returns the restores that have not failed.
-async fn write<'a>(
+async fn write_secrets<'a>(
     secrets: Secrets<'_>,
     restores: Vec<Restore<'a>>,
     outcomes: &mut Vec<Outcome>,
@@ -262,26 +263,32 @@ async fn write<'a>(
     });
     let mut writes = std::pin::pin!(writes.buffer_unordered(WRITES_AT_ONCE));
     while let Some((result, restore)) = writes.next().await {
-        secrets.session.progress.say(&format!("writing Secrets: {} of {count}", written.len()));
+        secrets
+            .session
+            .progress
+            .set_message(&format!("writing Secrets: {} of {count}", written.len()));
         match result {
             Ok(()) => written.push(restore),
             Err(error) => outcomes.push((restore.user.username(), Err(format!("{error:#}")))),
         }
     }
-    secrets.tell_operator().map(|()| written)
+    secrets.notify_operator().map(|()| written)
 }
 
 /// Waits until the operator has processed the Secrets. Returns the restores that it has kept.
-async fn accepted<'a>(
+async fn wait_until_accepted<'a>(
     secrets: Secrets<'_>,
     mut waiting: Vec<Restore<'a>>,
     outcomes: &mut Vec<Outcome>,
 ) -> Result<Vec<Restore<'a>>> {
     let (mut done, mut deadline) = (Vec::new(), Instant::now() + ACCEPTS_WITHIN);
     while !waiting.is_empty() && Instant::now() < deadline {
-        secrets.session.progress.say(&format!("waiting for the operator: {} left", waiting.len()));
+        secrets
+            .session
+            .progress
+            .set_message(&format!("waiting for the operator: {} left", waiting.len()));
         let (users, started) = (Vec::from_iter(waiting.iter().map(|it| it.user)), Instant::now());
-        let found = secrets.of_users(&users).await?;
+        let found = secrets.user_secrets(&users).await?;
         for (restore, secret) in std::mem::take(&mut waiting).into_iter().zip(found) {
             let now = secret.as_ref().map(data_of).unwrap_or_default();
             if now.contains_key(RESTORED) {

@@ -11,12 +11,12 @@ use kube::{Api, ResourceExt as _};
 use operator_api::latest::{MqttCluster, MqttUser};
 use operator_core::cluster::names::{INSTANCE_LABEL, MANAGER, NAME_LABEL, USER_APP};
 use operator_core::user::SecretData;
-use operator_core::user::credentials::entries;
+use operator_core::user::credentials::to_api_entries;
 use operator_core::user::orphaned::{APP, Orphan, Orphans};
 use serde_json::json;
 
 use crate::ctl::command_context::Session;
-use crate::ctl::object_source::{Platform, in_time};
+use crate::ctl::object_source::{Platform, with_timeout};
 use crate::kubernetes::{NO_VERSION, data_of, ensure_controlled_by, user_secret};
 
 /// How many Secrets are written at the same time.
@@ -36,12 +36,12 @@ impl Secrets<'_> {
     }
 
     /// The caller's Kubernetes username, or its login name in local mode.
-    pub(super) async fn caller(self) -> Result<String> {
+    pub(super) async fn caller_name(self) -> Result<String> {
         let Platform::Kubernetes(client) = &self.session.platform else {
             return Ok(std::env::var("USER").unwrap_or_else(|_| "local".to_owned()));
         };
         let (api, review) = (Api::all(client.clone()), SelfSubjectReview::default());
-        let review = in_time(api.create(&PostParams::default(), &review)).await?;
+        let review = with_timeout(api.create(&PostParams::default(), &review)).await?;
         Ok(review.status.and_then(|it| it.user_info?.username).unwrap_or_default())
     }
 
@@ -58,7 +58,7 @@ impl Secrets<'_> {
     }
 
     /// The Secret of each user, if it has one.
-    pub(super) async fn of_users(self, users: &[&MqttUser]) -> Result<Vec<Option<Secret>>> {
+    pub(super) async fn user_secrets(self, users: &[&MqttUser]) -> Result<Vec<Option<Secret>>> {
         if let Platform::Local(dir) = &self.session.platform {
             let store = dir.store();
             let read = |user: &&MqttUser| Some(user_secret(user, &store.secret_of(user)?));
@@ -91,11 +91,16 @@ impl Secrets<'_> {
         // The operator can remove only the entries of its own field manager.
         let (api, params) =
             (Api::<Secret>::namespaced(client, &namespace), PatchParams::apply(MANAGER));
-        in_time(api.patch_metadata(&name, &params.force(), &Patch::Apply(&secret))).await.map(drop)
+        with_timeout(api.patch_metadata(&name, &params.force(), &Patch::Apply(&secret)))
+            .await
+            .map(drop)
     }
 
     /// Replaces the orphans with these names, or deletes those without a replacement.
-    pub(super) async fn replace(self, orphans: Vec<(&String, Option<Orphan>)>) -> Result<()> {
+    pub(super) async fn replace_orphans(
+        self,
+        orphans: Vec<(&String, Option<Orphan>)>,
+    ) -> Result<()> {
         let namespace = &self.session.namespace;
         let api = match &self.session.platform {
             Platform::Kubernetes(client) => &Api::<Secret>::namespaced(client.clone(), namespace),
@@ -108,13 +113,13 @@ impl Secrets<'_> {
                         None => dir.store().remove_secret(namespace, name),
                     }
                 }
-                return self.tell_operator();
+                return self.notify_operator();
             }
         };
         let write = async |name: &str, orphan: Option<Orphan>| {
             let written = match orphan {
                 Some(orphan) => {
-                    let patch = Patch::Merge(json!({"data": entries(orphan.secret_data())}));
+                    let patch = Patch::Merge(json!({"data": to_api_entries(orphan.secret_data())}));
                     api.patch_metadata(name, &PatchParams::default(), &patch).await.map(drop)
                 }
                 None => api.delete(name, &DeleteParams::default()).await.map(drop),
@@ -124,12 +129,12 @@ impl Secrets<'_> {
                 other => other,
             }
         };
-        let writes = futures::stream::iter(orphans).map(|(name, it)| in_time(write(name, it)));
+        let writes = futures::stream::iter(orphans).map(|(name, it)| with_timeout(write(name, it)));
         writes.buffer_unordered(WRITES_AT_ONCE).try_collect().await
     }
 
     /// Makes a local operator read the Secrets again. On Kubernetes it watches them.
-    pub(super) fn tell_operator(self) -> Result<()> {
+    pub(super) fn notify_operator(self) -> Result<()> {
         let Platform::Local(dir) = &self.session.platform else { return Ok(()) };
         Ok(dir.request_reread(&self.session.namespace, &self.cluster.name_any())?)
     }
@@ -141,7 +146,7 @@ impl Secrets<'_> {
         let purged = Vec::from_iter(own.map(|(name, orphan)| (name, Some(orphan.purged()))));
         let count = purged.len();
         if count > 0 && !is_dry_run {
-            self.replace(purged).await?;
+            self.replace_orphans(purged).await?;
         }
         Ok(count)
     }

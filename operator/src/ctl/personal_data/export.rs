@@ -21,9 +21,9 @@ pub(in crate::ctl) struct ExportArgs {
 }
 
 pub(in crate::ctl) async fn export(session: &Session, args: &ExportArgs) -> Result<CommandOutput> {
-    let inventory = Inventory::take(session, &args.person).await?;
-    let (mut messages, mut gaps) = (Vec::new(), inventory.gaps.clone());
-    let read = inventory.messages(session, |message| {
+    let inventory = Inventory::collect(session, &args.person).await?;
+    let (mut messages, mut gaps) = (Vec::new(), inventory.broker_errors.clone());
+    let read = inventory.visit_messages(session, |message| {
         if message.payload.is_none() && message.payload_base64.is_none() {
             gaps.push(format!(
                 "a message to {} is too large: its payload is omitted",
@@ -39,24 +39,24 @@ pub(in crate::ctl) async fn export(session: &Session, args: &ExportArgs) -> Resu
     document["time"] = Timestamp::now().as_second().into();
     document["objects"] = json!(inventory.objects.users);
     document["messages"] = messages.into();
-    document["audit"] = json!(inventory.audit().await?);
+    document["audit"] = json!(inventory.audit_lines().await?);
     document["devices"] = json!(inventory.devices().await?);
     document["gaps"] = json!(gaps);
     session.progress.stop();
     gaps.iter().for_each(|gap| session.progress.note(&format!("the export is incomplete: {gap}")));
     inventory.uncertain_topics().for_each(|note| session.progress.note(&note));
 
-    let is_yes = gaps.is_empty();
+    let is_success = gaps.is_empty();
     let Some(path) = args.file.as_ref().filter(|path| path.as_os_str() != "-") else {
         CommandOutput { json: document, ..CommandOutput::STREAMED }.print(true)?;
-        return Ok(CommandOutput { is_yes, ..CommandOutput::STREAMED });
+        return Ok(CommandOutput { is_success, ..CommandOutput::STREAMED });
     };
     let shown = path.display().to_string();
     write(path, &format!("{document:#}\n"))
         .with_context(|| format!("cannot write {shown} (choose another file with -f)"))?;
     Ok(CommandOutput {
-        is_yes,
-        ..CommandOutput::done(&format!("wrote {shown}"), json!({"file": shown, "gaps": gaps}))
+        is_success,
+        ..CommandOutput::success(&format!("wrote {shown}"), json!({"file": shown, "gaps": gaps}))
     })
 }
 

@@ -47,31 +47,33 @@ struct Inventory {
     /// The broker from which the replicated state is read.
     newest: BrokerEndpoint,
     /// The errors of the unreachable brokers.
-    gaps: Vec<String>,
+    broker_errors: Vec<String>,
     request: PersonRequest,
     person: Person,
     objects: Objects,
 }
 
 impl Inventory {
-    async fn take(session: &Session, args: &PersonArgs) -> Result<Self> {
+    async fn collect(session: &Session, args: &PersonArgs) -> Result<Self> {
         let cluster = session.cluster(None).await?;
-        let mut brokers = Brokers::of(session, &cluster).await?;
-        let newest = brokers.newest().await?.clone();
+        let mut brokers = Brokers::for_cluster(session, &cluster).await?;
+        let newest = brokers.most_up_to_date().await?.clone();
         let statuses = brokers.statuses().await.into_iter();
-        let able = Responses::of(statuses.map(|(broker, status)| status.map(|_| broker.clone())))?;
-        brokers.all = able.given;
+        let able = Responses::from_results(
+            statuses.map(|(broker, status)| status.map(|_| broker.clone())),
+        )?;
+        brokers.all = able.received;
         let (username, topics) = (args.user.clone(), args.topic.iter().cloned().collect());
         let mut all = Self {
-            objects: Objects::of(session, &cluster.name_any(), &username).await?,
+            objects: Objects::for_username(session, &cluster.name_any(), &username).await?,
             cluster: cluster.name_any(),
             brokers,
             newest,
-            gaps: able.missing,
+            broker_errors: able.errors,
             request: PersonRequest { username, topics, ..PersonRequest::default() },
             person: Person::default(),
         };
-        let mut person = all.describe().await?;
+        let mut person = all.fetch_person().await?;
         let is_known = person.record.is_some()
             || person.source.is_some()
             || !person.sessions.is_empty()
@@ -80,7 +82,7 @@ impl Inventory {
             bail!("the MqttUser {} has the username {other:?}: specify that instead", args.user);
         }
         if !args.all_sources {
-            refuse_namesakes(&person)?;
+            check_single_provider(&person)?;
         }
         let topics = &mut all.request.topics;
         match args.only_given_topics {
@@ -94,7 +96,7 @@ impl Inventory {
 
     /// One request per broker. The request for the replicated state comes last, so that an erasure
     /// closes all connections before it deletes their sessions.
-    fn requests(&self) -> Vec<(&BrokerEndpoint, PersonRequest)> {
+    fn broker_requests(&self) -> Vec<(&BrokerEndpoint, PersonRequest)> {
         let others = self.brokers.all.iter().filter(|broker| broker.name != self.newest.name);
         let local = PersonRequest { local_only: true, ..self.request.clone() };
         others
@@ -103,10 +105,11 @@ impl Inventory {
             .collect()
     }
 
-    async fn describe(&self) -> Result<Person> {
+    async fn fetch_person(&self) -> Result<Person> {
         let mut all = Person::default();
-        for (broker, request) in self.requests() {
-            let one: Person = self.brokers.ask(broker, path::PERSON_DESCRIBE, &request).await?;
+        for (broker, request) in self.broker_requests() {
+            let one: Person =
+                self.brokers.post_json(broker, path::PERSON_DESCRIBE, &request).await?;
             (all.record, all.named_in, all.source) = (one.record, one.named_in, one.source);
             all.cached.extend(one.cached);
             all.sessions.extend(one.sessions);
@@ -122,16 +125,16 @@ impl Inventory {
         Ok(all)
     }
 
-    async fn messages(
+    async fn visit_messages(
         &self,
         session: &Session,
         mut visit: impl FnMut(PersonMessage),
     ) -> Result<()> {
-        for (broker, mut request) in self.requests() {
-            session.progress.say(&format!("searching the messages on {}", broker.name));
+        for (broker, mut request) in self.broker_requests() {
+            session.progress.set_message(&format!("searching the messages on {}", broker.name));
             loop {
                 let page: PersonMessages =
-                    self.brokers.ask(broker, path::PERSON_EXPORT, &request).await?;
+                    self.brokers.post_json(broker, path::PERSON_EXPORT, &request).await?;
                 page.messages.into_iter().for_each(&mut visit);
                 request.after = page.next;
                 if request.after.is_none() {
@@ -142,10 +145,10 @@ impl Inventory {
         Ok(())
     }
 
-    async fn audit(&self) -> Result<Vec<AuditLine>> {
+    async fn audit_lines(&self) -> Result<Vec<AuditLine>> {
         let query =
             AuditQuery { name: Some(self.request.username.clone()), ..AuditQuery::default() };
-        Ok(audit::read(&self.brokers, &self.newest, &query).await?.entries)
+        Ok(audit::read_all_pages(&self.brokers, &self.newest, &query).await?.entries)
     }
 
     async fn devices(&self) -> Result<Vec<broker_admin_api::Device>> {
@@ -155,26 +158,28 @@ impl Inventory {
         }
         let mut query = broker_admin_api::DeviceQuery::default();
         query.username = Some(self.request.username.clone());
-        Ok(super::devices::list(&self.brokers, &self.newest, query, usize::MAX).await?.devices)
+        Ok(super::devices::list_devices(&self.brokers, &self.newest, query, usize::MAX)
+            .await?
+            .devices)
     }
 
     /// Describes each omitted filter.
     fn uncertain_topics(&self) -> impl Iterator<Item = String> {
         self.person.uncertain_topics.iter().map(|filter| {
-            let word = crate::shell_quoting::quoted(filter);
+            let word = crate::shell_quoting::quote(filter);
             format!("{filter} may be shared: add --topic {word} if it is the user's")
         })
     }
 }
 
 /// The identity providers known to have this username.
-fn sources(person: &Person) -> BTreeSet<&String> {
+fn identity_providers(person: &Person) -> BTreeSet<&String> {
     let in_sessions = person.sessions.iter().filter_map(|one| one.summary.source.as_ref());
     person.cached.keys().chain(in_sessions).chain(&person.source).collect()
 }
 
-fn refuse_namesakes(person: &Person) -> Result<()> {
-    let sources = sources(person);
+fn check_single_provider(person: &Person) -> Result<()> {
+    let sources = identity_providers(person);
     if sources.len() > 1 {
         bail!(
             "the identity providers {sources:?} each have a user of this name, who may be \
@@ -192,8 +197,9 @@ mod tests {
     fn the_same_name_at_two_providers_is_not_treated_as_one_person() {
         let cached = [("staff".to_owned(), Vec::new())].into();
         let one = Person { cached, source: Some("staff".into()), ..Person::default() };
-        assert!(refuse_namesakes(&one).is_ok());
-        let error = refuse_namesakes(&Person { source: Some("guests".into()), ..one }).unwrap_err();
+        assert!(check_single_provider(&one).is_ok());
+        let error =
+            check_single_provider(&Person { source: Some("guests".into()), ..one }).unwrap_err();
         assert!(error.to_string().contains(r#"{"guests", "staff"}"#), "{error}");
     }
 }

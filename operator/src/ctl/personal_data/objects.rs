@@ -10,7 +10,7 @@ use operator_core::policy::{SOURCE_ANNOTATION, Teams};
 use tokio::time::{sleep, timeout};
 
 use super::Session;
-use crate::ctl::object_source::{Platform, in_time};
+use crate::ctl::object_source::{Platform, with_timeout};
 use crate::kubernetes::RawObject;
 
 /// Timeout for the operator to revoke a deleted user.
@@ -28,7 +28,11 @@ pub(super) struct Objects {
 }
 
 impl Objects {
-    pub(super) async fn of(session: &Session, cluster: &str, username: &str) -> Result<Self> {
+    pub(super) async fn for_username(
+        session: &Session,
+        cluster: &str,
+        username: &str,
+    ) -> Result<Self> {
         let mut users = session.list::<MqttUser>("").await?;
         users.retain(|user| user.refers_to(&session.namespace, cluster));
         let named = users.iter().find(|user| user.name_any() == username).map(MqttUser::username);
@@ -62,7 +66,7 @@ impl Objects {
     }
 
     /// Describes the MqttUsers that [`Self::delete`] removes and those that it leaves.
-    pub(super) fn fates(&self, session: &Session) -> (Vec<String>, Vec<String>) {
+    pub(super) fn deleted_and_kept(&self, session: &Session) -> (Vec<String>, Vec<String>) {
         let (mut removed, mut left) = (Vec::new(), Vec::new());
         for user in &self.users {
             let both =
@@ -82,9 +86,10 @@ impl Objects {
         let api = RawObject::api::<MqttUser>(client, Some(&session.namespace));
         for user in &self.users {
             let name = user.name_any();
-            session.progress.say(&format!("waiting until the brokers have revoked {name}"));
+            session.progress.set_message(&format!("waiting until the brokers have revoked {name}"));
             let same = Preconditions { uid: user.uid(), resource_version: None };
-            in_time(api.delete(&name, &DeleteParams::background().preconditions(same))).await?;
+            with_timeout(api.delete(&name, &DeleteParams::background().preconditions(same)))
+                .await?;
             let gone = timeout(GONE_WITHIN, async {
                 while session
                     .get::<MqttUser>(&name)
@@ -96,7 +101,10 @@ impl Objects {
                 anyhow::Ok(())
             });
             gone.await.ok().with_context(|| {
-                format!("MqttUser {name} still exists: see `{} why user/{name}`", session.command())
+                format!(
+                    "MqttUser {name} still exists: see `{} why user/{name}`",
+                    session.command_prefix()
+                )
             })??;
         }
         Ok(())
@@ -124,17 +132,20 @@ mod tests {
         let session = Session {
             platform: Platform::Kubernetes(api.client()),
             namespace: "iot".into(),
-            chosen: None,
+            cluster_flag: None,
             program: "kubectl mqtt".into(),
             is_json: false,
             progress: Progress::start(),
         };
         session.progress.stop();
-        let by_object = Objects::of(&session, "fleet", "smith").await.unwrap();
+        let by_object = Objects::for_username(&session, "fleet", "smith").await.unwrap();
         assert_eq!(by_object.other_username.as_deref(), Some("ann"));
 
-        let objects = Objects::of(&session, "fleet", "ann").await.unwrap();
-        assert_eq!(objects.fates(&session).0, ["MqttUser smith with its Secret smith-mqtt"]);
+        let objects = Objects::for_username(&session, "fleet", "ann").await.unwrap();
+        assert_eq!(
+            objects.deleted_and_kept(&session).0,
+            ["MqttUser smith with its Secret smith-mqtt"]
+        );
         assert!(objects.untouched[0].contains("Secret passwords"));
         objects.delete(&session).await.unwrap();
         assert_eq!(users.map(|(name, ..)| api.object(&path(name)).is_some()), [false, true, true]);

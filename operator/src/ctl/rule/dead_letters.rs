@@ -39,26 +39,32 @@ pub(in crate::ctl) struct Selection {
     limit: Option<u64>,
 }
 
-pub(in crate::ctl) async fn dead_letters(
+pub(in crate::ctl) async fn run_dead_letters(
     session: &Session,
     command: &DeadLetterCommand,
 ) -> Result<CommandOutput> {
     use DeadLetterCommand::{Discard, List, Replay};
     let (List(selection) | Replay(selection) | Discard { selection, .. }) = command;
-    let brokers = Brokers::of(session, &session.cluster(None).await?).await?;
-    let broker = brokers.newest().await?;
-    let request = selection.among(brokers.read(broker, path::INTEGRATIONS).await?)?;
+    let brokers = Brokers::for_cluster(session, &session.cluster(None).await?).await?;
+    let broker = brokers.most_up_to_date().await?;
+    let request = selection.to_request(brokers.get_json(broker, path::INTEGRATIONS).await?)?;
     match command {
-        List(_) => Ok(table(&brokers.ask(broker, path::DEAD_LETTERS_LIST, &request).await?)),
-        Replay(_) => take(&brokers, broker, request, path::DEAD_LETTERS_REPLAY, "replayed").await,
+        List(_) => {
+            Ok(format_table(&brokers.post_json(broker, path::DEAD_LETTERS_LIST, &request).await?))
+        }
+        Replay(_) => {
+            process_in_batches(&brokers, broker, request, path::DEAD_LETTERS_REPLAY, "replayed")
+                .await
+        }
         Discard { .. } => {
-            take(&brokers, broker, request, path::DEAD_LETTERS_DISCARD, "discarded").await
+            process_in_batches(&brokers, broker, request, path::DEAD_LETTERS_DISCARD, "discarded")
+                .await
         }
     }
 }
 
 impl Selection {
-    fn among(&self, mut all: Vec<IntegrationStatus>) -> Result<DeadLetterRequest> {
+    fn to_request(&self, mut all: Vec<IntegrationStatus>) -> Result<DeadLetterRequest> {
         let name = &self.name;
         if let Some(name) = name.trim_start_matches("mqtt").strip_prefix("extension/") {
             return Ok(DeadLetterRequest {
@@ -82,7 +88,7 @@ impl Selection {
     }
 }
 
-fn table(list: &DeadLetterList) -> CommandOutput {
+fn format_table(list: &DeadLetterList) -> CommandOutput {
     let rows = list.letters.iter().cloned().map(|letter| {
         [
             letter.id.to_string(),
@@ -95,11 +101,11 @@ fn table(list: &DeadLetterList) -> CommandOutput {
     });
     let table = columns(["ID", "PUBLISHED", "TOPIC", "PAYLOAD", "ACTION", "REASON"], rows);
     let text = format!("{table}{} of {} dead letters\n", list.letters.len(), list.total);
-    CommandOutput { text, json: json!(list), is_yes: true }
+    CommandOutput { text, json: json!(list), is_success: true }
 }
 
 /// Repeats the request with a decreasing limit, so a message that fails again is replayed once.
-async fn take(
+async fn process_in_batches(
     brokers: &Brokers,
     broker: &BrokerEndpoint,
     mut request: DeadLetterRequest,
@@ -108,7 +114,7 @@ async fn take(
 ) -> Result<CommandOutput> {
     let mut taken = 0;
     let remaining = loop {
-        let answer = brokers.ask(broker, path, &request).await;
+        let answer = brokers.post_json(broker, path, &request).await;
         let step: DeadLettersTaken = match taken {
             0 => answer?,
             _ => answer.with_context(|| format!("{verb} {taken}, and then failed"))?,
@@ -124,5 +130,5 @@ async fn take(
         _ => format!("{verb} {taken}; {remaining} remain: try again when the queue has capacity"),
     };
     let json = json!(DeadLettersTaken { taken, remaining });
-    Ok(CommandOutput { is_yes: remaining == 0, ..CommandOutput::done(&line, json) })
+    Ok(CommandOutput { is_success: remaining == 0, ..CommandOutput::success(&line, json) })
 }

@@ -50,9 +50,9 @@ pub(in crate::ctl) struct TestArgs {
     emqx_compatibility: bool,
 }
 
-pub(super) fn test(source: &Source, args: &TestArgs) -> Result<CommandOutput> {
+pub(super) fn run_test(source: &Source, args: &TestArgs) -> Result<CommandOutput> {
     let kind = |name: &str| source.sinks.iter().find(|sink| sink.name == name)?.kind();
-    let rule = Rule::compile_for_trial(&source.rule, kind)?;
+    let rule = Rule::compile_for_dry_run(&source.rule, kind)?;
     let user: Option<Vec<_>> = args.property.iter().map(|pair| pair.split_once('=')).collect();
     let user = user.context("--property must be NAME=VALUE")?;
     let given = || Ok(args.payload.clone().into());
@@ -73,7 +73,7 @@ pub(super) fn test(source: &Source, args: &TestArgs) -> Result<CommandOutput> {
         properties: Properties { user: &user, ..Properties::default() },
     };
     let schemas =
-        source.schemas.with_named(Vec::new(), rule.query.schemas().unwrap_or_default())?;
+        source.schemas.with_referenced(Vec::new(), rule.query.schemas().unwrap_or_default())?;
     let nanos = now.as_nanosecond();
     let context = Context {
         rule: &source.rule.name,
@@ -82,14 +82,18 @@ pub(super) fn test(source: &Source, args: &TestArgs) -> Result<CommandOutput> {
         schemas: Some(&schemas),
         emqx_compatibility: args.emqx_compatibility,
     };
-    let trial = rule.try_sample(&sample, &context).map_err(|error| match error {
+    let trial = rule.run_sample(&sample, &context).map_err(|error| match error {
         SampleError::Topic => anyhow!("--{error}"),
         error => error.into(),
     })?;
-    Ok(CommandOutput { text: text(&trial), json: json!(trial), is_yes: trial.passes() })
+    Ok(CommandOutput {
+        text: format_result(&trial),
+        json: json!(trial),
+        is_success: trial.passes(),
+    })
 }
 
-fn text(trial: &RuleDryRun) -> String {
+fn format_result(trial: &RuleDryRun) -> String {
     let reason = trial.reason.iter().map(|reason| printable(&format!("no rows: {reason}")) + "\n");
     let mut text: String = reason.collect();
     for row in &trial.rows {

@@ -6,25 +6,26 @@ use serde_json::json;
 
 use crate::ctl::broker_connections::{Brokers, Responses};
 use crate::ctl::command_context::Session;
-use crate::ctl::output::{CommandOutput, columns, or_dash, printable, relative, sections};
+use crate::ctl::output::{CommandOutput, columns, join_sections, or_dash, printable, relative};
 
 pub(super) async fn list(session: &Session) -> Result<CommandOutput> {
-    let brokers = Brokers::of(session, &session.cluster(None).await?).await?;
+    let brokers = Brokers::for_cluster(session, &session.cluster(None).await?).await?;
     let statuses = brokers.statuses().await.into_iter();
-    let Responses { given, missing } = Responses::of(statuses.map(|(_, status)| status))?;
-    missing.iter().for_each(|reason| session.progress.note(reason));
-    let mut all = IntegrationStatus::merge(given.iter().flat_map(|status| &status.integrations));
+    let Responses { received, errors } =
+        Responses::from_results(statuses.map(|(_, status)| status))?;
+    errors.iter().for_each(|reason| session.progress.note(reason));
+    let mut all = IntegrationStatus::merge(received.iter().flat_map(|status| &status.integrations));
     all.retain(|one| {
         matches!(one.kind, IntegrationKind::Rule | IntegrationKind::Sink | IntegrationKind::Bridge)
     });
     Ok(CommandOutput {
-        text: text(&all),
-        json: json!({"items": all, "missing": missing}),
-        is_yes: true,
+        text: format_table(&all),
+        json: json!({"items": all, "missing": errors}),
+        is_success: true,
     })
 }
 
-fn text(all: &[IntegrationStatus]) -> String {
+fn format_table(all: &[IntegrationStatus]) -> String {
     if all.is_empty() {
         return "no rules, sinks or bridges found\n".to_owned();
     }
@@ -37,7 +38,7 @@ fn text(all: &[IntegrationStatus]) -> String {
                 (state, _) => format!("{state:?}"),
             },
             one.counts.delivered.to_string(),
-            or_dash(one.queue.map(waiting)),
+            or_dash(one.queue.map(format_queue)),
             or_dash(one.queue.and_then(|queue| queue.oldest_at).map(relative)),
             or_dash(one.queue.map(|queue| queue.dropped)),
             or_dash(one.dead_letters.map(|queue| queue.messages)),
@@ -47,11 +48,11 @@ fn text(all: &[IntegrationStatus]) -> String {
         Some(printable(&format!("{}: {}", object(one), one.problem.as_ref()?)) + "\n")
     });
     let heads = ["NAME", "STATE", "DELIVERED", "WAITING", "OLDEST", "DROPPED", "DEAD LETTERS"];
-    sections([columns(heads, rows), problems.collect()])
+    join_sections([columns(heads, rows), problems.collect()])
 }
 
 /// Formats the queue length and the utilisation of the closest limit.
-fn waiting(queue: QueueStatus) -> String {
+fn format_queue(queue: QueueStatus) -> String {
     let percent = |used: u64, limit: u64| used.saturating_mul(100) / limit.max(1);
     let used =
         percent(queue.messages, queue.messages_max).max(percent(queue.bytes, queue.bytes_max));
@@ -67,7 +68,7 @@ mod tests {
         let status = json!({"name": "hot", "state": "Running", "counts": {"delivered": 6},
             "connected": false, "problem": "no table",
             "queue": {"messages": 5, "messages_max": 100, "bytes": 80, "bytes_max": 100}});
-        let text = text(&[serde_json::from_value(status).unwrap()]);
+        let text = format_table(&[serde_json::from_value(status).unwrap()]);
         let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(words.ends_with("TargetDown 6 5 (80%) - 0 - rule/hot: no table"), "{text}");
     }

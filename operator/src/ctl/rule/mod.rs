@@ -5,7 +5,7 @@ mod dry_run;
 mod list;
 mod source;
 
-pub(super) use dead_letters::{DeadLetterCommand, dead_letters};
+pub(super) use dead_letters::{DeadLetterCommand, run_dead_letters};
 
 use anyhow::Result;
 
@@ -21,21 +21,23 @@ pub(super) enum RuleCommand {
 }
 
 /// Opens a session only for a command that needs a cluster.
-pub(super) async fn rule(
+pub(super) async fn run_rule(
     session: impl Future<Output = Result<Session>>,
     command: &RuleCommand,
 ) -> Result<CommandOutput> {
     if let RuleCommand::Test(args) = command
-        && let Some(source) = args.source.offline()?
+        && let Some(source) = args.source.load_from_files()?
     {
-        return dry_run::test(&source, args);
+        return dry_run::run_test(&source, args);
     }
     let session = session.await?;
     let answer = match command {
         RuleCommand::List => list::list(&session).await,
-        RuleCommand::Test(args) => {
-            args.source.applied(&session).await.and_then(|source| dry_run::test(&source, args))
-        }
+        RuleCommand::Test(args) => args
+            .source
+            .load_from_cluster(&session)
+            .await
+            .and_then(|source| dry_run::run_test(&source, args)),
     };
     session.progress.stop();
     answer

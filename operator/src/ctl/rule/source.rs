@@ -40,7 +40,7 @@ pub(super) struct Source {
 
 impl SourceArgs {
     /// `None` if the rule must be read from the cluster.
-    pub(super) fn offline(&self) -> Result<Option<Source>> {
+    pub(super) fn load_from_files(&self) -> Result<Option<Source>> {
         if let Some(sql) = self.sql.clone() {
             let rule = RuleSpec { name: "test".to_owned(), sql, ..RuleSpec::default() };
             return Ok(Some(Source {
@@ -53,15 +53,16 @@ impl SourceArgs {
             return Ok(None);
         }
         let (mut rules, mut sinks, mut texts) = (Vec::new(), Vec::new(), Vec::new());
-        for path in manifest_files::expand(&self.file)? {
+        for path in manifest_files::expand_paths(&self.file)? {
             let text = parse(&path, &read_file(&path)?, &mut rules, &mut sinks);
             texts.push((path.clone(), text.with_context(|| path.display().to_string())?));
         }
-        let rule = self.choose(rules).with_context(|| manifest_files::display(&self.file))?;
-        Ok(Some(Source { rule, sinks, schemas: schema::Source::of_texts(texts)? }))
+        let rule =
+            self.select_rule(rules).with_context(|| manifest_files::format_paths(&self.file))?;
+        Ok(Some(Source { rule, sinks, schemas: schema::Source::from_texts(texts)? }))
     }
 
-    pub(super) async fn applied(&self, session: &Session) -> Result<Source> {
+    pub(super) async fn load_from_cluster(&self, session: &Session) -> Result<Source> {
         let name = self.name.as_deref().unwrap_or_default();
         let rule: MqttRule = session.get(name).await?.with_context(|| {
             format!("namespace {} has no MqttRule {name:?}; -f reads a file", session.namespace)
@@ -78,7 +79,7 @@ impl SourceArgs {
         Ok(Source { rule, sinks: sinks.iter().map(sink_spec).collect(), schemas })
     }
 
-    fn choose(&self, mut rules: Vec<RuleSpec>) -> Result<RuleSpec> {
+    fn select_rule(&self, mut rules: Vec<RuleSpec>) -> Result<RuleSpec> {
         ensure!(!rules.is_empty(), "the file has no MqttRule and no [[rule]]");
         let names = rules.iter().map(|rule| &*rule.name).collect::<Vec<_>>().join(", ");
         rules.retain(|rule| self.name.as_ref().is_none_or(|name| *name == rule.name));
@@ -99,19 +100,22 @@ fn parse(
     let text = str::from_utf8(bytes).context("the file is not UTF-8")?;
     let text = text.trim_start_matches('\u{feff}');
     if definition_files::is_toml(path) {
-        let config = definition_files::tables(text)?;
+        let config = definition_files::parse_tables(text)?;
         rules.extend(config.rules);
         sinks.extend(config.sinks);
     } else {
-        let objects = definition_files::objects(text)?;
-        rules.extend(specs(&objects, rule_spec)?);
-        sinks.extend(specs(&objects, sink_spec)?);
+        let objects = definition_files::parse_objects(text)?;
+        rules.extend(parse_specs(&objects, rule_spec)?);
+        sinks.extend(parse_specs(&objects, sink_spec)?);
     }
     Ok(text.to_owned())
 }
 
 /// The objects of one kind. They are checked as the API server checks them.
-fn specs<K: Kind + CustomResourceExt, S>(objects: &[Value], spec: fn(&K) -> S) -> Result<Vec<S>> {
+fn parse_specs<K: Kind + CustomResourceExt, S>(
+    objects: &[Value],
+    spec: fn(&K) -> S,
+) -> Result<Vec<S>> {
     let (kind, admission) = (K::kind(&()), Admission::of::<K>());
     let admitted = objects.iter().filter(|object| object["kind"] == *kind).map(|object| {
         admission.admit(object, None).map(|object| spec(&object)).map_err(|refusals| {

@@ -56,7 +56,7 @@ pub(in crate::ctl) struct TestArgs {
     #[arg(short = 'C', long, default_value_t = 1000, requires = "live", value_parser = value_parser!(u64).range(1..))]
     pub(super) count: u64,
     /// Stop --live after this time.
-    #[arg(long, value_name = "TIME", default_value = "30s", requires = "live", value_parser = crate::args::duration)]
+    #[arg(long, value_name = "TIME", default_value = "30s", requires = "live", value_parser = crate::args::parse_duration)]
     pub(super) timeout: Duration,
 }
 
@@ -74,7 +74,7 @@ impl TestArgs {
         !self.file.is_empty() && !self.live
     }
 
-    fn files(&self) -> Result<Source> {
+    fn load_files(&self) -> Result<Source> {
         let stdin =
             self.file.iter().chain(&self.payload_file).filter(|path| path.as_os_str() == "-");
         ensure!(stdin.count() <= 1, "standard input can be read only once: specify a file");
@@ -82,7 +82,7 @@ impl TestArgs {
     }
 
     /// Selects the named schema, or all schemas in the files.
-    fn choose(&self, source: &Source) -> Result<Chosen> {
+    fn select_schemas(&self, source: &Source) -> Result<Chosen> {
         let names = self.name.as_deref().map_or_else(|| source.names(), |name| vec![name]);
         ensure!(!source.names().is_empty(), "the files have no MqttSchema and no [[schema]]");
         let (mut schemas, mut filters, mut warnings, mut named) = (vec![], vec![], vec![], vec![]);
@@ -94,37 +94,37 @@ impl TestArgs {
                 spec = SchemaSpec { topics: vec!["#".to_owned()], ..spec };
                 schema = source.compile(&spec)?.0;
             }
-            named.extend_from_slice(schema.named_schemas());
+            named.extend_from_slice(schema.referenced_schemas());
             filters.extend(spec.topics);
             warnings.extend(found.iter().map(|warning| format!("schema {name}: {warning}")));
             schemas.push(schema);
         }
         let names = names.into_iter().map(str::to_owned).collect();
-        Ok(Chosen { schemas: source.with_named(schemas, &named)?, filters, names, warnings })
+        Ok(Chosen { schemas: source.with_referenced(schemas, &named)?, filters, names, warnings })
     }
 }
 
-pub(super) fn offline(args: &TestArgs) -> Result<CommandOutput> {
-    sample(&args.choose(&args.files()?)?, args)
+pub(super) fn test_offline(args: &TestArgs) -> Result<CommandOutput> {
+    test_sample(&args.select_schemas(&args.load_files()?)?, args)
 }
 
-pub(super) async fn online(session: &Session, args: &TestArgs) -> Result<CommandOutput> {
-    let mut source = args.files()?;
+pub(super) async fn test_online(session: &Session, args: &TestArgs) -> Result<CommandOutput> {
+    let mut source = args.load_files()?;
     if let (Some(name), []) = (&args.name, &*args.file) {
         source.add_enforced(session, None, name).await?;
-        for name in source.compile(source.spec(name)?)?.0.named_schemas() {
+        for name in source.compile(source.spec(name)?)?.0.referenced_schemas() {
             source.add_enforced(session, None, name).await?;
         }
     }
-    let chosen = args.choose(&source)?;
+    let chosen = args.select_schemas(&source)?;
     match args.live {
-        true => live::test(session, &session.cluster(None).await?, &chosen, args).await,
-        false => sample(&chosen, args),
+        true => live::test_live(session, &session.cluster(None).await?, &chosen, args).await,
+        false => test_sample(&chosen, args),
     }
 }
 
 /// The time and the random bits of a transformation.
-pub(super) fn context() -> Context<'static> {
+pub(super) fn transform_context() -> Context<'static> {
     let nanos = Timestamp::now().as_nanosecond();
     let now_ns = nanos.try_into().unwrap_or(i64::MAX);
     Context { now_ns, seed: nanos.unsigned_abs(), ..Context::default() }
@@ -134,7 +134,7 @@ pub(super) fn warning_lines(warnings: &[String]) -> String {
     warnings.iter().map(|warning| printable(&format!("warning: {warning}")) + "\n").collect()
 }
 
-fn sample(chosen: &Chosen, args: &TestArgs) -> Result<CommandOutput> {
+fn test_sample(chosen: &Chosen, args: &TestArgs) -> Result<CommandOutput> {
     let Chosen { schemas, filters, names, warnings } = chosen;
     let payload = match (&args.payload, &args.payload_file) {
         (Some(payload), _) => payload.clone().into_bytes(),
@@ -146,7 +146,7 @@ fn sample(chosen: &Chosen, args: &TestArgs) -> Result<CommandOutput> {
             return Ok(CommandOutput {
                 text,
                 json: json!({"valid": names, "warnings": warnings}),
-                is_yes: true,
+                is_success: true,
             });
         }
     };
@@ -160,7 +160,7 @@ fn sample(chosen: &Chosen, args: &TestArgs) -> Result<CommandOutput> {
         format!("no schema covers {topic}: specify a --topic that matches {}", filters.join(" or "))
     })?;
     let user: Option<Vec<_>> = args.property.iter().map(|pair| pair.split_once('=')).collect();
-    let (user, context) = (user.context("--property must be NAME=VALUE")?, context());
+    let (user, context) = (user.context("--property must be NAME=VALUE")?, transform_context());
     let message = Message {
         id: 1,
         topic: &topic,
@@ -174,7 +174,7 @@ fn sample(chosen: &Chosen, args: &TestArgs) -> Result<CommandOutput> {
         properties: Properties { user: &user, ..Properties::default() },
         ..Message::default()
     };
-    let mut answer = verdict(schemas, &checks.evaluate(&message, &context, None));
+    let mut answer = render_verdict(schemas, &checks.evaluate(&message, &context, None));
     if args.topic.is_none() && answer.text.contains(": the topic ") {
         answer.text +=
             &(printable(&format!("The topic was {topic}; change it with --topic.")) + "\n");
@@ -185,19 +185,20 @@ fn sample(chosen: &Chosen, args: &TestArgs) -> Result<CommandOutput> {
 }
 
 /// The serialised name of an admin API value, such as `refused`.
-pub(super) fn word(value: impl serde::Serialize) -> String {
+pub(super) fn serialized_name(value: impl serde::Serialize) -> String {
     json!(value).as_str().unwrap_or_default().to_owned()
 }
 
-fn verdict(schemas: &Schemas, judgement: &SchemaReport) -> CommandOutput {
-    let SchemaReport { verdict, passed, failures, .. } = judgement;
+fn render_verdict(schemas: &Schemas, verdict: &SchemaReport) -> CommandOutput {
+    let SchemaReport { disposition, passed, failures, .. } = verdict;
     let passed = passed.iter().map(|it| (schemas.all()[it.schema].name(), it.version));
     let lines = passed.clone().map(|passed| match passed {
         (name, Some(version)) => format!("passes schema {name}, version {version}"),
         (name, None) => format!("passes schema {name}"),
     });
-    let lines =
-        lines.chain(failures.iter().map(|it| format!("{}: {}", word(it.outcome), it.reveal())));
+    let lines = lines.chain(
+        failures.iter().map(|it| format!("{}: {}", serialized_name(it.outcome), it.reveal())),
+    );
     let mut text: String = lines.map(|line| printable(&line) + "\n").collect();
     if text.is_empty() {
         text += "passes: an empty retained message is a deletion, and is not validated\n";
@@ -210,15 +211,15 @@ fn verdict(schemas: &Schemas, judgement: &SchemaReport) -> CommandOutput {
             failed.map(|it| json!({"schema": it.name, "reason": it.reason.reveal(), "outcome": it.outcome}))
         ),
     });
-    if let Disposition::Changed(made) = verdict {
-        let (lines, fields) = delivered(made);
+    if let Disposition::Changed(made) = disposition {
+        let (lines, fields) = format_delivered(made);
         (text, json["delivered"]) = (text + &lines, fields);
     }
-    CommandOutput { text, json, is_yes: failures.is_empty() }
+    CommandOutput { text, json, is_success: failures.is_empty() }
 }
 
 /// Formats the transformed message that subscribers would receive.
-fn delivered(made: &OwnedMessage) -> (String, Value) {
+fn format_delivered(made: &OwnedMessage) -> (String, Value) {
     let OwnedMessage {
         topic, payload, retain, user_properties, content_type, response_topic, ..
     } = made;
@@ -234,11 +235,11 @@ fn delivered(made: &OwnedMessage) -> (String, Value) {
     }
     let parts = [
         ("Topic", Some(topic.clone())),
-        ("Payload", Some(shown(payload))),
+        ("Payload", Some(display_bytes(payload))),
         ("Retain", retain.then(|| "true".to_owned())),
         ("Content type", content_type.clone()),
         ("Response to", response_topic.clone()),
-        ("Correlation", made.correlation_data.as_deref().map(shown)),
+        ("Correlation", made.correlation_data.as_deref().map(display_bytes)),
         ("Expiry", made.message_expiry.map(|seconds| format!("{seconds}s"))),
     ];
     let parts = parts.into_iter().filter_map(|(label, value)| Some((label, value?)));
@@ -246,6 +247,6 @@ fn delivered(made: &OwnedMessage) -> (String, Value) {
     (facts(parts.chain(user)), json)
 }
 
-fn shown(bytes: &[u8]) -> String {
+fn display_bytes(bytes: &[u8]) -> String {
     str::from_utf8(bytes).map_or_else(|_| bytes.escape_ascii().to_string(), str::to_owned)
 }

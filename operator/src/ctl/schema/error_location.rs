@@ -18,7 +18,7 @@ struct Node {
     /// Such as `[0].spec.versions[1]`, for the first document.
     path: String,
     /// The position of the key, or of the value if there is no key.
-    place: Position,
+    key_position: Position,
     /// Where the value starts.
     start: Position,
     /// The text of a scalar.
@@ -33,7 +33,7 @@ enum Open {
 
 impl<'a> Outline<'a> {
     /// Parses up to the first syntax error.
-    pub(super) fn of(text: &'a str) -> Self {
+    pub(super) fn parse(text: &'a str) -> Self {
         let (mut nodes, mut open) =
             (Vec::new(), vec![Open::List { path: String::new(), length: 0 }]);
         for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
@@ -47,13 +47,13 @@ impl<'a> Outline<'a> {
                 }
                 _ => continue,
             };
-            let (path, place) = match open.last_mut() {
+            let (path, key_position) = match open.last_mut() {
                 Some(Open::List { path, length }) => {
                     *length += 1;
                     (format!("{path}[{}]", *length - 1), start)
                 }
                 Some(Open::Map { path, key }) => match key.take() {
-                    Some((key, place)) => (format!("{path}.{key}"), place),
+                    Some((key, key_position)) => (format!("{path}.{key}"), key_position),
                     None => {
                         *key = Some((scalar.clone().unwrap_or_default(), start));
                         (String::new(), start)
@@ -67,7 +67,7 @@ impl<'a> Outline<'a> {
                 _ => {}
             }
             if !path.is_empty() {
-                nodes.push(Node { path, place, start, scalar });
+                nodes.push(Node { path, key_position, start, scalar });
             }
         }
         Self { text, nodes }
@@ -78,7 +78,7 @@ impl<'a> Outline<'a> {
     }
 
     /// The path of the object with this kind and name.
-    pub(super) fn object(&self, kind: &str, name: &str) -> Option<&str> {
+    pub(super) fn object_path(&self, kind: &str, name: &str) -> Option<&str> {
         let kinds = self.nodes.iter().filter(|node| node.scalar.as_deref() == Some(kind));
         kinds.filter_map(|node| node.path.strip_suffix(".kind")).find(|root| {
             let named = self.node(&format!("{root}.metadata.name"));
@@ -87,13 +87,16 @@ impl<'a> Outline<'a> {
     }
 
     /// The position of a field, or of its nearest existing ancestor.
-    pub(super) fn field(&self, path: &str) -> Option<Position> {
+    pub(super) fn field_position(&self, path: &str) -> Option<Position> {
         let outer = path.rmatch_indices(['.', '[']).map(|(end, _)| &path[..end]);
-        std::iter::once(path).chain(outer).find_map(|path| self.node(path)).map(|node| node.place)
+        std::iter::once(path)
+            .chain(outer)
+            .find_map(|path| self.node(path))
+            .map(|node| node.key_position)
     }
 
     /// Maps a position in `text` to the file, if `text` is a string at or below `path`.
-    pub(super) fn in_string(
+    pub(super) fn locate_in_string(
         &self,
         path: &str,
         text: &str,
@@ -104,7 +107,7 @@ impl<'a> Outline<'a> {
         // An unexpected end of input is reported after the last line.
         let Some(wanted) = text.lines().nth(line.checked_sub(1)?) else {
             let last = text.lines().last()?.chars().count();
-            return self.in_string(path, text, (text.lines().count(), last + 1));
+            return self.locate_in_string(path, text, (text.lines().count(), last + 1));
         };
         // A block starts at its first line that is not empty.
         let empty = text.lines().take_while(|line| line.trim().is_empty()).count();
@@ -120,10 +123,10 @@ impl<'a> Outline<'a> {
         let has = |key: &str| self.node(&format!("{path}.{key}")).is_some();
         self.node(path)
             .filter(|it| it.scalar.is_none() && !has("configMapRef") && !has("source"))?;
-        let made = Outline::of(json);
-        let node = made.nodes.iter().rfind(|node| node.place <= place)?;
+        let made = Outline::parse(json);
+        let node = made.nodes.iter().rfind(|node| node.key_position <= place)?;
         let own = self.node(&format!("{path}{}", node.path.strip_prefix("[0]")?))?;
-        Some(if place < node.start || own.scalar.is_none() { own.place } else { own.start })
+        Some(if place < node.start || own.scalar.is_none() { own.key_position } else { own.start })
     }
 }
 
@@ -137,14 +140,14 @@ mod tests {
 
     #[test]
     fn a_position_in_a_definition_is_mapped_to_the_users_file() {
-        let file = Outline::of(FILE);
-        assert_eq!(file.object("MqttSchema", "a"), Some("[1]"));
-        assert_eq!(file.object("MqttSchema", "b"), None);
-        assert_eq!(file.field("[1].spec.inline.absent[2]"), Some((14, 3)));
-        assert_eq!(file.in_string("[1].spec", "\none\n  two\n", (3, 4)), Some((9, 8)));
-        assert_eq!(file.in_string("[1].spec", "\none\n  two\n", (4, 1)), Some((9, 10)));
-        assert_eq!(file.in_string("[1].spec", "ä b", (1, 3)), Some((10, 14)));
-        assert_eq!(file.in_string("[1].spec", "a b\n", (1, 3)), None);
+        let file = Outline::parse(FILE);
+        assert_eq!(file.object_path("MqttSchema", "a"), Some("[1]"));
+        assert_eq!(file.object_path("MqttSchema", "b"), None);
+        assert_eq!(file.field_position("[1].spec.inline.absent[2]"), Some((14, 3)));
+        assert_eq!(file.locate_in_string("[1].spec", "\none\n  two\n", (3, 4)), Some((9, 8)));
+        assert_eq!(file.locate_in_string("[1].spec", "\none\n  two\n", (4, 1)), Some((9, 10)));
+        assert_eq!(file.locate_in_string("[1].spec", "ä b", (1, 3)), Some((10, 14)));
+        assert_eq!(file.locate_in_string("[1].spec", "a b\n", (1, 3)), None);
         let json = "{\n  \"a\": [\n    \"x\",\n    {\n      \"type\": \"nmber\"\n    }\n  ]\n}";
         assert_eq!(file.in_value("[1].spec.inline", json, (5, 15)), Some((16, 19)));
         assert_eq!(file.in_value("[1].spec.inline", json, (5, 7)), Some((16, 13)));

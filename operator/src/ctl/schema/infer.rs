@@ -12,7 +12,7 @@ use serde_json::json;
 use super::live::Watch;
 use crate::ctl::args;
 use crate::ctl::command_context::Session;
-use crate::ctl::output::{CommandOutput, yaml};
+use crate::ctl::output::{CommandOutput, format_yaml};
 
 /// Maximum length of a name derived from a filter.
 const NAME_BYTES_MAX: usize = 63;
@@ -22,13 +22,13 @@ pub(in crate::ctl) struct InferArgs {
     /// The topic filter. Watching it requires the operator role, and is audited.
     filter: String,
     /// The name of the MqttSchema [default: derived from the filter].
-    #[arg(long, value_parser = args::name)]
+    #[arg(long, value_parser = args::parse_object_name)]
     name: Option<String>,
     /// Maximum number of messages to sample.
     #[arg(short = 'C', long, default_value_t = 100, value_parser = value_parser!(u64).range(1..=10_000))]
     count: u64,
     /// Maximum sampling time.
-    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = crate::args::duration)]
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = crate::args::parse_duration)]
     timeout: Duration,
 }
 
@@ -51,7 +51,7 @@ pub(super) async fn infer(session: &Session, args: &InferArgs) -> Result<Command
         SchemaFormat::SparkplugB => ("sparkplugB", json!({})),
         _ => ("jsonSchema", serde_json::from_str(&definition.source)?),
     };
-    let name = args.name.clone().unwrap_or_else(|| name_of(&args.filter));
+    let name = args.name.clone().unwrap_or_else(|| name_from_filter(&args.filter));
     let (api_version, cluster) = (MqttSchema::api_version(&()), cluster.name_any());
     let json = json!({
         "apiVersion": api_version,
@@ -64,10 +64,10 @@ pub(super) async fn infer(session: &Session, args: &InferArgs) -> Result<Command
             "versions": [{"version": 1, format: definition}],
         },
     });
-    Ok(CommandOutput { text: yaml(&json)?, json, is_yes: true })
+    Ok(CommandOutput { text: format_yaml(&json)?, json, is_success: true })
 }
 
-fn name_of(filter: &str) -> String {
+fn name_from_filter(filter: &str) -> String {
     let filter = filter.to_ascii_lowercase();
     let words = filter.split(|it: char| !it.is_ascii_alphanumeric()).filter(|it| !it.is_empty());
     let name = Vec::from_iter(words).join("-");

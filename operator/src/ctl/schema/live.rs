@@ -17,11 +17,11 @@ use operator_api::latest::MqttCluster;
 use serde::Serialize;
 use serde_json::json;
 
-use super::dry_run::{Chosen, TestArgs, context, warning_lines, word};
+use super::dry_run::{Chosen, TestArgs, serialized_name, transform_context, warning_lines};
 use crate::ctl::command_context::Session;
 use crate::ctl::failover_client::FailoverClient;
 use crate::ctl::live_view::View;
-use crate::ctl::output::{CommandOutput, columns, sections};
+use crate::ctl::output::{CommandOutput, columns, join_sections};
 
 /// A broker allows eight live views per caller.
 const FILTERS_MAX: usize = 8;
@@ -44,14 +44,15 @@ impl Watch<'_> {
         cluster: &MqttCluster,
         take: impl FnMut(&WatchedMessage, Vec<u8>),
     ) -> Result<u64> {
-        let filters = self.widest()?;
+        let filters = self.widest_filters()?;
         let brokers = &FailoverClient::open(session, cluster).await?;
         session.progress.stop();
         let (take, taken, cut) = (&RefCell::new(take), &Cell::new(0), &Cell::new(0));
         let views = filters.iter().enumerate().map(|(at, filter)| {
             let request = |id, cursor| WatchRequest { id, filter: (*filter).to_owned(), cursor };
-            let doing = format!("watching {filter}");
-            let view = View { path: path::MESSAGES_WATCH, doing, entries: "messages", request };
+            let start_message = format!("watching {filter}");
+            let view =
+                View { path: path::MESSAGES_WATCH, start_message, entry_noun: "messages", request };
             let earlier = &filters[..at];
             let each = move |message: WatchedMessage| {
                 let payload = STANDARD.decode(&message.payload.base64)?;
@@ -65,7 +66,7 @@ impl Watch<'_> {
                 }
                 Ok(taken.get() < self.count)
             };
-            Box::pin(async move { view.follow(session, brokers, each).await })
+            Box::pin(async move { view.stream_entries(session, brokers, each).await })
         });
         tokio::select! {
             (ended, ..) = select_all(views) => ended?,
@@ -79,7 +80,7 @@ impl Watch<'_> {
     }
 
     /// The filters that no other one covers.
-    fn widest(&self) -> Result<Vec<&str>> {
+    fn widest_filters(&self) -> Result<Vec<&str>> {
         let mut widest: Vec<&str> = Vec::new();
         for filter in self.filters {
             ensure!(validate_filter(filter).is_ok(), "{filter:?} is not a valid topic filter");
@@ -115,7 +116,7 @@ struct Tally {
     passed: BTreeMap<(String, u32), u64>,
     groups: BTreeMap<(String, String), Group>,
     /// Keyed by client, because a live view does not distinguish connections.
-    habits: BTreeMap<String, PublishHistory>,
+    histories: BTreeMap<String, PublishHistory>,
 }
 
 impl Tally {
@@ -147,23 +148,23 @@ impl Tally {
             },
             ..Message::default()
         };
-        let client = seen.client_id.clone().filter(|_| checks.needs_habits());
-        let habits =
-            client.map(|id| self.habits.entry(id).or_insert_with(|| PublishHistory::new(0)));
-        let judgement = checks.evaluate(&message, &context(), habits);
+        let client = seen.client_id.clone().filter(|_| checks.needs_publish_history());
+        let history =
+            client.map(|id| self.histories.entry(id).or_insert_with(|| PublishHistory::new(0)));
+        let verdict = checks.evaluate(&message, &transform_context(), history);
         self.tried += 1;
-        self.failed += u64::from(!judgement.failures.is_empty());
-        for passed in judgement.passed {
+        self.failed += u64::from(!verdict.failures.is_empty());
+        for passed in verdict.passed {
             let name = schemas.all()[passed.schema].name().to_owned();
             passed.version.into_iter().for_each(|version| {
                 *self.passed.entry((name.clone(), version)).or_default() += 1;
             });
         }
-        for failure in judgement.failures {
+        for failure in verdict.failures {
             let reason = failure.reason.reveal().to_owned();
             let group = self.groups.entry((failure.name.clone(), reason.clone()));
             let first = || Group {
-                outcome: word(failure.outcome),
+                outcome: serialized_name(failure.outcome),
                 schema: failure.name,
                 reason,
                 messages: 0,
@@ -175,7 +176,7 @@ impl Tally {
     }
 }
 
-pub(super) async fn test(
+pub(super) async fn test_live(
     session: &Session,
     cluster: &MqttCluster,
     chosen: &Chosen,
@@ -205,7 +206,7 @@ pub(super) async fn test(
     if let more @ 1.. = groups.len().saturating_sub(REASONS_SHOWN) {
         summary += &format!("{more} less frequent reasons omitted: use -o json for all\n");
     }
-    let text = sections([
+    let text = join_sections([
         summary,
         columns(
             ["MESSAGES", "WOULD BE", "SCHEMA", "FIRST TOPIC", "FIRST CLIENT", "REASON"],
@@ -220,5 +221,5 @@ pub(super) async fn test(
         "tried": tried, "failed": failed, "too_long": too_long, "failures": groups,
         "passed": Vec::from_iter(passed), "warnings": chosen.warnings,
     });
-    Ok(CommandOutput { text, json, is_yes: failed == 0 })
+    Ok(CommandOutput { text, json, is_success: failed == 0 })
 }

@@ -35,23 +35,23 @@ pub(super) enum SchemaCommand {
 }
 
 /// Opens a session only for a command that needs a cluster.
-pub(super) async fn schema(
+pub(super) async fn run_schema(
     session: impl Future<Output = Result<Session>>,
     command: &SchemaCommand,
 ) -> Result<CommandOutput> {
     if let SchemaCommand::Test(args) = command
         && args.is_offline()
     {
-        return dry_run::offline(args);
+        return dry_run::test_offline(args);
     }
     let session = session.await?;
     let answer = match command {
-        SchemaCommand::Test(args) => dry_run::online(&session, args).await,
+        SchemaCommand::Test(args) => dry_run::test_online(&session, args).await,
         SchemaCommand::List => report::list(&session).await,
         SchemaCommand::Describe { name } => report::describe(&session, name).await,
-        SchemaCommand::Flagged(args) => report::flagged(&session, args).await,
+        SchemaCommand::Flagged(args) => report::list_flagged(&session, args).await,
         SchemaCommand::Infer(args) => infer::infer(&session, args).await,
-        SchemaCommand::Asyncapi => report::asyncapi(&session).await,
+        SchemaCommand::Asyncapi => report::export_asyncapi(&session).await,
     };
     session.progress.stop();
     answer

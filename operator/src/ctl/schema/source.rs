@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Error, Result, anyhow, ensure};
 use broker_config::{SchemaSpec, Step, text_decoding};
-use broker_schema::{Schema, SchemaError, Schemas, fill};
+use broker_schema::{Schema, SchemaError, Schemas, inline_file};
 use heck::ToLowerCamelCase as _;
 use operator_api::admit::{Admission, is_object_name};
 use operator_api::latest::MqttSchema;
@@ -37,22 +37,22 @@ impl Source {
     /// Reads files and directories. ConfigMaps are also looked up in sibling manifests.
     pub(super) fn read(paths: &[PathBuf]) -> Result<Self> {
         let mut given = Vec::new();
-        for file in manifest_files::expand(paths)? {
+        for file in manifest_files::expand_paths(paths)? {
             let text = text_decoding::decode(read_file(&file)?);
             given.push((file, text));
         }
-        Self::of_texts(given)
+        Self::from_texts(given)
     }
 
     /// As [`Self::read`], for files that are read already.
-    pub(in crate::ctl) fn of_texts(given: Vec<(PathBuf, String)>) -> Result<Self> {
+    pub(in crate::ctl) fn from_texts(given: Vec<(PathBuf, String)>) -> Result<Self> {
         let (mut source, mut objects) = (Self::default(), Vec::new());
         for (path, text) in &given {
             let name = path.display().to_string();
             if definition_files::is_toml(path) {
                 source.add_tables(text).context(name)?;
             } else {
-                objects.extend(definition_files::objects(text).context(name.clone())?);
+                objects.extend(definition_files::parse_objects(text).context(name.clone())?);
                 source.files.push((name, text.clone()));
             }
         }
@@ -61,11 +61,11 @@ impl Source {
         let beside = given.iter().filter(|(path, _)| !schemas.is_empty() && path.is_file());
         let mut dirs: Vec<_> = beside.filter_map(|(path, _)| path.parent()).collect();
         dirs.dedup();
-        for path in dirs.into_iter().flat_map(manifest_files::in_directory).flatten() {
+        for path in dirs.into_iter().flat_map(manifest_files::list_manifests).flatten() {
             // Ignore errors in files that the user did not specify.
             let text = text_decoding::decode(read_file(&path).unwrap_or_default());
             if text.contains("ConfigMap") && given.iter().all(|(_, given)| *given != text) {
-                others.extend(definition_files::objects(&text).unwrap_or_default());
+                others.extend(definition_files::parse_objects(&text).unwrap_or_default());
                 source.files.push((path.display().to_string(), text));
             }
         }
@@ -77,9 +77,10 @@ impl Source {
 
     fn add_tables(&mut self, text: &str) -> Result<()> {
         let read = &mut |path: &Path| read_file(path).map_err(|error| format!("{error:#}"));
-        for mut spec in definition_files::tables(text)?.schemas {
+        for mut spec in definition_files::parse_tables(text)?.schemas {
             let mut versions = spec.versions.iter_mut();
-            let filled = versions.try_for_each(|it| fill(it, &Path::is_file, read).map(drop));
+            let filled =
+                versions.try_for_each(|it| inline_file(it, &Path::is_file, read).map(drop));
             self.tables.push(spec.name.clone());
             self.add(spec.name.clone(), filled.map(|()| spec))?;
         }
@@ -95,19 +96,19 @@ impl Source {
         let spec = match Admission::of::<MqttSchema>().admit(object, None) {
             _ if !is_object_name(name) => Err(format!(
                 "{}{KIND} {name}: metadata.name may contain only lower-case letters, digits, - and .",
-                self.start(name, "metadata.name")
+                self.location_prefix(name, "metadata.name")
             )),
             Ok(object) => schema_spec(&object, &find).map_err(|problem| {
                 let advice = match problem.reason {
                     ProblemReason::ConfigMapMissing => ", and pass its manifest with -f",
                     _ => "",
                 };
-                let start = self.start(name, "spec.versions");
+                let start = self.location_prefix(name, "spec.versions");
                 format!("{start}{KIND} {name}: {}{advice}", problem.message)
             }),
             Err(refusals) => {
                 let lines = refusals.iter().map(|refusal| {
-                    format!("{}{KIND} {name}: {refusal}", self.start(name, &refusal.path))
+                    format!("{}{KIND} {name}: {refusal}", self.location_prefix(name, &refusal.path))
                 });
                 Err(lines.collect::<Vec<_>>().join("\n"))
             }
@@ -129,8 +130,8 @@ impl Source {
         name: &str,
     ) -> Result<()> {
         if !self.specs.contains_key(name) {
-            for object in definition_files::objects(
-                &report::detail(session, cluster, name).await?.answer.manifest,
+            for object in definition_files::parse_objects(
+                &report::fetch_detail(session, cluster, name).await?.answer.manifest,
             )? {
                 self.add_manifest(&object, &[])?;
             }
@@ -152,13 +153,13 @@ impl Source {
 
     /// Compiles a schema and checks version compatibility. Also returns warnings.
     pub(super) fn compile(&self, spec: &SchemaSpec) -> Result<(Arc<Schema>, Vec<String>)> {
-        let schema = Schema::compile(spec).map_err(|error| self.explain(spec, error))?;
-        let warnings = schema.compatibility(None).map_err(|error| self.explain(spec, error))?;
+        let schema = Schema::compile(spec).map_err(|error| self.locate_error(spec, error))?;
+        let warnings = schema.check_compat(None).map_err(|error| self.locate_error(spec, error))?;
         Ok((Arc::new(schema), warnings))
     }
 
     /// Returns `chosen` plus the schemas `named` by SQL functions, which apply to no topic.
-    pub(in crate::ctl) fn with_named(
+    pub(in crate::ctl) fn with_referenced(
         &self,
         mut chosen: Vec<Arc<Schema>>,
         named: &[String],
@@ -173,42 +174,50 @@ impl Source {
     }
 
     /// The `FILE:LINE:COLUMN: ` prefix for a schema field; empty if it is not from a manifest.
-    fn start(&self, name: &str, field: &str) -> String {
-        let place = |file: &Outline| file.field(&format!("{}.{field}", file.object(KIND, name)?));
-        self.find(place).unwrap_or_default()
+    fn location_prefix(&self, name: &str, field: &str) -> String {
+        let place = |file: &Outline| {
+            file.field_position(&format!("{}.{field}", file.object_path(KIND, name)?))
+        };
+        self.find_location(place).unwrap_or_default()
     }
 
-    fn find(&self, place: impl Fn(&Outline) -> Option<Position>) -> Option<String> {
+    fn find_location(&self, place: impl Fn(&Outline) -> Option<Position>) -> Option<String> {
         self.files.iter().find_map(|(file, text)| {
-            place(&Outline::of(text)).map(|(line, column)| format!("{file}:{line}:{column}: "))
+            place(&Outline::parse(text)).map(|(line, column)| format!("{file}:{line}:{column}: "))
         })
     }
 
-    fn explain(&self, spec: &SchemaSpec, error: SchemaError) -> Error {
+    fn locate_error(&self, spec: &SchemaSpec, error: SchemaError) -> Error {
         let name = &spec.name;
         if self.tables.contains(name) {
-            return error.of(name).into();
+            return error.for_schema(name).into();
         }
-        let SchemaError { path, mistake } = &error;
-        let field = format!("spec.{}", path.spelled(str::to_lower_camel_case));
-        let exact = mistake.place.zip(text_of(spec, &error)).and_then(|((line, column), text)| {
-            let place = (line as usize, column as usize);
-            let inline = |file: &Outline| {
-                let path = format!("{}.{field}", file.object(KIND, name)?);
-                file.in_string(&path, text, place).or_else(|| file.in_value(&path, text, place))
-            };
-            self.find(inline).or_else(|| self.find(|file| file.in_string("", text, place)))
-        });
+        let SchemaError { path, error: mistake } = &error;
+        let field = format!("spec.{}", path.format_with(str::to_lower_camel_case));
+        let exact = mistake.position.zip(error_source_text(spec, &error)).and_then(
+            |((line, column), text)| {
+                let place = (line as usize, column as usize);
+                let inline = |file: &Outline| {
+                    let path = format!("{}.{field}", file.object_path(KIND, name)?);
+                    file.locate_in_string(&path, text, place)
+                        .or_else(|| file.in_value(&path, text, place))
+                };
+                self.find_location(inline)
+                    .or_else(|| self.find_location(|file| file.locate_in_string("", text, place)))
+            },
+        );
         match exact {
             Some(start) => anyhow!("{start}{KIND} {name}: {field}: {}", mistake.message),
-            None => anyhow!("{}{KIND} {name}: {field}: {mistake}", self.start(name, &field)),
+            None => {
+                anyhow!("{}{KIND} {name}: {field}: {mistake}", self.location_prefix(name, &field))
+            }
         }
     }
 }
 
 /// The text that an error's position refers to.
-fn text_of<'a>(spec: &'a SchemaSpec, error: &SchemaError) -> Option<&'a str> {
-    match error.path.steps() {
+fn error_source_text<'a>(spec: &'a SchemaSpec, error: &SchemaError) -> Option<&'a str> {
+    match error.path.segments() {
         [Step::Key("transform")] => spec.transform.as_deref(),
         [Step::Key("on_failure"), ..] => spec.on_failure.topic.as_deref(),
         [Step::Key("versions"), Step::Index(index), ..] => {

@@ -4,7 +4,7 @@ use broker_admin_api::IntegrationStatus;
 use operator_core::capacity::Bytes;
 use serde_json::json;
 
-use crate::ctl::output::{CommandOutput, columns, or_dash, printable, relative, sections};
+use crate::ctl::output::{CommandOutput, columns, join_sections, or_dash, printable, relative};
 
 pub(super) fn list(streams: &[IntegrationStatus]) -> CommandOutput {
     let problems = streams.iter().filter_map(|one| {
@@ -12,12 +12,12 @@ pub(super) fn list(streams: &[IntegrationStatus]) -> CommandOutput {
     });
     let text = match streams.is_empty() {
         true => "no streams found\n".to_owned(),
-        false => sections([sizes(streams), groups(streams), problems.collect()]),
+        false => join_sections([size_table(streams), group_table(streams), problems.collect()]),
     };
-    CommandOutput { text, json: json!({"items": streams}), is_yes: true }
+    CommandOutput { text, json: json!({"items": streams}), is_success: true }
 }
 
-fn sizes(all: &[IntegrationStatus]) -> String {
+fn size_table(all: &[IntegrationStatus]) -> String {
     let rows = all.iter().map(|one| {
         let stream = one.stream.clone().unwrap_or_default();
         let percent = stream.bytes.saturating_mul(100) / stream.bytes_max.max(1);
@@ -25,7 +25,7 @@ fn sizes(all: &[IntegrationStatus]) -> String {
             one.name.clone(),
             if stream.refusing { "Refusing".to_owned() } else { format!("{:?}", one.state) },
             stream.messages.to_string(),
-            format!("{} ({percent}%)", size(stream.bytes)),
+            format!("{} ({percent}%)", format_size(stream.bytes)),
             or_dash(stream.oldest_at.map(relative)),
             stream.topics.join(" "),
         ]
@@ -33,11 +33,11 @@ fn sizes(all: &[IntegrationStatus]) -> String {
     columns(["STREAM", "STATE", "MESSAGES", "SIZE", "OLDEST", "TOPICS"], rows)
 }
 
-fn size(bytes: u64) -> String {
+fn format_size(bytes: u64) -> String {
     if bytes < 1 << 20 { format!("{}Ki", bytes.div_ceil(1024)) } else { Bytes(bytes).to_string() }
 }
 
-fn groups(all: &[IntegrationStatus]) -> String {
+fn group_table(all: &[IntegrationStatus]) -> String {
     let rows = all.iter().flat_map(|one| {
         one.stream.iter().flat_map(|stream| &stream.groups).map(|group| {
             [

@@ -27,7 +27,7 @@ pub(super) enum StreamCommand {
         group: Group,
         /// first, new, an age such as -15m, a time such as 2026-12-01T08:00:00Z, or a message ID
         /// (exclusive).
-        #[arg(long, value_name = "START", value_parser = start, allow_hyphen_values = true)]
+        #[arg(long, value_name = "START", value_parser = parse_start_position, allow_hyphen_values = true)]
         to: String,
     },
     /// Delete a group that a subscription has created. Its members are disconnected.
@@ -44,47 +44,50 @@ pub(super) struct Group {
 }
 
 /// Parses a start position, with or without the `@` used in subscriptions.
-fn start(text: &str) -> Result<String, AddressError> {
+fn parse_start_position(text: &str) -> Result<String, AddressError> {
     let text = text.strip_prefix('@').unwrap_or(text);
     text.parse::<Start>().map(|_| text.to_owned())
 }
 
-pub(super) async fn stream(session: &Session, command: &StreamCommand) -> Result<CommandOutput> {
+pub(super) async fn run_stream(
+    session: &Session,
+    command: &StreamCommand,
+) -> Result<CommandOutput> {
     let cluster = session.cluster(None).await?;
-    let brokers = Brokers::of(session, &cluster).await?;
-    let broker = brokers.newest().await?;
-    let StreamList { streams } = brokers.read(broker, path::STREAMS).await?;
+    let brokers = Brokers::for_cluster(session, &cluster).await?;
+    let broker = brokers.most_up_to_date().await?;
+    let StreamList { streams } = brokers.get_json(broker, path::STREAMS).await?;
     match command {
         StreamCommand::List => Ok(list::list(&streams)),
         StreamCommand::Read(args) => {
-            named(&streams, &args.name)?;
+            find_stream(&streams, &args.name)?;
             read::read(session, &cluster, args).await
         }
         StreamCommand::Rewind { group, to } => {
-            let StreamGroupRequest { name, group } = group.among(&streams)?;
+            let StreamGroupRequest { name, group } = group.to_request(&streams)?;
             let request = StreamRewindRequest { name, group, start: to.clone() };
             let moved: StreamGroupStatus =
-                brokers.ask(broker, path::STREAM_GROUPS_REWIND, &request).await?;
+                brokers.post_json(broker, path::STREAM_GROUPS_REWIND, &request).await?;
             let line = format!("group {} resumes at {to}, with a lag of {}", moved.name, moved.lag);
-            Ok(CommandOutput::done(&line, json!(moved)))
+            Ok(CommandOutput::success(&line, json!(moved)))
         }
         StreamCommand::DeleteGroup(group) => {
-            let request = group.among(&streams)?;
-            let deleted = brokers.ask(broker, path::STREAM_GROUPS_DELETE, &request).await?;
-            Ok(CommandOutput::done(&format!("deleted group {}", request.group), deleted))
+            let request = group.to_request(&streams)?;
+            let deleted = brokers.post_json(broker, path::STREAM_GROUPS_DELETE, &request).await?;
+            Ok(CommandOutput::success(&format!("deleted group {}", request.group), deleted))
         }
     }
 }
 
-fn named<'a>(all: &'a [IntegrationStatus], name: &str) -> Result<&'a StreamStatus> {
+fn find_stream<'a>(all: &'a [IntegrationStatus], name: &str) -> Result<&'a StreamStatus> {
     let found = all.iter().find(|one| one.name == name).and_then(|one| one.stream.as_ref());
     found.with_context(|| format!("stream {name:?} not found: see `stream list`"))
 }
 
 impl Group {
-    fn among(&self, all: &[IntegrationStatus]) -> Result<StreamGroupRequest> {
+    fn to_request(&self, all: &[IntegrationStatus]) -> Result<StreamGroupRequest> {
         let Self { name, group } = self.clone();
-        let exists = named(all, &name)?.groups.iter().any(|one| one.name == group);
+        let exists = find_stream(all, &name)?.groups.iter().any(|one| one.name == group);
         ensure!(exists, "stream {name} has no group {group:?}: see `stream list`");
         Ok(StreamGroupRequest { name, group })
     }

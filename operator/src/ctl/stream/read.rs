@@ -7,12 +7,12 @@ use jiff::Timestamp;
 use operator_api::latest::MqttCluster;
 use serde_json::json;
 
-use super::start;
+use super::parse_start_position;
 use crate::ctl::command_context::Session;
 use crate::ctl::failover_client::FailoverClient;
 use crate::ctl::live_view::{POLL_EVERY, poll};
 use crate::ctl::output::{CommandOutput, write_entry};
-use crate::ctl::trace::payload;
+use crate::ctl::trace::format_payload;
 
 /// The broker's maximum page size.
 const PAGE_MAX: u64 = 1_000;
@@ -26,10 +26,10 @@ pub(in crate::ctl) struct ReadArgs {
     filter: Option<String>,
     /// first, new, an age such as -15m, a time such as 2026-12-01T08:00:00Z, or a message ID
     /// (exclusive).
-    #[arg(long, alias = "from", default_value = "first", value_parser = start, allow_hyphen_values = true)]
+    #[arg(long, alias = "from", default_value = "first", value_parser = parse_start_position, allow_hyphen_values = true)]
     start: String,
     /// Where to stop, in the same forms [default: at the newest message].
-    #[arg(long, value_parser = start, allow_hyphen_values = true)]
+    #[arg(long, value_parser = parse_start_position, allow_hyphen_values = true)]
     end: Option<String>,
     /// Keep printing new messages, failing over between brokers.
     #[arg(short, long, conflicts_with = "end")]
@@ -47,12 +47,16 @@ pub(super) async fn read(
     let brokers = FailoverClient::open(session, cluster).await?;
     session.progress.stop();
     tokio::select! {
-        printed = print(session, &brokers, args) => printed.map(|()| CommandOutput::STREAMED),
-        never = brokers.keep(session) => match never {},
+        printed = print_messages(session, &brokers, args) => printed.map(|()| CommandOutput::STREAMED),
+        never = brokers.refresh_loop(session) => match never {},
     }
 }
 
-async fn print(session: &Session, brokers: &FailoverClient, args: &ReadArgs) -> Result<()> {
+async fn print_messages(
+    session: &Session,
+    brokers: &FailoverClient,
+    args: &ReadArgs,
+) -> Result<()> {
     let wanted = args.count.unwrap_or(u64::MAX);
     let (mut start, mut left, mut told) = (args.start.clone(), wanted, String::new());
     loop {
@@ -68,7 +72,8 @@ async fn print(session: &Session, brokers: &FailoverClient, args: &ReadArgs) -> 
             Ok(page) => {
                 for message in &page.messages {
                     left -= 1;
-                    if !write_entry(session.is_json, &line(message), &json!(message))? || left == 0
+                    if !write_entry(session.is_json, &format_message(message), &json!(message))?
+                        || left == 0
                     {
                         return Ok(());
                     }
@@ -97,13 +102,13 @@ async fn print(session: &Session, brokers: &FailoverClient, args: &ReadArgs) -> 
     Ok(())
 }
 
-fn line(message: &StreamMessage) -> String {
+fn format_message(message: &StreamMessage) -> String {
     let StreamMessage { id, summary, .. } = message;
     let at = Timestamp::from_microsecond(id.cast_signed()).unwrap_or_default();
     let hidden = || format!("({} bytes)", summary.payload_bytes);
     format!(
         "{id} {at:.3} {} {}",
         summary.topic,
-        message.payload.as_ref().map_or_else(hidden, payload)
+        message.payload.as_ref().map_or_else(hidden, format_payload)
     )
 }

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use super::super::cache::watch_config;
-use super::super::error::watch_told;
+use super::super::error::format_watch_error;
 
 /// How long a reconcile waits for new watches. An unread ConfigMap then counts as missing.
 const FIRST_READ_WITHIN: Duration = Duration::from_secs(5);
@@ -33,7 +33,7 @@ struct Watched {
 
 impl ConfigMaps {
     /// Watches exactly the ConfigMaps that `objects` reference. Each change notifies `wake`.
-    pub(super) async fn follow(
+    pub(super) async fn watch_referenced(
         &mut self,
         api: Api<ConfigMap>,
         objects: &[Object],
@@ -44,7 +44,7 @@ impl ConfigMaps {
         let mut unread = Vec::new();
         for name in names {
             let ((sender, data), mut task) = (watch::channel(None), JoinSet::new());
-            task.spawn(read(api.clone(), name.to_owned(), sender, Arc::clone(wake)));
+            task.spawn(watch_config_map(api.clone(), name.to_owned(), sender, Arc::clone(wake)));
             unread.push(data.clone());
             self.0.insert(name.to_owned(), Watched { data, _task: task });
         }
@@ -60,7 +60,7 @@ impl ConfigMaps {
     }
 }
 
-async fn read(
+async fn watch_config_map(
     api: Api<ConfigMap>,
     name: String,
     data: watch::Sender<Option<ConfigMapData>>,
@@ -84,7 +84,7 @@ async fn read(
             Ok(Event::Apply(map)) => tell(Some(map)),
             Ok(Event::Delete(_)) => tell(None),
             Err(error) => {
-                let error = watch_told(&error);
+                let error = format_watch_error(&error);
                 tracing::warn!(kind = "ConfigMap", name, error, "watch failed; retrying");
             }
         }

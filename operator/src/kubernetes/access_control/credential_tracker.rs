@@ -14,7 +14,7 @@ use operator_api::cluster::AuthenticationMethod;
 use operator_api::latest::{AccessObject as _, MqttUser};
 use operator_api::user::CertificateReport;
 use operator_core::backup::IdentityImport;
-use operator_core::cert_manager::user::offer;
+use operator_core::cert_manager::user::provider_for_issuer;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::lenient_decode::unreadable;
 use operator_core::policy::{Problem, UserCredential};
@@ -28,8 +28,8 @@ use super::super::cluster::data_of;
 use super::super::scope::Scope;
 use super::cert_manager::issuer_of;
 use super::finalizer::has_finalizer;
-use crate::reconcile::credentials::kept;
-use crate::reconcile::revocation::is_listed;
+use crate::reconcile::credentials::fallback_credential;
+use crate::reconcile::revocation::is_serial_revoked;
 
 /// How long the cache may lag behind a write.
 const CACHE_LAG: Duration = Duration::from_secs(10);
@@ -60,12 +60,12 @@ pub(super) struct Credentials {
 pub(super) struct Inputs {
     uid: Option<String>,
     /// A hash of the relevant spec fields.
-    asked: u64,
+    spec_hash: u64,
     /// The version of the user's own Secret.
-    pub(super) own: Option<String>,
-    given: Option<String>,
+    pub(super) own_version: Option<String>,
+    given_secret_version: Option<String>,
     /// Whether the cluster offers the issuer that the user references.
-    is_offered: bool,
+    is_issuer_offered: bool,
     pub(super) uri: Arc<str>,
     root: Arc<str>,
     /// The archive that they are restored from.
@@ -74,7 +74,7 @@ pub(super) struct Inputs {
 
 impl Inputs {
     /// Whether the credentials were made with this handover, if there is one.
-    pub(super) fn is_of(&self, handover: Option<&IdentityImport>) -> bool {
+    pub(super) fn matches_import(&self, handover: Option<&IdentityImport>) -> bool {
         handover.is_none_or(|handover| self.archive.as_deref() == Some(&handover.archive))
     }
 }
@@ -89,7 +89,7 @@ pub(super) struct DueUser {
     /// The password hash of a deleted user with its username.
     pub(super) earlier_hash: Option<SecretData>,
     /// The restore that is under way.
-    pub(super) handover: Option<Arc<IdentityImport>>,
+    pub(super) identity_import: Option<Arc<IdentityImport>>,
     /// The brokers' list of revoked certificates.
     pub(super) revoked: Arc<List>,
 }
@@ -97,7 +97,7 @@ pub(super) struct DueUser {
 impl DueUser {
     /// Whether the user references a Secret that is not in the cache.
     pub(super) fn lacks_given_secret(&self) -> bool {
-        self.user.given_secret().is_some() && self.inputs.given.is_none()
+        self.user.given_secret().is_some() && self.inputs.given_secret_version.is_none()
     }
 }
 
@@ -118,16 +118,16 @@ pub(super) struct AllCredentials(HashMap<String, Credentials>);
 
 impl AllCredentials {
     /// The user's up-to-date credentials; `None` if they must be reconciled first.
-    pub(super) fn of(&self, user: &MqttUser) -> Option<&Credentials> {
+    pub(super) fn up_to_date(&self, user: &MqttUser) -> Option<&Credentials> {
         let known =
             self.0.get(&*user.key()).filter(|known| known.inputs.uid == user.metadata.uid)?;
         let is_same = known.generation == user.metadata.generation;
-        (is_same || known.inputs.asked == asked(user)).then_some(known)
+        (is_same || known.inputs.spec_hash == spec_hash(user)).then_some(known)
     }
 
     /// Seeds credentials from the Secrets of users that the brokers may have had before the
     /// operator started. These apply until the users are reconciled.
-    pub(super) fn adopt(&mut self, scope: &Scope, users: &[Arc<MqttUser>]) {
+    pub(super) fn seed_from_secrets(&mut self, scope: &Scope, users: &[Arc<MqttUser>]) {
         for user in users {
             let own = scope.caches.own_secrets.get(&own_secret(user));
             let uid = user.metadata.uid.as_deref().unwrap_or_default();
@@ -135,7 +135,7 @@ impl AllCredentials {
             if own.is_none() && !has_finalizer(user) {
                 continue;
             }
-            let credential = kept(user, None, own.map(|own| data_of(&own)).as_ref());
+            let credential = fallback_credential(user, None, own.map(|own| data_of(&own)).as_ref());
             let credentials = Credentials::unchecked(user.uid(), credential);
             self.0.entry(user.key().into_owned()).or_insert(credentials);
         }
@@ -143,13 +143,13 @@ impl AllCredentials {
 
     /// The user's credential for the policy. `None` for a new user that awaits its credentials. An
     /// existing user keeps its credential until it is reconciled.
-    pub(super) fn in_policy(&self, user: &MqttUser) -> Option<UserCredential> {
-        if let Some(known) = self.of(user) {
+    pub(super) fn policy_credential(&self, user: &MqttUser) -> Option<UserCredential> {
+        if let Some(known) = self.up_to_date(user) {
             return Some(known.credential.clone());
         }
         let known =
             self.0.get(&*user.key()).filter(|known| known.inputs.uid == user.metadata.uid)?;
-        Some(kept(user, Some(known.credential.clone()), None))
+        Some(fallback_credential(user, Some(known.credential.clone()), None))
     }
 
     /// Selects the next users to reconcile, skipping those whose inputs are unchanged.
@@ -158,15 +158,15 @@ impl AllCredentials {
         scope: &Scope,
         prepared: &PreparedCluster,
         users: &[Arc<MqttUser>],
-        handover: Option<&Arc<IdentityImport>>,
+        identity_import: Option<&Arc<IdentityImport>>,
         revoked: &Arc<List>,
     ) -> Vec<DueUser> {
         let keys: HashSet<_> = users.iter().map(|user| user.key()).collect();
         self.0.retain(|key, _| keys.contains(key.as_str()));
         let common = Common {
             cluster: Arc::clone(&prepared.cluster),
-            archive: handover.map(|handover| handover.archive.as_str().into()),
-            root: prepared.authority.mark_for_users().into(),
+            archive: identity_import.map(|identity_import| identity_import.archive.as_str().into()),
+            root: prepared.authority.user_secret_marker().into(),
             password_uri: uri(&prepared.cluster, AuthenticationMethod::Password).into(),
             x509_uri: uri(&prepared.cluster, AuthenticationMethod::X509).into(),
         };
@@ -183,24 +183,25 @@ impl AllCredentials {
             }
             let before = known.filter(|known| known.inputs.uid == inputs.uid);
             let before = before.map(|known| known.credential.clone());
-            let (handover, revoked) = (handover.cloned(), Arc::clone(revoked));
+            let (identity_import, revoked) = (identity_import.cloned(), Arc::clone(revoked));
             let (user, earlier_hash) = (Arc::clone(user), None);
-            Some(DueUser { user, inputs, before, earlier_hash, handover, revoked })
+            Some(DueUser { user, inputs, before, earlier_hash, identity_import, revoked })
         });
-        let is_new = |due: &DueUser| due.inputs.own.is_none();
+        let is_new = |due: &DueUser| due.inputs.own_version.is_none();
         next_batch(due.collect(), |due| &due.user, is_new)
     }
 
     /// Marks users with a revoked certificate for reconciliation.
     pub(super) fn expire_revoked(&mut self, list: &List) {
-        for known in self.0.values_mut().filter(|known| is_listed(known.certificate.as_ref(), list))
+        for known in
+            self.0.values_mut().filter(|known| is_serial_revoked(known.certificate.as_ref(), list))
         {
             known.renew_at = Some(Timestamp::UNIX_EPOCH);
         }
     }
 
     /// Records the results of a batch. Returns whether they affect the policy.
-    pub(super) fn note(&mut self, made: Vec<(String, Credentials)>) -> bool {
+    pub(super) fn record_batch(&mut self, made: Vec<(String, Credentials)>) -> bool {
         let mut is_news = false;
         for (name, mut made) in made {
             // A recreated user can have its predecessor's credential, but has no record yet.
@@ -215,7 +216,7 @@ impl AllCredentials {
     }
 
     /// Notes that the brokers enforce all credentials, so that later changes have their own actor.
-    pub(super) fn enforced(&mut self) {
+    pub(super) fn on_enforced(&mut self) {
         self.0.values_mut().for_each(|known| known.restored_by = None);
     }
 }
@@ -225,10 +226,10 @@ impl Credentials {
     fn unchecked(uid: Option<String>, credential: UserCredential) -> Self {
         let inputs = Inputs {
             uid,
-            asked: 0,
-            own: None,
-            given: None,
-            is_offered: false,
+            spec_hash: 0,
+            own_version: None,
+            given_secret_version: None,
+            is_issuer_offered: false,
             uri: Arc::default(),
             root: Arc::default(),
             archive: None,
@@ -254,14 +255,15 @@ impl Credentials {
         let is_held = has_finalizer(user) || may_lag;
         let is_same = self.inputs == *inputs
             || may_lag
-                && inputs.own.is_none()
-                && self.inputs == Inputs { own: self.inputs.own.clone(), ..inputs.clone() };
+                && inputs.own_version.is_none()
+                && self.inputs
+                    == Inputs { own_version: self.inputs.own_version.clone(), ..inputs.clone() };
         is_held && is_same
     }
 }
 
 /// Hashes the spec fields that credentials depend on. Suspension is not one of them.
-fn asked(user: &MqttUser) -> u64 {
+fn spec_hash(user: &MqttUser) -> u64 {
     let mut hasher = DefaultHasher::new();
     format!("{:?}", user.spec.authentication).hash(&mut hasher);
     (user.username(), user.secret_name(), &user.spec.cluster_ref.name).hash(&mut hasher);
@@ -282,10 +284,11 @@ fn inputs(scope: &Scope, common: &Common, user: &MqttUser) -> Inputs {
     });
     Inputs {
         uid: user.uid(),
-        asked: asked(user),
-        own: scope.caches.own_secrets.version(&own_secret(user)),
-        given: given.and_then(version),
-        is_offered: issuer_of(user).is_some_and(|issuer| offer(&common.cluster, issuer).is_ok()),
+        spec_hash: spec_hash(user),
+        own_version: scope.caches.own_secrets.version(&own_secret(user)),
+        given_secret_version: given.and_then(version),
+        is_issuer_offered: issuer_of(user)
+            .is_some_and(|issuer| provider_for_issuer(&common.cluster, issuer).is_ok()),
         uri: match user.spec.authentication.x509 {
             Some(_) => Arc::clone(&common.x509_uri),
             None => Arc::clone(&common.password_uri),
@@ -304,7 +307,7 @@ mod tests {
         let mut all = AllCredentials::default();
         let changes = ["first", "first", "second"].map(|uid| {
             let same = Credentials::unchecked(Some(uid.to_owned()), UserCredential::Missing);
-            all.note(vec![("pump".to_owned(), same)])
+            all.record_batch(vec![("pump".to_owned(), same)])
         });
         assert_eq!(changes, [true, false, true]);
     }

@@ -16,7 +16,7 @@ use operator_core::cluster::names::ClusterNames;
 use operator_pki::Crls;
 
 use super::super::apply::{apply, delete, ensure_controlled_by};
-use super::super::error::{Error, kubernetes};
+use super::super::error::{Error, api_error};
 use super::super::scope::Scope;
 use crate::reconcile::revocation::CrlInput;
 
@@ -60,17 +60,17 @@ pub(super) async fn publish(
     input: CrlInput,
     now: Timestamp,
 ) -> Result<Crls, String> {
-    let live = read(scope, cluster).await.map_err(|error| error.chain())?;
+    let live = read(scope, cluster).await.map_err(|error| error.causes())?;
     let texts = live.iter().flat_map(|map| map.data.iter().flatten());
     let published: String =
         texts.filter(|(key, _)| key.starts_with(KEY)).map(|(_, text)| &**text).collect();
     let crls = input.sign(published, now).await?;
-    replace(scope, cluster, &live, &crls.pem).await.map_err(|error| error.chain())?;
+    replace(scope, cluster, &live, &crls.pem).await.map_err(|error| error.causes())?;
     Ok(crls)
 }
 
 /// Deletes the CRL, which would go stale.
-pub(super) async fn withdraw(scope: &Scope, cluster: &MqttCluster) -> Result<(), Error> {
+pub(super) async fn delete_crl(scope: &Scope, cluster: &MqttCluster) -> Result<(), Error> {
     replace(scope, cluster, &read(scope, cluster).await?, "").await
 }
 
@@ -81,7 +81,7 @@ async fn read(scope: &Scope, cluster: &MqttCluster) -> Result<Vec<ConfigMap>, Er
     loop {
         let name = name(cluster, parts.len());
         let found = api.get_opt(&name).await;
-        match found.map_err(kubernetes::<ConfigMap>("read", &namespace, &name))? {
+        match found.map_err(api_error::<ConfigMap>("read", &namespace, &name))? {
             Some(part) if is_ours(cluster, &part) => parts.push(part),
             _ => return Ok(parts),
         }

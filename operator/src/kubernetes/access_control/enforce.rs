@@ -14,7 +14,7 @@ use super::super::cluster::admin_client_registry::{PreparedCluster, endpoint};
 use super::super::scope::Scope;
 use super::worker::Worker;
 use crate::broker_admin::BrokerEndpoint;
-use crate::policy_sync::{Pushed, now, recall_access, survey, wait_until_enforced};
+use crate::policy_sync::{Pushed, fetch_access_records, now, poll_statuses, wait_until_enforced};
 
 /// How long to wait for enforcement before reporting a change as pending.
 const ENFORCE_WITHIN: Duration = Duration::from_secs(2);
@@ -34,36 +34,36 @@ pub(super) enum EnforceResult {
 
 impl Worker {
     /// Pushes the records that differ, and waits a short time for the brokers.
-    pub(super) async fn enforce(&mut self, prepared: &PreparedCluster) -> EnforceResult {
+    pub(super) async fn push_policy(&mut self, prepared: &PreparedCluster) -> EnforceResult {
         if self.driver.compiled().is_none() {
             return EnforceResult::OnItsWay;
         }
         let (scope, admin) = (Arc::clone(&self.scope), &*prepared.admin);
         let endpoints = endpoints(&scope, prepared);
         let may_have_clients = |name: &str| is_ready(&scope, prepared, name);
-        let before = survey(admin, &endpoints, may_have_clients).await;
-        if self.driver.learn_level(&before) {
-            return self.interrupt();
+        let before = poll_statuses(admin, &endpoints, may_have_clients).await;
+        if self.driver.update_feature_level(&before) {
+            return self.request_reconcile();
         }
-        self.sync.tend_owners(&mut self.driver, admin, &endpoints, &before).await;
+        self.sync.sync_ownership(&mut self.driver, admin, &endpoints, &before).await;
         match self.observe(&before) {
             SyncState::Enforced { .. } => return EnforceResult::Enforced,
             SyncState::Unknown => return EnforceResult::OnItsWay,
-            SyncState::Behind if self.restored.is_held || self.driver.holds_first_push(now()) => {
+            SyncState::Behind if self.restored.is_held || self.driver.delays_first_push(now()) => {
                 return EnforceResult::OnItsWay;
             }
             SyncState::Behind => {}
         }
-        if self.driver.must_recall_access() {
-            if recall_access(&mut self.driver, admin, &endpoints, &before).await {
-                return self.interrupt();
+        if self.driver.needs_access_records() {
+            if fetch_access_records(&mut self.driver, admin, &endpoints, &before).await {
+                return self.request_reconcile();
             }
             self.log_failure();
             return EnforceResult::NotPushed;
         }
         let pushed = {
-            let _permit = self.permit().await;
-            self.sync.push_due(&mut self.driver, admin, &endpoints, &before).await
+            let _permit = self.acquire_permit().await;
+            self.sync.push_if_pending(&mut self.driver, admin, &endpoints, &before).await
         };
         let Some(pushed) = pushed else {
             self.log_failure();
@@ -75,7 +75,7 @@ impl Worker {
         let after = tokio::select! {
             after = wait_until_enforced(admin, &endpoints, revision, deadline, may_have_clients) => after,
             // The next change may revoke a permission, so it must not wait for this one.
-            () = self.wake.notified() => return self.interrupt(),
+            () = self.wake.notified() => return self.request_reconcile(),
         };
         match self.observe(&after) {
             SyncState::Enforced { .. } => EnforceResult::Enforced,
@@ -84,7 +84,7 @@ impl Worker {
     }
 
     /// Requests an immediate reconcile.
-    fn interrupt(&self) -> EnforceResult {
+    fn request_reconcile(&self) -> EnforceResult {
         self.wake.notify_one();
         EnforceResult::Interrupted
     }
@@ -93,7 +93,7 @@ impl Worker {
         let standing = self.driver.observe(survey, now());
         if let SyncState::Enforced { took: Some(took) } = standing {
             self.scope.metrics.policy_push_seconds.observe(took.as_secs_f64());
-            self.scope.permissions.tell_cluster(&self.key);
+            self.scope.access_control.requeue_cluster(&self.key);
         }
         standing
     }
@@ -102,7 +102,7 @@ impl Worker {
         if pushed.records() == 0 {
             return;
         }
-        self.scope.metrics.records_sent(pushed.upserts, pushed.removals);
+        self.scope.metrics.count_records_sent(pushed.upserts, pushed.removals);
         tracing::info!(
             namespace = self.key.namespace,
             name = self.key.name,
@@ -137,7 +137,10 @@ fn is_ready(scope: &Scope, prepared: &PreparedCluster, name: &str) -> bool {
 }
 
 /// A broker whose pod is ready.
-pub(super) fn any_ready(scope: &Scope, prepared: &PreparedCluster) -> Option<BrokerEndpoint> {
+pub(super) fn find_ready_broker(
+    scope: &Scope,
+    prepared: &PreparedCluster,
+) -> Option<BrokerEndpoint> {
     endpoints(scope, prepared).into_iter().find(|broker| is_ready(scope, prepared, &broker.name))
 }
 

@@ -30,7 +30,7 @@ impl Default for Events {
 
 impl Events {
     /// Publishes a reconcile's Events. Summaries are dropped if the cluster does not exist.
-    pub(super) async fn say(
+    pub(super) async fn publish(
         &mut self,
         scope: &Scope,
         cluster: Option<&MqttCluster>,
@@ -41,20 +41,20 @@ impl Events {
         }
         let now = Instant::now();
         self.budget.refill(now - std::mem::replace(&mut self.refilled, now));
-        let told = self.budget.divide(news, |object| {
+        let told = self.budget.split_batch(news, |object| {
             let part = |part: &Option<String>| part.clone().unwrap_or_default();
             format!("{} {}", part(&object.kind), part(&object.name))
         });
-        let single = told.single.iter();
+        let single = told.individual.iter();
         futures::stream::iter(single)
             .for_each_concurrent(WRITES_AT_ONCE, |(object, news)| {
-                events::about(scope, object, news)
+                events::publish_status_event(scope, object, news)
             })
             .await;
         let Some(cluster) = cluster else { return };
         let reference = kube::Resource::object_ref(cluster, &());
-        for news in &told.sums {
-            events::about(scope, &reference, news).await;
+        for news in &told.summaries {
+            events::publish_status_event(scope, &reference, news).await;
         }
     }
 }

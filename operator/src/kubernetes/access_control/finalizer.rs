@@ -8,7 +8,7 @@ use kube::api::{Patch, PatchParams};
 use operator_api::latest::MqttUser;
 
 use super::super::RawObject;
-use super::super::error::{Error, kubernetes};
+use super::super::error::{Error, api_error};
 use super::super::scope::Scope;
 
 /// The finalizer of a user.
@@ -48,7 +48,7 @@ async fn patch(scope: &Scope, user: &MqttUser, finalizers: &[String]) -> bool {
     match try_patch(scope, user, finalizers).await {
         Ok(is_done) => is_done,
         Err(error) => {
-            tracing::warn!(error = error.chain(), "cannot update a finalizer");
+            tracing::warn!(error = error.causes(), "cannot update a finalizer");
             false
         }
     }
@@ -68,6 +68,6 @@ async fn try_patch(scope: &Scope, user: &MqttUser, finalizers: &[String]) -> Res
             Ok(true)
         }
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(false),
-        Err(error) => Err(kubernetes::<MqttUser>("patch", &namespace, &name)(error)),
+        Err(error) => Err(api_error::<MqttUser>("patch", &namespace, &name)(error)),
     }
 }

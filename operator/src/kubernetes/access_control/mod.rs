@@ -39,7 +39,7 @@ pub(super) use crl::published_crl;
 pub(super) use finalizer::FINALIZER;
 pub(super) use objects::objects;
 pub(super) use revocations::certificates;
-pub(crate) use user_secrets::{NO_VERSION, secret as user_secret};
+pub(crate) use user_secrets::{NO_VERSION, build_secret as user_secret};
 use worker::Worker;
 
 /// State shared between the access control workers and the other controllers.
@@ -68,14 +68,14 @@ impl AccessControl {
     }
 
     /// The clusters that have, or soon have, a worker.
-    pub(super) fn known(&self) -> Vec<ClusterKey> {
+    pub(super) fn known_clusters(&self) -> Vec<ClusterKey> {
         let known = self.known.lock();
         known.iter().cloned().collect()
     }
 
     /// Wakes all workers.
-    pub(super) fn wake_known(&self) {
-        for key in self.known() {
+    pub(super) fn wake_all_workers(&self) {
+        for key in self.known_clusters() {
             self.wake(&key);
         }
     }
@@ -94,7 +94,7 @@ impl AccessControl {
     }
 
     /// Wakes the worker if the prepared cluster has changed.
-    pub(super) fn wake_if_new(&self, key: &ClusterKey, cluster: &Arc<ValidatedCluster>) {
+    pub(super) fn wake_if_changed(&self, key: &ClusterKey, cluster: &Arc<ValidatedCluster>) {
         let mut prepared = self.prepared.lock();
         if prepared.get(key).is_some_and(|before| before == cluster) {
             return;
@@ -118,13 +118,13 @@ impl AccessControl {
     }
 
     /// The copies of Secrets that a cluster's sinks and bridges need.
-    pub(super) fn copies(&self, key: &ClusterKey) -> Copies {
+    pub(super) fn secret_copies(&self, key: &ClusterKey) -> Copies {
         let copies = self.copies.lock();
         copies.get(key).cloned().unwrap_or_default()
     }
 
     /// Asks the cluster's controller to store them, so that no policy waits for that write.
-    fn set_copies(&self, key: &ClusterKey, wanted: Copies) {
+    fn set_secret_copies(&self, key: &ClusterKey, wanted: Copies) {
         let mut copies = self.copies.lock();
         if copies.insert(key.clone(), wanted.clone()).unwrap_or_default() != wanted {
             self.clusters.mark(key.clone());
@@ -132,7 +132,7 @@ impl AccessControl {
     }
 
     /// Triggers a reconcile of the cluster's status.
-    fn tell_cluster(&self, key: &ClusterKey) {
+    fn requeue_cluster(&self, key: &ClusterKey) {
         self.clusters.mark(key.clone());
     }
 
@@ -149,7 +149,7 @@ impl AccessControl {
 #[derive(Clone)]
 struct Permits {
     /// For compiling or pushing a policy.
-    passes: Arc<Semaphore>,
+    reconciles: Arc<Semaphore>,
     /// For API server writes; separate, so that they never delay a policy.
     writes: Arc<Semaphore>,
 }
@@ -157,12 +157,12 @@ struct Permits {
 /// Runs the workers; ends only when it is dropped.
 pub(super) async fn run(scope: Arc<Scope>) {
     let some = || Arc::new(Semaphore::new(usize::from(scope.settings.concurrency).max(1)));
-    let permits = Permits { passes: some(), writes: some() };
+    let permits = Permits { reconciles: some(), writes: some() };
     let mut workers = JoinSet::new();
     let mut running: HashMap<ClusterKey, (Arc<Notify>, Id)> = HashMap::new();
     loop {
         tokio::select! {
-            key = scope.permissions.dirty.next() => {
+            key = scope.access_control.dirty.next() => {
                 let (wake, _) = running.entry(key.clone()).or_insert_with(|| {
                     let wake = Arc::new(Notify::new());
                     let scope = Arc::clone(&scope);
@@ -189,7 +189,7 @@ pub(super) async fn run(scope: Arc<Scope>) {
                 for key in ended {
                     running.remove(&key);
                     if objects::has_work(&scope, &key) {
-                        scope.permissions.wake(&key);
+                        scope.access_control.wake(&key);
                     }
                 }
             }

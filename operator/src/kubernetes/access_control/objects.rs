@@ -41,7 +41,7 @@ impl Objects {
     }
 
     /// The users that are being deleted and have the finalizer.
-    pub(super) fn leaving(&self) -> Vec<Arc<MqttUser>> {
+    pub(super) fn terminating_users(&self) -> Vec<Arc<MqttUser>> {
         let deleted = self.all_users().filter(|user| user.metadata.deletion_timestamp.is_some());
         deleted.filter(|user| finalizer::has_finalizer(user)).cloned().collect()
     }
@@ -62,7 +62,7 @@ pub(super) fn cluster_of(scope: &Scope, key: &ClusterKey) -> Option<Arc<MqttClus
         .clusters
         .get(&ObjectRef::new(&key.name).within(&key.namespace))
         .filter(|cluster| cluster.metadata.deletion_timestamp.is_none())
-        .map(|cluster| scope.complete(&cluster).unwrap_or(cluster))
+        .map(|cluster| scope.with_readable_spec(&cluster).unwrap_or(cluster))
 }
 
 /// The objects that reference a cluster, with ACLs sorted by name. Users are unsorted: their order
@@ -72,8 +72,10 @@ pub(crate) fn objects(scope: &Scope, key: &ClusterKey) -> Objects {
     let mut acls = scope.caches.acls.state_filter(|it| it.refers_to(&key.namespace, &key.name));
     acls.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
     let teams = cluster_of(scope, key).map(|cluster| Teams::of(&cluster));
-    let rejected =
-        teams.as_ref().map(|teams| teams.admit(&mut users, &mut acls)).unwrap_or_default();
+    let rejected = teams
+        .as_ref()
+        .map(|teams| teams.retain_admitted(&mut users, &mut acls))
+        .unwrap_or_default();
     let (integrations, unlisted) = scope.caches.integrations.of(key).unzip();
     let (teams, unlisted) = (teams.unwrap_or_default(), unlisted.unwrap_or_default());
     Objects { users, acls, teams, rejected, integrations, unlisted }

@@ -17,7 +17,7 @@ use super::super::backup::job_secret_transfer;
 use super::super::cluster::data_of;
 use super::super::error::Error;
 use super::super::scope::Scope;
-use crate::backup::archive::{pack, unpack};
+use crate::backup::archive::{from_gzipped_json, gzip};
 
 const ENTRY: &str = "revoked.json.gz";
 /// The number of entries that fit in a Secret, even with the longest serial numbers.
@@ -37,14 +37,14 @@ fn name(cluster: &str, part: usize) -> String {
 
 impl RevocationStore {
     pub(super) fn of(scope: &Scope, cluster: &Arc<ValidatedCluster>) -> Self {
-        let handover = job_secret_transfer::find(scope, cluster);
+        let handover = job_secret_transfer::find_import(scope, cluster);
         let origin =
             handover.as_ref().and_then(|handover| handover.identities.cluster.split_once('/'));
         let origin = origin.filter(|(at, name)| *at == cluster.namespace && *name != cluster.name);
         Self { cluster: Arc::clone(cluster), origin: origin.map(|(_, name)| name.to_owned()) }
     }
 
-    fn at(&self, cluster: &str, part: usize) -> ObjectRef<Secret> {
+    fn secret_ref(&self, cluster: &str, part: usize) -> ObjectRef<Secret> {
         ObjectRef::new(&name(cluster, part)).within(&self.cluster.namespace)
     }
 
@@ -53,13 +53,17 @@ impl RevocationStore {
     }
 
     fn parts(&self, scope: &Scope, cluster: &str) -> Vec<Arc<Secret>> {
-        (0..).map_while(|part| scope.caches.own_secrets.get(&self.at(cluster, part))).collect()
+        (0..)
+            .map_while(|part| scope.caches.own_secrets.get(&self.secret_ref(cluster, part)))
+            .collect()
     }
 
     /// A version string that changes with the copy, and when the cluster is recreated.
     pub(super) fn version(&self, scope: &Scope) -> String {
         let versions = self.clusters().flat_map(|cluster| {
-            (0..).map_while(move |part| scope.caches.own_secrets.version(&self.at(cluster, part)))
+            (0..).map_while(move |part| {
+                scope.caches.own_secrets.version(&self.secret_ref(cluster, part))
+            })
         });
         versions.fold(self.cluster.uid.clone(), |all, version| all + " " + &version)
     }
@@ -67,7 +71,8 @@ impl RevocationStore {
     /// The entries of the copy, as the cache shows it.
     pub(super) fn read(&self, scope: &Scope) -> Vec<Revocation> {
         let parts = self.clusters().flat_map(|cluster| self.parts(scope, cluster));
-        let entries = |part: Arc<Secret>| unpack::<Vec<Revocation>>(data_of(&part).get(ENTRY)?);
+        let entries =
+            |part: Arc<Secret>| from_gzipped_json::<Vec<Revocation>>(data_of(&part).get(ENTRY)?);
         parts.filter_map(entries).flatten().collect()
     }
 
@@ -82,7 +87,7 @@ impl RevocationStore {
                     labels: Some(cluster.names.labels()),
                     ..ObjectMeta::default()
                 },
-                data: Some([(ENTRY.to_owned(), ByteString(pack(&entries)))].into()),
+                data: Some([(ENTRY.to_owned(), ByteString(gzip(&entries)))].into()),
                 ..Secret::default()
             };
             apply(scope, &built, live.get(part).map(|live| &**live)).await?;

@@ -16,26 +16,26 @@ use super::super::scope::Scope;
 use super::cert_manager::issuer_of;
 use super::credential_tracker::{DueUser, own_secret};
 use super::crl;
-use super::enforce::any_ready;
+use super::enforce::find_ready_broker;
 use super::objects::Objects;
 use super::revocation_store::RevocationStore;
 use super::worker::Worker;
 use crate::background::BackgroundTask;
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
 use crate::reconcile::revocation::{
-    self, CrlInput, CrlSchedule, Follower, MergeSchedule, Outcome, caught_up, certificates_of,
-    is_listed, put_on_list, unlisted_key,
+    self, CrlInput, CrlSchedule, Follower, MergeSchedule, Outcome, add_revocations,
+    certificates_of, fetch_current_list, is_serial_revoked, unlisted_key,
 };
 
 /// A worker's revocation state.
 #[derive(Debug, Default)]
 pub(super) struct Revocations {
     pub(super) known: revocation::Revocations,
-    following: BackgroundTask<Follower>,
-    keeping: BackgroundTask<Outcome>,
+    sync_task: BackgroundTask<Follower>,
+    merge_task: BackgroundTask<Outcome>,
     /// The mark of the list that the users' certificates were last compared with.
-    compared: u64,
-    publishing: BackgroundTask<CrlSchedule>,
+    compared_version: u64,
+    publish_task: BackgroundTask<CrlSchedule>,
     /// When a CRL that is no longer wanted may be deleted next, in Unix seconds.
     withdraw_at: i64,
 }
@@ -43,30 +43,33 @@ pub(super) struct Revocations {
 impl Revocations {
     /// The newest list, and whether it has changed since the last call.
     pub(super) fn take_list(&mut self) -> (Arc<List>, bool) {
-        self.take_outcomes();
-        let list = Arc::clone(self.known.follower.list());
-        let is_news = std::mem::replace(&mut self.compared, list.mark()) != self.compared;
+        self.collect_task_results();
+        let list = Arc::clone(self.known.replica.list());
+        let is_news = std::mem::replace(&mut self.compared_version, list.fingerprint())
+            != self.compared_version;
         (list, is_news)
     }
 
     /// Notes the keys of users' revoked certificates, before their Secrets change. A deletion revokes
     /// no key.
-    pub(super) fn owe_keys(&mut self, scope: &Scope, users: &[Arc<MqttUser>], list: &List) {
+    pub(super) fn revoke_keys(&mut self, scope: &Scope, users: &[Arc<MqttUser>], list: &List) {
         let revoked = users.iter().filter(|user| {
             let report = user.status.as_ref().and_then(|status| status.certificate.as_ref());
-            user.metadata.deletion_timestamp.is_none() && is_listed(report, list)
+            user.metadata.deletion_timestamp.is_none() && is_serial_revoked(report, list)
         });
-        self.known.keeper.owe(revoked.filter_map(|user| unlisted_key(&secret(scope, user)?, list)));
+        self.known
+            .merge_schedule
+            .queue_keys(revoked.filter_map(|user| unlisted_key(&secret(scope, user)?, list)));
     }
 
-    fn take_outcomes(&mut self) {
-        if let Some(outcome) = self.keeping.ended() {
-            self.known.keeper.note(outcome);
+    fn collect_task_results(&mut self) {
+        if let Some(outcome) = self.merge_task.take_result() {
+            self.known.merge_schedule.record_outcome(outcome);
         }
-        if let Some(follower) = self.following.ended() {
-            self.known.follower = follower;
+        if let Some(follower) = self.sync_task.take_result() {
+            self.known.replica = follower;
         }
-        if let Some(schedule) = self.publishing.ended() {
+        if let Some(schedule) = self.publish_task.take_result() {
             self.known.schedule = schedule;
         }
     }
@@ -92,38 +95,38 @@ pub(crate) fn certificates(scope: &Scope, user: &MqttUser, reason: Reason) -> Ve
 /// or from an archive.
 pub(super) struct KeyCheck {
     list: Arc<List>,
-    keeper: MergeSchedule,
-    place: RevocationStore,
+    merge_schedule: MergeSchedule,
+    store: RevocationStore,
     broker: Option<BrokerEndpoint>,
 }
 
 impl KeyCheck {
     /// Falls back to the worker's list and the saved copy if the brokers do not respond.
-    pub(super) async fn list(self, scope: &Scope, admin: &dyn BrokerAdmin) -> Arc<List> {
+    pub(super) async fn fetch_list(self, scope: &Scope, admin: &dyn BrokerAdmin) -> Arc<List> {
         let fresh = match &self.broker {
-            Some(broker) => caught_up(&self.list, admin, broker).await.ok().flatten(),
+            Some(broker) => fetch_current_list(&self.list, admin, broker).await.ok().flatten(),
             None => None,
         };
-        let (list, place) = (fresh.map_or(self.list, Arc::new), self.place);
-        self.keeper.complete(list, &place.version(scope), || place.read(scope))
+        let (list, place) = (fresh.map_or(self.list, Arc::new), self.store);
+        self.merge_schedule.all_revocations(list, &place.version(scope), || place.read(scope))
     }
 }
 
 /// Whether a user's next certificate may reuse an existing key.
-fn keeps_key(user: &MqttUser) -> bool {
+fn may_reuse_key(user: &MqttUser) -> bool {
     issuer_of(user).is_some()
         || user.spec.authentication.x509.is_some() && user.given_secret().is_some()
 }
 
 /// The leader and the mark of its list.
-fn source(
+fn list_source(
     scope: &Scope,
     prepared: &PreparedCluster,
     driver: &Driver,
 ) -> Option<(BrokerEndpoint, u64)> {
     let source = driver.list_source()?;
     let ordinal = prepared.cluster.names.ordinal(&source.broker)?;
-    Some((endpoint(scope, &prepared.cluster, ordinal)?, source.mark))
+    Some((endpoint(scope, &prepared.cluster, ordinal)?, source.list_version))
 }
 
 impl Worker {
@@ -134,61 +137,64 @@ impl Worker {
         batch: &[DueUser],
     ) -> Option<KeyCheck> {
         let (scope, known) = (&*self.scope, &self.revocations.known);
-        let leader = source(scope, prepared, &self.driver).map(|source| source.0);
-        batch.iter().any(|due| keeps_key(&due.user)).then(|| KeyCheck {
-            list: Arc::clone(known.follower.list()),
-            keeper: known.keeper.clone(),
-            place: RevocationStore::of(&self.scope, &prepared.cluster),
-            broker: leader.or_else(|| any_ready(scope, prepared)),
+        let leader = list_source(scope, prepared, &self.driver).map(|source| source.0);
+        batch.iter().any(|due| may_reuse_key(&due.user)).then(|| KeyCheck {
+            list: Arc::clone(known.replica.list()),
+            merge_schedule: known.merge_schedule.clone(),
+            store: RevocationStore::of(&self.scope, &prepared.cluster),
+            broker: leader.or_else(|| find_ready_broker(scope, prepared)),
         })
     }
 
     /// Starts merging the saved copy and the brokers' list, if due.
-    pub(super) fn keep_revocations(&mut self, prepared: &PreparedCluster) {
-        let Some((broker, mark)) = source(&self.scope, prepared, &self.driver) else { return };
-        let Revocations { known, keeping, .. } = &mut self.revocations;
-        let list = known.follower.list();
-        if !keeping.is_free() || !self.driver.can_revoke() || list.mark() != mark {
+    pub(super) fn start_revocation_merge(&mut self, prepared: &PreparedCluster) {
+        let Some((broker, mark)) = list_source(&self.scope, prepared, &self.driver) else {
+            return;
+        };
+        let Revocations { known, merge_task, .. } = &mut self.revocations;
+        let list = known.replica.list();
+        if !merge_task.is_idle() || !self.driver.can_revoke() || list.fingerprint() != mark {
             return;
         }
         let (scope, admin) = (Arc::clone(&self.scope), Arc::clone(&prepared.admin));
         let place = RevocationStore::of(&self.scope, &prepared.cluster);
-        let Some(round) = known.keeper.due(list, &place.version(&scope), scope.now()) else {
+        let Some(round) = known.merge_schedule.due_round(list, &place.version(&scope), scope.now())
+        else {
             return;
         };
-        keeping.begin(&self.permits.writes, &self.wake, async move {
+        merge_task.start(&self.permits.writes, &self.wake, async move {
             let merged = round.merge(place.read(&scope));
             let stored = place.write(&scope, &merged).await;
             if let Err(error) = &stored {
                 tracing::warn!(
-                    error = error.chain(),
+                    error = error.causes(),
                     "cannot save the revocations for a later restore"
                 );
             }
-            round.finish(merged, stored.is_ok(), &*admin, &broker).await
+            round.push_missing(merged, stored.is_ok(), &*admin, &broker).await
         });
     }
 
     /// Starts reading the revocation list and publishing the CRL, if due.
-    pub(super) fn tend_revocations(
+    pub(super) fn start_revocation_sync(
         &mut self,
         cluster: &Arc<MqttCluster>,
         prepared: &PreparedCluster,
         objects: &Objects,
     ) {
         let (state, now) = (&mut self.revocations, self.scope.now());
-        state.take_outcomes();
-        if state.following.is_free()
-            && let Some((broker, mark)) = source(&self.scope, prepared, &self.driver)
-            && state.known.follower.is_due(mark, now)
+        state.collect_task_results();
+        if state.sync_task.is_idle()
+            && let Some((broker, mark)) = list_source(&self.scope, prepared, &self.driver)
+            && state.known.replica.is_due(mark, now)
         {
-            let (mut follower, admin) = (state.known.follower.clone(), Arc::clone(&prepared.admin));
-            state.following.begin(&self.permits.writes, &self.wake, async move {
-                follower.follow(&*admin, &broker, mark, now).await;
+            let (mut follower, admin) = (state.known.replica.clone(), Arc::clone(&prepared.admin));
+            state.sync_task.start(&self.permits.writes, &self.wake, async move {
+                follower.sync(&*admin, &broker, mark, now).await;
                 follower
             });
         }
-        if !state.publishing.is_free() {
+        if !state.publish_task.is_idle() {
             return;
         }
         let spec = cluster.spec.tls.revocation.as_ref().and_then(|spec| spec.crl.clone());
@@ -196,15 +202,19 @@ impl Worker {
         let Some(spec) = spec else {
             if now.as_second() >= state.withdraw_at && crl::is_published(&scope, &cluster) {
                 state.withdraw_at = now.as_second() + 10;
-                state.publishing.begin(&self.permits.writes, &self.wake, withdraw(scope, cluster));
+                state.publish_task.start(
+                    &self.permits.writes,
+                    &self.wake,
+                    delete_crl(scope, cluster),
+                );
             }
             return;
         };
         let version = |user: &MqttUser| scope.caches.own_secrets.version(&own_secret(user));
         let read = |user: &MqttUser, reason| certificates(&scope, user, reason);
-        state.known.hold(&objects.users, version, read);
+        state.known.hold_suspended(&objects.users, version, read);
         if let Some(input) = state.known.due_crl(spec, Arc::clone(&prepared.authority), now) {
-            state.publishing.begin(
+            state.publish_task.start(
                 &self.permits.writes,
                 &self.wake,
                 publish(scope, cluster, input),
@@ -214,7 +224,7 @@ impl Worker {
 
     /// The revoker for deleted users; `None` if the brokers have no revocation list.
     pub(super) fn revoker(&self, prepared: &PreparedCluster) -> Option<Revoker> {
-        let broker = source(&self.scope, prepared, &self.driver).map(|source| source.0);
+        let broker = list_source(&self.scope, prepared, &self.driver).map(|source| source.0);
         self.driver.can_revoke().then(|| Revoker { admin: Arc::clone(&prepared.admin), broker })
     }
 }
@@ -225,15 +235,15 @@ async fn publish(scope: Arc<Scope>, cluster: Arc<MqttCluster>, input: CrlInput) 
     if let Err(problem) = &published {
         tracing::warn!(problem, "cannot publish the CRL");
         let note = format!("cannot publish the CRL: {problem}");
-        events::warning(&scope, &*cluster, None, "CrlNotPublished", &note).await;
+        events::publish_warning(&scope, &*cluster, None, "CrlNotPublished", &note).await;
     }
-    schedule.note(input, published.as_ref().ok(), now);
+    schedule.record_attempt(input, published.as_ref().ok(), now);
     schedule
 }
 
-async fn withdraw(scope: Arc<Scope>, cluster: Arc<MqttCluster>) -> CrlSchedule {
-    if let Err(error) = crl::withdraw(&scope, &cluster).await {
-        tracing::warn!(error = error.chain(), "cannot delete the CRL");
+async fn delete_crl(scope: Arc<Scope>, cluster: Arc<MqttCluster>) -> CrlSchedule {
+    if let Err(error) = crl::delete_crl(&scope, &cluster).await {
+        tracing::warn!(error = error.causes(), "cannot delete the CRL");
     }
     CrlSchedule::default()
 }
@@ -251,18 +261,18 @@ impl Revoker {
     pub(super) async fn revoke(&self, scope: &Scope, leaving: &mut Vec<Arc<MqttUser>>) {
         let of = |user: &Arc<MqttUser>| certificates(scope, user, Reason::CessationOfOperation);
         let all: Vec<Revocation> = leaving.iter().flat_map(of).collect();
-        if !self.put_on_list(&all).await {
+        if !self.add_revocations(&all).await {
             leaving.retain(|user| of(user).is_empty());
         }
     }
 
     /// Returns whether it succeeded.
-    pub(super) async fn put_on_list(&self, all: &[Revocation]) -> bool {
+    pub(super) async fn add_revocations(&self, all: &[Revocation]) -> bool {
         let Some(broker) = &self.broker else { return all.is_empty() };
-        let revoked = put_on_list(&*self.admin, broker, all).await;
+        let revoked = add_revocations(&*self.admin, broker, all).await;
         if let Err(error) = &revoked {
             tracing::warn!(
-                error = error.chain(),
+                error = error.with_causes(),
                 "cannot revoke the certificates of deleted users yet"
             );
         }

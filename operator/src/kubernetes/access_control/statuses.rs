@@ -14,7 +14,7 @@ use operator_api::latest::{MqttAcl, MqttCluster, MqttUser};
 use operator_api::{MqttAclStatus, MqttUserStatus, each_declared_latest};
 use operator_core::access_control::Report;
 use operator_core::acl_status;
-use operator_core::events::{StatusView, news};
+use operator_core::events::{StatusView, event_for_change};
 use operator_core::kinds::{self, DECLARED, Object, Status};
 use operator_core::policy::Problem;
 use operator_core::user::status as user_status;
@@ -61,7 +61,7 @@ impl<S> Default for Written<S> {
 
 impl<S> Written<S> {
     /// The object's latest known status.
-    fn before<'a>(&'a self, metadata: &ObjectMeta, shown: Option<&'a S>) -> Option<&'a S> {
+    fn latest_status<'a>(&'a self, metadata: &ObjectMeta, shown: Option<&'a S>) -> Option<&'a S> {
         let written = metadata.uid.as_ref().and_then(|uid| self.0.get(uid));
         let is_ahead = |(version, _): &&(_, S)| *version == metadata.resource_version;
         written.filter(is_ahead).map(|(_, status)| status).or(shown)
@@ -93,29 +93,29 @@ impl Statuses {
         time: Timestamp,
     ) -> Changes {
         let user = |user: &MqttUser, before: Option<&MqttUserStatus>| {
-            let known = credentials.of(user)?;
-            report.user(user, before, known.problem.as_ref(), known.certificate.as_ref())
+            let known = credentials.up_to_date(user)?;
+            report.user_status(user, before, known.problem.as_ref(), known.certificate.as_ref())
         };
         let now = Instant::now();
         let may_write = self.failed_at.is_none_or(|at| now >= at + RETRY_AFTER);
         let is_due = self.details_at.is_none_or(|at| now >= at);
         if is_due {
-            self.details_at = Some(now + kinds::details_every(objects.integrations().len()));
+            self.details_at = Some(now + kinds::details_interval(objects.integrations().len()));
         }
-        self.compare(
+        self.collect_changes(
             objects,
             time,
             user,
-            |acl, before| report.acl(acl, before),
+            |acl, before| report.acl_status(acl, before),
             &|object, before| {
-                let after = report.integration(object, before)?;
+                let after = report.integration_status(object, before)?;
                 (may_write && (is_due || kinds::is_urgent(before, &after))).then_some(after)
             },
         )
     }
 
     /// The status changes that mark all objects as not reconcilable, with the reason.
-    pub(super) fn refusals(
+    pub(super) fn rejection_changes(
         &mut self,
         objects: &Objects,
         problem: &Problem,
@@ -124,19 +124,19 @@ impl Statuses {
         let of =
             |object: &ObjectMeta| Problem::unreadable(object).unwrap_or_else(|| problem.clone());
         let user = |user: &MqttUser, before: Option<&MqttUserStatus>| {
-            Some(user_status::refused(user, before, &of(&user.metadata), now))
+            Some(user_status::rejected_status(user, before, &of(&user.metadata), now))
                 .filter(|it| Some(it) != before)
         };
         let acl = |acl: &MqttAcl, before: Option<&MqttAclStatus>| {
-            Some(acl_status::refused(acl, before, &of(&acl.metadata), now))
+            Some(acl_status::rejected_status(acl, before, &of(&acl.metadata), now))
                 .filter(|it| Some(it) != before)
         };
-        self.compare(objects, now, user, acl, &|object, before| {
-            Some(kinds::refused(object, before, &of(object.metadata()), now))
+        self.collect_changes(objects, now, user, acl, &|object, before| {
+            Some(kinds::rejected_status(object, before, &of(object.metadata()), now))
         })
     }
 
-    fn compare(
+    fn collect_changes(
         &mut self,
         objects: &Objects,
         now: Timestamp,
@@ -149,33 +149,33 @@ impl Statuses {
         self.declared.retain(objects.integrations().iter());
         let users = objects.users.iter().filter(|user| user.metadata.deletion_timestamp.is_none());
         let users = users.filter_map(|object| {
-            let before = self.users.before(&object.metadata, object.status.as_ref());
+            let before = self.users.latest_status(&object.metadata, object.status.as_ref());
             Some(Change::new(object, before, user(object, before)?))
         });
         let acls = objects.acls.iter().filter(|acl| acl.metadata.deletion_timestamp.is_none());
         let acls = acls.filter_map(|object| {
-            let before = self.acls.before(&object.metadata, object.status.as_ref());
+            let before = self.acls.latest_status(&object.metadata, object.status.as_ref());
             Some(Change::new(object, before, acl(object, before)?))
         });
         let declared = objects.integrations().iter().filter_map(|object| {
             let shown = object.status();
-            let before = self.declared.before(object.metadata(), shown.as_ref());
+            let before = self.declared.latest_status(object.metadata(), shown.as_ref());
             let after = integration(object, before).filter(|after| Some(after) != before)?;
             Some(Change::new(object, before, after))
         });
         let rejected_users = objects.rejected.users.iter().filter_map(|(object, problem)| {
-            let before = self.users.before(&object.metadata, object.status.as_ref());
-            let after = user_status::refused(object, before, problem, now);
+            let before = self.users.latest_status(&object.metadata, object.status.as_ref());
+            let after = user_status::rejected_status(object, before, problem, now);
             (Some(&after) != before).then(|| Change::new(object, before, after))
         });
         let rejected_acls = objects.rejected.acls.iter().filter_map(|(object, problem)| {
-            let before = self.acls.before(&object.metadata, object.status.as_ref());
-            let after = acl_status::refused(object, before, problem, now);
+            let before = self.acls.latest_status(&object.metadata, object.status.as_ref());
+            let after = acl_status::rejected_status(object, before, problem, now);
             (Some(&after) != before).then(|| Change::new(object, before, after))
         });
         Changes {
             acls: acls.chain(rejected_acls.take(BATCH)).collect(),
-            users: first(users.chain(rejected_users)),
+            users: select_batch(users.chain(rejected_users)),
             declared: declared.collect(),
         }
     }
@@ -202,7 +202,7 @@ impl Statuses {
         written.push(write_all(scope, changes.users, &mut self.users).await);
         let count = written.iter().map(|(count, _)| count).sum();
         let said = written.into_iter().flat_map(|(_, news)| news).collect();
-        self.events.say(scope, cluster, said).await;
+        self.events.publish(scope, cluster, said).await;
         count
     }
 }
@@ -227,7 +227,7 @@ impl Changes {
 
 /// Selects a batch. Objects that already have a status come first, because users are waiting to see
 /// their edits.
-fn first<K, S>(changes: impl Iterator<Item = Change<K, S>>) -> Vec<Change<K, S>> {
+fn select_batch<K, S>(changes: impl Iterator<Item = Change<K, S>>) -> Vec<Change<K, S>> {
     let (mut new, mut others) = (Vec::new(), Vec::new());
     for change in changes {
         let group = if change.is_first { &mut new } else { &mut others };
@@ -245,7 +245,7 @@ fn first<K, S>(changes: impl Iterator<Item = Change<K, S>>) -> Vec<Change<K, S>>
 struct Change<K, S> {
     object: K,
     after: S,
-    news: Option<operator_core::events::StatusEvent>,
+    event: Option<operator_core::events::StatusEvent>,
     /// Whether the object had no status.
     is_first: bool,
 }
@@ -256,8 +256,8 @@ where
 {
     fn new(object: &K, before: Option<&S>, after: S) -> Self {
         let before = before.map(StatusView::from).unwrap_or_default();
-        let news = news(before, StatusView::from(&after));
-        Self { object: object.clone(), after, news, is_first: before.is_nothing() }
+        let event = event_for_change(before, StatusView::from(&after));
+        Self { object: object.clone(), after, event, is_first: before.is_empty() }
     }
 }
 
@@ -306,7 +306,7 @@ where
         match change.object.write(scope, &change.after).await {
             Ok(reference) => Some((change, reference)),
             Err(error) => {
-                tracing::warn!(error = error.chain(), "cannot write a status");
+                tracing::warn!(error = error.causes(), "cannot write a status");
                 None
             }
         }
@@ -314,9 +314,9 @@ where
     let mut writes = futures::stream::iter(writes).buffer_unordered(WRITES_AT_ONCE);
     let (mut count, mut said) = (0, Vec::new());
     while let Some(change) = writes.next().await {
-        let Some((Change { object, after, news, .. }, reference)) = change else { continue };
+        let Some((Change { object, after, event, .. }, reference)) = change else { continue };
         count += 1;
-        said.extend(news.map(|news| (reference, news)));
+        said.extend(event.map(|event| (reference, event)));
         let ObjectMeta { uid, resource_version, .. } = object.head();
         written.0.extend(uid.clone().map(|uid| (uid, (resource_version.clone(), after))));
     }

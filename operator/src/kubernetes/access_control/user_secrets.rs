@@ -26,7 +26,7 @@ use super::super::RawObject;
 use super::super::apply::{APPLIED_ANNOTATION, adopt, apply, digest, ensure_controlled_by};
 use super::super::cluster::admin_client_registry::PreparedCluster;
 use super::super::cluster::data_of;
-use super::super::error::{Error, kubernetes};
+use super::super::error::{Error, api_error};
 use super::super::events;
 use super::super::scope::Scope;
 use super::cert_manager::{Ordering, issuer_of, wake_at};
@@ -34,9 +34,10 @@ use super::credential_tracker::{Credentials, DueUser, own_secret};
 use super::finalizer;
 use super::revocations::KeyCheck;
 use crate::reconcile::credentials::{
-    IssueRequest, Issued, LOOK_AGAIN, existing, given_entry, kept, missing,
+    IssueRequest, Issued, RECHECK_AFTER, existing_credentials, fallback_credential, given_entry,
+    missing,
 };
-use crate::shell_quoting::quoted;
+use crate::shell_quoting::quote;
 
 /// The number of users processed concurrently.
 const USERS_AT_ONCE: usize = 32;
@@ -58,12 +59,12 @@ pub(super) async fn issue_all(
 ) -> Vec<(String, Credentials)> {
     let (scope, prepared) = (&*scope, &prepared);
     if let Some(check) = check {
-        let revoked = check.list(scope, &*prepared.admin).await;
+        let revoked = check.fetch_list(scope, &*prepared.admin).await;
         batch.iter_mut().for_each(|due| due.revoked = Arc::clone(&revoked));
     }
     let waiting = batch.iter().filter(|due| due.lacks_given_secret()).count();
     let pause = SEARCH_AFTER_PER_USER.saturating_mul(waiting.try_into().unwrap_or(u32::MAX));
-    let pause = pause.clamp(SEARCH_AFTER, LOOK_AGAIN);
+    let pause = pause.clamp(SEARCH_AFTER, RECHECK_AFTER);
     let has_orders = batch.iter().any(|due| issuer_of(&due.user).is_some());
     let locked_out = &parking_lot::Mutex::new(Vec::new());
     let all: Vec<(String, Credentials)> = futures::stream::iter(batch)
@@ -76,9 +77,9 @@ pub(super) async fn issue_all(
             if !is_held {
                 made.renew_at = retry_at(scope);
             }
-            let (was_gone, before) = (due.inputs.own.is_none(), due.before.as_ref());
-            let look = SecretChange { was_gone, before, after: &made.credential };
-            let is_restored = made.restored_by.is_some() || due.handover.is_some();
+            let (was_missing, before) = (due.inputs.own_version.is_none(), due.before.as_ref());
+            let look = SecretChange { was_missing, before, after: &made.credential };
+            let is_restored = made.restored_by.is_some() || due.identity_import.is_some();
             if !is_restored && look.locks_out(&due.user, due.user.status.as_ref()) {
                 locked_out.lock().push(due.user.key().into_owned());
             }
@@ -89,7 +90,7 @@ pub(super) async fn issue_all(
         .await;
     let locked_out = std::mem::take(&mut *locked_out.lock());
     if let Some(first) = locked_out.first() {
-        let note = stale_credentials::warning(&locked_out);
+        let note = stale_credentials::lockout_warning(&locked_out);
         events::credentials_replaced(scope, &prepared.cluster, first, &note).await;
     }
     let restored = all.iter().filter(|(_, made)| made.restored_by.is_some());
@@ -119,7 +120,7 @@ async fn issue(scope: &Scope, prepared: &PreparedCluster, due: &DueUser) -> Cred
     if had_secret && cached.is_none() && is_deleted(scope, &due.user).await {
         return failed(scope, due, "it is being deleted".to_owned(), None);
     }
-    if let Some(adopted) = adopted(scope, &due.user, cached.as_deref()).await {
+    if let Some(adopted) = adopt_secret(scope, &due.user, cached.as_deref()).await {
         cached = Some(Arc::new(adopted));
     }
     let shown = cached.as_deref().map_or(Own::NotShown, Own::Live);
@@ -140,11 +141,11 @@ async fn issue(scope: &Scope, prepared: &PreparedCluster, due: &DueUser) -> Cred
 }
 
 /// Adopts a user's Secret that has lost its owner reference. After a failure it stays an orphan.
-async fn adopted(scope: &Scope, user: &MqttUser, live: Option<&Secret>) -> Option<Secret> {
+async fn adopt_secret(scope: &Scope, user: &MqttUser, live: Option<&Secret>) -> Option<Secret> {
     let is_provisioned = user.status.as_ref().is_some_and(|status| status.secret_name.is_some());
     let orphan = live.filter(|live| {
         is_trusted(&live.metadata, &user.metadata, is_provisioned)
-            && is_orphaned_copy(&live.metadata, &secret(user, &SecretData::new()).metadata)
+            && is_orphaned_copy(&live.metadata, &build_secret(user, &SecretData::new()).metadata)
     })?;
     adopt(scope, orphan, user.controller_owner_ref(&())?).await.ok()
 }
@@ -175,17 +176,17 @@ async fn issue_from(
     if let Some(live) = live
         && let Err(error) = ensure_controlled_by(live, user.metadata.uid.as_deref().unwrap_or(""))
     {
-        let known = kept(user, None, None);
-        let mut message = error.chain();
-        if is_orphaned_copy(&live.metadata, &secret(user, &SecretData::new()).metadata) {
-            let username = quoted(&user.username());
+        let known = fallback_credential(user, None, None);
+        let mut message = error.causes();
+        if is_orphaned_copy(&live.metadata, &build_secret(user, &SecretData::new()).metadata) {
+            let username = quote(&user.username());
             message += &format!(", or adopt it with `kubectl mqtt orphans restore {username}`");
         }
         return Ok(Credentials { credential: known, ..failed(scope, due, message, None) });
     }
     let stored = live.map(data_of);
     let restored_by = stored.as_ref().and_then(restored_by);
-    let existing = existing(user, stored, due.handover.as_deref(), &due.revoked);
+    let existing = existing_credentials(user, stored, due.identity_import.as_deref(), &due.revoked);
     let request = IssueRequest {
         user,
         cluster_id: &prepared.cluster.cluster_id,
@@ -196,25 +197,31 @@ async fn issue_from(
     };
     let with_hash =
         IssueRequest { existing: existing.as_ref().or(due.earlier_hash.as_ref()), ..request };
-    let made = make(scope, prepared, &with_hash, live).await;
-    let issued = match request.conclude(made, scope.now()) {
+    let made = issue_credentials(scope, prepared, &with_hash, live).await;
+    let issued = match request.finish_issuance(made, scope.now()) {
         Ok(issued) => issued,
         Err(problem) => {
             let failed = failed(scope, due, String::new(), existing.as_ref());
-            let renew_at = scope.now().checked_add(LOOK_AGAIN).ok();
+            let renew_at = scope.now().checked_add(RECHECK_AFTER).ok();
             return Ok(Credentials { problem: Some(problem), renew_at, ..failed });
         }
     };
-    let secret = secret(user, &issued.data);
+    let secret = build_secret(user, &issued.data);
     let mut inputs = due.inputs.clone();
     let written = match own {
         Own::Live(_) | Own::NotThere => apply(scope, &secret, live).await.map(drop),
-        Own::NotShown => create(scope, &secret).await.map(|version| inputs.own = version),
+        Own::NotShown => {
+            create_secret(scope, &secret).await.map(|version| inputs.own_version = version)
+        }
     };
     match written {
-        Ok(()) if matches!(own, Own::NotShown) && inputs.own.is_none() => return Err(Unseen),
+        Ok(()) if matches!(own, Own::NotShown) && inputs.own_version.is_none() => {
+            return Err(Unseen);
+        }
         Ok(()) => {}
-        Err(error) => return Ok(failed(scope, due, error.chain(), existing.as_ref())),
+        Err(error) => {
+            return Ok(failed(scope, due, error.causes(), existing.as_ref()));
+        }
     }
     Ok(Credentials {
         credential: issued.credential,
@@ -228,7 +235,7 @@ async fn issue_from(
     })
 }
 
-async fn make(
+async fn issue_credentials(
     scope: &Scope,
     prepared: &PreparedCluster,
     of: &IssueRequest<'_>,
@@ -241,7 +248,7 @@ async fn make(
     {
         return Err(problem);
     }
-    let (given, now) = (given(scope, of.user).await?, scope.now());
+    let (given, now) = (read_provided_secret(scope, of.user).await?, scope.now());
     let Some(issuer) = issuer_of(of.user) else { return of.issue(given.as_deref(), now) };
     if of.user.team().is_some() {
         let message =
@@ -249,8 +256,9 @@ async fn make(
         return Err(Problem { reason: ProblemReason::IssuerNotOffered, message });
     }
     let secret_uid = live.and_then(|live| live.metadata.uid.as_deref()).unwrap_or_default();
-    let ordering = Ordering { scope, cluster: &prepared.cluster, of: *of, issuer, secret_uid, now };
-    ordering.step(given.as_deref()).await
+    let ordering =
+        Ordering { scope, cluster: &prepared.cluster, issue_request: *of, issuer, secret_uid, now };
+    ordering.advance(given.as_deref()).await
 }
 
 fn failed(
@@ -260,7 +268,7 @@ fn failed(
     existing: Option<&SecretData>,
 ) -> Credentials {
     Credentials {
-        credential: kept(&due.user, due.before.clone(), existing),
+        credential: fallback_credential(&due.user, due.before.clone(), existing),
         problem: Some(missing(message)),
         certificate: None,
         renew_at: retry_at(scope),
@@ -277,7 +285,7 @@ fn retry_at(scope: &Scope) -> Option<Timestamp> {
 
 /// Creates a Secret in one request, by server-side apply like later updates. Returns its version,
 /// or `None` if the name exists, regardless of owner.
-async fn create(scope: &Scope, built: &Secret) -> Result<Option<String>, Error> {
+async fn create_secret(scope: &Scope, built: &Secret) -> Result<Option<String>, Error> {
     let (namespace, name) = (built.namespace().unwrap_or_default(), built.name_any());
     let mut body = serde_json::to_value(built).unwrap_or_default();
     let digest = digest(&body);
@@ -291,12 +299,12 @@ async fn create(scope: &Scope, built: &Secret) -> Result<Option<String>, Error> 
             Ok(created.metadata.resource_version)
         }
         Err(kube::Error::Api(status)) if status.code == 409 => Ok(None),
-        Err(error) => Err(kubernetes::<Secret>("apply", &namespace, &name)(error)),
+        Err(error) => Err(api_error::<Secret>("apply", &namespace, &name)(error)),
     }
 }
 
 /// The password or CSR in the Secret that the user references, if any.
-async fn given(scope: &Scope, user: &MqttUser) -> Result<Option<Vec<u8>>, Problem> {
+async fn read_provided_secret(scope: &Scope, user: &MqttUser) -> Result<Option<Vec<u8>>, Problem> {
     let Some(reference) = user.given_secret() else { return Ok(None) };
     let namespace = user.namespace().unwrap_or_default();
     let at = ObjectRef::<Secret>::new(&reference.name).within(&namespace);
@@ -312,7 +320,7 @@ async fn given(scope: &Scope, user: &MqttUser) -> Result<Option<Vec<u8>>, Proble
 }
 
 /// A user's Secret with this content.
-pub(crate) fn secret(user: &MqttUser, data: &SecretData) -> Secret {
+pub(crate) fn build_secret(user: &MqttUser, data: &SecretData) -> Secret {
     let labels = [
         (NAME_LABEL, USER_APP),
         (INSTANCE_LABEL, user.spec.cluster_ref.name.as_str()),

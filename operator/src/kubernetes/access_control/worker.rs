@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use operator_api::latest::MqttCluster;
 use operator_core::access_control::{Driver, RetrySchedule};
-use operator_core::backup::stand_ins;
+use operator_core::backup::placeholder_users;
 use operator_core::cluster::adoption::is_restored;
 use operator_core::cluster::configuration::Placement;
 use operator_core::cluster::status::PolicyState;
@@ -14,7 +14,7 @@ use operator_core::kinds::{DesiredRecords, Find};
 use operator_core::policy::{
     InputFingerprints, Problem, ProblemReason, SourceChange, UserCredential, UserInput,
 };
-use operator_core::user::orphaned::edited_by;
+use operator_core::user::orphaned::with_editor;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
@@ -27,7 +27,7 @@ use super::credential_tracker::{AllCredentials, Credentials};
 use super::enforce::EnforceResult;
 use super::finalizer;
 use super::objects::{Objects, cluster_of, has_work, objects};
-use super::orphaned_credentials::{OrphanedCredentials, finalise};
+use super::orphaned_credentials::{OrphanedCredentials, finalise_users};
 use super::restored_users::Restored;
 use super::revocations::Revocations;
 use super::statuses::Statuses;
@@ -75,16 +75,16 @@ pub(super) struct Worker {
     pub(super) restored: Restored,
     pub(super) revocations: Revocations,
     /// Finalizers and Secrets that are being written.
-    issuing: BackgroundTask<Vec<(String, Credentials)>>,
+    issue_task: BackgroundTask<Vec<(String, Credentials)>>,
     pub(super) driver: Driver,
     /// The objects that the driver's policy was compiled from.
-    sources: InputFingerprints,
+    compiled_from: InputFingerprints,
     pub(super) sync: PolicySync,
     /// `None` while they are being written.
     statuses: Option<Statuses>,
-    reporting: BackgroundTask<Statuses>,
+    status_task: BackgroundTask<Statuses>,
     /// How long the last reconcile took to scan all objects.
-    effort: Duration,
+    scan_duration: Duration,
 }
 
 /// The result of a reconcile.
@@ -115,13 +115,13 @@ impl Worker {
             orphans: OrphanedCredentials::default(),
             restored: Restored::default(),
             revocations: Revocations::default(),
-            issuing: BackgroundTask::default(),
+            issue_task: BackgroundTask::default(),
             driver: Driver::new(PUSH_RETRIES),
-            sources: InputFingerprints::default(),
+            compiled_from: InputFingerprints::default(),
             sync: PolicySync::default(),
             statuses: None,
-            reporting: BackgroundTask::default(),
-            effort: Duration::ZERO,
+            status_task: BackgroundTask::default(),
+            scan_duration: Duration::ZERO,
         }
     }
 
@@ -141,78 +141,82 @@ impl Worker {
             if is_woken {
                 // The cause of a failure may be gone now.
                 self.driver.retry_now();
-                self.scope.backoff.succeeded(&failures);
+                self.scope.backoff.reset(&failures);
                 // Waiting for a batch counts towards the delay, so the next starts at once.
-                let rest = (self.effort * PAUSE_PER_EFFORT).min(DEBOUNCE_MAX);
+                let rest = (self.scan_duration * PAUSE_PER_EFFORT).min(DEBOUNCE_MAX);
                 tokio::time::sleep(rest.saturating_sub(idle_since.elapsed()).max(DEBOUNCE)).await;
             }
             let started = Instant::now();
-            let outcome = self.pass().await;
+            let outcome = self.reconcile().await;
             let took = started.elapsed().as_secs_f64();
             self.scope.metrics.reconcile_seconds.with_label_values(&["rights"]).observe(took);
             if !matches!(outcome, Outcome::Unprepared) {
-                self.scope.backoff.succeeded(&failures);
+                self.scope.backoff.reset(&failures);
             }
             pause = Some(match outcome {
                 Outcome::Again(pause) => pause,
-                Outcome::Unprepared => self.scope.backoff.next_within(&failures, UNPREPARED_RETRY),
-                Outcome::Over => return self.scope.permissions.forget(&self.key),
+                Outcome::Unprepared => {
+                    self.scope.backoff.next_delay_capped(&failures, UNPREPARED_RETRY)
+                }
+                Outcome::Over => return self.scope.access_control.forget(&self.key),
             });
         }
     }
 
-    async fn pass(&mut self) -> Outcome {
+    async fn reconcile(&mut self) -> Outcome {
         let started = Instant::now();
         let mut objects = objects(&self.scope, &self.key);
         let Some(cluster) = cluster_of(&self.scope, &self.key) else {
-            return self.without_cluster(objects).await;
+            return self.handle_missing_cluster(objects).await;
         };
         let Some(prepared) = self.scope.brokers.get(&self.key) else {
-            self.not_prepared(&cluster, &objects).await;
+            self.handle_unprepared(&cluster, &objects).await;
             return Outcome::Unprepared;
         };
-        self.scope.permissions.teams.lock().insert(self.key.clone(), objects.teams.clone());
-        let is_news = self.issuing.ended().is_some_and(|made| self.credentials.note(made));
-        let is_handed_over = self.restored.look(&self.scope, &cluster, &prepared, &objects.teams);
+        self.scope.access_control.teams.lock().insert(self.key.clone(), objects.teams.clone());
+        let is_news =
+            self.issue_task.take_result().is_some_and(|made| self.credentials.record_batch(made));
+        let is_handed_over =
+            self.restored.refresh(&self.scope, &cluster, &prepared, &objects.teams);
         self.restored.reserve_usernames(&mut objects);
-        self.integrate(&cluster, &prepared, &objects).await;
-        self.driver.declare(&cluster);
+        self.compile_integrations(&cluster, &prepared, &objects).await;
+        self.driver.load_cluster_spec(&cluster);
         // The revision depends on the feature level, which a restarted operator learns from the brokers.
         let is_bootstrapped = cluster.status.as_ref().is_some_and(|status| status.founded);
         let is_provisional = is_bootstrapped && self.driver.compiled().is_none();
         if self.driver.compiled().is_none() {
-            let _permit = self.permit().await;
-            self.credentials.adopt(&self.scope, &objects.users);
+            let _permit = self.acquire_permit().await;
+            self.credentials.seed_from_secrets(&self.scope, &objects.users);
         }
-        if self.orphans.read(&self.scope, &prepared.cluster) {
-            self.revocations.known.orphaned = self.orphans.all.holds();
+        if self.orphans.refresh(&self.scope, &prepared.cluster) {
+            self.revocations.known.orphaned = self.orphans.all.crl_holds();
         }
         // First, so that the API server has work during the compilation.
-        self.issue(&prepared, &objects);
+        self.start_issuing(&prepared, &objects);
         self.compile(&prepared, &objects, is_news || is_handed_over).await;
-        self.restored.evaluate(&objects, &self.credentials);
+        self.restored.update_policy_hold(&objects, &self.credentials);
         if !is_provisional {
-            self.tell_cluster(&objects);
+            self.publish_policy_state(&objects);
         }
         let looked = started.elapsed();
-        let reached = self.enforce(&prepared).await;
+        let reached = self.push_policy(&prepared).await;
         if reached == EnforceResult::Enforced {
-            self.credentials.enforced();
+            self.credentials.on_enforced();
             self.restored
-                .enforced(&self.scope, &cluster, &prepared, &objects, &self.credentials)
+                .on_enforced(&self.scope, &cluster, &prepared, &objects, &self.credentials)
                 .await;
         }
         if !self.driver.must_compile(&prepared.cluster) {
-            self.tell_cluster(&objects);
+            self.publish_policy_state(&objects);
         }
         let started = Instant::now();
-        self.tend_revocations(&cluster, &prepared, &objects);
-        self.keep_revocations(&prepared);
-        self.tend_orphans(&prepared, &objects);
-        self.report(&cluster, &prepared, &objects, reached);
-        self.effort = looked + started.elapsed();
+        self.start_revocation_sync(&cluster, &prepared, &objects);
+        self.start_revocation_merge(&prepared);
+        self.start_orphan_cleanup(&prepared, &objects);
+        self.start_status_writes(&cluster, &prepared, &objects, reached);
+        self.scan_duration = looked + started.elapsed();
         Outcome::Again(match reached {
-            EnforceResult::Enforced if self.restored.is_unsettled() => RETRY,
+            EnforceResult::Enforced if self.restored.is_completion_pending() => RETRY,
             EnforceResult::Enforced if objects.integrations().is_empty() => CHECK_EVERY,
             EnforceResult::Enforced => INTEGRATIONS_EVERY,
             EnforceResult::OnItsWay | EnforceResult::Interrupted => RETRY,
@@ -222,17 +226,17 @@ impl Worker {
 
     /// Acquires a permit for CPU- or broker-intensive work. Do not hold it while waiting for
     /// brokers or the API server.
-    pub(super) async fn permit(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.permits.passes).acquire_owned().await.ok()
+    pub(super) async fn acquire_permit(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.permits.reconciles).acquire_owned().await.ok()
     }
 
     /// Handles a missing cluster: finalises deleted users, updates the other objects' statuses, and
     /// waits for a change.
-    async fn without_cluster(&mut self, mut objects: Objects) -> Outcome {
-        self.let_go(&objects).await;
+    async fn handle_missing_cluster(&mut self, mut objects: Objects) -> Outcome {
+        self.finalise_deleted_users(&objects).await;
         objects.users.retain(|user| user.metadata.deletion_timestamp.is_none());
         let problem = Problem::unknown_cluster(&self.key.namespace, &self.key.name);
-        self.refuse(None, &objects, &problem).await;
+        self.reject_all_objects(None, &objects, &problem).await;
         // Check again: a worker that exits while objects remain would be restarted.
         if has_work(&self.scope, &self.key) {
             return Outcome::Unprepared;
@@ -241,10 +245,10 @@ impl Worker {
     }
 
     /// Handles an invalid or unprepared cluster: finalises deleted users and updates statuses.
-    async fn not_prepared(&mut self, cluster: &Arc<MqttCluster>, objects: &Objects) {
+    async fn handle_unprepared(&mut self, cluster: &Arc<MqttCluster>, objects: &Objects) {
         let status = cluster.status.as_ref();
         if status.is_none_or(|status| !status.founded) {
-            self.let_go(objects).await;
+            self.finalise_deleted_users(objects).await;
         }
         // After a restart the status is an earlier operator's, and the brokers may well be serving.
         let ready = status
@@ -254,26 +258,26 @@ impl Worker {
         let Some(ready) = ready.filter(|ready| ready.status == "False") else { return };
         let message = format!("MqttCluster {} is not ready: {}", self.key.name, ready.message);
         let problem = Problem { reason: ProblemReason::UnknownCluster, message };
-        self.refuse(Some(cluster), objects, &problem).await;
+        self.reject_all_objects(Some(cluster), objects, &problem).await;
     }
 
     /// Finalises all deleted users, because no broker can have them.
-    async fn let_go(&self, objects: &Objects) {
+    async fn finalise_deleted_users(&self, objects: &Objects) {
         let _permit = self.permits.writes.acquire().await;
-        finalizer::remove(&self.scope, objects.leaving()).await;
+        finalizer::remove(&self.scope, objects.terminating_users()).await;
     }
 
     /// Reports on all objects that they cannot be reconciled, with the reason.
-    async fn refuse(
+    async fn reject_all_objects(
         &mut self,
         cluster: Option<&Arc<MqttCluster>>,
         objects: &Objects,
         problem: &Problem,
     ) {
-        let written = self.reporting.end().await;
+        let written = self.status_task.join().await;
         let statuses = self.statuses.get_or_insert_with(|| written.unwrap_or_default());
         loop {
-            let changes = statuses.refusals(objects, problem, self.scope.now());
+            let changes = statuses.rejection_changes(objects, problem, self.scope.now());
             if changes.is_empty() {
                 return;
             }
@@ -287,16 +291,16 @@ impl Worker {
     }
 
     /// Starts reconciling the credentials of the next batch of users.
-    fn issue(&mut self, prepared: &PreparedCluster, objects: &Objects) {
-        if !self.issuing.is_free() {
+    fn start_issuing(&mut self, prepared: &PreparedCluster, objects: &Objects) {
+        if !self.issue_task.is_idle() {
             return;
         }
-        let handover = self.restored.handover.as_ref();
+        let handover = self.restored.identity_import.as_ref();
         // No batch is running, so no certificate can escape this check.
         let (revoked, is_news) = self.revocations.take_list();
         if is_news {
             self.credentials.expire_revoked(&revoked);
-            self.revocations.owe_keys(&self.scope, &objects.users, &revoked);
+            self.revocations.revoke_keys(&self.scope, &objects.users, &revoked);
         }
         let mut batch =
             self.credentials.next_batch(&self.scope, prepared, &objects.users, handover, &revoked);
@@ -306,7 +310,7 @@ impl Worker {
         if !batch.is_empty() {
             let check = self.key_check(prepared, &batch);
             let work = issue_all(Arc::clone(&self.scope), prepared.clone(), batch, check);
-            self.issuing.begin(&self.permits.writes, &self.wake, work);
+            self.issue_task.start(&self.permits.writes, &self.wake, work);
         }
     }
 
@@ -317,25 +321,27 @@ impl Worker {
         let staying = || objects.users.iter().filter(|it| it.metadata.deletion_timestamp.is_none());
         let acls = || objects.acls.iter().map(|acl| &**acl);
         let sources = InputFingerprints::new(staying().map(|user| &**user), acls(), settings);
-        let is_edit = self.sources.change_to(&sources) == SourceChange::Edit;
+        let is_edit = self.compiled_from.classify_change(&sources) == SourceChange::Edit;
         if !is_news && !is_edit && !self.driver.must_compile(&prepared.cluster) {
             return;
         }
-        let _permit = self.permit().await;
-        let actor = |user| self.credentials.of(user)?.restored_by.as_ref();
-        let staying = Vec::from_iter(staying().map(|user| edited_by(user, actor(user))));
+        let _permit = self.acquire_permit().await;
+        let actor = |user| self.credentials.up_to_date(user)?.restored_by.as_ref();
+        let staying = Vec::from_iter(staying().map(|user| with_editor(user, actor(user))));
         let users = staying.iter().filter_map(|user| {
             // Restored brokers may know a new user already. Without a record its sessions would end.
             let may_be_known = prepared.cluster.awaits_backup || is_restored(&user.metadata);
             let restored = may_be_known.then_some(UserCredential::Missing);
-            let credential = self.credentials.in_policy(user).or(restored)?.since_creation_of(user);
+            let credential =
+                self.credentials.policy_credential(user).or(restored)?.with_creation_cutoff(user);
             Some(UserInput { user, credential })
         });
         let mut users: Vec<UserInput<'_>> = users.collect();
-        self.sources =
+        self.compiled_from =
             InputFingerprints::new(users.iter().map(|input| input.user), acls(), settings);
         let present = users.iter().map(|input| input.user);
-        let stand_ins = stand_ins(&prepared.cluster, self.restored.expected(), present);
+        let stand_ins =
+            placeholder_users(&prepared.cluster, self.restored.expected_users(), present);
         users.extend(
             stand_ins.iter().map(|user| UserInput { user, credential: UserCredential::Missing }),
         );
@@ -343,7 +349,7 @@ impl Worker {
     }
 
     /// Compiles the declared objects, once they are known.
-    async fn integrate(
+    async fn compile_integrations(
         &mut self,
         object: &MqttCluster,
         prepared: &PreparedCluster,
@@ -351,21 +357,21 @@ impl Worker {
     ) {
         let Some(integrations) = &objects.integrations else { return };
         let api = self.scope.api(&self.key.namespace);
-        self.config_maps.follow(api, integrations, &self.wake).await;
+        self.config_maps.watch_referenced(api, integrations, &self.wake).await;
         let secret = |name: &str| given_secret(&self.scope, &self.key, name);
         let config_map = |name: &str| self.config_maps.get(name);
         let dir = Path::new(Placement::KUBERNETES_DIR);
-        let mut wanted = self.modules.follow(self.driver.stock(), |module| {
+        let mut wanted = self.modules.track_requests(self.driver.module_cache(), |module| {
             let find = Find { secret: &secret, config_map: &config_map, module };
             DesiredRecords::of(&prepared.cluster, integrations, dir, find)
         });
-        wanted.await_restored(&prepared.cluster, object, self.scope.now());
+        wanted.keep_restored_records(&prepared.cluster, object, self.scope.now());
         wanted.keep_unlisted(&objects.unlisted);
-        self.driver.integrate(wanted);
+        self.driver.compile_integrations(wanted);
     }
 
     /// Publishes the policy state for the cluster's status.
-    fn tell_cluster(&self, objects: &Objects) {
+    fn publish_policy_state(&self, objects: &Objects) {
         let Some(compiled) = self.driver.compiled() else { return };
         let own = compiled.problems.first().map(|problem| problem.message.clone());
         let state = PolicyState {
@@ -374,22 +380,22 @@ impl Worker {
             rules: objects.acls.iter().map(|acl| acl.spec.rules.len()).sum(),
             problem: self.driver.failure().map(|failure| failure.detail.clone()).or(own),
         };
-        self.scope.permissions.set_policy_state(&self.key, state);
-        self.scope.permissions.set_copies(&self.key, self.driver.copies());
+        self.scope.access_control.set_policy_state(&self.key, state);
+        self.scope.access_control.set_secret_copies(&self.key, self.driver.secret_copies());
     }
 
     /// Starts writing statuses, and finalising deleted users that no broker has any more.
-    fn report(
+    fn start_status_writes(
         &mut self,
         cluster: &Arc<MqttCluster>,
         prepared: &PreparedCluster,
         objects: &Objects,
         reached: EnforceResult,
     ) {
-        if let Some(statuses) = self.reporting.ended() {
+        if let Some(statuses) = self.status_task.take_result() {
             self.statuses = Some(statuses);
         }
-        if !self.reporting.is_free() {
+        if !self.status_task.is_idle() {
             return;
         }
         let Some(mut report) = self.driver.report(self.scope.now()) else { return };
@@ -398,8 +404,8 @@ impl Worker {
         }
         // A cluster that was never bootstrapped has no user records.
         let founded = cluster.status.as_ref().is_some_and(|status| status.founded);
-        let mut leaving = objects.leaving();
-        leaving.retain(|user| !founded || report.is_forgotten(&user.username()));
+        let mut leaving = objects.terminating_users();
+        leaving.retain(|user| !founded || report.is_removal_enforced(&user.username()));
         leaving.truncate(finalizer::BATCH);
         let mut statuses = self.statuses.take().unwrap_or_default();
         let changes = statuses.changes(objects, &self.credentials, &report, self.scope.now());
@@ -410,8 +416,8 @@ impl Worker {
         let (scope, cluster) = (Arc::clone(&self.scope), Arc::clone(cluster));
         let (revoker, validated) = (self.revoker(prepared), Arc::clone(&prepared.cluster));
         let leaving = self.orphans.leaving(leaving, objects);
-        self.reporting.begin(&self.permits.writes, &self.wake, async move {
-            let is_finalised = finalise(&scope, &validated, leaving, revoker).await;
+        self.status_task.start(&self.permits.writes, &self.wake, async move {
+            let is_finalised = finalise_users(&scope, &validated, leaving, revoker).await;
             statuses.write(&scope, Some(&cluster), changes).await;
             if !is_finalised {
                 // The end of this work starts the next attempt.

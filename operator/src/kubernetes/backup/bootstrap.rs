@@ -30,13 +30,13 @@ pub(in super::super) struct RestoreState {
 
 impl RestoreState {
     /// The status, with the restore in its `Ready` condition.
-    pub(in super::super) fn explain(
+    pub(in super::super) fn add_to_status(
         &self,
         mut status: MqttClusterStatus,
         object: &MqttCluster,
         now: Timestamp,
     ) -> MqttClusterStatus {
-        restore::explain(&mut status, self.report.as_ref(), object, now);
+        restore::report_in_status(&mut status, self.report.as_ref(), object, now);
         status
     }
 
@@ -50,7 +50,7 @@ impl RestoreState {
             // Only cleanup remains. It must not block access control or certificates.
             Err(error) if object.status.as_ref().is_some_and(|status| status.founded) => {
                 scope.metrics.reconcile_errors.with_label_values(&["backup", error.as_str()]).inc();
-                tracing::warn!(error = error.chain(), "cannot clean up after a restore");
+                tracing::warn!(error = error.causes(), "cannot clean up after a restore");
                 Ok(Self::default())
             }
             outcome => outcome,
@@ -68,7 +68,7 @@ impl RestoreState {
         };
         let has_volumes =
             Claim::all(&cluster.names, claim).iter().any(|claim| !claim.is_terminating);
-        let found = job_secret_transfer::find(scope, cluster);
+        let found = job_secret_transfer::find_import(scope, cluster);
         let step =
             restore::next_step(&object.spec.founded_from, status, found.as_deref(), has_volumes);
         if !matches!(step, Step::Fetch(_)) {
@@ -79,16 +79,20 @@ impl RestoreState {
         }
         let (is_blocking, report) = match step {
             Step::Refuse(failure) => (true, failure),
-            Step::Fetch(source) => (true, work(scope, object, cluster, source, None).await?),
+            Step::Fetch(source) => {
+                (true, run_restore_job(scope, object, cluster, source, None).await?)
+            }
             Step::Restore(source, archive) => {
-                (false, work(scope, object, cluster, source, Some(archive)).await?)
+                (false, run_restore_job(scope, object, cluster, source, Some(archive)).await?)
             }
             Step::Discard | Step::Nothing => {
                 // A broker may be unresponsive during a restore. The Job must continue.
                 if status.founded || object.spec.founded_from.source().is_none() {
                     jobs::remove(scope, &scope.caches.backups.jobs, object, |_| true).await?;
                 }
-                if step == Step::Discard || found.as_ref().is_some_and(|found| !found.is_open()) {
+                if step == Step::Discard
+                    || found.as_ref().is_some_and(|found| !found.is_unfinished())
+                {
                     let secrets = job_secret_transfer::secrets(scope, cluster);
                     let receipts = usize::from(step != Step::Discard);
                     job_secret_transfer::remove(scope, secrets.get(receipts..).unwrap_or_default())
@@ -102,7 +106,7 @@ impl RestoreState {
 }
 
 /// Runs the Job that restores `archive`, or without one the Job that fetches. Returns its report.
-async fn work(
+async fn run_restore_job(
     scope: &Scope,
     object: &MqttCluster,
     cluster: &ValidatedCluster,
@@ -111,7 +115,7 @@ async fn work(
 ) -> Result<Failure, Error> {
     let backups = &scope.caches.backups;
     if let Some(obstacle) =
-        ArchiveSelector::parse(source.at.as_deref()).err().or_else(|| backups.obstacle())
+        ArchiveSelector::parse(source.at.as_deref()).err().or_else(|| backups.job_watch_failure())
     {
         return Ok(obstacle);
     }
@@ -120,10 +124,10 @@ async fn work(
         return Ok(restore::backup_missing(source));
     };
     if let Some(failure) = Failure::unreadable(&backup) {
-        return Ok(failure.within(format_args!("MqttBackup {}", source.name)));
+        return Ok(failure.with_context(format_args!("MqttBackup {}", source.name)));
     }
     let (owner, spec) = (owner_reference(cluster), &backup.spec);
-    let (work, verb, task) = match (archive, endpoint(scope, cluster, 0)) {
+    let (kind, verb, task) = match (archive, endpoint(scope, cluster, 0)) {
         (None, _) => {
             let (series, namespace) = (restore::series(source, &backup), cluster.namespace.clone());
             let task =
@@ -133,30 +137,32 @@ async fn work(
         (Some(archive), Some(broker)) => {
             (JobKind::Restore, "restore", Task::Restore { archive: archive.to_owned(), broker })
         }
-        (Some(_), None) => return Ok(restore::under_way(source)),
+        (Some(_), None) => return Ok(restore::in_progress_status(source)),
     };
-    let order = json!(JobInput::new(spec, task));
+    let instructions = json!(JobInput::new(spec, task));
     // The name depends on the Job's inputs, so an edit replaces a failed Job at once.
-    let name = format!("{}-{verb}-{:.8}", cluster.name, digest(&json!([order, cluster.uid])));
+    let name =
+        format!("{}-{verb}-{:.8}", cluster.name, digest(&json!([instructions, cluster.uid])));
     jobs::remove(scope, &backups.jobs, object, |other| other != name).await?;
     match jobs::progress::<()>(scope, object, &name) {
         Some(Progress::Stuck(failure) | Progress::Ended(Err(failure))) => return Ok(failure),
         Some(Progress::Running | Progress::Ended(Ok(()))) => {}
         // The Job mounts the admin certificate, which must be of the restored CA.
-        None if work == JobKind::Restore && !uses_restored_authority(scope, object) => {}
+        None if kind == JobKind::Restore && !uses_restored_authority(scope, object) => {}
         None => {
             if let Err(failure) = jobs::admit(scope, &cluster.namespace, &spec.destination).await {
                 return Ok(failure);
             }
-            let (image, order) = (&*backups.image, order.to_string());
-            let request = JobRequest { cluster, owner, name, work, spec, image, order };
+            let (image, instructions) = (&*backups.image, instructions.to_string());
+            let request = JobRequest { cluster, owner, name, kind, spec, image, instructions };
             jobs::start(scope, &request).await?;
         }
     }
-    Ok(restore::under_way(source))
+    Ok(restore::in_progress_status(source))
 }
 
 fn uses_restored_authority(scope: &Scope, object: &MqttCluster) -> bool {
     let prepared = ClusterKey::of(object).and_then(|key| scope.brokers.get(&key));
-    prepared.is_some_and(|prepared| job_secret_transfer::for_users(scope, &prepared).is_some())
+    prepared
+        .is_some_and(|prepared| job_secret_transfer::import_for_users(scope, &prepared).is_some())
 }

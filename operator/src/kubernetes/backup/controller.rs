@@ -20,11 +20,11 @@ use super::super::access_control::{objects, own_secret};
 use super::super::apply::{apply, ensure_controlled_by, write_status};
 use super::super::cluster::admin_client_registry::{PreparedCluster, endpoint};
 use super::super::cluster::{cluster_secret, data_of};
-use super::super::error::{Error, isolated, kubernetes};
+use super::super::error::{Error, api_error, catch_panic};
 use super::super::events;
 use super::super::scope::{ClusterKey, Scope};
 use super::{job_secret_transfer, jobs};
-use crate::backup::archive::pack;
+use crate::backup::archive::gzip;
 use crate::backup::job::{JobInput, Task};
 use crate::backup::tasks::BackUp;
 
@@ -43,7 +43,7 @@ struct Known {
 pub(in super::super) async fn run(scope: Arc<Scope>) {
     // The scope of a deleted namespace must stop reporting.
     let weak = Arc::downgrade(&scope);
-    scope.metrics.report_backups(move || {
+    scope.metrics.add_backup_source(move || {
         weak.upgrade().map_or_else(Vec::new, |scope| scope.caches.backups.objects.state())
     });
     let mut all: HashMap<Option<String>, Known> = HashMap::new();
@@ -55,17 +55,21 @@ pub(in super::super) async fn run(scope: Arc<Scope>) {
                 status: backup.status.clone().unwrap_or_default(),
                 not_before: Instant::now(),
             });
-            looks.push(look(&scope, backup, known));
+            looks.push(reconcile_once(&scope, backup, known));
         }
         let at_once = usize::from(scope.settings.concurrency).max(1);
         all = futures::stream::iter(looks).buffer_unordered(at_once).collect().await;
     }
 }
 
-async fn look(scope: &Scope, backup: Arc<MqttBackup>, mut known: Known) -> (Option<String>, Known) {
+async fn reconcile_once(
+    scope: &Scope,
+    backup: Arc<MqttBackup>,
+    mut known: Known,
+) -> (Option<String>, Known) {
     if backup.metadata.deletion_timestamp.is_none()
         && known.not_before <= Instant::now()
-        && let Err(error) = isolated(pass(scope, &backup, &mut known.status).boxed()).await
+        && let Err(error) = catch_panic(reconcile(scope, &backup, &mut known.status).boxed()).await
     {
         scope.metrics.reconcile_errors.with_label_values(&["backup", error.as_str()]).inc();
         let (namespace, name) = (backup.namespace(), backup.name_any());
@@ -73,7 +77,7 @@ async fn look(scope: &Scope, backup: Arc<MqttBackup>, mut known: Known) -> (Opti
             namespace,
             name,
             kind = "MqttBackup",
-            error = error.chain(),
+            error = error.causes(),
             "reconcile failed"
         );
         known.not_before = Instant::now() + RETRY;
@@ -81,7 +85,7 @@ async fn look(scope: &Scope, backup: Arc<MqttBackup>, mut known: Known) -> (Opti
     (backup.uid(), known)
 }
 
-async fn pass(
+async fn reconcile(
     scope: &Scope,
     backup: &MqttBackup,
     written: &mut MqttBackupStatus,
@@ -92,7 +96,7 @@ async fn pass(
     let (mut after, now) = (written.clone(), scope.now());
     status::advance(&mut after, backup, prepared.as_ref().err(), now);
     // An attempt is recorded before its Job exists, so a restarted operator finds the same Job.
-    report(scope, backup, written, &after).await?;
+    publish_status(scope, backup, written, &after).await?;
     let started = status::running(&after).map(|attempt| attempt.started_at.0.as_second());
     let job = started.map(|second| format!("{name}-backup-{second}"));
     jobs::remove(scope, &scope.caches.backups.jobs, backup, |other| Some(other) != job.as_deref())
@@ -106,15 +110,17 @@ async fn pass(
     };
     match jobs::progress(scope, backup, &job) {
         Some(Progress::Running) => {}
-        Some(Progress::Stuck(failure)) => status::say(&mut after, failure.finding(), now),
-        Some(Progress::Ended(outcome)) => status::finish(&mut after, backup, outcome, now),
+        Some(Progress::Stuck(failure)) => {
+            status::set_ready(&mut after, failure.ready_condition(), now)
+        }
+        Some(Progress::Ended(outcome)) => status::finish_attempt(&mut after, backup, outcome, now),
         None => {
-            if let Err(failure) = start(scope, &key, backup, prepared, job).await {
-                status::finish(&mut after, backup, Err(failure), now);
+            if let Err(failure) = start_job(scope, &key, backup, prepared, job).await {
+                status::finish_attempt(&mut after, backup, Err(failure), now);
             }
         }
     }
-    report(scope, backup, written, &after).await
+    publish_status(scope, backup, written, &after).await
 }
 
 /// The cluster, if it can be backed up now.
@@ -127,16 +133,17 @@ fn ready_cluster(
     let new = operator_api::MqttClusterStatus::default();
     let cluster = cluster.as_ref().map(|cluster| cluster.status.as_ref().unwrap_or(&new));
     let prepared = scope.brokers.get(key);
-    let restoring =
-        prepared.as_ref().and_then(|prepared| job_secret_transfer::for_users(scope, prepared));
-    let obstacle = status::obstacle(backup, cluster, restoring.as_deref());
-    match obstacle.or_else(|| scope.caches.backups.obstacle()) {
+    let restoring = prepared
+        .as_ref()
+        .and_then(|prepared| job_secret_transfer::import_for_users(scope, prepared));
+    let obstacle = status::find_blocker(backup, cluster, restoring.as_deref());
+    match obstacle.or_else(|| scope.caches.backups.job_watch_failure()) {
         Some(obstacle) => Err(obstacle),
-        None => prepared.ok_or_else(status::no_authority),
+        None => prepared.ok_or_else(status::missing_ca_failure),
     }
 }
 
-async fn start(
+async fn start_job(
     scope: &Scope,
     key: &ClusterKey,
     backup: &MqttBackup,
@@ -145,17 +152,17 @@ async fn start(
 ) -> Result<(), Failure> {
     let owner = backup.controller_owner_ref(&()).unwrap_or_default();
     let unseen = scope.api::<Job>(&key.namespace).get_opt(&name).await;
-    if let Some(job) = unseen.map_err(kubernetes::<Job>("read", &key.namespace, &name))? {
+    if let Some(job) = unseen.map_err(api_error::<Job>("read", &key.namespace, &name))? {
         return Ok(ensure_controlled_by(&job, &owner.uid)?);
     }
     let (prepared, spec) = (prepared?, &backup.spec);
     jobs::admit(scope, &key.namespace, &spec.destination).await?;
     let (cluster, identities) = (&*prepared.cluster, identities(scope, key, &prepared)?);
-    let packed = tokio::task::spawn_blocking(move || pack(&identities)).await;
-    let packed = packed.map_err(|error| Reason::JobFailed.because(error.to_string()))?;
+    let packed = tokio::task::spawn_blocking(move || gzip(&identities)).await;
+    let packed = packed.map_err(|error| Reason::JobFailed.with_message(error.to_string()))?;
     let metadata =
         |part| owned(&key.namespace, &identities_secret(&owner.name, part), &key.name, &owner);
-    let secrets = job_secret_transfer::split(&packed, metadata)?;
+    let secrets = job_secret_transfer::split_into_secrets(&packed, metadata)?;
     for secret in &secrets {
         apply(scope, secret, None).await?;
     }
@@ -163,16 +170,16 @@ async fn start(
         series: Series::of(backup),
         keep: backup.spec.keep,
         is_self_contained: BackUp::is_self_contained(backup),
-        predecessor: job_secret_transfer::find(scope, cluster)
+        predecessor: job_secret_transfer::find_import(scope, cluster)
             .map(|found| found.identities.cluster_id.clone()),
         brokers: (0..REPLICAS_MAX)
             .filter_map(|ordinal| endpoint(scope, cluster, ordinal))
             .collect(),
     });
     let image = &*scope.caches.backups.image;
-    let order = json!(JobInput::new(spec, task)).to_string();
-    let work = JobKind::BackUp { parts: secrets.len() };
-    let request = JobRequest { cluster, owner, name, work, spec, image, order };
+    let instructions = json!(JobInput::new(spec, task)).to_string();
+    let kind = JobKind::BackUp { parts: secrets.len() };
+    let request = JobRequest { cluster, owner, name, kind, spec, image, instructions };
     Ok(jobs::start(scope, &request).await?)
 }
 
@@ -195,11 +202,11 @@ fn identities(
     status::check_enrolment_ca(&prepared.cluster, enrolment_ca.as_ref())?;
     let all = all.with_enrolment_ca(enrolment_ca);
     // While its Secret is damaged, the CA has no keys.
-    all.has_authority(&authority).then_some(all).ok_or_else(status::no_authority)
+    all.has_authority(&authority).then_some(all).ok_or_else(status::missing_ca_failure)
 }
 
 /// Writes the status if it differs. The end of an attempt and an unreadable spec are also Events.
-async fn report(
+async fn publish_status(
     scope: &Scope,
     backup: &MqttBackup,
     written: &mut MqttBackupStatus,
@@ -213,11 +220,11 @@ async fn report(
     written.clone_from(after);
     match after.conditions.first().filter(|_| has_ended || Failure::unreadable(backup).is_some()) {
         Some(ready) if ready.status == "True" => {
-            events::normal(scope, backup, None, &ready.reason, &ready.message).await;
+            events::publish_normal(scope, backup, None, &ready.reason, &ready.message).await;
         }
         Some(ready) => {
             scope.metrics.reconcile_errors.with_label_values(&["backup", &*ready.reason]).inc();
-            events::warning(scope, backup, None, &ready.reason, &ready.message).await;
+            events::publish_warning(scope, backup, None, &ready.reason, &ready.message).await;
         }
         None => {}
     }

@@ -10,7 +10,7 @@ use kube::api::{Patch, PatchParams};
 use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Client, ResourceExt as _};
 use operator_api::latest::MqttCluster;
-use operator_core::backup::job::{PART_ENTRY, PARTS_MAX, handover_secret, owned};
+use operator_core::backup::job::{PART_ENTRY, PARTS_MAX, import_secret_name, owned};
 use operator_core::backup::{Failure, IdentityImport, Reason};
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::build::owner_reference;
@@ -20,10 +20,10 @@ use parking_lot::Mutex;
 use super::super::apply::{delete, ensure_controlled_by};
 use super::super::cluster::admin_client_registry::PreparedCluster;
 use super::super::cluster::data_of;
-use super::super::error::{Error, kubernetes};
+use super::super::error::{Error, api_error};
 use super::super::events;
 use super::super::scope::Scope;
-use crate::backup::archive::{pack, unpack};
+use crate::backup::archive::{from_gzipped_json, gzip};
 
 /// A Secret holds at most 1 MiB.
 const PART_BYTES: usize = 768 << 10;
@@ -38,13 +38,13 @@ type Versioned = (String, Option<Arc<IdentityImport>>);
 pub(super) type Unpacked = Arc<Mutex<HashMap<ObjectRef<Secret>, Versioned>>>;
 
 /// The Secrets that hold `packed`.
-pub(super) fn split(
+pub(super) fn split_into_secrets(
     packed: &[u8],
     metadata: impl Fn(usize) -> ObjectMeta,
 ) -> Result<Vec<Secret>, Failure> {
     if packed.len() > PARTS_MAX * PART_BYTES {
         let message = format!("the users' credentials don't fit into {PARTS_MAX} Secrets");
-        return Err(Reason::JobFailed.because(message));
+        return Err(Reason::JobFailed.with_message(message));
     }
     let secret = |(index, part): (usize, &[u8])| Secret {
         metadata: metadata(index),
@@ -77,7 +77,7 @@ pub(super) async fn remove(scope: &Scope, parts: &[Arc<Secret>]) -> Result<(), E
 
 /// The Secrets of a cluster's handover.
 pub(super) fn secrets(scope: &Scope, cluster: &ValidatedCluster) -> Vec<Arc<Secret>> {
-    parts(scope, &cluster.namespace, &cluster.uid, |part| handover_secret(&cluster.name, part))
+    parts(scope, &cluster.namespace, &cluster.uid, |part| import_secret_name(&cluster.name, part))
 }
 
 /// Writes a handover. The first Secret is written last, and signals that the rest are ready.
@@ -87,14 +87,20 @@ pub(crate) async fn write(
     cluster: &OwnerReference,
     handover: &IdentityImport,
 ) -> Result<(), Failure> {
-    put(client, namespace, cluster, split(&pack(handover), metadata(namespace, cluster))?).await
+    apply_parts(
+        client,
+        namespace,
+        cluster,
+        split_into_secrets(&gzip(handover), metadata(namespace, cluster))?,
+    )
+    .await
 }
 
 fn metadata(namespace: &str, cluster: &OwnerReference) -> impl Fn(usize) -> ObjectMeta {
-    move |part| owned(namespace, &handover_secret(&cluster.name, part), &cluster.name, cluster)
+    move |part| owned(namespace, &import_secret_name(&cluster.name, part), &cluster.name, cluster)
 }
 
-async fn put(
+async fn apply_parts(
     client: &Client,
     namespace: &str,
     cluster: &OwnerReference,
@@ -106,55 +112,58 @@ async fn put(
         secret.labels_mut().insert(INSTANCE_LABEL.to_owned(), cluster.name.clone());
         let (name, params) = (secret.name_any(), PatchParams::apply(MANAGER).force());
         let written = api.patch_metadata(&name, &params, &Patch::Apply(&secret)).await;
-        written.map_err(kubernetes::<Secret>("apply", namespace, &name))?;
+        written.map_err(api_error::<Secret>("apply", namespace, &name))?;
     }
     Ok(())
 }
 
 /// The packed handover in these Secrets, as it was first written.
-fn joined(secrets: &[Arc<Secret>]) -> Vec<u8> {
+fn join_parts(secrets: &[Arc<Secret>]) -> Vec<u8> {
     secrets.iter().filter_map(|secret| data_of(secret).remove(PART_ENTRY)).flatten().collect()
 }
 
 /// Records a later state of the handover in one write, so that a killed operator leaves no parts that
 /// don't match. An open handover keeps its parts, and a receipt fits into the first.
-async fn record(
+async fn update_import(
     scope: &Scope,
     cluster: &ValidatedCluster,
     handover: &IdentityImport,
 ) -> Result<(), Failure> {
     let (client, namespace, owner) =
         (&scope.kube_client, &cluster.namespace, owner_reference(cluster));
-    let packed = handover.is_open().then(|| joined(&secrets(scope, cluster)));
-    let Some((first, packed)) = packed.and_then(|all| Some((unpack::<IdentityImport>(&all)?, all)))
+    let packed = handover.is_unfinished().then(|| join_parts(&secrets(scope, cluster)));
+    let Some((first, packed)) =
+        packed.and_then(|all| Some((from_gzipped_json::<IdentityImport>(&all)?, all)))
     else {
         return write(client, namespace, &owner, handover).await;
     };
-    let mut parts = split(&packed, metadata(namespace, &owner))?;
+    let mut parts = split_into_secrets(&packed, metadata(namespace, &owner))?;
     parts.truncate(1);
     for data in parts.iter_mut().filter_map(|part| part.data.as_mut()) {
-        data.insert(CLAIMS_ENTRY.to_owned(), ByteString(pack(&handover.claims_since(&first))));
+        data.insert(CLAIMS_ENTRY.to_owned(), ByteString(gzip(&handover.claims_since(&first))));
     }
-    put(client, namespace, &owner, parts).await
+    apply_parts(client, namespace, &owner, parts).await
 }
 
 /// The handover of a cluster, or its receipt.
-pub(in super::super) fn find(
+pub(in super::super) fn find_import(
     scope: &Scope,
     cluster: &ValidatedCluster,
 ) -> Option<Arc<IdentityImport>> {
-    let first = ObjectRef::new(&handover_secret(&cluster.name, 0)).within(&cluster.namespace);
+    let first = ObjectRef::new(&import_secret_name(&cluster.name, 0)).within(&cluster.namespace);
     let version = format!("{} {}", cluster.uid, scope.caches.own_secrets.version(&first)?);
-    let mut known = scope.caches.backups.handovers.lock();
+    let mut known = scope.caches.backups.imports.lock();
     if let Some((_, handover)) = known.get(&first).filter(|(read, _)| *read == version) {
         return handover.clone();
     }
     let secrets = secrets(scope, cluster);
-    let claims = secrets.first().and_then(|first| unpack(data_of(first).get(CLAIMS_ENTRY)?));
-    let handover = unpack(&joined(&secrets)).map(|first: IdentityImport| match claims {
-        Some(claims) => Arc::new(first.after(claims)),
-        None => Arc::new(first),
-    });
+    let claims =
+        secrets.first().and_then(|first| from_gzipped_json(data_of(first).get(CLAIMS_ENTRY)?));
+    let handover =
+        from_gzipped_json(&join_parts(&secrets)).map(|first: IdentityImport| match claims {
+            Some(claims) => Arc::new(first.with_claims(claims)),
+            None => Arc::new(first),
+        });
     // The parts don't match while the next handover is being written.
     let earlier = known.get(&first).filter(|(read, _)| read.starts_with(&cluster.uid));
     let handover = handover.or_else(|| earlier?.1.clone());
@@ -165,30 +174,30 @@ pub(in super::super) fn find(
 
 /// The handover that supplies users' credentials, once its CA is active. This keeps restored
 /// certificates valid, and stops a Secret without the CA's key from setting passwords.
-pub(in super::super) fn for_users(
+pub(in super::super) fn import_for_users(
     scope: &Scope,
     prepared: &PreparedCluster,
 ) -> Option<Arc<IdentityImport>> {
     let cluster = &prepared.cluster;
     let keeps_own_authority = cluster.awaits_backup && cluster.authority_secret.is_some();
-    find(scope, cluster).filter(|handover| handover.is_open()).filter(|handover| {
+    find_import(scope, cluster).filter(|handover| handover.is_unfinished()).filter(|handover| {
         keeps_own_authority || handover.identities.has_authority(&prepared.authority.secret_data())
     })
 }
 
 /// Records the handover of a restored cluster, and reports it as an Event.
-pub(in super::super) async fn settle(
+pub(in super::super) async fn record_and_report(
     scope: &Scope,
     object: &MqttCluster,
     cluster: &ValidatedCluster,
     handover: &IdentityImport,
 ) {
     let note = handover.summary();
-    match record(scope, cluster, handover).await {
-        Ok(()) if handover.is_open() => {
-            events::warning(scope, object, None, "RestoredUsersMissing", &note).await;
+    match update_import(scope, cluster, handover).await {
+        Ok(()) if handover.is_unfinished() => {
+            events::publish_warning(scope, object, None, "RestoredUsersMissing", &note).await;
         }
-        Ok(()) => events::normal(scope, object, None, "Restored", &note).await,
+        Ok(()) => events::publish_normal(scope, object, None, "Restored", &note).await,
         Err(error) => tracing::warn!(%error, "cannot record the completion of the restore"),
     }
 }

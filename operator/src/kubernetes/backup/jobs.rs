@@ -45,8 +45,8 @@ pub(super) async fn admit(
 /// Creates a Job, after the objects that grant it access.
 pub(super) async fn start(scope: &Scope, request: &JobRequest<'_>) -> Result<(), Error> {
     let caches = &scope.caches;
-    if request.work == JobKind::Fetch {
-        let (account, role, binding) = job::account(request);
+    if request.kind == JobKind::Fetch {
+        let (account, role, binding) = job::import_rbac(request);
         ensure(scope, &caches.service_accounts, account).await?;
         ensure(scope, &caches.roles, role).await?;
         ensure(scope, &caches.role_bindings, binding).await?;

@@ -18,7 +18,7 @@ use serde_json::json;
 use super::super::RawObject;
 use super::super::apply::ensure_controlled_by;
 use super::super::cluster::data_of;
-use super::super::error::{Error, kubernetes};
+use super::super::error::{Error, api_error};
 use super::job_secret_transfer;
 
 pub(crate) async fn get<K: Namespaced>(
@@ -27,8 +27,8 @@ pub(crate) async fn get<K: Namespaced>(
     name: &str,
 ) -> Result<Option<K>, Error> {
     let found = RawObject::api::<K>(client, Some(namespace)).get_opt(name).await;
-    let found = found.and_then(|found| found.as_ref().map(typed).transpose());
-    found.map_err(kubernetes::<K>("read", namespace, name))
+    let found = found.and_then(|found| found.as_ref().map(decode_object).transpose());
+    found.map_err(api_error::<K>("read", namespace, name))
 }
 
 async fn list<K: Namespaced>(
@@ -37,11 +37,11 @@ async fn list<K: Namespaced>(
     params: &ListParams,
 ) -> Result<Vec<K>, Error> {
     let found = RawObject::api::<K>(client, Some(namespace)).list(params).await;
-    let found = found.and_then(|found| found.iter().map(typed).collect());
-    found.map_err(kubernetes::<K>("list", namespace, "*"))
+    let found = found.and_then(|found| found.iter().map(decode_object).collect());
+    found.map_err(api_error::<K>("list", namespace, "*"))
 }
 
-fn typed<K: Namespaced>(object: &RawObject) -> kube::Result<K> {
+fn decode_object<K: Namespaced>(object: &RawObject) -> kube::Result<K> {
     decode(&object.json).map_err(kube::Error::SerdeError)
 }
 
@@ -73,7 +73,7 @@ pub(crate) async fn users(
 }
 
 /// Asks the operator for one run of an MqttBackup.
-pub(crate) async fn request(
+pub(crate) async fn request_run(
     client: &Client,
     namespace: &str,
     name: &str,
@@ -82,10 +82,10 @@ pub(crate) async fn request(
     let patch = Patch::Merge(json!({"metadata": {"annotations": {RUN_ANNOTATION: request}}}));
     let api = RawObject::api::<MqttBackup>(client, Some(namespace));
     let patched = api.patch(name, &PatchParams::default(), &patch).await;
-    patched.map(drop).map_err(kubernetes::<MqttBackup>("annotate", namespace, name))
+    patched.map(drop).map_err(api_error::<MqttBackup>("annotate", namespace, name))
 }
 
-pub(crate) async fn hand_over(
+pub(crate) async fn submit_import(
     client: &Client,
     cluster: &MqttCluster,
     handover: &IdentityImport,

@@ -32,7 +32,7 @@ pub(crate) struct Backups {
     objects: Store<MqttBackup>,
     jobs: Store<Job>,
     are_jobs_listed: Arc<AtomicBool>,
-    handovers: job_secret_transfer::Unpacked,
+    imports: job_secret_transfer::Unpacked,
     image: String,
 }
 
@@ -47,7 +47,7 @@ impl Backups {
                 listed.fetch_or(matches!(change, Change::Relisted), Ordering::Relaxed);
             }),
             are_jobs_listed,
-            handovers: job_secret_transfer::Unpacked::default(),
+            imports: job_secret_transfer::Unpacked::default(),
             image: std::env::var(IMAGE_VARIABLE).unwrap_or_else(|_| IMAGE_DEFAULT.to_owned()),
         }
     }
@@ -61,15 +61,16 @@ impl Backups {
     }
 
     /// Why Jobs cannot be tracked, if so.
-    fn obstacle(&self) -> Option<Failure> {
+    fn job_watch_failure(&self) -> Option<Failure> {
         let message =
             "the operator can't list Jobs: upgrade its chart, which grants the permission";
-        (!self.are_jobs_listed.load(Ordering::Relaxed)).then(|| Reason::JobFailed.because(message))
+        (!self.are_jobs_listed.load(Ordering::Relaxed))
+            .then(|| Reason::JobFailed.with_message(message))
     }
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Reason::JobFailed.because(error.chain())
+        Reason::JobFailed.with_message(error.causes())
     }
 }

@@ -133,7 +133,7 @@ pub(super) fn prepare_access_control(
         ..Certificates::default()
     };
     scope.brokers.prepare(key, &cluster, &certificates).ok()?;
-    scope.permissions.wake_if_new(key, &cluster);
+    scope.access_control.wake_if_changed(key, &cluster);
     Some(())
 }
 

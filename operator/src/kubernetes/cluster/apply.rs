@@ -18,11 +18,11 @@ pub(super) struct Outcome {
     /// `Unchanged` if every object already matched.
     pub(super) applied: Applied,
     /// Whether the cached StatefulSet matches the desired one, and the ConfigMap is stored.
-    pub(super) is_set_applied: bool,
+    pub(super) is_workload_applied: bool,
     /// Errors for the objects that could not be applied.
     pub(super) problems: Vec<Error>,
     /// Why a volume cannot be expanded to the specified size, and how to roll back.
-    pub(super) not_grown: Option<String>,
+    pub(super) expansion_problem: Option<String>,
 }
 
 impl Outcome {
@@ -30,14 +30,14 @@ impl Outcome {
     pub(super) fn new() -> Self {
         Self {
             applied: Applied::Unchanged,
-            is_set_applied: false,
+            is_workload_applied: false,
             problems: Vec::new(),
-            not_grown: None,
+            expansion_problem: None,
         }
     }
 
     /// Records the result for one object.
-    pub(super) fn note(&mut self, outcome: Result<Applied, Error>) {
+    pub(super) fn record(&mut self, outcome: Result<Applied, Error>) {
         match outcome {
             Ok(Applied::Unchanged) => {}
             Ok(Applied::Written) => self.applied = Applied::Written,
@@ -65,47 +65,48 @@ pub(super) async fn apply(
     } = resources;
     let caches = &scope.caches;
     let mut outcome = Outcome::new();
-    outcome.note(put(scope, &caches.service_accounts, &service_account).await);
+    outcome.record(apply_object(scope, &caches.service_accounts, &service_account).await);
     match &peer_discovery {
         Some(permissions) => {
-            outcome.note(put(scope, &caches.roles, &permissions.role).await);
-            outcome.note(put(scope, &caches.role_bindings, &permissions.binding).await);
+            outcome.record(apply_object(scope, &caches.roles, &permissions.role).await);
+            outcome.record(apply_object(scope, &caches.role_bindings, &permissions.binding).await);
         }
-        None => take_permissions_away(scope, cluster, &mut outcome).await,
+        None => revoke_discovery_rbac(scope, cluster, &mut outcome).await,
     }
-    outcome.note(put(scope, &caches.config_maps, &config_map).await);
-    outcome.note(put(scope, &caches.network_policies, &network_policy).await);
-    outcome.note(put(scope, &caches.services, &headless_service).await);
+    outcome.record(apply_object(scope, &caches.config_maps, &config_map).await);
+    outcome.record(apply_object(scope, &caches.network_policies, &network_policy).await);
+    outcome.record(apply_object(scope, &caches.services, &headless_service).await);
     let has_all_that_brokers_need = outcome.problems.is_empty();
     for service in &listener_services {
-        outcome.note(put(scope, &caches.services, service).await);
+        outcome.record(apply_object(scope, &caches.services, service).await);
     }
-    outcome.note(forget_services(scope, cluster, &headless_service, &listener_services).await);
-    outcome.note(put_budget(scope, cluster, pod_disruption_budget.as_ref()).await);
+    outcome
+        .record(delete_stale_services(scope, cluster, &headless_service, &listener_services).await);
+    outcome.record(apply_disruption_budget(scope, cluster, pod_disruption_budget.as_ref()).await);
     // Brokers come last: pods must not start without configuration, DNS names or network policy.
     if has_all_that_brokers_need {
-        let applied = put(scope, &caches.stateful_sets, &stateful_set).await;
-        outcome.is_set_applied = matches!(applied, Ok(Applied::Unchanged));
-        outcome.note(applied);
+        let applied = apply_object(scope, &caches.stateful_sets, &stateful_set).await;
+        outcome.is_workload_applied = matches!(applied, Ok(Applied::Unchanged));
+        outcome.record(applied);
     }
     outcome
 }
 
-async fn put_budget(
+async fn apply_disruption_budget(
     scope: &Scope,
     cluster: &ValidatedCluster,
     wanted: Option<&PodDisruptionBudget>,
 ) -> Result<Applied, Error> {
     let budgets = &scope.caches.pod_disruption_budgets;
     if let Some(wanted) = wanted {
-        return put(scope, budgets, wanted).await;
+        return apply_object(scope, budgets, wanted).await;
     }
     remove(scope, cluster, budgets, &cluster.names.stateful_set()).await
 }
 
 /// Revokes the brokers' RBAC permissions, but only once no pod uses Kubernetes discovery: such a
 /// pod could no longer find peers whose address changes.
-async fn take_permissions_away(scope: &Scope, cluster: &ValidatedCluster, outcome: &mut Outcome) {
+async fn revoke_discovery_rbac(scope: &Scope, cluster: &ValidatedCluster, outcome: &mut Outcome) {
     let is_of_cluster = |pod: &Pod| {
         pod.metadata.namespace.as_ref() == Some(&cluster.namespace)
             && pod.labels().get(INSTANCE_LABEL) == Some(&cluster.name)
@@ -115,8 +116,8 @@ async fn take_permissions_away(scope: &Scope, cluster: &ValidatedCluster, outcom
         return;
     }
     let name = cluster.names.peer_discovery_role();
-    outcome.note(remove(scope, cluster, &scope.caches.role_bindings, &name).await);
-    outcome.note(remove(scope, cluster, &scope.caches.roles, &name).await);
+    outcome.record(remove(scope, cluster, &scope.caches.role_bindings, &name).await);
+    outcome.record(remove(scope, cluster, &scope.caches.roles, &name).await);
 }
 
 /// Deletes an object of this cluster if it exists.
@@ -138,7 +139,7 @@ where
     }
 }
 
-async fn put<K>(scope: &Scope, cache: &Store<K>, built: &K) -> Result<Applied, Error>
+async fn apply_object<K>(scope: &Scope, cache: &Store<K>, built: &K) -> Result<Applied, Error>
 where
     K: Namespaced + Lookup<DynamicType = ()> + 'static,
 {
@@ -147,7 +148,7 @@ where
 }
 
 /// Deletes the Services of removed listeners.
-async fn forget_services(
+async fn delete_stale_services(
     scope: &Scope,
     cluster: &ValidatedCluster,
     headless: &Service,

@@ -17,11 +17,11 @@ use parking_lot::Mutex;
 
 use super::super::apply::{apply, delete, ensure_controlled_by};
 use super::super::backup::job_secret_transfer;
-use super::super::error::{Error, kubernetes};
+use super::super::error::{Error, api_error};
 use super::super::events;
 use super::super::scope::{ClusterKey, Scope};
 use super::{ca_retention, given_secret, status_and_events, volumes};
-use crate::reconcile::{Backend, Content, Event, Freshness, Reconcile, loss_told};
+use crate::reconcile::{Backend, Content, Event, Freshness, Reconcile, describe_loss};
 
 /// API server access for one reconcile of one cluster.
 pub(super) struct ApiServer<'a> {
@@ -30,13 +30,13 @@ pub(super) struct ApiServer<'a> {
     object: &'a MqttCluster,
     cluster: &'a ValidatedCluster,
     /// The condition types for which False does not cause a Warning Event.
-    pub(super) passing: Vec<String>,
+    pub(super) transient_types: Vec<String>,
     /// The Secrets as they were read. A write is compared with that, because the cache may be behind.
-    read: Mutex<HashMap<String, Option<Arc<Secret>>>>,
+    read_secrets: Mutex<HashMap<String, Option<Arc<Secret>>>>,
 }
 
 /// Starts a reconcile. Reads only caches.
-pub(super) fn begin<'a>(
+pub(super) fn begin_reconcile<'a>(
     scope: &'a Scope,
     key: &'a ClusterKey,
     object: &'a MqttCluster,
@@ -49,20 +49,20 @@ pub(super) fn begin<'a>(
             key,
             object,
             cluster,
-            passing: Vec::new(),
-            read: Mutex::default(),
+            transient_types: Vec::new(),
+            read_secrets: Mutex::default(),
         },
         object: Cow::Borrowed(object),
         cluster,
         is_bootstrapped: newest.is_none_or(|it| it.status.as_ref().is_some_and(|it| it.founded)),
-        handover: job_secret_transfer::find(scope, cluster),
+        identity_import: job_secret_transfer::find_import(scope, cluster),
         now: scope.now(),
     }
 }
 
 impl ApiServer<'_> {
-    fn cached(&self, name: &str) -> Option<Arc<Secret>> {
-        ca_retention::cached(self.scope, self.key, name)
+    fn cached_secret(&self, name: &str) -> Option<Arc<Secret>> {
+        ca_retention::cached_secret(self.scope, self.key, name)
     }
 }
 
@@ -82,25 +82,26 @@ impl Backend for ApiServer<'_> {
 
     async fn read(&self, name: &str, age: Freshness) -> Result<Option<SecretData>, Error> {
         let namespace = &self.key.namespace;
-        let mut found = self.cached(name);
+        let mut found = self.cached_secret(name);
         // The cache may lack a Secret that was just written.
         if found.is_none() || age == Freshness::Fresh {
             let live = self.scope.api::<Secret>(namespace).get_opt(name).await;
-            found = live.map_err(kubernetes::<Secret>("read", namespace, name))?.map(Arc::new);
+            found = live.map_err(api_error::<Secret>("read", namespace, name))?.map(Arc::new);
         }
         if let Some(found) = &found
-            && !ca_retention::is_left(self.scope, self.key, self.cluster, found)
+            && !ca_retention::is_retained(self.scope, self.key, self.cluster, found)
         {
             ensure_controlled_by(&**found, &self.cluster.uid)?;
         }
         let data = found.as_deref().map(data_of);
-        self.read.lock().insert(name.to_owned(), found);
+        self.read_secrets.lock().insert(name.to_owned(), found);
         Ok(data)
     }
 
     async fn write(&self, name: &str, content: Content<'_>) -> Result<(), Error> {
         let Self { scope, key, cluster, .. } = *self;
-        let live = self.read.lock().remove(name).unwrap_or_else(|| self.cached(name));
+        let live =
+            self.read_secrets.lock().remove(name).unwrap_or_else(|| self.cached_secret(name));
         let secret = |type_: &str, data: &SecretData| Secret {
             metadata: metadata(cluster, name.to_owned()),
             type_: Some(type_.to_owned()),
@@ -112,14 +113,15 @@ impl Backend for ApiServer<'_> {
             Content::Leaf(data) => secret("kubernetes.io/tls", data),
             Content::Copies(data) => secret("Opaque", data),
             Content::Authority(authority) => {
-                let owners = ca_retention::volumes_of(scope, key, cluster, authority).await?;
+                let owners = ca_retention::volume_owners(scope, key, cluster, authority).await?;
                 let wanted = secret("Opaque", &authority.secret_data());
-                return ca_retention::store(scope, cluster, wanted, owners, live).await;
+                return ca_retention::write_secret(scope, cluster, wanted, owners, live).await;
             }
             Content::EnrolmentCa(data) => {
-                let owners = ca_retention::keeper_of(scope, cluster, live).into_iter().collect();
+                let owners =
+                    ca_retention::ca_secret_owner(scope, cluster, live).into_iter().collect();
                 let wanted = secret("Opaque", data);
-                return ca_retention::store(scope, cluster, wanted, owners, live).await;
+                return ca_retention::write_secret(scope, cluster, wanted, owners, live).await;
             }
         };
         apply(scope, &wanted, live).await.map(drop)
@@ -129,7 +131,7 @@ impl Backend for ApiServer<'_> {
         let Self { scope, key, cluster, .. } = *self;
         // A predecessor's Secret is obsolete once this cluster has stored its CAs.
         let inherited = || {
-            let retained = ca_retention::retained_external(scope, key, cluster)?;
+            let retained = ca_retention::retained_external_ca(scope, key, cluster)?;
             let own = cluster_secret(scope, cluster, &cluster.names.ca_secret())?;
             let is_it = retained.metadata.name.as_deref() == Some(name);
             (is_it && ca_retention::trusts_root_of(&own, &retained)).then_some(retained)
@@ -150,8 +152,14 @@ impl Backend for ApiServer<'_> {
 
     async fn write_status(&self, status: &MqttClusterStatus) -> Result<(), Error> {
         let before = self.object.status.clone().unwrap_or_default();
-        status_and_events::write_passing(self.scope, self.object, &before, status, &self.passing)
-            .await
+        status_and_events::write_with_transient(
+            self.scope,
+            self.object,
+            &before,
+            status,
+            &self.transient_types,
+        )
+        .await
     }
 
     async fn tell(&self, event: Event<'_>) {
@@ -160,16 +168,16 @@ impl Backend for ApiServer<'_> {
             Event::Issued(secret, reason) => {
                 events::certificate_issued(scope, cluster, secret, reason).await;
             }
-            Event::Rotated(news) => events::rotation(scope, cluster, news).await,
+            Event::Rotated(news) => events::ca_rotation_step(scope, cluster, news).await,
             Event::Expiring(warning) => {
                 // Events that differ in their note alone would be merged.
-                let related = warning.place.as_ref().map(|place| ObjectReference {
+                let related = warning.location.as_ref().map(|place| ObjectReference {
                     kind: Some(place.kind.to_owned()),
                     field_path: Some(format!("data[{}]", place.entry)),
                     ..events::reference::<Secret>(&cluster.namespace, &place.name)
                 });
                 let reason = warning.stage.as_str();
-                events::warning(scope, object, related, reason, &warning.message).await;
+                events::publish_warning(scope, object, related, reason, &warning.message).await;
             }
         }
     }
@@ -193,11 +201,13 @@ impl Backend for ApiServer<'_> {
         );
         let confirm =
             format!("kubectl -n {namespace} patch mqttcluster {cluster} --type=merge -p '{patch}'");
-        Error::CaLost { secret: secret.into(), problem: loss_told(source, &put_back, &confirm) }
+        Error::CaLost { secret: secret.into(), problem: describe_loss(source, &put_back, &confirm) }
     }
 
     fn retained_external_ca(&self) -> Option<SecretData> {
-        ca_retention::retained_external(self.scope, self.key, self.cluster).as_deref().map(data_of)
+        ca_retention::retained_external_ca(self.scope, self.key, self.cluster)
+            .as_deref()
+            .map(data_of)
     }
 
     fn has_volumes_of_a_ca(&self) -> bool {

@@ -5,11 +5,11 @@ use k8s_openapi::api::core::v1::Event;
 use kube::api::ListParams;
 use kube::runtime::reflector::ObjectRef;
 use operator_core::cluster::ValidatedCluster;
-use operator_core::cluster::workload_faults::{of_missing_pods, of_volumes};
+use operator_core::cluster::workload_faults::{missing_pod_fault, volume_fault};
 use operator_core::condition::Finding;
 use operator_core::rollout::Observed;
 
-use super::super::error::told;
+use super::super::error::format_error;
 use super::super::scope::{ClusterKey, Scope};
 use super::volumes;
 
@@ -20,14 +20,14 @@ pub(super) async fn find(
     cluster: &ValidatedCluster,
     brokers: &[Observed],
 ) -> Option<Finding> {
-    let known = volumes::known(scope, cluster, brokers);
-    match of_volumes(cluster, &known, &volumes::claims(scope, key)) {
-        None => refused_pod(scope, cluster, brokers).await,
+    let known = volumes::volume_ownership(scope, cluster, brokers);
+    match volume_fault(cluster, &known, &volumes::claims(scope, key)) {
+        None => pod_creation_fault(scope, cluster, brokers).await,
         found => found,
     }
 }
 
-async fn refused_pod(
+async fn pod_creation_fault(
     scope: &Scope,
     cluster: &ValidatedCluster,
     brokers: &[Observed],
@@ -39,7 +39,7 @@ async fn refused_pod(
     let uid = scope.caches.stateful_sets.get(&at)?.metadata.uid.clone()?;
     let params = ListParams::default().fields(&format!("involvedObject.uid={uid}"));
     let events = scope.api::<Event>(&cluster.namespace).list(&params).await.inspect_err(|error| {
-        tracing::debug!(error = told(error), "cannot read the StatefulSet's Events");
+        tracing::debug!(error = format_error(error), "cannot read the StatefulSet's Events");
     });
-    of_missing_pods(&missing, &events.ok()?.items)
+    missing_pod_fault(&missing, &events.ok()?.items)
 }

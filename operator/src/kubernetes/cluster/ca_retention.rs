@@ -13,18 +13,18 @@ use kube::api::{Patch, PatchParams};
 use kube::runtime::reflector::ObjectRef;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::ca_retention::ca_owners;
-use operator_core::cluster::pvc_ownership::{Claim, is_authority_of};
+use operator_core::cluster::pvc_ownership::{Claim, any_claim_has_ca};
 use operator_pki::{Authority, is_authority_entry};
 use serde_json::{Value, json};
 
 use super::super::apply::{apply, ensure_controlled_by};
-use super::super::error::{Error, kubernetes};
+use super::super::error::{Error, api_error};
 use super::super::scope::{ClusterKey, Scope};
 use super::{cluster_secret, data_of, volumes};
 use crate::reconcile::authority_secret;
 
 /// Whether this Secret was retained from an earlier cluster.
-pub(super) fn is_left(
+pub(super) fn is_retained(
     scope: &Scope,
     key: &ClusterKey,
     cluster: &ValidatedCluster,
@@ -40,21 +40,22 @@ pub(super) fn is_left(
             return true;
         }
         // It was retained with the CA Secret that this cluster has adopted.
-        let keeper = keeper_of(scope, cluster, None);
+        let keeper = ca_secret_owner(scope, cluster, None);
         return keeper.is_some_and(|keeper| owners.iter().any(|owner| owner.uid == keeper.uid));
     }
     if name != authority_secret(cluster) {
         return false;
     }
-    if is_named_by(&volumes::claims(scope, key), secret) {
+    if is_root_on_claims(&volumes::claims(scope, key), secret) {
         return true;
     }
     // After a rotation to or from an external CA, the claims own both CA Secrets but name one root.
     let claims = volumes::claims_of(scope, key, &cluster.cluster_id);
-    let both = [cluster.names.ca_secret(), cluster.names.ca_in_effect_secret()];
-    let mut other = both.iter().filter(|it| **it != name).filter_map(|it| cached(scope, key, it));
+    let both = [cluster.names.ca_secret(), cluster.names.active_ca_secret()];
+    let mut other =
+        both.iter().filter(|it| **it != name).filter_map(|it| cached_secret(scope, key, it));
     controllers.all(|owner| owner.kind == "MqttCluster")
-        && other.any(|other| is_named_by(&claims, &other) && trusts_root_of(&other, secret))
+        && other.any(|other| is_root_on_claims(&claims, &other) && trusts_root_of(&other, secret))
 }
 
 /// Whether the CA bundle of `trusted` has the root of `other`. Unlike an owner reference, that
@@ -67,41 +68,41 @@ pub(super) fn trusts_root_of(trusted: &Secret, other: &Secret) -> bool {
 
 /// Whether a claim names the root in this Secret. Only an MqttCluster may control it: the deleted
 /// one does until the garbage collector removes its owner reference.
-fn is_named_by(claims: &[Claim], secret: &Secret) -> bool {
+fn is_root_on_claims(claims: &[Claim], secret: &Secret) -> bool {
     let mut controllers = secret.owner_references().iter().filter(|it| it.controller == Some(true));
     let root = secret.data.as_ref().and_then(|data| data.get("root.crt"));
     controllers.all(|owner| owner.kind == "MqttCluster")
         && root
             .and_then(|root| volumes::fingerprint(&root.0))
-            .is_some_and(|root| is_authority_of(claims, &root))
+            .is_some_and(|root| any_claim_has_ca(claims, &root))
 }
 
 /// A cached operator-created Secret, regardless of its controller.
-pub(super) fn cached(scope: &Scope, key: &ClusterKey, name: &str) -> Option<Arc<Secret>> {
+pub(super) fn cached_secret(scope: &Scope, key: &ClusterKey, name: &str) -> Option<Arc<Secret>> {
     scope.caches.own_secrets.get(&ObjectRef::new(name).within(&key.namespace))
 }
 
 /// The predecessor's Secret for an external CA, while its root is still in use.
-pub(super) fn retained_external(
+pub(super) fn retained_external_ca(
     scope: &Scope,
     key: &ClusterKey,
     cluster: &ValidatedCluster,
 ) -> Option<Arc<Secret>> {
-    cached(scope, key, &cluster.names.ca_in_effect_secret()).filter(|secret| {
+    cached_secret(scope, key, &cluster.names.active_ca_secret()).filter(|secret| {
         ensure_controlled_by(&**secret, &cluster.uid).is_err()
-            && is_named_by(&volumes::claims_of(scope, key, &cluster.cluster_id), secret)
+            && is_root_on_claims(&volumes::claims_of(scope, key, &cluster.cluster_id), secret)
     })
 }
 
 /// The volumes that co-own a CA Secret. The root is recorded on them first.
-pub(super) async fn volumes_of(
+pub(super) async fn volume_owners(
     scope: &Scope,
     key: &ClusterKey,
     cluster: &ValidatedCluster,
     authority: &Authority,
 ) -> Result<Vec<OwnerReference>, Error> {
     let owners = ca_owners(cluster, &volumes::claims(scope, key));
-    volumes::announce_root(scope, cluster, &owners, authority).await?;
+    volumes::record_root_on_claims(scope, cluster, &owners, authority).await?;
     Ok(owners)
 }
 
@@ -114,13 +115,13 @@ pub(super) fn owns_enrolment_ca(
 ) -> bool {
     let is_it = |owner: &OwnerReference| secret.metadata.uid.as_ref() == Some(&owner.uid);
     // While enrolment is off, a recreated cluster does not adopt that Secret.
-    cached(scope, key, &cluster.names.enrolment_ca_secret())
+    cached_secret(scope, key, &cluster.names.enrolment_ca_secret())
         .is_some_and(|enrolment| enrolment.owner_references().iter().any(is_it))
 }
 
 /// An owner reference to the CA Secret. The cache may lag, and an omitted owner would be removed,
 /// so this falls back to the reference on the `live` Secret.
-pub(super) fn keeper_of(
+pub(super) fn ca_secret_owner(
     scope: &Scope,
     cluster: &ValidatedCluster,
     live: Option<&Secret>,
@@ -137,7 +138,7 @@ pub(super) fn keeper_of(
 ///
 /// # Errors
 /// [`Error::Kubernetes`].
-pub(super) async fn store(
+pub(super) async fn write_secret(
     scope: &Scope,
     cluster: &ValidatedCluster,
     mut wanted: Secret,
@@ -185,7 +186,7 @@ async fn remove_entries(
     let (namespace, name) = (wanted.namespace().unwrap_or_default(), wanted.name_any());
     let api = scope.api::<Secret>(&namespace);
     let patched = api.patch(&name, &PatchParams::default(), &Patch::Merge(change)).await;
-    patched.map_err(kubernetes::<Secret>("patch", &namespace, &name))?;
+    patched.map_err(api_error::<Secret>("patch", &namespace, &name))?;
     scope.metrics.writes.with_label_values(&["Secret"]).inc();
     Ok(())
 }

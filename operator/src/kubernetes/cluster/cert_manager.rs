@@ -11,7 +11,7 @@ use kube::api::ListParams;
 use kube::runtime::reflector::ObjectRef;
 use operator_api::latest::MqttCluster;
 use operator_core::cert_manager::cluster::{
-    CERTIFICATE_ANNOTATION, Delay, ORDERED_BY_LABEL, Order, explain, orders,
+    CERTIFICATE_ANNOTATION, Delay, ORDERED_BY_LABEL, Order, explain_pending, required_certificates,
 };
 use operator_core::cluster::{ClusterNames, Problem, ProblemReason};
 use operator_core::condition::is_true;
@@ -19,8 +19,8 @@ use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::super::apply::{Applied, apply, delete, ensure_controlled_by};
-use super::super::cert_manager::{self, Certificate, CertificateSpec, told};
-use super::super::error::{Error, kubernetes};
+use super::super::cert_manager::{self, Certificate, CertificateSpec, format_error};
+use super::super::error::{Error, api_error};
 use super::super::scope::{ClusterKey, Scope};
 use super::effective_spec::{self, EffectiveSpec};
 
@@ -31,7 +31,7 @@ const FILLED: Duration = Duration::from_mins(5);
 
 /// The last poll of each cluster's Certificates, which avoids a request on every reconcile.
 #[derive(Default)]
-pub(crate) struct Orders(Mutex<HashMap<ClusterKey, Look>>);
+pub(crate) struct CertificateTracker(Mutex<HashMap<ClusterKey, Look>>);
 
 #[derive(Clone)]
 struct Look {
@@ -51,9 +51,9 @@ struct Inputs {
     secrets: Vec<Option<String>>,
 }
 
-impl Orders {
+impl CertificateTracker {
     /// Why a `Certificate` is pending, unless the latest edit has been Ready.
-    pub(super) fn pending(&self, key: &ClusterKey) -> Option<Problem> {
+    pub(super) fn pending_problem(&self, key: &ClusterKey) -> Option<Problem> {
         let looks = self.0.lock();
         Some(looks.get(key).filter(|look| !look.inputs.is_ready)?.delays.first()?.problem.clone())
     }
@@ -69,21 +69,21 @@ impl Orders {
 ///
 /// # Errors
 /// As [`effective_spec::find`].
-pub(super) async fn find_in_effect(
+pub(super) async fn resolve_effective_spec(
     scope: &Scope,
     key: &ClusterKey,
     cluster: &MqttCluster,
     cluster_id: String,
 ) -> Result<(EffectiveSpec, Vec<String>), Vec<Problem>> {
-    let delays = place(scope, key, cluster).await;
+    let delays = apply_certificates(scope, key, cluster).await;
     let mut found = effective_spec::find(scope, key, cluster, cluster_id);
     let (Ok(EffectiveSpec { problems, .. }) | Err(problems)) = &mut found;
-    let alarms = explain(problems, delays).into_iter().map(|alarm| alarm.message);
+    let alarms = explain_pending(problems, delays).into_iter().map(|alarm| alarm.message);
     Ok((found?, alarms.collect()))
 }
 
 /// The requeue delay for problems that may resolve without a watch event.
-pub(super) fn pause(problems: &[Problem]) -> Option<Duration> {
+pub(super) fn requeue_delay(problems: &[Problem]) -> Option<Duration> {
     use ProblemReason::{CertificateNotIssued, CertificatePending, CertificateUnusable};
     let may_end = |problem: &Problem| {
         matches!(problem.reason, CertificateNotIssued | CertificatePending | CertificateUnusable)
@@ -92,8 +92,8 @@ pub(super) fn pause(problems: &[Problem]) -> Option<Duration> {
 }
 
 /// Applies a spec's Certificates, and returns why any are still pending.
-async fn place(scope: &Scope, key: &ClusterKey, cluster: &MqttCluster) -> Vec<Delay> {
-    let (orders, generation) = (orders(cluster), cluster.metadata.generation);
+async fn apply_certificates(scope: &Scope, key: &ClusterKey, cluster: &MqttCluster) -> Vec<Delay> {
+    let (orders, generation) = (required_certificates(cluster), cluster.metadata.generation);
     let version = |order: &Order| {
         let at = ObjectRef::new(&order.name).within(&key.namespace);
         scope.caches.given_secrets.get(&at)?.resource_version()
@@ -109,13 +109,13 @@ async fn place(scope: &Scope, key: &ClusterKey, cluster: &MqttCluster) -> Vec<De
     };
     let before = scope.orders.0.lock().get(key).cloned();
     let has_any = match before {
-        Some(look) if look.holds_for(&inputs) => return look.delays,
+        Some(look) if look.is_current(&inputs) => return look.delays,
         Some(look) => look.has_any,
-        None => has_ordered_secret(scope, key),
+        None => has_cert_manager_secret(scope, key),
     };
     let mut look = Look { inputs, at: Instant::now(), delays: Vec::new(), has_any };
     if has_any || !orders.is_empty() {
-        look.take(scope, key, &orders).await;
+        look.sync_certificates(scope, key, &orders).await;
     }
     let delays = look.delays.clone();
     scope.orders.0.lock().insert(key.clone(), look);
@@ -123,7 +123,7 @@ async fn place(scope: &Scope, key: &ClusterKey, cluster: &MqttCluster) -> Vec<De
 }
 
 /// Whether the cluster requested a Certificate before this process started.
-fn has_ordered_secret(scope: &Scope, key: &ClusterKey) -> bool {
+fn has_cert_manager_secret(scope: &Scope, key: &ClusterKey) -> bool {
     let is_ordered = |secret: &Secret| {
         secret.metadata.namespace.as_ref() == Some(&key.namespace)
             && secret.labels().get(ORDERED_BY_LABEL) == Some(&key.name)
@@ -132,26 +132,28 @@ fn has_ordered_secret(scope: &Scope, key: &ClusterKey) -> bool {
 }
 
 impl Look {
-    fn holds_for(&self, inputs: &Inputs) -> bool {
+    fn is_current(&self, inputs: &Inputs) -> bool {
         self.inputs == *inputs
             && self.at.elapsed() < if self.delays.is_empty() { FILLED } else { UNFILLED }
     }
 
-    async fn take(&mut self, scope: &Scope, key: &ClusterKey, orders: &[Order]) {
+    async fn sync_certificates(&mut self, scope: &Scope, key: &ClusterKey, orders: &[Order]) {
         let params = ListParams::default().labels(&ClusterNames::new(&*key.name).selector());
         let live = match scope.api::<Certificate>(&key.namespace).list(&params).await {
             Ok(list) => list.items,
             Err(error) => {
                 self.has_any &= !matches!(&error, kube::Error::Api(status) if status.code == 404);
-                let why = told(&kubernetes::<Certificate>("list", &key.namespace, "*")(error));
+                let why =
+                    format_error(&api_error::<Certificate>("list", &key.namespace, "*")(error));
                 self.delays = orders.iter().map(|order| order.failure(&why)).collect();
                 return;
             }
         };
         for order in orders {
             let live = live.iter().find(|live| live.name_any() == order.name);
-            let delay = fill(scope, key, order, live).await;
-            self.delays.extend(delay.unwrap_or_else(|error| Some(order.failure(&told(&error)))));
+            let delay = apply_certificate(scope, key, order, live).await;
+            self.delays
+                .extend(delay.unwrap_or_else(|error| Some(order.failure(&format_error(&error)))));
         }
         self.has_any = !orders.is_empty();
         let uid = self.inputs.uid.clone().unwrap_or_default();
@@ -166,14 +168,14 @@ impl Look {
     }
 }
 
-async fn fill(
+async fn apply_certificate(
     scope: &Scope,
     key: &ClusterKey,
     order: &Order,
     live: Option<&Certificate>,
 ) -> Result<Option<Delay>, Error> {
-    let issuer = cert_manager::issuer(scope, &key.namespace, &order.issuer).await;
-    if let Some(refusal) = issuer.as_ref().and_then(|issuer| order.refusal_by(issuer)) {
+    let issuer = cert_manager::fetch_issuer(scope, &key.namespace, &order.issuer).await;
+    if let Some(refusal) = issuer.as_ref().and_then(|issuer| order.issuer_rejection(issuer)) {
         return Ok(Some(refusal));
     }
     if live.is_none() {
@@ -184,14 +186,15 @@ async fn fill(
     let is_unchanged = apply(scope, &wanted, live).await? == Applied::Unchanged;
     let live = live.filter(|_| is_unchanged);
     let status = live.and_then(|live| live.status.as_ref()).unwrap_or(&Value::Null);
-    let delay = order.delay(live.and_then(|live| live.metadata.generation), status, scope.now());
-    Ok(delay.map(|delay| issuer.and_then(|issuer| order.obstacle_of(&issuer)).unwrap_or(delay)))
+    let delay =
+        order.pending_reason(live.and_then(|live| live.metadata.generation), status, scope.now());
+    Ok(delay.map(|delay| issuer.and_then(|issuer| order.issuer_blocker(&issuer)).unwrap_or(delay)))
 }
 
 /// cert-manager would overwrite a Secret that was made for something else.
 async fn ensure_secret_is_free(scope: &Scope, key: &ClusterKey, name: &str) -> Result<(), Error> {
     let found = scope.api::<Secret>(&key.namespace).get_metadata_opt(name).await;
-    let found = found.map_err(kubernetes::<Secret>("read", &key.namespace, name))?;
+    let found = found.map_err(api_error::<Secret>("read", &key.namespace, name))?;
     let is_free = found.is_none_or(|secret| {
         secret.annotations().get(CERTIFICATE_ANNOTATION).is_some_and(|of| of == name)
     });

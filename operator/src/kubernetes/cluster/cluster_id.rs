@@ -10,10 +10,10 @@ use operator_api::MqttClusterStatus;
 use operator_api::latest::MqttCluster;
 use operator_core::cluster::names::MANAGER;
 use operator_core::cluster::new_cluster_id;
-use operator_core::cluster::pvc_ownership::identity;
+use operator_core::cluster::pvc_ownership::adoptable_id;
 
 use super::super::RawObject;
-use super::super::error::{Error, kubernetes};
+use super::super::error::{Error, api_error};
 use super::super::events;
 use super::super::scope::{ClusterKey, Scope};
 use super::volumes;
@@ -23,21 +23,21 @@ use crate::random;
 const AFTER_ISSUE: Duration = Duration::from_millis(100);
 
 /// Assigns a cluster ID and waits for the resulting watch event.
-pub(super) async fn issue(
+pub(super) async fn assign(
     scope: &Scope,
     key: &ClusterKey,
     cluster: &MqttCluster,
 ) -> Result<Action, Error> {
     let claims = volumes::claims(scope, key);
     let replicas = u16::try_from(cluster.spec.replicas).unwrap_or_default();
-    let left = identity(&claims, replicas);
+    let left = adoptable_id(&claims, replicas);
     let taken_up = left.map(|id| {
         let of_it = claims.iter().filter(|claim| claim.cluster_id.as_deref() == Some(id));
         let names: Vec<&str> = of_it.map(|claim| claim.name.as_str()).collect();
         format!("adopts the volumes of the earlier cluster {id}: {}", names.join(", "))
     });
     let cluster_id = left.map_or_else(
-        || new_cluster_id(scope.now().as_millisecond(), random::bytes()),
+        || new_cluster_id(scope.now().as_millisecond(), random::secure_bytes()),
         str::to_owned,
     );
     let before = cluster.status.clone().unwrap_or_default();
@@ -53,7 +53,7 @@ pub(super) async fn issue(
         Ok(_) => {
             scope.metrics.writes.with_label_values(&["MqttCluster/status"]).inc();
             if let Some(note) = taken_up {
-                events::normal(scope, cluster, None, "VolumesTakenUp", &note).await;
+                events::publish_normal(scope, cluster, None, "VolumesTakenUp", &note).await;
             }
             Ok(Action::requeue(AFTER_ISSUE))
         }
@@ -61,7 +61,7 @@ pub(super) async fn issue(
             Ok(Action::requeue(AFTER_ISSUE))
         }
         Err(error) => {
-            Err(kubernetes::<MqttCluster>("write the status of", &namespace, &name)(error))
+            Err(api_error::<MqttCluster>("write the status of", &namespace, &name)(error))
         }
     }
 }

@@ -10,7 +10,7 @@ use super::super::scope::{ClusterKey, Scope};
 use super::admin_client_registry::{PreparedCluster, endpoint};
 
 /// Sends the brokers the diagnosis of the cluster's `status` and of its objects.
-pub(super) async fn tell(
+pub(super) async fn push_diagnosis(
     scope: &Scope,
     key: &ClusterKey,
     (object, status): (&MqttCluster, &MqttClusterStatus),
@@ -20,7 +20,7 @@ pub(super) async fn tell(
     let (cluster, now) = (&prepared.cluster, scope.now());
     let mut diagnosed = scope.diagnosed.lock().remove(key).unwrap_or_default();
     for note in diagnosed.orphans.update(brokers) {
-        super::super::events::orphaned(scope, cluster, &note).await;
+        super::super::events::data_orphaned(scope, cluster, &note).await;
     }
     if let Some(note) = diagnosed.dormant.update(brokers) {
         super::super::events::cluster_warning(scope, object, "SubscriptionsDormant", &note).await;
@@ -32,7 +32,9 @@ pub(super) async fn tell(
             .collect();
         let object = MqttCluster { status: Some(status.clone()), ..object.clone() };
         let evidence = Evidence::new(object, format!("kubectl mqtt -n {}", key.namespace), now);
-        diagnosed.tell(&*prepared.admin, &answering, findings(scope, key, &evidence), now).await;
+        diagnosed
+            .push_findings(&*prepared.admin, &answering, findings(scope, key, &evidence), now)
+            .await;
     }
     scope.diagnosed.lock().insert(key.clone(), diagnosed);
 }

@@ -18,7 +18,7 @@ pub(super) struct EffectiveSpec {
     /// The cluster as validated from this spec.
     pub(super) cluster: Arc<ValidatedCluster>,
     /// The spec in its stored form.
-    pub(super) record: String,
+    pub(super) serialized: String,
     /// Why the latest spec was rejected; empty if it is in effect.
     pub(super) problems: Vec<Problem>,
 }
@@ -36,14 +36,14 @@ pub(super) fn find(
     let facts = lookup::facts(scope, cluster, cluster_id);
     let uid = cluster.metadata.uid.as_deref().unwrap_or_default();
     let newest = validate(cluster, &facts).and_then(|validated| {
-        backend::begin(scope, key, cluster, &validated).check_secrets()?;
+        backend::begin_reconcile(scope, key, cluster, &validated).check_secrets()?;
         check_api_server(scope, key, cluster).map_err(|problem| vec![problem])?;
         Ok(validated)
     });
-    scope.settings.fleet.with(key, uid, |history, others| {
+    scope.settings.rollout_limiter.update_history(key, uid, |history, others| {
         let newest = newest.and_then(|validated| {
-            history.check(cluster).map_err(|problem| vec![problem])?;
-            history.accept(&cluster.spec);
+            history.check_version(cluster).map_err(|problem| vec![problem])?;
+            history.accept_spec(&cluster.spec);
             with_release(cluster, validated, &facts, history, others)
         });
         newest.or_else(|problems| {
@@ -51,7 +51,7 @@ pub(super) fn find(
             // An external CA Secret that has since been deleted is reported with the certificates.
             let facts = ClusterFacts { has_authority_secret: true, ..facts };
             let in_effect = kept.and_then(|kept| {
-                let kept = accepted_spec::recall(cluster, &kept)?;
+                let kept = accepted_spec::last_accepted(cluster, &kept)?;
                 with_release(&kept, validate(&kept, &facts).ok()?, &facts, history, others).ok()
             });
             match in_effect {
@@ -74,7 +74,7 @@ fn check_api_server(scope: &Scope, key: &ClusterKey, cluster: &MqttCluster) -> R
     }
     let missing = scope.discovered.missing_fields();
     let kept = missing.problem().and_then(|_| rollout_limiter::config_map(&scope.caches, key));
-    let accepted = kept.and_then(|kept| accepted_spec::recall(cluster, &kept));
+    let accepted = kept.and_then(|kept| accepted_spec::last_accepted(cluster, &kept));
     accepted.map_or(Ok(()), |it| missing.check_upgrade(&it.spec.version, &cluster.spec.version))
 }
 
@@ -86,11 +86,11 @@ fn with_release(
     history: &History,
     others: &OtherClusters<'_>,
 ) -> Result<EffectiveSpec, Vec<Problem>> {
-    let withheld = others.withhold(history, &cluster.spec);
-    if history.is_reverted() || withheld.is_some() {
-        validated = validate(&history.with_proven(cluster), facts)?;
+    let withheld = others.check_failed_image(history, &cluster.spec);
+    if history.is_rolled_back() || withheld.is_some() {
+        validated = validate(&history.with_last_good_release(cluster), facts)?;
     }
     let problems = withheld.into_iter().chain(validated.hold_back(history)).collect();
-    let record = accepted_spec::record(cluster, history);
-    Ok(EffectiveSpec { cluster: Arc::new(validated), record, problems })
+    let serialized = accepted_spec::serialize(cluster, history);
+    Ok(EffectiveSpec { cluster: Arc::new(validated), serialized, problems })
 }

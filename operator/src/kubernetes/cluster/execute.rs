@@ -33,24 +33,27 @@ pub(super) enum StepResult {
 }
 
 /// Executes at most one step.
-pub(super) async fn act(
+pub(super) async fn execute_step(
     scope: &Scope,
     cluster: &MqttCluster,
     prepared: &PreparedCluster,
     plan: &Plan,
 ) -> StepResult {
     let step = match &plan.membership {
-        step if step.is_act() => Some((step.as_str(), change(scope, prepared, step).await)),
-        _ => replace(scope, prepared, plan).await,
+        step if step.is_action() => {
+            Some((step.as_str(), change_membership(scope, prepared, step).await))
+        }
+        _ => replace_pod(scope, prepared, plan).await,
     };
     let Some((name, outcome)) = step else { return StepResult::Nothing };
-    let pod = subject(plan).map(|pod| events::reference::<Pod>(&prepared.cluster.namespace, pod));
+    let pod =
+        affected_broker(plan).map(|pod| events::reference::<Pod>(&prepared.cluster.namespace, pod));
     match outcome {
         Ok(note) => {
             if is_disruption(plan) {
                 scope.metrics.disruptions.with_label_values(&[name]).inc();
             }
-            events::normal(scope, cluster, pod, name, &note).await;
+            events::publish_normal(scope, cluster, pod, name, &note).await;
             tracing::info!(
                 namespace = prepared.cluster.namespace,
                 name = prepared.cluster.name,
@@ -62,7 +65,7 @@ pub(super) async fn act(
         Err(problem) => {
             let key = format!("{}/{}", prepared.cluster.namespace, prepared.cluster.name);
             if scope.backoff.failures(&key) >= FAILURES_EXCUSED {
-                events::warning(scope, cluster, pod, name, &problem).await;
+                events::publish_warning(scope, cluster, pod, name, &problem).await;
             }
             tracing::warn!(
                 namespace = prepared.cluster.namespace,
@@ -76,7 +79,7 @@ pub(super) async fn act(
 }
 
 /// Executes a rebalancing step. Returns whether more steps follow.
-pub(super) async fn even_out(
+pub(super) async fn rebalance(
     scope: &Scope,
     cluster: &MqttCluster,
     prepared: &PreparedCluster,
@@ -88,18 +91,18 @@ pub(super) async fn even_out(
         is_settled: plan.is_settled(),
         now: scope.now(),
     };
-    let at = |broker: &str| at(scope, prepared, broker);
-    let decision = balance::even_out(&*prepared.admin, at, situation).await;
-    if let Some(news) = &decision.news {
+    let at = |broker: &str| broker_endpoint(scope, prepared, broker);
+    let decision = balance::rebalance(&*prepared.admin, at, situation).await;
+    if let Some(news) = &decision.event {
         let (namespace, name) = (&prepared.cluster.namespace, &prepared.cluster.name);
         tracing::info!(namespace, name, step = news.reason, "{}", news.note);
-        events::about(scope, &cluster.object_ref(&()), news).await;
+        events::publish_status_event(scope, &cluster.object_ref(&()), news).await;
     }
-    decision.is_under_way
+    decision.is_in_progress
 }
 
 /// The broker that the step is about.
-fn subject(plan: &Plan) -> Option<&str> {
+fn affected_broker(plan: &Plan) -> Option<&str> {
     match &plan.membership {
         Step::Bootstrap { broker, .. }
         | Step::AddLearner { broker, .. }
@@ -123,7 +126,7 @@ fn subject(plan: &Plan) -> Option<&str> {
 fn is_disruption(plan: &Plan) -> bool {
     match &plan.membership {
         Step::Remove { .. } => true,
-        step if step.is_act() => false,
+        step if step.is_action() => false,
         _ => matches!(plan.rollout.step, NextStep::Restart { .. }),
     }
 }
@@ -131,19 +134,20 @@ fn is_disruption(plan: &Plan) -> bool {
 type Outcome = Result<String, String>;
 
 /// Changes the Raft membership.
-async fn change(scope: &Scope, prepared: &PreparedCluster, step: &Step) -> Outcome {
-    let at = |broker: &str| at(scope, prepared, broker);
-    let changed = membership_change::change(&*prepared.admin, at, &prepared.cluster, step).await?;
-    Ok(changed.map_or_else(String::new, |changed| note(&changed)))
+async fn change_membership(scope: &Scope, prepared: &PreparedCluster, step: &Step) -> Outcome {
+    let at = |broker: &str| broker_endpoint(scope, prepared, broker);
+    let changed =
+        membership_change::change_membership(&*prepared.admin, at, &prepared.cluster, step).await?;
+    Ok(changed.map_or_else(String::new, |changed| event_message(&changed)))
 }
 
-fn note(changed: &Changed) -> String {
-    format!("{} {}", changed.broker, changed.what)
+fn event_message(changed: &Changed) -> String {
+    format!("{} {}", changed.broker, changed.description)
 }
 
 /// Replaces the next pod, or first drains it and transfers its leadership. Cancels the drain of a
 /// pod that no longer needs replacing.
-async fn replace(
+async fn replace_pod(
     scope: &Scope,
     prepared: &PreparedCluster,
     plan: &Plan,
@@ -158,17 +162,24 @@ async fn replace(
             let pod = scope.caches.pods.get(&at)?;
             let outcome = delete(scope, &*pod).await;
             let outcome = outcome.map(|()| format!("{broker} is replaced: {name}"));
-            return Some((name, outcome.map_err(|error| error.chain())));
+            return Some((name, outcome.map_err(|error| error.causes())));
         }
         NextStep::Done | NextStep::Wait { .. } | NextStep::Halt { .. } => return None,
     }
-    let at = |broker: &str| at(scope, prepared, broker);
+    let at = |broker: &str| broker_endpoint(scope, prepared, broker);
     let (admin, cluster) = (&*prepared.admin, &prepared.cluster);
-    let made = membership_change::make_way(admin, at, cluster, &plan.rollout.step).await;
-    Some((name, made.map(|changed| changed.map_or_else(String::new, |changed| note(&changed)))))
+    let made = membership_change::prepare_restart(admin, at, cluster, &plan.rollout.step).await;
+    Some((
+        name,
+        made.map(|changed| changed.map_or_else(String::new, |changed| event_message(&changed))),
+    ))
 }
 
-fn at(scope: &Scope, prepared: &PreparedCluster, broker: &str) -> Result<BrokerEndpoint, String> {
+fn broker_endpoint(
+    scope: &Scope,
+    prepared: &PreparedCluster,
+    broker: &str,
+) -> Result<BrokerEndpoint, String> {
     let ordinal = prepared.cluster.names.ordinal(broker);
     let found = ordinal.and_then(|ordinal| endpoint(scope, &prepared.cluster, ordinal));
     found.ok_or_else(|| format!("{broker} has no address"))

@@ -6,11 +6,11 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::runtime::reflector::ObjectRef;
 use operator_api::latest::{AccessObject as _, MqttCluster};
-use operator_core::cert_manager::cluster::given_authority_secret;
+use operator_core::cert_manager::cluster::external_ca_secret;
 use operator_core::certificate_expiry::Forecast;
-use operator_core::cluster::pvc_ownership::brokers_of;
+use operator_core::cluster::pvc_ownership::min_replicas;
 use operator_core::cluster::{ClusterFacts, Platform, ValidatedCluster};
-use operator_core::membership::brokers_now;
+use operator_core::membership::replicas_to_apply;
 use operator_core::rollout::Observed;
 use operator_pki::SecretData;
 
@@ -22,7 +22,7 @@ use crate::reconcile::certificate_expiry::CertificateSources;
 /// Collects the cluster's inputs other than its spec.
 pub(super) fn facts(scope: &Scope, cluster: &MqttCluster, cluster_id: String) -> ClusterFacts {
     let namespace = cluster.namespace().unwrap_or_default();
-    let secret = given_authority_secret(cluster);
+    let secret = external_ca_secret(cluster);
     // Volumes older than the object contain a Raft group that an earlier cluster bootstrapped.
     let takes_up =
         ClusterKey::of(cluster).zip(cluster.creation_timestamp()).is_some_and(|(key, made)| {
@@ -49,7 +49,7 @@ pub(crate) fn given_secret(scope: &Scope, key: &ClusterKey, name: &str) -> Optio
 }
 
 /// How close the cluster's certificates are to expiry.
-pub(super) fn outlook(
+pub(super) fn expiry_forecast(
     scope: &Scope,
     key: &ClusterKey,
     object: &MqttCluster,
@@ -75,7 +75,7 @@ pub(super) fn outlook(
         users: users.iter().map(|user| (&**user, user.status.as_ref())).collect(),
         crl: crl.iter().flat_map(|part| &part.data).flat_map(|data| data.values()).collect(),
     };
-    holders.outlook(cluster, now)
+    holders.forecast(cluster, now)
 }
 
 /// The volume size in the existing StatefulSet.
@@ -111,26 +111,26 @@ pub(super) fn set_created(scope: &Scope, cluster: &ValidatedCluster) -> Option<T
 
 /// The current number of brokers, regardless of the spec: the StatefulSet's replicas or, before it
 /// exists, the brokers that have volumes of this cluster.
-pub(super) fn running(scope: &Scope, key: &ClusterKey, cluster: &ValidatedCluster) -> u16 {
+pub(super) fn current_replicas(scope: &Scope, key: &ClusterKey, cluster: &ValidatedCluster) -> u16 {
     let at = ObjectRef::new(&cluster.names.stateful_set()).within(&cluster.namespace);
     match scope.caches.stateful_sets.get(&at) {
         Some(set) => {
             let replicas = set.spec.as_ref().and_then(|spec| spec.replicas);
             replicas.and_then(|replicas| u16::try_from(replicas).ok()).unwrap_or(0)
         }
-        None => brokers_of(&volumes::claims(scope, key), &cluster.cluster_id),
+        None => min_replicas(&volumes::claims(scope, key), &cluster.cluster_id),
     }
 }
 
 /// The desired number of brokers for this reconcile.
-pub(super) fn replicas(
+pub(super) fn desired_replicas(
     scope: &Scope,
     key: &ClusterKey,
     cluster: &ValidatedCluster,
     is_bootstrapped: bool,
     brokers: &[Observed],
 ) -> u16 {
-    let running = running(scope, key, cluster);
+    let running = current_replicas(scope, key, cluster);
     let statuses = brokers.iter().filter_map(|broker| broker.status.as_ref().ok());
-    brokers_now(cluster, running, is_bootstrapped, statuses)
+    replicas_to_apply(cluster, running, is_bootstrapped, statuses)
 }

@@ -18,7 +18,7 @@ use operator_core::membership;
 use super::access_control;
 use super::apply::Applied;
 use super::backup::bootstrap::RestoreState;
-use super::error::{Error, isolated};
+use super::error::{Error, catch_panic};
 use super::scope::{ClusterKey, Scope};
 use crate::reconcile::{Certificates, Reconcile};
 
@@ -48,7 +48,7 @@ use effective_spec::EffectiveSpec;
 use execute::StepResult;
 pub(super) use lookup::given_secret;
 use plan::Plan;
-use status_and_events::awaited_by_edit;
+use status_and_events::brokers_blocking_ready;
 
 /// The requeue delay after a step, which lets the caches catch up.
 const NEXT_STEP: Duration = Duration::from_millis(100);
@@ -67,16 +67,16 @@ pub(super) async fn reconcile(
     scope: Arc<Scope>,
 ) -> Result<Action, Error> {
     let started = Instant::now();
-    let outcome = isolated(accept(&cluster, &scope).boxed()).await;
+    let outcome = catch_panic(resolve_and_reconcile(&cluster, &scope).boxed()).await;
     // The first steps end before the status is computed.
     let has_status = outcome.as_ref().is_ok_and(|action| *action != Action::requeue(NEXT_STEP));
     if let Err(error) = &outcome {
-        status_and_events::failed(&scope, &cluster, error).await;
+        status_and_events::report_failure(&scope, &cluster, error).await;
     }
     if let Some(key) = ClusterKey::of(&cluster).filter(|_| has_status)
         && scope.reconciled.lock().insert(key.clone())
     {
-        scope.permissions.wake(&key);
+        scope.access_control.wake(&key);
     }
     let took = started.elapsed().as_secs_f64();
     scope.metrics.reconcile_seconds.with_label_values(&["cluster"]).observe(took);
@@ -84,7 +84,7 @@ pub(super) async fn reconcile(
 }
 
 /// Determines the effective spec and the archive to restore, then reconciles.
-async fn accept(cluster: &Arc<MqttCluster>, scope: &Scope) -> Result<Action, Error> {
+async fn resolve_and_reconcile(cluster: &Arc<MqttCluster>, scope: &Scope) -> Result<Action, Error> {
     let Some(key) = ClusterKey::of(cluster) else {
         let name = cluster.name_any();
         return Err(Error::NoNamespace { kind: "MqttCluster".into(), name });
@@ -92,7 +92,7 @@ async fn accept(cluster: &Arc<MqttCluster>, scope: &Scope) -> Result<Action, Err
     if cluster.metadata.deletion_timestamp.is_some() {
         // Owner references and the volume retention policy clean up its objects.
         scope.forget(&key);
-        scope.permissions.wake(&key);
+        scope.access_control.wake(&key);
         return Ok(Action::await_change());
     }
     if orphans::adopt_all(scope, &key, cluster).await {
@@ -100,7 +100,7 @@ async fn accept(cluster: &Arc<MqttCluster>, scope: &Scope) -> Result<Action, Err
     }
     scope.discovered.poll_crds(&scope.kube_client).await;
     let before = cluster.status.clone().unwrap_or_default();
-    let Some(cluster) = &scope.complete(cluster) else {
+    let Some(cluster) = &scope.with_readable_spec(cluster) else {
         admin_client_registry::prepare_access_control(scope, &key, cluster);
         let after =
             failure_status::invalid(cluster, Problem::unreadable(cluster).as_slice(), scope.now());
@@ -108,21 +108,23 @@ async fn accept(cluster: &Arc<MqttCluster>, scope: &Scope) -> Result<Action, Err
         return Ok(Action::requeue(INVALID));
     };
     let Some(cluster_id) = before.cluster_id.clone() else {
-        return cluster_id::issue(scope, &key, cluster).await;
+        return cluster_id::assign(scope, &key, cluster).await;
     };
     if cluster.spec.service_accounts.is_some() {
         scope.discovered.poll_keys(&scope.kube_client).await;
     }
     let now = scope.now();
     let (in_effect, alarms) =
-        match cert_manager::find_in_effect(scope, &key, cluster, cluster_id).await {
+        match cert_manager::resolve_effective_spec(scope, &key, cluster, cluster_id).await {
             Ok(found) => found,
             Err(problems) => {
                 admin_client_registry::prepare_access_control(scope, &key, cluster);
                 let after = failure_status::invalid(cluster, &problems, now);
                 status_and_events::write(scope, cluster, &before, &after).await?;
-                scope.backoff.succeeded(&key.to_string());
-                return Ok(Action::requeue(cert_manager::pause(&problems).unwrap_or(INVALID)));
+                scope.backoff.reset(&key.to_string());
+                return Ok(Action::requeue(
+                    cert_manager::requeue_delay(&problems).unwrap_or(INVALID),
+                ));
             }
         };
     let bootstrap = RestoreState::advance(scope, cluster, &in_effect.cluster).await?;
@@ -131,111 +133,120 @@ async fn accept(cluster: &Arc<MqttCluster>, scope: &Scope) -> Result<Action, Err
             scope,
             cluster,
             &before,
-            &bootstrap.explain(before.clone(), cluster, now),
+            &bootstrap.add_to_status(before.clone(), cluster, now),
         )
         .await?;
         return Ok(Action::requeue(BUSY));
     }
-    run(scope, &key, cluster, in_effect, alarms, &bootstrap).await
+    run_steps(scope, &key, cluster, in_effect, alarms, &bootstrap).await
 }
 
 /// Runs the reconcile steps. `alarms` describe certificates that cert-manager fails to renew.
-async fn run(
+async fn run_steps(
     scope: &Scope,
     key: &ClusterKey,
     object: &MqttCluster,
-    in_effect: EffectiveSpec,
+    effective_spec: EffectiveSpec,
     alarms: Vec<String>,
     bootstrap: &RestoreState,
 ) -> Result<Action, Error> {
-    let cluster = Arc::clone(&in_effect.cluster);
-    let mut pass = backend::begin(scope, key, object, &cluster);
+    let cluster = Arc::clone(&effective_spec.cluster);
+    let mut pass = backend::begin_reconcile(scope, key, object, &cluster);
     let before = object.status.clone().unwrap_or_default();
     let (generation, now) = (object.metadata.generation, pass.now);
 
-    let mut certificates = issue(&pass, alarms).await;
+    let mut certificates = issue_certificates(&pass, alarms).await;
     let prepared = match scope.brokers.prepare(key, &cluster, &certificates) {
         Ok(prepared) => prepared,
         Err(problem) => {
             let mut after = before.clone();
             let problems = status_and_events::messages(&certificates.problems, Some(&problem));
-            failure_status::refuse_certificates(&mut after, &problems, generation, now);
+            failure_status::report_certificate_errors(&mut after, &problems, generation, now);
             if certificates.problems.iter().any(Error::is_lost_ca) {
-                operator_core::condition::stall(&mut after.conditions);
+                operator_core::condition::mark_stalled(&mut after.conditions);
                 operator_core::condition::keep_transition_times(
                     &mut after.conditions,
                     &before.conditions,
                 );
             }
             status_and_events::write(scope, object, &before, &after).await?;
-            return Ok(Action::requeue(scope.backoff.next(&key.to_string())));
+            return Ok(Action::requeue(scope.backoff.next_delay(&key.to_string())));
         }
     };
     let copied = pass.copy(certificates.enrolment.as_ref()).await;
 
     let brokers = observe::observe(scope, key, &prepared).await;
-    let applied = apply_objects(&pass, &prepared, &in_effect, &brokers, copied).await;
+    let applied = apply_objects(&pass, &prepared, &effective_spec, &brokers, copied).await;
 
     let users = || access_control::objects(scope, key).users;
     let issued = |user: &MqttUser, reason| access_control::certificates(scope, user, reason);
-    let rotation = pass.rotate(&certificates, &brokers, users, issued).await;
+    let rotation = pass.rotate_ca(&certificates, &brokers, users, issued).await;
     certificates.problems.extend(rotation.problem);
-    let is_rotating = rotation.is_due || !rotation.behind.is_empty();
-    let outdated = awaited_by_edit(object, pass.outdated(&certificates, &brokers));
-    mounts::refresh_certificates(scope, &cluster, [&*rotation.behind, &outdated].concat()).await;
-    scope.permissions.wake_if_new(key, &cluster);
+    let is_rotating = rotation.is_due || !rotation.lagging_brokers.is_empty();
+    let outdated =
+        brokers_blocking_ready(object, pass.brokers_with_old_cert(&certificates, &brokers));
+    mounts::refresh_certificates(scope, &cluster, [&*rotation.lagging_brokers, &outdated].concat())
+        .await;
+    scope.access_control.wake_if_changed(key, &cluster);
 
-    let plan = Plan::make(scope, key, &cluster, &before, brokers, applied.is_set_applied);
+    let plan = Plan::make(scope, key, &cluster, &before, brokers, applied.is_workload_applied);
     let Some(plan) = plan else { return Ok(Action::requeue(Duration::ZERO)) };
     let founded = before.founded || plan.membership == membership::Step::RecordFounded;
-    let acted = execute::act(scope, object, &prepared, &plan).await;
-    let is_evening_out = execute::even_out(scope, object, &prepared, &plan).await;
+    let step_result = execute::execute_step(scope, object, &prepared, &plan).await;
+    let is_evening_out = execute::rebalance(scope, object, &prepared, &plan).await;
 
     let problems = status_and_events::Problems {
-        in_effect,
+        effective_spec,
         certificates: certificates.problems,
         applied,
-        hindrance: blockers::find(scope, key, &cluster, &plan.brokers).await,
+        blocker: blockers::find(scope, key, &cluster, &plan.brokers).await,
         outdated_certificates: outdated,
-        pending_certificate: scope.orders.pending(key),
+        pending_certificate: scope.orders.pending_problem(key),
         outdated_crds: scope.discovered.missing_fields().problem(),
     };
     let base = MqttClusterStatus { founded, authority: rotation.report, ..before.clone() };
-    let mut after = bootstrap.explain(problems.status(&plan, object, &base, now), object, now);
+    let mut after =
+        bootstrap.add_to_status(problems.status(&plan, object, &base, now), object, now);
     let is_routing = routes::reconcile(scope, key, &cluster, &mut after).await;
-    let outlook = lookup::outlook(scope, key, object, &cluster, now);
-    scope.metrics.note_certificates(&key.namespace, &key.name, &outlook);
-    pass.backend.passing = plan.passing(&before, &after);
+    let forecast = lookup::expiry_forecast(scope, key, object, &cluster, now);
+    scope.metrics.record_certificates(&key.namespace, &key.name, &forecast);
+    pass.backend.transient_types = plan.transient_types(&before, &after);
     if plan.is_provisional(&before, &after) {
         return Ok(Action::requeue(BUSY));
     }
-    pass.report(&mut after, &outlook).await?;
-    console_diagnosis::tell(scope, key, (object, &after), &prepared, &plan.brokers).await;
+    pass.write_status_with_expiry(&mut after, &forecast).await?;
+    console_diagnosis::push_diagnosis(scope, key, (object, &after), &prepared, &plan.brokers).await;
 
     let is_ready = operator_core::condition::is_true(&after.conditions, "Ready", generation);
-    let is_at_rest = is_ready || plan.is_held() || problems.may_rest(plan.is_settled());
+    let is_at_rest = is_ready || plan.is_held() || problems.awaits_manual_action(plan.is_settled());
     let ended = Ended {
-        acted,
-        is_refused: problems.are_of_api_server(),
+        step_result,
+        has_api_error: problems.has_api_error(),
         is_settled: plan.is_settled(),
         is_written: problems.applied.applied == Applied::Written || founded != before.founded,
-        is_at_rest: is_at_rest && !is_rotating && !is_evening_out && !is_routing,
+        is_idle: is_at_rest && !is_rotating && !is_evening_out && !is_routing,
     };
-    Ok(Action::requeue(outlook.shorten(ended.pause(scope, &key.to_string()), now)))
+    Ok(Action::requeue(
+        forecast.cap_requeue_delay(ended.requeue_delay(scope, &key.to_string()), now),
+    ))
 }
 
 /// Issues certificates for all desired or running brokers, and deletes those of other brokers.
-async fn issue(pass: &Reconcile<'_, ApiServer<'_>>, alarms: Vec<String>) -> Certificates<Error> {
+async fn issue_certificates(
+    pass: &Reconcile<'_, ApiServer<'_>>,
+    alarms: Vec<String>,
+) -> Certificates<Error> {
     let (scope, key, cluster) = (pass.backend.scope, pass.backend.key, pass.cluster);
-    let brokers = lookup::running(scope, key, cluster).max(cluster.replicas);
+    let brokers = lookup::current_replicas(scope, key, cluster).max(cluster.replicas);
     // A cleanup may have deleted the ConfigMap too.
     let prepared = || scope.brokers.get(key).map(|prepared| prepared.authority);
-    let recall = || mounts::authority_in_effect(scope, cluster).or_else(prepared);
-    let mut made = pass.issue(brokers, recall).await;
+    let recall = || mounts::published_authority(scope, cluster).or_else(prepared);
+    let mut made = pass.issue_certificates(brokers, recall).await;
     if made.authority.is_some() {
-        made.problems.extend(mounts::forget_peers(scope, key, cluster, brokers).await.err());
+        made.problems
+            .extend(mounts::delete_stale_peer_secrets(scope, key, cluster, brokers).await.err());
     }
-    let outside = alarms.into_iter().chain(pass.refused_copies());
+    let outside = alarms.into_iter().chain(pass.copy_problems());
     made.problems.extend(outside.map(|problem| Error::OutsideCertificate { problem }));
     made
 }
@@ -243,30 +254,34 @@ async fn issue(pass: &Reconcile<'_, ApiServer<'_>>, alarms: Vec<String>) -> Cert
 /// The reconcile results that determine the requeue delay.
 #[derive(Clone, Copy)]
 struct Ended {
-    acted: StepResult,
+    step_result: StepResult,
     /// An API server request failed.
-    is_refused: bool,
+    has_api_error: bool,
     /// No broker operation is in progress.
     is_settled: bool,
     /// Something was written that the caches may not show yet.
     is_written: bool,
     /// No further progress is possible without an external change.
-    is_at_rest: bool,
+    is_idle: bool,
 }
 
 impl Ended {
     /// The requeue delay.
-    fn pause(self, scope: &Scope, key: &str) -> Duration {
-        if self.acted != StepResult::Failed && !self.is_refused {
-            scope.backoff.succeeded(key);
+    fn requeue_delay(self, scope: &Scope, key: &str) -> Duration {
+        if self.step_result != StepResult::Failed && !self.has_api_error {
+            scope.backoff.reset(key);
         }
-        match self.acted {
+        match self.step_result {
             StepResult::Step => NEXT_STEP,
-            StepResult::Failed => scope.backoff.next(key),
-            StepResult::Nothing if self.is_refused && self.is_settled => scope.backoff.next(key),
-            StepResult::Nothing if self.is_refused => scope.backoff.next(key).min(BUSY_REFUSED),
+            StepResult::Failed => scope.backoff.next_delay(key),
+            StepResult::Nothing if self.has_api_error && self.is_settled => {
+                scope.backoff.next_delay(key)
+            }
+            StepResult::Nothing if self.has_api_error => {
+                scope.backoff.next_delay(key).min(BUSY_REFUSED)
+            }
             StepResult::Nothing if self.is_written => NEXT_STEP,
-            StepResult::Nothing if self.is_at_rest => AT_REST,
+            StepResult::Nothing if self.is_idle => AT_REST,
             StepResult::Nothing => BUSY,
         }
     }
@@ -287,27 +302,27 @@ async fn apply_objects(
         Ok(configuration) => configuration,
         Err(error) => {
             let mut outcome = apply::Outcome::new();
-            outcome.note(Err(error));
+            outcome.record(Err(error));
             return outcome;
         }
     };
     let authority = &prepared.authority;
     let is_bootstrapped = pass.object.status.as_ref().is_some_and(|status| status.founded);
     let facts = BuildFacts {
-        replicas: lookup::replicas(scope, key, cluster, is_bootstrapped, brokers),
+        replicas: lookup::desired_replicas(scope, key, cluster, is_bootstrapped, brokers),
         configuration,
-        trust: mounts::trust(authority),
-        accepted: in_effect.record.clone(),
+        trust: mounts::trust_anchors(authority),
+        accepted: in_effect.serialized.clone(),
         existing_volume_size: lookup::volume_size(scope, cluster),
         has_default_requests: lookup::has_default(scope, cluster, build::has_default_requests),
         derives_workers: lookup::has_default(scope, cluster, build::derives_workers),
     };
     let mut outcome = apply::apply(scope, cluster, build::build(cluster, &facts)).await;
-    match pass.copy_for_integrations(&scope.permissions.copies(key)).await {
+    match pass.copy_for_integrations(&scope.access_control.secret_copies(key)).await {
         Ok(()) => mounts::refresh_copies(scope, cluster).await,
         Err(problem) => outcome.problems.push(problem),
     }
-    volumes::bring_up_to_date(scope, key, cluster, authority, brokers, &mut outcome).await;
+    volumes::reconcile_claims(scope, key, cluster, authority, brokers, &mut outcome).await;
     outcome
 }
 
@@ -317,13 +332,13 @@ pub(super) fn on_error(cluster: Arc<MqttCluster>, error: &Error, scope: Arc<Scop
     let namespace = cluster.namespace().unwrap_or_default();
     let reason = error.as_str();
     scope.metrics.reconcile_errors.with_label_values(&["cluster", reason]).inc();
-    let delay = scope.backoff.next(&format!("{namespace}/{name}"));
+    let delay = scope.backoff.next_delay(&format!("{namespace}/{name}"));
     tracing::warn!(
         namespace,
         name,
         kind = "MqttCluster",
         reason,
-        error = error.chain(),
+        error = error.causes(),
         retry_seconds = delay.as_secs(),
         "reconcile failed"
     );

@@ -25,7 +25,7 @@ const REFRESH_ANNOTATION: &str = "mqtt.dunlin.io/certificates-refreshed";
 const REFRESH_SECONDS: i64 = 5;
 
 /// The trust anchors for the brokers' ConfigMap.
-pub(super) fn trust(authority: &Authority) -> TrustAnchors {
+pub(super) fn trust_anchors(authority: &Authority) -> TrustAnchors {
     TrustAnchors {
         root: authority.root_bundle_pem(),
         client: authority.trust_bundle_pem(Purpose::Client),
@@ -37,7 +37,7 @@ pub(super) fn trust(authority: &Authority) -> TrustAnchors {
 }
 
 /// The CAs last published to the brokers. They have no keys, so can verify but not issue.
-pub(super) fn authority_in_effect(
+pub(super) fn published_authority(
     scope: &Scope,
     cluster: &ValidatedCluster,
 ) -> Option<Arc<Authority>> {
@@ -62,7 +62,7 @@ pub(super) fn authority_in_effect(
 }
 
 /// Deletes the Secrets of brokers that are neither desired nor running.
-pub(super) async fn forget_peers(
+pub(super) async fn delete_stale_peer_secrets(
     scope: &Scope,
     key: &ClusterKey,
     cluster: &ValidatedCluster,
@@ -90,7 +90,7 @@ pub(super) async fn refresh_copies(scope: &Scope, cluster: &ValidatedCluster) {
         let at = ObjectRef::new(&secret).within(&cluster.namespace);
         if let Some(version) = scope.caches.own_secrets.version(&at) {
             let pods = (0..REPLICAS_MAX).map(|ordinal| cluster.names.broker(ordinal)).collect();
-            refresh(scope, cluster, pods, annotation, &version).await;
+            trigger_volume_refresh(scope, cluster, pods, annotation, &version).await;
         }
     }
 }
@@ -102,11 +102,11 @@ pub(super) async fn refresh_certificates(
     pods: Vec<String>,
 ) {
     let moment = (scope.now().as_second() / REFRESH_SECONDS * REFRESH_SECONDS).to_string();
-    refresh(scope, cluster, pods, REFRESH_ANNOTATION, &moment).await;
+    trigger_volume_refresh(scope, cluster, pods, REFRESH_ANNOTATION, &moment).await;
 }
 
 /// The kubelet refreshes a pod's volumes about once a minute, and whenever the pod changes.
-async fn refresh(
+async fn trigger_volume_refresh(
     scope: &Scope,
     cluster: &ValidatedCluster,
     pods: Vec<String>,

@@ -41,7 +41,7 @@ pub(super) async fn observe(
                 None if instance.is_none() => Err("its pod does not exist".to_owned()),
                 None => Err("its pod has no address yet".to_owned()),
                 Some(endpoint) => {
-                    prepared.admin.status(&endpoint).await.map_err(|error| error.chain())
+                    prepared.admin.status(&endpoint).await.map_err(|error| error.with_causes())
                 }
             };
             Observed { name, instance, status }
@@ -75,12 +75,12 @@ fn instance(pod: &Pod) -> Instance {
             Readiness::Unready(since)
         },
         is_terminating: pod.metadata.deletion_timestamp.is_some(),
-        failure: failure(pod),
+        failure: start_failure(pod),
     }
 }
 
 /// Why a pod cannot start, if Kubernetes reports a reason.
-pub(crate) fn failure(pod: &Pod) -> Option<String> {
+pub(crate) fn start_failure(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
     let containers: &[ContainerStatus] = status.container_statuses.as_deref().unwrap_or_default();
     let waiting = containers.iter().find_map(|container| {
@@ -88,7 +88,8 @@ pub(crate) fn failure(pod: &Pod) -> Option<String> {
         let reason = waiting.reason.as_deref()?;
         let is_failure = FAILURES.contains(&reason) || PULL_FAILURES.contains(&reason);
         let last = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
-        let error = last.filter(|_| reason == CRASH_LOOP).map(|last| exit(container, last));
+        let error =
+            last.filter(|_| reason == CRASH_LOOP).map(|last| describe_exit(container, last));
         is_failure.then(|| match error.as_ref().or(waiting.message.as_ref()) {
             Some(message) => format!("{reason}: {message}"),
             None => reason.to_owned(),
@@ -102,18 +103,18 @@ pub(crate) fn failure(pod: &Pod) -> Option<String> {
             format!("{}: {message}", scheduled.reason.as_deref().unwrap_or("Unschedulable"))
         })
     };
-    waiting.or_else(|| containers.iter().find_map(crashing)).or_else(unscheduled)
+    waiting.or_else(|| containers.iter().find_map(crash_reason)).or_else(unscheduled)
 }
 
 /// The kubelet shows a crashing container as terminated for much of its back-off.
-fn crashing(container: &ContainerStatus) -> Option<String> {
+fn crash_reason(container: &ContainerStatus) -> Option<String> {
     let ended = container.state.as_ref()?.terminated.as_ref()?;
     (container.restart_count > 1 && ended.exit_code != 0)
-        .then(|| format!("{CRASH_LOOP}: {}", exit(container, ended)))
+        .then(|| format!("{CRASH_LOOP}: {}", describe_exit(container, ended)))
 }
 
 /// Describes an exit, with the broker's error if the termination message has one.
-fn exit(container: &ContainerStatus, ended: &ContainerStateTerminated) -> String {
+fn describe_exit(container: &ContainerStatus, ended: &ContainerStateTerminated) -> String {
     let exit = format!("{} exited with code {}", container.name, ended.exit_code);
     let log = ended.message.as_deref().unwrap_or_default();
     let error = log
@@ -147,7 +148,7 @@ mod tests {
             let pod = serde_json::from_value(json!({"status": {"containerStatuses": [container]}}));
             let expected =
                 "CrashLoopBackOff: broker exited with code 1: cannot open the log: bad sector";
-            assert_eq!(failure(&pod.unwrap()).unwrap(), expected);
+            assert_eq!(start_failure(&pod.unwrap()).unwrap(), expected);
         }
     }
 }

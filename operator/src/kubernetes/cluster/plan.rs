@@ -3,10 +3,10 @@
 use jiff::Timestamp;
 use kube::runtime::reflector::ObjectRef;
 use operator_api::{Condition, MqttClusterStatus};
-use operator_core::capacity::queues_fit_in;
+use operator_core::capacity::queues_fit_in_pod;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::ca_retention::gate_bootstrap;
-use operator_core::cluster::pvc_ownership::{BlockingVolumes, larger_than_wanted};
+use operator_core::cluster::pvc_ownership::{BlockingVolumes, oversize_note};
 use operator_core::cluster::status::{self, PolicyState, StatusInput, kubernetes_endpoints};
 use operator_core::cluster::transient_conditions::StatusTransition;
 use operator_core::condition::{Finding, set_conditions};
@@ -27,7 +27,7 @@ pub(super) struct Plan {
     pub(super) rollout: Decision,
     policy: PolicyState,
     /// Volumes that keep brokers from starting.
-    pub(super) obstacles: Option<BlockingVolumes>,
+    pub(super) blocking_volumes: Option<BlockingVolumes>,
     /// The message for volumes that are larger than the spec requests.
     pub(super) larger_volumes: Option<String>,
     /// Whether queues fit into a memory limit that only the pods have.
@@ -54,12 +54,12 @@ impl Plan {
             awaits_backup: cluster.awaits_backup,
         };
         let asked: Vec<_> = brokers.iter().map(|broker| broker.for_membership(now)).collect();
-        let obstacles = volumes::obstacles(scope, key, cluster, &brokers);
+        let blocking_volumes = volumes::blocking_volumes(scope, key, cluster, &brokers);
         let (known, claims) =
-            (volumes::known(scope, cluster, &brokers), volumes::claims(scope, key));
+            (volumes::volume_ownership(scope, cluster, &brokers), volumes::claims(scope, key));
         let step = membership::next_step(&desired, &asked);
         let mut membership = gate_bootstrap(step, cluster, &known, &claims);
-        let policy = scope.permissions.policy_state(key);
+        let policy = scope.access_control.policy_state(key);
         let template = wanted_template(scope, cluster).filter(|_| is_applied);
         let wanted = RolloutTarget {
             brokers: usize::from(cluster.replicas),
@@ -70,31 +70,36 @@ impl Plan {
         };
         // Just after startup the policy is not compiled, so its enforcement cannot be checked.
         let can_roll = template.is_some() && policy.is_known();
-        let mut rollout = scope.settings.fleet.with(key, &cluster.uid, |history, others| {
-            let (wanted, observed, is_obstructed) = (&wanted, &*brokers, obstacles.is_some());
-            let situation =
-                RolloutInput { cluster, before, wanted, observed, others, is_obstructed, now };
-            if !can_roll {
-                let message = "the StatefulSet or the policy is being updated".into();
-                let wait = NextStep::Wait { reason: WaitReason::BrokerNotSettled, message };
-                return Some(situation.suspend(history.clone(), wait));
-            }
-            let decision = situation.decide(history.clone());
-            if decision.history == *history {
-                return Some(decision);
-            }
-            *history = decision.history;
-            None
-        })?;
-        if let Some(obstacles) = &obstacles {
-            membership = obstacles.explain_membership(membership);
-            rollout.step = obstacles.explain_rollout(rollout.step);
+        let mut rollout = scope.settings.rollout_limiter.update_history(
+            key,
+            &cluster.uid,
+            |history, others| {
+                let (wanted, observed, is_blocked) =
+                    (&wanted, &*brokers, blocking_volumes.is_some());
+                let situation =
+                    RolloutInput { cluster, before, wanted, observed, others, is_blocked, now };
+                if !can_roll {
+                    let message = "the StatefulSet or the policy is being updated".into();
+                    let wait = NextStep::Wait { reason: WaitReason::BrokerNotSettled, message };
+                    return Some(situation.suspend(history.clone(), wait));
+                }
+                let decision = situation.decide(history.clone());
+                if decision.history == *history {
+                    return Some(decision);
+                }
+                *history = decision.history;
+                None
+            },
+        )?;
+        if let Some(blocking_volumes) = &blocking_volumes {
+            membership = blocking_volumes.explain_membership(membership);
+            rollout.step = blocking_volumes.explain_rollout(rollout.step);
         }
-        let larger_volumes = larger_than_wanted(&claims, &cluster.storage);
+        let larger_volumes = oversize_note(&claims, &cluster.storage);
         let queues_fit = brokers.iter().find_map(|broker| {
             let pod =
                 scope.caches.pods.get(&ObjectRef::new(&broker.name).within(&key.namespace))?;
-            queues_fit_in(cluster, &pod)
+            queues_fit_in_pod(cluster, &pod)
         });
         Some(Self {
             brokers,
@@ -102,7 +107,7 @@ impl Plan {
             membership,
             rollout,
             policy,
-            obstacles,
+            blocking_volumes,
             larger_volumes,
             queues_fit,
         })
@@ -134,13 +139,13 @@ impl Plan {
     }
 
     /// The condition types that are False only while an operation is in progress.
-    pub(super) fn passing(
+    pub(super) fn transient_types(
         &self,
         before: &MqttClusterStatus,
         after: &MqttClusterStatus,
     ) -> Vec<String> {
         let Self { brokers, membership, rollout, policy, .. } = self;
-        StatusTransition { before, after, brokers, membership, rollout, policy }.passing()
+        StatusTransition { before, after, brokers, membership, rollout, policy }.transient_types()
     }
 
     /// Builds the status from this plan.
@@ -158,7 +163,7 @@ impl Plan {
             wanted: &self.wanted,
             membership: &self.membership,
             rollout: &self.rollout.step,
-            is_on_trial: self.rollout.is_on_trial,
+            is_unproven: self.rollout.is_unproven,
             plan: &self.rollout.plan,
             policy: &self.policy,
             certificate_problems,
@@ -166,7 +171,7 @@ impl Plan {
             now,
         });
         set_conditions(&mut status.conditions, self.queues_fit.as_slice(), cluster.generation, now);
-        self.rollout.report(&mut status, now);
+        self.rollout.report_rollback(&mut status, now);
         status
     }
 }

@@ -12,7 +12,7 @@ use operator_core::condition::{Obstacle, set_conditions};
 use serde_json::{Value, json};
 
 use super::super::apply::{Applied, apply_with};
-use super::super::error::{Error, of_kind};
+use super::super::error::{Error, api_error_for_kind};
 use super::super::scope::{ClusterKey, Scope};
 
 /// The versions in which these kinds have the same fields, most stable first.
@@ -37,7 +37,7 @@ pub(super) async fn reconcile(
         match sync(scope, cluster, (kind, plural), wanted, &mut obstacles).await {
             Ok(applied) => is_written |= applied == Applied::Written,
             Err(error) => {
-                let obstacle = Obstacle { reason: error.as_str(), message: error.chain() };
+                let obstacle = Obstacle { reason: error.as_str(), message: error.causes() };
                 obstacles.push((kind.to_owned(), obstacle));
             }
         }
@@ -47,7 +47,7 @@ pub(super) async fn reconcile(
         scope.routed.lock().remove(key);
         return false;
     }
-    let finding = routes::finding(&obstacles);
+    let finding = routes::routes_condition(&obstacles);
     set_conditions(&mut status.conditions, &[finding], cluster.generation, scope.now());
     is_written
 }
@@ -74,7 +74,7 @@ async fn sync(
         let applied = apply_with(scope, (&api, kind), &built, before.as_ref()).await?;
         // The status of a changed object describes its earlier spec.
         let seen = before.filter(|_| applied == Applied::Unchanged);
-        let obstacle = routes::obstacle(kind, &json!(seen.as_ref().unwrap_or(&built)));
+        let obstacle = routes::route_blocker(kind, &json!(seen.as_ref().unwrap_or(&built)));
         obstacles.extend(obstacle.map(|it| (format!("{kind} {}", built.name_any()), it)));
         if applied == Applied::Written {
             outcome = applied;
@@ -84,7 +84,7 @@ async fn sync(
     {
         let name = stale.name_any();
         let deleted = api.delete(&name, &DeleteParams::background()).await;
-        deleted.map_err(of_kind("delete", kind, &cluster.namespace, &name))?;
+        deleted.map_err(api_error_for_kind("delete", kind, &cluster.namespace, &name))?;
         scope.metrics.writes.with_label_values(&[kind]).inc();
     }
     Ok(outcome)
@@ -108,7 +108,9 @@ async fn list(
         match api(scope, cluster, &resource).list(&params).await {
             Ok(found) => return Ok(Some((resource, found.items))),
             Err(kube::Error::Api(status)) if status.code == 404 => {}
-            Err(error) => return Err(of_kind("list", kind, &cluster.namespace, "*")(error)),
+            Err(error) => {
+                return Err(api_error_for_kind("list", kind, &cluster.namespace, "*")(error));
+            }
         }
     }
     Ok(None)

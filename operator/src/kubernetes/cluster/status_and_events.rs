@@ -7,13 +7,13 @@ use operator_api::latest::MqttCluster;
 use operator_api::{Condition, MqttClusterStatus};
 use operator_core::capacity::QUEUES_FIT;
 use operator_core::certificate_expiry::CERTIFICATES_RENEWED;
-use operator_core::cluster::disk_clock_conditions::new_entries;
+use operator_core::cluster::disk_clock_conditions::new_faults;
 use operator_core::cluster::routes::ROUTES_ACCEPTED;
-use operator_core::cluster::status::{add_to_ready, differs_beyond_counters};
+use operator_core::cluster::status::{append_ready_message, differs_beyond_counters};
 use operator_core::cluster::workload_faults::POD_NOT_CREATED;
 use operator_core::cluster::{Problem, failure_status};
 use operator_core::condition::{
-    Finding, is_stalled, is_true, keep_transition_times, set_conditions, stall,
+    Finding, is_stalled, is_true, keep_transition_times, mark_stalled, set_conditions,
 };
 
 use super::super::apply::write_status;
@@ -30,13 +30,13 @@ const COUNTERS_EVERY: Duration = Duration::from_secs(60);
 /// A cluster's reconcile problems, other than the planners' waits.
 pub(super) struct Problems {
     /// The effective spec, and why the latest one was rejected.
-    pub(super) in_effect: EffectiveSpec,
+    pub(super) effective_spec: EffectiveSpec,
     /// Certificate errors.
     pub(super) certificates: Vec<Error>,
     /// Objects that could not be applied.
     pub(super) applied: Outcome,
     /// A volume or pod problem that blocks readiness.
-    pub(super) hindrance: Option<Finding>,
+    pub(super) blocker: Option<Finding>,
     /// The brokers that do not serve the certificate of the latest edit yet.
     pub(super) outdated_certificates: Vec<String>,
     /// A certificate that cert-manager has not issued for the latest edit yet.
@@ -47,26 +47,25 @@ pub(super) struct Problems {
 
 impl Problems {
     /// Whether there are any problems.
-    fn are_any(&self) -> bool {
-        !self.in_effect.problems.is_empty()
+    fn has_any(&self) -> bool {
+        !self.effective_spec.problems.is_empty()
             || !self.certificates.is_empty()
             || !self.applied.problems.is_empty()
-            || self.applied.not_grown.is_some()
-            || self.hindrance.is_some()
+            || self.applied.expansion_problem.is_some()
+            || self.blocker.is_some()
             || self.outdated_crds.is_some()
     }
 
     /// Whether the cluster awaits manual action. A rejected pod's creation triggers a reconcile.
-    pub(super) fn may_rest(&self, is_settled: bool) -> bool {
-        let lacks_pod =
-            self.hindrance.as_ref().is_some_and(|found| found.reason == POD_NOT_CREATED);
-        lacks_pod || is_settled && self.are_any()
+    pub(super) fn awaits_manual_action(&self, is_settled: bool) -> bool {
+        let lacks_pod = self.blocker.as_ref().is_some_and(|found| found.reason == POD_NOT_CREATED);
+        lacks_pod || is_settled && self.has_any()
     }
 
     /// Whether an API server request failed and must be retried.
-    pub(super) fn are_of_api_server(&self) -> bool {
-        self.applied.not_grown.is_some()
-            || self.certificates.iter().chain(&self.applied.problems).any(Error::is_tried_again)
+    pub(super) fn has_api_error(&self) -> bool {
+        self.applied.expansion_problem.is_some()
+            || self.certificates.iter().chain(&self.applied.problems).any(Error::is_retryable)
     }
 
     /// Builds the status from the observed state and these problems.
@@ -78,33 +77,44 @@ impl Problems {
         now: Timestamp,
     ) -> MqttClusterStatus {
         let certificates = messages(&self.certificates, None);
-        let mut after = plan.status(&self.in_effect.cluster, before, &certificates, now);
+        let mut after = plan.status(&self.effective_spec.cluster, before, &certificates, now);
         let generation = cluster.metadata.generation;
         // A failed rollout stays stalled, whichever reason `Ready` reports.
         let needs_person = is_stalled(&after.conditions)
             || self.certificates.iter().any(Error::is_lost_ca)
-            || self.hindrance.as_ref().is_some_and(|found| found.reason != POD_NOT_CREATED);
+            || self.blocker.as_ref().is_some_and(|found| found.reason != POD_NOT_CREATED);
         if let Some(larger) = &plan.larger_volumes {
-            add_to_ready(&mut after, larger);
+            append_ready_message(&mut after, larger);
         }
         // Any other reason is more urgent.
-        let is_ready = is_true(&after.conditions, "Ready", self.in_effect.cluster.generation);
+        let is_ready = is_true(&after.conditions, "Ready", self.effective_spec.cluster.generation);
         let awaited = self.outdated_crds.as_ref().or(self.pending_certificate.as_ref());
         if let Some(problem) = awaited.filter(|_| is_ready) {
-            failure_status::refuse_spec(&mut after, std::slice::from_ref(problem), generation, now);
+            failure_status::report_invalid_spec(
+                &mut after,
+                std::slice::from_ref(problem),
+                generation,
+                now,
+            );
         }
         failure_status::await_certificate(&mut after, &self.outdated_certificates, generation, now);
         if let Some(first) = self.applied.problems.first() {
             let message = messages(&self.applied.problems, None).join("; ");
-            failure_status::refuse(&mut after, first.as_str(), &message, generation, now);
+            failure_status::report_not_ready(&mut after, first.as_str(), &message, generation, now);
         }
         // Problems that the user can fix immediately come first.
-        if let Some(message) = &self.applied.not_grown {
-            failure_status::refuse(&mut after, "VolumeNotGrown", message, generation, now);
+        if let Some(message) = &self.applied.expansion_problem {
+            failure_status::report_not_ready(
+                &mut after,
+                "VolumeNotGrown",
+                message,
+                generation,
+                now,
+            );
         }
-        set_conditions(&mut after.conditions, self.hindrance.as_slice(), generation, now);
-        if let Some(obstacles) = &plan.obstacles {
-            failure_status::refuse(
+        set_conditions(&mut after.conditions, self.blocker.as_slice(), generation, now);
+        if let Some(obstacles) = &plan.blocking_volumes {
+            failure_status::report_not_ready(
                 &mut after,
                 obstacles.reason(),
                 &obstacles.message,
@@ -112,11 +122,16 @@ impl Problems {
                 now,
             );
         }
-        if !self.in_effect.problems.is_empty() {
-            failure_status::refuse_spec(&mut after, &self.in_effect.problems, generation, now);
+        if !self.effective_spec.problems.is_empty() {
+            failure_status::report_invalid_spec(
+                &mut after,
+                &self.effective_spec.problems,
+                generation,
+                now,
+            );
         }
         if needs_person {
-            stall(&mut after.conditions);
+            mark_stalled(&mut after.conditions);
         }
         keep_transition_times(&mut after.conditions, &before.conditions);
         after
@@ -124,7 +139,7 @@ impl Problems {
 }
 
 /// These brokers, unless the latest edit has been Ready. A routine renewal does not affect `Ready`.
-pub(super) fn awaited_by_edit(cluster: &MqttCluster, brokers: Vec<String>) -> Vec<String> {
+pub(super) fn brokers_blocking_ready(cluster: &MqttCluster, brokers: Vec<String>) -> Vec<String> {
     let is_ready =
         |it: &MqttClusterStatus| is_true(&it.conditions, "Ready", cluster.metadata.generation);
     if cluster.status.as_ref().is_some_and(is_ready) { Vec::new() } else { brokers }
@@ -133,17 +148,26 @@ pub(super) fn awaited_by_edit(cluster: &MqttCluster, brokers: Vec<String>) -> Ve
 /// Formats the errors; uses `last` only if there are no others.
 pub(super) fn messages(problems: &[Error], last: Option<&Error>) -> Vec<String> {
     let last = last.filter(|_| problems.is_empty());
-    problems.iter().chain(last).map(Error::chain).collect()
+    problems.iter().chain(last).map(Error::causes).collect()
 }
 
 /// Reports a failed reconcile and its cause.
-pub(super) async fn failed(scope: &Scope, cluster: &MqttCluster, error: &Error) {
+pub(super) async fn report_failure(scope: &Scope, cluster: &MqttCluster, error: &Error) {
     let before = cluster.status.clone().unwrap_or_default();
     let mut after = before.clone();
     let generation = cluster.metadata.generation;
-    failure_status::refuse(&mut after, error.as_str(), &error.chain(), generation, scope.now());
+    failure_status::report_not_ready(
+        &mut after,
+        error.as_str(),
+        &error.causes(),
+        generation,
+        scope.now(),
+    );
     if let Err(error) = write(scope, cluster, &before, &after).await {
-        tracing::debug!(error = error.chain(), "cannot record the reconcile failure in the status");
+        tracing::debug!(
+            error = error.causes(),
+            "cannot record the reconcile failure in the status"
+        );
     }
 }
 
@@ -154,11 +178,11 @@ pub(super) async fn write(
     before: &MqttClusterStatus,
     after: &MqttClusterStatus,
 ) -> Result<(), Error> {
-    write_passing(scope, cluster, before, after, &[]).await
+    write_with_transient(scope, cluster, before, after, &[]).await
 }
 
 /// Like [`write`], but the `passing` condition types cause no Warning Events.
-pub(super) async fn write_passing(
+pub(super) async fn write_with_transient(
     scope: &Scope,
     cluster: &MqttCluster,
     before: &MqttClusterStatus,
@@ -170,13 +194,13 @@ pub(super) async fn write_passing(
     }
     let Some(key) = ClusterKey::of(cluster) else { return Ok(()) };
     let differs = differs_beyond_counters(before, after);
-    if !differs && !scope.counters_due(&key, COUNTERS_EVERY) {
+    if !differs && !scope.should_write_counters(&key, COUNTERS_EVERY) {
         return Ok(());
     }
     write_status(scope, cluster, after).await?;
     for condition in &after.conditions {
         let was = before.conditions.iter().find(|before| before.type_ == condition.type_);
-        let faults = new_entries(&before.conditions, condition);
+        let faults = new_faults(&before.conditions, condition);
         for fault in &faults {
             events::cluster_warning(scope, cluster, &condition.reason, fault).await;
         }
@@ -199,13 +223,13 @@ pub(super) async fn write_passing(
             None => condition.type_ == "Ready",
         };
         if is_news {
-            say(scope, cluster, condition, passing.contains(&condition.type_)).await;
+            emit(scope, cluster, condition, passing.contains(&condition.type_)).await;
         }
     }
     Ok(())
 }
 
-async fn say(scope: &Scope, cluster: &MqttCluster, condition: &Condition, is_passing: bool) {
+async fn emit(scope: &Scope, cluster: &MqttCluster, condition: &Condition, is_passing: bool) {
     let is_good = match condition.type_.as_str() {
         "Upgrading" | "Paused" => {
             !matches!(&*condition.reason, "BrokerNotReady" | "ClientsRefused")
@@ -215,8 +239,8 @@ async fn say(scope: &Scope, cluster: &MqttCluster, condition: &Condition, is_pas
     };
     let note = format!("{} is {}: {}", condition.type_, condition.status, condition.message);
     if is_good {
-        events::normal(scope, cluster, None, &condition.reason, &note).await;
+        events::publish_normal(scope, cluster, None, &condition.reason, &note).await;
     } else {
-        events::warning(scope, cluster, None, &condition.reason, &note).await;
+        events::publish_warning(scope, cluster, None, &condition.reason, &note).await;
     }
 }

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{Patch, PatchParams};
 use kube::runtime::reflector::ObjectRef;
-use operator_core::cluster::ca_retention::{CaSecrets, annotations_due};
+use operator_core::cluster::ca_retention::{CaSecrets, pending_annotations};
 use operator_core::cluster::pvc_ownership::{
     BlockingVolumes, Claim, NEXT_AUTHORITY_ANNOTATION, VolumeOwnership,
 };
@@ -16,7 +16,7 @@ use operator_pki::{Authority, CertificateFacts};
 use serde_json::{Value, json};
 
 use super::super::apply::Applied;
-use super::super::error::{Error, kubernetes};
+use super::super::error::{Error, api_error};
 use super::super::scope::{ClusterKey, Scope};
 use super::apply::Outcome;
 use super::{ca_retention, cluster_secret, lookup};
@@ -51,17 +51,17 @@ pub(super) fn fingerprint(root_pem: &[u8]) -> Option<String> {
 }
 
 /// Volumes of an earlier cluster that keep brokers from starting.
-pub(super) fn obstacles(
+pub(super) fn blocking_volumes(
     scope: &Scope,
     key: &ClusterKey,
     cluster: &ValidatedCluster,
     brokers: &[Observed],
 ) -> Option<BlockingVolumes> {
-    known(scope, cluster, brokers).obstacles(&claims(scope, key), &key.namespace)
+    volume_ownership(scope, cluster, brokers).blocking_volumes(&claims(scope, key), &key.namespace)
 }
 
 /// The facts that distinguish the cluster's own volumes from others.
-pub(super) fn known<'a>(
+pub(super) fn volume_ownership<'a>(
     scope: &Scope,
     cluster: &'a ValidatedCluster,
     brokers: &'a [Observed],
@@ -75,7 +75,7 @@ pub(super) fn known<'a>(
 }
 
 /// Records ownership on the cluster's volumes, and expands any that are smaller than the spec.
-pub(super) async fn bring_up_to_date(
+pub(super) async fn reconcile_claims(
     scope: &Scope,
     key: &ClusterKey,
     cluster: &ValidatedCluster,
@@ -83,7 +83,7 @@ pub(super) async fn bring_up_to_date(
     brokers: &[Observed],
     outcome: &mut Outcome,
 ) {
-    let known = known(scope, cluster, brokers);
+    let known = volume_ownership(scope, cluster, brokers);
     let root = fingerprint(authority.root_pem().as_bytes());
     let secret = cluster_secret(scope, cluster, &authority_secret(cluster));
     let secret = secret.as_deref();
@@ -97,20 +97,20 @@ pub(super) async fn bring_up_to_date(
         if claim.is_terminating {
             continue;
         }
-        let due = annotations_due(cluster, &claim, secrets);
+        let due = pending_annotations(cluster, &claim, secrets);
         if known.is_own(&claim) && !due.is_empty() {
-            outcome.note(annotate(scope, key, &claim, &json!(due)).await);
+            outcome.record(annotate(scope, key, &claim, &json!(due)).await);
         }
-        let is_small = claim.compared_with(cluster.storage.size_bytes) == Some(Ordering::Less);
+        let is_small = claim.compare_size(cluster.storage.size_bytes) == Some(Ordering::Less);
         if claim.ordinal < cluster.replicas && is_small {
-            grow(scope, key, &claim, &cluster.storage.size, outcome).await;
+            expand_claim(scope, key, &claim, &cluster.storage.size, outcome).await;
         }
     }
 }
 
 /// Records a root on the claims among `owners` before it is written to their Secret. A later
 /// cluster adopts no other root.
-pub(super) async fn announce_root(
+pub(super) async fn record_root_on_claims(
     scope: &Scope,
     cluster: &ValidatedCluster,
     owners: &[OwnerReference],
@@ -119,7 +119,7 @@ pub(super) async fn announce_root(
     let Some(root) = fingerprint(authority.root_pem().as_bytes()) else { return Ok(()) };
     let key = ClusterKey { namespace: cluster.namespace.clone(), name: cluster.name.clone() };
     for claim in claims(scope, &key) {
-        if owners.iter().any(|owner| owner.uid == claim.uid) && !claim.names_root(&root) {
+        if owners.iter().any(|owner| owner.uid == claim.uid) && !claim.has_root_fingerprint(&root) {
             annotate(scope, &key, &claim, &json!({NEXT_AUTHORITY_ANNOTATION: root})).await?;
         }
     }
@@ -134,16 +134,22 @@ async fn annotate(
 ) -> Result<Applied, Error> {
     patch(scope, key, claim, &json!({"metadata": {"annotations": annotations}}))
         .await
-        .map_err(kubernetes::<PersistentVolumeClaim>("annotate", &key.namespace, &claim.name))
+        .map_err(api_error::<PersistentVolumeClaim>("annotate", &key.namespace, &claim.name))
 }
 
 /// Expands a claim. If the StorageClass forbids it, reports how to roll back.
-async fn grow(scope: &Scope, key: &ClusterKey, claim: &Claim, wanted: &str, outcome: &mut Outcome) {
+async fn expand_claim(
+    scope: &Scope,
+    key: &ClusterKey,
+    claim: &Claim,
+    wanted: &str,
+    outcome: &mut Outcome,
+) {
     let change = json!({"spec": {"resources": {"requests": {"storage": wanted}}}});
     match patch(scope, key, claim, &change).await {
         Err(kube::Error::Api(status)) if matches!(status.code, 403 | 422) => {
             let (name, has, why) = (&claim.name, &claim.size, &status.message);
-            outcome.not_grown.get_or_insert_with(|| {
+            outcome.expansion_problem.get_or_insert_with(|| {
                 format!(
                     "cannot expand {name} from {has} to {wanted}: set spec.storage.size back to \
                      {has}, or enable volume expansion in its StorageClass; the API server \
@@ -151,7 +157,7 @@ async fn grow(scope: &Scope, key: &ClusterKey, claim: &Claim, wanted: &str, outc
                 )
             });
         }
-        done => outcome.note(done.map_err(kubernetes::<PersistentVolumeClaim>(
+        done => outcome.record(done.map_err(api_error::<PersistentVolumeClaim>(
             "grow",
             &key.namespace,
             &claim.name,

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::backoff::Backoff;
 use super::cache::Watches;
-use super::error::{Error, told};
+use super::error::{Error, format_error};
 use super::events;
 use super::scope::{ClusterKey, Scope};
 use crate::metrics::ClusterSample;
@@ -45,7 +45,7 @@ struct Inputs {
 struct LastReconcile {
     inputs: Inputs,
     /// When it is repeated although nothing has changed.
-    again_at: Option<Instant>,
+    repeat_at: Option<Instant>,
     backoff: Backoff,
     /// The error messages; empty if there are none.
     problem: String,
@@ -56,18 +56,18 @@ struct Monitors {
     namespace: Option<String>,
     /// `None` until the API server has answered once.
     kinds: Option<Kinds>,
-    passes: HashMap<ClusterKey, LastReconcile>,
+    last_reconciles: HashMap<ClusterKey, LastReconcile>,
 }
 
 /// Runs for ever, for one namespace or for all.
 pub(super) async fn run(scope: Arc<Scope>, namespace: Option<String>) {
     report_clusters(&scope);
-    let mut monitors = Monitors { scope, namespace, kinds: None, passes: HashMap::new() };
+    let mut monitors = Monitors { scope, namespace, kinds: None, last_reconciles: HashMap::new() };
     loop {
         monitors.discover().await;
         let discovered = Instant::now();
         while discovered.elapsed() < monitors.discovery_interval() {
-            monitors.keep_all().await;
+            monitors.reconcile_all().await;
             tokio::time::sleep(COMPARE_EVERY).await;
         }
     }
@@ -76,7 +76,7 @@ pub(super) async fn run(scope: Arc<Scope>, namespace: Option<String>) {
 fn report_clusters(scope: &Arc<Scope>) {
     // The scope of a deleted namespace must stop reporting.
     let weak = Arc::downgrade(scope);
-    scope.metrics.report_clusters(move || {
+    scope.metrics.add_cluster_source(move || {
         let Some(scope) = weak.upgrade() else { return Vec::new() };
         let sample = |cluster: Arc<MqttCluster>| {
             let prepared = ClusterKey::of(&cluster).and_then(|key| scope.brokers.get(&key));
@@ -94,7 +94,7 @@ impl Monitors {
 
     fn discovery_interval(&self) -> Duration {
         let is_complete = self.installed().is_some_and(|kinds| kinds.pod_monitors && kinds.rules);
-        let is_refused = self.passes.values().any(|pass| !pass.problem.is_empty());
+        let is_refused = self.last_reconciles.values().any(|pass| !pass.problem.is_empty());
         if is_complete && !is_refused { RARELY } else { DISCOVER_EVERY }
     }
 
@@ -109,19 +109,20 @@ impl Monitors {
                 self.kinds = Some(Kinds::watch(watches, installed));
             }
             Err(error) => {
-                let error = told(&error);
+                let error = format_error(&error);
                 tracing::warn!(error, "cannot check for the Prometheus operator's CRDs");
             }
         }
     }
 
-    async fn keep_all(&mut self) {
+    async fn reconcile_all(&mut self) {
         let (scope, Some(kinds)) = (&*self.scope, &self.kinds) else { return };
         let clusters = scope.caches.clusters.state();
-        let mut clusters = Vec::from_iter(clusters.iter().filter_map(|it| scope.complete(it)));
+        let mut clusters =
+            Vec::from_iter(clusters.iter().filter_map(|it| scope.with_readable_spec(it)));
         clusters.retain(|cluster| cluster.metadata.deletion_timestamp.is_none());
         let owner = dashboard_owner(clusters.iter().map(Arc::as_ref)).and_then(ClusterKey::of);
-        let mut before = std::mem::take(&mut self.passes);
+        let mut before = std::mem::take(&mut self.last_reconciles);
         for cluster in &clusters {
             let Some(key) = ClusterKey::of(cluster) else { continue };
             let Some(prepared) = scope.brokers.get(&key) else { continue };
@@ -135,39 +136,39 @@ impl Monitors {
             let live = Live::of(scope, kinds, &key);
             let inputs = Inputs { cluster: prepared.cluster, situation, live };
             let pass = match before.remove(&key) {
-                Some(last) if last.holds_for(&inputs) => last,
+                Some(last) if last.is_current(&inputs) => last,
                 last => LastReconcile::run(scope, cluster, inputs, last).await,
             };
-            self.passes.insert(key, pass);
+            self.last_reconciles.insert(key, pass);
         }
     }
 }
 
 impl LastReconcile {
-    fn holds_for(&self, inputs: &Inputs) -> bool {
-        self.inputs == *inputs && self.again_at.is_none_or(|at| Instant::now() < at)
+    fn is_current(&self, inputs: &Inputs) -> bool {
+        self.inputs == *inputs && self.repeat_at.is_none_or(|at| Instant::now() < at)
     }
 
     async fn run(scope: &Scope, cluster: &MqttCluster, inputs: Inputs, last: Option<Self>) -> Self {
         let (backoff, reported) = last.map(|last| (last.backoff, last.problem)).unwrap_or_default();
         let timer = scope.metrics.reconcile_seconds.with_label_values(&[CONTROLLER]).start_timer();
         let wanted = build(&inputs.cluster, &inputs.situation, &scope.settings.monitoring);
-        let outcomes = inputs.live.correct(scope, &inputs.cluster.uid, wanted).await;
+        let outcomes = inputs.live.reconcile(scope, &inputs.cluster.uid, wanted).await;
         timer.observe_duration();
         let errors: Vec<&Error> = outcomes.iter().filter_map(|one| one.as_ref().err()).collect();
-        let problem = errors.iter().map(|error| error.chain()).collect::<Vec<_>>().join("; ");
+        let problem = errors.iter().map(|error| error.causes()).collect::<Vec<_>>().join("; ");
         if let Some(first) = errors.first() {
             scope.metrics.reconcile_errors.with_label_values(&[CONTROLLER, first.as_str()]).inc();
             tracing::warn!(error = problem, "cannot apply the monitoring objects");
             if problem != reported {
                 let note = format!("{problem}. Correct this, or set Never in spec.monitoring");
-                events::warning(scope, cluster, None, "MonitoringNotApplied", &note).await;
+                events::publish_warning(scope, cluster, None, "MonitoringNotApplied", &note).await;
             }
         }
         if outcomes.iter().all(|outcome| matches!(outcome, Ok(Corrected::Watched))) {
-            return Self { inputs, again_at: None, backoff: Backoff::default(), problem };
+            return Self { inputs, repeat_at: None, backoff: Backoff::default(), problem };
         }
-        let again_at = Some(Instant::now() + backoff.next_within(CONTROLLER, RARELY));
-        Self { inputs, again_at, backoff, problem }
+        let repeat_at = Some(Instant::now() + backoff.next_delay_capped(CONTROLLER, RARELY));
+        Self { inputs, repeat_at, backoff, problem }
     }
 }

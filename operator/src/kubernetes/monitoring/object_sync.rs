@@ -50,7 +50,7 @@ impl Live {
     }
 
     /// Reconciles each object of the cluster with this UID. One failure does not block the rest.
-    pub(super) async fn correct(
+    pub(super) async fn reconcile(
         &self,
         scope: &Scope,
         uid: &str,
@@ -58,10 +58,10 @@ impl Live {
     ) -> [Result<Corrected, Error>; 4] {
         let Objects { network_policy, pod_monitor, rule, dashboards } = wanted;
         [
-            self.network_policy.correct(scope, uid, network_policy).await,
-            self.pod_monitor.correct(scope, uid, pod_monitor.map(PodMonitor::from)).await,
-            self.rule.correct(scope, uid, rule.map(PrometheusRule::from)).await,
-            self.dashboards.correct(scope, uid, dashboards).await,
+            self.network_policy.reconcile(scope, uid, network_policy).await,
+            self.pod_monitor.reconcile(scope, uid, pod_monitor.map(PodMonitor::from)).await,
+            self.rule.reconcile(scope, uid, rule.map(PrometheusRule::from)).await,
+            self.dashboards.reconcile(scope, uid, dashboards).await,
         ]
     }
 }
@@ -72,7 +72,7 @@ impl<K: Namespaced + 'static> Slot<K> {
         cache.get(&ObjectRef::new(name).within(&key.namespace)).map_or(Self::Empty, Self::Holds)
     }
 
-    async fn correct(
+    async fn reconcile(
         &self,
         scope: &Scope,
         uid: &str,

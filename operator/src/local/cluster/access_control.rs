@@ -9,13 +9,13 @@ use broker_policy::Record;
 use jiff::Timestamp;
 use operator_api::latest::{AccessObject as _, MqttAcl, MqttUser};
 use operator_core::access_control::{Driver, Report, RetrySchedule, SyncState};
-use operator_core::backup::stand_ins;
+use operator_core::backup::placeholder_users;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::status::PolicyState;
 use operator_core::condition::Obstacle;
 use operator_core::kinds::DesiredRecords;
 use operator_core::policy::{UserCredential, UserInput};
-use operator_core::user::orphaned::edited_by;
+use operator_core::user::orphaned::with_editor;
 
 use super::super::manifest::{Identity, Kind};
 use super::super::store::Store;
@@ -75,12 +75,13 @@ impl AccessControl {
 
     /// Recompiles users and ACLs.
     pub(super) fn compile(&mut self, cluster: &ValidatedCluster, desired: &Desired) {
-        self.driver.declare(&desired.cluster);
+        self.driver.load_cluster_spec(&desired.cluster);
         let actor = |user: &MqttUser| self.credentials.restored_by.get(&*user.key());
-        let users = Vec::from_iter(desired.users.iter().map(|user| edited_by(user, actor(user))));
+        let users = Vec::from_iter(desired.users.iter().map(|user| with_editor(user, actor(user))));
         let present = || users.iter().map(|user| &**user);
-        let archived = self.credentials.handover.iter().flat_map(|open| open.unclaimed());
-        let stand_ins = stand_ins(cluster, archived, present());
+        let archived =
+            self.credentials.identity_import.iter().flat_map(|open| open.unclaimed_users());
+        let stand_ins = placeholder_users(cluster, archived, present());
         let users = present().chain(&stand_ins).map(|user| {
             let known = self.credentials.get(&user.key());
             let credential =
@@ -89,16 +90,16 @@ impl AccessControl {
         });
         let acls = desired.acls.iter().map(|acl| &**acl);
         self.driver.compile(cluster, users.collect(), acls.collect());
-        self.note_policy();
+        self.mark_policy_changed();
     }
 
     /// Compiles the sinks, MqttRules and bridges.
-    pub(super) fn integrate(&mut self, wanted: DesiredRecords) {
-        self.driver.integrate(wanted);
+    pub(super) fn compile_integrations(&mut self, wanted: DesiredRecords) {
+        self.driver.compile_integrations(wanted);
     }
 
     /// Records that the desired policy has changed.
-    fn note_policy(&mut self) {
+    fn mark_policy_changed(&mut self) {
         self.driver.mark_behind(policy_sync::now());
         self.compilations += 1;
         let records =
@@ -123,20 +124,22 @@ impl AccessControl {
         admin: &dyn BrokerAdmin,
         brokers: &Brokers,
     ) -> Pushed {
-        let survey = brokers.survey();
+        let observation = brokers.latest_statuses();
         // Without a CA nothing was compiled, and the brokers keep their policy.
-        if self.driver.learn_level(&survey) && self.driver.compiled().is_some() {
+        if self.driver.update_feature_level(&observation) && self.driver.compiled().is_some() {
             self.compile(cluster, desired);
         }
         let (endpoints, wanted) = (brokers.endpoints(), self.driver.revision());
-        self.sync.tend_owners(&mut self.driver, admin, &endpoints, &survey).await;
+        self.sync.sync_ownership(&mut self.driver, admin, &endpoints, &observation).await;
         let mut pushed = None;
-        let is_behind = brokers.leader().is_some() && survey.applied() != self.driver.revision();
-        if is_behind && !self.driver.holds_first_push(policy_sync::now()) {
-            pushed = self.sync.push_due(&mut self.driver, admin, &endpoints, &survey).await;
+        let is_behind =
+            brokers.leader().is_some() && observation.applied_revision() != self.driver.revision();
+        if is_behind && !self.driver.delays_first_push(policy_sync::now()) {
+            pushed =
+                self.sync.push_if_pending(&mut self.driver, admin, &endpoints, &observation).await;
         }
         if self.driver.revision() != wanted {
-            self.note_policy();
+            self.mark_policy_changed();
         }
         pushed.unwrap_or_default()
     }
@@ -144,7 +147,7 @@ impl AccessControl {
     /// Records the brokers' statuses. Returns whether every serving broker enforces the policy.
     pub(super) fn observe(&mut self, brokers: &Brokers) -> bool {
         let now = policy_sync::now();
-        let standing = self.driver.observe(&brokers.survey(), now);
+        let standing = self.driver.observe(&brokers.latest_statuses(), now);
         // Brokers that never answer must make the statuses overdue, too.
         if standing == SyncState::Unknown && self.driver.compiled().is_some() {
             self.driver.mark_behind(now);
@@ -167,7 +170,7 @@ impl AccessControl {
     }
 
     /// Forces a status comparison even if no object has changed.
-    pub(super) fn forget_written(&mut self) {
+    pub(super) fn invalidate_statuses(&mut self) {
         self.written_for = None;
     }
 
@@ -180,7 +183,7 @@ impl AccessControl {
         statuses: &mut Statuses,
         now: Timestamp,
     ) {
-        let obstacle = self.driver.obstacle();
+        let obstacle = self.driver.pending_reason();
         let written = Written { compilations: self.compilations, is_enforced, obstacle };
         let is_due = is_enforced || self.driver.is_overdue(policy_sync::now());
         if !is_due || self.written_for.as_ref() == Some(&written) {
@@ -192,11 +195,11 @@ impl AccessControl {
         for user in &desired.users {
             let name = user.key().into_owned();
             let is_same = before.get(&name).is_some_and(|before| Arc::ptr_eq(before, user));
-            writer.user(user, is_same, &self.credentials, statuses);
+            writer.write_user(user, is_same, &self.credentials, statuses);
             self.written.insert(name, Arc::clone(user));
         }
         for acl in &desired.acls {
-            writer.acl(acl, statuses);
+            writer.write_acl(acl, statuses);
         }
         self.written_for = Some(written);
     }
@@ -209,7 +212,7 @@ struct Writer<'a> {
 
 impl Writer<'_> {
     /// Writes a user and its status if either changed. `is_same` means the object is unchanged.
-    fn user(
+    fn write_user(
         &self,
         user: &Arc<MqttUser>,
         is_same: bool,
@@ -219,29 +222,35 @@ impl Writer<'_> {
         let name = user.key().into_owned();
         let Some(known) = credentials.get(&name) else { return };
         let before = statuses.users.get(&name);
-        let changed =
-            self.report.user(user, before, known.problem.as_ref(), known.certificate.as_ref());
+        let changed = self.report.user_status(
+            user,
+            before,
+            known.problem.as_ref(),
+            known.certificate.as_ref(),
+        );
         if changed.is_none() && is_same {
             return;
         }
         let Some(status) = changed.or_else(|| before.cloned()) else { return };
         let mut object = MqttUser::clone(user);
         object.status = Some(status.clone());
-        self.put(Kind::User, &object);
+        self.write_object(Kind::User, &object);
         statuses.users.insert(name, status);
     }
 
-    fn acl(&self, acl: &Arc<MqttAcl>, statuses: &mut Statuses) {
+    fn write_acl(&self, acl: &Arc<MqttAcl>, statuses: &mut Statuses) {
         let name = acl.key().into_owned();
         let before = statuses.acls.get(&name);
-        let Some(status) = self.report.acl(acl, before).or_else(|| before.cloned()) else { return };
+        let Some(status) = self.report.acl_status(acl, before).or_else(|| before.cloned()) else {
+            return;
+        };
         let mut object = MqttAcl::clone(acl);
         object.status = Some(status.clone());
-        self.put(Kind::Acl, &object);
+        self.write_object(Kind::Acl, &object);
         statuses.acls.insert(name, status);
     }
 
-    fn put<T: kube::Resource + serde::Serialize>(&self, kind: Kind, object: &T) {
+    fn write_object<T: kube::Resource + serde::Serialize>(&self, kind: Kind, object: &T) {
         let metadata = object.meta();
         let identity = Identity {
             kind,

@@ -13,9 +13,9 @@ use parking_lot::Mutex;
 
 use super::super::state_directory::write_private;
 use super::{ClusterTask, now};
-use crate::error_chain::chain;
+use crate::error_chain::with_causes;
 use crate::reconcile::{
-    Backend, Content, Event, Freshness, Reconcile, authority_secret, loss_told,
+    Backend, Content, Event, Freshness, Reconcile, authority_secret, describe_loss,
 };
 
 /// The backend for one reconcile of a local cluster.
@@ -30,7 +30,7 @@ pub(super) struct LocalBackend<'a> {
 
 impl ClusterTask {
     /// Starts a reconcile.
-    pub(super) fn begin<'a>(
+    pub(super) fn begin_reconcile<'a>(
         &'a self,
         cluster: &'a ValidatedCluster,
     ) -> Reconcile<'a, LocalBackend<'a>> {
@@ -44,7 +44,7 @@ impl ClusterTask {
             object: Cow::Owned(self.with_status(self.statuses.cluster.clone())),
             cluster,
             is_bootstrapped: self.is_bootstrapped(),
-            handover: self.bootstrap.handover.clone(),
+            identity_import: self.bootstrap.identity_import.clone(),
             now: now(),
         }
     }
@@ -62,17 +62,17 @@ impl ClusterTask {
 
 impl LocalBackend<'_> {
     /// Takes the descriptions of issued certificates.
-    pub(super) fn issued(&self) -> Vec<String> {
+    pub(super) fn take_issued(&self) -> Vec<String> {
         std::mem::take(&mut self.issued.lock())
     }
 
-    fn put(&self, name: &str, data: &SecretData) -> Result<(), String> {
+    fn write_entries(&self, name: &str, data: &SecretData) -> Result<(), String> {
         let written = self.task.platform.store.write_secret(&self.task.namespace, name, data);
-        written.map(drop).map_err(|error| chain(&error))
+        written.map(drop).map_err(|error| with_causes(&error))
     }
 
     /// The journal of a Secret with CAs.
-    fn journal(&self, name: &str) -> Option<PathBuf> {
+    fn journal_path(&self, name: &str) -> Option<PathBuf> {
         let file = match name {
             _ if name == authority_secret(self.cluster) => "authority.json",
             _ if name == self.cluster.names.enrolment_ca_secret() => "enrolment.json",
@@ -83,25 +83,25 @@ impl LocalBackend<'_> {
 
     /// Each Secret entry is a file, and a step changes several. CAs are therefore journalled first,
     /// so that an interrupted write can be completed.
-    fn put_whole(&self, name: &str, data: &SecretData) -> Result<(), String> {
-        let Some(path) = self.journal(name) else { return self.put(name, data) };
+    fn write_journalled(&self, name: &str, data: &SecretData) -> Result<(), String> {
+        let Some(path) = self.journal_path(name) else { return self.write_entries(name, data) };
         if self.seen(name).as_ref() == Some(data) {
             return Ok(());
         }
         let texts = data.iter().map(|(entry, content)| (entry, String::from_utf8_lossy(content)));
         let journal = serde_json::json!([name, texts.collect::<BTreeMap<_, _>>()]).to_string();
-        write_private(&path, journal.as_bytes()).map_err(|error| chain(&error))?;
-        self.finish(name)
+        write_private(&path, journal.as_bytes()).map_err(|error| with_causes(&error))?;
+        self.replay_journal(name)
     }
 
-    fn finish(&self, name: &str) -> Result<(), String> {
-        let Some(path) = self.journal(name) else { return Ok(()) };
+    fn replay_journal(&self, name: &str) -> Result<(), String> {
+        let Some(path) = self.journal_path(name) else { return Ok(()) };
         let Ok(journal) = std::fs::read(&path) else { return Ok(()) };
         if let Ok((name, texts)) =
             serde_json::from_slice::<(String, BTreeMap<String, String>)>(&journal)
         {
             let data = texts.into_iter().map(|(entry, text)| (entry, text.into_bytes())).collect();
-            self.put(&name, &data)?;
+            self.write_entries(&name, &data)?;
         }
         std::fs::remove_file(&path)
             .map_err(|error| format!("cannot remove {}: {error}", path.display()))
@@ -120,15 +120,15 @@ impl Backend for LocalBackend<'_> {
     }
 
     async fn read(&self, name: &str, _: Freshness) -> Result<Option<SecretData>, String> {
-        self.finish(name)?;
+        self.replay_journal(name)?;
         Ok(self.seen(name))
     }
 
     async fn write(&self, name: &str, content: Content<'_>) -> Result<(), String> {
         match content {
-            Content::Authority(authority) => self.put_whole(name, &authority.secret_data()),
+            Content::Authority(authority) => self.write_journalled(name, &authority.secret_data()),
             Content::EnrolmentCa(data) | Content::Leaf(data) | Content::Copies(data) => {
-                self.put_whole(name, data)
+                self.write_journalled(name, data)
             }
         }
     }
@@ -139,7 +139,7 @@ impl Backend for LocalBackend<'_> {
     }
 
     async fn write_status(&self, status: &MqttClusterStatus) -> Result<(), String> {
-        self.task.put_cluster(status);
+        self.task.write_cluster_status(status);
         Ok(())
     }
 
@@ -151,8 +151,8 @@ impl Backend for LocalBackend<'_> {
                 let mut issued = self.issued.lock();
                 issued.push(format!("{what}: {reason}"));
             }
-            Event::Rotated(news) => self.task.say(&format!("certificates: {news}")),
-            Event::Expiring(warning) => self.task.say(&format!("warning: {}", warning.message)),
+            Event::Rotated(news) => self.task.print(&format!("certificates: {news}")),
+            Event::Expiring(warning) => self.task.print(&format!("warning: {}", warning.message)),
         }
     }
 
@@ -160,15 +160,15 @@ impl Backend for LocalBackend<'_> {
         if self.cluster.authority_secret.as_deref() == Some(secret) {
             return format!("Secret {secret}: {source}");
         }
-        let dir = self.task.platform.store.shown_secret_dir(&self.task.namespace, secret);
-        format!("{dir}: {}", chain(&source))
+        let dir = self.task.platform.store.display_secret_dir(&self.task.namespace, secret);
+        format!("{dir}: {}", with_causes(&source))
     }
 
     fn lost(&self, secret: &str, source: &PkiError, id: &str) -> String {
         self.is_ca_lost.store(true, Ordering::Relaxed);
-        let dir = self.task.platform.store.shown_secret_dir(&self.task.namespace, secret);
+        let dir = self.task.platform.store.display_secret_dir(&self.task.namespace, secret);
         let confirm = format!("set spec.tls.authority.rotation.replaceLost to {id}");
-        format!("{dir}: {}", loss_told(source, "of that directory back", &confirm))
+        format!("{dir}: {}", describe_loss(source, "of that directory back", &confirm))
     }
 
     /// The cluster record persists with the data directories, and records the bootstrap.

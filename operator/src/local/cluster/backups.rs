@@ -11,7 +11,7 @@ use operator_core::cluster::ValidatedCluster;
 use tokio::task::JoinSet;
 
 use super::super::backup_request_files::{identity, request_path};
-use super::super::manifest::{Kind, scoped};
+use super::super::manifest::{Kind, scoped_name};
 use super::super::state_directory::make_private_dir;
 use super::{ClusterTask, now};
 use crate::backup::keys::EncryptionKeys;
@@ -27,9 +27,9 @@ impl<T: Send + 'static> Work<T> {
     }
 
     /// Takes the result if the task has finished.
-    pub(super) fn ended(&mut self) -> Option<Result<T, Failure>> {
+    pub(super) fn take_result(&mut self) -> Option<Result<T, Failure>> {
         let joined = self.0.try_join_next()?;
-        Some(joined.unwrap_or_else(|error| Err(Reason::JobFailed.because(error.to_string()))))
+        Some(joined.unwrap_or_else(|error| Err(Reason::JobFailed.with_message(error.to_string()))))
     }
 }
 
@@ -40,12 +40,13 @@ pub(super) type Backups = HashMap<String, Option<Running>>;
 
 impl ClusterTask {
     /// Starts the backups that are due, and reports those that have ended.
-    pub(super) fn back_up(&mut self, cluster: &ValidatedCluster) {
+    pub(super) fn reconcile_backups(&mut self, cluster: &ValidatedCluster) {
         let mut before = std::mem::take(&mut self.backups);
         for backup in self.desired.backups.clone() {
             if backup.spec.cluster_ref.name == cluster.name {
                 let running = before.remove(&backup.name_any()).flatten();
-                let running = self.tend(cluster, self.with_request(&backup), running);
+                let running =
+                    self.reconcile_backup(cluster, self.with_run_request(&backup), running);
                 self.backups.insert(backup.name_any(), running);
             }
         }
@@ -55,7 +56,7 @@ impl ClusterTask {
         }
     }
 
-    fn with_request(&self, backup: &MqttBackup) -> MqttBackup {
+    fn with_run_request(&self, backup: &MqttBackup) -> MqttBackup {
         let mut backup = backup.clone();
         let path = request_path(&self.platform.state, &self.namespace, &backup.name_any());
         if let Ok(request) = std::fs::read_to_string(path) {
@@ -64,7 +65,7 @@ impl ClusterTask {
         backup
     }
 
-    fn tend(
+    fn reconcile_backup(
         &self,
         cluster: &ValidatedCluster,
         mut backup: MqttBackup,
@@ -74,13 +75,16 @@ impl ClusterTask {
         let stored = self.platform.store.read::<MqttBackup>(&identity);
         // An MqttBackup deleted during this reconcile has no status, so it would run as if new. The
         // deletion is queued before the status is removed.
-        if !self.wishes.is_empty() {
+        if !self.updates.is_empty() {
             return running;
         }
         let before = stored.and_then(|stored| stored.status).unwrap_or_default();
         let of_cluster = self.statuses.cluster.clone().unwrap_or_default();
-        let obstacle =
-            status::obstacle(&backup, Some(&of_cluster), self.bootstrap.handover.as_deref());
+        let obstacle = status::find_blocker(
+            &backup,
+            Some(&of_cluster),
+            self.bootstrap.identity_import.as_deref(),
+        );
         let mut after = before.clone();
         status::advance(&mut after, &backup, obstacle.as_ref(), now());
         let mut running = status::running(&after).map(|attempt| {
@@ -90,14 +94,14 @@ impl ClusterTask {
                 (attempt.clone(), self.start_backup(cluster, &backup).unwrap_or_else(failed))
             })
         });
-        if let Some(outcome) = running.as_mut().and_then(|(_, work)| work.ended()) {
-            status::finish(&mut after, &backup, outcome, now());
+        if let Some(outcome) = running.as_mut().and_then(|(_, work)| work.take_result()) {
+            status::finish_attempt(&mut after, &backup, outcome, now());
             running = None;
         }
         if let Some(ready) =
             after.conditions.first().filter(|_| after.conditions != before.conditions)
         {
-            self.say(&format!("{identity}: {}", ready.message));
+            self.print(&format!("{identity}: {}", ready.message));
         }
         backup.status = Some(after);
         if let Err(error) = self.platform.store.write(&identity, &backup) {
@@ -112,12 +116,13 @@ impl ClusterTask {
         backup: &MqttBackup,
     ) -> Result<Work<ArchiveReport>, Failure> {
         let (Some(authority), Some(admin)) = (&self.certificates.authority, &self.admin) else {
-            return Err(status::no_authority());
+            return Err(status::missing_ca_failure());
         };
-        let seal =
-            EncryptionKeys::of(backup.spec.encryption.as_ref(), |name| self.given_secret(name))?;
+        let seal = EncryptionKeys::from_spec(backup.spec.encryption.as_ref(), |name| {
+            self.given_secret(name)
+        })?;
         let (store, admin, series) =
-            (self.destination(backup)?, Arc::clone(admin), Series::of(backup));
+            (self.open_destination(backup)?, Arc::clone(admin), Series::of(backup));
         let users = self
             .desired
             .users
@@ -131,7 +136,7 @@ impl ClusterTask {
             Identities::collect(series.cluster.clone(), &cluster.cluster_id, authority, users)
                 .with_enrolment_ca(enrolment_ca);
         let predecessor =
-            self.bootstrap.handover.as_ref().map(|from| from.identities.cluster_id.clone());
+            self.bootstrap.identity_import.as_ref().map(|from| from.identities.cluster_id.clone());
         let task = BackUp {
             series,
             keep: backup.spec.keep,
@@ -143,10 +148,10 @@ impl ClusterTask {
     }
 
     /// Opens the destination of `backup`. A volume claim maps to a state subdirectory.
-    pub(super) fn destination(&self, backup: &MqttBackup) -> Result<ArchiveStore, Failure> {
+    pub(super) fn open_destination(&self, backup: &MqttBackup) -> Result<ArchiveStore, Failure> {
         let mut dir = self.platform.state.path("volumes");
         if let Some(claim) = &backup.spec.destination.volume_claim {
-            dir.push(scoped(&self.namespace, &claim.name));
+            dir.push(scoped_name(&self.namespace, &claim.name));
             make_private_dir(&dir)?;
         }
         let secret = |name: &str| self.given_secret(name);

@@ -18,7 +18,7 @@ use super::super::state_directory::StateDir;
 use super::super::terminal::Terminal;
 use super::configuration::Configured;
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
-use crate::error_chain::chain;
+use crate::error_chain::with_causes;
 
 /// Restart backoff for a broker that keeps crashing without becoming ready.
 const AFTER_CRASHES: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
@@ -40,7 +40,7 @@ struct Broker {
     endpoint: BrokerEndpoint,
     process: Option<BrokerProcess>,
     /// Digest of the configuration that it was started with.
-    started_with: String,
+    config_digest: String,
     readiness: Readiness,
     status: Result<BrokerStatus, String>,
     /// Whether this process was serving at its last response.
@@ -84,7 +84,7 @@ impl Brokers {
                 process.request_stop();
             }
         }
-        self.forget_gone();
+        self.drop_removed();
         for next in configured {
             let endpoint = BrokerEndpoint {
                 name: next.name.clone(),
@@ -110,36 +110,36 @@ impl Brokers {
     }
 
     /// Handles a broker's exit.
-    pub(super) fn exited(&mut self, exited: &Exited, program: &LaunchOptions<'_>) {
+    pub(super) fn on_exit(&mut self, exited: &Exited, program: &LaunchOptions<'_>) {
         let found = self.all.iter_mut().find(|broker| {
             broker.process.as_ref().is_some_and(|process| process.pid == exited.pid)
         });
         if let Some(broker) = found {
-            broker.exited(exited, program);
+            broker.on_exit(exited, program);
         }
-        self.forget_gone();
+        self.drop_removed();
     }
 
     /// Drops removed brokers that have exited.
-    fn forget_gone(&mut self) {
+    fn drop_removed(&mut self) {
         self.all.retain(|broker| !broker.is_leaving || broker.process.is_some());
     }
 
     /// Polls the status of all brokers concurrently.
-    pub(super) async fn observe(&mut self, admin: &dyn BrokerAdmin) {
+    pub(super) async fn poll_statuses(&mut self, admin: &dyn BrokerAdmin) {
         let answers = join_all(self.all.iter().map(|broker| async {
             if broker.process.is_none() {
                 return Err("it is not running".to_owned());
             }
             match tokio::time::timeout(STATUS_TIMEOUT, admin.status(&broker.endpoint)).await {
-                Ok(answer) => answer.map_err(|error| error.chain()),
+                Ok(answer) => answer.map_err(|error| error.with_causes()),
                 Err(_) => Err("no response within 1 s".to_owned()),
             }
         }))
         .await;
         let now = Timestamp::now();
         for (broker, answer) in self.all.iter_mut().zip(answers) {
-            broker.note(answer, now);
+            broker.record_status(answer, now);
         }
     }
 
@@ -154,12 +154,17 @@ impl Brokers {
 
     /// The latest statuses. A running broker without one is unreachable if it was last seen
     /// serving.
-    pub(super) fn survey(&self) -> BrokerStatuses {
+    pub(super) fn latest_statuses(&self) -> BrokerStatuses {
         let name = |broker: &Broker| broker.configured.name.clone();
         let answer = |broker: &Broker| Some((name(broker), broker.status.clone().ok()?));
         BrokerStatuses {
-            answers: self.all.iter().filter_map(answer).collect(),
-            silent: self.all.iter().filter(|broker| broker.is_silent()).map(name).collect(),
+            by_broker: self.all.iter().filter_map(answer).collect(),
+            unreachable: self
+                .all
+                .iter()
+                .filter(|broker| broker.is_unreachable())
+                .map(name)
+                .collect(),
         }
     }
 
@@ -207,8 +212,8 @@ impl Brokers {
             let Some(mut process) = broker.process.take() else { continue };
             let started = Instant::now();
             process.stop(hurry).await;
-            let took = super::super::terminal::human(started.elapsed());
-            console.step(&broker.configured.name, &format!("stopped in {took}"));
+            let took = super::super::terminal::format_duration(started.elapsed());
+            console.print_step(&broker.configured.name, &format!("stopped in {took}"));
         }
     }
 }
@@ -219,7 +224,7 @@ impl Broker {
             configured,
             endpoint,
             process: None,
-            started_with: String::new(),
+            config_digest: String::new(),
             readiness: Readiness::Unready(Timestamp::now()),
             status: Err("it has not been started yet".to_owned()),
             has_served: false,
@@ -231,13 +236,13 @@ impl Broker {
         }
     }
 
-    fn log_below(&self, program: &LaunchOptions<'_>) -> String {
-        let name = super::super::manifest::scoped(program.scope, &self.configured.name);
+    fn relative_log_path(&self, program: &LaunchOptions<'_>) -> String {
+        let name = super::super::manifest::scoped_name(program.scope, &self.configured.name);
         format!("logs/{name}.log")
     }
 
     fn start(&mut self, program: &LaunchOptions<'_>, exits: &mpsc::Sender<Exited>) {
-        let log = self.log_below(program);
+        let log = self.relative_log_path(program);
         let launch = Launch {
             binary: program.binary.to_owned(),
             config: self.configured.file.clone(),
@@ -245,10 +250,10 @@ impl Broker {
             log: program.state.path(&log),
         };
         self.has_served = false;
-        self.started_with.clone_from(&self.configured.digest);
+        self.config_digest.clone_from(&self.configured.digest);
         self.readiness = Readiness::Unready(Timestamp::now());
-        if let Some(port) = self.configured.ports.occupied(program.client_address.ip()) {
-            return self.crashed(format!("port {port} is in use by another process"), program);
+        if let Some(port) = self.configured.ports.find_port_in_use(program.client_address.ip()) {
+            return self.on_crash(format!("port {port} is in use by another process"), program);
         }
         match launch.start(exits.clone()) {
             Ok(process) => {
@@ -262,49 +267,50 @@ impl Broker {
                     })
                     .collect();
                 let (pid, ports) = (process.pid, ports.join(", "));
-                let log = program.state.shown(&log);
+                let log = program.state.display_path(&log);
                 let text = format!("started, process {pid}, {ports}, log {log}");
-                program.console.step(&self.configured.name, &text);
+                program.console.print_step(&self.configured.name, &text);
                 self.process = Some(process);
             }
-            Err(error) => self.crashed(chain(&error), program),
+            Err(error) => self.on_crash(with_causes(&error), program),
         }
     }
 
-    fn exited(&mut self, exited: &Exited, program: &LaunchOptions<'_>) {
+    fn on_exit(&mut self, exited: &Exited, program: &LaunchOptions<'_>) {
         self.process = None;
-        self.status = Err(format!("it {}", exited.how));
+        self.status = Err(format!("it {}", exited.description));
         if self.is_leaving {
-            program.console.step(&self.configured.name, "stopped: removed from the cluster");
+            program.console.print_step(&self.configured.name, "stopped: removed from the cluster");
         }
         if std::mem::take(&mut self.is_stopping) || self.is_leaving {
             self.retry_at = None;
             return;
         }
-        self.crashed(exited.how.clone(), program);
+        self.on_crash(exited.description.clone(), program);
     }
 
-    fn crashed(&mut self, how: String, program: &LaunchOptions<'_>) {
-        let backoff = self.crashes.pause();
+    fn on_crash(&mut self, how: String, program: &LaunchOptions<'_>) {
+        let backoff = self.crashes.next_delay();
         self.retry_at = Some(Instant::now() + backoff);
         self.readiness = Readiness::Unready(Timestamp::now());
-        let log = self.log_below(program);
-        let (again, shown) = (super::super::terminal::human(backoff), program.state.shown(&log));
+        let log = self.relative_log_path(program);
+        let (again, shown) =
+            (super::super::terminal::format_duration(backoff), program.state.display_path(&log));
         let text = format!("{how}; restarting in {again}; its log {shown} ends with:");
-        program.console.step(&self.configured.name, &text);
+        program.console.print_step(&self.configured.name, &text);
         for line in log_tail(&program.state.path(&log), LOG_LINES) {
-            program.console.text(&format!("             {line}"));
+            program.console.print_text(&format!("             {line}"));
         }
         // Report a failure only after repeated crashes.
         self.failure =
             (self.crashes.failures > 1).then(|| format!("{how}, {} times", self.crashes.failures));
     }
 
-    fn is_silent(&self) -> bool {
+    fn is_unreachable(&self) -> bool {
         self.process.is_some() && self.has_served && self.status.is_err()
     }
 
-    fn note(&mut self, answer: Result<BrokerStatus, String>, now: Timestamp) {
+    fn record_status(&mut self, answer: Result<BrokerStatus, String>, now: Timestamp) {
         if let Ok(status) = &answer {
             self.has_served = is_serving(status);
             if self.has_served {
@@ -324,11 +330,11 @@ impl Broker {
     }
 
     fn observed(&self, version: &str, template: &str) -> Observed {
-        let is_current = self.started_with == self.configured.digest;
+        let is_current = self.config_digest == self.configured.digest;
         let runs = self.process.is_some() || self.failure.is_some();
         let instance = runs.then(|| Instance {
             version: version.to_owned(),
-            template: if is_current { template.to_owned() } else { self.started_with.clone() },
+            template: if is_current { template.to_owned() } else { self.config_digest.clone() },
             readiness: self.readiness,
             is_terminating: self.is_stopping,
             failure: self.failure.clone(),

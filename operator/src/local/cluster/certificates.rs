@@ -14,7 +14,7 @@ use super::super::address::ClientAddress;
 use super::super::state_directory::{StateError, write_private};
 use super::{ClusterTask, now};
 use crate::broker_admin::{AdminIdentity, HttpsAdmin};
-use crate::error_chain::chain;
+use crate::error_chain::with_causes;
 use crate::reconcile::ca_rotation::{Rotation, is_waiting};
 use crate::reconcile::certificate_expiry::CertificateSources;
 
@@ -38,39 +38,39 @@ pub(super) fn trust_dir(scoped_name: &str) -> String {
 
 impl ClusterTask {
     /// Updates certificates and Secret copies. Brokers reload the files automatically.
-    pub(super) async fn issue_and_copy(&mut self, cluster: &ValidatedCluster) {
-        let (pass, before) = (self.begin(cluster), &self.certificates);
+    pub(super) async fn sync_certificates(&mut self, cluster: &ValidatedCluster) {
+        let (pass, before) = (self.begin_reconcile(cluster), &self.certificates);
         let brokers = self.record.as_ref().map_or(0, |record| record.replicas);
-        let mut made = pass.issue(brokers, || before.authority.clone()).await;
-        self.tell_issued(&pass.backend.issued());
-        if let Some(Err(error)) = made.authority.as_ref().map(|it| self.write_trust(it)) {
-            made.problems.push(chain(&error));
+        let mut made = pass.issue_certificates(brokers, || before.authority.clone()).await;
+        self.print_issued(&pass.backend.take_issued());
+        if let Some(Err(error)) = made.authority.as_ref().map(|it| self.write_trust_anchors(it)) {
+            made.problems.push(with_causes(&error));
             made.leaves = None;
         }
-        self.tell_copied(pass.copy(made.enrolment.as_ref()).await);
-        made.problems.extend(pass.refused_copies());
+        self.print_copy_result(pass.copy(made.enrolment.as_ref()).await);
+        made.problems.extend(pass.copy_problems());
         let is_ca_lost = pass.backend.is_ca_lost.into_inner();
         if let Some(admin) = &made.admin
             && (self.admin.is_none() || made.admin != before.admin)
         {
             match AdminIdentity::from_secret_data(admin) {
                 Ok(identity) => self.admin = Some(Arc::new(HttpsAdmin::new(identity))),
-                Err(error) => made.problems.push(chain(&error)),
+                Err(error) => made.problems.push(with_causes(&error)),
             }
         }
         let new = made.problems.iter().filter(|new| !self.certificates.problems.contains(new));
-        new.for_each(|problem| self.say(&format!("certificates: {problem}")));
+        new.for_each(|problem| self.print(&format!("certificates: {problem}")));
         (self.certificates, self.is_ca_lost) = (made, is_ca_lost);
     }
 
-    pub(super) fn tell_copied(&self, copied: Result<(), String>) {
+    pub(super) fn print_copy_result(&self, copied: Result<(), String>) {
         if let Err(problem) = copied {
-            self.say(&format!("cannot copy Secrets for the brokers: {problem}"));
+            self.print(&format!("cannot copy Secrets for the brokers: {problem}"));
         }
     }
 
     /// Writes the trust anchors next to the brokers' configuration.
-    fn write_trust(&self, authority: &Authority) -> Result<(), StateError> {
+    fn write_trust_anchors(&self, authority: &Authority) -> Result<(), StateError> {
         let dir = self.platform.state.path(trust_dir(&self.scoped_name));
         for (file, purpose) in
             [("client-ca.crt", Purpose::Client), ("admin-ca.crt", Purpose::Admin)]
@@ -85,14 +85,14 @@ impl ClusterTask {
     }
 
     /// Advances a CA rotation and records its progress. Returns whether a step was taken.
-    pub(super) async fn rotate(
+    pub(super) async fn rotate_ca(
         &mut self,
         cluster: &ValidatedCluster,
         brokers: &[Observed],
     ) -> bool {
-        let (pass, users) = (self.begin(cluster), || self.desired.users.clone());
+        let (pass, users) = (self.begin_reconcile(cluster), || self.desired.users.clone());
         let issued = |user: &MqttUser, reason| self.certificates_of_user(&user.key(), reason);
-        let rotation = pass.rotate(&self.certificates, brokers, users, issued).await;
+        let rotation = pass.rotate_ca(&self.certificates, brokers, users, issued).await;
         let Rotation { report, is_taken, problem, .. } = rotation;
         let problem = problem.filter(|new| !self.certificates.problems.contains(new));
         self.certificates.problems.extend(problem);
@@ -106,31 +106,32 @@ impl ClusterTask {
             report.filter(|it| !is_taken && is_waiting(it) && it.waiting_for.is_empty())
             && before.is_none_or(|before| before.message != after.message)
         {
-            self.say(&format!("certificates: {}", after.message));
+            self.print(&format!("certificates: {}", after.message));
         }
         is_taken
     }
 
     /// Returns the certificates' expiry status.
-    pub(super) fn outlook(&mut self, cluster: &ValidatedCluster) -> Forecast {
-        if let Some((_, known)) = self.outlook.as_ref().filter(|(at, _)| at.elapsed() < LOOK_EVERY)
+    pub(super) fn expiry_forecast(&mut self, cluster: &ValidatedCluster) -> Forecast {
+        if let Some((_, known)) =
+            self.cached_forecast.as_ref().filter(|(at, _)| at.elapsed() < LOOK_EVERY)
         {
             return known.clone();
         }
         let (crl, users) = (self.published_crl(), self.desired.users.iter());
-        let outlook = CertificateSources {
+        let forecast = CertificateSources {
             own: &|name| self.platform.store.secret(&self.namespace, name),
             given: &|name| self.given_secret(name),
             config_map: SecretData::new(),
             users: users.map(|user| (&**user, self.statuses.users.get(&*user.key()))).collect(),
             crl: vec![&crl],
         }
-        .outlook(cluster, now());
-        let last = self.outlook.replace((Instant::now(), outlook.clone()));
-        if last.is_some_and(|(_, last)| last.warnings != outlook.warnings) {
-            self.permissions.forget_written();
+        .forecast(cluster, now());
+        let last = self.cached_forecast.replace((Instant::now(), forecast.clone()));
+        if last.is_some_and(|(_, last)| last.warnings != forecast.warnings) {
+            self.access_control.invalidate_statuses();
         }
-        self.platform.metrics.note_certificates(&self.namespace, &cluster.name, &outlook);
-        outlook
+        self.platform.metrics.record_certificates(&self.namespace, &cluster.name, &forecast);
+        forecast
     }
 }

@@ -9,13 +9,13 @@ use operator_core::cluster::configuration::{Placement, render};
 use operator_core::cluster::names::REPLICAS_MAX;
 
 use super::super::address::ClientAddress;
-use super::super::manifest::scoped;
+use super::super::manifest::scoped_name;
 use super::super::ports::{BrokerPorts, PortAllocator};
 use super::super::state_directory::{StateDir, write_private};
 use super::super::store::Store;
 use super::certificates::trust_dir;
 use super::metadata_file::ClusterRecord;
-use crate::error_chain::chain;
+use crate::error_chain::with_causes;
 
 /// A broker's configuration as it was written.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub(super) fn assign_ports(
     let mut ports = PortAllocator::new(request.client_address.ip());
     if request.are_running {
         for broker in record.ports.values() {
-            let all = broker.listeners.values().copied().chain(broker.on_loopback());
+            let all = broker.listeners.values().copied().chain(broker.loopback_ports());
             all.for_each(|port| ports.reserve(port));
         }
     }
@@ -69,7 +69,7 @@ pub(super) fn assign_ports(
         let keep = |port: u16| Some(port).filter(|port| request.are_running && *port != 0);
         let peer = match keep(before.peer) {
             Some(port) => port,
-            None => ports.any(Some(before.peer)).ok_or_else(none)?,
+            None => ports.allocate_any(Some(before.peer)).ok_or_else(none)?,
         };
         if ordinal >= record.replicas {
             record.ports.insert(name, BrokerPorts { peer, ..before });
@@ -82,19 +82,19 @@ pub(super) fn assign_ports(
             let remembered = before.listeners.get(&listener.name).copied();
             let port = match remembered.filter(|_| request.are_running) {
                 Some(port) => port,
-                None => ports.listener(remembered, wanted).ok_or_else(none)?,
+                None => ports.add_listener(remembered, wanted).ok_or_else(none)?,
             };
             assigned.listeners.insert(listener.name.clone(), port);
         }
         assigned.admin = match keep(before.admin) {
             Some(port) => port,
-            None => ports.any(Some(before.admin)).ok_or_else(none)?,
+            None => ports.allocate_any(Some(before.admin)).ok_or_else(none)?,
         };
         if request.has_console {
             let wanted = cluster.console.as_ref().and_then(|spec| spec.port?.try_into().ok());
             let port = before.console.and_then(keep).or_else(|| match wanted {
-                Some(wanted) => ports.listener(None, wanted),
-                None => ports.any(before.console),
+                Some(wanted) => ports.add_listener(None, wanted),
+                None => ports.allocate_any(before.console),
             });
             assigned.console = Some(port.ok_or_else(none)?);
         }
@@ -120,7 +120,7 @@ pub(super) fn write(
             render(request.cluster, &placement).map_err(|problem| problem.message.clone())?;
         let file = request.state.path(format!("clusters/{}/{name}.toml", request.scoped_name));
         if std::fs::read(&file).ok().as_deref() != Some(rendered.text.as_bytes()) {
-            write_private(&file, rendered.text.as_bytes()).map_err(|error| chain(&error))?;
+            write_private(&file, rendered.text.as_bytes()).map_err(|error| with_causes(&error))?;
         }
         all.push(Configured { name, file, digest: rendered.digest, ports });
     }
@@ -140,7 +140,7 @@ fn placement(
         name: name.clone(),
         address: SocketAddr::new(loopback, ports.peer).to_string(),
     });
-    let broker = scoped(&cluster.namespace, &cluster.names.broker(ordinal));
+    let broker = scoped_name(&cluster.namespace, &cluster.names.broker(ordinal));
     Placement {
         data_dir: request.state.path("data").join(broker),
         server_tls_dir: secret(cluster.names.server_secret()),

@@ -16,9 +16,11 @@ use operator_pki::Authority;
 
 use super::super::store::Store;
 use super::desired_state::GivenSecret;
-use crate::error_chain::chain;
-use crate::reconcile::credentials::{IssueRequest, existing, given_entry, kept, missing};
-use crate::reconcile::revocation::is_listed;
+use crate::error_chain::with_causes;
+use crate::reconcile::credentials::{
+    IssueRequest, existing_credentials, fallback_credential, given_entry, missing,
+};
+use crate::reconcile::revocation::is_serial_revoked;
 
 /// The state of one user's credentials.
 #[derive(Debug, Clone)]
@@ -49,7 +51,7 @@ pub(super) struct Request<'a> {
     /// The credentials of deleted users.
     pub(super) orphans: &'a Orphans,
     /// Called with the result of each check of a user's Secret.
-    pub(super) looked: &'a dyn Fn(&MqttUser, SecretChange<'_>),
+    pub(super) on_checked: &'a dyn Fn(&MqttUser, SecretChange<'_>),
 }
 
 /// The credentials of a cluster's users, by key.
@@ -57,11 +59,11 @@ pub(super) struct Request<'a> {
 pub(super) struct AllCredentials {
     known: HashMap<String, Credentials>,
     /// Identifies the CA that the credentials were issued with.
-    mark: String,
+    ca_id: String,
     /// Who restored each user's credentials, until the brokers enforce them.
     pub(super) restored_by: BTreeMap<String, String>,
     /// The restore that is under way.
-    pub(super) handover: Option<Arc<IdentityImport>>,
+    pub(super) identity_import: Option<Arc<IdentityImport>>,
 }
 
 impl AllCredentials {
@@ -70,8 +72,8 @@ impl AllCredentials {
     }
 
     /// Starts or ends a restore, and marks all credentials for a refresh.
-    pub(super) fn restore(&mut self, handover: Option<Arc<IdentityImport>>) {
-        self.handover = handover;
+    pub(super) fn set_import(&mut self, handover: Option<Arc<IdentityImport>>) {
+        self.identity_import = handover;
         self.expire_all();
     }
 
@@ -83,8 +85,10 @@ impl AllCredentials {
     /// Marks users with revoked certificates for renewal. Returns whether there are any.
     pub(super) fn expire_revoked(&mut self, list: &List) -> bool {
         let mut is_any = false;
-        for known in
-            self.known.values_mut().filter(|known| is_listed(known.certificate.as_ref(), list))
+        for known in self
+            .known
+            .values_mut()
+            .filter(|known| is_serial_revoked(known.certificate.as_ref(), list))
         {
             (known.renew_at, is_any) = (Some(Timestamp::UNIX_EPOCH), true);
         }
@@ -92,7 +96,7 @@ impl AllCredentials {
     }
 
     /// Updates credentials, skipping unchanged users. Returns whether anything changed.
-    pub(super) fn ensure(
+    pub(super) fn reconcile(
         &mut self,
         request: &Request<'_>,
         users: &[Arc<MqttUser>],
@@ -100,11 +104,11 @@ impl AllCredentials {
     ) -> bool {
         let mut kept = HashMap::with_capacity(users.len());
         let mut is_changed = self.known.len() != users.len();
-        let mark = request.authority.mark_for_users();
-        let is_same_authority = std::mem::replace(&mut self.mark, mark) == self.mark;
+        let mark = request.authority.user_secret_marker();
+        let is_same_authority = std::mem::replace(&mut self.ca_id, mark) == self.ca_id;
         for user in users {
             let name = user.key().into_owned();
-            let given = given(request, user);
+            let given = provided_secret(request, user);
             let uri = match user.spec.authentication.x509 {
                 Some(_) => request.uris.1,
                 None => request.uris.0,
@@ -118,7 +122,7 @@ impl AllCredentials {
             });
             let credentials = known.unwrap_or_else(|| {
                 is_changed = true;
-                make(request, user, given, uri, self, now)
+                issue_credentials(request, user, given, uri, self, now)
             });
             kept.insert(name, credentials);
         }
@@ -127,12 +131,12 @@ impl AllCredentials {
     }
 }
 
-fn given(request: &Request<'_>, user: &MqttUser) -> Option<GivenSecret> {
+fn provided_secret(request: &Request<'_>, user: &MqttUser) -> Option<GivenSecret> {
     let name = &user.given_secret()?.name;
     request.secrets.get(&user.team().map_or(name.clone(), |team| format!("{team}/{name}"))).cloned()
 }
 
-fn make(
+fn issue_credentials(
     request: &Request<'_>,
     user: &Arc<MqttUser>,
     given: Option<GivenSecret>,
@@ -140,8 +144,8 @@ fn make(
     all: &mut AllCredentials,
     now: Timestamp,
 ) -> Credentials {
-    let (stored, handover) = (request.store.secret_of(user), all.handover.as_deref());
-    let existing = existing(user, stored.clone(), handover, request.revoked);
+    let (stored, handover) = (request.store.secret_of(user), all.identity_import.as_deref());
+    let existing = existing_credentials(user, stored.clone(), handover, request.revoked);
     let wanted = IssueRequest {
         user,
         cluster_id: request.cluster_id,
@@ -156,17 +160,17 @@ fn make(
     });
     let earlier = request.orphans.earlier_hash(user);
     let with_hash = IssueRequest { existing: existing.as_ref().or(earlier.as_ref()), ..wanted };
-    let made = match handover.is_some_and(|open| open.reserves(user)) {
+    let made = match handover.is_some_and(|open| open.is_username_reserved(user)) {
         true => {
             Err(missing("the backup has a user of the cluster's owner with this username".into()))
         }
         false => entry.transpose().and_then(|entry| with_hash.issue(entry.as_deref(), now)),
     };
-    let issued = wanted.conclude(made, now).and_then(|issued| {
+    let issued = wanted.finish_issuance(made, now).and_then(|issued| {
         if stored.as_ref() != Some(&issued.data) {
             let (namespace, name) = (user.namespace().unwrap_or_default(), user.secret_name());
             let written = request.store.write_secret(&namespace, &name, &issued.data);
-            written.map_err(|error| missing(chain(&error)))?;
+            written.map_err(|error| missing(with_causes(&error)))?;
         }
         Ok(issued)
     });
@@ -176,15 +180,18 @@ fn make(
             (made.credential, made.problem, made.certificate, None)
         }
         Ok(made) => (made.credential, None, made.certificate, made.renew_at),
-        Err(problem) => (kept(user, None, existing.as_ref()), Some(problem), None, None),
+        Err(problem) => {
+            (fallback_credential(user, None, existing.as_ref()), Some(problem), None, None)
+        }
     };
     if let Some(actor) = stored.as_ref().and_then(restored_by).filter(|_| problem.is_none()) {
         all.restored_by.insert(user.key().into_owned(), actor);
     } else if handover.is_none() {
-        let (was_gone, before) = (stored.is_none(), kept(user, None, stored.as_ref()));
-        (request.looked)(
+        let (was_missing, before) =
+            (stored.is_none(), fallback_credential(user, None, stored.as_ref()));
+        (request.on_checked)(
             user,
-            SecretChange { was_gone, before: Some(&before), after: &credential },
+            SecretChange { was_missing, before: Some(&before), after: &credential },
         );
     }
     let (user, uri) = (Arc::clone(user), uri.to_owned());

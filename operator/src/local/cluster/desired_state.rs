@@ -29,7 +29,7 @@ pub(crate) struct Desired {
     /// The edits since the previous update.
     pub(crate) edits: Vec<Edit>,
     /// When the edits were detected.
-    pub(crate) noticed: Instant,
+    pub(crate) detected_at: Instant,
     /// Dropped once the brokers enforce this state. `local up` counts the references.
     pub(crate) receipt: Option<Arc<()>>,
 }

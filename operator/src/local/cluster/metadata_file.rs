@@ -35,12 +35,12 @@ impl ClusterRecord {
     /// # Errors
     /// The record exists but is unreadable. A new ID would orphan the brokers' data.
     pub(crate) fn open(state: &StateDir, cluster: &str, replicas: u16) -> Result<Self, String> {
-        let path = state.path(Self::below(cluster));
+        let path = state.path(Self::relative_path(cluster));
         let text = match std::fs::read(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 let cluster_id =
-                    new_cluster_id(jiff::Timestamp::now().as_millisecond(), random::bytes());
+                    new_cluster_id(jiff::Timestamp::now().as_millisecond(), random::secure_bytes());
                 return Ok(Self {
                     cluster_id,
                     founded: false,
@@ -65,10 +65,10 @@ impl ClusterRecord {
     /// [`StateError::Io`].
     pub(crate) fn save(&self, state: &StateDir, cluster: &str) -> Result<(), StateError> {
         let text = serde_json::to_vec_pretty(self).unwrap_or_default();
-        write_private(&state.path(Self::below(cluster)), &text)
+        write_private(&state.path(Self::relative_path(cluster)), &text)
     }
 
-    fn below(cluster: &str) -> String {
+    fn relative_path(cluster: &str) -> String {
         format!("clusters/{cluster}/cluster.json")
     }
 }

@@ -42,7 +42,7 @@ use self::brokers::{Brokers, LaunchOptions};
 use self::desired_state::{Desired, Edit, Statuses};
 use self::metadata_file::ClusterRecord;
 use super::address::ClientAddress;
-use super::manifest::{Inputs, scoped};
+use super::manifest::{Inputs, scoped_name};
 use super::process::Exited;
 use super::state_directory::StateDir;
 use super::store::Store;
@@ -50,7 +50,7 @@ use super::terminal::Terminal;
 use crate::broker_admin::HttpsAdmin;
 use crate::metrics::Metrics;
 use crate::reconcile::Certificates;
-use crate::reconcile::push_diagnosis::Diagnosed;
+use crate::reconcile::push_diagnosis::DiagnosisState;
 use crate::reconcile::revocation::Revocations;
 use crate::reconcile::wasm_modules::Modules;
 
@@ -91,7 +91,7 @@ pub(crate) struct Shutdown {
     /// Stop the brokers gracefully.
     pub(crate) stop: watch::Receiver<bool>,
     /// Kill the brokers immediately.
-    pub(crate) hurry: watch::Receiver<bool>,
+    pub(crate) kill: watch::Receiver<bool>,
 }
 
 /// Why a task wakes up.
@@ -103,15 +103,15 @@ enum Event {
 }
 
 /// Waits until `told` is true or its sender is dropped.
-async fn told(told: &mut watch::Receiver<bool>) {
+async fn wait_for_signal(told: &mut watch::Receiver<bool>) {
     let _ = told.wait_for(|told| *told).await;
 }
 
 /// The reconciler of one local cluster.
 pub(crate) struct ClusterTask {
     platform: Platform,
-    wishes: mpsc::Receiver<Desired>,
-    ending: Shutdown,
+    updates: mpsc::Receiver<Desired>,
+    shutdown: Shutdown,
     /// Signalled once, after the first reconcile.
     started: Option<mpsc::Sender<()>>,
     desired: Desired,
@@ -128,17 +128,17 @@ pub(crate) struct ClusterTask {
     /// Whether a CA is lost, which requires manual repair.
     is_ca_lost: bool,
     /// The cached certificate expiry status, and when it was computed.
-    outlook: Option<(Instant, Forecast)>,
+    cached_forecast: Option<(Instant, Forecast)>,
     admin: Option<Arc<HttpsAdmin>>,
     brokers: Brokers,
     exits: mpsc::Receiver<Exited>,
-    permissions: AccessControl,
+    access_control: AccessControl,
     modules: Modules,
     revocations: Revocations,
     /// The credentials of deleted users.
     orphans: Orphans,
     /// The deleted users that still have their Secrets.
-    leaving: Vec<orphaned_credentials::Leaving>,
+    deleted_users: Vec<orphaned_credentials::Leaving>,
     /// The last written Secret copies for sinks and bridges.
     integration_copies: Option<Copies>,
     backups: backups::Backups,
@@ -148,30 +148,30 @@ pub(crate) struct ClusterTask {
     is_desired_new: bool,
     /// Edits whose result has not been reported yet.
     edits: Vec<Edit>,
-    edits_noticed: Instant,
-    told: report::Reported,
-    diagnosed: Diagnosed,
+    edits_detected_at: Instant,
+    reported: report::Reported,
+    diagnosed: DiagnosisState,
 }
 
 impl ClusterTask {
     pub(crate) fn new(
         platform: Platform,
         desired: Desired,
-        wishes: mpsc::Receiver<Desired>,
-        ending: Shutdown,
+        updates: mpsc::Receiver<Desired>,
+        shutdown: Shutdown,
         started: mpsc::Sender<()>,
         statuses: Statuses,
     ) -> Self {
         let (exit, exits) = mpsc::channel(EXITS_MAX);
         let namespace = desired.cluster.namespace().unwrap_or_default();
-        let scoped_name = scoped(&namespace, &desired.cluster.name_any());
+        let scoped_name = scoped_name(&namespace, &desired.cluster.name_any());
         Self {
             modules: Modules::new(Arc::default()),
             platform,
-            wishes,
-            ending,
+            updates,
+            shutdown,
             started: Some(started),
-            edits_noticed: desired.noticed,
+            edits_detected_at: desired.detected_at,
             desired,
             namespace,
             scoped_name,
@@ -181,91 +181,96 @@ impl ClusterTask {
             certificates: Certificates::default(),
             certificates_at: None,
             is_ca_lost: false,
-            outlook: None,
+            cached_forecast: None,
             admin: None,
             brokers: Brokers::new(exit),
             exits,
-            permissions: AccessControl::new(),
+            access_control: AccessControl::new(),
             revocations: Revocations::default(),
             orphans: Orphans::default(),
-            leaving: Vec::new(),
+            deleted_users: Vec::new(),
             integration_copies: None,
             backups: backups::Backups::new(),
             bootstrap: restore::RestoreState::default(),
             statuses,
             is_desired_new: true,
             edits: Vec::new(),
-            told: report::Reported::default(),
-            diagnosed: Diagnosed::default(),
+            reported: report::Reported::default(),
+            diagnosed: DiagnosisState::default(),
         }
     }
 
     /// Runs until shutdown or until the update channel closes, then stops the brokers.
     pub(crate) async fn run(mut self) {
-        let mut stop = self.ending.stop.clone();
+        let mut stop = self.shutdown.stop.clone();
         let seconds = self.platform.metrics.reconcile_seconds.with_label_values(&["cluster"]);
         self.read_orphans();
         loop {
             let timer = seconds.start_timer();
             let pause = tokio::select! {
-                pause = self.pass() => pause,
-                () = told(&mut stop) => break,
+                pause = self.reconcile() => pause,
+                () = wait_for_signal(&mut stop) => break,
             };
             // After the reconcile, which has revoked their access.
             let pause =
-                if self.orphan(orphaned_credentials::BATCH) { Duration::ZERO } else { pause };
+                if self.orphan_users(orphaned_credentials::BATCH) { Duration::ZERO } else { pause };
             self.platform.store.empty_trash();
             timer.observe_duration();
             if let Some(started) = self.started.take() {
                 let _ = started.send(()).await;
             }
-            match self.next(&mut stop, pause).await {
-                Event::Wish(wish) => self.take(*wish),
-                Event::Exit(exited) => self.note_exit(&exited),
+            match self.next_event(&mut stop, pause).await {
+                Event::Wish(wish) => self.set_desired(*wish),
+                Event::Exit(exited) => self.on_broker_exit(&exited),
                 Event::Stop => break,
                 Event::Time => {}
             }
             while let Ok(exited) = self.exits.try_recv() {
-                self.note_exit(&exited);
+                self.on_broker_exit(&exited);
             }
         }
-        self.orphan(usize::MAX);
+        self.orphan_users(usize::MAX);
         let console = self.platform.console.clone();
-        self.brokers.stop(&console, &mut self.ending.hurry).await;
+        self.brokers.stop(&console, &mut self.shutdown.kill).await;
     }
 
-    async fn next(&mut self, stop: &mut watch::Receiver<bool>, pause: Duration) -> Event {
+    async fn next_event(&mut self, stop: &mut watch::Receiver<bool>, pause: Duration) -> Event {
         tokio::select! {
-            wish = self.wishes.recv() => wish.map_or(Event::Stop, |wish| Event::Wish(Box::new(wish))),
+            wish = self.updates.recv() => wish.map_or(Event::Stop, |wish| Event::Wish(Box::new(wish))),
             Some(exited) = self.exits.recv() => Event::Exit(exited),
-            () = told(stop) => Event::Stop,
+            () = wait_for_signal(stop) => Event::Stop,
             () = self.modules.wake.notified() => Event::Time,
             () = tokio::time::sleep(pause) => Event::Time,
         }
     }
 
-    fn take(&mut self, wish: Desired) {
+    fn set_desired(&mut self, wish: Desired) {
         let mut newest = wish;
         let mut edits = std::mem::take(&mut newest.edits);
-        while let Ok(mut newer) = self.wishes.try_recv() {
+        while let Ok(mut newer) = self.updates.try_recv() {
             edits.append(&mut newer.edits);
-            newest = Desired { noticed: newest.noticed, ..newer };
+            newest = Desired { detected_at: newest.detected_at, ..newer };
         }
         if self.edits.is_empty() {
-            self.edits_noticed = newest.noticed;
+            self.edits_detected_at = newest.detected_at;
         }
         self.forget_integrations(&edits);
-        self.note_deleted(&edits, &newest);
+        self.queue_deleted_users(&edits, &newest);
         self.statuses.forget_deleted(&edits);
         self.edits.append(&mut edits);
         self.desired = newest;
         self.is_desired_new = true;
     }
 
-    fn note_exit(&mut self, exited: &Exited) {
-        tracing::debug!(broker = exited.name, pid = exited.pid, how = exited.how, "broker exited");
-        let program = program(&self.platform, &self.namespace);
-        self.brokers.exited(exited, &program);
+    fn on_broker_exit(&mut self, exited: &Exited) {
+        tracing::debug!(
+            broker = exited.name,
+            pid = exited.pid,
+            how = exited.description,
+            "broker exited"
+        );
+        let program = launch_options(&self.platform, &self.namespace);
+        self.brokers.on_exit(exited, &program);
     }
 
     fn is_bootstrapped(&self) -> bool {
@@ -273,12 +278,12 @@ impl ClusterTask {
     }
 
     /// Prints a cluster-level message.
-    fn say(&self, text: &str) {
-        self.platform.console.step(&self.scoped_name, text);
+    fn print(&self, text: &str) {
+        self.platform.console.print_step(&self.scoped_name, text);
     }
 }
 
-fn program<'a>(platform: &'a Platform, namespace: &'a str) -> LaunchOptions<'a> {
+fn launch_options<'a>(platform: &'a Platform, namespace: &'a str) -> LaunchOptions<'a> {
     LaunchOptions {
         binary: &platform.binary,
         state: &platform.state,

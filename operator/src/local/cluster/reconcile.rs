@@ -19,10 +19,10 @@ use super::metadata_file::ClusterRecord;
 use super::report::Observation;
 use super::{
     AT_REST, CERTIFICATES_EVERY, ClusterTask, EDIT_FRESH, EDIT_UNDER_WAY, UNDER_WAY, certificates,
-    credentials, now, program,
+    credentials, launch_options, now,
 };
 use crate::broker_admin::{BrokerEndpoint, HttpsAdmin};
-use crate::error_chain::chain;
+use crate::error_chain::with_causes;
 use crate::policy_sync;
 use crate::reconcile::balance;
 use crate::reconcile::membership_change::{self, Changed};
@@ -32,14 +32,14 @@ const TEMPLATE: &str = "current";
 
 impl ClusterTask {
     /// Reconciles once. Returns the delay until the next reconcile.
-    pub(super) async fn pass(&mut self) -> Duration {
+    pub(super) async fn reconcile(&mut self) -> Duration {
         if self.is_desired_new {
             self.is_desired_new = false;
             // Users, rules and Secrets take effect even if the spec is refused.
             self.certificates_at = None;
-            let problems = self.adopt().err().unwrap_or_default();
+            let problems = self.accept_spec().err().unwrap_or_default();
             if !problems.is_empty() {
-                self.refuse(&problems);
+                self.report_invalid_spec(&problems);
             }
             self.problems = problems;
         }
@@ -47,40 +47,42 @@ impl ClusterTask {
         if self.waits_for_archive(&cluster) {
             return UNDER_WAY;
         }
-        self.tend_orphans(&cluster);
-        self.prepare(&cluster).await;
+        self.reconcile_orphans(&cluster);
+        self.refresh_access_control(&cluster).await;
         if self.modules.is_due() {
-            self.integrate(&cluster);
+            self.compile_integrations(&cluster);
         }
         self.copy_integration_secrets(&cluster).await;
-        self.brokers.start(&program(&self.platform, &self.namespace));
+        self.brokers.start(&launch_options(&self.platform, &self.namespace));
         let Some(admin) = self.admin.clone() else { return AT_REST };
-        let pushed = self.permissions.push(&cluster, &self.desired, &*admin, &self.brokers).await;
-        self.platform.metrics.records_sent(pushed.upserts, pushed.removals);
-        self.brokers.observe(&*admin).await;
-        let is_enforced = self.permissions.observe(&self.brokers) && self.leaving.is_empty();
-        self.tend_revocations(&*admin).await;
-        let found = self.found(&cluster);
-        if self.remember(&found.rollout) {
+        let pushed =
+            self.access_control.push(&cluster, &self.desired, &*admin, &self.brokers).await;
+        self.platform.metrics.count_records_sent(pushed.upserts, pushed.removals);
+        self.brokers.poll_statuses(&*admin).await;
+        let is_enforced =
+            self.access_control.observe(&self.brokers) && self.deleted_users.is_empty();
+        self.sync_revocations(&*admin).await;
+        let found = self.observe_and_plan(&cluster);
+        if self.record_decision(&found.rollout) {
             return Duration::ZERO;
         }
-        self.shrink(&cluster, &found);
-        let is_rotated = self.rotate(&cluster, &found.observed).await;
-        let acted = self.act(&admin, &cluster, &found).await;
-        self.even_out(&admin, &cluster, &found).await;
-        self.close_restore(is_enforced);
-        self.back_up(&cluster);
+        self.stop_removed_brokers(&cluster, &found);
+        let is_rotated = self.rotate_ca(&cluster, &found.observed).await;
+        let acted = self.execute_step(&admin, &cluster, &found).await;
+        self.rebalance(&admin, &cluster, &found).await;
+        self.finish_restore(is_enforced);
+        self.reconcile_backups(&cluster);
         self.report(&cluster, &found, is_enforced).await;
         self.desired.receipt.take_if(|_| is_enforced);
-        self.diagnose(&admin, &found).await;
+        self.push_diagnosis(&admin, &found).await;
         if is_rotated || acted {
             return Duration::ZERO;
         }
-        self.pause(&found, is_enforced)
+        self.requeue_delay(&found, is_enforced)
     }
 
-    fn pause(&self, found: &Observation, is_enforced: bool) -> Duration {
-        let behind = self.permissions.driver().behind_for(policy_sync::now());
+    fn requeue_delay(&self, found: &Observation, is_enforced: bool) -> Duration {
+        let behind = self.access_control.driver().behind_for(policy_sync::now());
         let is_settled = found.membership == Step::Aligned
             && found.rollout.step == NextStep::Done
             && is_enforced;
@@ -96,7 +98,7 @@ impl ClusterTask {
     }
 
     /// Adopts the latest spec. The error lists the parts that are not applied.
-    fn adopt(&mut self) -> Result<(), Vec<Problem>> {
+    fn accept_spec(&mut self) -> Result<(), Vec<Problem>> {
         let manifest = self.manifest();
         let internal = |message: String| vec![Problem::new(ProblemReason::InvalidValue, message)];
         if self.record.is_none() {
@@ -115,14 +117,14 @@ impl ClusterTask {
             ..ClusterFacts::default()
         };
         let mut cluster = validate(&manifest, &facts)?;
-        self.begin(&cluster).check_secrets()?;
-        if let Some(reverted) = self.reverted(&manifest) {
+        self.begin_reconcile(&cluster).check_secrets()?;
+        if let Some(reverted) = self.accept_or_roll_back(&manifest) {
             cluster = validate(&reverted, &facts)?;
         }
         let further = &manifest.spec.tls.subject_alt_names;
         cluster.server_names = certificates::server_names(self.platform.client_address, further);
-        let held_back = cluster.hold_back(&self.history());
-        let replicas = self.brokers_now(&cluster);
+        let held_back = cluster.hold_back(&self.rollout_history());
+        let replicas = self.replicas_to_run(&cluster);
         self.configure(&cluster, replicas)
             .map_err(|message| vec![Problem::new(ProblemReason::InvalidConfiguration, message)])?;
         self.cluster = Some(cluster);
@@ -130,22 +132,22 @@ impl ClusterTask {
     }
 
     /// The number of brokers that should be running now.
-    fn brokers_now(&self, cluster: &ValidatedCluster) -> u16 {
+    fn replicas_to_run(&self, cluster: &ValidatedCluster) -> u16 {
         let (running, is_bootstrapped) = self.record.as_ref().map_or((0, false), |record| {
             // A cluster that is not bootstrapped has nothing to lose.
             (if record.founded { record.replicas } else { 0 }, record.founded)
         });
-        membership::brokers_now(cluster, running, is_bootstrapped, self.brokers.statuses())
+        membership::replicas_to_apply(cluster, running, is_bootstrapped, self.brokers.statuses())
     }
 
     /// Stops brokers that are no longer members.
-    fn shrink(&mut self, cluster: &ValidatedCluster, found: &Observation) {
-        let replicas = self.brokers_now(cluster);
+    fn stop_removed_brokers(&mut self, cluster: &ValidatedCluster, found: &Observation) {
+        let replicas = self.replicas_to_run(cluster);
         if found.observed.len() <= usize::from(replicas) {
             return;
         }
         if let Err(problem) = self.configure(cluster, replicas) {
-            self.say(&format!("cannot stop surplus brokers: {problem}"));
+            self.print(&format!("cannot stop surplus brokers: {problem}"));
         }
     }
 
@@ -169,33 +171,33 @@ impl ClusterTask {
         let path_exists =
             platform.state.path(format!("clusters/{}/cluster.json", self.scoped_name)).exists();
         if *record != before || !path_exists {
-            record.save(&platform.state, &self.scoped_name).map_err(|error| chain(&error))?;
+            record.save(&platform.state, &self.scoped_name).map_err(|error| with_causes(&error))?;
         }
         self.brokers.configure(write(&request, record)?);
         Ok(())
     }
 
     /// Reports a spec that cannot be applied. Running brokers are unaffected.
-    fn refuse(&mut self, problems: &[Problem]) {
+    fn report_invalid_spec(&mut self, problems: &[Problem]) {
         let object = self.with_status(self.statuses.cluster.clone());
         let status = operator_core::cluster::failure_status::invalid(&object, problems, now());
-        self.put_cluster(&status);
+        self.write_cluster_status(&status);
         self.statuses.cluster = Some(status);
         for problem in problems {
-            self.say(&format!("not applied: {}: {}", problem.reason.as_str(), problem.message));
+            self.print(&format!("not applied: {}: {}", problem.reason.as_str(), problem.message));
         }
         self.edits.clear();
     }
 
     /// Renews certificates and credentials if due, and recompiles the access policy if changed.
-    async fn prepare(&mut self, cluster: &ValidatedCluster) {
+    async fn refresh_access_control(&mut self, cluster: &ValidatedCluster) {
         let is_due = self.certificates_at.is_none_or(|at| at.elapsed() >= CERTIFICATES_EVERY);
         if !is_due {
             return;
         }
         let is_new = self.certificates_at.replace(Instant::now()).is_none();
-        self.issue_and_copy(cluster).await;
-        self.integrate(cluster);
+        self.sync_certificates(cluster).await;
+        self.compile_integrations(cluster);
         let Some(authority) = &self.certificates.authority else { return };
         let uris = (
             self.uri(cluster, AuthenticationMethod::Password),
@@ -208,9 +210,9 @@ impl ClusterTask {
             cluster_id: &cluster.cluster_id,
             secrets: &self.desired.secrets,
             uris: (&uris.0, &uris.1),
-            revoked: &self.known_as_revoked(),
+            revoked: &self.known_revocations(),
             orphans: &self.orphans,
-            looked: &|user, look| {
+            on_checked: &|user, look| {
                 // Issuers are ignored here, so no key is pinned.
                 let (name, has_password) =
                     (user.key().into_owned(), user.spec.authentication.x509.is_none());
@@ -219,16 +221,20 @@ impl ClusterTask {
                 }
             },
         };
-        let is_changed = self.permissions.credentials.ensure(&request, &self.desired.users, now());
+        let is_changed =
+            self.access_control.credentials.reconcile(&request, &self.desired.users, now());
         if !locked_out.borrow().is_empty() {
-            self.say(&format!("warning: {}", stale_credentials::warning(&locked_out.borrow())));
+            self.print(&format!(
+                "warning: {}",
+                stale_credentials::lockout_warning(&locked_out.borrow())
+            ));
         }
-        let restored = &self.permissions.credentials.restored_by;
+        let restored = &self.access_control.credentials.restored_by;
         if is_changed && !restored.is_empty() {
-            self.say(&orphaned::restored_note(&Vec::from_iter(restored.keys().cloned())));
+            self.print(&orphaned::restored_note(&Vec::from_iter(restored.keys().cloned())));
         }
-        if is_new || is_changed || self.permissions.driver().compiled().is_none() {
-            self.permissions.compile(cluster, &self.desired);
+        if is_new || is_changed || self.access_control.driver().compiled().is_none() {
+            self.access_control.compile(cluster, &self.desired);
         }
     }
 
@@ -247,7 +253,7 @@ impl ClusterTask {
     }
 
     /// Collects the brokers' reports and the planners' decisions.
-    fn found(&self, cluster: &ValidatedCluster) -> Observation {
+    fn observe_and_plan(&self, cluster: &ValidatedCluster) -> Observation {
         let observed = self.brokers.observed(&self.platform.version, TEMPLATE);
         let now = now();
         let asked: Vec<_> = observed.iter().map(|broker| broker.for_membership(now)).collect();
@@ -264,18 +270,18 @@ impl ClusterTask {
             version: self.platform.version.clone(),
             template: TEMPLATE.to_owned(),
             policy_revision: self
-                .permissions
+                .access_control
                 .driver()
                 .revision()
                 .map(|revision| revision.to_string()),
             is_membership_aligned: membership == Step::Aligned,
         };
-        let rollout = self.roll(cluster, &wanted, &observed);
+        let rollout = self.decide_rollout(cluster, &wanted, &observed);
         Observation { observed, wanted, membership, rollout }
     }
 
     /// Takes at most one step. Returns whether it did.
-    async fn act(
+    async fn execute_step(
         &mut self,
         admin: &HttpsAdmin,
         cluster: &ValidatedCluster,
@@ -285,12 +291,12 @@ impl ClusterTask {
             self.set_bootstrapped();
             return true;
         }
-        if found.membership.is_act() {
+        if found.membership.is_action() {
             let step = &found.membership;
             let at = |name: &str| self.endpoint(name);
-            match membership_change::change(admin, at, cluster, step).await {
-                Ok(Some(Changed { broker, what })) => {
-                    self.platform.console.step(&broker, &what);
+            match membership_change::change_membership(admin, at, cluster, step).await {
+                Ok(Some(Changed { broker, description })) => {
+                    self.platform.console.print_step(&broker, &description);
                     if matches!(step, Step::Remove { .. }) {
                         self.platform.metrics.disruptions.with_label_values(&["Remove"]).inc();
                     }
@@ -314,9 +320,11 @@ impl ClusterTask {
             | NextStep::Drain { broker }
             | NextStep::EndDrain { broker } => {
                 let at = |name: &str| self.endpoint(name);
-                match membership_change::make_way(admin, at, cluster, &found.rollout.step).await {
+                match membership_change::prepare_restart(admin, at, cluster, &found.rollout.step)
+                    .await
+                {
                     Ok(Some(changed)) => {
-                        self.platform.console.step(&changed.broker, &changed.what);
+                        self.platform.console.print_step(&changed.broker, &changed.description);
                     }
                     Ok(None) => {}
                     Err(problem) => {
@@ -327,7 +335,7 @@ impl ClusterTask {
             }
             NextStep::Restart { broker, reason } => {
                 let text = format!("restarting: {}", reason.as_str());
-                self.platform.console.step(broker, &text);
+                self.platform.console.print_step(broker, &text);
                 let disruptions = &self.platform.metrics.disruptions;
                 disruptions.with_label_values(&[reason.as_str()]).inc();
                 self.brokers.restart(broker);
@@ -338,7 +346,7 @@ impl ClusterTask {
     }
 
     /// Takes one rebalancing step. The steady-state interval is short enough for the next.
-    async fn even_out(&self, admin: &HttpsAdmin, cluster: &ValidatedCluster, found: &Observation) {
+    async fn rebalance(&self, admin: &HttpsAdmin, cluster: &ValidatedCluster, found: &Observation) {
         let is_settled = found.membership == Step::Aligned && found.rollout.step == NextStep::Done;
         let situation = BalanceInput {
             rollout: &cluster.rollout,
@@ -346,9 +354,9 @@ impl ClusterTask {
             is_settled,
             now: now(),
         };
-        let decision = balance::even_out(admin, |name| self.endpoint(name), situation).await;
-        if let Some(news) = decision.news {
-            self.say(&news.note);
+        let decision = balance::rebalance(admin, |name| self.endpoint(name), situation).await;
+        if let Some(news) = decision.event {
+            self.print(&news.note);
         }
     }
 

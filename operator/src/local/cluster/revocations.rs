@@ -9,9 +9,9 @@ use operator_api::latest::{AccessObject as _, MqttUser};
 use super::super::state_directory::write_private;
 use super::{ClusterTask, now};
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
-use crate::error_chain::chain;
+use crate::error_chain::with_causes;
 use crate::reconcile::revocation::{
-    CrlSchedule, certificates_in, is_listed, put_on_list, unlisted_key,
+    CrlSchedule, add_revocations, certificates_in, is_serial_revoked, unlisted_key,
 };
 
 /// Pending revocations of deleted users' certificates. The file replaces a finalizer.
@@ -29,49 +29,57 @@ impl ClusterTask {
     }
 
     /// The revocation list's copy, stored outside the cluster directory to survive a restore.
-    fn kept_file(&self) -> PathBuf {
+    fn saved_list_path(&self) -> PathBuf {
         self.platform.state.path(format!("revoked/{}.json", self.scoped_name))
     }
 
-    fn kept(&self) -> Vec<Revocation> {
-        let json = std::fs::read(self.kept_file()).unwrap_or_default();
+    fn saved_revocations(&self) -> Vec<Revocation> {
+        let json = std::fs::read(self.saved_list_path()).unwrap_or_default();
         serde_json::from_slice(&json).unwrap_or_default()
     }
 
     /// All known revocations, available even before the brokers start.
-    pub(super) fn known_as_revoked(&self) -> Arc<List> {
-        let list = Arc::clone(self.revocations.follower.list());
-        self.revocations.keeper.complete(list, self.cluster_id(), || self.kept())
+    pub(super) fn known_revocations(&self) -> Arc<List> {
+        let list = Arc::clone(self.revocations.replica.list());
+        self.revocations
+            .merge_schedule
+            .all_revocations(list, self.cluster_id(), || self.saved_revocations())
     }
 
     /// Records the keys of users' revoked certificates before their Secrets change.
-    fn owe_keys(&mut self) {
-        let list = self.revocations.follower.list();
+    fn revoke_keys(&mut self) {
+        let list = self.revocations.replica.list();
         let keys = self.desired.users.iter().filter_map(|user| {
             let known =
-                self.permissions.credentials.get(&user.key()).filter(|_| user.team().is_none());
-            known.filter(|known| is_listed(known.certificate.as_ref(), list))?;
+                self.access_control.credentials.get(&user.key()).filter(|_| user.team().is_none());
+            known.filter(|known| is_serial_revoked(known.certificate.as_ref(), list))?;
             unlisted_key(&self.platform.store.secret_of(user)?, list)
         });
         let keys: Vec<Revocation> = keys.collect();
-        self.revocations.keeper.owe(keys);
+        self.revocations.merge_schedule.queue_keys(keys);
     }
 
     /// Synchronises the copy with the brokers' revocation list.
-    async fn keep(&mut self, admin: &dyn BrokerAdmin, broker: &BrokerEndpoint) {
+    async fn merge_saved_list(&mut self, admin: &dyn BrokerAdmin, broker: &BrokerEndpoint) {
         let (version, known) = (self.cluster_id().to_owned(), &mut self.revocations);
-        let Some(round) = known.keeper.due(known.follower.list(), &version, now()) else { return };
-        let kept = self.kept();
+        let Some(round) = known.merge_schedule.due_round(known.replica.list(), &version, now())
+        else {
+            return;
+        };
+        let kept = self.saved_revocations();
         let (merged, mut is_stored) = (round.merge(kept.clone()), true);
         if merged != kept
             && let Ok(json) = serde_json::to_vec(&merged)
-            && let Err(error) = write_private(&self.kept_file(), &json)
+            && let Err(error) = write_private(&self.saved_list_path(), &json)
         {
-            self.say(&format!("cannot save the revocations for a restore: {}", chain(&error)));
+            self.print(&format!(
+                "cannot save the revocations for a restore: {}",
+                with_causes(&error)
+            ));
             is_stored = false;
         }
-        let outcome = round.finish(merged, is_stored, admin, broker).await;
-        self.revocations.keeper.note(outcome);
+        let outcome = round.push_missing(merged, is_stored, admin, broker).await;
+        self.revocations.merge_schedule.record_outcome(outcome);
     }
 
     fn cluster_id(&self) -> &str {
@@ -95,7 +103,7 @@ impl ClusterTask {
     }
 
     /// Adds to the pending revocations. Returns whether they are stored.
-    pub(super) fn revoke_later(&self, mut all: Vec<Revocation>) -> bool {
+    pub(super) fn queue_revocations(&self, mut all: Vec<Revocation>) -> bool {
         if all.is_empty() {
             return true;
         }
@@ -103,33 +111,36 @@ impl ClusterTask {
         let json = serde_json::to_vec(&(self.cluster_id(), all)).unwrap_or_default();
         let written = write_private(&self.revocation_file(PENDING), &json);
         if let Err(error) = &written {
-            self.say(&format!("cannot revoke the certificates of deleted users: {}", chain(error)));
+            self.print(&format!(
+                "cannot revoke the certificates of deleted users: {}",
+                with_causes(error)
+            ));
         }
         written.is_ok()
     }
 
     /// Sends pending revocations, refreshes the revocation list, and writes the CRL.
-    pub(super) async fn tend_revocations(&mut self, admin: &dyn BrokerAdmin) {
-        let source = self.permissions.driver().list_source().cloned();
+    pub(super) async fn sync_revocations(&mut self, admin: &dyn BrokerAdmin) {
+        let source = self.access_control.driver().list_source().cloned();
         if let Some(source) = source
             && let Some(broker) = self.brokers.endpoint(&source.broker).cloned()
         {
-            let can_revoke = self.permissions.driver().can_revoke();
+            let can_revoke = self.access_control.driver().can_revoke();
             let pending = if can_revoke { self.pending_revocations() } else { Vec::new() };
-            if !pending.is_empty() && put_on_list(admin, &broker, &pending).await.is_ok() {
+            if !pending.is_empty() && add_revocations(admin, &broker, &pending).await.is_ok() {
                 // If removal fails, the next reconcile repeats the revocation, which is idempotent.
                 let _ = std::fs::remove_file(self.revocation_file(PENDING));
             }
-            let follower = &mut self.revocations.follower;
-            if follower.is_due(source.mark, now()) {
-                follower.follow(admin, &broker, source.mark, now()).await;
-                if self.permissions.credentials.expire_revoked(follower.list()) {
+            let follower = &mut self.revocations.replica;
+            if follower.is_due(source.list_version, now()) {
+                follower.sync(admin, &broker, source.list_version, now()).await;
+                if self.access_control.credentials.expire_revoked(follower.list()) {
                     self.certificates_at = None;
-                    self.owe_keys();
+                    self.revoke_keys();
                 }
             }
-            if can_revoke && self.revocations.follower.list().mark() == source.mark {
-                self.keep(admin, &broker).await;
+            if can_revoke && self.revocations.replica.list().fingerprint() == source.list_version {
+                self.merge_saved_list(admin, &broker).await;
             }
         }
         self.write_crl().await;
@@ -147,22 +158,22 @@ impl ClusterTask {
         let Some(authority) = self.certificates.authority.clone() else { return };
         let mut known = std::mem::take(&mut self.revocations);
         // Users and their Secrets change only with a compilation.
-        let version = |_: &MqttUser| Some(self.permissions.compilations().to_string());
+        let version = |_: &MqttUser| Some(self.access_control.compilations().to_string());
         let read = |user: &MqttUser, reason| self.certificates_of_user(&user.key(), reason);
-        known.hold(&self.desired.users, version, read);
-        known.orphaned = self.orphans.holds();
+        known.hold_suspended(&self.desired.users, version, read);
+        known.orphaned = self.orphans.crl_holds();
         self.revocations = known;
         let Some(input) = self.revocations.due_crl(spec, authority, now()) else { return };
         let before = std::fs::read_to_string(&path).unwrap_or_default();
         let published = input.clone().sign(before.clone(), now()).await.and_then(|crls| {
             if crls.pem != before {
-                write_private(&path, crls.pem.as_bytes()).map_err(|error| chain(&error))?;
+                write_private(&path, crls.pem.as_bytes()).map_err(|error| with_causes(&error))?;
             }
             Ok(crls)
         });
         if let Err(problem) = &published {
-            self.say(&format!("cannot publish the CRL: {problem}"));
+            self.print(&format!("cannot publish the CRL: {problem}"));
         }
-        self.revocations.schedule.note(input, published.as_ref().ok(), now());
+        self.revocations.schedule.record_attempt(input, published.as_ref().ok(), now());
     }
 }

@@ -20,24 +20,24 @@ impl ClusterTask {
         manifest
     }
 
-    pub(super) fn history(&self) -> History {
+    pub(super) fn rollout_history(&self) -> History {
         let kept = self.record.as_ref().map(|record| &record.history);
         let is_of_program = |kept: &&History| {
-            kept.proven_version().is_none_or(|version| version == self.platform.version)
+            kept.last_good_version().is_none_or(|version| version == self.platform.version)
         };
         kept.filter(is_of_program).cloned().unwrap_or_default()
     }
 
     /// Accepts a valid manifest. After a rollback, returns it with the previous settings.
-    pub(super) fn reverted(&mut self, manifest: &MqttCluster) -> Option<MqttCluster> {
-        let mut history = self.history();
-        history.accept(&manifest.spec);
+    pub(super) fn accept_or_roll_back(&mut self, manifest: &MqttCluster) -> Option<MqttCluster> {
+        let mut history = self.rollout_history();
+        history.accept_spec(&manifest.spec);
         self.save_history(&history);
-        history.is_reverted().then(|| history.with_proven(manifest))
+        history.is_rolled_back().then(|| history.with_last_good_release(manifest))
     }
 
     /// Decides the rollout's next step.
-    pub(super) fn roll(
+    pub(super) fn decide_rollout(
         &self,
         cluster: &ValidatedCluster,
         wanted: &RolloutTarget,
@@ -46,30 +46,35 @@ impl ClusterTask {
         let before = &self.statuses.cluster.clone().unwrap_or_default();
         let (others, now) = (&OtherClusters::NONE, now());
         let situation =
-            RolloutInput { cluster, before, wanted, observed, others, is_obstructed: false, now };
+            RolloutInput { cluster, before, wanted, observed, others, is_blocked: false, now };
         let available = &self.platform.version;
         if cluster.version == *available {
-            return situation.decide(self.history());
+            return situation.decide(self.rollout_history());
         }
         let message = format!(
             "spec.version is newer than the broker binary, which is {available}: set spec.version \
              to that, or start `local up` with --broker-binary"
         );
         let reason = HaltReason::VersionNotAvailable;
-        situation.suspend(self.history(), NextStep::Halt { broker: String::new(), reason, message })
+        situation.suspend(
+            self.rollout_history(),
+            NextStep::Halt { broker: String::new(), reason, message },
+        )
     }
 
     /// Stores a decision's history. Returns whether a rollback changes the active settings.
-    pub(super) fn remember(&mut self, decision: &Decision) -> bool {
-        let is_changed = self.history().is_reverted() != decision.history.is_reverted();
+    pub(super) fn record_decision(&mut self, decision: &Decision) -> bool {
+        let is_changed =
+            self.rollout_history().is_rolled_back() != decision.history.is_rolled_back();
         // The new feature level may support fields that were deferred.
-        let is_level_new = self.history().proven_level() != decision.history.proven_level();
+        let is_level_new =
+            self.rollout_history().last_good_level() != decision.history.last_good_level();
         self.is_desired_new |= is_level_new && !self.problems.is_empty();
         self.save_history(&decision.history);
         if is_changed {
             self.is_desired_new = true;
             self.edits.retain(|edit| edit.kind != "MqttCluster");
-            self.say("the new settings failed: rolling back");
+            self.print("the new settings failed: rolling back");
         }
         is_changed
     }

@@ -15,7 +15,7 @@ use super::super::address::ClientAddress;
 use super::super::store::Store;
 use super::configuration::Configured;
 use super::desired_state::Desired;
-use crate::shell_quoting::quoted;
+use crate::shell_quoting::quote;
 
 /// Maximum users and brokers to list. The rest are counted.
 const LISTED_MAX: usize = 8;
@@ -66,7 +66,7 @@ impl Summary<'_> {
             let more = self.desired.users.len() - LISTED_MAX;
             let _ = writeln!(text, "  … and {more} more users, in sibling directories");
         }
-        let lines = self.lines();
+        let lines = self.example_commands();
         if !lines.is_empty() {
             let _ = writeln!(text, "\nIn another terminal:\n");
             for line in lines {
@@ -85,22 +85,22 @@ impl Summary<'_> {
         let _ = writeln!(text, "  {name:<16} {value}");
     }
 
-    fn dir(&self, secret: &str) -> String {
-        self.store.shown_secret_dir(&self.cluster.namespace, secret)
+    fn secret_dir(&self, secret: &str) -> String {
+        self.store.display_secret_dir(&self.cluster.namespace, secret)
     }
 
-    fn dir_of(&self, user: &MqttUser) -> String {
+    fn user_secret_dir(&self, user: &MqttUser) -> String {
         self.store
-            .shown_secret_dir(user.team().unwrap_or(&self.cluster.namespace), &user.secret_name())
+            .display_secret_dir(user.team().unwrap_or(&self.cluster.namespace), &user.secret_name())
     }
 
     fn ca(&self) -> String {
         let names = ClusterNames::new(&*self.cluster.name);
-        format!("{}/ca.crt", self.dir(&names.ca_bundle_secret()))
+        format!("{}/ca.crt", self.secret_dir(&names.ca_bundle_secret()))
     }
 
     fn credentials(&self, user: &MqttUser) -> String {
-        let dir = self.dir_of(user);
+        let dir = self.user_secret_dir(user);
         match user.spec.authentication.x509 {
             Some(_) if user.given_secret().is_some() => {
                 format!("certificate {dir}/tls.crt, keeps its own key")
@@ -112,7 +112,7 @@ impl Summary<'_> {
     }
 
     /// Example subscribe and publish commands that the policy allows.
-    fn lines(&self) -> Vec<String> {
+    fn example_commands(&self) -> Vec<String> {
         let records = self.compiled.records.records().map(|record| (**record).clone());
         let Ok(policy) = Policy::from_records(records) else { return Vec::new() };
         let of_mqtt = self.listener(false).map(|listener| self.mqtt_lines(&policy, listener));
@@ -120,20 +120,20 @@ impl Summary<'_> {
     }
 
     fn mqtt_lines(&self, policy: &Policy, listener: &Listener) -> Vec<String> {
-        let Some(pair) = self.pair(policy) else { return Vec::new() };
+        let Some(pair) = self.pick_example_users(policy) else { return Vec::new() };
         let mut lines = Vec::new();
         let (host, is_tls) = (self.client_address.host(), listener.protocol.is_tls());
-        let ca = if is_tls { format!(" --cafile {}", quoted(&self.ca())) } else { String::new() };
+        let ca = if is_tls { format!(" --cafile {}", quote(&self.ca())) } else { String::new() };
         if let Some((subscriber, filter)) = pair.subscription {
             let (port, login, filter) =
-                (self.port(listener, 1), self.login(subscriber, " -P "), quoted(&filter));
+                (self.port(listener, 1), self.login_arguments(subscriber, " -P "), quote(&filter));
             lines.push(format!(
                 "mosquitto_sub -V mqttv5 -h {host} -p {port}{ca} {login} -t {filter} -v"
             ));
         }
         let (publisher, topic) = pair.publication;
         let (port, login, topic) =
-            (self.port(listener, 0), self.login(publisher, " -P "), quoted(&topic));
+            (self.port(listener, 0), self.login_arguments(publisher, " -P "), quote(&topic));
         lines.push(format!(
             "mosquitto_pub -V mqttv5 -h {host} -p {port}{ca} {login} -q 1 -t {topic} -m hello"
         ));
@@ -154,13 +154,13 @@ impl Summary<'_> {
         let address = self.client_address.with_port(port);
         let mut url = Url::parse(&format!("{scheme}://{address}/topics?qos=1")).ok()?;
         url.path_segments_mut().ok()?.extend(topic.split('/'));
-        let ca = listener.protocol.is_tls().then(|| format!(" --cacert {}", quoted(&self.ca())));
-        let (ca, login) = (ca.unwrap_or_default(), self.login(user, ":"));
-        Some(format!("curl{ca} {login} -d hello {}", quoted(url.as_str())))
+        let ca = listener.protocol.is_tls().then(|| format!(" --cacert {}", quote(&self.ca())));
+        let (ca, login) = (ca.unwrap_or_default(), self.login_arguments(user, ":"));
+        Some(format!("curl{ca} {login} -d hello {}", quote(url.as_str())))
     }
 
     /// Picks a publisher and a subscriber, preferably different users.
-    fn pair(&self, policy: &Policy) -> Option<Pair<'_>> {
+    fn pick_example_users(&self, policy: &Policy) -> Option<Pair<'_>> {
         let mut pairs = self.publications(policy).into_iter().map(|publication| {
             let (publisher, topic) = &publication;
             let subscription = self.subscription(policy, publisher, topic);
@@ -191,25 +191,24 @@ impl Summary<'_> {
     }
 
     /// `between` separates username and password, and differs for curl and Mosquitto's clients.
-    fn login(&self, user: &MqttUser, between: &str) -> String {
-        let dir = self.dir_of(user);
-        let client_id =
-            client_id(user).map(|id| format!(" -i {}", quoted(&id))).unwrap_or_default();
+    fn login_arguments(&self, user: &MqttUser, between: &str) -> String {
+        let dir = self.user_secret_dir(user);
+        let client_id = client_id(user).map(|id| format!(" -i {}", quote(&id))).unwrap_or_default();
         match user.spec.authentication.x509 {
             Some(_) if user.given_secret().is_some() => {
-                format!("--cert {} --key \"$KEY\"{client_id}", quoted(&format!("{dir}/tls.crt")))
+                format!("--cert {} --key \"$KEY\"{client_id}", quote(&format!("{dir}/tls.crt")))
             }
             Some(_) => {
                 let (crt, key) = (format!("{dir}/tls.crt"), format!("{dir}/tls.key"));
-                format!("--cert {} --key {}{client_id}", quoted(&crt), quoted(&key))
+                format!("--cert {} --key {}{client_id}", quote(&crt), quote(&key))
             }
             None if has_hash_only(user) => {
-                format!("-u {}{between}\"$PASSWORD\"{client_id}", quoted(&user.username()))
+                format!("-u {}{between}\"$PASSWORD\"{client_id}", quote(&user.username()))
             }
             None => {
                 let password = format!("{dir}/password");
-                let username = quoted(&user.username());
-                format!("-u {username}{between}\"$(cat {})\"{client_id}", quoted(&password))
+                let username = quote(&user.username());
+                format!("-u {username}{between}\"$(cat {})\"{client_id}", quote(&password))
             }
         }
     }
@@ -224,8 +223,8 @@ impl Summary<'_> {
             let authorizer = policy.authorizer(Some(&username), &id);
             topics
                 .iter()
-                .filter(|topic| can_be_filled(topic, user))
-                .map(|topic| concrete(&filled(topic, user)))
+                .filter(|topic| can_substitute(topic, user))
+                .map(|topic| example_topic(&substitute_placeholders(topic, user)))
                 .find(|topic| authorizer.allows(Action::Publish, topic))
         };
         users.into_iter().filter_map(|user| Some((user, of(user)?))).collect()
@@ -246,8 +245,8 @@ impl Summary<'_> {
             let authorizer = policy.authorizer(Some(&username), &id);
             filters
                 .iter()
-                .filter(|filter| can_be_filled(filter, user))
-                .map(|filter| filled(filter, user))
+                .filter(|filter| can_substitute(filter, user))
+                .map(|filter| substitute_placeholders(filter, user))
                 .filter(|filter| mqtt_protocol::topic::matches(filter, topic))
                 .find(|filter| {
                     authorizer.allows(Action::Subscribe, filter)
@@ -284,17 +283,17 @@ fn client_id(user: &MqttUser) -> Option<String> {
 }
 
 /// A topic with a client id in it needs a user whose client id is known.
-fn can_be_filled(topic: &str, user: &MqttUser) -> bool {
+fn can_substitute(topic: &str, user: &MqttUser) -> bool {
     !topic.contains("%c") || client_id(user).is_some()
 }
 
-fn filled(topic: &str, user: &MqttUser) -> String {
+fn substitute_placeholders(topic: &str, user: &MqttUser) -> String {
     let id = client_id(user).unwrap_or_default();
     topic.replace("%u", &user.username()).replace("%c", &id)
 }
 
 /// A topic name that the filter matches.
-fn concrete(filter: &str) -> String {
+fn example_topic(filter: &str) -> String {
     filter.replace(['+', '#'], "demo")
 }
 

@@ -65,7 +65,7 @@ impl Scene {
             acls,
             secrets: BTreeMap::new(),
             edits: Vec::new(),
-            noticed: Instant::now(),
+            detected_at: Instant::now(),
         };
         Self { desired, cluster: validated, compiled }
     }

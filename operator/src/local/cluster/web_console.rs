@@ -20,15 +20,15 @@ impl ClusterTask {
         let link = self.admin.as_ref()?.post::<_, LoginLink>(broker, path::LOGIN_LINKS, &request);
         Some(match link.await {
             Ok(link) => link.at(&url),
-            Err(error) => format!("{url} (cannot create a login link: {})", error.chain()),
+            Err(error) => format!("{url} (cannot create a login link: {})", error.with_causes()),
         })
     }
 
     /// Sends manifest and object problems to the brokers, and prints new orphans.
-    pub(super) async fn diagnose(&mut self, admin: &HttpsAdmin, found: &Observation) {
+    pub(super) async fn push_diagnosis(&mut self, admin: &HttpsAdmin, found: &Observation) {
         let dormant = self.diagnosed.dormant.update(&found.observed);
         for note in self.diagnosed.orphans.update(&found.observed).into_iter().chain(dormant) {
-            self.say(&note);
+            self.print(&note);
         }
         if !self.statuses.cluster.as_ref().is_some_and(|it| self.diagnosed.is_due(it, now())) {
             return;
@@ -37,14 +37,14 @@ impl ClusterTask {
         let answering: Vec<_> =
             answering.filter_map(|broker| self.brokers.endpoint(&broker.name).cloned()).collect();
         let findings = self.findings();
-        self.diagnosed.tell(admin, &answering, findings, now()).await;
+        self.diagnosed.push_findings(admin, &answering, findings, now()).await;
     }
 
     fn findings(&self) -> Findings {
         let Self { platform, desired, statuses, namespace, .. } = self;
         let cluster = self.with_status(statuses.cluster.clone());
         let mut evidence = Evidence::new(cluster, "mqtt-operator ctl".to_owned(), now());
-        evidence.refusals = platform.state.refusals();
+        evidence.manifest_errors = platform.state.manifest_errors();
         let mut findings = Findings::of(&evidence);
         for user in &desired.users {
             findings.add_user(user, statuses.users.get(&*user.key()));

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use super::super::state_directory::StateDir;
-use super::super::terminal::{human, write_out};
+use super::super::terminal::{format_duration, write_out};
 use crate::args::DownArgs;
 
 const LOOK: Duration = Duration::from_millis(50);
@@ -16,7 +16,7 @@ const LOOK: Duration = Duration::from_millis(50);
 pub(in super::super) async fn down(args: &DownArgs) -> anyhow::Result<ExitCode> {
     let state = StateDir::new(&args.state.state)?;
     if !state.is_running() {
-        write_out(&format!("{}\n", state.nothing_runs()));
+        write_out(&format!("{}\n", state.not_running_message()));
         return Ok(ExitCode::SUCCESS);
     }
     let started = Instant::now();
@@ -26,7 +26,7 @@ pub(in super::super) async fn down(args: &DownArgs) -> anyhow::Result<ExitCode> 
             write_out(&format!(
                 "the operator has not stopped within {}; check the output of `local up`, or \
                  increase --wait\n",
-                human(args.wait)
+                format_duration(args.wait)
             ));
             return Ok(ExitCode::FAILURE);
         }
@@ -34,7 +34,7 @@ pub(in super::super) async fn down(args: &DownArgs) -> anyhow::Result<ExitCode> 
     }
     write_out(&format!(
         "stopped in {}; data, keys and passwords are kept in {state}\n",
-        human(started.elapsed())
+        format_duration(started.elapsed())
     ));
     Ok(ExitCode::SUCCESS)
 }

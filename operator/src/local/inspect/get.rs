@@ -28,12 +28,12 @@ struct ListedObject {
 /// The kind, the object or the state directory does not exist.
 pub(in super::super) fn get(args: &GetArgs) -> anyhow::Result<ExitCode> {
     let state = StateDir::new(&args.state.state)?;
-    ensure!(state.path("lock").exists(), "{}", state.nothing_runs());
-    let kinds = kinds(args.kind.as_deref())?;
+    ensure!(state.path("lock").exists(), "{}", state.not_running_message());
+    let kinds = parse_kinds(args.kind.as_deref())?;
     let mut found = Vec::new();
     for kind in &kinds {
         found
-            .extend(objects(&state, *kind).into_iter().filter(|object| is_asked_for(args, object)));
+            .extend(objects(&state, *kind).into_iter().filter(|object| is_requested(args, object)));
     }
     if let Some(name) = &args.name {
         ensure!(!found.is_empty(), "{} {name:?} not found", kinds[0].plural());
@@ -43,7 +43,7 @@ pub(in super::super) fn get(args: &GetArgs) -> anyhow::Result<ExitCode> {
             "no operator is running with state {state}; showing the last known status"
         ));
     }
-    write_out(&printed(args, &kinds, &found)?);
+    write_out(&format_output(args, &kinds, &found)?);
     Ok(ExitCode::SUCCESS)
 }
 
@@ -52,14 +52,14 @@ fn eprintln_note(text: &str) {
     let _ = writeln!(std::io::stderr(), "note: {text}");
 }
 
-fn is_asked_for(args: &GetArgs, found: &ListedObject) -> bool {
+fn is_requested(args: &GetArgs, found: &ListedObject) -> bool {
     let namespace = found.object["metadata"]["namespace"].as_str();
     args.name.as_ref().is_none_or(|name| *name == found.name)
         && args.namespace.as_deref().is_none_or(|wanted| namespace == Some(wanted))
 }
 
 /// Parses a list of kinds such as `mqu,mqa`.
-fn kinds(text: Option<&str>) -> anyhow::Result<Vec<Kind>> {
+fn parse_kinds(text: Option<&str>) -> anyhow::Result<Vec<Kind>> {
     let Some(text) = text else {
         return Ok(Kind::all().filter(|kind| kind.api().is_some()).collect());
     };
@@ -117,7 +117,7 @@ fn secrets(state: &StateDir) -> Vec<ListedObject> {
         .collect()
 }
 
-fn printed(args: &GetArgs, kinds: &[Kind], found: &[ListedObject]) -> anyhow::Result<String> {
+fn format_output(args: &GetArgs, kinds: &[Kind], found: &[ListedObject]) -> anyhow::Result<String> {
     let document = || match (&args.name, found) {
         (Some(_), [one]) => one.object.clone(),
         _ => {
@@ -178,7 +178,7 @@ fn table_of(args: &GetArgs, kind: Kind, found: &[&ListedObject], with_kind: bool
         heads.insert(0, "NAMESPACE".to_owned());
         rows.iter_mut().zip(found).for_each(|(row, found)| row.insert(0, namespace(found)));
     }
-    table::text(&heads, &rows)
+    table::format_table(&heads, &rows)
 }
 
 /// As kubectl names objects of several kinds: `mqttcluster.mqtt.dunlin.io/fleet`.

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::super::backup_request_files::reread_path;
 use super::super::cluster::metadata_file::ClusterRecord;
-use super::super::manifest::scoped;
+use super::super::manifest::scoped_name;
 use super::super::state_directory::{StateDir, StateError, write_private};
 use super::super::store::{Store, entries};
 
@@ -18,7 +18,7 @@ pub(crate) struct StateReader(pub(super) StateDir);
 impl StateReader {
     pub(crate) fn open(path: &Path) -> anyhow::Result<Self> {
         let state = StateDir::new(path)?;
-        anyhow::ensure!(state.path("lock").exists(), "{}", state.nothing_runs());
+        anyhow::ensure!(state.path("lock").exists(), "{}", state.not_running_message());
         Ok(Self(state))
     }
 
@@ -27,13 +27,13 @@ impl StateReader {
     }
 
     /// Returns an error message if the operator is not running.
-    pub(crate) fn stopped(&self) -> Option<String> {
-        (!self.0.is_running()).then(|| self.0.nothing_runs())
+    pub(crate) fn not_running_message(&self) -> Option<String> {
+        (!self.0.is_running()).then(|| self.0.not_running_message())
     }
 
     /// The errors of rejected manifests.
-    pub(crate) fn refusals(&self) -> Vec<String> {
-        self.0.refusals()
+    pub(crate) fn manifest_errors(&self) -> Vec<String> {
+        self.0.manifest_errors()
     }
 
     /// The objects of a kind, in one namespace or in all.
@@ -53,7 +53,7 @@ impl StateReader {
 
     /// Tells the operator that a cluster's orphans or users' Secrets have changed.
     pub(crate) fn request_reread(&self, namespace: &str, cluster: &str) -> Result<(), StateError> {
-        write_private(&reread_path(&self.0, &scoped(namespace, cluster)), b"")
+        write_private(&reread_path(&self.0, &scoped_name(namespace, cluster)), b"")
     }
 
     pub(crate) fn secret(&self, namespace: &str, name: &str) -> Option<SecretData> {
@@ -66,15 +66,15 @@ impl StateReader {
     }
 
     pub(crate) fn admin_port(&self, namespace: &str, cluster: &str, broker: &str) -> Option<u16> {
-        let record = ClusterRecord::open(&self.0, &scoped(namespace, cluster), 0).ok()?;
+        let record = ClusterRecord::open(&self.0, &scoped_name(namespace, cluster), 0).ok()?;
         Some(record.ports.get(broker)?.admin)
     }
 
-    pub(crate) fn configuration(&self, namespace: &str, cluster: &str, broker: &str) -> PathBuf {
-        self.0.path(format!("clusters/{}/{broker}.toml", scoped(namespace, cluster)))
+    pub(crate) fn config_path(&self, namespace: &str, cluster: &str, broker: &str) -> PathBuf {
+        self.0.path(format!("clusters/{}/{broker}.toml", scoped_name(namespace, cluster)))
     }
 
-    pub(crate) fn log(&self, namespace: &str, broker: &str) -> PathBuf {
-        self.0.path(format!("logs/{}.log", scoped(namespace, broker)))
+    pub(crate) fn log_path(&self, namespace: &str, broker: &str) -> PathBuf {
+        self.0.path(format!("logs/{}.log", scoped_name(namespace, broker)))
     }
 }

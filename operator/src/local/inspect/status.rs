@@ -25,7 +25,7 @@ pub(in super::super) async fn status(args: &StatusArgs) -> anyhow::Result<ExitCo
     let deadline = Instant::now() + args.wait.unwrap_or_default();
     loop {
         let looked = Instant::now();
-        let missing = missing(&state);
+        let missing = check_all_ready(&state);
         if let Ok(ready) = &missing {
             write_out(&format!("{ready}\n"));
             return Ok(ExitCode::SUCCESS);
@@ -47,9 +47,9 @@ pub(in super::super) async fn status(args: &StatusArgs) -> anyhow::Result<ExitCo
 }
 
 /// Returns a summary if all objects are Ready, or else the problems.
-fn missing(state: &StateDir) -> Result<String, Vec<String>> {
+fn check_all_ready(state: &StateDir) -> Result<String, Vec<String>> {
     if !state.is_running() {
-        return Err(vec![state.nothing_runs()]);
+        return Err(vec![state.not_running_message()]);
     }
     let session = state.session().filter(|session| session.is_started);
     let Some(session) = session else { return Err(vec!["the operator is starting".to_owned()]) };
@@ -71,7 +71,8 @@ fn missing(state: &StateDir) -> Result<String, Vec<String>> {
         [Kind::Cluster, Kind::Acl, Kind::User, Kind::Backup].into_iter().chain(Kind::declared())
     {
         let found = store.load_kind(kind);
-        missing.extend(found.iter().filter_map(|(id, stored)| not_ready(id, &stored.object)));
+        missing
+            .extend(found.iter().filter_map(|(id, stored)| not_ready_reason(id, &stored.object)));
         objects.extend(found);
         if !missing.is_empty() {
             let unready = missing.concat();
@@ -87,7 +88,11 @@ fn missing(state: &StateDir) -> Result<String, Vec<String>> {
     }
     if missing.is_empty() {
         let warnings = String::from_iter(host_faults(&objects).flat_map(|it| ["\nwarning: ", it]));
-        Ok(format!("all {} are Ready{warnings}{}", counted(&objects), budgets(&objects)))
+        Ok(format!(
+            "all {} are Ready{warnings}{}",
+            format_object_count(&objects),
+            operator_down_budgets(&objects)
+        ))
     } else {
         Err(missing)
     }
@@ -99,11 +104,11 @@ fn host_faults(objects: &Objects) -> impl Iterator<Item = &str> {
         ManifestObject::Cluster(cluster) => cluster.status.as_ref(),
         _ => None,
     });
-    statuses.flat_map(|status| &status.conditions).flat_map(disk_clock_conditions::entries)
+    statuses.flat_map(|status| &status.conditions).flat_map(disk_clock_conditions::listed_faults)
 }
 
 /// One line per cluster, stating how long its certificates last without the operator.
-fn budgets(objects: &Objects) -> String {
+fn operator_down_budgets(objects: &Objects) -> String {
     let lines = objects.iter().filter_map(|(identity, stored)| {
         let ManifestObject::Cluster(cluster) = &stored.object else { return None };
         let until = cluster.status.as_ref()?.operator_down_budget.as_ref()?.until.as_ref()?.0;
@@ -112,14 +117,14 @@ fn budgets(objects: &Objects) -> String {
     lines.collect()
 }
 
-fn counted(objects: &Objects) -> String {
+fn format_object_count(objects: &Objects) -> String {
     match objects.len() {
         1 => "of 1 object".to_owned(),
         count => format!("{count} objects"),
     }
 }
 
-fn not_ready(identity: &Identity, object: &ManifestObject) -> Option<String> {
+fn not_ready_reason(identity: &Identity, object: &ManifestObject) -> Option<String> {
     let declared;
     let conditions: &[Condition] = match object {
         ManifestObject::Cluster(object) => object.status.as_ref().map(|s| &*s.conditions),

@@ -21,7 +21,7 @@ pub(super) fn columns(
 /// One object's cells: its name, then its columns.
 pub(super) fn row(name: String, object: &Value, columns: &[Column], now: Timestamp) -> Vec<String> {
     let cell = |column: &Column| {
-        let found = find(object, &column.json_path);
+        let found = eval_json_path(object, &column.json_path);
         match (found, column.type_.as_str()) {
             (None, _) => String::new(),
             (Some(value), "date") => age(&value, now),
@@ -33,7 +33,7 @@ pub(super) fn row(name: String, object: &Value, columns: &[Column], now: Timesta
 }
 
 /// Formats headers and rows, with three spaces between columns.
-pub(crate) fn text(heads: &[String], rows: &[Vec<String>]) -> String {
+pub(crate) fn format_table(heads: &[String], rows: &[Vec<String>]) -> String {
     let all = || std::iter::once(heads).chain(rows.iter().map(Vec::as_slice));
     let width =
         |at: usize| all().filter_map(|row| row.get(at)).map(|cell| cell.chars().count()).max();
@@ -49,7 +49,7 @@ pub(crate) fn text(heads: &[String], rows: &[Vec<String>]) -> String {
 }
 
 /// Evaluates a printer column's JSONPath. Supports fields and an equality filter on lists.
-fn find(object: &Value, path: &str) -> Option<Value> {
+fn eval_json_path(object: &Value, path: &str) -> Option<Value> {
     let mut value = object;
     let mut rest = path;
     while !rest.is_empty() {
@@ -73,11 +73,11 @@ fn age(since: &Value, now: Timestamp) -> String {
     let Some(since) = since.as_str().and_then(|text| text.parse::<Timestamp>().ok()) else {
         return "<invalid>".to_owned();
     };
-    span(now.duration_since(since).as_secs().max(0).unsigned_abs())
+    format_duration(now.duration_since(since).as_secs().max(0).unsigned_abs())
 }
 
 /// Formats seconds as kubectl does: `45s`, `12m`, `5h`, `3d`.
-pub(crate) fn span(seconds: u64) -> String {
+pub(crate) fn format_duration(seconds: u64) -> String {
     match seconds {
         0..120 => format!("{seconds}s"),
         120..7_200 => format!("{}m", seconds / 60),
@@ -120,6 +120,6 @@ mod tests {
     fn columns_line_up() {
         let heads = ["NAME".to_owned(), "X".to_owned()];
         let rows = [vec!["a".to_owned(), "1".to_owned()], vec!["longer".to_owned(), String::new()]];
-        assert_eq!(text(&heads, &rows), "NAME     X\na        1\nlonger\n");
+        assert_eq!(format_table(&heads, &rows), "NAME     X\na        1\nlonger\n");
     }
 }

@@ -13,7 +13,7 @@ pub(super) struct Anchors(usize);
 
 impl Anchors {
     /// Checks whether a document may be parsed. The error is a user-facing message.
-    pub(super) fn admit(&mut self, text: &str) -> Result<(), String> {
+    pub(super) fn check_limits(&mut self, text: &str) -> Result<(), String> {
         if !text.contains('&') || !text.contains('*') {
             return Ok(());
         }

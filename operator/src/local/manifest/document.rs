@@ -38,7 +38,7 @@ pub(crate) fn read(
 ) -> Outcome {
     let value = match serde_saphyr::from_str_with_options::<Value>(text, options()) {
         Ok(value) => value,
-        Err(error) => return not_yaml(&error),
+        Err(error) => return yaml_error_outcome(&error),
     };
     let identity = match identity(&value, text) {
         Ok(identity) => identity,
@@ -48,20 +48,20 @@ pub(crate) fn read(
         return refused;
     }
     let old = before(&identity).as_ref().and_then(json_of);
-    match admit(&identity, &value, old.as_ref(), source) {
+    match validate_object(&identity, &value, old.as_ref(), source) {
         Ok(object) => {
             let notes = notes(&identity, &value, text);
             Outcome::Accepted { identity, object, notes }
         }
         Err(refusals) => {
             let lines = line_numbers::Lines::of(text);
-            let problems = refusals.iter().map(|refusal| placed(&lines, refusal)).collect();
+            let problems = refusals.iter().map(|refusal| locate_error(&lines, refusal)).collect();
             Outcome::Refused { identity: Some(identity), problems }
         }
     }
 }
 
-fn admit(
+fn validate_object(
     identity: &Identity,
     value: &Value,
     old: Option<&Value>,
@@ -76,12 +76,12 @@ fn admit(
         }
         None => ManifestObject::Secret(Arc::new(entries(value, "data", "stringData")?)),
     };
-    prepare(object.metadata_mut(), identity, source);
+    fill_metadata(object.metadata_mut(), identity, source);
     object.clear_status();
     Ok(object)
 }
 
-fn not_yaml(error: &serde_saphyr::Error) -> Outcome {
+fn yaml_error_outcome(error: &serde_saphyr::Error) -> Outcome {
     let line = error.location().and_then(|location| usize::try_from(location.line()).ok());
     Outcome::Refused { identity: None, problems: vec![(line, reason(error))] }
 }
@@ -160,12 +160,12 @@ fn wrong_api_version(identity: &Identity, value: &Value, text: &str) -> Option<O
     })
 }
 
-fn placed(lines: &line_numbers::Lines, refusal: &Refusal) -> (Option<usize>, String) {
+fn locate_error(lines: &line_numbers::Lines, refusal: &Refusal) -> (Option<usize>, String) {
     let message = match refusal.path.as_str() {
         "" => refusal.message.clone(),
         path => format!("{path}: {}", refusal.message),
     };
-    (lines.at(&refusal.path), message)
+    (lines.line_at(&refusal.path), message)
 }
 
 fn notes(identity: &Identity, value: &Value, text: &str) -> Vec<(Option<usize>, String)> {
@@ -178,7 +178,7 @@ fn notes(identity: &Identity, value: &Value, text: &str) -> Vec<(Option<usize>, 
     vec![(line, format!("{}: ignored without Kubernetes", fields.join(", ")))]
 }
 
-fn prepare(metadata: &mut ObjectMeta, identity: &Identity, source: &str) {
+fn fill_metadata(metadata: &mut ObjectMeta, identity: &Identity, source: &str) {
     let mut kept = ObjectMeta {
         name: Some(identity.name.clone()),
         namespace: Some(identity.namespace.clone()),

@@ -18,7 +18,7 @@ impl<K: Ord + Clone> GracePeriod<K> {
     }
 
     /// Whether a missing item is still within its grace period.
-    pub(super) fn waits(&mut self, what: &K, now: Timestamp) -> bool {
+    pub(super) fn is_within_grace(&mut self, what: &K, now: Timestamp) -> bool {
         let since = self.0.entry(what.clone()).or_insert(now);
         // Restart the period if the clock went backwards.
         *since = (*since).min(now);
@@ -30,7 +30,7 @@ impl<K: Ord + Clone> GracePeriod<K> {
     }
 
     /// Drops items that have reappeared.
-    pub(super) fn keep(&mut self, is_missing: impl Fn(&K) -> bool) {
+    pub(super) fn retain_missing(&mut self, is_missing: impl Fn(&K) -> bool) {
         self.0.retain(|what, _| is_missing(what));
     }
 
@@ -47,15 +47,18 @@ mod tests {
     #[test]
     fn a_missing_object_gets_a_one_second_grace_period_each_time() {
         let at = |millisecond| Timestamp::from_millisecond(millisecond).unwrap();
-        let mut patience = GracePeriod::new();
-        assert!(patience.waits(&"a", at(5_000)));
-        assert!(patience.waits(&"a", at(5_999)));
-        assert!(!patience.waits(&"a", at(6_000)));
-        assert!(patience.waits(&"a", at(6_001)), "it was there again and is missing once more");
-        patience.keep(|_| false);
-        assert!(!patience.is_waiting());
-        assert!(patience.waits(&"a", at(9_000)));
-        assert!(patience.waits(&"a", at(1_000)), "the clock was set back");
-        assert!(!patience.waits(&"a", at(2_000)));
+        let mut timeout = GracePeriod::new();
+        assert!(timeout.is_within_grace(&"a", at(5_000)));
+        assert!(timeout.is_within_grace(&"a", at(5_999)));
+        assert!(!timeout.is_within_grace(&"a", at(6_000)));
+        assert!(
+            timeout.is_within_grace(&"a", at(6_001)),
+            "it was there again and is missing once more"
+        );
+        timeout.retain_missing(|_| false);
+        assert!(!timeout.is_waiting());
+        assert!(timeout.is_within_grace(&"a", at(9_000)));
+        assert!(timeout.is_within_grace(&"a", at(1_000)), "the clock was set back");
+        assert!(!timeout.is_within_grace(&"a", at(2_000)));
     }
 }

@@ -40,7 +40,7 @@ pub(super) fn fields(manifest: &Value) -> Vec<String> {
     let mut found: Vec<String> = CLUSTER_FIELDS
         .iter()
         .filter(|field| {
-            let value = at(spec, field);
+            let value = value_at(spec, field);
             // This field is a switch, even without settings.
             let is_empty =
                 *value == Value::Object(serde_json::Map::new()) && **field != "serviceAccounts";
@@ -49,15 +49,15 @@ pub(super) fn fields(manifest: &Value) -> Vec<String> {
         .map(|field| format!("spec.{field}"))
         .collect();
     for (list, field) in LIST_FIELDS {
-        let mut items = at(spec, list).as_array().into_iter().flatten();
-        if items.any(|item| !at(item, field).is_null()) {
+        let mut items = value_at(spec, list).as_array().into_iter().flatten();
+        if items.any(|item| !value_at(item, field).is_null()) {
             found.push(format!("spec.{list}[].{field}"));
         }
     }
     found
 }
 
-fn at<'a>(value: &'a Value, path: &str) -> &'a Value {
+fn value_at<'a>(value: &'a Value, path: &str) -> &'a Value {
     path.split('.').fold(value, |value, part| &value[part])
 }
 

@@ -28,7 +28,9 @@ impl Inputs {
     /// Checks the values of `-f`. Also returns the content of standard input and other pipes.
     pub(crate) fn open(values: &[PathBuf]) -> Result<(Self, Vec<String>)> {
         let (mut inputs, mut piped) = (Self::default(), Vec::new());
-        for path in BTreeSet::from_iter(values.iter().flat_map(|it| manifest_files::split(it))) {
+        for path in
+            BTreeSet::from_iter(values.iter().flat_map(|it| manifest_files::split_paths(it)))
+        {
             let usage = "-f takes a manifest file, a directory, or - for standard input";
             piped.extend(
                 inputs
@@ -59,7 +61,8 @@ impl Inputs {
 
     /// A digest that changes whenever a manifest is edited, added or removed.
     pub(crate) fn version(&self) -> String {
-        let version = |path: PathBuf| (path.metadata().ok().as_ref().map(FileVersion::of), path);
+        let version =
+            |path: PathBuf| (path.metadata().ok().as_ref().map(FileVersion::from_metadata), path);
         let all = Vec::from_iter(self.list().0.into_values().map(version));
         broker_policy::Digest::of(format!("{all:?}").as_bytes()).to_string()
     }
@@ -84,7 +87,7 @@ impl Inputs {
     pub(super) fn list(&self) -> (BTreeMap<String, PathBuf>, BTreeMap<PathBuf, io::Error>) {
         let (mut files, mut errors) = (Vec::from_iter(self.files.clone()), BTreeMap::new());
         for directory in &self.directories {
-            match manifest_files::in_directory(directory) {
+            match manifest_files::list_manifests(directory) {
                 Ok(found) => files.extend(found),
                 Err(error) => drop(errors.insert(directory.clone(), error)),
             }

@@ -10,7 +10,7 @@ fn project(values: &[&str]) -> Fixture {
         env.write(file, &user(name, ""));
     }
     env.loader = reader(env.dir.path(), values);
-    assert_eq!(env.read().complaints, []);
+    assert_eq!(env.read().diagnostics, []);
     env
 }
 
@@ -36,7 +36,7 @@ fn files_and_directories_mix_and_each_file_is_read_once() {
 fn a_missing_file_keeps_its_objects_and_is_reported_unless_it_is_being_replaced() {
     let mut env = project(&["y/u.yaml"]);
     env.remove("y/u.yaml");
-    assert_eq!(env.read().complaints, []);
+    assert_eq!(env.read().diagnostics, []);
     let reading = env.read_patiently();
     assert!(told(&reading)[0].starts_with("u.yaml: ") && sources(&reading) == "b=u.yaml");
     env.write("y/u.yaml", &user("e", ""));

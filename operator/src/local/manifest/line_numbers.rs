@@ -14,7 +14,7 @@ impl Lines {
     }
 
     /// The 1-based line of the value at `path`, or of its nearest existing ancestor.
-    pub(super) fn at(&self, path: &str) -> Option<usize> {
+    pub(super) fn line_at(&self, path: &str) -> Option<usize> {
         let mut node = self.0.as_ref()?;
         for part in parts(path) {
             let next = match (&node.value, part) {
@@ -31,7 +31,7 @@ impl Lines {
 
 /// Looks up the line of a single field.
 pub(super) fn line_of(text: &str, path: &str) -> Option<usize> {
-    Lines::of(text).at(path)
+    Lines::of(text).line_at(path)
 }
 
 enum Part<'a> {

@@ -18,7 +18,7 @@ pub(super) fn items(text: &str) -> Option<Vec<(String, usize)>> {
     let items = value["items"].as_array()?.iter().enumerate();
     let lines = line_numbers::Lines::of(text);
     let item = |(at, item): (usize, &Value)| {
-        (item.to_string(), lines.at(&format!("items[{at}]")).unwrap_or(1))
+        (item.to_string(), lines.line_at(&format!("items[{at}]")).unwrap_or(1))
     };
     Some(items.map(item).collect())
 }

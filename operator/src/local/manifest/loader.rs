@@ -28,7 +28,7 @@ pub(crate) struct Loader {
     /// Objects that no longer appear in any file.
     missing: GracePeriod<Identity>,
     /// Files that end mid-line, and so may still be being written.
-    cut: GracePeriod<String>,
+    truncated: GracePeriod<String>,
     /// Whether this process has read the manifests before. Earlier deletions get no grace period.
     is_read: bool,
     /// Whether an earlier process read these manifests. Users deleted since lose their credentials.
@@ -57,10 +57,10 @@ pub(crate) struct LoadResult {
     /// The applied objects. A rejected object keeps its previous version.
     pub(crate) objects: Objects,
     /// Errors and notes.
-    pub(crate) complaints: Vec<Diagnostic>,
+    pub(crate) diagnostics: Vec<Diagnostic>,
     /// Whether a deletion is still in its grace period. If so, reload after
     /// [`super::BELIEVED_AFTER`].
-    pub(crate) is_doubtful: bool,
+    pub(crate) is_deleting: bool,
 }
 
 impl Loader {
@@ -71,14 +71,14 @@ impl Loader {
             files: BTreeMap::new(),
             listed: HashSet::new(),
             missing: GracePeriod::new(),
-            cut: GracePeriod::new(),
+            truncated: GracePeriod::new(),
             is_read: false,
             was_read: false,
         }
     }
 
     /// Marks these manifests as the source of the objects that an earlier process stored.
-    pub(crate) fn read_before(self) -> Self {
+    pub(crate) fn mark_previously_read(self) -> Self {
         Self { was_read: true, ..self }
     }
 
@@ -87,19 +87,19 @@ impl Loader {
         let (paths, unreadable) = self.inputs.list();
         self.unreadable = unreadable;
         self.files.retain(|name, _| paths.contains_key(name));
-        self.cut.keep(|name| paths.contains_key(name));
+        self.truncated.retain_missing(|name| paths.contains_key(name));
         for (name, path) in &paths {
             self.refresh(name, path, before, now);
         }
         self.listed.extend(paths.into_keys());
-        let reading = self.assemble(before, now);
+        let reading = self.merge_documents(before, now);
         self.is_read = true;
         reading
     }
 
     fn refresh(&mut self, name: &str, path: &Path, before: &Objects, now: Timestamp) {
         let metadata = std::fs::metadata(path).ok();
-        let stamp = metadata.as_ref().map(FileVersion::of);
+        let stamp = metadata.as_ref().map(FileVersion::from_metadata);
         let known = self.files.get(name);
         if known.is_some_and(|file| file.stamp.is_some() && file.stamp == stamp) {
             return;
@@ -118,10 +118,10 @@ impl Loader {
             .map_or_else(|_| path.symlink_metadata().is_err(), |text| !text.ends_with('\n'));
         let is_known = known.is_some_and(|file| file.problem.is_none());
         let name = name.to_owned();
-        if is_cut && is_known && self.cut.waits(&name, now) {
+        if is_cut && is_known && self.truncated.is_within_grace(&name, now) {
             return;
         }
-        self.cut.keep(|cut| *cut != name);
+        self.truncated.retain_missing(|cut| *cut != name);
         let known = self.files.get(&name);
         let file = match text {
             Err(problem) => File { stamp: None, documents: Vec::new(), problem: Some(problem) },
@@ -146,7 +146,7 @@ impl Loader {
     ) -> Vec<Read> {
         let (mut all, mut anchors) = (Vec::new(), Anchors::default());
         for document in split::documents(text) {
-            if let Err(problem) = anchors.admit(document.text) {
+            if let Err(problem) = anchors.check_limits(document.text) {
                 let outcome = Outcome::Refused { identity: None, problems: vec![(None, problem)] };
                 all.push(Read { hash: 0, lines_before: document.lines_before, outcome });
                 // Skip the rest, and keep this file's applied objects.
@@ -195,47 +195,47 @@ impl Loader {
     }
 
     /// Merges the documents of all files, keeping the applied version of rejected objects.
-    fn assemble(&mut self, before: &Objects, now: Timestamp) -> LoadResult {
+    fn merge_documents(&mut self, before: &Objects, now: Timestamp) -> LoadResult {
         let mut reading =
-            LoadResult { objects: Objects::new(), complaints: Vec::new(), is_doubtful: false };
+            LoadResult { objects: Objects::new(), diagnostics: Vec::new(), is_deleting: false };
         for (directory, error) in &self.unreadable {
             let (name, problem) =
                 (directory.to_string_lossy(), format!("cannot read the directory: {error}"));
-            reading.complaints.push(complaint(&name, None, None, "", &problem, true));
+            reading.diagnostics.push(diagnostic(&name, None, None, "", &problem, true));
         }
         let mut kept_files: Vec<String> = Vec::new();
         for (name, file) in &mut self.files {
             if let Some(problem) = &file.problem {
-                reading.complaints.push(complaint(name, None, None, "", problem, true));
+                reading.diagnostics.push(diagnostic(name, None, None, "", problem, true));
                 kept_files.push(name.clone());
             }
             let count = file.documents.len();
             for (at, read) in file.documents.iter_mut().enumerate() {
                 let number = (count > 1).then_some(at + 1);
-                let is_whole = take(read, name, number, before, now, &mut reading);
+                let is_whole = add_document(read, name, number, before, now, &mut reading);
                 if !is_whole {
                     kept_files.push(name.clone());
                 }
             }
         }
-        self.missing.keep(|identity| !reading.objects.contains_key(identity));
+        self.missing.retain_missing(|identity| !reading.objects.contains_key(identity));
         for (identity, stored) in before {
             if reading.objects.contains_key(identity) {
                 continue;
             }
-            let is_kept = self.is_broken(&stored.source, &kept_files);
-            let may_wait =
-                self.is_read || self.was_read && has_cluster(&reading.objects, identity, stored);
-            if is_kept || may_wait && self.missing.waits(identity, now) {
+            let is_kept = self.is_source_unreadable(&stored.source, &kept_files);
+            let may_wait = self.is_read
+                || self.was_read && deletion_loses_data(&reading.objects, identity, stored);
+            if is_kept || may_wait && self.missing.is_within_grace(identity, now) {
                 reading.objects.insert(identity.clone(), stored.clone());
             }
         }
-        reading.is_doubtful = self.missing.is_waiting() || self.cut.is_waiting();
+        reading.is_deleting = self.missing.is_waiting() || self.truncated.is_waiting();
         reading
     }
 
     /// Whether an object's manifest is unreadable, so that its absence is not a deletion.
-    fn is_broken(&self, source: &str, broken_files: &[String]) -> bool {
+    fn is_source_unreadable(&self, source: &str, broken_files: &[String]) -> bool {
         if self.files.contains_key(source) {
             return broken_files.iter().any(|name| name == source);
         }
@@ -248,7 +248,7 @@ impl Loader {
 }
 
 /// Whether deleting an object loses data: it is a user or has a queue, and its cluster exists.
-fn has_cluster(objects: &Objects, identity: &Identity, stored: &Stored) -> bool {
+fn deletion_loses_data(objects: &Objects, identity: &Identity, stored: &Stored) -> bool {
     let has_data = identity.kind == Kind::User
         || matches!(&stored.object, ManifestObject::Declared(it) if it.traits().has_queue);
     has_data && stored.object.cluster().is_some_and(|cluster| objects.contains_key(&cluster))
@@ -256,7 +256,7 @@ fn has_cluster(objects: &Objects, identity: &Identity, stored: &Stored) -> bool 
 
 /// Adds one document. Returns false if its object cannot be identified, in which case all of the
 /// file's objects must be kept.
-fn take(
+fn add_document(
     read: &mut Read,
     name: &str,
     number: Option<usize>,
@@ -268,13 +268,13 @@ fn take(
     match &mut read.outcome {
         Outcome::Skipped { message } => {
             let line = Some(read.lines_before + 1);
-            reading.complaints.push(complaint(name, line, number, "", message, false));
+            reading.diagnostics.push(diagnostic(name, line, number, "", message, false));
         }
         Outcome::Refused { identity, problems } => {
             let subject = identity.as_ref().map(Identity::to_string).unwrap_or_default();
             for (line, message) in problems {
                 let line = place(*line);
-                reading.complaints.push(complaint(name, line, number, &subject, message, true));
+                reading.diagnostics.push(diagnostic(name, line, number, &subject, message, true));
             }
             let Some(identity) = identity else { return false };
             if let Some(stored) = before.get(identity) {
@@ -288,7 +288,7 @@ fn take(
                     "already defined in {}, which takes precedence: rename or remove one",
                     first.source
                 );
-                reading.complaints.push(complaint(
+                reading.diagnostics.push(diagnostic(
                     name,
                     place(Some(1)),
                     number,
@@ -299,7 +299,7 @@ fn take(
                 return true;
             }
             for (line, note) in notes {
-                reading.complaints.push(complaint(
+                reading.diagnostics.push(diagnostic(
                     name,
                     place(*line),
                     number,
@@ -309,7 +309,7 @@ fn take(
                 ));
             }
             let earlier = before.get(identity).map(|stored| &stored.object);
-            let succeeding = object.clone().succeeding(earlier, now);
+            let succeeding = object.clone().inherit_from(earlier, now);
             *object = succeeding.clone();
             let stored = Stored { object: succeeding, source: name.to_owned() };
             reading.objects.insert(identity.clone(), stored);
@@ -318,7 +318,7 @@ fn take(
     true
 }
 
-fn complaint(
+fn diagnostic(
     file: &str,
     line: Option<usize>,
     document: Option<usize>,

@@ -73,7 +73,7 @@ impl Fixture {
 }
 
 pub(super) fn told(reading: &LoadResult) -> Vec<String> {
-    reading.complaints.iter().map(ToString::to_string).collect()
+    reading.diagnostics.iter().map(ToString::to_string).collect()
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn all_documents_of_all_files_are_read() {
     let mut env =
         Fixture::new(&[("cluster.yaml", CLUSTER), ("users.yml", &users), ("notes.txt", "x")]);
     let reading = env.read();
-    assert!(reading.complaints.is_empty(), "{:?}", told(&reading));
+    assert!(reading.diagnostics.is_empty(), "{:?}", told(&reading));
     assert_eq!(reading.objects.len(), 3);
     assert_eq!(env.generation(Kind::User, "b"), Some(1));
 }
@@ -97,7 +97,7 @@ fn an_edit_raises_the_generation_of_the_changed_objects() {
     let reading = env.read();
     assert_eq!(env.generation(Kind::User, "a"), Some(1));
     assert_eq!(env.generation(Kind::User, "b"), Some(2));
-    let same = before.iter().filter(|(id, old)| reading.objects[*id].object.is_same(&old.object));
+    let same = before.iter().filter(|(id, old)| reading.objects[*id].object.ptr_eq(&old.object));
     assert_eq!(same.count(), 1, "what was not edited is the very same object");
 }
 
@@ -113,7 +113,7 @@ fn a_rejected_edit_keeps_the_active_object_and_reports_the_location_and_fix() {
     assert_eq!(told.len(), 1, "{told:?}");
     assert!(told[0].starts_with("users.yaml:6: MqttUser a: spec.quotas.connections: "), "{told:?}");
     env.write("users.yaml", &user("a", "  quotas: {connections: 7}\n"));
-    assert!(env.read().complaints.is_empty());
+    assert!(env.read().diagnostics.is_empty());
     assert_eq!(env.generation(Kind::User, "a"), Some(2));
 }
 
@@ -182,15 +182,15 @@ fn a_briefly_missing_empty_or_half_written_file_deletes_nothing() {
         for _ in 0..2 {
             env.now += 400;
             let reading = env.read();
-            assert!(reading.is_doubtful, "{half:?}");
-            assert!(reading.complaints.is_empty(), "{half:?}: {:?}", told(&reading));
+            assert!(reading.is_deleting, "{half:?}");
+            assert!(reading.diagnostics.is_empty(), "{half:?}: {:?}", told(&reading));
             let same = before.iter().filter(|(identity, old)| {
-                reading.objects.get(*identity).is_some_and(|new| new.object.is_same(&old.object))
+                reading.objects.get(*identity).is_some_and(|new| new.object.ptr_eq(&old.object))
             });
             assert_eq!(same.count(), 2, "{half:?}");
         }
         env.write("users.yaml", &users);
-        assert!(!env.read().is_doubtful);
+        assert!(!env.read().is_deleting);
         env.now += 5_000;
         assert_eq!(env.read().objects.len(), 2);
     }
@@ -205,10 +205,10 @@ fn a_file_without_a_last_line_break_is_read_a_second_later() {
     let mut env = Fixture::new(&[("users.yaml", user("a", "").trim_end())]);
     assert_eq!(env.read().objects.len(), 1, "a new one at once");
     env.write("users.yaml", user("a", "  suspended: true").trim_end());
-    assert!(env.read().is_doubtful);
+    assert!(env.read().is_deleting);
     assert_eq!(env.generation(Kind::User, "a"), Some(1));
     env.now += 1_000;
-    assert!(!env.read().is_doubtful);
+    assert!(!env.read().is_deleting);
     assert_eq!(env.generation(Kind::User, "a"), Some(2));
 }
 
@@ -227,7 +227,7 @@ fn the_items_of_a_list_as_kubectl_prints_it_are_objects() {
     };
     let mut env = Fixture::new(&[("users.yaml", &list(&[item("a", ""), item("b", "")]))]);
     let reading = env.read();
-    assert!(reading.complaints.is_empty(), "{:?}", told(&reading));
+    assert!(reading.diagnostics.is_empty(), "{:?}", told(&reading));
     assert_eq!(reading.objects.len(), 2);
     env.write("users.yaml", &list(&[item("a", ""), item("b", "    grups: []\n")]));
     let reading = env.read();
@@ -236,7 +236,7 @@ fn the_items_of_a_list_as_kubectl_prints_it_are_objects() {
         told[0].starts_with("users.yaml:15 (document 2): MqttUser iot_b: spec.grups"),
         "{told:?}"
     );
-    assert!(reading.complaints[0].is_refusal);
+    assert!(reading.diagnostics[0].is_refusal);
 }
 
 #[test]
@@ -252,7 +252,7 @@ fn a_malformed_list_is_reported_with_advice_and_deletes_nothing() {
         env.write("a.yaml", text);
         let reading = env.read_patiently();
         assert!(told(&reading)[0].starts_with(message), "{:?}", told(&reading));
-        assert_eq!((reading.objects.len(), reading.complaints[0].is_refusal), (1, true));
+        assert_eq!((reading.objects.len(), reading.diagnostics[0].is_refusal), (1, true));
     }
     env.write("a.yaml", "apiVersion: v1\nkind: List\nitems: []\n");
     assert!(env.read_patiently().objects.is_empty());
@@ -267,17 +267,17 @@ fn a_user_that_is_missing_after_a_restart_is_waited_for_while_its_cluster_is_the
         let before = std::mem::take(&mut env.objects);
         *env = Fixture::new(files);
         env.objects = before;
-        env.loader = reader(env.dir.path(), &["."]).read_before();
+        env.loader = reader(env.dir.path(), &["."]).mark_previously_read();
         env.read()
     };
     let reading = restart(&mut env, &[("cluster.yaml", CLUSTER)]);
-    assert_eq!((reading.objects.len(), reading.is_doubtful), (3, true));
+    assert_eq!((reading.objects.len(), reading.is_deleting), (3, true));
     let reading = restart(&mut env, &[("cluster.yaml", CLUSTER), ("users.yaml", "kind: [\n")]);
-    assert_eq!((reading.objects.len(), reading.is_doubtful), (3, false), "a slip deletes nothing");
+    assert_eq!((reading.objects.len(), reading.is_deleting), (3, false), "a slip deletes nothing");
     env.write("users.yaml", &user("a", ""));
     assert_eq!(env.read_patiently().objects.len(), 2);
     let reading = restart(&mut env, &[]);
-    assert_eq!((reading.objects.len(), reading.is_doubtful), (0, false), "all is gone, and kept");
+    assert_eq!((reading.objects.len(), reading.is_deleting), (0, false), "all is gone, and kept");
 }
 
 #[test]
@@ -294,7 +294,7 @@ fn a_briefly_dangling_symlink_deletes_nothing() {
     env.write("away.txt", &user("b", ""));
     assert_eq!(env.generation(Kind::User, "a"), Some(1));
     let reading = env.read_patiently();
-    assert!(reading.complaints.is_empty());
+    assert!(reading.diagnostics.is_empty());
     assert_eq!((env.generation(Kind::User, "a"), env.generation(Kind::User, "b")), (None, Some(1)));
     std::fs::remove_file(&link).unwrap();
     assert_eq!(env.read_patiently().objects.len(), 1);
@@ -321,7 +321,7 @@ fn unknown_kinds_are_noted_and_near_misses_corrected() {
     let reading = env.read();
     let told = told(&reading);
     assert!(told[0].contains("kind Service is ignored"), "{told:?}");
-    assert!(!reading.complaints[0].is_refusal);
+    assert!(!reading.diagnostics[0].is_refusal);
     assert!(told[1].contains("use MqttUser"), "{told:?}");
     assert!(told[2].contains("apiVersion must be mqtt.dunlin.io/v1alpha1"), "{told:?}");
 }
@@ -333,7 +333,7 @@ fn a_misspelt_kind_of_ours_deletes_nothing() {
     env.write("a.yaml", &user("a", "").replace("MqttUser", "MqttUsr"));
     let reading = env.read_patiently();
     assert_eq!(reading.objects.len(), 1);
-    assert!(reading.complaints[0].is_refusal, "{:?}", told(&reading));
+    assert!(reading.diagnostics[0].is_refusal, "{:?}", told(&reading));
     assert!(told(&reading)[0].contains("unknown kind MqttUsr"), "{:?}", told(&reading));
 }
 
@@ -382,7 +382,7 @@ fn a_bridge_that_is_missing_after_a_restart_is_waited_for() {
     let mut env = Fixture::new(&[("cluster.yaml", CLUSTER), ("far.yaml", &bridge)]);
     env.read();
     env.remove("far.yaml");
-    env.loader = reader(env.dir.path(), &["."]).read_before();
+    env.loader = reader(env.dir.path(), &["."]).mark_previously_read();
     assert_eq!(env.read().objects.len(), 2);
     assert_eq!(env.read_patiently().objects.len(), 1);
 }

@@ -23,7 +23,7 @@ mod loader_test;
 pub(crate) use grace_period::BELIEVED_AFTER;
 pub(crate) use inputs::Inputs;
 pub(crate) use loader::Loader;
-pub(crate) use object::{Identity, Kind, ManifestObject, Objects, Stored, scoped};
+pub(crate) use object::{Identity, Kind, ManifestObject, Objects, Stored, scoped_name};
 
 /// An error or note about a location in a manifest.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]

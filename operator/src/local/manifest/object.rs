@@ -87,12 +87,12 @@ impl Identity {
 
 impl std::fmt::Display for Identity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} {}", self.kind.as_str(), scoped(&self.namespace, &self.name))
+        write!(f, "{} {}", self.kind.as_str(), scoped_name(&self.namespace, &self.name))
     }
 }
 
 /// A name for display and paths, prefixed with its namespace unless that is `default`.
-pub(crate) fn scoped(namespace: &str, name: &str) -> String {
+pub(crate) fn scoped_name(namespace: &str, name: &str) -> String {
     if namespace == "default" { name.to_owned() } else { format!("{namespace}_{name}") }
 }
 
@@ -188,7 +188,7 @@ impl ManifestObject {
 
     /// Inherits the creation time of `earlier`, and increments the generation if the spec changed.
     /// Returns `earlier` itself if nothing changed.
-    pub(crate) fn succeeding(mut self, earlier: Option<&Self>, now: jiff::Timestamp) -> Self {
+    pub(crate) fn inherit_from(mut self, earlier: Option<&Self>, now: jiff::Timestamp) -> Self {
         let Some(earlier) = earlier else {
             let metadata = self.metadata_mut();
             metadata.generation = Some(1);
@@ -211,7 +211,7 @@ impl ManifestObject {
     }
 
     /// Compares by pointer, not by value.
-    pub(crate) fn is_same(&self, other: &Self) -> bool {
+    pub(crate) fn ptr_eq(&self, other: &Self) -> bool {
         std::ptr::eq(self.metadata(), other.metadata())
     }
 

@@ -28,11 +28,11 @@ pub(super) fn documents(text: &str) -> Vec<Document<'_>> {
         at += line.len();
     }
     documents.push(Document { text: &text[begin..], lines_before });
-    documents.retain(|document| holds_something(document.text));
+    documents.retain(|document| has_content(document.text));
     documents
 }
 
-fn holds_something(text: &str) -> bool {
+fn has_content(text: &str) -> bool {
     text.lines()
         .map(str::trim)
         .any(|line| !(line.is_empty() || line.starts_with('#') || line == "..."))

@@ -12,7 +12,7 @@ use operator_api::measure;
 use operator_pki::{Authority, CrlEntry, Crls, ensure_crls};
 
 use super::{Follower, MergeSchedule};
-use crate::error_chain::chain;
+use crate::error_chain::with_causes;
 
 /// How often the published CRL is read, to detect modification or deletion.
 const LOOK_EVERY_SECONDS: i64 = 600;
@@ -24,8 +24,8 @@ const BYTES_PER_SECOND: usize = 250_000;
 /// A platform's revocation state for one cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Revocations {
-    pub(crate) follower: Follower,
-    pub(crate) keeper: MergeSchedule,
+    pub(crate) replica: Follower,
+    pub(crate) merge_schedule: MergeSchedule,
     pub(crate) schedule: CrlSchedule,
     /// The certificates of deleted users that can still be restored.
     pub(crate) orphaned: Vec<Revocation>,
@@ -35,7 +35,7 @@ pub(crate) struct Revocations {
 
 impl Revocations {
     /// Records the certificates of suspended users. Calls `read` when a user's `version` changes.
-    pub(crate) fn hold(
+    pub(crate) fn hold_suspended(
         &mut self,
         users: &[Arc<MqttUser>],
         version: impl Fn(&MqttUser) -> Option<String>,
@@ -60,8 +60,8 @@ impl Revocations {
         let mut holds: Vec<_> = self.holds.values().flat_map(|held| held.1.clone()).collect();
         holds.extend_from_slice(&self.orphaned);
         holds.sort_by(|one, other| one.serial.cmp(&other.serial));
-        let input = CrlInput { spec, authority, list: Arc::clone(self.follower.list()), holds };
-        (self.follower.is_read() && self.schedule.is_due(&input, now)).then_some(input)
+        let input = CrlInput { spec, authority, list: Arc::clone(self.replica.list()), holds };
+        (self.replica.is_synced() && self.schedule.is_due(&input, now)).then_some(input)
     }
 }
 
@@ -87,7 +87,7 @@ impl CrlInput {
                 measure::duration(&self.spec.lifetime).unwrap_or(Duration::from_hours(168));
             ensure_crls(&published, &self.authority, |name| self.entries(name), lifetime, now)
         });
-        signing.await.map_err(|error| chain(&error))?.map_err(|error| chain(&error))
+        signing.await.map_err(|error| with_causes(&error))?.map_err(|error| with_causes(&error))
     }
 
     /// A revocation takes precedence over a hold on the same certificate.
@@ -103,9 +103,9 @@ impl CrlInput {
         .collect()
     }
 
-    fn is_like(&self, other: &Self) -> bool {
-        (&self.spec, self.list.mark(), &self.holds)
-            == (&other.spec, other.list.mark(), &other.holds)
+    fn is_equivalent(&self, other: &Self) -> bool {
+        (&self.spec, self.list.fingerprint(), &self.holds)
+            == (&other.spec, other.list.fingerprint(), &other.holds)
             && self.authority == other.authority
     }
 }
@@ -114,25 +114,31 @@ impl CrlInput {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CrlSchedule {
     published: Option<CrlInput>,
-    look_at: i64,
+    check_at: i64,
     not_before: i64,
 }
 
 impl CrlSchedule {
     /// Whether the published CRL may differ from this one.
     fn is_due(&self, input: &CrlInput, now: Timestamp) -> bool {
-        let is_same = self.published.as_ref().is_some_and(|published| published.is_like(input));
-        now.as_second() >= self.not_before && (!is_same || now.as_second() >= self.look_at)
+        let is_same =
+            self.published.as_ref().is_some_and(|published| published.is_equivalent(input));
+        now.as_second() >= self.not_before && (!is_same || now.as_second() >= self.check_at)
     }
 
     /// Records an attempt; `published` is `None` if it failed.
-    pub(crate) fn note(&mut self, input: CrlInput, published: Option<&Crls>, now: Timestamp) {
+    pub(crate) fn record_attempt(
+        &mut self,
+        input: CrlInput,
+        published: Option<&Crls>,
+        now: Timestamp,
+    ) {
         let now = now.as_second();
         *self = match published {
             None => Self { not_before: now + RETRY_SECONDS, ..Self::default() },
             Some(crls) => Self {
                 published: Some(input),
-                look_at: crls.renew_at.as_second().min(now + LOOK_EVERY_SECONDS),
+                check_at: crls.renew_at.as_second().min(now + LOOK_EVERY_SECONDS),
                 not_before: now + (crls.pem.len() / BYTES_PER_SECOND) as i64,
             },
         };

@@ -17,7 +17,7 @@ const PRUNE_EVERY_SECONDS: i64 = 3_600;
 pub(crate) struct Follower {
     list: Arc<List>,
     /// Whether `list` has been synced at least once.
-    is_read: bool,
+    is_synced: bool,
     /// Unix seconds, as are the others.
     retry_at: i64,
     /// When the earliest entry expires.
@@ -32,14 +32,14 @@ impl Follower {
     }
 
     /// Whether the list is complete, so that it may be signed.
-    pub(crate) const fn is_read(&self) -> bool {
-        self.is_read
+    pub(crate) const fn is_synced(&self) -> bool {
+        self.is_synced
     }
 
-    /// Notes the leader's mark. Returns whether to [`follow`](Self::follow) now.
+    /// Notes the leader's mark. Returns whether to [`sync`](Self::sync) now.
     pub(crate) fn is_due(&mut self, mark: u64, now: Timestamp) -> bool {
-        let is_same = self.list.mark() == mark;
-        self.is_read |= is_same;
+        let is_same = self.list.fingerprint() == mark;
+        self.is_synced |= is_same;
         now.as_second() >= self.retry_at && (!is_same || self.must_prune(now.as_second()))
     }
 
@@ -48,22 +48,22 @@ impl Follower {
     }
 
     /// Prunes expired entries and fetches changes. On failure the old copy is kept.
-    pub(crate) async fn follow(
+    pub(crate) async fn sync(
         &mut self,
         admin: &dyn BrokerAdmin,
         broker: &BrokerEndpoint,
         mark: u64,
         now: Timestamp,
     ) {
-        if let Err(error) = self.read(admin, broker, now.as_second()).await {
-            tracing::warn!(error = error.chain(), "cannot read the revocation list");
+        if let Err(error) = self.prune_and_fetch(admin, broker, now.as_second()).await {
+            tracing::warn!(error = error.with_causes(), "cannot read the revocation list");
         }
-        if self.list.mark() != mark {
+        if self.list.fingerprint() != mark {
             self.retry_at = now.as_second() + RETRY_SECONDS;
         }
     }
 
-    async fn read(
+    async fn prune_and_fetch(
         &mut self,
         admin: &dyn BrokerAdmin,
         broker: &BrokerEndpoint,
@@ -75,10 +75,10 @@ impl Follower {
                 .revoke(broker, &RevokeRequest { certificates: Vec::new(), no_wait: true })
                 .await?;
         }
-        if let Some(list) = caught_up(&self.list, admin, broker).await? {
+        if let Some(list) = fetch_current_list(&self.list, admin, broker).await? {
             let first_end = list.entries().filter_map(|entry| entry.expires_at).min();
             self.prune_at = first_end.map(|end| end.saturating_add(EXPIRY_GRACE_SECONDS));
-            (self.list, self.is_read) = (Arc::new(list), true);
+            (self.list, self.is_synced) = (Arc::new(list), true);
         }
         Ok(())
     }
@@ -88,7 +88,7 @@ impl Follower {
 ///
 /// # Errors
 /// The broker is unreachable, or has no quorum.
-pub(crate) async fn caught_up(
+pub(crate) async fn fetch_current_list(
     known: &List,
     admin: &dyn BrokerAdmin,
     broker: &BrokerEndpoint,

@@ -12,10 +12,10 @@ use broker_admin_api::Reason;
 use broker_revocation::{Revocation, RevokeRequest};
 
 pub(crate) use crl::{CrlInput, CrlSchedule, Revocations};
-pub(crate) use list_replica::{Follower, caught_up};
+pub(crate) use list_replica::{Follower, fetch_current_list};
 pub(crate) use saved_list::{MergeSchedule, Outcome};
 pub(crate) use user_certificates::{
-    certificates_in, certificates_of, is_listed, key_in, note_earlier, unlisted_key,
+    certificates_in, certificates_of, is_serial_revoked, key_in, record_replaced, unlisted_key,
 };
 pub(super) use user_certificates::{is_revoked_key, without_revoked_key};
 
@@ -29,7 +29,7 @@ pub(crate) const BATCH: usize = 500;
 ///
 /// # Errors
 /// The broker is unreachable, or has no quorum. The call can be retried.
-pub(crate) async fn put_on_list(
+pub(crate) async fn add_revocations(
     admin: &dyn BrokerAdmin,
     broker: &BrokerEndpoint,
     certificates: &[Revocation],
@@ -41,7 +41,7 @@ pub(crate) async fn put_on_list(
             return Err(error);
         }
         tracing::error!(
-            error = error.chain(),
+            error = error.with_causes(),
             "cannot add some certificates to the revocation list"
         );
     }

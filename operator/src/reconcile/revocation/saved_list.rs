@@ -9,7 +9,7 @@ use std::sync::Arc;
 use broker_revocation::{List, Reason, Revocation};
 use jiff::Timestamp;
 
-use super::put_on_list;
+use super::add_revocations;
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
 
 /// The retry delay after an incomplete round.
@@ -22,7 +22,7 @@ type Stamp = (u64, usize, String);
 #[derive(Debug, Clone, Default)]
 pub(crate) struct MergeSchedule {
     /// The keys of users' revoked certificates that the list lacks.
-    owed: Vec<Revocation>,
+    pending_keys: Vec<Revocation>,
     last: Option<Outcome>,
 }
 
@@ -36,26 +36,36 @@ pub(crate) struct Outcome {
 
 impl MergeSchedule {
     /// Queues these keys for the revocation list and the copy.
-    pub(crate) fn owe(&mut self, keys: impl IntoIterator<Item = Revocation>) {
-        let mut known: HashSet<_> = self.owed.iter().map(Revocation::id).collect();
-        self.owed.extend(keys.into_iter().filter(|key| known.insert(key.id())));
+    pub(crate) fn queue_keys(&mut self, keys: impl IntoIterator<Item = Revocation>) {
+        let mut known: HashSet<_> = self.pending_keys.iter().map(Revocation::id).collect();
+        self.pending_keys.extend(keys.into_iter().filter(|key| known.insert(key.id())));
     }
 
     /// The next round, if one is due. `list` is the brokers' present one.
-    pub(crate) fn due(&mut self, list: &Arc<List>, version: &str, now: Timestamp) -> Option<Round> {
-        self.owed.retain(|key| !list.covers(key));
+    pub(crate) fn due_round(
+        &mut self,
+        list: &Arc<List>,
+        version: &str,
+        now: Timestamp,
+    ) -> Option<Round> {
+        self.pending_keys.retain(|key| !list.covers(key));
         let (stamp, now) = (self.stamp(list, version), now.as_second());
         let last = self.last.as_ref().filter(|last| last.stamp == stamp);
         let is_due = last.is_none_or(|last| last.retry_at.is_some_and(|at| now >= at));
-        is_due.then(|| Round { list: Arc::clone(list), owed: self.owed.clone(), stamp, now })
+        is_due.then(|| Round {
+            list: Arc::clone(list),
+            pending_keys: self.pending_keys.clone(),
+            stamp,
+            now,
+        })
     }
 
-    pub(crate) fn note(&mut self, outcome: Outcome) {
+    pub(crate) fn record_outcome(&mut self, outcome: Outcome) {
         self.last = Some(outcome);
     }
 
     /// All known revocations. The copy is `read` only if the list may lack some of its entries.
-    pub(crate) fn complete(
+    pub(crate) fn all_revocations(
         &self,
         list: Arc<List>,
         version: &str,
@@ -65,11 +75,11 @@ impl MergeSchedule {
         if agreed.is_some_and(|last| last.stamp == self.stamp(&list, version)) {
             return list;
         }
-        Arc::new(list.with([read(), self.owed.clone()].concat()))
+        Arc::new(list.with_entries([read(), self.pending_keys.clone()].concat()))
     }
 
     fn stamp(&self, list: &List, version: &str) -> Stamp {
-        (list.mark(), self.owed.len(), version.to_owned())
+        (list.fingerprint(), self.pending_keys.len(), version.to_owned())
     }
 }
 
@@ -77,7 +87,7 @@ impl MergeSchedule {
 #[derive(Debug)]
 pub(crate) struct Round {
     list: Arc<List>,
-    owed: Vec<Revocation>,
+    pending_keys: Vec<Revocation>,
     stamp: Stamp,
     now: i64,
 }
@@ -85,20 +95,20 @@ pub(crate) struct Round {
 impl Round {
     /// The next content of the copy, oldest first, so that a new entry changes only its end.
     pub(crate) fn merge(&self, mut kept: Vec<Revocation>) -> Vec<Revocation> {
-        kept.extend(lasting(&self.list).cloned());
+        kept.extend(persistent_entries(&self.list).cloned());
         let dated = |key: &Revocation| Revocation { revoked_at: Some(self.now), ..key.clone() };
-        kept.extend(self.owed.iter().map(dated));
+        kept.extend(self.pending_keys.iter().map(dated));
         let mut seen = HashSet::new();
         kept.retain(|entry| {
             let is_sound = entry.check().is_ok() && Reason::FINAL.contains(&entry.reason);
-            is_sound && !entry.has_lapsed(self.now) && seen.insert(entry.id())
+            is_sound && !entry.has_expired(self.now) && seen.insert(entry.id())
         });
         kept.sort_by(|a, b| (a.revoked_at, &a.serial).cmp(&(b.revoked_at, &b.serial)));
         kept
     }
 
     /// Sends the brokers the `merged` entries that they lack.
-    pub(crate) async fn finish(
+    pub(crate) async fn push_missing(
         self,
         mut merged: Vec<Revocation>,
         is_stored: bool,
@@ -106,9 +116,9 @@ impl Round {
         broker: &BrokerEndpoint,
     ) -> Outcome {
         merged.retain(|entry| !self.list.covers(entry));
-        if let Err(error) = put_on_list(admin, broker, &merged).await {
+        if let Err(error) = add_revocations(admin, broker, &merged).await {
             tracing::warn!(
-                error = error.chain(),
+                error = error.with_causes(),
                 "cannot send the missing revocations to the brokers"
             );
         }
@@ -120,7 +130,7 @@ impl Round {
 /// The entries that must survive a restore. Excludes the spec's entries, and those of deleted
 /// users, whom a restore may reinstate. A manual entry with the same reason as a deletion is
 /// recognised by having no expiry, or an entry for its key.
-fn lasting(list: &List) -> impl Iterator<Item = &Revocation> {
+fn persistent_entries(list: &List) -> impl Iterator<Item = &Revocation> {
     let has_ceased = |entry: &Revocation| entry.reason == Reason::CessationOfOperation;
     let keys = list.entries_and_keys().filter(|entry| entry.is_key() && has_ceased(entry));
     let with_keys: HashSet<_> = keys.map(|key| key.revoked_at).collect();

@@ -17,7 +17,7 @@ const EARLIER_MAX: usize = 32;
 /// The entry that marks `tls.crt` as revoked. It outlives the revocation list's entry.
 const REVOKED: &str = "revoked";
 
-fn present(data: &SecretData) -> Option<Revocation> {
+fn current(data: &SecretData) -> Option<Revocation> {
     let der = CertificateDer::from_pem_slice(data.get("tls.crt")?).ok()?;
     Revocation::of_certificate(&der, Reason::Unspecified).ok()
 }
@@ -30,7 +30,7 @@ pub(crate) fn key_in(data: &SecretData) -> Option<KeyId> {
 /// The entry for the key of a Secret's revoked certificate, if the list lacks it. A serial number
 /// alone does not tell the brokers the key.
 pub(crate) fn unlisted_key(data: &SecretData, list: &List) -> Option<Revocation> {
-    let (certificate, key) = (present(data)?, key_in(data).filter(|key| !list.has_key(*key))?);
+    let (certificate, key) = (current(data)?, key_in(data).filter(|key| !list.has_key(*key))?);
     list.covering(&certificate).find_map(|entry| entry.with_key(key))
 }
 
@@ -39,7 +39,7 @@ pub(crate) fn certificates_in(data: &SecretData, reason: Reason) -> Vec<Revocati
     let earlier = data.get(EARLIER).and_then(|json| serde_json::from_slice(json).ok());
     let earlier: Vec<Revocation> = earlier.unwrap_or_default();
     let earlier = earlier.into_iter().filter(|entry| entry.issuer.is_some()).take(EARLIER_MAX);
-    present(data).into_iter().chain(earlier).map(|entry| Revocation { reason, ..entry }).collect()
+    current(data).into_iter().chain(earlier).map(|entry| Revocation { reason, ..entry }).collect()
 }
 
 /// A user's certificates. Falls back to its status if the Secret is missing or unreadable.
@@ -67,7 +67,7 @@ pub(crate) fn certificates_of(
 }
 
 /// Whether the serial number of a user's certificate is revoked, so its Secret needs checking.
-pub(crate) fn is_listed(report: Option<&CertificateReport>, list: &List) -> bool {
+pub(crate) fn is_serial_revoked(report: Option<&CertificateReport>, list: &List) -> bool {
     let serial = report.and_then(|report| report.serial_number.as_ref()?.parse().ok());
     serial.is_some_and(|serial| list.with_serial(&serial).next().is_some())
 }
@@ -75,7 +75,7 @@ pub(crate) fn is_listed(report: Option<&CertificateReport>, list: &List) -> bool
 /// Drops the key of a revoked certificate, so that the next certificate gets a new one.
 pub(crate) fn without_revoked_key(mut data: SecretData, list: &List) -> SecretData {
     if !list.is_empty()
-        && (present(&data).is_some_and(|certificate| list.covers(&certificate))
+        && (current(&data).is_some_and(|certificate| list.covers(&certificate))
             || key_in(&data).is_some_and(|key| list.has_key(key)))
     {
         data.remove("tls.key");
@@ -93,15 +93,15 @@ pub(crate) fn is_revoked_key(data: &SecretData, key: &[u8]) -> bool {
 
 /// Notes in the `next` content of a Secret which certificates it replaces, so that they can be revoked
 /// with their user.
-pub(crate) fn note_earlier(before: Option<&SecretData>, next: &mut SecretData, now: Timestamp) {
+pub(crate) fn record_replaced(before: Option<&SecretData>, next: &mut SecretData, now: Timestamp) {
     let Some(before) = before else { return };
-    let kept = present(next);
+    let kept = current(next);
     let mut earlier = certificates_in(before, Reason::Unspecified);
     // A restored Secret brings its own.
     let mut own = certificates_in(next, Reason::Unspecified);
     own.retain(|entry| !earlier.contains(entry));
     earlier.append(&mut own);
-    earlier.retain(|entry| Some(entry) != kept.as_ref() && !entry.has_lapsed(now.as_second()));
+    earlier.retain(|entry| Some(entry) != kept.as_ref() && !entry.has_expired(now.as_second()));
     earlier.sort_by_key(|entry| Reverse(entry.expires_at));
     earlier.truncate(EARLIER_MAX);
     if !earlier.is_empty()

@@ -14,7 +14,7 @@ use operator_core::policy::Problem;
 use url::{Host, Origin, Url};
 
 use super::failed;
-use crate::error_chain::chain;
+use crate::error_chain::with_causes;
 use crate::http_client::HttpClient;
 
 const REDIRECTS_MAX: usize = 5;
@@ -41,7 +41,7 @@ pub(super) struct Reply {
 
 impl Reply {
     /// The body of a success.
-    pub(super) fn success(self, advice: &str) -> Result<Vec<u8>, Problem> {
+    pub(super) fn into_success_body(self, advice: &str) -> Result<Vec<u8>, Problem> {
         if self.status.is_success() {
             return Ok(self.body);
         }
@@ -58,7 +58,7 @@ impl Reply {
 pub(super) async fn download(url: &str, access: &Access) -> Result<Vec<u8>, Problem> {
     let url = parse(url)?;
     let reply = Web::new(&url, access).get(&url, "*/*", None, MODULE_BYTES_MAX).await?;
-    reply.success("check the URL, which must not require authentication")
+    reply.into_success_body("check the URL, which must not require authentication")
 }
 
 pub(super) fn parse(url: &str) -> Result<Url, Problem> {
@@ -93,7 +93,7 @@ impl<'a> Web<'a> {
                 continue;
             }
             let body = match status.is_success() {
-                true => collect(body, bytes_max).await.map_err(at)?,
+                true => read_body(body, bytes_max).await.map_err(at)?,
                 false => Vec::new(),
             };
             return Ok(Reply { url, status, headers, body });
@@ -130,7 +130,7 @@ impl<'a> Web<'a> {
         if let Some(authorization) = authorization {
             request = request.header(header::AUTHORIZATION, authorization);
         }
-        let request = request.body(Full::default()).map_err(|error| chain(&error))?;
+        let request = request.body(Full::default()).map_err(|error| with_causes(&error))?;
         let ca = self.access.ca.as_deref();
         match client(ca)?.fetch(request.clone()).await {
             // A server with a private CA may redirect to an object store with a public one.
@@ -142,13 +142,13 @@ impl<'a> Web<'a> {
     }
 }
 
-async fn collect(body: Incoming, bytes_max: usize) -> Result<Vec<u8>, String> {
+async fn read_body(body: Incoming, bytes_max: usize) -> Result<Vec<u8>, String> {
     match Limited::new(body, bytes_max).collect().await {
         Ok(body) => Ok(body.to_bytes().into()),
         Err(error) if error.is::<LengthLimitError>() => {
             Err(format!("the response exceeds the limit of {} MiB", bytes_max >> 20))
         }
-        Err(error) => Err(chain(&*error)),
+        Err(error) => Err(with_causes(&*error)),
     }
 }
 

@@ -26,7 +26,7 @@ const UNPACKED_BYTES_MAX: u64 = 64 << 20;
 static LOADING: Semaphore = Semaphore::const_new(1);
 
 /// `held` is the requested module, if the policy already contains it.
-pub(super) async fn attempt(
+pub(super) async fn fetch_and_validate(
     order: Arc<ModuleRequest>,
     held: Option<Module>,
     dir: Option<PathBuf>,
@@ -47,7 +47,7 @@ pub(super) async fn attempt(
             (None, Source::Url(..)) => fetched,
             (None, Source::Image { .. }) => unpack(fetched)?,
         };
-        try_out(&order, &bytes, held)
+        validate_module(&order, &bytes, held)
     });
     tried
         .await
@@ -62,7 +62,11 @@ async fn fetch(source: &Source) -> Result<Vec<u8>, Problem> {
     }
 }
 
-fn try_out(order: &ModuleRequest, bytes: &[u8], held: Option<Module>) -> Result<Module, Problem> {
+fn validate_module(
+    order: &ModuleRequest,
+    bytes: &[u8],
+    held: Option<Module>,
+) -> Result<Module, Problem> {
     let invalid = |why: String| problem(INVALID_MODULE, &why);
     ModuleMetadata::check_size(bytes.len()).map_err(invalid)?;
     if let Some(given) = &order.sha256 {
@@ -75,7 +79,7 @@ fn try_out(order: &ModuleRequest, bytes: &[u8], held: Option<Module>) -> Result<
         ModuleMetadata::check_digest(bytes, given).map_err(told)?;
     }
     let program = broker_wasm::load(bytes).map_err(invalid)?;
-    if order.is_dry_run() {
+    if order.can_dry_run() {
         let now_ms = jiff::Timestamp::now().as_millisecond().unsigned_abs();
         run_dry(&*program, &order.spec, order.secrets.clone(), now_ms)
             .map_err(|why| problem(START_FAILED, &why))?;
@@ -95,12 +99,12 @@ fn read(dir: Option<&Path>, file: &str) -> Result<Vec<u8>, Problem> {
     if !path.is_file() {
         return Err(failed(format!("there is no file {}: build the module", path.display())));
     }
-    let bytes = File::open(&path).and_then(module_in);
+    let bytes = File::open(&path).and_then(read_module);
     bytes.map_err(|error| failed(format!("{} can't be read: {error}", path.display())))
 }
 
 /// Reads one byte more than a module may have, so that the check of its size fails.
-fn module_in(reader: impl Read) -> io::Result<Vec<u8>> {
+fn read_module(reader: impl Read) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     reader.take(MODULE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map(|_| bytes)
 }
@@ -119,7 +123,7 @@ fn unpack(layer: Vec<u8>) -> Result<Vec<u8>, Problem> {
     // Whiteouts, links and macOS metadata can have the same ending.
     let found = entries
         .filter(|entry| entry.path_bytes().ends_with(b".wasm"))
-        .find_map(|entry| module_in(entry).ok().filter(|it| it.starts_with(b"\0asm")));
+        .find_map(|entry| read_module(entry).ok().filter(|it| it.starts_with(b"\0asm")));
     let advice = "the image's last layer has no .wasm file: push the module with `oras push`";
     found.ok_or_else(|| problem(INVALID_MODULE, advice))
 }

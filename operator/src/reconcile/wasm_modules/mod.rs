@@ -45,7 +45,7 @@ type Stamp = Option<FileVersion>;
 
 /// One extension's module request and its result.
 struct Slot {
-    order: Arc<ModuleRequest>,
+    request: Arc<ModuleRequest>,
     stamp: Stamp,
     outcome: Result<Module, Problem>,
     attempt: BackgroundTask<Result<Module, Problem>>,
@@ -61,7 +61,7 @@ impl Slot {
         let doing =
             if order.is_remote() { "fetched as soon as a broker is serving" } else { "checked" };
         Self {
-            order: Arc::new(order),
+            request: Arc::new(order),
             stamp,
             outcome: Err(problem(MODULE_PENDING, &format!("it is being {doing}"))),
             attempt: BackgroundTask::default(),
@@ -75,12 +75,12 @@ impl Slot {
         self.due_at.is_some_and(|at| at <= Instant::now())
     }
 
-    fn end(&mut self, outcome: Result<Module, Problem>) {
+    fn finish_attempt(&mut self, outcome: Result<Module, Problem>) {
         let may_pass = |it: &Problem| {
             matches!(it.reason, FETCH_FAILED | DIGEST_MISMATCH | ProblemReason::LimitReached)
         };
         let is_retried = outcome.as_ref().is_err_and(may_pass);
-        self.due_at = is_retried.then(|| Instant::now() + self.backoff.pause());
+        self.due_at = is_retried.then(|| Instant::now() + self.backoff.next_delay());
         self.outcome = outcome;
     }
 }
@@ -92,7 +92,7 @@ impl Modules {
     }
 
     /// Lets `read` request modules, then drops all other requests and their attempts.
-    pub(crate) fn follow<T>(
+    pub(crate) fn track_requests<T>(
         &mut self,
         stock: &ModuleCache,
         read: impl FnOnce(FindModule<'_>) -> T,
@@ -103,27 +103,31 @@ impl Modules {
         result
     }
 
-    /// Whether [`Self::follow`] has work although no object has changed.
+    /// Whether [`Self::track_requests`] has work although no object has changed.
     pub(crate) fn is_due(&self) -> bool {
-        self.slots.values().any(|slot| slot.is_due() || slot.stamp != self.stamp(&slot.order))
+        self.slots.values().any(|slot| slot.is_due() || slot.stamp != self.stamp(&slot.request))
     }
 
     fn find(&mut self, order: ModuleRequest, stock: &ModuleCache) -> Result<Module, Problem> {
         let (name, stamp) = (order.spec.name.clone(), self.stamp(&order));
         let mut slot = match self.slots.remove(&name) {
-            Some(slot) if *slot.order == order && slot.stamp == stamp => slot,
+            Some(slot) if *slot.request == order && slot.stamp == stamp => slot,
             _ => Slot::new(order, stamp),
         };
-        if let Some(outcome) = slot.attempt.ended() {
+        if let Some(outcome) = slot.attempt.take_result() {
             let coming = Vec::from_iter(self.slots.values().flat_map(|other| &other.outcome));
-            slot.end(outcome.and_then(|module| stock.admit(&name, module, &coming)));
+            slot.finish_attempt(
+                outcome.and_then(|module| stock.admit_module(&name, module, &coming)),
+            );
         }
         // After a start, the brokers may have the module already.
-        let may_begin = stock.is_complete || !slot.order.is_remote();
-        if may_begin && slot.is_due() && slot.attempt.is_free() {
-            let (order, held) = (Arc::clone(&slot.order), stock.held(&slot.order).cloned());
-            let work = dry_run::attempt(order, held, self.directories.get(&name).cloned());
-            slot.attempt.begin(&self.permits, &self.wake, work);
+        let may_begin = stock.is_complete || !slot.request.is_remote();
+        if may_begin && slot.is_due() && slot.attempt.is_idle() {
+            let (order, held) =
+                (Arc::clone(&slot.request), stock.cached_module(&slot.request).cloned());
+            let work =
+                dry_run::fetch_and_validate(order, held, self.directories.get(&name).cloned());
+            slot.attempt.start(&self.permits, &self.wake, work);
         }
         slot.is_wanted = true;
         let outcome = slot.outcome.clone();
@@ -134,7 +138,7 @@ impl Modules {
     fn stamp(&self, order: &ModuleRequest) -> Stamp {
         let Source::File(file) = &order.source else { return None };
         let found = std::fs::metadata(self.directories.get(&order.spec.name)?.join(file)).ok()?;
-        Some(FileVersion::of(&found))
+        Some(FileVersion::from_metadata(&found))
     }
 }
 

@@ -116,7 +116,10 @@ impl Upstream {
             return Ok((challenge.map(|it| [(header::WWW_AUTHENTICATE, it)]), ()).into_response());
         }
         let digest = reply.headers.get(DIGEST).map(|digest| [(DIGEST, digest.clone())]);
-        Ok((digest, reply.success("check the image name, and the credentials in pullSecrets")?)
+        Ok((
+            digest,
+            reply.into_success_body("check the image name, and the credentials in pullSecrets")?,
+        )
             .into_response())
     }
 

@@ -173,7 +173,7 @@ impl BrokerAdmin for FakeBrokers {
         }
 
         revocations(query: ListQuery) -> ListChanges {
-            Ok(query.answer(&state.revoked.records))
+            Ok(query.missing_changes(&state.revoked.records))
         }
 
         bootstrap(request: BootstrapRequest) -> MembershipChanged {

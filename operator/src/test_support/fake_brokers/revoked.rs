@@ -20,7 +20,7 @@ impl RevokedList {
         if let Ok(records) = self.records.edited(edit) {
             self.records = records;
         }
-        while !self.list.apply(self.list.query().answer(&self.records)) {}
+        while !self.list.apply(self.list.query().missing_changes(&self.records)) {}
     }
 
     /// Takes over the operator's shard.

@@ -136,7 +136,7 @@ impl State {
                 enforced_revision: broker.enforced.revision().to_string(),
                 applied_revision: broker.applied.revision().to_string(),
                 counts: PolicyCounts::default(),
-                revocation_mark: self.revoked.list.mark(),
+                revocation_mark: self.revoked.list.fingerprint(),
             },
             connections: broker.connections,
             sessions: 0,

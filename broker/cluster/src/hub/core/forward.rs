@@ -24,13 +24,13 @@ impl<E: Environment> Core<E> {
             HubCounters::add(&self.counters.dropped_no_link, 1);
             return;
         };
-        let batch = match self.carrier.knows(node, NUMBERS_LEVEL) {
+        let batch = match self.transport.knows(node, NUMBERS_LEVEL) {
             true => batch,
             false => without_numbers(&batch),
         };
-        let carried = match self.carrier.send_unless_behind(node, wire::PUBLISHES, &batch) {
-            SendOutcome::Behind if is_acknowledged(&batch) => {
-                if self.carrier.send(node, wire::PUBLISHES, &batch) {
+        let carried = match self.transport.send_unless_behind(node, wire::PUBLISHES, &batch) {
+            SendOutcome::Behind if needs_acknowledgement(&batch) => {
+                if self.transport.send(node, wire::PUBLISHES, &batch) {
                     SendOutcome::Queued
                 } else {
                     SendOutcome::NoLink
@@ -58,7 +58,7 @@ impl<E: Environment> Core<E> {
         HubCounters::add(&self.counters.received_batches, 1);
         HubCounters::add(&self.counters.received_bytes, batch.len());
         if is_shared_batch(&batch) {
-            let exchanges = self.carrier.knows(from, Feature::TurnExchange.level());
+            let exchanges = self.transport.knows(from, Feature::TurnExchange.level());
             return self
                 .deliver_shared(self.interest.destination(from).filter(|_| exchanges), &batch);
         }
@@ -85,7 +85,7 @@ impl<E: Environment> Core<E> {
             // If no local member remains, a worker forwards the message.
             let (worker, position) = self
                 .interest
-                .member(shared.filter, shared.position, qos)
+                .find_member(shared.filter, shared.position, qos)
                 .unwrap_or((WorkerIndex(0), shared.position));
             if let Some(batch) = batches.get_mut(usize::from(worker.0)) {
                 push_record_at(record, position, batch);
@@ -102,12 +102,12 @@ impl<E: Environment> Core<E> {
         if self.outboxes.get(worker).is_some_and(|outbox| outbox.is_slow()) {
             HubCounters::add(&self.counters.dropped_slow_worker, 1);
         } else {
-            self.tell_worker(worker, ToWorker::Deliver { from, batch });
+            self.send_to_worker(worker, ToWorker::Deliver { from, batch });
         }
     }
 }
 
 /// Whether a batch contains a QoS 1 or 2 message.
-fn is_acknowledged(batch: &[u8]) -> bool {
+fn needs_acknowledgement(batch: &[u8]) -> bool {
     read_batch(batch).map_while(Result::ok).any(|message| message.publish.qos != QoS::AtMostOnce)
 }

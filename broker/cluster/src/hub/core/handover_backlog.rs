@@ -32,118 +32,135 @@ pub(super) enum BacklogHolder {
 #[derive(Debug, Default)]
 pub(super) struct Backlogs {
     /// Their previous owners.
-    earlier: BTreeMap<Claim, BacklogHolder>,
+    previous_owners: BTreeMap<Claim, BacklogHolder>,
     /// Expiry times of those entries, in order.
-    forgotten: VecDeque<(Millis, Claim)>,
+    expiries: VecDeque<(Millis, Claim)>,
     /// Outstanding requests.
-    asking: BTreeMap<Claim, BacklogRequest>,
+    requests: BTreeMap<Claim, BacklogRequest>,
 }
 
 /// A pending request for a session's backlog.
 #[derive(Debug)]
 struct BacklogRequest {
-    asker: BacklogHolder,
+    requester: BacklogHolder,
     /// The previous owner, if known.
-    asked: Option<BacklogHolder>,
+    previous_owner: Option<BacklogHolder>,
     /// The request's deadline.
-    due: Millis,
+    deadline: Millis,
 }
 
 impl Backlogs {
     /// Records that a session was taken from `holder`.
-    pub(super) fn note(&mut self, now: Millis, claim: Claim, holder: BacklogHolder) {
-        while let Some((_, old)) = self.forgotten.pop_front_if(|(due, _)| *due <= now) {
-            self.earlier.remove(&old);
+    pub(super) fn add_previous(&mut self, now: Millis, claim: Claim, holder: BacklogHolder) {
+        while let Some((_, old)) = self.expiries.pop_front_if(|(due, _)| *due <= now) {
+            self.previous_owners.remove(&old);
         }
-        self.earlier.insert(claim, holder);
-        self.forgotten.push_back((now.plus(REMEMBER_MILLIS), claim));
+        self.previous_owners.insert(claim, holder);
+        self.expiries.push_back((now.plus(REMEMBER_MILLIS), claim));
     }
 
     /// Registers a request and returns the previous owner.
-    fn ask(&mut self, now: Millis, claim: Claim, asker: BacklogHolder) -> Option<BacklogHolder> {
-        let asked = self.earlier.remove(&claim);
-        self.asking.insert(claim, BacklogRequest { asker, asked, due: now.plus(FETCH_MILLIS_MAX) });
-        asked
+    fn start_request(
+        &mut self,
+        now: Millis,
+        claim: Claim,
+        requester: BacklogHolder,
+    ) -> Option<BacklogHolder> {
+        let previous_owner = self.previous_owners.remove(&claim);
+        self.requests.insert(
+            claim,
+            BacklogRequest { requester, previous_owner, deadline: now.plus(FETCH_MILLIS_MAX) },
+        );
+        previous_owner
     }
 
-    fn answered(&mut self, claim: Claim) -> Option<BacklogHolder> {
-        self.asking.remove(&claim).map(|question| question.asker)
+    fn finish_request(&mut self, claim: Claim) -> Option<BacklogHolder> {
+        self.requests.remove(&claim).map(|question| question.requester)
     }
 
     pub(super) fn next_timeout(&self) -> Option<Millis> {
-        self.asking.values().map(|question| question.due).min()
+        self.requests.values().map(|question| question.deadline).min()
     }
 
     /// Returns the claims whose requests match a predicate.
-    fn asking(&self, is_meant: impl Fn(&BacklogRequest) -> bool) -> Vec<Claim> {
-        let meant = self.asking.iter().filter(|(_, question)| is_meant(question));
+    fn matching_requests(&self, is_meant: impl Fn(&BacklogRequest) -> bool) -> Vec<Claim> {
+        let meant = self.requests.iter().filter(|(_, question)| is_meant(question));
         meant.map(|(claim, _)| *claim).collect()
     }
 }
 
 impl<E: Environment> Core<E> {
     /// Requests the backlog from a session's previous owner.
-    pub(super) fn fetch_rest(&mut self, now: Millis, claim: Claim, asker: BacklogHolder) {
-        match self.rests.ask(now, claim, asker) {
+    pub(super) fn fetch_backlog(&mut self, now: Millis, claim: Claim, asker: BacklogHolder) {
+        match self.backlogs.start_request(now, claim, asker) {
             Some(BacklogHolder::Worker(worker)) => {
-                self.answer(worker, ToWorker::GiveRest { claim })
+                self.reply_to_worker(worker, ToWorker::GiveRest { claim })
             }
-            Some(BacklogHolder::Node(node)) if self.carrier.knows(node, RESTS_LEVEL) => {
-                self.to_peer(node, &PeerMessage::Rest(BacklogFrame::Fetch { claim }));
+            Some(BacklogHolder::Node(node)) if self.transport.knows(node, RESTS_LEVEL) => {
+                self.send_to_peer(node, &PeerMessage::Rest(BacklogFrame::Fetch { claim }));
             }
             // Older brokers keep no backlog.
             Some(BacklogHolder::Node(_)) => {
-                self.give_up_rest(
+                self.abandon_backlog(
                     claim,
                     "the previous broker is unreachable or runs an older version",
                 );
             }
-            None => self.give_up_rest(claim, "the previous owner is no longer known"),
+            None => self.abandon_backlog(claim, "the previous owner is no longer known"),
         }
     }
 
     /// Resumes a session without its backlog. The number of lost messages is unknown.
-    fn give_up_rest(&mut self, claim: Claim, reason: &str) {
+    fn abandon_backlog(&mut self, claim: Claim, reason: &str) {
         HubCounters::add(&self.counters.handovers_incomplete, 1);
         // The rate limit reads the real clock, which simulations without logging must avoid.
-        if tracing::enabled!(tracing::Level::WARN) && INCOMPLETE.allows_one() {
-            let from = self.rests.asking.get(&claim).and_then(|question| question.asked);
+        if tracing::enabled!(tracing::Level::WARN) && INCOMPLETE.allows_line() {
+            let from =
+                self.backlogs.requests.get(&claim).and_then(|question| question.previous_owner);
             tracing::warn!(
                 from = from.map(tracing::field::debug),
                 reason,
                 "a moved session may have lost messages that were published during the move"
             );
         }
-        self.rest_came(claim, None);
+        self.on_backlog_response(claim, None);
     }
 
     /// Handles a backlog response.
-    pub(super) fn rest_came(&mut self, claim: Claim, messages: Option<Vec<HandoverItem>>) {
-        match self.rests.answered(claim) {
+    pub(super) fn on_backlog_response(
+        &mut self,
+        claim: Claim,
+        messages: Option<Vec<HandoverItem>>,
+    ) {
+        match self.backlogs.finish_request(claim) {
             Some(BacklogHolder::Worker(worker)) => {
-                self.answer(worker, ToWorker::RestFetched { claim, messages });
+                self.reply_to_worker(worker, ToWorker::RestFetched { claim, messages });
             }
             Some(BacklogHolder::Node(node)) => {
                 // An empty response would claim to be complete, so let the peer time out.
                 let Some(messages) = messages else { return };
-                self.to_peer(node, &PeerMessage::Rest(BacklogFrame::Fetched { claim, messages }));
+                self.send_to_peer(
+                    node,
+                    &PeerMessage::Rest(BacklogFrame::Fetched { claim, messages }),
+                );
             }
             None => {}
         }
     }
 
     /// Abandons the requests that have timed out.
-    pub(in crate::hub) fn give_up_rests(&mut self, now: Millis) {
-        for claim in self.rests.asking(|question| question.due <= now) {
-            self.give_up_rest(claim, "request timed out");
+    pub(in crate::hub) fn expire_backlog_requests(&mut self, now: Millis) {
+        for claim in self.backlogs.matching_requests(|question| question.deadline <= now) {
+            self.abandon_backlog(claim, "request timed out");
         }
     }
 
     /// Abandons the requests to an unreachable node.
-    pub(super) fn give_up_rests_of(&mut self, node: NodeId) {
-        for claim in self.rests.asking(|question| question.asked == Some(BacklogHolder::Node(node)))
-        {
-            self.give_up_rest(claim, "the link to the previous broker closed");
+    pub(super) fn abandon_backlogs_from(&mut self, node: NodeId) {
+        for claim in self.backlogs.matching_requests(|question| {
+            question.previous_owner == Some(BacklogHolder::Node(node))
+        }) {
+            self.abandon_backlog(claim, "the link to the previous broker closed");
         }
     }
 }

@@ -25,21 +25,21 @@ impl<E: Environment> Core<E> {
         }
         if leads && self.arbiter.is_none() {
             let live = self.linked.iter().copied().chain([self.this]);
-            self.arbiter = Some(Arbiter::new(now, term, live).behind(self.last_grant));
+            self.arbiter = Some(Arbiter::new(now, term, live).starting_after(self.last_grant));
         }
-        self.take_waiting_requests(now);
-        self.leader_changed(now);
-        self.carry_out(now);
+        self.process_waiting_requests(now);
+        self.on_leader_changed(now);
+        self.execute_actions(now);
     }
 
     /// Selects the arbiter for claims: a reachable leader, or this node while a quorum acknowledges
     /// it.
-    pub(super) fn leader_changed(&mut self, now: Millis) {
+    pub(super) fn on_leader_changed(&mut self, now: Millis) {
         let Leadership { term, leader } = self.leadership;
         let usable = |leader: &NodeId| {
             if *leader == self.this { self.is_quorum_fresh } else { self.linked.contains(leader) }
         };
-        self.claims.leader_changed(now, leader.filter(usable).map(|leader| (leader, term)));
+        self.claims.on_leader_changed(now, leader.filter(usable).map(|leader| (leader, term)));
     }
 
     /// A leader without a recent quorum may have been deposed, so it grants nothing. Requests are
@@ -56,7 +56,7 @@ impl<E: Environment> Core<E> {
 
     /// Processes the requests queued without a quorum. The requesting node releases any grant that
     /// it no longer needs.
-    pub(super) fn take_waiting_requests(&mut self, now: Millis) {
+    pub(super) fn process_waiting_requests(&mut self, now: Millis) {
         if !self.is_quorum_fresh {
             return;
         }

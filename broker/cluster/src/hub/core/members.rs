@@ -10,67 +10,67 @@ use crate::{Environment, WallClock};
 
 impl<E: Environment> Core<E> {
     /// Handles a new outbound link.
-    pub(in crate::hub) fn link_up(&mut self, node: NodeId) {
+    pub(in crate::hub) fn on_link_up(&mut self, node: NodeId) {
         let now = self.clock.now();
         self.linked.insert(node);
         self.set_unreachable(node, false);
-        self.claims.link_up(node);
+        self.claims.on_link_up(node);
         if let Some(arbiter) = &mut self.arbiter {
-            arbiter.node_up(node);
+            arbiter.on_node_up(node);
         }
-        let is_paced = self.carrier.knows(node, Feature::PacedFilters.level());
-        if !self.interest.link_up(node, is_paced) {
+        let is_paced = self.transport.knows(node, Feature::PacedFilters.level());
+        if !self.interest.on_link_up(node, is_paced) {
             tracing::error!(node_id = %node, "too many peers: not forwarding messages to this peer");
         }
-        self.leader_changed(now);
-        self.carry_out(now);
+        self.on_leader_changed(now);
+        self.execute_actions(now);
     }
 
     /// Handles the loss of an outbound link.
-    pub(in crate::hub) fn link_down(&mut self, node: NodeId) {
+    pub(in crate::hub) fn on_link_down(&mut self, node: NodeId) {
         let now = self.clock.now();
         self.linked.remove(&node);
         self.set_unreachable(node, true);
-        self.claims.link_down(node);
-        self.give_up_rests_of(node);
+        self.claims.on_link_down(node);
+        self.abandon_backlogs_from(node);
         if let Some(arbiter) = &mut self.arbiter {
-            arbiter.node_down(now, node);
+            arbiter.on_node_down(now, node);
         }
-        self.interest.link_down(node);
-        self.leader_changed(now);
-        self.carry_out(now);
+        self.interest.on_link_down(node);
+        self.on_leader_changed(now);
+        self.execute_actions(now);
     }
 
     fn set_unreachable(&self, node: NodeId, is_unreachable: bool) {
-        if let Some(meta) = &self.meta {
-            meta.state().sessions().set_unreachable(node, is_unreachable);
+        if let Some(raft) = &self.raft {
+            raft.state().sessions().set_unreachable(node, is_unreachable);
         }
     }
 
     /// Handles a new inbound link, discarding any partial message from the previous one.
-    pub(in crate::hub) fn begins_anew(&mut self, node: NodeId) {
+    pub(in crate::hub) fn on_inbound_link_up(&mut self, node: NodeId) {
         self.parts.remove(&node);
-        self.interest.link_accepted(node);
+        self.interest.on_link_accepted(node);
     }
 
     /// Handles the loss of a node's last inbound link.
-    pub(in crate::hub) fn silent(&mut self, node: NodeId) {
+    pub(in crate::hub) fn on_inbound_link_down(&mut self, node: NodeId) {
         let now = self.clock.now();
         self.parts.remove(&node);
-        self.give_up_rests_of(node);
-        self.interest.silent(now, node);
-        self.carry_out(now);
+        self.abandon_backlogs_from(node);
+        self.interest.on_inbound_lost(now, node);
+        self.execute_actions(now);
     }
 
     /// Sets the Raft members, and discards the state of removed nodes.
     pub(in crate::hub) fn set_members(&mut self, members: BTreeSet<NodeId>) {
         let now = self.clock.now();
-        for node in self.departures.gone(members, &self.linked) {
+        for node in self.departures.update_members(members, &self.linked) {
             self.set_unreachable(node, false);
             if let Some(arbiter) = &mut self.arbiter {
-                arbiter.node_removed(now, node);
+                arbiter.on_node_removed(now, node);
             }
         }
-        self.carry_out(now);
+        self.execute_actions(now);
     }
 }

@@ -13,7 +13,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, Weak};
 
 use broker_core::client_id_claims::{
-    Arbiter, ClaimAnswer, ConnectionPlace, FromArbiter, NodeAction, NodeClaims, RequestId,
+    Arbiter, ClaimResponse, ConnectionPlace, FromArbiter, NodeAction, NodeClaims, RequestId,
     RetiredClaims, ToArbiter, ToPeer, WorkerIndex,
 };
 use broker_core::engine::ClaimOutcome;
@@ -38,11 +38,11 @@ use handover_backlog::{BacklogHolder, Backlogs};
 pub(super) struct Core<E: Environment = Process> {
     this: NodeId,
     clock: E::Clock,
-    carrier: Box<dyn PeerTransport>,
+    transport: Box<dyn PeerTransport>,
     outboxes: Vec<Outbox>,
     claims: NodeClaims<Session>,
     /// The Raft group that stores wills; `None` on a stand-alone broker.
-    pub(super) meta: Option<RaftGroup<E>>,
+    pub(super) raft: Option<RaftGroup<E>>,
     /// Present while this node is leader.
     arbiter: Option<Arbiter>,
     /// Tables of former arbiters, waiting to be freed.
@@ -54,7 +54,7 @@ pub(super) struct Core<E: Environment = Process> {
     interest: InterestGossip,
     /// When the next batch of filters or claims is sent or cleaned up.
     step_due: Option<Millis>,
-    rests: Backlogs,
+    backlogs: Backlogs,
 
     pub(super) enforcement: Enforcement,
     leadership: Leadership,
@@ -77,7 +77,7 @@ pub(super) struct CoreParts<'a, E: Environment = Process> {
     /// This node's start counter.
     pub(super) start: u64,
     pub(super) clock: E::Clock,
-    pub(super) carrier: Box<dyn PeerTransport>,
+    pub(super) transport: Box<dyn PeerTransport>,
     pub(super) workers: &'a [WorkerHandle],
     pub(super) counters: Arc<HubCounters>,
     /// Whether a shared subscription's messages stick to one worker.
@@ -96,10 +96,10 @@ impl<E: Environment> Core<E> {
             Mutex::new(Self {
                 this: parts.this,
                 clock: parts.clock,
-                carrier: parts.carrier,
+                transport: parts.transport,
                 outboxes: parts.workers.iter().map(Outbox::new).collect(),
                 claims: NodeClaims::new(now, parts.this, RequestId(first)),
-                meta: None,
+                raft: None,
                 arbiter: None,
                 retired: Vec::new(),
                 last_grant: Arbiter::first_seq(parts.start),
@@ -107,7 +107,7 @@ impl<E: Environment> Core<E> {
                 interest: InterestGossip::new(workers, WORKERS_MAX as u8, first, seed)
                     .with_sticky_groups(parts.is_sticky),
                 step_due: None,
-                rests: Backlogs::default(),
+                backlogs: Backlogs::default(),
 
                 enforcement: Enforcement::new(parts.workers.len()),
                 leadership: Leadership::default(),
@@ -124,20 +124,20 @@ impl<E: Environment> Core<E> {
     }
 
     /// Handles worker messages other than proposals.
-    pub(super) fn handle_workers(&mut self, messages: impl IntoIterator<Item = ToHub>) {
+    pub(super) fn handle_worker_messages(&mut self, messages: impl IntoIterator<Item = ToHub>) {
         let now = self.clock.now();
         for message in messages {
-            self.handle_worker(now, message);
+            self.handle_worker_message(now, message);
         }
-        self.carry_out(now);
+        self.execute_actions(now);
     }
 
-    fn handle_worker(&mut self, now: Millis, message: ToHub) {
+    fn handle_worker_message(&mut self, now: Millis, message: ToHub) {
         match message {
             ToHub::Claim { worker, connection, client_id, clean_start, claims_max } => {
                 if claims_max.is_some_and(|max| self.claims.would_exceed(&client_id, max)) {
                     let outcome = ClaimOutcome::LimitReached;
-                    self.tell_worker(worker.0.into(), ToWorker::Claimed { connection, outcome });
+                    self.send_to_worker(worker.0.into(), ToWorker::Claimed { connection, outcome });
                     return;
                 }
                 let place = ConnectionPlace { worker: WorkerIndex(worker.0), connection };
@@ -145,24 +145,24 @@ impl<E: Environment> Core<E> {
             }
             ToHub::Withdraw { worker, connection, client_id } => {
                 let place = ConnectionPlace { worker: WorkerIndex(worker.0), connection };
-                self.claims.withdraw(place, &client_id);
+                self.claims.cancel_request(place, &client_id);
             }
             ToHub::Release { client_id, claim, worker: _ } => {
                 self.claims.release(&client_id, claim);
             }
             ToHub::FetchRest { worker, claim } => {
-                self.fetch_rest(now, claim, BacklogHolder::Worker(worker));
+                self.fetch_backlog(now, claim, BacklogHolder::Worker(worker));
             }
-            ToHub::Rest { claim, messages } => self.rest_came(claim, Some(messages)),
+            ToHub::Rest { claim, messages } => self.on_backlog_response(claim, Some(messages)),
             ToHub::Interest { worker, seq, changes } => {
-                self.interest.changed(now, WorkerIndex(worker.0), seq, &changes);
+                self.interest.on_changed(now, WorkerIndex(worker.0), seq, &changes);
             }
             ToHub::InterestApplied { worker, update } => {
-                self.interest.applied(WorkerIndex(worker.0), update.0);
+                self.interest.on_applied(WorkerIndex(worker.0), update.0);
             }
             ToHub::Forward { destination, batch } => self.forward(destination, batch),
             ToHub::PolicyEnforced { worker, serial } => {
-                self.enforcement.enforced(worker, serial);
+                self.enforcement.record_enforced(worker, serial);
             }
             ToHub::Echo(senders) => drop(senders),
             ToHub::Propose { .. } | ToHub::ProposeSessions { .. } | ToHub::Barrier { .. } => {
@@ -172,7 +172,7 @@ impl<E: Environment> Core<E> {
     }
 
     /// Handles a frame from a peer.
-    pub(super) fn peer_frame(&mut self, from: NodeId, kind: u8, body: Bytes) {
+    pub(super) fn handle_peer_frame(&mut self, from: NodeId, kind: u8, body: Bytes) {
         let now = self.clock.now();
         match kind {
             wire::PUBLISHES => self.deliver(from, body),
@@ -191,7 +191,7 @@ impl<E: Environment> Core<E> {
                     }
                 };
                 match message {
-                    Some(message) => self.handle_peer(now, from, message),
+                    Some(message) => self.handle_peer_message(now, from, message),
                     None => {
                         HubCounters::add(&self.counters.malformed_frames, 1);
                         tracing::warn!(node_id = %from, kind, "cannot decode a peer's frame");
@@ -199,50 +199,50 @@ impl<E: Environment> Core<E> {
                 }
             }
         }
-        self.carry_out(now);
+        self.execute_actions(now);
     }
 
-    fn handle_peer(&mut self, now: Millis, from: NodeId, message: PeerMessage) {
+    fn handle_peer_message(&mut self, now: Millis, from: NodeId, message: PeerMessage) {
         match message {
             PeerMessage::Interest(message) => self.interest.handle(from, message),
             PeerMessage::ToArbiter(message) => self.handle_to_arbiter(now, from, message),
             PeerMessage::FromArbiter(message) => self.claims.handle_arbiter(now, from, message),
             PeerMessage::ToPeer(message) => {
                 if let ToPeer::TakenOver { claim, session: Some(_), .. } = &message {
-                    self.rests.note(now, *claim, BacklogHolder::Node(from));
+                    self.backlogs.add_previous(now, *claim, BacklogHolder::Node(from));
                 }
                 self.claims.handle_peer(from, message);
             }
             PeerMessage::Rest(BacklogFrame::Fetch { claim }) => {
-                self.fetch_rest(now, claim, BacklogHolder::Node(from));
+                self.fetch_backlog(now, claim, BacklogHolder::Node(from));
             }
             PeerMessage::Rest(BacklogFrame::Fetched { claim, messages }) => {
-                self.rest_came(claim, Some(messages));
+                self.on_backlog_response(claim, Some(messages));
             }
         }
     }
 
     /// Sets whether clients are accepted without consulting the cluster.
-    pub(super) fn set_alone(&mut self, is_alone: bool) {
-        self.claims.set_alone(is_alone);
+    pub(super) fn set_leaderless(&mut self, is_alone: bool) {
+        self.claims.set_isolated(is_alone);
     }
 
     /// Distributes a new policy to the workers.
     pub(super) fn set_policy(&mut self, policy: &Arc<Policy>) {
-        self.enforcement.sent(policy.serial(), policy.revision());
-        self.tell_workers(|| ToWorker::Policy(Arc::clone(policy)));
+        self.enforcement.record_sent(policy.serial(), policy.revision());
+        self.broadcast_to_workers(|| ToWorker::Policy(Arc::clone(policy)));
     }
 
     /// Broadcasts a message to the workers.
-    pub(super) fn tell_workers(&mut self, message: impl Fn() -> ToWorker) {
+    pub(super) fn broadcast_to_workers(&mut self, message: impl Fn() -> ToWorker) {
         for worker in 0..self.outboxes.len() {
-            self.tell_worker(worker, message());
+            self.send_to_worker(worker, message());
         }
     }
 
     /// Sends to one worker.
-    pub(super) fn answer(&mut self, worker: WorkerId, message: ToWorker) {
-        self.tell_worker(usize::from(worker.0), message);
+    pub(super) fn reply_to_worker(&mut self, worker: WorkerId, message: ToWorker) {
+        self.send_to_worker(usize::from(worker.0), message);
     }
 
     /// Handles expired timers.
@@ -253,13 +253,13 @@ impl<E: Environment> Core<E> {
             arbiter.handle_timeout(now);
         }
         self.interest.handle_timeout(now);
-        self.give_up_rests(now);
-        self.step(now);
-        self.carry_out(now);
+        self.expire_backlog_requests(now);
+        self.run_sync_step(now);
+        self.execute_actions(now);
     }
 
     /// The next deadline for [`Self::handle_timeout`]. `wake` signals an earlier one.
-    pub(super) fn arm(&mut self) -> Option<Millis> {
+    pub(super) fn arm_timer(&mut self) -> Option<Millis> {
         self.armed = self.next_timeout();
         self.armed
     }
@@ -270,18 +270,18 @@ impl<E: Environment> Core<E> {
     }
 
     /// Whether the subscription interest of all these nodes has been received.
-    pub(super) fn has_heard(&self, nodes: impl IntoIterator<Item = NodeId>) -> bool {
-        nodes.into_iter().all(|node| node == self.this || self.interest.is_heard(node))
+    pub(super) fn has_filters_from(&self, nodes: impl IntoIterator<Item = NodeId>) -> bool {
+        nodes.into_iter().all(|node| node == self.this || self.interest.has_all_filters(node))
     }
 
     /// Whether any of these nodes is reachable but has not sent all its filters.
-    pub(super) fn awaits(&self, nodes: impl IntoIterator<Item = NodeId>) -> bool {
-        nodes.into_iter().any(|node| self.interest.is_awaited(node))
+    pub(super) fn awaits_filters_from(&self, nodes: impl IntoIterator<Item = NodeId>) -> bool {
+        nodes.into_iter().any(|node| self.interest.awaits_filters(node))
     }
 
     /// Whether any of these nodes is still sending a large initial set of filters.
-    pub(super) fn is_hearing(&self, nodes: impl IntoIterator<Item = NodeId>) -> bool {
-        nodes.into_iter().any(|node| self.interest.is_hearing(node))
+    pub(super) fn is_receiving_filters(&self, nodes: impl IntoIterator<Item = NodeId>) -> bool {
+        nodes.into_iter().any(|node| self.interest.is_receiving_filters(node))
     }
 
     /// Whether a leader is available to arbitrate client ID claims.
@@ -303,13 +303,13 @@ impl<E: Environment> Core<E> {
 
     fn next_timeout(&self) -> Option<Millis> {
         let arbiter = self.arbiter.as_ref().and_then(Arbiter::next_timeout);
-        let (interest, rests) = (self.interest.next_timeout(), self.rests.next_timeout());
+        let (interest, rests) = (self.interest.next_timeout(), self.backlogs.next_timeout());
         let timeouts = [self.claims.next_timeout(), arbiter, interest, rests, self.step_due];
         timeouts.into_iter().flatten().min()
     }
 
     /// Executes the state machines' actions until none remain.
-    fn carry_out(&mut self, now: Millis) {
+    fn execute_actions(&mut self, now: Millis) {
         loop {
             let claims = self.claims.take_actions();
             let arbiter = self.arbiter.as_mut().map(Arbiter::take_output).unwrap_or_default();
@@ -318,75 +318,82 @@ impl<E: Environment> Core<E> {
                 break;
             }
             for action in claims {
-                self.carry_out_claim(now, action);
+                self.execute_claim_action(now, action);
             }
             for (node, message) in arbiter {
-                self.tell_node(now, node, message);
+                self.send_from_arbiter(now, node, message);
             }
             for action in interest {
-                self.carry_out_interest(action);
+                self.execute_interest_action(action);
             }
         }
-        self.plan_step(now);
+        self.schedule_sync_step(now);
         let next = self.next_timeout();
         if next.is_some_and(|next| self.armed.is_none_or(|armed| next < armed)) {
             self.wake.notify_one();
         }
     }
 
-    fn tell_node(&mut self, now: Millis, node: NodeId, message: FromArbiter) {
+    fn send_from_arbiter(&mut self, now: Millis, node: NodeId, message: FromArbiter) {
         if node == self.this {
             self.claims.handle_arbiter(now, node, message);
-        } else if !matches!(message, FromArbiter::Entered { .. }) || self.paces_reports(node) {
-            self.to_peer(node, &PeerMessage::FromArbiter(message));
+        } else if !matches!(message, FromArbiter::Entered { .. })
+            || self.has_report_flow_control(node)
+        {
+            self.send_to_peer(node, &PeerMessage::FromArbiter(message));
         }
     }
 
-    fn carry_out_claim(&mut self, now: Millis, action: NodeAction<Session>) {
+    fn execute_claim_action(&mut self, now: Millis, action: NodeAction<Session>) {
         match action {
             NodeAction::ToArbiter { leader, message } if leader == self.this => {
                 self.handle_to_arbiter(now, leader, message);
             }
             NodeAction::ToArbiter { leader, message } => {
-                self.to_peer(leader, &PeerMessage::ToArbiter(message));
+                self.send_to_peer(leader, &PeerMessage::ToArbiter(message));
             }
             NodeAction::ToPeer { node, mut message } => {
-                self.make_portable(node, &mut message);
-                self.to_peer(node, &PeerMessage::ToPeer(message));
+                self.trim_session_for_link(node, &mut message);
+                self.send_to_peer(node, &PeerMessage::ToPeer(message));
             }
             NodeAction::TakeOver { worker, client_id, claim, clean_start, ticket } => {
                 if !clean_start {
-                    self.rests.note(now, claim, BacklogHolder::Worker(WorkerId(worker.0)));
+                    self.backlogs.add_previous(
+                        now,
+                        claim,
+                        BacklogHolder::Worker(WorkerId(worker.0)),
+                    );
                 }
-                let will = self.meta.as_ref().and_then(|it| it.will_taken_over(&client_id, claim));
+                let will =
+                    self.raft.as_ref().and_then(|it| it.wait_takeover_will(&client_id, claim));
                 let (reply, session) = oneshot::channel();
                 let message = ToWorker::TakeOver { client_id, claim, clean_start, reply };
-                self.tell_worker(usize::from(worker.0), message);
+                self.send_to_worker(usize::from(worker.0), message);
                 self.await_session(ticket, session, will);
             }
             NodeAction::Answer { place, client_id: _, answer } => {
                 let outcome = match answer {
-                    ClaimAnswer::Granted { claim, session } => {
+                    ClaimResponse::Granted { claim, session } => {
                         ClaimOutcome::Granted { claim, session }
                     }
-                    ClaimAnswer::Superseded => {
+                    ClaimResponse::Superseded => {
                         HubCounters::add(&self.counters.claims_superseded, 1);
                         ClaimOutcome::Superseded
                     }
                     // The connection has already closed.
-                    ClaimAnswer::Withdrawn => ClaimOutcome::Superseded,
-                    ClaimAnswer::Unavailable => {
+                    ClaimResponse::Withdrawn => ClaimOutcome::Superseded,
+                    ClaimResponse::Unavailable => {
                         HubCounters::add(&self.counters.claims_unavailable, 1);
                         ClaimOutcome::Unavailable
                     }
                 };
                 let message = ToWorker::Claimed { connection: place.connection, outcome };
-                self.tell_worker(usize::from(place.worker.0), message);
+                self.send_to_worker(usize::from(place.worker.0), message);
             }
         }
     }
 
-    fn carry_out_interest(&mut self, action: InterestAction) {
+    fn execute_interest_action(&mut self, action: InterestAction) {
         match action {
             InterestAction::ToWorkers { update, except, changes } => {
                 let update = InterestUpdateId(update);
@@ -394,7 +401,7 @@ impl<E: Environment> Core<E> {
                     if except.is_none_or(|except| usize::from(except.0) != worker) {
                         let (table, changes) =
                             (Arc::clone(self.interest.table()), Arc::clone(&changes));
-                        self.tell_worker(
+                        self.send_to_worker(
                             worker,
                             ToWorker::InterestUpdate { update, table, changes },
                         );
@@ -402,10 +409,10 @@ impl<E: Environment> Core<E> {
                 }
             }
             InterestAction::ToPeer { node, message } => {
-                self.to_peer(node, &PeerMessage::Interest(message))
+                self.send_to_peer(node, &PeerMessage::Interest(message))
             }
             InterestAction::Confirm { worker, seq } => {
-                self.tell_worker(usize::from(worker.0), ToWorker::InterestConfirmed { seq });
+                self.send_to_worker(usize::from(worker.0), ToWorker::InterestConfirmed { seq });
             }
             InterestAction::GivenUp { nodes } => {
                 HubCounters::add(&self.counters.interest_given_up, nodes.len());
@@ -420,7 +427,7 @@ impl<E: Environment> Core<E> {
     }
 
     /// Trims a session to the link's capacity. A larger one would close the link and be lost.
-    fn make_portable(&self, node: NodeId, message: &mut ToPeer<Session>) {
+    fn trim_session_for_link(&self, node: NodeId, message: &mut ToPeer<Session>) {
         let ToPeer::TakenOver { client_id, session: Some(session), .. } = message else { return };
         let dropped = session.drop_messages_beyond(wire::SESSION_BYTES_MAX);
         if dropped > 0 {
@@ -436,7 +443,7 @@ impl<E: Environment> Core<E> {
 
     /// Sends a message to a peer's hub. Without a link it is dropped; the state machines are
     /// notified of link failures.
-    fn to_peer(&self, node: NodeId, message: &PeerMessage) {
+    fn send_to_peer(&self, node: NodeId, message: &PeerMessage) {
         let Some((kind, body)) = message.encode() else {
             tracing::error!(node_id = %node, "cannot encode a message for a peer");
             return;
@@ -444,15 +451,15 @@ impl<E: Environment> Core<E> {
         let mut rest = body.as_slice();
         while rest.len() > wire::PART_BYTES_MAX {
             let (part, behind) = rest.split_at(wire::PART_BYTES_MAX);
-            if !self.carrier.send(node, wire::PART, part) {
+            if !self.transport.send(node, wire::PART, part) {
                 return;
             }
             rest = behind;
         }
-        self.carrier.send(node, kind, rest);
+        self.transport.send(node, kind, rest);
     }
 
-    fn tell_worker(&mut self, worker: usize, message: ToWorker) {
+    fn send_to_worker(&mut self, worker: usize, message: ToWorker) {
         if let Some(outbox) = self.outboxes.get_mut(worker)
             && outbox.push(message)
         {

@@ -12,39 +12,39 @@ const STEP_PAUSE_MILLIS: u64 = 1;
 
 impl<E: Environment> Core<E> {
     /// Processes the next batch, if one is scheduled.
-    pub(super) fn step(&mut self, now: Millis) {
+    pub(super) fn run_sync_step(&mut self, now: Millis) {
         if self.step_due.take().is_none() {
             return;
         }
-        self.interest.step(|node| self.carrier.has_room(node));
-        if let Some(leader) = self.claims.reports_to()
-            && (leader == self.this || self.carrier.has_room(leader))
+        self.interest.step(|node| self.transport.has_room(node));
+        if let Some(leader) = self.claims.report_recipient()
+            && (leader == self.this || self.transport.has_room(leader))
         {
-            self.claims.step(self.paces_reports(leader));
+            self.claims.step(self.has_report_flow_control(leader));
         }
         if let Some(arbiter) = &mut self.arbiter {
             arbiter.step(now);
         }
-        self.take_waiting_requests(now);
-        self.retired.retain_mut(RetiredClaims::free_slice);
+        self.process_waiting_requests(now);
+        self.retired.retain_mut(RetiredClaims::free_batch);
     }
 
     /// Whether report parts exchanged with `node` are acknowledged.
-    pub(super) fn paces_reports(&self, node: NodeId) -> bool {
-        self.carrier.knows(node, Feature::PacedReports.level())
+    pub(super) fn has_report_flow_control(&self, node: NodeId) -> bool {
+        self.transport.knows(node, Feature::PacedReports.level())
     }
 
     /// Schedules the next batch, if there is one.
-    pub(super) fn plan_step(&mut self, now: Millis) {
-        if self.step_due.is_none() && self.has_steps() {
+    pub(super) fn schedule_sync_step(&mut self, now: Millis) {
+        if self.step_due.is_none() && self.has_sync_steps() {
             self.step_due = Some(now.plus(STEP_PAUSE_MILLIS));
         }
     }
 
-    fn has_steps(&self) -> bool {
-        self.interest.has_steps()
-            || self.claims.reports_to().is_some()
-            || self.arbiter.as_ref().is_some_and(Arbiter::has_steps)
+    fn has_sync_steps(&self) -> bool {
+        self.interest.has_pending_work()
+            || self.claims.report_recipient().is_some()
+            || self.arbiter.as_ref().is_some_and(Arbiter::has_pending_work)
             || self.is_quorum_fresh && !self.waiting_requests.is_empty()
             || !self.retired.is_empty()
     }

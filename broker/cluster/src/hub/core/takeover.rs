@@ -2,7 +2,7 @@
 
 use broker_core::client_id_claims::Ticket;
 use broker_process::poison_free_lock::lock;
-use broker_process::wake_batching::gathered;
+use broker_process::wake_batching::with_batched_wakes;
 use tokio::sync::oneshot;
 
 use super::{Core, Session};
@@ -19,15 +19,15 @@ impl<E: Environment> Core<E> {
         let core = self.myself.clone();
         spawn::<E>(async move {
             // A stopped worker has no sessions.
-            let session = gathered(session).await.ok().flatten();
+            let session = with_batched_wakes(session).await.ok().flatten();
             if let Some(will) = will {
                 will.await;
             }
             let Some(core) = core.upgrade() else { return };
             let mut core = lock(&core);
-            core.claims.extracted(ticket, session);
+            core.claims.on_extracted(ticket, session);
             let now = core.clock.now();
-            core.carry_out(now);
+            core.execute_actions(now);
         });
     }
 }

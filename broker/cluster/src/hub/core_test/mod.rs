@@ -36,7 +36,7 @@ type Frames = Arc<Mutex<VecDeque<(NodeId, NodeId, u8, Vec<u8>)>>>;
 struct Wire {
     from: NodeId,
     frames: Frames,
-    carried: Arc<Mutex<SendOutcome>>,
+    send_outcome: Arc<Mutex<SendOutcome>>,
 }
 
 impl PeerTransport for Wire {
@@ -51,12 +51,12 @@ impl PeerTransport for Wire {
     }
 
     fn has_room(&self, _node: NodeId) -> bool {
-        *self.carried.lock().unwrap() != SendOutcome::Behind
+        *self.send_outcome.lock().unwrap() != SendOutcome::Behind
             || self.frames.lock().unwrap().is_empty()
     }
 
     fn send_unless_behind(&self, node: NodeId, kind: u8, body: &[u8]) -> SendOutcome {
-        let carried = *self.carried.lock().unwrap();
+        let carried = *self.send_outcome.lock().unwrap();
         if carried == SendOutcome::Queued {
             self.send(node, kind, body);
         }
@@ -72,22 +72,22 @@ struct Node {
 struct Pair {
     nodes: [(NodeId, Node); 2],
     frames: Frames,
-    carried: Arc<Mutex<SendOutcome>>,
+    send_outcome: Arc<Mutex<SendOutcome>>,
 }
 
 impl Pair {
     /// Two linked nodes, with A as leader.
     fn new() -> Self {
         let frames = Frames::default();
-        let carried = Arc::new(Mutex::new(SendOutcome::Queued));
-        let node = |id| Self::new_node(id, &frames, &carried);
-        let mut pair = Self { nodes: [node(A), node(B)], frames, carried };
+        let send_outcome = Arc::new(Mutex::new(SendOutcome::Queued));
+        let node = |id| Self::new_node(id, &frames, &send_outcome);
+        let mut pair = Self { nodes: [node(A), node(B)], frames, send_outcome };
         for (node, peer) in [(A, B), (B, A)] {
-            lock(&pair.node(node).core).link_up(peer);
+            lock(&pair.node(node).core).on_link_up(peer);
             let leadership = Leadership { term: 1, leader: Some(A) };
             lock(&pair.node(node).core).set_leadership(leadership, node == A);
         }
-        pair.carry();
+        pair.deliver_frames();
         pair
     }
 
@@ -96,15 +96,19 @@ impl Pair {
             .map(|number| {
                 let (inbox, receiver) = mpsc::channel(QUEUE);
                 let id = WorkerId(number);
-                (WorkerHandle { id, inbox, ..WorkerHandle::queues(1).0[0].clone() }, receiver)
+                (
+                    WorkerHandle { id, inbox, ..WorkerHandle::create_queues(1).0[0].clone() },
+                    receiver,
+                )
             })
             .unzip();
-        let carrier = Wire { from: id, frames: Arc::clone(frames), carried: Arc::clone(carried) };
+        let carrier =
+            Wire { from: id, frames: Arc::clone(frames), send_outcome: Arc::clone(carried) };
         let core = Core::new(CoreParts {
             this: id,
             start: 1,
             clock: Clock::start(),
-            carrier: Box::new(carrier),
+            transport: Box::new(carrier),
             workers: &handles,
             counters: Arc::default(),
             is_sticky: false,
@@ -118,18 +122,18 @@ impl Pair {
     }
 
     /// Delivers all frames in flight.
-    fn carry(&mut self) {
+    fn deliver_frames(&mut self) {
         loop {
             let Some((from, to, kind, body)) = self.frames.lock().unwrap().pop_front() else {
                 return;
             };
-            lock(&self.node(to).core).peer_frame(from, kind, Bytes::from(body));
+            lock(&self.node(to).core).handle_peer_frame(from, kind, Bytes::from(body));
         }
     }
 
     fn handle_worker(&mut self, id: NodeId, message: ToHub) {
-        lock(&self.node(id).core).handle_workers([message]);
-        self.carry();
+        lock(&self.node(id).core).handle_worker_messages([message]);
+        self.deliver_frames();
     }
 
     fn received(&mut self, id: NodeId, worker: u8) -> Option<ToWorker> {
@@ -146,7 +150,7 @@ impl Pair {
     }
 
     /// The claim that a connection was granted, and the session that came with it.
-    fn granted(&mut self, id: NodeId, worker: u8) -> (Claim, Option<Box<SessionState>>) {
+    fn expect_grant(&mut self, id: NodeId, worker: u8) -> (Claim, Option<Box<SessionState>>) {
         match self.received(id, worker) {
             Some(ToWorker::Claimed {
                 outcome: ClaimOutcome::Granted { claim, session }, ..
@@ -249,7 +253,7 @@ async fn a_lagging_peer_loses_only_messages_that_need_no_acknowledgement() {
     let mut pair = Pair::new();
     pair.subscribe(A, 1, 1, "a");
     while pair.received(A, 0).is_some() || pair.received(A, 1).is_some() {}
-    *pair.carried.lock().unwrap() = SendOutcome::Behind;
+    *pair.send_outcome.lock().unwrap() = SendOutcome::Behind;
     let destination = Destination::new(WORKERS_MAX as u8).unwrap();
     for qos in [QoS::AtMostOnce, QoS::AtLeastOnce] {
         pair.handle_worker(B, ToHub::Forward { destination, batch: batch(qos) });
@@ -266,7 +270,7 @@ async fn a_lagging_peer_loses_only_messages_that_need_no_acknowledgement() {
 
 impl Pair {
     /// Sets the number of connected group members on a worker of A.
-    fn share(&mut self, worker: u8, seq: u64, connected: u32) {
+    fn set_shared_members(&mut self, worker: u8, seq: u64, connected: u32) {
         let members = SharedMembers { connected, offline: 0, ..SharedMembers::NONE };
         let changes = vec![InterestChange::Shared { filter: Arc::from(SHARED), members }];
         let (worker, seq) = (WorkerId(worker), InterestSeq(seq));
@@ -274,7 +278,7 @@ impl Pair {
     }
 
     /// Batches that a worker was given, in order.
-    fn delivered(&mut self, id: NodeId, worker: u8) -> Vec<Bytes> {
+    fn delivered_batches(&mut self, id: NodeId, worker: u8) -> Vec<Bytes> {
         let mut batches = Vec::new();
         while let Some(message) = self.received(id, worker) {
             if let ToWorker::Deliver { batch, .. } = message {
@@ -288,30 +292,30 @@ impl Pair {
 #[tokio::test]
 async fn group_messages_go_to_the_worker_of_the_selected_member() {
     let mut pair = Pair::new();
-    pair.share(0, 1, 2);
-    pair.share(1, 1, 1);
+    pair.set_shared_members(0, 1, 2);
+    pair.set_shared_members(1, 1, 1);
     let destination = Destination::new(WORKERS_MAX as u8).unwrap();
     let batch = shared_batch([2, 0, 1, 5]);
     pair.handle_worker(B, ToHub::Forward { destination, batch });
-    assert_eq!(pair.delivered(A, 0), [shared_batch([0, 1])]);
-    assert_eq!(pair.delivered(A, 1), [shared_batch([0, 0])]);
+    assert_eq!(pair.delivered_batches(A, 0), [shared_batch([0, 1])]);
+    assert_eq!(pair.delivered_batches(A, 1), [shared_batch([0, 0])]);
     // With no member left, a worker must redispatch the message.
-    pair.share(0, 2, 0);
-    pair.share(1, 2, 0);
+    pair.set_shared_members(0, 2, 0);
+    pair.set_shared_members(1, 2, 0);
     pair.handle_worker(B, ToHub::Forward { destination, batch: shared_batch([1]) });
-    assert_eq!(pair.delivered(A, 0), [shared_batch([1])]);
-    assert_eq!(pair.delivered(A, 1), [] as [Bytes; 0]);
+    assert_eq!(pair.delivered_batches(A, 0), [shared_batch([1])]);
+    assert_eq!(pair.delivered_batches(A, 1), [] as [Bytes; 0]);
 }
 
 #[tokio::test]
 async fn a_group_message_for_an_unreachable_peer_is_returned() {
     let mut pair = Pair::new();
-    *pair.carried.lock().unwrap() = SendOutcome::NoLink;
+    *pair.send_outcome.lock().unwrap() = SendOutcome::NoLink;
     let destination = Destination::new(WORKERS_MAX as u8).unwrap();
     for batch in [shared_batch([1]), batch(QoS::AtLeastOnce)] {
         pair.handle_worker(B, ToHub::Forward { destination, batch });
     }
-    assert_eq!(pair.delivered(B, 0), [shared_batch([1])]);
+    assert_eq!(pair.delivered_batches(B, 0), [shared_batch([1])]);
     assert_eq!(lock(&pair.node(B).core).counters.read().dropped_no_link, 1);
 }
 
@@ -319,7 +323,7 @@ async fn a_group_message_for_an_unreachable_peer_is_returned() {
 async fn a_session_moves_to_the_node_of_the_newer_connection() {
     let mut pair = Pair::new();
     pair.claim(B, 0, 1);
-    let (first, none) = pair.granted(B, 0);
+    let (first, none) = pair.expect_grant(B, 0);
     assert!(none.is_none());
     pair.claim(A, 0, 1);
     assert!(pair.received(A, 0).is_none(), "not before the older one has let go");
@@ -331,20 +335,20 @@ async fn a_session_moves_to_the_node_of_the_newer_connection() {
     let state = session(3 * wire::PART_BYTES_MAX);
     reply.send(Some(state.clone())).unwrap();
     tokio::task::yield_now().await;
-    pair.carry();
-    assert_eq!(pair.granted(A, 0), (claim, Some(state)));
+    pair.deliver_frames();
+    assert_eq!(pair.expect_grant(A, 0), (claim, Some(state)));
 }
 
 #[tokio::test]
 async fn a_stopped_worker_returns_no_session_and_blocks_no_takeover() {
     let mut pair = Pair::new();
     pair.claim(B, 0, 1);
-    pair.granted(B, 0);
+    pair.expect_grant(B, 0);
     pair.claim(A, 0, 1);
     drop(pair.received(B, 0));
     tokio::task::yield_now().await;
-    pair.carry();
-    assert!(pair.granted(A, 0).1.is_none());
+    pair.deliver_frames();
+    assert!(pair.expect_grant(A, 0).1.is_none());
 }
 
 #[tokio::test]
@@ -357,16 +361,16 @@ async fn a_leader_without_a_quorum_grants_no_claims() {
         assert!(pair.received(node, 0).is_none());
     }
     lock(&pair.node(A).core).set_leadership(leadership, true);
-    pair.carry();
+    pair.deliver_frames();
     // B sent its request earlier; the leader A submits its own as soon as it can.
-    pair.granted(B, 0);
+    pair.expect_grant(B, 0);
     let Some(ToWorker::TakeOver { reply, .. }) = pair.received(B, 0) else {
         panic!("the older connection is not told")
     };
     reply.send(None).unwrap();
     tokio::task::yield_now().await;
-    pair.carry();
-    pair.granted(A, 0);
+    pair.deliver_frames();
+    pair.expect_grant(A, 0);
 }
 
 #[tokio::test]
@@ -381,15 +385,15 @@ async fn claims_sent_to_a_new_leader_are_granted_once_it_has_a_quorum() {
     pair.claim(A, 0, 1);
     assert!(pair.received(A, 0).is_none());
     lock(&pair.node(B).core).set_leadership(leadership, true);
-    pair.carry();
-    pair.granted(A, 0);
+    pair.deliver_frames();
+    pair.expect_grant(A, 0);
 }
 
 #[tokio::test]
 async fn claims_of_a_removed_node_are_dropped_once_its_link_is_down() {
     let mut pair = Pair::new();
     pair.claim(B, 0, 1);
-    pair.granted(B, 0);
+    pair.expect_grant(B, 0);
     let arbitrated = |pair: &mut Pair, members: &[NodeId]| {
         let core = &pair.node(A).core;
         lock(core).set_members(BTreeSet::from_iter(members.iter().copied()));
@@ -398,7 +402,7 @@ async fn claims_of_a_removed_node_are_dropped_once_its_link_is_down() {
     };
     assert_eq!(arbitrated(&mut pair, &[A, B]), 1);
     assert_eq!(arbitrated(&mut pair, &[A]), 1, "its client can still be taken over");
-    lock(&pair.node(A).core).link_down(B);
+    lock(&pair.node(A).core).on_link_down(B);
     assert_eq!(arbitrated(&mut pair, &[A]), 0);
 }
 
@@ -406,9 +410,9 @@ async fn claims_of_a_removed_node_are_dropped_once_its_link_is_down() {
 async fn claims_of_a_member_without_a_link_are_kept() {
     let mut pair = Pair::new();
     pair.claim(B, 0, 1);
-    pair.granted(B, 0);
+    pair.expect_grant(B, 0);
     lock(&pair.node(A).core).set_members(BTreeSet::from([A, B]));
-    lock(&pair.node(A).core).link_down(B);
+    lock(&pair.node(A).core).on_link_down(B);
     lock(&pair.node(A).core).set_members(BTreeSet::from([A, B]));
     lock(&pair.node(A).core).publish_counters();
     assert_eq!(lock(&pair.node(A).core).counters.read().claims_arbitrated, 1);
@@ -435,7 +439,7 @@ async fn a_worker_that_is_slow_gets_its_messages_in_order_later() {
 async fn frames_that_cannot_be_read_are_counted_and_ignored() {
     let mut pair = Pair::new();
     for kind in [wire::INTEREST, wire::TO_ARBITER, wire::FROM_ARBITER, wire::TO_PEER] {
-        lock(&pair.node(A).core).peer_frame(B, kind, Bytes::from_static(&[0xFF; 9]));
+        lock(&pair.node(A).core).handle_peer_frame(B, kind, Bytes::from_static(&[0xFF; 9]));
     }
     assert_eq!(lock(&pair.node(A).core).counters.read().malformed_frames, 4);
 }
@@ -463,20 +467,20 @@ async fn a_session_handover_without_its_remaining_messages_is_counted() {
     for (end, expected) in [("answer", 0), ("link down", 1), ("timeout", 1)] {
         let mut pair = Pair::new();
         pair.claim(B, 0, 1);
-        pair.granted(B, 0);
+        pair.expect_grant(B, 0);
         pair.claim(A, 0, 2);
         let Some(ToWorker::TakeOver { reply, .. }) = pair.received(B, 0) else {
             panic!("no take-over")
         };
         reply.send(Some(session(0))).unwrap();
         tokio::task::yield_now().await;
-        pair.carry();
-        let (claim, _) = pair.granted(A, 0);
+        pair.deliver_frames();
+        let (claim, _) = pair.expect_grant(A, 0);
         pair.handle_worker(A, ToHub::FetchRest { worker: WorkerId(0), claim });
         match end {
             "answer" => pair.handle_worker(B, ToHub::Rest { claim, messages: Vec::new() }),
-            "link down" => lock(&pair.node(A).core).link_down(B),
-            _ => lock(&pair.node(A).core).give_up_rests(Millis::NEVER),
+            "link down" => lock(&pair.node(A).core).on_link_down(B),
+            _ => lock(&pair.node(A).core).expire_backlog_requests(Millis::NEVER),
         }
         let mut told = std::iter::from_fn(|| pair.received(A, 0));
         assert!(told.any(|message| matches!(message, ToWorker::RestFetched { .. })), "{end}");

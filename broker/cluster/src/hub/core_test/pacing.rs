@@ -8,18 +8,18 @@ use crate::hub::run::fill_slice;
 #[test]
 fn a_large_filter_set_is_paced_by_link_capacity_and_the_peer_knows_it_is_incomplete() {
     let mut pair = Pair::new();
-    lock(&pair.node(A).core).link_down(B);
+    lock(&pair.node(A).core).on_link_down(B);
     let added = |number| InterestChange::Added(format!("{number:060000}").into());
     let (worker, changes) = (WorkerId(0), (0..20).map(added).collect());
     pair.handle_worker(A, ToHub::Interest { worker, seq: InterestSeq(1), changes });
     // B restarts, and A's link accepts one frame at a time.
-    pair.nodes[1] = Pair::new_node(B, &pair.frames, &pair.carried);
-    lock(&pair.node(B).core).link_up(A);
-    pair.carry();
-    *pair.carried.lock().unwrap() = SendOutcome::Behind;
-    lock(&pair.node(A).core).link_up(B);
+    pair.nodes[1] = Pair::new_node(B, &pair.frames, &pair.send_outcome);
+    lock(&pair.node(B).core).on_link_up(A);
+    pair.deliver_frames();
+    *pair.send_outcome.lock().unwrap() = SendOutcome::Behind;
+    lock(&pair.node(A).core).on_link_up(B);
     let changes = vec![added(20)];
-    lock(&pair.node(A).core).handle_workers([ToHub::Interest {
+    lock(&pair.node(A).core).handle_worker_messages([ToHub::Interest {
         worker,
         seq: InterestSeq(2),
         changes,
@@ -33,9 +33,9 @@ fn a_large_filter_set_is_paced_by_link_capacity_and_the_peer_knows_it_is_incompl
         let frames = pair.frames.lock().unwrap().len();
         lock(&pair.node(A).core).handle_timeout();
         assert_eq!(pair.frames.lock().unwrap().len(), frames);
-        pair.carry();
+        pair.deliver_frames();
         parts += usize::from(bytes > 50_000);
-        assert!(lock(&pair.node(B).core).is_hearing([A]));
+        assert!(lock(&pair.node(B).core).is_receiving_filters([A]));
         lock(&pair.node(A).core).handle_timeout();
     }
     assert_eq!(parts, 6, "five parts, and the change behind them");
@@ -49,7 +49,7 @@ fn a_large_filter_set_is_paced_by_link_capacity_and_the_peer_knows_it_is_incompl
         assert_eq!(table.filter_count(), 21);
     }
     let b = lock(&pair.node(B).core);
-    assert!(b.has_heard([A]) && !b.is_hearing([A]));
+    assert!(b.has_filters_from([A]) && !b.is_receiving_filters([A]));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use openraft::impls::leader_id_std::LeaderId;
 use openraft::{EntryPayload, Membership};
 use serde::{Deserialize, Serialize};
 
-use super::{Layout, invalid};
+use super::{Layout, invalid_data};
 use crate::raft::type_config::{
     Entry, LogId, MemberNode, SnapshotMeta, StoredMembership, TypeConfig, Vote,
 };
@@ -93,7 +93,7 @@ impl Layout for Membership<u64, MemberNode> {
         if form.voters.is_empty() && nodes.is_empty() {
             return Ok(Self::default());
         }
-        Self::new(form.voters, nodes).map_err(|error| invalid(&format!("membership: {error}")))
+        Self::new(form.voters, nodes).map_err(|error| invalid_data(&format!("membership: {error}")))
     }
 }
 

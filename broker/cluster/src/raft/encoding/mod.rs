@@ -55,12 +55,12 @@ pub(super) fn encode_form<T: Serialize>(form: &T) -> io::Result<Bytes> {
 pub(super) fn decode_form<T: DeserializeOwned>(what: &str, bytes: &[u8]) -> io::Result<T> {
     match bytes.split_first() {
         Some((&VERSION, encoded)) => {
-            postcard::from_bytes(encoded).map_err(|error| invalid(&format!("{what}: {error}")))
+            postcard::from_bytes(encoded).map_err(|error| invalid_data(&format!("{what}: {error}")))
         }
-        Some((version, _)) => Err(invalid(&format!(
+        Some((version, _)) => Err(invalid_data(&format!(
             "{what} has version {version}, this broker reads version {VERSION}: run a newer one"
         ))),
-        None => Err(invalid(&format!("{what} is empty"))),
+        None => Err(invalid_data(&format!("{what} is empty"))),
     }
 }
 
@@ -72,7 +72,7 @@ pub(super) fn decode_trailer<Form: DeserializeOwned, T: DeserializeOwned + Defau
     decode_form::<(Form, T)>("trailer", bytes).map(|(_, trailer)| trailer).unwrap_or_default()
 }
 
-fn invalid(text: &str) -> io::Error {
+fn invalid_data(text: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 

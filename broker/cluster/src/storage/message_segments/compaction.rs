@@ -17,18 +17,18 @@ pub(super) struct Usage {
 }
 
 /// The maximum that one snapshot compacts out of `bytes`. That much disk space is reserved.
-pub(super) fn budget(bytes: u64, segment_bytes: u64) -> u64 {
+pub(super) fn compaction_budget(bytes: u64, segment_bytes: u64) -> u64 {
     (bytes / 8).max(segment_bytes).min(bytes / 2)
 }
 
 /// Returns the segments to compact, cheapest first, and whether more remain.
-pub(super) fn choose(
+pub(super) fn choose_segments(
     mut all: Vec<Usage>,
     segment_bytes: u64,
     free_bytes: u64,
 ) -> (BTreeSet<u64>, bool) {
     let bytes = all.iter().map(|one| one.bytes).sum();
-    let budget = budget(bytes, segment_bytes).min(free_bytes);
+    let budget = compaction_budget(bytes, segment_bytes).min(free_bytes);
     // The reserve covers a sparse segment. A fuller one waits until its copy fits.
     all.retain(|one| one.alive * 2 < one.bytes || one.is_tainted && one.alive <= free_bytes);
     let pinned: u64 = all.iter().filter(|one| one.alive > 0).map(|one| one.bytes).sum();
@@ -50,15 +50,16 @@ mod tests {
 
     fn chosen(alive: &[u64], is_tainted: bool) -> (Vec<u64>, bool) {
         let usage = |(id, &alive)| Usage { id, bytes: 100, alive, is_tainted };
-        let (chosen, has_more) = choose((0..).zip(alive).map(usage).collect(), 100, u64::MAX);
+        let (chosen, has_more) =
+            choose_segments((0..).zip(alive).map(usage).collect(), 100, u64::MAX);
         (chosen.into_iter().collect(), has_more)
     }
 
     #[test]
     fn a_copy_that_would_fill_the_disk_is_postponed() {
         let usage = Usage { id: 0, bytes: 100, alive: 70, is_tainted: true };
-        assert_eq!(choose(vec![usage], 100, 69), ([].into(), false));
-        assert_eq!(choose(vec![usage], 100, 70), ([0].into(), false));
+        assert_eq!(choose_segments(vec![usage], 100, 69), ([].into(), false));
+        assert_eq!(choose_segments(vec![usage], 100, 70), ([0].into(), false));
     }
 
     #[test]

@@ -32,7 +32,7 @@ struct Stage {
 
 impl Damage {
     /// Marks a segment as damaged, and has its messages verified.
-    pub(super) fn suspect(&self, id: u64) {
+    pub(super) fn mark_suspect(&self, id: u64) {
         lock(&self.segments).entry(id).or_default().is_verified = false;
         self.found.notify_one();
     }
@@ -44,7 +44,7 @@ impl Damage {
     }
 
     /// Waits for new damage. Cancel-safe.
-    pub(crate) async fn found(&self) {
+    pub(crate) async fn wait_found(&self) {
         self.found.notified().await;
     }
 
@@ -63,7 +63,7 @@ impl Damage {
     }
 
     /// Has a damaged segment quarantined instead of deleted.
-    pub(crate) fn note_loss(&self, id: u64) {
+    pub(crate) fn record_loss(&self, id: u64) {
         lock(&self.segments).entry(id).and_modify(|stage| stage.has_losses = true);
     }
 
@@ -99,19 +99,19 @@ impl Segments {
     }
 
     /// Requests a snapshot soon, regardless of the log size.
-    pub fn ask_for_snapshot(&self) {
-        self.is_snapshot_asked.store(true, Relaxed);
-        self.asked.notify_one();
+    pub fn request_snapshot(&self) {
+        self.is_snapshot_requested.store(true, Relaxed);
+        self.snapshot_requested.notify_one();
     }
 
-    /// Waits for [`Self::ask_for_snapshot`]. Cancel-safe.
-    pub async fn snapshot_asked(&self) {
-        self.asked.notified().await;
+    /// Waits for [`Self::request_snapshot`]. Cancel-safe.
+    pub async fn wait_snapshot_requested(&self) {
+        self.snapshot_requested.notified().await;
     }
 
     /// Writes a block with its repaired messages to the active segment.
     pub(crate) fn rewrite_block(&self, block: &Block) -> io::Result<()> {
-        lock(&self.table).take_block(block, self.segment_bytes)
+        lock(&self.table).append_block(block, self.segment_bytes)
     }
 
     /// Whether a segment is intact. Otherwise its repair starts. Blocks.
@@ -148,7 +148,7 @@ impl Segments {
             Err(_) => None,
         };
         if verified.is_none() {
-            self.damage.suspect(id);
+            self.damage.mark_suspect(id);
         }
         verified
     }

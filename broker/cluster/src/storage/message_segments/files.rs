@@ -120,7 +120,7 @@ impl SegmentFiles {
     }
 
     /// Truncates a file to `bytes`. Returns `UnexpectedEof` if it is shorter.
-    pub(super) fn cut(&self, id: u64, bytes: u64) -> io::Result<()> {
+    pub(super) fn truncate(&self, id: u64, bytes: u64) -> io::Result<()> {
         let file = self.file(id, false)?;
         match file.size()?.checked_sub(bytes) {
             None => Err(io::ErrorKind::UnexpectedEof.into()),

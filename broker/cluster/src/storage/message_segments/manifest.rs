@@ -13,7 +13,7 @@ use broker_core::message_store::{Block, FileRange, Placement, is_process_error};
 use broker_process::poison_free_lock::lock;
 use serde::{Deserialize, Serialize};
 
-use super::compaction::{Usage, choose};
+use super::compaction::{Usage, choose_segments};
 use super::damage::Embedded;
 use super::table::Segment;
 use super::{SegmentDamaged, SegmentRef, Segments};
@@ -60,8 +60,8 @@ impl Manifest {
 impl Segments {
     /// Call when copying the state for a snapshot.
     #[must_use]
-    pub fn moment(&self) -> Watermark {
-        self.is_snapshot_asked.store(false, Relaxed);
+    pub fn watermark(&self) -> Watermark {
+        self.is_snapshot_requested.store(false, Relaxed);
         let spilled_bytes = self.stats.spilled_bytes.load(Relaxed);
         Watermark { spilled_bytes, rewrites: self.rewrites.load(Relaxed) }
     }
@@ -79,23 +79,25 @@ impl Segments {
             // Release the chunks that references keep first, or erased ones would count as alive.
             self.move_blocks(&blocks, |it| it.placement().is_none() && !it.is_in_memory())?;
         }
-        let (sparse, has_more) = self.sparse(&blocks, moment);
+        let (sparse, has_more) = self.seal_sparse(&blocks, moment);
         // This also frees an earlier snapshot that messages are read from.
         let is_outside = |block: &Block| {
             block.placement().is_none() && (state.has_links() || !block.is_in_memory())
         };
         let moved = self.move_blocks(&blocks, is_outside);
-        let has_room = if state.has_links() { moved.map(|()| true) } else { had_room(moved) }?;
+        let has_room =
+            if state.has_links() { moved.map(|()| true) } else { succeeded_unless_full(moved) }?;
         let is_replaced = |id| sparse.contains(&id) || self.damage.contains(id);
         let is_sparse = |block: &Block| block.placement().is_some_and(|at| is_replaced(at.segment));
-        let has_room = has_room && had_room(self.move_blocks(&blocks, is_sparse))?;
+        let has_room = has_room && succeeded_unless_full(self.move_blocks(&blocks, is_sparse))?;
         self.is_compacting.store(has_more && has_room && state.has_links(), Relaxed);
-        let _kept = state.has_links().then(|| self.list(&blocks, &mut file)).transpose()?;
-        self.complete(file.finish().map_err(into_io)?)
+        let _kept =
+            state.has_links().then(|| self.write_manifest(&blocks, &mut file)).transpose()?;
+        self.attach_segments(file.finish().map_err(into_io)?)
     }
 
     /// Seals and returns the segments to compact, and whether more remain.
-    fn sparse(&self, blocks: &[Arc<Block>], moment: Watermark) -> (BTreeSet<u64>, bool) {
+    fn seal_sparse(&self, blocks: &[Arc<Block>], moment: Watermark) -> (BTreeSet<u64>, bool) {
         let mut table = lock(&self.table);
         let mut alive = BTreeMap::<u64, u64>::new();
         for block in blocks {
@@ -109,11 +111,12 @@ impl Segments {
             let alive = alive.get(&id).copied().unwrap_or(0);
             row.is_tainted = (row.is_tainted || is_erased) && alive < row.bytes;
             // The state copy does not cover data written after it was taken.
-            let known = row.begun_at.map_or(u64::MAX, |at| moment.spilled_bytes.saturating_sub(at));
+            let known =
+                row.created_at_bytes.map_or(u64::MAX, |at| moment.spilled_bytes.saturating_sub(at));
             Usage { id, bytes: row.bytes.min(known), alive, is_tainted: row.is_tainted }
         });
         let free = self.files.spare_bytes().saturating_sub(self.stats.cached_bytes.load(Relaxed));
-        let (sparse, has_more) = choose(usage.collect(), self.segment_bytes, free);
+        let (sparse, has_more) = choose_segments(usage.collect(), self.segment_bytes, free);
         table.active.take_if(|active| sparse.contains(active));
         (sparse, has_more)
     }
@@ -126,7 +129,7 @@ impl Segments {
         for block in blocks {
             let mut table = lock(&self.table);
             if is_meant(block)
-                && let Err(error) = table.take_block(block, self.segment_bytes)
+                && let Err(error) = table.append_block(block, self.segment_bytes)
                 // A block stays in a damaged segment until its messages are readable or repaired.
                 && (is_full(&error) || !block.placement().is_some_and(|at| self.damage.contains(at.segment)))
             {
@@ -137,7 +140,7 @@ impl Segments {
     }
 
     /// Writes the manifest. The result keeps its segments alive, because a repair may move blocks.
-    fn list(
+    fn write_manifest(
         &self,
         blocks: &[Arc<Block>],
         out: &mut dyn io::Write,
@@ -163,7 +166,7 @@ impl Segments {
     }
 
     /// Attaches and syncs a snapshot's segments. Fails if any is incomplete on this node.
-    pub fn complete(&self, mut content: SnapshotContent) -> io::Result<SnapshotContent> {
+    pub fn attach_segments(&self, mut content: SnapshotContent) -> io::Result<SnapshotContent> {
         let Some((listing, _)) = Manifest::read(content.range())? else { return Ok(content) };
         let mut listed = Vec::new();
         for (id, bytes) in listing.segments {
@@ -181,16 +184,16 @@ impl Segments {
         Ok(content)
     }
 
-    /// Like [`Self::complete`], for the snapshot found at startup.
+    /// Like [`Self::attach_segments`], for the snapshot found at startup.
     pub fn recover(&self, content: SnapshotContent) -> io::Result<SnapshotContent> {
         let Some((listing, _)) = Manifest::read(content.range())? else { return Ok(content) };
         for (id, bytes) in listing.segments {
             lock(&self.table).adopt(id, bytes)?;
         }
-        let content = self.complete(content)?;
+        let content = self.attach_segments(content)?;
         self.commit(&content)?;
         if listing.tables.is_empty() && !listing.blocks.is_empty() {
-            self.ask_for_snapshot();
+            self.request_snapshot();
         }
         Ok(content)
     }
@@ -225,7 +228,7 @@ impl Segments {
             match Block::open(file, listing.segments.get(&id).copied().unwrap_or(0), offset) {
                 Err(error) if !is_process_error(&error) => {
                     damage.get_or_insert(SegmentDamaged { id, offset });
-                    self.damage.suspect(id);
+                    self.damage.mark_suspect(id);
                     Ok(substitute())
                 }
                 opened => opened,
@@ -241,7 +244,7 @@ impl Segments {
     pub fn commit(&self, content: &SnapshotContent) -> io::Result<()> {
         // After a failure, a restart may find either snapshot.
         lock(&self.table).committed.extend_from_slice(&content.segments);
-        content.replace_earlier().map_err(io::Error::other)?;
+        content.make_current().map_err(io::Error::other)?;
         let mut table = lock(&self.table);
         table.committed = content.segments.to_vec();
         table.rows.values_mut().for_each(|row| row.is_awaited = false);
@@ -250,6 +253,6 @@ impl Segments {
 }
 
 /// Maps a full disk to `Ok(false)`, for work that can be postponed.
-fn had_room(result: io::Result<()>) -> io::Result<bool> {
+fn succeeded_unless_full(result: io::Result<()>) -> io::Result<bool> {
     result.map(|()| true).or_else(|error| if is_full(&error) { Ok(false) } else { Err(error) })
 }

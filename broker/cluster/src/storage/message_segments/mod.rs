@@ -60,8 +60,8 @@ pub struct Segments {
     rewrites: AtomicU64,
     is_compacting: AtomicBool,
     damage: Arc<Damage>,
-    is_snapshot_asked: AtomicBool,
-    asked: Notify,
+    is_snapshot_requested: AtomicBool,
+    snapshot_requested: Notify,
 }
 
 impl Segments {
@@ -78,7 +78,8 @@ impl Segments {
             table.row(id);
         }
         let (cache, table) = (Cache::new(Arc::clone(&stats.cached_bytes)), Mutex::new(table));
-        let (erasures, is_compacting, is_snapshot_asked, asked) = Default::default();
+        let (erasures, is_compacting, is_snapshot_requested, snapshot_requested) =
+            Default::default();
         Ok(Self {
             cache,
             files,
@@ -89,14 +90,14 @@ impl Segments {
             rewrites: AtomicU64::default(),
             is_compacting,
             damage,
-            is_snapshot_asked,
-            asked,
+            is_snapshot_requested,
+            snapshot_requested,
         })
     }
 
     /// Selects the format of new records.
     pub(crate) fn set_feature_level(&self, level: u16) {
-        self.files.are_salted.store(Feature::SaltedSegments.is_in(level), Relaxed);
+        self.files.are_salted.store(Feature::SaltedSegments.is_enabled_at(level), Relaxed);
     }
 
     /// Memory and disk usage.
@@ -110,13 +111,13 @@ impl Segments {
         while self.stats.cached_bytes.load(Relaxed) > cached_bytes_max {
             let mut table = lock(&self.table);
             let Some(block) = self.cache.oldest() else { break };
-            table.take_block(&block, self.segment_bytes)?;
+            table.append_block(&block, self.segment_bytes)?;
         }
         Ok(())
     }
 
     /// Removes the files that no message and no snapshot needs. The node's snapshot must be open.
-    pub fn sweep(&self) -> io::Result<()> {
+    pub fn remove_unused_files(&self) -> io::Result<()> {
         while lock(&self.table).remove_unused()? {}
         Ok(())
     }
@@ -126,7 +127,7 @@ impl Segments {
         let mut table = lock(&self.table);
         if self.damage.contains(id) {
             table.row(id).is_awaited = false;
-            self.damage.suspect(id);
+            self.damage.mark_suspect(id);
             table.remove_unused()?;
             return Err(io::Error::other(format!("segment {id:016x} is being replaced")));
         }
@@ -138,36 +139,37 @@ impl Segments {
     }
 
     /// How many full compactions this process has requested.
-    pub(crate) fn rewrites(&self) -> u64 {
+    pub(crate) fn rewrite_count(&self) -> u64 {
         self.rewrites.load(Relaxed)
     }
 
     /// Requests snapshots that rewrite every segment that contains removed messages.
     pub(crate) fn compact_all(&self) {
         self.rewrites.fetch_add(1, Relaxed);
-        self.ask_for_snapshot();
+        self.request_snapshot();
     }
 
     /// How many erasures this process has applied.
-    pub(crate) fn erasures(&self) -> u64 {
+    pub(crate) fn erasure_count(&self) -> u64 {
         self.erasures.load(Relaxed)
     }
 
     /// The disk space that the next snapshot may need for segments.
     #[must_use]
-    pub fn room_needed(&self) -> u64 {
-        let copied = compaction::budget(self.stats.disk_bytes.load(Relaxed), self.segment_bytes);
+    pub fn space_needed(&self) -> u64 {
+        let copied =
+            compaction::compaction_budget(self.stats.disk_bytes.load(Relaxed), self.segment_bytes);
         self.stats.cached_bytes.load(Relaxed) + copied
     }
 
     /// Whether segments wait for the next snapshot, to be compacted or repaired.
     #[must_use]
     pub fn is_compacting(&self) -> bool {
-        self.is_compacting.load(Relaxed) || self.is_snapshot_asked.load(Relaxed)
+        self.is_compacting.load(Relaxed) || self.is_snapshot_requested.load(Relaxed)
     }
 
     /// Waits for an fsync to fail and returns the error. The broker must then stop. Cancel-safe.
-    pub async fn failure(&self) -> String {
+    pub async fn wait_for_failure(&self) -> String {
         let mut failure = self.damage.failure.subscribe();
         let found = failure.wait_for(Option::is_some).await.map(|reason| reason.clone());
         match found {

@@ -24,7 +24,7 @@ fn message(number: u64, bytes: usize) -> Arc<Message> {
 
 fn number(message: &StoredMessage) -> u64 {
     let message = message.load().unwrap();
-    let payload = message.publish().unwrap().payload.to_vec();
+    let payload = message.as_publish().unwrap().payload.to_vec();
     String::from_utf8(payload).unwrap().parse().unwrap()
 }
 
@@ -69,11 +69,11 @@ fn a_file_is_deleted_with_its_last_message_and_completed_messages_are_not_writte
     (0..1000).for_each(|number| drop(store.keep(message(number, 10_000))));
     assert_eq!(files(directory.path()), 0);
     store.segments.spill(0).unwrap();
-    store.segments.sweep().unwrap();
+    store.segments.remove_unused_files().unwrap();
     assert!(store.segments.stats.disk_bytes.load(Ordering::Relaxed) < 100);
     assert_eq!((files(directory.path()), number(&waiting)), (1, 7));
     drop(waiting);
-    store.segments.sweep().unwrap();
+    store.segments.remove_unused_files().unwrap();
     assert_eq!(files(directory.path()), 0);
 }
 

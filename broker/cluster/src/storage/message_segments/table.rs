@@ -34,7 +34,7 @@ impl ReadAt for Segment {
     }
 
     fn report_damage(&self) {
-        self.damage.suspect(self.id);
+        self.damage.mark_suspect(self.id);
     }
 }
 
@@ -45,7 +45,7 @@ pub(super) struct Row {
     pub(super) bytes: u64,
     synced: u64,
     /// [`SpillStats::spilled_bytes`] at creation; `None` if another process created it.
-    pub(super) begun_at: Option<u64>,
+    pub(super) created_at_bytes: Option<u64>,
     /// It may hold erased messages.
     pub(super) is_tainted: bool,
     /// An incoming snapshot references it.
@@ -89,7 +89,7 @@ impl Table {
                 segment,
                 bytes: 0,
                 synced: 0,
-                begun_at: None,
+                created_at_bytes: None,
                 is_tainted: false,
                 is_awaited: false,
             }
@@ -98,13 +98,13 @@ impl Table {
 
     /// Adopts a segment that an earlier process made durable.
     pub(super) fn adopt(&mut self, id: u64, bytes: u64) -> io::Result<()> {
-        match self.files.cut(id, bytes) {
+        match self.files.truncate(id, bytes) {
             Ok(()) => {}
             Err(error) if is_process_error(&error) => {
                 let text = format!("cannot open segments/{}: {error}", segment_name(id));
                 return Err(io::Error::new(error.kind(), text));
             }
-            Err(_) => self.damage.suspect(id),
+            Err(_) => self.damage.mark_suspect(id),
         }
         let row = self.row(id);
         (row.bytes, row.synced) = (bytes, bytes);
@@ -120,7 +120,7 @@ impl Table {
         }
         self.files.write(id, offset, bytes).inspect_err(|error| {
             if offset > 0 && error.kind() == io::ErrorKind::NotFound {
-                self.damage.suspect(id);
+                self.damage.mark_suspect(id);
             }
         })?;
         self.row(id).bytes += bytes.len() as u64;
@@ -137,7 +137,7 @@ impl Table {
     }
 
     /// Moves a block to the end of the active segment. On failure, the block is unchanged.
-    pub(super) fn take_block(&mut self, block: &Block, segment_bytes: u64) -> io::Result<()> {
+    pub(super) fn append_block(&mut self, block: &Block, segment_bytes: u64) -> io::Result<()> {
         // Reading the block may find damage in the active segment.
         let mut extent = block.extent()?;
         self.active.take_if(|id| self.damage.contains(*id));
@@ -149,7 +149,7 @@ impl Table {
         }
         let id = self.active.unwrap_or_else(|| {
             self.last_id += 1;
-            self.row(self.last_id).begun_at = Some(self.stats.spilled_bytes.load(Relaxed));
+            self.row(self.last_id).created_at_bytes = Some(self.stats.spilled_bytes.load(Relaxed));
             self.last_id
         });
         self.active = Some(id);

@@ -23,7 +23,7 @@ pub struct Ticket(pub u64);
 
 /// The result of a connection's claim request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ClaimAnswer<S> {
+pub enum ClaimResponse<S> {
     /// The connection owns the client ID.
     Granted {
         /// The claim.
@@ -57,7 +57,7 @@ pub enum NodeAction<S> {
         message: ToPeer<S>,
     },
     /// Make a worker release the client ID, then call
-    /// [`NodeClaims::extracted`](super::NodeClaims::extracted).
+    /// [`NodeClaims::on_extracted`](super::NodeClaims::on_extracted).
     TakeOver {
         /// The worker.
         worker: WorkerIndex,
@@ -77,6 +77,6 @@ pub enum NodeAction<S> {
         /// The requested client ID.
         client_id: ClientId,
         /// The result.
-        answer: ClaimAnswer<S>,
+        answer: ClaimResponse<S>,
     },
 }

@@ -50,7 +50,7 @@ pub(super) enum Phase<S> {
 pub(super) struct Extraction {
     pub(super) client_id: ClientId,
     pub(super) claim: Claim,
-    pub(super) whom: Recipient,
+    pub(super) recipient: Recipient,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -75,14 +75,14 @@ impl<S> Entry<S> {
         }
     }
 
-    pub(super) fn taking(&self) -> Option<&Takeover<S>> {
+    pub(super) fn takeover(&self) -> Option<&Takeover<S>> {
         match self.pending.as_deref() {
             Some(Pending { phase: Phase::Taking(taking), .. }) => Some(taking),
             _ => None,
         }
     }
 
-    pub(super) fn taking_mut(&mut self) -> Option<&mut Takeover<S>> {
+    pub(super) fn takeover_mut(&mut self) -> Option<&mut Takeover<S>> {
         match self.pending.as_deref_mut() {
             Some(Pending { phase: Phase::Taking(taking), .. }) => Some(taking),
             _ => None,

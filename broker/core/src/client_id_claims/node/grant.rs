@@ -1,7 +1,7 @@
 //! Handling of a grant, from the arbiter's response until the connection is live. Pure.
 
 use super::NodeClaims;
-use super::action::ClaimAnswer;
+use super::action::ClaimResponse;
 use super::entry::{Entry, HeldClaim, Pending, Phase, Recipient};
 use crate::client_id_claims::message::{Denial, RequestId, ToArbiter, ToPeer};
 use crate::client_id_claims::takeover::Takeover;
@@ -9,7 +9,7 @@ use crate::client_id_claims::{Claim, TAKE_OVER_MILLIS_MAX};
 use crate::types::{ClientId, Millis, NodeId};
 
 impl<S> NodeClaims<S> {
-    pub(super) fn granted(
+    pub(super) fn on_granted(
         &mut self,
         now: Millis,
         request: RequestId,
@@ -25,23 +25,23 @@ impl<S> NodeClaims<S> {
         let Some(entry) = self.entries.get_mut(&client_id).filter(|it| is_valid && asked(it))
         else {
             // The connection has closed or has already received another result.
-            self.tell_arbiter(ToArbiter::Release { client_id, claim });
+            self.send_to_arbiter(ToArbiter::Release { client_id, claim });
             return;
         };
         if entry.pending.as_ref().is_some_and(|pending| claim < pending.fence) {
             let place = entry.pending.take().map(|pending| pending.place);
-            self.forget_if_empty(&client_id);
+            self.remove_if_empty(&client_id);
             if let Some(place) = place {
-                self.answer(place, client_id.clone(), ClaimAnswer::Superseded);
+                self.respond(place, client_id.clone(), ClaimResponse::Superseded);
             }
-            self.tell_arbiter(ToArbiter::Release { client_id, claim });
+            self.send_to_arbiter(ToArbiter::Release { client_id, claim });
             return;
         }
-        self.start_taking(now, &client_id, claim, previous);
+        self.start_takeover(now, &client_id, claim, previous);
     }
 
     /// Asks all possible holders to release the client ID.
-    pub(super) fn start_taking(
+    pub(super) fn start_takeover(
         &mut self,
         now: Millis,
         client_id: &ClientId,
@@ -73,14 +73,14 @@ impl<S> NodeClaims<S> {
             pending.phase = Phase::Taking(taking);
         }
         if complete {
-            self.finish_taking(client_id);
+            self.finish_takeover(client_id);
         } else {
-            self.taking_deadlines.push_back((deadline, client_id.clone(), claim));
+            self.takeover_deadlines.push_back((deadline, client_id.clone(), claim));
         }
     }
 
     /// Completes the takeover and makes the connection live.
-    pub(super) fn finish_taking(&mut self, client_id: &ClientId) {
+    pub(super) fn finish_takeover(&mut self, client_id: &ClientId) {
         let Some(entry) = self.entries.get_mut(client_id) else { return };
         let pending = entry.pending.take().map(|pending| *pending);
         let Some(Pending { place, phase: Phase::Taking(taking), clean_start, .. }) = pending else {
@@ -90,12 +90,12 @@ impl<S> NodeClaims<S> {
         let (cleared, session) = taking.finish();
         let session = session.filter(|_| !clean_start);
         entry.held = Some(HeldClaim::new(place.worker, claim));
-        self.answer(place, client_id.clone(), ClaimAnswer::Granted { claim, session });
-        self.tell_arbiter(ToArbiter::Settled { client_id: client_id.clone(), claim, cleared });
-        self.skip_deadlines();
+        self.respond(place, client_id.clone(), ClaimResponse::Granted { claim, session });
+        self.send_to_arbiter(ToArbiter::Settled { client_id: client_id.clone(), claim, cleared });
+        self.pop_obsolete_deadlines();
     }
 
-    pub(super) fn denied(
+    pub(super) fn on_denied(
         &mut self,
         node: NodeId,
         term: u64,
@@ -111,29 +111,29 @@ impl<S> NodeClaims<S> {
         match denial {
             Denial::NotReported => {
                 if entry.pending.as_mut().is_some_and(asked) {
-                    self.report_missed();
+                    self.on_report_missing();
                 }
             }
             Denial::Overloaded => {
                 let Some(pending) = entry.pending.take_if(asked) else { return };
-                self.forget_if_empty(client_id);
-                self.answer(pending.place, client_id.clone(), ClaimAnswer::Unavailable);
+                self.remove_if_empty(client_id);
+                self.respond(pending.place, client_id.clone(), ClaimResponse::Unavailable);
             }
         }
     }
 
-    pub(super) fn give_up_request(&mut self, now: Millis, client_id: &ClientId) {
-        let is_alone = self.is_alone();
+    pub(super) fn abandon_request(&mut self, now: Millis, client_id: &ClientId) {
+        let is_alone = self.is_isolated();
         let Some(entry) = self.entries.get_mut(client_id) else { return };
         let due = |pending: &mut Box<Pending<S>>| match pending.phase {
             Phase::Asked { deadline, .. } => deadline <= now,
             Phase::Taking(_) => false,
         };
         if is_alone && entry.pending.as_mut().is_some_and(due) {
-            return self.grant_alone(now, client_id);
+            return self.grant_locally(now, client_id);
         }
         let Some(pending) = entry.pending.take_if(due) else { return };
-        self.forget_if_empty(client_id);
-        self.answer(pending.place, client_id.clone(), ClaimAnswer::Unavailable);
+        self.remove_if_empty(client_id);
+        self.respond(pending.place, client_id.clone(), ClaimResponse::Unavailable);
     }
 }

@@ -19,41 +19,41 @@ const LET_GO_MAX: usize = 100_000;
 /// The claim state of a partitioned node.
 #[derive(Debug, Default)]
 pub(super) struct Isolated {
-    is_alone: bool,
+    is_isolated: bool,
     /// Arbiter claims whose release has not been reported yet.
-    let_go: Vec<(ClientId, Claim)>,
+    unreported_releases: Vec<(ClientId, Claim)>,
 }
 
 impl<S> NodeClaims<S> {
     /// Enables local grants, for a node that must serve without reaching the arbiter.
-    pub fn set_alone(&mut self, is_alone: bool) {
-        self.alone.is_alone = is_alone;
+    pub fn set_isolated(&mut self, is_alone: bool) {
+        self.isolated.is_isolated = is_alone;
     }
 
-    pub(super) const fn is_alone(&self) -> bool {
-        self.alone.is_alone
+    pub(super) const fn is_isolated(&self) -> bool {
+        self.isolated.is_isolated
     }
 
     /// Grants a pending claim locally, once the reachable holders have released it.
-    pub(super) fn grant_alone(&mut self, now: Millis, client_id: &ClientId) {
+    pub(super) fn grant_locally(&mut self, now: Millis, client_id: &ClientId) {
         let claim = Claim { term: TERM, seq: self.next_request };
         self.next_request += 1;
         if let Some(entry) = self.entries.get(client_id)
             && let Some(held) = entry.held
             && held.claim.term != TERM
-            && self.alone.let_go.len() < LET_GO_MAX
+            && self.isolated.unreported_releases.len() < LET_GO_MAX
         {
-            self.alone.let_go.push((client_id.clone(), held.claim));
+            self.isolated.unreported_releases.push((client_id.clone(), held.claim));
         }
         let reachable = self.linked.iter().copied().collect();
-        self.start_taking(now, client_id, claim, reachable);
+        self.start_takeover(now, client_id, claim, reachable);
     }
 
     /// Releases a batch of the claims replaced during the partition. Returns true when done.
-    pub(super) fn tell_let_go(&mut self) -> bool {
-        let left = self.alone.let_go.len().saturating_sub(STEP_CLAIMS_MAX);
-        for (client_id, claim) in self.alone.let_go.split_off(left) {
-            self.tell_arbiter(ToArbiter::Release { client_id, claim });
+    pub(super) fn report_releases(&mut self) -> bool {
+        let left = self.isolated.unreported_releases.len().saturating_sub(STEP_CLAIMS_MAX);
+        for (client_id, claim) in self.isolated.unreported_releases.split_off(left) {
+            self.send_to_arbiter(ToArbiter::Release { client_id, claim });
         }
         left == 0
     }

@@ -13,10 +13,10 @@ use self::entry::{Entry, Extraction, Pending, Phase, Recipient};
 use self::isolated::Isolated;
 use self::report::Report;
 use super::message::{FromArbiter, RequestId, ToArbiter, ToPeer};
-use super::{Claim, GRANT_MILLIS_MAX, STEP_CLAIMS_MAX, skip_over};
+use super::{Claim, GRANT_MILLIS_MAX, STEP_CLAIMS_MAX, pop_obsolete};
 use crate::types::{ClientId, Millis, NodeId};
 
-pub use self::action::{ClaimAnswer, ConnectionPlace, NodeAction, Ticket, WorkerIndex};
+pub use self::action::{ClaimResponse, ConnectionPlace, NodeAction, Ticket, WorkerIndex};
 
 /// The claim registry. `S` is opaque session state.
 #[derive(Debug)]
@@ -31,9 +31,9 @@ pub struct NodeClaims<S> {
     extracting: BTreeMap<Ticket, Extraction>,
     /// Deadlines, in order. Obsolete entries are skipped.
     deadlines: VecDeque<(Millis, ClientId)>,
-    taking_deadlines: VecDeque<(Millis, ClientId, Claim)>,
+    takeover_deadlines: VecDeque<(Millis, ClientId, Claim)>,
     actions: Vec<NodeAction<S>>,
-    alone: Isolated,
+    isolated: Isolated,
     report: Report,
     /// Take-overs that may still wait for a node whose link is down.
     unlinked: VecDeque<ClientId>,
@@ -54,9 +54,9 @@ impl<S> NodeClaims<S> {
             entries: BTreeMap::new(),
             extracting: BTreeMap::new(),
             deadlines: VecDeque::new(),
-            taking_deadlines: VecDeque::new(),
+            takeover_deadlines: VecDeque::new(),
             actions: Vec::new(),
-            alone: Isolated::default(),
+            isolated: Isolated::default(),
             report: Report::default(),
             unlinked: VecDeque::new(),
         }
@@ -68,7 +68,7 @@ impl<S> NodeClaims<S> {
     }
 
     /// The client IDs held on this node, each with its claim and worker.
-    pub fn held(&self) -> impl Iterator<Item = (&ClientId, Claim, WorkerIndex)> {
+    pub fn held_claims(&self) -> impl Iterator<Item = (&ClientId, Claim, WorkerIndex)> {
         let held = |(id, entry): (_, &Entry<S>)| entry.held.map(|h| (id, h.claim, h.worker));
         self.entries.iter().filter_map(held)
     }
@@ -107,15 +107,15 @@ impl<S> NodeClaims<S> {
     ) {
         let is_leaderless =
             self.leader.is_none() && now.since(self.leaderless_since) >= GRANT_MILLIS_MAX;
-        if is_leaderless && !self.is_alone() {
-            self.answer(place, client_id.clone(), ClaimAnswer::Unavailable);
+        if is_leaderless && !self.is_isolated() {
+            self.respond(place, client_id.clone(), ClaimResponse::Unavailable);
             return;
         }
         let entry = self.entries.entry(client_id.clone()).or_insert_with(Entry::empty);
         if let Some(pending) = &mut entry.pending {
             let earlier = std::mem::replace(&mut pending.place, place);
             pending.clean_start = clean_start;
-            self.answer(earlier, client_id.clone(), ClaimAnswer::Superseded);
+            self.respond(earlier, client_id.clone(), ClaimResponse::Superseded);
             return;
         }
         let request = RequestId(self.next_request);
@@ -125,7 +125,7 @@ impl<S> NodeClaims<S> {
         entry.pending =
             Some(Box::new(Pending { place, clean_start, phase, fence: Claim::default() }));
         if is_leaderless {
-            return self.grant_alone(now, client_id);
+            return self.grant_locally(now, client_id);
         }
         self.deadlines.push_back((deadline, client_id.clone()));
         self.send_request(request, client_id.clone());
@@ -133,14 +133,14 @@ impl<S> NodeClaims<S> {
 
     /// Cancels the request of a closed connection. A grant that arrives later is released, so that
     /// it does not displace a live connection.
-    pub fn withdraw(&mut self, place: ConnectionPlace, client_id: &ClientId) {
+    pub fn cancel_request(&mut self, place: ConnectionPlace, client_id: &ClientId) {
         let Some(entry) = self.entries.get_mut(client_id) else { return };
         let waits = |pending: &mut Box<Pending<S>>| {
             pending.place == place && matches!(pending.phase, Phase::Asked { .. })
         };
         if entry.pending.take_if(waits).is_some() {
-            self.forget_if_empty(client_id);
-            self.answer(place, client_id.clone(), ClaimAnswer::Withdrawn);
+            self.remove_if_empty(client_id);
+            self.respond(place, client_id.clone(), ClaimResponse::Withdrawn);
         }
     }
 
@@ -151,28 +151,29 @@ impl<S> NodeClaims<S> {
             return;
         }
         entry.held = None;
-        self.forget_if_empty(client_id);
-        self.tell_arbiter(ToArbiter::Release { client_id: client_id.clone(), claim });
+        self.remove_if_empty(client_id);
+        self.send_to_arbiter(ToArbiter::Release { client_id: client_id.clone(), claim });
     }
 
     /// Handles a worker's response to [`NodeAction::TakeOver`].
-    pub fn extracted(&mut self, ticket: Ticket, session: Option<S>) {
-        let Some(Extraction { client_id, claim, whom }) = self.extracting.remove(&ticket) else {
+    pub fn on_extracted(&mut self, ticket: Ticket, session: Option<S>) {
+        let Some(Extraction { client_id, claim, recipient }) = self.extracting.remove(&ticket)
+        else {
             return;
         };
-        match whom {
-            Recipient::Here => self.taken_over(self.node, &client_id, claim, session),
+        match recipient {
+            Recipient::Here => self.on_takeover_response(self.node, &client_id, claim, session),
             Recipient::Peer(node) => {
                 self.send(node, ToPeer::TakenOver { client_id, claim, session });
             }
             Recipient::Nobody { held } => {
-                self.tell_arbiter(ToArbiter::Release { client_id, claim: held });
+                self.send_to_arbiter(ToArbiter::Release { client_id, claim: held });
             }
         }
     }
 
     /// Updates the leader and its term (`None` if unknown). Older terms are ignored.
-    pub fn leader_changed(&mut self, now: Millis, leader: Option<(NodeId, u64)>) {
+    pub fn on_leader_changed(&mut self, now: Millis, leader: Option<(NodeId, u64)>) {
         let is_older = |(known, new): ((NodeId, u64), (NodeId, u64))| new.1 < known.1;
         if self.leader == leader || self.leader.zip(leader).is_some_and(is_older) {
             return;
@@ -181,7 +182,7 @@ impl<S> NodeClaims<S> {
             self.leaderless_since = now;
         }
         self.leader = leader;
-        self.report();
+        self.start_report();
     }
 
     /// Whether there is an arbiter to ask.
@@ -191,28 +192,28 @@ impl<S> NodeClaims<S> {
     }
 
     /// The link to `node` is up.
-    pub fn link_up(&mut self, node: NodeId) {
+    pub fn on_link_up(&mut self, node: NodeId) {
         self.linked.insert(node);
         if self.leader.is_some_and(|(leader, _)| leader == node) {
-            self.report();
+            self.start_report();
         }
     }
 
     /// Handles a lost link: takeovers stop waiting for `node`.
-    pub fn link_down(&mut self, node: NodeId) {
+    pub fn on_link_down(&mut self, node: NodeId) {
         self.linked.remove(&node);
         // A delay is harmless, so these are checked in batches with the timeouts.
-        self.unlinked = self.taking_deadlines.iter().map(|(_, id, _)| id.clone()).collect();
-        self.give_up_unlinked();
+        self.unlinked = self.takeover_deadlines.iter().map(|(_, id, _)| id.clone()).collect();
+        self.stop_awaiting_unlinked();
     }
 
-    fn give_up_unlinked(&mut self) {
+    fn stop_awaiting_unlinked(&mut self) {
         for _ in 0..STEP_CLAIMS_MAX {
             let Some(client_id) = self.unlinked.pop_front() else { break };
-            if let Some(taking) = self.entries.get_mut(&client_id).and_then(Entry::taking_mut) {
-                taking.give_up(|node| !self.linked.contains(&node));
+            if let Some(taking) = self.entries.get_mut(&client_id).and_then(Entry::takeover_mut) {
+                taking.stop_awaiting(|node| !self.linked.contains(&node));
                 if taking.is_complete() {
-                    self.finish_taking(&client_id);
+                    self.finish_takeover(&client_id);
                 }
             }
         }
@@ -226,18 +227,18 @@ impl<S> NodeClaims<S> {
                     self.leader = Some((node, term));
                 }
                 if self.leader == Some((node, term)) {
-                    self.report();
+                    self.start_report();
                 }
             }
             FromArbiter::Granted { request, client_id, claim, previous } => {
-                self.granted(now, request, client_id, claim, previous);
+                self.on_granted(now, request, client_id, claim, previous);
             }
             FromArbiter::Denied { term, request, client_id, denial } => {
-                self.denied(node, term, request, &client_id, denial);
+                self.on_denied(node, term, request, &client_id, denial);
             }
             FromArbiter::Revoke { client_id, claim } => self.revoke(&client_id, claim),
             FromArbiter::Entered { term } => {
-                self.report.is_unanswered &= self.leader != Some((node, term));
+                self.report.awaits_ack &= self.leader != Some((node, term));
             }
         }
     }
@@ -246,10 +247,10 @@ impl<S> NodeClaims<S> {
     pub fn handle_peer(&mut self, node: NodeId, message: ToPeer<S>) {
         match message {
             ToPeer::TakeOver { client_id, claim, clean_start } => {
-                self.take_over(node, client_id, claim, clean_start);
+                self.on_takeover_request(node, client_id, claim, clean_start);
             }
             ToPeer::TakenOver { client_id, claim, session } => {
-                self.taken_over(node, &client_id, claim, session);
+                self.on_takeover_response(node, &client_id, claim, session);
             }
         }
     }
@@ -258,29 +259,29 @@ impl<S> NodeClaims<S> {
     #[must_use]
     pub fn next_timeout(&self) -> Option<Millis> {
         let asked = self.deadlines.front().map(|(due, _)| *due);
-        let taking = self.taking_deadlines.front().map(|(due, ..)| *due);
+        let taking = self.takeover_deadlines.front().map(|(due, ..)| *due);
         asked.into_iter().chain(taking).chain(self.unlinked.front().map(|_| Millis(0))).min()
     }
 
     /// Times out a batch of overdue requests and takeovers.
     pub fn handle_timeout(&mut self, now: Millis) {
-        self.give_up_unlinked();
+        self.stop_awaiting_unlinked();
         for _ in 0..STEP_CLAIMS_MAX {
             let due = self.deadlines.pop_front_if(|(due, _)| *due <= now);
             let Some((_, client_id)) = due else { break };
-            self.give_up_request(now, &client_id);
+            self.abandon_request(now, &client_id);
         }
         for _ in 0..STEP_CLAIMS_MAX {
-            let due = self.taking_deadlines.pop_front_if(|(due, ..)| *due <= now);
+            let due = self.takeover_deadlines.pop_front_if(|(due, ..)| *due <= now);
             let Some((_, client_id, claim)) = due else { break };
-            let taking = self.entries.get_mut(&client_id).and_then(Entry::taking_mut);
+            let taking = self.entries.get_mut(&client_id).and_then(Entry::takeover_mut);
             if taking.is_some_and(|taking| taking.claim == claim) {
-                self.finish_taking(&client_id);
+                self.finish_takeover(&client_id);
             }
         }
     }
 
-    fn skip_deadlines(&mut self) {
+    fn pop_obsolete_deadlines(&mut self) {
         let entries = &self.entries;
         let is_over = |(due, client_id): &(Millis, ClientId)| {
             let pending = entries.get(client_id).and_then(|entry| entry.pending.as_deref());
@@ -289,9 +290,9 @@ impl<S> NodeClaims<S> {
                 Phase::Taking(_) => false,
             })
         };
-        skip_over(&mut self.deadlines, is_over);
-        skip_over(&mut self.taking_deadlines, |(_, client_id, claim)| {
-            entries.get(client_id).and_then(Entry::taking).is_none_or(|it| it.claim != *claim)
+        pop_obsolete(&mut self.deadlines, is_over);
+        pop_obsolete(&mut self.takeover_deadlines, |(_, client_id, claim)| {
+            entries.get(client_id).and_then(Entry::takeover).is_none_or(|it| it.claim != *claim)
         });
     }
 
@@ -299,11 +300,11 @@ impl<S> NodeClaims<S> {
         self.actions.push(NodeAction::ToPeer { node, message });
     }
 
-    fn answer(&mut self, place: ConnectionPlace, client_id: ClientId, answer: ClaimAnswer<S>) {
+    fn respond(&mut self, place: ConnectionPlace, client_id: ClientId, answer: ClaimResponse<S>) {
         self.actions.push(NodeAction::Answer { place, client_id, answer });
     }
 
-    fn forget_if_empty(&mut self, client_id: &ClientId) {
+    fn remove_if_empty(&mut self, client_id: &ClientId) {
         let is_empty = |entry: &Entry<S>| entry.held.is_none() && entry.pending.is_none();
         if self.entries.get(client_id).is_some_and(is_empty) {
             self.entries.remove(client_id);

@@ -21,27 +21,27 @@ pub(super) struct Report {
     /// Responses to requests below this number are stale.
     pub(super) requests_below: RequestId,
     /// The leader has not acknowledged the latest part yet.
-    pub(super) is_unanswered: bool,
+    pub(super) awaits_ack: bool,
     /// Requests wait for the last part: a leader of an earlier version denies them until then.
-    holds_requests: bool,
+    defers_requests: bool,
     /// Client IDs whose requests must be resent.
-    unasked: VecDeque<ClientId>,
+    to_resend: VecDeque<ClientId>,
 }
 
 impl<S> NodeClaims<S> {
     /// Starts reporting all held claims and resending all pending requests.
-    pub(super) fn report(&mut self) {
+    pub(super) fn start_report(&mut self) {
         if self.reachable_leader().is_some() {
             self.report = Report { next: Some(Bound::Unbounded), ..Report::default() };
-            self.outdate_requests();
+            self.invalidate_requests();
             self.step(true);
         }
     }
 
     /// The leader, while [`Self::step`] has messages for it.
     #[must_use]
-    pub fn reports_to(&self) -> Option<NodeId> {
-        let has_steps = self.report.next.is_some() || !self.report.unasked.is_empty();
+    pub fn report_recipient(&self) -> Option<NodeId> {
+        let has_steps = self.report.next.is_some() || !self.report.to_resend.is_empty();
         has_steps.then(|| self.reachable_leader()).flatten().map(|(leader, _)| leader)
     }
 
@@ -50,14 +50,14 @@ impl<S> NodeClaims<S> {
     pub fn step(&mut self, is_paced: bool) {
         let Some((_, term)) = self.reachable_leader() else { return };
         // Otherwise the arbiter would revoke the claims that replaced them.
-        if !self.tell_let_go() {
+        if !self.report_releases() {
             return;
         }
-        if !(is_paced && self.report.is_unanswered) {
-            self.send_part(term);
+        if !(is_paced && self.report.awaits_ack) {
+            self.send_report_part(term);
         }
         for _ in 0..STEP_CLAIMS_MAX {
-            let Some(client_id) = self.report.unasked.pop_front() else { break };
+            let Some(client_id) = self.report.to_resend.pop_front() else { break };
             let pending = self.entries.get_mut(&client_id).and_then(|it| it.pending.as_mut());
             if let Some(Phase::Asked { request, .. }) = pending.map(|pending| &mut pending.phase)
                 && *request < self.report.requests_below
@@ -70,41 +70,43 @@ impl<S> NodeClaims<S> {
     }
 
     /// Handles a request that the leader denied because it has no report.
-    pub(super) fn report_missed(&mut self) {
+    pub(super) fn on_report_missing(&mut self) {
         match self.report.next {
-            Some(_) => self.report.holds_requests = true,
-            None => self.report(),
+            Some(_) => self.report.defers_requests = true,
+            None => self.start_report(),
         }
     }
 
-    fn outdate_requests(&mut self) {
+    fn invalidate_requests(&mut self) {
         self.report.requests_below = RequestId(self.next_request);
-        self.report.unasked = self.deadlines.iter().map(|(_, id)| id.clone()).collect();
+        self.report.to_resend = self.deadlines.iter().map(|(_, id)| id.clone()).collect();
     }
 
-    fn send_part(&mut self, term: u64) {
+    fn send_report_part(&mut self, term: u64) {
         let Some(from) = self.report.next.take() else { return };
         let first = from == Bound::Unbounded;
         let mut rest = self.entries.range((from, Bound::Unbounded));
-        let mut held = part_of(&mut rest);
+        let mut held = build_report_part(&mut rest);
         let next = rest.next().map(|(client_id, _)| client_id);
         if let Some(next) = next.filter(|_| first) {
             // Grants start after the first part, so it must list the takeovers in progress.
-            let taking = self.taking_deadlines.iter().take(REPORT_PART_MAX);
+            let taking = self.takeover_deadlines.iter().take(REPORT_PART_MAX);
             let later = taking.filter(|(_, client_id, _)| client_id >= next);
-            held.extend(part_of(later.filter_map(|(_, id, _)| self.entries.get_key_value(id))));
+            held.extend(build_report_part(
+                later.filter_map(|(_, id, _)| self.entries.get_key_value(id)),
+            ));
         }
         let (last, requests_below) = (next.is_none(), self.report.requests_below);
-        (self.report.next, self.report.is_unanswered) = (next.cloned().map(Bound::Included), true);
-        self.tell_arbiter(ToArbiter::Report { term, first, last, requests_below, held });
-        if last && std::mem::take(&mut self.report.holds_requests) {
-            self.outdate_requests();
+        (self.report.next, self.report.awaits_ack) = (next.cloned().map(Bound::Included), true);
+        self.send_to_arbiter(ToArbiter::Report { term, first, last, requests_below, held });
+        if last && std::mem::take(&mut self.report.defers_requests) {
+            self.invalidate_requests();
         }
     }
 
     pub(super) fn send_request(&mut self, request: RequestId, client_id: ClientId) {
-        if let Some((_, term)) = self.leader.filter(|_| !self.report.holds_requests) {
-            self.tell_arbiter(ToArbiter::Request { term, request, client_id });
+        if let Some((_, term)) = self.leader.filter(|_| !self.report.defers_requests) {
+            self.send_to_arbiter(ToArbiter::Request { term, request, client_id });
         }
     }
 
@@ -113,7 +115,7 @@ impl<S> NodeClaims<S> {
     }
 
     /// Drops the message if the leader is unknown or unreachable: the next report covers it.
-    pub(super) fn tell_arbiter(&mut self, message: ToArbiter) {
+    pub(super) fn send_to_arbiter(&mut self, message: ToArbiter) {
         if let Some((leader, _)) = self.reachable_leader() {
             self.actions.push(NodeAction::ToArbiter { leader, message });
         }
@@ -121,7 +123,7 @@ impl<S> NodeClaims<S> {
 }
 
 /// The claims of as many entries as fit into a part.
-fn part_of<'a, S: 'a>(
+fn build_report_part<'a, S: 'a>(
     entries: impl Iterator<Item = (&'a ClientId, &'a Entry<S>)>,
 ) -> Vec<ReportedClaim> {
     let (mut held, mut bytes) = (Vec::new(), 0);
@@ -129,7 +131,7 @@ fn part_of<'a, S: 'a>(
         let holding =
             |claim, settled| ReportedClaim { client_id: client_id.clone(), claim, settled };
         held.extend(entry.held.map(|held| holding(held.claim, true)));
-        held.extend(entry.taking().map(|taking| holding(taking.claim, false)));
+        held.extend(entry.takeover().map(|taking| holding(taking.claim, false)));
         bytes += client_id.as_str().len();
         if bytes >= PART_BYTES {
             break;

@@ -13,7 +13,7 @@ use crate::engine::shared_subscriptions::MOVED_MAX;
 use crate::engine::{DropReason, Engine, EngineConfig};
 use crate::router::Subscriber;
 use crate::session::{Delivery, QueueLimits, Session, SessionSlot, Subscription, share_tag};
-use crate::state::{ALL_MARKERS, marker};
+use crate::state::{ALL_MARKERS, marker_filter};
 use crate::topic::TopicFilter;
 use crate::types::{Millis, QoS};
 
@@ -53,31 +53,31 @@ impl EngineConfig {
         delivery: &Delivery,
     ) -> Option<QueueLimits> {
         let (limits, bytes) = (queue_limits(self), delivery.message.bytes());
-        if !self.sessions.refuses() || published == QoS::AtMostOnce {
+        if !self.sessions.rejects_when_full() || published == QoS::AtMostOnce {
             // Messages that move to a group member have already left their previous queue.
             let may_have_moved = published != QoS::AtMostOnce
                 && delivery.share.is_some()
                 && session.queue.len() < MOVED_MAX;
-            let has_room = session.is_admitted(budget, bytes)
-                || published != QoS::AtMostOnce && session.takes_in_transit(now, budget)
-                || may_have_moved && self.takes_in_transit(budget, IN_TRANSIT_BYTES_MAX);
+            let has_room = session.has_budget_for(budget, bytes)
+                || published != QoS::AtMostOnce && session.may_exceed_allowance(now, budget)
+                || may_have_moved && self.is_within_overshoot(budget, IN_TRANSIT_BYTES_MAX);
             return has_room.then_some(limits);
         }
         let bytes_max = limits.bytes_max.saturating_add(IN_TRANSIT_BYTES_MAX);
-        self.takes_in_transit(budget, IN_TRANSIT_BYTES_MAX)
+        self.is_within_overshoot(budget, IN_TRANSIT_BYTES_MAX)
             .then_some(QueueLimits { messages_max: usize::MAX, bytes_max })
     }
 
     /// Whether all queues together exceed their budget by at most `bytes` for each engine.
-    fn takes_in_transit(&self, budget: &Budget, bytes: usize) -> bool {
-        budget.excess_bytes() <= bytes as u64 * self.budgets.queues.accounts()
+    fn is_within_overshoot(&self, budget: &Budget, bytes: usize) -> bool {
+        budget.excess_bytes() <= bytes as u64 * self.budgets.queues.account_count()
     }
 }
 
 impl Engine {
     /// Whether an in-memory queue on any engine may be full.
     #[inline(always)]
-    pub(in crate::engine) fn may_have_markers(&self) -> bool {
+    pub(in crate::engine) fn may_have_full_queue(&self) -> bool {
         self.full_queues.has_remote
             || !self.full_queues.markers.is_empty()
             || !self.sessions.changed_queues.is_empty()
@@ -86,19 +86,19 @@ impl Engine {
     /// Whether a full in-memory queue on any engine refuses a message.
     #[inline(always)]
     pub(in crate::engine) fn is_refused_in_memory(&mut self, publish: &Publish<'_>) -> bool {
-        self.config.sessions.refuses()
+        self.config.sessions.rejects_when_full()
             && publish.qos != QoS::AtMostOnce
-            && self.is_marked(publish.topic)
+            && self.has_full_subscriber(publish.topic)
     }
 
     /// Whether a full in-memory queue on any engine subscribes to a topic.
-    pub(super) fn is_marked(&mut self, topic: &str) -> bool {
-        self.mark_changed_queues();
+    pub(super) fn has_full_subscriber(&mut self, topic: &str) -> bool {
+        self.update_changed_markers();
         self.durable.store().is_some_and(|it| it.is_refused_in_memory(topic))
     }
 
     #[inline(never)]
-    pub(in crate::engine) fn mark_changed_queues(&mut self) {
+    pub(in crate::engine) fn update_changed_markers(&mut self) {
         while let Some((slot, now)) = self.sessions.changed_queues.pop_first() {
             let session = self.full_session(now, slot);
             if session.is_some() != self.full_queues.markers.contains_key(&slot)
@@ -125,7 +125,7 @@ impl Engine {
                 work += 1;
             }
             // At the total limit, messages are queued although no acknowledgement will send them.
-            self.pump(now, slot);
+            self.send_pending(now, slot);
             self.update_markers(now, slot);
         }
     }
@@ -145,13 +145,13 @@ impl Engine {
     fn full_session(&self, now: Millis, slot: SessionSlot) -> Option<&Session> {
         let budget = self.sessions.budget(&self.config, &self.counters, Load::one(1));
         self.sessions.get(slot).filter(|it| {
-            if !self.config.sessions.refuses() {
+            if !self.config.sessions.rejects_when_full() {
                 // Its markers can change with each check.
                 return it.subscriptions.len() <= CHECKED_MAX
                     && it.is_awaited(now, &budget, Load::default());
             }
             !it.queue.is_empty()
-                && (!it.is_admitted(&budget, 1) || it.queue.is_full(queue_limits(&self.config)))
+                && (!it.has_budget_for(&budget, 1) || it.queue.is_full(queue_limits(&self.config)))
         })
     }
 
@@ -165,11 +165,11 @@ impl Engine {
     fn markers_of(&self, slot: SessionSlot, session: &Session) -> BTreeMap<String, Subscriber> {
         // Each empty queue takes one more message, so many of them could exceed any bound.
         let budget = self.sessions.budget(&self.config, &self.counters, Load::default());
-        let refuses_all = self.config.sessions.refuses()
-            && !self.config.takes_in_transit(&budget, IN_TRANSIT_BYTES_MAX / 2);
+        let refuses_all = self.config.sessions.rejects_when_full()
+            && !self.config.is_within_overshoot(&budget, IN_TRANSIT_BYTES_MAX / 2);
         let grows_by = |key: &str| {
             let mut newest = session.queue.iter().rev().take(NEWEST_MAX);
-            newest.any(|it| it.share.as_deref().map(share_tag::group) == Some(key))
+            newest.any(|it| it.share.as_deref().map(share_tag::group_filter) == Some(key))
         };
         let mut markers = BTreeMap::new();
         for Subscription { filter, options, .. } in
@@ -181,11 +181,11 @@ impl Engine {
             }
             if let Ok(parsed) = TopicFilter::parse(filter, usize::MAX)
                 && (parsed.share_name().is_none()
-                    || !self.config.sessions.refuses()
+                    || !self.config.sessions.rejects_when_full()
                     || self.is_overfull(session) && grows_by(filter)
                     || !self.has_other_free_member(filter, session))
             {
-                markers.insert(marker(parsed.filter()), subscriber);
+                markers.insert(marker_filter(parsed.filter()), subscriber);
             }
         }
         markers

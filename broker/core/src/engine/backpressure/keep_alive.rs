@@ -14,7 +14,7 @@ const READ_AHEAD_BYTES: usize = 16 * 1024;
 const ACKS_AHEAD_BYTES: usize = 1 << 20;
 
 /// Removes the wanted packets, except a first one that is blocked.
-fn take_packets(
+fn extract_packets(
     input: &mut Vec<u8>,
     is_blocked: bool,
     is_wanted: fn(&[u8]) -> bool,
@@ -46,7 +46,7 @@ const fn is_acknowledgement(packet: &[u8]) -> bool {
 impl Engine {
     /// Call it when a connection pauses, and when its timer fires.
     #[cold]
-    pub(in crate::engine) fn keep_paused_alive(&mut self, now: Millis, id: ConnectionId) {
+    pub(in crate::engine) fn service_paused_keep_alive(&mut self, now: Millis, id: ConnectionId) {
         let Some(connection) = self.connections.get_mut(id).filter(|it| it.is_open()) else {
             return;
         };
@@ -63,12 +63,12 @@ impl Engine {
         if now.since(*searched_at) >= SEARCH_MILLIS {
             let is_blocked = connection.pauses.blocks_packet();
             (pings, *searched_at) =
-                (take_packets(&mut connection.input, is_blocked, is_ping).len(), now);
+                (extract_packets(&mut connection.input, is_blocked, is_ping).len(), now);
             let session = connection.session.and_then(|slot| self.sessions.get(slot));
             if connection.pauses.contains(PauseReason::Subscribers)
                 && session.is_some_and(|it| it.in_flight.unacknowledged() > 0)
             {
-                acks = take_packets(&mut connection.input, is_blocked, is_acknowledgement);
+                acks = extract_packets(&mut connection.input, is_blocked, is_acknowledgement);
                 read_ahead = ACKS_AHEAD_BYTES;
             }
             self.counters.other_packets_received += (pings + acks.len()) as u64;
@@ -85,7 +85,7 @@ impl Engine {
             }
         }
         let next = searched_at.plus(SEARCH_MILLIS);
-        self.arm_connection(id, next);
+        self.arm_connection_timer(id, next);
         for _ in 0..pings {
             self.outputs().send(slot_of(id), &Packet::PingResp);
         }

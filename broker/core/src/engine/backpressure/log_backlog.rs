@@ -95,13 +95,13 @@ impl LogBacklog {
         self.position
     }
 
-    pub(in crate::engine) fn proposed(&mut self, proposal: ProposalId, end: u64) {
+    pub(in crate::engine) fn record_proposal(&mut self, proposal: ProposalId, end: u64) {
         self.proposals.push_back((proposal, end));
     }
 
     pub(in crate::engine) fn add_retained(&mut self, proposal: ProposalId, bytes: usize) {
         let end = self.add(bytes + PROPOSAL_BYTES);
-        self.proposed(proposal, end);
+        self.record_proposal(proposal, end);
     }
 }
 
@@ -123,7 +123,7 @@ impl Engine {
 
     /// Blocks a PUBLISH while the backlog is full, unless it is light or needs no proposal.
     #[cold]
-    pub(super) fn await_log(
+    pub(super) fn wait_for_log_capacity(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -133,7 +133,7 @@ impl Engine {
         let is_light = self.uncommitted_bytes(id) + publish.payload.len() as u64 <= LIGHT_BYTES;
         let bytes_max = backlog.window.bytes();
         if is_light && backlog.bytes() - bytes_max < bytes_max / 4
-            || !self.may_be_proposed(now, id, publish)
+            || !self.may_need_proposal(now, id, publish)
         {
             return Ok(());
         }
@@ -149,10 +149,10 @@ impl Engine {
             .map_or(0, |it| it.uncommitted_bytes)
     }
 
-    fn may_be_proposed(&mut self, now: Millis, id: ConnectionId, publish: &Publish<'_>) -> bool {
+    fn may_need_proposal(&mut self, now: Millis, id: ConnectionId, publish: &Publish<'_>) -> bool {
         let mut route = self.router.take_route(publish.topic, &self.sessions);
-        self.durable.refresh_durable(&mut route, publish.qos);
-        let is_stored = self.durable.is_fed(&mut route)
+        self.durable.refresh_subscribers(&mut route, publish.qos);
+        let is_stored = self.durable.route_has_feed(&mut route)
             || publish.qos != QoS::AtMostOnce && route.has_durable();
         let may_change =
             !matches!(route.checks, RouteChecks::None) || self.callers.contains_key(&id);
@@ -163,17 +163,17 @@ impl Engine {
             || may_change && self.uncommitted_bytes(id) > 0
             || publish.qos == QoS::ExactlyOnce && session.is_some_and(|it| it.durable.is_some())
             || self.config.is_delayed(publish.topic)
-            || self.durable.for_unknown_sessions(now, publish.qos).is_some()
+            || self.durable.fallback_recipients(now, publish.qos).is_some()
     }
 
     /// Releases the bytes up to a completed proposal, and resumes publishers while there is room.
-    pub(in crate::engine) fn release_log(&mut self, now: Millis, proposal: ProposalId) {
+    pub(in crate::engine) fn release_log_capacity(&mut self, now: Millis, proposal: ProposalId) {
         let backlog = &mut self.durable.backlog;
         let before = backlog.committed;
         while let Some((_, end)) = backlog.proposals.pop_front_if(|it| it.0 <= proposal) {
             backlog.committed = backlog.committed.max(end);
         }
-        backlog.window.committed(now, backlog.committed, backlog.is_full);
+        backlog.window.record_commit(now, backlog.committed, backlog.is_full);
         backlog.add(0);
         if !backlog.pending.is_empty() {
             backlog.pending.retain(|_, (before, _)| *before >= backlog.committed);
@@ -194,11 +194,11 @@ impl Engine {
         while !self.durable.backlog.is_full
             && let Some((_, id)) = self.durable.backlog.waiting.pop_first()
         {
-            self.resume(now, id, PauseReason::LogBacklog);
+            self.resume_input(now, id, PauseReason::LogBacklog);
         }
         let backlog = &mut self.durable.backlog;
         if backlog.bytes() > 0 {
-            backlog.window.probe(now, backlog.position);
+            backlog.window.start_latency_probe(now, backlog.position);
         }
     }
 }

@@ -33,12 +33,12 @@ impl LogWindow {
     }
 
     /// Times the commit of `position`, unless an earlier one is being timed.
-    pub(super) fn probe(&mut self, now: Millis, position: u64) {
+    pub(super) fn start_latency_probe(&mut self, now: Millis, position: u64) {
         self.probe.get_or_insert((position, now));
     }
 
     /// Notes a commit, and whether the limit was reached before it.
-    pub(super) fn committed(&mut self, now: Millis, position: u64, is_reached: bool) {
+    pub(super) fn record_commit(&mut self, now: Millis, position: u64, is_reached: bool) {
         self.was_reached |= is_reached;
         let Some((_, since)) = self.probe.take_if(|(probed, _)| *probed <= position) else {
             return;
@@ -65,8 +65,8 @@ mod tests {
     /// The limit after 30 commits, each of which takes `latency(limit)` milliseconds.
     fn settle(window: &mut LogWindow, is_reached: bool, latency: impl Fn(u64) -> u64) -> u64 {
         for _ in 0..30 {
-            window.probe(Millis(0), 1);
-            window.committed(Millis(latency(window.bytes())), 1, is_reached);
+            window.start_latency_probe(Millis(0), 1);
+            window.record_commit(Millis(latency(window.bytes())), 1, is_reached);
         }
         window.bytes()
     }

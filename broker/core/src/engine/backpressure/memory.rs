@@ -16,7 +16,7 @@ pub(in crate::engine) struct PressureState {
     /// Connections that have published in this interval.
     publishers: Vec<ConnectionId>,
     /// Paused connections.
-    pressed: Vec<ConnectionId>,
+    paused: Vec<ConnectionId>,
 }
 
 impl Engine {
@@ -27,17 +27,22 @@ impl Engine {
         self.pressure.level = pressure;
         self.counters.buffered_bytes = self.connections.buffered_bytes();
         if pressure == Pressure::None {
-            self.release_pressed(now);
+            self.resume_paused_publishers(now);
         } else {
-            self.press_heaviest();
+            self.pause_heaviest_publishers();
         }
-        let pressed = self.pressure.pressed.iter().filter_map(|id| self.connections.get(*id));
-        self.counters.pressed_bytes = pressed.map(|waits| waits.input.capacity() as u64).sum();
+        let pressed = self.pressure.paused.iter().filter_map(|id| self.connections.get(*id));
+        self.counters.paused_input_bytes = pressed.map(|waits| waits.input.capacity() as u64).sum();
     }
 
     /// Charges a PUBLISH to its sender while memory is low.
     #[inline]
-    pub(in crate::engine) fn press(&mut self, id: ConnectionId, packet: &Packet<'_>, bytes: usize) {
+    pub(in crate::engine) fn apply_pressure(
+        &mut self,
+        id: ConnectionId,
+        packet: &Packet<'_>,
+        bytes: usize,
+    ) {
         if self.pressure.level != Pressure::None && matches!(packet, Packet::Publish(_)) {
             self.count_publisher(id, bytes);
         }
@@ -45,39 +50,39 @@ impl Engine {
 
     fn count_publisher(&mut self, id: ConnectionId, bytes: usize) {
         let Some(connection) = self.connections.get_mut(id) else { return };
-        if connection.pressed_bytes == 0 {
+        if connection.pressure_bytes == 0 {
             self.pressure.publishers.push(id);
         }
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        connection.pressed_bytes = connection.pressed_bytes.saturating_add(bytes);
+        connection.pressure_bytes = connection.pressure_bytes.saturating_add(bytes);
     }
 
-    fn press_heaviest(&mut self) {
+    fn pause_heaviest_publishers(&mut self) {
         let publishers = std::mem::take(&mut self.pressure.publishers);
         let bytes =
-            |id: &ConnectionId| self.connections.get(*id).map_or(0, |c| c.pressed_bytes.into());
+            |id: &ConnectionId| self.connections.get(*id).map_or(0, |c| c.pressure_bytes.into());
         let total: u64 = publishers.iter().map(bytes).sum();
         let average = total / publishers.len().max(1) as u64;
         let are_light = total < LIGHT_BYTES_MAX && self.pressure.level == Pressure::Slow;
         for id in publishers {
             let Some(connection) = self.connections.get_mut(id) else { continue };
-            let published = std::mem::take(&mut connection.pressed_bytes);
+            let published = std::mem::take(&mut connection.pressure_bytes);
             if !are_light && u64::from(published) >= average && !connection.is_closing() {
                 connection.pauses.insert(PauseReason::MemoryPressure);
-                self.pressure.pressed.push(id);
+                self.pressure.paused.push(id);
                 self.counters.pressure_pauses += 1;
             }
         }
     }
 
-    fn release_pressed(&mut self, now: Millis) {
+    fn resume_paused_publishers(&mut self, now: Millis) {
         for id in std::mem::take(&mut self.pressure.publishers) {
             if let Some(connection) = self.connections.get_mut(id) {
-                connection.pressed_bytes = 0;
+                connection.pressure_bytes = 0;
             }
         }
-        for id in std::mem::take(&mut self.pressure.pressed) {
-            self.resume(now, id, PauseReason::MemoryPressure);
+        for id in std::mem::take(&mut self.pressure.paused) {
+            self.resume_input(now, id, PauseReason::MemoryPressure);
         }
     }
 }

@@ -42,7 +42,7 @@ impl Engine {
     /// Whether a QoS 1 or 2 message may have to wait for a subscriber.
     #[inline(always)]
     pub(super) fn may_await_subscribers(&self, now: Millis, is_v5: bool) -> bool {
-        self.may_have_markers()
+        self.may_have_full_queue()
             || self
                 .durable
                 .session_store()
@@ -51,13 +51,13 @@ impl Engine {
 
     /// Blocks a PUBLISH until order and backpressure allow it.
     #[inline(never)]
-    pub(super) fn check_flow(
+    pub(super) fn check_flow_control(
         &mut self,
         now: Millis,
         id: ConnectionId,
         publish: &Publish<'_>,
     ) -> Handled {
-        let Some(connection) = self.connections.get_mut(id).filter(|_| !self.gating.has_waited)
+        let Some(connection) = self.connections.get_mut(id).filter(|_| !self.validation.has_waited)
         else {
             return Ok(());
         };
@@ -68,33 +68,33 @@ impl Engine {
             return Err(self.retry_at(id, at));
         }
         // MQTT 3 has no reason code for a full queue.
-        if !is_v5 && self.outruns_subscribers(now, id, publish) {
+        if !is_v5 && self.would_overflow_subscribers(now, id, publish) {
             return Err(self.await_subscribers(now, id));
         }
         if admit_at.is_some() {
-            self.order_publish(now, id, publish)?;
+            self.enforce_publish_order(now, id, publish)?;
         }
         if self.durable.backlog.is_full() {
-            self.await_log(now, id, publish)?;
+            self.wait_for_log_capacity(now, id, publish)?;
         }
-        if publish.qos != QoS::AtMostOnce && self.crowds_subscriber(now, publish) {
+        if publish.qos != QoS::AtMostOnce && self.nears_subscriber_limit(now, publish) {
             return Err(self.await_subscribers(now, id));
         }
         Ok(())
     }
 
     fn await_subscribers(&mut self, now: Millis, id: ConnectionId) -> Interrupt {
-        self.arm_connection(id, now.plus(RETRY_MILLIS));
+        self.arm_connection_timer(id, now.plus(RETRY_MILLIS));
         Interrupt::Blocked(PauseReason::Subscribers)
     }
 
     /// Whether a subscriber keeps up, but is near its allowance of a shared limit. If not, the message
     /// counts as pending for its durable subscribers.
-    fn crowds_subscriber(&mut self, now: Millis, publish: &Publish<'_>) -> bool {
-        if self.config.sessions.refuses() {
+    fn nears_subscriber_limit(&mut self, now: Millis, publish: &Publish<'_>) -> bool {
+        if self.config.sessions.rejects_when_full() {
             return false;
         }
-        if self.may_have_markers() && self.is_marked(publish.topic) {
+        if self.may_have_full_queue() && self.has_full_subscriber(publish.topic) {
             return true;
         }
         let Some(store) = self.durable.session_store().filter(|it| it.is_crowded()) else {
@@ -107,7 +107,10 @@ impl Engine {
             || store.has_awaited_subscriber(now, publish.topic, limit, |client_id| {
                 subscribers.push(client_id.clone());
                 // Every other engine may have as much.
-                self.durable.backlog.pending(client_id).times(self.config.budgets.queues.accounts())
+                self.durable
+                    .backlog
+                    .pending(client_id)
+                    .times(self.config.budgets.queues.account_count())
             });
         if !is_crowded {
             self.durable.backlog.add_pending(subscribers, stored_bytes(publish));
@@ -116,7 +119,7 @@ impl Engine {
     }
 
     /// Whether all connected durable subscribers are about to drop the message.
-    fn outruns_subscribers(
+    fn would_overflow_subscribers(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -156,7 +159,7 @@ impl Engine {
     }
 
     fn retry_at(&mut self, id: ConnectionId, at: Millis) -> Interrupt {
-        self.arm_connection(id, at);
+        self.arm_connection_timer(id, at);
         Interrupt::Blocked(PauseReason::Timer)
     }
 }

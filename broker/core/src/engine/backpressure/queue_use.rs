@@ -13,17 +13,17 @@ fn percent(used: u64, limit: u64) -> u64 {
 impl Session {
     /// Whether the total limit and its team's quota let this session hold another message of this size.
     #[inline]
-    pub(in crate::engine) fn is_admitted(&self, budget: &Budget, bytes: usize) -> bool {
+    pub(in crate::engine) fn has_budget_for(&self, budget: &Budget, bytes: usize) -> bool {
         let (bytes, is_connected) = (bytes as u64, self.connection.is_some());
         (budget.is_within_limit() || budget.admits_queued(self.load(), bytes, is_connected))
             && self.team.as_ref().is_none_or(|team| {
-                team.budget(budget.limit).admits_of_team(self.load(), bytes, is_connected)
+                team.budget(budget.limit).admits_team_queued(self.load(), bytes, is_connected)
             })
     }
 
     /// Whether its client is connected, and has no old message.
-    fn keeps_up(&self, now: Millis) -> bool {
-        let oldest = self.in_flight.since().or_else(|| Some(self.queue.front()?.since));
+    fn is_keeping_up(&self, now: Millis) -> bool {
+        let oldest = self.in_flight.oldest_since().or_else(|| Some(self.queue.front()?.since));
         self.connection.is_some() && oldest.is_none_or(|it| it.is_recent(now))
     }
 
@@ -36,13 +36,13 @@ impl Session {
                 .team
                 .as_ref()
                 .is_some_and(|it| it.budget(budget.limit).is_team_crowded_by(queue)))
-            && self.keeps_up(now)
+            && self.is_keeping_up(now)
     }
 
     /// Whether it may exceed its allowance by what publishers have sent before they began to wait.
     #[cold]
-    pub(super) fn takes_in_transit(&self, now: Millis, budget: &Budget) -> bool {
-        self.keeps_up(now)
+    pub(super) fn may_exceed_allowance(&self, now: Millis, budget: &Budget) -> bool {
+        self.is_keeping_up(now)
             && budget.has_half_reserve()
             && self.team.as_ref().is_none_or(|it| it.budget(budget.limit).has_half_reserve())
     }
@@ -83,7 +83,11 @@ impl Sessions {
     }
 
     /// Tracks the fullest queue. After that one drains, the next queue to grow replaces it.
-    pub(in crate::engine) fn note_queue_growth(&mut self, slot: SessionSlot, limits: QueueLimits) {
+    pub(in crate::engine) fn track_fullest_queue(
+        &mut self,
+        slot: SessionSlot,
+        limits: QueueLimits,
+    ) {
         if slot != self.fullest_queue
             && self.queue_percent(slot, limits) > self.queue_percent(self.fullest_queue, limits)
         {

@@ -6,13 +6,13 @@ mod refusals;
 use std::sync::Arc;
 
 use broker_admin_api::RefusalKind;
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 
-use super::durable::{CommitLevel, Completion, DurablePart, ProposalResult, is_lost};
+use super::durable::{CommitLevel, Completion, DurablePart, ProposalResult, needs_retry};
 use super::{Engine, EngineConfig};
 use crate::cluster_state::Feature;
 use crate::connection::{Connection, PendingConnect};
-use crate::connection_history::cut;
+use crate::connection_history::truncate;
 use crate::retained::RetainedSource;
 use crate::session::Session;
 use crate::state::{
@@ -63,7 +63,7 @@ impl DeviceReporter {
     }
 
     /// Keeps earlier connections from recreating the entries of an erased user.
-    pub(super) fn forget(&mut self, now: Millis, username: &str) {
+    pub(super) fn record_erasure(&mut self, now: Millis, username: &str) {
         self.erased_at = Some(now);
         self.pending.retain(|it| {
             it.username.as_deref() != Some(username)
@@ -84,17 +84,17 @@ impl DurablePart {
         if let Some(store) = self.store()
             && filters.into_iter().any(is_presence_filter)
         {
-            store.devices().watch();
+            store.devices().watch_presence();
         }
     }
 }
 
 /// `None` for an HTTP caller, or if a name is too long for the registry.
-fn report_of(session: &Session, change: DeviceChange) -> Option<DeviceReport> {
+fn device_report(session: &Session, change: DeviceChange) -> Option<DeviceReport> {
     let (client_id, stored) = (&session.client_id, session.identity.username.as_ref());
-    let name = name_of(stored.map(|it| &**it));
+    let name = login_name(stored.map(|it| &**it));
     if client_id.is_http()
-        || [name, Some(client_id.as_str())].iter().flatten().any(|it| cut(it) != *it)
+        || [name, Some(client_id.as_str())].iter().flatten().any(|it| truncate(it) != *it)
     {
         return None;
     }
@@ -117,7 +117,7 @@ impl Engine {
     }
 
     /// An open connection with its session.
-    fn open_device(&self, id: ConnectionId) -> Option<(&Connection, &Session, ConnectionInfo)> {
+    fn device_info(&self, id: ConnectionId) -> Option<(&Connection, &Session, ConnectionInfo)> {
         let connection = self.connections.get(id).filter(|it| it.is_open())?;
         let session = self.sessions.get(connection.session?)?;
         let info = ConnectionInfo {
@@ -132,7 +132,7 @@ impl Engine {
     }
 
     /// Whether new connections go unreported, so that they do not use up the disk reserve.
-    fn pauses_reports(&mut self, now: Millis) -> bool {
+    fn is_reporting_paused(&mut self, now: Millis) -> bool {
         let is_low = self.durable.store().is_some_and(|it| it.is_disk_low());
         let since = &mut self.durable.devices.disk_low_since;
         *since = is_low.then(|| since.unwrap_or(now));
@@ -155,19 +155,19 @@ impl Engine {
             return false;
         }
         self.start_reconciling(now);
-        let Some((state, session, connection)) = self.open_device(id).filter(|_| is_enabled) else {
+        let Some((state, session, connection)) = self.device_info(id).filter(|_| is_enabled) else {
             return false;
         };
         let expiry_seconds =
             pending.session_expiry_seconds.min(self.config.sessions.expiry_max_seconds);
         let options = Some(ConnectOptions { clean_start: pending.clean_start, expiry_seconds });
         let change = DeviceChange::Connected { connection, last_seen: now, options };
-        let (Some(slot), Some(report)) = (state.session, report_of(session, change)) else {
+        let (Some(slot), Some(report)) = (state.session, device_report(session, change)) else {
             return false;
         };
         self.durable.devices.refusals.reset(slot);
-        if self.pauses_reports(now) {
-            self.durable.devices.reconciler.suspect(now);
+        if self.is_reporting_paused(now) {
+            self.durable.devices.reconciler.request_check(now);
             return true;
         }
         let has_event = self.durable.wants_client_events();
@@ -186,7 +186,9 @@ impl Engine {
         id: ConnectionId,
         reason: &str,
     ) -> bool {
-        let Some((state, session, connection)) = self.open_device(id) else { return false };
+        let Some((state, session, connection)) = self.device_info(id) else {
+            return false;
+        };
         let (slot, last_seen) = (state.session, state.last_received);
         let enabled_at = self.durable.devices.enabled_at;
         let may_be_unknown = enabled_at.is_none_or(|at| connection.connected_at <= at);
@@ -197,7 +199,7 @@ impl Engine {
         let is_shutdown = reason == "server_shutting_down";
         let change =
             DeviceChange::Disconnected { connection, last_seen, at, reason, may_be_unknown };
-        let Some(mut report) = report_of(session, change) else { return false };
+        let Some(mut report) = device_report(session, change) else { return false };
         let (client_id, username) = (report.client_id.as_str(), report.username.as_deref());
         if self.durable.devices.disk_low_since.is_some_and(|since| since <= connection.connected_at)
             && self.durable.store().is_some_and(|it| !it.devices().is_live(client_id, username))
@@ -205,7 +207,7 @@ impl Engine {
             return true;
         }
         if let Some(slot) = slot.filter(|_| is_loop) {
-            self.deliveries().note_refusal(slot, RefusalKind::TakenOver, None, |_| String::new());
+            self.deliveries().report_refusal(slot, RefusalKind::TakenOver, None, |_| String::new());
         }
         if self.durable.wants_client_events() {
             report.event_fields = Some(self.connection_fields(id).to_string());
@@ -247,7 +249,7 @@ impl Engine {
     }
 
     /// Handles the outcome of a batch of reports.
-    pub(super) fn devices_reported(
+    pub(super) fn on_device_reports_result(
         &mut self,
         now: Millis,
         reports: Vec<DeviceReport>,
@@ -265,10 +267,10 @@ impl Engine {
                     if session
                         .is_some_and(|it| it.connection.is_some() && it.claim == connection.claim)
                     {
-                        self.durable.devices.reconciler.suspect(now);
+                        self.durable.devices.reconciler.request_check(now);
                     }
                 }
-                DeviceChange::Disconnected { may_be_unknown, .. } if is_lost(result) => {
+                DeviceChange::Disconnected { may_be_unknown, .. } if needs_retry(result) => {
                     *may_be_unknown = true;
                     let is_online = |store: &Arc<ReplicatedState>| {
                         let (id, name) = (report.client_id.as_str(), report.username.as_deref());
@@ -287,7 +289,7 @@ impl Engine {
     }
 
     /// Runs the reporter's timers.
-    pub(super) fn time_device_reports(&mut self, now: Millis) {
+    pub(super) fn run_device_report_timers(&mut self, now: Millis) {
         if self.durable.devices.reconciler.due_at.is_some_and(|at| at <= now) {
             self.reconcile_devices(now);
         }

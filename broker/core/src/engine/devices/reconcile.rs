@@ -4,7 +4,7 @@
 //! connection outlives a newer one across a partition, and when the registry is enabled while
 //! clients are connected.
 
-use super::{REPORTS_MAX, report_of};
+use super::{REPORTS_MAX, device_report};
 use crate::connection::ConnectionSlot;
 use crate::engine::Engine;
 use crate::session::{RetainedCursor, SessionSlot};
@@ -38,12 +38,12 @@ struct ConnectionScan {
     next_slot: usize,
     suspect_until: Option<Millis>,
     /// Whether presence subscribers get the current state again, as a snapshot has skipped changes.
-    resends: bool,
+    resends_presence: bool,
 }
 
 impl Reconciler {
     /// Requests a check of the connections that were accepted until this time.
-    pub(super) fn suspect(&mut self, until: Millis) {
+    pub(super) fn request_check(&mut self, until: Millis) {
         self.suspect_until = self.suspect_until.max(Some(until));
     }
 }
@@ -69,15 +69,15 @@ impl Engine {
     pub(super) fn reconcile_devices(&mut self, now: Millis) {
         self.start_reconciling(now);
         let is_needed = self.counters.clients_connected > 0;
-        let is_paused = self.pauses_reports(now);
+        let is_paused = self.is_reporting_paused(now);
         if let Some(store) = self.durable.device_registry(&self.config) {
             let disruptions = store.devices().disruptions();
             let reporter = &mut self.durable.devices;
             reporter.pending.append(&mut reporter.retries);
             if is_needed && !is_paused && reporter.reconciler.scan.is_none() {
-                self.plan_scan(now, disruptions);
+                self.schedule_device_scan(now, disruptions);
             }
-            self.scan_connections(now);
+            self.scan_device_connections(now);
         }
         let reconciler = &mut self.durable.devices.reconciler;
         reconciler.due_at = match reconciler.scan {
@@ -86,7 +86,7 @@ impl Engine {
         };
     }
 
-    fn plan_scan(&mut self, now: Millis, disruptions: (u64, u64)) {
+    fn schedule_device_scan(&mut self, now: Millis, disruptions: (u64, u64)) {
         let is_heartbeat = self.durable.devices.reconciler.heartbeat_at <= now;
         let (config, connected) = (&self.config, self.counters.clients_connected);
         let counts_differ = is_heartbeat
@@ -97,12 +97,13 @@ impl Engine {
         let reconciler = &mut self.durable.devices.reconciler;
         let earlier = std::mem::replace(&mut reconciler.disruptions, disruptions);
         if earlier != disruptions || counts_differ {
-            reconciler.suspect(now);
+            reconciler.request_check(now);
         }
-        let (suspect_until, resends) =
+        let (suspect_until, resends_presence) =
             (reconciler.suspect_until.take(), earlier.1 != disruptions.1);
         if is_heartbeat || suspect_until.is_some() {
-            reconciler.scan = Some(ConnectionScan { next_slot: 0, suspect_until, resends });
+            reconciler.scan =
+                Some(ConnectionScan { next_slot: 0, suspect_until, resends_presence });
         }
         if is_heartbeat {
             reconciler.heartbeat_at = now.plus(HEARTBEAT_MILLIS);
@@ -111,7 +112,7 @@ impl Engine {
         }
     }
 
-    fn scan_connections(&mut self, now: Millis) {
+    fn scan_device_connections(&mut self, now: Millis) {
         let Some(mut scan) = self.durable.devices.reconciler.scan.take() else { return };
         let (end, mut reports) = (self.connections.slot_count(), 0);
         let step_end = end.min(scan.next_slot + STEP_SLOTS);
@@ -123,10 +124,10 @@ impl Engine {
                 reports += 1;
                 if let Some(until) = scan.suspect_until.filter(|_| is_missing) {
                     // Scans repeat until one finds no difference.
-                    self.durable.devices.reconciler.suspect(until);
+                    self.durable.devices.reconciler.request_check(until);
                 }
             }
-            if scan.resends
+            if scan.resends_presence
                 && let Some(session) = self.connections.at(slot).and_then(|it| it.session)
             {
                 self.resend_presence(now, session);
@@ -141,7 +142,7 @@ impl Engine {
         slot: ConnectionSlot,
         suspect_until: Option<Millis>,
     ) -> Option<(DeviceReport, bool)> {
-        let (state, session, connection) = self.open_device(self.connections.at(slot)?.id)?;
+        let (state, session, connection) = self.device_info(self.connections.at(slot)?.id)?;
         let is_suspect = suspect_until.is_some_and(|until| connection.connected_at <= until);
         let is_behind = |seen: Millis| {
             connection.silence_max().is_none()
@@ -152,9 +153,9 @@ impl Engine {
         }
         let (last_seen, options) = (state.last_received, None);
         let report =
-            report_of(session, DeviceChange::Connected { connection, last_seen, options })?;
+            device_report(session, DeviceChange::Connected { connection, last_seen, options })?;
         let devices = self.durable.store()?.devices();
-        let entry = devices.registered(report.client_id.as_str(), report.username.as_deref());
+        let entry = devices.registration(report.client_id.as_str(), report.username.as_deref());
         let entry = entry.filter(|it| it.is_live && it.connection.order() == connection.order());
         entry.is_none_or(|it| is_behind(it.last_seen)).then_some((report, entry.is_none()))
     }
@@ -172,7 +173,7 @@ impl Engine {
         if !cursors.is_empty() {
             session.retained_cursors.retain(|it| !is_presence_filter(&it.filter));
             session.retained_cursors.extend(cursors);
-            self.pump(now, slot);
+            self.send_pending(now, slot);
         }
     }
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use broker_admin_api::RefusalKind;
 use broker_policy::Action;
 
-use super::{DeviceReporter, report_of};
+use super::{DeviceReporter, device_report};
 use crate::codec::ReasonCode;
-use crate::connection_history::cut;
+use crate::connection_history::truncate;
 use crate::engine::split_borrows::Deliveries;
 use crate::engine::{Engine, RejectedClient};
 use crate::session::{Session, SessionSlot};
@@ -44,7 +44,7 @@ impl Throttle {
     }
 
     /// Strangers and healthy fleets can cause these kinds, so they get only half of a batch.
-    const fn has_room(&self, kind: RefusalKind) -> bool {
+    const fn has_capacity(&self, kind: RefusalKind) -> bool {
         let is_common = matches!(kind, RefusalKind::Connect | RefusalKind::NoSubscribers);
         self.in_batch < if is_common { BATCH_MAX / 2 } else { BATCH_MAX }
     }
@@ -52,17 +52,22 @@ impl Throttle {
     #[inline]
     fn allows(&self, slot: SessionSlot, kind: RefusalKind) -> bool {
         self.reported.get(slot as usize).is_none_or(|kinds| kinds & (1 << kind as u16) == 0)
-            && self.has_room(kind)
+            && self.has_capacity(kind)
     }
 
-    fn mark(&mut self, slot: SessionSlot, kind: RefusalKind) {
+    fn mark_reported(&mut self, slot: SessionSlot, kind: RefusalKind) {
         self.reported.resize(self.reported.len().max(slot as usize + 1), 0);
         self.reported[slot as usize] |= 1 << kind as u16;
     }
 }
 
-fn refused(at: Option<Millis>, kind: RefusalKind, topic: Option<&str>, rule: &str) -> DeviceChange {
-    let (topic, rule) = (topic.map(|it| cut(it).to_owned()), cut(rule).to_owned());
+fn refusal_change(
+    at: Option<Millis>,
+    kind: RefusalKind,
+    topic: Option<&str>,
+    rule: &str,
+) -> DeviceChange {
+    let (topic, rule) = (topic.map(|it| truncate(it).to_owned()), truncate(rule).to_owned());
     DeviceChange::Refused { at, kind, topic, rule }
 }
 
@@ -76,7 +81,7 @@ impl DeviceReporter {
 impl Deliveries<'_> {
     /// Reports a refusal of a session. `rule` must not reveal a payload.
     #[inline]
-    pub(in crate::engine) fn note_refusal(
+    pub(in crate::engine) fn report_refusal(
         &mut self,
         slot: SessionSlot,
         kind: RefusalKind,
@@ -87,11 +92,16 @@ impl Deliveries<'_> {
             && self.durable.devices.refusals.allows(slot, kind)
             && let Some(session) = self.sessions.get(slot)
         {
-            self.durable.devices.refusals.mark(slot, kind);
+            self.durable.devices.refusals.mark_reported(slot, kind);
             let is_delivery = matches!(kind, RefusalKind::Receive | RefusalKind::QueueFull);
-            let at =
-                self.connections.of(session).filter(|_| !is_delivery).map(|it| it.last_received);
-            if let Some(report) = report_of(session, refused(at, kind, topic, &rule(session))) {
+            let at = self
+                .connections
+                .of_session(session)
+                .filter(|_| !is_delivery)
+                .map(|it| it.last_received);
+            if let Some(report) =
+                device_report(session, refusal_change(at, kind, topic, &rule(session)))
+            {
                 self.durable.devices.push_refusal(report);
             }
         }
@@ -99,14 +109,14 @@ impl Deliveries<'_> {
 
     /// Reports a message that exceeds the session's Maximum Packet Size.
     #[cold]
-    pub(in crate::engine) fn note_too_large(&mut self, slot: SessionSlot, topic: &str) {
+    pub(in crate::engine) fn report_too_large(&mut self, slot: SessionSlot, topic: &str) {
         let rule = |_: &_| "the message exceeds the client's Maximum Packet Size".to_owned();
-        self.note_refusal(slot, RefusalKind::PacketSize, Some(topic), rule);
+        self.report_refusal(slot, RefusalKind::PacketSize, Some(topic), rule);
     }
 
     /// Reports an authorisation failure, with the deciding ACL.
     #[cold]
-    pub(in crate::engine) fn note_denied(
+    pub(in crate::engine) fn report_denied(
         &mut self,
         slot: SessionSlot,
         action: Action,
@@ -117,7 +127,7 @@ impl Deliveries<'_> {
             Action::Receive => RefusalKind::Receive,
             _ => RefusalKind::Subscribe,
         };
-        self.note_refusal(slot, kind, Some(topic), |session| {
+        self.report_refusal(slot, kind, Some(topic), |session| {
             let explanation = session.authorizer.explain(action, topic);
             // The topic is reserved, or an identity provider has decided.
             if explanation.is_allowed { String::new() } else { explanation.to_string() }
@@ -135,16 +145,16 @@ impl Engine {
     ) {
         let kind = RefusalKind::Connect;
         if let Some(store) = self.durable.device_registry(&self.config).filter(|it| !it.is_disk_low())
-            && self.durable.devices.refusals.has_room(kind)
+            && self.durable.devices.refusals.has_capacity(kind)
             // A failed TLS handshake reveals only the certificate's name.
             && let Some(client_id) = who.client_id.or(who.username)
-            && let Some(entry) = store.devices().registered(client_id, who.username)
+            && let Some(entry) = store.devices().registration(client_id, who.username)
             && entry.refusal.is_none_or(|(last, at)| {
                 last != kind || at < entry.connection.connected_at || now.since(at) >= REPEAT_MILLIS
             })
         {
             let (client_id, username) = (ClientId::new(client_id), who.username.map(Arc::from));
-            let change = refused(Some(now), kind, None, reason);
+            let change = refusal_change(Some(now), kind, None, reason);
             self.durable.devices.push_refusal(DeviceReport {
                 client_id,
                 username,
@@ -169,20 +179,20 @@ impl Engine {
             _ => RefusalKind::Closed,
         };
         if let Some(slot) = self.connections.get(id).and_then(|it| it.session) {
-            self.deliveries().note_refusal(slot, kind, None, |_| text.to_owned());
+            self.deliveries().report_refusal(slot, kind, None, |_| text.to_owned());
         }
     }
 
     /// Reports a durable session whose full queue has started to drop messages.
-    pub(in crate::engine) fn report_dropping(&mut self, client_id: &ClientId) {
+    pub(in crate::engine) fn report_queue_overflow(&mut self, client_id: &ClientId) {
         let kind = RefusalKind::QueueFull;
         if let Some(store) =
             self.durable.device_registry(&self.config).filter(|it| !it.is_disk_low())
-            && self.durable.devices.refusals.has_room(kind)
+            && self.durable.devices.refusals.has_capacity(kind)
             && let Some(device) = store.device(client_id.as_str())
         {
             let (client_id, username) = (client_id.clone(), device.username.map(Arc::from));
-            let change = refused(None, kind, None, "");
+            let change = refusal_change(None, kind, None, "");
             self.durable.devices.push_refusal(DeviceReport {
                 client_id,
                 username,

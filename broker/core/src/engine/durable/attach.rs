@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::super::close::WillAction;
-use super::super::connect::recheck;
+use super::super::connect::recheck_login;
 use super::super::{Claim, Effect, Engine};
 use super::outcomes::ProposalResult;
 use super::retry::PendingDetach;
@@ -33,7 +33,7 @@ pub(in crate::engine) struct PendingAttach {
 
 impl Engine {
     /// Handles the outcome of a proposal to discard a durable session.
-    pub(super) fn discarded(
+    pub(super) fn on_discard_result(
         &mut self,
         now: Millis,
         arrival: PendingAttach,
@@ -41,10 +41,10 @@ impl Engine {
     ) {
         let refusal = match verdict {
             ProposalResult::Done => None,
-            verdict => Some(not_attached(verdict)),
+            verdict => Some(attach_failure(verdict)),
         };
-        if let Some(pending) = self.admit(now, &arrival, refusal) {
-            self.begin_plain(now, arrival.connection, pending, arrival.claim, None);
+        if let Some(pending) = self.admit_attached(now, &arrival, refusal) {
+            self.begin_transient_session(now, arrival.connection, pending, arrival.claim, None);
         }
     }
 
@@ -55,14 +55,14 @@ impl Engine {
         pending: Box<PendingConnect>,
         claim: Claim,
     ) {
-        self.proposals().propose_ends_of(&pending.client_id);
-        self.durable.call_off_stranded_will(pending.client_id.as_str(), claim);
-        self.durable.note_attaching(&pending.client_id, claim);
+        self.proposals().propose_pending_detaches(&pending.client_id);
+        self.durable.cancel_stranded_will(pending.client_id.as_str(), claim);
+        self.durable.track_attach(&pending.client_id, claim);
         let worker = self.durable.get().map_or(0, |durable| durable.worker);
         let username = pending.identity.as_ref().and_then(|identity| identity.username.clone());
         let expiry_seconds =
             pending.session_expiry_seconds.min(self.config.sessions.expiry_max_seconds);
-        let will = self.config.will_of(pending.will.as_deref());
+        let will = self.config.rewritten_will(pending.will.as_deref());
         let options = self.listeners().options_of(slot_of(id));
         let subscriptions =
             self.auto_subscriptions_of(options, pending.client_id.as_str(), username.as_deref());
@@ -80,7 +80,7 @@ impl Engine {
             will: will.as_ref().map(will_form),
             subscriptions,
         };
-        let operation = match self.durable.has_claims() {
+        let operation = match self.durable.orders_by_claims() {
             true => Operation::AttachClaimed { claim, attach },
             false => Operation::Attach(attach),
         };
@@ -91,16 +91,16 @@ impl Engine {
     }
 
     /// Handles the outcome of an Attach.
-    pub(super) fn attached(
+    pub(super) fn on_attach_result(
         &mut self,
         now: Millis,
         arrival: PendingAttach,
         verdict: ProposalResult,
     ) {
-        self.durable.note_attached(now, &arrival.client_id, arrival.claim, verdict);
+        self.durable.record_attach_result(now, &arrival.client_id, arrival.claim, verdict);
         let ProposalResult::Attached { attachment, session_present } = verdict else {
             self.counters.limits.durable_sessions += u64::from(verdict == ProposalResult::Full);
-            self.admit(now, &arrival, Some(not_attached(verdict)));
+            self.admit_attached(now, &arrival, Some(attach_failure(verdict)));
             return;
         };
         let client_id = &arrival.client_id;
@@ -109,23 +109,23 @@ impl Engine {
             .and_then(|durable| durable.store.sessions().view(client_id.as_str(), attachment));
         // No view means that a newer connection already owns the session.
         let refusal = view.is_none().then_some(ReasonCode::ServerBusy.into());
-        match (self.admit(now, &arrival, refusal), view) {
+        match (self.admit_attached(now, &arrival, refusal), view) {
             (Some(mut pending), Some(view)) => {
                 pending.session_present = session_present;
-                self.begin_durable(now, &arrival, pending, attachment, view);
+                self.begin_durable_session(now, &arrival, pending, attachment, view);
             }
             // The next connection must not resume a session that was never confirmed.
             _ => {
                 let expiry_seconds = (!session_present).then_some(0);
-                let end = PendingDetach::of_nobody(arrival.client_id, attachment);
-                self.proposals().propose_end(PendingDetach { expiry_seconds, ..end });
+                let end = PendingDetach::for_unaccepted(arrival.client_id, attachment);
+                self.proposals().propose_detach(PendingDetach { expiry_seconds, ..end });
             }
         }
     }
 
     /// Returns the pending CONNECT if it is still allowed and the replicated state accepted it.
     /// Otherwise releases the claim and rejects the client, if it is still connected.
-    fn admit(
+    fn admit_attached(
         &mut self,
         now: Millis,
         arrival: &PendingAttach,
@@ -135,7 +135,7 @@ impl Engine {
         let pending = self.connections.take_attaching(*connection);
         let refusal = match &pending {
             _ if refusal.is_some() => refusal,
-            Some(_) if self.sessions.has_newer(client_id, *claim) => {
+            Some(_) if self.sessions.has_newer_claim(client_id, *claim) => {
                 Some(ReasonCode::ServerBusy.into())
             }
             Some(pending) => self.recheck_attaching(pending).err().map(Fault::from),
@@ -148,7 +148,7 @@ impl Engine {
         if let (Some(pending), Some(fault)) = (pending, refusal) {
             self.emit_connack(now, *connection, Attempt::Pending(&pending), fault.reason_code());
             let username = pending.identity.and_then(|identity| identity.username);
-            self.refuse_user(now, *connection, username, fault);
+            self.reject_user(now, *connection, username, fault);
         }
         None
     }
@@ -158,10 +158,10 @@ impl Engine {
         if Arc::ptr_eq(&pending.policy, &self.policy) {
             return Ok(());
         }
-        recheck(&self.policy, &pending.policy, identity, &pending.client_id)
+        recheck_login(&self.policy, &pending.policy, identity, &pending.client_id)
     }
 
-    fn begin_durable(
+    fn begin_durable_session(
         &mut self,
         now: Millis,
         arrival: &PendingAttach,
@@ -184,25 +184,25 @@ impl Engine {
         };
         let client_id = pending.client_id.clone();
         // An earlier connection may have attached while this one was waiting.
-        self.take_over(now, &client_id, false);
+        self.take_over_session(now, &client_id, false);
         let mut view = Box::new(DurableView::new(attachment, first_seq, sent_to));
         view.has_will = pending.will.is_some();
         let state = Some(Box::new(state));
         let slot = self.insert_session(client_id, arrival.claim, identity, state, Some(view));
         // The replicated state stores the will.
         pending.will = None;
-        self.settle_connect(now, arrival.connection, slot, pending);
+        self.bind_session(now, arrival.connection, slot, pending);
     }
 
     /// Removes a disconnected session from the engine. It remains in the replicated state.
-    pub(in crate::engine) fn part_durable(
+    pub(in crate::engine) fn detach_durable(
         &mut self,
         now: Millis,
         slot: SessionSlot,
         fate: WillAction,
     ) {
         self.proposals().flush_session(slot);
-        self.queue_rest_of_retained(now, slot);
+        self.queue_remaining_retained(now, slot);
         let Some(session) = self.sessions.get(slot) else { return };
         let Some(view) = &session.durable else { return };
         let (attachment, sent_to) = (view.attachment, view.next_seq.saturating_sub(1));
@@ -223,7 +223,7 @@ impl Engine {
         let expiry_seconds = Some(session.expiry_seconds);
         let mut live = self.registry().live_groups(slot);
         live.extend(former);
-        self.proposals().propose_end(PendingDetach {
+        self.proposals().propose_detach(PendingDetach {
             client_id: client_id.clone(),
             attachment,
             sent_to,
@@ -234,7 +234,7 @@ impl Engine {
         });
         if drops_will {
             // Once the identifier is free, another worker's Attach could come first and publish the will.
-            self.proposals().hand_over_batches();
+            self.proposals().submit_batches();
         }
         self.registry().remove_session(slot);
         self.release_claim(client_id, claim);
@@ -260,10 +260,10 @@ impl Proposals<'_> {
         claim: Claim,
     ) {
         let client_id = pending.client_id.clone();
-        self.propose_ends_of(&client_id);
+        self.propose_pending_detaches(&client_id);
         let name = client_id.as_str();
-        self.durable.call_off_stranded_will(name, claim);
-        let operation = match self.durable.has_claims() {
+        self.durable.cancel_stranded_will(name, claim);
+        let operation = match self.durable.orders_by_claims() {
             true => Operation::DiscardClaimed { claim, client_id: name },
             false => Operation::Discard { client_id: name },
         };
@@ -284,7 +284,7 @@ impl Registry<'_> {
         let session = self.sessions.get(slot).into_iter();
         let filters =
             session.flat_map(|session| session.subscriptions.iter()).map(|sub| &sub.filter);
-        let is_live = |filter: &&Arc<str>| is_shared(filter) && self.router.has_live(filter);
+        let is_live = |filter: &&Arc<str>| is_shared(filter) && self.router.has_live_member(filter);
         filters.filter(is_live).cloned().collect()
     }
 }
@@ -297,21 +297,21 @@ impl DurablePart {
     }
 
     pub(in crate::engine) fn offline_sessions(&self) -> u32 {
-        let count = self.get().map_or(0, |durable| durable.store.totals().away.sessions);
+        let count = self.get().map_or(0, |durable| durable.store.totals().offline.sessions);
         u32::try_from(count).unwrap_or(u32::MAX)
     }
 
     /// Whether the replicated state orders connections by their claims.
-    fn has_claims(&self) -> bool {
+    fn orders_by_claims(&self) -> bool {
         self.get().is_some_and(|durable| durable.store.has_feature(Feature::Claims))
     }
 }
 
 impl EngineConfig {
     /// The will after topic rewrites. `None` for a `$delayed` topic: wills have their own delay.
-    pub(super) fn will_of(&self, will: Option<&Will>) -> Option<Will> {
+    pub(super) fn rewritten_will(&self, will: Option<&Will>) -> Option<Will> {
         let will = will?;
-        let publish = will.message.publish()?;
+        let publish = will.message.as_publish()?;
         let other = self.rewritten_topic(publish.topic);
         let topic = other.as_deref().unwrap_or(publish.topic);
         if self.is_delayed(topic) {
@@ -324,7 +324,7 @@ impl EngineConfig {
 
 impl Sessions {
     /// Whether this engine already has a session for the client under a newer claim.
-    fn has_newer(&self, client_id: &ClientId, claim: Claim) -> bool {
+    fn has_newer_claim(&self, client_id: &ClientId, claim: Claim) -> bool {
         let slot = self.slot_of(client_id.as_str());
         let session = slot.and_then(|slot| self.get(slot));
         session.is_some_and(|session| session.claim > claim)
@@ -345,7 +345,7 @@ impl Connections {
 }
 
 /// The CONNACK reason code for a failed attach or discard.
-pub(super) const fn not_attached(verdict: ProposalResult) -> Fault {
+pub(super) const fn attach_failure(verdict: ProposalResult) -> Fault {
     match verdict {
         ProposalResult::Full => Fault::Code(ReasonCode::QuotaExceeded),
         // A newer connection has taken over the session.

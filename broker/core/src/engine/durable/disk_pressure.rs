@@ -44,7 +44,7 @@ impl DiskAdmission {
     }
 
     /// Forgets the completed proposals, and returns the pending bytes of all engines.
-    fn settle(&mut self, is_open: impl Fn(&ProposalId) -> bool) -> u64 {
+    fn prune_completed(&mut self, is_open: impl Fn(&ProposalId) -> bool) -> u64 {
         while let Some((_, bytes)) = self.pending.pop_front_if(|it| !is_open(&it.0)) {
             self.pending_bytes -= bytes;
         }
@@ -60,7 +60,7 @@ impl Durable {
     }
 
     /// Whether feeds and streams miss the message being routed.
-    pub(super) fn rejects_offer(&self) -> bool {
+    pub(super) fn rejects_feed_messages(&self) -> bool {
         self.store.is_disk_low() && !self.disk.is_will
     }
 }
@@ -72,8 +72,8 @@ impl DurablePart {
     }
 
     /// Charges a retained message for a durable session's queue.
-    pub(in crate::engine) fn charge_copy(&self, bytes: usize) -> bool {
-        self.store().is_none_or(|store| store.allowance().take_copy(bytes))
+    pub(in crate::engine) fn charge_retained_copy(&self, bytes: usize) -> bool {
+        self.store().is_none_or(|store| store.allowance().try_charge_copy(bytes))
     }
 }
 
@@ -96,31 +96,35 @@ impl Engine {
         let stored_will = pending.will.as_mut().filter(|will| {
             is_durable
                 || self.durable.has_feeds()
-                || store.wills().keeping() != WillStorage::StandAlone
-                || will.message.publish().is_some_and(|it| it.retain || it.qos != QoS::AtMostOnce)
+                || store.wills().storage() != WillStorage::StandAlone
+                || will
+                    .message
+                    .as_publish()
+                    .is_some_and(|it| it.retain || it.qos != QoS::AtMostOnce)
         });
         if let Some(will) = stored_will {
             let bytes = entry + will.message.bytes() as u64;
-            if allowance.take(DiskUse::Device, bytes) {
-                will.space = (!is_durable).then(|| allowance.hold_will(bytes));
+            if allowance.try_charge(DiskUse::Device, bytes) {
+                will.space = (!is_durable).then(|| allowance.reserve_for_will(bytes));
                 return Ok(());
             }
             let has_readers = || !store.consumers().readers_of(client_id).is_empty();
             if !pending.clean_start && backlog.is_some_and(|count| count > 0 || has_readers()) {
                 // Consumers free space, so as a last resort they connect without their will.
-                if !allowance.take(DiskUse::Priority, bytes) {
+                if !allowance.try_charge(DiskUse::Priority, bytes) {
                     pending.will = None;
                     self.counters.limits.wills += 1;
                 }
                 return Ok(());
             }
             self.counters.limits.wills += 1;
-        } else if !is_durable || backlog.is_some() || allowance.take(DiskUse::Session, entry) {
+        } else if !is_durable || backlog.is_some() || allowance.try_charge(DiskUse::Session, entry)
+        {
             return Ok(());
         } else {
             self.counters.limits.durable_sessions += 1;
         }
-        self.connections.remark(slot_of(id), None, DISK_FULL);
+        self.connections.set_reason_string(slot_of(id), None, DISK_FULL);
         Err(ReasonCode::QuotaExceeded)
     }
 
@@ -137,8 +141,8 @@ impl Engine {
         let mut rejected = 0;
         for result in filters {
             if let Ok(Subscription { filter, .. }) = result
-                && session.subscription(filter).is_none()
-                && !store.allowance().take(DiskUse::Device, subscription_bytes(filter))
+                && session.subscription_index(filter).is_none()
+                && !store.allowance().try_charge(DiskUse::Device, subscription_bytes(filter))
             {
                 *result = Err(ReasonCode::QuotaExceeded);
                 rejected += 1;
@@ -146,7 +150,7 @@ impl Engine {
         }
         if rejected > 0 {
             self.counters.limits.subscriptions += rejected;
-            self.connections.remark(slot_of(id), Some(packet_id), DISK_FULL);
+            self.connections.set_reason_string(slot_of(id), Some(packet_id), DISK_FULL);
         }
     }
 
@@ -157,7 +161,7 @@ impl Engine {
             || self.sessions.durable_key(slot).is_some_and(|(client_id, _)| {
                 store.consumers().position_of(&client_id, reader.tag.text()).is_none()
             });
-        !is_new || store.allowance().take(DiskUse::Priority, reader.bytes())
+        !is_new || store.allowance().try_charge(DiskUse::Priority, reader.bytes())
     }
 
     /// Checks a large message or a deletion. If true, call [`Self::end_disk_check`] after routing.
@@ -193,7 +197,7 @@ impl Engine {
     pub(super) fn track_rejections(&mut self, has_rejected: bool) {
         let Some(Durable { disk, store, .. }) = self.durable.get_mut() else { return };
         if !disk.pending.is_empty() {
-            disk.settle(|it| self.proposals.contains_key(it));
+            disk.prune_completed(|it| self.proposals.contains_key(it));
         }
         disk.rejects_until.take_if(|proposal| !self.proposals.contains_key(proposal));
         if has_rejected && disk.rejects_until.is_none() && store.is_disk_low() {
@@ -205,7 +209,7 @@ impl Engine {
     #[inline(never)]
     pub(super) fn lacks_disk_space(&mut self, now: Millis, publish: &Publish<'_>) -> bool {
         let Some(durable) = self.durable.get_mut() else { return false };
-        let pending = durable.disk.settle(|it| self.proposals.contains_key(it));
+        let pending = durable.disk.prune_completed(|it| self.proposals.contains_key(it));
         // The clients of an engine that has no part in a burst are not rejected for it.
         let mut is_rejected = durable.disk.pending_bytes > 0
             && pending > durable.store.burst_bytes_max()
@@ -225,7 +229,7 @@ impl Engine {
 
 impl Proposals<'_> {
     /// If the disk is nearly full, returns a proposal ID that fails at the end of the iteration.
-    pub(in crate::engine) fn turn_down(&mut self, now: Millis) -> Option<ProposalId> {
+    pub(in crate::engine) fn reject_if_disk_low(&mut self, now: Millis) -> Option<ProposalId> {
         let is_in_use = self.durable.get().is_some() || self.durable.has_feeds();
         let durable = self.durable.get_mut().filter(|_| is_in_use)?;
         if durable.disk.is_will
@@ -234,17 +238,17 @@ impl Proposals<'_> {
             return None;
         }
         self.counters.dropped.count(DropReason::DiskFull);
-        self.refuse(now, DISK_FULL)
+        self.failed_proposal(now, DISK_FULL)
     }
 
     /// Returns a proposal ID that fails with this Reason String at the end of the iteration.
-    pub(in crate::engine) fn refuse(
+    pub(in crate::engine) fn failed_proposal(
         &mut self,
         now: Millis,
         reason: &'static str,
     ) -> Option<ProposalId> {
         let proposal = self.proposal_ids.next();
-        self.durable.get_mut()?.turned_down.push((now, proposal, reason));
+        self.durable.get_mut()?.rejected.push((now, proposal, reason));
         Some(proposal)
     }
 }

@@ -37,14 +37,14 @@ impl Engine {
         others: &[Message],
     ) {
         let KeyedPublisher { connection, packet_id, session, key, .. } = keyed;
-        self.durable.refresh_durable(&mut route, publish.qos);
+        self.durable.refresh_subscribers(&mut route, publish.qos);
         let is_queued = publish.qos != QoS::AtMostOnce && route.has_durable();
         let is_wanted = is_queued
             || !route.targets.is_empty()
             || !route.groups.is_empty()
             || route.remote_for(publish.qos) != 0
-            || self.durable.is_fed(&mut route)
-            || self.durable.for_unknown_sessions(now, publish.qos).is_some();
+            || self.durable.route_has_feed(&mut route)
+            || self.durable.fallback_recipients(now, publish.qos).is_some();
         match self.keyed_message(now, keyed, publish, is_queued) {
             Ok(message) => {
                 let live = route.groups.iter().filter(|group| group.total(Presence::Live) > 0);
@@ -52,7 +52,7 @@ impl Engine {
                     key,
                     is_wanted,
                     live: live.map(|group| &*group.key).collect(),
-                    stamp: self.proposals().stamp_of(now, session),
+                    stamp: self.proposals().origin_stamp(now, session),
                     message: MessageForm::of(&message),
                     others: others.iter().map(MessageForm::of).collect(),
                 });
@@ -63,7 +63,7 @@ impl Engine {
             Err(reason) => {
                 let text = matches!(reason, DropReason::DiskFull).then_some(DISK_FULL);
                 self.counters.dropped.count(reason);
-                self.answer_keyed(connection, packet_id, ReasonCode::QuotaExceeded, text);
+                self.send_keyed_puback(connection, packet_id, ReasonCode::QuotaExceeded, text);
             }
         }
         self.router.put_route(route);
@@ -87,7 +87,9 @@ impl Engine {
         let message = if publish.retain {
             let expires_at = proposals.outputs().retained_expiry(now, publish);
             let author = proposals.sessions.author(keyed.session).filter(|_| keyed.is_own_topic);
-            proposals.to_retain(publish, author).map(|message| message.expiring_at(expires_at))
+            proposals
+                .to_retained_message(publish, author)
+                .map(|message| message.expiring_at(expires_at))
         } else {
             Message::new(publish, expiry(now, publish)).ok()
         };
@@ -98,7 +100,7 @@ impl Engine {
         message.ok_or(DropReason::TooLarge)
     }
 
-    pub(super) fn settle_keyed(
+    pub(super) fn on_keyed_result(
         &mut self,
         id: ConnectionId,
         packet_id: PacketId,
@@ -125,11 +127,11 @@ impl Engine {
             ProposalResult::Refused => (ReasonCode::QuotaExceeded, Some(why_refused)),
             _ => (ReasonCode::ImplementationSpecificError, None),
         };
-        self.answer_keyed(id, packet_id, code, text);
+        self.send_keyed_puback(id, packet_id, code, text);
     }
 
     /// Sends PUBACK immediately, because HTTP callers accept acknowledgements in any order.
-    pub(in crate::engine) fn answer_keyed(
+    pub(in crate::engine) fn send_keyed_puback(
         &mut self,
         id: ConnectionId,
         packet_id: PacketId,
@@ -137,11 +139,11 @@ impl Engine {
         text: Option<&str>,
     ) {
         if self.connections.get(id).is_some_and(|connection| connection.is_open()) {
-            self.connections.note_refusal(slot_of(id), code);
+            self.connections.record_refusal(slot_of(id), code);
             let packet = Packet::PubAck(PublishAck::new(packet_id, code));
             match text {
-                Some(text) => self.outputs().send_explained(slot_of(id), packet, text),
-                None => self.outputs().send_refusal(slot_of(id), packet, &[code]),
+                Some(text) => self.outputs().send_reason(slot_of(id), packet, text),
+                None => self.outputs().send_rejection_ack(slot_of(id), packet, &[code]),
             }
         }
     }
@@ -149,7 +151,8 @@ impl Engine {
 
 impl DurablePart {
     /// Whether all brokers support idempotency keys.
-    pub(in crate::engine) fn knows_keys(&self) -> bool {
-        self.proposer().is_some_and(|durable| durable.store.has_feature(Feature::IdempotencyKeys))
+    pub(in crate::engine) fn supports_idempotency_keys(&self) -> bool {
+        self.proposer_state()
+            .is_some_and(|durable| durable.store.has_feature(Feature::IdempotencyKeys))
     }
 }

@@ -35,7 +35,7 @@ pub(in crate::engine) struct Published {
     /// Whether an acknowledgement waits for the outcome.
     pub(in crate::engine) is_awaited: bool,
     /// Whether a feed matches. If so, the publisher is a session.
-    pub(in crate::engine) is_fed: bool,
+    pub(in crate::engine) has_feed: bool,
 }
 
 /// The result of proposing a message.
@@ -55,7 +55,7 @@ impl Engine {
         dropped.publish_denied += drops.publish_denied;
         dropped.expired += drops.expired;
         self.deliveries().emit_state_drops(&drops.undelivered);
-        drops.dropping.iter().for_each(|client_id| self.report_dropping(client_id));
+        drops.dropping.iter().for_each(|client_id| self.report_queue_overflow(client_id));
     }
 }
 
@@ -75,19 +75,19 @@ impl Proposals<'_> {
             || published.is_retained
             || published.packet_id.is_some()
                 && published.publisher.session().is_some_and(is_durable)
-            || published.is_fed;
+            || published.has_feed;
         if publish.qos == QoS::AtMostOnce || !may_matter {
-            if published.is_fed
+            if published.has_feed
                 && let Some(slot) = published.publisher.session()
             {
-                self.offer_from(now, publish, slot);
+                self.feed_qos0_message(now, publish, slot);
             }
             return Proposed { proposal: None, is_full: false };
         }
-        self.propose_to_keep(now, publish, published, for_state)
+        self.propose_storage(now, publish, published, for_state)
     }
 
-    fn propose_to_keep(
+    fn propose_storage(
         &mut self,
         now: Millis,
         publish: &Publish<'_>,
@@ -95,7 +95,7 @@ impl Proposals<'_> {
         for_state: &mut DurableRecipients,
     ) -> Proposed {
         let Some(durable) =
-            self.durable.proposer().filter(|d| d.keeps_sessions || published.is_fed)
+            self.durable.proposer_state().filter(|d| d.stores_sessions || published.has_feed)
         else {
             return Proposed { proposal: None, is_full: false };
         };
@@ -107,14 +107,15 @@ impl Proposals<'_> {
         let slot = published.publisher.session();
         let author = slot.filter(|_| published.is_own_topic);
         let kept = match published.is_retained {
-            true => self.to_retain(publish, author.and_then(|slot| self.sessions.author(slot))),
+            true => self
+                .to_retained_message(publish, author.and_then(|slot| self.sessions.author(slot))),
             false => None,
         };
         let has_room = (is_wanted || is_retained_here)
             && self.durable.has_capacity(self.config, kept.as_ref());
         let is_full = is_wanted && !has_room;
-        if is_full && self.config.sessions.refuses() {
-            return Proposed { proposal: self.refuse(now, of_limit::ALL_QUEUES), is_full };
+        if is_full && self.config.sessions.rejects_when_full() {
+            return Proposed { proposal: self.failed_proposal(now, of_limit::ALL_QUEUES), is_full };
         }
         if is_retained_here && has_room {
             // A session that subscribes before the commit receives it as a live message.
@@ -130,10 +131,10 @@ impl Proposals<'_> {
         // An MQTT 5.0 publisher learns of a rejection and may retry, so nothing must store the message.
         let is_told =
             (is_full || is_retained) && slot.is_some_and(|it| self.deliveries().is_v5_session(it));
-        if is_full && is_told || for_state.is_empty() && !is_remembered && !published.is_fed {
+        if is_full && is_told || for_state.is_empty() && !is_remembered && !published.has_feed {
             return Proposed { proposal: None, is_full };
         }
-        if let Some(proposal) = self.turn_down(now) {
+        if let Some(proposal) = self.reject_if_disk_low(now) {
             return Proposed { proposal: Some(proposal), is_full };
         }
         // The retained and queued message share one copy, so the earlier expiry applies.
@@ -145,7 +146,9 @@ impl Proposals<'_> {
         let author =
             slot.filter(|_| self.durable.wants_authors()).and_then(|it| self.sessions.author(it));
         let message = message.or_else(|| {
-            Some(Message::new(publish, expires_at).ok()?.by(author.map(Author::plain)))
+            Some(
+                Message::new(publish, expires_at).ok()?.with_author(author.map(Author::plain_user)),
+            )
         });
         let Some(message) = message else { return Proposed { proposal: None, is_full } };
         let publisher = key.as_ref().map(|(client_id, attachment)| PublisherForm {
@@ -153,11 +156,11 @@ impl Proposals<'_> {
             packet_id: published.packet_id.filter(|_| is_remembered),
         });
         let proposal = self.proposal_ids.next();
-        let wait = self.wait_of(published, proposal, &message);
+        let wait = self.completion_for(published, proposal, &message);
         let is_conditional = is_told && published.is_awaited && self.rejects_atomically();
         let stamp = slot
-            .filter(|_| published.is_fed || is_conditional)
-            .map(|slot| self.stamp_of(now, slot));
+            .filter(|_| published.has_feed || is_conditional)
+            .map(|slot| self.origin_stamp(now, slot));
         let operation = match publish_operation(&message, publisher, for_state, is_retained, stamp)
         {
             Operation::PublishStamped(form) if is_conditional => Operation::PublishIfRetained(form),
@@ -178,7 +181,7 @@ impl Proposals<'_> {
             && self.durable.store().is_some_and(|it| it.has_feature(Feature::RefusingQueues))
     }
 
-    fn wait_of(
+    fn completion_for(
         &mut self,
         published: Published,
         proposal: ProposalId,
@@ -186,7 +189,7 @@ impl Proposals<'_> {
     ) -> Completion {
         match published.publisher.session() {
             _ if published.is_awaited => Completion::Ack(proposal, published.is_retained),
-            Some(_) if published.is_fed => self.durable.begin_offer(message),
+            Some(_) if published.has_feed => self.durable.track_feed_proposal(message),
             _ => Completion::Nothing,
         }
     }
@@ -200,7 +203,7 @@ impl Proposals<'_> {
         packet_id: Option<PacketId>,
         seconds: u32,
     ) -> Option<ProposalId> {
-        if let Some(proposal) = self.turn_down(now) {
+        if let Some(proposal) = self.reject_if_disk_low(now) {
             return Some(proposal);
         }
         let session = self.sessions.get(slot)?;
@@ -215,7 +218,7 @@ impl Proposals<'_> {
             client_id: client_id.as_str(),
             username: username.as_deref(),
             seconds,
-            limits: self.config.delayed.kept,
+            limits: self.config.delayed.replicated,
             message: MessageForm::of(message),
         });
         let proposal = self.proposal_ids.next();
@@ -232,7 +235,7 @@ impl Proposals<'_> {
     pub(in crate::engine) fn propose_release(&mut self, slot: SessionSlot, packet_id: PacketId) {
         if let Some(view) = self.sessions.get_mut(slot).and_then(|s| s.durable.as_mut()) {
             view.releases.push(packet_id);
-            self.mark(slot);
+            self.mark_for_flush(slot);
         }
     }
 }
@@ -243,7 +246,7 @@ impl Deliveries<'_> {
         connection.is_some_and(|connection| self.connections.version(connection).is_v5())
     }
 
-    pub(super) fn released(&mut self, id: ConnectionId, packet_ids: &[PacketId]) {
+    pub(super) fn complete_pubrels(&mut self, id: ConnectionId, packet_ids: &[PacketId]) {
         let session = self.connections.get(id).and_then(|connection| connection.session);
         for &packet_id in packet_ids {
             if let Some(session) = session.and_then(|slot| self.sessions.get_mut(slot)) {
@@ -256,13 +259,14 @@ impl Deliveries<'_> {
 
 impl DurablePart {
     /// Whether all brokers can read a retained message that names its author.
-    pub(in crate::engine) fn knows_authors(&self) -> bool {
-        self.proposer().is_some_and(|durable| durable.store.has_feature(Feature::RetainedAuthors))
+    pub(in crate::engine) fn supports_authors(&self) -> bool {
+        self.proposer_state()
+            .is_some_and(|durable| durable.store.has_feature(Feature::RetainedAuthors))
     }
 
     /// The durable recipients to target if this node's view may be incomplete; otherwise `None`.
     #[inline]
-    pub(in crate::engine) fn for_unknown_sessions(
+    pub(in crate::engine) fn fallback_recipients(
         &self,
         now: Millis,
         qos: QoS,
@@ -270,11 +274,11 @@ impl DurablePart {
         let durable = self.get().filter(|_| qos != QoS::AtMostOnce)?;
         let is_known = durable.store.is_confirmed_at(now);
         let notes_served = durable.store.has_feature(Feature::PublishAnywhere);
-        (!is_known).then(|| DurableRecipients::of_unknown(notes_served))
+        (!is_known).then(|| DurableRecipients::for_all_shards(notes_served))
     }
 
     /// Proposes an acknowledged message for durable sessions, and retries until it is committed.
-    pub(in crate::engine) fn propose_left(
+    pub(in crate::engine) fn propose_acked_message(
         &mut self,
         message: &Message,
         for_state: &DurableRecipients,
@@ -297,7 +301,7 @@ impl DurablePart {
         }
     }
 
-    /// Like [`Self::propose_left`], for a message forwarded by another engine.
+    /// Like [`Self::propose_acked_message`], for a message forwarded by another engine.
     pub(in crate::engine) fn propose_forwarded(
         &mut self,
         forwarded: &Forwarded<'_>,
@@ -306,7 +310,7 @@ impl DurablePart {
         if !for_state.is_empty()
             && let Ok(message) = Message::new(&forwarded.publish, forwarded.expires_at)
         {
-            self.propose_left(&message.by(forwarded.author()), for_state);
+            self.propose_acked_message(&message.with_author(forwarded.author()), for_state);
         }
     }
 
@@ -324,7 +328,7 @@ impl DurablePart {
     }
 
     /// Whether any durable session subscribes to the message's topic.
-    pub(in crate::engine) fn is_wanted_by_state(&self, route: &Route, qos: QoS) -> bool {
+    pub(in crate::engine) fn has_durable_subscriber(&self, route: &Route, qos: QoS) -> bool {
         self.get().is_some() && qos != QoS::AtMostOnce && route.durable.shards != 0
     }
 }
@@ -339,7 +343,7 @@ fn publish_operation<'a>(
 ) -> Operation<'a> {
     let (shards, groups) = (for_state.shards, for_state.group_forms());
     let message = MessageForm::of(message);
-    match (stamp, for_state.served()) {
+    match (stamp, for_state.served_groups()) {
         (Some(stamp), served) => {
             let form =
                 StampedForm { publisher, shards, groups, served, is_retained, stamp, message };
@@ -368,6 +372,6 @@ impl DurablePart {
         let Some(store) = self.get().map(|durable| &durable.store) else { return false };
         let count = config.sessions.queued_messages_total_max;
         let bytes = retained.map_or(u64::MAX, |_| config.sessions.durable_bytes_max);
-        store.has_queue_room(Load { count, bytes }, retained.map_or(0, |it| it.bytes() as u64))
+        store.has_queue_capacity(Load { count, bytes }, retained.map_or(0, |it| it.bytes() as u64))
     }
 }

@@ -25,7 +25,7 @@ pub(super) use idempotency::KeyedPublisher;
 pub(super) use inbound::{Proposed, Published};
 pub(super) use outcomes::{Completion, ProposalResult};
 pub(super) use recipients::DurableRecipients;
-pub(super) use retry::is_lost;
+pub(super) use retry::needs_retry;
 pub(super) use wills::WillEnd;
 
 use super::backpressure::LogBacklog;
@@ -62,8 +62,8 @@ pub(super) type DeferredOperation = (Vec<u8>, Completion, CommitLevel);
 #[derive(Debug)]
 struct Batch {
     operations: Vec<u8>,
-    waits: Vec<Completion>,
-    reach: CommitLevel,
+    completions: Vec<Completion>,
+    commit_level: CommitLevel,
     /// The position of its end in the [`LogBacklog`].
     end: u64,
 }
@@ -73,10 +73,10 @@ struct Batch {
 pub(super) struct Durable {
     store: Arc<ReplicatedState>,
     /// False if only feeds are replicated, and client sessions stay in memory.
-    keeps_sessions: bool,
-    /// See [`Engine::leave_wills`].
-    leaves_wills: bool,
-    feeding: feeds::FeedProposals,
+    stores_sessions: bool,
+    /// See [`Engine::delegate_wills_to_leader`].
+    delegates_wills: bool,
+    feed_proposals: feeds::FeedProposals,
     /// The worker's index in the replicated state.
     worker: u8,
     open: Option<Batch>,
@@ -89,14 +89,14 @@ pub(super) struct Durable {
     /// The completion actions of proposed batches.
     proposed: HashMap<ProposalId, Vec<Completion>>,
     /// Proposals that await a retry.
-    lost: retry::Retries,
-    unseen: Option<wake::SnapshotScan>,
+    retries: retry::Retries,
+    session_scan: Option<wake::SnapshotScan>,
     /// Sessions with acknowledgements in this iteration, without duplicates.
-    marked: Vec<(SessionSlot, u32)>,
+    sessions_to_flush: Vec<(SessionSlot, u32)>,
     /// Reused from session to session.
     buffer: Vec<Outbound>,
     /// Messages rejected in this iteration without a proposal, and why.
-    turned_down: Vec<(Millis, ProposalId, &'static str)>,
+    rejected: Vec<(Millis, ProposalId, &'static str)>,
     disk: disk_pressure::DiskAdmission,
     events: Events,
 }
@@ -121,7 +121,7 @@ impl DurablePart {
 
     /// Returns the state if client sessions are replicated.
     pub(super) fn get(&self) -> Option<&Durable> {
-        self.proposer().filter(|durable| durable.keeps_sessions)
+        self.proposer_state().filter(|durable| durable.stores_sessions)
     }
 
     /// Sets whether the replicated state reports the deliveries that it drops.
@@ -138,7 +138,7 @@ impl DurablePart {
 
     /// The store, even if client sessions stay in memory.
     pub(super) fn store(&self) -> Option<&Arc<ReplicatedState>> {
-        self.proposer().map(|durable| &durable.store)
+        self.proposer_state().map(|durable| &durable.store)
     }
 
     /// The date at the cluster time `now`.
@@ -148,7 +148,7 @@ impl DurablePart {
     }
 
     /// Returns the state, even if only feeds are replicated.
-    fn proposer(&self) -> Option<&Durable> {
+    fn proposer_state(&self) -> Option<&Durable> {
         self.state.as_deref()
     }
 
@@ -164,9 +164,9 @@ impl DurablePart {
 #[cfg(test)]
 impl Durable {
     /// Whether no proposal is queued or outstanding.
-    pub(super) fn is_settled(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         let is_proposed = self.open.is_none() && self.sealed.is_empty();
-        is_proposed && self.proposed.is_empty() && self.lost.is_empty()
+        is_proposed && self.proposed.is_empty() && self.retries.is_empty()
     }
 }
 
@@ -176,21 +176,21 @@ impl Engine {
     pub fn with_durable_sessions(mut self, store: Arc<ReplicatedState>) -> Self {
         self.durable.state = Some(Box::new(Durable {
             store,
-            keeps_sessions: true,
-            leaves_wills: false,
-            feeding: feeds::FeedProposals::default(),
+            stores_sessions: true,
+            delegates_wills: false,
+            feed_proposals: feeds::FeedProposals::default(),
             worker: self.config.worker,
             open: None,
             has_retained: false,
             sealed: Vec::new(),
             deferred: None,
             proposed: HashMap::new(),
-            lost: retry::Retries::default(),
-            unseen: None,
-            marked: Vec::new(),
+            retries: retry::Retries::default(),
+            session_scan: None,
+            sessions_to_flush: Vec::new(),
             buffer: Vec::new(),
-            turned_down: Vec::new(),
-            disk: disk_pressure::DiskAdmission::new(self.config.budgets.uncommitted.open()),
+            rejected: Vec::new(),
+            disk: disk_pressure::DiskAdmission::new(self.config.budgets.uncommitted.open_account()),
             events: Events::default(),
         }));
         self
@@ -198,12 +198,12 @@ impl Engine {
 
     /// Passes this iteration's batches to the driver.
     pub(super) fn propose_batches(&mut self) {
-        if self.durable.proposer().is_none() {
+        if self.durable.proposer_state().is_none() {
             return;
         }
-        self.proposals().flush_marked();
-        self.settle_turned_down();
-        self.proposals().hand_over_batches();
+        self.proposals().flush_marked_sessions();
+        self.fail_rejected_publishes();
+        self.proposals().submit_batches();
     }
 }
 
@@ -211,23 +211,27 @@ impl Proposals<'_> {
     /// Flushes batches that contain retained messages, so that the next retained change, which is
     /// proposed separately, is ordered after them.
     pub(super) fn propose_retained_batches(&mut self) {
-        if self.durable.proposer().is_some_and(|durable| durable.has_retained) {
-            self.hand_over_batches();
+        if self.durable.proposer_state().is_some_and(|durable| durable.has_retained) {
+            self.submit_batches();
         }
     }
 
-    pub(super) fn hand_over_batches(&mut self) {
+    pub(super) fn submit_batches(&mut self) {
         let Some(durable) = &mut self.durable.state else { return };
         let has_retained = std::mem::take(&mut durable.has_retained);
         durable.sealed.extend(durable.open.take());
-        for Batch { operations, waits, mut reach, end } in durable.sealed.drain(..) {
+        for Batch { operations, completions, mut commit_level, end } in durable.sealed.drain(..) {
             let proposal = self.proposal_ids.next();
-            durable.proposed.insert(proposal, waits);
-            self.durable.backlog.proposed(proposal, end);
+            durable.proposed.insert(proposal, completions);
+            self.durable.backlog.record_proposal(proposal, end);
             if has_retained {
-                reach = reach.max(CommitLevel::Retained);
+                commit_level = commit_level.max(CommitLevel::Retained);
             }
-            self.effects.push(Effect::ProposeSessions { proposal, operations, reach });
+            self.effects.push(Effect::ProposeSessions {
+                proposal,
+                operations,
+                reach: commit_level,
+            });
         }
     }
 }
@@ -248,7 +252,7 @@ impl DurablePart {
 
     /// Sets new operations aside until [`Self::take_deferred`], unless the engine is stopping.
     pub(super) fn defer_operations(&mut self) {
-        if let Some(durable) = self.get_mut().filter(|it| !it.leaves_wills) {
+        if let Some(durable) = self.get_mut().filter(|it| !it.delegates_wills) {
             durable.deferred = Some(Vec::new());
         }
     }
@@ -266,45 +270,47 @@ impl DurablePart {
     fn push_encoded(
         &mut self,
         wait: Completion,
-        reach: CommitLevel,
+        commit_level: CommitLevel,
         encode: impl FnOnce(&mut Vec<u8>),
     ) {
         let Some(durable) = &mut self.state else { return };
         if let Some(deferred) = &mut durable.deferred {
             let mut encoded = Vec::new();
             encode(&mut encoded);
-            return deferred.push((encoded, wait, reach));
+            return deferred.push((encoded, wait, commit_level));
         }
         // A different `CommitLevel` starts a new batch, so that no client waits longer than needed.
         // Unawaited operations join any batch.
-        let is_apart =
-            |batch: &Batch| batch.reach != reach && batch.reach.min(reach) != CommitLevel::Later;
+        let is_apart = |batch: &Batch| {
+            batch.commit_level != commit_level
+                && batch.commit_level.min(commit_level) != CommitLevel::Later
+        };
         let is_full = |batch: &Batch| is_apart(batch) || batch.operations.len() >= BATCH_BYTES;
         if durable.open.as_ref().is_some_and(is_full) {
             durable.sealed.extend(durable.open.take());
         }
         let batch = durable.open.get_or_insert_with(|| Batch {
             operations: Vec::new(),
-            waits: Vec::new(),
-            reach,
+            completions: Vec::new(),
+            commit_level,
             end: 0,
         });
-        batch.reach = batch.reach.max(reach);
+        batch.commit_level = batch.commit_level.max(commit_level);
         let start = batch.operations.len();
         encode(&mut batch.operations);
         let end = self.backlog.add(batch.operations.len() - start);
         if start == 0 || batch.operations.len() <= BATCH_BYTES {
-            batch.waits.push(wait);
+            batch.completions.push(wait);
             batch.end = end;
             return;
         }
         let operations = batch.operations.split_off(start);
         durable.sealed.extend(durable.open.take());
-        durable.open = Some(Batch { operations, waits: vec![wait], reach, end });
+        durable.open = Some(Batch { operations, completions: vec![wait], commit_level, end });
     }
 
     /// Refreshes the route's cached durable subscribers, if they would store this message.
-    pub(super) fn refresh_durable(&self, route: &mut Route, qos: QoS) {
+    pub(super) fn refresh_subscribers(&self, route: &mut Route, qos: QoS) {
         let Some(durable) = self.get() else { return };
         if qos == QoS::AtMostOnce {
             return;
@@ -312,7 +318,7 @@ impl DurablePart {
         let version = durable.store.sessions().version();
         if route.durable_version != Some(version) {
             route.durable_version = Some(version);
-            durable.store.sessions().route(&route.topic, &mut route.durable);
+            durable.store.sessions().fill_route(&route.topic, &mut route.durable);
         }
     }
 }

@@ -10,7 +10,7 @@ use super::super::outgoing::Sent;
 use super::super::output_buffers::AckPacket;
 use super::super::{DropReason, Engine};
 use super::outcomes::ProposalResult;
-use super::retry::is_lost;
+use super::retry::needs_retry;
 use super::{CommitLevel, Completion};
 use crate::codec::ReasonCode;
 use crate::connection::ConnectionSlot;
@@ -39,13 +39,14 @@ struct Stop;
 
 impl Engine {
     /// Sends the session's messages from the replicated state.
-    pub(in crate::engine) fn pump_durable(
+    pub(in crate::engine) fn send_durable_pending(
         &mut self,
         now: Millis,
         slot: SessionSlot,
         connection: ConnectionSlot,
     ) {
-        while self.sessions.has_durable(slot) && self.outputs().has_room(connection) {
+        while self.sessions.has_durable_pending(slot) && self.outputs().has_output_space(connection)
+        {
             let Some(window) = self.connections.at(connection).map(|state| state.send_window)
             else {
                 return;
@@ -55,18 +56,18 @@ impl Engine {
             else {
                 return;
             };
-            let room = session.in_flight.room(window).min(READ_MAX);
+            let room = session.in_flight.free_capacity(window).min(READ_MAX);
             let Some(view) = session.durable.as_mut().filter(|_| room > 0) else { return };
             let mut buffer = std::mem::take(&mut durable.buffer);
             let (from, id) = (view.next_seq, session.client_id.as_str());
             let next = durable.store.sessions().read(id, view.attachment, from, room, &mut buffer);
             let Some(next) = next else {
                 durable.buffer = buffer;
-                let held = durable.store.sessions().holding(id);
+                let held = durable.store.sessions().attachment_of(id);
                 return match held.is_some_and(|(_, attachment)| attachment == view.attachment) {
                     // A forced recovery has renumbered the queue.
                     true => self.close_with(now, connection, ReasonCode::ServerShuttingDown),
-                    false => self.close_stale(now, connection),
+                    false => self.close_taken_over(now, connection),
                 };
             };
             view.next_seq = next.max(from);
@@ -85,7 +86,7 @@ impl Engine {
     }
 
     /// Closes a connection whose session has been taken over.
-    pub(super) fn close_stale(&mut self, now: Millis, connection: ConnectionSlot) {
+    pub(super) fn close_taken_over(&mut self, now: Millis, connection: ConnectionSlot) {
         self.close_with(now, connection, ReasonCode::SessionTakenOver);
     }
 
@@ -96,7 +97,7 @@ impl Engine {
     }
 
     /// Handles the outcome of a retained delivery, and retries it on failure.
-    pub(super) fn delivered(
+    pub(super) fn on_retained_delivery(
         &mut self,
         now: Millis,
         slot: SessionSlot,
@@ -109,9 +110,9 @@ impl Engine {
         };
         if let Some(view) = &mut session.durable {
             view.delivering = view.delivering.saturating_sub(1);
-            match is_lost(verdict) {
-                true => self.proposals().search_again(now, slot, cursor),
-                false => self.pump(now, slot),
+            match needs_retry(verdict) {
+                true => self.proposals().retry_retained(now, slot, cursor),
+                false => self.send_pending(now, slot),
             }
         }
     }
@@ -134,43 +135,48 @@ impl Proposals<'_> {
             return None;
         };
         if share.is_some() && session.durable.as_ref().is_some_and(|view| view.leaving > 0) {
-            return self.stop_at(slot, seq);
+            return self.resume_from(slot, seq);
         }
         let dup = session.durable.as_ref().is_some_and(|view| seq <= view.sent_to);
         if message.expires_at() <= now && !dup {
             session.drops.expired += 1;
             self.counters.dropped.count(DropReason::Expired);
             self.deliveries().emit_expired_stored(now, slot, &message);
-            self.finish_seq(slot, seq);
+            self.complete_seq(slot, seq);
             return None;
         }
         let message = match message.load() {
             Ok(message) => message,
-            Err(_) if message.health() == Health::Lost => return self.skip_lost(slot, seq, share),
-            Err(_) => return self.stop_at(slot, seq),
+            Err(_) if message.health() == Health::Lost => {
+                return self.skip_destroyed(slot, seq, share);
+            }
+            Err(_) => return self.resume_from(slot, seq),
         };
         let may_take = match share.as_deref().and_then(ReaderTag::split) {
-            Some((_, text)) => self.reader_takes(now, (slot, text), &message, packet_id, dup),
-            None => Some(session.may_take_queued(message.topic(), qos)).filter(|_| {
+            Some((_, text)) => {
+                self.should_send_for_reader(now, (slot, text), &message, packet_id, dup)
+            }
+            None => Some(session.may_deliver_queued(message.topic(), qos)).filter(|_| {
                 dup || !message.retain()
                     || share.is_some()
-                    || self.sessions.is_overtaken(slot, seq, &message, retain) != Some(true)
+                    || self.sessions.is_retained_superseded(slot, seq, &message, retain)
+                        != Some(true)
             }),
         };
         self.counters.dropped.receive_denied += u64::from(may_take == Some(false));
         let answer = match may_take {
-            Some(true) => self.deliveries().source_lets_receive(now, connection, message.topic()),
+            Some(true) => self.deliveries().provider_allows(now, connection, message.topic()),
             _ => Some(false),
         };
-        let Some(is_allowed) = answer else { return self.stop_at(slot, seq) };
+        let Some(is_allowed) = answer else { return self.resume_from(slot, seq) };
         if !is_allowed {
             if may_take.is_some() {
-                self.deliveries().note_denied(slot, Action::Receive, message.topic());
-                self.outputs().tap(|tap| tap.lost_kept(slot, &message, TracedDrop::Denied));
+                self.deliveries().report_denied(slot, Action::Receive, message.topic());
+                self.outputs().tap(|tap| tap.trace_queued_drop(slot, &message, TracedDrop::Denied));
                 let tag = share.as_ref().filter(|_| !dup || qos != QoS::ExactlyOnce);
                 self.connections.decline(now, tag, || Some(message));
             }
-            self.finish_seq(slot, seq);
+            self.complete_seq(slot, seq);
             return None;
         }
         self.sessions.get_mut(slot)?.in_flight.push_at(packet_id, qos);
@@ -178,31 +184,36 @@ impl Proposals<'_> {
             self.outputs().send_ack(connection, AckPacket::Rel, packet_id, ReasonCode::Success);
         }
 
-        let message = self.with_gap(slot, share.as_ref(), &message).unwrap_or(message);
+        let message = self.with_missed_count(slot, share.as_ref(), &message).unwrap_or(message);
         let delivery = Delivery { subscription_ids, share, ..Delivery::new(message, qos, retain) };
         let sent = self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), dup);
         if sent == Sent::TooLarge {
-            self.deliveries().note_too_large(slot, delivery.message.topic());
+            self.deliveries().report_too_large(slot, delivery.message.topic());
             if let Some(session) = self.sessions.get_mut(slot) {
-                session.in_flight.withdraw(packet_id);
+                session.in_flight.remove_unsent(packet_id);
             }
-            self.finish_seq(slot, seq);
+            self.complete_seq(slot, seq);
         }
         None
     }
 
     /// Completes a message that disk damage has destroyed. Its stream reader will report the gap.
-    fn skip_lost(&mut self, slot: SessionSlot, seq: u64, tag: Option<Arc<str>>) -> Option<Stop> {
-        if let Some(tag) = tag.filter(|tag| ReaderTag::is(tag)) {
+    fn skip_destroyed(
+        &mut self,
+        slot: SessionSlot,
+        seq: u64,
+        tag: Option<Arc<str>>,
+    ) -> Option<Stop> {
+        if let Some(tag) = tag.filter(|tag| ReaderTag::is_tag(tag)) {
             let reader = (self.sessions.get(slot)?.client_id.clone(), tag);
             *self.readers.destroyed.entry(reader).or_default() += 1;
         }
-        self.finish_seq(slot, seq);
+        self.complete_seq(slot, seq);
         None
     }
 
     /// The message with the number of its reader's destroyed messages, if it follows any.
-    fn with_gap(
+    fn with_missed_count(
         &mut self,
         slot: SessionSlot,
         tag: Option<&Arc<str>>,
@@ -214,42 +225,46 @@ impl Proposals<'_> {
     }
 
     /// Makes the next attempt start with this message.
-    fn stop_at(&mut self, slot: SessionSlot, seq: u64) -> Option<Stop> {
+    fn resume_from(&mut self, slot: SessionSlot, seq: u64) -> Option<Stop> {
         let view = self.sessions.get_mut(slot)?.durable.as_mut()?;
         (view.next_seq, view.has_more) = (seq, true);
         Some(Stop)
     }
 
     /// Records the client's final acknowledgement of a message.
-    pub(in crate::engine) fn note_acknowledged(&mut self, slot: SessionSlot, packet_id: PacketId) {
-        if let Some(seq) = self.sessions.seq_at(slot, packet_id) {
-            self.finish_seq(slot, seq);
+    pub(in crate::engine) fn record_acknowledged(
+        &mut self,
+        slot: SessionSlot,
+        packet_id: PacketId,
+    ) {
+        if let Some(seq) = self.sessions.seq_of(slot, packet_id) {
+            self.complete_seq(slot, seq);
         }
     }
 
     /// Records a PUBREC; PUBREL follows the commit. Returns false for an in-memory session.
-    pub(in crate::engine) fn note_received(
+    pub(in crate::engine) fn record_pubrec(
         &mut self,
         slot: SessionSlot,
         packet_id: PacketId,
     ) -> bool {
-        let Some(seq) = self.sessions.seq_at(slot, packet_id) else { return false };
+        let Some(seq) = self.sessions.seq_of(slot, packet_id) else { return false };
         if let Some(view) = self.sessions.get_mut(slot).and_then(|s| s.durable.as_mut()) {
             view.received.push(seq);
-            self.mark(slot);
+            self.mark_for_flush(slot);
         }
         true
     }
 
     /// Makes a closing connection's `unsent` messages count as such. If the `movable` ones are all at
     /// the end of the window, they keep their places. Otherwise they are requeued.
-    pub(in crate::engine) fn return_unsent(
+    pub(in crate::engine) fn requeue_unsent(
         &mut self,
         slot: SessionSlot,
         unsent: &[PacketId],
         movable: &[PacketId],
     ) {
-        let seq_of = |id: &PacketId| self.sessions.seq_at(slot, *id);
+        let seq_of = |id: &PacketId| self.sessions.seq_of(slot, *id);
         let unsent = BTreeSet::from_iter(unsent.iter().filter_map(seq_of));
         let seqs = Vec::from_iter(movable.iter().filter_map(seq_of));
         let view = self.sessions.get_mut(slot).and_then(|it| it.durable.as_mut());
@@ -266,39 +281,39 @@ impl Proposals<'_> {
         }
     }
 
-    fn finish_seq(&mut self, slot: SessionSlot, seq: u64) {
+    fn complete_seq(&mut self, slot: SessionSlot, seq: u64) {
         // An acknowledgement has ended a group's lease already. Otherwise the message was not sent.
-        self.readers.delivered(slot, packet_id_of(seq), LeaseEnd::Passed);
+        self.readers.complete_delivery(slot, packet_id_of(seq), LeaseEnd::Passed);
         if let Some(view) = self.sessions.get_mut(slot).and_then(|s| s.durable.as_mut()) {
             view.acknowledged.push(seq);
-            self.mark(slot);
+            self.mark_for_flush(slot);
         }
     }
 
-    pub(super) fn mark(&mut self, slot: SessionSlot) {
+    pub(super) fn mark_for_flush(&mut self, slot: SessionSlot) {
         let (Some(durable), Some(session)) = (self.durable.get_mut(), self.sessions.get_mut(slot))
         else {
             return;
         };
         let serial = session.serial;
         if let Some(view) = &mut session.durable
-            && !std::mem::replace(&mut view.is_marked, true)
+            && !std::mem::replace(&mut view.is_dirty, true)
         {
-            durable.marked.push((slot, serial));
+            durable.sessions_to_flush.push((slot, serial));
         }
     }
 
     /// Proposes the acknowledgements received in this iteration.
-    pub(super) fn flush_marked(&mut self) {
+    pub(super) fn flush_marked_sessions(&mut self) {
         let Some(durable) = self.durable.get_mut() else { return };
-        let mut marked = std::mem::take(&mut durable.marked);
+        let mut marked = std::mem::take(&mut durable.sessions_to_flush);
         for (slot, serial) in marked.drain(..) {
             if self.sessions.get(slot).is_some_and(|session| session.serial == serial) {
                 self.flush_session(slot);
             }
         }
         if let Some(durable) = self.durable.get_mut() {
-            durable.marked = marked;
+            durable.sessions_to_flush = marked;
         }
     }
 
@@ -307,7 +322,7 @@ impl Proposals<'_> {
         let connection = connection.and_then(|at| self.connections.at(at)).map(|state| state.id);
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let Some(view) = &mut session.durable else { return };
-        view.is_marked = false;
+        view.is_dirty = false;
         let client_id = session.client_id.clone();
         let attachment = view.attachment;
         let acknowledged = std::mem::take(&mut view.acknowledged);
@@ -348,7 +363,7 @@ impl Proposals<'_> {
         let view = session.durable.as_mut().filter(|view| view.delivering < DELIVERING_MAX);
         let Some(view) = view else { return false };
         view.delivering += 1;
-        session.new_subscriptions.iter_mut().for_each(|new| new.copy_queued(message.topic()));
+        session.new_subscriptions.iter_mut().for_each(|new| new.on_copy_queued(message.topic()));
         let topic = Some(message.topic().into());
         let filter = Arc::clone(&cursor.filter);
         let again = RetainedCursor { filter, after: None, topic, ..*cursor };
@@ -380,7 +395,7 @@ impl Proposals<'_> {
 
 impl Deliveries<'_> {
     /// Retries lost acknowledgements with the next one, or on disconnect.
-    pub(super) fn acknowledge_again(&mut self, id: ConnectionId, seqs: Vec<u64>) {
+    pub(super) fn retry_acks(&mut self, id: ConnectionId, seqs: Vec<u64>) {
         let session = self.connections.get(id).and_then(|connection| connection.session);
         let session = session.and_then(|slot| self.sessions.get_mut(slot));
         if let Some(view) = session.and_then(|session| session.durable.as_mut()) {
@@ -400,17 +415,21 @@ impl DurablePart {
 
 impl Sessions {
     /// Whether a durable session may have something to send.
-    pub(in crate::engine) fn has_durable(&self, slot: SessionSlot) -> bool {
+    pub(in crate::engine) fn has_durable_pending(&self, slot: SessionSlot) -> bool {
         let view = self.get(slot).and_then(|session| session.durable.as_ref());
         view.is_some_and(|view| view.has_more)
     }
 
     /// Whether a PUBREL may have preceded the PUBLISH with this Packet Identifier.
-    pub(in crate::engine) fn was_released(&self, slot: SessionSlot, packet_id: PacketId) -> bool {
-        self.seq_at(slot, packet_id).is_some_and(needs_release)
+    pub(in crate::engine) fn may_have_sent_pubrel(
+        &self,
+        slot: SessionSlot,
+        packet_id: PacketId,
+    ) -> bool {
+        self.seq_of(slot, packet_id).is_some_and(needs_release)
     }
 
-    fn seq_at(&self, slot: SessionSlot, packet_id: PacketId) -> Option<u64> {
+    fn seq_of(&self, slot: SessionSlot, packet_id: PacketId) -> Option<u64> {
         let view = self.get(slot)?.durable.as_ref()?;
         seq_of(packet_id, view.next_seq.saturating_sub(1))
     }

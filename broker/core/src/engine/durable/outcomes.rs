@@ -101,7 +101,7 @@ pub(in crate::engine) enum ProposalResult {
 }
 
 impl ProposalResult {
-    const fn of(outcome: OperationOutcome) -> Self {
+    const fn from_outcome(outcome: OperationOutcome) -> Self {
         match outcome {
             OperationOutcome::Done => Self::Done,
             OperationOutcome::Attached { attachment, session_present } => {
@@ -120,7 +120,7 @@ impl ProposalResult {
 
 impl Engine {
     /// Completes [`Effect::ProposeSessions`](super::Effect::ProposeSessions).
-    pub fn sessions_committed(
+    pub fn on_batch_committed(
         &mut self,
         now: Millis,
         proposal: ProposalId,
@@ -135,18 +135,19 @@ impl Engine {
             SessionsOutcome::Unavailable => (Vec::new(), ProposalResult::Unavailable),
             SessionsOutcome::Unknown => (Vec::new(), ProposalResult::Unknown),
         };
-        let verdicts = outcomes.into_iter().map(|it| (ProposalResult::of(it), refusal_text(it)));
+        let verdicts =
+            outcomes.into_iter().map(|it| (ProposalResult::from_outcome(it), refusal_text(it)));
         let verdicts = verdicts.chain(std::iter::repeat((rest, of_limit::OVERLOADED)));
         for (wait, (verdict, why)) in waits.into_iter().zip(verdicts) {
-            self.settle_wait(now, wait, verdict, why);
+            self.run_completion(now, wait, verdict, why);
         }
-        self.release_log(now, proposal);
+        self.release_log_capacity(now, proposal);
         if is_applied {
-            self.propose_lost_now(now);
+            self.retry_proposals_now(now);
         }
     }
 
-    fn settle_wait(
+    fn run_completion(
         &mut self,
         now: Millis,
         wait: Completion,
@@ -155,47 +156,49 @@ impl Engine {
     ) {
         let why = |limit| if verdict == ProposalResult::Full { limit } else { why_refused };
         match wait {
-            Completion::Reassign(group) => self.reassigned(group),
+            Completion::Reassign(group) => self.on_reassigned(group),
             Completion::Yield(id) if verdict == ProposalResult::Unknown => {
-                _ = self.goes_on(now, id, verdict)
+                _ = self.close_unless_committed(now, id, verdict)
             }
-            Completion::Accepted(operation) => self.accepted_settled(now, operation, verdict),
+            Completion::Accepted(operation) => self.on_accepted_result(now, operation, verdict),
             Completion::Nothing | Completion::Yield(_) => {}
-            Completion::Reading(wait) => self.settle_reading(now, *wait, verdict),
-            Completion::Devices(reports) => self.devices_reported(now, reports, verdict),
-            Completion::Offer(bytes) => self.offered(now, bytes, verdict),
-            Completion::Detach(end) => self.durable.detached(now, *end, verdict),
+            Completion::Reading(wait) => self.on_consumer_result(now, *wait, verdict),
+            Completion::Devices(reports) => self.on_device_reports_result(now, reports, verdict),
+            Completion::Offer(bytes) => self.on_feed_result(now, bytes, verdict),
+            Completion::Detach(end) => self.durable.on_detach_result(now, *end, verdict),
             Completion::Look(client_id, claim) => {
-                self.proposals().looked(now, client_id, claim, verdict)
+                self.proposals().on_attach_probe_result(now, client_id, claim, verdict)
             }
             Completion::Ack(proposal, is_retained) => {
                 let limit = if is_retained { of_limit::RETAINED } else { of_limit::QUEUE };
-                self.settle_publish(now, proposal, verdict, why(limit));
+                self.on_publish_result(now, proposal, verdict, why(limit));
             }
             Completion::Keyed(id, packet, is_wanted) => {
-                self.settle_keyed(id, packet, is_wanted, verdict, why_refused)
+                self.on_keyed_result(id, packet, is_wanted, verdict, why_refused)
             }
-            Completion::Attach(arrival) => self.attached(now, arrival, verdict),
-            Completion::Discard(arrival) => self.discarded(now, arrival, verdict),
-            Completion::Will(connection) => self.will_answered(now, connection, verdict),
-            Completion::WillEnd(end) => self.will_ended(now, *end, verdict),
+            Completion::Attach(arrival) => self.on_attach_result(now, arrival, verdict),
+            Completion::Discard(arrival) => self.on_discard_result(now, arrival, verdict),
+            Completion::Will(connection) => self.on_will_stored(now, connection, verdict),
+            Completion::WillEnd(end) => self.on_will_ended(now, *end, verdict),
             Completion::Subscribe(connection, subscribe) => {
-                self.durable_subscribed(now, connection, *subscribe, verdict);
+                self.on_durable_subscribed(now, connection, *subscribe, verdict);
             }
             Completion::Unsubscribe(connection, unsubscribe) => {
-                self.durable_unsubscribed(now, connection, *unsubscribe, verdict);
+                self.on_durable_unsubscribed(now, connection, *unsubscribe, verdict);
             }
             Completion::Leave(slot, serial, wait) => {
-                self.settle_wait(now, *wait, verdict, why_refused);
-                self.has_left(now, slot, serial);
+                self.run_completion(now, *wait, verdict, why_refused);
+                self.on_group_leave_result(now, slot, serial);
             }
             Completion::Acknowledge(connection, seqs) => match verdict {
                 ProposalResult::Done => {}
-                ProposalResult::Stale => drop(self.goes_on(now, connection, verdict)),
-                _ => self.deliveries().acknowledge_again(connection, seqs),
+                ProposalResult::Stale => {
+                    drop(self.close_unless_committed(now, connection, verdict))
+                }
+                _ => self.deliveries().retry_acks(connection, seqs),
             },
             Completion::Receive(connection, packet_ids) => {
-                if self.goes_on(now, connection, verdict) {
+                if self.close_unless_committed(now, connection, verdict) {
                     for packet_id in packet_ids {
                         let (slot, code) = (slot_of(connection), ReasonCode::Success);
                         self.outputs().send_ack(slot, AckPacket::Rel, packet_id, code);
@@ -203,12 +206,12 @@ impl Engine {
                 }
             }
             Completion::Release(connection, packet_ids) => {
-                if self.goes_on(now, connection, verdict) {
-                    self.deliveries().released(connection, &packet_ids);
+                if self.close_unless_committed(now, connection, verdict) {
+                    self.deliveries().complete_pubrels(connection, &packet_ids);
                 }
             }
             Completion::Deliver(slot, serial, cursor) => {
-                self.delivered(now, slot, serial, *cursor, verdict);
+                self.on_retained_delivery(now, slot, serial, *cursor, verdict);
             }
             Completion::Delay(proposal) => {
                 use ProposalResult::{Full, Refused, Unavailable};
@@ -218,14 +221,14 @@ impl Engine {
                 // With `whenFull: Refuse`, the store reports its limit as a full queue.
                 let is_limit = why_refused == of_limit::QUEUE;
                 let why = if is_limit { of_limit::DELAYED } else { why(of_limit::DELAYED) };
-                self.settle_publish(now, proposal, verdict, why);
+                self.on_publish_result(now, proposal, verdict, why);
             }
         }
     }
 
     /// Whether the connection is open and its proposal succeeded. A failure closes it, so that the
     /// client reconnects and sees the actual state.
-    pub(in crate::engine) fn goes_on(
+    pub(in crate::engine) fn close_unless_committed(
         &mut self,
         now: Millis,
         connection: ConnectionId,
@@ -244,25 +247,25 @@ impl Engine {
     }
 
     /// Fails the messages rejected for low disk space, like any refused proposal.
-    pub(super) fn settle_turned_down(&mut self) {
+    pub(super) fn fail_rejected_publishes(&mut self) {
         let Some(durable) = self.durable.get_mut() else { return };
-        let has_rejected = !durable.turned_down.is_empty();
-        for (now, proposal, reason) in std::mem::take(&mut durable.turned_down) {
-            self.settle_publish(now, proposal, ProposalResult::Refused, reason);
+        let has_rejected = !durable.rejected.is_empty();
+        for (now, proposal, reason) in std::mem::take(&mut durable.rejected) {
+            self.on_publish_result(now, proposal, ProposalResult::Refused, reason);
         }
         self.track_rejections(has_rejected);
     }
 
     /// Acknowledges a PUBLISH that awaited its commit. If the protocol cannot express an unknown
     /// outcome, closes the connection so that the client resends.
-    fn settle_publish(
+    fn on_publish_result(
         &mut self,
         now: Millis,
         proposal: ProposalId,
         verdict: ProposalResult,
         why_refused: &str,
     ) {
-        self.settle_closed_qos2(proposal, verdict == ProposalResult::Done);
+        self.resolve_closed_qos2(proposal, verdict == ProposalResult::Done);
         let Some(id) = self.proposals.remove(&proposal) else { return };
         let Some(connection) = self.connections.get_mut(id) else { return };
         let is_v5 = connection.version.is_v5();
@@ -295,16 +298,17 @@ impl Engine {
         let session = connection.session;
         if let Some(acks) = &mut connection.pending_acks {
             if refusal == Some(ReasonCode::QuotaExceeded) {
-                acks.explain(proposal, why_refused);
+                acks.set_reason(proposal, why_refused);
             }
-            acks.settle(proposal, refusal);
+            acks.mark_ready(proposal, refusal);
         }
         if let Some(slot) =
             session.filter(|_| matches!(verdict, ProposalResult::Full | ProposalResult::Refused))
         {
-            self.deliveries().note_refusal(slot, RefusalKind::Quota, None, |_| why_refused.into());
+            self.deliveries()
+                .report_refusal(slot, RefusalKind::Quota, None, |_| why_refused.into());
         }
-        self.deliveries().send_due_acks(id);
+        self.deliveries().send_ready_acks(id);
         self.try_resume(now, id);
     }
 }

@@ -32,16 +32,16 @@ struct Choice {
 
 impl DurableRecipients {
     /// No durable recipients.
-    pub(in crate::engine) const NONE: Self = Self::of_shards(0);
+    pub(in crate::engine) const NONE: Self = Self::for_shards(0);
 
     /// Targets the matching sessions in these shards.
-    pub(in crate::engine) const fn of_shards(shards: u16) -> Self {
+    pub(in crate::engine) const fn for_shards(shards: u16) -> Self {
         Self { shards, groups: None }
     }
 
     /// Targets all shards, because this node may not know all sessions. `notes_served`: the
     /// operation can list the groups that are already served.
-    pub(super) fn of_unknown(notes_served: bool) -> Self {
+    pub(super) fn for_all_shards(notes_served: bool) -> Self {
         let groups = || Box::new(Groups { choices: Vec::new(), served: Some(Vec::new()) });
         Self { shards: ALL_SHARDS, groups: notes_served.then(groups) }
     }
@@ -58,14 +58,14 @@ impl DurableRecipients {
     }
 
     /// Records that an in-memory member of this group receives the message.
-    pub(in crate::engine) fn has_member(&mut self, key: &Arc<str>) {
+    pub(in crate::engine) fn mark_group_served(&mut self, key: &Arc<str>) {
         if let Some(served) = self.groups.as_mut().and_then(|it| it.served.as_mut()) {
             served.push(Arc::clone(key));
         }
     }
 
     /// The groups that in-memory members serve, if the operation must list them.
-    pub(super) fn served(&self) -> Option<Vec<&str>> {
+    pub(super) fn served_groups(&self) -> Option<Vec<&str>> {
         Some(self.groups.as_ref()?.served.as_ref()?.iter().map(|key| &**key).collect())
     }
 

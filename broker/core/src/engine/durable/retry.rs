@@ -42,7 +42,7 @@ pub(in crate::engine) struct PendingDetach {
 
 impl PendingDetach {
     /// The detach for a connection that was never accepted. It drops the will.
-    pub(super) const fn of_nobody(client_id: ClientId, attachment: u64) -> Self {
+    pub(super) const fn for_unaccepted(client_id: ClientId, attachment: u64) -> Self {
         let (sent_to, is_will_dropped, expiry_seconds) = (0, true, None);
         Self {
             client_id,
@@ -61,7 +61,7 @@ impl PendingDetach {
 struct UnconfirmedAttach {
     claim: Claim,
     /// Whether this or an earlier Attach of the client may still be applied.
-    is_unclear: bool,
+    is_uncertain: bool,
     step: Step,
 }
 
@@ -79,90 +79,90 @@ enum Step {
 #[derive(Debug, Default)]
 pub(super) struct Retries {
     /// Bounded by the sessions attached to this engine.
-    ends: BTreeMap<(ClientId, u64), PendingDetach>,
+    detaches: BTreeMap<(ClientId, u64), PendingDetach>,
     /// Bounded by the connections, and by [`BEGUN_MAX`].
-    begun: BTreeMap<ClientId, UnconfirmedAttach>,
+    attaches: BTreeMap<ClientId, UnconfirmedAttach>,
     /// Sessions that must resume retained delivery. Bounded by each one's pending deliveries.
-    searching: Vec<(SessionSlot, u32)>,
+    retained_lookups: Vec<(SessionSlot, u32)>,
     /// Bounded by the number of replicated wills plus a constant.
     pub(super) wills: BTreeMap<Claim, super::WillEnd>,
     /// Encoded operations with acknowledged messages, and their size.
     accepted: (Vec<Vec<u8>>, usize),
-    again_at: Option<Millis>,
+    retry_at: Option<Millis>,
 }
 
 impl Retries {
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
-        self.ends.is_empty()
-            && self.begun.is_empty()
-            && self.searching.is_empty()
+        self.detaches.is_empty()
+            && self.attaches.is_empty()
+            && self.retained_lookups.is_empty()
             && self.wills.is_empty()
     }
 
-    pub(super) fn again(&mut self, now: Millis) {
-        self.again_at.get_or_insert(now.plus(AGAIN_MILLIS));
+    pub(super) fn schedule_retry(&mut self, now: Millis) {
+        self.retry_at.get_or_insert(now.plus(AGAIN_MILLIS));
     }
 }
 
 impl Engine {
-    pub(super) fn accepted_settled(
+    pub(super) fn on_accepted_result(
         &mut self,
         now: Millis,
         operation: Vec<u8>,
         verdict: ProposalResult,
     ) {
-        let Some(durable) = self.durable.get_mut().filter(|_| is_lost(verdict)) else { return };
-        let (operations, bytes) = &mut durable.lost.accepted;
+        let Some(durable) = self.durable.get_mut().filter(|_| needs_retry(verdict)) else { return };
+        let (operations, bytes) = &mut durable.retries.accepted;
         if *bytes >= ACCEPTED_BYTES_MAX {
             return self.counters.dropped.count(DropReason::QueueFull);
         }
         *bytes += operation.len();
         operations.push(operation);
-        durable.lost.again(now);
+        durable.retries.schedule_retry(now);
     }
 
     /// Retries unconfirmed proposals if the retry timer has expired.
-    pub(in crate::engine) fn propose_lost(&mut self, now: Millis) {
-        if self.durable.next_lost().is_some_and(|at| at <= now) {
-            self.propose_lost_now(now);
+    pub(in crate::engine) fn retry_proposals_if_due(&mut self, now: Millis) {
+        if self.durable.next_retry_at().is_some_and(|at| at <= now) {
+            self.retry_proposals_now(now);
         }
     }
 
     /// Retries unconfirmed proposals now, because the Raft log is accepting entries again.
-    pub(super) fn propose_lost_now(&mut self, now: Millis) {
-        let Some(durable) = self.durable.get_mut().filter(|d| d.lost.again_at.is_some()) else {
+    pub(super) fn retry_proposals_now(&mut self, now: Millis) {
+        let Some(durable) = self.durable.get_mut().filter(|d| d.retries.retry_at.is_some()) else {
             return;
         };
-        let lost = &mut durable.lost;
-        lost.again_at = None;
-        let searching = std::mem::take(&mut lost.searching);
+        let lost = &mut durable.retries;
+        lost.retry_at = None;
+        let searching = std::mem::take(&mut lost.retained_lookups);
         let (accepted, _) = std::mem::take(&mut lost.accepted);
-        let ends = std::iter::from_fn(|| lost.ends.pop_first()).map(|(_, end)| end);
+        let ends = std::iter::from_fn(|| lost.detaches.pop_first()).map(|(_, end)| end);
         let ends: Vec<PendingDetach> = ends.take(AGAIN_MAX).collect();
         let mut looks = Vec::new();
-        let waiting = lost.begun.iter_mut().filter(|(_, one)| one.step == Step::Waiting);
+        let waiting = lost.attaches.iter_mut().filter(|(_, one)| one.step == Step::Waiting);
         for (client_id, one) in waiting.take(AGAIN_MAX) {
             one.step = Step::Asked;
             looks.push((client_id.clone(), one.claim));
         }
         let wills: Vec<_> = std::iter::from_fn(|| lost.wills.pop_first()).take(AGAIN_MAX).collect();
         if [ends.len(), looks.len(), wills.len()].contains(&AGAIN_MAX) {
-            lost.again(now);
+            lost.schedule_retry(now);
         }
         accepted.into_iter().for_each(|operation| self.durable.propose_accepted(operation));
         for (_, end) in wills {
-            self.end_will(now, end);
+            self.publish_or_cancel_will(now, end);
         }
         for end in ends {
-            self.proposals().propose_end(end);
+            self.proposals().propose_detach(end);
         }
         for (client_id, claim) in looks {
-            self.durable.propose_look(client_id, claim);
+            self.durable.propose_attach_probe(client_id, claim);
         }
         for (slot, serial) in searching {
             if self.sessions.get(slot).is_some_and(|session| session.serial == serial) {
-                self.pump(now, slot);
+                self.send_pending(now, slot);
             }
         }
     }
@@ -170,8 +170,8 @@ impl Engine {
 
 impl Proposals<'_> {
     /// Proposes a detach, which is retried until it is committed.
-    pub(super) fn propose_end(&mut self, mut end: PendingDetach) {
-        end.live.retain(|key| self.router.has_live(key));
+    pub(super) fn propose_detach(&mut self, mut end: PendingDetach) {
+        end.live.retain(|key| self.router.has_live_member(key));
         let (client_id, live) = (end.client_id.clone(), end.live.clone());
         let session = SessionRef { client_id: client_id.as_str(), attachment: end.attachment };
         let PendingDetach { sent_to, is_will_dropped, expiry_seconds, .. } = end;
@@ -188,18 +188,19 @@ impl Proposals<'_> {
 
     /// Proposes a reconnecting client's pending detaches first. Otherwise the replicated state
     /// would treat the client as continuously connected.
-    pub(super) fn propose_ends_of(&mut self, client_id: &ClientId) {
-        while let Some(durable) = self.durable.get_mut().filter(|d| !d.lost.ends.is_empty()) {
-            let ends = &mut durable.lost.ends;
+    pub(super) fn propose_pending_detaches(&mut self, client_id: &ClientId) {
+        while let Some(durable) = self.durable.get_mut().filter(|d| !d.retries.detaches.is_empty())
+        {
+            let ends = &mut durable.retries.detaches;
             let mut found = ends.range((client_id.clone(), 0)..=(client_id.clone(), u64::MAX));
             let Some(key) = found.next().map(|(key, _)| key.clone()) else { return };
             let Some(end) = ends.remove(&key) else { return };
-            self.propose_end(end);
+            self.propose_detach(end);
         }
     }
 
     /// Detaches the session if an unconfirmed Attach turns out to have been applied.
-    pub(super) fn looked(
+    pub(super) fn on_attach_probe_result(
         &mut self,
         now: Millis,
         client_id: ClientId,
@@ -207,44 +208,49 @@ impl Proposals<'_> {
         verdict: ProposalResult,
     ) {
         let Some(durable) = self.durable.get_mut() else { return };
-        let lost = &mut durable.lost;
-        let begun = lost.begun.get_mut(&client_id);
+        let lost = &mut durable.retries;
+        let begun = lost.attaches.get_mut(&client_id);
         let Some(begun) = begun.filter(|one| one.claim == claim && one.step == Step::Asked) else {
             return;
         };
-        if is_lost(verdict) {
+        if needs_retry(verdict) {
             begun.step = Step::Waiting;
-            return lost.again(now);
+            return lost.schedule_retry(now);
         }
-        lost.begun.remove(&client_id);
+        lost.attaches.remove(&client_id);
         let here = (self.config.node, durable.worker);
-        let held = durable.store.sessions().holding(client_id.as_str());
+        let held = durable.store.sessions().attachment_of(client_id.as_str());
         let held = held.filter(|(by, _)| (by.node, by.worker) == here);
         let Some((_, attachment)) = held else { return };
         let slot = self.sessions.slot_of(client_id.as_str());
         let current = slot.and_then(|slot| self.sessions.durable_key(slot));
         if current.is_none_or(|(_, current)| current != attachment) {
-            self.propose_end(PendingDetach::of_nobody(client_id, attachment));
+            self.propose_detach(PendingDetach::for_unaccepted(client_id, attachment));
         }
     }
 
     /// Repeats a failed retained delivery, using the topic's current retained message.
-    pub(super) fn search_again(&mut self, now: Millis, slot: SessionSlot, cursor: RetainedCursor) {
+    pub(super) fn retry_retained(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        cursor: RetainedCursor,
+    ) {
         let (Some(durable), Some(session)) = (self.durable.get_mut(), self.sessions.get_mut(slot))
         else {
             return;
         };
         // It may have been unsubscribed meanwhile.
-        if session.subscription(&cursor.filter).is_none() {
+        if session.subscription_index(&cursor.filter).is_none() {
             return;
         }
         let serial = session.serial;
         session.retained_cursors.push_back(cursor);
-        let searching = &mut durable.lost.searching;
+        let searching = &mut durable.retries.retained_lookups;
         if searching.last() != Some(&(slot, serial)) {
             searching.push((slot, serial));
         }
-        durable.lost.again(now);
+        durable.retries.schedule_retry(now);
     }
 }
 
@@ -255,27 +261,32 @@ impl DurablePart {
     }
 
     /// The time of the next retry.
-    pub(in crate::engine) fn next_lost(&self) -> Option<Millis> {
-        self.proposer().and_then(|durable| durable.lost.again_at)
+    pub(in crate::engine) fn next_retry_at(&self) -> Option<Millis> {
+        self.proposer_state().and_then(|durable| durable.retries.retry_at)
     }
 
     /// Handles the outcome of a detach.
-    pub(super) fn detached(&mut self, now: Millis, end: PendingDetach, verdict: ProposalResult) {
-        let Some(durable) = self.get_mut().filter(|_| is_lost(verdict)) else { return };
-        durable.lost.ends.insert((end.client_id.clone(), end.attachment), end);
-        durable.lost.again(now);
+    pub(super) fn on_detach_result(
+        &mut self,
+        now: Millis,
+        end: PendingDetach,
+        verdict: ProposalResult,
+    ) {
+        let Some(durable) = self.get_mut().filter(|_| needs_retry(verdict)) else { return };
+        durable.retries.detaches.insert((end.client_id.clone(), end.attachment), end);
+        durable.retries.schedule_retry(now);
     }
 
     /// Tracks a proposed Attach, whose outcome also resolves the client's earlier ones.
-    pub(super) fn note_attaching(&mut self, client_id: &ClientId, claim: Claim) {
+    pub(super) fn track_attach(&mut self, client_id: &ClientId, claim: Claim) {
         let Some(durable) = self.get_mut() else { return };
-        let begun = UnconfirmedAttach { claim, is_unclear: false, step: Step::Attaching };
-        let begun = durable.lost.begun.entry(client_id.clone()).or_insert(begun);
+        let begun = UnconfirmedAttach { claim, is_uncertain: false, step: Step::Attaching };
+        let begun = durable.retries.attaches.entry(client_id.clone()).or_insert(begun);
         (begun.claim, begun.step) = (claim, Step::Attaching);
     }
 
     /// Records the outcome of an Attach.
-    pub(super) fn note_attached(
+    pub(super) fn record_attach_result(
         &mut self,
         now: Millis,
         client_id: &ClientId,
@@ -283,24 +294,24 @@ impl DurablePart {
         verdict: ProposalResult,
     ) {
         let Some(durable) = self.get_mut() else { return };
-        let lost = &mut durable.lost;
-        let count = lost.begun.len();
-        let Some(begun) = lost.begun.get_mut(client_id) else { return };
-        begun.is_unclear |= verdict == ProposalResult::Unknown;
+        let lost = &mut durable.retries;
+        let count = lost.attaches.len();
+        let Some(begun) = lost.attaches.get_mut(client_id) else { return };
+        begun.is_uncertain |= verdict == ProposalResult::Unknown;
         if begun.claim > claim {
             return;
         }
-        if is_lost(verdict) && begun.is_unclear && count <= BEGUN_MAX {
+        if needs_retry(verdict) && begun.is_uncertain && count <= BEGUN_MAX {
             begun.step = Step::Waiting;
-            lost.again(now);
+            lost.schedule_retry(now);
         } else {
-            lost.begun.remove(client_id);
+            lost.attaches.remove(client_id);
         }
     }
 
     /// Proposes a no-op detach as a barrier. Once it is applied here, the preceding Attach has been
     /// applied too, or never will be.
-    fn propose_look(&mut self, client_id: ClientId, claim: Claim) {
+    fn propose_attach_probe(&mut self, client_id: ClientId, claim: Claim) {
         let nobody = SessionRef { client_id: client_id.as_str(), attachment: 0 };
         let (sent_to, is_will_dropped, expiry_seconds) = (0, false, None);
         let operation =
@@ -310,7 +321,7 @@ impl DurablePart {
     }
 }
 
-pub(in crate::engine) const fn is_lost(verdict: ProposalResult) -> bool {
+pub(in crate::engine) const fn needs_retry(verdict: ProposalResult) -> bool {
     matches!(
         verdict,
         ProposalResult::Refused | ProposalResult::Unavailable | ProposalResult::Unknown

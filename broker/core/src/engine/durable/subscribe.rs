@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
-use super::super::subscribe::{SubscribeAnswer, Waiting};
+use super::super::subscribe::{SubscribeResponse, Waiting};
 use super::super::{Engine, InterestSeq};
 use super::outcomes::ProposalResult;
 use super::{CommitLevel, Completion};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Subscribe, Unsubscribe};
 use crate::engine::events::Event;
-use crate::engine::hooks::{ruled_filter, ruled_subscriptions};
+use crate::engine::hooks::{filter_after_hook, subscriptions_after_hooks};
 use crate::engine::split_borrows::Proposals;
 use crate::engine::streams::Served;
 use crate::engine::subscribe::Added;
@@ -47,7 +47,7 @@ impl Engine {
         (hook_results, served): (&[HookResult], &Served),
     ) {
         let mut filters = Vec::new();
-        for (position, filter) in ruled_subscriptions(subscribe, hook_results).enumerate() {
+        for (position, filter) in subscriptions_after_hooks(subscribe, hook_results).enumerate() {
             filters.push(match position < self.config.sessions.subscription_limit() {
                 true if served.contains_key(&position) => Err(served[&position]),
                 true => filter.and_then(|filter| {
@@ -57,18 +57,18 @@ impl Engine {
                 false => Err(ReasonCode::QuotaExceeded),
             });
         }
-        self.deliveries().limit_uncommitted(slot, &mut filters);
+        self.deliveries().limit_uncommitted_filters(slot, &mut filters);
         self.charge_subscribe((id, slot), subscribe.packet_id, &mut filters);
         let subscriptions: Vec<SubscriptionState> =
-            filters.iter().flatten().map(state_of).collect();
+            filters.iter().flatten().map(subscription_state).collect();
         let answer = Box::new(DurableSubscribe { packet_id: subscribe.packet_id, filters });
-        self.welcome_durable(now, slot, &answer);
-        if self.proposals().has_all(slot, &answer) {
-            return self.durable_subscribed(now, id, *answer, ProposalResult::Done);
+        self.track_durable_subscribe(now, slot, &answer);
+        if self.proposals().has_all_subscriptions(slot, &answer) {
+            return self.on_durable_subscribed(now, id, *answer, ProposalResult::Done);
         }
-        self.sessions.subscriptions_change(slot);
-        if let Some(view) = self.sessions.view_mut(slot) {
-            view.asked.extend(subscriptions.iter().map(|one| Arc::clone(&one.filter)));
+        self.sessions.mark_subscriptions_stale(slot);
+        if let Some(view) = self.sessions.durable_view_mut(slot) {
+            view.pending_filters.extend(subscriptions.iter().map(|one| Arc::clone(&one.filter)));
         }
         let Some((client_id, attachment)) = self.sessions.durable_key(slot) else { return };
         let session = SessionRef { client_id: &client_id, attachment };
@@ -81,10 +81,18 @@ impl Engine {
     }
 
     /// Starts tracking retained messages, because the queue receives them from the commit on.
-    fn welcome_durable(&mut self, now: Millis, slot: SessionSlot, asked: &DurableSubscribe) {
-        let cursors =
-            asked.filters.iter().flatten().filter_map(|it| Added::again(it.clone()).cursor());
-        self.welcome(now, slot, &Vec::from_iter(cursors));
+    fn track_durable_subscribe(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        asked: &DurableSubscribe,
+    ) {
+        let cursors = asked
+            .filters
+            .iter()
+            .flatten()
+            .filter_map(|it| Added::for_resend(it.clone()).retained_cursor());
+        self.track_new(now, slot, &Vec::from_iter(cursors));
         if let Some((store, session)) = self.durable.store().zip(self.sessions.get_mut(slot))
             && let Some(new) = &mut session.new_subscriptions
         {
@@ -93,22 +101,22 @@ impl Engine {
     }
 
     /// Adds the subscriptions locally once every reachable node has applied them.
-    pub(super) fn durable_subscribed(
+    pub(super) fn on_durable_subscribed(
         &mut self,
         now: Millis,
         id: ConnectionId,
         subscribe: DurableSubscribe,
         verdict: ProposalResult,
     ) {
-        if !self.goes_on(now, id, verdict) {
+        if !self.close_unless_committed(now, id, verdict) {
             return;
         }
         let session = self.connections.get(id).and_then(|connection| connection.session);
         let Some(slot) = session else { return };
-        if let Some(DurableView { asked, .. }) = self.sessions.view_mut(slot) {
+        if let Some(DurableView { pending_filters, .. }) = self.sessions.durable_view_mut(slot) {
             // Outcomes arrive in proposal order.
             let count = subscribe.filters.iter().flatten().count();
-            *asked = asked.split_off(count.min(asked.len()));
+            *pending_filters = pending_filters.split_off(count.min(pending_filters.len()));
         }
         let (mut reason_codes, mut cursors) = (Vec::new(), Vec::new());
         let mut seq = InterestSeq::default();
@@ -124,37 +132,37 @@ impl Engine {
             self.emit_subscription(now, Event::Subscribed, slot, &subscription);
             let added = self.registry().add_subscription(slot, subscription);
             seq = seq.max(added.seq);
-            cursors.extend(added.cursor());
+            cursors.extend(added.retained_cursor());
         }
         if !cursors.is_empty() {
-            self.watch_retained(now, slot, &[]);
+            self.watch_retained_changes(now, slot, &[]);
         }
         let packet_id = subscribe.packet_id;
-        let answer = Box::new(SubscribeAnswer { packet_id, reason_codes, cursors });
-        if seq > self.router.confirmed() {
-            self.wait_for(seq, Waiting::SubAck { connection: id, answer });
+        let answer = Box::new(SubscribeResponse { packet_id, reason_codes, cursors });
+        if seq > self.router.confirmed_seq() {
+            self.defer_until_confirmed(seq, Waiting::SubAck { connection: id, answer });
         } else {
-            self.sync_retained(now, id, *answer);
+            self.sync_retained_for_suback(now, id, *answer);
         }
     }
 
     /// Handles the success or failure of a proposal to leave a group.
-    pub(super) fn has_left(&mut self, now: Millis, slot: SessionSlot, serial: u32) {
+    pub(super) fn on_group_leave_result(&mut self, now: Millis, slot: SessionSlot, serial: u32) {
         let session = self.sessions.get_mut(slot).filter(|session| session.serial == serial);
         if let Some(view) = session.and_then(|session| session.durable.as_mut()) {
             view.leaving = view.leaving.saturating_sub(1);
-            self.pump(now, slot);
+            self.send_pending(now, slot);
         }
     }
 
-    pub(super) fn durable_unsubscribed(
+    pub(super) fn on_durable_unsubscribed(
         &mut self,
         now: Millis,
         id: ConnectionId,
         unsubscribe: DurableUnsubscribe,
         verdict: ProposalResult,
     ) {
-        if !self.goes_on(now, id, verdict) {
+        if !self.close_unless_committed(now, id, verdict) {
             return;
         }
         let session = self.connections.get(id).and_then(|connection| connection.session);
@@ -172,24 +180,27 @@ impl Engine {
                 },
             });
         }
-        self.outputs().answer_unsubscribe(id, unsubscribe.packet_id, &reason_codes);
-        self.end_change(now, id, |flow| &mut flow.unsubscribes);
+        self.outputs().send_unsuback(id, unsubscribe.packet_id, &reason_codes);
+        self.finish_subscription_change(now, id, |flow| &mut flow.unsubscribes);
     }
 }
 
 impl Proposals<'_> {
     /// Whether the resumed session already has all these subscriptions, so that no proposal is
     /// needed. Single-broker only: in a cluster, the proposal confirms that all brokers have them.
-    fn has_all(&self, slot: SessionSlot, asked: &DurableSubscribe) -> bool {
-        let is_alone = self.durable.get().is_some_and(|durable| durable.store.is_alone());
+    fn has_all_subscriptions(&self, slot: SessionSlot, asked: &DurableSubscribe) -> bool {
+        let is_alone = self.durable.get().is_some_and(|durable| durable.store.is_only_replica());
         let session = self.sessions.get(slot).filter(|_| is_alone);
         session.is_some_and(|session| {
-            let is_as_attached = session.durable.as_ref().is_some_and(|view| view.is_as_attached);
+            let is_as_attached = session.durable.as_ref().is_some_and(|view| view.is_unchanged);
             let mut meant = asked.filters.iter().flatten();
             is_as_attached
                 && meant.all(|one| {
-                    session.subscription(&one.filter).is_some_and(|at| {
-                        session.subscriptions.get(at).is_some_and(|known| is_same(known, one))
+                    session.subscription_index(&one.filter).is_some_and(|at| {
+                        session
+                            .subscriptions
+                            .get(at)
+                            .is_some_and(|known| is_same_subscription(known, one))
                     })
                 })
         })
@@ -206,7 +217,7 @@ impl Proposals<'_> {
     ) {
         let mut filters: Vec<Result<Box<str>, ReasonCode>> = Vec::new();
         for (position, filter) in unsubscribe.filters.iter().enumerate() {
-            let ruled = ruled_filter(filter, hook_results.get(position));
+            let ruled = filter_after_hook(filter, hook_results.get(position));
             let filter = match served.get(&position).map_or(ruled, |code| Err(*code)) {
                 Ok(filter) => filter,
                 Err(reason_code) => {
@@ -214,7 +225,8 @@ impl Proposals<'_> {
                     continue;
                 }
             };
-            let other = self.config.own_filter(self.listeners().options_of_session(slot), filter);
+            let other =
+                self.config.effective_filter(self.listeners().options_of_session(slot), filter);
             let filter = other.as_deref().unwrap_or(filter);
             filters.push(match position < self.config.sessions.subscription_limit() {
                 true if self.sessions.may_unsubscribe(slot, filter) => Ok(filter.into()),
@@ -240,7 +252,7 @@ impl Proposals<'_> {
         wait: Completion,
         reach: CommitLevel,
     ) {
-        self.sessions.subscriptions_change(slot);
+        self.sessions.mark_subscriptions_stale(slot);
         let Some((client_id, attachment)) = self.sessions.durable_key(slot) else { return };
         let session = SessionRef { client_id: &client_id, attachment };
         if !filters.iter().any(|filter| is_shared(filter)) {
@@ -270,13 +282,13 @@ impl Proposals<'_> {
 
 impl Sessions {
     /// Records that the session's replicated subscriptions may now differ from the local ones.
-    fn subscriptions_change(&mut self, slot: SessionSlot) {
-        if let Some(view) = self.view_mut(slot) {
-            view.is_as_attached = false;
+    fn mark_subscriptions_stale(&mut self, slot: SessionSlot) {
+        if let Some(view) = self.durable_view_mut(slot) {
+            view.is_unchanged = false;
         }
     }
 
-    fn view_mut(&mut self, slot: SessionSlot) -> Option<&mut DurableView> {
+    fn durable_view_mut(&mut self, slot: SessionSlot) -> Option<&mut DurableView> {
         self.get_mut(slot)?.durable.as_deref_mut()
     }
 
@@ -288,11 +300,11 @@ impl Sessions {
     }
 }
 
-fn is_same(one: &Subscription, other: &Subscription) -> bool {
+fn is_same_subscription(one: &Subscription, other: &Subscription) -> bool {
     one.options == other.options && one.id == other.id
 }
 
-fn state_of(subscription: &Subscription) -> SubscriptionState {
+fn subscription_state(subscription: &Subscription) -> SubscriptionState {
     let Subscription { filter, options, id } = subscription;
     SubscriptionState { filter: Arc::clone(filter), options: *options, id: *id }
 }

@@ -17,20 +17,20 @@ pub(super) struct SnapshotScan {
 
 impl Engine {
     /// Reports that these sessions have new messages or were taken over. `None` means any session.
-    pub fn sessions_ready(&mut self, now: Millis, sessions: Option<&[ClientId]>) {
+    pub fn wake_sessions(&mut self, now: Millis, sessions: Option<&[ClientId]>) {
         let Some(ids) = sessions else {
             return self.scan_sessions(now, Scan::new(0..self.sessions.slot_count()));
         };
         for id in ids {
             if let Some(slot) = self.sessions.slot_of(id.as_str()) {
-                self.session_ready(now, slot);
+                self.wake_session(now, slot);
             }
         }
     }
 
     /// Scans the next batch of sessions, if one is due.
-    pub(in crate::engine) fn look_at_unseen(&mut self, now: Millis) {
-        let unseen = self.durable.proposer().and_then(|durable| durable.unseen);
+    pub(in crate::engine) fn continue_session_scan(&mut self, now: Millis) {
+        let unseen = self.durable.proposer_state().and_then(|durable| durable.session_scan);
         if let Some(SnapshotScan { scan, .. }) = unseen.filter(|unseen| unseen.due_at <= now) {
             self.scan_sessions(now, scan);
         }
@@ -38,30 +38,31 @@ impl Engine {
 
     fn scan_sessions(&mut self, now: Millis, scan: Scan) {
         let scan = scan.advance(TIMERS_PER_CALL_MAX, |slot| {
-            self.session_ready(now, slot as SessionSlot);
+            self.wake_session(now, slot as SessionSlot);
             0
         });
         let Some(durable) = self.durable.get_mut() else { return };
-        durable.unseen = scan.cursor().map(|_| SnapshotScan { scan, due_at: now.plus(1) });
+        durable.session_scan = scan.cursor().map(|_| SnapshotScan { scan, due_at: now.plus(1) });
     }
 
-    fn session_ready(&mut self, now: Millis, slot: SessionSlot) {
+    fn wake_session(&mut self, now: Millis, slot: SessionSlot) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let (Some(view), Some(durable)) = (&mut session.durable, self.durable.get()) else {
-            return self.check_will(now, slot);
+            return self.close_if_will_missing(now, slot);
         };
         view.has_more = true;
-        let is_held = durable.store.sessions().is_held(session.client_id.as_str(), view.attachment);
+        let is_held =
+            durable.store.sessions().is_attached(session.client_id.as_str(), view.attachment);
         match session.connection {
-            Some(connection) if !is_held => self.close_stale(now, connection),
-            _ => self.pump(now, slot),
+            Some(connection) if !is_held => self.close_taken_over(now, connection),
+            _ => self.send_pending(now, slot),
         }
     }
 }
 
 impl DurablePart {
-    /// When [`Engine::look_at_unseen`] has work.
-    pub(in crate::engine) fn next_unseen(&self) -> Option<Millis> {
-        Some(self.proposer()?.unseen?.due_at)
+    /// When [`Engine::continue_session_scan`] has work.
+    pub(in crate::engine) fn next_session_scan_at(&self) -> Option<Millis> {
+        Some(self.proposer_state()?.session_scan?.due_at)
     }
 }

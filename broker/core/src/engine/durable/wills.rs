@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use broker_policy::Authorizer;
 
-use super::attach::{not_attached, will_form};
+use super::attach::{attach_failure, will_form};
 use super::outcomes::ProposalResult;
-use super::retry::is_lost;
+use super::retry::needs_retry;
 use super::{CommitLevel, Completion, DurablePart};
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
@@ -47,15 +47,15 @@ struct Due {
 
 impl WillEnd {
     /// Takes the session's will, if the replicated state must publish it.
-    pub(in crate::engine) fn due(session: &mut Session, holds_claim: bool) -> Option<Self> {
-        let will = session.will.take_if(|will| will.keeper != WillOwner::Engine)?;
+    pub(in crate::engine) fn for_publish(session: &mut Session, holds_claim: bool) -> Option<Self> {
+        let will = session.will.take_if(|will| will.owner != WillOwner::Engine)?;
         let (authorizer, username) =
             (session.authorizer.clone(), session.identity.username.clone());
         let due = Some(Due { will, authorizer, username });
-        Some(Self { due, holds_claim, ..Self::dropped(session) })
+        Some(Self { due, holds_claim, ..Self::for_cancel(session) })
     }
 
-    fn dropped(session: &Session) -> Self {
+    fn for_cancel(session: &Session) -> Self {
         let (client_id, claim) = (session.client_id.clone(), session.claim);
         Self { client_id, claim, due: None, holds_claim: false, is_abandoned: false }
     }
@@ -63,40 +63,41 @@ impl WillEnd {
 
 impl Engine {
     /// Leaves all further wills for the leader to publish, because this engine is shutting down.
-    pub fn leave_wills(&mut self) {
+    pub fn delegate_wills_to_leader(&mut self) {
         if let Some(durable) = self.durable.get_mut() {
-            durable.leaves_wills = true;
+            durable.delegates_wills = true;
         }
     }
 
     /// Proposes a new session's will and cancels the previous connection's. Returns true if CONNACK
     /// must wait for the outcome.
     pub(in crate::engine) fn propose_will(&mut self, id: ConnectionId, slot: SessionSlot) -> bool {
-        let (Some(durable), Some(session)) = (self.durable.proposer(), self.sessions.get_mut(slot))
+        let (Some(durable), Some(session)) =
+            (self.durable.proposer_state(), self.sessions.get_mut(slot))
         else {
             return false;
         };
         let (store, worker, keeping) =
-            (&durable.store, durable.worker, durable.store.wills().keeping());
+            (&durable.store, durable.worker, durable.store.wills().storage());
         if keeping == WillStorage::StandAlone || !store.has_feature(Feature::KeptWills) {
             return false;
         }
         let (client_id, claim) = (session.client_id.as_str(), session.claim);
-        let will = self.config.will_of(session.will.as_deref());
+        let will = self.config.rewritten_will(session.will.as_deref());
         if keeping == WillStorage::CutOff {
             self.counters.limits.wills += u64::from(will.is_some());
             // A claim granted without the leader sorts before all others.
-            if let Some((_, claim)) = store.wills().holding(client_id) {
-                self.durable.propose_will_end(WillEnd { claim, ..WillEnd::dropped(session) });
+            if let Some((_, claim)) = store.wills().connection_of(client_id) {
+                self.durable.propose_will_end(WillEnd { claim, ..WillEnd::for_cancel(session) });
             }
             return false;
         }
         let operation = match (&will, &mut session.will) {
             (Some(will), Some(own)) => {
-                own.keeper = WillOwner::Asked;
+                own.owner = WillOwner::Asked;
                 let (username, will) = (session.identity.username.as_deref(), will_form(will));
                 // Half keeps the sum of the default memory shares below the backpressure threshold.
-                let bytes_max = self.config.sessions.within(None).queued_bytes_total_max / 2;
+                let bytes_max = self.config.sessions.with_budget(None).queued_bytes_total_max / 2;
                 WillOperation::Keep(KeepForm {
                     client_id,
                     username,
@@ -106,7 +107,7 @@ impl Engine {
                     will,
                 })
             }
-            _ if store.wills().holding(client_id).is_none() => return false,
+            _ if store.wills().connection_of(client_id).is_none() => return false,
             _ => WillOperation::End { client_id, claim, is_published: false },
         };
         self.durable.push_operation(
@@ -118,7 +119,12 @@ impl Engine {
     }
 
     /// Handles the outcome of [`Self::propose_will`].
-    pub(super) fn will_answered(&mut self, now: Millis, id: ConnectionId, verdict: ProposalResult) {
+    pub(super) fn on_will_stored(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        verdict: ProposalResult,
+    ) {
         let Some(connection) = self.connections.get_mut(id) else { return };
         let (Stage::Settling(pending), Some(slot)) = (&mut connection.stage, connection.session)
         else {
@@ -128,49 +134,51 @@ impl Engine {
         let keeper = match verdict {
             ProposalResult::Done => WillOwner::State,
             ProposalResult::Full => WillOwner::Engine,
-            _ => return self.refuse_connect(now, id, not_attached(verdict)),
+            _ => return self.reject_and_log(now, id, attach_failure(verdict)),
         };
         self.counters.limits.wills += u64::from(verdict == ProposalResult::Full);
         let will = self.sessions.get_mut(slot).and_then(|session| session.will.as_mut());
-        if let Some(will) = will.filter(|will| will.keeper == WillOwner::Asked) {
-            will.keeper = keeper;
+        if let Some(will) = will.filter(|will| will.owner == WillOwner::Asked) {
+            will.owner = keeper;
             will.space.take_if(|_| keeper == WillOwner::State);
         }
-        self.check_will(now, slot);
-        self.await_filters(now, id, slot);
+        self.close_if_will_missing(now, slot);
+        self.await_filter_propagation(now, id, slot);
     }
 
     /// Closes a connection whose will is no longer in the replicated state. Subscribers may
     /// consider the client offline, so it must reconnect and announce itself again.
-    pub(super) fn check_will(&mut self, now: Millis, slot: SessionSlot) {
-        let (Some(durable), Some(session)) = (self.durable.proposer(), self.sessions.get(slot))
+    pub(super) fn close_if_will_missing(&mut self, now: Millis, slot: SessionSlot) {
+        let (Some(durable), Some(session)) =
+            (self.durable.proposer_state(), self.sessions.get(slot))
         else {
             return;
         };
-        if session.will.as_ref().is_none_or(|will| will.keeper != WillOwner::State) {
+        if session.will.as_ref().is_none_or(|will| will.owner != WillOwner::State) {
             return;
         }
-        let reason_code = match durable.store.wills().holding(session.client_id.as_str()) {
+        let reason_code = match durable.store.wills().connection_of(session.client_id.as_str()) {
             Some((_, claim)) if claim == session.claim => return,
             Some(_) => ReasonCode::SessionTakenOver,
             None => ReasonCode::ServerBusy,
         };
-        if let Some(connection) = self.connections.of(session) {
+        if let Some(connection) = self.connections.of_session(session) {
             self.close(now, connection.id, Some(reason_code.into()), WillAction::Dropped);
         }
     }
 
     /// Proposes publishing or cancelling a will. A broker that serves without a quorum publishes it
     /// directly to the reachable subscribers.
-    pub(in crate::engine) fn end_will(&mut self, now: Millis, mut end: WillEnd) {
-        let Some(durable) = self.durable.proposer() else { return };
-        if durable.leaves_wills && end.due.is_some() {
+    pub(in crate::engine) fn publish_or_cancel_will(&mut self, now: Millis, mut end: WillEnd) {
+        let Some(durable) = self.durable.proposer_state() else { return };
+        if durable.delegates_wills && end.due.is_some() {
             return;
         }
         if let Some(due) =
-            end.due.take_if(|_| durable.store.wills().keeping() == WillStorage::CutOff)
+            end.due.take_if(|_| durable.store.wills().storage() == WillStorage::CutOff)
         {
-            let (publisher, username) = (Publisher::gone(&end.client_id), due.username.as_deref());
+            let (publisher, username) =
+                (Publisher::disconnected(&end.client_id), due.username.as_deref());
             self.publish_will(
                 now,
                 &due.will,
@@ -183,15 +191,17 @@ impl Engine {
     }
 
     /// Handles the outcome of publishing or cancelling a will.
-    pub(super) fn will_ended(&mut self, now: Millis, mut end: WillEnd, verdict: ProposalResult) {
+    pub(super) fn on_will_ended(&mut self, now: Millis, mut end: WillEnd, verdict: ProposalResult) {
         if std::mem::take(&mut end.holds_claim) {
             self.release_claim(end.client_id.clone(), end.claim);
         }
-        let Some(durable) = self.durable.get_mut().filter(|_| is_lost(verdict)) else { return };
-        let kept = durable.store.wills().holding(end.client_id.as_str());
-        if durable.lost.wills.len() < UNCLEAR_ENDS_MAX || kept.is_some_and(|it| it.1 == end.claim) {
-            durable.lost.wills.insert(end.claim, end);
-            durable.lost.again(now);
+        let Some(durable) = self.durable.get_mut().filter(|_| needs_retry(verdict)) else { return };
+        let kept = durable.store.wills().connection_of(end.client_id.as_str());
+        if durable.retries.wills.len() < UNCLEAR_ENDS_MAX
+            || kept.is_some_and(|it| it.1 == end.claim)
+        {
+            durable.retries.wills.insert(end.claim, end);
+            durable.retries.schedule_retry(now);
         }
     }
 }
@@ -199,21 +209,21 @@ impl Engine {
 impl DurablePart {
     /// Cancels the session's will.
     pub(in crate::engine) fn drop_will(&mut self, session: &mut Session) {
-        if session.will.take().is_some_and(|will| will.keeper != WillOwner::Engine) {
-            self.propose_will_end(WillEnd::dropped(session));
+        if session.will.take().is_some_and(|will| will.owner != WillOwner::Engine) {
+            self.propose_will_end(WillEnd::for_cancel(session));
         }
     }
 
     /// Leaves a will that the state has not confirmed yet to [`WillOperation::Abandon`].
     pub(in crate::engine) fn abandon_will(&mut self, session: &mut Session) {
-        if session.will.take_if(|will| will.keeper == WillOwner::Asked).is_some() {
-            self.propose_will_end(WillEnd { is_abandoned: true, ..WillEnd::dropped(session) });
+        if session.will.take_if(|will| will.owner == WillOwner::Asked).is_some() {
+            self.propose_will_end(WillEnd { is_abandoned: true, ..WillEnd::for_cancel(session) });
         }
     }
 
     /// Cancels the will of a client that reconnects before its failed broker is declared dead. The
     /// session takeover would otherwise publish it.
-    pub(super) fn call_off_stranded_will(&mut self, client_id: &str, claim: Claim) {
+    pub(super) fn cancel_stranded_will(&mut self, client_id: &str, claim: Claim) {
         let store = self.session_store().filter(|store| store.has_feature(Feature::KeptWills));
         if let Some(attachment) =
             store.and_then(|store| store.sessions().stranded_will(client_id, claim))

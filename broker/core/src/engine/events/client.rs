@@ -8,7 +8,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::Connect;
 use crate::connection::{PendingConnect, slot_of};
 use crate::engine::Engine;
-use crate::engine::connect::asked_expiry_seconds;
+use crate::engine::connect::requested_expiry_seconds;
 use crate::engine::reason::Fault;
 use crate::feed::Stamp;
 use crate::session::{SessionSlot, Subscription};
@@ -37,22 +37,22 @@ impl Engine {
         attempt: Attempt<'_>,
         reason_code: ReasonCode,
     ) {
-        if !self.durable.wants(Event::ConnAck)
+        if !self.durable.wants_event(Event::ConnAck)
             // A rejected client cannot be throttled, and must not fill the proposal queue.
-            || (reason_code != ReasonCode::Success && !self.durable.has_room_for_events())
+            || (reason_code != ReasonCode::Success && !self.durable.has_event_capacity())
         {
             return;
         }
         let Some(connection) = self.connections.get(id) else { return };
         let (client_id, username, mut fields) = match (attempt, connection.stage.pending()) {
             (Attempt::Packet(connect), _) => {
-                let expiry = asked_expiry_seconds(connect);
-                let terms = terms(connect.clean_start, connect.keep_alive_seconds, expiry);
+                let expiry = requested_expiry_seconds(connect);
+                let terms = connect_fields(connect.clean_start, connect.keep_alive_seconds, expiry);
                 (connect.client_id, connect.user_name, terms)
             }
             (Attempt::Pending(pending), _) | (Attempt::InStage, Some(pending)) => {
                 let expiry = pending.session_expiry_seconds;
-                let terms = terms(pending.clean_start, pending.keep_alive_seconds, expiry);
+                let terms = connect_fields(pending.clean_start, pending.keep_alive_seconds, expiry);
                 let proved = pending.identity.as_ref().map(|identity| &identity.username);
                 let username = proved.unwrap_or(&pending.given_username);
                 (pending.client_id.as_str(), username.as_deref(), terms)
@@ -63,7 +63,7 @@ impl Engine {
         fields["reason_code"] = json!(connack_reason(reason_code, connection.version));
         let stamp = Stamp::of(now, client_id, username.or(connection.certificate_name.as_deref()));
         let stamp = Stamp { address: self.connections.address(id), ..stamp };
-        self.emit_of_connection(Event::ConnAck, id, stamp, fields);
+        self.emit_connection_event(Event::ConnAck, id, stamp, fields);
     }
 
     /// Emits the connected event, with the granted Keep Alive.
@@ -76,16 +76,16 @@ impl Engine {
     ) {
         self.emit_connack(now, id, Attempt::Pending(pending), ReasonCode::Success);
         let expiry = pending.session_expiry_seconds.min(self.config.sessions.expiry_max_seconds);
-        let terms = || terms(pending.clean_start, keep_alive_seconds, expiry);
+        let terms = || connect_fields(pending.clean_start, keep_alive_seconds, expiry);
         if !self.report_connected(now, id, pending)
-            && let Some(stamp) = self.stamp_of_open(now, Event::Connected, id)
+            && let Some(stamp) = self.open_stamp(now, Event::Connected, id)
         {
             let mut fields = terms();
             fields["is_bridge"] = json!(self.connections.get(id).map(|state| state.is_bridge));
             fields["connected_at"] = json!(self.durable.date(now).0);
-            self.emit_of_connection(Event::Connected, id, stamp, fields);
+            self.emit_connection_event(Event::Connected, id, stamp, fields);
         }
-        self.details.forget_packet(id);
+        self.details.clear_packet_fields(id);
         if self.config.mqtt.emqx_compatibility {
             let mut fields = terms();
             // EMQX's event has seconds, but its topic has milliseconds.
@@ -103,9 +103,9 @@ impl Engine {
         id: ConnectionId,
         reason: impl FnOnce() -> String,
     ) {
-        let is_hooked = self.connections.wants(|hooks| hooks.disconnect)
+        let is_hooked = self.connections.is_hook_enabled(|hooks| hooks.disconnect)
             && self.connections.get(id).is_some_and(|state| state.is_open());
-        let stamp = self.stamp_of_open(now, Event::Disconnected, id);
+        let stamp = self.open_stamp(now, Event::Disconnected, id);
         let has_registry = self.durable.device_registry(&self.config).is_some();
         let is_announced = self.config.mqtt.emqx_compatibility;
         let Some(reason) =
@@ -115,7 +115,8 @@ impl Engine {
         };
         if is_announced {
             let fields = json!({"reason": reason, "disconnected_at": self.durable.date(now).0});
-            self.details.farewell = self.client_announcement(now, id, "disconnected", fields);
+            self.details.disconnect_notice =
+                self.client_announcement(now, id, "disconnected", fields);
         }
         if is_hooked {
             self.call_disconnect_hooks(now, id, &reason);
@@ -125,7 +126,7 @@ impl Engine {
         let connected_at = self.connections.get(id).map(|it| self.durable.date(it.connected_at).0);
         let disconnected_at = self.durable.date(now).0;
         let fields = json!({"reason": reason, "connected_at": connected_at, "disconnected_at": disconnected_at});
-        self.emit_of_connection(Event::Disconnected, id, stamp, fields);
+        self.emit_connection_event(Event::Disconnected, id, stamp, fields);
     }
 
     /// Emits the event for an added or removed subscription.
@@ -136,18 +137,18 @@ impl Engine {
         slot: SessionSlot,
         subscription: &Subscription,
     ) {
-        let Some(stamp) = self.stamp_of_client(now, event, slot) else { return };
+        let Some(stamp) = self.client_stamp(now, event, slot) else { return };
         let Subscription { filter, options, .. } = subscription;
         let mut fields = json!({"topic": &**filter, "qos": options.qos.as_u8()});
         let name = if event == Event::Subscribed { "sub_props" } else { "unsub_props" };
         fields[name] = self.take_filter_properties(slot, subscription);
         self.durable.emit(event, stamp, fields);
-        self.offer_events_of(slot);
+        self.propose_client_events(slot);
     }
 
     /// Emits the event for an in-memory session that is about to be removed.
     pub(in crate::engine) fn emit_session_ended(&mut self, now: Millis, slot: SessionSlot) {
-        if let Some(stamp) = self.stamp_of_client(now, Event::SessionEnded, slot)
+        if let Some(stamp) = self.client_stamp(now, Event::SessionEnded, slot)
             && let Some(session) = self.sessions.get(slot)
             && session.durable.is_none()
             && session.has_claim()
@@ -157,18 +158,18 @@ impl Engine {
         }
     }
 
-    fn stamp_of_open(&mut self, now: Millis, event: Event, id: ConnectionId) -> Option<Stamp> {
+    fn open_stamp(&mut self, now: Millis, event: Event, id: ConnectionId) -> Option<Stamp> {
         let slot = self.connections.get(id).filter(|state| state.is_open())?.session?;
-        self.stamp_of_client(now, event, slot)
+        self.client_stamp(now, event, slot)
     }
 
     /// HTTP callers emit no client events: a rule would conclude that the device is offline.
-    fn stamp_of_client(&mut self, now: Millis, event: Event, slot: SessionSlot) -> Option<Stamp> {
+    fn client_stamp(&mut self, now: Millis, event: Event, slot: SessionSlot) -> Option<Stamp> {
         let stamp = self.outputs().event_stamp(now, event, slot)?;
         (!self.sessions.get(slot)?.client_id.is_http()).then_some(stamp)
     }
 
-    fn emit_of_connection(
+    fn emit_connection_event(
         &mut self,
         event: Event,
         id: ConnectionId,
@@ -186,12 +187,12 @@ impl Engine {
         self.durable.emit(event, stamp, fields);
         // The disconnect event follows the will.
         if event != Event::Disconnected {
-            self.offer_events();
+            self.propose_events();
         }
     }
 }
 
-fn terms(clean_start: bool, keep_alive: u16, expiry: u32) -> Value {
+fn connect_fields(clean_start: bool, keep_alive: u16, expiry: u32) -> Value {
     json!({"clean_start": clean_start, "keepalive": keep_alive, "expiry_interval": expiry})
 }
 

@@ -15,7 +15,7 @@ use crate::engine::durable::DurablePart;
 use crate::engine::outgoing::Outgoing;
 use crate::engine::publish::CONTROL_PREFIX;
 use crate::engine::split_borrows::Outputs;
-use crate::engine::sys::is_of_broker;
+use crate::engine::sys::is_broker_sys_topic;
 use crate::types::{Millis, PacketId};
 
 /// Above this, an acknowledgement's event does not describe the message.
@@ -45,7 +45,7 @@ impl Unacked {
 
 impl DurablePart {
     /// Forgets the messages in flight on a connection that has closed.
-    pub(in crate::engine) fn forget_unacked(&mut self, slot: ConnectionSlot) {
+    pub(in crate::engine) fn clear_unacked(&mut self, slot: ConnectionSlot) {
         let Some(unacked) = self.events().map(|events| &mut events.unacked) else { return };
         while let Some((&key, _)) = unacked.fields.range((slot, 0)..=(slot, u16::MAX)).next() {
             unacked.take(key);
@@ -64,7 +64,8 @@ impl Outputs<'_> {
         header: PublishHeader,
     ) {
         if self.durable.has_feeds()
-            && (self.durable.wants(Event::Delivered) || self.durable.wants(Event::Acked))
+            && (self.durable.wants_event(Event::Delivered)
+                || self.durable.wants_event(Event::Acked))
         {
             self.describe_delivery(now, slot, outgoing, header);
         }
@@ -80,8 +81,9 @@ impl Outputs<'_> {
     ) {
         let publish = outgoing.publish;
         // A command's response may hold credentials.
-        let is_internal = is_of_broker(publish.topic) || publish.topic.starts_with(CONTROL_PREFIX);
-        if is_internal || has_loop_guard(publish) || !self.durable.has_room_for_events() {
+        let is_internal =
+            is_broker_sys_topic(publish.topic) || publish.topic.starts_with(CONTROL_PREFIX);
+        if is_internal || has_loop_guard(publish) || !self.durable.has_event_capacity() {
             return;
         }
         let fields = || {
@@ -93,12 +95,12 @@ impl Outputs<'_> {
             fields["packet_id"] = json!(packet_id.map(PacketId::get));
             fields
         };
-        if let Some(packet_id) = packet_id.filter(|_| self.durable.wants(Event::Acked))
+        if let Some(packet_id) = packet_id.filter(|_| self.durable.wants_event(Event::Acked))
             && let Some(events) = self.durable.events()
         {
             events.unacked.insert((slot, packet_id.get()), fields);
         }
-        if self.durable.wants(Event::Delivered) {
+        if self.durable.wants_event(Event::Delivered) {
             self.emit_to(now, slot, Event::Delivered, fields());
         }
     }
@@ -120,7 +122,7 @@ impl Outputs<'_> {
     fn describe_ack(&mut self, now: Millis, slot: ConnectionSlot, ack: &PublishAck<'_>) {
         let packet_id = ack.packet_id.get();
         if let Some(text) = self.durable.events().and_then(|it| it.unacked.take((slot, packet_id)))
-            && self.durable.has_room_for_events()
+            && self.durable.has_event_capacity()
         {
             let mut fields =
                 serde_json::from_str(&text).unwrap_or_else(|_| json!({"packet_id": packet_id}));

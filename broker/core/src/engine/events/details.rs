@@ -24,7 +24,7 @@ const FILTERS_MAX: usize = 16;
 pub(in crate::engine) struct ConnectionDetails {
     all: HashMap<ConnectionId, Details, foldhash::fast::FixedState>,
     /// The topic and payload that announce a disconnect, once the connection has left its session.
-    pub(super) farewell: Option<(String, Value)>,
+    pub(super) disconnect_notice: Option<(String, Value)>,
 }
 
 #[derive(Debug, Default)]
@@ -48,7 +48,7 @@ impl ConnectionDetails {
     }
 
     /// Drops the fields of CONNECT after its events.
-    pub(super) fn forget_packet(&mut self, id: ConnectionId) {
+    pub(super) fn clear_packet_fields(&mut self, id: ConnectionId) {
         self.all.get_mut(&id).into_iter().for_each(|it| it.packet = None);
     }
 }
@@ -63,19 +63,19 @@ pub(super) fn reason_string(text: Option<&str>) -> Option<&str> {
 }
 
 impl Engine {
-    /// Whether the driver should [record](Self::note_local_address) a new connection's local address.
-    pub fn wants_details(&mut self) -> bool {
+    /// Whether the driver should [record](Self::record_local_address) a new connection's local address.
+    pub fn needs_local_address(&mut self) -> bool {
         self.config.mqtt.emqx_compatibility || self.durable.wants_client_events()
     }
 
     /// Records the address that the client has connected to.
-    pub fn note_local_address(&mut self, id: ConnectionId, address: Option<SocketAddr>) {
+    pub fn record_local_address(&mut self, id: ConnectionId, address: Option<SocketAddr>) {
         if self.connections.get(id).is_some() {
             self.details.all.entry(id).or_default().local = address;
         }
     }
 
-    pub(in crate::engine) fn note_connect_properties(
+    pub(in crate::engine) fn record_connect_properties(
         &mut self,
         id: ConnectionId,
         connect: &Connect<'_>,
@@ -99,7 +99,7 @@ impl Engine {
         self.details.all.entry(id).or_default().packet = Some(fields.into());
     }
 
-    pub(in crate::engine) fn note_disconnect_properties(
+    pub(in crate::engine) fn record_disconnect_fields(
         &mut self,
         id: ConnectionId,
         packet: &Disconnect<'_>,
@@ -115,7 +115,7 @@ impl Engine {
         }
     }
 
-    pub(in crate::engine) fn note_filter_properties<'a>(
+    pub(in crate::engine) fn record_filter_properties<'a>(
         &mut self,
         id: ConnectionId,
         filters: impl Iterator<Item = &'a str>,
@@ -128,7 +128,7 @@ impl Engine {
         let filters = Vec::from_iter(
             filters.filter(|it| it.len() <= PROPERTY_BYTES_MAX).take(FILTERS_MAX).map(|text| {
                 let text = self.config.queue_filter(text).unwrap_or_else(|| text.to_owned());
-                self.config.own_filter(listener, &text).unwrap_or(text)
+                self.config.effective_filter(listener, &text).unwrap_or(text)
             }),
         );
         let known = &mut self.details.all.entry(id).or_default().filters;
@@ -154,7 +154,8 @@ impl Engine {
         slot: SessionSlot,
         subscription: &Subscription,
     ) -> Value {
-        let connection = self.sessions.get(slot).and_then(|session| self.connections.of(session));
+        let connection =
+            self.sessions.get(slot).and_then(|session| self.connections.of_session(session));
         let details = connection.and_then(|it| self.details.all.get_mut(&it.id));
         let given = details.and_then(|it| it.filters.remove(&*subscription.filter));
         without_nulls(json!({

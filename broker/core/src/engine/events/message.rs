@@ -1,12 +1,12 @@
 //! Events for messages that are dropped, expire or fail schema validation.
 
 use broker_admin_api::RefusalKind;
-use broker_policy::external_user::sent_name;
+use broker_policy::external_user::displayed_username;
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
 use super::client::snake_case;
-use super::{ACKED_TOPIC, DELIVERED_TOPIC, Event, payload_of, without_nulls};
+use super::{ACKED_TOPIC, DELIVERED_TOPIC, Event, event_payload, without_nulls};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::engine::Engine;
@@ -51,7 +51,7 @@ impl Engine {
     ) {
         if reason_code == ReasonCode::NoMatchingSubscribers {
             let kind = RefusalKind::NoSubscribers;
-            self.deliveries().note_refusal(slot, kind, Some(publish.topic), |_| String::new());
+            self.deliveries().report_refusal(slot, kind, Some(publish.topic), |_| String::new());
         }
         self.emit_message_dropped(now, slot, publish, reason_code);
     }
@@ -66,7 +66,7 @@ impl Engine {
         reason_code: ReasonCode,
     ) {
         if let Some(stamp) = self.outputs().event_stamp(now, Event::MessageDropped, slot)
-            && self.durable.has_room_for_events()
+            && self.durable.has_event_capacity()
             // A command may hold a password.
             && !publish.topic.starts_with(CONTROL_PREFIX)
         {
@@ -74,8 +74,8 @@ impl Engine {
                 ReasonCode::NoMatchingSubscribers => "no_subscribers".to_owned(),
                 _ => snake_case(&format!("{reason_code:?}")),
             };
-            self.durable.emit(Event::MessageDropped, stamp, fields(publish, &reason));
-            self.offer_events_of(slot);
+            self.durable.emit(Event::MessageDropped, stamp, drop_fields(publish, &reason));
+            self.propose_client_events(slot);
         }
     }
 }
@@ -91,12 +91,14 @@ impl Deliveries<'_> {
         author: Option<Author<'_>>,
         loss: DropCause,
     ) {
-        self.outputs().tap(|tap| tap.lost(slot, publish, TracedDrop::Undelivered(loss)));
+        self.outputs().tap(|tap| tap.trace_drop(slot, publish, TracedDrop::Undelivered(loss)));
         if loss != DropCause::Expired {
-            self.note_refusal(slot, RefusalKind::QueueFull, Some(publish.topic), |_| String::new());
+            self.report_refusal(slot, RefusalKind::QueueFull, Some(publish.topic), |_| {
+                String::new()
+            });
         }
         if let Some(stamp) = self.outputs().event_stamp(now, Event::DeliveryDropped, slot) {
-            self.emit_loss(stamp, publish, author, loss);
+            self.emit_delivery_drop(stamp, publish, author, loss);
         }
     }
 
@@ -108,11 +110,11 @@ impl Deliveries<'_> {
         slot: SessionSlot,
         message: &Message,
     ) {
-        self.outputs().tap(|tap| tap.lost_kept(slot, message, TracedDrop::EXPIRED));
+        self.outputs().tap(|tap| tap.trace_queued_drop(slot, message, TracedDrop::EXPIRED));
         if let Some(stamp) = self.outputs().event_stamp(now, Event::DeliveryDropped, slot)
-            && let Some(publish) = message.publish()
+            && let Some(publish) = message.as_publish()
         {
-            self.emit_loss(stamp, &publish, message.author(), DropCause::Expired);
+            self.emit_delivery_drop(stamp, &publish, message.author(), DropCause::Expired);
         }
     }
 
@@ -124,9 +126,9 @@ impl Deliveries<'_> {
         slot: SessionSlot,
         message: &StoredMessage,
     ) {
-        self.outputs().tap(|tap| tap.expired_stored(slot, message));
+        self.outputs().tap(|tap| tap.trace_stored_expiry(slot, message));
         if let Some(stamp) = self.outputs().event_stamp(now, Event::DeliveryDropped, slot) {
-            self.emit_stored_loss(stamp, message, DropCause::Expired);
+            self.emit_stored_drop(stamp, message, DropCause::Expired);
         }
     }
 
@@ -134,7 +136,7 @@ impl Deliveries<'_> {
     #[cold]
     pub(in crate::engine) fn emit_expired_queue(&mut self, now: Millis, slot: SessionSlot) {
         let is_wanted =
-            self.durable.wants(Event::DeliveryDropped) || self.connections.taps.is_some();
+            self.durable.wants_event(Event::DeliveryDropped) || self.connections.taps.is_some();
         let Some(session) = self.sessions.get(slot).filter(|_| is_wanted) else { return };
         let own = session.queue.iter().filter(|delivery| delivery.share.is_none());
         let messages: Vec<_> = own.map(|delivery| delivery.message.clone()).collect();
@@ -143,18 +145,18 @@ impl Deliveries<'_> {
 
     /// Emits events for deliveries dropped by the replicated state.
     pub(in crate::engine) fn emit_state_drops(&mut self, drops: &[Undelivered]) {
-        self.outputs().tap(|tap| tap.lost_in_state(drops));
-        if !self.durable.wants(Event::DeliveryDropped) {
+        self.outputs().tap(|tap| tap.trace_state_drops(drops));
+        if !self.durable.wants_event(Event::DeliveryDropped) {
             return;
         }
-        for Undelivered { at, client_id, username, message, loss } in drops {
+        for Undelivered { at, client_id, username, message, cause } in drops {
             let stamp = Stamp::of(*at, client_id.as_str(), username.as_deref());
-            self.emit_stored_loss(stamp, message, *loss);
+            self.emit_stored_drop(stamp, message, *cause);
         }
     }
 
     /// Emits the event for stream messages that retention removed before they were read.
-    pub(in crate::engine) fn emit_overtaken(
+    pub(in crate::engine) fn emit_stream_gap(
         &mut self,
         now: Millis,
         slot: SessionSlot,
@@ -162,7 +164,7 @@ impl Deliveries<'_> {
         missed: u64,
     ) {
         if let Some(stamp) = self.outputs().event_stamp(now, Event::Overtaken, slot)
-            && self.durable.has_room_for_events()
+            && self.durable.has_event_capacity()
         {
             let fields = json!({
                 "stream_name": of.stream,
@@ -175,34 +177,34 @@ impl Deliveries<'_> {
     }
 
     /// Emits a schema failure event for a message or, without `publish`, for a connection.
-    pub(in crate::engine) fn emit_failure(
+    pub(in crate::engine) fn emit_schema_failure(
         &mut self,
         failure: &Failure,
         stamp: &Stamp,
         publish: Option<&Publish<'_>>,
     ) {
-        if self.durable.wants(Event::SchemaFailed) && self.durable.has_room_for_events() {
+        if self.durable.wants_event(Event::SchemaFailed) && self.durable.has_event_capacity() {
             self.durable.emit(Event::SchemaFailed, stamp.clone(), failure_fields(failure, publish));
         }
     }
 
-    fn emit_stored_loss(&mut self, stamp: Stamp, message: &StoredMessage, loss: DropCause) {
-        if self.durable.has_room_for_events()
+    fn emit_stored_drop(&mut self, stamp: Stamp, message: &StoredMessage, loss: DropCause) {
+        if self.durable.has_event_capacity()
             && let Ok(message) = message.load()
-            && let Some(publish) = message.publish()
+            && let Some(publish) = message.as_publish()
         {
-            self.emit_loss(stamp, &publish, message.author(), loss);
+            self.emit_delivery_drop(stamp, &publish, message.author(), loss);
         }
     }
 
-    fn emit_loss(
+    fn emit_delivery_drop(
         &mut self,
         stamp: Stamp,
         publish: &Publish<'_>,
         author: Option<Author<'_>>,
         loss: DropCause,
     ) {
-        if !self.durable.has_room_for_events() || has_loop_guard(publish) {
+        if !self.durable.has_event_capacity() || has_loop_guard(publish) {
             return;
         }
         let reason = match loss {
@@ -213,7 +215,7 @@ impl Deliveries<'_> {
         self.durable.emit(
             Event::DeliveryDropped,
             stamp,
-            with_author(fields(publish, reason), author),
+            with_author(drop_fields(publish, reason), author),
         );
     }
 }
@@ -225,29 +227,30 @@ pub(crate) fn failure_event(
     date: Millis,
     publish: Option<&Publish<'_>>,
 ) -> String {
-    payload_of(Event::SchemaFailed, stamp, date, failure_fields(failure, publish))
+    event_payload(Event::SchemaFailed, stamp, date, failure_fields(failure, publish))
 }
 
 fn failure_fields(failure: &Failure, publish: Option<&Publish<'_>>) -> Value {
     let Failure { schema, reason, outcome } = failure;
     // No redaction is needed, because the event includes the payload.
     let reason = reason.reveal();
-    let mut fields = publish.map_or_else(|| json!({"reason": reason}), |it| fields(it, reason));
+    let mut fields =
+        publish.map_or_else(|| json!({"reason": reason}), |it| drop_fields(it, reason));
     (fields["validation"], fields["outcome"]) = (json!(schema), json!(outcome));
     fields
 }
 
 #[cold]
-fn fields(publish: &Publish<'_>, reason: &str) -> Value {
+fn drop_fields(publish: &Publish<'_>, reason: &str) -> Value {
     let mut fields = message_fields(publish);
     fields["reason"] = reason.into();
     fields
 }
 
 pub(super) fn with_author(mut fields: Value, author: Option<Author<'_>>) -> Value {
-    if let Some(Author { client_id, username }) = author.map(Author::plain) {
+    if let Some(Author { client_id, username }) = author.map(Author::plain_user) {
         (fields["from_clientid"], fields["from_username"]) =
-            (json!(client_id), json!(sent_name(username)));
+            (json!(client_id), json!(displayed_username(username)));
     }
     fields
 }
@@ -257,7 +260,7 @@ pub(super) fn message_fields(publish: &Publish<'_>) -> Value {
         "topic": publish.topic,
         "qos": publish.qos.as_u8(),
         "flags": {"retain": publish.retain},
-        "pub_props": properties(&publish.properties),
+        "pub_props": property_fields(&publish.properties),
     });
     if publish.payload.len() <= PAYLOAD_BYTES_MAX {
         match str::from_utf8(publish.payload) {
@@ -268,7 +271,7 @@ pub(super) fn message_fields(publish: &Publish<'_>) -> Value {
     fields
 }
 
-fn properties(properties: &PublishProperties<'_>) -> Value {
+fn property_fields(properties: &PublishProperties<'_>) -> Value {
     without_nulls(json!({
         "User-Property": properties.user_properties.iter().collect::<Value>(),
         "Content-Type": properties.content_type,

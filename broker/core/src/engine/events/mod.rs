@@ -7,7 +7,7 @@ mod details;
 mod message;
 mod sys_topics;
 
-use broker_policy::external_user::sent_name;
+use broker_policy::external_user::displayed_username;
 use serde_json::{Value, json};
 
 pub(super) use client::{Attempt, disconnect_reason, snake_case};
@@ -79,7 +79,7 @@ pub(super) struct Events {
     version: u64,
     wanted: [bool; NAMES.len()],
     /// Topic, payload and stamp of each event.
-    made: Vec<(&'static str, String, Stamp)>,
+    buffered: Vec<(&'static str, String, Stamp)>,
     /// The bytes of these payloads.
     bytes: usize,
     unacked: delivery::Unacked,
@@ -87,10 +87,10 @@ pub(super) struct Events {
 
 impl DurablePart {
     #[inline]
-    fn wants(&mut self, event: Event) -> bool {
+    fn wants_event(&mut self, event: Event) -> bool {
         let version = self.feeds_version();
         if self.events().is_some_and(|events| events.version != version) {
-            self.look_up_events(version);
+            self.refresh_wanted_events(version);
         }
         self.events().is_some_and(|events| events.wanted[event as usize])
     }
@@ -101,7 +101,7 @@ impl DurablePart {
         self.has_feeds()
             && [Connected, Disconnected, ConnAck, Subscribed, Unsubscribed, SessionEnded]
                 .into_iter()
-                .any(|it| self.wants(it))
+                .any(|it| self.wants_event(it))
     }
 
     /// Whether messages must name their publisher, for the events about their delivery.
@@ -110,20 +110,20 @@ impl DurablePart {
         self.has_feeds()
             && [Event::Delivered, Event::Acked, Event::DeliveryDropped]
                 .into_iter()
-                .any(|it| self.wants(it))
+                .any(|it| self.wants_event(it))
             && self.store().is_some_and(|it| it.has_feature(Feature::MessageAuthors))
     }
 
     #[cold]
-    fn look_up_events(&mut self, version: u64) {
-        let wanted = NAMES.map(|(topic, _)| self.feeds_want(topic));
+    fn refresh_wanted_events(&mut self, version: u64) {
+        let wanted = NAMES.map(|(topic, _)| self.has_matching_feed(topic));
         if let Some(events) = self.events() {
             (events.version, events.wanted) = (version, wanted);
         }
     }
 
-    fn has_room_for_events(&mut self) -> bool {
-        let offered = self.offered_bytes();
+    fn has_event_capacity(&mut self) -> bool {
+        let offered = self.pending_feed_bytes();
         self.events().is_some_and(|events| offered + events.bytes < BACKLOG_BYTES_MAX)
     }
 
@@ -131,18 +131,18 @@ impl DurablePart {
     fn emit(&mut self, event: Event, stamp: Stamp, fields: Value) {
         let date = self.date(stamp.received_at);
         let Some(events) = self.events() else { return };
-        let payload = payload_of(event, &stamp, date, fields);
+        let payload = event_payload(event, &stamp, date, fields);
         events.bytes += payload.len();
-        events.made.push((NAMES[event as usize].0, payload, stamp));
+        events.buffered.push((NAMES[event as usize].0, payload, stamp));
     }
 }
 
 /// Adds the fields that all events have.
-fn payload_of(event: Event, stamp: &Stamp, date: Millis, mut fields: Value) -> String {
+fn event_payload(event: Event, stamp: &Stamp, date: Millis, mut fields: Value) -> String {
     fields["event"] = json!(NAMES[event as usize].1);
     fields["timestamp"] = json!(date.0);
     fields["clientid"] = json!(stamp.client_id);
-    fields["username"] = json!(sent_name(stamp.username.as_deref()));
+    fields["username"] = json!(displayed_username(stamp.username.as_deref()));
     fields["peername"] = json!(stamp.address);
     fields["peerhost"] = json!(stamp.address.map(|address| address.ip()));
     without_nulls(fields).to_string()
@@ -152,11 +152,11 @@ impl Outputs<'_> {
     /// The origin metadata for a session's event; `None` if no feed subscribes to it.
     #[inline]
     fn event_stamp(&mut self, now: Millis, event: Event, slot: SessionSlot) -> Option<Stamp> {
-        if !self.durable.wants(event) {
+        if !self.durable.wants_event(event) {
             return None;
         }
         let session = self.sessions.get(slot)?;
-        let connection = self.connections.of(session);
+        let connection = self.connections.of_session(session);
         let address = connection.and_then(|connection| self.connections.address(connection.id));
         let username = session.identity.username.as_deref();
         Some(Stamp { address, ..Stamp::of(now, session.client_id.as_str(), username) })
@@ -165,23 +165,23 @@ impl Outputs<'_> {
 
 impl Engine {
     /// Proposes a client's events, and pauses the client if the Raft log cannot keep up.
-    pub(super) fn offer_events_of(&mut self, slot: SessionSlot) {
-        self.offer_events();
+    pub(super) fn propose_client_events(&mut self, slot: SessionSlot) {
+        self.propose_events();
         let connection = self.sessions.get(slot).and_then(|session| session.connection);
         if connection.and_then(|slot| self.connections.at(slot)).is_some_and(Connection::is_open) {
-            self.proposals().slow_if_ahead(slot);
+            self.proposals().pause_if_log_behind(slot);
         }
     }
 
     /// Proposes the buffered events to their feeds.
     #[inline]
-    pub(super) fn offer_events(&mut self) {
+    pub(super) fn propose_events(&mut self) {
         if self.durable.devices.is_urgent {
             self.propose_device_reports();
         }
         let Some(events) = self.durable.events().filter(|events| events.bytes > 0) else { return };
         events.bytes = 0;
-        for (topic, payload, stamp) in std::mem::take(&mut events.made) {
+        for (topic, payload, stamp) in std::mem::take(&mut events.buffered) {
             let publish = Publish {
                 dup: false,
                 qos: QoS::AtMostOnce,
@@ -191,7 +191,7 @@ impl Engine {
                 properties: PublishProperties::default(),
                 payload: payload.as_bytes(),
             };
-            self.proposals().offer(&publish, stamp);
+            self.proposals().propose_to_feeds(&publish, stamp);
         }
     }
 }

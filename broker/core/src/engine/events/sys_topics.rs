@@ -1,8 +1,8 @@
 //! EMQX's `$SYS/brokers/NODE/clients/ID/connected` and `disconnected` topics. They are published at
 //! QoS 0 to subscribers on all brokers.
 
-use broker_policy::external_user::sent_name;
-use broker_policy::realm::name_of;
+use broker_policy::external_user::displayed_username;
+use broker_policy::realm::login_name;
 use serde_json::{Value, json};
 
 use crate::codec::packet::{Publish, PublishProperties};
@@ -25,7 +25,7 @@ impl Engine {
         let session =
             self.sessions.get(connection.session?).filter(|it| !it.client_id.is_http())?;
         let (client_id, version) = (session.client_id.as_str(), connection.version);
-        let username = sent_name(name_of(session.identity.username.as_deref()));
+        let username = displayed_username(login_name(session.identity.username.as_deref()));
         for (name, value) in [
             ("clientid", json!(client_id)),
             ("username", json!(username.unwrap_or("undefined"))),
@@ -64,7 +64,7 @@ impl Engine {
 
     /// Publishes a pending disconnect. Any earlier, the client itself could get it after DISCONNECT.
     pub(in crate::engine) fn announce_disconnect(&mut self, now: Millis) {
-        if let Some(announcement) = self.details.farewell.take() {
+        if let Some(announcement) = self.details.disconnect_notice.take() {
             self.announce_client(now, announcement);
         }
     }

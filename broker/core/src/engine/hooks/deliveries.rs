@@ -28,8 +28,8 @@ const RELEASE_STEPS: u64 = 1_000;
 impl Outputs<'_> {
     /// Whether the message has to be held, for its own hook or behind another message.
     #[inline(always)]
-    pub(in crate::engine) fn may_hold(&self, outgoing: &Outgoing<'_>) -> bool {
-        self.connections.hooked.as_ref().is_some_and(|hooked| match outgoing.exit {
+    pub(in crate::engine) fn may_need_hold(&self, outgoing: &Outgoing<'_>) -> bool {
+        self.connections.hook_state.as_ref().is_some_and(|hooked| match outgoing.hook_stage {
             HookStage::Plain => hooked.held > 0,
             HookStage::Unknown => hooked.held > 0 || !hooked.interest.deliver.is_empty(),
             HookStage::Released => false,
@@ -39,7 +39,7 @@ impl Outputs<'_> {
     /// Holds the message if it has to wait.
     #[cold]
     #[inline(never)]
-    pub(in crate::engine) fn hold(
+    pub(in crate::engine) fn hold_for_hook(
         &mut self,
         now: Millis,
         slot: ConnectionSlot,
@@ -48,12 +48,12 @@ impl Outputs<'_> {
         ids: &[SubscriptionId],
     ) -> Option<Sent> {
         let (filters, topic) =
-            (&self.connections.hooked.as_ref()?.interest.deliver, outgoing.publish.topic);
+            (&self.connections.hook_state.as_ref()?.interest.deliver, outgoing.publish.topic);
         let is_hooked =
-            outgoing.exit != HookStage::Plain && filters.iter().any(|it| matches(it, topic));
+            outgoing.hook_stage != HookStage::Plain && filters.iter().any(|it| matches(it, topic));
         let connection =
             self.connections.at_mut(slot).filter(|it| is_hooked || it.held_bytes > 0)?;
-        let Some(message) = outgoing.kept() else { return Some(Sent::TooLarge) };
+        let Some(message) = outgoing.stored_message() else { return Some(Sent::TooLarge) };
         let held = HeldDelivery {
             message,
             header,
@@ -64,10 +64,10 @@ impl Outputs<'_> {
         };
         let (id, is_first) = (connection.id, connection.held_bytes == 0);
         connection.held_bytes = connection.held_bytes.saturating_add(held.bytes());
-        let client = self.connections.hooked_client(slot);
+        let client = self.connections.client_hooks(slot);
         client.held.push_back(held);
         let timer = (client.attempt.due, id);
-        let hooked = self.connections.hooked.as_mut()?;
+        let hooked = self.connections.hook_state.as_mut()?;
         (hooked.held, hooked.now) = (hooked.held + 1, now);
         hooked.ready.extend((is_first || hooked.retries.remove(&timer)).then_some(id));
         Some(Sent::Yes)
@@ -77,8 +77,8 @@ impl Outputs<'_> {
 impl Engine {
     /// Runs hooks on held messages, round-robin across connections, within one work budget.
     #[inline]
-    pub(in crate::engine) fn release_held(&mut self) {
-        while let Some(hooked) = &mut self.connections.hooked
+    pub(in crate::engine) fn process_held_deliveries(&mut self) {
+        while let Some(hooked) = &mut self.connections.hook_state
             && hooked.steps < PASS_STEPS_MAX
             && hooked.has_ready()
             && let Some(id) = hooked.ready.pop_front()
@@ -86,45 +86,50 @@ impl Engine {
             hooked.steps += RELEASE_STEPS;
             let now = hooked.now;
             if self.connections.get(id).is_some_and(|connection| connection.is_open())
-                && let Some(hook_result) = self.call_next(now, slot_of(id))
+                && let Some(hook_result) = self.call_next_delivery_hook(now, slot_of(id))
             {
-                self.release(now, slot_of(id), hook_result);
+                self.apply_hook_result(now, slot_of(id), hook_result);
             }
         }
     }
 
     /// Calls the hooks for the connection's next held message, or sets its retry timer.
-    fn call_next(&mut self, now: Millis, slot: ConnectionSlot) -> Option<HookResult> {
+    fn call_next_delivery_hook(&mut self, now: Millis, slot: ConnectionSlot) -> Option<HookResult> {
         let id = self.connections.at(slot)?.id;
-        let client = self.connections.hooked_mut(slot)?;
+        let client = self.connections.hooks_mut(slot)?;
         client.attempt = next_attempt(client.held.iter().map(|it| (order_key(it), it.retry)))?;
         let Attempt { index, due, .. } = client.attempt;
         if due > now {
-            self.connections.hooked.as_mut()?.retries.insert((due, id));
+            self.connections.hook_state.as_mut()?.retries.insert((due, id));
             return None;
         }
         let held = client.held.get(index)?;
         let is_expired = held.message.expires_at() <= now && !held.header.dup;
         let (message, PublishHeader { qos, retain, .. }) = (held.message.clone(), held.header);
         let bytes = held.bytes() as usize;
-        let Some(publish) = message.publish_at(now).filter(|_| held.is_hooked && !is_expired)
+        let Some(publish) = message.to_publish_at(now).filter(|_| held.is_hooked && !is_expired)
         else {
             return Some(HookResult::Pass);
         };
         let subject = HookEvent::Deliver(&Publish { qos, retain, ..publish });
-        let hook_result = self.ask_hooks(now, slot, Ticket::Delivery, subject);
+        let hook_result = self.call_hooks(now, slot, Ticket::Delivery, subject);
         if hook_result.is_none() {
-            self.connections.hooked.as_mut()?.set_shown(slot, bytes);
+            self.connections.hook_state.as_mut()?.set_copied_bytes(slot, bytes);
         }
         hook_result
     }
 
     /// Sends, withholds or reschedules the message of the connection's current attempt.
-    pub(super) fn release(&mut self, now: Millis, slot: ConnectionSlot, hook_result: HookResult) {
+    pub(super) fn apply_hook_result(
+        &mut self,
+        now: Millis,
+        slot: ConnectionSlot,
+        hook_result: HookResult,
+    ) {
         let Some(held) = self.take_attempted(now, slot, &hook_result) else { return };
         // An HTTP read must not report that there is no message.
         if let HookResult::Failed(reason) = &hook_result
-            && self.outputs().is_caller(slot)
+            && self.outputs().is_http_caller(slot)
             && let Some(id) = self.connections.at(slot).map(|it| it.id)
         {
             return self.fail(now, id, reason.code);
@@ -133,8 +138,8 @@ impl Engine {
         let Some(client) = self.sessions.get(session) else { return };
         let header = held.header;
         // The client may have acknowledged a copy from its previous connection.
-        if header.packet_id.is_some_and(|id| header.dup && !client.in_flight.is_unanswered(id)) {
-            return self.pump(now, session);
+        if header.packet_id.is_some_and(|id| header.dup && !client.in_flight.awaits_ack(id)) {
+            return self.send_pending(now, session);
         }
         let loss = match hook_result.refusal() {
             Some((code, why)) => Some((
@@ -153,14 +158,14 @@ impl Engine {
             HookResult::Message(made) => &made.0,
             _ => &*held.message,
         };
-        let Some(publish) = message.publish() else { return };
+        let Some(publish) = message.as_publish() else { return };
         let mut outgoing = Outgoing::new(&publish, message.expires_at());
         outgoing.set_author(held.message.author());
-        (outgoing.share, outgoing.exit) =
-            (held.share.clone().filter(|it| ReaderTag::is(it)), HookStage::Released);
+        (outgoing.share, outgoing.hook_stage) =
+            (held.share.clone().filter(|it| ReaderTag::is_tag(it)), HookStage::Released);
         let is_sent = if let Some((reason, lost)) = loss {
             reason.into_iter().for_each(|reason| self.counters.dropped.count(reason));
-            self.outputs().tap(|tap| tap.unsent(slot, &publish, lost));
+            self.outputs().tap(|tap| tap.trace_unsent(slot, &publish, lost));
             false
         } else {
             self.outputs().send_publish(now, slot, &mut outgoing, header, &held.ids) == Sent::Yes
@@ -170,18 +175,18 @@ impl Engine {
         if !is_sent
             && !is_dead_letter
             && let Some(original) =
-                held.message.publish().filter(|_| held.message.expires_at() > now)
+                held.message.as_publish().filter(|_| held.message.expires_at() > now)
         {
-            let mut original = Outgoing::again(&original, &held.message);
+            let mut original = Outgoing::from_stored(&original, &held.message);
             original.share = held.share;
             self.outputs().decline(now, &original, header);
         }
         if let Some(packet_id) = header.packet_id.filter(|_| !is_sent) {
             let end = if is_dead_letter { LeaseEnd::Done } else { LeaseEnd::Passed };
-            self.readers.delivered(session, packet_id, end);
+            self.readers.complete_delivery(session, packet_id, end);
             self.complete_unsent(now, slot, header, packet_id);
         }
-        self.pump(now, session);
+        self.send_pending(now, session);
     }
 
     /// Ends the exchange of a withheld message.
@@ -198,27 +203,31 @@ impl Engine {
             QoS::ExactlyOnce if header.dup => {
                 self.handle_pubrec(now, slot, &PublishAck::new(packet_id, ReasonCode::Success))
             }
-            QoS::ExactlyOnce => self.settle(now, slot, packet_id, InFlight::refuse),
-            _ => self.settle(now, slot, packet_id, InFlight::acknowledge),
+            QoS::ExactlyOnce => {
+                self.complete_delivery(now, slot, packet_id, InFlight::on_pubrec_error)
+            }
+            _ => self.complete_delivery(now, slot, packet_id, InFlight::on_puback),
         };
     }
 
     /// Whether the message of the connection's current attempt is for a group.
     pub(super) fn is_attempt_shared(&self, slot: ConnectionSlot) -> bool {
-        let client = self.connections.hooked.as_ref().and_then(|it| it.clients.get(&slot));
+        let client = self.connections.hook_state.as_ref().and_then(|it| it.clients.get(&slot));
         client.and_then(|it| it.held.get(it.attempt.index)).is_some_and(|it| it.share.is_some())
     }
 
     /// Whether a stream's message for this connection awaits a hook.
     pub(in crate::engine) fn holds_stream_message(&mut self, slot: ConnectionSlot) -> bool {
-        self.connections.hooked_mut(slot).is_some_and(|it| it.held.iter().any(is_of_stream))
+        self.connections.hooks_mut(slot).is_some_and(|it| it.held.iter().any(is_stream_delivery))
     }
 
     /// Returns a closing connection's unsent messages to their consumer groups, without using an attempt.
     pub(in crate::engine) fn return_held_leases(&mut self, id: ConnectionId, session: SessionSlot) {
-        let held = self.connections.hooked_mut(slot_of(id)).into_iter().flat_map(|it| &it.held);
-        for packet_id in held.filter(|it| is_of_stream(it)).filter_map(|it| it.header.packet_id) {
-            self.readers.delivered(session, packet_id, LeaseEnd::Passed);
+        let held = self.connections.hooks_mut(slot_of(id)).into_iter().flat_map(|it| &it.held);
+        for packet_id in
+            held.filter(|it| is_stream_delivery(it)).filter_map(|it| it.header.packet_id)
+        {
+            self.readers.complete_delivery(session, packet_id, LeaseEnd::Passed);
         }
     }
 
@@ -230,8 +239,9 @@ impl Engine {
         id: ConnectionId,
         session: SessionSlot,
     ) -> Vec<Delivery> {
-        let held = self.connections.hooked_mut(slot_of(id)).map(|it| &it.held);
-        let held = held.into_iter().flatten().filter(|it| !it.header.dup && !is_of_stream(it));
+        let held = self.connections.hooks_mut(slot_of(id)).map(|it| &it.held);
+        let held =
+            held.into_iter().flatten().filter(|it| !it.header.dup && !is_stream_delivery(it));
         let all_ids = Vec::from_iter(held.clone().filter_map(|it| it.header.packet_id));
         let unsent = held.filter(|it| it.share.is_some() && it.header.qos == QoS::ExactlyOnce);
         let mut unsent = Vec::from_iter(unsent.filter_map(|it| {
@@ -242,12 +252,14 @@ impl Engine {
             Some((it.header.packet_id?, delivery))
         }));
         unsent.retain(|(packet_id, _)| {
-            self.sessions.get_mut(session).is_some_and(|it| it.in_flight.refuse(*packet_id).is_ok())
+            self.sessions
+                .get_mut(session)
+                .is_some_and(|it| it.in_flight.on_pubrec_error(*packet_id).is_ok())
         });
         self.deliveries().count_in_flight(session);
         let (packet_ids, deliveries): (Vec<_>, Vec<_>) = unsent.into_iter().unzip();
         if self.sessions.get(session).is_some_and(|it| it.durable.is_some()) {
-            self.proposals().return_unsent(session, &all_ids, &packet_ids);
+            self.proposals().requeue_unsent(session, &all_ids, &packet_ids);
             return Vec::new();
         }
         deliveries
@@ -260,7 +272,7 @@ impl Engine {
         slot: ConnectionSlot,
         hook_result: &HookResult,
     ) -> Option<HeldDelivery> {
-        let client = self.connections.hooked_mut(slot)?;
+        let client = self.connections.hooks_mut(slot)?;
         let (held, attempt) = (&mut client.held, client.attempt);
         let (stays, has_passed) = match hook_result {
             HookResult::Pass | HookResult::Message(_) | HookResult::Filter(..) => {
@@ -281,7 +293,7 @@ impl Engine {
             connection.held_bytes.saturating_sub(taken.as_ref().map_or(0, HeldDelivery::bytes));
         connection.held_bytes = if has_more { left.max(1) } else { 0 };
         let id = connection.id;
-        let hooked = self.connections.hooked.as_mut()?;
+        let hooked = self.connections.hook_state.as_mut()?;
         (hooked.held, hooked.now) = (hooked.held - usize::from(taken.is_some()), now);
         hooked.ready.extend(has_more.then_some(id));
         taken
@@ -290,9 +302,9 @@ impl Engine {
 
 /// A stream reader's messages stay in order across topics.
 fn order_key(held: &HeldDelivery) -> &str {
-    if is_of_stream(held) { "" } else { held.message.topic() }
+    if is_stream_delivery(held) { "" } else { held.message.topic() }
 }
 
-fn is_of_stream(held: &HeldDelivery) -> bool {
-    held.share.as_ref().is_some_and(|tag| ReaderTag::is(tag))
+fn is_stream_delivery(held: &HeldDelivery) -> bool {
+    held.share.as_ref().is_some_and(|tag| ReaderTag::is_tag(tag))
 }

@@ -6,10 +6,10 @@
 mod deliveries;
 mod subscribe;
 
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 use broker_redact::Sensitive;
 
-pub(super) use subscribe::{ruled_filter, ruled_subscriptions};
+pub(super) use subscribe::{filter_after_hook, subscriptions_after_hooks};
 
 use super::{Effect, Engine};
 use crate::codec::ReasonCode;
@@ -23,32 +23,35 @@ use crate::validation::Memory;
 impl Engine {
     /// Replaces the extension hooks. Pending results of the previous ones still apply.
     pub fn set_hooks(&mut self, hooks: Option<Box<dyn Hooks>>) {
-        if hooks.is_none() && self.gating.hooks.is_none() {
+        if hooks.is_none() && self.validation.hooks.is_none() {
             return;
         }
         let interest = hooks.as_ref().map_or_else(EnabledHooks::default, |hooks| hooks.interest());
-        self.router.set_hooked_exits(interest.deliver.clone());
-        self.router.forget_checks();
-        self.connections.hooked.get_or_insert_default().interest = interest;
-        self.gating.hooks = hooks;
+        self.router.set_delivery_hooks(interest.deliver.clone());
+        self.router.invalidate_checks();
+        self.connections.hook_state.get_or_insert_default().interest = interest;
+        self.validation.hooks = hooks;
     }
 
     /// Supplies a result that [`Hooks::ask`] deferred, and resumes any work still waiting for it.
-    pub fn ruled(&mut self, now: Millis, ticket: Ticket, hook_result: HookResult) {
+    pub fn on_hook_result(&mut self, now: Millis, ticket: Ticket, hook_result: HookResult) {
         let is_open = |id| self.connections.get(id).is_some_and(|state| state.is_open());
         match ticket {
-            Ticket::Connect(id) => self.connect_ruled(now, id, &hook_result),
+            Ticket::Connect(id) => self.handle_connect_hook_result(now, id, &hook_result),
             Ticket::Packet(id) if is_open(id) => {
-                self.connections.hooked_client(slot_of(id)).hook_results.push(hook_result);
-                self.resume(now, id, PauseReason::Extension);
+                self.connections.client_hooks(slot_of(id)).hook_results.push(hook_result);
+                self.resume_input(now, id, PauseReason::Extension);
             }
             Ticket::Delivery(id) if is_open(id) => {
-                self.connections.hooked.get_or_insert_default().set_shown(slot_of(id), 0);
-                self.release(now, slot_of(id), hook_result);
+                self.connections
+                    .hook_state
+                    .get_or_insert_default()
+                    .set_copied_bytes(slot_of(id), 0);
+                self.apply_hook_result(now, slot_of(id), hook_result);
             }
-            Ticket::Due(number) => self.due_ruled(now, number, hook_result),
+            Ticket::Due(number) => self.on_deferred_hook_result(now, number, hook_result),
             Ticket::Announce(id) => match hook_result.refusal() {
-                Some((code, text)) => self.refuse_saying(now, id, code, text),
+                Some((code, text)) => self.close_with_hook_reason(now, id, code, text),
                 None => {
                     self.set_awaits_hooks(id, false);
                     self.finish_connect(now, id);
@@ -56,7 +59,7 @@ impl Engine {
             },
             Ticket::Disconnect(id) => {
                 if let Some(client_id) = self.order.departures.hooks.remove(&id) {
-                    self.end_hook_hold(now, client_id);
+                    self.end_hook_delay(now, client_id);
                 }
             }
             Ticket::Packet(_) | Ticket::Delivery(_) => {}
@@ -64,8 +67,9 @@ impl Engine {
     }
 
     /// Publishes the messages of the connect hooks. True if CONNACK must wait for that.
-    pub(super) fn announce(&mut self, id: ConnectionId) -> bool {
-        let is_pending = self.gating.hooks.as_mut().is_some_and(|hooks| hooks.announce(id, true));
+    pub(super) fn publish_hook_messages(&mut self, id: ConnectionId) -> bool {
+        let is_pending =
+            self.validation.hooks.as_mut().is_some_and(|hooks| hooks.announce(id, true));
         self.set_awaits_hooks(id, is_pending);
         is_pending
     }
@@ -80,28 +84,31 @@ impl Engine {
     /// The client's next connection, and a graceful shutdown, wait for these hooks.
     pub(super) fn call_disconnect_hooks(&mut self, now: Millis, id: ConnectionId, reason: &str) {
         if self
-            .ask_hooks(now, slot_of(id), Ticket::Disconnect, HookEvent::Disconnect(reason))
+            .call_hooks(now, slot_of(id), Ticket::Disconnect, HookEvent::Disconnect(reason))
             .is_none()
             && let Some((client_id, _)) =
                 self.connections.get(id).and_then(|it| it.client(&self.sessions))
         {
-            self.order.departures.hold(client_id);
+            self.order.departures.delay_reconnect(client_id);
             self.order.departures.hooks.insert(id, client_id.clone());
         }
     }
 
     /// The connection details for login hooks, and the extensions' per-connection state.
-    pub fn link_of(
+    pub fn hook_context(
         &mut self,
         id: ConnectionId,
     ) -> Option<(ConnectionInfo<'_>, Option<&mut Memory>)> {
         self.connections.get(id).filter(|connection| !connection.is_closing())?;
-        let slot = Some(slot_of(id)).filter(|_| self.connections.wants(|it| it.memory));
-        Some((self.connections.link(slot_of(id))?, self.gating.hooks_with(slot).1))
+        let slot = Some(slot_of(id)).filter(|_| self.connections.is_hook_enabled(|it| it.memory));
+        Some((
+            self.connections.connection_info(slot_of(id))?,
+            self.validation.hooks_and_state(slot).1,
+        ))
     }
 
     /// Rejects or disconnects a client with a reason supplied by an extension.
-    pub fn refuse_saying(
+    pub fn close_with_hook_reason(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -117,18 +124,18 @@ impl Engine {
             Some(identity) => identity.username.clone(),
             None => pending.given_username.clone(),
         });
-        self.connections.remark(slot_of(id), None, text.reveal());
+        self.connections.set_reason_string(slot_of(id), None, text.reveal());
         if is_open {
             return self.fail(now, id, ReasonCode::NotAuthorized);
         }
         let reason = text.to_string().into();
         self.effects.push(Effect::Refused { connection: id, client_id, username, reason });
-        self.turn_away(now, id, code);
+        self.reject_connect(now, id, code);
     }
 
     /// Calls the hooks for a connection's packet or message. `None`: the result is deferred.
     #[inline]
-    pub(super) fn ask_hooks(
+    pub(super) fn call_hooks(
         &mut self,
         now: Millis,
         slot: ConnectionSlot,
@@ -144,35 +151,35 @@ impl Engine {
         let question = HookCall {
             subject,
             client_id: client_id.as_str(),
-            username: name_of(identity.and_then(|identity| identity.username.as_deref())),
-            connection: self.connections.link(slot),
+            username: login_name(identity.and_then(|identity| identity.username.as_deref())),
+            connection: self.connections.connection_info(slot),
             ticket: ticket(connection.id),
             now,
-            is_over_budget: !takes_turns && self.gating.is_spent(),
+            is_over_budget: !takes_turns && self.validation.is_budget_exhausted(),
             is_shared: matches!(subject, HookEvent::Deliver(_)) && self.is_attempt_shared(slot),
         };
-        let remembered = Some(slot).filter(|_| self.connections.wants(|it| it.memory));
-        let (Some(hooks), memory) = self.gating.hooks_with(remembered) else {
+        let remembered = Some(slot).filter(|_| self.connections.is_hook_enabled(|it| it.memory));
+        let (Some(hooks), memory) = self.validation.hooks_and_state(remembered) else {
             return Some(HookResult::Pass);
         };
         let (hook_result, steps) = hooks.ask(&question, memory);
-        match (subject, &mut self.connections.hooked) {
+        match (subject, &mut self.connections.hook_state) {
             (HookEvent::Deliver(_), Some(hooked)) => hooked.steps += steps,
-            _ => self.gating.steps += steps,
+            _ => self.validation.steps += steps,
         }
         hook_result
     }
 
     /// Calls the hooks for a message that has no connection.
-    pub(super) fn ask_hooks_alone(
+    pub(super) fn call_connectionless_hooks(
         &mut self,
         now: Millis,
         ticket: Ticket,
         Author { client_id, username }: Author<'_>,
         publish: &Publish<'_>,
     ) -> Option<HookResult> {
-        let (subject, username) = (HookEvent::Publish(publish), name_of(username));
-        let is_over_budget = self.gating.is_spent();
+        let (subject, username) = (HookEvent::Publish(publish), login_name(username));
+        let is_over_budget = self.validation.is_budget_exhausted();
         let question = HookCall {
             subject,
             client_id,
@@ -183,34 +190,34 @@ impl Engine {
             is_over_budget,
             is_shared: false,
         };
-        let Some(hooks) = &mut self.gating.hooks else { return Some(HookResult::Pass) };
+        let Some(hooks) = &mut self.validation.hooks else { return Some(HookResult::Pass) };
         let (hook_result, steps) = hooks.ask(&question, None);
-        self.gating.steps += steps;
+        self.validation.steps += steps;
         hook_result
     }
 
     /// Clears the hook results of a packet that has been handled, whether used or not.
-    pub(super) fn forget_hook_results(&mut self, id: ConnectionId) {
-        if let Some(client) = self.connections.hooked_mut(slot_of(id)) {
+    pub(super) fn clear_hook_results(&mut self, id: ConnectionId) {
+        if let Some(client) = self.connections.hooks_mut(slot_of(id)) {
             (client.hook_results, client.decision) = (Vec::new(), None);
         }
     }
 
     /// Drops a closing connection's hook state. Held messages remain in its session.
     #[inline]
-    pub(super) fn leave_hooks(&mut self, id: ConnectionId) {
-        if let Some(hooked) = &mut self.connections.hooked {
-            hooked.set_shown(slot_of(id), 0);
+    pub(super) fn drop_hook_state(&mut self, id: ConnectionId) {
+        if let Some(hooked) = &mut self.connections.hook_state {
+            hooked.set_copied_bytes(slot_of(id), 0);
             hooked.held -= hooked.clients.remove(&slot_of(id)).map_or(0, |it| it.held.len());
-            self.gating.forget(slot_of(id));
-            self.gating.hooks.iter_mut().for_each(|hooks| _ = hooks.announce(id, false));
+            self.validation.clear_connection(slot_of(id));
+            self.validation.hooks.iter_mut().for_each(|hooks| _ = hooks.announce(id, false));
         }
     }
 }
 
 impl crate::connection::Connections {
     #[inline]
-    fn link(&self, slot: ConnectionSlot) -> Option<ConnectionInfo<'_>> {
+    fn connection_info(&self, slot: ConnectionSlot) -> Option<ConnectionInfo<'_>> {
         self.at(slot).map(|connection| ConnectionInfo {
             address: self.address(connection.id),
             listener: connection.listener,

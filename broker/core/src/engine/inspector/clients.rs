@@ -13,7 +13,7 @@ use crate::admin_scan::STEP_WORK;
 use crate::connection::{AuthMethod, Connection};
 use crate::engine::Engine;
 use crate::incremental_scan::Scan;
-use crate::session::inspect::{dormant_filters, filters, queued, unix_seconds};
+use crate::session::inspect::{dormant_filters, filters, queued_summary, unix_seconds};
 use crate::session::{Session, SessionSlot};
 use crate::state::StoredQueue;
 use crate::types::{ConnectionId, Millis, ProtocolVersion};
@@ -23,7 +23,7 @@ impl Inspector<'_> {
     /// that exists throughout the scan is visited once.
     pub fn list_clients(&self, from: usize, page: &mut ClientPage<'_>) -> Option<usize> {
         page.offer_some(from..self.0.sessions.slot_count(), |slot| {
-            self.listed(self.0.sessions.get(slot.try_into().ok()?)?)
+            self.client_entry(self.0.sessions.get(slot.try_into().ok()?)?)
         })
     }
 
@@ -34,17 +34,20 @@ impl Inspector<'_> {
         let slot = self.0.sessions.slot_of(client_id)?;
         let session = self.0.sessions.get(slot)?;
         let ordinary = session.all_subscriptions().map(|one| (&*one.filter, one.options));
-        let listed = self.listed(session)?;
+        let listed = self.client_entry(session)?;
         let oldest = session.queue.iter().take(ClientDetail::QUEUE_MAX);
-        let connection = self.0.connections.of(session);
+        let connection = self.0.connections.of_session(session);
         Some(ClientDetail {
             drops: listed.drops(),
             summary: listed.summary(),
             session_expiry_seconds: session.expiry_seconds,
             will_topic: session.will.as_ref().map(|will| will.message.topic().to_owned()),
-            connection: connection.map(|connection| describe(now, session, connection)),
-            filters: filters(ordinary.chain(self.0.readers.of(slot).map(|reader| reader.listed()))),
-            queue: oldest.map(|delivery| queued(&delivery.message, delivery.qos)).collect(),
+            connection: connection.map(|connection| connection_detail(now, session, connection)),
+            filters: filters(
+                ordinary
+                    .chain(self.0.readers.of_session(slot).map(|reader| reader.as_subscription())),
+            ),
+            queue: oldest.map(|delivery| queued_summary(&delivery.message, delivery.qos)).collect(),
             groups: self.0.policy.groups_of(session.identity.username.as_deref()),
         })
     }
@@ -53,8 +56,8 @@ impl Inspector<'_> {
     #[must_use]
     pub fn dormant_filters(&self, client_id: &str) -> Option<Vec<String>> {
         let slot = self.0.sessions.slot_of(client_id)?;
-        let ordinary = self.listed(self.0.sessions.get(slot)?)?.session.dormant.keys();
-        Some(dormant_filters(ordinary.map(|it| &**it).chain(self.0.readers.denied(slot))))
+        let ordinary = self.client_entry(self.0.sessions.get(slot)?)?.session.dormant.keys();
+        Some(dormant_filters(ordinary.map(|it| &**it).chain(self.0.readers.denied_filters(slot))))
     }
 
     /// Counts the dormant subscriptions that the replicated state does not know, in the batch of
@@ -65,10 +68,10 @@ impl Inspector<'_> {
                 !it.dormant.is_empty()
                     && it.durable.is_none()
                     && it.orphan.is_none()
-                    && self.0.admits(it)
+                    && self.0.policy_admits(it)
             });
             *count += session.map_or(0, |it| it.dormant.len()) as u64;
-            *count += self.0.readers.denied(slot as SessionSlot).count() as u64;
+            *count += self.0.readers.denied_filters(slot as SessionSlot).count() as u64;
             1
         });
         scan.cursor()
@@ -78,17 +81,17 @@ impl Inspector<'_> {
     #[must_use]
     pub fn connection_of_client(&self, client_id: &str) -> Option<(ConnectionId, u8)> {
         let session = self.0.sessions.get(self.0.sessions.slot_of(client_id)?)?;
-        self.0.connections.of(session).map(|it| (it.id, it.listener))
+        self.0.connections.of_session(session).map(|it| (it.id, it.listener))
     }
 
     /// The PUBLISH packets that a connection has sent.
     #[must_use]
-    pub fn messages_from(&self, id: ConnectionId) -> Option<u64> {
+    pub fn publish_count(&self, id: ConnectionId) -> Option<u64> {
         Some(self.0.connections.get(id)?.counts.received)
     }
 
     /// `None` for a handover stub or an HTTP caller's session.
-    fn listed<'a>(&'a self, session: &'a Session) -> Option<Listed<'a>> {
+    fn client_entry<'a>(&'a self, session: &'a Session) -> Option<Listed<'a>> {
         let has_left = session.durable.is_some() && session.connection.is_none();
         let is_here = !has_left && session.has_claim();
         is_here.then_some(Listed { engine: self.0, session })
@@ -101,23 +104,23 @@ struct Listed<'a> {
 }
 
 impl Listed<'_> {
-    fn stored(&self) -> Option<StoredQueue> {
+    fn stored_queue(&self) -> Option<StoredQueue> {
         self.session.durable.as_ref()?;
         Some(self.engine.durable.session_store()?.queue_of(self.session.client_id.as_str()))
     }
 
-    /// Like [`Self::stored`], but skips the lookup for a client with no backlog.
+    /// Like [`Self::stored_queue`], but skips the lookup for a client with no backlog.
     fn backlog(&self) -> Option<StoredQueue> {
         let view = self.session.durable.as_ref()?;
         match view.has_more || self.session.in_flight.unacknowledged() > 0 {
-            true => self.stored(),
+            true => self.stored_queue(),
             false => Some(StoredQueue::default()),
         }
     }
 
     fn drops(&self) -> ClientDrops {
-        let (here, stored) = (*self.session.drops, self.stored().unwrap_or_default().drops);
-        let connection = self.engine.connections.of(self.session);
+        let (here, stored) = (*self.session.drops, self.stored_queue().unwrap_or_default().drops);
+        let connection = self.engine.connections.of_session(self.session);
         ClientDrops {
             queue_full: here.queue_full + stored.queue_full,
             expired: here.expired + stored.expired,
@@ -133,11 +136,11 @@ impl ListedClient for Listed<'_> {
     }
 
     fn username(&self) -> Option<&str> {
-        realm::name_of(self.session.identity.username.as_deref())
+        realm::login_name(self.session.identity.username.as_deref())
     }
 
     fn address(&self) -> Option<Cow<'_, str>> {
-        let id = self.engine.connections.of(self.session)?.id;
+        let id = self.engine.connections.of_session(self.session)?.id;
         Some(self.engine.address_of(id)?.to_string().into())
     }
 
@@ -152,7 +155,8 @@ impl ListedClient for Listed<'_> {
     }
 
     fn dropped_messages(&self) -> u64 {
-        let rejected = self.engine.connections.of(self.session).map_or(0, |it| it.counts.rejected);
+        let rejected =
+            self.engine.connections.of_session(self.session).map_or(0, |it| it.counts.rejected);
         self.drops().total() + u64::from(rejected)
     }
 
@@ -161,7 +165,7 @@ impl ListedClient for Listed<'_> {
             return stored.waiting_since;
         }
         let Session { queue, in_flight, connected_at, .. } = self.session;
-        let since = in_flight.since().or_else(|| Some(queue.front()?.since))?;
+        let since = in_flight.oldest_since().or_else(|| Some(queue.front()?.since))?;
         Some(since.or(*connected_at).unix_seconds())
     }
 
@@ -172,7 +176,7 @@ impl ListedClient for Listed<'_> {
         ClientSummary {
             client_id: self.client_id().to_owned(),
             username: user.name.map(str::to_owned),
-            source: user.source.map(str::to_owned),
+            source: user.provider.map(str::to_owned),
             broker: None,
             connected: self.connected(),
             address: self.address().map(Cow::into_owned),
@@ -188,13 +192,13 @@ impl ListedClient for Listed<'_> {
     }
 }
 
-fn describe(now: Millis, session: &Session, connection: &Connection) -> ConnectionDetail {
+fn connection_detail(now: Millis, session: &Session, connection: &Connection) -> ConnectionDetail {
     let protocol = match connection.version {
         ProtocolVersion::V31 => "3.1",
         ProtocolVersion::V311 => "3.1.1",
         ProtocolVersion::V5 => "5.0",
     };
-    let authentication = match session.identity.proof {
+    let authentication = match session.identity.auth_method {
         AuthMethod::Password => "password",
         AuthMethod::Exchange => "scram",
         AuthMethod::Certificate => "certificate",
@@ -210,7 +214,7 @@ fn describe(now: Millis, session: &Session, connection: &Connection) -> Connecti
         idle_seconds: now.since(connection.last_received) / 1_000,
         in_flight: session.in_flight.unacknowledged() as u64,
         in_flight_max: connection.send_window_max(),
-        unsent_bytes: connection.owed_bytes() as u64,
+        unsent_bytes: connection.unwritten_bytes() as u64,
         counters: ClientCounters {
             messages_in: connection.counts.received,
             messages_out: connection.counts.sent,

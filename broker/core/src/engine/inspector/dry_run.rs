@@ -1,7 +1,7 @@
 //! Dry runs of message admission and ACL checks, without a connection.
 
 use broker_config::stream_address::{AddressError, Start, StreamAddress};
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 use broker_policy::{Action, Authorizer, Because, Explanation};
 
 use super::Inspector;
@@ -77,18 +77,18 @@ pub struct Admission {
     /// The topic after the mount point, rewrites and `$delayed`, up to the step that failed.
     pub topic: String,
     /// The ACL decision for publishing to that topic.
-    pub right: Explanation,
+    pub acl_decision: Explanation,
     /// The delay of a `$delayed` message.
     pub delay_seconds: Option<u32>,
     /// Why the message is rejected. A decision left to the identity provider counts as allowed.
-    pub obstacle: Option<AdmissionError>,
+    pub error: Option<AdmissionError>,
     /// Whether durable sessions would miss the message regardless of their own queue limits.
     pub is_state_full: bool,
 }
 
 impl Inspector<'_> {
     /// Simulates the admission of a client's PUBLISH on a listener, without side effects.
-    pub fn try_admission(
+    pub fn simulate_admission(
         &self,
         now: Millis,
         author: Author<'_>,
@@ -100,34 +100,39 @@ impl Inspector<'_> {
         let limit = self.0.config.rate_limit(&self.0.policy, author.username, listener);
         let by_quota = limit.map_or(u32::MAX, |limit| limit.packet_bytes_max());
         let date = self.0.durable.date(now);
-        let ban = self.0.bans.find(now, date, author.client_id, name_of(author.username), None);
-        let ban = ban.map(|(kind, until)| AdmissionError::Banned(reason::banned(kind, until)));
+        let ban = self.0.bans.find(now, date, author.client_id, login_name(author.username), None);
+        let ban = ban.map(|(kind, until)| AdmissionError::Banned(reason::ban_reason(kind, until)));
         let admitted = ban.map_or(Ok(()), Err).and_then(|()| {
             self.check_packet(publish, by_quota)?;
             delay_seconds = self.resolve_topic(listener, publish, &mut topic)?;
             if let Some(seconds) = delay_seconds {
-                return self.try_delay(
+                return self.simulate_delay(
                     (&client, Owner::of(author.client_id, author.username)),
                     seconds,
                     &Publish { topic: &topic, ..*publish },
                 );
             }
             let may =
-                Engine::may_publish(&client, &topic) || client.is_asked(Action::Publish, &topic);
+                Engine::may_publish(&client, &topic) || client.is_deferred(Action::Publish, &topic);
             match may && client.allows_flags(Action::Publish, &topic, publish.qos, publish.retain) {
                 true => Ok(()),
-                false => Err(denial(&client, &Publish { topic: &topic, ..*publish })),
+                false => Err(denial_error(&client, &Publish { topic: &topic, ..*publish })),
             }
         });
         let is_disk_low = self.0.durable.session_store().is_some_and(|store| store.is_disk_low());
         Admission {
-            right: match client.allows_flags(Action::Publish, &topic, publish.qos, publish.retain) {
+            acl_decision: match client.allows_flags(
+                Action::Publish,
+                &topic,
+                publish.qos,
+                publish.retain,
+            ) {
                 true => explain_publish(&client, &topic, delay_seconds),
                 false => client.explain_flags(&topic, publish.qos, publish.retain),
             },
             topic,
             delay_seconds,
-            obstacle: admitted.err(),
+            error: admitted.err(),
             is_state_full: is_disk_low || !self.0.durable.has_capacity(&self.0.config, None),
         }
     }
@@ -176,7 +181,8 @@ impl Inspector<'_> {
         let address =
             inner_filter(text, self.0.has_streams()).and(StreamAddress::parse(text)).transpose()?;
         let named = address.map_or(text, |address| address.filter);
-        let filter = self.0.config.own_filter(self.0.config.options(listener), named);
+        let filter =
+            self.0.config.effective_filter(self.0.config.listener_options(listener), named);
         let filter = filter.unwrap_or_else(|| named.to_owned());
         let is_replay = address.is_some_and(|it| {
             it.group.is_some() || it.start.is_some_and(|start| start != Start::New)
@@ -220,8 +226,8 @@ impl Inspector<'_> {
         publish: &Publish<'_>,
         topic: &mut String,
     ) -> Result<Option<u32>, AdmissionError> {
-        let options = self.0.config.options(listener);
-        let mounted = self.0.config.topic_on(options, publish, publish.topic);
+        let options = self.0.config.listener_options(listener);
+        let mounted = self.0.config.mounted_topic(options, publish, publish.topic);
         let mounted = mounted.map_err(|reason_code| match reason_code {
             ReasonCode::QoSNotSupported => AdmissionError::QoS,
             ReasonCode::RetainNotSupported => AdmissionError::Retain,
@@ -237,12 +243,12 @@ impl Inspector<'_> {
         }
         let seconds_max = self.0.config.delayed.seconds_max;
         let (seconds, real) =
-            self.0.config.delay_of(topic).ok_or(AdmissionError::Delay { seconds_max })?;
+            self.0.config.parse_delay(topic).ok_or(AdmissionError::Delay { seconds_max })?;
         *topic = real.into_owned();
         Ok(Some(seconds))
     }
 
-    fn try_delay(
+    fn simulate_delay(
         &self,
         (client, owner): (&Authorizer, Owner),
         seconds: u32,
@@ -250,16 +256,23 @@ impl Inspector<'_> {
     ) -> Result<(), AdmissionError> {
         if !Engine::may_delay(client, seconds, publish) {
             let by_prefix = client.delay_denial(seconds, publish.topic);
-            return Err(by_prefix.map_or_else(|| denial(client, publish), AdmissionError::Denied));
+            return Err(
+                by_prefix.map_or_else(|| denial_error(client, publish), AdmissionError::Denied)
+            );
         }
         let bytes = Message::new(publish, Millis::NEVER)?.bytes() as u64;
         let store = self.0.durable.session_store().filter(|_| publish.qos != QoS::AtMostOnce);
         let has_room = match store {
             Some(store) => {
                 !store.is_disk_low()
-                    && store.may_delay(owner, bytes, self.0.config.delayed.kept, &self.0.policy)
+                    && store.may_delay(
+                        owner,
+                        bytes,
+                        self.0.config.delayed.replicated,
+                        &self.0.policy,
+                    )
             }
-            None => self.0.config.has_delayed_room(owner, bytes, &self.0.policy),
+            None => self.0.config.has_delayed_capacity(owner, bytes, &self.0.policy),
         };
         has_room.then_some(()).ok_or(AdmissionError::DelayedFull)
     }
@@ -275,7 +288,7 @@ fn explain_publish(client: &Authorizer, topic: &str, delay_seconds: Option<u32>)
     }
 }
 
-fn denial(client: &Authorizer, publish: &Publish<'_>) -> AdmissionError {
+fn denial_error(client: &Authorizer, publish: &Publish<'_>) -> AdmissionError {
     let right = client.explain_flags(publish.topic, publish.qos, publish.retain);
     match right.is_allowed && publish.topic.starts_with(CONTROL_PREFIX) {
         true => AdmissionError::Command,

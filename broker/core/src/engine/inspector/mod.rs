@@ -14,7 +14,7 @@ pub use dry_run::{Admission, AdmissionError};
 
 use super::Engine;
 use super::delayed::Held;
-use crate::admin_scan::{DELAYED_STEP, DelayedKey, HeldMessage};
+use crate::admin_scan::{DELAYED_STEP, DelayedKey, DelayedMessageInfo};
 use crate::budget::{Holding, SessionLoad};
 use crate::connection::WillOwner;
 use crate::connection_history::TimelinePage;
@@ -40,7 +40,7 @@ impl<'e> Inspector<'e> {
     pub fn messages_of(&self, person: &PersonRequest, from: usize) -> (Found, Option<usize>) {
         let mut found = Found::new();
         if from == 0 {
-            let delayed = self.0.delayed.of(person);
+            let delayed = self.0.delayed.messages_of(person);
             found.extend(delayed.map(|one| (MessagePlace::Delayed, Arc::new(one.clone()))));
         }
         let scan = Scan::new(from..self.0.sessions.slot_count()).advance(STEP_WORK, |slot| {
@@ -52,7 +52,7 @@ impl<'e> Inspector<'e> {
                 let will = session
                     .will
                     .as_ref()
-                    .filter(|will| !is_stored && will.keeper != WillOwner::State);
+                    .filter(|will| !is_stored && will.owner != WillOwner::State);
                 found.extend(will.map(|will| (MessagePlace::Will, Arc::new(will.message.clone()))));
             } else {
                 let messages = session.queue.iter().map(|one| &one.message);
@@ -66,7 +66,7 @@ impl<'e> Inspector<'e> {
 
     /// Visits one batch of sessions with what `load` derives from their queue and number of
     /// subscriptions, and returns the next cursor.
-    pub fn show_sessions(
+    pub fn visit_sessions(
         &self,
         from: usize,
         load: SessionLoad,
@@ -76,7 +76,7 @@ impl<'e> Inspector<'e> {
             let Some(it) = self.0.sessions.get(slot as SessionSlot) else { return 0 };
             // The replicated state shows a durable session's subscriptions.
             let own = if it.durable.is_some() { 0 } else { it.subscriptions.len() as u64 };
-            visit(Holding::of(
+            visit(Holding::of_client(
                 it.client_id.as_str(),
                 it.identity.username.as_deref(),
                 load(it.load(), own),
@@ -89,7 +89,7 @@ impl<'e> Inspector<'e> {
     /// Returns the batch of timeline events at cursor `from`. The first cursor is 0.
     #[must_use]
     pub fn timeline(&self, from: u64) -> TimelinePage {
-        self.0.timeline.portion(from)
+        self.0.timeline.page(from)
     }
 
     /// The connections of these users. The empty name selects anonymous clients.
@@ -103,20 +103,20 @@ impl<'e> Inspector<'e> {
 
     /// Whether messages on this topic are validated.
     #[must_use]
-    pub fn is_checked(&self, topic: &str) -> bool {
-        self.0.gating.gate.as_ref().is_some_and(|gate| gate.checks(topic).is_some())
+    pub fn is_validated(&self, topic: &str) -> bool {
+        self.0.validation.validator.as_ref().is_some_and(|gate| gate.checks(topic).is_some())
     }
 
     /// Visits a batch of delayed messages starting at `first`, and returns the next key.
-    pub fn show_delayed(
+    pub fn visit_delayed(
         &self,
         first: DelayedKey,
-        visit: &mut impl FnMut(HeldMessage<'_>),
+        visit: &mut impl FnMut(DelayedMessageInfo<'_>),
     ) -> Option<DelayedKey> {
         let mut rest = self.0.delayed.messages.range(first..);
         for (key, Held { message, client_id, username }) in rest.by_ref().take(DELAYED_STEP) {
             let (client_id, username) = (client_id.as_str(), username.as_deref());
-            visit(HeldMessage { key: *key, message, client_id, username });
+            visit(DelayedMessageInfo { key: *key, message, client_id, username });
         }
         rest.next().map(|(key, _)| *key)
     }

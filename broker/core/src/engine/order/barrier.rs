@@ -47,12 +47,12 @@ pub(super) struct Barriers {
 
 impl Barriers {
     /// The first barrier that follows everything done so far.
-    pub(super) const fn next(&self) -> u64 {
+    pub(super) const fn next_number(&self) -> u64 {
         self.issued + 1
     }
 
     pub(super) fn request(&mut self, action: AfterBarrier) {
-        self.waiting.push_back((self.next(), action));
+        self.waiting.push_back((self.next_number(), action));
     }
 }
 
@@ -79,19 +79,19 @@ impl Engine {
     }
 
     /// Completes [`Effect::Barrier`], and all earlier barriers of its kind.
-    pub fn barrier_passed(&mut self, now: Millis, Barrier { kind, number }: Barrier) {
+    pub fn on_barrier_passed(&mut self, now: Millis, Barrier { kind, number }: Barrier) {
         let barriers = self.barriers(kind);
         barriers.passed = barriers.passed.max(number);
         while let Some((_, action)) = self.barriers(kind).waiting.pop_front_if(|it| it.0 <= number)
         {
             match action {
                 AfterBarrier::Resume(id) => self.resume_in_order(now, id),
-                AfterBarrier::SubAck(pending) => self.retained_synced(now, pending),
+                AfterBarrier::SubAck(pending) => self.on_retained_synced(now, pending),
                 AfterBarrier::Propose(client_id, operations) => {
                     self.durable.propose_deferred(operations);
                     self.order.outbound.request(AfterBarrier::Depart(client_id));
                 }
-                AfterBarrier::Depart(client_id) => self.end_hold(now, &client_id),
+                AfterBarrier::Depart(client_id) => self.end_reconnect_delay(now, &client_id),
             }
         }
     }
@@ -99,7 +99,7 @@ impl Engine {
     /// Retries a packet that waits for earlier ones, if there is one.
     pub(super) fn resume_in_order(&mut self, now: Millis, id: ConnectionId) {
         if self.connections.get(id).is_some_and(|it| it.pauses.contains(PauseReason::Order)) {
-            self.resume(now, id, PauseReason::Order);
+            self.resume_input(now, id, PauseReason::Order);
         }
     }
 }

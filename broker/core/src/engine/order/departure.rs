@@ -62,8 +62,8 @@ impl Departures {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// Delays the client's next connection until [`Engine::end_hold`].
-    pub(in crate::engine) fn hold(&mut self, client_id: &ClientId) {
+    /// Delays the client's next connection until [`Engine::end_reconnect_delay`].
+    pub(in crate::engine) fn delay_reconnect(&mut self, client_id: &ClientId) {
         self.clients.entry(client_id.clone()).or_default().holds += 1;
     }
 }
@@ -71,7 +71,7 @@ impl Departures {
 impl Engine {
     /// Detaches a closed connection's session, so that its messages, its will and its disconnect
     /// event are seen in that order.
-    pub(in crate::engine) fn depart(
+    pub(in crate::engine) fn detach_in_order(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -115,12 +115,12 @@ impl Engine {
         if !needs_barrier || client_id.is_http() || self.durable.store().is_none() {
             return self.detach(now, slot, will);
         }
-        order.departures.hold(&client_id);
+        order.departures.delay_reconnect(&client_id);
         if is_will_due && forwarded > order.outbound.passed {
             self.durable.defer_operations();
         }
         self.detach(now, slot, will);
-        self.offer_events();
+        self.propose_events();
         self.order.outbound.request(match self.durable.take_deferred() {
             Some(operations) => AfterBarrier::Propose(client_id, operations),
             None => AfterBarrier::Depart(client_id),
@@ -136,21 +136,21 @@ impl Engine {
     }
 
     /// Ends a hold once the messages that a hook has just published have reached every broker.
-    pub(in crate::engine) fn end_hook_hold(&mut self, now: Millis, client_id: ClientId) {
+    pub(in crate::engine) fn end_hook_delay(&mut self, now: Millis, client_id: ClientId) {
         match self.durable.store() {
             Some(_) => self.order.outbound.request(AfterBarrier::Depart(client_id)),
-            None => self.end_hold(now, &client_id),
+            None => self.end_reconnect_delay(now, &client_id),
         }
     }
 
-    pub(super) fn end_hold(&mut self, now: Millis, client_id: &ClientId) {
+    pub(super) fn end_reconnect_delay(&mut self, now: Millis, client_id: &ClientId) {
         if let Some(departure) = self.order.departures.clients.get_mut(client_id) {
             departure.holds -= 1;
             self.advance_departure(now, client_id);
         }
     }
 
-    /// Like [`Self::hand_over`], in order with the old connection's packets. Calls `respond` with
+    /// Like [`Self::hand_over_session`], in order with the old connection's packets. Calls `respond` with
     /// the session, now or within 2.5 seconds.
     pub fn begin_takeover(
         &mut self,
@@ -179,7 +179,7 @@ impl Engine {
         self.advance_departure(now, client_id);
     }
 
-    pub(in crate::engine) fn time_departures(&mut self, now: Millis) {
+    pub(in crate::engine) fn run_departure_timers(&mut self, now: Millis) {
         for _ in 0..TIMERS_PER_CALL_MAX {
             let departures = &mut self.order.departures;
             let due = departures.next_timeout().filter(|at| *at <= now);
@@ -221,7 +221,7 @@ impl Engine {
         let Departures { clients, qos2, .. } = &self.order.departures;
         session.is_persistent()
             && session.durable.is_none()
-            && match self.connections.of(session) {
+            && match self.connections.of_session(session) {
                 Some(it) => it.pending_acks.iter().any(|it| it.unstored_qos2().next().is_some()),
                 None => {
                     !qos2.is_empty()
@@ -243,14 +243,15 @@ impl Engine {
             if now > takeover.since && session.is_some_and(|it| it.claim > takeover.claim) {
                 return None;
             }
-            let id = session.and_then(|it| self.connections.of(it)).map(|it| it.id);
+            let id = session.and_then(|it| self.connections.of_session(it)).map(|it| it.id);
             if now < takeover.since.plus(INPUT_MILLIS_MAX)
                 && (id.is_some_and(|id| self.has_paused_input(id))
                     || session.is_some_and(|it| self.awaits_qos2_commit(it)))
             {
                 return Some(now.plus(POLL_MILLIS));
             }
-            takeover.session = self.hand_over(now, client_id, takeover.claim, takeover.clean_start);
+            takeover.session =
+                self.hand_over_session(now, client_id, takeover.claim, takeover.clean_start);
             takeover.is_handed_over = true;
         }
         let deadline = takeover.since.plus(TAKEOVER_MILLIS_MAX);

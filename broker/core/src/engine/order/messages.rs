@@ -30,15 +30,15 @@ impl RecentTopics {
     }
 
     fn is_in_transit(&self, index: usize, barriers: &Barriers) -> bool {
-        let age = |barrier: &u16| u64::from((barriers.next() as u16).wrapping_sub(*barrier));
-        self.0.get(index).is_some_and(|it| age(it) < barriers.next() - barriers.passed)
+        let age = |barrier: &u16| u64::from((barriers.next_number() as u16).wrapping_sub(*barrier));
+        self.0.get(index).is_some_and(|it| age(it) < barriers.next_number() - barriers.passed)
     }
 }
 
 impl Engine {
     /// Blocks a PUBLISH that could overtake an earlier packet.
     #[inline]
-    pub(in crate::engine) fn order_publish(
+    pub(in crate::engine) fn enforce_publish_order(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -62,14 +62,14 @@ impl Engine {
             }
         }
         if std::mem::take(&mut flow.needs_barrier) {
-            return Err(self.await_outbound(id));
+            return Err(self.await_outbound_barrier(id));
         }
         let is_direct = publish.qos == QoS::AtMostOnce;
         let other_path = if is_direct { flow.proposed } else { flow.forwarded_qos0 };
         if other_path > self.order.outbound.passed
             && self.could_overtake(id, publish.topic, is_direct)
         {
-            return Err(self.await_outbound(id));
+            return Err(self.await_outbound_barrier(id));
         }
         Ok(())
     }
@@ -81,7 +81,7 @@ impl Engine {
             return false;
         }
         let mut route = self.router.take_route(topic, &self.sessions);
-        self.durable.refresh_durable(&mut route, QoS::AtLeastOnce);
+        self.durable.refresh_subscribers(&mut route, QoS::AtLeastOnce);
         // Validation may change the topic.
         let is_durable = route.has_durable() || !matches!(route.checks, RouteChecks::None);
         self.router.put_route(route);
@@ -91,7 +91,7 @@ impl Engine {
     /// Records that a connection's message was forwarded. Within one broker, only a durable
     /// queue can overtake it.
     #[inline]
-    pub(in crate::engine) fn note_forwarded(
+    pub(in crate::engine) fn record_forwarded(
         &mut self,
         id: ConnectionId,
         topic_hash: u64,
@@ -102,7 +102,7 @@ impl Engine {
         if (self.order.is_clustered || qos == QoS::AtMostOnce && has_queues())
             && let Some(flow) = self.connections.flow(id)
         {
-            flow.forwarded = self.order.outbound.next();
+            flow.forwarded = self.order.outbound.next_number();
             if qos == QoS::AtMostOnce {
                 flow.forwarded_qos0 = flow.forwarded;
                 self.order.recent.insert(RecentTopics::index(id, topic_hash, true), flow.forwarded);
@@ -111,11 +111,16 @@ impl Engine {
     }
 
     /// Records that a connection's message was proposed.
-    pub(in crate::engine) fn note_proposed(&mut self, id: ConnectionId, topic_hash: u64, qos: QoS) {
+    pub(in crate::engine) fn record_proposed(
+        &mut self,
+        id: ConnectionId,
+        topic_hash: u64,
+        qos: QoS,
+    ) {
         if self.durable.store().is_some()
             && let Some(flow) = self.connections.flow(id)
         {
-            flow.proposed = self.order.outbound.next();
+            flow.proposed = self.order.outbound.next_number();
             if qos != QoS::AtMostOnce {
                 self.order.recent.insert(RecentTopics::index(id, topic_hash, false), flow.proposed);
             }

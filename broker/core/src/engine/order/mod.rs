@@ -36,9 +36,9 @@ pub(super) struct Order {
 
 impl Engine {
     /// Orders an accepted connection's messages after the client's earlier will.
-    pub(super) fn begin_order(&mut self, id: ConnectionId, client_id: &str) {
+    pub(super) fn order_after_earlier_will(&mut self, id: ConnectionId, client_id: &str) {
         let Some(store) = self.durable.store() else { return };
-        self.order.is_clustered = store.wills().keeping() != WillStorage::StandAlone;
+        self.order.is_clustered = store.wills().storage() != WillStorage::StandAlone;
         if let Some(number) = store.last_unvalidated_of(client_id)
             && let Some(flow) = self.connections.flow(id)
         {
@@ -47,7 +47,7 @@ impl Engine {
     }
 
     /// Blocks the current packet until the connection's earlier messages have reached every worker.
-    fn await_outbound(&mut self, id: ConnectionId) -> Interrupt {
+    fn await_outbound_barrier(&mut self, id: ConnectionId) -> Interrupt {
         self.order.outbound.request(barrier::AfterBarrier::Resume(id));
         Interrupt::Blocked(PauseReason::Order)
     }

@@ -8,8 +8,8 @@ use std::collections::HashMap;
 use crate::codec::packet::Publish;
 use crate::engine::Engine;
 use crate::engine::outgoing::Outgoing;
-use crate::engine::retained_catch_up::{LOOK_MILLIS, UNDER_WAY_MILLIS_MAX, removal};
-use crate::retained::{RetainedNote, payload_digest};
+use crate::engine::retained_catch_up::{LOOK_MILLIS, UNDER_WAY_MILLIS_MAX, retained_delete_packet};
+use crate::retained::{RetainedJournalEntry, payload_digest};
 use crate::router::{OwnMessages, Route, Target, hash_topic};
 use crate::types::{Millis, QoS};
 
@@ -40,7 +40,7 @@ const fn weight(digest: u64) -> u64 {
 impl Engine {
     /// Records the live delivery of a message that is being retained.
     #[inline(never)]
-    pub(in crate::engine) fn note_retained(
+    pub(in crate::engine) fn record_live_retained(
         &mut self,
         now: Millis,
         publish: &Publish<'_>,
@@ -67,7 +67,7 @@ impl Engine {
     }
 
     /// Compares live values with the changes that were applied before the previous check.
-    pub(in crate::engine) fn check_conflicts(&mut self, now: Millis) {
+    pub(in crate::engine) fn check_retained_conflicts(&mut self, now: Millis) {
         if self.order.conflicts.next_check.is_none_or(|at| at > now) {
             return;
         }
@@ -78,7 +78,7 @@ impl Engine {
             values.balance = values.balance.wrapping_sub(weight(note.payload));
             if values.balance == 0 && topics.remove(&hash).is_some_and(|it| it.last != note.payload)
             {
-                self.repeat_retained(now, &note);
+                self.republish_retained(now, &note);
             }
         }
         let conflicts = &mut self.order.conflicts;
@@ -91,10 +91,12 @@ impl Engine {
         }
     }
 
-    fn repeat_retained(&mut self, now: Millis, note: &RetainedNote) {
+    fn republish_retained(&mut self, now: Millis, note: &RetainedJournalEntry) {
         let message = self.read_retained(now, &note.topic);
-        let publish =
-            message.as_ref().and_then(|it| it.publish()).unwrap_or_else(|| removal(&note.topic));
+        let publish = message
+            .as_ref()
+            .and_then(|it| it.as_publish())
+            .unwrap_or_else(|| retained_delete_packet(&note.topic));
         if payload_digest(publish.payload) != note.payload {
             // A newer value is in transit.
             return;

@@ -6,7 +6,7 @@ use crate::codec::packet::Packet;
 use crate::connection::{Flow, PauseReason};
 use crate::engine::Engine;
 use crate::engine::receive::{Handled, Interrupt};
-use crate::engine::subscribe::SubscribeAnswer;
+use crate::engine::subscribe::SubscribeResponse;
 use crate::topic::matches;
 use crate::types::{ConnectionId, Millis};
 
@@ -20,7 +20,7 @@ const COMPARISONS_MAX: u64 = 256;
 #[derive(Debug)]
 pub(super) struct PendingSubAck {
     connection: ConnectionId,
-    answer: SubscribeAnswer,
+    response: SubscribeResponse,
     /// The last retained change before the barrier.
     change: u64,
     is_second_barrier: bool,
@@ -28,13 +28,13 @@ pub(super) struct PendingSubAck {
 
 impl Engine {
     /// Blocks a packet other than PUBLISH that could overtake an earlier one.
-    pub(in crate::engine) fn order_packet(
+    pub(in crate::engine) fn enforce_packet_order(
         &mut self,
         id: ConnectionId,
         packet: &Packet<'_>,
     ) -> Handled {
         let flow = self.connections.get_mut(id).and_then(|it| it.flow.as_mut());
-        let Some(flow) = flow.filter(|_| !self.gating.has_waited) else { return Ok(()) };
+        let Some(flow) = flow.filter(|_| !self.validation.has_waited) else { return Ok(()) };
         let is_full = flow.subscribes + flow.unsubscribes >= CHANGES_MAX;
         let is_pipelined = match packet {
             Packet::Subscribe(_) => !is_full,
@@ -45,7 +45,7 @@ impl Engine {
             return self.await_subscriptions(id);
         }
         if std::mem::take(&mut flow.needs_barrier) || flow.proposed > self.order.outbound.passed {
-            return Err(self.await_outbound(id));
+            return Err(self.await_outbound_barrier(id));
         }
         Ok(())
     }
@@ -62,7 +62,7 @@ impl Engine {
     }
 
     /// Counts a subscription change as answered, and continues with the packets behind it.
-    pub(in crate::engine) fn end_change(
+    pub(in crate::engine) fn finish_subscription_change(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -78,24 +78,24 @@ impl Engine {
 
     /// Sends SUBACK for filters that have propagated, once the retained messages that were
     /// published before then can be read here.
-    pub(in crate::engine) fn sync_retained(
+    pub(in crate::engine) fn sync_retained_for_suback(
         &mut self,
         now: Millis,
         connection: ConnectionId,
-        answer: SubscribeAnswer,
+        response: SubscribeResponse,
     ) {
-        if answer.cursors.is_empty() || self.durable.store().is_none() {
-            return self.answer_subscribe(now, connection, answer);
+        if response.cursors.is_empty() || self.durable.store().is_none() {
+            return self.send_suback(now, connection, response);
         }
         let change = self.retained.latest_change();
-        let pending = PendingSubAck { connection, answer, change, is_second_barrier: false };
+        let pending = PendingSubAck { connection, response, change, is_second_barrier: false };
         self.order.retained.request(AfterBarrier::SubAck(pending));
     }
 
     /// A value that changed during the first barrier may have a live copy in transit, which a
     /// second barrier awaits. A value that changed later is certain to arrive live.
-    pub(super) fn retained_synced(&mut self, now: Millis, pending: PendingSubAck) {
-        let (change, cursors) = (self.retained.latest_change(), &pending.answer.cursors);
+    pub(super) fn on_retained_synced(&mut self, now: Millis, pending: PendingSubAck) {
+        let (change, cursors) = (self.retained.latest_change(), &pending.response.cursors);
         let first =
             pending.change.max(change.saturating_sub(COMPARISONS_MAX / cursors.len() as u64));
         let changed = (first < change).then(|| self.retained.changes(first, change));
@@ -110,6 +110,6 @@ impl Engine {
         {
             changed.iter().for_each(|note| new.set_received(&note.topic, note.payload));
         }
-        self.answer_subscribe(now, pending.connection, pending.answer);
+        self.send_suback(now, pending.connection, pending.response);
     }
 }

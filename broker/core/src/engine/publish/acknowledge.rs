@@ -30,9 +30,9 @@ impl Engine {
             && proposal.is_none()
             && self.connections.version(slot).is_v5()
         {
-            return self.acknowledge_limit(id, session, publish);
+            return self.reject_over_limit(id, session, publish);
         }
-        let kind = kind_of(publish.qos);
+        let kind = ack_kind(publish.qos);
         // A negative PUBREC ends the exchange. MQTT 3.1.1 has none, so there it continues.
         if kind == AckKind::PubRec
             && !(reason_code.is_error() && self.connections.version(slot).is_v5())
@@ -45,25 +45,26 @@ impl Engine {
         if let Some(proposal) = proposal {
             self.proposals.insert(proposal, id);
         }
-        self.outputs().answer(slot, PendingAck { kind, packet_id, reason_code, proposal });
+        self.outputs()
+            .send_or_queue_ack(slot, PendingAck { kind, packet_id, reason_code, proposal });
     }
 
     /// Rejects a message that reached a limit before it was proposed, and names the limit.
     #[cold]
-    fn acknowledge_limit(&mut self, id: ConnectionId, session: SessionSlot, publish: &Publish<'_>) {
+    fn reject_over_limit(&mut self, id: ConnectionId, session: SessionSlot, publish: &Publish<'_>) {
         let (slot, code) = (slot_of(id), ReasonCode::QuotaExceeded);
         let limit = match self.config.is_delayed(publish.topic) {
             _ if self.listeners().is_payload_too_large(slot, publish) => of_limit::PAYLOAD,
             true => of_limit::DELAYED,
             false => of_limit::ALL_QUEUES,
         };
-        self.connections.note_refusal(slot, code);
-        self.acknowledge_refusal(id, session, publish, (code, limit.to_owned()));
+        self.connections.record_refusal(slot, code);
+        self.reject_invalid(id, session, publish, (code, limit.to_owned()));
     }
 
     /// Acknowledges a message that validation rejected. MQTT 3 cannot report the rejection.
     #[cold]
-    pub(in crate::engine) fn acknowledge_refusal(
+    pub(in crate::engine) fn reject_invalid(
         &mut self,
         id: ConnectionId,
         session: SessionSlot,
@@ -79,22 +80,23 @@ impl Engine {
             let outcome = Outcome { reason_code, proposal: None, is_awaited: true };
             return self.acknowledge_publish(id, session, publish, outcome);
         }
-        let ack = PendingAck { kind: kind_of(publish.qos), packet_id, reason_code, proposal: None };
+        let ack =
+            PendingAck { kind: ack_kind(publish.qos), packet_id, reason_code, proposal: None };
         match &mut connection.pending_acks {
-            Some(acks) => acks.push_explained(ack, reason),
-            None => self.outputs().send_explained_ack(slot_of(id), ack, &reason),
+            Some(acks) => acks.push_with_reason(ack, reason),
+            None => self.outputs().send_ack_with_reason(slot_of(id), ack, &reason),
         }
     }
 }
 
-const fn kind_of(qos: QoS) -> AckKind {
+const fn ack_kind(qos: QoS) -> AckKind {
     match qos {
         QoS::ExactlyOnce => AckKind::PubRec,
         _ => AckKind::PubAck,
     }
 }
 
-fn refusal(PendingAck { kind, packet_id, reason_code, .. }: PendingAck) -> Packet<'static> {
+fn negative_ack(PendingAck { kind, packet_id, reason_code, .. }: PendingAck) -> Packet<'static> {
     let refusal = PublishAck::new(packet_id, reason_code);
     match kind {
         AckKind::PubAck => Packet::PubAck(refusal),
@@ -105,17 +107,20 @@ fn refusal(PendingAck { kind, packet_id, reason_code, .. }: PendingAck) -> Packe
 impl Outputs<'_> {
     /// Resends PUBREC for a duplicate QoS 2 message, in order behind pending acknowledgements.
     /// Spec: MQTT 5.0 section 4.6 [MQTT-4.6.0-3].
-    pub(super) fn repeat_pubrec(&mut self, slot: ConnectionSlot, packet_id: PacketId) {
+    pub(super) fn resend_pubrec(&mut self, slot: ConnectionSlot, packet_id: PacketId) {
         let acks = self.connections.at(slot).and_then(|state| state.pending_acks.as_ref());
-        if !acks.is_some_and(|acks| acks.holds_pubrec(packet_id)) {
+        if !acks.is_some_and(|acks| acks.has_pending_pubrec(packet_id)) {
             let (kind, reason_code) = (AckKind::PubRec, ReasonCode::Success);
-            self.answer(slot, PendingAck { kind, packet_id, reason_code, proposal: None });
+            self.send_or_queue_ack(
+                slot,
+                PendingAck { kind, packet_id, reason_code, proposal: None },
+            );
         }
     }
 
     /// Sends an acknowledgement, or queues it behind pending ones.
     #[inline(always)]
-    fn answer(&mut self, slot: ConnectionSlot, ack: PendingAck) {
+    fn send_or_queue_ack(&mut self, slot: ConnectionSlot, ack: PendingAck) {
         let Some(connection) = self.connections.at_mut(slot) else { return };
         if ack.proposal.is_some() || connection.pending_acks.is_some() {
             connection.pending_acks.get_or_insert_default().push(ack);
@@ -139,18 +144,18 @@ impl Outputs<'_> {
             self.send_ack(slot, packet, ack.packet_id, reason_code);
             return;
         }
-        self.connections.note_refusal(slot, reason_code);
-        self.send_refusal(slot, refusal(ack), &[reason_code]);
+        self.connections.record_refusal(slot, reason_code);
+        self.send_rejection_ack(slot, negative_ack(ack), &[reason_code]);
     }
 
     /// Sends a negative acknowledgement with a custom Reason String.
     #[cold]
-    pub(in crate::engine) fn send_explained_ack(
+    pub(in crate::engine) fn send_ack_with_reason(
         &mut self,
         slot: ConnectionSlot,
         ack: PendingAck,
         reason: &str,
     ) {
-        self.send_explained(slot, refusal(ack), reason);
+        self.send_reason(slot, negative_ack(ack), reason);
     }
 }

@@ -74,7 +74,7 @@ impl Engine {
         if self.listeners().is_payload_too_large(slot, publish) {
             self.counters.dropped.count(DropReason::TooLarge);
             let rule = |_: &_| "the payload exceeds the listener's limit".to_owned();
-            self.deliveries().note_refusal(
+            self.deliveries().report_refusal(
                 session,
                 RefusalKind::PacketSize,
                 Some(publish.topic),
@@ -90,11 +90,11 @@ impl Engine {
             return self.admit_delayed(now, slot, session, publish);
         }
         let route = self.router.take_route(publish.topic, &self.sessions);
-        let may = self.may_use_route(now, slot, session, &route, publish);
+        let may = self.may_publish_to_route(now, slot, session, &route, publish);
         if may == Some(true) {
             return match route.checks {
                 RouteChecks::None => Ok(AdmitResult::Accept(route)),
-                _ => self.admit_at_gate(now, slot, session, publish, route),
+                _ => self.admit_with_validation(now, slot, session, publish, route),
             };
         }
         self.router.put_route(route);
@@ -102,14 +102,14 @@ impl Engine {
             self.uncount_publish(slot, publish);
             return Err(Interrupt::Blocked(PauseReason::Authorisation));
         }
-        if self.take_command(slot, session, publish) {
+        if self.dispatch_command(slot, session, publish) {
             return Ok(AdmitResult::Answer(ReasonCode::Success));
         }
         self.counters.dropped.count(DropReason::PublishDenied);
         if let Some(session) = self.sessions.get_mut(session) {
             session.drops.publish_denied += 1;
         }
-        self.deliveries().tell_denied(session, Action::Publish, publish.topic);
+        self.deliveries().log_denial(session, Action::Publish, publish.topic);
         Ok(AdmitResult::Answer(ReasonCode::NotAuthorized))
     }
 
@@ -130,7 +130,7 @@ impl Engine {
     /// Whether the client may publish to the route's topic. ACL results for the last two topics are
     /// cached while their routes live. `None`: an identity provider query is pending.
     #[inline(always)]
-    fn may_use_route(
+    fn may_publish_to_route(
         &mut self,
         now: Millis,
         slot: ConnectionSlot,
@@ -152,13 +152,13 @@ impl Engine {
         {
             return Some(false);
         }
-        if connection.asked.is_some() && client.is_asked(Action::Publish, topic) {
-            return connection.source_lets_publish(now, client, publish, &mut self.effects);
+        if connection.topic_auth.is_some() && client.is_deferred(Action::Publish, topic) {
+            return connection.provider_allows_publish(now, client, publish, &mut self.effects);
         }
         if !Self::may_publish(client, topic) {
             return Some(false);
         }
-        if !client.reads_flags() {
+        if !client.depends_on_flags() {
             connection.publish_permissions = [route.stamp, connection.publish_permissions[0]];
         }
         Some(true)
@@ -195,7 +195,7 @@ impl Deliveries<'_> {
     /// Applies the topic alias, mount point, rewrites and expiry cap. `None` if nothing changes,
     /// which avoids copying the packet. `own` stores a newly built topic.
     #[inline(always)]
-    pub(super) fn amend<'a>(
+    pub(super) fn amend_publish<'a>(
         &mut self,
         slot: ConnectionSlot,
         publish: &Publish<'a>,

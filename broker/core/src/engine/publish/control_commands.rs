@@ -17,7 +17,7 @@ impl Engine {
     /// Passes an authorised command to the driver. Only unroutable messages reach this point, so it
     /// adds no cost to ordinary publishes.
     #[cold]
-    pub(super) fn take_command(
+    pub(super) fn dispatch_command(
         &mut self,
         slot: ConnectionSlot,
         sender: SessionSlot,
@@ -28,7 +28,7 @@ impl Engine {
         else {
             return false;
         };
-        let is_command = self.config.takes_commands
+        let is_command = self.config.handles_commands
             && publish.topic.starts_with(CONTROL_PREFIX)
             && session.authorizer.allows(Action::Publish, publish.topic)
             && session.authorizer.allows_flags(
@@ -46,13 +46,13 @@ impl Engine {
                 payload: publish.payload.into(),
             })));
             self.outputs()
-                .tap(|tap| tap.taken(sender, publish, TraceVerdict::Allowed, "a command"));
+                .tap(|tap| tap.trace_unrouted(sender, publish, TraceVerdict::Allowed, "a command"));
         }
         is_command
     }
 
     /// Publishes a command response at QoS 0 to all authorised subscribers, or just to `only`.
-    pub fn answer_command(
+    pub fn publish_command_response(
         &mut self,
         now: Millis,
         topic: &str,
@@ -79,9 +79,9 @@ impl Engine {
         self.router.put_route(route);
     }
 
-    /// Disconnects with 0x98 and drops the will. Deferred for a [spared](Self::spare) connection.
-    pub fn kick(&mut self, now: Millis, connection: ConnectionId) {
-        match &mut self.spared {
+    /// Disconnects with 0x98 and drops the will. Deferred for a [spared](Self::set_command_connection) connection.
+    pub fn disconnect_by_command(&mut self, now: Millis, connection: ConnectionId) {
+        match &mut self.command_connection {
             Some((spared, is_kicked)) if *spared == connection => *is_kicked = true,
             _ => {
                 let fault = Some(ReasonCode::AdministrativeAction.into());
@@ -92,10 +92,10 @@ impl Engine {
 
     /// Defers disconnecting one connection until the next call, so that it receives the response to
     /// the command that disconnects it.
-    pub fn spare(&mut self, now: Millis, connection: Option<ConnectionId>) {
+    pub fn set_command_connection(&mut self, now: Millis, connection: Option<ConnectionId>) {
         let spared = connection.map(|connection| (connection, false));
-        if let Some((earlier, true)) = std::mem::replace(&mut self.spared, spared) {
-            self.kick(now, earlier);
+        if let Some((earlier, true)) = std::mem::replace(&mut self.command_connection, spared) {
+            self.disconnect_by_command(now, earlier);
         }
     }
 }

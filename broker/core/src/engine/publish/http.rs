@@ -19,7 +19,7 @@ impl Engine {
     /// connection, because it may be one line of a batch.
     #[cold]
     #[inline(never)]
-    pub(super) fn handle_callers_publish(
+    pub(super) fn handle_http_publish(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -31,10 +31,10 @@ impl Engine {
         let (PublishOptions { qos, key }, session) =
             terms.zip(session).ok_or(ReasonCode::ProtocolError)?;
         let (meant, mut own_topic) = (Publish { qos, ..*publish }, String::new());
-        let amended = self.deliveries().amend(slot_of(id), &meant, None, &mut own_topic);
+        let amended = self.deliveries().amend_publish(slot_of(id), &meant, None, &mut own_topic);
         let (code, reason) = match amended {
             Err(fault) => {
-                (ReasonCode::TopicNameInvalid, of_caller::by_listener(fault.reason_code()))
+                (ReasonCode::TopicNameInvalid, of_caller::listener_reason(fault.reason_code()))
             }
             Ok(amendment) => {
                 let meant = amendment.map_or(meant, |amendment| amendment.applied_to(&meant));
@@ -42,26 +42,26 @@ impl Engine {
                     self.config.is_delayed(meant.topic) || meant.topic.starts_with(CONTROL_PREFIX);
                 match key {
                     None | Some(IdempotencyKey::NONE) if is_special => {
-                        return self.take_publish(now, id, &meant);
+                        return self.process_publish(now, id, &meant);
                     }
                     None if self.needs_confirmation(&meant) => {
                         // The rest of a batch must not overtake this message.
                         let batch = self.callers.get_mut(&id).into_iter().flatten();
                         batch.for_each(|options| options.key = Some(IdempotencyKey::NONE));
-                        return self.take_keyed(now, id, session, &meant, IdempotencyKey::NONE);
+                        return self.publish_keyed(now, id, session, &meant, IdempotencyKey::NONE);
                     }
                     Some(_) if is_special => {
                         (ReasonCode::TopicNameInvalid, of_caller::TAKES_NO_KEY)
                     }
-                    Some(_) if !self.durable.knows_keys() => {
+                    Some(_) if !self.durable.supports_idempotency_keys() => {
                         (ReasonCode::ImplementationSpecificError, of_caller::NEEDS_UPGRADE)
                     }
-                    Some(key) => return self.take_keyed(now, id, session, &meant, key),
-                    None => return self.take_publish(now, id, &meant),
+                    Some(key) => return self.publish_keyed(now, id, session, &meant, key),
+                    None => return self.process_publish(now, id, &meant),
                 }
             }
         };
-        self.acknowledge_refusal(id, session, publish, (code, reason.to_owned()));
+        self.reject_invalid(id, session, publish, (code, reason.to_owned()));
         Ok(())
     }
 
@@ -69,13 +69,13 @@ impl Engine {
     fn needs_confirmation(&self, publish: &Publish<'_>) -> bool {
         let Some(store) = self.durable.store() else { return false };
         // Validation may move the message to the topic of a stream, rule or bridge.
-        let may_move = || self.durable.has_feeds() && self.gating.covers(publish.topic);
+        let may_move = || self.durable.has_feeds() && self.validation.applies_to(publish.topic);
         publish.qos == QoS::AtMostOnce
             && store.has_feature(Feature::ConfirmedPublishes)
-            && (self.durable.feeds_take(publish.topic) || may_move())
+            && (self.durable.feeds_accept(publish.topic) || may_move())
     }
 
-    fn take_keyed(
+    fn publish_keyed(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -84,7 +84,7 @@ impl Engine {
         key: IdempotencyKey,
     ) -> Handled {
         let packet_id = publish.packet_id.ok_or(ReasonCode::ProtocolError)?;
-        self.check_flow(now, id, publish)?;
+        self.check_flow_control(now, id, publish)?;
         let position = self.durable.backlog.position();
         if let Some(connection) = self.connections.get_mut(id) {
             connection.counts.received += 1;
@@ -93,17 +93,17 @@ impl Engine {
         match self.admit_publish(now, slot_of(id), session, publish)? {
             AdmitResult::Accept(route) => self.propose_keyed(now, keyed, publish, route, &[]),
             AdmitResult::Decided(decision) => {
-                if let Some(made) = self.made_by(now, id, session, publish, &decision) {
+                if let Some(made) = self.validated_message(now, id, session, publish, &decision) {
                     let keyed =
                         KeyedPublisher { is_own_topic: made.topic == publish.topic, ..keyed };
                     let route = self.router.take_route(made.topic, &self.sessions);
-                    self.propose_keyed(now, keyed, &made, route, &decision.also);
+                    self.propose_keyed(now, keyed, &made, route, &decision.extras);
                 }
             }
             AdmitResult::Answer(code) => {
-                self.outputs().tap(move |tap| tap.declined(session, publish, code));
+                self.outputs().tap(move |tap| tap.trace_undelivered(session, publish, code));
                 self.emit_dropped(now, session, publish, code);
-                self.answer_keyed(id, packet_id, code, None);
+                self.send_keyed_puback(id, packet_id, code, None);
             }
             AdmitResult::Delay | AdmitResult::Repeated(_) => {
                 return Err(ReasonCode::ProtocolError.into());

@@ -43,17 +43,21 @@ impl Engine {
         publish: &Publish<'_>,
     ) -> Handled {
         if !self.callers.is_empty() && self.callers.contains_key(&id) {
-            return self.handle_callers_publish(now, id, publish);
+            return self.handle_http_publish(now, id, publish);
         }
         let slot = slot_of(id);
         let aliases = self.deliveries().resolve_alias(slot, publish)?;
         let mut own_topic = String::new();
-        let result =
-            match self.deliveries().amend(slot, publish, aliases.as_deref(), &mut own_topic) {
-                Ok(None) => self.take_publish(now, id, publish),
-                Ok(Some(amendment)) => self.take_publish(now, id, &amendment.applied_to(publish)),
-                Err(fault) => Err(fault.into()),
-            };
+        let result = match self.deliveries().amend_publish(
+            slot,
+            publish,
+            aliases.as_deref(),
+            &mut own_topic,
+        ) {
+            Ok(None) => self.process_publish(now, id, publish),
+            Ok(Some(amendment)) => self.process_publish(now, id, &amendment.applied_to(publish)),
+            Err(fault) => Err(fault.into()),
+        };
         if aliases.is_some()
             && let Some(connection) = self.connections.get_mut(id)
         {
@@ -63,13 +67,13 @@ impl Engine {
     }
 
     /// The totals of forwarded messages and proposed bytes.
-    const fn marks(&self) -> (u64, u64) {
+    const fn traffic_totals(&self) -> (u64, u64) {
         (self.counters.forwards_sent, self.durable.backlog.position())
     }
 
-    /// Attributes to a connection what was forwarded and proposed since [`Self::marks`].
+    /// Attributes to a connection what was forwarded and proposed since [`Self::traffic_totals`].
     #[inline(always)]
-    fn track(
+    fn attribute_traffic(
         &mut self,
         id: ConnectionId,
         (forwards, position): (u64, u64),
@@ -77,15 +81,15 @@ impl Engine {
         qos: QoS,
     ) {
         if self.counters.forwards_sent != forwards {
-            self.note_forwarded(id, topic_hash, qos);
+            self.record_forwarded(id, topic_hash, qos);
         }
         if self.durable.backlog.position() != position {
-            self.note_proposed(id, topic_hash, qos);
+            self.record_proposed(id, topic_hash, qos);
             self.charge_log(id, position);
         }
     }
 
-    fn take_publish(&mut self, now: Millis, id: ConnectionId, publish: &Publish<'_>) -> Handled {
+    fn process_publish(&mut self, now: Millis, id: ConnectionId, publish: &Publish<'_>) -> Handled {
         let slot = slot_of(id);
         let Some(Connection { session: Some(session), counts, flow, version, .. }) =
             self.connections.at_mut(slot)
@@ -98,7 +102,7 @@ impl Engine {
         if (has_flow
             || self.durable.backlog.is_full()
             || publish.qos != QoS::AtMostOnce && self.may_await_subscribers(now, is_v5))
-            && let Err(blocked) = self.check_flow(now, id, publish)
+            && let Err(blocked) = self.check_flow_control(now, id, publish)
         {
             self.connections.at_mut(slot).into_iter().for_each(|it| it.counts.received -= 1);
             return Err(blocked);
@@ -110,23 +114,23 @@ impl Engine {
         let mut is_reported = false;
         let outcome = match self.admit_publish(now, slot, session, publish)? {
             AdmitResult::Accept(route) => {
-                let (marks, topic_hash) = (self.marks(), route.hash);
+                let (marks, topic_hash) = (self.traffic_totals(), route.hash);
                 let outcome = self.route_publish(now, session, publish, route, true);
-                self.track(id, marks, topic_hash, publish.qos);
+                self.attribute_traffic(id, marks, topic_hash, publish.qos);
                 outcome
             }
             AdmitResult::Decided(decision) => {
-                let marks = self.marks();
-                let outcome = self.follow_decision(now, id, session, publish, decision);
-                self.track(id, marks, hash_topic(publish.topic), publish.qos);
+                let marks = self.traffic_totals();
+                let outcome = self.apply_decision(now, id, session, publish, decision);
+                self.attribute_traffic(id, marks, hash_topic(publish.topic), publish.qos);
                 let Some(outcome) = outcome else { return Ok(()) };
                 is_reported = true;
                 outcome
             }
             AdmitResult::Delay => {
-                let marks = self.marks();
-                let (reason_code, proposal) = self.delay(now, session, publish);
-                self.track(id, marks, hash_topic(publish.topic), publish.qos);
+                let marks = self.traffic_totals();
+                let (reason_code, proposal) = self.delay_publish(now, session, publish);
+                self.attribute_traffic(id, marks, hash_topic(publish.topic), publish.qos);
                 Outcome { reason_code, proposal, is_awaited: true }
             }
             AdmitResult::Answer(reason_code) => {
@@ -134,13 +138,15 @@ impl Engine {
             }
             AdmitResult::Repeated(packet_id) => {
                 let why = "a duplicate, so it is not published again";
-                self.outputs().tap(move |tap| tap.taken(session, publish, TraceVerdict::None, why));
-                self.outputs().repeat_pubrec(slot, packet_id);
+                self.outputs()
+                    .tap(move |tap| tap.trace_unrouted(session, publish, TraceVerdict::None, why));
+                self.outputs().resend_pubrec(slot, packet_id);
                 return Ok(());
             }
         };
         if outcome.reason_code != ReasonCode::Success {
-            self.outputs().tap(move |tap| tap.declined(session, publish, outcome.reason_code));
+            self.outputs()
+                .tap(move |tap| tap.trace_undelivered(session, publish, outcome.reason_code));
             if !is_reported {
                 self.emit_dropped(now, session, publish, outcome.reason_code);
                 self.disconnect_if_denied(id, outcome.reason_code)?;
@@ -152,7 +158,7 @@ impl Engine {
             && after > before
             && let Some(connection) = self.connections.at_mut(slot)
         {
-            connection.output.move_up(after, before);
+            connection.output.move_bytes_forward(after, before);
         }
         Ok(())
     }

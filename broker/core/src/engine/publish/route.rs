@@ -52,7 +52,7 @@ impl Scope<'_> {
 }
 
 impl Publisher {
-    pub(in crate::engine) fn gone(client_id: &ClientId) -> Self {
+    pub(in crate::engine) fn disconnected(client_id: &ClientId) -> Self {
         Self::Gone(hash_topic(client_id.as_str()))
     }
 
@@ -67,26 +67,31 @@ impl Publisher {
 impl Engine {
     /// Delivers a batch from another engine's [`take_forward`](Self::take_forward) to local
     /// sessions only.
-    pub fn deliver(&mut self, now: Millis, batch: &[u8]) {
-        self.deliver_from(now, None, batch);
+    pub fn deliver_forwarded(&mut self, now: Millis, batch: &[u8]) {
+        self.deliver_forwarded_from(now, None, batch);
     }
 
-    /// Like [`Self::deliver`], with the worker or peer that has sent the batch.
-    pub fn deliver_from(&mut self, now: Millis, source: Option<Destination>, batch: &[u8]) {
+    /// Like [`Self::deliver_forwarded`], with the worker or peer that has sent the batch.
+    pub fn deliver_forwarded_from(
+        &mut self,
+        now: Millis,
+        source: Option<Destination>,
+        batch: &[u8],
+    ) {
         let is_whole = visit_batch(batch, |forwarded| {
             self.counters.forwards_received += 1;
             let mut route = self.router.take_route(forwarded.publish.topic, &self.sessions);
-            let mut outgoing =
-                Outgoing::new(&forwarded.publish, forwarded.expires_at).numbered(forwarded.number);
+            let mut outgoing = Outgoing::new(&forwarded.publish, forwarded.expires_at)
+                .with_number(forwarded.number);
             if let Some(author) = forwarded.author() {
                 outgoing.set_author(Some(author));
             }
             match forwarded.shared {
-                None => self.deliver_here(now, &mut outgoing, &route),
+                None => self.deliver_locally(now, &mut outgoing, &route),
                 Some(shared) => {
-                    self.durable.refresh_durable(&mut route, forwarded.publish.qos);
+                    self.durable.refresh_subscribers(&mut route, forwarded.publish.qos);
                     self.receive_shared(now, &mut outgoing, (shared, source), &route);
-                    self.durable.propose_forwarded(forwarded, &outgoing.for_state);
+                    self.durable.propose_forwarded(forwarded, &outgoing.stored_for);
                 }
             }
             self.router.put_route(route);
@@ -98,12 +103,12 @@ impl Engine {
     pub fn publish_local(&mut self, now: Millis, messages: &[LiveMessage]) {
         for live in messages {
             if let (LiveBody::New(message), Some(number)) = (&live.message, live.local_number)
-                && let Some(publish) = message.publish_at(now)
+                && let Some(publish) = message.to_publish_at(now)
             {
                 let route = self.router.take_route(publish.topic, &self.sessions);
-                self.deliver_here(
+                self.deliver_locally(
                     now,
-                    &mut Outgoing::new(&publish, message.expires_at()).numbered(number),
+                    &mut Outgoing::new(&publish, message.expires_at()).with_number(number),
                     &route,
                 );
                 self.router.put_route(route);
@@ -112,10 +117,10 @@ impl Engine {
     }
 
     #[inline(always)]
-    fn deliver_here(&mut self, now: Millis, outgoing: &mut Outgoing<'_>, route: &Route) {
+    fn deliver_locally(&mut self, now: Millis, outgoing: &mut Outgoing<'_>, route: &Route) {
         self.deliveries().deliver_to_all(now, outgoing, None, route);
         if outgoing.publish.retain {
-            self.note_retained(now, outgoing.publish, route);
+            self.record_live_retained(now, outgoing.publish, route);
         }
     }
 
@@ -132,56 +137,62 @@ impl Engine {
     ) -> Outcome {
         if self.is_refused_in_memory(publish) {
             self.router.put_route(route);
-            let proposal = self.proposals().refuse(now, of_limit::QUEUE);
+            let proposal = self.proposals().failed_proposal(now, of_limit::QUEUE);
             return Outcome { reason_code: ReasonCode::QuotaExceeded, proposal, is_awaited: true };
         }
-        self.durable.refresh_durable(&mut route, publish.qos);
+        self.durable.refresh_subscribers(&mut route, publish.qos);
         let taken = &*route;
-        self.outputs().tap(move |tap| tap.accepted(now, session, publish, taken));
+        self.outputs().tap(move |tap| tap.trace_accepted(now, session, publish, taken));
         let publisher = Publisher::Session(session);
-        let is_fed = self.durable.is_fed(&mut route);
+        let has_feed = self.durable.route_has_feed(&mut route);
         // The guarantees of streams and refusing queues override the topic's setting.
-        let is_awaited = !route.is_acknowledged_at_once
-            || self.config.sessions.refuses()
-            || (is_fed && self.durable.needs_commit(publish.topic));
-        let unknown = self.durable.for_unknown_sessions(now, publish.qos);
+        let is_awaited = !route.acks_before_commit
+            || self.config.sessions.rejects_when_full()
+            || (has_feed && self.durable.needs_commit(publish.topic));
+        let unknown = self.durable.fallback_recipients(now, publish.qos);
         let is_known = unknown.is_none();
         // A stale replica may be missing a feed as well as a session.
-        let is_fed = is_fed || (!is_known && is_awaited && self.durable.may_be_fed(publish.topic));
+        let has_feed = has_feed
+            || (!is_known && is_awaited && self.durable.may_have_unknown_feed(publish.topic));
         let mut outgoing = Outgoing::new(publish, expiry(now, publish));
         if self.durable.wants_authors() {
             outgoing.set_author(self.sessions.author(session));
         }
-        outgoing.for_state =
-            unknown.unwrap_or_else(|| DurableRecipients::of_shards(route.durable.shards));
-        let has_subscribers = self.follow_route(now, &mut outgoing, publisher, Scope::All, &route);
+        outgoing.stored_for =
+            unknown.unwrap_or_else(|| DurableRecipients::for_shards(route.durable.shards));
+        let has_subscribers =
+            self.send_along_route(now, &mut outgoing, publisher, Scope::All, &route);
         let packet_id = publish.packet_id.filter(|_| publish.qos == QoS::ExactlyOnce);
         let is_retained = publish.retain;
         let published =
-            Published { publisher, packet_id, is_retained, is_own_topic, is_awaited, is_fed };
+            Published { publisher, packet_id, is_retained, is_own_topic, is_awaited, has_feed };
         let is_disk_checked = self.begin_disk_check(now, publish);
         let Proposed { mut proposal, is_full } =
-            self.proposals().propose_publish(now, publish, published, &mut outgoing.for_state);
-        let reason_code = match has_subscribers || is_fed || !is_known {
+            self.proposals().propose_publish(now, publish, published, &mut outgoing.stored_for);
+        let reason_code = match has_subscribers || has_feed || !is_known {
             _ if is_full => ReasonCode::QuotaExceeded,
             true => ReasonCode::Success,
             false => ReasonCode::NoMatchingSubscribers,
         };
         if publish.retain {
-            self.note_retained(now, publish, &route);
+            self.record_live_retained(now, publish, &route);
         }
         self.router.put_route(route);
         if publish.retain && !is_full && proposal.is_none() {
             let mut proposals = self.proposals();
             let author = proposals.sessions.author(session).filter(|_| is_own_topic);
-            let message = proposals.to_retain(publish, author);
+            let message = proposals.to_retained_message(publish, author);
             proposal = proposals.propose_retained(now, publish, message);
         }
         if is_disk_checked {
             self.end_disk_check(proposal, publish.payload.len());
         }
         // In EMQX, a rule is not a subscriber.
-        if is_fed && self.config.mqtt.emqx_compatibility && !has_subscribers && is_known && !is_full
+        if has_feed
+            && self.config.mqtt.emqx_compatibility
+            && !has_subscribers
+            && is_known
+            && !is_full
         {
             self.emit_message_dropped(now, session, publish, ReasonCode::NoMatchingSubscribers);
         }
@@ -197,18 +208,20 @@ impl Engine {
         scope: Scope<'_>,
     ) {
         let mut route = self.router.take_route(publish.topic, &self.sessions);
-        self.durable.refresh_durable(&mut route, publish.qos);
+        self.durable.refresh_subscribers(&mut route, publish.qos);
         let mut outgoing = Outgoing::new(publish, expiry(now, publish));
-        outgoing.for_state = match scope {
-            Scope::All => DurableRecipients::of_shards(route.durable.shards),
+        outgoing.stored_for = match scope {
+            Scope::All => DurableRecipients::for_shards(route.durable.shards),
             Scope::Live(_) | Scope::Groups(_) => DurableRecipients::NONE,
         };
         match scope {
-            Scope::Groups(_) => self.sharing().share(now, &mut outgoing, publisher, scope, &route),
-            _ => self.follow_route(now, &mut outgoing, publisher, scope, &route),
+            Scope::Groups(_) => {
+                self.sharing().deliver_to_groups(now, &mut outgoing, publisher, scope, &route)
+            }
+            _ => self.send_along_route(now, &mut outgoing, publisher, scope, &route),
         };
         if publish.retain && !matches!(scope, Scope::Groups(_)) {
-            self.note_retained(now, publish, &route);
+            self.record_live_retained(now, publish, &route);
         }
         let published = Published {
             publisher,
@@ -216,14 +229,14 @@ impl Engine {
             is_retained: false,
             is_own_topic: true,
             is_awaited: true,
-            is_fed: false,
+            has_feed: false,
         };
-        if !self.config.sessions.refuses() {
-            self.proposals().propose_publish(now, publish, published, &mut outgoing.for_state);
+        if !self.config.sessions.rejects_when_full() {
+            self.proposals().propose_publish(now, publish, published, &mut outgoing.stored_for);
         } else if publish.qos != QoS::AtMostOnce
-            && let Some(message) = outgoing.kept()
+            && let Some(message) = outgoing.stored_message()
         {
-            self.durable.propose_left(&message, &outgoing.for_state);
+            self.durable.propose_acked_message(&message, &outgoing.stored_for);
         }
         self.router.put_route(route);
     }
@@ -239,19 +252,19 @@ impl Engine {
                 Err(_) => return self.durable.deliver_after_repair(*id, live),
             },
         };
-        let Some(mut publish) = message.publish() else { return };
+        let Some(mut publish) = message.as_publish() else { return };
         let expires_at = message.expires_at();
         match &live.audience {
             LiveAudience::Others { client_id, served } => {
                 publish.properties.message_expiry_seconds = seconds_left(now, expires_at);
-                let source = Source::of_state(client_id.as_str());
-                self.outputs().tap(|tap| tap.entered(now, source, &publish));
+                let source = Source::from_replicated_state(client_id.as_str());
+                self.outputs().tap(|tap| tap.trace_originated(now, source, &publish));
                 let scope = if live.local_number.is_some() { Scope::Groups } else { Scope::Live };
-                self.route(now, &publish, Publisher::gone(client_id), scope(served));
+                self.route(now, &publish, Publisher::disconnected(client_id), scope(served));
             }
             LiveAudience::Group(_) if expires_at <= now => {
                 self.counters.dropped.count(DropReason::Expired);
-                self.outputs().tap(|tap| tap.lost(None, &publish, TracedDrop::EXPIRED));
+                self.outputs().tap(|tap| tap.trace_drop(None, &publish, TracedDrop::EXPIRED));
             }
             LiveAudience::Group(tag) if share_tag::split(tag).1.is_some() => {
                 self.connections
@@ -259,15 +272,16 @@ impl Engine {
             }
             LiveAudience::Group(key) => {
                 let mut route = self.router.take_route(publish.topic, &self.sessions);
-                self.durable.refresh_durable(&mut route, publish.qos);
-                let mut outgoing = Outgoing::again(&publish, &message);
-                if self.sharing().share_left(now, &mut outgoing, key, &route) {
+                self.durable.refresh_subscribers(&mut route, publish.qos);
+                let mut outgoing = Outgoing::from_stored(&publish, &message);
+                if self.sharing().deliver_delegated(now, &mut outgoing, key, &route) {
                     self.counters.shared_redispatched += 1;
                 } else {
                     self.counters.dropped.count(DropReason::NoSharedMember);
-                    self.outputs().tap(|tap| tap.lost(None, &publish, TracedDrop::NoMember(key)));
+                    self.outputs()
+                        .tap(|tap| tap.trace_drop(None, &publish, TracedDrop::NoMember(key)));
                 }
-                self.durable.propose_left(&message, &outgoing.for_state);
+                self.durable.propose_acked_message(&message, &outgoing.stored_for);
                 self.router.put_route(route);
             }
         }
@@ -276,7 +290,7 @@ impl Engine {
     /// Sends a message along its route, and returns whether it has any recipients. Afterwards its
     /// `for_state` lists those that the replicated state must serve.
     #[inline(always)]
-    fn follow_route(
+    fn send_along_route(
         &mut self,
         now: Millis,
         outgoing: &mut Outgoing<'_>,
@@ -285,7 +299,7 @@ impl Engine {
         route: &Route,
     ) -> bool {
         let publish = outgoing.publish;
-        outgoing.number = self.handovers.number_of(publish.qos);
+        outgoing.number = self.handovers.next_message_number(publish.qos);
         if !route.targets.is_empty() || !route.denied.is_empty() {
             self.deliveries().deliver_to_all(now, outgoing, publisher.session(), route);
         }
@@ -296,9 +310,9 @@ impl Engine {
         }
         let mut is_wanted = !route.targets.is_empty()
             || remote != 0
-            || self.durable.is_wanted_by_state(route, publish.qos);
+            || self.durable.has_durable_subscriber(route, publish.qos);
         if !route.groups.is_empty() || !route.durable.groups.is_empty() {
-            is_wanted |= self.sharing().share(now, outgoing, publisher, scope, route);
+            is_wanted |= self.sharing().deliver_to_groups(now, outgoing, publisher, scope, route);
         }
         is_wanted
     }
@@ -317,11 +331,14 @@ impl Deliveries<'_> {
             let publish = outgoing.publish;
             if self.durable.device_registry(self.config).is_some() {
                 route.denied.iter().for_each(|slot| {
-                    self.note_denied(*slot, broker_policy::Action::Receive, publish.topic)
+                    self.report_denied(*slot, broker_policy::Action::Receive, publish.topic)
                 });
             }
             self.outputs().tap(move |tap| {
-                route.denied.iter().for_each(|slot| tap.lost(*slot, publish, TracedDrop::Denied));
+                route
+                    .denied
+                    .iter()
+                    .for_each(|slot| tap.trace_drop(*slot, publish, TracedDrop::Denied));
             });
         }
         if outgoing.expires_at <= now && !route.targets.is_empty() {
@@ -337,11 +354,12 @@ impl Deliveries<'_> {
             }
             return;
         }
-        outgoing.exit = if route.has_hooked_exit { HookStage::Unknown } else { HookStage::Plain };
+        outgoing.hook_stage =
+            if route.has_delivery_hook { HookStage::Unknown } else { HookStage::Plain };
         let is_retained = outgoing.publish.retain;
         for target in &route.targets {
             if is_retained {
-                self.note_live(target, outgoing.publish);
+                self.record_live_delivery(target, outgoing.publish);
             }
             if publisher != Some(target.session) || target.own_messages == OwnMessages::Delivered {
                 self.deliver_one(now, outgoing, target);

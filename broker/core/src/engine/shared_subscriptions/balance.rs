@@ -36,13 +36,13 @@ pub(in crate::engine) struct Balancer {
 }
 
 impl Engine {
-    pub(in crate::engine) fn next_balance(&self) -> Option<Millis> {
+    pub(in crate::engine) fn next_balance_at(&self) -> Option<Millis> {
         let is_needed = self.router.groups().has_local() || !self.connections.declined.is_empty();
         is_needed.then_some(self.balancer.next_check)
     }
 
     pub(in crate::engine) fn balance_groups(&mut self, now: Millis) {
-        if self.next_balance().is_none_or(|at| at > now) {
+        if self.next_balance_at().is_none_or(|at| at > now) {
             return;
         }
         let first = std::mem::take(&mut self.balancer.next_member);
@@ -55,24 +55,24 @@ impl Engine {
                 (self.balancer.next_member, is_active) = ((member.group, member.position), true);
                 break;
             }
-            self.resize_window(now, member.subscriber.session);
-            is_active |= self.balance(now, member).is_some();
+            self.resize_member_window(now, member.subscriber.session);
+            is_active |= self.balance_member(now, member).is_some();
         }
         self.balancer.next_check = now.plus(if is_active { ACTIVE_MILLIS } else { IDLE_MILLIS });
     }
 
-    fn keeps_order(&self) -> bool {
-        self.config.wanted_readiness() != Readiness::Takes
+    fn strategy_preserves_order(&self) -> bool {
+        self.config.required_readiness() != Readiness::Takes
     }
 
     /// Whether a busy in-memory member can pass its messages on.
     pub(in crate::engine) fn has_other_free_member(&self, key: &str, session: &Session) -> bool {
-        !self.keeps_order()
-            && (self.router.has_live(key) && self.router.in_memory_members(key) > 1
-                || self.has_free_durable(key, session))
+        !self.strategy_preserves_order()
+            && (self.router.has_live_member(key) && self.router.in_memory_members(key) > 1
+                || self.has_free_durable_member(key, session))
     }
 
-    fn has_free_durable(&self, key: &str, except: &Session) -> bool {
+    fn has_free_durable_member(&self, key: &str, except: &Session) -> bool {
         self.durable.session_store().is_some_and(|it| {
             it.sessions().has_free_member(key, &except.client_id, it.access(&self.policy))
         })
@@ -80,7 +80,7 @@ impl Engine {
 
     /// How often busy members may pass on a declined message: twice for each other member, because
     /// one that joins shifts the positions.
-    fn rounds_max(&self, key: &str) -> u8 {
+    fn decline_rounds_max(&self, key: &str) -> u8 {
         let durable =
             self.durable.session_store().map_or(0, |it| it.sessions().connected_members(key));
         let others = (durable + self.router.in_memory_members(key)).saturating_sub(1);
@@ -88,54 +88,57 @@ impl Engine {
     }
 
     /// `None` unless messages move.
-    fn balance(&mut self, now: Millis, member: &LocalMember) -> Option<()> {
+    fn balance_member(&mut self, now: Millis, member: &LocalMember) -> Option<()> {
         let slot = member.subscriber.session;
         let session = self.sessions.get(slot).filter(|it| it.handover.is_none())?;
-        let Some(connection) = self.connections.of(session) else {
-            return self.yield_queued(now, member);
+        let Some(connection) = self.connections.of_session(session) else {
+            return self.redispatch_oldest(now, member);
         };
         // Some clients expect their SUBACK before a backlog.
         let is_subscribed = connection.flow.as_ref().is_none_or(|it| it.subscribes == 0);
         (connection.is_open() && is_subscribed).then_some(())?;
-        let is_behind = self.connections.is_behind(connection, self.config.mqtt.output_bytes_max);
-        let room = session.in_flight.room(connection.send_window);
+        let is_behind =
+            self.connections.is_output_full(connection, self.config.mqtt.output_bytes_max);
+        let room = session.in_flight.free_capacity(connection.send_window);
         let is_durable = member.subscriber.is_served_by_state;
         let budget = self.sessions.budget(&self.config, &self.counters, Load::one(1));
-        let lacks_memory = !is_durable && !session.is_admitted(&budget, 1);
+        let lacks_memory = !is_durable && !session.has_budget_for(&budget, 1);
         let is_busy = room == 0 || is_behind || !session.queue.is_empty() || lacks_memory;
         // At the total limit, messages are queued although no acknowledgement will send them.
         let is_stalled =
             !session.queue.is_empty() && session.in_flight.unacknowledged() == 0 && !is_behind;
-        if session.durable.is_none() && !self.keeps_order() && is_busy != member.subscriber.is_busy
+        if session.durable.is_none()
+            && !self.strategy_preserves_order()
+            && is_busy != member.subscriber.is_busy
         {
             self.router.set_busy(member.group, slot, is_busy);
         }
         if is_stalled {
-            self.pump(now, slot);
+            self.send_pending(now, slot);
         }
         match is_busy {
             false => self.take_backlog(now, member, room),
-            true if is_durable => self.yield_durable(member),
-            true if self.keeps_order() => None,
-            true => self.yield_queued(now, member),
+            true if is_durable => self.reassign_durable_queue(member),
+            true if self.strategy_preserves_order() => None,
+            true => self.redispatch_oldest(now, member),
         }
     }
 
     /// Redispatches the oldest messages of a busy or offline in-memory member.
-    fn yield_queued(&mut self, now: Millis, member: &LocalMember) -> Option<()> {
+    fn redispatch_oldest(&mut self, now: Millis, member: &LocalMember) -> Option<()> {
         let session =
             self.sessions.get(member.subscriber.session).filter(|it| !it.queue.is_empty())?;
-        let can_propose = !self.durable.backlog.is_full() && self.durable.next_lost().is_none();
-        (self.router.has_live(&member.key)
-            || can_propose && self.has_free_durable(&member.key, session))
+        let can_propose = !self.durable.backlog.is_full() && self.durable.next_retry_at().is_none();
+        (self.router.has_live_member(&member.key)
+            || can_propose && self.has_free_durable_member(&member.key, session))
         .then_some(())?;
         // Only a part, so that the receiver's queue does not overflow before it is marked as busy.
         let (limits, length) = (queue_limits(&self.config), session.queue.len());
         let part = length.div_ceil(2).min(MOVED_MAX).min(limits.messages_max.div_ceil(4));
-        let mut count = if self.keeps_order() { length } else { part };
+        let mut count = if self.strategy_preserves_order() { length } else { part };
         let mut bytes = limits.bytes_max / 4;
         self.balancer.entries_left = self.balancer.entries_left.saturating_sub(length);
-        let rounds_max = self.rounds_max(&member.key);
+        let rounds_max = self.decline_rounds_max(&member.key);
         let next_round = |tag: &str| share_tag::next_round(tag, &member.key, rounds_max);
         let mut moved = self.deliveries().take_queued_if(member.subscriber.session, |delivery| {
             let is_moved = count > 0
@@ -159,15 +162,16 @@ impl Engine {
     }
 
     /// Proposes reassigning a busy durable member's unsent messages, and recording its window.
-    fn yield_durable(&mut self, member: &LocalMember) -> Option<()> {
+    fn reassign_durable_queue(&mut self, member: &LocalMember) -> Option<()> {
         let (slot, key) = (member.subscriber.session, &*member.key);
-        (self.durable.has_work_queues() && self.sessions.has_durable(slot)).then_some(())?;
+        (self.durable.has_work_queues() && self.sessions.has_durable_pending(slot)).then_some(())?;
         let (declined, keeps_order) =
-            (DeclinedLimit::Rounds(self.rounds_max(key)), self.keeps_order());
+            (DeclinedLimit::Rounds(self.decline_rounds_max(key)), self.strategy_preserves_order());
         let (stored, session) =
             (self.durable.session_store()?.sessions(), self.sessions.get_mut(slot)?);
-        let (id, max) = self.connections.of(session).map(|it| (it.id, it.send_window_max()))?;
-        let has_live = self.router.has_live(key);
+        let (id, max) =
+            self.connections.of_session(session).map(|it| (it.id, it.send_window_max()))?;
+        let has_live = self.router.has_live_member(key);
         let (client_id, view) =
             (&session.client_id, session.durable.as_mut().filter(|it| it.leaving == 0)?);
         let is_useful = (stored.window(client_id).is_none_or(|it| it.max != max)
@@ -206,10 +210,10 @@ impl Engine {
     fn take_backlog(&mut self, now: Millis, member: &LocalMember, room: usize) -> Option<()> {
         let stored =
             self.durable.session_store().filter(|_| self.durable.has_work_queues())?.sessions();
-        let (key, keeps_order) = (&*member.key, self.keeps_order());
+        let (key, keeps_order) = (&*member.key, self.strategy_preserves_order());
         let session = self.sessions.get(member.subscriber.session);
-        let claim = Some(session.filter(|it| stored.is_free(&it.client_id))?.claim);
-        let state = self.router.turn(member.group).filter(|it| !it.is_reassigning)?;
+        let claim = Some(session.filter(|it| stored.has_free_slot(&it.client_id))?.claim);
+        let state = self.router.pick_state(member.group).filter(|it| !it.is_reassigning)?;
         if claim > state.searched_by {
             (state.search, state.searched_by, state.search_at) =
                 (BacklogSearch::default(), claim, now);
@@ -243,7 +247,7 @@ impl Engine {
         Some(())
     }
 
-    pub(in crate::engine) fn reassigned(&mut self, group: GroupIndex) {
-        self.router.turn(group).into_iter().for_each(|state| state.is_reassigning = false);
+    pub(in crate::engine) fn on_reassigned(&mut self, group: GroupIndex) {
+        self.router.pick_state(group).into_iter().for_each(|state| state.is_reassigning = false);
     }
 }

@@ -29,7 +29,7 @@ impl Connections {
         tag: Option<&Arc<str>>,
         message: impl FnOnce() -> Option<Arc<Message>>,
     ) {
-        if let Some(tag) = tag.filter(|tag| !ReaderTag::is(tag))
+        if let Some(tag) = tag.filter(|tag| !ReaderTag::is_tag(tag))
             && let Some(message) = message()
         {
             self.declined.push_back(Declined { at, tag: Arc::clone(tag), message });
@@ -40,17 +40,17 @@ impl Connections {
 impl Engine {
     /// Passes on this iteration's declined messages. Those declined again may wait for the next.
     #[cold]
-    pub(in crate::engine) fn pass_declined(&mut self) {
+    pub(in crate::engine) fn redispatch_declined(&mut self) {
         for _ in 0..self.connections.declined.len().max(TIMERS_PER_CALL_MAX) {
             let Some(declined) = self.connections.declined.pop_front() else { return };
             if self.durable.has_work_queues()
-                && let Some(publish) = declined.message.publish()
+                && let Some(publish) = declined.message.as_publish()
             {
                 let mut route = self.router.take_route(publish.topic, &self.sessions);
-                self.durable.refresh_durable(&mut route, publish.qos);
-                self.offer_to_next(
+                self.durable.refresh_subscribers(&mut route, publish.qos);
+                self.offer_to_next_member(
                     &declined,
-                    &mut Outgoing::again(&publish, &declined.message),
+                    &mut Outgoing::from_stored(&publish, &declined.message),
                     &route,
                 );
                 self.router.put_route(route);
@@ -58,7 +58,7 @@ impl Engine {
         }
     }
 
-    fn offer_to_next(
+    fn offer_to_next_member(
         &mut self,
         declined: &Declined,
         outgoing: &mut Outgoing<'_>,
@@ -70,7 +70,7 @@ impl Engine {
         let group = route.groups.iter().find(|group| *group.key == *key);
         let is_stored = outgoing.publish.qos != QoS::AtMostOnce;
         let durable = route.durable.groups.iter().find(|group| is_stored && *group.key == *key);
-        let places = || group.into_iter().flat_map(SharedRoute::in_memory);
+        let places = || group.into_iter().flat_map(SharedRoute::in_memory_counts);
         let kept = durable.map_or(0, DurableGroup::connected);
         let total = kept + places().map(|(_, count)| count).sum::<u32>();
         let offers = match total {
@@ -86,7 +86,8 @@ impl Engine {
             let pick = declines.checked_sub(offers).map_or(Pick::At(position), Pick::Offline);
             let mut recipients = DurableRecipients::NONE;
             recipients.choose_member(&tag, pick, false);
-            return durable.map(|_| self.durable.propose_left(&declined.message, &recipients));
+            return durable
+                .map(|_| self.durable.propose_acked_message(&declined.message, &recipients));
         }
         position -= kept;
         let mut is_after =
@@ -108,8 +109,9 @@ impl Engine {
         shared: Shared<'_>,
         group: Option<&SharedRoute>,
     ) {
-        let members =
-            group.into_iter().flat_map(|it| it.here(Presence::Live).iter().chain(&it.offline));
+        let members = group
+            .into_iter()
+            .flat_map(|it| it.local_members(Presence::Live).iter().chain(&it.offline));
         let position = (shared.position as usize).checked_rem(members.clone().count());
         let tag = Some(shared.filter.into());
         match position.and_then(|at| members.clone().nth(at)) {
@@ -117,7 +119,7 @@ impl Engine {
                 outgoing.share = tag;
                 self.deliveries().deliver_one(now, outgoing, target);
             }
-            None => self.connections.decline(now, tag.as_ref(), || outgoing.kept()),
+            None => self.connections.decline(now, tag.as_ref(), || outgoing.stored_message()),
         }
     }
 }

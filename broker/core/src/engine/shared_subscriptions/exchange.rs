@@ -18,7 +18,7 @@ impl Engine {
 }
 
 impl Sharing<'_> {
-    pub(super) fn turn_received(
+    pub(super) fn on_turn_received(
         &mut self,
         now: Millis,
         group: &SharedRoute,
@@ -26,18 +26,20 @@ impl Sharing<'_> {
         turns_kept: u8,
     ) {
         if group.is_peer(from, self.config.node) {
-            self.router.peer_exchanges.received(now, &group.key, from, turns_kept);
-        } else if let Some(turn) = self.router.turn(group.group) {
-            turn.exchanges.received(now, from, turns_kept);
+            self.router.peer_exchanges.record_forward(now, &group.key, from, turns_kept);
+        } else if let Some(turn) = self.router.pick_state(group.group) {
+            turn.exchanges.record_forward(now, from, turns_kept);
         }
     }
 
     /// The count of kept turns, for a forward to `to`.
     pub(super) fn report_turns(&mut self, group: &SharedRoute, to: Destination) -> u8 {
         if group.is_peer(to, self.config.node) {
-            self.router.peer_exchanges.report(&group.key, to)
+            self.router.peer_exchanges.report_kept_turns(&group.key, to)
         } else {
-            self.router.turn(group.group).map_or(0, |turn| turn.exchanges.report(to))
+            self.router
+                .pick_state(group.group)
+                .map_or(0, |turn| turn.exchanges.report_kept_turns(to))
         }
     }
 
@@ -51,7 +53,7 @@ impl Sharing<'_> {
         if self.config.mqtt.shared_subscription_strategy != Strategy::RoundRobin {
             return place;
         }
-        let (group, present, node) = (draw.group, draw.present(), self.config.node);
+        let (group, present, node) = (draw.group, draw.direct_presence(), self.config.node);
         if matches!(place, MemberPlace::There(other, _) if group.is_peer(other, node))
             && let (first, near @ 1..) = group.positions_on(node, present)
         {
@@ -62,7 +64,11 @@ impl Sharing<'_> {
                 forwarded => return forwarded,
             };
         }
-        match self.router.turn(group.group).filter(|_| !group.here(present).is_empty()) {
+        match self
+            .router
+            .pick_state(group.group)
+            .filter(|_| !group.local_members(present).is_empty())
+        {
             Some(turn) => turn.exchanges.take_worker_turn(now, place),
             None => place,
         }

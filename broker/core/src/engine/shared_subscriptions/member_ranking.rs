@@ -26,7 +26,7 @@ pub(super) enum Readiness {
 
 impl EngineConfig {
     /// The readiness that the strategy requires. Sticky and hash strategies accept a busy member.
-    pub(super) const fn wanted_readiness(&self) -> Readiness {
+    pub(super) const fn required_readiness(&self) -> Readiness {
         match self.mqtt.shared_subscription_strategy {
             Strategy::RoundRobin | Strategy::Random | Strategy::LocalFirst => Readiness::Takes,
             Strategy::Sticky | Strategy::HashClient | Strategy::HashTopic => Readiness::Waits,
@@ -36,15 +36,15 @@ impl EngineConfig {
 
 impl Deliveries<'_> {
     /// The first local member from `offset` with the required readiness, or else the readiest.
-    pub(super) fn ready<'a>(
+    pub(super) fn find_ready_member<'a>(
         &self,
         draw: Candidates<'a>,
         offset: u32,
         presence: Presence,
     ) -> Option<(Readiness, &'a Target)> {
-        let members = draw.group.here(presence);
+        let members = draw.group.local_members(presence);
         let wanted = match presence {
-            Presence::Connected | Presence::Live => self.config.wanted_readiness(),
+            Presence::Connected | Presence::Live => self.config.required_readiness(),
             Presence::Offline => Readiness::Keeps,
         };
         let mut best: Option<(Readiness, &Target)> = None;
@@ -65,12 +65,14 @@ impl Deliveries<'_> {
         let Some(session) = self.sessions.get(target.session) else { return Readiness::None };
         let is_droppable = qos.min(target.qos) == QoS::AtMostOnce;
         let keeps = !is_droppable && !session.queue.is_full(queue_limits(self.config));
-        let Some(connection) = self.connections.of(session).filter(|it| it.is_open()) else {
+        let Some(connection) = self.connections.of_session(session).filter(|it| it.is_open())
+        else {
             return if keeps { Readiness::Keeps } else { Readiness::None };
         };
-        let is_behind = self.connections.is_behind(connection, self.config.mqtt.output_bytes_max);
+        let is_behind =
+            self.connections.is_output_full(connection, self.config.mqtt.output_bytes_max);
         let has_window =
-            session.queue.is_empty() && session.in_flight.has_room(connection.send_window);
+            session.queue.is_empty() && session.in_flight.can_send(connection.send_window);
         match (is_behind, is_droppable) {
             (false, _) if is_droppable || has_window => Readiness::Takes,
             _ if keeps => Readiness::Waits,

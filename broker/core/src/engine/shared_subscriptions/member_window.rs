@@ -10,7 +10,7 @@ use crate::types::{Millis, QoS};
 
 impl Subscription {
     /// Whether its messages take a place in the window, and could go to another member.
-    pub(in crate::engine) fn is_membership(&self) -> bool {
+    pub(in crate::engine) fn is_group_membership(&self) -> bool {
         self.options.qos != QoS::AtMostOnce && is_shared(&self.filter)
     }
 }
@@ -23,9 +23,9 @@ impl Registry<'_> {
         let Some(connection) = session.connection.and_then(|at| self.connections.at_mut(at)) else {
             return;
         };
-        let is_adaptive = self.config.wanted_readiness() == Readiness::Takes
+        let is_adaptive = self.config.required_readiness() == Readiness::Takes
             && connection.send_window_max() == self.config.sessions.inflight_max
-            && (has_joined || session.subscriptions.iter().any(Subscription::is_membership));
+            && (has_joined || session.subscriptions.iter().any(Subscription::is_group_membership));
         if !is_adaptive {
             connection.send_window = connection.send_window_max();
             connection.flow.iter_mut().for_each(|flow| flow.member = None);
@@ -37,13 +37,13 @@ impl Registry<'_> {
 }
 
 impl Engine {
-    pub(super) fn resize_window(&mut self, now: Millis, slot: SessionSlot) -> Option<()> {
+    pub(super) fn resize_member_window(&mut self, now: Millis, slot: SessionSlot) -> Option<()> {
         let session = self.sessions.get_mut(slot)?;
         let connection = self.connections.at_mut(session.connection?).filter(|it| it.is_open())?;
         let (member, before) = (connection.flow.as_mut()?.member.as_mut()?, connection.send_window);
-        let is_full = session.in_flight.room(before) == 0;
-        let acks = session.in_flight.written().map_or(0, |it| it.take_completed());
+        let is_full = session.in_flight.free_capacity(before) == 0;
+        let acks = session.in_flight.allocated_mut().map_or(0, |it| it.take_completed());
         connection.send_window = member.resize(now, before, acks, is_full);
-        (connection.send_window > before).then(|| self.pump(now, slot))
+        (connection.send_window > before).then(|| self.send_pending(now, slot))
     }
 }

@@ -68,12 +68,12 @@ impl<'a> Candidates<'a> {
     }
 
     /// The number of connected durable members.
-    fn kept(&self) -> u32 {
+    fn connected_durable(&self) -> u32 {
         self.durable.map_or(0, DurableGroup::connected)
     }
 
     /// The class of connected members that engines deliver this message to directly.
-    const fn present(&self) -> Presence {
+    const fn direct_presence(&self) -> Presence {
         match self.qos {
             QoS::AtMostOnce => Presence::Connected,
             _ => Presence::Live,
@@ -93,7 +93,7 @@ impl Engine {
         let (publish, no_member) = (outgoing.publish, TracedDrop::NoMember(shared.filter));
         if outgoing.expires_at <= now {
             self.counters.dropped.count(DropReason::Expired);
-            return self.outputs().tap(|tap| tap.lost(None, publish, TracedDrop::EXPIRED));
+            return self.outputs().tap(|tap| tap.trace_drop(None, publish, TracedDrop::EXPIRED));
         }
         let (key, offers) = share_tag::split(shared.filter);
         let group = route.groups.iter().find(|group| *group.key == *key);
@@ -102,26 +102,28 @@ impl Engine {
         }
         let Some(group) = group else {
             if publish.qos != QoS::AtMostOnce
-                && self.sharing().share_left(now, outgoing, key, route)
+                && self.sharing().deliver_delegated(now, outgoing, key, route)
             {
                 return;
             }
             self.counters.dropped.count(DropReason::NoSharedMember);
-            return self.outputs().tap(|tap| tap.lost(None, publish, no_member));
+            return self.outputs().tap(|tap| tap.trace_drop(None, publish, no_member));
         };
         let draw = Candidates::new(group, route, outgoing.publish.qos, route.hash);
         if let Some(source) = source.filter(|_| shared.hops == 0) {
-            self.sharing().turn_received(now, group, source, shared.turns_kept);
+            self.sharing().on_turn_received(now, group, source, shared.turns_kept);
         }
-        let choice = self.choose_here(draw, shared.position, shared.hops);
+        let choice = self.choose_local_member(draw, shared.position, shared.hops);
         if choice.is_none() {
-            self.outputs().tap(|tap| tap.lost(None, publish, no_member));
+            self.outputs().tap(|tap| tap.trace_drop(None, publish, no_member));
         }
         match choice {
-            Some(choice) => self.sharing().hand_to(now, outgoing, group, choice, shared.hops + 1),
+            Some(choice) => {
+                self.sharing().deliver_to_member(now, outgoing, group, choice, shared.hops + 1)
+            }
             None if group.denied > 0 => {
                 self.counters.dropped.receive_denied += 1;
-                self.connections.decline(now, Some(&group.key), || outgoing.kept());
+                self.connections.decline(now, Some(&group.key), || outgoing.stored_message());
             }
             None => self.counters.dropped.count(DropReason::NoSharedMember),
         }
@@ -132,21 +134,21 @@ impl Engine {
     ///
     /// A message that was already re-forwarded prefers a local offline member that can queue it,
     /// because remote membership may be stale. Forwarding stops at `HOPS_MAX`.
-    fn choose_here<'a>(
+    fn choose_local_member<'a>(
         &mut self,
         draw: Candidates<'a>,
         position: u32,
         hops: u8,
     ) -> Option<Choice<'a>> {
-        let present = draw.present();
+        let present = draw.direct_presence();
         let [connected, offline] = [present, Presence::Offline].map(|presence| {
-            let offset = self.sharing().stuck_to(draw.group, presence).unwrap_or(position);
-            self.deliveries().ready(draw, offset, presence)
+            let offset = self.sharing().sticky_at(draw.group, presence).unwrap_or(position);
+            self.deliveries().find_ready_member(draw, offset, presence)
         });
         let useful = |found: &Option<(Readiness, &'a Target)>| {
             found.filter(|(readiness, _)| *readiness > Readiness::None).map(|(_, target)| target)
         };
-        let elsewhere = |presence| Self::choose_elsewhere(draw, presence);
+        let elsewhere = |presence| Self::choose_remote_member(draw, presence);
         let choice = useful(&connected)
             .map(Choice::Here)
             .or_else(|| elsewhere(present).filter(|_| hops == 0))
@@ -156,14 +158,14 @@ impl Engine {
             .or_else(|| draw.durable.map(|_| Choice::State(Pick::Next)))
             .or_else(|| connected.or(offline).map(|(_, target)| Choice::Here(target)))?;
         if let Choice::Here(target) = choice {
-            self.sharing().remember(draw.group.group, target);
+            self.sharing().set_sticky_member(draw.group.group, target);
         }
         Some(choice)
     }
 
-    fn choose_elsewhere<'a>(draw: Candidates<'a>, presence: Presence) -> Option<Choice<'a>> {
-        let position = scale(draw.hash, draw.group.elsewhere(presence));
-        match draw.group.locate_elsewhere(position, presence)? {
+    fn choose_remote_member<'a>(draw: Candidates<'a>, presence: Presence) -> Option<Choice<'a>> {
+        let position = scale(draw.hash, draw.group.remote_count(presence));
+        match draw.group.locate_remote(position, presence)? {
             MemberPlace::There(destination, position) => Some(Choice::There(destination, position)),
             MemberPlace::Here(_) | MemberPlace::State => None,
         }
@@ -172,7 +174,7 @@ impl Engine {
 
 impl Sharing<'_> {
     /// Delivers to one member of each group on the route. Returns `false` if there is none.
-    pub(super) fn share(
+    pub(super) fn deliver_to_groups(
         &mut self,
         now: Millis,
         outgoing: &mut Outgoing<'_>,
@@ -184,7 +186,7 @@ impl Sharing<'_> {
             self.counters.dropped.expired += route.groups.len() as u64;
             return true;
         }
-        let (qos, hash) = (outgoing.publish.qos, self.deliveries().hash_of(publisher, route));
+        let (qos, hash) = (outgoing.publish.qos, self.deliveries().strategy_hash(publisher, route));
         let mut is_wanted = false;
         for group in &route.groups {
             if scope.is_served(&group.key) {
@@ -193,21 +195,21 @@ impl Sharing<'_> {
             }
             let draw = Candidates::new(group, route, qos, hash);
             if draw.durable.is_some() && self.is_refusing(&group.key) {
-                outgoing.for_state.choose_member(&group.key, Pick::Next, false);
+                outgoing.stored_for.choose_member(&group.key, Pick::Next, false);
                 is_wanted = true;
                 continue;
             }
-            let choice = self.choose(now, draw);
+            let choice = self.choose_member(now, draw);
             is_wanted |= choice.is_some();
             if matches!(choice, Some(Choice::Here(_) | Choice::There(..))) {
-                outgoing.for_state.has_member(&group.key);
+                outgoing.stored_for.mark_group_served(&group.key);
             }
             match choice {
-                Some(choice) => self.hand_to(now, outgoing, group, choice, 0),
+                Some(choice) => self.deliver_to_member(now, outgoing, group, choice, 0),
                 None => {
                     self.counters.dropped.receive_denied += u64::from(group.denied > 0);
                     let (publish, lost) = (outgoing.publish, TracedDrop::NoMember(&group.key));
-                    self.deliveries().outputs().tap(|tap| tap.lost(None, publish, lost));
+                    self.deliveries().outputs().tap(|tap| tap.trace_drop(None, publish, lost));
                 }
             }
         }
@@ -216,8 +218,8 @@ impl Sharing<'_> {
             let is_known = |key: &str| route.groups.iter().any(|group| *group.key == *key);
             for known in &route.durable.groups {
                 if !scope.is_served(&known.key) && !is_known(&known.key) {
-                    let pick = self.pick_away(hash);
-                    outgoing.for_state.choose_member(&known.key, pick, false);
+                    let pick = self.offline_pick_rule(hash);
+                    outgoing.stored_for.choose_member(&known.key, pick, false);
                     is_wanted = true;
                 }
             }
@@ -228,8 +230,8 @@ impl Sharing<'_> {
     /// Whether the group could not keep a message that an in-memory member declines.
     fn is_refusing(&self, key: &str) -> bool {
         let limits = &self.config.sessions;
-        self.durable.session_store().filter(|_| limits.refuses()).is_some_and(|store| {
-            !store.has_queue_room(Load { count: u64::MAX, bytes: limits.durable_bytes_max }, 0)
+        self.durable.session_store().filter(|_| limits.rejects_when_full()).is_some_and(|store| {
+            !store.has_queue_capacity(Load { count: u64::MAX, bytes: limits.durable_bytes_max }, 0)
                 || store.sessions().is_overfull(
                     key,
                     &SessionLimits {
@@ -243,7 +245,7 @@ impl Sharing<'_> {
     }
 
     /// Delivers a group message that the replicated state has delegated to in-memory members.
-    pub(super) fn share_left(
+    pub(super) fn deliver_delegated(
         &mut self,
         now: Millis,
         outgoing: &mut Outgoing<'_>,
@@ -254,24 +256,24 @@ impl Sharing<'_> {
         let Some(group) = route.groups.iter().find(|group| *group.key == *key) else {
             let known = route.durable.groups.iter().find(|known| *known.key == *key);
             if let Some(known) = known {
-                outgoing.for_state.choose_member(&known.key, Pick::Next, false);
+                outgoing.stored_for.choose_member(&known.key, Pick::Next, false);
             }
             return known.is_some();
         };
         let draw = Candidates::new(group, route, qos, route.hash);
         // The replicated state has already tried its connected members.
         let among = Candidates { durable: None, ..draw };
-        match (self.choose(now, among), draw.durable) {
-            (Some(choice), _) => self.hand_to(now, outgoing, group, choice, 0),
+        match (self.choose_member(now, among), draw.durable) {
+            (Some(choice), _) => self.deliver_to_member(now, outgoing, group, choice, 0),
             (None, Some(known)) if group.denied > 0 && self.durable.has_work_queues() => {
                 // Otherwise the local members would take it back from the state at once.
-                outgoing.for_state.choose_member(
+                outgoing.stored_for.choose_member(
                     &share_tag::Offers::FIRST.tag(&known.key),
                     Pick::Next,
                     false,
                 )
             }
-            (None, Some(known)) => outgoing.for_state.choose_member(&known.key, Pick::Next, false),
+            (None, Some(known)) => outgoing.stored_for.choose_member(&known.key, Pick::Next, false),
             (None, None) => return false,
         }
         true
@@ -279,7 +281,7 @@ impl Sharing<'_> {
 
     /// Redispatches a stored message within its group; `false` if there is no member. It hashes the
     /// topic, because the publisher is no longer known.
-    pub(super) fn share_again(
+    pub(super) fn redispatch_in_group(
         &mut self,
         now: Millis,
         outgoing: &mut Outgoing<'_>,
@@ -287,12 +289,12 @@ impl Sharing<'_> {
         route: &Route,
     ) -> bool {
         let draw = Candidates::new(group, route, outgoing.publish.qos, route.hash);
-        let Some(choice) = self.choose(now, draw) else { return false };
-        self.hand_to(now, outgoing, group, choice, 0);
+        let Some(choice) = self.choose_member(now, draw) else { return false };
+        self.deliver_to_member(now, outgoing, group, choice, 0);
         true
     }
 
-    fn hand_to(
+    fn deliver_to_member(
         &mut self,
         now: Millis,
         outgoing: &mut Outgoing<'_>,
@@ -314,19 +316,19 @@ impl Sharing<'_> {
             }
             Choice::State(pick) => {
                 let has_live = group.total(Presence::Live) > 0;
-                outgoing.for_state.choose_member(&group.key, pick, has_live);
+                outgoing.stored_for.choose_member(&group.key, pick, has_live);
             }
         }
     }
 
     /// Selects among all local and remote members.
-    fn choose<'a>(&mut self, now: Millis, draw: Candidates<'a>) -> Option<Choice<'a>> {
-        let present = draw.present();
+    fn choose_member<'a>(&mut self, now: Millis, draw: Candidates<'a>) -> Option<Choice<'a>> {
+        let present = draw.direct_presence();
         let has_busy =
             || draw.group.total(Presence::Connected).min(draw.group.total(Presence::Offline)) > 0;
-        let presence = match draw.kept() + draw.group.total(present) {
+        let presence = match draw.connected_durable() + draw.group.total(present) {
             0 if draw.durable.is_some() && !has_busy() => {
-                return Some(Choice::State(self.pick_away(draw.hash)));
+                return Some(Choice::State(self.offline_pick_rule(draw.hash)));
             }
             0 => Presence::Offline,
             _ => present,
@@ -335,8 +337,8 @@ impl Sharing<'_> {
             return None;
         }
         let place = match self.config.mqtt.shared_subscription_strategy {
-            Strategy::Sticky => self.stick(draw, presence)?,
-            _ => match self.position(draw, presence)? {
+            Strategy::Sticky => self.choose_sticky_member(draw, presence)?,
+            _ => match self.strategy_position(draw, presence)? {
                 Position::Kept(pick) => return Some(Choice::State(pick)),
                 Position::Other(position) => draw.group.locate(position, presence)?,
             },
@@ -348,24 +350,24 @@ impl Sharing<'_> {
             MemberPlace::State => return Some(Choice::State(Pick::Sticky)),
             MemberPlace::Here(offset) => offset,
         };
-        let (readiness, target) = self.deliveries().ready(draw, offset, presence)?;
-        let elsewhere = draw.group.elsewhere(presence);
-        if readiness < self.config.wanted_readiness() && elsewhere > 0 && presence == present {
+        let (readiness, target) = self.deliveries().find_ready_member(draw, offset, presence)?;
+        let elsewhere = draw.group.remote_count(presence);
+        if readiness < self.config.required_readiness() && elsewhere > 0 && presence == present {
             // No local member can accept it, so try a remote one.
-            let position = self.registry().turn(draw.group.group) % elsewhere;
+            let position = self.registry().advance_round_robin(draw.group.group) % elsewhere;
             if let Some(MemberPlace::There(destination, position)) =
-                draw.group.locate_elsewhere(position, presence)
+                draw.group.locate_remote(position, presence)
             {
                 return Some(Choice::There(destination, position));
             }
         }
-        self.remember(draw.group.group, target);
+        self.set_sticky_member(draw.group.group, target);
         Some(Choice::Here(target))
     }
 
     /// Applies the strategy to the durable members followed by those with this `presence`.
-    fn position(&mut self, draw: Candidates<'_>, presence: Presence) -> Option<Position> {
-        let (kept, others) = (draw.kept(), draw.group.total(presence));
+    fn strategy_position(&mut self, draw: Candidates<'_>, presence: Presence) -> Option<Position> {
+        let (kept, others) = (draw.connected_durable(), draw.group.total(presence));
         let total = kept + others;
         if total == 0 {
             return None;
@@ -380,10 +382,11 @@ impl Sharing<'_> {
                 (position, Pick::At(position))
             }
             Strategy::RoundRobin | Strategy::Sticky => {
-                (self.registry().turn(draw.group.group) % total, Pick::Next)
+                (self.registry().advance_round_robin(draw.group.group) % total, Pick::Next)
             }
             Strategy::LocalFirst => {
-                let (turn, node) = (self.registry().turn(draw.group.group), self.config.node);
+                let (turn, node) =
+                    (self.registry().advance_round_robin(draw.group.group), self.config.node);
                 let (first, near) = draw.group.positions_on(node, presence);
                 let kept_near = draw.durable.map_or(0, |known| known.connected_to(node));
                 match near + kept_near {
@@ -400,7 +403,7 @@ impl Sharing<'_> {
     }
 
     /// The selection rule for the replicated state when no member is connected.
-    fn pick_away(&mut self, hash: u64) -> Pick {
+    fn offline_pick_rule(&mut self, hash: u64) -> Pick {
         match self.config.mqtt.shared_subscription_strategy {
             Strategy::HashClient | Strategy::HashTopic => Pick::At((hash >> 32) as u32),
             Strategy::Random => Pick::At(self.random.below(u32::MAX)),
@@ -412,8 +415,8 @@ impl Sharing<'_> {
 
 impl Registry<'_> {
     /// Advances the group's round-robin counter.
-    fn turn(&mut self, group: GroupIndex) -> u32 {
-        let Some(turn) = self.router.turn(group) else { return 0 };
+    fn advance_round_robin(&mut self, group: GroupIndex) -> u32 {
+        let Some(turn) = self.router.pick_state(group) else { return 0 };
         turn.next = turn.next.wrapping_add(1);
         turn.next
     }
@@ -421,7 +424,7 @@ impl Registry<'_> {
 
 impl Deliveries<'_> {
     /// The input of hash-based strategies.
-    fn hash_of(&self, publisher: Publisher, route: &Route) -> u64 {
+    fn strategy_hash(&self, publisher: Publisher, route: &Route) -> u64 {
         if self.config.mqtt.shared_subscription_strategy != Strategy::HashClient {
             return route.hash;
         }

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::send::SendResult;
-use super::{PASS_WORK, Reader, ReadingWait, Turn, WaitFor, read, work_of};
+use super::{PASS_WORK, Reader, ReadingWait, Turn, WaitFor, item_cost, read_stream};
 use crate::cluster_state::Feature;
 use crate::engine::Engine;
 use crate::engine::durable::{CommitLevel, Completion};
@@ -47,7 +47,7 @@ struct Lease {
 pub(super) struct Member {
     pub(super) id: MemberId,
     /// Whether this node has applied its first Join.
-    pub(super) is_in: bool,
+    pub(super) has_joined: bool,
     pub(super) wants_join: bool,
     /// Whether a Join or a Supply waits for its outcome.
     pub(super) is_proposing: bool,
@@ -60,14 +60,14 @@ pub(super) struct Member {
     /// The offsets of timed-out deliveries. They occupy in-flight slots, which bounds them.
     overdue: Vec<(PacketId, u64)>,
     /// Those that the client has answered since the last turn, and how.
-    late: Vec<(u64, LeaseEnd)>,
+    late_acks: Vec<(u64, LeaseEnd)>,
 }
 
 impl Member {
     const fn new(id: MemberId) -> Self {
         Self {
             id,
-            is_in: false,
+            has_joined: false,
             wants_join: true,
             is_proposing: false,
             last_lease: 0,
@@ -75,14 +75,14 @@ impl Member {
             progress_at: Millis(0),
             was_held: false,
             overdue: Vec::new(),
-            late: Vec::new(),
+            late_acks: Vec::new(),
         }
     }
 
     /// False if the delivery was not this member's.
-    pub(super) fn delivered(&mut self, packet_id: PacketId, end: LeaseEnd) -> bool {
+    pub(super) fn complete_delivery(&mut self, packet_id: PacketId, end: LeaseEnd) -> bool {
         if let Some(at) = self.overdue.iter().position(|(id, _)| *id == packet_id) {
-            self.late.push((self.overdue.swap_remove(at).1, end));
+            self.late_acks.push((self.overdue.swap_remove(at).1, end));
             return true;
         }
         let lease = self.leases.iter_mut().find(|lease| lease.step == Step::Sent(packet_id));
@@ -90,7 +90,7 @@ impl Member {
     }
 
     /// Records that the durable queue sends this message; `None` if it has no pending lease.
-    pub(super) fn leaves_queue(
+    pub(super) fn mark_lease_sent(
         &mut self,
         id: u64,
         failures: u32,
@@ -105,13 +105,13 @@ impl Member {
     }
 
     /// Requeues leased messages that may not have reached the durable queue.
-    pub(super) fn queue_again(&mut self) {
+    pub(super) fn requeue_leases(&mut self) {
         let queued = self.leases.iter_mut().filter(|lease| matches!(lease.step, Step::Queued(_)));
         queued.for_each(|lease| lease.step = Step::Unsent);
     }
 
     /// Expires overdue leases. Returns false if the oldest timed out before it was sent.
-    fn check_time(&mut self, now: Millis, timeout: u64) -> bool {
+    fn expire_leases(&mut self, now: Millis, timeout: u64) -> bool {
         for lease in &mut self.leases {
             if matches!(lease.step, Step::Queued(expires_at) if expires_at <= now) {
                 lease.step = Step::Ended(LeaseEnd::Done);
@@ -119,7 +119,7 @@ impl Member {
         }
         match self.leases.front().filter(|_| self.deadline(timeout) <= now).map(|it| it.step) {
             Some(Step::Unsent | Step::Queued(_)) => return false,
-            Some(Step::Sent(_)) => self.fail(|lease| lease.since.plus(timeout) <= now),
+            Some(Step::Sent(_)) => self.fail_leases(|lease| lease.since.plus(timeout) <= now),
             Some(Step::Ended(_)) | None => {}
         }
         true
@@ -129,7 +129,7 @@ impl Member {
         self.leases.front().map_or(Millis::NEVER, |it| it.since.max(self.progress_at).plus(timeout))
     }
 
-    fn fail(&mut self, is_meant: impl Fn(&Lease) -> bool) {
+    fn fail_leases(&mut self, is_meant: impl Fn(&Lease) -> bool) {
         for lease in self.leases.iter_mut().filter(|it| is_meant(it)) {
             if let Step::Sent(packet_id) = lease.step {
                 self.overdue.push((packet_id, lease.job.offset));
@@ -139,13 +139,13 @@ impl Member {
     }
 
     /// Takes out the leases that have ended; `None` if there is nothing to report.
-    pub(super) fn report(
+    pub(super) fn take_report(
         &mut self,
         now: Millis,
         of: &ReaderState,
         is_last: bool,
     ) -> Option<Report> {
-        self.fail(|_| is_last);
+        self.fail_leases(|_| is_last);
         if self.leases.front().is_some_and(|lease| matches!(lease.step, Step::Ended(_))) {
             self.progress_at = now;
         }
@@ -171,32 +171,33 @@ impl Engine {
             Box::new(Member::new(MemberId { node, worker, number: self.readers.next_number() }))
         });
         let (now, may_propose) = (turn.now, reader.may_propose(turn.now));
-        let standing = turn.store.standing(&reader.state.selection, member.id, member.last_lease);
+        let standing =
+            turn.store.member_work(&reader.state.selection, member.id, member.last_lease);
         let Some(standing) = standing else { return WaitFor::Gone };
         let mut next = WaitFor::Change;
-        if member.is_in {
+        if member.has_joined {
             // This broker was declared dead and its leases were reassigned, so rejoin.
             let Some(leases) = standing.leases else { return WaitFor::Turn };
             for (number, job) in leases {
                 member.leases.push_back(Lease { number, job, step: Step::Unsent, since: now });
                 member.last_lease = number;
             }
-            self.acknowledge_late(now, &reader.state, &mut member);
+            self.apply_late_acks(now, &reader.state, &mut member);
             if may_propose && !reader.is_filling {
                 next = self.send_leased(turn, &mut reader.state, &mut member, &standing.finished);
             }
             if !turn.batch.is_empty() {
-                self.propose_fill(turn, reader, None);
+                self.propose_batch(turn, reader, None);
             }
             let is_held = self.holds_stream_message(turn.connection);
             if std::mem::replace(&mut member.was_held, is_held) || is_held {
                 member.progress_at = now;
             }
-            if !member.check_time(now, standing.ack_timeout_millis) {
+            if !member.expire_leases(now, standing.ack_timeout_millis) {
                 next = WaitFor::Stuck;
             }
-            if let Some(report) = member.report(now, &reader.state, false) {
-                self.propose_report(Box::new(report));
+            if let Some(report) = member.take_report(now, &reader.state, false) {
+                self.propose_lease_report(Box::new(report));
             }
             reader.due_at = reader.due_at.min(member.deadline(standing.ack_timeout_millis));
         }
@@ -213,13 +214,13 @@ impl Engine {
     }
 
     /// A late answer shows progress, and a late acknowledgement finishes its message.
-    pub(super) fn acknowledge_late(&mut self, now: Millis, of: &ReaderState, member: &mut Member) {
-        if member.late.is_empty() {
+    pub(super) fn apply_late_acks(&mut self, now: Millis, of: &ReaderState, member: &mut Member) {
+        if member.late_acks.is_empty() {
             return;
         }
         member.progress_at = now;
         let offsets = Vec::from_iter(
-            member.late.drain(..).filter(|it| it.1 == LeaseEnd::Done).map(|it| it.0),
+            member.late_acks.drain(..).filter(|it| it.1 == LeaseEnd::Done).map(|it| it.0),
         );
         for lease in member
             .leases
@@ -257,7 +258,9 @@ impl Engine {
             });
             let (from, found) = match near {
                 Some((from, page)) => (from, Read::Page(page)),
-                None => (offset, read(turn.store.streams(), &of.selection, offset, turn.now)),
+                None => {
+                    (offset, read_stream(turn.store.streams(), &of.selection, offset, turn.now))
+                }
             };
             let page = match found {
                 Read::Page(page) => &last.insert((from, page)).1,
@@ -276,8 +279,8 @@ impl Engine {
                 lease.step = Step::Ended(LeaseEnd::Done);
                 continue;
             };
-            turn.work += 1 + work_of(&item);
-            lease.step = match self.send_item(turn, of, &item, failures) {
+            turn.work += 1 + item_cost(&item);
+            lease.step = match self.send_stream_item(turn, of, &item, failures) {
                 SendResult::Sent(Some(packet_id)) => Step::Sent(packet_id),
                 SendResult::Sent(None) => Step::Ended(LeaseEnd::Done),
                 SendResult::Queued => Step::Queued(item.expires_at),
@@ -311,7 +314,9 @@ impl Engine {
                 member: member.id,
                 window,
             }
-        } else if let Some(supply) = scan.and_then(|request| self.scan(turn, reader, request)) {
+        } else if let Some(supply) =
+            scan.and_then(|request| self.scan_stream(turn, reader, request))
+        {
             supply
         } else if is_retry_due {
             // Any operation on the queue leases the messages that are due.
@@ -326,14 +331,14 @@ impl Engine {
             return;
         };
         member.is_proposing = true;
-        self.propose_reading(
+        self.propose_consumer(
             operation,
             ReadingWait::Member { key: turn.key, id: member.id, is_join },
         );
     }
 
     /// Finds the next messages that match the member's filter, regardless of permissions.
-    fn scan(
+    fn scan_stream(
         &mut self,
         turn: &mut Turn<'_>,
         reader: &mut ReaderState,
@@ -346,10 +351,10 @@ impl Engine {
         let mut scan = Scan { epoch, first, from: from.offset, found: Vec::new(), to: from.offset };
         'pages: while turn.work < work_max {
             turn.work += 1;
-            let page = match read(streams, &reader.selection, scan.to, turn.now) {
+            let page = match read_stream(streams, &reader.selection, scan.to, turn.now) {
                 Read::Page(page) => page,
                 Read::Overtaken(first) if scan.to == from.offset => {
-                    self.tell_overtaken(turn, reader, first.saturating_sub(scan.to));
+                    self.report_stream_gap(turn, reader, first.saturating_sub(scan.to));
                     (scan.from, scan.to) = (first, first);
                     continue;
                 }

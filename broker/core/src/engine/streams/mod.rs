@@ -92,7 +92,7 @@ struct Turn<'a> {
 }
 
 /// Reads a stream, unless it was recreated under the same name.
-fn read(streams: &StreamStore, of: &Selection, offset: u64, now: Millis) -> Read {
+fn read_stream(streams: &StreamStore, of: &Selection, offset: u64, now: Millis) -> Read {
     let read = streams.read(&of.stream, offset, now);
     let incarnation = match &read {
         Read::Page(page) => Some(page.incarnation()),
@@ -101,7 +101,7 @@ fn read(streams: &StreamStore, of: &Selection, offset: u64, now: Millis) -> Read
     if incarnation == Some(of.incarnation) { read } else { Read::Gone }
 }
 
-fn work_of(item: &Item<'_>) -> usize {
+fn item_cost(item: &Item<'_>) -> usize {
     1 + item.bytes() / 512
 }
 
@@ -118,26 +118,27 @@ impl Engine {
     /// Runs stream readers for one work budget. Service the sockets before the next call.
     pub fn read_streams(&mut self, now: Millis) {
         let Some(store) = self.durable.store().map(Arc::clone) else { return };
-        let mut work = self.readers.stir(store.streams(), now, PASS_WORK / 2).min(PASS_WORK / 2);
+        let mut work =
+            self.readers.wake_readers(store.streams(), now, PASS_WORK / 2).min(PASS_WORK / 2);
         // Reserve this much for readers that are catching up.
         let urgent_from = work + TURN_WORK;
         while work < PASS_WORK
             && let Some(key) = self.readers.next_ready(work >= urgent_from)
         {
-            work += READER_WORK + self.give_turn(now, &store, key).unwrap_or(0);
+            work += READER_WORK + self.run_reader(now, &store, key).unwrap_or(0);
         }
     }
 
     /// Runs the session's readers now, as a provider's decision may expire this millisecond.
-    pub(super) fn read_at_once(&mut self, now: Millis, slot: SessionSlot) {
+    pub(super) fn run_readers_now(&mut self, now: Millis, slot: SessionSlot) {
         for key in self.readers.keys(slot) {
             let Some(store) = self.durable.store().map(Arc::clone) else { return };
-            self.give_turn(now, &store, key);
+            self.run_reader(now, &store, key);
         }
     }
 
     /// Runs one reader, and returns the work done.
-    fn give_turn(&mut self, now: Millis, store: &ReplicatedState, key: Key) -> Option<usize> {
+    fn run_reader(&mut self, now: Millis, store: &ReplicatedState, key: Key) -> Option<usize> {
         let session = self.sessions.get(key.slot)?;
         let mut reader = self.readers.begin_turn(key)?;
         let is_open = |slot: &_| self.connections.at(*slot).is_some_and(|it| it.is_open());
@@ -180,7 +181,7 @@ impl Engine {
         } else if group.is_some() && !client.allows(Action::Replay, filter) {
             return Some(WaitFor::Denied(Action::Replay));
         }
-        match self.deliveries().service_lets_read(turn.connection, reader) {
+        match self.deliveries().authorizer_allows_reader(turn.connection, reader) {
             None => Some(WaitFor::Room),
             Some(is_allowed) => (!is_allowed).then_some(WaitFor::Denied(Action::Subscribe)),
         }

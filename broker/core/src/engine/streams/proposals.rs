@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use super::{Key, RETRY_MILLIS, Reader, Turn};
 use crate::cluster_state::Feature;
-use crate::engine::durable::{Completion, ProposalResult, is_lost};
+use crate::engine::durable::{Completion, ProposalResult, needs_retry};
 use crate::engine::{CommitLevel, Engine};
 use crate::session::SessionSlot;
 use crate::state::{
@@ -39,25 +39,25 @@ impl Reader {
 }
 
 impl Engine {
-    pub(super) fn propose_reading(&mut self, operation: ConsumerOperation<'_>, wait: ReadingWait) {
+    pub(super) fn propose_consumer(&mut self, operation: ConsumerOperation<'_>, wait: ReadingWait) {
         let wait = Completion::Reading(Box::new(wait));
         self.durable.push_operation(&Operation::Reading(operation), wait, CommitLevel::AppliedHere);
     }
 
-    pub(super) fn propose_report(&mut self, report: Box<Report>) {
+    pub(super) fn propose_lease_report(&mut self, report: Box<Report>) {
         let wait = ReadingWait::Report(report.clone());
-        self.propose_reading(ConsumerOperation::Report(Cow::Owned(*report)), wait);
+        self.propose_consumer(ConsumerOperation::Report(Cow::Owned(*report)), wait);
     }
 
     /// Proposes the turn's batch for the durable queue.
-    pub(super) fn propose_fill(&mut self, turn: &Turn<'_>, of: &mut Reader, to: Option<Position>) {
+    pub(super) fn propose_batch(&mut self, turn: &Turn<'_>, of: &mut Reader, to: Option<Position>) {
         let Some((client_id, attachment)) = self.sessions.durable_key(turn.key.slot) else {
             return;
         };
         let (session, text) =
             (SessionRef { client_id: &client_id, attachment }, of.state.tag.text());
         let may_refer = !turn.needs_bodies && turn.store.has_feature(Feature::StreamReferences);
-        let refer = || turn.store.streams().refer(&of.state.selection, &turn.batch);
+        let refer = || turn.store.streams().to_references(&of.state.selection, &turn.batch);
         let fill = match may_refer.then(refer).flatten() {
             Some(messages) => ConsumerOperation::FillByReference { session, text, messages, to },
             None => {
@@ -68,13 +68,13 @@ impl Engine {
         let bytes = turn.batch_bytes + text.len() + FILL_BYTES;
         // Propose the client's acknowledgements first, to free queue space.
         self.proposals().flush_session(turn.key.slot);
-        self.propose_reading(fill, ReadingWait::Fill(turn.key, bytes));
-        self.readers.begin_fill(bytes);
+        self.propose_consumer(fill, ReadingWait::Fill(turn.key, bytes));
+        self.readers.begin_queue_batch(bytes);
         (of.is_filling, of.is_rewound) = (true, false);
     }
 
     /// Proposes a durable reader's position. If that is lost, the next save replaces it.
-    pub(super) fn save_position(&mut self, slot: SessionSlot, reader: &ReaderState) {
+    pub(super) fn save_reader_position(&mut self, slot: SessionSlot, reader: &ReaderState) {
         let Some((client_id, attachment)) = self.sessions.durable_key(slot) else { return };
         let (session, text) = (SessionRef { client_id: &client_id, attachment }, reader.tag.text());
         let (messages, to) = (Vec::new(), Some(reader.position));
@@ -83,14 +83,14 @@ impl Engine {
     }
 
     /// Removes a durable reader, with the `CommitLevel` of UNSUBSCRIBE so that both share a batch.
-    pub(super) fn propose_close(&mut self, slot: SessionSlot, text: &str) {
+    pub(super) fn propose_reader_removal(&mut self, slot: SessionSlot, text: &str) {
         let Some((client_id, attachment)) = self.sessions.durable_key(slot) else { return };
         let session = SessionRef { client_id: &client_id, attachment };
         let close = Operation::Reading(ConsumerOperation::Close { session, text });
         self.durable.push_operation(&close, Completion::Nothing, CommitLevel::AppliedEverywhere);
     }
 
-    pub(in crate::engine) fn settle_reading(
+    pub(in crate::engine) fn on_consumer_result(
         &mut self,
         now: Millis,
         wait: ReadingWait,
@@ -98,22 +98,27 @@ impl Engine {
     ) {
         let is_done = is == ProposalResult::Done;
         let key = match wait {
-            ReadingWait::Subscribe(id, place) => return self.opening_answered(now, id, place, is),
+            ReadingWait::Subscribe(id, place) => {
+                return self.on_reader_open_result(now, id, place, is);
+            }
             ReadingWait::Report(report) => {
                 // A batch that a later one has overtaken is stale.
-                let again = (is_lost(is) || is == ProposalResult::Stale).then_some(report);
-                return self.readers.lost.extend(again.map(|it| (now.plus(RETRY_MILLIS), it)));
+                let again = (needs_retry(is) || is == ProposalResult::Stale).then_some(report);
+                return self
+                    .readers
+                    .report_retries
+                    .extend(again.map(|it| (now.plus(RETRY_MILLIS), it)));
             }
             ReadingWait::Fill(key, bytes) => {
-                self.readers.end_fill(bytes);
-                self.filled(now, key, is_done);
+                self.readers.end_queue_batch(bytes);
+                self.on_reader_batch_result(now, key, is_done);
                 key
             }
             ReadingWait::Member { key, id, is_join } => {
                 let member = self.readers.get_mut(key).and_then(|reader| reader.member.as_mut());
                 let Some(member) = member.filter(|member| member.id == id) else { return };
                 member.is_proposing = false;
-                member.is_in |= is_done;
+                member.has_joined |= is_done;
                 member.wants_join |= is_join && !is_done;
                 key
             }
@@ -124,10 +129,10 @@ impl Engine {
         self.readers.wake(key);
     }
 
-    fn filled(&mut self, now: Millis, key: Key, is_done: bool) -> Option<()> {
+    fn on_reader_batch_result(&mut self, now: Millis, key: Key, is_done: bool) -> Option<()> {
         let (reader, session) = (self.readers.get_mut(key)?, self.sessions.get_mut(key.slot)?);
         reader.is_filling = false;
-        reader.member.iter_mut().filter(|_| !is_done).for_each(|member| member.queue_again());
+        reader.member.iter_mut().filter(|_| !is_done).for_each(|member| member.requeue_leases());
         let (store, state) = (self.durable.store()?, &mut reader.state);
         let stored = store.consumers().position_of(session.client_id.as_str(), state.tag.text())?;
         if stored.offset > state.position.offset && !reader.is_rewound {
@@ -135,15 +140,16 @@ impl Engine {
         }
         // The state's notification may be late, and the reader must not outrun its client.
         session.durable.as_mut()?.has_more = true;
-        self.pump(now, key.slot);
+        self.send_pending(now, key.slot);
         Some(())
     }
 
     /// Wakes readers whose timers have expired, and retries lost reports.
-    pub(in crate::engine) fn time_readers(&mut self, now: Millis) {
+    pub(in crate::engine) fn run_reader_timers(&mut self, now: Millis) {
         self.readers.wake_due(now);
-        while let Some((_, report)) = self.readers.lost.pop_front_if(|(at, _)| *at <= now) {
-            self.propose_report(report);
+        while let Some((_, report)) = self.readers.report_retries.pop_front_if(|(at, _)| *at <= now)
+        {
+            self.propose_lease_report(report);
         }
     }
 }

@@ -3,7 +3,7 @@
 use broker_policy::Action;
 
 use super::send::SendResult;
-use super::{Reader, TURN_WORK, Turn, WaitFor, read, work_of};
+use super::{Reader, TURN_WORK, Turn, WaitFor, item_cost, read_stream};
 use crate::engine::Engine;
 use crate::state::streams::{Item, Read};
 use crate::state::{Position, ReaderState};
@@ -21,11 +21,11 @@ impl Engine {
             return WaitFor::Outcome;
         }
         let mut unconfirmed = reader.state.position;
-        let next = self.read_on(turn, reader, &mut unconfirmed);
+        let next = self.continue_replay(turn, reader, &mut unconfirmed);
         if !turn.batch.is_empty() {
             // Only the replicated state may advance the position past these messages.
             let to = std::mem::replace(&mut reader.state.position, unconfirmed);
-            self.propose_fill(turn, reader, Some(to));
+            self.propose_batch(turn, reader, Some(to));
             return WaitFor::Outcome;
         }
         if self.sessions.get(turn.key.slot).is_some_and(|session| session.durable.is_some()) {
@@ -36,14 +36,14 @@ impl Engine {
                 reader.due_at = save_at;
             } else if offset > reader.saved.0 {
                 reader.saved = (offset, turn.now);
-                self.save_position(turn.key.slot, &reader.state);
+                self.save_reader_position(turn.key.slot, &reader.state);
             }
         }
         next
     }
 
     /// `unconfirmed` becomes the position of the first message of the turn's batch.
-    fn read_on(
+    fn continue_replay(
         &mut self,
         turn: &mut Turn<'_>,
         reader: &mut Reader,
@@ -57,7 +57,7 @@ impl Engine {
         while turn.work < TURN_WORK {
             turn.work += 1;
             let offset = state.position.offset;
-            let page = match read(turn.store.streams(), &state.selection, offset, turn.now) {
+            let page = match read_stream(turn.store.streams(), &state.selection, offset, turn.now) {
                 Read::Page(page) => page,
                 Read::Loading => return WaitFor::Change,
                 Read::Gone => return WaitFor::Gone,
@@ -67,7 +67,7 @@ impl Engine {
                 }
                 Read::Overtaken(first) => {
                     if reader.has_begun {
-                        self.tell_overtaken(turn, state, first.saturating_sub(offset));
+                        self.report_stream_gap(turn, state, first.saturating_sub(offset));
                     }
                     state.position.offset = first;
                     continue;
@@ -79,8 +79,8 @@ impl Engine {
                 if turn.work >= TURN_WORK {
                     return WaitFor::Turn;
                 }
-                turn.work += work_of(&item);
-                if !self.is_wanted(turn, state, &item) {
+                turn.work += item_cost(&item);
+                if !self.reader_wants_item(turn, state, &item) {
                     continue;
                 }
                 if item.id <= state.past_id && !may_replay {
@@ -89,7 +89,7 @@ impl Engine {
                 if turn.batch.is_empty() {
                     *unconfirmed = state.position;
                 }
-                if let SendResult::Waits(next) = self.send_item(turn, state, &item, 0) {
+                if let SendResult::Waits(next) = self.send_stream_item(turn, state, &item, 0) {
                     return next;
                 }
             }
@@ -98,7 +98,7 @@ impl Engine {
         WaitFor::Turn
     }
 
-    fn is_wanted(&self, turn: &Turn<'_>, reader: &ReaderState, item: &Item<'_>) -> bool {
+    fn reader_wants_item(&self, turn: &Turn<'_>, reader: &ReaderState, item: &Item<'_>) -> bool {
         let is_own = || {
             let session = self.sessions.get(turn.key.slot);
             session.is_some_and(|session| session.client_id.as_str() == item.client_id())

@@ -80,16 +80,16 @@ pub(in crate::engine) struct Readers {
     tails: BTreeMap<(Arc<str>, u64), Tail>,
     /// Readers waiting for any change, and readers not yet woken for the last one.
     watching: BTreeSet<Key>,
-    stirred: BTreeSet<Key>,
+    pending_wakes: BTreeSet<Key>,
     /// The store's change count when the watchers, and the tails, were last woken.
     seen: [u64; 2],
-    for_log: VecDeque<Key>,
+    awaiting_log: VecDeque<Key>,
     filling_bytes: usize,
     timers: BTreeSet<(Millis, Key)>,
     /// SUBSCRIBEs that wait for the log.
     pub(super) opening: BTreeMap<ConnectionId, PendingSubscribe>,
     /// Reports to retry, and when. Bounded, because members get no new leases meanwhile.
-    pub(super) lost: VecDeque<(Millis, Box<Report>)>,
+    pub(super) report_retries: VecDeque<(Millis, Box<Report>)>,
     /// Queued messages that disk damage destroyed, by client and reader, until its next message.
     pub(in crate::engine) destroyed: BTreeMap<(crate::types::ClientId, Arc<str>), u64>,
     waker: Option<Waker>,
@@ -131,7 +131,7 @@ impl Readers {
         self.all.range(keys_of(slot)).map(|(key, _)| *key).collect()
     }
 
-    pub(in crate::engine) fn of(
+    pub(in crate::engine) fn of_session(
         &self,
         slot: SessionSlot,
     ) -> impl Iterator<Item = &ReaderState> + Clone {
@@ -139,7 +139,10 @@ impl Readers {
     }
 
     /// The filters of a session's readers that wait for a permission.
-    pub(in crate::engine) fn denied(&self, slot: SessionSlot) -> impl Iterator<Item = &str> {
+    pub(in crate::engine) fn denied_filters(
+        &self,
+        slot: SessionSlot,
+    ) -> impl Iterator<Item = &str> {
         let own = self.all.range(keys_of(slot)).map(|(_, reader)| reader);
         own.filter(|it| matches!(it.waits_for, WaitFor::Denied(_))).map(|it| it.state.tag.text())
     }
@@ -161,7 +164,7 @@ impl Readers {
         if waited_for == WaitFor::Message
             && let Some(tail) = self.tails.get_mut(&reader.tail())
         {
-            tail.leave(key, &mut reader.state);
+            tail.remove_reader(key, &mut reader.state);
         }
         if waited_for != WaitFor::Turn {
             // A loaded page stays in memory only for a moment.
@@ -174,7 +177,7 @@ impl Readers {
 
     /// Wakes the readers that wait for this client's capacity.
     #[inline]
-    pub(in crate::engine) fn room_at(&mut self, slot: SessionSlot) {
+    pub(in crate::engine) fn wake_on_capacity(&mut self, slot: SessionSlot) {
         if !self.all.is_empty() {
             self.wake_if(slot, |reader| reader.waits_for == WaitFor::Room);
         }
@@ -182,14 +185,21 @@ impl Readers {
 
     /// Completes a delivery. A group lease ends with the outcome `end`.
     #[inline]
-    pub(in crate::engine) fn delivered(&mut self, slot: SessionSlot, id: PacketId, end: LeaseEnd) {
+    pub(in crate::engine) fn complete_delivery(
+        &mut self,
+        slot: SessionSlot,
+        id: PacketId,
+        end: LeaseEnd,
+    ) {
         if !self.all.is_empty() {
-            self.wake_if(slot, |it| it.member.as_mut().is_some_and(|it| it.delivered(id, end)));
+            self.wake_if(slot, |it| {
+                it.member.as_mut().is_some_and(|it| it.complete_delivery(id, end))
+            });
         }
     }
 
     /// Handles an ACL change. A member is offered the messages that it declined again.
-    pub(in crate::engine) fn permissions_changed(&mut self, slot: SessionSlot) {
+    pub(in crate::engine) fn on_permissions_changed(&mut self, slot: SessionSlot) {
         self.wake_if(slot, |reader| {
             reader.member.iter_mut().for_each(|member| member.wants_join = true);
             true
@@ -206,8 +216,8 @@ impl Readers {
     pub(super) fn poll(&mut self, streams: &StreamStore, waker: &Waker) -> Poll<()> {
         let has_changed = |seen| streams.poll_changed(seen, waker).is_ready();
         if self.ready.iter().any(|line| !line.is_empty())
-            || !self.for_log.is_empty() && self.may_fill()
-            || !self.stirred.is_empty()
+            || !self.awaiting_log.is_empty() && self.may_propose_batch()
+            || !self.pending_wakes.is_empty()
             || self.tails.values().any(|tail| tail.is_due)
             || !self.watching.is_empty() && has_changed(self.seen[0])
             || !self.tails.is_empty() && has_changed(self.seen[1])
@@ -219,12 +229,18 @@ impl Readers {
     }
 
     /// Wakes readers affected by stream changes, within about `work_max`. Returns the work done.
-    pub(super) fn stir(&mut self, streams: &StreamStore, now: Millis, work_max: usize) -> usize {
-        let changes = streams.changes();
-        if self.stirred.is_empty() && std::mem::replace(&mut self.seen[0], changes) != changes {
-            self.stirred = std::mem::take(&mut self.watching);
+    pub(super) fn wake_readers(
+        &mut self,
+        streams: &StreamStore,
+        now: Millis,
+        work_max: usize,
+    ) -> usize {
+        let changes = streams.change_count();
+        if self.pending_wakes.is_empty() && std::mem::replace(&mut self.seen[0], changes) != changes
+        {
+            self.pending_wakes = std::mem::take(&mut self.watching);
         }
-        let stirred = std::iter::from_fn(|| self.stirred.pop_first());
+        let stirred = std::iter::from_fn(|| self.pending_wakes.pop_first());
         let mut woken: Vec<Key> = stirred.take(work_max / READER_WORK).collect();
         let mut work = woken.len();
         if std::mem::replace(&mut self.seen[1], changes) != changes {
@@ -233,9 +249,9 @@ impl Readers {
         }
         let share = work_max / self.tails.len().max(1) + READER_WORK;
         for tail in self.tails.values_mut().filter(|tail| tail.is_due) {
-            work += tail.follow(streams, now, share, &mut |tail, key| {
+            work += tail.scan_new_messages(streams, now, share, &mut |tail, key| {
                 if let Some(reader) = self.all.get_mut(&key) {
-                    tail.leave(key, &mut reader.state);
+                    tail.remove_reader(key, &mut reader.state);
                 }
                 woken.push(key);
             });
@@ -245,8 +261,8 @@ impl Readers {
     }
 
     pub(super) fn next_ready(&mut self, prefers_urgent: bool) -> Option<Key> {
-        if self.may_fill()
-            && let Some(key) = self.for_log.pop_front()
+        if self.may_propose_batch()
+            && let Some(key) = self.awaiting_log.pop_front()
         {
             // The longest waiter. A reader woken meanwhile is already in a run queue.
             let reader = self.all.get_mut(&key).filter(|reader| reader.waits_for == WaitFor::Log);
@@ -267,10 +283,10 @@ impl Readers {
         reader.waits_for = next;
         match next {
             WaitFor::Turn => self.ready[0].push_back(key),
-            WaitFor::Log => self.for_log.push_back(key),
+            WaitFor::Log => self.awaiting_log.push_back(key),
             WaitFor::Message => {
                 let tail = self.tails.entry(reader.tail());
-                tail.or_insert_with(|| Tail::new(&reader.state)).enter(key, &reader.state);
+                tail.or_insert_with(|| Tail::new(&reader.state)).add_reader(key, &reader.state);
             }
             _ => {}
         }
@@ -285,22 +301,22 @@ impl Readers {
         self.all.insert(key, reader);
     }
 
-    pub(super) const fn may_fill(&self) -> bool {
+    pub(super) const fn may_propose_batch(&self) -> bool {
         self.filling_bytes < FILLING_BYTES_MAX
     }
 
-    pub(super) const fn begin_fill(&mut self, bytes: usize) {
+    pub(super) const fn begin_queue_batch(&mut self, bytes: usize) {
         self.filling_bytes += bytes;
     }
 
-    pub(super) fn end_fill(&mut self, bytes: usize) {
+    pub(super) fn end_queue_batch(&mut self, bytes: usize) {
         self.filling_bytes -= bytes;
         self.waker.take().into_iter().for_each(Waker::wake);
     }
 
     pub(in crate::engine) fn next_timeout(&self) -> Option<Millis> {
         let timer = self.timers.first().map(|(at, _)| *at);
-        timer.into_iter().chain(self.lost.front().map(|(at, _)| *at)).min()
+        timer.into_iter().chain(self.report_retries.front().map(|(at, _)| *at)).min()
     }
 
     pub(super) fn wake_due(&mut self, now: Millis) {

@@ -12,7 +12,7 @@ use crate::codec::PublishHeader;
 use crate::codec::packet::Publish;
 use crate::connection::{Connection, ConnectionSlot};
 use crate::engine::Engine;
-use crate::engine::config::size;
+use crate::engine::config::to_usize;
 use crate::engine::durable::{CommitLevel, Completion};
 use crate::engine::outgoing::{HookStage, Outgoing, Sent};
 use crate::engine::publish_frame_cache::mount_bytes;
@@ -42,27 +42,27 @@ pub(super) enum SendResult {
     Waits(WaitFor),
 }
 
-fn may_have(permissions: &Authorizer, topic: &str, is_past: bool) -> bool {
+fn may_receive(permissions: &Authorizer, topic: &str, is_past: bool) -> bool {
     permissions.allows(Action::Receive, topic)
         && (!is_past || permissions.allows(Action::Replay, topic))
 }
 
 /// Whether a delivery that began before UNSUBSCRIBE may be completed. [MQTT-3.10.4-3]
-fn may_complete(client: &Authorizer, topic: &str) -> bool {
-    client.allows(Action::Subscribe, topic) && may_have(client, topic, true)
+fn may_complete_delivery(client: &Authorizer, topic: &str) -> bool {
+    client.allows(Action::Subscribe, topic) && may_receive(client, topic, true)
 }
 
 /// Whether the client may still use this reader for a message that it has not acknowledged.
 fn may_read(client: &Authorizer, on: Option<&Connection>, reader: &ReaderState, id: u64) -> bool {
     let (Selection { stream, group, filter, .. }, qos) = (&reader.selection, reader.options.qos);
     let needs_replay = id <= reader.past_id || group.is_some();
-    !(client.has_service() && on.is_some_and(|it| it.source_refuses(client, filter, qos)))
+    !(client.uses_http_authorizer() && on.is_some_and(|it| it.provider_denies(client, filter, qos)))
         && client.allows_stream_filter(filter, qos)
         && client.stream_denial(stream, group.as_deref(), needs_replay).is_none()
         && (!needs_replay || client.allows(Action::Replay, filter))
 }
 
-fn property<'a>(publish: &Publish<'a>, name: &str) -> Option<&'a str> {
+fn user_property<'a>(publish: &Publish<'a>, name: &str) -> Option<&'a str> {
     Some(publish.properties.user_properties.iter().find(|it| it.0 == name)?.1)
 }
 
@@ -79,20 +79,20 @@ impl Readers {
         delivery: &Delivery,
     ) -> Option<Result<bool, Rewind>> {
         let (_, text) = ReaderTag::split(delivery.share.as_deref()?)?;
-        let publish = delivery.message.publish()?;
+        let publish = delivery.message.as_publish()?;
         let Some((key, reader)) = self.get(slot, text) else {
-            return Some(Ok(may_complete(client, publish.topic)));
+            return Some(Ok(may_complete_delivery(client, publish.topic)));
         };
-        let id = property(&publish, ID)?.parse().ok()?;
+        let id = user_property(&publish, ID)?.parse().ok()?;
         Some(match may_read(client, Some(connection), reader, id) {
-            true => Ok(may_have(client, publish.topic, id <= reader.past_id)),
+            true => Ok(may_receive(client, publish.topic, id <= reader.past_id)),
             false => Err(Rewind(key, id)),
         })
     }
 }
 
 impl Engine {
-    pub(super) fn send_item(
+    pub(super) fn send_stream_item(
         &mut self,
         turn: &mut Turn<'_>,
         reader: &mut ReaderState,
@@ -100,26 +100,27 @@ impl Engine {
         failures: u32,
     ) -> SendResult {
         let (slot, qos) = (turn.key.slot, reader.options.qos);
-        if let Some(next) = self.obstacle(turn, qos, item.bytes()) {
+        if let Some(next) = self.send_blocker(turn, qos, item.bytes()) {
             return SendResult::Waits(next);
         }
-        let (Some(session), Some(mut publish)) = (self.sessions.get(slot), item.publish()) else {
+        let (Some(session), Some(mut publish)) = (self.sessions.get(slot), item.as_publish())
+        else {
             return SendResult::Refused;
         };
-        let is_allowed = if may_have(&session.authorizer, publish.topic, item.id <= reader.past_id)
-        {
-            // A durable queue queries the provider at send time; an HTTP service, only per filter.
-            let is_settled = turn.is_queued || session.authorizer.has_service();
-            let mut deliveries = self.deliveries();
-            let ask = || deliveries.source_lets_receive(turn.now, turn.connection, publish.topic);
-            is_settled.then_some(true).or_else(ask)
-        } else {
-            self.counters.dropped.receive_denied += 1;
-            Some(false)
-        };
+        let is_allowed =
+            if may_receive(&session.authorizer, publish.topic, item.id <= reader.past_id) {
+                // A durable queue queries the provider at send time; an HTTP service, only per filter.
+                let is_settled = turn.is_queued || session.authorizer.uses_http_authorizer();
+                let mut deliveries = self.deliveries();
+                let ask = || deliveries.provider_allows(turn.now, turn.connection, publish.topic);
+                is_settled.then_some(true).or_else(ask)
+            } else {
+                self.counters.dropped.receive_denied += 1;
+                Some(false)
+            };
         let Some(is_allowed) = is_allowed else { return SendResult::Waits(WaitFor::Room) };
         if !is_allowed {
-            self.outputs().tap(|tap| tap.lost(slot, &publish, TracedDrop::Denied));
+            self.outputs().tap(|tap| tap.trace_drop(slot, &publish, TracedDrop::Denied));
             return SendResult::Refused;
         }
         (publish.qos, publish.retain) = (qos, publish.retain && reader.options.retain_as_published);
@@ -129,8 +130,10 @@ impl Engine {
         turn.needs_bodies |= properties.missed > 0 || failures > 0;
         let mut id = std::mem::take(&mut turn.id_text);
         let mut send = |publish: &Publish<'_>| match turn.is_queued {
-            true => turn.add(item, publish),
-            false => self.send_now(turn, reader, Outgoing::new(publish, item.expires_at)),
+            true => turn.add_to_batch(item, publish),
+            false => {
+                self.send_stream_message(turn, reader, Outgoing::new(publish, item.expires_at))
+            }
         };
         let sending =
             if has_properties { properties.add(&publish, &mut id, send) } else { send(&publish) };
@@ -143,11 +146,11 @@ impl Engine {
     }
 
     /// The condition, if any, that a message of this size must wait for.
-    fn obstacle(&mut self, turn: &Turn<'_>, qos: QoS, bytes: usize) -> Option<WaitFor> {
+    fn send_blocker(&mut self, turn: &Turn<'_>, qos: QoS, bytes: usize) -> Option<WaitFor> {
         let (slot, config) = (turn.key.slot, &self.config);
         if turn.is_queued {
             let messages_max = BATCH_MESSAGES.min(config.sessions.queued_messages_max as usize / 4);
-            let bytes_max = BATCH_BYTES.min(size(config.sessions.queued_bytes_max) / 4);
+            let bytes_max = BATCH_BYTES.min(to_usize(config.sessions.queued_bytes_max) / 4);
             // Many readers together must not exhaust the disk or the total queue capacity.
             let is_tight = turn.store.is_disk_low()
                 || turn.store.queued_bytes() > config.sessions.durable_bytes_max / 2;
@@ -156,31 +159,31 @@ impl Engine {
                 || turn.batch_bytes + bytes > bytes_max;
             return match turn.batch.is_empty() {
                 false => is_full.then_some(WaitFor::Outcome),
-                true if self.sessions.has_durable(slot) => Some(WaitFor::Room),
-                true if !turn.store.allowance().take_copy(bytes)
-                    && self.sessions.get(slot).is_some_and(|it| !it.in_flight.has_room(1)) =>
+                true if self.sessions.has_durable_pending(slot) => Some(WaitFor::Room),
+                true if !turn.store.allowance().try_charge_copy(bytes)
+                    && self.sessions.get(slot).is_some_and(|it| !it.in_flight.can_send(1)) =>
                 {
                     Some(WaitFor::Room)
                 }
-                true => (!self.readers.may_fill()).then_some(WaitFor::Log),
+                true => (!self.readers.may_propose_batch()).then_some(WaitFor::Log),
             };
         }
         let connection = self.connections.at(turn.connection)?;
         // Streams can wait, so a reader leaves half of the total limit to live messages.
         let mut budget = self.sessions.budget(config, &self.counters, Load::default());
         budget.used = budget.used + budget.used;
-        let is_tight = !self.sessions.get(slot)?.is_admitted(&budget, bytes);
+        let is_tight = !self.sessions.get(slot)?.has_budget_for(&budget, bytes);
         let (owed, window) =
-            (connection.owed_bytes(), if is_tight { 1 } else { connection.send_window });
+            (connection.unwritten_bytes(), if is_tight { 1 } else { connection.send_window });
         let has_room = owed <= OUTPUT_BYTES.min(config.mqtt.output_bytes_max as usize / 2)
-            && !self.connections.is_behind(connection, config.mqtt.output_bytes_max)
+            && !self.connections.is_output_full(connection, config.mqtt.output_bytes_max)
             && (qos == QoS::AtMostOnce
                 || self.sessions.get(slot)?.queue.is_empty()
-                    && self.deliveries().has_window(slot, window, bytes));
+                    && self.deliveries().has_window_space(slot, window, bytes));
         (!has_room).then_some(WaitFor::Room)
     }
 
-    fn send_now(
+    fn send_stream_message(
         &mut self,
         turn: &Turn<'_>,
         reader: &ReaderState,
@@ -195,7 +198,7 @@ impl Engine {
             let is_kept = is_persistent && reader.selection.group.is_none();
             let delivery = is_kept.then(|| out.delivery(qos, retain, ids)).flatten();
             let delivery = delivery.map(|it| Delivery { share: Some(reader.tag.to_share()), ..it });
-            let delivery = delivery.map(|it| self.sessions.charged(slot, it));
+            let delivery = delivery.map(|it| self.sessions.charge_delivery(slot, it));
             Some(self.sessions.get_mut(slot)?.in_flight.push(qos, delivery, Since::at(turn.now)))
         });
         let packet_id = packet_id.flatten();
@@ -203,7 +206,7 @@ impl Engine {
         let sent = self.outputs().send_publish(turn.now, turn.connection, &mut out, header, ids);
         if let Some(packet_id) = packet_id {
             if sent == Sent::TooLarge {
-                self.deliveries().take_back(slot, packet_id);
+                self.deliveries().remove_oversized(slot, packet_id);
             }
             self.deliveries().count_in_flight(slot);
         }
@@ -212,7 +215,7 @@ impl Engine {
 }
 
 impl Turn<'_> {
-    fn add(&mut self, item: &Item<'_>, publish: &Publish<'_>) -> SendResult {
+    fn add_to_batch(&mut self, item: &Item<'_>, publish: &Publish<'_>) -> SendResult {
         let Ok(message) = Message::new(publish, item.expires_at) else {
             return SendResult::Refused;
         };
@@ -225,7 +228,7 @@ impl Turn<'_> {
 impl Proposals<'_> {
     /// Whether to send a durable queue's message from the reader `text` now. `None`: the reader or
     /// lease has ended, or the message exceeds the stream's age limit.
-    pub(in crate::engine) fn reader_takes(
+    pub(in crate::engine) fn should_send_for_reader(
         &mut self,
         now: Millis,
         (slot, text): (SessionSlot, &str),
@@ -234,25 +237,25 @@ impl Proposals<'_> {
         dup: bool,
     ) -> Option<bool> {
         let session = self.sessions.get(slot)?;
-        let (permissions, publish) = (&session.authorizer, message.publish()?);
+        let (permissions, publish) = (&session.authorizer, message.as_publish()?);
         let Some((key, reader)) = self.readers.find(slot, text) else {
             let has_begun = dup && StreamAddress::parse(text)?.ok()?.group.is_none();
-            return has_begun.then(|| may_complete(permissions, publish.topic));
+            return has_begun.then(|| may_complete_delivery(permissions, publish.topic));
         };
-        let value = |name| property(&publish, name);
+        let value = |name| user_property(&publish, name);
         let (id, state): (u64, _) = (value(ID)?.parse().ok()?, &reader.state);
         if state.selection.group.is_some() {
             let failures =
                 value(TRY).map_or(Some(0), |it| it.parse::<u32>().ok()?.checked_sub(1))?;
-            reader.member.as_mut()?.leaves_queue(id, failures, packet_id)?;
+            reader.member.as_mut()?.mark_lease_sent(id, failures, packet_id)?;
         } else if !dup
             && self.durable.store()?.streams().is_too_old(&state.selection.stream, id, now)
         {
             self.counters.dropped.expired += 1;
             return None;
         }
-        if may_read(permissions, self.connections.of(session), state, id) {
-            return Some(may_have(permissions, publish.topic, id <= state.past_id));
+        if may_read(permissions, self.connections.of_session(session), state, id) {
+            return Some(may_receive(permissions, publish.topic, id <= state.past_id));
         }
         if state.selection.group.is_none() {
             self.rewind_reader(Rewind(key, id));
@@ -290,7 +293,7 @@ impl Outputs<'_> {
     /// Sends a stream message under the topic that its reader requested; `None` for other messages.
     /// ACLs and hooks have already checked the real topic.
     #[inline(never)]
-    pub(in crate::engine) fn send_tagged(
+    pub(in crate::engine) fn send_stream_publish(
         &mut self,
         now: Millis,
         slot: ConnectionSlot,
@@ -308,7 +311,7 @@ impl Outputs<'_> {
             publish.topic = &wrapped;
         }
         let mut plain = Outgoing::new(&publish, outgoing.expires_at);
-        plain.exit = HookStage::Released;
+        plain.hook_stage = HookStage::Released;
         Some(self.send_publish(now, slot, &mut plain, header, ids))
     }
 }

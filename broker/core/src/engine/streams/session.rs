@@ -43,12 +43,15 @@ impl Engine {
     }
 
     /// Removes and encodes an offline in-memory session's readers for a handover.
-    pub(in crate::engine) fn pack_readers(&mut self, slot: SessionSlot) -> Vec<SubscriptionState> {
+    pub(in crate::engine) fn export_readers(
+        &mut self,
+        slot: SessionSlot,
+    ) -> Vec<SubscriptionState> {
         let pack = |state: &ReaderState| {
             let filter = format!("{PACKED}{}", serde_json::to_string(state).ok()?).into();
             Some(SubscriptionState { filter, options: state.options, id: state.id })
         };
-        let packed = self.readers.of(slot).filter_map(pack).collect();
+        let packed = self.readers.of_session(slot).filter_map(pack).collect();
         self.drop_readers(slot);
         packed
     }
@@ -81,13 +84,13 @@ impl Engine {
                 && let Some(state) = self.take_reader(key)
                 && state.selection.group.is_none()
             {
-                self.save_position(slot, &state);
+                self.save_reader_position(slot, &state);
                 has_moved |= state.options.qos == crate::types::QoS::AtMostOnce;
             }
         }
         if has_moved {
             // The client's next Attach must not come first.
-            self.proposals().hand_over_batches();
+            self.proposals().submit_batches();
         }
     }
 
@@ -95,14 +98,14 @@ impl Engine {
         self.readers.wake(key);
         let reader = self.readers.get_mut(key)?;
         let (mut member, state) = (reader.member.take()?, reader.state.clone());
-        self.acknowledge_late(now, &state, &mut member);
-        let report = member.report(now, &state, true)?;
-        self.propose_report(Box::new(report));
+        self.apply_late_acks(now, &state, &mut member);
+        let report = member.take_report(now, &state, true)?;
+        self.propose_lease_report(Box::new(report));
         Some(())
     }
 
     /// Removes a reader from this engine, but not from the replicated state.
-    pub(super) fn retire_reader(&mut self, now: Millis, key: Key) -> Option<ReaderState> {
+    pub(super) fn unload_reader(&mut self, now: Millis, key: Key) -> Option<ReaderState> {
         self.leave_group(now, key);
         self.take_reader(key)
     }
@@ -115,9 +118,9 @@ impl Engine {
         text: &str,
     ) -> bool {
         let key = self.readers.find(slot, text).map(|(key, _)| key);
-        let Some(state) = key.and_then(|key| self.retire_reader(now, key)) else { return false };
-        self.propose_close(slot, text);
-        self.emit_reader(now, Event::Unsubscribed, slot, &state);
+        let Some(state) = key.and_then(|key| self.unload_reader(now, key)) else { return false };
+        self.propose_reader_removal(slot, text);
+        self.emit_reader_event(now, Event::Unsubscribed, slot, &state);
         true
     }
 
@@ -151,9 +154,10 @@ impl Engine {
         let inner = super::inner_filter(text, true)
             .and_then(|_| super::inner_filter(text, self.has_streams()))?;
         let listener = self.listeners().options_of_session(slot);
-        let real =
-            |text: &str| self.config.own_filter(listener, text).unwrap_or_else(|| text.into());
-        let is_ordinary = self.sessions.get(slot)?.subscription(&real(text)).is_some();
+        let real = |text: &str| {
+            self.config.effective_filter(listener, text).unwrap_or_else(|| text.into())
+        };
+        let is_ordinary = self.sessions.get(slot)?.subscription_index(&real(text)).is_some();
         (!is_ordinary).then(|| match self.sessions.may_unsubscribe(slot, &real(inner)) {
             true => ReasonCode::NoSubscriptionExisted,
             false => ReasonCode::NotAuthorized,
@@ -179,22 +183,22 @@ impl Engine {
                 // This wakes the reader, whose next turn reports the denial.
                 return self.leave_group(now, key);
             }
-            self.deliveries().tell_denied(key.slot, action, &state.selection.filter);
+            self.deliveries().log_denial(key.slot, action, &state.selection.filter);
             let why = format!(
                 "{} is paused until the client is authorised to read it again",
                 state.tag.text()
             );
-            self.note(now, id, ClientEventKind::Refused, why);
+            self.record_timeline_event(now, id, ClientEventKind::Refused, why);
         } else {
             // MQTT has no other way to say that a Subscription has ended.
             let why = if next == WaitFor::Gone { GONE } else { STUCK };
-            self.tell_trouble(key.slot, state.tag.text(), why.into());
+            self.report_reader_problem(key.slot, state.tag.text(), why.into());
             self.fail(now, id, Fault::Stream(why));
         }
         Some(())
     }
 
-    pub(super) fn tell_overtaken(
+    pub(super) fn report_stream_gap(
         &mut self,
         turn: &Turn<'_>,
         reader: &mut ReaderState,
@@ -203,11 +207,11 @@ impl Engine {
         reader.position.missed += missed;
         self.counters.stream_readers_overtaken += 1;
         let what = format!("retention removed up to {missed} messages before they were read");
-        self.tell_trouble(turn.key.slot, reader.tag.text(), what);
-        self.deliveries().emit_overtaken(turn.now, turn.key.slot, &reader.selection, missed);
+        self.report_reader_problem(turn.key.slot, reader.tag.text(), what);
+        self.deliveries().emit_stream_gap(turn.now, turn.key.slot, &reader.selection, missed);
     }
 
-    pub(super) fn tell_trouble(&mut self, slot: SessionSlot, filter: &str, what: String) {
+    pub(super) fn report_reader_problem(&mut self, slot: SessionSlot, filter: &str, what: String) {
         let Some(client_id) = self.sessions.get(slot).map(|it| it.client_id.clone()) else {
             return;
         };
@@ -218,7 +222,7 @@ impl Engine {
         });
     }
 
-    pub(super) fn emit_reader(
+    pub(super) fn emit_reader_event(
         &mut self,
         now: Millis,
         event: Event,

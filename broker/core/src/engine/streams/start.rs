@@ -28,7 +28,7 @@ pub(super) type Refusal = (ReasonCode, String);
 pub(super) struct Plan {
     pub(super) state: ReaderState,
     /// Whether the session already has this reader, which then keeps its position.
-    pub(super) goes_on: bool,
+    pub(super) is_existing: bool,
     /// Whether it resumes earlier reading, so that removed messages count as missed.
     pub(super) has_begun: bool,
 }
@@ -40,7 +40,7 @@ pub(in crate::engine) fn inner_filter(text: &str, has_streams: bool) -> Option<&
     (has_streams || StreamAddress::has_start(text)).then(|| address.map_or(text, |it| it.filter))
 }
 
-fn invalid(why: impl ToString) -> Refusal {
+fn invalid_filter(why: impl ToString) -> Refusal {
     (ReasonCode::TopicFilterInvalid, why.to_string())
 }
 
@@ -55,7 +55,7 @@ fn parse<'a>(
         Some(start) => start,
         None => {
             let offset = packet.user_properties.iter().find(|(name, _)| *name == OFFSET_PROPERTY);
-            offset.map_or(Ok(Start::New), |(_, value)| Start::of_offset(value))?
+            offset.map_or(Ok(Start::New), |(_, value)| Start::parse_offset(value))?
         }
     };
     Ok((address, time.map_or(Ok(start), |time| time.check_start(start, now))?))
@@ -63,7 +63,7 @@ fn parse<'a>(
 
 /// Whether the reader resumes after a message that retention has removed. A start time is only a
 /// lower bound, but a message ID requests every later message.
-fn resumes_too_late(address: &StreamAddress<'_>, stats: &StreamStats) -> bool {
+fn resumes_before_retention(address: &StreamAddress<'_>, stats: &StreamStats) -> bool {
     let oldest = stats.oldest_id.unwrap_or(stats.bounds.last_id + 1);
     matches!(address.start, Some(Start::From(id)) if (2..oldest).contains(&id))
 }
@@ -91,7 +91,8 @@ impl Engine {
         text: &str,
     ) -> Result<(&StreamStore, StreamStats), String> {
         let name = address.stream;
-        let is_subscribed = || self.readers.of(slot).any(|reader| reader.tag.text() == text);
+        let is_subscribed =
+            || self.readers.of_session(slot).any(|reader| reader.tag.text() == text);
         let store =
             self.durable.store().filter(|it| !it.is_orphaned_stream(name) || is_subscribed());
         let Some((store, stats)) = store.and_then(|it| Some((it, it.streams().stats(name)?)))
@@ -116,17 +117,22 @@ impl Engine {
         inner: &SubscribeFilter<'_>,
     ) -> Result<Plan, Refusal> {
         let time = self.durable.store().map(|store| store.time());
-        let (address, start) = parse(now, time, packet, text).map_err(invalid)?;
+        let (address, start) = parse(now, time, packet, text).map_err(invalid_filter)?;
         if text.len() > TEXT_BYTES_MAX {
-            return Err(invalid(format!("a stream filter is limited to {TEXT_BYTES_MAX} bytes")));
+            return Err(invalid_filter(format!(
+                "a stream filter is limited to {TEXT_BYTES_MAX} bytes"
+            )));
         } else if is_shared(inner.filter) {
-            return Err(invalid("put the group first, as in $share/GROUP/$stream/NAME/#"));
+            return Err(invalid_filter("put the group first, as in $share/GROUP/$stream/NAME/#"));
         }
         let checked = self.deliveries().check_subscription(slot, inner, packet.subscription_id);
         let Subscription { filter, mut options, id } = checked.map_err(|code| {
             (
                 code,
-                Fault::Code(code).text(PacketType::SubAck, &self.config).unwrap_or_default().into(),
+                Fault::Code(code)
+                    .reason_string(PacketType::SubAck, &self.config)
+                    .unwrap_or_default()
+                    .into(),
             )
         })?;
         let (name, is_member) = (address.stream, address.group.is_some());
@@ -137,18 +143,19 @@ impl Engine {
                 || !it.allows_stream_filter(&filter, options.qos)
         }) {
             self.counters.subscriptions_denied += 1;
-            self.deliveries().tell_denied(slot, Action::Subscribe, text);
+            self.deliveries().log_denial(slot, Action::Subscribe, text);
             return Err((ReasonCode::NotAuthorized, "an ACL denies this stream or group".into()));
         }
         let found = self.find_stream(slot, &address, text);
         let (streams, stats) =
             found.map_err(|why| (ReasonCode::ImplementationSpecificError, why))?;
         if lacks_at_sign(streams, &address, &filter) {
-            return Err(invalid("put @ before the start, as in $stream/NAME/@first/#"));
+            return Err(invalid_filter("put @ before the start, as in $stream/NAME/@first/#"));
         }
-        let least_id = self.durable.store().and_then(|store| store.time().least_id(start, now));
+        let least_id = self.durable.store().and_then(|store| store.time().start_id(start, now));
         let mut position = position_at(streams, name, least_id, stats.bounds.end);
-        let has_begun = start == Start::New || !is_member && resumes_too_late(&address, &stats);
+        let has_begun =
+            start == Start::New || !is_member && resumes_before_retention(&address, &stats);
         if has_begun && start != Start::New {
             position.offset = 0;
         }
@@ -163,7 +170,7 @@ impl Engine {
             && earlier.state.selection == selection
         {
             let state = ReaderState { options, id, ..earlier.state.clone() };
-            return Ok(Plan { state, goes_on: true, has_begun: true });
+            return Ok(Plan { state, is_existing: true, has_begun: true });
         }
         let permissions = self.sessions.get(slot).map(|session| &session.authorizer);
         if is_replay
@@ -171,12 +178,12 @@ impl Engine {
                 .is_some_and(|permissions| permissions.allows(Action::Replay, &selection.filter))
         {
             self.counters.subscriptions_denied += 1;
-            self.deliveries().tell_denied(slot, Action::Replay, &selection.filter);
+            self.deliveries().log_denial(slot, Action::Replay, &selection.filter);
             return Err((ReasonCode::NotAuthorized, NO_REPLAY.into()));
         }
         let prefix = if address.wrap { format!("{}/", address.prefix) } else { String::new() };
         let tag = ReaderTag::new(text, &prefix);
         let state = ReaderState { tag, selection, options, id, past_id, position };
-        Ok(Plan { state, goes_on: false, has_begun })
+        Ok(Plan { state, is_existing: false, has_begun })
     }
 }

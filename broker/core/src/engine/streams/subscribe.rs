@@ -20,7 +20,7 @@ use crate::connection::{PauseReason, slot_of};
 use crate::engine::Engine;
 use crate::engine::durable::{DISK_FULL, ProposalResult};
 use crate::engine::events::Event;
-use crate::engine::hooks::ruled_subscriptions;
+use crate::engine::hooks::subscriptions_after_hooks;
 use crate::engine::receive::{Handled, Interrupt};
 use crate::hooks::HookResult;
 use crate::session::SessionSlot;
@@ -50,7 +50,7 @@ impl Readers {
         self.opening.get(&id).is_some_and(|opening| opening.waits > 0)
     }
 
-    pub(in crate::engine) fn connection_ended(&mut self, id: ConnectionId) {
+    pub(in crate::engine) fn on_connection_closed(&mut self, id: ConnectionId) {
         self.opening.remove(&id);
     }
 }
@@ -69,24 +69,29 @@ impl Engine {
         let store = self.durable.store().filter(|store| store.has_feature(Feature::Streams));
         let has_streams = store.is_some_and(|store| !store.streams().is_empty());
         if store.is_some() && !self.readers.opening.contains_key(&id) {
-            self.propose_opening(ConsumerOperation::Look, id, 0);
+            self.propose_reader_open(ConsumerOperation::Look, id, 0);
             return Err(Interrupt::Blocked(PauseReason::Stream));
         }
         self.readers.opening.entry(id).or_default().has_streams.get_or_insert(has_streams);
         let inner = subscribe.filters.iter().map(|one| SubscribeFilter {
-            filter: self.inner_of(id, slot, one.filter).unwrap_or(one.filter),
+            filter: self.inner_filter(id, slot, one.filter).unwrap_or(one.filter),
             ..one
         });
         Ok(Some(inner.collect()))
     }
 
     /// `None` for an ordinary filter, including one subscribed to before any stream existed.
-    fn inner_of<'a>(&self, id: ConnectionId, slot: SessionSlot, text: &'a str) -> Option<&'a str> {
+    fn inner_filter<'a>(
+        &self,
+        id: ConnectionId,
+        slot: SessionSlot,
+        text: &'a str,
+    ) -> Option<&'a str> {
         let inner = inner_filter(text, self.readers.opening.get(&id)?.has_streams?)?;
-        let own = self.config.own_filter(self.listeners().options_of_session(slot), text);
+        let own = self.config.effective_filter(self.listeners().options_of_session(slot), text);
         self.sessions
             .get(slot)?
-            .subscription(own.as_deref().unwrap_or(text))
+            .subscription_index(own.as_deref().unwrap_or(text))
             .is_none()
             .then_some(inner)
     }
@@ -102,13 +107,15 @@ impl Engine {
         let Some(opening) = self.readers.opening.get(&id) else { return Ok(Served::new()) };
         if opening.plans.is_none() {
             let filters =
-                sent.filters.iter().zip(ruled_subscriptions(inner, hook_results)).enumerate();
+                sent.filters.iter().zip(subscriptions_after_hooks(inner, hook_results)).enumerate();
             let count_max = self.config.sessions.subscription_limit();
-            let mut room = READERS_MAX.min(count_max).saturating_sub(self.readers.of(slot).count());
+            let mut room =
+                READERS_MAX.min(count_max).saturating_sub(self.readers.of_session(slot).count());
             let mut plans = BTreeMap::new();
             for (place, (whole, ruled)) in filters.take(count_max) {
                 // A filter that a hook rejected is handled like an ordinary one.
-                let (Some(_), Ok(ruled)) = (self.inner_of(id, slot, whole.filter), ruled) else {
+                let (Some(_), Ok(ruled)) = (self.inner_filter(id, slot, whole.filter), ruled)
+                else {
                     continue;
                 };
                 let plan =
@@ -116,13 +123,13 @@ impl Engine {
                         let why = || {
                             format!("the limit is {READERS_MAX} stream subscriptions per session")
                         };
-                        let left = room.checked_sub(usize::from(!plan.goes_on));
+                        let left = room.checked_sub(usize::from(!plan.is_existing));
                         room = left.ok_or_else(|| (ReasonCode::QuotaExceeded, why()))?;
                         let fits = self.charge_reader(slot, &plan.state);
                         fits.then_some(plan)
                             .ok_or_else(|| (ReasonCode::QuotaExceeded, DISK_FULL.into()))
                     });
-                plan.iter().for_each(|plan| self.propose_plan(id, slot, place, plan));
+                plan.iter().for_each(|plan| self.propose_reader_plan(id, slot, place, plan));
                 plans.insert(place, plan);
             }
             self.readers.opening.entry(id).or_default().plans = Some(plans);
@@ -134,14 +141,14 @@ impl Engine {
         if let Some((&place, Err((_, why)))) = plans.iter().find(|(_, plan)| plan.is_err()) {
             // MQTT 3.1.1 has no Reason String.
             let text = sent.filters.iter().nth(place).map_or("", |one| one.filter);
-            self.tell_trouble(slot, text, why.clone());
-            self.note(
+            self.report_reader_problem(slot, text, why.clone());
+            self.record_timeline_event(
                 now,
                 id,
                 ClientEventKind::Refused,
                 format!("a subscription was refused: {why}"),
             );
-            self.connections.remark(slot_of(id), Some(sent.packet_id), why);
+            self.connections.set_reason_string(slot_of(id), Some(sent.packet_id), why);
         }
         let codes = plans.into_iter().map(|(place, plan)| match plan {
             Ok(plan) => (place, self.begin_reader(now, slot, plan)),
@@ -150,9 +157,15 @@ impl Engine {
         Ok(codes.collect())
     }
 
-    fn propose_plan(&mut self, id: ConnectionId, slot: SessionSlot, place: usize, plan: &Plan) {
-        let Plan { ref state, goes_on, .. } = *plan;
-        if state.selection.group.is_some() && !goes_on {
+    fn propose_reader_plan(
+        &mut self,
+        id: ConnectionId,
+        slot: SessionSlot,
+        place: usize,
+        plan: &Plan,
+    ) {
+        let Plan { ref state, is_existing, .. } = *plan;
+        if state.selection.group.is_some() && !is_existing {
             let (selection, start) = (state.selection.clone(), state.position);
             let user = NameHash::of_user(self.sessions.author(slot).and_then(|it| it.username));
             let create =
@@ -160,33 +173,37 @@ impl Engine {
                     true => ConsumerOperation::CreateFor { selection, start, user },
                     false => ConsumerOperation::Create { selection, start },
                 };
-            self.propose_opening(create, id, place);
+            self.propose_reader_open(create, id, place);
         }
         if let Some((client_id, attachment)) = self.sessions.durable_key(slot) {
             let session = SessionRef { client_id: &client_id, attachment };
             let reader = Cow::Borrowed(state);
-            self.propose_opening(ConsumerOperation::Open { session, reader, goes_on }, id, place);
+            self.propose_reader_open(
+                ConsumerOperation::Open { session, reader, goes_on: is_existing },
+                id,
+                place,
+            );
         }
     }
 
-    fn propose_opening(
+    fn propose_reader_open(
         &mut self,
         operation: ConsumerOperation<'_>,
         id: ConnectionId,
         place: usize,
     ) {
         self.readers.opening.entry(id).or_default().waits += 1;
-        self.propose_reading(operation, ReadingWait::Subscribe(id, place));
+        self.propose_consumer(operation, ReadingWait::Subscribe(id, place));
     }
 
-    pub(super) fn opening_answered(
+    pub(super) fn on_reader_open_result(
         &mut self,
         now: Millis,
         id: ConnectionId,
         place: usize,
         is: ProposalResult,
     ) {
-        if is != ProposalResult::Full && !self.goes_on(now, id, is) {
+        if is != ProposalResult::Full && !self.close_unless_committed(now, id, is) {
             return;
         }
         let Some(opening) = self.readers.opening.get_mut(&id) else { return };
@@ -197,26 +214,26 @@ impl Engine {
             && let Some(slot) = self.connections.get(id).and_then(|connection| connection.session)
             && !self.end_reader(now, slot, plan.state.tag.text())
         {
-            self.propose_close(slot, plan.state.tag.text());
+            self.propose_reader_removal(slot, plan.state.tag.text());
         }
         if !self.readers.is_proposing(id) {
-            self.resume(now, id, PauseReason::Stream);
+            self.resume_input(now, id, PauseReason::Stream);
         }
     }
 
     fn begin_reader(&mut self, now: Millis, slot: SessionSlot, plan: Plan) -> ReasonCode {
-        let Plan { state, goes_on, has_begun } = plan;
-        self.emit_reader(now, Event::Subscribed, slot, &state);
+        let Plan { state, is_existing, has_begun } = plan;
+        self.emit_reader_event(now, Event::Subscribed, slot, &state);
         let code = ReasonCode::granted(state.options.qos);
         match self.readers.find(slot, state.tag.text()) {
-            Some((_, reader)) if goes_on => {
+            Some((_, reader)) if is_existing => {
                 (reader.state.options, reader.state.id) = (state.options, state.id);
             }
             // The reader ended while the packet was blocked.
-            None if goes_on => return ReasonCode::UnspecifiedError,
+            None if is_existing => return ReasonCode::UnspecifiedError,
             earlier => {
                 if let Some((key, _)) = earlier {
-                    self.retire_reader(now, key);
+                    self.unload_reader(now, key);
                 }
                 self.add_reader(slot, Reader::new(state, has_begun));
             }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Key, READER_WORK, read, work_of};
+use super::{Key, READER_WORK, item_cost, read_stream};
 use crate::state::streams::{Read, StreamStore};
 use crate::state::{ReaderState, Selection};
 use crate::topic::FilterTrie;
@@ -13,7 +13,7 @@ use crate::types::Millis;
 type ReaderSet = BTreeSet<(u64, Key)>;
 
 /// The readers that have not seen the message at `offset`.
-fn before(crowd: &ReaderSet, offset: u64) -> impl Iterator<Item = Key> {
+fn readers_before(crowd: &ReaderSet, offset: u64) -> impl Iterator<Item = Key> {
     crowd.iter().take_while(move |(at, _)| *at <= offset).map(|(_, key)| *key)
 }
 
@@ -39,7 +39,7 @@ impl Tail {
         self.all.is_empty()
     }
 
-    pub(super) fn enter(&mut self, key: Key, reader: &ReaderState) {
+    pub(super) fn add_reader(&mut self, key: Key, reader: &ReaderState) {
         let offset = reader.position.offset;
         if self.is_empty() || offset < self.offset {
             self.offset = offset;
@@ -51,7 +51,7 @@ impl Tail {
     }
 
     /// Removes a reader, if present, and advances it past the messages already examined.
-    pub(super) fn leave(&mut self, key: Key, reader: &mut ReaderState) {
+    pub(super) fn remove_reader(&mut self, key: Key, reader: &mut ReaderState) {
         let (entry, filter) = ((reader.position.offset, key), &reader.selection.filter);
         if self.all.remove(&entry) {
             for crowd in self.by_filter.get_mut(filter) {
@@ -63,7 +63,7 @@ impl Tail {
     }
 
     /// Examines new messages, and returns the work done. `wake` must remove its reader.
-    pub(super) fn follow(
+    pub(super) fn scan_new_messages(
         &mut self,
         streams: &StreamStore,
         now: Millis,
@@ -80,18 +80,20 @@ impl Tail {
         };
         while work < work_max && self.is_due {
             work += 1;
-            let first = match read(streams, &self.selection, self.offset, now) {
+            let first = match read_stream(streams, &self.selection, self.offset, now) {
                 Read::Page(page) if !self.is_empty() => {
                     for item in page.iter() {
                         self.offset = item.offset;
                         let mut keys = Vec::new();
                         self.by_filter.for_each_match(item.topic(), |crowd| {
-                            keys.extend(before(crowd, item.offset).take(count_max - keys.len()));
+                            keys.extend(
+                                readers_before(crowd, item.offset).take(count_max - keys.len()),
+                            );
                         });
                         if work >= work_max || !wake_all(self, keys, &mut work) {
                             return work;
                         }
-                        work += work_of(&item);
+                        work += item_cost(&item);
                     }
                     self.offset = page.end();
                     continue;
@@ -104,7 +106,7 @@ impl Tail {
                 }
             };
             // The woken readers detect the cause themselves.
-            let keys = before(&self.all, first.saturating_sub(1)).take(count_max).collect();
+            let keys = readers_before(&self.all, first.saturating_sub(1)).take(count_max).collect();
             if wake_all(self, keys, &mut work) {
                 self.offset = first;
             }

@@ -34,7 +34,10 @@ fn the_heaviest_publishers_are_paused_until_memory_pressure_ends() {
     assert_eq!(rig.engine.counters().pressure_pauses, 1);
     assert_eq!(rig.resumed, []);
     rig.engine.set_pressure(rig.now, Pressure::Slow);
-    assert!(rig.engine.counters().pressed_bytes >= 1000, "what it has sent waits in its buffer");
+    assert!(
+        rig.engine.counters().paused_input_bytes >= 1000,
+        "what it has sent waits in its buffer"
+    );
     send(&mut rig, light, "small");
     assert_eq!(
         rig.received(watch).len(),
@@ -43,7 +46,7 @@ fn the_heaviest_publishers_are_paused_until_memory_pressure_ends() {
     );
 
     rig.engine.set_pressure(rig.now, Pressure::None);
-    assert_eq!(rig.engine.counters().pressed_bytes, 0);
+    assert_eq!(rig.engine.counters().paused_input_bytes, 0);
     rig.settle();
     assert_eq!(rig.received(watch).len(), 2, "what was held up comes, nothing is lost");
     assert_eq!(rig.resumed, [heavy]);

@@ -22,7 +22,7 @@ fn ban(rig: &mut Rig, kind: BanKind, value: &str) {
 
 fn knock(rig: &mut Rig, (client_id, user, address): (&str, &str, &str)) -> ConnectionId {
     let id = rig.open();
-    rig.engine.note_address(id, Some(address.parse().unwrap()));
+    rig.engine.record_address(id, Some(address.parse().unwrap()));
     rig.send(id, &Packet::Connect(Connect { user_name: Some(user), ..connect(client_id) }));
     id
 }

@@ -67,7 +67,7 @@ impl Bus {
         let ready: Vec<_> = states.flat_map(|state| std::mem::take(&mut state.elsewhere)).collect();
         for ready in &ready {
             let rig = &mut self.rigs[ready.holder.node.0 as usize];
-            rig.engine.sessions_ready(rig.now, Some(std::slice::from_ref(&ready.client_id)));
+            rig.engine.wake_sessions(rig.now, Some(std::slice::from_ref(&ready.client_id)));
             rig.settle();
         }
         !ready.is_empty()
@@ -80,11 +80,11 @@ impl Bus {
         for to in (0..self.rigs.len()).filter(|to| *to != from) {
             let [node, own] = [from, to].map(|it| self.rigs[it].engine.config.node);
             let node = (node != own).then_some(node);
-            let changes = changes.iter().map(|c| c.clone().at(destination(from), node));
+            let changes = changes.iter().map(|c| c.clone().to_remote(destination(from), node));
             self.rigs[to].learn(changes);
         }
         let rig = &mut self.rigs[from];
-        rig.engine.interest_confirmed(rig.now, seq);
+        rig.engine.on_interest_confirmed(rig.now, seq);
         rig.settle();
         true
     }
@@ -106,7 +106,7 @@ impl Bus {
                     }
                     has_moved = true;
                     let rig = &mut self.rigs[to];
-                    rig.engine.deliver_from(rig.now, Some(destination(from)), &batch);
+                    rig.engine.deliver_forwarded_from(rig.now, Some(destination(from)), &batch);
                     rig.settle();
                 }
             }

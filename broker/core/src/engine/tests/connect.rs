@@ -110,7 +110,7 @@ fn bad_credentials_get_a_connack_and_a_missing_arbiter_closes_without_one() {
     assert_eq!(request.password.as_deref(), Some(&b"secret"[..]));
     assert!(!format!("{request:?}").contains("secret"));
     let reason_code = ReasonCode::BadUserNameOrPassword;
-    rig.engine.authenticated(rig.now, id, AuthOutcome::Refused { reason_code });
+    rig.engine.on_authenticated(rig.now, id, AuthOutcome::Refused { reason_code });
     rig.settle();
     assert_eq!(rig.received(id), ["CONNACK 0x86"]);
     assert!(rig.is_closed(id));
@@ -118,7 +118,7 @@ fn bad_credentials_get_a_connack_and_a_missing_arbiter_closes_without_one() {
     (rig.answers.authenticate, rig.answers.claim) = (true, false);
     let id = rig.open();
     rig.send(id, &Packet::Connect(connect("a")));
-    rig.engine.claimed(rig.now, id, ClaimOutcome::Unavailable);
+    rig.engine.on_claim(rig.now, id, ClaimOutcome::Unavailable);
     rig.settle();
     assert!(rig.received(id).is_empty() && rig.is_closed(id));
     assert_eq!(rig.engine.counters().connects_refused, 2);
@@ -298,10 +298,10 @@ fn connection_ids_are_not_reused() {
 fn drain_disconnects_all_clients_and_keeps_sessions() {
     let mut rig = Rig::new();
     let (a, b) = (rig.client("a"), rig.connect(returning("b")));
-    assert_eq!(rig.engine.drain_some(rig.now, 1), 1);
+    assert_eq!(rig.engine.drain_batch(rig.now, 1), 1);
     rig.settle();
     assert!(rig.is_closed(a) && !rig.is_closed(b));
-    assert_eq!(rig.engine.drain_some(rig.now, 9), 1);
+    assert_eq!(rig.engine.drain_batch(rig.now, 9), 1);
     rig.settle();
     assert_eq!(
         (rig.received(a), rig.received(b)),

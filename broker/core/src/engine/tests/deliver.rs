@@ -183,9 +183,9 @@ fn a_client_that_does_not_read_loses_qos_0_only() {
     assert_eq!(rig.engine.counters().dropped.slow_consumer, 3);
     assert_eq!(rig.engine.counters().queued_messages, 3);
     let mut touched = Vec::new();
-    rig.engine.take_touched(&mut touched);
+    rig.engine.take_pending_writers(&mut touched);
     assert_eq!(rig.received(a).len(), 2);
-    rig.engine.take_touched(&mut touched);
+    rig.engine.take_pending_writers(&mut touched);
     assert_eq!(touched.last(), Some(&a));
     assert_eq!(rig.received(a).len() + rig.received(a).len(), 3);
     assert_eq!(rig.received(a).len(), 0);

@@ -152,7 +152,7 @@ fn random_client_ids_and_failed_logins_evict_no_regular_device() {
     for number in 0..10 {
         let client_id = format!("random-{number}");
         let who = RejectedClient { client_id: Some("stranger"), ..RejectedClient::default() };
-        rig.engine.note_refused(rig.now, who, "wrong password".into());
+        rig.engine.record_rejection(rig.now, who, "wrong password".into());
         rig.visit(&client_id);
     }
     let all = DeviceQuery::default();

@@ -8,8 +8,8 @@ use crate::types::{ConnectionId, ProtocolVersion, QoS};
 
 /// An offline durable subscriber, a non-durable one, and a publisher.
 fn rig() -> (Rig, ConnectionId, ConnectionId) {
-    let kept = DelayLimits { messages_max: 9, bytes_max: 10_000 };
-    let delayed = DelayedLimits { messages_max: 9, bytes_max: 10_000, seconds_max: 60, kept };
+    let replicated = DelayLimits { messages_max: 9, bytes_max: 10_000 };
+    let delayed = DelayedLimits { messages_max: 9, bytes_max: 10_000, seconds_max: 60, replicated };
     let mut rig = Rig::durable_with(EngineConfig { delayed, ..EngineConfig::default() });
     let durable = rig.connect(returning("d"));
     rig.subscribe(durable, "kept/#", AtLeastOnce);
@@ -117,7 +117,7 @@ fn a_burst_of_large_messages_is_limited_until_it_commits() {
 fn tick(rig: &Rig) {
     rig.store().set_disk_low(true);
     rig.store().measure_allowance(None, 64, 0);
-    rig.store().allowance().settle();
+    rig.store().allowance().refund_unused();
 }
 
 /// Connects with a QoS 1 will, and returns the connection if it is accepted.
@@ -137,7 +137,7 @@ fn every_accepted_will_is_stored_and_only_those_that_take_space_are_limited() {
         (WillStorage::Replicated, returning("a")),
     ] {
         let (mut rig, ..) = rig();
-        rig.store().wills().set_keeping(keeping);
+        rig.store().wills().set_storage(keeping);
         let mut accepted = |topic| {
             (0..60)
                 .filter_map(|_| with_will(&mut rig, device, topic).map(|id| rig.lose(id)))
@@ -172,7 +172,7 @@ fn a_consumer_connects_resubscribes_and_reads_after_the_allowance_is_used_up() {
     let (mut rig, _, publisher) = rig();
     send(&mut rig, publisher, "kept/t", AtLeastOnce, true);
     tick(&rig);
-    while rig.store().allowance().take(DiskUse::Priority, 1) {}
+    while rig.store().allowance().try_charge(DiskUse::Priority, 1) {}
     let consumer = with_will(&mut rig, returning("d"), "gone").unwrap();
     assert_eq!(rig.received(consumer).len(), 2);
     rig.send(consumer, &Packet::PubAck(ack(1)));

@@ -9,8 +9,9 @@ use crate::state::DelayLimits;
 use crate::types::{ConnectionId, NodeId, ProtocolVersion, QoS};
 
 fn config() -> EngineConfig {
-    let kept = DelayLimits { messages_max: 3, bytes_max: 10_000 };
-    let delayed = DelayedLimits { messages_max: 1, bytes_max: 10_000, seconds_max: 3600, kept };
+    let replicated = DelayLimits { messages_max: 3, bytes_max: 10_000 };
+    let delayed =
+        DelayedLimits { messages_max: 1, bytes_max: 10_000, seconds_max: 3600, replicated };
     EngineConfig { delayed, ..EngineConfig::default() }
 }
 

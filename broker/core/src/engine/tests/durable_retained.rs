@@ -14,7 +14,7 @@ fn retained<'a>(topic: &'a str, qos: QoS, id: u16, payload: &'a str) -> Packet<'
 
 fn retained_payload(rig: &Rig, topic: &str) -> Option<Vec<u8>> {
     let messages = rig.retained.0.lock().unwrap();
-    messages.get(topic).map(|message| message.publish().unwrap().payload.to_vec())
+    messages.get(topic).map(|message| message.as_publish().unwrap().payload.to_vec())
 }
 
 /// Delivers the packets in a single read.
@@ -47,7 +47,7 @@ fn a_lost_retained_delivery_to_a_new_subscription_is_retried() {
         rig.answers.sessions = true;
         rig.wait(SECOND);
         assert_eq!(rig.received(subscriber), [r#"PUBLISH t/2 q1 #1 retain "old""#]);
-        assert!(rig.engine.durable.get().unwrap().is_settled());
+        assert!(rig.engine.durable.get().unwrap().is_idle());
     }
 }
 
@@ -212,5 +212,5 @@ fn an_older_retained_message_is_not_delivered_after_a_newer_one() {
     a.effects.extend(deliver);
     a.commit_held();
     assert_eq!(a.received(subscriber), [r#"PUBLISH t q1 #1 "new""#]);
-    assert!(a.engine.durable.get().unwrap().is_settled());
+    assert!(a.engine.durable.get().unwrap().is_idle());
 }

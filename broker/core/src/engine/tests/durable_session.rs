@@ -128,7 +128,7 @@ fn a_lost_detach_is_retried_until_committed() {
         rig.wait(SECOND);
         assert!(rig.store().processes().is_empty(), "nobody has it");
         assert_eq!(rig.received(watcher), ["PUBLISH will q0 \"gone\""]);
-        assert!(rig.engine.durable.get().unwrap().is_settled());
+        assert!(rig.engine.durable.get().unwrap().is_idle());
     }
 }
 
@@ -166,7 +166,7 @@ fn a_disconnect_still_applies_if_the_client_reconnects_before_the_detach_commits
 fn a_dropped_will_is_proposed_before_the_client_identifier_is_free() {
     let mut rig = Rig::durable();
     let (id, _) = with_will(&mut rig);
-    rig.engine.kick(rig.now, id);
+    rig.engine.disconnect_by_command(rig.now, id);
     let mut effects = Vec::new();
     rig.engine.take_effects(&mut effects);
     let proposed = effects.iter().position(|it| matches!(it, Effect::ProposeSessions { .. }));
@@ -191,7 +191,7 @@ fn a_session_attached_after_its_client_was_rejected_is_detached() {
         rig.answers.sessions = true;
         rig.wait(SECOND);
         assert!(rig.store().processes().is_empty(), "nobody has it");
-        assert!(rig.engine.durable.get().unwrap().is_settled());
+        assert!(rig.engine.durable.get().unwrap().is_idle());
     }
 }
 
@@ -214,7 +214,7 @@ fn a_reconnected_client_stays_connected_when_its_unconfirmed_attach_is_probed() 
     }
     rig.commit_held();
     for (proposal, outcomes) in answers {
-        rig.engine.sessions_committed(rig.now, proposal, SessionsOutcome::Applied(outcomes));
+        rig.engine.on_batch_committed(rig.now, proposal, SessionsOutcome::Applied(outcomes));
     }
     rig.answers.sessions = true;
     rig.settle();
@@ -285,7 +285,7 @@ fn a_connection_that_is_closed_for_a_newer_claim_leaves_the_durable_session_to_i
     let first = rig.connect(returning("s"));
     rig.subscribe(first, "t", AtLeastOnce);
     // This is how a node learns of a newer claim granted while it was unreachable.
-    let left = rig.engine.take_over(rig.now, &ClientId::new("s"), true);
+    let left = rig.engine.take_over_session(rig.now, &ClientId::new("s"), true);
     rig.settle();
     assert!(left.is_none() && rig.is_closed(first));
     let second = rig.connect_returning("s");

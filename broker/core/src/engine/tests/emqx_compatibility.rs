@@ -161,7 +161,7 @@ fn client_events_have_the_local_address_and_the_properties_of_their_packets() {
         let mut rig = Rig::durable_with(EngineConfig::default());
         declare(&mut rig, 1, "$events/#");
         let client = rig.open();
-        rig.engine.note_local_address(client, "192.0.2.1:1883".parse().ok());
+        rig.engine.record_local_address(client, "192.0.2.1:1883".parse().ok());
         connect.properties.user_properties = pairs(&[("k", "connect")]);
         connect.properties.receive_maximum = Some(7);
         rig.send(client, &Packet::Connect(connect));

@@ -36,7 +36,7 @@ fn begin(rig: &mut Rig, connect: Connect<'_>) -> ConnectionId {
 
 fn answer(rig: &mut Rig, id: ConnectionId, outcome: ExchangeOutcome) {
     rig.effects.clear();
-    rig.engine.exchanged(rig.now, id, outcome);
+    rig.engine.on_exchange(rig.now, id, outcome);
     rig.settle();
 }
 

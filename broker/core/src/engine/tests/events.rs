@@ -43,7 +43,7 @@ fn watching(filter: &str) -> Rig {
 
 pub(super) fn events(rig: &Rig) -> Vec<Value> {
     let queued = rig.store().feeds().peek("rule", 0, 100).unwrap();
-    let payloads = queued.iter().map(|one| one.message.publish().unwrap().payload);
+    let payloads = queued.iter().map(|one| one.message.as_publish().unwrap().payload);
     payloads.map(|payload| serde_json::from_slice(payload).unwrap()).collect()
 }
 
@@ -202,7 +202,7 @@ fn a_rejected_client_emits_one_event_with_its_claimed_name() {
         let connect = Connect { version, will, user_name: Some("eve"), ..connect("c") };
         rig.send(id, &Packet::Connect(connect));
         let reason_code = ReasonCode::BadUserNameOrPassword;
-        rig.engine.authenticated(rig.now, id, AuthOutcome::Refused { reason_code });
+        rig.engine.on_authenticated(rig.now, id, AuthOutcome::Refused { reason_code });
         rig.lose(id);
     }
     let expected = ["bad_username_or_password", "malformed_username_or_password", "not_authorized"];

@@ -24,9 +24,9 @@ pub(super) fn enter_as(rig: &mut Rig, connect: Connect<'_>, username: Arc<str>) 
     rig.answers.authenticate = false;
     rig.send(id, &Packet::Connect(connect));
     rig.answers.authenticate = true;
-    rig.engine.leave_topics_to_source(id, None);
+    rig.engine.delegate_acl_to_provider(id, None);
     let (username, proof) = (Some(username), AuthMethod::Source);
-    rig.engine.authenticated(rig.now, id, AuthOutcome::Accepted { username, proof });
+    rig.engine.on_authenticated(rig.now, id, AuthOutcome::Accepted { username, proof });
     rig.settle();
     id
 }
@@ -55,12 +55,12 @@ pub(super) fn answer(
     let [Effect::Ask { connection, .. }] = asked[..] else { panic!("{asked:?}") };
     assert_eq!(asked, [Effect::Ask { connection, action, topics: vec![topic.into()] }]);
     let answer = TopicDecision {
-        question: topic.into(),
+        query: topic.into(),
         is_allowed: Some(is_allowed),
         until: rig.now.plus(kept_millis),
     };
     rig.wait(1);
-    rig.engine.answered(rig.now, connection, action, vec![answer]);
+    rig.engine.on_acl_response(rig.now, connection, action, vec![answer]);
     rig.settle();
 }
 
@@ -230,12 +230,12 @@ fn a_shared_subscription_needs_permission_as_written_and_for_its_real_filter() {
         let request = rig.effects.drain(..).find(|it| matches!(it, Effect::Ask { .. }));
         let Some(Effect::Ask { topics, .. }) = request else { panic!("no request") };
         let until = rig.now;
-        let decide = |question: crate::engine::TopicQuestion| TopicDecision {
-            is_allowed: Some(&*question.topic != refused),
-            question,
+        let decide = |query: crate::engine::TopicAuthRequest| TopicDecision {
+            is_allowed: Some(&*query.topic != refused),
+            query,
             until,
         };
-        rig.engine.answered(until, ann, Filter, topics.into_iter().map(decide).collect());
+        rig.engine.on_acl_response(until, ann, Filter, topics.into_iter().map(decide).collect());
         rig.settle();
         assert!(rig.received(ann)[1].contains(code), "{refused}");
     }

@@ -19,8 +19,8 @@ fn declare(rig: &mut Rig, filters: &[&str]) {
 
 /// Engines with a feed: one with durable sessions, and one with sessions in memory.
 fn rigs() -> [Rig; 2] {
-    let kept = DelayLimits { messages_max: 9, bytes_max: 999 };
-    let delayed = DelayedLimits { messages_max: 9, bytes_max: 999, seconds_max: 9, kept };
+    let replicated = DelayLimits { messages_max: 9, bytes_max: 999 };
+    let delayed = DelayedLimits { messages_max: 9, bytes_max: 999, seconds_max: 9, replicated };
     let config = EngineConfig { delayed, ..EngineConfig::default() };
     [false, true].map(|is_in_memory| {
         let mut rig = Rig::durable_with(config.clone());
@@ -42,7 +42,7 @@ fn queue(rig: &Rig) -> Vec<Queued> {
 fn a_message_of_any_qos_is_stamped_and_is_acknowledged_after_the_commit() {
     for mut rig in rigs() {
         let (pump, address) = (rig.client("pump"), "127.0.0.1:4711".parse().ok());
-        rig.engine.note_address(pump, address);
+        rig.engine.record_address(pump, address);
         rig.answers.sessions = false;
         let sent = [(AtLeastOnce, false), (AtMostOnce, false), (ExactlyOnce, true)];
         for (id, (qos, retain)) in (1..).zip(sent) {

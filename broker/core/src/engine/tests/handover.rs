@@ -26,7 +26,7 @@ fn carry_messages(from: &mut Rig, to: &mut Rig) {
         if batch.is_empty() {
             return to.settle();
         }
-        to.engine.deliver(to.now, &batch);
+        to.engine.deliver_forwarded(to.now, &batch);
     }
 }
 
@@ -43,11 +43,11 @@ pub(super) fn move_session(left: &mut Rig, right: &mut Rig) -> ConnectionId {
     right.answers.interest = false;
     let a = right.open();
     right.send(a, &Packet::Connect(returning("a")));
-    let state = left.engine.hand_over(left.now, &ClientId::new("a"), CLAIM, false);
+    let state = left.engine.hand_over_session(left.now, &ClientId::new("a"), CLAIM, false);
     left.settle();
     assert!(state.is_some() && left.engine.claims().all(|(id, _)| id.as_str() != "a"));
     let outcome = ClaimOutcome::Granted { claim: CLAIM, session: state };
-    right.engine.claimed(right.now, a, outcome);
+    right.engine.on_claim(right.now, a, outcome);
     right.settle();
     a
 }
@@ -57,8 +57,8 @@ pub(super) fn announce(left: &mut Rig, right: &mut Rig) {
     let is_interest = |effect: &mut Effect| matches!(effect, Effect::Interest { .. });
     for effect in right.effects.extract_if(.., is_interest).collect::<Vec<_>>() {
         let Effect::Interest { seq, changes } = effect else { continue };
-        left.learn(changes.into_iter().map(|change| change.at(other(), None)));
-        right.engine.interest_confirmed(right.now, seq);
+        left.learn(changes.into_iter().map(|change| change.to_remote(other(), None)));
+        right.engine.on_interest_confirmed(right.now, seq);
     }
     right.settle();
 }
@@ -68,13 +68,13 @@ pub(super) fn fetch(left: &mut Rig, right: &mut Rig) {
         Effect::FetchRest { claim } => Some(*claim),
         _ => None,
     });
-    left.engine.give_rest(claim);
+    left.engine.request_remainder(claim);
     left.settle();
     let messages = take_effect(left, |effect| match effect {
         Effect::Rest { messages, .. } => Some(messages.clone()),
         _ => None,
     });
-    right.engine.rest_fetched(right.now, claim, Some(messages));
+    right.engine.on_remainder(right.now, claim, Some(messages));
     right.settle();
     // The copies arrive as late as they can.
     carry_messages(left, right);
@@ -127,7 +127,7 @@ fn an_early_copy_is_discarded_unless_the_previous_engine_is_gone() {
         carry_messages(&mut left, &mut right);
         announce(&mut left, &mut right);
         match is_gone {
-            true => right.engine.rest_fetched(right.now, CLAIM, None),
+            true => right.engine.on_remainder(right.now, CLAIM, None),
             false => fetch(&mut left, &mut right),
         }
         right.settle();
@@ -160,29 +160,29 @@ fn a_session_handed_over_again_before_its_remainder_arrives_loses_no_messages() 
     carry_messages(&mut left, &mut right);
     // The session returns to its first engine, which still holds its backlog.
     let claim = Claim { seq: CLAIM.seq + 1, ..CLAIM };
-    let state = right.engine.hand_over(right.now, &ClientId::new("a"), claim, false);
+    let state = right.engine.hand_over_session(right.now, &ClientId::new("a"), claim, false);
     right.settle();
     assert!(right.closed.contains(&a));
     left.answers.claim = false;
     let a = left.open();
     left.send(a, &Packet::Connect(returning("a")));
-    left.engine.claimed(left.now, a, ClaimOutcome::Granted { claim, session: state });
+    left.engine.on_claim(left.now, a, ClaimOutcome::Granted { claim, session: state });
     left.settle();
     publish_one(&mut left, p, 3, AtLeastOnce);
-    right.engine.give_rest(claim);
+    right.engine.request_remainder(claim);
     right.settle();
     let barrier = take_effect(&mut right, |effect| match effect {
         Effect::Interest { seq, changes } if changes.is_empty() => Some(*seq),
         _ => None,
     });
-    right.engine.interest_confirmed(right.now, barrier);
+    right.engine.on_interest_confirmed(right.now, barrier);
     fetch(&mut left, &mut right);
     let messages = take_effect(&mut right, |effect| match effect {
         Effect::Rest { messages, .. } => Some(messages.clone()),
         _ => None,
     });
     left.effects.clear();
-    left.engine.rest_fetched(left.now, claim, Some(messages));
+    left.engine.on_remainder(left.now, claim, Some(messages));
     left.settle();
     let expected = [
         "CONNACK 0x00 present",
@@ -198,7 +198,7 @@ fn an_unfetched_handover_remainder_expires() {
     let mut left = engine(1);
     let (old, p) = (left.connect(returning("a")), left.client("p"));
     left.subscribe(old, "t", AtLeastOnce);
-    left.engine.hand_over(left.now, &ClientId::new("a"), CLAIM, false);
+    left.engine.hand_over_session(left.now, &ClientId::new("a"), CLAIM, false);
     left.settle();
     publish_one(&mut left, p, 1, AtLeastOnce);
     assert_eq!(left.engine.counters().queued_messages, 1);
@@ -207,7 +207,7 @@ fn an_unfetched_handover_remainder_expires() {
         (left.engine.counters().queued_messages, left.engine.counters().subscriptions),
         (0, 0)
     );
-    left.engine.give_rest(CLAIM);
+    left.engine.request_remainder(CLAIM);
     left.settle();
     let messages = take_effect(&mut left, |effect| match effect {
         Effect::Rest { messages, .. } => Some(messages.len()),

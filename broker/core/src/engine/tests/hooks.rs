@@ -55,7 +55,7 @@ impl Open {
 }
 
 fn rule(rig: &mut Rig, ticket: Ticket, hook_result: HookResult) {
-    rig.engine.ruled(rig.now, ticket, hook_result);
+    rig.engine.on_hook_result(rig.now, ticket, hook_result);
     rig.settle();
 }
 
@@ -125,9 +125,12 @@ fn wills_keep_their_order_whichever_hook_result_comes_first() {
     let [first, second, third] = open.tickets()[..] else { panic!() };
     rule(&mut rig, third, HookResult::Pass);
     rule(&mut rig, second, refused(false));
-    assert_eq!((topics(&mut rig, to), rig.engine.holds_due()), (String::new(), true));
+    assert_eq!((topics(&mut rig, to), rig.engine.has_deferred_hook_call()), (String::new(), true));
     rule(&mut rig, first, HookResult::Pass);
-    assert_eq!((topics(&mut rig, to), rig.engine.holds_due()), ("in/1 in/3".to_owned(), false));
+    assert_eq!(
+        (topics(&mut rig, to), rig.engine.has_deferred_hook_call()),
+        ("in/1 in/3".to_owned(), false)
+    );
 }
 
 #[test]
@@ -244,7 +247,7 @@ fn a_broker_without_a_quorum_runs_the_hook_of_a_will_itself() {
     let (mut rig, open, to, _) = hooked(Rig::durable());
     let client = rig.connect(Connect { will: Some(will("in/1", 0)), ..connect("gone") });
     rig.answers.sessions = false;
-    rig.store().wills().set_keeping(crate::state::WillStorage::CutOff);
+    rig.store().wills().set_storage(crate::state::WillStorage::CutOff);
     rig.lose(client);
     open.rule(&mut rig, HookResult::Pass);
     assert_eq!(topics(&mut rig, to), "in/1");

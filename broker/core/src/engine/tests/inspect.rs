@@ -138,7 +138,7 @@ fn a_disconnected_client_gets_0x98_and_its_will_is_published_unless_it_is_droppe
 fn a_listing_uses_the_recorded_address_without_querying_the_socket() {
     let mut rig = Rig::new();
     let id = rig.client("a");
-    rig.engine.note_address(id, Some("192.0.2.7:1".parse().unwrap()));
+    rig.engine.record_address(id, Some("192.0.2.7:1".parse().unwrap()));
     let listed = list(&rig, &ClientQuery::default()).0;
     assert_eq!(listed.clients[0].address.as_deref(), Some("192.0.2.7:1"));
 }

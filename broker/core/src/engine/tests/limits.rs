@@ -28,7 +28,7 @@ fn with_rates(client: Quotas, all: Quotas) -> Rig {
 /// A client of the listener with this number.
 fn client_of(rig: &mut Rig, listener: u8, client_id: &str) -> ConnectionId {
     let origin = ConnectionOrigin { listener, ..ConnectionOrigin::default() };
-    let id = rig.engine.connection_opened(rig.now, origin);
+    let id = rig.engine.on_connection_opened(rig.now, origin);
     rig.send(id, &Packet::Connect(connect(client_id)));
     assert!(rig.received(id)[0].starts_with("CONNACK 0x00"));
     id
@@ -131,7 +131,7 @@ fn clients_that_leave_while_they_wait_neither_raise_nor_use_their_listeners_limi
 fn a_packet_far_above_the_byte_rate_quota_is_too_large_and_5_0_clients_get_the_limit() {
     let mut rig = with_rates(bytes(100), Quotas::default());
     let origin = || ConnectionOrigin { listener: 1, ..ConnectionOrigin::default() };
-    let id = rig.engine.connection_opened(rig.now, origin());
+    let id = rig.engine.on_connection_opened(rig.now, origin());
     rig.send(id, &Packet::Connect(connect("a")));
     let connack = rig.bytes(id);
     let maximum_packet_size = [0x27, 0, 0, 0x0B, 0xB8];
@@ -188,7 +188,7 @@ fn a_client_rejected_at_a_driver_limit_gets_the_reason_in_connack() {
     for (version, expected) in [(V5, &[0u8, 0x97][..]), (V311, &[0, 3])] {
         let refusal = Some(ReasonCode::QuotaExceeded);
         let origin = ConnectionOrigin { refusal, ..ConnectionOrigin::default() };
-        let id = rig.engine.connection_opened(rig.now, origin);
+        let id = rig.engine.on_connection_opened(rig.now, origin);
         rig.send(id, &Packet::Connect(Connect { version, ..connect("a") }));
         let bytes = rig.bytes(id);
         assert_eq!((bytes[0], &bytes[2..4]), (0x20, expected), "{version:?}");
@@ -207,7 +207,7 @@ fn a_retained_message_beyond_the_limit_gets_0x97_and_a_3_1_1_client_stays_connec
         let message = Publish { retain: true, ..publish("t", AtLeastOnce, 7, "x") };
         rig.send(id, &Packet::Publish(message));
         let Some(Effect::Propose { proposal, .. }) = rig.effects.pop() else { panic!("proposal") };
-        rig.engine.committed(rig.now, proposal, CommitOutcome::Refused);
+        rig.engine.on_committed(rig.now, proposal, CommitOutcome::Refused);
         let received = rig.received(id);
         assert!(received[0].starts_with(expected), "{version:?}: {received:?}");
         rig.send(id, &Packet::PingReq);
@@ -404,7 +404,7 @@ fn every_well_formed_connect_is_counted_as_received_even_if_rejected() {
     rig.client("in");
     let refusal = Some(ReasonCode::QuotaExceeded);
     let origin = ConnectionOrigin { refusal, ..ConnectionOrigin::default() };
-    let id = rig.engine.connection_opened(rig.now, origin);
+    let id = rig.engine.on_connection_opened(rig.now, origin);
     rig.send(id, &Packet::Connect(connect("out")));
     let counters = rig.engine.counters();
     assert_eq!((counters.connects_received, counters.connects_accepted), (2, 1));

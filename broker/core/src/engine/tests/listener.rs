@@ -90,7 +90,7 @@ fn a_shared_filter_is_mounted_behind_its_share_name_and_delayed_topics_behind_th
     assert_eq!(rig.received(m), [r#"PUBLISH a q0 "later""#]);
     rig.send(m, &subscribe(2, "$SYS/#", AtMostOnce));
     assert_eq!(rig.received(m), ["SUBACK #2 0x00"]);
-    let filters = rig.engine.interest();
+    let filters = rig.engine.local_filters();
     assert!(filters.iter().any(|filter| &**filter == "m/$SYS/#"), "{filters:?}");
 }
 

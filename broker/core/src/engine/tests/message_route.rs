@@ -6,7 +6,7 @@ use broker_admin_api::WayOutcome;
 use broker_policy::{AclType, Policy};
 
 use super::rig::*;
-use crate::admin_scan::{HeldSubscription, STEP_WORK, SubscriptionVisitor};
+use crate::admin_scan::{STEP_WORK, SubscriptionInfo, SubscriptionVisitor};
 use crate::codec::packet::*;
 use crate::engine::*;
 use crate::router::{Author, Message};
@@ -51,11 +51,11 @@ fn fates(rig: &mut Rig, publish: &Publish<'_>) -> BTreeMap<String, DeliveryOutco
     let probe = Probe { message, publisher: "own".into(), limits: limits(), is_state_full: false };
     let (mut fates, before) = (BTreeMap::new(), format!("{:?}", rig.engine.counters()));
     let mut visit = |one: RouteReceiver<'_>| {
-        assert_eq!(fates.insert(one.holder.client_id.to_owned(), one.fate), None);
+        assert_eq!(fates.insert(one.session.client_id.to_owned(), one.outcome), None);
     };
-    assert_eq!(rig.engine.inspect().show_receivers(rig.now, &probe, 0, &mut visit), None);
+    assert_eq!(rig.engine.inspect().visit_receivers(rig.now, &probe, 0, &mut visit), None);
     if let Some(state) = &rig.state {
-        state.store.show_absent_receivers(rig.now, &probe, &permissions(), &mut visit);
+        state.store.visit_offline_receivers(rig.now, &probe, &permissions(), &mut visit);
     }
     assert_eq!(format!("{:?}", rig.engine.counters()), before);
     fates
@@ -103,7 +103,7 @@ fn actual_deliveries_match_the_predicted_route_for_each_receiver() {
                     _ if name.ends_with("away") => 0,
                     _ => drain(&mut rig, at),
                 };
-                let outcome = fates[name].outcome();
+                let outcome = fates[name].to_api_outcome();
                 assert_eq!(came == 1, outcome == WayOutcome::Delivered, "{name}: {fates:?}");
                 *queued.entry(name).or_default() += usize::from(outcome == WayOutcome::Queued);
             }
@@ -127,8 +127,8 @@ fn actual_deliveries_match_the_predicted_route_for_each_receiver() {
 #[test]
 fn simulated_admission_matches_actual_admission() {
     let config = EngineConfig::default().with(|it| {
-        let kept = DelayLimits { messages_max: 1, bytes_max: 999 };
-        it.delayed = DelayedLimits { messages_max: 1, bytes_max: 999, seconds_max: 9, kept };
+        let replicated = DelayLimits { messages_max: 1, bytes_max: 999 };
+        it.delayed = DelayedLimits { messages_max: 1, bytes_max: 999, seconds_max: 9, replicated };
         it.rewrites = [Rewrite::new(RewriteAction::Publish, "old/+", "new/$1")].into();
         (it.mqtt.packet_bytes_max, it.mqtt.topic_levels_max) = (200, 5);
         let mount_point = Some("site/".to_owned());
@@ -159,17 +159,18 @@ fn simulated_admission_matches_actual_admission() {
         let from = rig.connect_by(listener, Connect { user_name: Some("limited"), ..connect("p") });
         let author = Author { client_id: "p", username: Some("limited") };
         let message = publish(topic, qos, qos.as_u8().into(), payload);
-        let admission = rig.engine.inspect().try_admission(rig.now, author, listener, &message);
+        let admission =
+            rig.engine.inspect().simulate_admission(rig.now, author, listener, &message);
         rig.send(from, &Packet::Publish(message));
-        if let (Some(seconds), None) = (admission.delay_seconds, &admission.obstacle) {
-            let next = rig.engine.inspect().try_admission(rig.now, author, listener, &message);
-            assert_eq!(next.obstacle, Some(AdmissionError::DelayedFull));
+        if let (Some(seconds), None) = (admission.delay_seconds, &admission.error) {
+            let next = rig.engine.inspect().simulate_admission(rig.now, author, listener, &message);
+            assert_eq!(next.error, Some(AdmissionError::DelayedFull));
             assert!(rig.received(subscriber).is_empty());
             rig.wait(u64::from(seconds) * 1_000);
             rig.expire();
         }
         let came = rig.received(subscriber);
-        match (expected, admission.obstacle) {
+        match (expected, admission.error) {
             (Ok(topic), None) => {
                 assert_eq!(admission.topic, topic);
                 assert_eq!(came, [format!(r#"PUBLISH {topic} q0 "x""#)]);
@@ -183,8 +184,8 @@ fn simulated_admission_matches_actual_admission() {
 impl SubscriptionVisitor for Vec<(String, u64)> {
     const COUNTS_BACKLOG: bool = true;
 
-    fn visit(&mut self, held: HeldSubscription<'_>) {
-        self.push((held.holder.client_id.to_owned(), held.backlog));
+    fn visit(&mut self, held: SubscriptionInfo<'_>) {
+        self.push((held.session.client_id.to_owned(), held.backlog));
     }
 }
 
@@ -202,11 +203,11 @@ fn a_subscription_listing_takes_bounded_steps_and_shows_every_subscription_once(
         let (mut shown, mut next) = (Vec::new(), Some(0));
         while let Some(from) = next {
             let before = shown.len();
-            next = rig.engine.inspect().show_subscriptions(from, &mut shown);
+            next = rig.engine.inspect().visit_subscriptions(from, &mut shown);
             assert!(shown.len() - before <= 1 + STEP_WORK / 200);
         }
         if is_durable {
-            rig.store().show_subscriptions("", &mut shown);
+            rig.store().visit_subscriptions("", &mut shown);
         }
         shown.sort();
         expected.sort();
@@ -230,13 +231,13 @@ fn an_offline_member_whose_subscription_is_deleted_leaves_its_backlog_to_the_oth
     rig.lose(first);
     rig.send(publisher, &Packet::Publish(publish("t", AtLeastOnce, 1, "x")));
     let mut shown = Vec::new();
-    rig.store().show_subscriptions("", &mut shown);
+    rig.store().visit_subscriptions("", &mut shown);
     assert_eq!(shown, [("first".to_owned(), 1)]);
     let second = join(&mut rig, "second");
     rig.commit(&deletion);
     assert_eq!(rig.received(second), [r#"PUBLISH t q1 #1 "x""#]);
     assert_eq!(rig.store().is_subscriber_connected("first", FILTER), None);
-    let away = rig.store().totals().away;
+    let away = rig.store().totals().offline;
     assert_eq!((away.sessions, away.subscriptions, away.shared_subscriptions), (1, 0, 0));
 }
 

@@ -59,7 +59,7 @@ fn a_connection_beyond_the_limit_is_closed_without_a_connack() {
     let mut rig = mosquitto();
     let mut refused = |reason_code| {
         let origin = ConnectionOrigin { refusal: Some(reason_code), ..ConnectionOrigin::default() };
-        let id = rig.engine.connection_opened(rig.now, origin);
+        let id = rig.engine.on_connection_opened(rig.now, origin);
         rig.send(id, &Packet::Connect(connect("a")));
         assert!(rig.is_closed(id));
         rig.received(id).len()

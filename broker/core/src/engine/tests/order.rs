@@ -131,7 +131,7 @@ fn a_subscriber_ends_with_the_retained_value_in_either_commit_order() {
         for effect in std::mem::take(&mut rig.effects) {
             let Effect::Propose { proposal, change } = effect else { continue };
             rig.retained.commit(*change);
-            rig.engine.committed(rig.now, proposal, CommitOutcome::Committed);
+            rig.engine.on_committed(rig.now, proposal, CommitOutcome::Committed);
         }
         rig.wait(1_000);
         assert_eq!(rig.numbers(subscriber), expected);
@@ -151,7 +151,7 @@ fn a_cleared_value_does_not_come_again_however_late_the_deletion_commits() {
         for effect in std::mem::take(&mut rig.effects) {
             let Effect::Propose { proposal, change } = effect else { continue };
             rig.retained.commit(*change);
-            rig.engine.committed(rig.now, proposal, CommitOutcome::Committed);
+            rig.engine.on_committed(rig.now, proposal, CommitOutcome::Committed);
             (0..10).for_each(|_| rig.wait(pause / 10));
         }
         rig.wait(1_000);
@@ -174,7 +174,7 @@ fn leaving_a_group_does_not_hold_back_the_messages_of_other_subscriptions() {
 fn a_new_durable_session_reaches_every_broker_before_the_clients_next_connection() {
     for (millis, is_immediate) in [(0, false), (1_000, true)] {
         let mut rig = Rig::durable();
-        rig.store().wills().set_keeping(crate::state::WillStorage::Replicated);
+        rig.store().wills().set_storage(crate::state::WillStorage::Replicated);
         rig.connect(returning("device"));
         rig.wait(millis);
         rig.answers.barriers = false;

@@ -100,7 +100,7 @@ pub(super) fn with_queues(when_full: SessionWhenFull) -> Rig {
         (it.sessions.queued_messages_max, it.sessions.inflight_max, it.sessions.when_full) =
             (4, 2, when_full);
         it.delayed = super::delayed::LIMITS;
-        (it.delayed.kept.messages_max, it.delayed.kept.bytes_max) = (30, 10_000);
+        (it.delayed.replicated.messages_max, it.delayed.replicated.bytes_max) = (30, 10_000);
     }));
     let limits = &mut rig.state.as_mut().unwrap().limits;
     (limits.messages_max, limits.in_flight_max, limits.refuses) =

@@ -35,7 +35,7 @@ fn an_erased_user_leaves_no_session_will_or_message_and_others_keep_theirs() {
     ];
     assert_eq!(found, expected);
 
-    assert_eq!(rig.engine.forget(rig.now, &person, 0), None);
+    assert_eq!(rig.engine.erase_user(rig.now, &person, 0), None);
     rig.settle();
     assert_eq!(rig.received(ann), ["DISCONNECT 0x98"]);
     rig.wait(5_000);

@@ -136,7 +136,7 @@ fn a_policy_change_during_connect_is_enforced() {
     rig.send(a, &Packet::Connect(as_user("a", "u")));
     set_client(&mut rig, |client| client.disabled = true);
     let outcome = AuthOutcome::Accepted { username: Some("u".into()), proof: AuthMethod::None };
-    rig.engine.authenticated(rig.now, a, outcome);
+    rig.engine.on_authenticated(rig.now, a, outcome);
     assert_eq!(rig.received(a), [format!("CONNACK {:#04x}", ReasonCode::NotAuthorized.as_u8())]);
 }
 
@@ -280,7 +280,7 @@ fn a_certificate_login_ends_when_another_user_takes_its_name() {
     let id = rig.open();
     rig.send(id, &Packet::Connect(as_user("a", "u")));
     let (username, proof) = (Some("u".into()), AuthMethod::Certificate);
-    rig.engine.authenticated(rig.now, id, AuthOutcome::Accepted { username, proof });
+    rig.engine.on_authenticated(rig.now, id, AuthOutcome::Accepted { username, proof });
     set_since(&mut rig, 10);
     assert!(!rig.is_closed(id));
     set_since(&mut rig, 30);

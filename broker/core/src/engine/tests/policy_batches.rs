@@ -52,7 +52,7 @@ impl Fleet {
         };
         role.acls = acls.iter().map(acl).collect();
         let policy = self.changed(vec![Record::Role(role)], vec![]);
-        self.rig.engine.begin_policy(self.rig.now, policy);
+        self.rig.engine.begin_policy_update(self.rig.now, policy);
     }
 
     /// Publishes to a topic, and returns how many devices receive the message.
@@ -69,7 +69,7 @@ impl Fleet {
     /// Rechecks the remaining clients, and returns the number of batches.
     fn finish(&mut self) -> usize {
         let mut portions = 1;
-        while self.rig.engine.continue_policy(self.rig.now) {
+        while self.rig.engine.continue_policy_update(self.rig.now) {
             portions += 1;
         }
         self.rig.settle();
@@ -83,7 +83,7 @@ fn a_revoked_permission_applies_to_all_before_subscriptions_are_removed_in_batch
     assert_eq!(fleet.heard("t/1"), COUNT);
     fleet.forbid(&[(AclType::SubscribePattern, "t/+")]);
     assert_eq!((fleet.heard("t/1"), fleet.subscriptions()), (0, COUNT));
-    assert!(fleet.rig.engine.continue_policy(fleet.rig.now));
+    assert!(fleet.rig.engine.continue_policy_update(fleet.rig.now));
     assert!((1..COUNT).contains(&fleet.subscriptions()), "{}", fleet.subscriptions());
     assert_eq!(fleet.heard("t/1"), 0);
     assert!(fleet.finish() > 1);
@@ -108,7 +108,7 @@ fn a_second_policy_before_the_first_is_enforced_loses_neither() {
         fleet.rig.subscribe(*device, "other", AtMostOnce);
     }
     fleet.forbid(&[(AclType::SubscribePattern, "other")]);
-    assert!(fleet.rig.engine.continue_policy(fleet.rig.now));
+    assert!(fleet.rig.engine.continue_policy_update(fleet.rig.now));
     fleet.forbid(&[(AclType::SubscribePattern, "t/+"), (AclType::SubscribePattern, "other")]);
     fleet.finish();
     assert_eq!((fleet.heard("t/1"), fleet.heard("other"), fleet.subscriptions()), (0, 0, 0));
@@ -128,7 +128,7 @@ fn a_subscription_denied_and_allowed_again_before_its_recheck_stays() {
 fn a_deleted_user_is_disconnected_immediately() {
     let mut fleet = fleet("t/+");
     let policy = fleet.changed(vec![], vec![RecordKey::client("u")]);
-    fleet.rig.engine.begin_policy(fleet.rig.now, policy);
+    fleet.rig.engine.begin_policy_update(fleet.rig.now, policy);
     fleet.rig.settle();
     assert!(fleet.devices.iter().all(|device| fleet.rig.is_closed(*device)));
     assert!(!fleet.rig.is_closed(fleet.publisher));
@@ -142,14 +142,14 @@ fn anonymous_clients_are_disconnected_in_batches_when_anonymous_access_is_disabl
     let settings = Record::Settings(Settings { anonymous_group: None, ..settings });
     let change = rig.engine.policy.change(vec![settings], vec![]).unwrap();
     let closed = Arc::new(rig.engine.policy.apply(&change).unwrap());
-    rig.engine.begin_policy(rig.now, closed);
+    rig.engine.begin_policy_update(rig.now, closed);
     let gone = |rig: &mut Rig| {
         rig.settle();
         devices.iter().filter(|device| rig.is_closed(**device)).count()
     };
     assert_eq!(gone(&mut rig), 0);
-    assert!(rig.engine.continue_policy(rig.now));
+    assert!(rig.engine.continue_policy_update(rig.now));
     assert!((1..COUNT).contains(&gone(&mut rig)));
-    while rig.engine.continue_policy(rig.now) {}
+    while rig.engine.continue_policy_update(rig.now) {}
     assert_eq!(gone(&mut rig), COUNT);
 }

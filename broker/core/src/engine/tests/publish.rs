@@ -156,9 +156,9 @@ fn a_retained_message_is_acknowledged_when_it_is_committed_and_later_ones_after_
     assert_eq!(proposals.len(), 2);
     assert_eq!(&*proposals[0].1.topic, "t");
     assert!(proposals[0].1.message.as_ref().unwrap().retain());
-    rig.engine.committed(rig.now, proposals[0].0, CommitOutcome::Committed);
+    rig.engine.on_committed(rig.now, proposals[0].0, CommitOutcome::Committed);
     assert_eq!(rig.received(a), ["PUBACK #1", "PUBREC #2"]);
-    rig.engine.committed(rig.now, proposals[1].0, CommitOutcome::Failed);
+    rig.engine.on_committed(rig.now, proposals[1].0, CommitOutcome::Failed);
     assert_eq!(rig.received(a), ["PUBREC #3 0x83"]);
     rig.send(a, &Packet::PubRel(ack(3)));
     assert_eq!(rig.received(a), ["PUBCOMP #3 0x92"]);
@@ -174,7 +174,7 @@ fn a_311_publisher_is_closed_when_its_retained_message_is_not_committed() {
     let [Effect::Propose { proposal, change }] = &rig.effects[..] else { panic!() };
     assert_eq!(change.message, None);
     let proposal = *proposal;
-    rig.engine.committed(rig.now, proposal, CommitOutcome::Failed);
+    rig.engine.on_committed(rig.now, proposal, CommitOutcome::Failed);
     rig.settle();
     assert!(rig.is_closed(a) && rig.received(a).is_empty());
 }
@@ -195,7 +195,7 @@ fn a_client_that_floods_pending_acknowledgements_is_paused() {
     rig.answers.propose = true;
     for effect in std::mem::take(&mut rig.effects) {
         let Effect::Propose { proposal, .. } = effect else { continue };
-        rig.engine.committed(rig.now, proposal, CommitOutcome::Committed);
+        rig.engine.on_committed(rig.now, proposal, CommitOutcome::Committed);
     }
     rig.settle();
     let packets = rig.received(a);

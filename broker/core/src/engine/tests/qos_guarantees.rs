@@ -44,7 +44,7 @@ impl Rig {
             Packet::PubComp(ack) => Heard::PubComp(ack.packet_id),
             _ => Heard::Other,
         };
-        self.engine.output_written(self.now, at, consumed);
+        self.engine.on_output_written(self.now, at, consumed);
         Some(heard)
     }
 }

@@ -161,12 +161,12 @@ fn a_rejected_publishs_reason_string_names_the_limit() {
     let limits: [(Limit, &str, &str); 4] = [
         (|it| it.sessions.queued_messages_max = 1, "t", "queue of a subscriber"),
         (|it| it.sessions.queued_messages_total_max = 1, "t", "total limit of queued"),
-        (|it| it.delayed.kept.messages_max = 1, "$delayed/5/t", "limit of delayed"),
+        (|it| it.delayed.replicated.messages_max = 1, "$delayed/5/t", "limit of delayed"),
         (|_| {}, "full", "a stream of this topic"),
     ];
     for (limit, topic, expected) in limits {
-        let kept = DelayLimits { messages_max: 9, bytes_max: 999 };
-        let delayed = DelayedLimits { messages_max: 9, bytes_max: 999, seconds_max: 9, kept };
+        let replicated = DelayLimits { messages_max: 9, bytes_max: 999 };
+        let delayed = DelayedLimits { messages_max: 9, bytes_max: 999, seconds_max: 9, replicated };
         let mut config = EngineConfig { delayed, ..EngineConfig::default() };
         config.sessions.when_full = broker_config::SessionWhenFull::Refuse;
         let mut rig = Rig::durable_with(config.with(limit));
@@ -198,7 +198,7 @@ fn the_limits_of_payloads_and_retained_messages_are_named() {
     let id = rig.client("a");
     rig.send(id, &Packet::Publish(Publish { retain: true, ..publish("t", AtLeastOnce, 7, "x") }));
     let Some(Effect::Propose { proposal, .. }) = rig.effects.pop() else { panic!("proposal") };
-    rig.engine.committed(rig.now, proposal, CommitOutcome::Refused);
+    rig.engine.on_committed(rig.now, proposal, CommitOutcome::Refused);
     assert!(refusals(&mut rig, id)[0].2.as_ref().unwrap().contains("limit of retained messages"));
 
     let options = ListenerMqtt { payload_bytes_max: 3, ..ListenerMqtt::default() };

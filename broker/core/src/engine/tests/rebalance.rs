@@ -7,7 +7,7 @@ use crate::incremental_scan::BATCH_BUDGET;
 use crate::types::QoS;
 
 fn move_some(rig: &mut Rig, clients_max: usize, is_forced: bool) -> usize {
-    let step = rig.engine.move_some(rig.now, clients_max, is_forced);
+    let step = rig.engine.rebalance_batch(rig.now, clients_max, is_forced);
     rig.settle();
     step.moved
 }
@@ -63,7 +63,7 @@ fn a_rebalance_step_is_bounded_however_many_clients_there_are() {
     for number in 0..BATCH_BUDGET + 10 {
         rig.client(&format!("c{number}"));
     }
-    let step = rig.engine.move_some(rig.now, usize::MAX, false);
-    assert_eq!((step.moved, step.looked), (BATCH_BUDGET, BATCH_BUDGET));
+    let step = rig.engine.rebalance_batch(rig.now, usize::MAX, false);
+    assert_eq!((step.moved, step.scanned), (BATCH_BUDGET, BATCH_BUDGET));
     assert_eq!(move_some(&mut rig, usize::MAX, false), 10);
 }

@@ -58,10 +58,10 @@ fn a_drain_can_override_the_configured_server_reference() {
     let mut rig = elsewhere(false);
     let (a, b) = (rig.client("a"), rig.client("b"));
     rig.engine.set_drain_reference(Some("c.example:8883".into()));
-    assert_eq!(rig.engine.drain_some(rig.now, 1), 1);
+    assert_eq!(rig.engine.drain_batch(rig.now, 1), 1);
     rig.settle();
     rig.engine.set_drain_reference(None);
-    assert_eq!(rig.engine.drain_some(rig.now, 1), 1);
+    assert_eq!(rig.engine.drain_batch(rig.now, 1), 1);
     rig.settle();
     let mut told = [rig.received(a), rig.received(b)].concat();
     told.sort();

@@ -46,7 +46,7 @@ fn every_rejected_connection_is_logged_with_its_reason() {
     rig.answers.claim = false;
     let id = rig.open();
     rig.send(id, &Packet::Connect(connect("a")));
-    rig.engine.claimed(rig.now, id, crate::engine::ClaimOutcome::Unavailable);
+    rig.engine.on_claim(rig.now, id, crate::engine::ClaimOutcome::Unavailable);
     rig.settle();
     let told = told(&mut rig);
     assert!(told[0].starts_with("w: ") && told[1].starts_with("a: "), "{told:?}");
@@ -63,7 +63,7 @@ fn a_refusal_names_the_user() {
     rig.send(id, &Packet::Connect(nameless));
     let id = rig.open();
     rig.send(id, &Packet::Connect(Connect { user_name: Some("u"), ..connect("a") }));
-    rig.engine.claimed(rig.now, id, crate::engine::ClaimOutcome::Unavailable);
+    rig.engine.on_claim(rig.now, id, crate::engine::ClaimOutcome::Unavailable);
     rig.settle();
     let users = rig.effects.iter().filter_map(|effect| match effect {
         Effect::Refused { username, .. } => Some(username.as_deref()),

@@ -14,7 +14,7 @@ fn device() -> Connect<'static> {
 }
 
 fn watched(mut rig: Rig) -> (Rig, ConnectionId) {
-    rig.store().wills().set_keeping(WillStorage::Replicated);
+    rig.store().wills().set_storage(WillStorage::Replicated);
     let watcher = rig.client("watcher");
     rig.subscribe(watcher, "will/#", AtMostOnce);
     (rig, watcher)
@@ -107,9 +107,9 @@ fn a_client_without_a_will_proposes_nothing() {
 #[test]
 fn a_will_stays_local_when_standalone_partitioned_or_below_its_feature_level() {
     let cases: [fn(&Rig); 3] = [
-        |rig| rig.store().wills().set_keeping(WillStorage::StandAlone),
+        |rig| rig.store().wills().set_storage(WillStorage::StandAlone),
         |rig| rig.store().set_feature_level(6),
-        |rig| rig.store().wills().set_keeping(WillStorage::CutOff),
+        |rig| rig.store().wills().set_storage(WillStorage::CutOff),
     ];
     for (prepare, counted) in cases.into_iter().zip([0, 0, 1]) {
         let (mut rig, watcher) = watched(Rig::durable());
@@ -140,7 +140,7 @@ fn a_broker_without_a_quorum_publishes_a_will_once_to_its_local_subscribers() {
     let (mut rig, watcher) = watched(Rig::durable());
     let a = rig.connect(device());
     rig.answers.sessions = false;
-    rig.store().wills().set_keeping(WillStorage::CutOff);
+    rig.store().wills().set_storage(WillStorage::CutOff);
     rig.lose(a);
     assert_eq!(rig.received(watcher), [GONE]);
     rig.commit_held();
@@ -183,7 +183,7 @@ fn after_a_snapshot_a_worker_finds_the_published_wills_of_its_clients_in_slices(
         other.connect(Connect { will: Some(will("unheard", 0)), ..connect(&number.to_string()) });
     }
     (0..2).for_each(|_| lose_node_2(&mut leader));
-    other.engine.sessions_ready(other.now, None);
+    other.engine.wake_sessions(other.now, None);
     other.settle();
     assert_eq!(other.closed.len(), TIMERS_PER_CALL_MAX);
     other.wait(1);

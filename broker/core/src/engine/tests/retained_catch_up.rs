@@ -27,7 +27,7 @@ fn commit(rig: &mut Rig) {
     for effect in std::mem::take(&mut rig.effects) {
         if let Effect::Propose { proposal, change } = effect {
             rig.retained.commit(*change);
-            rig.engine.committed(rig.now, proposal, CommitOutcome::Committed);
+            rig.engine.on_committed(rig.now, proposal, CommitOutcome::Committed);
             rig.settle();
         }
     }
@@ -96,7 +96,7 @@ fn a_subscriber_that_got_the_new_value_live_is_not_sent_the_old_one() {
     rig.answers.interest = false;
     subscribe_now(&mut rig, a, "t", AtMostOnce);
     retain(&mut rig, p, "new");
-    rig.engine.interest_confirmed(rig.now, InterestSeq(1));
+    rig.engine.on_interest_confirmed(rig.now, InterestSeq(1));
     rig.settle();
     commit(&mut rig);
     assert_eq!(messages(&mut rig, a), [r#"PUBLISH t q0 "new""#]);
@@ -132,7 +132,7 @@ fn a_live_copy_that_arrives_long_after_the_commit_is_delivered_too() {
     }
     here.wait(1000);
     let batch = there.engine.take_forward(other());
-    here.engine.deliver(here.now, &batch);
+    here.engine.deliver_forwarded(here.now, &batch);
     let expected = [r#"PUBLISH t q1 #1 retain "x""#, r#"PUBLISH t q1 #2 "x""#];
     assert_eq!(messages(&mut here, a), expected);
 }
@@ -195,7 +195,7 @@ fn an_automatic_subscription_gets_a_value_that_was_published_before_connack() {
     rig.answers.interest = false;
     let a = rig.connect_returning("a");
     retain(&mut rig, p, "x");
-    rig.engine.interest_confirmed(rig.now, InterestSeq(1));
+    rig.engine.on_interest_confirmed(rig.now, InterestSeq(1));
     commit(&mut rig);
     assert_eq!(payloads(&mut rig, a), ["x"]);
 }

@@ -19,7 +19,8 @@ use crate::engine::*;
 use crate::engine::{Barrier, BarrierKind};
 use crate::interest::{FilterTable, RemoteInterest};
 use crate::retained::{
-    RetainedChange, RetainedMessage, RetainedNote, RetainedSearch, RetainedSource, payload_digest,
+    RetainedChange, RetainedJournalEntry, RetainedMessage, RetainedSearch, RetainedSource,
+    payload_digest,
 };
 use crate::session::SessionState;
 use crate::types::*;
@@ -31,15 +32,15 @@ pub(super) use crate::types::QoS::{AtLeastOnce, AtMostOnce, ExactlyOnce};
 #[derive(Default)]
 pub(super) struct TestRetained(
     pub(super) Mutex<BTreeMap<String, RetainedMessage>>,
-    Mutex<Vec<RetainedNote>>,
+    Mutex<Vec<RetainedJournalEntry>>,
 );
 
 impl TestRetained {
     pub(super) fn commit(&self, change: RetainedChange) {
         let mut notes = self.1.lock().unwrap();
-        let publish = change.message.as_ref().and_then(RetainedMessage::publish);
+        let publish = change.message.as_ref().and_then(RetainedMessage::as_publish);
         let number = notes.len() as u64 + 1;
-        notes.push(RetainedNote {
+        notes.push(RetainedJournalEntry {
             number,
             topic: Arc::from(&*change.topic),
             payload: payload_digest(publish.map_or(b"", |publish| publish.payload)),
@@ -72,8 +73,8 @@ impl RetainedSource for TestRetained {
                 return RetainedSearch::Stopped { after: last };
             };
             *budget = left;
-            let is_meant = message.expires_at() > now && crate::topic::matches(filter, &topic);
-            if is_meant && visit(&message).is_break() {
+            let is_match = message.expires_at() > now && crate::topic::matches(filter, &topic);
+            if is_match && visit(&message).is_break() {
                 return RetainedSearch::Stopped { after: last };
             }
             last = Some(topic.into());
@@ -91,7 +92,7 @@ impl RetainedSource for TestRetained {
         self.1.lock().unwrap().len() as u64
     }
 
-    fn changes(&self, done: u64, known: u64) -> Option<Vec<RetainedNote>> {
+    fn changes(&self, done: u64, known: u64) -> Option<Vec<RetainedJournalEntry>> {
         Some(self.1.lock().unwrap()[done as usize..known as usize].to_vec())
     }
 }
@@ -181,7 +182,7 @@ impl Rig {
 
     pub(super) fn open_by(&mut self, listener: u8) -> ConnectionId {
         let origin = ConnectionOrigin { listener, ..ConnectionOrigin::default() };
-        self.engine.connection_opened(self.now, origin)
+        self.engine.on_connection_opened(self.now, origin)
     }
 
     /// Whether a CONNECT was sent there.
@@ -227,7 +228,7 @@ impl Rig {
                 && !self.has_held()
                 && let Some(barrier) = self.barriers.pop()
             {
-                self.engine.barrier_passed(self.now, barrier);
+                self.engine.on_barrier_passed(self.now, barrier);
             }
             self.engine.take_effects(&mut effects);
             if effects.is_empty() && !self.read_streams() {
@@ -257,22 +258,22 @@ impl Rig {
                     _ => AuthMethod::None,
                 };
                 let outcome = AuthOutcome::Accepted { username: request.username.clone(), proof };
-                self.engine.authenticated(now, connection, outcome);
+                self.engine.on_authenticated(now, connection, outcome);
             }
             Effect::Claim { connection, client_id, clean_start } if self.answers.claim => {
                 let claim = Claim { term: 1, seq: self.claims.load(Ordering::Relaxed) + 1 };
-                let session = self.engine.hand_over(now, &client_id, claim, clean_start);
+                let session = self.engine.hand_over_session(now, &client_id, claim, clean_start);
                 self.grant(connection, session);
             }
             Effect::FetchRest { claim } if self.answers.rest => {
-                self.engine.rest_fetched(now, claim, None);
+                self.engine.on_remainder(now, claim, None);
             }
             Effect::Interest { seq, .. } if self.answers.interest => {
-                self.engine.interest_confirmed(now, seq);
+                self.engine.on_interest_confirmed(now, seq);
             }
             Effect::Propose { proposal, change } if self.answers.propose => {
                 self.retained.commit(*change);
-                self.engine.committed(now, proposal, CommitOutcome::Committed);
+                self.engine.on_committed(now, proposal, CommitOutcome::Committed);
             }
             Effect::ProposeSessions { proposal, operations, .. } if self.answers.sessions => {
                 self.commit_sessions(proposal, operations);
@@ -280,7 +281,7 @@ impl Rig {
             Effect::Barrier(barrier)
                 if self.answers.barriers && barrier.kind == BarrierKind::Retained =>
             {
-                self.engine.barrier_passed(now, barrier)
+                self.engine.on_barrier_passed(now, barrier)
             }
             Effect::Barrier(barrier) => self.barriers.push(barrier),
             Effect::Close { connection } => self.closed.push(connection),
@@ -292,7 +293,7 @@ impl Rig {
     pub(super) fn grant(&mut self, connection: ConnectionId, session: Option<Box<SessionState>>) {
         let seq = self.claims.fetch_add(1, Ordering::Relaxed) + 1;
         let claim = Claim { term: 1, seq };
-        self.engine.claimed(self.now, connection, ClaimOutcome::Granted { claim, session });
+        self.engine.on_claim(self.now, connection, ClaimOutcome::Granted { claim, session });
     }
 
     /// The packets that were sent to a connection since the last call, as text.
@@ -320,7 +321,7 @@ impl Rig {
     /// The same as bytes.
     pub(super) fn bytes(&mut self, at: ConnectionId) -> Vec<u8> {
         let bytes = self.engine.output(at).to_vec();
-        self.engine.output_written(self.now, at, bytes.len());
+        self.engine.on_output_written(self.now, at, bytes.len());
         bytes
     }
 
@@ -349,7 +350,7 @@ impl Rig {
 
     /// Drops the connection without a DISCONNECT.
     pub(super) fn lose(&mut self, connection: ConnectionId) {
-        self.engine.connection_closed(self.now, connection);
+        self.engine.on_connection_closed(self.now, connection);
         self.settle();
     }
 

@@ -123,33 +123,34 @@ impl World {
                     true => AuthOutcome::Accepted { username: None, proof: AuthMethod::None },
                     false => AuthOutcome::Refused { reason_code: ReasonCode::NotAuthorized },
                 };
-                engine.authenticated(now, connection, outcome);
+                engine.on_authenticated(now, connection, outcome);
             }
             Effect::BeginExchange { connection, .. }
             | Effect::ContinueExchange { connection, .. } => {
                 let reason_code = ReasonCode::NotAuthorized;
-                engine.exchanged(now, connection, ExchangeOutcome::Refused { reason_code });
+                engine.on_exchange(now, connection, ExchangeOutcome::Refused { reason_code });
             }
             Effect::Claim { connection, client_id, clean_start } if is_good => {
-                let session = engine.hand_over(now, &client_id, Claim::default(), clean_start);
+                let session =
+                    engine.hand_over_session(now, &client_id, Claim::default(), clean_start);
                 self.rig.grant(connection, session);
             }
             Effect::Claim { connection, .. } => {
-                engine.claimed(now, connection, ClaimOutcome::Superseded);
+                engine.on_claim(now, connection, ClaimOutcome::Superseded);
             }
-            Effect::Interest { seq, .. } => engine.interest_confirmed(now, seq),
-            Effect::Barrier(barrier) => engine.barrier_passed(now, barrier),
-            Effect::FetchRest { claim } => engine.rest_fetched(now, claim, None),
+            Effect::Interest { seq, .. } => engine.on_interest_confirmed(now, seq),
+            Effect::Barrier(barrier) => engine.on_barrier_passed(now, barrier),
+            Effect::FetchRest { claim } => engine.on_remainder(now, claim, None),
             Effect::Propose { proposal, .. } => {
                 let outcome =
                     if is_good { CommitOutcome::Committed } else { CommitOutcome::Failed };
-                engine.committed(now, proposal, outcome);
+                engine.on_committed(now, proposal, outcome);
             }
             Effect::ProposeSessions { proposal, operations, .. } if is_good => {
                 self.rig.commit_sessions(proposal, operations);
             }
             Effect::ProposeSessions { proposal, .. } => {
-                engine.sessions_committed(now, proposal, SessionsOutcome::Unknown);
+                engine.on_batch_committed(now, proposal, SessionsOutcome::Unknown);
             }
             Effect::Withdraw { .. }
             | Effect::Ask { .. }
@@ -206,7 +207,7 @@ impl World {
                 }
             }
             Step::Answer(is_good) => self.answer(is_good),
-            Step::Forwarded(bytes) => self.rig.engine.deliver(self.rig.now, &bytes),
+            Step::Forwarded(bytes) => self.rig.engine.deliver_forwarded(self.rig.now, &bytes),
             Step::Wait(millis) => self.rig.wait(millis),
             Step::Drain => self.rig.engine.drain(self.rig.now),
         }
@@ -244,10 +245,10 @@ proptest! {
         prop_assert_eq!((counters.subscriptions, counters.queued_messages), (0, 0));
         prop_assert_eq!(counters.queued_bytes, 0);
         prop_assert_eq!(counters.in_flight_bytes, 0);
-        prop_assert!(engine.interest().is_empty());
+        prop_assert!(engine.local_filters().is_empty());
         prop_assert!(engine.waiting.is_empty() && engine.proposals.is_empty());
         prop_assert!(engine.orphaned_claims.is_empty());
-        prop_assert!(engine.durable.get().is_none_or(|durable| durable.is_settled()));
+        prop_assert!(engine.durable.get().is_none_or(|durable| durable.is_idle()));
         prop_assert_eq!(engine.next_timeout().filter(|&at| at < Millis::NEVER), None);
     }
 }

@@ -18,7 +18,7 @@ fn a_session_outlives_its_connection_for_its_expiry_interval() {
     let counters = rig.engine.counters();
     assert_eq!((counters.sessions, counters.subscriptions), (0, 0));
     assert!(rig.effects.iter().any(|effect| matches!(effect, Effect::Release { .. })));
-    assert!(rig.engine.interest().is_empty());
+    assert!(rig.engine.local_filters().is_empty());
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn busy_session(rig: &mut Rig) -> Box<SessionState> {
     rig.send(a, &Packet::Publish(publish("other", ExactlyOnce, 77, "x")));
     rig.lose(a);
     rig.send(b, &Packet::Publish(publish("t", AtLeastOnce, 4, "queued")));
-    rig.engine.take_over(rig.now, &ClientId::new("a"), false).unwrap()
+    rig.engine.take_over_session(rig.now, &ClientId::new("a"), false).unwrap()
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn a_moved_sessions_filters_propagate_before_connack() {
     there.grant(a, Some(state));
     there.settle();
     assert_eq!(there.received(a), [""; 0]);
-    there.engine.interest_confirmed(there.now, InterestSeq(2));
+    there.engine.on_interest_confirmed(there.now, InterestSeq(2));
     there.settle();
     assert_eq!(there.received(a).len(), 5);
 }
@@ -200,12 +200,12 @@ fn an_oversized_handover_drops_the_oldest_queued_messages() {
     let firsts = |state: &crate::session::SessionState| -> String {
         let in_flight = state.in_flight.iter().filter_map(|entry| entry.delivery.as_ref());
         let payloads = in_flight.chain(&state.queue).map(|delivery| {
-            let publish = delivery.message.publish().unwrap();
+            let publish = delivery.message.as_publish().unwrap();
             char::from(publish.payload[0])
         });
         payloads.collect()
     };
-    let whole = rig.engine.take_over(rig.now, &ClientId::new("a"), false).unwrap();
+    let whole = rig.engine.take_over_session(rig.now, &ClientId::new("a"), false).unwrap();
     for (bytes_max, dropped, left) in
         [(usize::MAX, 0, "12345"), (4500, 1, "1245"), (2500, 3, "12"), (1500, 4, "1"), (9, 5, "")]
     {

@@ -150,16 +150,16 @@ fn suback_waits_until_the_member_count_has_propagated() {
         }],
     };
     assert_eq!(rig.effects, [shared(1, 1), shared(2, 2)]);
-    rig.engine.interest_confirmed(rig.now, InterestSeq(1));
+    rig.engine.on_interest_confirmed(rig.now, InterestSeq(1));
     assert_eq!((rig.received(a).len(), rig.received(b).len()), (1, 0));
-    rig.engine.interest_confirmed(rig.now, InterestSeq(2));
+    rig.engine.on_interest_confirmed(rig.now, InterestSeq(2));
     assert_eq!(rig.received(b), ["SUBACK #1 0x00"]);
     rig.lose(b);
     rig.send(a, &unsubscribe(2, FILTER));
     let told: Vec<_> =
         rig.effects.iter().filter(|effect| matches!(effect, Effect::Interest { .. })).collect();
     assert_eq!(told[2..], [&shared(3, 1), &shared(4, 0)]);
-    assert!(rig.engine.interest().is_empty());
+    assert!(rig.engine.local_filters().is_empty());
 }
 
 #[test]

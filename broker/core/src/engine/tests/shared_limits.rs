@@ -164,7 +164,7 @@ fn one_users_abandoned_sessions_leave_a_reserve_to_another_users_offline_queue()
 #[test]
 fn a_backlog_of_broadcasts_makes_other_publishers_wait_instead_of_dropping_their_messages() {
     let (mut rig, mut store) = (Rig::durable(), ReplicatedState::default());
-    store.at_once = 4;
+    store.batch_size = 4;
     rig.join(NodeId(1), store.into(), Default::default());
     (0..5).for_each(|it| rig.sleeper(&format!("meter-{it}"), "all"));
     (0..2).for_each(|number| rig.sleeper(&format!("valve-{number}"), "t"));
@@ -241,8 +241,9 @@ fn a_team_is_charged_once_for_a_broadcast_and_regains_its_quota() {
 
 #[test]
 fn a_team_gets_no_more_delayed_messages_or_durable_sessions_than_its_quota() {
-    let kept = DelayLimits { messages_max: 100, bytes_max: u64::MAX };
-    let delayed = DelayedLimits { messages_max: 100, bytes_max: usize::MAX, seconds_max: 60, kept };
+    let replicated = DelayLimits { messages_max: 100, bytes_max: u64::MAX };
+    let delayed =
+        DelayedLimits { messages_max: 100, bytes_max: usize::MAX, seconds_max: 60, replicated };
     let config = || EngineConfig { delayed, ..EngineConfig::default() };
     for mut rig in [Rig::with(config(), open_policy()), Rig::durable_with(config())] {
         rig.set_quota(25);
@@ -279,7 +280,7 @@ fn consumers_that_read_nothing_share_one_limit_for_their_output() {
     let frame = Packet::Publish(publish("video", AtMostOnce, 0, &frame));
     for _ in 0..200 {
         rig.send(camera, &frame);
-        stalled.iter().for_each(|it| rig.engine.output_blocked(*it));
+        stalled.iter().for_each(|it| rig.engine.on_output_blocked(*it));
         assert_eq!(rig.received(backend).len(), 1);
     }
     let buffered: usize = stalled.iter().map(|it| rig.engine.output(*it).len()).sum();
@@ -306,8 +307,9 @@ fn engines_borrow_from_one_total_whatever_their_number() {
 
 #[test]
 fn a_flood_of_delayed_messages_refuses_only_its_publisher() {
-    let kept = DelayLimits { messages_max: 256, bytes_max: u64::MAX };
-    let delayed = DelayedLimits { messages_max: 256, bytes_max: usize::MAX, seconds_max: 60, kept };
+    let replicated = DelayLimits { messages_max: 256, bytes_max: u64::MAX };
+    let delayed =
+        DelayedLimits { messages_max: 256, bytes_max: usize::MAX, seconds_max: 60, replicated };
     let config = || EngineConfig { delayed, ..EngineConfig::default() };
     for mut rig in [Rig::with(config(), open_policy()), Rig::durable_with(config())] {
         assert_eq!(rig.send_numbers("$delayed/60/noise", 300, 1), 44);
@@ -324,7 +326,7 @@ fn a_retained_message_is_charged_to_its_publisher_without_keeping_the_name() {
     rig.send(pump, &Packet::Publish(Publish { retain: true, ..publish("t", AtLeastOnce, 1, "x") }));
     let kept = rig.retained.0.lock().unwrap()["t"].clone();
     assert_eq!((kept.owner(), kept.author()), (crate::budget::Owner::of("pump", None), None));
-    assert_eq!(kept.publish().unwrap().payload, b"x");
+    assert_eq!(kept.as_publish().unwrap().payload, b"x");
 }
 
 /// How many of these subscriptions a new client is granted.

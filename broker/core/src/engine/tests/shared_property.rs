@@ -146,7 +146,7 @@ impl World {
         let Some(at) = member.connection else { return false };
         let bytes = self.bus.rigs[engine].engine.output(at).to_vec();
         let now = self.bus.rigs[engine].now;
-        self.bus.rigs[engine].engine.output_written(now, at, bytes.len());
+        self.bus.rigs[engine].engine.on_output_written(now, at, bytes.len());
         let limits = DecodeLimits { sender: Sender::Server, ..DecodeLimits::default() };
         let mut rest = &bytes[..];
         while let Ok(Decoded::Packet { packet, consumed }) = decode(rest, Some(V5), &limits) {

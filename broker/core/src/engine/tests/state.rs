@@ -37,8 +37,8 @@ impl StateRig {
         if !Arc::ptr_eq(&std::mem::replace(&mut self.followed, Arc::clone(policy)), policy) {
             let earlier = std::mem::replace(&mut self.policy, Policy::clone(policy));
             self.policy.set_serial(earlier.serial() + 1);
-            self.store.follow_users(&earlier, policy);
-            self.store.follow_quotas(policy.team_quotas());
+            self.store.update_orphaned_users(&earlier, policy);
+            self.store.update_quotas(policy.team_quotas());
         }
     }
 }
@@ -100,9 +100,9 @@ impl Rig {
         let is_here = |ready: &Ready| Some(ready.holder.node) == node;
         let (here, elsewhere): (Vec<_>, Vec<_>) = applied.ready.into_iter().partition(is_here);
         self.state.as_mut().unwrap().elsewhere.extend(elsewhere);
-        self.engine.sessions_committed(now, proposal, SessionsOutcome::Applied(applied.outcomes));
+        self.engine.on_batch_committed(now, proposal, SessionsOutcome::Applied(applied.outcomes));
         let here: Vec<ClientId> = here.into_iter().map(|ready| ready.client_id).collect();
-        self.engine.sessions_ready(now, Some(&here));
+        self.engine.wake_sessions(now, Some(&here));
         self.engine.count_drops(&applied.drops);
         self.engine.publish_local(now, &applied.live);
         for live in applied.live {
@@ -184,7 +184,7 @@ impl Rig {
         for effect in std::mem::take(&mut self.effects) {
             match effect {
                 Effect::ProposeSessions { proposal, .. } => {
-                    self.engine.sessions_committed(self.now, proposal, outcome.clone());
+                    self.engine.on_batch_committed(self.now, proposal, outcome.clone());
                 }
                 other => self.effects.push(other),
             }
@@ -199,7 +199,7 @@ impl Rig {
                 Effect::ProposeSessions { proposal, operations, .. } => {
                     self.commit_sessions(ProposalId(u64::MAX), operations);
                     let unknown = SessionsOutcome::Unknown;
-                    self.engine.sessions_committed(self.now, proposal, unknown);
+                    self.engine.on_batch_committed(self.now, proposal, unknown);
                 }
                 other => self.effects.push(other),
             }
@@ -213,7 +213,7 @@ impl Rig {
         let node = self.state.as_ref().unwrap().node;
         let ready = ready.into_iter().filter(|ready| ready.holder.node == node);
         let ready: Vec<ClientId> = ready.map(|ready| ready.client_id).collect();
-        self.engine.sessions_ready(self.now, Some(&ready));
+        self.engine.wake_sessions(self.now, Some(&ready));
         self.settle();
     }
 

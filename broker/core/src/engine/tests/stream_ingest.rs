@@ -20,8 +20,8 @@ fn declare(rig: &mut Rig, bytes_max: u64) {
 
 /// An engine with durable sessions, and one with sessions in memory.
 fn rigs() -> [Rig; 2] {
-    let kept = DelayLimits { messages_max: 9, bytes_max: 999 };
-    let delayed = DelayedLimits { messages_max: 9, bytes_max: 999, seconds_max: 9, kept };
+    let replicated = DelayLimits { messages_max: 9, bytes_max: 999 };
+    let delayed = DelayedLimits { messages_max: 9, bytes_max: 999, seconds_max: 9, replicated };
     let quick = DurabilityRule { filter: "t/quick".into(), when: AcknowledgeWhen::Proposed };
     let config =
         EngineConfig { delayed, durability_rules: [quick].into(), ..EngineConfig::default() };

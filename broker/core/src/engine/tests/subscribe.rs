@@ -79,10 +79,10 @@ fn suback_is_sent_once_the_filter_has_propagated() {
         Effect::Interest { seq: InterestSeq(2), changes: added("u") },
     ];
     assert_eq!(rig.effects, expected);
-    rig.engine.interest_confirmed(rig.now, InterestSeq(1));
+    rig.engine.on_interest_confirmed(rig.now, InterestSeq(1));
     assert_eq!(rig.received(a), ["SUBACK #1 0x00"]);
     assert_eq!(rig.received(b), ["SUBACK #1 0x00"]);
-    rig.engine.interest_confirmed(rig.now, InterestSeq(2));
+    rig.engine.on_interest_confirmed(rig.now, InterestSeq(2));
     assert_eq!(rig.received(b), ["SUBACK #2 0x00"]);
     // Known already: nothing to wait for.
     rig.send(a, &subscribe(2, "u", AtMostOnce));
@@ -95,14 +95,14 @@ fn interest_is_withdrawn_with_the_last_subscription() {
     let (a, b) = (rig.client("a"), rig.client("b"));
     rig.subscribe(a, "t", AtMostOnce);
     rig.subscribe(b, "t", AtMostOnce);
-    assert_eq!(rig.engine.interest(), [Arc::from("t")]);
+    assert_eq!(rig.engine.local_filters(), [Arc::from("t")]);
     rig.send(a, &unsubscribe(2, "t"));
     assert_eq!(rig.received(a), ["UNSUBACK #2 0x00"]);
     rig.answers.interest = false;
     rig.lose(b);
     let changes = vec![InterestChange::Removed(Arc::from("t"))];
     assert_eq!(rig.effects[1..], [Effect::Interest { seq: InterestSeq(2), changes }]);
-    assert!(rig.engine.interest().is_empty());
+    assert!(rig.engine.local_filters().is_empty());
 }
 
 #[test]

@@ -8,7 +8,8 @@ use crate::codec::packet::*;
 use crate::engine::EngineConfig;
 
 fn told(rig: &Rig) -> Vec<String> {
-    let events = rig.engine.inspect().timeline(0).entries.into_iter().map(|entry| entry.event(""));
+    let events =
+        rig.engine.inspect().timeline(0).entries.into_iter().map(|entry| entry.to_event(""));
     let name = |name: Option<String>| name.unwrap_or_default();
     events.map(|it| format!("{} {:?} {}", name(it.client_id), it.kind, it.reason)).collect()
 }
@@ -51,6 +52,6 @@ fn an_erasure_removes_the_users_events_including_the_disconnect_it_causes() {
         rig.connect(Connect { user_name: Some(name), ..connect(name) });
     }
     let ann = PersonRequest { username: "ann".into(), ..PersonRequest::default() };
-    assert_eq!(rig.engine.forget(rig.now, &ann, 0), None);
+    assert_eq!(rig.engine.erase_user(rig.now, &ann, 0), None);
     assert_eq!(told(&rig), ["bob Connected "]);
 }

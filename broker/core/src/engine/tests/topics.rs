@@ -62,7 +62,7 @@ fn subscribe_and_unsubscribe_use_the_rewritten_filter_and_its_permissions() {
     for filter in ["out/+/#", "$share/g/both"] {
         rig.subscribe(a, filter, AtMostOnce);
     }
-    let filters: Vec<String> = rig.engine.interest().iter().map(|f| f.to_string()).collect();
+    let filters: Vec<String> = rig.engine.local_filters().iter().map(|f| f.to_string()).collect();
     assert_eq!(filters.len(), 2, "{filters:?}");
     assert!(filters.contains(&"data/+/#".into()) && filters.contains(&"$share/g/data/both".into()));
     rig.send(b, &Packet::Publish(publish("data/x/y", AtMostOnce, 0, "x")));
@@ -110,7 +110,8 @@ fn an_auto_subscription_is_skipped_without_permission_or_a_usable_username() {
     rig.client("+");
     assert_eq!(rig.engine.counters().subscriptions, 1, "no/t, which anonymous clients may");
     rig.connect(Connect { user_name: Some("u"), ..connect("a/b") });
-    let mut filters: Vec<String> = rig.engine.interest().iter().map(|f| f.to_string()).collect();
+    let mut filters: Vec<String> =
+        rig.engine.local_filters().iter().map(|f| f.to_string()).collect();
     filters.sort();
     assert_eq!(filters, ["by/u", "no/t", "to/a/b"]);
 }
@@ -137,6 +138,6 @@ fn connack_waits_until_automatic_subscriptions_have_propagated() {
     rig.send(a, &Packet::Connect(connect("a")));
     assert_eq!(rig.received(a), [""; 0]);
     let [Effect::Interest { seq, .. }] = rig.effects[..] else { panic!("{:?}", rig.effects) };
-    rig.engine.interest_confirmed(rig.now, seq);
+    rig.engine.on_interest_confirmed(rig.now, seq);
     assert_eq!(rig.received(a), ["CONNACK 0x00"]);
 }

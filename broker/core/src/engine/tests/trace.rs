@@ -18,16 +18,16 @@ pub(super) struct Tapped {
 impl Tapped {
     pub(super) fn new(mut rig: Rig, subject: Subject) -> Self {
         let specs = [TapSpec { number: 1, subject, has_payloads: true }];
-        rig.engine.exchange_taps(rig.now, &specs);
+        rig.engine.swap_taps(rig.now, &specs);
         Self { rig, specs }
     }
 
     fn harvest(&mut self) -> Captures {
-        self.rig.engine.exchange_taps(self.rig.now, &self.specs)
+        self.rig.engine.swap_taps(self.rig.now, &self.specs)
     }
 
     fn events(&mut self) -> Vec<TraceEvent> {
-        let seen = self.harvest().catches.remove(0).1.seen.into_iter();
+        let seen = self.harvest().by_tap.remove(0).1.entries.into_iter();
         seen.filter_map(|seen| if let TapEntry::Event(event) = seen { Some(event) } else { None })
             .collect()
     }
@@ -100,9 +100,9 @@ fn a_refused_login_has_its_reason_and_no_trace_has_a_secret() {
     tapped.rig.answers.authenticate = false;
     let (id, now) = (tapped.rig.open(), tapped.rig.now);
     tapped.rig.send(id, &Packet::Connect(Connect { user_name, password, ..connect("a") }));
-    tapped.rig.engine.trace_refusal(id, Some("(hidden)"), "wrong password");
+    tapped.rig.engine.trace_rejection(id, Some("(hidden)"), "wrong password");
     let reason_code = ReasonCode::BadUserNameOrPassword;
-    tapped.rig.engine.authenticated(now, id, AuthOutcome::Refused { reason_code });
+    tapped.rig.engine.on_authenticated(now, id, AuthOutcome::Refused { reason_code });
     tapped.rig.answers.authenticate = true;
     let a = tapped.rig.client("a");
     for topic in ["$CONTROL/dynamic-security/v1", "$delayed/1/$CONTROL/x", "plain"] {
@@ -162,13 +162,13 @@ fn an_unread_tap_counts_overflowed_events_and_leaves_no_state_when_it_ends() {
     let mut tapped = Tapped::new(Rig::new(), Subject::Messages("#".into()));
     let p = tapped.rig.client("p");
     (0..1010).for_each(|_| tapped.publish(p, "t", AtMostOnce));
-    let catch = tapped.harvest().catches.remove(0).1;
-    assert_eq!((catch.seen.len(), catch.dropped), (1000, 10));
+    let catch = tapped.harvest().by_tap.remove(0).1;
+    assert_eq!((catch.entries.len(), catch.dropped), (1000, 10));
     let (long, large) = ("é".repeat(30_000), "x".repeat(100_000));
     let flood = Packet::Publish(publish(&long, AtMostOnce, 0, &large));
     (0..40).for_each(|_| tapped.rig.send(p, &flood));
-    let catch = tapped.rig.engine.exchange_taps(tapped.rig.now, &[]).catches.remove(0).1;
-    assert!(catch.dropped > 0 && catch.seen.iter().all(|seen| seen.bytes() < 24 * 1024));
+    let catch = tapped.rig.engine.swap_taps(tapped.rig.now, &[]).by_tap.remove(0).1;
+    assert!(catch.dropped > 0 && catch.entries.iter().all(|seen| seen.bytes() < 24 * 1024));
     assert!(tapped.rig.engine.connections.taps.is_none());
 }
 
@@ -183,11 +183,11 @@ fn a_busy_tally_samples_and_keeps_the_share_of_each_topic() {
         bytes
     };
     tapped.rig.send_bytes(p, &bytes_of(&mut (0..9000).map(|n| format!("many/{n}"))));
-    let tally = tapped.harvest().tally.unwrap();
+    let tally = tapped.harvest().topic_stats.unwrap();
     assert_eq!((tally.topics.len(), tally.unlisted, tally.is_sampled()), (8192, 808, false));
     assert_eq!(tally.others["many"].messages, 808);
     tapped.rig.send_bytes(p, &bytes_of(&mut (0..40_000).map(|n| format!("t/{}", n % 2))));
-    let tally = tapped.harvest().tally.unwrap();
+    let tally = tapped.harvest().topic_stats.unwrap();
     assert_eq!((tally.messages, tally.is_sampled()), (40_000, true));
     assert!(tally.topics.values().all(|(count, _)| count.messages.abs_diff(20_000) < 1000));
 }

@@ -23,9 +23,9 @@ pub(super) fn carry(left: &mut Rig, right: &mut Rig) {
 fn carry_one_way(from: &mut Rig, to: &mut Rig) {
     for effect in std::mem::take(&mut from.effects) {
         if let Effect::Interest { seq, changes } = effect {
-            let changes = changes.into_iter().map(|change| change.at(other(), None));
+            let changes = changes.into_iter().map(|change| change.to_remote(other(), None));
             to.learn(changes);
-            from.engine.interest_confirmed(from.now, seq);
+            from.engine.on_interest_confirmed(from.now, seq);
         }
     }
     from.settle();
@@ -35,7 +35,7 @@ fn carry_one_way(from: &mut Rig, to: &mut Rig) {
         if batch.is_empty() {
             break;
         }
-        to.engine.deliver(to.now, &batch);
+        to.engine.deliver_forwarded(to.now, &batch);
         from.engine.recycle_forward(batch);
     }
 }
@@ -120,7 +120,7 @@ fn a_malformed_batch_is_counted_and_has_no_other_effect() {
     let a = rig.client("a");
     rig.subscribe(a, "#", AtMostOnce);
     for batch in [&b"\x09"[..], b"\x02\xff", b"\x02\x00\x30\x05"] {
-        rig.engine.deliver(rig.now, batch);
+        rig.engine.deliver_forwarded(rig.now, batch);
     }
     assert_eq!(rig.engine.counters().dropped.forward_malformed, 3);
     assert_eq!(rig.received(a), [""; 0]);

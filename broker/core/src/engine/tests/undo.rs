@@ -284,7 +284,7 @@ fn a_connected_client_of_a_removed_user_keeps_its_session_and_publishes_no_will(
         rig.subscribe(watcher, "t", AtLeastOnce);
         // The broker fails before it can disconnect the client.
         let state = rig.state.as_mut().unwrap();
-        state.store.follow_users(&state.policy, &edit);
+        state.store.update_orphaned_users(&state.policy, &edit);
         state.policy = edit.clone();
         let node = state.node;
         rig.commit(&Operation::NodeGone { node, start: 1 });

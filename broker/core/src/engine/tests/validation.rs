@@ -46,14 +46,14 @@ impl Gate for ByPayload {
         let (publish, text) = (*arrival.publish, str::from_utf8(arrival.publish.payload).unwrap());
         let made = |publish| Message::new(&publish, Millis::NEVER).unwrap();
         let changed = |publish| MessageAction::Changed(made(publish));
-        let (mut also, steps) = (Vec::new(), if text == "heavy" { 4_000_000 } else { 1 });
-        let (verdict, outcome) = match text {
+        let (mut extras, steps) = (Vec::new(), if text == "heavy" { 4_000_000 } else { 1 });
+        let (action, outcome) = match text {
             "close" => (MessageAction::Disconnect, Some(Disconnected)),
             "flag" => (changed(publish), Some(Flagged)),
             "divert" => (changed(Publish { topic: "invalid", ..publish }), Some(Diverted)),
             "move" => (changed(Publish { topic: "moved", payload: b"new", ..publish }), None),
             "copy" => {
-                also.push(made(Publish { topic: "$copy", retain: true, ..publish }));
+                extras.push(made(Publish { topic: "$copy", retain: true, ..publish }));
                 (MessageAction::Pass, None)
             }
             _ if text.starts_with("bad") => (MessageAction::Refuse, Some(Refused)),
@@ -62,7 +62,7 @@ impl Gate for ByPayload {
         let failures = outcome.map(|outcome| failure(text, outcome)).into_iter().collect();
         ValidationResult {
             steps,
-            decision: Some(Box::new(Decision { verdict, failures, also, remark: None })),
+            decision: Some(Box::new(Decision { action, failures, extras, hook_reason: None })),
         }
     }
 
@@ -80,7 +80,7 @@ fn config() -> EngineConfig {
 
 /// Adds message validation, a subscriber to everything, and a publisher.
 fn gated(mut rig: Rig) -> (Rig, ConnectionId, ConnectionId) {
-    rig.engine.set_gate(Some(Box::new(ByPayload)));
+    rig.engine.set_validator(Some(Box::new(ByPayload)));
     let (to, from) = (rig.client("to"), rig.client("from"));
     rig.subscribe(to, "#", AtMostOnce);
     (rig, to, from)
@@ -114,7 +114,7 @@ fn queue(rig: &Rig, feed: &str) -> Vec<Queued> {
 }
 
 fn events(rig: &Rig) -> Vec<Value> {
-    let read = |one: &Queued| serde_json::from_slice(one.message.publish().unwrap().payload);
+    let read = |one: &Queued| serde_json::from_slice(one.message.as_publish().unwrap().payload);
     queue(rig, "rule").iter().map(|one| read(one).unwrap()).collect()
 }
 
@@ -198,7 +198,7 @@ fn a_publisher_disconnected_by_validation_gets_the_reason_and_its_will_is_publis
     assert!(rig.is_closed(from));
     assert_eq!(rig.received(to), [r#"PUBLISH w q0 "gone""#]);
     let last = rig.engine.inspect().timeline(0).entries.pop().unwrap();
-    assert_eq!(last.event("").reason, "schema s: close");
+    assert_eq!(last.to_event("").reason, "schema s: close");
 }
 
 #[test]
@@ -210,7 +210,7 @@ fn permission_is_checked_first_and_a_cached_route_follows_validator_changes() {
     send(&mut rig, from, "$delayed/1/t/no", AtLeastOnce, 1, "close");
     assert_eq!(rig.received(from), ["PUBACK #1 0x87"; 2]);
     for (has_gate, answer) in [(true, " 0x99"), (false, ""), (true, " 0x99")] {
-        rig.engine.set_gate(has_gate.then(|| Box::new(ByPayload) as Box<dyn Gate>));
+        rig.engine.set_validator(has_gate.then(|| Box::new(ByPayload) as Box<dyn Gate>));
         send(&mut rig, from, "t/a", AtLeastOnce, 1, "bad");
         assert_eq!(rig.received(from), [format!("PUBACK #1{answer}")]);
     }
@@ -242,9 +242,9 @@ fn a_will_is_validated() {
 #[test]
 fn a_delayed_message_is_rejected_immediately_and_validated_again_when_due() {
     let (mut rig, to, from) = gated(Rig::with(config(), open_policy()));
-    rig.engine.set_gate(None);
+    rig.engine.set_validator(None);
     send(&mut rig, from, "$delayed/1/t/a", AtMostOnce, 0, "bad early");
-    rig.engine.set_gate(Some(Box::new(ByPayload)));
+    rig.engine.set_validator(Some(Box::new(ByPayload)));
     send(&mut rig, from, "$delayed/1/t/a", AtLeastOnce, 1, "bad");
     send(&mut rig, from, "$delayed/1/t/a", AtLeastOnce, 2, "move");
     assert_eq!(refusals(&mut rig, from), [refusal("PUBACK", "bad")]);
@@ -281,7 +281,7 @@ fn the_validator_keeps_state_for_each_connection_until_it_closes() {
         let from = rig.client(client_id);
         for _ in 0..messages {
             send(&mut rig, from, "t/a", AtMostOnce, 0, "good");
-            rig.engine.set_gate(Some(Box::new(ByPayload)));
+            rig.engine.set_validator(Some(Box::new(ByPayload)));
         }
         rig.lose(from);
     }

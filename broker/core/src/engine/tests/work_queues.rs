@@ -199,7 +199,7 @@ fn a_delayed_message_goes_to_the_member_that_its_strategy_selects() {
     for strategy in [Strategy::HashTopic, Strategy::HashClient, Strategy::Sticky] {
         let mut rig = Rig::durable_with(EngineConfig::default().with(|it| {
             (it.mqtt.shared_subscription_strategy, it.delayed) = (strategy, super::delayed::LIMITS);
-            (it.delayed.kept.messages_max, it.delayed.kept.bytes_max) = (3, 10_000);
+            (it.delayed.replicated.messages_max, it.delayed.replicated.bytes_max) = (3, 10_000);
         }));
         rig.state.as_mut().unwrap().limits.strategy = strategy;
         let members = ["a", "b", "c"].map(|name| rig.connect(returning(name)));

@@ -5,9 +5,9 @@ use broker_admin_api::TraceVerdict::{Allowed, Dropped, Queued, Refused};
 use broker_admin_api::{TraceEvent, TracePacket, TraceVerdict};
 use broker_policy::Action;
 
-use super::packets::words;
+use super::packets::describe_fault;
 use super::{Probe, TraceOutcome, TracedClient};
-use crate::capture::shortened;
+use crate::capture::truncate_text;
 use crate::codec::packet::Publish;
 use crate::codec::{PacketType, PublishHeader, ReasonCode};
 use crate::connection::ConnectionSlot;
@@ -51,7 +51,7 @@ pub(in crate::engine) struct Source<'a>(
 
 impl<'a> Source<'a> {
     /// The origin of a message that the replicated state publishes for a client, rule or bridge.
-    pub(in crate::engine) fn of_state(client_id: &'a str) -> Self {
+    pub(in crate::engine) fn from_replicated_state(client_id: &'a str) -> Self {
         match client_id.starts_with('\0') {
             true => Self("a message from a rule, a bridge or the admin API", "", None),
             false if client_id == crate::types::ClientId::HTTP => {
@@ -61,7 +61,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    fn who(self) -> TracedClient<'a> {
+    fn traced_client(self) -> TracedClient<'a> {
         let client_id = Some(self.1).filter(|id| !id.is_empty());
         TracedClient { client_id, username: self.2, permissions: None }
     }
@@ -69,7 +69,7 @@ impl<'a> Source<'a> {
 
 impl<'a> Probe<'a> {
     fn client(&self, slot: SessionSlot) -> TracedClient<'a> {
-        TracedClient::of(self.sessions.get(slot))
+        TracedClient::from_session(self.sessions.get(slot))
     }
 
     fn receiver(&self, slot: ConnectionSlot) -> TracedClient<'a> {
@@ -77,20 +77,20 @@ impl<'a> Probe<'a> {
         session.map_or_else(TracedClient::default, |slot| self.client(slot))
     }
 
-    fn message(
+    fn trace_message(
         &mut self,
         who: TracedClient<'_>,
         direction: TraceDirection,
         publish: &Publish<'_>,
         hook_result: impl Fn() -> TraceOutcome,
     ) {
-        let of_client = who.client_id.map_or(0, |client_id| self.taps.of_client(client_id));
-        let marks = of_client | self.taps.of_topic(publish.topic);
+        let of_client = who.client_id.map_or(0, |client_id| self.taps.client_traces(client_id));
+        let marks = of_client | self.taps.topic_traces(publish.topic);
         if marks == 0 {
             return;
         }
         self.taps.record(marks, Some(publish), || TraceEvent {
-            topic: Some(shortened(publish.topic)),
+            topic: Some(truncate_text(publish.topic)),
             qos: Some(publish.qos.as_u8()),
             retain: publish.retain,
             packet_id: publish.packet_id.map(PacketId::get),
@@ -100,7 +100,7 @@ impl<'a> Probe<'a> {
     }
 
     /// Traces an admitted client message.
-    pub(in crate::engine) fn accepted(
+    pub(in crate::engine) fn trace_accepted(
         &mut self,
         now: Millis,
         slot: SessionSlot,
@@ -108,38 +108,42 @@ impl<'a> Probe<'a> {
         route: &Route,
     ) {
         let who = self.client(slot);
-        self.taps.count(now, who.client_id, publish);
-        self.message(who, In, publish, || who.hook_result(Allowed, Action::Publish, publish.topic));
+        self.taps.record_publish(now, who.client_id, publish);
+        self.trace_message(who, In, publish, || {
+            who.acl_outcome(Allowed, Action::Publish, publish.topic)
+        });
         if publish.qos != QoS::AtMostOnce && route.durable.shards != 0 {
             let why = "queued for durable sessions";
-            self.outward(TracedClient::default(), publish, || TraceOutcome::new(Queued, why));
+            self.trace_outbound(TracedClient::default(), publish, || {
+                TraceOutcome::new(Queued, why)
+            });
         }
     }
 
     /// Traces a client message that is accepted but not routed now.
-    pub(in crate::engine) fn taken(
+    pub(in crate::engine) fn trace_unrouted(
         &mut self,
         slot: SessionSlot,
         publish: &Publish<'_>,
         verdict: TraceVerdict,
         why: &str,
     ) {
-        self.message(self.client(slot), In, publish, || TraceOutcome::new(verdict, why));
+        self.trace_message(self.client(slot), In, publish, || TraceOutcome::new(verdict, why));
     }
 
     /// Traces a client message that reaches no subscriber, with its reason code.
-    pub(in crate::engine) fn declined(
+    pub(in crate::engine) fn trace_undelivered(
         &mut self,
         slot: SessionSlot,
         publish: &Publish<'_>,
         reason_code: ReasonCode,
     ) {
         let (who, config) = (self.client(slot), self.config);
-        self.message(who, In, publish, || match reason_code {
+        self.trace_message(who, In, publish, || match reason_code {
             ReasonCode::NotAuthorized => {
                 let real =
-                    config.delay_of(publish.topic).filter(|_| config.is_delayed(publish.topic));
-                who.hook_result(
+                    config.parse_delay(publish.topic).filter(|_| config.is_delayed(publish.topic));
+                who.acl_outcome(
                     Refused,
                     Action::Publish,
                     real.as_ref().map_or(publish.topic, |it| &it.1),
@@ -148,46 +152,53 @@ impl<'a> Probe<'a> {
             ReasonCode::NoMatchingSubscribers => {
                 TraceOutcome::new(Dropped, "no subscriber, rule or bridge matches this topic")
             }
-            _ => TraceOutcome::new(Refused, words(reason_code.into(), PacketType::PubAck, config)),
+            _ => TraceOutcome::new(
+                Refused,
+                describe_fault(reason_code.into(), PacketType::PubAck, config),
+            ),
         });
     }
 
     /// Traces a message that originates without a PUBLISH packet.
-    pub(in crate::engine) fn entered(
+    pub(in crate::engine) fn trace_originated(
         &mut self,
         now: Millis,
         source: Source<'_>,
         publish: &Publish<'_>,
     ) {
-        self.taps.count(now, source.who().client_id, publish);
-        self.message(source.who(), In, publish, || TraceOutcome::new(Allowed, source.0));
+        self.taps.record_publish(now, source.traced_client().client_id, publish);
+        self.trace_message(source.traced_client(), In, publish, || {
+            TraceOutcome::new(Allowed, source.0)
+        });
     }
 
     /// Traces a broker-originated message that is not published.
-    pub(in crate::engine) fn withheld(
+    pub(in crate::engine) fn trace_withheld(
         &mut self,
         source: Source<'_>,
         publish: &Publish<'_>,
         why: &str,
     ) {
-        self.message(source.who(), In, publish, || TraceOutcome::new(Dropped, why).after(source.0));
+        self.trace_message(source.traced_client(), In, publish, || {
+            TraceOutcome::new(Dropped, why).with_context(source.0)
+        });
     }
 
     /// Traces a broker-originated message that validation transformed or rejected.
-    pub(in crate::engine) fn evaluated(
+    pub(in crate::engine) fn trace_validated(
         &mut self,
         source: Source<'_>,
         publish: &Publish<'_>,
         verdict: TraceVerdict,
         why: impl Fn() -> String,
     ) {
-        self.message(source.who(), In, publish, || {
-            TraceOutcome::new(verdict, why()).after(source.0)
+        self.trace_message(source.traced_client(), In, publish, || {
+            TraceOutcome::new(verdict, why()).with_context(source.0)
         });
     }
 
     /// Traces a PUBLISH sent to a client.
-    pub(in crate::engine) fn delivered(
+    pub(in crate::engine) fn trace_delivered(
         &mut self,
         slot: ConnectionSlot,
         outgoing: &Outgoing<'_>,
@@ -195,96 +206,105 @@ impl<'a> Probe<'a> {
     ) {
         let (who, PublishHeader { dup, qos, retain, packet_id }) = (self.receiver(slot), header);
         let publish = Publish { qos, retain, packet_id, ..*outgoing.publish };
-        self.message(who, Out, &publish, || {
-            let mut hook_result = who.hook_result(Allowed, Action::Receive, publish.topic);
+        self.trace_message(who, Out, &publish, || {
+            let mut hook_result = who.acl_outcome(Allowed, Action::Receive, publish.topic);
             if let Some(group) = &outgoing.share {
-                hook_result = hook_result.after(&format!("as a member of {group}"));
+                hook_result = hook_result.with_context(&format!("as a member of {group}"));
             }
-            if dup { hook_result.after("sent again") } else { hook_result }
+            if dup { hook_result.with_context("sent again") } else { hook_result }
         });
     }
 
     /// Traces a message queued in a local session.
-    pub(in crate::engine) fn queued(&mut self, slot: SessionSlot, publish: &Publish<'_>) {
+    pub(in crate::engine) fn trace_queued(&mut self, slot: SessionSlot, publish: &Publish<'_>) {
         let why = match self.sessions.get(slot).and_then(|session| session.connection) {
             Some(_) => "queued until the client can receive it",
             None => "queued until the client connects",
         };
-        self.outward(self.client(slot), publish, || TraceOutcome::new(Queued, why));
+        self.trace_outbound(self.client(slot), publish, || TraceOutcome::new(Queued, why));
     }
 
-    /// As [`Self::message`]. The publisher's Packet Identifier means nothing to a receiver.
-    fn outward(
+    /// As [`Self::trace_message`]. The publisher's Packet Identifier means nothing to a receiver.
+    fn trace_outbound(
         &mut self,
         who: TracedClient<'_>,
         publish: &Publish<'_>,
         hook_result: impl Fn() -> TraceOutcome,
     ) {
-        self.message(who, Out, &Publish { packet_id: None, ..*publish }, hook_result);
+        self.trace_message(who, Out, &Publish { packet_id: None, ..*publish }, hook_result);
     }
 
     /// Traces a dropped delivery to a session or, with `None`, to a group.
-    pub(in crate::engine) fn lost(
+    pub(in crate::engine) fn trace_drop(
         &mut self,
         slot: impl Into<Option<SessionSlot>>,
         publish: &Publish<'_>,
         lost: TracedDrop<'_>,
     ) {
         let who = slot.into().map_or_else(TracedClient::default, |slot| self.client(slot));
-        self.lost_for(who, publish, lost);
+        self.trace_client_drop(who, publish, lost);
     }
 
-    /// As [`Self::lost`], for the client of a connection.
-    pub(in crate::engine) fn unsent(
+    /// As [`Self::trace_drop`], for the client of a connection.
+    pub(in crate::engine) fn trace_unsent(
         &mut self,
         slot: ConnectionSlot,
         publish: &Publish<'_>,
         lost: TracedDrop<'_>,
     ) {
-        self.lost_for(self.receiver(slot), publish, lost);
+        self.trace_client_drop(self.receiver(slot), publish, lost);
     }
 
-    /// As [`Self::lost`], for a message that a session has kept.
-    pub(in crate::engine) fn lost_kept(
+    /// As [`Self::trace_drop`], for a message that a session has kept.
+    pub(in crate::engine) fn trace_queued_drop(
         &mut self,
         slot: SessionSlot,
         message: &Message,
         lost: TracedDrop<'_>,
     ) {
-        if let Some(publish) = &message.publish() {
-            self.lost(slot, publish, lost);
+        if let Some(publish) = &message.as_publish() {
+            self.trace_drop(slot, publish, lost);
         }
     }
 
     /// Traces a message that expired in a durable session.
-    pub(in crate::engine) fn expired_stored(&mut self, slot: SessionSlot, message: &StoredMessage) {
-        self.lost_stored(self.client(slot), message, DropCause::Expired);
+    pub(in crate::engine) fn trace_stored_expiry(
+        &mut self,
+        slot: SessionSlot,
+        message: &StoredMessage,
+    ) {
+        self.trace_stored(self.client(slot), message, DropCause::Expired);
     }
 
     /// Traces deliveries dropped by the replicated state.
-    pub(in crate::engine) fn lost_in_state(&mut self, drops: &[Undelivered]) {
-        for Undelivered { client_id, username, message, loss, .. } in drops {
-            let who = Source("", client_id.as_str(), username.as_deref()).who();
-            self.lost_stored(who, message, *loss);
+    pub(in crate::engine) fn trace_state_drops(&mut self, drops: &[Undelivered]) {
+        for Undelivered { client_id, username, message, cause, .. } in drops {
+            let who = Source("", client_id.as_str(), username.as_deref()).traced_client();
+            self.trace_stored(who, message, *cause);
         }
     }
 
     /// The message may be on disk, so it is read only if a trace could match.
-    fn lost_stored(&mut self, who: TracedClient<'_>, message: &StoredMessage, loss: DropCause) {
-        let is_traced = who.client_id.is_some_and(|id| self.taps.of_client(id) != 0);
+    fn trace_stored(&mut self, who: TracedClient<'_>, message: &StoredMessage, loss: DropCause) {
+        let is_traced = who.client_id.is_some_and(|id| self.taps.client_traces(id) != 0);
         if (is_traced || self.taps.has_topic_traces())
             && let Ok(message) = message.load()
-            && let Some(publish) = message.publish()
+            && let Some(publish) = message.as_publish()
         {
-            self.lost_for(who, &publish, TracedDrop::Undelivered(loss));
+            self.trace_client_drop(who, &publish, TracedDrop::Undelivered(loss));
         }
     }
 
-    fn lost_for(&mut self, who: TracedClient<'_>, publish: &Publish<'_>, lost: TracedDrop<'_>) {
-        self.outward(who, publish, || {
+    fn trace_client_drop(
+        &mut self,
+        who: TracedClient<'_>,
+        publish: &Publish<'_>,
+        lost: TracedDrop<'_>,
+    ) {
+        self.trace_outbound(who, publish, || {
             let why: &str = match lost {
                 TracedDrop::Denied => {
-                    return who.hook_result(Refused, Action::Receive, publish.topic);
+                    return who.acl_outcome(Refused, Action::Receive, publish.topic);
                 }
                 TracedDrop::NoMember(group) => {
                     &format!("{group} has no member that can receive it")

@@ -5,41 +5,41 @@ mod messages;
 mod packets;
 
 use broker_admin_api::{TraceDirection, TraceEvent, TracePacket, TraceVerdict};
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 use broker_policy::{Action, Authorizer, Because};
 
 pub(super) use messages::{Source, TracedDrop};
 
 use super::split_borrows::Outputs;
 use super::{Engine, EngineConfig};
-use crate::capture::{Captures, Subject, TapSpec, Taps, shortened};
+use crate::capture::{Captures, Subject, TapSpec, Taps, truncate_text};
 use crate::connection::Connections;
 use crate::session::{Session, Sessions};
 use crate::types::{ConnectionId, Millis};
 
 impl Engine {
     /// Returns the captured events, and replaces the active taps with `specs`.
-    pub fn exchange_taps(&mut self, now: Millis, specs: &[TapSpec]) -> Captures {
-        self.stamp_taps(|| now);
+    pub fn swap_taps(&mut self, now: Millis, specs: &[TapSpec]) -> Captures {
+        self.timestamp_captures(|| now);
         let is_trace =
             |spec: &TapSpec| matches!(spec.subject, Subject::Client(_) | Subject::Topic(_));
         self.durable.set_traced(specs.iter().any(is_trace));
-        Taps::exchange(&mut self.connections.taps, specs)
+        Taps::drain_and_configure(&mut self.connections.taps, specs)
     }
 
     /// Timestamps the captured events. The driver calls it after each event-loop iteration.
     #[inline]
-    pub fn stamp_taps(&mut self, now: impl FnOnce() -> Millis) {
+    pub fn timestamp_captures(&mut self, now: impl FnOnce() -> Millis) {
         if let Some(taps) = &mut self.connections.taps {
-            taps.stamp(now());
+            taps.timestamp_entries(now());
         }
     }
 
     /// Traces why the driver is about to reject a login. Only the driver knows whether the username
     /// may be shown, because it could be a token.
-    pub fn trace_refusal(&mut self, id: ConnectionId, username: Option<&str>, reason: &str) {
+    pub fn trace_rejection(&mut self, id: ConnectionId, username: Option<&str>, reason: &str) {
         if let Some(taps) = &mut self.connections.taps {
-            taps.refusal = Some((id, name_of(username).map(shortened), reason.to_owned()));
+            taps.refusal = Some((id, login_name(username).map(truncate_text), reason.to_owned()));
         }
     }
 }
@@ -57,14 +57,14 @@ impl Outputs<'_> {
     #[inline(always)]
     pub(super) fn tap(&mut self, look: impl FnOnce(&mut Probe<'_>)) {
         if self.connections.taps.is_some() {
-            probe(self.config, self.connections, self.sessions, look);
+            run_probe(self.config, self.connections, self.sessions, look);
         }
     }
 }
 
 #[cold]
 #[inline(never)]
-fn probe(
+fn run_probe(
     config: &EngineConfig,
     connections: &mut Connections,
     sessions: &Sessions,
@@ -84,7 +84,7 @@ struct TracedClient<'a> {
 }
 
 impl<'a> TracedClient<'a> {
-    fn of(session: Option<&'a Session>) -> Self {
+    fn from_session(session: Option<&'a Session>) -> Self {
         session.map_or_else(Self::default, |session| Self {
             client_id: Some(session.client_id.as_str()),
             username: session.identity.username.as_deref(),
@@ -101,8 +101,8 @@ impl<'a> TracedClient<'a> {
         TraceEvent {
             at_ms: 0,
             broker: String::new(),
-            client_id: self.client_id.map(shortened),
-            username: name_of(self.username).map(shortened),
+            client_id: self.client_id.map(truncate_text),
+            username: login_name(self.username).map(truncate_text),
             direction,
             packet,
             topic: None,
@@ -111,7 +111,7 @@ impl<'a> TracedClient<'a> {
             packet_id: None,
             bytes: None,
             verdict: hook_result.verdict,
-            why: shortened(&hook_result.why),
+            why: truncate_text(&hook_result.why),
             role: hook_result.role,
             origin: None,
             payload: None,
@@ -119,7 +119,7 @@ impl<'a> TracedClient<'a> {
     }
 
     /// Explains which ACL caused an authorisation decision.
-    fn hook_result(self, verdict: TraceVerdict, action: Action, topic: &str) -> TraceOutcome {
+    fn acl_outcome(self, verdict: TraceVerdict, action: Action, topic: &str) -> TraceOutcome {
         let is_allowed = verdict == TraceVerdict::Allowed;
         let verb = if is_allowed { "allowed" } else { "denied" };
         let Some(permissions) = self.permissions else { return TraceOutcome::new(verdict, verb) };
@@ -135,7 +135,7 @@ impl<'a> TracedClient<'a> {
             _ if explanation.is_allowed && !is_allowed && action == Action::Receive => {
                 return TraceOutcome::new(verdict, "denied: the client may no longer subscribe");
             }
-            _ if explanation.is_allowed && !is_allowed && permissions.reads_flags() => {
+            _ if explanation.is_allowed && !is_allowed && permissions.depends_on_flags() => {
                 return TraceOutcome::new(
                     verdict,
                     "denied by the login's ACL for this QoS or RETAIN flag",
@@ -170,7 +170,7 @@ impl TraceOutcome {
     }
 
     /// Prepends context to the reason.
-    fn after(self, fact: &str) -> Self {
+    fn with_context(self, fact: &str) -> Self {
         Self { why: format!("{fact}; {}", self.why), ..self }
     }
 }

@@ -5,12 +5,12 @@ use broker_admin_api::{TraceEvent, TracePacket, TraceVerdict};
 use broker_policy::Action;
 
 use super::{Probe, TraceOutcome, TracedClient};
-use crate::capture::{Marks, shortened};
+use crate::capture::{Marks, truncate_text};
 use crate::codec::packet::{Connect, Packet};
 use crate::codec::{PacketType, ReasonCode};
 use crate::connection::{ConnectionSlot, slot_of};
 use crate::engine::EngineConfig;
-use crate::engine::connect::asked_expiry_seconds;
+use crate::engine::connect::requested_expiry_seconds;
 use crate::engine::output_buffers::AckPacket;
 use crate::engine::reason::Fault;
 use crate::types::{ConnectionId, PacketId, ProtocolVersion, QoS};
@@ -20,46 +20,47 @@ const CODES_MAX: usize = 16;
 
 impl<'a> Probe<'a> {
     /// The client of a connection and its traces; `None` if it has none.
-    fn traced(&self, slot: ConnectionSlot) -> Option<(TracedClient<'a>, Marks)> {
+    fn traced_client(&self, slot: ConnectionSlot) -> Option<(TracedClient<'a>, Marks)> {
         let connection = self.connections.at(slot)?;
-        let who = TracedClient::of(connection.session.and_then(|slot| self.sessions.get(slot)));
+        let who =
+            TracedClient::from_session(connection.session.and_then(|slot| self.sessions.get(slot)));
         let marks = match who.client_id {
-            Some(client_id) => self.taps.of_client(client_id),
-            None => self.taps.of_connecting(connection.id),
+            Some(client_id) => self.taps.client_traces(client_id),
+            None => self.taps.connecting_traces(connection.id),
         };
         (marks != 0).then_some((who, marks))
     }
 
     /// Traces an inbound packet. A PUBLISH is traced later, with its outcome.
-    pub(in crate::engine) fn received(&mut self, id: ConnectionId, packet: &Packet<'_>) {
+    pub(in crate::engine) fn trace_received(&mut self, id: ConnectionId, packet: &Packet<'_>) {
         let slot = slot_of(id);
         if let Packet::Connect(connect) = packet {
-            self.taps.note_connect(id, connect.client_id);
+            self.taps.track_connect(id, connect.client_id);
         }
         match packet {
             Packet::Publish(_) => {}
             Packet::Subscribe(subscribe) => {
                 let filters =
                     subscribe.filters.iter().map(|one| (one.filter, Some(one.options.qos)));
-                self.filters(slot, Action::Subscribe, subscribe.packet_id, filters);
+                self.trace_filters(slot, Action::Subscribe, subscribe.packet_id, filters);
             }
             Packet::Unsubscribe(unsubscribe) => {
                 let filters = unsubscribe.filters.iter().map(|filter| (filter, None));
-                self.filters(slot, Action::Unsubscribe, unsubscribe.packet_id, filters);
+                self.trace_filters(slot, Action::Unsubscribe, unsubscribe.packet_id, filters);
             }
-            _ => self.packet(slot, In, packet),
+            _ => self.trace_packet(slot, In, packet),
         }
     }
 
-    /// Traces an outbound packet. [`Self::turned_away`] traces a failure CONNACK.
-    pub(in crate::engine) fn sent(&mut self, slot: ConnectionSlot, packet: &Packet<'_>) {
+    /// Traces an outbound packet. [`Self::trace_rejected`] traces a failure CONNACK.
+    pub(in crate::engine) fn trace_sent(&mut self, slot: ConnectionSlot, packet: &Packet<'_>) {
         if !matches!(packet, Packet::ConnAck(connack) if connack.reason_code.is_error()) {
-            self.packet(slot, Out, packet);
+            self.trace_packet(slot, Out, packet);
         }
     }
 
-    /// As [`Self::sent`].
-    pub(in crate::engine) fn sent_ack(
+    /// As [`Self::trace_sent`].
+    pub(in crate::engine) fn trace_sent_ack(
         &mut self,
         slot: ConnectionSlot,
         packet: AckPacket,
@@ -77,66 +78,76 @@ impl<'a> Probe<'a> {
             AckPacket::Rel => Packet::PubRel(ack),
             AckPacket::Comp => Packet::PubComp(ack),
         };
-        self.packet(slot, Out, &packet);
+        self.trace_packet(slot, Out, &packet);
     }
 
     /// Traces a rejected CONNECT.
-    pub(in crate::engine) fn turned_away(&mut self, id: ConnectionId, fault: Fault) {
+    pub(in crate::engine) fn trace_rejected(&mut self, id: ConnectionId, fault: Fault) {
         let told = self.taps.refusal.take().filter(|(refused, ..)| *refused == id);
-        let Some((mut who, marks)) = self.traced(slot_of(id)) else { return };
+        let Some((mut who, marks)) = self.traced_client(slot_of(id)) else { return };
         let why = match &told {
             Some((_, username, reason)) => {
                 who.username = username.as_deref();
-                format!("{}: {reason}", name(fault.reason_code()))
+                format!("{}: {reason}", reason_code_name(fault.reason_code()))
             }
-            None => words(fault, PacketType::ConnAck, self.config),
+            None => describe_fault(fault, PacketType::ConnAck, self.config),
         };
         let hook_result = || TraceOutcome::new(TraceVerdict::Refused, why.as_str());
         self.taps.record(marks, None, || who.event(Out, TracePacket::ConnAck, hook_result()));
     }
 
     /// Traces a close by the broker.
-    pub(in crate::engine) fn closed(&mut self, id: ConnectionId, fault: Option<Fault>) {
+    pub(in crate::engine) fn trace_broker_close(&mut self, id: ConnectionId, fault: Option<Fault>) {
         let config = self.config;
-        self.ended(id, Out, || match fault {
-            Some(fault) => words(fault, PacketType::Disconnect, config),
+        self.trace_close(id, Out, || match fault {
+            Some(fault) => describe_fault(fault, PacketType::Disconnect, config),
             None => "the broker closed the connection".to_owned(),
         });
     }
 
     /// Traces a connection closed or lost on the client's side.
-    pub(in crate::engine) fn broken(&mut self, id: ConnectionId) {
-        self.ended(id, In, || "the connection closed without DISCONNECT".to_owned());
+    pub(in crate::engine) fn trace_connection_lost(&mut self, id: ConnectionId) {
+        self.trace_close(id, In, || "the connection closed without DISCONNECT".to_owned());
     }
 
-    fn ended(&mut self, id: ConnectionId, direction: TraceDirection, why: impl Fn() -> String) {
-        let Some((who, marks)) = self.traced(slot_of(id)) else { return };
+    fn trace_close(
+        &mut self,
+        id: ConnectionId,
+        direction: TraceDirection,
+        why: impl Fn() -> String,
+    ) {
+        let Some((who, marks)) = self.traced_client(slot_of(id)) else { return };
         let hook_result = || TraceOutcome::new(TraceVerdict::None, why());
         self.taps.record(marks, None, || who.event(direction, TracePacket::Close, hook_result()));
     }
 
-    fn packet(&mut self, slot: ConnectionSlot, direction: TraceDirection, packet: &Packet<'_>) {
-        let Some((who, marks)) = self.traced(slot) else { return };
+    fn trace_packet(
+        &mut self,
+        slot: ConnectionSlot,
+        direction: TraceDirection,
+        packet: &Packet<'_>,
+    ) {
+        let Some((who, marks)) = self.traced_client(slot) else { return };
         // The broker's texts explain only its own codes.
         let config = (direction == Out).then_some(self.config);
         self.taps.record(marks, None, || {
-            let (kind, packet_id, hook_result) = describe(packet, config);
+            let (kind, packet_id, hook_result) = describe_packet(packet, config);
             let packet_id = packet_id.map(PacketId::get);
             TraceEvent { packet_id, ..who.event(direction, kind, hook_result) }
         });
     }
 
     /// Traces each filter, with the ACL that applies to it.
-    fn filters<'f>(
+    fn trace_filters<'f>(
         &mut self,
         slot: ConnectionSlot,
         action: Action,
         packet_id: PacketId,
         filters: impl Iterator<Item = (&'f str, Option<QoS>)>,
     ) {
-        let Some((who, marks)) = self.traced(slot) else { return };
+        let Some((who, marks)) = self.traced_client(slot) else { return };
         let Some(connection) = self.connections.at(slot) else { return };
-        let (config, listener) = (self.config, self.config.options(connection.listener));
+        let (config, listener) = (self.config, self.config.listener_options(connection.listener));
         let packet = match action {
             Action::Subscribe => TracePacket::Subscribe,
             _ => TracePacket::Unsubscribe,
@@ -146,20 +157,22 @@ impl<'a> Probe<'a> {
                 // ACLs apply to the topic filter within a stream address.
                 let (whole, inner) = (filter, crate::engine::streams::inner_filter(filter, true));
                 let filter = inner.unwrap_or(filter);
-                let own = config.own_filter(listener, filter);
+                let own = config.effective_filter(listener, filter);
                 let filter = own.as_deref().unwrap_or(filter);
                 let verdict = match who.permissions {
-                    Some(permissions) if permissions.is_asked(action, filter) => TraceVerdict::None,
+                    Some(permissions) if permissions.is_deferred(action, filter) => {
+                        TraceVerdict::None
+                    }
                     Some(permissions) if permissions.allows(action, filter) => {
                         TraceVerdict::Allowed
                     }
                     _ => TraceVerdict::Refused,
                 };
                 TraceEvent {
-                    topic: Some(shortened(inner.map_or(filter, |_| whole))),
+                    topic: Some(truncate_text(inner.map_or(filter, |_| whole))),
                     qos: qos.map(QoS::as_u8),
                     packet_id: Some(packet_id.get()),
-                    ..who.event(In, packet, who.hook_result(verdict, action, filter))
+                    ..who.event(In, packet, who.acl_outcome(verdict, action, filter))
                 }
             });
         }
@@ -167,7 +180,7 @@ impl<'a> Probe<'a> {
 }
 
 /// A packet's type, its identifier and its other fields.
-fn describe(
+fn describe_packet(
     packet: &Packet<'_>,
     config: Option<&EngineConfig>,
 ) -> (TracePacket, Option<PacketId>, TraceOutcome) {
@@ -177,8 +190,8 @@ fn describe(
         let is_refused = codes.iter().any(|code| code.is_error());
         let text = |code: ReasonCode| match (config, packet) {
             (_, Packet::SubAck(_)) if !code.is_error() => format!("granted QoS {}", code.as_u8()),
-            (Some(config), _) => words(code.into(), packet.packet_type(), config),
-            (None, _) => name(code),
+            (Some(config), _) => describe_fault(code.into(), packet.packet_type(), config),
+            (None, _) => reason_code_name(code),
         };
         let why = codes.into_iter().map(text).collect::<Vec<_>>().join(", ");
         TraceOutcome::new(if is_refused { TraceVerdict::Refused } else { TraceVerdict::None }, why)
@@ -188,7 +201,7 @@ fn describe(
         _ => coded(&mut [code].into_iter()),
     };
     match packet {
-        Packet::Connect(connect) => (TracePacket::Connect, None, plain(&terms(connect))),
+        Packet::Connect(connect) => (TracePacket::Connect, None, plain(&describe_connect(connect))),
         Packet::ConnAck(connack) => {
             let why = if connack.session_present { "session resumed" } else { "a new session" };
             (TracePacket::ConnAck, None, TraceOutcome::new(TraceVerdict::Allowed, why))
@@ -211,18 +224,20 @@ fn describe(
         Packet::PingReq => (TracePacket::PingReq, None, plain("")),
         Packet::PingResp => (TracePacket::PingResp, None, plain("")),
         // A close event with the reason text follows.
-        Packet::Disconnect(end) => (TracePacket::Disconnect, None, plain(&name(end.reason_code))),
-        Packet::Auth(auth) => (TracePacket::Auth, None, plain(&name(auth.reason_code))),
+        Packet::Disconnect(end) => {
+            (TracePacket::Disconnect, None, plain(&reason_code_name(end.reason_code)))
+        }
+        Packet::Auth(auth) => (TracePacket::Auth, None, plain(&reason_code_name(auth.reason_code))),
     }
 }
 
-fn terms(connect: &Connect<'_>) -> String {
+fn describe_connect(connect: &Connect<'_>) -> String {
     let version = match connect.version {
         ProtocolVersion::V31 => "3.1",
         ProtocolVersion::V311 => "3.1.1",
         ProtocolVersion::V5 => "5.0",
     };
-    let expiry = match asked_expiry_seconds(connect) {
+    let expiry = match requested_expiry_seconds(connect) {
         u32::MAX => "never".to_owned(),
         seconds => format!("{seconds} s"),
     };
@@ -232,19 +247,19 @@ fn terms(connect: &Connect<'_>) -> String {
         Some(format!("keep alive {} s, session expiry {expiry}", connect.keep_alive_seconds)),
         connect.user_name.is_none().then(|| "no username".to_owned()),
         connect.password.is_none().then(|| "no password".to_owned()),
-        connect.will.as_ref().map(|will| format!("will to {}", shortened(will.topic))),
+        connect.will.as_ref().map(|will| format!("will to {}", truncate_text(will.topic))),
     ];
     terms.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
-fn name(reason_code: ReasonCode) -> String {
+fn reason_code_name(reason_code: ReasonCode) -> String {
     format!("{reason_code:?} ({:#04x})", reason_code.as_u8())
 }
 
 /// Formats a reason code with its Reason String.
-pub(super) fn words(fault: Fault, packet: PacketType, config: &EngineConfig) -> String {
-    match fault.text(packet, config) {
-        Some(text) => format!("{}: {text}", name(fault.reason_code())),
-        None => name(fault.reason_code()),
+pub(super) fn describe_fault(fault: Fault, packet: PacketType, config: &EngineConfig) -> String {
+    match fault.reason_string(packet, config) {
+        Some(text) => format!("{}: {text}", reason_code_name(fault.reason_code())),
+        None => reason_code_name(fault.reason_code()),
     }
 }

@@ -13,7 +13,7 @@ use crate::types::Millis;
 pub(in crate::engine) const PASS_STEPS_MAX: u64 = 500_000;
 
 impl ValidationState {
-    pub(in crate::engine) const fn is_spent(&self) -> bool {
+    pub(in crate::engine) const fn is_budget_exhausted(&self) -> bool {
         self.steps >= PASS_STEPS_MAX
     }
 }
@@ -21,18 +21,19 @@ impl ValidationState {
 impl Engine {
     /// When to reset the budget, if needed: immediately, in a new iteration. While it is spent,
     /// hooks run on other threads instead of waiting. Otherwise, when the next delivery is retried.
-    pub(in crate::engine) fn next_turn(&self) -> Option<Millis> {
-        let hooked = self.connections.hooked.as_ref();
-        let is_wanted = hooked.is_some_and(|it| it.has_ready() || self.gating.is_spent());
-        (is_wanted || !self.gating.waiting.is_empty())
-            .then_some(self.gating.since)
+    pub(in crate::engine) fn next_budget_reset(&self) -> Option<Millis> {
+        let hooked = self.connections.hook_state.as_ref();
+        let is_wanted =
+            hooked.is_some_and(|it| it.has_ready() || self.validation.is_budget_exhausted());
+        (is_wanted || !self.validation.waiting.is_empty())
+            .then_some(self.validation.since)
             .or_else(|| Some(hooked?.retries.first()?.0))
     }
 
     /// Blocks the current PUBLISH and queues its connection if the validation budget is used up.
-    pub(super) fn check_budget(&mut self, now: Millis, slot: ConnectionSlot) -> Handled {
-        let gating = &mut self.gating;
-        if !gating.is_spent() || gating.has_waited {
+    pub(super) fn check_validation_budget(&mut self, now: Millis, slot: ConnectionSlot) -> Handled {
+        let gating = &mut self.validation;
+        if !gating.is_budget_exhausted() || gating.has_waited {
             return Ok(());
         }
         let Some(connection) = self.connections.at(slot) else { return Ok(()) };
@@ -45,18 +46,18 @@ impl Engine {
     }
 
     /// Resets the budget and resumes the waiting connections.
-    pub(in crate::engine) fn take_turns(&mut self, now: Millis) {
-        (self.gating.steps, self.gating.since) = (0, now);
-        if let Some(hooked) = &mut self.connections.hooked {
+    pub(in crate::engine) fn reset_validation_budget(&mut self, now: Millis) {
+        (self.validation.steps, self.validation.since) = (0, now);
+        if let Some(hooked) = &mut self.connections.hook_state {
             (hooked.steps, hooked.now) = (0, now);
             while hooked.retries.first().is_some_and(|(due, _)| *due <= now) {
                 hooked.ready.extend(hooked.retries.pop_first().map(|(_, id)| id));
             }
         }
-        while !self.gating.is_spent()
-            && let Some(id) = self.gating.waiting.pop_front()
+        while !self.validation.is_budget_exhausted()
+            && let Some(id) = self.validation.waiting.pop_front()
         {
-            self.resume(now, id, PauseReason::ValidationBudget);
+            self.resume_input(now, id, PauseReason::ValidationBudget);
         }
     }
 }

@@ -1,9 +1,9 @@
 //! Validates client publishes, and runs connection-level checks on disconnect.
 
 use broker_admin_api::{ClientEventKind, TraceVerdict};
-use broker_policy::realm::name_of;
+use broker_policy::realm::login_name;
 
-use super::visitor;
+use super::publisher_state;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Disconnect, Packet, Publish};
 use crate::connection::{ConnectionSlot, PauseReason, slot_of};
@@ -21,7 +21,7 @@ use crate::validation::{Checks, Decision, MessageAction, Purpose, ValidationInpu
 impl Engine {
     /// Admits a message whose route may require validation.
     #[inline(never)]
-    pub(in crate::engine) fn admit_at_gate(
+    pub(in crate::engine) fn admit_with_validation(
         &mut self,
         now: Millis,
         slot: ConnectionSlot,
@@ -30,12 +30,13 @@ impl Engine {
         mut route: Box<Route>,
     ) -> Handled<Admitted> {
         if matches!(route.checks, RouteChecks::Unknown) {
-            route.checks = self.gating.checks(&route.topic);
+            route.checks = self.validation.checks_for(&route.topic);
         }
         let RouteChecks::Some(checks, is_hooked) = &route.checks else {
             return Ok(Admitted::Accept(route));
         };
-        let decided = self.decide(now, (slot, session), publish, checks.as_ref(), *is_hooked);
+        let decided =
+            self.run_schemas_and_hooks(now, (slot, session), publish, checks.as_ref(), *is_hooked);
         let Some(decided) = decided.transpose() else { return Ok(Admitted::Accept(route)) };
         self.router.put_route(route);
         decided.map(Admitted::Decided).inspect_err(|_| self.uncount_publish(slot, publish))
@@ -43,7 +44,7 @@ impl Engine {
 
     /// Runs the schemas and then the extension hooks, once each even if the packet is retried.
     #[inline]
-    fn decide(
+    fn run_schemas_and_hooks(
         &mut self,
         now: Millis,
         (slot, session): (ConnectionSlot, SessionSlot),
@@ -51,29 +52,31 @@ impl Engine {
         checks: Option<&Checks>,
         is_hooked: bool,
     ) -> Handled<Option<Box<Decision>>> {
-        if self.gating.has_waited
-            && let Some(client) = self.connections.hooked_mut(slot)
+        if self.validation.has_waited
+            && let Some(client) = self.connections.hooks_mut(slot)
             && let Some(hook_result) = client.hook_results.pop()
         {
             let decision = client.decision.take();
-            return Ok(self.conclude(now, session, publish, decision, hook_result));
+            return Ok(self.finalize_validation(now, session, publish, decision, hook_result));
         }
-        self.check_budget(now, slot)?;
-        let decision =
-            checks.and_then(|it| self.evaluate(now, session, publish, it, Purpose::Publish));
+        self.check_validation_budget(now, slot)?;
+        let decision = checks
+            .and_then(|it| self.evaluate_schemas(now, session, publish, it, Purpose::Publish));
         if decision.is_none() && !is_hooked {
             return Ok(None);
         }
         let ask = |made: &Publish<'_>| {
-            self.ask_hooks(now, slot, Ticket::Packet, HookEvent::Publish(made))
+            self.call_hooks(now, slot, Ticket::Packet, HookEvent::Publish(made))
         };
-        match Decision::outcome(decision.as_deref(), now, publish, ask)
+        match Decision::with_validated(decision.as_deref(), now, publish, ask)
             .unwrap_or(Some(HookResult::Pass))
         {
             Some(HookResult::Pass) if decision.is_none() => Ok(None),
-            Some(hook_result) => Ok(self.conclude(now, session, publish, decision, hook_result)),
+            Some(hook_result) => {
+                Ok(self.finalize_validation(now, session, publish, decision, hook_result))
+            }
             None => {
-                self.connections.hooked_client(slot).decision = decision;
+                self.connections.client_hooks(slot).decision = decision;
                 Err(Interrupt::Blocked(PauseReason::Extension))
             }
         }
@@ -89,16 +92,17 @@ impl Engine {
         session: SessionSlot,
         publish: &Publish<'_>,
     ) -> Handled<Admitted> {
-        if let (Some(gate), Some(client)) = (&self.gating.gate, self.sessions.get(session))
-            && let Some((seconds, topic)) = self.config.delay_of(publish.topic)
+        if let (Some(gate), Some(client)) = (&self.validation.validator, self.sessions.get(session))
+            && let Some((seconds, topic)) = self.config.parse_delay(publish.topic)
             && Self::may_delay(&client.authorizer, seconds, &Publish { topic: &topic, ..*publish })
             && let Some(checks) = gate.checks(&topic)
         {
-            self.check_budget(now, slot).inspect_err(|_| self.uncount_publish(slot, publish))?;
+            self.check_validation_budget(now, slot)
+                .inspect_err(|_| self.uncount_publish(slot, publish))?;
             let real = Publish { topic: &topic, ..*publish };
-            let decision = self.evaluate(now, session, &real, &checks, Purpose::Delay);
+            let decision = self.evaluate_schemas(now, session, &real, &checks, Purpose::Delay);
             if let Some(decision) = decision.filter(|decision| decision.is_refusal()) {
-                self.report_of(now, session, &decision, &real);
+                self.report_client_failures(now, session, &decision, &real);
                 return Ok(Admitted::Decided(decision));
             }
         }
@@ -106,7 +110,7 @@ impl Engine {
     }
 
     #[inline]
-    fn evaluate(
+    fn evaluate_schemas(
         &mut self,
         now: Millis,
         session: SessionSlot,
@@ -114,14 +118,15 @@ impl Engine {
         checks: &Checks,
         purpose: Purpose,
     ) -> Option<Box<Decision>> {
-        let gate = self.gating.gate.as_mut()?;
+        let gate = self.validation.validator.as_mut()?;
         let Author { client_id, username } = self.sessions.author(session)?;
         let slot = self.sessions.get(session)?.connection;
         let connection = slot.and_then(|slot| self.connections.at(slot));
         let address = connection.and_then(|connection| self.connections.address(connection.id));
-        let (username, date) = (name_of(username), self.durable.date(now));
+        let (username, date) = (login_name(username), self.durable.date(now));
         let arrival = ValidationInput { publish, client_id, username, address, now, date, purpose };
-        let mut memory = slot.map(|slot| &mut visitor(&mut self.gating.visitors, slot).memory);
+        let mut memory =
+            slot.map(|slot| &mut publisher_state(&mut self.validation.publishers, slot).memory);
         if let Some(memory @ Some(_)) = memory.as_deref_mut()
             && let Some(flow) = slot.and_then(|slot| self.connections.at_mut(slot)?.flow.as_mut())
             && std::mem::take(&mut flow.expects_retry)
@@ -129,12 +134,12 @@ impl Engine {
             gate.retract(memory);
         }
         let passage = gate.evaluate(checks, &arrival, memory);
-        self.gating.steps += passage.steps;
+        self.validation.steps += passage.steps;
         passage.decision
     }
 
     /// Applies the hook result to the schemas' decision, and reports their failures.
-    fn conclude(
+    fn finalize_validation(
         &mut self,
         now: Millis,
         session: SessionSlot,
@@ -145,12 +150,17 @@ impl Engine {
         let author =
             self.sessions.author(session).unwrap_or(Author { client_id: "", username: None });
         let input = ValidationInput::of(now, self.durable.date(now), author, publish);
-        let decision = Decision::ruled(decision, hook_result, &input, self.gating.gate.as_mut())?;
-        self.report_of(now, session, &decision, publish);
+        let decision = Decision::with_hook_result(
+            decision,
+            hook_result,
+            &input,
+            self.validation.validator.as_mut(),
+        )?;
+        self.report_client_failures(now, session, &decision, publish);
         Some(decision)
     }
 
-    fn report_of(
+    fn report_client_failures(
         &mut self,
         now: Millis,
         session: SessionSlot,
@@ -158,15 +168,15 @@ impl Engine {
         publish: &Publish<'_>,
     ) {
         if !decision.failures.is_empty() && self.durable.has_feeds() {
-            let stamp = self.proposals().stamp_of(now, session);
-            self.report(now, decision, &stamp, publish);
-            self.offer_events_of(session);
+            let stamp = self.proposals().origin_stamp(now, session);
+            self.report_failures(now, decision, &stamp, publish);
+            self.propose_client_events(session);
         }
     }
 
     /// Applies a validation decision. `None`: the message is rejected and the publisher notified.
     #[inline(never)]
-    pub(in crate::engine) fn follow_decision(
+    pub(in crate::engine) fn apply_decision(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -174,7 +184,7 @@ impl Engine {
         publish: &Publish<'_>,
         decision: Box<Decision>,
     ) -> Option<Outcome> {
-        let made = self.made_by(now, id, session, publish, &decision)?;
+        let made = self.validated_message(now, id, session, publish, &decision)?;
         let route = self.router.take_route(made.topic, &self.sessions);
         let outcome = self.route_publish(now, session, &made, route, made.topic == publish.topic);
         self.publish_copies(now, session, &decision);
@@ -186,16 +196,16 @@ impl Engine {
     }
 
     fn publish_copies(&mut self, now: Millis, session: SessionSlot, decision: &Decision) {
-        if let Some(client) = self.sessions.get(session).filter(|_| !decision.also.is_empty()) {
+        if let Some(client) = self.sessions.get(session).filter(|_| !decision.extras.is_empty()) {
             let (client_id, username) =
                 (client.client_id.clone(), client.identity.username.clone());
             let author = Author { client_id: client_id.as_str(), username: username.as_deref() };
-            self.publish_further(now, &decision.also, author);
+            self.publish_additional(now, &decision.extras, author);
         }
     }
 
     /// The message to route after validation. `None`: it is rejected and the publisher notified.
-    pub(in crate::engine) fn made_by<'a>(
+    pub(in crate::engine) fn validated_message<'a>(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -203,35 +213,36 @@ impl Engine {
         publish: &Publish<'a>,
         decision: &'a Decision,
     ) -> Option<Publish<'a>> {
-        let made = match &decision.verdict {
+        let made = match &decision.action {
             MessageAction::Pass => Some(*publish),
-            MessageAction::Changed(made) => self.packet_of(now, made),
+            MessageAction::Changed(made) => self.as_packet(now, made),
             MessageAction::Refuse | MessageAction::Disconnect | MessageAction::Retry => None,
         };
         // The transformation of the next message may read a retained copy.
-        if !decision.also.is_empty()
+        if !decision.extras.is_empty()
             && self.durable.store().is_some()
             && let Some(flow) = self.connections.flow(id)
         {
             flow.needs_barrier = true;
         }
         let Some(made) = made else {
-            if decision.verdict == MessageAction::Retry {
+            if decision.action == MessageAction::Retry {
                 self.publish_copies(now, session, decision);
             }
-            self.refuse(now, id, session, publish, decision);
+            self.reject_by_decision(now, id, session, publish, decision);
             return None;
         };
-        if decision.verdict != MessageAction::Pass {
-            let why = || decision.words(publish.topic);
-            self.outputs()
-                .tap(|tap| tap.taken(session, publish, TraceVerdict::None, why().redacted()));
+        if decision.action != MessageAction::Pass {
+            let why = || decision.describe(publish.topic);
+            self.outputs().tap(|tap| {
+                tap.trace_unrouted(session, publish, TraceVerdict::None, why().redacted())
+            });
         }
         // The transformed message keeps the original's QoS and packet ID.
         Some(Publish { qos: publish.qos, packet_id: publish.packet_id, ..made })
     }
 
-    fn refuse(
+    fn reject_by_decision(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -248,47 +259,55 @@ impl Engine {
             code = ReasonCode::NotAuthorized;
         }
         let verdict = self.count_refusal(decision);
-        self.outputs().tap(|tap| tap.taken(session, publish, verdict, reason.redacted()));
+        self.outputs().tap(|tap| tap.trace_unrouted(session, publish, verdict, reason.redacted()));
         let (kind, rule) = (broker_admin_api::RefusalKind::Validation, |_: &_| reason.to_string());
-        self.deliveries().note_refusal(session, kind, Some(publish.topic), rule);
+        self.deliveries().report_refusal(session, kind, Some(publish.topic), rule);
         if let Some(connection) = self.connections.get_mut(id) {
             connection.counts.rejected = connection.counts.rejected.saturating_add(1);
         }
         if code.is_error() {
             self.emit_dropped(now, session, &decision.for_events(now, publish), code);
         }
-        self.connections.note_refusal(slot_of(id), code);
+        self.connections.record_refusal(slot_of(id), code);
         // In MQTT 3, only a disconnect makes the client resend.
-        let is_for_later = decision.verdict == MessageAction::Retry
+        let is_for_later = decision.action == MessageAction::Retry
             && publish.packet_id.is_some()
             && !self.connections.version(slot_of(id)).is_v5();
         // Over HTTP, a disconnect would fail the other lines of a batch.
         let disconnects =
-            decision.verdict == MessageAction::Disconnect && !self.callers.contains_key(&id);
+            decision.action == MessageAction::Disconnect && !self.callers.contains_key(&id);
         if !disconnects && !is_for_later {
-            return self.acknowledge_refusal(id, session, publish, (code, reason.reveal().into()));
+            return self.reject_invalid(id, session, publish, (code, reason.reveal().into()));
         }
         if self.connections.version(slot_of(id)).is_v5() {
             let packet = Packet::Disconnect(Disconnect::new(code));
-            self.outputs().send_explained(slot_of(id), packet, reason.reveal());
+            self.outputs().send_reason(slot_of(id), packet, reason.reveal());
         }
-        self.note(now, id, ClientEventKind::Disconnected, reason.to_string());
-        self.outputs().tap(move |tap| tap.closed(id, Some(code.into())));
+        self.record_timeline_event(now, id, ClientEventKind::Disconnected, reason.to_string());
+        self.outputs().tap(move |tap| tap.trace_broker_close(id, Some(code.into())));
         self.emit_disconnected(now, id, || disconnect_reason(Some(code.into())));
-        self.hang_up(now, id, WillAction::Published);
+        self.close_silently(now, id, WillAction::Published);
     }
 
     /// Runs the connection-level checks on disconnect, and drops the validation state.
     #[inline]
-    pub(in crate::engine) fn leave_gate(&mut self, now: Millis, id: ConnectionId, of: SessionSlot) {
-        if let Some(visitor) = self.gating.visitors.get_mut(slot_of(id) as usize)
+    pub(in crate::engine) fn validate_end(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        of: SessionSlot,
+    ) {
+        if let Some(visitor) = self.validation.publishers.get_mut(slot_of(id) as usize)
             && let memory @ Some(_) = std::mem::take(visitor).memory
-            && let (Some(gate), Some(session)) = (&mut self.gating.gate, self.sessions.get(of))
+            && let (Some(gate), Some(session)) =
+                (&mut self.validation.validator, self.sessions.get(of))
         {
             let failures = gate.part(self.durable.date(now), session.client_id.as_str(), memory);
             if !failures.is_empty() {
-                let stamp = self.proposals().stamp_of(now, of);
-                failures.iter().for_each(|it| self.deliveries().emit_failure(it, &stamp, None));
+                let stamp = self.proposals().origin_stamp(now, of);
+                failures
+                    .iter()
+                    .for_each(|it| self.deliveries().emit_schema_failure(it, &stamp, None));
             }
         }
     }

@@ -38,7 +38,7 @@ struct Waiting {
 
 impl Engine {
     /// Validates and publishes an already authorised will or delayed message.
-    pub(in crate::engine) fn publish_due(
+    pub(in crate::engine) fn validate_and_publish(
         &mut self,
         now: Millis,
         publish: &Publish<'_>,
@@ -48,29 +48,39 @@ impl Engine {
         let Source(kind, client_id, username) = source;
         let author = Author { client_id, username };
         // Only the replicated state orders a slow will before its client's next messages.
-        let is_hooked = self.gating.hooks.as_ref().is_some_and(|hooks| hooks.sees(publish.topic));
-        if is_hooked && kind == WILL && !self.is_cut_off() && self.store_due(now, publish, author) {
+        let is_hooked =
+            self.validation.hooks.as_ref().is_some_and(|hooks| hooks.sees(publish.topic));
+        if is_hooked
+            && kind == WILL
+            && !self.is_cut_off()
+            && self.store_deferred(now, publish, author)
+        {
             return;
         }
         let date = self.durable.date(now);
-        let decision = self.gating.evaluate_alone(now, date, author, publish, Purpose::Due);
-        let DeferredQueue { first, waiting } = &self.gating.due;
+        let decision = self.validation.validate_detached(now, date, author, publish, Purpose::Due);
+        let DeferredQueue { first, waiting } = &self.validation.deferred;
         let (ticket, is_first) = (Ticket::Due(first + waiting.len() as u64), waiting.is_empty());
         let ask = |made: &Publish<'_>| {
-            let is_seen = self.gating.hooks.as_ref().is_some_and(|hooks| hooks.sees(made.topic));
-            is_seen.then(|| self.ask_hooks_alone(now, ticket, author, made))
+            let is_seen =
+                self.validation.hooks.as_ref().is_some_and(|hooks| hooks.sees(made.topic));
+            is_seen.then(|| self.call_connectionless_hooks(now, ticket, author, made))
         };
-        match Decision::outcome(decision.as_deref(), now, publish, ask).flatten() {
-            None => self.follow_due(now, publish, publisher, source, (decision, HookResult::Pass)),
+        match Decision::with_validated(decision.as_deref(), now, publish, ask).flatten() {
+            None => {
+                self.apply_deferred(now, publish, publisher, source, (decision, HookResult::Pass))
+            }
             Some(Some(hook_result)) if is_first => {
-                self.follow_due(now, publish, publisher, source, (decision, hook_result));
+                self.apply_deferred(now, publish, publisher, source, (decision, hook_result));
             }
             Some(hook_result) => {
                 // The message came from a packet, so it fits in one.
-                let Ok(message) = Message::new(publish, expiry(now, publish)) else { return };
+                let Ok(message) = Message::new(publish, expiry(now, publish)) else {
+                    return;
+                };
                 let source = (kind, ClientId::new(client_id), username.map(Box::from));
-                self.order.departures.hold(&source.1);
-                self.gating.due.waiting.push_back(Waiting {
+                self.order.departures.delay_reconnect(&source.1);
+                self.validation.deferred.waiting.push_back(Waiting {
                     message,
                     source,
                     decision,
@@ -82,46 +92,48 @@ impl Engine {
 
     /// Whether an extension call is pending whose messages are lost if the engine ends now.
     #[must_use]
-    pub fn holds_due(&self) -> bool {
-        !self.gating.due.waiting.is_empty() || !self.order.departures.hooks.is_empty()
+    pub fn has_deferred_hook_call(&self) -> bool {
+        !self.validation.deferred.waiting.is_empty() || !self.order.departures.hooks.is_empty()
     }
 
     /// Whether the validation queue can accept another delayed message.
-    pub(in crate::engine) fn takes_due(&self) -> bool {
-        self.gating.due.waiting.len() < WAITING_MAX
+    pub(in crate::engine) fn has_deferred_capacity(&self) -> bool {
+        self.validation.deferred.waiting.len() < WAITING_MAX
     }
 
-    pub(in crate::engine) fn due_ruled(
+    pub(in crate::engine) fn on_deferred_hook_result(
         &mut self,
         now: Millis,
         number: u64,
         hook_result: HookResult,
     ) {
-        let DeferredQueue { first, waiting } = &mut self.gating.due;
+        let DeferredQueue { first, waiting } = &mut self.validation.deferred;
         if let Some(one) = number.checked_sub(*first).and_then(|at| waiting.get_mut(at as usize)) {
             one.hook_result = Some(hook_result);
         }
-        while let Some(one) = self.gating.due.waiting.pop_front_if(|one| one.hook_result.is_some())
+        while let Some(one) =
+            self.validation.deferred.waiting.pop_front_if(|one| one.hook_result.is_some())
         {
-            self.gating.due.first += 1;
+            self.validation.deferred.first += 1;
             let Waiting { message, source: (kind, client_id, username), decision, hook_result } =
                 one;
-            self.end_hook_hold(now, client_id.clone());
-            let (Some(publish), Some(hook_result)) = (message.publish_at(now), hook_result) else {
+            self.end_hook_delay(now, client_id.clone());
+            let (Some(publish), Some(hook_result)) = (message.to_publish_at(now), hook_result)
+            else {
                 continue;
             };
             let source = Source(kind, client_id.as_str(), username.as_deref());
-            self.follow_due(
+            self.apply_deferred(
                 now,
                 &publish,
-                Publisher::gone(&client_id),
+                Publisher::disconnected(&client_id),
                 source,
                 (decision, hook_result),
             );
         }
     }
 
-    fn follow_due(
+    fn apply_deferred(
         &mut self,
         now: Millis,
         publish: &Publish<'_>,
@@ -131,43 +143,55 @@ impl Engine {
     ) {
         let author = Author { client_id: source.1, username: source.2 };
         let input = ValidationInput::of(now, self.durable.date(now), author, publish);
-        let Some(decision) =
-            Decision::ruled(decision, hook_result, &input, self.gating.gate.as_mut())
-        else {
-            return self.enter(now, publish, publisher, source, Some(author));
+        let Some(decision) = Decision::with_hook_result(
+            decision,
+            hook_result,
+            &input,
+            self.validation.validator.as_mut(),
+        ) else {
+            return self.publish_validated(now, publish, publisher, source, Some(author));
         };
-        let Decision { verdict, also, .. } = &*decision;
-        self.report(now, &decision, &Stamp::of(now, author.client_id, author.username), publish);
+        let Decision { action, extras, .. } = &*decision;
+        self.report_failures(
+            now,
+            &decision,
+            &Stamp::of(now, author.client_id, author.username),
+            publish,
+        );
         // A commit after the partition could follow the client's newer messages.
         let is_best_effort =
             source.0 == WILL && publish.qos == QoS::AtMostOnce && self.is_cut_off();
-        match verdict {
-            MessageAction::Pass => self.enter(now, publish, publisher, source, Some(author)),
-            MessageAction::Changed(made) => {
-                let Some(made) = self.packet_of(now, made) else { return };
-                let why = || decision.words(publish.topic).to_string();
-                self.outputs().tap(|tap| tap.evaluated(source, publish, TraceVerdict::None, why));
-                let author = Some(author).filter(|_| made.topic == publish.topic);
-                self.enter(now, &made, publisher, source, author);
+        match action {
+            MessageAction::Pass => {
+                self.publish_validated(now, publish, publisher, source, Some(author))
             }
-            MessageAction::Retry if !is_best_effort && self.store_due(now, publish, author) => {}
+            MessageAction::Changed(made) => {
+                let Some(made) = self.as_packet(now, made) else { return };
+                let why = || decision.describe(publish.topic).to_string();
+                self.outputs()
+                    .tap(|tap| tap.trace_validated(source, publish, TraceVerdict::None, why));
+                let author = Some(author).filter(|_| made.topic == publish.topic);
+                self.publish_validated(now, &made, publisher, source, author);
+            }
+            MessageAction::Retry
+                if !is_best_effort && self.store_deferred(now, publish, author) => {}
             MessageAction::Refuse | MessageAction::Disconnect | MessageAction::Retry => {
-                let (verdict, why) =
+                let (action, why) =
                     (self.count_refusal(&decision), || decision.reason().to_string());
-                self.outputs().tap(|tap| tap.evaluated(source, publish, verdict, why));
+                self.outputs().tap(|tap| tap.trace_validated(source, publish, action, why));
             }
         }
-        self.publish_further(now, also, author);
+        self.publish_additional(now, extras, author);
     }
 
     /// Whether this broker serves without a quorum.
     fn is_cut_off(&self) -> bool {
-        self.durable.store().is_some_and(|it| it.wills().keeping() == WillStorage::CutOff)
+        self.durable.store().is_some_and(|it| it.wills().storage() == WillStorage::CutOff)
     }
 
     /// Passes a message to the replicated state, which keeps it until it has a verdict. Returns false
     /// below the required feature level.
-    fn store_due(&mut self, now: Millis, publish: &Publish<'_>, author: Author<'_>) -> bool {
+    fn store_deferred(&mut self, now: Millis, publish: &Publish<'_>, author: Author<'_>) -> bool {
         let is_supported =
             self.durable.store().is_some_and(|it| it.has_feature(Feature::HookRetries));
         let Some(Ok(message)) = is_supported.then(|| Message::new(publish, expiry(now, publish)))
@@ -182,17 +206,17 @@ impl Engine {
     }
 
     /// Publishes the additional messages that validation produced.
-    pub(super) fn publish_further(&mut self, now: Millis, further: &[Message], of: Author<'_>) {
+    pub(super) fn publish_additional(&mut self, now: Millis, further: &[Message], of: Author<'_>) {
         let source = Source("a copy published by a schema", of.client_id, of.username);
         for made in further {
-            if let Some(made) = self.packet_of(now, made) {
-                self.enter(now, &made, Publisher::Gone(0), source, None);
+            if let Some(made) = self.as_packet(now, made) {
+                self.publish_validated(now, &made, Publisher::Gone(0), source, None);
             }
         }
     }
 
     /// A retained message has no `author` if validation chose its topic, as no ACL covers that.
-    fn enter(
+    fn publish_validated(
         &mut self,
         now: Millis,
         publish: &Publish<'_>,
@@ -203,11 +227,11 @@ impl Engine {
         let was_will = self.durable.set_routing_will(source.0 == WILL);
         let mut proposals = self.proposals();
         if publish.retain {
-            let message = proposals.to_retain(publish, author);
+            let message = proposals.to_retained_message(publish, author);
             proposals.propose_retained(now, publish, message);
         }
-        proposals.offer_due(now, publish, source.1, source.2);
-        self.outputs().tap(|tap| tap.entered(now, source, publish));
+        proposals.feed_broker_message(now, publish, source.1, source.2);
+        self.outputs().tap(|tap| tap.trace_originated(now, source, publish));
         self.route(now, publish, publisher, Scope::All);
         self.durable.set_routing_will(was_will);
     }

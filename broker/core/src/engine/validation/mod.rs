@@ -22,10 +22,10 @@ use crate::validation::{Decision, Gate, Memory, Purpose, ValidationInput};
 /// An engine's validation state. It allocates nothing until a message is validated.
 #[derive(Debug, Default)]
 pub(super) struct ValidationState {
-    pub(super) gate: Option<Box<dyn Gate>>,
+    pub(super) validator: Option<Box<dyn Gate>>,
     pub(super) hooks: Option<Box<dyn Hooks>>,
     /// Indexed by connection slot.
-    visitors: Vec<PublisherState>,
+    publishers: Vec<PublisherState>,
     /// The validation work done since the budget was last reset.
     pub(super) steps: u64,
     /// Connections whose next PUBLISH waits for validation budget, without duplicates.
@@ -35,7 +35,7 @@ pub(super) struct ValidationState {
     /// Whether the current packet has already waited for budget, and so is exempt.
     pub(super) has_waited: bool,
     /// Wills and delayed messages that wait for extensions.
-    due: deferred::DeferredQueue,
+    deferred: deferred::DeferredQueue,
 }
 
 /// The schema and extension state of one connection.
@@ -47,24 +47,30 @@ struct PublisherState {
 
 impl Engine {
     /// Sets the validator for all messages subsequently published on this engine.
-    pub fn set_gate(&mut self, gate: Option<Box<dyn Gate>>) {
-        self.gating.gate = gate;
-        self.router.forget_checks();
+    pub fn set_validator(&mut self, gate: Option<Box<dyn Gate>>) {
+        self.validation.validator = gate;
+        self.router.invalidate_checks();
     }
 
     /// Validates a message as a dry run, without counting it. `None`: it passes unchanged.
-    pub fn try_gate(
+    pub fn dry_run_validation(
         &mut self,
         now: Millis,
         author: Author<'_>,
         publish: &Publish<'_>,
     ) -> Option<Box<Decision>> {
-        self.gating.evaluate_alone(now, self.durable.date(now), author, publish, Purpose::DryRun)
+        self.validation.validate_detached(
+            now,
+            self.durable.date(now),
+            author,
+            publish,
+            Purpose::DryRun,
+        )
     }
 
     /// Counts a rejected message and returns its trace verdict. A discard is not an error.
     fn count_refusal(&mut self, decision: &Decision) -> TraceVerdict {
-        match &decision.remark {
+        match &decision.hook_reason {
             None => self.counters.dropped.count(DropReason::SchemaRefused),
             Some(it) if it.code.is_error() => {
                 self.counters.dropped.count(DropReason::ExtensionRefused)
@@ -75,21 +81,27 @@ impl Engine {
     }
 
     /// Emits failure events for rules, and stores a flagged message for review.
-    fn report(&mut self, now: Millis, decision: &Decision, stamp: &Stamp, publish: &Publish<'_>) {
+    fn report_failures(
+        &mut self,
+        now: Millis,
+        decision: &Decision,
+        stamp: &Stamp,
+        publish: &Publish<'_>,
+    ) {
         for failure in &decision.failures {
             let shown = decision.for_events(now, publish);
-            self.deliveries().emit_failure(failure, stamp, Some(&shown));
-            if let Some((feed, stamp)) = failure.review(stamp)
+            self.deliveries().emit_schema_failure(failure, stamp, Some(&shown));
+            if let Some((feed, stamp)) = failure.review_target(stamp)
                 && self.durable.has_feeds()
             {
-                self.proposals().offer_to(Some(&feed), publish, stamp);
+                self.proposals().propose_to_feed(Some(&feed), publish, stamp);
             }
         }
     }
 
     /// Converts a message produced by validation to a packet, with its expiry capped.
-    pub(super) fn packet_of<'a>(&self, now: Millis, made: &'a Message) -> Option<Publish<'a>> {
-        let mut publish = made.publish_at(now)?;
+    pub(super) fn as_packet<'a>(&self, now: Millis, made: &'a Message) -> Option<Publish<'a>> {
+        let mut publish = made.to_publish_at(now)?;
         self.cap_expiry(&mut publish);
         Some(publish)
     }
@@ -106,26 +118,29 @@ impl Engine {
 impl ValidationState {
     /// Returns the hooks and their state for this connection.
     #[inline]
-    pub(super) fn hooks_with(
+    pub(super) fn hooks_and_state(
         &mut self,
         slot: Option<ConnectionSlot>,
     ) -> (Option<&mut Box<dyn Hooks>>, Option<&mut Memory>) {
-        (self.hooks.as_mut(), slot.map(|slot| &mut visitor(&mut self.visitors, slot).hooks_memory))
+        (
+            self.hooks.as_mut(),
+            slot.map(|slot| &mut publisher_state(&mut self.publishers, slot).hooks_memory),
+        )
     }
 
     /// Drops the state of a closing connection.
-    pub(super) fn forget(&mut self, slot: ConnectionSlot) {
-        self.visitors.get_mut(slot as usize).map(std::mem::take);
+    pub(super) fn clear_connection(&mut self, slot: ConnectionSlot) {
+        self.publishers.get_mut(slot as usize).map(std::mem::take);
     }
 
     /// Whether a schema or a publish hook applies to a topic.
-    pub(super) fn covers(&self, topic: &str) -> bool {
-        !matches!(self.checks(topic), RouteChecks::None)
+    pub(super) fn applies_to(&self, topic: &str) -> bool {
+        !matches!(self.checks_for(topic), RouteChecks::None)
     }
 
     /// The checks that apply to a topic.
-    fn checks(&self, topic: &str) -> RouteChecks {
-        let checks = self.gate.as_ref().and_then(|gate| gate.checks(topic));
+    fn checks_for(&self, topic: &str) -> RouteChecks {
+        let checks = self.validator.as_ref().and_then(|gate| gate.checks(topic));
         match (checks, self.hooks.as_ref().is_some_and(|hooks| hooks.sees(topic))) {
             (None, false) => RouteChecks::None,
             (checks, is_hooked) => RouteChecks::Some(checks, is_hooked),
@@ -133,7 +148,7 @@ impl ValidationState {
     }
 
     /// Validates a message that has no connection.
-    fn evaluate_alone(
+    fn validate_detached(
         &mut self,
         now: Millis,
         date: Millis,
@@ -141,7 +156,7 @@ impl ValidationState {
         publish: &Publish<'_>,
         purpose: Purpose,
     ) -> Option<Box<Decision>> {
-        let gate = self.gate.as_mut()?;
+        let gate = self.validator.as_mut()?;
         let checks = gate.checks(publish.topic)?;
         let arrival =
             ValidationInput { purpose, ..ValidationInput::of(now, date, author, publish) };
@@ -151,7 +166,7 @@ impl ValidationState {
     }
 }
 
-fn visitor(visitors: &mut Vec<PublisherState>, slot: u32) -> &mut PublisherState {
+fn publisher_state(visitors: &mut Vec<PublisherState>, slot: u32) -> &mut PublisherState {
     let slot = slot as usize;
     if visitors.len() <= slot {
         visitors.resize_with(slot + 1, PublisherState::default);

@@ -20,7 +20,7 @@ use crate::types::{Millis, NodeId, QoS};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum InterestAction {
     /// Notify the workers, so that they update their groups and cached routes. Each responds with
-    /// [`InterestGossip::applied`].
+    /// [`InterestGossip::on_applied`].
     ToWorkers {
         /// The update number, echoed in the responses.
         update: u64,
@@ -67,9 +67,9 @@ pub struct InterestGossip {
     /// Acknowledgements to peers that wait for this node's workers.
     unacknowledged: VecDeque<(u64, NodeId, InterestMessage)>,
     /// For a peer whose first snapshot had several parts: the worker update that completes it.
-    first_sets: BTreeMap<NodeId, u64>,
+    first_snapshots: BTreeMap<NodeId, u64>,
     /// Reconnected peers whose groups the workers have only partly received.
-    returning: BTreeMap<NodeId, receive::GroupRestore>,
+    group_restores: BTreeMap<NodeId, receive::GroupRestore>,
     actions: Vec<InterestAction>,
 }
 
@@ -98,8 +98,8 @@ impl InterestGossip {
             linked: BTreeSet::new(),
             unconfirmed: VecDeque::new(),
             unacknowledged: VecDeque::new(),
-            first_sets: BTreeMap::new(),
-            returning: BTreeMap::new(),
+            first_snapshots: BTreeMap::new(),
+            group_restores: BTreeMap::new(),
             actions: Vec::new(),
         }
     }
@@ -114,8 +114,8 @@ impl InterestGossip {
 
     /// Overrides the batch size, so that a few filters need many batches.
     #[cfg(test)]
-    pub(super) const fn with_slice(mut self, filters: usize) -> Self {
-        self.outbound.slice = filters;
+    pub(super) const fn with_batch_size(mut self, filters: usize) -> Self {
+        self.outbound.batch_size = filters;
         self
     }
 
@@ -132,70 +132,70 @@ impl InterestGossip {
 
     /// Handles a worker's interest changes. An empty list is a barrier: workers and peers
     /// acknowledge it after the messages that they have already sent to the worker.
-    pub fn changed(
+    pub fn on_changed(
         &mut self,
         now: Millis,
         worker: WorkerIndex,
         seq: InterestSeq,
         changes: &[InterestChange],
     ) {
-        for (node, message) in self.outbound.change(worker, changes) {
+        for (node, message) in self.outbound.apply_changes(worker, changes) {
             self.actions.push(InterestAction::ToPeer { node, message });
         }
         let update = match Destination::new(worker.0) {
-            _ if changes.is_empty() => self.tell_workers(Some(worker), []),
+            _ if changes.is_empty() => self.notify_workers(Some(worker), []),
             Some(destination) => self.update_workers(Some(worker), destination, None, changes),
             None => self.updates.applied_by_all(),
         };
         let deadline = now.plus(ACKNOWLEDGE_MILLIS_MAX);
         let node_seq = self.outbound.seq();
         self.unconfirmed.push_back(Unconfirmed { worker, seq, update, node_seq, deadline });
-        self.confirm();
+        self.confirm_changes();
     }
 
     /// A worker has applied an update.
-    pub fn applied(&mut self, worker: WorkerIndex, update: u64) {
-        self.updates.applied(worker, update);
-        self.workers_moved_on();
+    pub fn on_applied(&mut self, worker: WorkerIndex, update: u64) {
+        self.updates.on_applied(worker, update);
+        self.on_worker_progress();
     }
 
     /// Starts sending all filters to a newly connected `node`; [`Self::step`] continues. `is_paced`
     /// means that it supports [`InterestMessage::Taken`]. Returns false if destination numbers are
     /// exhausted.
-    pub fn link_up(&mut self, node: NodeId, is_paced: bool) -> bool {
-        let messages = self.outbound.link_up(node, is_paced);
-        self.tell_peer(node, messages);
+    pub fn on_link_up(&mut self, node: NodeId, is_paced: bool) -> bool {
+        let messages = self.outbound.on_link_up(node, is_paced);
+        self.send_to_peer(node, messages);
         // Acknowledgements of its snapshot parts were lost while the link was down.
-        self.answer_parts(node);
+        self.acknowledge_parts(node);
         self.linked.insert(node);
         self.restore_groups(node)
     }
 
     /// Handles a lost link: stops waiting for `node`, and prefers other group members to its own.
-    pub fn link_down(&mut self, node: NodeId) {
-        self.outbound.link_down(node);
+    pub fn on_link_down(&mut self, node: NodeId) {
+        self.outbound.on_link_down(node);
         self.linked.remove(&node);
-        self.returning.remove(&node);
+        self.group_restores.remove(&node);
         if self.groups(node).next().is_some()
-            && let Some(destination) = self.destinations.of(node)
+            && let Some(destination) = self.destinations.of_node(node)
         {
-            self.tell_workers(None, [RemoteInterest::SharedCleared(destination)]);
+            self.notify_workers(None, [RemoteInterest::SharedCleared(destination)]);
         }
         if self.inbound.complete_epoch(node).is_some() {
-            self.set_unknown(node, false);
+            self.set_filters_unknown(node, false);
         }
-        self.confirm();
+        self.confirm_changes();
     }
 
     /// Handles a new inbound link. Its first snapshot may have a lower epoch, because `node` may
     /// have restarted with an earlier system clock.
-    pub fn link_accepted(&mut self, node: NodeId) {
-        self.inbound.link_accepted(node);
+    pub fn on_link_accepted(&mut self, node: NodeId) {
+        self.inbound.on_link_accepted(node);
     }
 
     /// Handles the loss of `node`'s inbound link. Its filters remain for a grace period.
-    pub fn silent(&mut self, now: Millis, node: NodeId) {
-        self.inbound.silent(node, now.plus(GRACE_MILLIS));
+    pub fn on_inbound_lost(&mut self, now: Millis, node: NodeId) {
+        self.inbound.start_grace_period(node, now.plus(GRACE_MILLIS));
     }
 
     /// Handles a message from `node`.
@@ -215,26 +215,28 @@ impl InterestGossip {
                     .chain(filters_qos0.into_iter().map(InterestChange::AddedQoS0))
                     .chain(groups.into_iter().map(shared))
                     .collect();
-                self.take_part(node, SnapshotPart { epoch, seq, first, last, changes });
+                self.handle_snapshot_part(node, SnapshotPart { epoch, seq, first, last, changes });
             }
             InterestMessage::Delta { epoch, seq, changes } => {
-                let heard = self.inbound.delta(node, epoch, seq, changes);
-                self.heard(node, epoch, heard);
+                let heard = self.inbound.apply_delta(node, epoch, seq, changes);
+                self.handle_peer_update(node, epoch, heard);
             }
             InterestMessage::Acknowledge { epoch, seq } => {
-                self.outbound.acknowledged(node, epoch, seq);
-                self.confirm();
+                self.outbound.on_acknowledged(node, epoch, seq);
+                self.confirm_changes();
             }
             InterestMessage::Resync { epoch } => {
-                if self.outbound.is_current(node, epoch) {
-                    let messages = self.outbound.snapshot(node);
-                    self.tell_peer(node, messages);
+                if self.outbound.is_current_epoch(node, epoch) {
+                    let messages = self.outbound.start_snapshot(node);
+                    self.send_to_peer(node, messages);
                 }
             }
-            InterestMessage::Taken { epoch, parts } => self.outbound.taken(node, epoch, parts),
+            InterestMessage::Taken { epoch, parts } => {
+                self.outbound.on_parts_acked(node, epoch, parts)
+            }
             InterestMessage::CaughtUp { epoch } => {
                 if self.inbound.complete_epoch(node) == Some(epoch) {
-                    self.set_unknown(node, false);
+                    self.set_filters_unknown(node, false);
                 }
             }
         }
@@ -242,32 +244,33 @@ impl InterestGossip {
 
     /// Whether [`Self::step`] has something to do.
     #[must_use]
-    pub fn has_steps(&self) -> bool {
-        self.outbound.untold().next().is_some()
-            || self.inbound.unswept().is_some()
-            || !self.returning.is_empty()
+    pub fn has_pending_work(&self) -> bool {
+        self.outbound.peers_ready_for_more().next().is_some()
+            || self.inbound.next_to_sweep().is_some()
+            || !self.group_restores.is_empty()
     }
 
     /// Sends one batch to each peer whose link has capacity, removes one batch of stale filters,
     /// and restores one batch of a reconnected peer's groups.
     pub fn step(&mut self, has_room: impl Fn(NodeId) -> bool) {
-        let untold: Vec<NodeId> = self.outbound.untold().filter(|node| has_room(*node)).collect();
+        let untold: Vec<NodeId> =
+            self.outbound.peers_ready_for_more().filter(|node| has_room(*node)).collect();
         for node in untold {
-            let messages = self.outbound.tell_more(node);
-            self.tell_peer(node, messages);
+            let messages = self.outbound.next_batch(node);
+            self.send_to_peer(node, messages);
         }
-        if let Some(&node) = self.returning.keys().next() {
+        if let Some(&node) = self.group_restores.keys().next() {
             self.restore_groups(node);
         }
-        if let Some(node) = self.inbound.unswept() {
-            self.sweep(node);
+        if let Some(node) = self.inbound.next_to_sweep() {
+            self.sweep_stale_filters(node);
         }
     }
 
     /// When to call [`Self::handle_timeout`]. Any call may change it.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Millis> {
-        let waits_for_peers = |entry: &&Unconfirmed| !self.outbound.is_known(entry.node_seq);
+        let waits_for_peers = |entry: &&Unconfirmed| !self.outbound.is_acked_by_all(entry.node_seq);
         let confirm = self.unconfirmed.iter().find(waits_for_peers).map(|entry| entry.deadline);
         confirm.into_iter().chain(self.inbound.next_timeout()).min()
     }
@@ -276,21 +279,21 @@ impl InterestGossip {
     pub fn handle_timeout(&mut self, now: Millis) {
         let overdue = self.unconfirmed.iter().rev().find(|entry| entry.deadline <= now);
         if let Some(node_seq) = overdue.map(|entry| entry.node_seq) {
-            let nodes = self.outbound.give_up(node_seq);
+            let nodes = self.outbound.stop_awaiting(node_seq);
             if !nodes.is_empty() {
                 self.actions.push(InterestAction::GivenUp { nodes });
             }
-            self.confirm();
+            self.confirm_changes();
         }
-        for node in self.inbound.take_gone(now) {
-            self.first_sets.remove(&node);
-            self.returning.remove(&node);
+        for node in self.inbound.take_timed_out(now) {
+            self.first_snapshots.remove(&node);
+            self.group_restores.remove(&node);
             self.unknown.remove(&node);
-            if !self.sweep(node)
-                && let Some(destination) = self.destinations.of(node)
+            if !self.sweep_stale_filters(node)
+                && let Some(destination) = self.destinations.of_node(node)
             {
                 // Clear its groups without waiting for the cleanup scan.
-                self.tell_workers(None, [RemoteInterest::Cleared(destination)]);
+                self.notify_workers(None, [RemoteInterest::Cleared(destination)]);
             }
         }
     }
@@ -304,7 +307,7 @@ impl InterestGossip {
     /// The inverse of [`Self::node`].
     #[must_use]
     pub fn destination(&self, node: NodeId) -> Option<Destination> {
-        self.destinations.of(node)
+        self.destinations.of_node(node)
     }
 
     /// Whether the worker has any subscription.
@@ -315,25 +318,25 @@ impl InterestGossip {
 
     /// Whether all of `node`'s filters have been received and applied by every worker.
     #[must_use]
-    pub fn is_heard(&self, node: NodeId) -> bool {
+    pub fn has_all_filters(&self, node: NodeId) -> bool {
         self.inbound.complete_epoch(node).is_some()
-            && !self.returning.contains_key(&node)
+            && !self.group_restores.contains_key(&node)
             && !self.unacknowledged.iter().any(|(_, waiting, _)| *waiting == node)
     }
 
     /// Whether `node` is reachable but has not sent all its filters yet.
     #[must_use]
-    pub fn is_awaited(&self, node: NodeId) -> bool {
+    pub fn awaits_filters(&self, node: NodeId) -> bool {
         self.linked.contains(&node) && self.inbound.complete_epoch(node).is_none()
     }
 
     /// Whether `node` is reachable and sending a multi-part snapshot, with no earlier filter set to
     /// use meanwhile.
     #[must_use]
-    pub fn is_hearing(&self, node: NodeId) -> bool {
+    pub fn is_receiving_filters(&self, node: NodeId) -> bool {
         let applied = self.updates.applied_by_all();
         (self.linked.contains(&node) && self.inbound.is_partial(node))
-            || self.first_sets.get(&node).is_some_and(|at| *at > applied)
+            || self.first_snapshots.get(&node).is_some_and(|at| *at > applied)
     }
 
     /// The known filters of `node`, each with its QoS 0-only flag.
@@ -348,8 +351,13 @@ impl InterestGossip {
 
     /// Maps a group member's position on this node to a worker and a position there, counting the
     /// members that engines serve at this QoS. Returns `None` if this node has no members left.
-    pub fn member(&mut self, filter: &str, position: u32, qos: QoS) -> Option<(WorkerIndex, u32)> {
-        self.outbound.groups.member(filter, position, qos)
+    pub fn find_member(
+        &mut self,
+        filter: &str,
+        position: u32,
+        qos: QoS,
+    ) -> Option<(WorkerIndex, u32)> {
+        self.outbound.groups.find_member(filter, position, qos)
     }
 
     /// Filters, groups included, of this node and of all peers together.
@@ -366,55 +374,54 @@ impl InterestGossip {
         node: Option<NodeId>,
         changes: &[InterestChange],
     ) -> u64 {
-        let remote = |change: &InterestChange| change.clone().at(destination, node);
+        let remote = |change: &InterestChange| change.clone().to_remote(destination, node);
         let mut changes: Vec<RemoteInterest> = changes.iter().map(remote).collect();
-        if node.is_some() || self.table.holds_workers() {
+        if node.is_some() || self.table.includes_workers() {
             self.table.apply(&changes);
         }
-        let filters = changes.iter().filter(|change| change.is_of_one_filter()).count();
+        let filters = changes.iter().filter(|change| change.is_single_filter()).count();
         if node.is_some_and(|node| self.unknown.contains(&node)) {
             // Every route already includes this destination.
-            changes.retain(|change| !change.is_of_one_filter());
+            changes.retain(|change| !change.is_single_filter());
         } else if filters > CHANGES_CHECKED_MAX {
-            changes.retain(|change| !change.is_of_one_filter());
+            changes.retain(|change| !change.is_single_filter());
             changes.push(RemoteInterest::Many);
         }
-        if changes.is_empty() { self.updates.last() } else { self.tell_workers(except, changes) }
+        if changes.is_empty() { self.updates.last() } else { self.notify_workers(except, changes) }
     }
 
-    fn tell_workers(
+    fn notify_workers(
         &mut self,
         except: Option<WorkerIndex>,
         changes: impl Into<Arc<[RemoteInterest]>>,
     ) -> u64 {
-        let update = self.updates.send(except);
+        let update = self.updates.register_update(except);
         self.actions.push(InterestAction::ToWorkers { update, except, changes: changes.into() });
         update
     }
 
-    fn tell_peer(&mut self, node: NodeId, messages: impl IntoIterator<Item = InterestMessage>) {
+    fn send_to_peer(&mut self, node: NodeId, messages: impl IntoIterator<Item = InterestMessage>) {
         let action = |message| InterestAction::ToPeer { node, message };
         self.actions.extend(messages.into_iter().map(action));
     }
 
-    fn workers_moved_on(&mut self) {
+    fn on_worker_progress(&mut self) {
         let applied = self.updates.applied_by_all();
-        self.destinations.applied(applied);
+        self.destinations.on_applied(applied);
         while let Some((_, node, message)) =
             self.unacknowledged.pop_front_if(|(update, ..)| *update <= applied)
         {
             self.actions.push(InterestAction::ToPeer { node, message });
         }
-        self.confirm();
+        self.confirm_changes();
     }
 
     /// Confirms the fully acknowledged changes, which always complete in order.
-    fn confirm(&mut self) {
+    fn confirm_changes(&mut self) {
         let applied = self.updates.applied_by_all();
-        while let Some(Unconfirmed { worker, seq, .. }) = self
-            .unconfirmed
-            .pop_front_if(|entry| entry.update <= applied && self.outbound.is_known(entry.node_seq))
-        {
+        while let Some(Unconfirmed { worker, seq, .. }) = self.unconfirmed.pop_front_if(|entry| {
+            entry.update <= applied && self.outbound.is_acked_by_all(entry.node_seq)
+        }) {
             self.actions.push(InterestAction::Confirm { worker, seq });
         }
     }

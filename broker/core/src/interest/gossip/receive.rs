@@ -13,67 +13,68 @@ use crate::types::NodeId;
 pub(super) struct GroupRestore {
     next: Arc<str>,
     /// The latest acknowledgement, deferred until the workers have all groups.
-    held: Option<InterestMessage>,
+    deferred_ack: Option<InterestMessage>,
 }
 
 impl InterestGossip {
-    pub(super) fn take_part(&mut self, node: NodeId, part: SnapshotPart) {
+    pub(super) fn handle_snapshot_part(&mut self, node: NodeId, part: SnapshotPart) {
         let (epoch, first) = (part.epoch, part.first);
         let was_partial = self.inbound.is_partial(node);
-        let heard = self.inbound.snapshot(node, part, self.outbound.slice);
+        let heard = self.inbound.apply_snapshot_part(node, part, self.outbound.batch_size);
         // After a multi-part snapshot, a paced peer signals the end of its buffered changes.
         let is_all =
             matches!(heard, PeerUpdate::Changed { .. }) && (first || !self.outbound.is_paced(node));
         if matches!(heard, PeerUpdate::Part { .. }) {
-            self.set_unknown(node, true);
+            self.set_filters_unknown(node, true);
         }
-        self.heard(node, epoch, heard);
+        self.handle_peer_update(node, epoch, heard);
         if is_all {
-            self.set_unknown(node, false);
+            self.set_filters_unknown(node, false);
         }
         if was_partial {
-            self.first_sets.insert(node, self.updates.last());
+            self.first_snapshots.insert(node, self.updates.last());
         }
     }
 
-    pub(super) fn heard(&mut self, node: NodeId, epoch: u64, heard: PeerUpdate) {
+    pub(super) fn handle_peer_update(&mut self, node: NodeId, epoch: u64, heard: PeerUpdate) {
         match heard {
             PeerUpdate::Nothing => {}
-            PeerUpdate::Missed => self.tell_peer(node, [InterestMessage::Resync { epoch }]),
+            PeerUpdate::Missed => self.send_to_peer(node, [InterestMessage::Resync { epoch }]),
             PeerUpdate::Part { changes } => {
-                self.route_to(node, changes);
-                self.answer_parts(node);
+                self.update_routes(node, changes);
+                self.acknowledge_parts(node);
             }
             PeerUpdate::Changed { seq, changes } => {
-                let Some(update) = self.route_to(node, changes) else { return };
+                let Some(update) = self.update_routes(node, changes) else { return };
                 self.acknowledge(node, update, InterestMessage::Acknowledge { epoch, seq });
             }
         }
     }
 
     fn acknowledge(&mut self, node: NodeId, update: u64, message: InterestMessage) {
-        match self.returning.get_mut(&node) {
-            Some(returning) => returning.held = Some(message),
+        match self.group_restores.get_mut(&node) {
+            Some(returning) => returning.deferred_ack = Some(message),
             None => self.unacknowledged.push_back((update, node, message)),
         }
-        self.workers_moved_on();
+        self.on_worker_progress();
     }
 
     /// Sends the workers the next batch of a peer's groups; false if it has no destination number.
     pub(super) fn restore_groups(&mut self, node: NodeId) -> bool {
-        let (from, held) = match self.returning.remove(&node) {
-            Some(GroupRestore { next, held }) => (Bound::Included(next), held),
+        let (from, deferred_ack) = match self.group_restores.remove(&node) {
+            Some(GroupRestore { next, deferred_ack }) => (Bound::Included(next), deferred_ack),
             None => (Bound::Unbounded, None),
         };
         let mut rest = self.inbound.groups(node, from);
         let shared =
             |(filter, members)| InterestChange::Shared { filter: Arc::clone(filter), members };
-        let slice = rest.by_ref().take(self.outbound.slice).map(shared).collect();
+        let slice = rest.by_ref().take(self.outbound.batch_size).map(shared).collect();
         let next = rest.next().map(|(filter, _)| Arc::clone(filter));
         drop(rest);
-        let Some(update) = self.route_to(node, slice) else { return false };
-        self.returning.extend(next.map(|next| (node, GroupRestore { next, held: None })));
-        if let Some(message) = held {
+        let Some(update) = self.update_routes(node, slice) else { return false };
+        self.group_restores
+            .extend(next.map(|next| (node, GroupRestore { next, deferred_ack: None })));
+        if let Some(message) = deferred_ack {
             self.acknowledge(node, update, message);
         }
         true
@@ -81,7 +82,7 @@ impl InterestGossip {
 
     /// Sends a peer's changes to the workers, and returns the update number. If destination numbers
     /// are exhausted, the peer is unroutable and nothing is acknowledged.
-    fn route_to(&mut self, node: NodeId, mut changes: Vec<InterestChange>) -> Option<u64> {
+    fn update_routes(&mut self, node: NodeId, mut changes: Vec<InterestChange>) -> Option<u64> {
         if !self.linked.contains(&node) {
             changes.retain(|change| !matches!(change, InterestChange::Shared { .. }));
         }
@@ -89,34 +90,34 @@ impl InterestGossip {
         Some(self.update_workers(None, destination, Some(node), &changes))
     }
 
-    pub(super) fn answer_parts(&mut self, node: NodeId) {
+    pub(super) fn acknowledge_parts(&mut self, node: NodeId) {
         if self.outbound.is_paced(node)
-            && let Some((epoch, parts)) = self.inbound.parts(node)
+            && let Some((epoch, parts)) = self.inbound.snapshot_progress(node)
         {
-            self.tell_peer(node, [InterestMessage::Taken { epoch, parts }]);
+            self.send_to_peer(node, [InterestMessage::Taken { epoch, parts }]);
         }
     }
 
-    pub(super) fn set_unknown(&mut self, node: NodeId, is_unknown: bool) {
+    pub(super) fn set_filters_unknown(&mut self, node: NodeId, is_unknown: bool) {
         let is_new =
             if is_unknown { self.unknown.insert(node) } else { self.unknown.remove(&node) };
         if is_new && let Some(destination) = self.destinations.assign(node) {
-            self.tell_workers(None, [RemoteInterest::Unknown(destination, is_unknown)]);
+            self.notify_workers(None, [RemoteInterest::Unknown(destination, is_unknown)]);
         }
     }
 
     /// Removes a batch of a peer's stale filters; true when done. Workers are notified only then,
     /// since a stale route merely causes needless forwarding.
-    pub(super) fn sweep(&mut self, node: NodeId) -> bool {
-        let (stale, is_over) = self.inbound.sweep(node, self.outbound.slice);
-        let Some(destination) = self.destinations.of(node) else { return is_over };
-        let stale = stale.into_iter().map(|change| change.at(destination, Some(node)));
+    pub(super) fn sweep_stale_filters(&mut self, node: NodeId) -> bool {
+        let (stale, is_over) = self.inbound.sweep(node, self.outbound.batch_size);
+        let Some(destination) = self.destinations.of_node(node) else { return is_over };
+        let stale = stale.into_iter().map(|change| change.to_remote(destination, Some(node)));
         self.table.apply(&stale.collect::<Vec<_>>());
         if is_over && self.inbound.is_gone(node) {
-            let update = self.tell_workers(None, [RemoteInterest::Cleared(destination)]);
+            let update = self.notify_workers(None, [RemoteInterest::Cleared(destination)]);
             self.destinations.retire(node, update);
         } else if is_over {
-            self.tell_workers(None, [RemoteInterest::Many]);
+            self.notify_workers(None, [RemoteInterest::Many]);
         }
         is_over
     }

@@ -23,7 +23,7 @@ use crate::types::{Millis, NodeId, QoS};
 const GIVEN_UP_TOPIC: &str = "$events/stream_given_up";
 
 impl Applier<'_> {
-    pub(in crate::state) fn change_reading(
+    pub(in crate::state) fn change_consumers(
         &mut self,
         operation: ConsumerOperation<'_>,
     ) -> OperationOutcome {
@@ -35,7 +35,7 @@ impl Applier<'_> {
             | Op::Close { session, .. }
             | Op::Fill { session, .. }
             | Op::FillByReference { session, .. }
-                if !self.is_current(session) =>
+                if !self.is_attached(session) =>
             {
                 return Stale;
             }
@@ -46,20 +46,21 @@ impl Applier<'_> {
                 return store
                     .consumers
                     .lock()
-                    .close(session.client_id, text)
+                    .close_reader(session.client_id, text)
                     .map_or(NoFeed, |_| Done);
             }
             Op::Fill { session, text, messages, to } => {
                 let keep = |(_, form): &(u64, MessageForm<'_>)| {
-                    store.messages().keep(Arc::new(form.message()))
+                    store.messages().keep(Arc::new(form.to_message()))
                 };
                 let keep_all = |_: &_, all: &[_]| Some(all.iter().map(keep).collect());
                 return self.fill_session(session, text, messages, to, keep_all).unwrap_or(NoFeed);
             }
             Op::FillByReference { session, text, messages, to } => {
                 let messages = StreamReference::with_offsets(&messages);
-                let resolve =
-                    |of: &_, all: &[_]| store.streams().resolve(of, all, store.messages());
+                let resolve = |of: &_, all: &[_]| {
+                    store.streams().resolve_references(of, all, store.messages())
+                };
                 return self.fill_session(session, text, messages, to, resolve).unwrap_or(NoFeed);
             }
             Op::Create { selection, start } => return self.create_group(&selection, start, None),
@@ -73,15 +74,17 @@ impl Applier<'_> {
                     groups.change(&selection, now, |it, _, _| it.join(member, start, window));
                 Some(if joined == Some(true) { Done } else { created })
             }
-            Op::Supply(selection, scan) => self.supply(&selection, &scan, &[]),
-            Op::SupplyOrdered(selection, scan, topics) => self.supply(&selection, &scan, &topics),
+            Op::Supply(selection, scan) => self.apply_scan(&selection, &scan, &[]),
+            Op::SupplyOrdered(selection, scan, topics) => {
+                self.apply_scan(&selection, &scan, &topics)
+            }
             Op::AcknowledgeLate(selection, offsets) => {
                 store.consumers.lock().groups.change(&selection, now, |queue, _, _| {
                     offsets.into_iter().for_each(|offset| queue.acknowledge_late(offset));
                     Done
                 })
             }
-            Op::Report(report) => self.take_report(&report),
+            Op::Report(report) => self.apply_lease_report(&report),
             Op::Rewind { stream, group, offset } => store.streams().bounds(stream).and_then(|it| {
                 let offset = offset.clamp(it.first, it.end);
                 store.consumers.lock().groups.rewind(stream, group, offset).map(|()| Done)
@@ -90,7 +93,7 @@ impl Applier<'_> {
                 store.consumers.lock().groups.delete(stream, group)
             }
         };
-        store.streams().note_change();
+        store.streams().mark_changed();
         outcome.unwrap_or(NoFeed)
     }
 
@@ -106,9 +109,9 @@ impl Applier<'_> {
     }
 
     /// Removes the group members of this process and of the node's earlier processes.
-    pub(in crate::state) fn dismiss_from_groups(&mut self, node: NodeId, start: u64) {
-        self.store.consumers.lock().groups.dismiss(node, start);
-        self.store.streams().note_change();
+    pub(in crate::state) fn remove_group_members(&mut self, node: NodeId, start: u64) {
+        self.store.consumers.lock().groups.remove_members(node, start);
+        self.store.streams().mark_changed();
     }
 
     /// The current time, if all brokers let retries back off.
@@ -116,11 +119,17 @@ impl Applier<'_> {
         self.store.has_feature(Feature::GroupBackoff).then_some(self.now)
     }
 
-    fn supply(&mut self, of: &Selection, scan: &Scan, topics: &[u64]) -> Option<OperationOutcome> {
-        self.control.work.total += scan.found.len() as u64;
+    fn apply_scan(
+        &mut self,
+        of: &Selection,
+        scan: &Scan,
+        topics: &[u64],
+    ) -> Option<OperationOutcome> {
+        self.bookkeeping.work.total += scan.found.len() as u64;
         let groups = &mut self.store.consumers.lock().groups;
-        groups
-            .change(of, self.backoff_time(), |queue, _, tally| queue.supply(scan, topics, tally))?;
+        groups.change(of, self.backoff_time(), |queue, _, tally| {
+            queue.apply_scan(scan, topics, tally)
+        })?;
         Some(Done)
     }
 
@@ -131,7 +140,7 @@ impl Applier<'_> {
         goes_on: bool,
     ) -> OperationOutcome {
         let mut reading = self.store.consumers.lock();
-        if let Some(earlier) = reading.close(client_id, new.tag.text()).filter(|_| goes_on) {
+        if let Some(earlier) = reading.close_reader(client_id, new.tag.text()).filter(|_| goes_on) {
             new.position = earlier.position;
         }
         reading.reader_bytes += new.bytes();
@@ -150,7 +159,7 @@ impl Applier<'_> {
         to: Option<Position>,
         keep: impl FnOnce(&Selection, &[(u64, T)]) -> Option<Vec<StoredMessage>>,
     ) -> Option<OperationOutcome> {
-        if !messages.is_empty() && !self.has_room_for_reader(session.client_id) {
+        if !messages.is_empty() && !self.has_space_for_reader(session.client_id) {
             return Some(Full);
         }
         let (store, since) = (self.store, Since::at(self.now));
@@ -165,41 +174,43 @@ impl Applier<'_> {
         }
         let (id, share) = (reader.id, reader.tag.to_share());
         drop(reading);
-        self.control.work.total += messages.len() as u64 * MESSAGE;
+        self.bookkeeping.work.total += messages.len() as u64 * MESSAGE;
         let entries = messages.iter().map(|message| {
             let mut entry = Entry::new(message, message.qos(), message.retain());
             entry.set_since(since);
-            entry.by(id.map(|id| [id].into()), Some(Arc::clone(&share)))
+            entry.with_subscriptions(id.map(|id| [id].into()), Some(Arc::clone(&share)))
         });
         let entries: Vec<Entry> = entries.collect();
-        Some(self.with_current(session, |record, ledger| {
+        Some(self.with_attached(session, |record, ledger| {
             for entry in entries {
-                ledger.teams.hold(record.team, &entry);
+                ledger.teams.add_entry(record.team, &entry);
                 record.push(entry);
             }
         }))
     }
 
     /// Streams can wait, so readers leave half of the queue free for live messages.
-    fn has_room_for_reader(&mut self, client_id: &str) -> bool {
-        self.catch_up(client_id);
+    fn has_space_for_reader(&mut self, client_id: &str) -> bool {
+        self.flush_broadcasts_to(client_id);
         let limits = &self.with_budget(self.limits, 0);
-        (self.payload_bytes.is_some() || self.control.queues.queued.bytes < limits.bytes_total_max)
+        (self.payload_bytes.is_some()
+            || self.bookkeeping.queues.queued.bytes < limits.bytes_total_max)
             && self.store.sessions.shard(client_id).get(client_id).is_some_and(|record| {
-                record.has_room(0, limits, &self.control.queues)
+                record.has_capacity(0, limits, &self.bookkeeping.queues)
                     && record.messages <= limits.in_flight_max + limits.messages_max / 2
                     && record.bytes <= limits.bytes_max / 2
             })
     }
 
-    fn take_report(&mut self, report: &Report) -> Option<OperationOutcome> {
+    fn apply_lease_report(&mut self, report: &Report) -> Option<OperationOutcome> {
         let Report { selection, member, ends, is_last } = report;
-        self.control.work.total += ends.len() as u64 * MESSAGE;
+        self.bookkeeping.work.total += ends.len() as u64 * MESSAGE;
         let given_up = self.store.consumers.lock().groups.change(
             selection,
             self.backoff_time(),
             |queue, rules, tally| {
-                let given_up = ends.iter().filter_map(|end| queue.end(*member, *end, rules, tally));
+                let given_up =
+                    ends.iter().filter_map(|end| queue.end_lease(*member, *end, rules, tally));
                 let given_up: Vec<Job> = given_up.collect();
                 if *is_last {
                     queue.leave(*member);
@@ -207,12 +218,12 @@ impl Applier<'_> {
                 given_up
             },
         )?;
-        given_up.into_iter().for_each(|job| self.emit_given_up(selection, job));
+        given_up.into_iter().for_each(|job| self.emit_retries_exhausted(selection, job));
         Some(Done)
     }
 
     /// The state machine emits this event, so that it occurs exactly once.
-    fn emit_given_up(&mut self, selection: &Selection, job: Job) {
+    fn emit_retries_exhausted(&mut self, selection: &Selection, job: Job) {
         let fields = json!({
             "event": "stream.given_up",
             "timestamp": self.store.time().date(self.now).0,
@@ -233,7 +244,11 @@ impl Applier<'_> {
             payload: payload.as_bytes(),
         };
         if let Ok(message) = Message::new(&publish, Millis::NEVER) {
-            self.offer(GIVEN_UP_TOPIC, MessageForm::of(&message), Stamp::of(self.now, "", None));
+            self.offer_to_feeds(
+                GIVEN_UP_TOPIC,
+                MessageForm::of(&message),
+                Stamp::of(self.now, "", None),
+            );
         }
     }
 }

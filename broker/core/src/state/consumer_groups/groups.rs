@@ -145,11 +145,11 @@ impl Group {
             let next = queue.next.offset.clamp(bounds.first, bounds.end);
             let (mut lag, mut oldest) = (bounds.end - next, next);
             status.missed += bounds.first.saturating_sub(queue.next.offset);
-            for offset in queue.unfinished().filter(|offset| *offset >= bounds.first) {
+            for offset in queue.unfinished_offsets().filter(|offset| *offset >= bounds.first) {
                 (lag, oldest) = (lag + 1, oldest.min(offset));
             }
             status.members += queue.members().len() as u64;
-            status.in_flight += queue.leased().count() as u64;
+            status.in_flight += queue.leased_offsets().count() as u64;
             status.lag = status.lag.max(lag);
             if lag > 0 {
                 status.oldest_offset = Some(status.oldest_offset.unwrap_or(oldest).min(oldest));
@@ -173,7 +173,7 @@ impl Group {
             finished.push(Arc::new(Finished {
                 filter: Arc::clone(other),
                 before: queue.next.offset,
-                except: queue.unfinished().collect(),
+                except: queue.unfinished_offsets().collect(),
             }));
             Arc::make_mut(queue).schedule.is_superseded = true;
         }
@@ -205,7 +205,7 @@ impl Group {
 
 impl StreamGroups {
     /// Whether a user may add an undeclared group. At the limit, one that is long unused makes room.
-    fn make_room(&mut self, user: NameHash, now: Millis) -> bool {
+    fn make_space(&mut self, user: NameHash, now: Millis) -> bool {
         let (mut used, mut held) = (Load::one(0), Load::one(0));
         for group in self.groups.values_mut().filter(|it| !it.is_declared) {
             let is_unused = group.queues.values().all(|queue| queue.members().len() == 0);
@@ -296,8 +296,8 @@ impl Groups {
                 let least_id = match declared.start {
                     GroupStart::New => None,
                     GroupStart::First => Some(0),
-                    GroupStart::Ago(millis) => streams.time.least_id(Start::Ago(millis), now),
-                    GroupStart::At(micros) => streams.time.least_id(Start::At(micros), now),
+                    GroupStart::Ago(millis) => streams.time.start_id(Start::Ago(millis), now),
+                    GroupStart::At(micros) => streams.time.start_id(Start::At(micros), now),
                     GroupStart::From(id) => Some(id),
                 };
                 let offset = least_id.and_then(|id| streams.seek(&spec.name, id)).unwrap_or(end);
@@ -328,7 +328,7 @@ impl Groups {
         };
         if let Some(start) = start.filter(|_| !stream.groups.contains_key(name)) {
             let has_room = match creator {
-                Some((user, now)) => stream.make_room(user, now),
+                Some((user, now)) => stream.make_space(user, now),
                 None => {
                     stream.groups.values().filter(|it| !it.is_declared).count()
                         < GROUPS_WITHOUT_RESERVE_MAX
@@ -384,7 +384,7 @@ impl Groups {
         let queue = Arc::make_mut(group.queues.get_mut(&of.filter)?);
         queue.schedule.is_superseded &= !is_only_active;
         let result = change(queue, rules, &mut group.tally);
-        queue.deal(rules);
+        queue.assign_leases(rules);
         Some(result)
     }
 
@@ -409,7 +409,7 @@ impl Groups {
     }
 
     /// Removes the members of this and the node's earlier processes, without counting attempts.
-    pub(super) fn dismiss(&mut self, node: NodeId, start: u64) {
+    pub(super) fn remove_members(&mut self, node: NodeId, start: u64) {
         for group in self.streams.values_mut().flat_map(|stream| stream.groups.values_mut()) {
             let rules = group.rules(None);
             for queue in group.queues.values_mut() {
@@ -418,7 +418,7 @@ impl Groups {
                 if !gone.is_empty() {
                     let queue = Arc::make_mut(queue);
                     group.tally.redelivered += gone.iter().map(|id| queue.leave(*id)).sum::<u64>();
-                    queue.deal(rules);
+                    queue.assign_leases(rules);
                 }
             }
         }
@@ -449,7 +449,12 @@ impl ReplicatedState {
 
     /// A member's new work since lease `after`; `None` if its group no longer exists. An orphaned
     /// group fetches no more messages from its stream.
-    pub(crate) fn standing(&self, of: &Selection, id: MemberId, after: u64) -> Option<MemberWork> {
+    pub(crate) fn member_work(
+        &self,
+        of: &Selection,
+        id: MemberId,
+        after: u64,
+    ) -> Option<MemberWork> {
         let bounds = self.streams().bounds(&of.stream)?;
         let mut reading = self.consumers.lock();
         let group = reading.groups.group(of)?;

@@ -55,7 +55,7 @@ impl ConsumerState {
         Some(reading)
     }
 
-    pub(super) fn session_ended(&mut self, client_id: &str) {
+    pub(super) fn on_session_ended(&mut self, client_id: &str) {
         if let Some(readers) = self.readers.get(client_id) {
             self.reader_bytes -= readers.iter().map(ReaderState::bytes).sum::<u64>();
             self.readers.remove_mut(client_id);
@@ -63,7 +63,7 @@ impl ConsumerState {
     }
 
     /// Removes a reader from its session.
-    pub(super) fn close(&mut self, client_id: &str, text: &str) -> Option<ReaderState> {
+    pub(super) fn close_reader(&mut self, client_id: &str, text: &str) -> Option<ReaderState> {
         let readers = self.readers.get_mut(client_id)?;
         let closed = readers.remove(readers.iter().position(|it| it.tag.text() == text)?);
         if readers.is_empty() {
@@ -113,7 +113,7 @@ impl super::ReplicatedState {
     }
 
     /// Visits those groups.
-    pub fn show_groups(&self, mut visit: impl FnMut(Holding<'_>)) {
+    pub fn visit_group_usage(&self, mut visit: impl FnMut(Holding<'_>)) {
         for (stream, name, user) in self.consumers.lock().groups.of_fullest_stream() {
             let owner = Owner { client: NameHash::of(name), user, ..Owner::default() };
             visit(Holding::on_topic(
@@ -132,7 +132,7 @@ impl ReaderState {
     }
 
     /// The filter and options shown in subscription lists.
-    pub(crate) fn listed(&self) -> (&str, crate::codec::packet::SubscriptionOptions) {
+    pub(crate) fn as_subscription(&self) -> (&str, crate::codec::packet::SubscriptionOptions) {
         (self.tag.text(), self.options)
     }
 }

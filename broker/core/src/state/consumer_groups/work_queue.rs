@@ -146,7 +146,7 @@ impl WorkQueue {
         leases.len() as u64
     }
 
-    pub(super) fn supply(&mut self, scan: &Scan, topics: &[u64], tally: &mut Tally) {
+    pub(super) fn apply_scan(&mut self, scan: &Scan, topics: &[u64], tally: &mut Tally) {
         if scan.epoch != self.epoch {
             return;
         }
@@ -162,13 +162,13 @@ impl WorkQueue {
         self.schedule.topics.extend(scan.found.iter().map(|it| it.0).zip(topics.iter().copied()));
         self.next.offset = self.next.offset.max(scan.to);
         if !self.schedule.finished.is_empty() {
-            let oldest = self.unfinished().fold(self.next.offset, u64::min);
+            let oldest = self.unfinished_offsets().fold(self.next.offset, u64::min);
             self.schedule.finished.retain(|it| it.before > oldest);
         }
     }
 
     /// Ends a lease. Returns the message if it has exhausted its attempts.
-    pub(super) fn end(
+    pub(super) fn end_lease(
         &mut self,
         id: MemberId,
         (lease, end): (u64, LeaseEnd),
@@ -222,8 +222,9 @@ impl WorkQueue {
     }
 
     /// The offset of each topic's oldest unfinished message. An unknown topic may be any topic.
-    fn first_of_topics(&mut self) -> BTreeSet<u64> {
-        let (mut unfinished, mut seen) = (BTreeSet::from_iter(self.unfinished()), BTreeSet::new());
+    fn oldest_per_topic(&mut self) -> BTreeSet<u64> {
+        let (mut unfinished, mut seen) =
+            (BTreeSet::from_iter(self.unfinished_offsets()), BTreeSet::new());
         self.schedule.topics.retain(|offset, _| unfinished.contains(offset));
         self.schedule.acknowledged.retain(|offset| unfinished.contains(offset));
         // A message that no member can receive would stop its topic, and then the whole queue.
@@ -235,7 +236,7 @@ impl WorkQueue {
     }
 
     /// Leases waiting messages, oldest first. The members that a message waits for get no later one.
-    pub(super) fn deal(&mut self, Rules { tries, is_ordered, now }: Rules) {
+    pub(super) fn assign_leases(&mut self, Rules { tries, is_ordered, now }: Rules) {
         while let Some(&(_, offset)) = self.schedule.retries.first().filter(|it| Some(it.0) <= now)
         {
             self.schedule.retries.pop_first();
@@ -244,7 +245,7 @@ impl WorkQueue {
         if !is_ordered {
             self.schedule.topics.clear();
         }
-        let mut firsts = is_ordered.then(|| self.first_of_topics().into_iter());
+        let mut firsts = is_ordered.then(|| self.oldest_per_topic().into_iter());
         let goes_alone = |job: &Job| job.failures > 0 || tries == 1;
         let (mut from, mut blocked, mut reserved) = (0, 0, BTreeSet::new());
         while let Some(&job) = match &mut firsts {
@@ -261,16 +262,16 @@ impl WorkQueue {
                             && !goes_alone(&job)
                     })
             };
-            if job.passed.is_some() && self.eligible(&job).next().is_none() {
+            if job.passed.is_some() && self.eligible_members(&job).next().is_none() {
                 self.parked.extend(self.waiting.remove_entry(&job.offset));
                 continue;
             }
-            let Some(id) = self.eligible(&job).find(has_room).map(|(id, _)| *id) else {
+            let Some(id) = self.eligible_members(&job).find(has_room).map(|(id, _)| *id) else {
                 let is_for_all = job.passed.is_none() && job.failures == 0;
                 if is_for_all || now.is_none() || blocked == BLOCKED_MAX {
                     return;
                 }
-                reserved.extend(self.eligible(&job).map(|(id, _)| *id));
+                reserved.extend(self.eligible_members(&job).map(|(id, _)| *id));
                 blocked += 1;
                 continue;
             };
@@ -281,7 +282,7 @@ impl WorkQueue {
     }
 
     /// The members that may get a message, in turn.
-    fn eligible(&self, job: &Job) -> impl Iterator<Item = (&MemberId, &Member)> + use<'_> {
+    fn eligible_members(&self, job: &Job) -> impl Iterator<Item = (&MemberId, &Member)> + use<'_> {
         let next_unasked = job.passed.map(|passed| {
             let unasked = self.members.iter().filter(|(_, member)| member.rank > passed);
             unasked.min_by_key(|(_, member)| member.rank).map(|(id, _)| id)
@@ -320,12 +321,12 @@ impl WorkQueue {
         self.schedule.is_superseded && self.members.is_empty()
     }
 
-    pub(super) fn leased(&self) -> impl Iterator<Item = u64> {
+    pub(super) fn leased_offsets(&self) -> impl Iterator<Item = u64> {
         self.members.values().flat_map(|member| member.leases.values().map(|job| job.offset))
     }
 
     /// The offsets of all unfinished messages before [`Self::next`].
-    pub(super) fn unfinished(&self) -> impl Iterator<Item = u64> {
-        self.waiting.keys().chain(self.parked.keys()).copied().chain(self.leased())
+    pub(super) fn unfinished_offsets(&self) -> impl Iterator<Item = u64> {
+        self.waiting.keys().chain(self.parked.keys()).copied().chain(self.leased_offsets())
     }
 }

@@ -26,10 +26,10 @@ use broker_policy::Policy;
 use broker_policy::team::{Quotas, TeamId};
 
 /// Maximum bytes awaiting validation. Beyond it, wills are dropped and delayed messages wait.
-const UNJUDGED_BYTES_MAX: u64 = 256 << 20;
+const UNVALIDATED_BYTES_MAX: u64 = 256 << 20;
 
 /// Overhead per message that awaits validation.
-const UNJUDGED_BYTES: u64 = 128;
+const UNVALIDATED_BYTES: u64 = 128;
 
 /// Messages that one batch of an erasure drops.
 const ERASED_AT_ONCE: usize = 2_048;
@@ -50,7 +50,7 @@ pub(super) struct DelayedEntry {
 }
 
 impl DelayedEntry {
-    pub(super) fn is_of(&self, person: &PersonRequest) -> bool {
+    pub(super) fn is_of_person(&self, person: &PersonRequest) -> bool {
         is_user(person, self.username.as_deref()) || has_topic(person, self.message.topic())
     }
 
@@ -58,8 +58,8 @@ impl DelayedEntry {
         Owner::of(self.client_id.as_str(), self.username.as_deref())
     }
 
-    fn unjudged_bytes(&self) -> u64 {
-        self.message.bytes() as u64 + UNJUDGED_BYTES
+    fn unvalidated_bytes(&self) -> u64 {
+        self.message.bytes() as u64 + UNVALIDATED_BYTES
     }
 }
 
@@ -71,21 +71,21 @@ pub(super) struct Delayed {
     owners: Owners,
     /// By number. A snapshot holds them as delayed messages that are due at [`Millis::NEVER`], minus
     /// their [`DelayedEntry::delayed_as`].
-    unjudged: Sorted<(u64, Arc<DelayedEntry>)>,
+    unvalidated: Sorted<(u64, Arc<DelayedEntry>)>,
     /// An index of `unjudged` by publisher and inverted number, so that the newest comes first.
     by_client: Sorted<((ClientId, u64), ())>,
-    unjudged_bytes: u64,
+    unvalidated_bytes: u64,
     last: u64,
 }
 
 impl Delayed {
     /// The earliest due time.
-    pub(super) fn next(&self) -> Option<Millis> {
-        self.messages.first().map(|((at, _), _)| *at).filter(|_| self.takes_unjudged())
+    pub(super) fn next_due(&self) -> Option<Millis> {
+        self.messages.first().map(|((at, _), _)| *at).filter(|_| self.accepts_unvalidated())
     }
 
-    const fn takes_unjudged(&self) -> bool {
-        self.unjudged_bytes < UNJUDGED_BYTES_MAX
+    const fn accepts_unvalidated(&self) -> bool {
+        self.unvalidated_bytes < UNVALIDATED_BYTES_MAX
     }
 
     /// Messages, and their bytes.
@@ -93,12 +93,12 @@ impl Delayed {
         (self.messages.len() as u64, self.bytes)
     }
 
-    pub(super) fn of_team(&self, team: TeamId) -> Load {
-        self.owners.of_team(team)
+    pub(super) fn team_load(&self, team: TeamId) -> Load {
+        self.owners.team_load(team)
     }
 
     /// Without `quotas`, there is no reserve either.
-    fn has_room(
+    fn has_capacity(
         &self,
         owner: Owner,
         bytes: u64,
@@ -106,9 +106,9 @@ impl Delayed {
         quotas: Option<&Quotas>,
     ) -> bool {
         // Otherwise due messages would accumulate while validation is stalled.
-        let count = (self.messages.len() + self.unjudged.len()) as u64;
+        let count = (self.messages.len() + self.unvalidated.len()) as u64;
         let budget = Budget {
-            used: Load { count, bytes: self.bytes + self.unjudged_bytes } + Load::one(bytes),
+            used: Load { count, bytes: self.bytes + self.unvalidated_bytes } + Load::one(bytes),
             limit: Load { count: limits.messages_max, bytes: limits.bytes_max },
         };
         let Some(quotas) = quotas else { return budget.is_within_limit() };
@@ -122,7 +122,7 @@ impl Delayed {
         first: DelayedKey,
         count: usize,
     ) -> Vec<(DelayedKey, Arc<DelayedEntry>)> {
-        let rest = self.messages.behind(&|(key, _)| *key < first).take(count);
+        let rest = self.messages.iter_after(&|(key, _)| *key < first).take(count);
         rest.cloned().collect()
     }
 
@@ -136,10 +136,10 @@ impl Delayed {
     fn insert(&mut self, at: Millis, number: u64, held: Arc<DelayedEntry>) {
         self.last = self.last.max(number);
         if at == Millis::NEVER {
-            self.owners.add(held.owner(), Load::one(held.unjudged_bytes()));
-            self.unjudged_bytes += held.unjudged_bytes();
+            self.owners.add(held.owner(), Load::one(held.unvalidated_bytes()));
+            self.unvalidated_bytes += held.unvalidated_bytes();
             self.by_client.set(&(held.client_id.clone(), u64::MAX - number), ());
-            self.unjudged.set(&number, held);
+            self.unvalidated.set(&number, held);
         } else {
             self.owners.add(held.owner(), Load::one(held.message.bytes() as u64));
             self.bytes += held.message.bytes() as u64;
@@ -148,7 +148,7 @@ impl Delayed {
     }
 
     fn take_due(&mut self, now: Millis) -> Option<(DelayedKey, Arc<DelayedEntry>)> {
-        self.next().filter(|at| *at <= now)?;
+        self.next_due().filter(|at| *at <= now)?;
         let key = self.messages.first()?.0;
         Some((key, self.take(key)?))
     }
@@ -160,37 +160,37 @@ impl Delayed {
         Some(held)
     }
 
-    pub(super) const fn unjudged(&self) -> &Sorted<(u64, Arc<DelayedEntry>)> {
-        &self.unjudged
+    pub(super) const fn unvalidated(&self) -> &Sorted<(u64, Arc<DelayedEntry>)> {
+        &self.unvalidated
     }
 
     /// Returns false if the limit is reached.
-    pub(super) fn add_unjudged(&mut self, held: DelayedEntry) -> bool {
-        let has_room = self.takes_unjudged();
+    pub(super) fn add_unvalidated(&mut self, held: DelayedEntry) -> bool {
+        let has_room = self.accepts_unvalidated();
         if has_room {
             self.insert(Millis::NEVER, self.last + 1, Arc::new(held));
         }
         has_room
     }
 
-    pub(super) fn take_unjudged(&mut self, number: u64) -> Option<Arc<DelayedEntry>> {
-        let held = self.unjudged.take(&number)?;
+    pub(super) fn take_unvalidated(&mut self, number: u64) -> Option<Arc<DelayedEntry>> {
+        let held = self.unvalidated.take(&number)?;
         self.by_client.take(&(held.client_id.clone(), u64::MAX - number));
-        self.owners.remove(held.owner(), Load::one(held.unjudged_bytes()));
-        self.unjudged_bytes -= held.unjudged_bytes();
+        self.owners.remove(held.owner(), Load::one(held.unvalidated_bytes()));
+        self.unvalidated_bytes -= held.unvalidated_bytes();
         Some(held)
     }
 
     /// The messages that a user sent, and those to its topics, which are not published yet.
     fn keys_of(&self, person: &PersonRequest) -> Vec<DelayedKey> {
         let may_return =
-            self.unjudged.iter().filter_map(|(_, it)| Some(((Millis(0), it.delayed_as?), it)));
+            self.unvalidated.iter().filter_map(|(_, it)| Some(((Millis(0), it.delayed_as?), it)));
         let all = self.messages.iter().map(|(key, held)| (*key, held)).chain(may_return);
-        all.filter(|(_, held)| held.is_of(person)).map(|(key, _)| key).collect()
+        all.filter(|(_, held)| held.is_of_person(person)).map(|(key, _)| key).collect()
     }
 
     /// The current key of a message that has been postponed, to one of the earliest seconds.
-    fn postponed(&self, (due_at, number): DelayedKey) -> Option<DelayedKey> {
+    fn postponed_key(&self, (due_at, number): DelayedKey) -> Option<DelayedKey> {
         let second_after = |at: &Millis| {
             let ((next, _), _) = self.starting_at((at.plus(1), 0), 1).pop()?;
             Some(Millis(next.0.next_multiple_of(1_000)))
@@ -202,14 +202,14 @@ impl Delayed {
 
     /// The snapshot entries: due time, number and message.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Millis, u64, &DelayedEntry)> {
-        let unjudged = self.unjudged.iter().map(|(number, held)| {
+        let unjudged = self.unvalidated.iter().map(|(number, held)| {
             (Millis(Millis::NEVER.0 - held.delayed_as.unwrap_or(0)), *number, &**held)
         });
         self.messages.iter().map(|((at, number), held)| (*at, *number, &**held)).chain(unjudged)
     }
 
     /// The latest message number.
-    pub(super) const fn last(&self) -> u64 {
+    pub(super) const fn last_number(&self) -> u64 {
         self.last
     }
 
@@ -232,7 +232,7 @@ impl ReplicatedState {
     /// One delayed message.
     #[must_use]
     pub fn delayed_message(&self, key: DelayedKey) -> Option<Arc<Message>> {
-        self.control().delayed.messages.value(&key).map(|held| Arc::clone(&held.message))
+        self.bookkeeping().delayed.messages.value(&key).map(|held| Arc::clone(&held.message))
     }
 
     /// Batches of encoded operations that drop a user's delayed messages, to propose before
@@ -249,7 +249,7 @@ impl ReplicatedState {
             }
             batch
         };
-        let delayed = self.control().delayed.clone();
+        let delayed = self.bookkeeping().delayed.clone();
         delayed.keys_of(person).chunks(ERASED_AT_ONCE).map(encode).collect()
     }
 
@@ -261,46 +261,54 @@ impl ReplicatedState {
         limits: DelayLimits,
         policy: &Policy,
     ) -> bool {
-        self.control().delayed.has_room(owner, bytes, limits, self.quotas(policy))
+        self.bookkeeping().delayed.has_capacity(owner, bytes, limits, self.quotas(policy))
     }
 }
 
 impl Applier<'_> {
     pub(super) fn delete_delayed(&mut self, key: DelayedKey) -> OperationOutcome {
         let may_have_moved = key.0 <= self.now
-            && self.control.replay.is_none()
+            && self.bookkeeping.replay.is_none()
             && self.store.has_feature(Feature::RefusingQueues);
-        let key =
-            may_have_moved.then(|| self.control.delayed.postponed(key)).flatten().unwrap_or(key);
-        self.control.delayed.take(key).map_or(OperationOutcome::Stale, |_| OperationOutcome::Done)
+        let key = may_have_moved
+            .then(|| self.bookkeeping.delayed.postponed_key(key))
+            .flatten()
+            .unwrap_or(key);
+        self.bookkeeping
+            .delayed
+            .take(key)
+            .map_or(OperationOutcome::Stale, |_| OperationOutcome::Done)
     }
 
     /// Drops a user's messages. In a very large store, [`ReplicatedState::delayed_erasures`] has
     /// already handled those that are not due.
-    pub(super) fn forget_delayed(&mut self, person: &PersonRequest) {
-        let all = &mut self.control.delayed;
-        if all.totals().0 <= self.store.at_once || !self.store.has_feature(Feature::BoundedSearches)
+    pub(super) fn erase_delayed(&mut self, person: &PersonRequest) {
+        let all = &mut self.bookkeeping.delayed;
+        if all.totals().0 <= self.store.batch_size
+            || !self.store.has_feature(Feature::BoundedSearches)
         {
             all.keys_of(person).into_iter().for_each(|key| drop(all.take(key)));
         }
-        for (number, _) in all.unjudged.clone().iter().filter(|(_, held)| held.is_of(person)) {
-            all.take_unjudged(*number);
+        for (number, _) in
+            all.unvalidated.clone().iter().filter(|(_, held)| held.is_of_person(person))
+        {
+            all.take_unvalidated(*number);
         }
     }
 
     /// Stores a message until it is due.
-    pub(super) fn delay(&mut self, form: DelayForm<'_>) -> OperationOutcome {
+    pub(super) fn store_delayed(&mut self, form: DelayForm<'_>) -> OperationOutcome {
         let DelayForm { publisher, client_id, username, seconds, limits, message } = form;
         if let Some(outcome) = self.check_publisher(publisher.as_ref()) {
             return outcome;
         }
-        let message = Arc::new(message.message());
-        if message.publish().is_none() {
+        let message = Arc::new(message.to_message());
+        if message.as_publish().is_none() {
             return OperationOutcome::Malformed;
         }
         let (owner, quotas) =
             (Owner::of(client_id, username), self.store.quotas(self.context.policy));
-        if !self.control.delayed.has_room(owner, message.bytes() as u64, limits, quotas) {
+        if !self.bookkeeping.delayed.has_capacity(owner, message.bytes() as u64, limits, quotas) {
             return match self.can_refuse(message.topic()) {
                 true => OperationOutcome::QueueFull,
                 false => OperationOutcome::Full,
@@ -313,19 +321,19 @@ impl Applier<'_> {
             username: username.map(Arc::from),
             delayed_as: None,
         });
-        let (at, number) = (self.now.plus_seconds(seconds), self.control.delayed.last + 1);
-        self.control.delayed.insert(at, number, held);
-        self.remember_inbound(publisher);
+        let (at, number) = (self.now.plus_seconds(seconds), self.bookkeeping.delayed.last + 1);
+        self.bookkeeping.delayed.insert(at, number, held);
+        self.record_inbound_qos2(publisher);
         OperationOutcome::Done
     }
 
     /// When to retry a due message that a queue refuses, or that would overtake such a message.
     /// Retries are at whole seconds, so that the waiting messages sort by their numbers.
-    fn postponed_to(&mut self, (due_at, number): DelayedKey, message: &Message) -> Option<Millis> {
+    fn retry_time(&mut self, (due_at, number): DelayedKey, message: &Message) -> Option<Millis> {
         let topic = message.topic();
         (message.expires_at() > self.now && self.can_refuse(topic)).then_some(())?;
         let second = Millis(due_at.0.next_multiple_of(1_000));
-        let first = self.control.delayed.starting_at((second, 0), 1).pop();
+        let first = self.bookkeeping.delayed.starting_at((second, 0), 1).pop();
         if first.is_some_and(|(key, _)| key < (second, number)) {
             return Some(second);
         }
@@ -340,11 +348,11 @@ impl Applier<'_> {
     /// Publishes up to `count_max` due messages, until the work reaches `end`. Returns the count.
     pub(super) fn publish_delayed(&mut self, count_max: u32, end: u64) -> u32 {
         let mut count = 0;
-        while count < count_max && self.control.work.total < end {
-            let Some((key, held)) = self.control.delayed.take_due(self.now) else { break };
+        while count < count_max && self.bookkeeping.work.total < end {
+            let Some((key, held)) = self.bookkeeping.delayed.take_due(self.now) else { break };
             count += 1;
-            if let Some(at) = self.postponed_to(key, &held.message) {
-                self.control.delayed.insert(at, key.1, held);
+            if let Some(at) = self.retry_time(key, &held.message) {
+                self.bookkeeping.delayed.insert(at, key.1, held);
                 continue;
             }
             let DelayedEntry { message, client_id, username, .. } = Arc::unwrap_or_clone(held);

@@ -82,7 +82,7 @@ pub(in crate::state) struct ValidatedTopics {
 
 impl ValidatedTopics {
     /// Reads the records that have changed since the last call.
-    pub(in crate::state) fn follow(&mut self, policy: &Policy) {
+    pub(in crate::state) fn sync_with(&mut self, policy: &Policy) {
         let of_kind = |first| policy.records().of_kind(first);
         // In the order of their keys.
         let kinds = || [RecordKey::of::<Extension>(""), RecordKey::of::<Filters>("")];

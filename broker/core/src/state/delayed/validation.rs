@@ -36,22 +36,25 @@ impl ReplicatedState {
     /// The oldest messages with a number above `after` that await validation, up to the one that
     /// reaches a limit. If there are none, `waker` is woken when one arrives.
     #[must_use]
-    pub fn unjudged(
+    pub fn unvalidated(
         &self,
         now: Millis,
         after: u64,
         (count_max, bytes_max): (usize, usize),
         waker: Option<&Waker>,
     ) -> Vec<Unvalidated> {
-        let (mut control, mut found, mut bytes) = (self.control(), Vec::new(), 0);
-        for &(number, ref held) in
-            control.delayed.unjudged().behind(&|(number, _)| *number <= after).take(count_max)
+        let (mut control, mut found, mut bytes) = (self.bookkeeping(), Vec::new(), 0);
+        for &(number, ref held) in control
+            .delayed
+            .unvalidated()
+            .iter_after(&|(number, _)| *number <= after)
+            .take(count_max)
         {
             let key = (held.client_id.clone(), u64::MAX - after);
             let has_predecessor = control
                 .delayed
                 .by_client
-                .behind(&|(it, ())| *it < key)
+                .iter_after(&|(it, ())| *it < key)
                 .next()
                 .is_some_and(|((owner, _), ())| *owner == key.0);
             let stamp = Stamp::of(now, held.client_id.as_str(), held.username.as_deref());
@@ -68,16 +71,16 @@ impl ReplicatedState {
             }
         }
         if let Some(waker) = waker {
-            control.evaluate = found.is_empty().then(|| waker.clone());
+            control.validation_waker = found.is_empty().then(|| waker.clone());
         }
         found
     }
 
     /// The numbers of the oldest and newest messages that await validation.
     #[must_use]
-    pub fn unjudged_numbers(&self) -> Option<(u64, u64)> {
-        let control = self.control();
-        let all = control.delayed.unjudged();
+    pub fn unvalidated_numbers(&self) -> Option<(u64, u64)> {
+        let control = self.bookkeeping();
+        let all = control.delayed.unvalidated();
         Some((all.first()?.0, all.last()?.0))
     }
 
@@ -86,22 +89,26 @@ impl ReplicatedState {
         if !self.has_unvalidated.load(Ordering::Acquire) {
             return None;
         }
-        let control = self.control();
+        let control = self.bookkeeping();
         let client_id = ClientId::new(client_id);
-        let ((owner, inverted), ()) =
-            control.delayed.by_client.behind(&|((id, _), ())| *id < client_id).next().cloned()?;
+        let ((owner, inverted), ()) = control
+            .delayed
+            .by_client
+            .iter_after(&|((id, _), ())| *id < client_id)
+            .next()
+            .cloned()?;
         (owner == client_id).then_some(u64::MAX - inverted)
     }
 
     /// Whether the message with this number, or an earlier one of its client, may await validation on
     /// `topic`. `None` once that message has a verdict.
     pub(crate) fn is_unvalidated_on(&self, number: u64, topic: &str) -> Option<bool> {
-        let delayed = &self.control().delayed;
-        let key = (delayed.unjudged().value(&number)?.client_id.clone(), u64::MAX - number);
+        let delayed = &self.bookkeeping().delayed;
+        let key = (delayed.unvalidated().value(&number)?.client_id.clone(), u64::MAX - number);
         let is_before = |(it, ()): &((ClientId, u64), ())| *it < key;
-        let own = delayed.by_client.behind(&is_before).take_while(|((id, _), ())| *id == key.0);
-        let held =
-            own.filter_map(|((_, inverted), ())| delayed.unjudged().value(&(u64::MAX - inverted)));
+        let own = delayed.by_client.iter_after(&is_before).take_while(|((id, _), ())| *id == key.0);
+        let held = own
+            .filter_map(|((_, inverted), ())| delayed.unvalidated().value(&(u64::MAX - inverted)));
         Some(
             held.enumerate()
                 .any(|(count, it)| count == SEARCHED_MAX || it.message.topic() == topic),
@@ -111,45 +118,45 @@ impl ReplicatedState {
 
 impl Applier<'_> {
     /// Whether a will or delayed message on this topic needs validation.
-    pub(in crate::state) fn needs_verdict(&mut self, topic: &str) -> bool {
+    pub(in crate::state) fn needs_validation(&mut self, topic: &str) -> bool {
         if !self.store.has_feature(Feature::Verdicts) {
             return false;
         }
-        let mut coverage = lock(&self.store.coverage);
+        let mut coverage = lock(&self.store.validated_topics);
         if !std::mem::replace(&mut self.knows_coverage, true) {
-            coverage.follow(self.context.policy);
+            coverage.sync_with(self.context.policy);
         }
         coverage.covers(topic)
     }
 
-    pub(in crate::state) fn await_verdict(&mut self, held: DelayedEntry) {
-        if self.control.delayed.add_unjudged(held) {
-            let evaluate = self.control.evaluate.take();
-            self.control.woken.extend(evaluate);
+    pub(in crate::state) fn queue_for_validation(&mut self, held: DelayedEntry) {
+        if self.bookkeeping.delayed.add_unvalidated(held) {
+            let evaluate = self.bookkeeping.validation_waker.take();
+            self.bookkeeping.to_wake.extend(evaluate);
         } else {
-            self.count_full(1);
+            self.count_full_drops(1);
         }
     }
 
-    pub(in crate::state) fn evaluated(
+    pub(in crate::state) fn apply_validation(
         &mut self,
         number: u64,
         is_passed: bool,
         others: &[MessageForm<'_>],
     ) -> OperationOutcome {
-        let Some(held) = self.control.delayed.take_unjudged(number) else {
+        let Some(held) = self.bookkeeping.delayed.take_unvalidated(number) else {
             return OperationOutcome::Stale;
         };
         self.applied.drops.expired +=
             u64::from(!is_passed && held.message.expires_at() <= self.now);
         let original = is_passed.then(|| Message::clone(&held.message));
         let messages =
-            Vec::from_iter(original.into_iter().chain(others.iter().map(MessageForm::message)));
+            Vec::from_iter(original.into_iter().chain(others.iter().map(MessageForm::to_message)));
         if let Some(number) = held.delayed_as
             && let Some(at) =
-                messages.iter().find_map(|it| self.postponed_to((self.now.plus(1), number), it))
+                messages.iter().find_map(|it| self.retry_time((self.now.plus(1), number), it))
         {
-            self.control.delayed.insert(at, number, held);
+            self.bookkeeping.delayed.insert(at, number, held);
             return OperationOutcome::Done;
         }
         let publish = |this: &mut Self| {

@@ -52,7 +52,7 @@ fn delay_within(
     messages_max: u64,
 ) -> OperationOutcome {
     let message = message(topic, payload, QoS::AtLeastOnce);
-    machine.one(Operation::Delay(DelayForm {
+    machine.run_one(Operation::Delay(DelayForm {
         publisher: None,
         client_id: "device",
         username: None,
@@ -63,7 +63,7 @@ fn delay_within(
 }
 
 fn waiting(machine: &Machine) -> Vec<Unvalidated> {
-    machine.store.unjudged(machine.now, 0, (usize::MAX, usize::MAX), None)
+    machine.store.unvalidated(machine.now, 0, (usize::MAX, usize::MAX), None)
 }
 
 const fn passed(number: u64) -> Operation<'static> {
@@ -82,7 +82,7 @@ fn a_will_on_a_schema_topic_is_delivered_once_and_only_after_validation() {
     assert_eq!(machine.store.totals().delayed_messages, 0);
     let result = machine.run(&[passed(*number), passed(*number)]);
     assert_eq!(result.outcomes, [OperationOutcome::Done, OperationOutcome::Stale]);
-    assert_eq!((result.live.len(), machine.store.unjudged_numbers()), (1, None));
+    assert_eq!((result.live.len(), machine.store.unvalidated_numbers()), (1, None));
     assert_eq!(machine.payloads("reader"), ["free", "held"]);
 }
 
@@ -92,7 +92,7 @@ fn a_verdict_drops_a_due_message_or_publishes_another_in_its_place() {
     for payload in ["refused", "diverted"] {
         die(&mut machine, "checked/a", payload);
     }
-    let (first, last) = machine.store.unjudged_numbers().unwrap();
+    let (first, last) = machine.store.unvalidated_numbers().unwrap();
     let other = message("checked/b", "other", QoS::AtLeastOnce);
     machine.run(&[
         Operation::Validated { number: first, is_passed: false, others: Vec::new() },
@@ -110,15 +110,16 @@ fn a_verdict_drops_a_due_message_or_publishes_another_in_its_place() {
 fn a_message_that_a_verdict_retains_on_another_topic_needs_no_publisher_permission() {
     let mut machine = machine(CHECKED);
     die(&mut machine, "checked/a", "gone");
-    let (number, _) = machine.store.unjudged_numbers().unwrap();
+    let (number, _) = machine.store.unvalidated_numbers().unwrap();
     let made = ["checked/a", "moved"].map(|topic| {
         let plain = message(topic, "new", QoS::AtLeastOnce);
-        Message::new(&Publish { retain: true, ..plain.publish().unwrap() }, Millis::NEVER).unwrap()
+        Message::new(&Publish { retain: true, ..plain.as_publish().unwrap() }, Millis::NEVER)
+            .unwrap()
     });
     let others = made.iter().map(MessageForm::of).collect();
-    machine.one(Operation::Validated { number, is_passed: false, others });
+    machine.run_one(Operation::Validated { number, is_passed: false, others });
     let kept = machine.retained.iter().filter_map(|change| change.message.as_ref());
-    let withheld: Vec<_> = kept.map(|it| it.has_outlived_right(&Policy::default())).collect();
+    let withheld: Vec<_> = kept.map(|it| it.has_lost_permission(&Policy::default())).collect();
     assert_eq!(withheld, [true, false]);
 }
 
@@ -136,10 +137,13 @@ fn a_delayed_message_waits_for_a_schema_added_later_and_keeps_its_capacity() {
     put_schema(&mut machine, r#"{"name": "s", "topics": ["late/#"]}"#);
     let flag = Arc::new(Flag(false.into()));
     assert!(
-        machine.store.unjudged(machine.now, 0, (1, 1), Some(&Arc::clone(&flag).into())).is_empty()
+        machine
+            .store
+            .unvalidated(machine.now, 0, (1, 1), Some(&Arc::clone(&flag).into()))
+            .is_empty()
     );
     machine.now = machine.now.plus_seconds(1);
-    machine.one(Operation::Expire { sessions_max: 9 });
+    machine.run_one(Operation::Expire { sessions_max: 9 });
     assert!(flag.0.load(Ordering::Relaxed), "the judge is woken");
     assert_eq!(delay(&mut machine, "late/a"), OperationOutcome::Full);
     die(&mut machine, "checked/a", "no longer checked");
@@ -166,25 +170,25 @@ fn erasing_a_user_drops_its_messages_that_await_validation() {
     for topic in ["checked/ann", "checked/bob"] {
         die(&mut machine, topic, "x");
     }
-    machine.one(Operation::Forget { username: "ann", topics: vec!["checked/ann"] });
+    machine.run_one(Operation::Forget { username: "ann", topics: vec!["checked/ann"] });
     let topics: Vec<_> = waiting(&machine).iter().map(|it| it.message.topic().to_owned()).collect();
     assert_eq!(topics, ["checked/bob"]);
 }
 
 /// An offline subscriber whose queue refuses a third message.
 fn refusing(filter: &str) -> Machine {
-    let mut machine = Machine::fleet(0);
+    let mut machine = Machine::with_fleet(0);
     put_schema(&mut machine, CHECKED);
     (machine.limits.messages_max, machine.limits.refuses) = (2, true);
     let reader = session("reader", machine.attach("reader"));
     machine.subscribe(reader, filter, QoS::AtLeastOnce);
-    machine.one(detach(reader, 0));
+    machine.run_one(detach(reader, 0));
     machine
 }
 
 fn pass_a_second(machine: &mut Machine) {
     machine.now = machine.now.plus_seconds(1);
-    machine.settle(|_| 0);
+    machine.run_until_idle(|_| 0);
     machine.restore();
     machine.run(&Vec::from_iter(waiting(machine).iter().map(|it| passed(it.number))));
 }
@@ -204,7 +208,7 @@ fn delayed_messages_wait_in_order_for_a_refusing_queue_and_can_be_deleted_meanwh
         (0..3).for_each(|_| pass_a_second(&mut machine));
         assert_eq!(machine.payloads("reader"), ["1", "2"], "{filter} {topic}");
         assert_eq!(
-            machine.one(Operation::DeleteDelayed { due_at, number: 4 }),
+            machine.run_one(Operation::DeleteDelayed { due_at, number: 4 }),
             OperationOutcome::Done
         );
         machine.limits.messages_max = 9;

@@ -45,18 +45,18 @@ impl Applier<'_> {
                 let BatchOrigin { node, start, .. } = self.origin;
                 let mut table = self.store.devices.lock();
                 table.head.limits = limits;
-                let owner = table.owner(SessionHolder { node, start, worker }, self.now);
+                let owner = table.register_owner(SessionHolder { node, start, worker }, self.now);
                 drop(table);
                 for report in &reports {
                     is_hidden |= !self.apply_report(report, owner);
-                    self.control.work.total += CHANGE;
+                    self.bookkeeping.work.total += CHANGE;
                     let mut table = self.store.devices.lock();
                     let _ = (0..EVICTIONS_MAX).all(|_| table.evict(self.now));
                 }
             }
             DeviceOperation::Forget(client_ids) => {
                 for client_id in client_ids {
-                    self.take_offline(client_id.as_str(), KICKED, self.now, None);
+                    self.mark_offline(client_id.as_str(), KICKED, self.now, None);
                     self.store.devices.lock().remove(client_id.as_str().as_bytes());
                 }
             }
@@ -82,7 +82,7 @@ impl Applier<'_> {
         match report.change {
             DeviceChange::Connected { connection, last_seen, options } => {
                 return self
-                    .take_online(Arrival { report, owner, connection, last_seen, options }, known);
+                    .mark_online(Arrival { report, owner, connection, last_seen, options }, known);
             }
             DeviceChange::Disconnected {
                 connection,
@@ -94,7 +94,7 @@ impl Applier<'_> {
                 let order = known.map(|it| connection.order().cmp(&it.connection.order()));
                 if order.map_or(may_be_unknown, |it| it.is_gt()) {
                     let options = None;
-                    self.take_online(
+                    self.mark_online(
                         Arrival { report, owner, connection, last_seen, options },
                         known,
                     );
@@ -108,7 +108,7 @@ impl Applier<'_> {
                     }
                     return true;
                 }
-                self.take_offline(client_id, reason, at, Some((last_seen, report)));
+                self.mark_offline(client_id, reason, at, Some((last_seen, report)));
             }
             DeviceChange::Refused { at, kind, ref topic, ref rule } => {
                 let is_minor = |entry: &Entry<'_>| {
@@ -130,7 +130,7 @@ impl Applier<'_> {
         true
     }
 
-    fn take_online(&mut self, arrival: Arrival<'_>, known: Option<Entry<'_>>) -> bool {
+    fn mark_online(&mut self, arrival: Arrival<'_>, known: Option<Entry<'_>>) -> bool {
         let Arrival { report, owner, connection, last_seen, options } = arrival;
         let (client_id, username) = (report.client_id.as_str(), report.username.as_deref());
         let is_older = |it: Entry<'_>| {
@@ -153,7 +153,7 @@ impl Applier<'_> {
                 return false;
             }
             let reason = if is_live { TAKEN_OVER } else { BROKER_DOWN };
-            self.take_offline(client_id, reason, connection.connected_at, None);
+            self.mark_offline(client_id, reason, connection.connected_at, None);
             disconnect = Some((connection.connected_at, reason));
         }
         let mut table = self.store.devices.lock();
@@ -167,7 +167,7 @@ impl Applier<'_> {
             username,
             owner: Some(owner),
             is_established: known.is_some_and(|it| it.is_established)
-                || is_regular && table.has_room(),
+                || is_regular && table.has_capacity(),
             connection,
             last_seen,
             sequence: table.head.sequence,
@@ -181,7 +181,7 @@ impl Applier<'_> {
     }
 
     /// Does nothing unless the device is online.
-    fn take_offline(
+    fn mark_offline(
         &mut self,
         client_id: &str,
         reason: &str,
@@ -211,23 +211,23 @@ impl Applier<'_> {
     }
 
     /// Schedules the disconnect of these workers' devices.
-    pub(in crate::state) fn fail_devices(&self, is_meant: impl Fn(&SessionHolder) -> bool) {
-        if self.store.devices.lock().fail(is_meant) {
+    pub(in crate::state) fn fail_devices(&self, is_match: impl Fn(&SessionHolder) -> bool) {
+        if self.store.devices.lock().mark_failed(is_match) {
             self.store.devices.failures.fetch_add(1, Ordering::Release);
         }
     }
 
     /// Takes a batch of failed workers' devices offline, and removes old entries.
     pub(in crate::state) fn expire_devices(&mut self) {
-        let end = self.control.work.total + self.store.slice() / 2;
-        while self.control.work.total < end {
+        let end = self.bookkeeping.work.total + self.store.batch_budget() / 2;
+        while self.bookkeeping.work.total < end {
             let orphan = self.store.devices.lock().next_orphan().cloned();
             match orphan.as_ref().and_then(|it| it.entry()) {
-                Some(entry) => self.take_offline(entry.client_id, BROKER_DOWN, self.now, None),
+                Some(entry) => self.mark_offline(entry.client_id, BROKER_DOWN, self.now, None),
                 None if self.store.devices.lock().evict(self.now) => {}
                 None => break,
             }
-            self.control.work.total += CHANGE;
+            self.bookkeeping.work.total += CHANGE;
         }
         self.store.devices.lock().prune_owners();
     }

@@ -57,7 +57,11 @@ impl DeviceStore {
     }
 
     /// The client's entry, if it belongs to this user.
-    pub(crate) fn registered(&self, client_id: &str, username: Option<&str>) -> Option<Registered> {
+    pub(crate) fn registration(
+        &self,
+        client_id: &str,
+        username: Option<&str>,
+    ) -> Option<Registered> {
         let table = self.lock();
         let entry = table.get(client_id)?.entry().filter(|it| it.username == username)?;
         Some(Registered {
@@ -70,13 +74,13 @@ impl DeviceStore {
 
     /// Whether the user's client is online on a live worker.
     pub(crate) fn is_live(&self, client_id: &str, username: Option<&str>) -> bool {
-        self.registered(client_id, username).is_some_and(|it| it.is_live)
+        self.registration(client_id, username).is_some_and(|it| it.is_live)
     }
 
     /// Whether any device counts as connected to a live broker.
     #[must_use]
     pub fn has_online(&self) -> bool {
-        self.lock().holders().next().is_some()
+        self.lock().live_workers().next().is_some()
     }
 
     /// The number of devices that are online on a worker.
@@ -91,7 +95,7 @@ impl DeviceStore {
     }
 
     /// Makes presence changes reach this broker's workers. Does not affect replicated state.
-    pub(crate) fn watch(&self) {
+    pub(crate) fn watch_presence(&self) {
         self.is_watched.store(true, Ordering::SeqCst);
     }
 

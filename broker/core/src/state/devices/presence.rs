@@ -5,14 +5,14 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use broker_policy::external_user::sent_name;
+use broker_policy::external_user::displayed_username;
 use percent_encoding::percent_decode_str;
 use serde_json::json;
 
 use super::ConnectOptions;
 use super::entry::Entry;
 use crate::feed::Stamp;
-use crate::retained::{RetainedMessage, RetainedNote, RetainedSearch, RetainedSource};
+use crate::retained::{RetainedJournalEntry, RetainedMessage, RetainedSearch, RetainedSource};
 use crate::router::Message;
 use crate::state::events::json_message;
 use crate::state::{Applier, DurableRoute, LiveMessage, MessageForm, ReplicatedState};
@@ -46,7 +46,7 @@ fn topic_of(client_id: &str) -> String {
 }
 
 /// The client ID in a presence topic, or in a filter that names one.
-fn client_in(topic: &str) -> Option<String> {
+fn client_id_in(topic: &str) -> Option<String> {
     let level = topic.split('/').nth(2).filter(|it| !["+", "#"].contains(it))?;
     Some(percent_decode_str(level).decode_utf8_lossy().into_owned())
 }
@@ -66,7 +66,7 @@ impl ReplicatedState {
     /// Whether a retained message is its device's current presence; `None` for other messages.
     pub(in crate::state) fn is_current_presence(&self, message: &Message) -> Option<bool> {
         let topic = Some(message.topic()).filter(|it| it.starts_with(PRESENCE_PREFIX))?;
-        let packed = self.devices.lock().get(&client_in(topic)?).cloned()?;
+        let packed = self.devices.lock().get(&client_id_in(topic)?).cloned()?;
         Some(self.presence_message(topic, &packed.entry()?, true)?.frame() == message.frame())
     }
 }
@@ -79,9 +79,9 @@ impl Applier<'_> {
         options: Option<ConnectOptions>,
         more: Option<&str>,
     ) {
-        self.offer_event(entry, options, more);
+        self.emit_presence_event(entry, options, more);
         let (topic, mut route) = (topic_of(entry.client_id), DurableRoute::default());
-        self.store.sessions().route(&topic, &mut route);
+        self.store.sessions().fill_route(&topic, &mut route);
         // The local flag only decides about messages for this broker's workers.
         let is_wanted = route.shards != 0
             || !route.groups.is_empty()
@@ -97,7 +97,7 @@ impl Applier<'_> {
         }
     }
 
-    fn offer_event(
+    fn emit_presence_event(
         &mut self,
         entry: &Entry<'_>,
         options: Option<ConnectOptions>,
@@ -105,7 +105,7 @@ impl Applier<'_> {
     ) {
         let disconnect = entry.disconnect.filter(|_| entry.owner.is_none());
         let topic = if disconnect.is_some() { DISCONNECTED_TOPIC } else { CONNECTED_TOPIC };
-        if !self.store.feeds().want(topic) {
+        if !self.store.feeds().matches_topic(topic) {
             return;
         }
         let (connection, date) = (entry.connection, |at| self.store.time().date_of(at).0);
@@ -125,7 +125,7 @@ impl Applier<'_> {
             ("timestamp", json!(date(entry.since()))),
             ("sequence", json!(entry.sequence)),
             ("clientid", json!(entry.client_id)),
-            ("username", json!(sent_name(entry.username))),
+            ("username", json!(displayed_username(entry.username))),
             ("peername", json!(connection.address)),
             ("peerhost", json!(connection.address.map(|it| it.ip()))),
             ("connected_at", json!(date(connection.connected_at))),
@@ -145,7 +145,7 @@ impl Applier<'_> {
             ..Stamp::of(entry.since(), entry.client_id, None)
         };
         if let Some(event) = json_message(topic, QoS::AtMostOnce, false, fields) {
-            self.offer(topic, MessageForm::of(&event), stamp);
+            self.offer_to_feeds(topic, MessageForm::of(&event), stamp);
         }
     }
 }
@@ -163,12 +163,12 @@ impl RetainedSource for Presence {
         budget: &mut usize,
         visit: &mut dyn FnMut(&RetainedMessage) -> ControlFlow<()>,
     ) -> RetainedSearch {
-        let (only, mut last) = (client_in(filter), after.and_then(client_in));
+        let (only, mut last) = (client_id_in(filter), after.and_then(client_id_in));
         loop {
             let table = self.0.devices.lock();
             let packed = match &only {
                 Some(client_id) => table.get(client_id).filter(|_| last.is_none()).cloned(),
-                None => table.after(last.as_deref()).next().cloned(),
+                None => table.iter_after(last.as_deref()).next().cloned(),
             };
             drop(table);
             let Some(entry) = packed.as_ref().and_then(|it| it.entry()) else {
@@ -195,7 +195,7 @@ impl RetainedSource for Presence {
         0
     }
 
-    fn changes(&self, _: u64, _: u64) -> Option<Vec<RetainedNote>> {
+    fn changes(&self, _: u64, _: u64) -> Option<Vec<RetainedJournalEntry>> {
         Some(Vec::new())
     }
 }

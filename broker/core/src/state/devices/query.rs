@@ -38,7 +38,7 @@ impl ReplicatedState {
                 && (contains_term(it.client_id, &query.search)
                     || it.username.is_some_and(|name| contains_term(name, &query.search)))
         };
-        let mut matches = table.after(after).filter_map(Packed::entry).filter(is_match);
+        let mut matches = table.iter_after(after).filter_map(Packed::entry).filter(is_match);
         let page =
             matches.by_ref().take(limit).map(|it| self.describe_device(&table, &it)).collect();
         (page, matches.count() as u64)
@@ -48,7 +48,7 @@ impl ReplicatedState {
     #[must_use]
     pub fn device_erasures(&self, person: &PersonRequest) -> Vec<Vec<u8>> {
         let (table, mut own, mut others) = (self.devices.lock().clone(), Vec::new(), Vec::new());
-        for entry in table.after(None).filter_map(Packed::entry) {
+        for entry in table.iter_after(None).filter_map(Packed::entry) {
             if entry.username == Some(&person.username) {
                 own.push(ClientId::new(entry.client_id));
             } else if entry.refusal.and_then(|it| it.topic).is_some_and(|it| has_topic(person, it))

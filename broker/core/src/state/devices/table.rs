@@ -82,8 +82,11 @@ impl DeviceTable {
     }
 
     /// The entries after this client ID, in order.
-    pub(super) fn after(&self, client_id: Option<&str>) -> impl Iterator<Item = &Packed> + use<'_> {
-        self.by_id.behind(&|it| client_id.is_some_and(|last| it.client_id() <= last.as_bytes()))
+    pub(super) fn iter_after(
+        &self,
+        client_id: Option<&str>,
+    ) -> impl Iterator<Item = &Packed> + use<'_> {
+        self.by_id.iter_after(&|it| client_id.is_some_and(|last| it.client_id() <= last.as_bytes()))
     }
 
     /// Adds or replaces an entry.
@@ -111,7 +114,7 @@ impl DeviceTable {
     }
 
     fn first_in(&self, ranks: std::ops::RangeInclusive<u64>) -> Option<&(u64, Packed)> {
-        let first = self.by_rank.behind(&|it| it.0 < *ranks.start()).next();
+        let first = self.by_rank.iter_after(&|it| it.0 < *ranks.start()).next();
         first.filter(|it| ranks.contains(&it.0))
     }
 
@@ -120,7 +123,7 @@ impl DeviceTable {
     }
 
     /// Whether another device can be established.
-    pub(super) const fn has_room(&self) -> bool {
+    pub(super) const fn has_capacity(&self) -> bool {
         self.established_weight < self.head.limits.entries_max
     }
 
@@ -148,7 +151,7 @@ impl DeviceTable {
     }
 
     /// Records that a worker is alive, and returns its owner number.
-    pub(super) fn owner(&mut self, holder: SessionHolder, now: Millis) -> u64 {
+    pub(super) fn register_owner(&mut self, holder: SessionHolder, now: Millis) -> u64 {
         let owners = &mut self.head.owners;
         let known = owners.iter().find(|(_, it)| it.holder == holder && !it.has_failed);
         let next = || owners.last_key_value().map_or(0, |(number, _)| number + 1);
@@ -169,7 +172,7 @@ impl DeviceTable {
     }
 
     /// The live workers with online devices.
-    pub(in crate::state) fn holders(&self) -> impl Iterator<Item = SessionHolder> {
+    pub(in crate::state) fn live_workers(&self) -> impl Iterator<Item = SessionHolder> {
         self.head.owners.values().filter(|it| !it.has_failed).map(|it| it.holder)
     }
 
@@ -177,12 +180,12 @@ impl DeviceTable {
     pub(super) fn count_online(&self, is_meant: impl Fn(&SessionHolder) -> bool) -> usize {
         let live = self.head.owners.iter().filter(|(_, it)| !it.has_failed && is_meant(&it.holder));
         let count =
-            |rank| self.by_rank.behind(&|it| it.0 < rank).take_while(|it| it.0 == rank).count();
+            |rank| self.by_rank.iter_after(&|it| it.0 < rank).take_while(|it| it.0 == rank).count();
         live.map(|(number, _)| count(ONLINE | number)).sum()
     }
 
     /// Marks these workers as failed. Returns false if there are none.
-    pub(super) fn fail(&mut self, is_meant: impl Fn(&SessionHolder) -> bool) -> bool {
+    pub(super) fn mark_failed(&mut self, is_meant: impl Fn(&SessionHolder) -> bool) -> bool {
         let live =
             self.head.owners.values_mut().filter(|it| !it.has_failed && is_meant(&it.holder));
         live.map(|owner| owner.has_failed = true).count() > 0

@@ -20,29 +20,29 @@ impl Applier<'_> {
                 OperationOutcome::NoFeed
             }
             FeedOperation::Fill { feed, fill } => self.fill_feed(feed, *fill),
-            FeedOperation::Join { feed } => self.join(feed),
+            FeedOperation::Join { feed } => self.join_feed(feed),
             FeedOperation::Leave { feed, attachment } => self.with_feed(feed, |feed, woken| {
-                feed.dismiss(|member| member.attachment == attachment, woken);
+                feed.remove_members(|member| member.attachment == attachment, woken);
             }),
             FeedOperation::Remove { feed, numbers } => self.with_feed(feed, |feed, _| {
                 numbers.iter().for_each(|number| feed.remove(*number));
             }),
             FeedOperation::Offer { stamp, message } => {
                 let Some(topic) = message.topic() else { return OperationOutcome::Malformed };
-                self.offer(topic, message, stamp);
+                self.offer_to_feeds(topic, message, stamp);
                 OperationOutcome::Done
             }
             FeedOperation::Publish { feed: Some(feed), stamp, message } => {
-                self.put(feed, message, stamp.into_owned())
+                self.put_in_feed(feed, message, stamp.into_owned())
             }
             FeedOperation::Publish { feed: None, stamp, message } => {
                 self.publish_for_member(message, stamp.into_owned())
             }
             FeedOperation::Retained { feed, message } => {
-                if self.context.is_retained.is_some_and(|holds| !holds(&message.message())) {
+                if self.context.is_retained.is_some_and(|holds| !holds(&message.to_message())) {
                     return OperationOutcome::Done;
                 }
-                self.put(feed, message, Stamp::of(self.now, "", None))
+                self.put_in_feed(feed, message, Stamp::of(self.now, "", None))
             }
             FeedOperation::RetainedDone { feed, filter } => {
                 self.with_feed(feed, |feed, _| feed.head.new_filters.retain(|new| new != filter))
@@ -51,13 +51,13 @@ impl Applier<'_> {
     }
 
     /// Offers a message to the matching streams and feeds. Returns false if none stores it.
-    pub(in crate::state) fn offer(
+    pub(in crate::state) fn offer_to_feeds(
         &mut self,
         topic: &str,
         message: MessageForm<'_>,
         mut stamp: Stamp,
     ) -> bool {
-        let is_stored = self.append(topic, message, &mut stamp);
+        let is_stored = self.append_to_streams(topic, message, &mut stamp);
         let mut positions = Vec::new();
         self.store.feeds().for_each_match(topic, |position| positions.push(*position));
         positions.sort_unstable();
@@ -71,12 +71,15 @@ impl Applier<'_> {
     }
 
     /// Removes the feed members of terminated processes.
-    pub(in crate::state) fn dismiss_members(&mut self, is_gone: impl Fn(&SessionHolder) -> bool) {
+    pub(in crate::state) fn remove_feed_members(
+        &mut self,
+        is_gone: impl Fn(&SessionHolder) -> bool,
+    ) {
         let is_gone = |&Member { node, start, .. }: &Member| {
             is_gone(&SessionHolder { node, start, worker: 0 })
         };
         for feed in &mut self.store.feeds().state().feeds {
-            feed.dismiss(is_gone, &mut self.control.woken);
+            feed.remove_members(is_gone, &mut self.bookkeeping.to_wake);
         }
     }
 
@@ -92,19 +95,19 @@ impl Applier<'_> {
         }
         specs.sort_by(|a, b| a.name.cmp(&b.name));
         specs.dedup_by(|a, b| a.name == b.name);
-        self.control.woken.extend(state.feeds.iter_mut().flat_map(Feed::take_wakers));
+        self.bookkeeping.to_wake.extend(state.feeds.iter_mut().flat_map(Feed::take_wakers));
         let is_declared = |feed: &Feed| {
             specs.binary_search_by(|spec| spec.name.cmp(&feed.head.spec.name)).is_ok()
         };
         let removed = Vec::from_iter(state.feeds.extract_if(.., |feed| !is_declared(feed)));
-        self.control.garbage.push(Box::new(removed));
+        self.bookkeeping.garbage.push(Box::new(removed));
         for (position, spec) in specs.into_iter().enumerate() {
             if state.position(&spec.name).is_none() {
                 state.feeds.insert(position, Feed::default());
             }
             state.feeds[position].redeclare(spec);
         }
-        self.store.feeds().index(&state);
+        self.store.feeds().rebuild_index(&state);
         OperationOutcome::Done
     }
 
@@ -113,29 +116,34 @@ impl Applier<'_> {
         let mut state = self.store.feeds().state();
         let mut number = state.last_number.max(self.first_id);
         let Some(feed) = state.get_mut(name) else { return OperationOutcome::NoFeed };
-        if feed.place != fill.from || !feed.head.spec.filters.is_empty() {
+        if feed.stream_position != fill.from || !feed.head.spec.filters.is_empty() {
             return OperationOutcome::Stale;
         }
         if fill.messages.iter().any(|(_, message)| message.topic().is_none()) {
             return OperationOutcome::Malformed;
         }
-        feed.place = Some(fill.to);
+        feed.stream_position = Some(fill.to);
         feed.head.dropped = feed.head.dropped.saturating_add(fill.missed);
-        for sealed in fill.messages.iter().filter_map(|(stamp, it)| envelope::seal(stamp, *it)) {
+        for sealed in
+            fill.messages.iter().filter_map(|(stamp, it)| envelope::encode_envelope(stamp, *it))
+        {
             number = number.saturating_add(1);
             feed.insert(number, COMMON_LANE, self.store.messages().keep(sealed.into()));
         }
-        self.control.woken.extend(feed.head.members.first_mut().and_then(|it| it.waker.take()));
+        self.bookkeeping
+            .to_wake
+            .extend(feed.head.members.first_mut().and_then(|it| it.waker.take()));
         state.last_number = number;
         OperationOutcome::Done
     }
 
-    fn join(&mut self, name: &str) -> OperationOutcome {
+    fn join_feed(&mut self, name: &str) -> OperationOutcome {
         let mut state = self.store.feeds().state();
         let Some(feed) = state.get_mut(name) else { return OperationOutcome::NoFeed };
-        self.control.attachments += 1;
-        let (BatchOrigin { node, start, .. }, attachment) = (self.origin, self.control.attachments);
-        feed.dismiss(|member| member.node == node, &mut self.control.woken);
+        self.bookkeeping.attachments += 1;
+        let (BatchOrigin { node, start, .. }, attachment) =
+            (self.origin, self.bookkeeping.attachments);
+        feed.remove_members(|member| member.node == node, &mut self.bookkeeping.to_wake);
         feed.head.members.push(Member { attachment, node, start, waker: None });
         OperationOutcome::Attached { attachment, session_present: true }
     }
@@ -147,13 +155,18 @@ impl Applier<'_> {
     ) -> OperationOutcome {
         let mut state = self.store.feeds().state();
         let Some(feed) = state.get_mut(name) else { return OperationOutcome::NoFeed };
-        change(feed, &mut self.control.woken);
+        change(feed, &mut self.bookkeeping.to_wake);
         OperationOutcome::Done
     }
 
-    fn put(&mut self, name: &str, message: MessageForm<'_>, stamp: Stamp) -> OperationOutcome {
+    fn put_in_feed(
+        &mut self,
+        name: &str,
+        message: MessageForm<'_>,
+        stamp: Stamp,
+    ) -> OperationOutcome {
         let position = self.store.feeds().state().position(name);
-        let is_refusing = |feed: &Feed| feed.refuses() && !feed.takes(1);
+        let is_refusing = |feed: &Feed| feed.refuses_when_full() && !feed.can_accept(1);
         match position.filter(|_| !self.store.is_orphan(name)) {
             None => OperationOutcome::NoFeed,
             Some(_) if message.topic().is_none() => OperationOutcome::Malformed,
@@ -172,9 +185,9 @@ impl Applier<'_> {
         if stamp.id == 0 {
             (stamp.id, stamp.node) = (number, node);
         }
-        let Some(sealed) = envelope::seal(&stamp, message) else { return false };
+        let Some(sealed) = envelope::encode_envelope(&stamp, message) else { return false };
         let stored = self.store.messages().keep(sealed.into());
-        if self.control.replay.is_some() {
+        if self.bookkeeping.replay.is_some() {
             // The queues also contain messages whose removal was lost or skipped.
             positions
                 .iter()
@@ -183,7 +196,8 @@ impl Applier<'_> {
         }
         let mut is_kept = false;
         for &position in positions {
-            is_kept |= state.feeds[position].push(number, node, &stored, &mut self.control.woken);
+            is_kept |=
+                state.feeds[position].push(number, node, &stored, &mut self.bookkeeping.to_wake);
         }
         is_kept
     }

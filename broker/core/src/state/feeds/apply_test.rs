@@ -17,7 +17,7 @@ fn spec(name: &str) -> FeedSpec {
 }
 
 fn payloads(queued: &[Queued]) -> String {
-    let bytes = queued.iter().flat_map(|one| one.message.publish().unwrap().payload);
+    let bytes = queued.iter().flat_map(|one| one.message.as_publish().unwrap().payload);
     bytes.map(|byte| char::from(*byte)).collect()
 }
 
@@ -77,8 +77,8 @@ fn each_broker_reads_its_own_messages_and_the_first_those_of_a_dead_one() {
     let numbers = vec![machine.queue("f")[1].number].into();
     machine.on(2, FeedOperation::Remove { feed: "f", numbers });
     assert!(machine.store.processes().contains(&(NodeId(2), 1)));
-    machine.one(Operation::NodeGone { node: NodeId(2), start: 1 });
-    assert_eq!(machine.store.feeds().watch("f", two.0, Waker::noop()), MemberRole::Gone);
+    machine.run_one(Operation::NodeGone { node: NodeId(2), start: 1 });
+    assert_eq!(machine.store.feeds().watch_role("f", two.0, Waker::noop()), MemberRole::Gone);
     let mut again = machine.join(2);
     assert_eq!([machine.read(&mut one), machine.read(&mut again)], ["c", ""]);
 }
@@ -172,7 +172,7 @@ fn erasing_a_user_removes_its_messages_from_every_feed() {
     let mut next = Some(PersonStep::Queues(0, String::new(), 0));
     while let Some(PersonStep::Queues(shard, key, seq)) = next {
         let step = machine.store.search_queues(&person, shard, &key, seq).unwrap();
-        let batch = SessionBatch { operations: step.withdrawals.into(), ..machine.batch(&[]) };
+        let batch = SessionBatch { operations: step.removals.into(), ..machine.batch(&[]) };
         machine.apply(&batch);
         next = step.next;
     }
@@ -203,8 +203,8 @@ fn a_stream_window_is_queued_once_and_its_position_lasts_until_the_feed_gets_fil
     machine.restore();
     assert_eq!(Vec::from_iter(machine.queue("f").into_iter().map(|it| it.stamp)), [stamp]);
     assert_eq!(machine.store.feeds().lag("f").unwrap().dropped, 2);
-    assert_eq!(machine.store.feeds().place("f"), Some(to));
+    assert_eq!(machine.store.feeds().stream_position("f"), Some(to));
     machine.on(1, FeedOperation::Declare { serial: 6, feeds: vec![spec("f")] });
     assert_eq!(machine.on(1, fill), OperationOutcome::Stale);
-    assert_eq!(machine.store.feeds().place("f"), None);
+    assert_eq!(machine.store.feeds().stream_position("f"), None);
 }

@@ -10,13 +10,13 @@ use crate::router::Message;
 use crate::state::MessageForm;
 
 /// Returns `None` if the stamp cannot be encoded, which never occurs in practice.
-pub(crate) fn seal(stamp: &Stamp, message: MessageForm<'_>) -> Option<Message> {
+pub(crate) fn encode_envelope(stamp: &Stamp, message: MessageForm<'_>) -> Option<Message> {
     let stamp = postcard::to_extend(stamp, Vec::with_capacity(128)).ok()?;
-    Some(message.behind(&stamp))
+    Some(message.prefixed_message(&stamp))
 }
 
-/// Decodes the output of [`seal`], reading it from disk if necessary.
-pub(crate) fn open(number: u64, stored: &StoredMessage) -> Result<Queued, MessageLost> {
+/// Decodes the output of [`encode_envelope`], reading it from disk if necessary.
+pub(crate) fn decode_envelope(number: u64, stored: &StoredMessage) -> Result<Queued, MessageLost> {
     let sealed = stored.load()?;
     let (stamp, frame) = postcard::take_from_bytes(sealed.frame()).map_err(|error| {
         MessageLost { bytes: sealed.bytes() as u64, source: io::Error::other(error) }

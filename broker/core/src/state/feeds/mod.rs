@@ -36,7 +36,7 @@ pub(crate) const NUMBERS_PER_MILLI: u64 = 1_000;
 pub(crate) struct FeedsState {
     /// The serial of the records that the feeds were declared from.
     pub(crate) serial: u64,
-    /// See [`FeedStore::site`].
+    /// See [`FeedStore::site_id`].
     pub(crate) site: u64,
     /// The number of the latest message.
     pub(crate) last_number: u64,
@@ -97,7 +97,7 @@ impl FeedStore {
 
     /// Whether a filter of any feed or stream matches the topic.
     #[must_use]
-    pub fn want(&self, topic: &str) -> bool {
+    pub fn matches_topic(&self, topic: &str) -> bool {
         let mut is_wanted = false;
         self.for_each_match(topic, |_| is_wanted = true);
         is_wanted || self.is_streamed(topic)
@@ -116,7 +116,7 @@ impl FeedStore {
     }
 
     /// The positions of the matching feeds that refuse messages when full.
-    pub(crate) fn refusing(&self, topic: &str) -> Vec<usize> {
+    pub(crate) fn refusing_feeds(&self, topic: &str) -> Vec<usize> {
         let (index, mut found) =
             (self.index.read().unwrap_or_else(PoisonError::into_inner), Vec::new());
         if let Some(filters) = index.filters.as_ref().filter(|_| !index.refusing.is_empty()) {
@@ -135,29 +135,29 @@ impl FeedStore {
 
     /// Whether a refusing feed of the topic is full. A feed never refuses its own member, which
     /// would wait forever.
-    pub(crate) fn refuse(&self, topic: &str, stamp: &Stamp) -> bool {
-        self.refusing(topic).into_iter().any(|at| {
+    pub(crate) fn is_refused(&self, topic: &str, stamp: &Stamp) -> bool {
+        self.refusing_feeds(topic).into_iter().any(|at| {
             let feed = &self.state().feeds[at];
-            !feed.takes(1) && stamp.feed.as_ref() != Some(&feed.head.spec.name)
+            !feed.can_accept(1) && stamp.feed.as_ref() != Some(&feed.head.spec.name)
         })
     }
 
     /// Dry run: the feeds that match a client's message, and whether each has capacity.
     #[must_use]
-    pub fn try_offer(&self, stamp: &Stamp, message: &Message) -> BTreeMap<String, bool> {
+    pub fn dry_run_offer(&self, stamp: &Stamp, message: &Message) -> BTreeMap<String, bool> {
         let (topic, mut positions) = (message.topic(), Vec::new());
         if !topic.starts_with(EVENTS_PREFIX) {
             self.for_each_match(topic, |position| positions.push(*position));
         }
-        let sealed = envelope::seal(stamp, MessageForm::of(message));
+        let sealed = envelope::encode_envelope(stamp, MessageForm::of(message));
         let (bytes, state) = (sealed.map_or(0, |sealed| sealed.bytes() as u64), self.state());
         let feeds = positions.into_iter().filter_map(|position| state.feeds.get(position));
-        feeds.map(|feed| (feed.head.spec.name.clone(), feed.takes(bytes))).collect()
+        feeds.map(|feed| (feed.head.spec.name.clone(), feed.can_accept(bytes))).collect()
     }
 
     /// How many feeds whose names start with `prefix` have a filter that matches the topic.
     #[must_use]
-    pub fn count_wanting(&self, prefix: &str, topic: &str) -> usize {
+    pub fn count_matching(&self, prefix: &str, topic: &str) -> usize {
         let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
         let mut positions = Vec::new();
         if let Some(filters) = &index.filters {
@@ -171,7 +171,7 @@ impl FeedStore {
     /// A random ID that identifies this cluster in a ring of bridges: the ID of the node that
     /// declared the first feed, or 0 before that.
     #[must_use]
-    pub fn site(&self) -> u64 {
+    pub fn site_id(&self) -> u64 {
         self.state().site
     }
 
@@ -213,20 +213,21 @@ impl FeedStore {
 
     /// Installs a snapshot's feeds, and returns the previous state.
     pub(crate) fn replace(&self, state: FeedsState) -> FeedsState {
-        self.index(&state);
+        self.rebuild_index(&state);
         let mut earlier = std::mem::replace(&mut *self.state(), state);
         earlier.feeds.iter_mut().flat_map(Feed::take_wakers).for_each(Waker::wake);
         earlier
     }
 
-    pub(crate) fn index(&self, state: &FeedsState) {
+    pub(crate) fn rebuild_index(&self, state: &FeedsState) {
         let mut filters = None;
         for (position, feed) in state.feeds.iter().enumerate() {
             let filters = filters.get_or_insert_with(FilterTrie::new);
             feed.head.spec.filters.iter().for_each(|filter| filters.insert(filter, position));
         }
         let names = state.feeds.iter().map(|feed| feed.head.spec.name.clone()).collect();
-        let refusing = (0..state.feeds.len()).filter(|at| state.feeds[*at].refuses()).collect();
+        let refusing =
+            (0..state.feeds.len()).filter(|at| state.feeds[*at].refuses_when_full()).collect();
         self.change_index(|index| {
             (index.filters, index.names, index.refusing) = (filters, names, refusing)
         });

@@ -22,7 +22,7 @@ pub(crate) struct Feed {
     pub(crate) items: Sorted<Item, 512>,
     pub(crate) bytes: u64,
     /// Only a feed without filters has one.
-    pub(crate) place: Option<FeedPosition>,
+    pub(crate) stream_position: Option<FeedPosition>,
 }
 
 /// A feed's metadata. Persisted in snapshots.
@@ -65,13 +65,13 @@ impl Feed {
     }
 
     /// The messages with a number above `number`, in order. Numbers start at 1.
-    pub(crate) fn after(&self, number: u64) -> impl Iterator<Item = &Item> {
-        self.items.behind(&|item| item.number <= number)
+    pub(crate) fn iter_after(&self, number: u64) -> impl Iterator<Item = &Item> {
+        self.items.iter_after(&|item| item.number <= number)
     }
 
     /// Applies a new declaration. Lower limits take effect with the next message.
     pub(crate) fn redeclare(&mut self, spec: FeedSpec) {
-        self.place.take_if(|_| !spec.filters.is_empty());
+        self.stream_position.take_if(|_| !spec.filters.is_empty());
         let head = &mut self.head;
         let is_new = |filter: &&String| {
             spec.wants_retained
@@ -83,7 +83,7 @@ impl Feed {
     }
 
     /// The position of the member that has a lane's messages.
-    pub(crate) fn owner(&self, lane: u64) -> usize {
+    pub(crate) fn lane_owner(&self, lane: u64) -> usize {
         let position = self.head.members.iter().position(|member| member.attachment == lane);
         position.filter(|_| !self.head.spec.is_ordered).unwrap_or(0)
     }
@@ -98,11 +98,11 @@ impl Feed {
     ) -> bool {
         // A message that was not refused is acknowledged, so it may exceed the limits.
         let FeedSpec { messages_max, bytes_max, .. } = self.head.spec;
-        let is_forced = self.refuses()
+        let is_forced = self.refuses_when_full()
             && message.qos() != QoS::AtMostOnce
             && self.items.len() as u64 / 2 < messages_max
             && self.bytes / 2 < bytes_max;
-        if !is_forced && !self.make_room(message.bytes() as u64) {
+        if !is_forced && !self.make_space(message.bytes() as u64) {
             self.head.dropped += 1;
             return false;
         }
@@ -110,12 +110,12 @@ impl Feed {
         let local = local.filter(|_| !self.head.spec.is_ordered);
         let lane = local.map_or(COMMON_LANE, |member| member.attachment);
         self.insert(number, lane, message.clone());
-        let owner = self.owner(lane);
+        let owner = self.lane_owner(lane);
         woken.extend(self.head.members.get_mut(owner).and_then(|member| member.waker.take()));
         true
     }
 
-    pub(crate) fn refuses(&self) -> bool {
+    pub(crate) fn refuses_when_full(&self) -> bool {
         self.head.spec.when_full == WhenFull::Refuse
     }
 
@@ -127,13 +127,13 @@ impl Feed {
 
     /// Whether a message of this size is accepted, possibly by evicting older ones. One oversized
     /// message must not empty the whole queue.
-    pub(crate) fn takes(&self, bytes: u64) -> bool {
+    pub(crate) fn can_accept(&self, bytes: u64) -> bool {
         let FeedSpec { bytes_max, when_full, .. } = self.head.spec;
         !self.is_full(bytes) || when_full == WhenFull::DropOldest && bytes <= bytes_max
     }
 
-    fn make_room(&mut self, bytes: u64) -> bool {
-        if !self.takes(bytes) {
+    fn make_space(&mut self, bytes: u64) -> bool {
+        if !self.can_accept(bytes) {
             return false;
         }
         while self.is_full(bytes)
@@ -158,7 +158,11 @@ impl Feed {
     }
 
     /// Ends memberships.
-    pub(crate) fn dismiss(&mut self, is_gone: impl Fn(&Member) -> bool, woken: &mut Vec<Waker>) {
+    pub(crate) fn remove_members(
+        &mut self,
+        is_gone: impl Fn(&Member) -> bool,
+        woken: &mut Vec<Waker>,
+    ) {
         if self.head.members.iter().any(&is_gone) {
             woken.extend(self.take_wakers());
             self.head.members.retain(|member| !is_gone(member));

@@ -64,14 +64,17 @@ impl Chosen {
     }
 
     fn load(self) -> Result<Vec<Queued>, MessageLost> {
-        self.messages.iter().map(|(number, stored)| envelope::open(*number, stored)).collect()
+        self.messages
+            .iter()
+            .map(|(number, stored)| envelope::decode_envelope(*number, stored))
+            .collect()
     }
 }
 
 impl FeedStore {
     /// A member's role. `waker` is woken once, when it may have changed or a message arrives.
     #[must_use]
-    pub fn watch(&self, name: &str, attachment: u64, waker: &Waker) -> MemberRole {
+    pub fn watch_role(&self, name: &str, attachment: u64, waker: &Waker) -> MemberRole {
         let mut state = self.state();
         let members = state.get_mut(name).into_iter().flat_map(|feed| &mut feed.head.members);
         let found = members.enumerate().find(|(_, member)| member.attachment == attachment);
@@ -133,11 +136,11 @@ impl FeedStore {
             let oldest = feed.oldest().unwrap_or(u64::MAX);
             cursor.read.retain(|_, last| *last >= oldest);
         }
-        let mut unseen = feed.after(cursor.after);
+        let mut unseen = feed.iter_after(cursor.after);
         for item in unseen.by_ref().take(SCAN_MAX) {
             let number = item.number;
             cursor.after = number;
-            let is_own = Some(feed.owner(item.lane)) == position;
+            let is_own = Some(feed.lane_owner(item.lane)) == position;
             if is_own && cursor.read.get(&item.lane).is_none_or(|last| *last < number) {
                 cursor.read.insert(item.lane, number);
                 if !into.push(number, &item.message) {
@@ -160,7 +163,7 @@ impl FeedStore {
     ) -> Result<Vec<Queued>, MessageLost> {
         let mut chosen = Chosen::new(count_max, PEEK_BYTES);
         if let Some(feed) = self.state().get_mut(name) {
-            for item in feed.after(after).take_while(|_| count_max > 0) {
+            for item in feed.iter_after(after).take_while(|_| count_max > 0) {
                 if !chosen.push(item.number, &item.message) {
                     break;
                 }
@@ -171,8 +174,8 @@ impl FeedStore {
 
     /// The feed's read position in its stream.
     #[must_use]
-    pub fn place(&self, name: &str) -> Option<FeedPosition> {
-        self.state().get_mut(name)?.place.clone()
+    pub fn stream_position(&self, name: &str) -> Option<FeedPosition> {
+        self.state().get_mut(name)?.stream_position.clone()
     }
 
     /// The filters that still wait for their retained messages.
@@ -205,7 +208,7 @@ impl FeedStore {
         }
         if !numbers.is_empty() {
             let removal = FeedOperation::Remove { feed, numbers: numbers.into() };
-            let _ = Operation::Feed(removal).encode(&mut search.withdrawals);
+            let _ = Operation::Feed(removal).encode(&mut search.removals);
         }
         Ok(search)
     }

@@ -115,7 +115,7 @@ impl ReplicatedState {
 
     /// Applies a marker. The last one returns descriptions of the losses.
     pub(crate) fn apply_gap(&self, gap: &LogGap) -> Option<Vec<String>> {
-        let mut control = self.control();
+        let mut control = self.bookkeeping();
         if *gap == LogGap::Rewound {
             self.change_sessions(|record| {
                 record.inbound = Default::default();
@@ -126,7 +126,9 @@ impl ReplicatedState {
         let mut replay = control.replay.take().unwrap_or_else(|| self.begin_replay());
         let LogGap::Lost(summary) = gap else {
             self.change_sessions(|record| rewind_if_affected(record, &replay));
-            for place in self.feeds().state().feeds.iter_mut().filter_map(|it| it.place.as_mut()) {
+            for place in
+                self.feeds().state().feeds.iter_mut().filter_map(|it| it.stream_position.as_mut())
+            {
                 place.next = place.next.map(|(of, next)| (of, replay.offset(&place.stream, next)));
             }
             return Some(replay.report());
@@ -135,7 +137,7 @@ impl ReplicatedState {
             self.count_lost(&mut replay, topic, *counts);
         }
         if !summary.is_complete || replay.stream_shift == UNBOUNDED {
-            replay.set_unbounded(self, control.delayed.last());
+            replay.set_unbounded(self, control.delayed.last_number());
         }
         let last_id = self.last_message_id().max(summary.last_id);
         self.feeds().state().last_number = last_id;
@@ -172,8 +174,8 @@ impl ReplicatedState {
         replay.count("topics", if topic.is_empty() { "others" } else { topic }, counts.all);
         let (mut matched, mut route) = (Vec::new(), DurableRoute::default());
         if counts.for_sessions > 0 {
-            self.sessions.read_index().matching(topic, u64::MAX, &mut matched);
-            self.sessions.route(topic, &mut route);
+            self.sessions.read_index().collect_matching(topic, u64::MAX, &mut matched);
+            self.sessions.fill_route(topic, &mut route);
         }
         matched.dedup_by_key(|it| it.place);
         for place in matched.iter().map(|it| it.place) {

@@ -21,21 +21,21 @@ impl Applier<'_> {
     #[cold]
     pub(in crate::state) fn replay(&mut self, mut operation: Operation<'_>) -> OperationOutcome {
         let (store, full) = (self.store, self.applied.drops.queue_full);
-        let last_delayed = self.control.delayed.last();
+        let last_delayed = self.bookkeeping.delayed.last_number();
         if let Operation::DeleteDelayed { due_at, number } = operation
             && self
-                .control
+                .bookkeeping
                 .replay
                 .as_ref()
                 .and_then(|it| it.reliable)
                 .is_some_and(|it| number > it.1)
-            && let Some(number) = self.control.delayed.only_number_at(due_at)
+            && let Some(number) = self.bookkeeping.delayed.only_number_at(due_at)
         {
             // The number may have shifted, but the due time identifies the message.
-            return self.carry_out(Operation::DeleteDelayed { due_at, number });
+            return self.apply_operation(Operation::DeleteDelayed { due_at, number });
         }
-        if let Some(replay) = &mut self.control.replay
-            && !replay.narrow(store, &mut operation, last_delayed)
+        if let Some(replay) = &mut self.bookkeeping.replay
+            && !replay.adjust_operation(store, &mut operation, last_delayed)
         {
             replay.skipped_deletions +=
                 u64::from(matches!(operation, Operation::DeleteDelayed { .. }));
@@ -45,8 +45,8 @@ impl Applier<'_> {
             Operation::Attach(attach) | Operation::AttachClaimed { attach, .. } => attach.client_id,
             _ => "",
         };
-        let outcome = self.carry_out(operation);
-        let Some(replay) = &mut self.control.replay else { return outcome };
+        let outcome = self.apply_operation(operation);
+        let Some(replay) = &mut self.bookkeeping.replay else { return outcome };
         if matches!(outcome, OperationOutcome::Attached { session_present: false, .. }) {
             replay.sessions.remove(attaching);
         }
@@ -62,7 +62,7 @@ impl Applier<'_> {
 
 impl Replay {
     /// Returns false if the operation must be skipped.
-    fn narrow(
+    fn adjust_operation(
         &mut self,
         store: &ReplicatedState,
         operation: &mut Operation<'_>,
@@ -79,7 +79,7 @@ impl Replay {
             | Op::Reading(ConsumerOperation::Open { session, .. }) = operation
         {
             // A lost CONNECT shifts attachment IDs.
-            let current = store.sessions.holding(session.client_id);
+            let current = store.sessions.attachment_of(session.client_id);
             session.attachment = current.map_or(0, |(_, attachment)| attachment);
         }
         match operation {
@@ -118,9 +118,9 @@ impl Replay {
                     // It may have emitted an event, which had an ID.
                     self.set_unbounded(store, last_delayed);
                 }
-                return self.narrow_consumer(operation);
+                return self.adjust_consumer(operation);
             }
-            _ => return self.reliable.is_none_or(|last| narrow_unbounded(store, operation, last)),
+            _ => return self.reliable.is_none_or(|last| adjust_unbounded(store, operation, last)),
         }
         true
     }
@@ -139,7 +139,7 @@ impl Replay {
     }
 
     /// Stream consumers do not advance, and so read the messages again.
-    fn narrow_consumer(&self, operation: &mut ConsumerOperation<'_>) -> bool {
+    fn adjust_consumer(&self, operation: &mut ConsumerOperation<'_>) -> bool {
         use ConsumerOperation as Op;
         match operation {
             Op::Open { reader, .. } => {
@@ -159,7 +159,7 @@ impl Replay {
 }
 
 /// For a replay in which any kind of operation may be lost.
-fn narrow_unbounded(
+fn adjust_unbounded(
     store: &ReplicatedState,
     operation: &mut Operation<'_>,
     (last_id, last_delayed): (u64, u64),
@@ -179,7 +179,7 @@ fn narrow_unbounded(
         | Op::PublishIfRetained(StampedForm { publisher, .. })
         | Op::PublishStamped(StampedForm { publisher, .. }) => {
             *publisher = publisher.and_then(|mut it| {
-                it.session.attachment = store.sessions.holding(it.session.client_id)?.1;
+                it.session.attachment = store.sessions.attachment_of(it.session.client_id)?.1;
                 it.packet_id = None;
                 Some(it)
             });

@@ -27,7 +27,7 @@ fn selection(group: Option<&str>) -> Selection {
 }
 
 fn start() -> Machine {
-    let mut machine = Machine::fleet(0);
+    let mut machine = Machine::with_fleet(0);
     (machine.limits.messages_max, machine.limits.in_flight_max) = (6, 0);
     for (id, filter) in SESSIONS {
         let session = session(id, machine.attach(id));
@@ -56,7 +56,7 @@ fn start() -> Machine {
 }
 
 fn text(message: &Message) -> String {
-    String::from_utf8_lossy(message.publish().unwrap().payload).into_owned()
+    String::from_utf8_lossy(message.as_publish().unwrap().payload).into_owned()
 }
 
 /// Offsets, IDs and messages.
@@ -64,21 +64,23 @@ fn stream(machine: &Machine, from: u64) -> Vec<(u64, u64, Message)> {
     let Read::Page(page) = machine.store.streams().read("s", from, machine.now) else {
         return vec![];
     };
-    let items = page.iter().map(|item| (item.offset, item.id, item.message()));
+    let items = page.iter().map(|item| (item.offset, item.id, item.to_message()));
     items.chain(stream(machine, page.end())).collect()
 }
 
 fn feed(machine: &Machine, name: &str) -> Vec<(u64, String)> {
     let feed = machine.store.feeds().state().get_mut(name).unwrap().clone();
-    let queued = feed.after(0).map(|it| envelope::open(it.number, &it.message).unwrap());
+    let queued =
+        feed.iter_after(0).map(|it| envelope::decode_envelope(it.number, &it.message).unwrap());
     queued.map(|it| (it.number, text(&it.message))).collect()
 }
 
 /// The next offsets of the reader, the backfill and the group, and the group's leases.
 fn positions(Machine { store, .. }: &Machine) -> ([u64; 3], Vec<(u64, Job)>) {
     let reader = store.consumers().position_of("reader", "r").unwrap().offset;
-    let backfill = store.feeds().place("backfill").and_then(|it| it.next).unwrap_or_default().1;
-    let group = store.standing(&selection(Some("g")), MEMBER, 0).unwrap();
+    let backfill =
+        store.feeds().stream_position("backfill").and_then(|it| it.next).unwrap_or_default().1;
+    let group = store.member_work(&selection(Some("g")), MEMBER, 0).unwrap();
     ([reader, backfill, group.scan.map_or(u64::MAX, |it| it.from.offset)], group.leases.unwrap())
 }
 
@@ -121,7 +123,7 @@ fn step(machine: &mut Machine, choice: usize, payload: &str) -> Option<SessionBa
     let operation = match choice {
         0..5 => {
             let session = session(SESSIONS[choice].0, choice as u64 + 1);
-            let seqs = machine.waiting(session.client_id).into_iter().map(|it| it.0).take(2);
+            let seqs = machine.queued(session.client_id).into_iter().map(|it| it.0).take(2);
             Operation::Acknowledge { session, seqs: seqs.collect() }
         }
         5 | 6 => {
@@ -135,7 +137,7 @@ fn step(machine: &mut Machine, choice: usize, payload: &str) -> Option<SessionBa
                 (session("reader", 5), vec![(*offset, MessageForm::of(message))]);
             let to = Some(Position { offset: offset + 1, ..Position::default() });
             let batch = [(*offset, message.clone())];
-            Operation::Reading(match machine.store.streams().refer(&selection, &batch) {
+            Operation::Reading(match machine.store.streams().to_references(&selection, &batch) {
                 Some(messages) if offset % 2 == 1 => {
                     Reading::FillByReference { session, text: "r", messages, to }
                 }
@@ -143,7 +145,8 @@ fn step(machine: &mut Machine, choice: usize, payload: &str) -> Option<SessionBa
             })
         }
         8 => {
-            let ((offset, _, message), from) = (next(1)?, machine.store.feeds().place("backfill"));
+            let ((offset, _, message), from) =
+                (next(1)?, machine.store.feeds().stream_position("backfill"));
             let to = FeedPosition {
                 stream: "s".into(),
                 next: Some((1, offset + 1)),
@@ -249,9 +252,9 @@ fn only_recipients_of_a_lost_message_are_reported_and_release_packet_identifiers
         commit(&mut original, batch)
     }));
     let (machine, report) = replay(&log, &[0], |it| Some(it.clone()));
-    assert_eq!(machine.waiting("a"), original.waiting("a"));
+    assert_eq!(machine.queued("a"), original.queued("a"));
     assert_eq!(machine.payloads("all"), ["a", "a"]);
-    assert!(machine.waiting("all").iter().all(|(seq, _)| crate::state::needs_release(*seq)));
+    assert!(machine.queued("all").iter().all(|(seq, _)| crate::state::needs_release(*seq)));
     let names = [
         "integration queues (rule",
         "sessions (all",
@@ -271,7 +274,7 @@ fn a_shifted_stream_reference_affects_no_other_session() {
         log.push(commit(&mut original, batch));
     }
     let (machine, _) = replay(&log, &[0], |it| Some(it.clone()));
-    assert_eq!((machine.waiting("a"), machine.payloads("reader")), (vec![], vec!["b".to_owned()]));
+    assert_eq!((machine.queued("a"), machine.payloads("reader")), (vec![], vec!["b".to_owned()]));
 }
 
 fn commit_each(operations: &[Operation<'_>]) -> Vec<(SessionBatch, EntrySummary)> {
@@ -291,7 +294,7 @@ fn a_packet_identifier_can_be_reused_after_its_pubrel_was_lost() {
     let (mut machine, _) = replay(&log, &[1], |it| Some(it.clone()));
     // Skip the batch numbers of the log.
     log.iter().for_each(|_| drop(machine.batch(&[])));
-    machine.one(publish(&new, Some(PacketId::MIN)));
+    machine.run_one(publish(&new, Some(PacketId::MIN)));
     assert_eq!(Vec::from_iter(stream(&machine, 0).iter().map(|it| text(&it.2))), ["old", "new"]);
 }
 
@@ -337,7 +340,7 @@ fn a_cancelled_delayed_message_stays_cancelled_when_its_number_has_shifted() {
     let deletion = Operation::DeleteDelayed { due_at: due_at(2), number: 2 };
     let log = commit_each(&[delay(1), delay(2), delay(3), deletion]);
     let (machine, _) = replay(&log, &[0], |_| Some(Default::default()));
-    assert_eq!(machine.store.control().delayed.next(), Some(due_at(3)));
+    assert_eq!(machine.store.bookkeeping().delayed.next_due(), Some(due_at(3)));
 }
 
 #[test]

@@ -58,25 +58,25 @@ impl EntrySummary {
             Operation::Publish { message, .. }
             | Operation::PublishShared { message, .. }
             | Operation::PublishAccepted { message, .. }
-            | Operation::PublishAnywhere { message, .. } => self.message(message, true, false),
+            | Operation::PublishAnywhere { message, .. } => self.add_message(message, true, false),
             Operation::PublishStamped(form) | Operation::PublishIfRetained(form) => {
-                self.message(form.message, true, true)
+                self.add_message(form.message, true, true)
             }
             Operation::Feed(FeedOperation::Offer { message, .. }) => {
-                self.message(message, false, true);
+                self.add_message(message, false, true);
             }
             Operation::Feed(FeedOperation::Publish { feed, message, .. }) => {
-                self.message(message, feed.is_none(), feed.is_none());
+                self.add_message(message, feed.is_none(), feed.is_none());
             }
             Operation::PublishKeyed(form) => {
                 let messages = form.others.into_iter().chain([form.message]);
-                messages.for_each(|message| self.message(message, true, true));
+                messages.for_each(|message| self.add_message(message, true, true));
                 self.is_complete = false;
             }
             Operation::Delay(DelayForm { message, .. })
             | Operation::Deliver { message, .. }
             | Operation::Feed(FeedOperation::Retained { message, .. }) => {
-                self.message(message, false, false);
+                self.add_message(message, false, false);
                 self.is_complete = false;
             }
             Operation::Acknowledge { .. }
@@ -86,7 +86,7 @@ impl EntrySummary {
         }
     }
 
-    fn message(&mut self, message: MessageForm<'_>, is_for_sessions: bool, is_stamped: bool) {
+    fn add_message(&mut self, message: MessageForm<'_>, is_for_sessions: bool, is_stamped: bool) {
         let is_for_sessions = is_for_sessions && message.qos != QoS::AtMostOnce;
         self.count(message.topic().unwrap_or_default(), is_for_sessions, is_stamped);
     }

@@ -12,7 +12,8 @@ use super::record::SessionRecord;
 use super::shard::Shard;
 use super::table::Slot;
 use crate::admin_scan::{
-    DELAYED_STEP, DelayedKey, HeldMessage, STEP_WORK, SessionInfo, SubscriptionVisitor, show,
+    DELAYED_STEP, DelayedKey, DelayedMessageInfo, STEP_WORK, SessionInfo, SubscriptionVisitor,
+    visit_subscriptions,
 };
 use crate::budget::{Budget, Holding, Load, Owners, SessionLoad};
 use crate::codec::packet::SubscriptionOptions;
@@ -22,13 +23,14 @@ use crate::types::{Millis, QoS};
 
 impl ReplicatedState {
     /// Visits the subscriptions of all sessions, starting at client ID `first`.
-    pub fn show_subscriptions(&self, first: &str, visitor: &mut impl SubscriptionVisitor) {
-        self.sessions.walk(first, |record| {
+    pub fn visit_subscriptions(&self, first: &str, visitor: &mut impl SubscriptionVisitor) {
+        self.sessions.visit_in_order(first, |record| {
             let readers = self.consumers.readers_of(record.client_id.as_str());
-            let filters = record.filters().chain(readers.iter().map(|reader| reader.listed()));
+            let filters =
+                record.filters().chain(readers.iter().map(|reader| reader.as_subscription()));
             let shares = record.queue.iter().map(|entry| entry.share().map(|share| &**share));
             (!visitor.is_done_at(record.client_id.as_str()))
-                .then(|| show(record.as_holder(), filters, shares, visitor))
+                .then(|| visit_subscriptions(record.session_info(), filters, shares, visitor))
         });
     }
 
@@ -43,16 +45,16 @@ impl ReplicatedState {
     }
 
     /// Visits a message's predicted outcome for each offline session.
-    pub fn show_absent_receivers(
+    pub fn visit_offline_receivers(
         &self,
         now: Millis,
         probe: &Probe,
         policy: &Policy,
         visit: &mut impl FnMut(RouteReceiver<'_>),
     ) {
-        let (topic, users) = (probe.message.topic(), self.control().queues.users.clone());
-        self.sessions.walk("", |record| {
-            let holder = record.as_holder();
+        let (topic, users) = (probe.message.topic(), self.bookkeeping().queues.users.clone());
+        self.sessions.visit_in_order("", |record| {
+            let holder = record.session_info();
             let is_suspended =
                 |it: Access<'_>| !it.admits(holder.username, holder.client_id, record.attachment);
             if holder.is_connected || self.access(policy).is_some_and(is_suspended) {
@@ -61,39 +63,39 @@ impl ReplicatedState {
             let decide = |filter: &str, subscribed: QoS| {
                 let qos = probe.message.qos().min(subscribed);
                 let client = policy.authorizer(holder.username, holder.client_id);
-                let denial = DeliveryOutcome::unless_allowed(&client, Action::Receive, topic)
-                    .or_else(|| {
-                        DeliveryOutcome::unless_allowed(&client, Action::Subscribe, filter).filter(
-                            |_| {
-                                self.access(policy).is_some()
-                                    || !client.allows(Action::Subscribe, topic)
-                            },
-                        )
+                let denial =
+                    DeliveryOutcome::denial(&client, Action::Receive, topic).or_else(|| {
+                        DeliveryOutcome::denial(&client, Action::Subscribe, filter).filter(|_| {
+                            self.access(policy).is_some()
+                                || !client.allows(Action::Subscribe, topic)
+                        })
                     });
                 let fate = denial.unwrap_or_else(|| match qos {
                     QoS::AtMostOnce => DeliveryOutcome::AwayAtQoS0,
-                    _ => {
-                        self.refusal_of(now, record, probe, &users).unwrap_or(DeliveryOutcome::Away)
-                    }
+                    _ => self
+                        .predict_refusal_of(now, record, probe, &users)
+                        .unwrap_or(DeliveryOutcome::Away),
                 });
                 (qos, fate)
             };
             // A full queue is searched for expired messages.
-            let is_full = !record
-                .fits_own_limits(probe.message.bytes() as u64, &self.in_effect(probe.limits));
+            let is_full = !record.fits_own_limits(
+                probe.message.bytes() as u64,
+                &self.effective_limits(probe.limits),
+            );
             let searched = if is_full { record.queue.len() } else { 0 };
-            Some(searched + probe.show(topic, holder, record.filters(), decide, visit))
+            Some(searched + probe.visit_receivers(topic, holder, record.filters(), decide, visit))
         });
     }
 
     /// Why a connected session would not enqueue a QoS 1 or 2 message.
-    pub(crate) fn refusal(
+    pub(crate) fn predict_refusal(
         &self,
         now: Millis,
         client_id: &str,
         probe: &Probe,
     ) -> Option<DeliveryOutcome> {
-        self.refusal_of(
+        self.predict_refusal_of(
             now,
             self.sessions.shard(client_id).get(client_id)?,
             probe,
@@ -101,33 +103,33 @@ impl ReplicatedState {
         )
     }
 
-    fn refusal_of(
+    fn predict_refusal_of(
         &self,
         now: Millis,
         record: &SessionRecord,
         probe: &Probe,
         users: &Owners,
     ) -> Option<DeliveryOutcome> {
-        let (bytes, limits) = (probe.message.bytes() as u64, &self.in_effect(probe.limits));
+        let (bytes, limits) = (probe.message.bytes() as u64, &self.effective_limits(probe.limits));
         let budget = Budget { used: self.queue_use_with(Load::one(bytes)), limit: limits.total() };
         let teams = self.team_uses();
         if probe.is_state_full
             || !record.fits_quota(bytes, limits, &teams)
-            || !self.has_queue_room(limits.total(), bytes)
+            || !self.has_queue_capacity(limits.total(), bytes)
             || !record.fits_total(bytes, &budget, users)
         {
             return Some(DeliveryOutcome::StateFull);
         }
         let has_room = record.fits_own_limits(bytes, limits)
-            || record.holder.is_none() && record.expired(now).next().is_some();
+            || record.holder.is_none() && record.expired_seqs(now).next().is_some();
         (!has_room).then_some(DeliveryOutcome::QueueFull)
     }
 
     /// Visits each durable session, with what `load` derives from its queue and number of subscriptions.
-    pub fn show_sessions(&self, load: SessionLoad, mut visit: impl FnMut(Holding<'_>)) {
+    pub fn visit_session_usage(&self, load: SessionLoad, mut visit: impl FnMut(Holding<'_>)) {
         self.sessions.scan(|_, _, it| {
             if !it.is_remnant() {
-                visit(Holding::of(
+                visit(Holding::of_client(
                     it.client_id.as_str(),
                     it.username.as_deref(),
                     load(it.load(), it.subscriptions.len() as u64),
@@ -137,15 +139,15 @@ impl ReplicatedState {
     }
 
     /// Visits a batch of delayed messages starting at `first`, and returns the next key.
-    pub fn show_delayed(
+    pub fn visit_delayed(
         &self,
         first: DelayedKey,
-        visit: &mut impl FnMut(HeldMessage<'_>),
+        visit: &mut impl FnMut(DelayedMessageInfo<'_>),
     ) -> Option<DelayedKey> {
-        let step = self.control().delayed.starting_at(first, DELAYED_STEP + 1);
+        let step = self.bookkeeping().delayed.starting_at(first, DELAYED_STEP + 1);
         for (key, held) in step.iter().take(DELAYED_STEP) {
             let (client_id, username) = (held.client_id.as_str(), held.username.as_deref());
-            visit(HeldMessage { key: *key, message: &held.message, client_id, username });
+            visit(DelayedMessageInfo { key: *key, message: &held.message, client_id, username });
         }
         step.get(DELAYED_STEP).map(|(key, _)| *key)
     }
@@ -182,8 +184,12 @@ impl SessionStore {
     }
 
     /// Visits each shard's sessions in order. `visit` returns its work, or `None` to leave the shard.
-    pub(super) fn walk(&self, first: &str, mut visit: impl FnMut(&SessionRecord) -> Option<usize>) {
-        self.in_turns(0..SHARDS, first.to_owned(), |_, shard, first| {
+    pub(super) fn visit_in_order(
+        &self,
+        first: &str,
+        mut visit: impl FnMut(&SessionRecord) -> Option<usize>,
+    ) {
+        self.interleave_shards(0..SHARDS, first.to_owned(), |_, shard, first| {
             let mut records = shard
                 .get(&first)
                 .into_iter()
@@ -207,7 +213,7 @@ impl SessionStore {
 
     /// Runs batches on each shard until it returns no cursor. Shards are interleaved, because
     /// immediately reacquiring a lock starves its waiters.
-    pub(in crate::state) fn in_turns<C: Clone>(
+    pub(in crate::state) fn interleave_shards<C: Clone>(
         &self,
         shards: impl Iterator<Item = usize>,
         first: C,
@@ -221,7 +227,7 @@ impl SessionStore {
 
     /// Visits each session with its shard number, in memory order for speed.
     pub(super) fn scan(&self, mut visit: impl FnMut(usize, Slot, &SessionRecord)) {
-        self.in_turns(0..SHARDS, 0, |number, shard, first: Slot| {
+        self.interleave_shards(0..SHARDS, 0, |number, shard, first: Slot| {
             let end = shard.table.slot_count().min(first as usize + STEP_WORK);
             for slot in first..end as Slot {
                 if let Some(record) = shard.table.at(slot) {
@@ -234,7 +240,7 @@ impl SessionStore {
 }
 
 impl SessionRecord {
-    fn as_holder(&self) -> SessionInfo<'_> {
+    fn session_info(&self) -> SessionInfo<'_> {
         SessionInfo {
             client_id: self.client_id.as_str(),
             username: self.username.as_deref(),

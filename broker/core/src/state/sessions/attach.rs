@@ -26,7 +26,7 @@ impl Applier<'_> {
     }
 
     /// Discards the session, unless it has a newer claim.
-    pub(in crate::state) fn discard(
+    pub(in crate::state) fn discard_session(
         &mut self,
         client_id: &str,
         claim: Option<Claim>,
@@ -34,9 +34,9 @@ impl Applier<'_> {
         if self.newest_claim(client_id, claim).is_none() {
             return OperationOutcome::Stale;
         }
-        self.end_if_doomed(client_id);
+        self.remove_if_cleanup_pending(client_id);
         if claim.is_some() {
-            self.spare_will(client_id, |_| true);
+            self.drop_will_on_reconnect(client_id, |_| true);
         }
         self.end_session(client_id);
         OperationOutcome::Done
@@ -57,9 +57,9 @@ impl Applier<'_> {
         if access.is_some_and(|it| !it.admits(asked.username, client_id, u64::MAX)) {
             return OperationOutcome::Stale;
         }
-        self.end_if_doomed(client_id);
+        self.remove_if_cleanup_pending(client_id);
         self.exclude_downtime(client_id);
-        self.spare_will(client_id, |owner| may_resume(owner, asked.username));
+        self.drop_will_on_reconnect(client_id, |owner| may_resume(owner, asked.username));
         let goes_on = {
             let shard = self.store.sessions.shard(client_id);
             // An expired session cannot be resumed, even before it is removed. [MQTT-4.1.0-2]
@@ -74,27 +74,27 @@ impl Applier<'_> {
         if !goes_on {
             // Counted first, since the earlier session may leave a queue to clean up.
             let is_replaced = self.store.sessions().contains(client_id);
-            let others = self.control.totals.sessions - u64::from(is_replaced);
+            let others = self.bookkeeping.totals.sessions - u64::from(is_replaced);
             self.end_session(client_id);
-            if !self.has_room_for_session(
+            if !self.has_space_for_session(
                 others,
                 is_replaced,
-                Owner::of_single(client_id, asked.username),
+                Owner::of_single_item(client_id, asked.username),
             ) {
                 return OperationOutcome::Full;
             }
             let record = SessionRecord::new(ClientId::new(client_id));
-            self.store.insert(&mut self.control, Arc::new(record));
+            self.store.insert(&mut self.bookkeeping, Arc::new(record));
         } else {
-            self.take_over(client_id);
+            self.handle_takeover(client_id);
         }
         self.end_will(client_id, claim, false);
-        self.control.attachments += 1;
-        let attachment = self.control.attachments;
+        self.bookkeeping.attachments += 1;
+        let attachment = self.bookkeeping.attachments;
         let BatchOrigin { node, start, .. } = self.origin;
         let holder = SessionHolder { node, start, worker: asked.worker };
-        self.control.hold(Some(holder));
-        let control = &mut self.control;
+        self.bookkeeping.add_connected(Some(holder));
+        let control = &mut self.bookkeeping;
         let mut shard = self.store.sessions.shard(client_id);
         control
             .queues
@@ -103,7 +103,7 @@ impl Applier<'_> {
         shard.set_user(client_id, asked.username);
         shard.change(client_id, |record| {
             control.queues.users.add(record.owner(), Load::one(0));
-            control.comes_back(record);
+            control.remove_offline(record);
             (record.attachment, record.claim) = (attachment, claim);
             (record.holder, record.checked) = (Some(holder), Default::default());
             self.applied.is_congested |= record.is_congested(&self.limits);
@@ -111,7 +111,7 @@ impl Applier<'_> {
             (record.expires_at, record.will_at) = (Millis::NEVER, Millis::NEVER);
             record.will = asked.will.as_ref().map(|will| {
                 Box::new(StoredWill {
-                    message: Arc::new(will.message.message()),
+                    message: Arc::new(will.message.to_message()),
                     message_expiry_seconds: will.message_expiry_seconds,
                     delay_seconds: will.delay_seconds,
                 })
@@ -119,25 +119,29 @@ impl Applier<'_> {
         });
         drop(shard);
         self.set_member_node(client_id, Some(node));
-        self.give(SessionRef { client_id, attachment }, asked.subscriptions);
+        self.subscribe_all(SessionRef { client_id, attachment }, asked.subscriptions);
         OperationOutcome::Attached { attachment, session_present: goes_on }
     }
 
-    fn has_room_for_session(&self, others: u64, is_replaced: bool, owner: Owner) -> bool {
+    fn has_space_for_session(&self, others: u64, is_replaced: bool, owner: Owner) -> bool {
         let sessions = |count| Load { count, bytes: 0 };
         let budget =
             Budget { used: sessions(others + 1), limit: sessions(self.limits.sessions_max) };
         let Some(quotas) = self.store.quotas(self.context.policy) else {
             return budget.is_within_limit();
         };
-        let users = &self.control.queues.users;
+        let users = &self.bookkeeping.queues.users;
         is_replaced
             || users.fits_quota(quotas, owner.team, sessions(1), budget.limit)
                 && users.admits_single(&budget, owner, sessions(1))
     }
 
     /// Adds Subscriptions that the session does not have.
-    fn give(&mut self, session: SessionRef<'_>, mut subscriptions: Vec<SubscriptionState>) {
+    fn subscribe_all(
+        &mut self,
+        session: SessionRef<'_>,
+        mut subscriptions: Vec<SubscriptionState>,
+    ) {
         {
             let shard = self.store.sessions.shard(session.client_id);
             let Some(record) = shard.get(session.client_id) else { return };

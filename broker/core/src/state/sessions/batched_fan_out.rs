@@ -13,7 +13,7 @@ use super::bulk_cleanup::Cursor;
 use super::is_indexed;
 use super::queue_ledger::QueueLedger;
 use super::record::SessionRecord;
-use super::shard::{Incoming, KeepCount, active_entry, terms};
+use super::shard::{EnqueueCount, Incoming, active_entry, delivery_options};
 use super::subscription_index::IndexEntry;
 use crate::cluster_state::Feature;
 use crate::codec::packet::SubscriptionOptions;
@@ -21,7 +21,7 @@ use crate::message_store::StoredMessage;
 use crate::router::Message;
 use crate::session::DeliveryState;
 use crate::sorted_list::Sorted;
-use crate::state::apply_cost::{LOOK, MESSAGE, copy_of};
+use crate::state::apply_cost::{LOOK, MESSAGE, copy_cost};
 use crate::state::bookkeeping::Bookkeeping;
 use crate::state::{Applier, SHARDS, SessionKey, shard_of};
 use crate::types::{ClientId, SubscriptionId};
@@ -78,44 +78,50 @@ impl Broadcasts {
     }
 
     /// The bytes that they will add to all queues.
-    pub(in crate::state) const fn owed_bytes(&self) -> u64 {
+    pub(in crate::state) const fn pending_bytes(&self) -> u64 {
         self.owed_bytes
     }
 
     /// The entries that they will add to all queues, at most.
-    pub(in crate::state) fn owed_entries(&self) -> u64 {
+    pub(in crate::state) fn pending_entries(&self) -> u64 {
         self.waiting.iter().map(|one| one.owed).sum()
     }
 
     /// The size of those that no queue has.
     pub(in crate::state) fn payload_bytes(&self, queues: &QueueLedger) -> u64 {
-        let unqueued =
-            self.waiting.iter().filter(|one| !one.stored.as_ref().is_some_and(|it| queues.has(it)));
+        let unqueued = self
+            .waiting
+            .iter()
+            .filter(|one| !one.stored.as_ref().is_some_and(|it| queues.is_queued(it)));
         unqueued.map(|one| one.message.bytes() as u64).sum()
     }
 
-    pub(in crate::state) fn session_ended(&mut self, session: &SessionKey) {
+    pub(in crate::state) fn on_session_ended(&mut self, session: &SessionKey) {
         self.served.take(session);
     }
 
     /// The index of a session's first pending broadcast.
-    fn first_owed(&self, session: &SessionKey) -> usize {
+    fn first_pending(&self, session: &SessionKey) -> usize {
         let (id, cursor) = (session.as_str(), &self.cursor);
-        let is_passed = (shard_of(id), Some(id)) <= (cursor.shard, cursor.passed());
+        let is_passed = (shard_of(id), Some(id)) <= (cursor.shard, cursor.last_visited());
         let had = self.served.value(session).copied().unwrap_or(0);
         self.waiting.partition_point(|one| one.number <= had).max(is_passed.into())
     }
 
     /// A session's pending broadcast messages.
-    pub(in crate::state) fn owed_to(
+    pub(in crate::state) fn pending_for(
         &self,
         record: &SessionRecord,
     ) -> impl Iterator<Item = DeliveryState> {
-        self.waiting.iter().skip(self.first_owed(&record.client_id)).filter_map(|one| {
+        self.waiting.iter().skip(self.first_pending(&record.client_id)).filter_map(|one| {
             let (message, is_own) =
                 (Arc::clone(&one.message), one.publisher.as_ref() == Some(&record.client_id));
-            let (qos, retain, subscription_ids) =
-                terms(is_own, message.qos(), message.retain(), matching(record, message.topic()))?;
+            let (qos, retain, subscription_ids) = delivery_options(
+                is_own,
+                message.qos(),
+                message.retain(),
+                matching_subscriptions(record, message.topic()),
+            )?;
             Some(DeliveryState { message, qos, retain, subscription_ids, share: None })
         })
     }
@@ -128,11 +134,11 @@ impl Applier<'_> {
             return u64::MAX;
         }
         // Many medium fan-outs cost as much as one large fan-out.
-        let is_spent = self.control.totals.sessions > self.store.at_once
-            && self.control.work.of_entry() >= self.store.slice();
+        let is_spent = self.bookkeeping.totals.sessions > self.store.batch_size
+            && self.bookkeeping.work.entry_cost() >= self.store.batch_budget();
         // Each recipient may first need all pending broadcasts.
-        let each = 1 + self.control.broadcasts.waiting.len() as u64;
-        (self.store.at_once / each.max(if is_spent { 10 } else { 1 })).max(1)
+        let each = 1 + self.bookkeeping.broadcasts.waiting.len() as u64;
+        (self.store.batch_size / each.max(if is_spent { 10 } else { 1 })).max(1)
     }
 
     /// Queues a message as a broadcast to this many subscriptions.
@@ -141,47 +147,47 @@ impl Applier<'_> {
         incoming: &Incoming<'_>,
         body: &Arc<Message>,
         owed: u64,
-    ) -> KeepCount {
-        while self.control.broadcasts.is_full() {
-            let left = self.control.broadcasts.waiting[0].owed;
-            if left > self.store.at_once {
-                return KeepCount { full: owed, ..KeepCount::default() };
+    ) -> EnqueueCount {
+        while self.bookkeeping.broadcasts.is_full() {
+            let left = self.bookkeeping.broadcasts.waiting[0].owed;
+            if left > self.store.batch_size {
+                return EnqueueCount { full: owed, ..EnqueueCount::default() };
             }
-            self.spread((left + 1) * (LOOK + MESSAGE));
+            self.advance_broadcasts((left + 1) * (LOOK + MESSAGE));
         }
-        let all = &mut self.control.broadcasts;
+        let all = &mut self.bookkeeping.broadcasts;
         let (message, stored) = (Arc::clone(body), Some(incoming.message.clone()));
         all.last += 1;
         all.owed_bytes += owed * message.bytes() as u64;
         let publisher = incoming.publisher.map(ClientId::new);
         all.waiting.push(Broadcast { number: all.last, message, stored, publisher, owed });
-        KeepCount { sessions: owed, ..KeepCount::default() }
+        EnqueueCount { sessions: owed, ..EnqueueCount::default() }
     }
 
     /// Cancels the pending broadcasts on these topics.
-    pub(in crate::state) fn forget_broadcasts(&mut self, is_meant: impl Fn(&str) -> bool) {
-        for at in (0..self.control.broadcasts.waiting.len()).rev() {
-            if is_meant(self.control.broadcasts.waiting[at].message.topic()) {
+    pub(in crate::state) fn cancel_broadcasts(&mut self, is_meant: impl Fn(&str) -> bool) {
+        for at in (0..self.bookkeeping.broadcasts.waiting.len()).rev() {
+            if is_meant(self.bookkeeping.broadcasts.waiting[at].message.topic()) {
                 self.end_broadcast(at);
             }
         }
     }
 
     fn end_broadcast(&mut self, at: usize) {
-        let all = &mut self.control.broadcasts;
+        let all = &mut self.bookkeeping.broadcasts;
         let ended = all.waiting.remove(at);
         all.owed_bytes -= ended.owed * ended.message.bytes() as u64;
         if all.is_empty() {
             let served = std::mem::take(all).served;
-            self.control.garbage.push(Box::new(served));
+            self.bookkeeping.garbage.push(Box::new(served));
         } else if at == 0 {
             all.cursor = Cursor::default();
         }
     }
 
     /// Delivers all pending broadcasts to the sessions of these subscriptions.
-    pub(in crate::state) fn catch_up_all(&mut self, holdings: &[IndexEntry]) {
-        if self.control.broadcasts.is_empty() {
+    pub(in crate::state) fn flush_broadcasts_to_all(&mut self, holdings: &[IndexEntry]) {
+        if self.bookkeeping.broadcasts.is_empty() {
             return;
         }
         let key = |&IndexEntry { place, .. }: &IndexEntry| {
@@ -198,12 +204,12 @@ impl Applier<'_> {
         let mut keys: Vec<SessionKey> = holdings.iter().filter_map(key).collect();
         // The order of slots differs between brokers.
         keys.sort_unstable();
-        keys.iter().for_each(|key| self.catch_up(key.as_str()));
+        keys.iter().for_each(|key| self.flush_broadcasts_to(key.as_str()));
     }
 
     /// Delivers all pending broadcasts to a session.
-    pub(in crate::state) fn catch_up(&mut self, client_id: &str) {
-        let all = &mut self.control.broadcasts;
+    pub(in crate::state) fn flush_broadcasts_to(&mut self, client_id: &str) {
+        let all = &mut self.bookkeeping.broadcasts;
         if all.is_empty() {
             return;
         }
@@ -212,75 +218,79 @@ impl Applier<'_> {
         else {
             return;
         };
-        let owed = all.first_owed(&key)..all.waiting.len();
+        let owed = all.first_pending(&key)..all.waiting.len();
         if !owed.is_empty() {
             all.served.set(&key, all.last);
         }
-        owed.for_each(|at| self.serve(at, std::slice::from_ref(&key)));
+        owed.for_each(|at| self.deliver_broadcast(at, std::slice::from_ref(&key)));
     }
 
     /// Distributes broadcasts within the `work` budget.
-    pub(in crate::state) fn spread(&mut self, work: u64) {
-        let end = self.control.work.total + work;
-        while self.control.work.total < end
-            && let Some(oldest) = self.control.broadcasts.waiting.first()
+    pub(in crate::state) fn advance_broadcasts(&mut self, work: u64) {
+        let end = self.bookkeeping.work.total + work;
+        while self.bookkeeping.work.total < end
+            && let Some(oldest) = self.bookkeeping.broadcasts.waiting.first()
         {
-            let Broadcasts { cursor, served, .. } = &self.control.broadcasts;
+            let Broadcasts { cursor, served, .. } = &self.bookkeeping.broadcasts;
             let count =
-                (end - self.control.work.total).div_ceil(LOOK + MESSAGE).min(PORTION) as usize;
+                (end - self.bookkeeping.work.total).div_ceil(LOOK + MESSAGE).min(PORTION) as usize;
             let shard = self.store.sessions.shard_at(cursor.shard);
             let (topic, among) = (oldest.message.topic(), (cursor.shard, &shard.table));
-            let slots =
-                self.store.sessions.read_index().receivers(topic, among, cursor.passed(), count);
+            let slots = self.store.sessions.read_index().receivers(
+                topic,
+                among,
+                cursor.last_visited(),
+                count,
+            );
             let records = slots.iter().filter_map(|slot| shard.table.at(*slot));
-            let copies = records.clone().map(|it| copy_of(it)).sum::<u64>();
+            let copies = records.clone().map(|it| copy_cost(it)).sum::<u64>();
             let mut keys: Vec<SessionKey> = records.map(|it| it.client_id.clone()).collect();
             drop(shard);
             let last = keys.last().cloned();
             keys.retain(|key| served.value(key).is_none_or(|had| *had < oldest.number));
-            self.control.work.total += copies + (slots.len() - keys.len()) as u64 * MESSAGE;
-            self.serve(0, &keys);
-            self.control.broadcasts.cursor.pass(last);
-            if self.control.broadcasts.cursor.shard == SHARDS {
+            self.bookkeeping.work.total += copies + (slots.len() - keys.len()) as u64 * MESSAGE;
+            self.deliver_broadcast(0, &keys);
+            self.bookkeeping.broadcasts.cursor.advance(last);
+            if self.bookkeeping.broadcasts.cursor.shard == SHARDS {
                 self.end_broadcast(0);
             }
         }
     }
 
     /// Delivers the broadcast at index `at` to the matching sessions in `keys`.
-    fn serve(&mut self, at: usize, keys: &[SessionKey]) {
-        self.control.work.total += keys.len() as u64 * LOOK;
+    fn deliver_broadcast(&mut self, at: usize, keys: &[SessionKey]) {
+        self.bookkeeping.work.total += keys.len() as u64 * LOOK;
         let (limits, access) = (self.with_budget(self.batch_limits, 0), self.access());
-        let Bookkeeping { broadcasts: all, queues, .. } = &mut *self.control;
+        let Bookkeeping { broadcasts: all, queues, .. } = &mut *self.bookkeeping;
         let one = &mut all.waiting[at];
         let keep = || self.store.messages().keep(Arc::clone(&one.message));
-        one.stored.take_if(|stored| stored.is_crowded());
+        one.stored.take_if(|stored| stored.is_near_ref_limit());
         let message = one.stored.get_or_insert_with(keep).clone();
         let incoming = Incoming {
             topic: one.message.topic(),
             publisher: one.publisher.as_ref().map(ClientId::as_str),
             ..Incoming::addressed(&message, &limits, self.context.log_index, self.now)
         };
-        let mut kept = KeepCount::default();
+        let mut kept = EnqueueCount::default();
         for key in keys {
             let mut shard = self.store.sessions.shard(key.as_str());
             let record = shard.get_mut(key.as_str());
             if let Some(entry) = record.and_then(|it| active_entry(it, &incoming, access)) {
-                kept.add(shard.give(key.as_str(), entry, &incoming, queues, &mut self.applied));
+                kept.add(shard.enqueue(key.as_str(), entry, &incoming, queues, &mut self.applied));
             }
         }
         let settled = one.owed.min(kept.sessions + kept.full);
         one.owed -= settled;
         all.owed_bytes -= settled * one.message.bytes() as u64;
-        queues.hold(&message, kept.sessions as u32, true);
+        queues.add_entries(&message, kept.sessions as u32, true);
         queues.teams.end_message(0);
-        self.control.work.total += (kept.sessions + kept.full) * MESSAGE;
-        self.count_full(kept.full);
+        self.bookkeeping.work.total += (kept.sessions + kept.full) * MESSAGE;
+        self.count_full_drops(kept.full);
     }
 }
 
 /// A session's subscriptions that match a broadcast.
-fn matching(
+fn matching_subscriptions(
     record: &SessionRecord,
     topic: &str,
 ) -> impl Iterator<Item = (SubscriptionOptions, Option<SubscriptionId>)> {
@@ -301,7 +311,7 @@ mod tests {
     /// Thirty devices with one common filter and one of their own. A step may serve four.
     fn fleet(level: u16) -> Machine {
         let mut machine = Machine::new();
-        machine.store.at_once = 4;
+        machine.store.batch_size = 4;
         machine.store.set_feature_level(level);
         for id in (0..30).map(|number| format!("d{number}")) {
             let session = session(&id, machine.attach(&id));
@@ -316,7 +326,7 @@ mod tests {
         let mut steps = Vec::new();
         while machine.store.next_due().is_some() {
             let before = machine.store.totals().messages;
-            machine.one(Operation::Expire { sessions_max: 1 });
+            machine.run_one(Operation::Expire { sessions_max: 1 });
             steps.push(machine.store.totals().messages - before);
             machine.restore();
         }
@@ -367,13 +377,13 @@ mod tests {
             let session = session(id, machine.attach(id));
             machine.subscribe(session, "few", QOS);
         }
-        machine.store.at_once = 2;
+        machine.store.batch_size = 2;
         let payloads: Vec<_> = (0..BROADCASTS_MAX + 9).map(|number| number.to_string()).collect();
         for payload in &payloads {
             assert_eq!(machine.publish("few", payload, QOS), OperationOutcome::Done);
-            machine.store.at_once = 4;
+            machine.store.batch_size = 4;
         }
-        machine.settle(|_| 0);
+        machine.run_until_idle(|_| 0);
         assert_eq!(machine.payloads("b"), payloads);
     }
 
@@ -382,7 +392,7 @@ mod tests {
         let mut machine = fleet(FEATURE_LEVEL_MAX);
         machine.publish("all/ann", "hers", QOS);
         machine.publish("all/bob", "his", QOS);
-        machine.one(Operation::Forget { username: "ann", topics: vec!["all/ann"] });
+        machine.run_one(Operation::Forget { username: "ann", topics: vec!["all/ann"] });
         steps(&mut machine);
         assert_eq!(machine.payloads("d1"), ["his"]);
     }

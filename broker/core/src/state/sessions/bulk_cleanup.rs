@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use broker_policy::realm::{name_of, record_name};
+use broker_policy::realm::{login_name, record_name};
 use broker_policy::{Impact, Policy, RecordKind};
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +14,7 @@ use super::detach::DisconnectOptions;
 use super::record::SessionRecord;
 use crate::cluster_state::Feature;
 use crate::session::UserHash;
-use crate::state::apply_cost::{CHANGE, LOOK, copy_of};
+use crate::state::apply_cost::{CHANGE, LOOK, copy_cost};
 use crate::state::bookkeeping::Bookkeeping;
 use crate::state::{Applier, Ready, ReplicatedState, SHARDS, SessionKey};
 use crate::topic::is_shared;
@@ -53,12 +53,12 @@ pub(in crate::state) struct Cursor {
 }
 
 impl Cursor {
-    pub(in crate::state) fn passed(&self) -> Option<&str> {
+    pub(in crate::state) fn last_visited(&self) -> Option<&str> {
         self.passed.as_ref().map(SessionKey::as_str)
     }
 
     /// Advances past a session or, given `None`, to the next shard.
-    pub(super) fn pass(&mut self, session: Option<SessionKey>) {
+    pub(super) fn advance(&mut self, session: Option<SessionKey>) {
         self.shard += usize::from(session.is_none());
         self.passed = session;
     }
@@ -70,7 +70,7 @@ enum Cause {
     Gone { node: NodeId, start: u64 },
     /// The policy changed for these users, or for all. Sessions that it no longer admits are
     /// removed. Sessions of `barred` users are removed even if the name is readmitted meanwhile.
-    ShutOut { users: Option<BTreeSet<String>>, barred: BTreeSet<String> },
+    Unadmitted { users: Option<BTreeSet<String>>, barred: BTreeSet<String> },
     /// The user is erased. Its sessions end.
     Forgotten { name: String },
     /// The orphaned sessions of the user with this record are deleted. Since feature level 10.
@@ -80,30 +80,30 @@ enum Cause {
 impl Cleanup {
     /// Whether this cleanup can merge into that of the next policy. It cannot if a barred name is
     /// readmitted, since it would remove that user's new sessions.
-    fn can_begin_later(&self, policy: &Policy) -> bool {
-        let Cause::ShutOut { users, barred } = &*self.cause else { return false };
+    fn can_merge_into_next(&self, policy: &Policy) -> bool {
+        let Cause::Unadmitted { users, barred } = &*self.cause else { return false };
         let is_still_barred = |name: &String| match policy.client(name) {
             Some(client) => client.disabled,
             None => policy.admits(Some(name), name).is_err(),
         };
-        (self.cursor.shard, self.cursor.passed()) == (0, None)
+        (self.cursor.shard, self.cursor.last_visited()) == (0, None)
             && users.as_ref().map_or(0, BTreeSet::len) + barred.len() <= NAMES_JOINED_MAX
             && barred.iter().all(is_still_barred)
     }
 
-    fn detaches(&self, record: &SessionRecord) -> bool {
+    fn should_detach(&self, record: &SessionRecord) -> bool {
         let Cause::Gone { node, start } = *self.cause else { return false };
         record.attachment <= self.attachment
             && record.holder.is_some_and(|holder| holder.node == node && holder.start <= start)
     }
 
-    fn ends(&self, record: &SessionRecord, policy: &Policy) -> bool {
+    fn should_remove(&self, record: &SessionRecord, policy: &Policy) -> bool {
         let username = record.username.as_deref();
         let is_meant = match &*self.cause {
             Cause::Gone { .. } => false,
-            Cause::Forgotten { name } => name_of(username) == Some(name),
+            Cause::Forgotten { name } => login_name(username) == Some(name),
             Cause::Purged { name } => username.map(record_name) == Some(name),
-            Cause::ShutOut { users, barred } => {
+            Cause::Unadmitted { users, barred } => {
                 is_among(users.as_ref(), username)
                     && (username.is_some_and(|name| barred.contains(name))
                         || policy.admits(username, record.client_id.as_str()).is_err())
@@ -124,7 +124,7 @@ impl Cleanups {
     }
 
     /// Whether a pending cleanup detaches the sessions of this process.
-    pub(in crate::state) fn is_leaving(&self, process: (NodeId, u64)) -> bool {
+    pub(in crate::state) fn is_detaching(&self, process: (NodeId, u64)) -> bool {
         self.waiting.iter().any(|sweep| {
             matches!(*sweep.cause, Cause::Gone { node, start } if node == process.0 && start >= process.1)
         })
@@ -132,18 +132,18 @@ impl Cleanups {
 }
 
 impl Bookkeeping {
-    fn begin_sweep(&mut self, cause: Cause) {
+    fn begin_cleanup(&mut self, cause: Cause) {
         // Wills are urgent.
-        let at = if matches!(cause, Cause::Gone { .. }) { 0 } else { self.sweeps.waiting.len() };
+        let at = if matches!(cause, Cause::Gone { .. }) { 0 } else { self.cleanups.waiting.len() };
         let (cause, attachment) = (Arc::new(cause), self.attachments);
-        self.sweeps.waiting.insert(at, Cleanup { cause, attachment, cursor: Cursor::default() });
+        self.cleanups.waiting.insert(at, Cleanup { cause, attachment, cursor: Cursor::default() });
     }
 }
 
 impl ReplicatedState {
     /// Below feature level 10, ends the sessions within `impact` whose users are deleted or no longer
     /// admitted.
-    pub(crate) fn shut_out(&self, impact: &Impact, earlier: &Policy, policy: &Policy) {
+    pub(crate) fn end_denied(&self, impact: &Impact, earlier: &Policy, policy: &Policy) {
         let users = match impact {
             Impact::Everyone => None,
             Impact::Users(users) => Some(users),
@@ -151,7 +151,9 @@ impl ReplicatedState {
         let is_deleted =
             |name: &str| earlier.client(name).is_some() && policy.client(name).is_none();
         let hashes = users.map(|users| UserHash::all(users.iter().map(String::as_str)));
-        if !self.needs_sweep(&self.control(), hashes.as_ref(), |name| is_among(users, name)) {
+        if !self
+            .needs_bulk_cleanup(&self.bookkeeping(), hashes.as_ref(), |name| is_among(users, name))
+        {
             return self.end_sessions_of(impact, |record| {
                 let (name, client_id) = (record.username.as_deref(), record.client_id.as_str());
                 is_among(users, name)
@@ -165,34 +167,35 @@ impl ReplicatedState {
                 barred.insert(key.name().to_owned());
             }
         }
-        let mut control = self.control();
+        let mut control = self.bookkeeping();
         let mut users = users.cloned();
         if self.has_feature(Feature::BoundedSearches)
-            && let Some(last) = control.sweeps.waiting.pop_if(|last| last.can_begin_later(policy))
-            && let Cause::ShutOut { users: others, barred: more } = &*last.cause
+            && let Some(last) =
+                control.cleanups.waiting.pop_if(|last| last.can_merge_into_next(policy))
+            && let Cause::Unadmitted { users: others, barred: more } = &*last.cause
         {
             users = users.zip(others.as_ref()).map(|(users, others)| &users | others);
             barred.extend(more.iter().cloned());
         }
-        control.begin_sweep(Cause::ShutOut { users, barred });
-        control.wake_keeper();
+        control.begin_cleanup(Cause::Unadmitted { users, barred });
+        control.wake_work_proposer();
     }
 
     /// Defers the deletion of a user's sessions up to an attachment to a cleanup, if it has many.
-    fn purges_later(&self, control: &mut Bookkeeping, name: &str, attachment: u64) -> bool {
+    fn try_defer_purge(&self, control: &mut Bookkeeping, name: &str, attachment: u64) -> bool {
         let users = UserHash::all([name].into_iter());
         let are_many =
-            self.needs_sweep(control, Some(&users), |it| it.map(record_name) == Some(name));
+            self.needs_bulk_cleanup(control, Some(&users), |it| it.map(record_name) == Some(name));
         if are_many {
             let cause = Arc::new(Cause::Purged { name: name.to_owned() });
-            control.sweeps.waiting.push(Cleanup { cause, attachment, cursor: Cursor::default() });
+            control.cleanups.waiting.push(Cleanup { cause, attachment, cursor: Cursor::default() });
         }
         are_many
     }
 
     /// Deletes a user's sessions up to an attachment, outside of a batch.
     pub(in crate::state) fn end_sessions_until(&self, name: &str, attachment: u64) {
-        if !self.purges_later(&mut self.control(), name, attachment) {
+        if !self.try_defer_purge(&mut self.bookkeeping(), name, attachment) {
             self.end_sessions_of(&Impact::Users([name.to_owned()].into()), |it| {
                 it.attachment <= attachment && it.username.as_deref().map(record_name) == Some(name)
             });
@@ -200,13 +203,13 @@ impl ReplicatedState {
     }
 
     /// Whether these users (or all) have too many sessions for one batch, and a cleanup can start.
-    fn needs_sweep(
+    fn needs_bulk_cleanup(
         &self,
         control: &Bookkeeping,
         users: Option<&BTreeSet<UserHash>>,
         is_meant: impl Fn(Option<&str>) -> bool,
     ) -> bool {
-        let few = (self.at_once / 10) as usize;
+        let few = (self.batch_size / 10) as usize;
         let count = |users, number| {
             let shard = self.sessions.shard_at(number);
             shard
@@ -216,7 +219,7 @@ impl ReplicatedState {
                 .count()
         };
         self.has_feature(Feature::Sweeps)
-            && control.sweeps.waiting.len() < SWEEPS_MAX
+            && control.cleanups.waiting.len() < SWEEPS_MAX
             && control.totals.sessions > few as u64
             && users.is_none_or(|users| (0..SHARDS).map(|at| count(users, at)).sum::<usize>() > few)
     }
@@ -242,7 +245,7 @@ impl ReplicatedState {
                 None => self.sessions.shard_at(number).iter().filter_map(key_if_gone).collect(),
             };
             for key in gone {
-                let mut control = self.control();
+                let mut control = self.bookkeeping();
                 let window = self.sessions.take_send_window(key.as_str());
                 let mut record = self.remove(&mut control, key.as_str());
                 // A group's messages go to its other members.
@@ -253,10 +256,10 @@ impl ReplicatedState {
                 {
                     let mut member = Arc::unwrap_or_clone(member);
                     if member.holder.is_some() {
-                        member.note_sent(None, window);
+                        member.record_sent(None, window);
                     }
                     self.insert(&mut control, member.into_remnant(Millis(0)));
-                    control.wake_keeper();
+                    control.wake_work_proposer();
                 }
                 record.iter().for_each(|it| control.queues.release_all(it));
                 control.garbage.push(Box::new(record));
@@ -268,43 +271,50 @@ impl ReplicatedState {
 
 impl Applier<'_> {
     /// Detaches the connections of this process and of the node's earlier processes.
-    pub(in crate::state) fn process_gone(&mut self, node: NodeId, start: u64) {
-        self.dismiss_members(|holder| holder.node == node && holder.start <= start);
-        self.dismiss_from_groups(node, start);
-        self.store.wills.lock().orphan(|holder| holder.node == node && holder.start <= start);
+    pub(in crate::state) fn on_process_gone(&mut self, node: NodeId, start: u64) {
+        self.remove_feed_members(|holder| holder.node == node && holder.start <= start);
+        self.remove_group_members(node, start);
+        self.store
+            .wills
+            .lock()
+            .mark_orphaned(|holder| holder.node == node && holder.start <= start);
         self.fail_devices(|holder| holder.node == node && holder.start <= start);
-        let holds_any = self.control.held.range((node, 0)..=(node, start)).next().is_some();
-        if !holds_any || self.control.sweeps.is_leaving((node, start)) {
+        let holds_any =
+            self.bookkeeping.connected.range((node, 0)..=(node, start)).next().is_some();
+        if !holds_any || self.bookkeeping.cleanups.is_detaching((node, start)) {
             return;
         }
         let is_earlier =
             |it: &Cleanup| matches!(*it.cause, Cause::Gone { node: of, .. } if of == node);
-        self.control.sweeps.waiting.retain(|sweep| !is_earlier(sweep));
-        self.control.begin_sweep(Cause::Gone { node, start });
+        self.bookkeeping.cleanups.waiting.retain(|sweep| !is_earlier(sweep));
+        self.bookkeeping.begin_cleanup(Cause::Gone { node, start });
         match self.store.has_feature(Feature::Sweeps) {
-            true => self.sweep(self.store.slice().saturating_sub(self.control.work.of_entry())),
-            false => self.sweep(u64::MAX),
+            true => self.advance_cleanup(
+                self.store.batch_budget().saturating_sub(self.bookkeeping.work.entry_cost()),
+            ),
+            false => self.advance_cleanup(u64::MAX),
         }
     }
 
     /// Defers the erasure of a user's sessions to a bulk cleanup if there are many.
-    pub(in crate::state) fn forgets_later(&mut self, name: &str) -> bool {
+    pub(in crate::state) fn try_defer_erasure(&mut self, name: &str) -> bool {
         let cause = Cause::Forgotten { name: name.to_owned() };
-        if self.control.sweeps.waiting.iter().any(|sweep| *sweep.cause == cause) {
+        if self.bookkeeping.cleanups.waiting.iter().any(|sweep| *sweep.cause == cause) {
             return true;
         }
         let users = UserHash::all([name].into_iter());
-        let are_many =
-            self.store.needs_sweep(&self.control, Some(&users), |it| name_of(it) == Some(name));
+        let are_many = self
+            .store
+            .needs_bulk_cleanup(&self.bookkeeping, Some(&users), |it| login_name(it) == Some(name));
         if are_many {
-            self.control.begin_sweep(cause);
+            self.bookkeeping.begin_cleanup(cause);
         }
         are_many
     }
 
     /// Deletes a user's sessions up to an attachment, without their wills.
     pub(in crate::state) fn erase_sessions_until(&mut self, name: &str, attachment: u64) {
-        if self.store.purges_later(&mut self.control, name, attachment) {
+        if self.store.try_defer_purge(&mut self.bookkeeping, name, attachment) {
             return;
         }
         let mut keys = BTreeSet::new();
@@ -321,7 +331,7 @@ impl Applier<'_> {
     }
 
     /// Removes a session now if a pending cleanup would, so it cannot resume or publish its will.
-    pub(in crate::state) fn end_if_doomed(&mut self, client_id: &str) {
+    pub(in crate::state) fn remove_if_cleanup_pending(&mut self, client_id: &str) {
         let ends = |sweep: &Cleanup| {
             !matches!(*sweep.cause, Cause::Gone { .. })
                 && self
@@ -329,9 +339,9 @@ impl Applier<'_> {
                     .sessions
                     .shard(client_id)
                     .get(client_id)
-                    .is_some_and(|it| sweep.ends(it, self.context.policy))
+                    .is_some_and(|it| sweep.should_remove(it, self.context.policy))
         };
-        if self.control.sweeps.waiting.iter().any(ends) {
+        if self.bookkeeping.cleanups.waiting.iter().any(ends) {
             self.store.sessions.shard(client_id).change(client_id, |record| record.will = None);
             self.erase_session(client_id);
         }
@@ -339,12 +349,16 @@ impl Applier<'_> {
 
     /// Drops the will of a failed broker's client that reconnects before the cleanup reaches it.
     /// `is_back` receives the session's user.
-    pub(super) fn spare_will(&self, client_id: &str, is_back: impl Fn(Option<&str>) -> bool) {
-        let sweeps = &self.control.sweeps.waiting;
+    pub(super) fn drop_will_on_reconnect(
+        &self,
+        client_id: &str,
+        is_back: impl Fn(Option<&str>) -> bool,
+    ) {
+        let sweeps = &self.bookkeeping.cleanups.waiting;
         if !sweeps.is_empty()
             && let mut shard = self.store.sessions.shard(client_id)
             && let Some(record) = shard.get(client_id)
-            && sweeps.iter().any(|sweep| sweep.detaches(record))
+            && sweeps.iter().any(|sweep| sweep.should_detach(record))
             && is_back(record.username.as_deref())
         {
             shard.change(client_id, |record| record.will = None);
@@ -352,14 +366,14 @@ impl Applier<'_> {
     }
 
     /// Advances the first cleanup within the `work` budget.
-    pub(in crate::state) fn sweep(&mut self, work: u64) {
-        let Some(mut sweep) = self.control.sweeps.waiting.first().cloned() else { return };
-        let end = self.control.work.total.saturating_add(work);
-        while sweep.cursor.shard < SHARDS && self.control.work.total < end {
-            let passed = self.sweep_portion(&sweep, end);
-            sweep.cursor.pass(passed);
+    pub(in crate::state) fn advance_cleanup(&mut self, work: u64) {
+        let Some(mut sweep) = self.bookkeeping.cleanups.waiting.first().cloned() else { return };
+        let end = self.bookkeeping.work.total.saturating_add(work);
+        while sweep.cursor.shard < SHARDS && self.bookkeeping.work.total < end {
+            let passed = self.clean_up_batch(&sweep, end);
+            sweep.cursor.advance(passed);
         }
-        let sweeps = &mut self.control.sweeps;
+        let sweeps = &mut self.bookkeeping.cleanups;
         match sweep.cursor.shard {
             SHARDS.. => drop(sweeps.waiting.remove(0)),
             _ => sweeps.waiting[0] = sweep,
@@ -367,25 +381,26 @@ impl Applier<'_> {
     }
 
     /// Processes the next few sessions of a shard, and returns the last.
-    fn sweep_portion(&mut self, sweep: &Cleanup, end: u64) -> Option<SessionKey> {
+    fn clean_up_batch(&mut self, sweep: &Cleanup, end: u64) -> Option<SessionKey> {
         let shard = self.store.sessions.shard_at(sweep.cursor.shard);
-        let records: Vec<_> = shard.iter_after(sweep.cursor.passed()).take(PORTION).collect();
+        let records: Vec<_> = shard.iter_after(sweep.cursor.last_visited()).take(PORTION).collect();
         let last = records.last()?.client_id.clone();
-        self.control.work.total += records.len() as u64 * LOOK;
-        let meant =
-            records.iter().filter(|it| sweep.detaches(it) || sweep.ends(it, self.context.policy));
+        self.bookkeeping.work.total += records.len() as u64 * LOOK;
+        let meant = records
+            .iter()
+            .filter(|it| sweep.should_detach(it) || sweep.should_remove(it, self.context.policy));
         let meant: Vec<_> =
-            meant.map(|it| (it.client_id.clone(), it.holder, copy_of(it))).collect();
+            meant.map(|it| (it.client_id.clone(), it.holder, copy_cost(it))).collect();
         drop(shard);
         for (key, holder, copy) in meant {
-            self.end_if_doomed(key.as_str());
+            self.remove_if_cleanup_pending(key.as_str());
             if let (Cause::Gone { .. }, Some(holder)) = (&*sweep.cause, holder) {
                 // The process may be alive and merely unreachable.
                 self.applied.ready.push(Ready { holder, client_id: key.clone() });
-                self.part(key.as_str(), None, DisconnectOptions::default(), &[]);
-                self.control.work.total += CHANGE + copy;
+                self.detach_session(key.as_str(), None, DisconnectOptions::default(), &[]);
+                self.bookkeeping.work.total += CHANGE + copy;
             }
-            if self.control.work.total >= end {
+            if self.bookkeeping.work.total >= end {
                 return Some(key);
             }
         }

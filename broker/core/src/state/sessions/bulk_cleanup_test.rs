@@ -10,10 +10,10 @@ const GONE: Operation<'_> = Operation::NodeGone { node: NodeId(7), start: 1 };
 
 /// A fleet, and an offline session that queues all wills.
 fn watched(devices: usize) -> Machine {
-    let mut machine = Machine::fleet(devices);
+    let mut machine = Machine::with_fleet(devices);
     let watcher = session("watcher", machine.attach("watcher"));
     machine.subscribe(watcher, "gone/#", QoS::AtLeastOnce);
-    machine.one(detach(watcher, 0));
+    machine.run_one(detach(watcher, 0));
     machine
 }
 
@@ -30,9 +30,9 @@ fn a_dead_brokers_wills_are_published_in_slices_and_in_the_order_of_earlier_leve
     assert!(earlier.step().is_none());
     assert!(sliced.run(&[GONE]).live.len() < 30);
     assert!(sliced.store.processes().is_empty(), "the leader would propose it again");
-    assert!(sliced.settle(|totals| totals.away.sessions) < 30);
+    assert!(sliced.run_until_idle(|totals| totals.offline.sessions) < 30);
     assert_eq!(sliced.payloads("watcher"), earlier.payloads("watcher"));
-    assert_eq!(sliced.store.totals().away, earlier.store.totals().away);
+    assert_eq!(sliced.store.totals().offline, earlier.store.totals().offline);
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn slices_end_at_the_same_sessions_on_a_broker_that_read_a_snapshot() {
     for machine in &mut pair {
         machine.publish("all/x", "x", QoS::AtLeastOnce);
         machine.publish("own/d0007/x", "y", QoS::AtLeastOnce);
-        machine.one(GONE);
+        machine.run_one(GONE);
     }
     while let Some(step) = pair[0].step() {
         pair[1].restore();
@@ -53,17 +53,17 @@ fn slices_end_at_the_same_sessions_on_a_broker_that_read_a_snapshot() {
 #[test]
 fn a_device_that_returns_before_its_turn_has_no_will_published_and_stays_connected() {
     let (mut machine, ids) = (watched(300), last_devices());
-    machine.one(GONE);
+    machine.run_one(GONE);
     machine.connect_device(&ids[0], false);
     machine.connect_device(&ids[1], true);
-    machine.one(Operation::DiscardClaimed { claim: Claim::default(), client_id: &ids[2] });
+    machine.run_one(Operation::DiscardClaimed { claim: Claim::default(), client_id: &ids[2] });
     // Neither an administrator nor another user is that device.
-    machine.one(Operation::Discard { client_id: &ids[3] });
+    machine.run_one(Operation::Discard { client_id: &ids[3] });
     machine.attach(&ids[4]);
-    machine.settle(|_| 0);
+    machine.run_until_idle(|_| 0);
     let wills = machine.payloads("watcher");
     assert!(wills.len() == 297 && ids[..3].iter().all(|id| !wills.contains(id)));
-    assert!(ids[..2].iter().all(|id| machine.store.sessions().holding(id).is_some()));
+    assert!(ids[..2].iter().all(|id| machine.store.sessions().attachment_of(id).is_some()));
 }
 
 #[test]
@@ -71,14 +71,16 @@ fn a_deleted_users_sessions_end_in_slices_and_a_namesake_resumes_none() {
     for impact in [Impact::Users(["fleet".to_owned()].into()), Impact::Everyone] {
         let (mut machine, ids) = (watched(300), last_devices());
         // The machine's own policy has the name again.
-        machine.store.shut_out(&impact, &machine.policy, &Policy::default());
+        machine.store.end_denied(&impact, &machine.policy, &Policy::default());
         assert_eq!(machine.store.totals().sessions, 301);
         machine.restore();
         let outcome = machine.connect_device(&ids[0], false).outcomes[0];
         assert!(matches!(outcome, OperationOutcome::Attached { session_present: false, .. }));
-        machine
-            .one(detach(session(&ids[1], machine.store.sessions().holding(&ids[1]).unwrap().1), 0));
-        assert!(machine.settle(|totals| totals.sessions) < 30);
+        machine.run_one(detach(
+            session(&ids[1], machine.store.sessions().attachment_of(&ids[1]).unwrap().1),
+            0,
+        ));
+        assert!(machine.run_until_idle(|totals| totals.sessions) < 30);
         assert_eq!(machine.store.totals().sessions, 2);
         assert!(machine.payloads("watcher").is_empty());
     }
@@ -89,22 +91,22 @@ fn an_erasure_of_many_sessions_is_done_only_when_all_have_ended() {
     let mut machine = watched(300);
     let forget = || Operation::Forget { username: "fleet", topics: Vec::new() };
     assert_eq!(machine.run(&[forget(), forget()]).outcomes, [OperationOutcome::Stale; 2]);
-    assert!(machine.settle(|totals| totals.sessions) < 30);
-    assert_eq!(machine.one(forget()), OperationOutcome::Done);
+    assert!(machine.run_until_idle(|totals| totals.sessions) < 30);
+    assert_eq!(machine.run_one(forget()), OperationOutcome::Done);
     assert_eq!((machine.store.totals().sessions, machine.store.totals().messages), (1, 0));
 }
 
 #[test]
 fn an_erasure_is_done_only_when_a_long_queue_has_gone() {
-    let mut machine = Machine::fleet(1);
+    let mut machine = Machine::with_fleet(1);
     for _ in 0..150 {
         machine.publish("all/x", "x", QoS::AtLeastOnce);
     }
     let forget = || Operation::Forget { username: "fleet", topics: Vec::new() };
-    assert_eq!(machine.one(forget()), OperationOutcome::Stale);
-    machine.settle(|_| 0);
+    assert_eq!(machine.run_one(forget()), OperationOutcome::Stale);
+    machine.run_until_idle(|_| 0);
     assert_eq!(
-        (machine.one(forget()), machine.store.totals().messages),
+        (machine.run_one(forget()), machine.store.totals().messages),
         (OperationOutcome::Done, 0)
     );
 }
@@ -112,20 +114,23 @@ fn an_erasure_is_done_only_when_a_long_queue_has_gone() {
 #[test]
 fn a_burst_of_policy_changes_shares_one_sweep() {
     let (mut machine, closed) = (watched(300), Policy::default());
-    machine.store.shut_out(&Impact::Users(["fleet".to_owned()].into()), &machine.policy, &closed);
+    machine.store.end_denied(&Impact::Users(["fleet".to_owned()].into()), &machine.policy, &closed);
     for _ in 0..200 {
-        assert_eq!(looks(|| machine.store.shut_out(&Impact::Everyone, &closed, &closed)), 0);
+        assert_eq!(
+            count_accesses(|| machine.store.end_denied(&Impact::Everyone, &closed, &closed)),
+            0
+        );
     }
-    assert!(machine.settle(|totals| totals.sessions) < 30);
+    assert!(machine.run_until_idle(|totals| totals.sessions) < 30);
     assert_eq!(machine.store.totals().sessions, 1, "the first change has barred the fleet");
 }
 
 #[test]
 fn a_later_policy_change_spares_the_session_of_a_user_who_is_admitted_again() {
-    let mut machine = Machine::fleet(300);
-    machine.store.shut_out(&Impact::Everyone, &machine.policy, &Policy::default());
+    let mut machine = Machine::with_fleet(300);
+    machine.store.end_denied(&Impact::Everyone, &machine.policy, &Policy::default());
     machine.connect_device("new", false);
-    machine.store.shut_out(&Impact::Everyone, &machine.policy, &machine.policy);
-    machine.settle(|_| 0);
+    machine.store.end_denied(&Impact::Everyone, &machine.policy, &machine.policy);
+    machine.run_until_idle(|_| 0);
     assert!(machine.store.sessions().contains("new") && machine.store.totals().sessions == 1);
 }

@@ -19,7 +19,7 @@ fn attach(claim: Claim, clean_start: bool) -> Operation<'static> {
 /// A session with a Subscription, of a connection with the claim (5, 7).
 fn machine() -> (Machine, u64) {
     let mut machine = Machine::new();
-    let OperationOutcome::Attached { attachment, .. } = machine.one(attach(claim(5, 7), false))
+    let OperationOutcome::Attached { attachment, .. } = machine.run_one(attach(claim(5, 7), false))
     else {
         panic!("a new session");
     };
@@ -42,7 +42,7 @@ fn an_older_connection_neither_ends_nor_takes_over_the_session_of_a_newer_one() 
             assert!(applied.ready.is_empty(), "nobody is told to look");
         }
     }
-    assert!(machine.store.sessions().is_held("a", attachment));
+    assert!(machine.store.sessions().is_attached("a", attachment));
     // Only the record of proposers has changed.
     assert_eq!(machine.encoded().len(), before.len());
 }
@@ -50,12 +50,12 @@ fn an_older_connection_neither_ends_nor_takes_over_the_session_of_a_newer_one() 
 #[test]
 fn a_newer_claim_keeps_the_session_even_while_its_client_is_offline() {
     let (mut machine, attachment) = machine();
-    machine.one(detach(session("a", attachment), 0));
-    assert_eq!(machine.one(attach(claim(5, 6), false)), OperationOutcome::Stale);
-    let newer = machine.one(attach(claim(6, 1), false));
+    machine.run_one(detach(session("a", attachment), 0));
+    assert_eq!(machine.run_one(attach(claim(5, 6), false)), OperationOutcome::Stale);
+    let newer = machine.run_one(attach(claim(6, 1), false));
     assert!(matches!(newer, OperationOutcome::Attached { session_present: true, .. }));
     let discard = Operation::DiscardClaimed { claim: claim(6, 2), client_id: "a" };
-    assert_eq!(machine.one(discard), OperationOutcome::Done);
+    assert_eq!(machine.run_one(discard), OperationOutcome::Done);
     assert!(!machine.store.sessions().contains("a"));
 }
 
@@ -63,7 +63,7 @@ fn a_newer_claim_keeps_the_session_even_while_its_client_is_offline() {
 fn a_claim_survives_a_snapshot_and_a_legacy_snapshot_has_none() {
     let (mut machine, _) = machine();
     machine.restore();
-    assert_eq!(machine.one(attach(claim(5, 6), false)), OperationOutcome::Stale);
+    assert_eq!(machine.run_one(attach(claim(5, 6), false)), OperationOutcome::Stale);
 
     let mut bytes = Vec::new();
     machine.store.snapshot().write(&mut Sink::new(&mut bytes), 2).unwrap();
@@ -71,20 +71,20 @@ fn a_claim_survives_a_snapshot_and_a_legacy_snapshot_has_none() {
     let content = FileRange::new(Arc::new(bytes::Bytes::from(bytes)), 0, count);
     let mut reader = content.reader();
     let snapshot = ReplicatedSnapshot::read(&mut reader, &mut Source::default(), 2).unwrap();
-    assert_eq!(reader.left(), 0);
+    assert_eq!(reader.remaining(), 0);
     machine.store = ReplicatedState::default();
     machine.store.install(snapshot);
-    let any = machine.one(attach(claim(1, 1), false));
+    let any = machine.run_one(attach(claim(1, 1), false));
     assert!(matches!(any, OperationOutcome::Attached { session_present: true, .. }));
 }
 
 #[test]
 fn an_operation_without_a_claim_counts_as_new() {
     let (mut machine, _) = machine();
-    let without = machine.one(Operation::Attach(attach_form("a")));
+    let without = machine.run_one(Operation::Attach(attach_form("a")));
     assert!(matches!(without, OperationOutcome::Attached { session_present: true, .. }));
-    assert_eq!(machine.one(attach(claim(5, 6), false)), OperationOutcome::Stale);
-    assert_eq!(machine.one(Operation::Discard { client_id: "a" }), OperationOutcome::Done);
+    assert_eq!(machine.run_one(attach(claim(5, 6), false)), OperationOutcome::Stale);
+    assert_eq!(machine.run_one(Operation::Discard { client_id: "a" }), OperationOutcome::Done);
 }
 
 /// The previous version's encoding: the variant number, then its fields.

@@ -31,27 +31,27 @@ pub(in crate::state) struct DisconnectOptions {
 impl Applier<'_> {
     /// Detaches a session. Without `sent_to`, any message may have been sent. `live` lists its
     /// groups with connected non-durable members.
-    pub(in crate::state) fn part(
+    pub(in crate::state) fn detach_session(
         &mut self,
         client_id: &str,
         sent_to: Option<u64>,
-        farewell: DisconnectOptions,
+        disconnect: DisconnectOptions,
         live: &[&str],
     ) {
         let now = self.now;
         let (mut is_over, mut will, mut holder) = (false, None, None);
         let (mut is_member, mut former) = (false, BTreeSet::new());
         let has_former = self.store.has_feature(Feature::FormerMembers);
-        let control = &mut self.control;
+        let control = &mut self.bookkeeping;
         let window = self.store.sessions.take_send_window(client_id);
         self.store.sessions.shard(client_id).change(client_id, |record| {
-            record.note_sent(sent_to, window);
+            record.record_sent(sent_to, window);
             holder = record.holder.take();
             if holder.is_some() {
-                control.goes_away(record);
+                control.add_offline(record);
             }
-            record.expiry_seconds = farewell.expiry_seconds.unwrap_or(record.expiry_seconds);
-            if farewell.is_will_dropped {
+            record.expiry_seconds = disconnect.expiry_seconds.unwrap_or(record.expiry_seconds);
+            if disconnect.is_will_dropped {
                 record.will = None;
             }
             is_member = record.subscriptions.iter().any(|one| is_shared(&one.filter));
@@ -74,7 +74,7 @@ impl Applier<'_> {
                 will = take_will(record);
             }
         });
-        self.control.let_go(holder);
+        self.bookkeeping.remove_connected(holder);
         if let Some(will) = will {
             self.publish_will(will);
         }
@@ -82,38 +82,38 @@ impl Applier<'_> {
             self.end_session(client_id);
         } else if is_member || !former.is_empty() {
             self.set_member_node(client_id, None);
-            self.hand_on_unacknowledged(client_id, former, live);
+            self.reassign_unacknowledged(client_id, former, live);
         }
     }
 
     /// Handles a takeover. The previous connection's will is published unless it has a delay, in
     /// which case resuming the session cancels it. [MQTT-3.1.3-9]
-    pub(super) fn take_over(&mut self, client_id: &str) {
+    pub(super) fn handle_takeover(&mut self, client_id: &str) {
         let (mut will, mut holder) = (None, None);
-        let control = &mut self.control;
+        let control = &mut self.bookkeeping;
         let window = self.store.sessions.take_send_window(client_id);
         self.store.sessions.shard(client_id).change(client_id, |record| {
             holder = record.holder.take();
             if holder.is_some() {
-                control.goes_away(record);
+                control.add_offline(record);
             }
             let was_connected = holder.is_some();
             if was_connected {
-                record.note_sent(None, window);
+                record.record_sent(None, window);
             }
             record.will_at = Millis::NEVER;
             let due = take_will(record);
             will = due.filter(|due| was_connected && due.will.delay_seconds == 0);
         });
-        self.control.let_go(holder);
-        self.tell_former(client_id, holder);
+        self.bookkeeping.remove_connected(holder);
+        self.notify_previous_owner(client_id, holder);
         if let Some(will) = will {
             self.publish_will(will);
         }
     }
 
     /// Notifies the worker that lost the session, so that it closes the connection.
-    fn tell_former(&mut self, client_id: &str, holder: Option<SessionHolder>) {
+    fn notify_previous_owner(&mut self, client_id: &str, holder: Option<SessionHolder>) {
         if let Some(holder) = holder {
             self.applied.ready.push(Ready { holder, client_id: ClientId::new(client_id) });
         }
@@ -121,7 +121,7 @@ impl Applier<'_> {
 
     /// Removes a session, publishes its will and reassigns its shared subscription messages.
     pub(in crate::state) fn end_session(&mut self, client_id: &str) {
-        self.remove_session(client_id, Self::announce_end);
+        self.remove_session(client_id, Self::emit_session_ended);
     }
 
     /// Like [`Self::end_session`], for a user that is removed. An event would name it.
@@ -131,29 +131,29 @@ impl Applier<'_> {
 
     fn remove_session(&mut self, client_id: &str, announce: fn(&mut Self, &SessionRecord)) {
         let window = self.store.sessions.take_send_window(client_id);
-        let Some(record) = self.store.remove(&mut self.control, client_id) else { return };
-        self.tell_former(client_id, record.holder);
+        let Some(record) = self.store.remove(&mut self.bookkeeping, client_id) else { return };
+        self.notify_previous_owner(client_id, record.holder);
         let mut record = Arc::unwrap_or_clone(record);
         if let Some(will) = take_will(&mut record) {
             self.publish_will(will);
         }
         announce(self, &record);
         if record.holder.is_some() {
-            record.note_sent(None, window);
+            record.record_sent(None, window);
         }
-        self.control.work.total += CHANGE * (1 + record.subscriptions.len() as u64);
-        self.dissolve(record);
+        self.bookkeeping.work.total += CHANGE * (1 + record.subscriptions.len() as u64);
+        self.dispose_of_queue(record);
     }
 
     /// Reassigns the shared subscription messages in a removed session's first `entries`.
-    pub(super) fn bequeath(&mut self, record: &SessionRecord, entries: usize) {
-        self.control.work.total += entries as u64 * MESSAGE;
-        let left = unacknowledged(record, entries, |_| true);
+    pub(super) fn reassign_shared_messages(&mut self, record: &SessionRecord, entries: usize) {
+        self.bookkeeping.work.total += entries as u64 * MESSAGE;
+        let left = reassignable_entries(record, entries, |_| true);
         let groups: BTreeSet<Arc<str>> =
             left.iter().filter_map(|(_, e)| e.share().cloned()).collect();
-        let groups: Vec<&str> = groups.iter().map(|tag| share_tag::group(tag)).collect();
+        let groups: Vec<&str> = groups.iter().map(|tag| share_tag::group_filter(tag)).collect();
         // Try non-durable members. Without any, the messages return for offline durable members.
-        self.hand_on(&record.client_id, left, &groups);
+        self.reassign_entries(&record.client_id, left, &groups);
     }
 
     /// `leaving` has the last message sent and the groups with connected non-durable members.
@@ -164,7 +164,7 @@ impl Applier<'_> {
         filters: &[&str],
         leaving: Option<(u64, &[&str])>,
     ) -> OperationOutcome {
-        if !self.is_current(session) {
+        if !self.is_attached(session) {
             return OperationOutcome::Stale;
         }
         self.end_subscriptions(session.client_id, filters, leaving);
@@ -175,11 +175,11 @@ impl Applier<'_> {
     pub(in crate::state) fn revoke(&mut self, client_id: &str, filter: &str) -> OperationOutcome {
         let sent_to = match self.store.sessions.shard(client_id).get(client_id) {
             Some(it) if it.holder.is_none() && it.subscriptions.position(filter).is_some() => {
-                self.control.comes_back(it);
+                self.bookkeeping.remove_offline(it);
                 it.sent_to
             }
             Some(it) if it.holder.is_none() => {
-                let closed = self.store.consumers.lock().close(client_id, filter);
+                let closed = self.store.consumers.lock().close_reader(client_id, filter);
                 return closed.map_or(OperationOutcome::Stale, |_| OperationOutcome::Done);
             }
             _ => return OperationOutcome::Stale,
@@ -187,7 +187,7 @@ impl Applier<'_> {
         // The group may have no non-durable members, and messages assigned to them would be lost.
         self.end_subscriptions(client_id, &[filter], Some((sent_to, &[])));
         if let Some(record) = self.store.sessions.shard(client_id).get(client_id) {
-            self.control.goes_away(record);
+            self.bookkeeping.add_offline(record);
         }
         OperationOutcome::Done
     }
@@ -198,7 +198,7 @@ impl Applier<'_> {
         filters: &[&str],
         leaving: Option<(u64, &[&str])>,
     ) {
-        self.catch_up(client_id);
+        self.flush_broadcasts_to(client_id);
         let number = shard_of(client_id);
         let mut has_changed = false;
         for filter in filters {
@@ -216,7 +216,7 @@ impl Applier<'_> {
             if is_membership(&subscription) {
                 // Messages already sent remain in flight. [MQTT-3.10.4-3]
                 if let Some((sent_to, live)) = leaving {
-                    self.hand_on_unsent(&key, filter, sent_to, live);
+                    self.reassign_on_leave(&key, filter, sent_to, live);
                 }
             }
         }
@@ -248,7 +248,7 @@ impl Applier<'_> {
     /// Reassigns a disconnected client's unacknowledged messages to connected members, and those of
     /// its `former` groups to any member. Sent QoS 2 messages must be completed with this client.
     /// [MQTT-4.8.2-4]
-    fn hand_on_unacknowledged(
+    fn reassign_unacknowledged(
         &mut self,
         client_id: &str,
         former: BTreeSet<Arc<str>>,
@@ -269,47 +269,52 @@ impl Applier<'_> {
         }
         let is_meant = |share: &str| others.iter().any(|other| **other == *share);
         let left = match self.store.sessions.shard(client_id).get(client_id) {
-            Some(record) => unacknowledged(record, SPAN_MAX, is_meant),
+            Some(record) => reassignable_entries(record, SPAN_MAX, is_meant),
             None => return,
         };
-        let given = self.hand_on(&key, left, live);
-        self.finish_all(client_id, &given);
+        let given = self.reassign_entries(&key, left, live);
+        self.complete_reassigned(client_id, &given);
     }
 
     /// Reassigns unsent messages after leaving a group. Messages that no member accepts remain.
-    fn hand_on_unsent(&mut self, key: &SessionKey, filter: &str, sent_to: u64, live: &[&str]) {
+    fn reassign_on_leave(&mut self, key: &SessionKey, filter: &str, sent_to: u64, live: &[&str]) {
         let left = match self.store.sessions.shard(key.as_str()).get(key.as_str()) {
             Some(record) => {
-                let mut left = unacknowledged(record, SPAN_MAX, |share| share == filter);
+                let mut left = reassignable_entries(record, SPAN_MAX, |share| share == filter);
                 left.retain(|(seq, _)| *seq > sent_to);
                 left
             }
             None => return,
         };
-        let given = self.hand_on(key, left, live);
-        self.finish_all(key.as_str(), &given);
+        let given = self.reassign_entries(key, left, live);
+        self.complete_reassigned(key.as_str(), &given);
     }
 
     /// Completes messages that were reassigned.
-    pub(super) fn finish_all(&mut self, client_id: &str, seqs: &[u64]) {
+    pub(super) fn complete_reassigned(&mut self, client_id: &str, seqs: &[u64]) {
         let mut shard = self.store.sessions.shard(client_id);
         let Some(record) = shard.get_mut(client_id) else { return };
         self.change_queue(record, |record, ledger| {
             for seq in seqs {
-                record.finish(*seq, ledger);
+                record.complete_message(*seq, ledger);
             }
         });
     }
 
     /// Reassigns group messages in order, and returns those accepted. The groups in `live` may have
     /// connected non-durable members.
-    fn hand_on(&mut self, from: &SessionKey, left: Vec<(u64, Entry)>, live: &[&str]) -> Vec<u64> {
+    fn reassign_entries(
+        &mut self,
+        from: &SessionKey,
+        left: Vec<(u64, Entry)>,
+        live: &[&str],
+    ) -> Vec<u64> {
         let (limits, log_index) = (self.limits, self.context.log_index);
         let mut given = Vec::new();
         for (seq, entry) in left {
             let share = entry.share().cloned();
             let (Some(message), Some(key)) =
-                (entry.message(), share.as_deref().map(share_tag::group))
+                (entry.message(), share.as_deref().map(share_tag::group_filter))
             else {
                 continue;
             };
@@ -321,7 +326,7 @@ impl Applier<'_> {
             let incoming = Incoming::addressed(&message, &limits, log_index, self.now);
             let has_live = live.contains(&key);
             let form = GroupForm { key, pick: Pick::Next, has_live };
-            if self.share(incoming, form, Some(from)).sessions > 0 {
+            if self.assign_to_group(incoming, form, Some(from)).sessions > 0 {
                 given.push(seq);
             }
         }
@@ -333,8 +338,9 @@ impl SessionRecord {
     /// The groups that it has left, and whose messages up to `sent_to` are unacknowledged.
     pub(super) fn former_groups(&self, sent_to: u64) -> BTreeSet<Arc<str>> {
         let sent = self.entries_from(0).take_while(|(seq, _)| *seq <= sent_to);
-        let tags = sent.filter_map(|(_, entry)| entry.share()).filter(|tag| !ReaderTag::is(tag));
-        let groups = BTreeSet::from_iter(tags.map(|tag| share_tag::group(tag)));
+        let tags =
+            sent.filter_map(|(_, entry)| entry.share()).filter(|tag| !ReaderTag::is_tag(tag));
+        let groups = BTreeSet::from_iter(tags.map(|tag| share_tag::group_filter(tag)));
         groups
             .into_iter()
             .filter(|it| self.subscriptions.position(it).is_none())
@@ -345,7 +351,7 @@ impl SessionRecord {
 
 /// A session's reassignable messages for the selected groups, within a limited number of entries.
 /// Sent QoS 2 messages are never reassigned. [MQTT-4.8.2-5]
-fn unacknowledged(
+fn reassignable_entries(
     record: &SessionRecord,
     entries_max: usize,
     is_meant: impl Fn(&str) -> bool,
@@ -354,9 +360,9 @@ fn unacknowledged(
     let meant = places.filter(|(seq, entry)| {
         entry.progress() == Progress::Waiting
             && (entry.qos() == QoS::AtLeastOnce || *seq > record.sent_to)
-            && entry
-                .share()
-                .is_some_and(|share| !ReaderTag::is(share) && is_meant(share_tag::group(share)))
+            && entry.share().is_some_and(|share| {
+                !ReaderTag::is_tag(share) && is_meant(share_tag::group_filter(share))
+            })
     });
     meant.map(|(seq, entry)| (seq, entry.clone())).collect()
 }

@@ -41,7 +41,7 @@ impl ReplicatedState {
     pub fn dormant_filters(&self, client_id: &str, policy: &Policy) -> Option<Vec<String>> {
         let shard = self.sessions.shard(client_id);
         let record = shard.get(client_id)?;
-        let is_active = Access { policy, store: self }.filter(record);
+        let is_active = Access { policy, store: self }.active_predicate(record);
         let dormant = record.subscriptions.iter().filter(|it| !is_active(it));
         Some(crate::session::inspect::dormant_filters(dormant.map(|it| &*it.filter)))
     }
@@ -54,7 +54,7 @@ impl ReplicatedState {
             if it.checked.0 != access.stamp()
                 && access.admits(it.username.as_deref(), it.client_id.as_str(), it.attachment)
             {
-                let is_active = access.filter(it);
+                let is_active = access.active_predicate(it);
                 count += it.subscriptions.iter().filter(|it| !is_active(it)).count() as u64;
             }
         });
@@ -82,7 +82,7 @@ impl Access<'_> {
 
     /// A filter for the session's subscriptions that are not dormant.
     #[cold]
-    pub(in crate::state) fn filter(
+    pub(in crate::state) fn active_predicate(
         self,
         record: &SessionRecord,
     ) -> impl Fn(&SubscriptionState) -> bool + use<> {
@@ -106,13 +106,13 @@ impl Access<'_> {
     /// Whether any of the session's subscriptions may be dormant.
     #[inline]
     pub(in crate::state) fn has_dormant(self, record: &mut SessionRecord) -> bool {
-        record.checked.0 != self.stamp() && self.check(record)
+        record.checked.0 != self.stamp() && self.recheck_dormant(record)
     }
 
     #[cold]
-    fn check(self, record: &mut SessionRecord) -> bool {
+    fn recheck_dormant(self, record: &mut SessionRecord) -> bool {
         if record.checked.0 != self.stamp() + 1 {
-            let has_dormant = !record.subscriptions.iter().all(self.filter(record));
+            let has_dormant = !record.subscriptions.iter().all(self.active_predicate(record));
             record.checked = Checked(self.stamp() + u32::from(has_dormant));
         }
         record.checked.0 != self.stamp()
@@ -124,7 +124,7 @@ impl Access<'_> {
         record: &'r SessionRecord,
         select: impl FnOnce(&'r SessionRecord) -> I,
     ) -> bool {
-        record.checked.0 == self.stamp() || select(record).any(self.filter(record))
+        record.checked.0 == self.stamp() || select(record).any(self.active_predicate(record))
     }
 }
 

@@ -21,7 +21,7 @@ pub(crate) struct Downtime {
 impl Downtime {
     /// Notes a batch. If it is the first of its process, the time since the last was an outage.
     #[inline]
-    pub(in crate::state) fn note_batch(&mut self, now: Millis, is_first: bool) {
+    pub(in crate::state) fn record_batch(&mut self, now: Millis, is_first: bool) {
         if is_first
             && let Some(last) = self.last_batch.filter(|it| now.since(*it) >= OUTAGE_MILLIS_MIN)
         {
@@ -32,7 +32,7 @@ impl Downtime {
     }
 
     /// Makes the time until the next batch count as uptime.
-    pub(crate) const fn forget_last_batch(&mut self) {
+    pub(crate) const fn clear_last_batch(&mut self) {
         self.last_batch = None;
     }
 
@@ -44,7 +44,7 @@ impl Downtime {
 impl Applier<'_> {
     /// Extends an offline session by the downtime since its client left, if the cap applies to it.
     pub(in crate::state) fn exclude_downtime(&self, client_id: &str) {
-        let (downtime, cap) = (&self.control.downtime, self.limits.expiry_max_seconds);
+        let (downtime, cap) = (&self.bookkeeping.downtime, self.limits.expiry_max_seconds);
         if downtime.outages.is_empty() {
             return;
         }

@@ -13,7 +13,7 @@ fn each_message_goes_to_one_member_and_a_leaving_members_messages_are_reassigned
     for (client, attachment) in [("a", a), ("b", b), ("c", c)] {
         machine.subscribe(session(client, attachment), "$share/g/t", AtLeastOnce);
     }
-    machine.one(detach(session("c", c), 0));
+    machine.run_one(detach(session("c", c), 0));
     for payload in ["1", "2", "3", "4"] {
         assert_eq!(machine.publish("t", payload, AtLeastOnce), DONE);
     }
@@ -21,12 +21,13 @@ fn each_message_goes_to_one_member_and_a_leaving_members_messages_are_reassigned
     assert_eq!(machine.payloads("b"), ["2", "4"]);
     assert!(machine.payloads("c").is_empty(), "others are connected");
     // `a` leaves: its unacknowledged messages, sent or not, go to the connected members.
-    machine.one(detach(session("a", a), 1));
+    machine.run_one(detach(session("a", a), 1));
     assert!(machine.payloads("a").is_empty());
     assert_eq!(machine.payloads("b"), ["2", "4", "1", "3"]);
-    machine.one(Operation::Discard { client_id: "a" });
+    machine.run_one(Operation::Discard { client_id: "a" });
     machine.restore();
-    machine.one(Operation::Unsubscribe { session: session("b", b), filters: vec!["$share/g/t"] });
+    machine
+        .run_one(Operation::Unsubscribe { session: session("b", b), filters: vec!["$share/g/t"] });
     machine.publish("t", "5", AtLeastOnce);
     assert_eq!(machine.payloads("c"), ["5"], "the only member is away");
 }
@@ -40,8 +41,8 @@ fn qos_2_that_was_sent_stays_with_its_member_and_ends_with_it() {
         machine.publish("t", payload, ExactlyOnce);
     }
     machine.subscribe(session("b", b), "$share/g/t", ExactlyOnce);
-    machine.one(Operation::Receive { session: session("a", a), seqs: vec![1] });
-    machine.one(detach(session("a", a), 2));
+    machine.run_one(Operation::Receive { session: session("a", a), seqs: vec![1] });
+    machine.run_one(detach(session("a", a), 2));
     assert_eq!(machine.payloads("a"), ["-", "2"], "received, and perhaps received");
     assert_eq!(machine.payloads("b"), ["3"]);
     let again = machine.attach("a");
@@ -50,7 +51,7 @@ fn qos_2_that_was_sent_stays_with_its_member_and_ends_with_it() {
     machine.publish("t", "5", ExactlyOnce);
     assert_eq!(machine.payloads("a"), ["-", "2", "4"]);
     // The session of a client that is connected ends: anything may have been sent.
-    machine.one(detach(session("b", b), 9));
+    machine.run_one(detach(session("b", b), 9));
     let applied = machine.run(&[Operation::Discard { client_id: "a" }]);
     assert!(applied.live.is_empty(), "to nobody else");
     assert_eq!((machine.payloads("b").len(), again), (2, 3));
@@ -66,7 +67,7 @@ fn messages_that_no_other_member_can_take_stay_with_the_leaving_member() {
     machine.publish("t", "1", AtLeastOnce);
     machine.subscribe(session("b", b), "$share/g/t", AtLeastOnce);
     machine.publish("t", "2", AtLeastOnce);
-    machine.one(detach(session("a", a), 0));
+    machine.run_one(detach(session("a", a), 0));
     assert_eq!(machine.payloads("a"), ["1"], "`b` has no room");
     assert_eq!(machine.payloads("b"), ["2"]);
 }
@@ -74,7 +75,7 @@ fn messages_that_no_other_member_can_take_stay_with_the_leaving_member() {
 /// [MQTT-4.8.2-4] [MQTT-4.8.2-5]
 #[test]
 fn in_flight_qos_2_messages_of_an_ended_member_are_not_reassigned() {
-    for (qos, was_sent, goes_on) in
+    for (qos, was_sent, continues) in
         [(ExactlyOnce, true, false), (ExactlyOnce, false, true), (AtLeastOnce, true, true)]
     {
         let mut machine = Machine::new();
@@ -83,35 +84,39 @@ fn in_flight_qos_2_messages_of_an_ended_member_are_not_reassigned() {
             machine.subscribe(session(id, attachment), "$share/g/t", qos);
         }
         machine.publish("t", "x", qos);
-        let has_it = |machine: &Machine, id| !machine.waiting(id).is_empty();
+        let has_it = |machine: &Machine, id| !machine.queued(id).is_empty();
         let (holders, others): (Vec<_>, Vec<_>) =
             members.into_iter().partition(|(id, _)| has_it(&machine, id));
         let ([(holder, attachment)], [(other, _)]) = (&holders[..], &others[..]) else { panic!() };
-        machine.one(Operation::Detach {
+        machine.run_one(Operation::Detach {
             session: session(holder, *attachment),
-            sent_to: if was_sent { machine.waiting(holder)[0].0 } else { 0 },
+            sent_to: if was_sent { machine.queued(holder)[0].0 } else { 0 },
             is_will_dropped: false,
             expiry_seconds: Some(0),
         });
         assert!(!machine.store.sessions().contains(holder));
-        assert_eq!(has_it(&machine, other), goes_on, "{qos:?} {was_sent}");
+        assert_eq!(has_it(&machine, other), continues, "{qos:?} {was_sent}");
     }
 }
 
 #[test]
 fn the_unsent_messages_of_a_deleted_users_member_go_to_another_member() {
-    let mut machine = Machine::fleet(0);
+    let mut machine = Machine::with_fleet(0);
     let [deleted, other] = ["a", "b"].map(|id| session(id, machine.attach(id)));
     machine.subscribe(deleted, "$share/g/t", AtLeastOnce);
     let job = message("t", "job", AtLeastOnce);
-    let groups = vec![crate::state::apply::next_of("$share/g/t")];
-    machine.one(Operation::PublishAccepted { shards: 0, groups, message: MessageForm::of(&job) });
+    let groups = vec![crate::state::apply::round_robin_group("$share/g/t")];
+    machine.run_one(Operation::PublishAccepted {
+        shards: 0,
+        groups,
+        message: MessageForm::of(&job),
+    });
     machine.subscribe(other, "$share/g/t", AtLeastOnce);
     machine
         .store
         .end_sessions_of(&broker_policy::Impact::Everyone, |it| it.client_id.as_str() == "a");
     machine.restore();
-    machine.settle(|_| 0);
+    machine.run_until_idle(|_| 0);
     assert_eq!(machine.payloads("b"), ["job"]);
     assert_eq!(machine.store.totals().sessions, 1);
 }

@@ -8,7 +8,7 @@ use broker_policy::{Policy, realm};
 use super::record::SessionRecord;
 use super::table::Slot;
 use crate::session::Since;
-use crate::session::inspect::{filters, queued, unix_seconds};
+use crate::session::inspect::{filters, queued_summary, unix_seconds};
 use crate::state::store::ReplicatedState;
 use crate::types::Claim;
 
@@ -26,16 +26,17 @@ impl ReplicatedState {
     pub fn list_offline(&self, shards: impl Iterator<Item = usize>, page: &mut ClientPage<'_>) {
         if let Some(query) = page.plain_query() {
             let after = query.after.as_ref().map(|last| last.client_id.clone());
-            return self.sessions.in_turns(shards, after, |_, shard, after| {
+            return self.sessions.interleave_shards(shards, after, |_, shard, after| {
                 let slots =
-                    shard.table.slots_after(after.as_deref()).filter(|it| shard.is_away(*it));
-                page.offer_sorted(slots, |slot| Some(self.listed(shard.table.at(slot)?))).map(Some)
+                    shard.table.slots_after(after.as_deref()).filter(|it| shard.is_offline(*it));
+                page.offer_sorted(slots, |slot| Some(self.list_entry(shard.table.at(slot)?)))
+                    .map(Some)
             });
         }
-        self.sessions.in_turns(shards, 0, |_, shard, from| {
-            let offline = |slot| shard.table.at(slot).filter(|_| shard.is_away(slot));
+        self.sessions.interleave_shards(shards, 0, |_, shard, from| {
+            let offline = |slot| shard.table.at(slot).filter(|_| shard.is_offline(slot));
             let slots = from..shard.table.slot_count();
-            page.offer_some(slots, |slot| Some(self.listed(offline(slot as Slot)?)))
+            page.offer_some(slots, |slot| Some(self.list_entry(offline(slot as Slot)?)))
         });
     }
 
@@ -52,14 +53,14 @@ impl ReplicatedState {
         shard.get(client_id).map_or_else(StoredQueue::default, |record| StoredQueue {
             messages: record.messages,
             bytes: record.bytes,
-            waiting_since: self.listed(record).waiting_since(),
+            waiting_since: self.list_entry(record).waiting_since(),
             drops: drops(record),
         })
     }
 
     /// One session's details. Reads queued messages from disk, and omits unreadable ones.
     #[must_use]
-    pub fn client(&self, client_id: &str, policy: &Policy) -> Option<ClientDetail> {
+    pub fn client_detail(&self, client_id: &str, policy: &Policy) -> Option<ClientDetail> {
         let shard = self.sessions.shard(client_id);
         let record = shard.get(client_id)?;
         let mut oldest = Vec::new();
@@ -67,10 +68,10 @@ impl ReplicatedState {
         let readers = self.consumers.readers_of(client_id);
         let ordinary = record.subscriptions.iter().map(|one| (&*one.filter, one.options));
         let mut detail = ClientDetail {
-            summary: self.listed(record).summary(),
+            summary: self.list_entry(record).summary(),
             session_expiry_seconds: record.expiry_seconds,
             will_topic: record.will.as_ref().map(|will| will.message.topic().to_owned()),
-            filters: filters(ordinary.chain(readers.iter().map(|reader| reader.listed()))),
+            filters: filters(ordinary.chain(readers.iter().map(|reader| reader.as_subscription()))),
             drops: drops(record),
             groups: policy.groups_of(record.username.as_deref()),
             ..ClientDetail::default()
@@ -78,12 +79,12 @@ impl ReplicatedState {
         drop(shard);
         detail.queue.extend(oldest.into_iter().filter_map(|outbound| {
             let message = outbound.message?.load().ok()?;
-            Some(queued(&message, outbound.qos))
+            Some(queued_summary(&message, outbound.qos))
         }));
         Some(detail)
     }
 
-    fn listed<'a>(&self, record: &'a SessionRecord) -> Listed<'a> {
+    fn list_entry<'a>(&self, record: &'a SessionRecord) -> Listed<'a> {
         Listed { record, started_at: self.started_at() }
     }
 }
@@ -104,7 +105,7 @@ impl ListedClient for Listed<'_> {
     }
 
     fn username(&self) -> Option<&str> {
-        realm::name_of(self.record.username.as_deref())
+        realm::login_name(self.record.username.as_deref())
     }
 
     fn address(&self) -> Option<Cow<'_, str>> {
@@ -132,7 +133,7 @@ impl ListedClient for Listed<'_> {
         ClientSummary {
             client_id: self.client_id().to_owned(),
             username: user.name.map(str::to_owned),
-            source: user.source.map(str::to_owned),
+            source: user.provider.map(str::to_owned),
             connected: self.connected(),
             durable: true,
             subscriptions: self.record.subscriptions.len() as u64,
@@ -162,7 +163,7 @@ mod tests {
         let mut machine = Machine::new();
         let [away, _] = ["away", "here"].map(|id| session(id, machine.attach(id)));
         machine.subscribe(away, "#", QoS::AtLeastOnce);
-        machine.one(detach(away, 0));
+        machine.run_one(detach(away, 0));
         let arrival = machine.now.0 as i64 / 1_000;
         for _ in 0..2 {
             machine.publish("t", "x", QoS::AtLeastOnce);
@@ -190,8 +191,8 @@ mod tests {
         let mut machine = Machine::new();
         for (username, expected) in [("ann", "pumps"), (&*bob.stored_name("bob"), "staff")] {
             let form = AttachForm { username: Some(username), ..attach_form("a") };
-            machine.one(Operation::Attach(form));
-            assert_eq!(machine.store.client("a", &policy).unwrap().groups, [expected]);
+            machine.run_one(Operation::Attach(form));
+            assert_eq!(machine.store.client_detail("a", &policy).unwrap().groups, [expected]);
         }
     }
 }

@@ -56,12 +56,12 @@ fn a_full_queue_frees_capacity_as_soon_as_a_message_has_expired() {
     machine.limits.messages_max = 2;
     let session = session("away", machine.attach("away"));
     machine.subscribe(session, "t", QoS::AtLeastOnce);
-    machine.one(detach(session, 0));
+    machine.run_one(detach(session, 0));
     let start = machine.now.0;
     let mut publish = |at: u64, payload: &str, until: u64| {
         machine.now = Millis(start + at);
         let lasting = message("t", payload, QoS::AtLeastOnce);
-        let message = Message::new(&lasting.publish().unwrap(), Millis(start + until)).unwrap();
+        let message = Message::new(&lasting.as_publish().unwrap(), Millis(start + until)).unwrap();
         machine.publish_from(None, &message) == OperationOutcome::Done
     };
     assert!(publish(0, "a", 90_000) && publish(0, "b", 5_000));
@@ -79,10 +79,10 @@ fn a_long_full_queue_is_searched_for_expired_messages_once_a_second() {
         machine.limits.messages_max = SHORT_QUEUE_MAX as u64 + 1;
         let session = session("away", machine.attach("away"));
         machine.subscribe(session, "t", QoS::AtLeastOnce);
-        machine.one(detach(session, 0));
+        machine.run_one(detach(session, 0));
         let (start, lasting) = (machine.now, message("t", "x", QoS::AtLeastOnce));
         for millis in 1..=machine.limits.messages_max {
-            let message = Message::new(&lasting.publish().unwrap(), start.plus(millis)).unwrap();
+            let message = Message::new(&lasting.as_publish().unwrap(), start.plus(millis)).unwrap();
             machine.publish_from(None, &message);
         }
         let taken = [999, 1_000].map(|millis| {

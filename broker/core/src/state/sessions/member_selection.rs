@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::queue_entry::Entry;
-use super::shard::{Incoming, KeepCount};
+use super::shard::{EnqueueCount, Incoming};
 use super::shared_subscription::{MEMBERS_ASKED_MAX, Member};
 use crate::cluster_state::Feature;
 use crate::session::share_tag;
@@ -17,23 +17,25 @@ const SKIPPED_MAX: usize = 16;
 impl Applier<'_> {
     /// Assigns a message to one group member with capacity, preferring connected members (durable
     /// or not) to offline ones. `left` is the session that it is being reassigned from.
-    pub(in crate::state) fn share(
+    pub(in crate::state) fn assign_to_group(
         &mut self,
         incoming: Incoming<'_>,
         form: GroupForm<'_>,
         left: Option<&SessionKey>,
-    ) -> KeepCount {
-        let mut kept = KeepCount::default();
-        if self.share_among(&incoming, form, true, left, &mut kept) {
+    ) -> EnqueueCount {
+        let mut kept = EnqueueCount::default();
+        if self.assign_to_member(&incoming, form, true, left, &mut kept) {
             return kept;
         }
         if form.has_live {
             self.reassign(form.key, incoming.message);
-            return KeepCount { sessions: 1, ..KeepCount::default() };
+            return EnqueueCount { sessions: 1, ..EnqueueCount::default() };
         }
-        if !self.share_among(&incoming, form, false, left, &mut kept) && incoming.limits.refuses {
+        if !self.assign_to_member(&incoming, form, false, left, &mut kept)
+            && incoming.limits.refuses
+        {
             // It is too late to refuse the message.
-            return self.share(
+            return self.assign_to_group(
                 Incoming { limits: &incoming.limits.times(u64::MAX), ..incoming },
                 form,
                 left,
@@ -43,13 +45,13 @@ impl Applier<'_> {
     }
 
     /// Assigns a message to the first connected or offline member with capacity; false if none.
-    fn share_among(
+    fn assign_to_member(
         &mut self,
         incoming: &Incoming<'_>,
         form: GroupForm<'_>,
         are_connected: bool,
         left: Option<&SessionKey>,
-        kept: &mut KeepCount,
+        kept: &mut EnqueueCount,
     ) -> bool {
         let sessions = &self.store.sessions;
         let (index, mut last, mut is_taken) = (sessions.read_index(), None, false);
@@ -60,19 +62,19 @@ impl Applier<'_> {
         let is_forced = incoming.limits.refuses && offers.is_some() && are_connected;
         let limits = if is_forced { incoming.limits.times(u64::MAX) } else { *incoming.limits };
         let incoming = &Incoming { limits: &limits, ..*incoming };
-        let candidates = || group.candidates(form.pick, index.turns.value(key), are_connected);
+        let candidates = || group.candidates(form.pick, index.last_picks.value(key), are_connected);
         let prefers_free = are_connected
             && matches!(form.pick, Pick::Next | Pick::Near(_))
             && !lock(&sessions.windows).is_empty();
-        let free =
-            prefers_free.then(|| candidates().take(SKIPPED_MAX).find(|it| sessions.is_free(&it.0)));
+        let free = prefers_free
+            .then(|| candidates().take(SKIPPED_MAX).find(|it| sessions.has_free_slot(&it.0)));
         for (asked, (session, member)) in (1..).zip(free.flatten().into_iter().chain(candidates()))
         {
             if left == Some(session) || incoming.message.qos() == QoS::AtMostOnce {
                 continue;
             }
             if !sessions.is_dormant_member(self.access(), session.as_str(), key) {
-                let one = self.give_member(incoming, &tag, session, *member);
+                let one = self.enqueue_for_member(incoming, &tag, session, *member);
                 if one.sessions > 0 {
                     (*kept, last, is_taken) = (one, Some(session.clone()), true);
                     break;
@@ -87,32 +89,34 @@ impl Applier<'_> {
         let key = Arc::clone(key);
         drop(index);
         if let Some(last) = last {
-            sessions.write_index().turns.set(&key, last);
+            sessions.write_index().last_picks.set(&key, last);
         }
         is_taken
     }
 
     /// Enqueues a QoS 1 or 2 message for one member, if it has capacity.
-    pub(super) fn give_member(
+    pub(super) fn enqueue_for_member(
         &mut self,
         incoming: &Incoming<'_>,
         tag: &Arc<str>,
         session: &SessionKey,
         member: Member,
-    ) -> KeepCount {
+    ) -> EnqueueCount {
         let (message, id) = (incoming.message, session.as_str());
         let retain = member.options.retain_as_published && message.retain();
         let entry = Entry::new(message, member.options.qos.min(message.qos()), retain);
-        let entry = entry.by(member.id.map(|id| [id].into()), Some(Arc::clone(tag)));
-        self.catch_up(id);
+        let entry =
+            entry.with_subscriptions(member.id.map(|id| [id].into()), Some(Arc::clone(tag)));
+        self.flush_broadcasts_to(id);
         let mut shard = self.store.sessions.shard(id);
         // Spares the next message the evaluation of the ACLs.
         if let Some((access, record)) = self.access().zip(shard.get_mut(id)) {
             access.has_dormant(record);
         }
-        let kept = shard.give(id, entry, incoming, &mut self.control.queues, &mut self.applied);
+        let kept =
+            shard.enqueue(id, entry, incoming, &mut self.bookkeeping.queues, &mut self.applied);
         drop(shard);
-        self.count_kept(kept, incoming);
+        self.count_enqueued(kept, incoming);
         kept
     }
 }

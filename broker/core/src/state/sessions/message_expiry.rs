@@ -15,13 +15,13 @@ impl ReplicatedState {
     #[must_use]
     pub fn find_expired(&self, now: Millis) -> Vec<Vec<u8>> {
         let (mut batches, mut batch, mut batch_cost) = (Vec::new(), Vec::new(), 0);
-        self.sessions.in_turns(0..SHARDS, None, |_, shard, after: Option<String>| {
+        self.sessions.interleave_shards(0..SHARDS, None, |_, shard, after: Option<String>| {
             let mut visited = 0;
             for record in shard.iter_after(after.as_deref()) {
                 let client_id = record.client_id.as_str();
                 let cost = SESSION_ENTRIES + record.queue.len().min(SPAN_MAX);
                 let is_offline = record.holder.is_none() && !record.is_remnant();
-                if is_offline && record.expired(now).next().is_some() {
+                if is_offline && record.expired_seqs(now).next().is_some() {
                     let _ = Operation::DropExpired { client_id }.encode(&mut batch);
                     batch_cost += cost + client_id.len();
                 }
@@ -50,7 +50,7 @@ impl Applier<'_> {
             record.drop_expired(
                 self.now,
                 &self.limits,
-                &mut self.control.queues,
+                &mut self.bookkeeping.queues,
                 &mut self.applied,
             );
         }
@@ -73,7 +73,7 @@ mod tests {
             let expires_at = machine.now.plus_seconds(seconds);
             machine.publish_from(None, &message("t", payload, AtLeastOnce).expiring_at(expires_at));
         }
-        machine.one(detach(sessions[0], 1));
+        machine.run_one(detach(sessions[0], 1));
         assert!(machine.store.find_expired(machine.now).is_empty());
         machine.now = machine.now.plus_seconds(2);
         let operations = machine.store.find_expired(machine.now).concat().into();

@@ -113,7 +113,7 @@ impl SessionStore {
 
     /// Whether the session is still attached to this connection.
     #[must_use]
-    pub fn is_held(&self, client_id: &str, attachment: u64) -> bool {
+    pub fn is_attached(&self, client_id: &str, attachment: u64) -> bool {
         let shard = self.shard(client_id);
         let record = shard.get(client_id);
         record.is_some_and(|r| r.attachment == attachment && r.holder.is_some())
@@ -121,7 +121,7 @@ impl SessionStore {
 
     /// Where the session's client is connected, and its attachment ID.
     #[must_use]
-    pub fn holding(&self, client_id: &str) -> Option<(SessionHolder, u64)> {
+    pub fn attachment_of(&self, client_id: &str) -> Option<(SessionHolder, u64)> {
         let shard = self.shard(client_id);
         let record = shard.get(client_id)?;
         record.holder.map(|holder| (holder, record.attachment))
@@ -140,9 +140,9 @@ impl SessionStore {
     }
 
     /// Fills in a topic's durable recipients.
-    pub fn route(&self, topic: &str, route: &mut DurableRoute) {
+    pub fn fill_route(&self, topic: &str, route: &mut DurableRoute) {
         if self.has_subscriptions.load(Ordering::Acquire) {
-            self.read_index().route(topic, route);
+            self.read_index().fill_route(topic, route);
         } else {
             *route = DurableRoute::default();
         }

@@ -21,7 +21,7 @@ pub struct OldestQueued {
     /// Among sessions whose client is connected.
     pub connected: Duration,
     /// Among offline sessions.
-    pub away: Duration,
+    pub offline: Duration,
 }
 
 /// The earlier samples of all queues that are not empty.
@@ -69,7 +69,7 @@ impl QueueAges {
                 earlier.front().is_some_and(|it| it.session == *session && it.slot == slot);
             let known = if is_known { earlier.pop_front() } else { None };
             let mut history = known.unwrap_or_else(|| History::new(slot, session.clone()));
-            history.follow(
+            history.record_sample(
                 record.holder.is_some(),
                 &(record.first_seq..record.next_seq()),
                 now,
@@ -86,7 +86,7 @@ impl History {
         Self { slot, session, is_connected: false, marks: Vec::with_capacity(1) }
     }
 
-    fn follow(
+    fn record_sample(
         &mut self,
         is_connected: bool,
         seqs: &Range<u64>,
@@ -96,7 +96,7 @@ impl History {
         if std::mem::replace(&mut self.is_connected, is_connected) != is_connected {
             self.marks.clear();
         }
-        let longest = if is_connected { &mut oldest.connected } else { &mut oldest.away };
+        let longest = if is_connected { &mut oldest.connected } else { &mut oldest.offline };
         *longest = self.age(seqs, now).max(*longest);
     }
 
@@ -125,9 +125,9 @@ mod tests {
         let mut history = History::new(0, SessionKey::from("pump"));
         let sample = |(minute, (is_connected, seqs))| {
             let mut oldest = OldestQueued::default();
-            history.follow(is_connected, &seqs, Duration::from_mins(minute), &mut oldest);
+            history.record_sample(is_connected, &seqs, Duration::from_mins(minute), &mut oldest);
             assert!(history.marks.len() < 40);
-            (oldest.connected.as_secs() / 60, oldest.away.as_secs() / 60)
+            (oldest.connected.as_secs() / 60, oldest.offline.as_secs() / 60)
         };
         (0..).zip(samples).map(sample).collect()
     }

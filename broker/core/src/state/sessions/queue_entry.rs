@@ -70,7 +70,7 @@ impl Entry {
     }
 
     /// Sets the matched Subscription Identifiers and the shared subscription.
-    pub(in crate::state) fn by(
+    pub(in crate::state) fn with_subscriptions(
         self,
         subscription_ids: Option<Box<[SubscriptionId]>>,
         share: Option<Arc<str>>,
@@ -97,7 +97,7 @@ impl Entry {
         self.stored().map(|message| message.tagged(()))
     }
 
-    fn terms(&self) -> Terms {
+    fn delivery_options(&self) -> Terms {
         match &self.0 {
             Kind::Plain(message) => message.tag,
             Kind::WithOrigin(entry) => entry.message.tag,
@@ -110,15 +110,15 @@ impl Entry {
     }
 
     pub(in crate::state) fn qos(&self) -> QoS {
-        self.terms().qos
+        self.delivery_options().qos
     }
 
     pub(in crate::state) fn retain(&self) -> bool {
-        self.terms().retain
+        self.delivery_options().retain
     }
 
     pub(super) fn since(&self) -> Since {
-        Since(u32::from_ne_bytes(self.terms().since))
+        Since(u32::from_ne_bytes(self.delivery_options().since))
     }
 
     pub(in crate::state) fn set_since(&mut self, since: Since) {
@@ -146,7 +146,7 @@ impl Entry {
     }
 
     /// Releases the message, and returns the previous entry.
-    pub(super) fn spend(&mut self, progress: Progress) -> Self {
-        std::mem::replace(self, Self(Kind::Spent(self.terms(), progress)))
+    pub(super) fn release_message(&mut self, progress: Progress) -> Self {
+        std::mem::replace(self, Self(Kind::Spent(self.delivery_options(), progress)))
     }
 }

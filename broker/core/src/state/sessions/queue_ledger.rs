@@ -37,23 +37,23 @@ impl QueueLedger {
     }
 
     /// Brings the totals up to date with a session's queue.
-    pub(in crate::state) fn count(&mut self, before: Load, after: Load) {
+    pub(in crate::state) fn update_totals(&mut self, before: Load, after: Load) {
         self.queued = self.queued + after - before;
     }
 
     /// Whether a queue has this shared message.
-    pub(super) fn has<Tag>(&self, message: &StoredMessage<Tag>) -> bool {
+    pub(super) fn is_queued<Tag>(&self, message: &StoredMessage<Tag>) -> bool {
         !self.shared.is_empty() && self.shared.contains_key(&message.key())
     }
 
     /// Notes new entries of a message. Without `is_shared`, it is looked up but not remembered.
-    pub(in crate::state) fn hold<Tag>(
+    pub(in crate::state) fn add_entries<Tag>(
         &mut self,
         message: &StoredMessage<Tag>,
         entries: u32,
         is_shared: bool,
     ) {
-        if entries > 0 && (is_shared || self.has(message)) {
+        if entries > 0 && (is_shared || self.is_queued(message)) {
             let holders = self.shared.entry(message.key()).or_default();
             self.repeated_bytes +=
                 u64::from(entries - u32::from(*holders == 0)) * message.bytes() as u64;
@@ -72,7 +72,7 @@ impl QueueLedger {
     #[inline]
     pub(in crate::state) fn release(&mut self, team: TeamId, entry: &Entry) {
         if team != TeamId::default() {
-            self.teams.release(team, entry);
+            self.teams.remove_entry(team, entry);
         }
         if !self.shared.is_empty() {
             self.release_shared(entry);

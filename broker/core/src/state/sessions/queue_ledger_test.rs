@@ -28,7 +28,7 @@ fn quota() -> Policy {
 }
 
 fn fleet(devices: usize) -> Machine {
-    let mut machine = Machine::fleet(0);
+    let mut machine = Machine::with_fleet(0);
     (0..devices).for_each(|it| _ = machine.connect_device(&format!("paint.d{it:04}"), false));
     machine
 }
@@ -45,11 +45,11 @@ proptest! {
         let (mut leader, mut replica) = (fleet(devices), fleet(devices));
         leader.limits.bytes_total_max = 20_000;
         for machine in [&leader, &replica].into_iter().filter(|_| has_quota) {
-            machine.store.follow_quotas(quota().team_quotas());
+            machine.store.update_quotas(quota().team_quotas());
         }
         for (kind, device, size) in steps {
             let client_id = format!("paint.d{device:04}");
-            let attachment = leader.store.sessions().holding(&client_id).map_or(0, |it| it.1);
+            let attachment = leader.store.sessions().attachment_of(&client_id).map_or(0, |it| it.1);
             let own = session(&client_id, attachment);
             let topic = if kind < 2 { "all/x".to_owned() } else { format!("own/{client_id}/x") };
             let message = message(&topic, &"x".repeat(size), QoS::AtLeastOnce);
@@ -73,7 +73,7 @@ proptest! {
             let batch = leader.batch(&[operation]);
             prop_assert_eq!(leader.apply(&batch).outcomes, replica.apply(&batch).outcomes);
             for machine in [&leader, &replica] {
-                let counted = machine.store.control().queues.payload_bytes();
+                let counted = machine.store.bookkeeping().queues.payload_bytes();
                 prop_assert_eq!(counted, stored_bytes(machine));
                 let of_team = machine.store.team_uses().into_values().next().map(|it| it.load());
                 let all = super::queue_ledger::cost(machine.store.queued_messages(), counted);
@@ -81,18 +81,18 @@ proptest! {
             }
         }
         for client_id in (0..devices).map(|device| format!("paint.d{device:04}")) {
-            prop_assert_eq!(leader.waiting(&client_id), replica.waiting(&client_id));
+            prop_assert_eq!(leader.queued(&client_id), replica.queued(&client_id));
         }
     }
 }
 
 #[test]
 fn a_user_with_ever_more_sessions_leaves_capacity_for_the_sessions_of_others() {
-    let mut machine = Machine::fleet(256);
+    let mut machine = Machine::with_fleet(256);
     machine.limits.sessions_max = 256;
     let mut attach = |username| {
         let form = crate::state::AttachForm { username, ..attach_form("new") };
-        machine.one(Operation::Attach(form)) != crate::state::OperationOutcome::Full
+        machine.run_one(Operation::Attach(form)) != crate::state::OperationOutcome::Full
     };
     assert_eq!([attach(Some("fleet")), attach(None)], [false, true]);
     let replaced = machine.connect_device("d0000", true).outcomes;
@@ -102,7 +102,7 @@ fn a_user_with_ever_more_sessions_leaves_capacity_for_the_sessions_of_others() {
 #[test]
 fn a_batch_carries_the_proposers_measurement() {
     let mut machine = fleet(1);
-    machine.store.follow_quotas(quota().team_quotas());
+    machine.store.update_quotas(quota().team_quotas());
     machine.publish("all/x", "x", QoS::AtLeastOnce);
     (machine.limits.messages_total_max, machine.limits.refuses) = (7, true);
     let batch = machine.batch(&[Operation::Expire { sessions_max: 1 }]);
@@ -113,7 +113,7 @@ fn a_batch_carries_the_proposers_measurement() {
 
 #[test]
 fn a_pending_broadcast_counts_once_before_and_after_a_session_has_it() {
-    let mut machine = Machine::fleet(130);
+    let mut machine = Machine::with_fleet(130);
     machine.publish("all/x", &"x".repeat(10_000), QoS::AtLeastOnce);
     let before = machine.store.queued_bytes();
     machine.publish("own/d0001/x", "", QoS::AtLeastOnce);
@@ -126,10 +126,10 @@ fn refusing_queues_take_no_broadcast_beyond_their_teams_quota() {
     (0..130).for_each(|it| _ = machine.connect_device(&format!("weld.d{it:04}"), false));
     (machine.limits.bytes_total_max, machine.limits.refuses) = (300_000, true);
     machine.policy = quota();
-    machine.store.follow_quotas(quota().team_quotas());
+    machine.store.update_quotas(quota().team_quotas());
     for _ in 0..20 {
         machine.publish("all/x", &"x".repeat(10_000), QoS::AtLeastOnce);
-        machine.settle(|it| it.messages);
+        machine.run_until_idle(|it| it.messages);
     }
-    assert_eq!(machine.waiting("paint.d0000").len(), 8);
+    assert_eq!(machine.queued("paint.d0000").len(), 8);
 }

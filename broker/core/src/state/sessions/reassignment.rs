@@ -99,7 +99,7 @@ impl SessionRecord {
 
 impl SessionStore {
     /// Whether a connected member has a free in-flight slot, as far as the state knows.
-    pub(crate) fn is_free(&self, client_id: &SessionKey) -> bool {
+    pub(crate) fn has_free_slot(&self, client_id: &SessionKey) -> bool {
         self.window(client_id)
             .is_none_or(|window| self.backlog(client_id.as_str()) < Some(window.busy_at.into()))
     }
@@ -122,7 +122,7 @@ impl SessionStore {
         access: Option<Access<'_>>,
     ) -> impl Iterator<Item = (SessionKey, Member)> {
         self.active_members(key, pick, access)
-            .filter(move |(id, _)| id.as_str() != except && self.is_free(id))
+            .filter(move |(id, _)| id.as_str() != except && self.has_free_slot(id))
     }
 
     /// The connected members whose membership is not dormant.
@@ -135,8 +135,8 @@ impl SessionStore {
         // The index lock must not be held while a worker locks a shard.
         let index = self.read_index();
         let group = index.groups.get_key_value(key).into_iter();
-        let members =
-            group.flat_map(|(key, group)| group.candidates(pick, index.turns.value(key), true));
+        let members = group
+            .flat_map(|(key, group)| group.candidates(pick, index.last_picks.value(key), true));
         let members = Vec::from_iter(members.take(MEMBERS_ASKED_MAX).cloned());
         members.into_iter().filter(move |(id, _)| !self.is_dormant_member(access, id.as_str(), key))
     }
@@ -236,7 +236,7 @@ impl Applier<'_> {
                 form.busy.and_then(|_| share_tag::next_round(entry.share()?, form.key, u8::MAX));
             match receivers.next().filter(|_| next_round.is_none()) {
                 Some((id, member))
-                    if self.give_member(&incoming, &key, id, *member).sessions > 0 => {}
+                    if self.enqueue_for_member(&incoming, &key, id, *member).sessions > 0 => {}
                 None if live_bytes <= limits.bytes_max / 8 => {
                     live_bytes += message.bytes() as u64;
                     self.reassign(next_round.as_deref().unwrap_or(form.key), &message);
@@ -253,7 +253,7 @@ impl Applier<'_> {
             }
             moved.push(seq);
         }
-        self.finish_all(client_id, &moved);
+        self.complete_reassigned(client_id, &moved);
         OperationOutcome::Done
     }
 
@@ -264,7 +264,7 @@ impl Applier<'_> {
         session: SessionRef<'_>,
         seqs: &[u64],
     ) -> OperationOutcome {
-        if !self.is_current(session) {
+        if !self.is_attached(session) {
             return OperationOutcome::Stale;
         }
         if let Some(record) =
@@ -272,9 +272,12 @@ impl Applier<'_> {
         {
             self.change_queue(record, |record, ledger| {
                 for &seq in seqs {
-                    let Some(entry) = record.finish(seq, ledger) else { continue };
-                    entry.stored().into_iter().for_each(|message| ledger.hold(message, 1, false));
-                    ledger.teams.hold(record.team, &entry);
+                    let Some(entry) = record.complete_message(seq, ledger) else { continue };
+                    entry
+                        .stored()
+                        .into_iter()
+                        .for_each(|message| ledger.add_entries(message, 1, false));
+                    ledger.teams.add_entry(record.team, &entry);
                     record.push(entry);
                 }
             });

@@ -109,7 +109,7 @@ pub(in crate::state) struct SessionRecord {
     /// QoS 2 messages that the client has published and not released.
     pub(in crate::state) inbound: PacketIds,
     /// The low bits of the log index at which the worker was last notified of new messages. Not replicated.
-    pub(in crate::state) told_at: u32,
+    pub(in crate::state) notified_at: u32,
     /// Reset when its user or its subscriptions change. Not replicated.
     pub(in crate::state) checked: Checked,
     /// Whether messages were dropped since the queue was last empty. Not replicated.
@@ -148,7 +148,7 @@ impl SessionRecord {
             messages: 0,
             bytes: 0,
             inbound: PacketIds::default(),
-            told_at: 0,
+            notified_at: 0,
             checked: Checked::default(),
             is_dropping: false,
             dropped_full: 0,
@@ -184,7 +184,7 @@ impl SessionRecord {
 
     /// Records the last message that may have been sent. Without `sent_to`, that is any which the
     /// connection's in-flight `window` allowed: a QoS 2 message holds its slot until PUBREC is committed.
-    pub(super) fn note_sent(&mut self, sent_to: Option<u64>, window: Option<u16>) {
+    pub(super) fn record_sent(&mut self, sent_to: Option<u64>, window: Option<u16>) {
         let last = self.window_end().saturating_sub(1);
         let known = self.sent_before_rewind().or(sent_to);
         let within_window = || {
@@ -203,7 +203,7 @@ impl SessionRecord {
 
     /// Whether a message of this size fits in its own and in all shared limits.
     #[inline]
-    pub(in crate::state) fn has_room(
+    pub(in crate::state) fn has_capacity(
         &self,
         bytes: u64,
         limits: &SessionLimits,
@@ -239,12 +239,12 @@ impl SessionRecord {
     #[inline(never)]
     pub(super) fn fits_quota(&self, bytes: u64, limits: &SessionLimits, teams: &TeamUses) -> bool {
         let budget = teams.get(&self.team).map(|it| it.budget(bytes, limits.total()));
-        budget.is_none_or(|it| it.admits_of_team(self.load(), bytes, self.holder.is_some()))
+        budget.is_none_or(|it| it.admits_team_queued(self.load(), bytes, self.holder.is_some()))
     }
 
     /// Who the session counts for.
     pub(in crate::state) fn owner(&self) -> Owner {
-        Owner::of_single(self.client_id.as_str(), self.username.as_deref())
+        Owner::of_single_item(self.client_id.as_str(), self.username.as_deref())
     }
 
     /// The messages that are not done.
@@ -288,21 +288,21 @@ impl SessionRecord {
             return false;
         }
         let before = self.load();
-        let gone: Vec<u64> = self.expired(until).collect();
+        let gone: Vec<u64> = self.expired_seqs(until).collect();
         for seq in gone {
-            let message = self.finish(seq, ledger).and_then(|entry| entry.message());
+            let message = self.complete_message(seq, ledger).and_then(|entry| entry.message());
             self.dropped_expired = self.dropped_expired.saturating_add(1);
-            applied.note_undelivered(now, self, &message, DropCause::Expired);
+            applied.record_undelivered(now, self, &message, DropCause::Expired);
         }
         self.trim();
         self.fresh_until = self.unsent().map(|(_, entry)| fresh_until(entry)).min().unwrap_or(0);
-        ledger.count(before, self.load());
+        ledger.update_totals(before, self.load());
         applied.drops.expired += before.count - self.messages;
         self.messages < before.count
     }
 
     /// The messages that have expired, and that no earlier connection was sent.
-    pub(super) fn expired(&self, now: Millis) -> impl Iterator<Item = u64> {
+    pub(super) fn expired_seqs(&self, now: Millis) -> impl Iterator<Item = u64> {
         let has_expired =
             move |entry: &Entry| entry.stored().is_some_and(|message| message.expires_at() <= now);
         self.unsent().filter(move |(_, entry)| has_expired(entry)).map(|(seq, _)| seq)
@@ -320,19 +320,23 @@ impl SessionRecord {
         (start..).zip(self.queue.iter_from(position))
     }
 
-    fn place(&self, seq: u64) -> Option<usize> {
+    fn index_of(&self, seq: u64) -> Option<usize> {
         let place = usize::try_from(seq.checked_sub(self.first_seq)?).ok()?;
         (place < self.queue.len()).then_some(place)
     }
 
     /// Completes a message. Returns its entry unless it was already complete.
-    pub(in crate::state) fn finish(&mut self, seq: u64, ledger: &mut QueueLedger) -> Option<Entry> {
-        let place = self.place(seq)?;
+    pub(in crate::state) fn complete_message(
+        &mut self,
+        seq: u64,
+        ledger: &mut QueueLedger,
+    ) -> Option<Entry> {
+        let place = self.index_of(seq)?;
         let entry = self.queue.get_mut(place)?;
         if entry.progress() == Progress::Done {
             return None;
         }
-        let finished = entry.spend(Progress::Done);
+        let finished = entry.release_message(Progress::Done);
         self.messages -= 1;
         self.is_dropping &= self.messages > 0;
         self.bytes -= finished.bytes();
@@ -341,12 +345,12 @@ impl SessionRecord {
     }
 
     /// Handles a PUBREC.
-    pub(in crate::state) fn receive(&mut self, seq: u64, ledger: &mut QueueLedger) {
-        let Some(entry) = self.place(seq).and_then(|place| self.queue.get_mut(place)) else {
+    pub(in crate::state) fn on_pubrec(&mut self, seq: u64, ledger: &mut QueueLedger) {
+        let Some(entry) = self.index_of(seq).and_then(|place| self.queue.get_mut(place)) else {
             return;
         };
         if entry.progress() == Progress::Waiting && entry.qos() == QoS::ExactlyOnce {
-            let received = entry.spend(Progress::Received);
+            let received = entry.release_message(Progress::Received);
             self.bytes -= received.bytes();
             ledger.release(self.team, &received);
         }

@@ -33,22 +33,22 @@ impl SessionRecord {
 
 impl Applier<'_> {
     /// Disposes of the queue of a session that was removed.
-    pub(super) fn dissolve(&mut self, mut record: SessionRecord) {
+    pub(super) fn dispose_of_queue(&mut self, mut record: SessionRecord) {
         // A log entry that removes many sessions defers their queues to later entries.
-        let is_spent =
-            !record.is_remnant() && self.control.work.of_entry() > 2 * self.store.slice();
-        let slice = if is_spent { 0 } else { self.store.at_once };
+        let is_spent = !record.is_remnant()
+            && self.bookkeeping.work.entry_cost() > 2 * self.store.batch_budget();
+        let slice = if is_spent { 0 } else { self.store.batch_size };
         let is_whole =
             record.queue.len() as u64 <= slice || !self.store.has_feature(Feature::Sweeps);
         let entries = if is_whole { record.queue.len() } else { slice as usize };
-        self.bequeath(&record, entries);
+        self.reassign_shared_messages(&record, entries);
         if is_whole {
-            return self.control.queues.release_all(&record);
+            return self.bookkeeping.queues.release_all(&record);
         }
         for seq in record.first_seq..record.first_seq + slice {
-            record.finish(seq, &mut self.control.queues);
+            record.complete_message(seq, &mut self.bookkeeping.queues);
         }
         record.trim();
-        self.store.insert(&mut self.control, record.into_remnant(self.now));
+        self.store.insert(&mut self.bookkeeping, record.into_remnant(self.now));
     }
 }

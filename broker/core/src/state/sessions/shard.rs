@@ -47,14 +47,14 @@ impl<'a> Incoming<'a> {
 
 /// The result of enqueueing a message in one shard or group.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(in crate::state) struct KeepCount {
+pub(in crate::state) struct EnqueueCount {
     /// Sessions that enqueued it.
     pub(in crate::state) sessions: u64,
     /// Sessions whose queue was full.
     pub(in crate::state) full: u64,
 }
 
-impl KeepCount {
+impl EnqueueCount {
     pub(in crate::state) const fn add(&mut self, other: Self) {
         self.sessions += other.sessions;
         self.full += other.full;
@@ -70,7 +70,7 @@ pub(in crate::state) struct Shard {
     /// By time, and then by Client Identifier.
     timers: Sorted<(Millis, Slot)>,
     /// Offline flags by slot, so that listings can count without reading records.
-    away: Vec<bool>,
+    offline: Vec<bool>,
     /// The sum of [`SessionRecord::metadata_bytes`].
     pub(in crate::state) metadata_bytes: u64,
 }
@@ -78,10 +78,16 @@ pub(in crate::state) struct Shard {
 impl Shard {
     pub(in crate::state) fn new(seed: u64, table: Table) -> Self {
         let slots: Vec<Slot> = table.slots_after(None).collect();
-        let (by_user, timers, away) = Default::default();
-        let mut shard =
-            Self { table, by_id: LevelIndex::new(seed), by_user, timers, away, metadata_bytes: 0 };
-        slots.into_iter().for_each(|slot| shard.enter(slot));
+        let (by_user, timers, offline) = Default::default();
+        let mut shard = Self {
+            table,
+            by_id: LevelIndex::new(seed),
+            by_user,
+            timers,
+            offline,
+            metadata_bytes: 0,
+        };
+        slots.into_iter().for_each(|slot| shard.index_session(slot));
         shard
     }
 
@@ -114,7 +120,7 @@ impl Shard {
         self.metadata_bytes -= record.will_bytes();
         change(record);
         self.metadata_bytes += record.will_bytes();
-        self.away[slot as usize] = record.holder.is_none() && !record.is_remnant();
+        self.offline[slot as usize] = record.holder.is_none() && !record.is_remnant();
         let after = record.due_at();
         if before != after {
             self.move_timer(slot, before, after);
@@ -157,16 +163,16 @@ impl Shard {
 
     pub(in crate::state) fn insert(&mut self, record: Arc<SessionRecord>) {
         let slot = self.table.insert(record);
-        self.enter(slot);
+        self.index_session(slot);
     }
 
-    fn enter(&mut self, slot: Slot) {
+    fn index_session(&mut self, slot: Slot) {
         let Some(record) = self.table.at(slot) else { return };
         self.by_id.insert(self.hash(record.client_id.as_str()), slot);
         self.by_user.insert(record.username.as_deref(), slot);
         self.metadata_bytes += record.metadata_bytes();
-        self.away.resize(self.table.slot_count(), false);
-        self.away[slot as usize] = record.holder.is_none() && !record.is_remnant();
+        self.offline.resize(self.table.slot_count(), false);
+        self.offline[slot as usize] = record.holder.is_none() && !record.is_remnant();
         self.move_timer(slot, Millis::NEVER, record.due_at());
     }
 
@@ -176,13 +182,13 @@ impl Shard {
         self.by_id.remove(self.hash(record.client_id.as_str()), slot);
         self.by_user.remove(record.username.as_deref(), slot);
         self.metadata_bytes -= record.metadata_bytes();
-        self.away[slot as usize] = false;
+        self.offline[slot as usize] = false;
         Some(record)
     }
 
     /// Whether the slot contains an offline session.
-    pub(super) fn is_away(&self, slot: Slot) -> bool {
-        self.away[slot as usize]
+    pub(super) fn is_offline(&self, slot: Slot) -> bool {
+        self.offline[slot as usize]
     }
 
     /// All sessions, in the order of their Client Identifiers.
@@ -212,7 +218,7 @@ impl Shard {
     }
 
     /// A session whose deadline has passed.
-    pub(in crate::state) fn due(&self, now: Millis) -> Option<SessionKey> {
+    pub(in crate::state) fn first_due_session(&self, now: Millis) -> Option<SessionKey> {
         let (_, slot) = self.timers.first().filter(|(at, _)| *at <= now)?;
         Some(self.table.at(*slot)?.client_id.clone())
     }
@@ -226,57 +232,57 @@ impl Shard {
         matched: &[IndexEntry],
         ledger: &mut QueueLedger,
         applied: &mut SessionBatchResult,
-    ) -> KeepCount {
-        let mut kept = KeepCount::default();
+    ) -> EnqueueCount {
+        let mut kept = EnqueueCount::default();
         for holdings in matched.chunk_by(|a, b| a.place == b.place) {
             let Some(record) = self.table.at_mut(holdings[0].place.slot()) else { continue };
             let holdings = holdings.iter().map(|holding| (holding.options, holding.id));
             let entry = match access.is_some_and(|it| it.has_dormant(record)) {
-                false => entry(&record.client_id, incoming, holdings),
+                false => build_entry(&record.client_id, incoming, holdings),
                 true => active_entry(record, incoming, access),
             };
             let Some(entry) = entry else { continue };
-            keep(record, entry, incoming, &mut kept, ledger, applied);
+            enqueue_entry(record, entry, incoming, &mut kept, ledger, applied);
         }
         kept
     }
 
     /// Puts a message into the queue of one session.
-    pub(in crate::state) fn give(
+    pub(in crate::state) fn enqueue(
         &mut self,
         client_id: &str,
         entry: Entry,
         incoming: &Incoming<'_>,
         ledger: &mut QueueLedger,
         applied: &mut SessionBatchResult,
-    ) -> KeepCount {
-        let mut kept = KeepCount::default();
+    ) -> EnqueueCount {
+        let mut kept = EnqueueCount::default();
         if let Some(record) = self.get_mut(client_id) {
-            keep(record, entry, incoming, &mut kept, ledger, applied);
+            enqueue_entry(record, entry, incoming, &mut kept, ledger, applied);
         }
         kept
     }
 }
 
-fn keep(
+fn enqueue_entry(
     record: &mut SessionRecord,
     mut entry: Entry,
     incoming: &Incoming<'_>,
-    kept: &mut KeepCount,
+    kept: &mut EnqueueCount,
     ledger: &mut QueueLedger,
     applied: &mut SessionBatchResult,
 ) {
     // A message that could not be refused, such as a broadcast, exceeds the limit instead.
     let is_forced = incoming.limits.refuses && entry.share().is_none();
     let bytes = entry.bytes();
-    if !is_forced && !record.has_room(bytes, incoming.limits, ledger) {
+    if !is_forced && !record.has_capacity(bytes, incoming.limits, ledger) {
         let has_dropped = record.drop_expired(incoming.now, incoming.limits, ledger, applied);
-        if !has_dropped || !record.has_room(bytes, incoming.limits, ledger) {
+        if !has_dropped || !record.has_capacity(bytes, incoming.limits, ledger) {
             kept.full += 1;
             // Another group member may have capacity.
             if entry.share().is_none() {
                 record.dropped_full = record.dropped_full.saturating_add(1);
-                applied.note_undelivered(
+                applied.record_undelivered(
                     incoming.now,
                     record,
                     [incoming.message],
@@ -290,31 +296,31 @@ fn keep(
         }
     }
     entry.set_since(Since::at(incoming.now));
-    ledger.teams.admit(record.team, &entry);
+    ledger.teams.record_enqueued(record.team, &entry);
     record.push(entry);
-    ledger.count(Load::default(), Load::one(bytes));
+    ledger.update_totals(Load::default(), Load::one(bytes));
     kept.sessions += 1;
     applied.is_congested |= record.is_congested(incoming.limits);
     if let Some(holder) = record.holder
-        && record.told_at != incoming.log_index as u32
+        && record.notified_at != incoming.log_index as u32
     {
-        record.told_at = incoming.log_index as u32;
+        record.notified_at = incoming.log_index as u32;
         applied.ready.push(Ready { holder, client_id: record.client_id.clone() });
     }
 }
 
 /// The queue entry for a session's matching subscriptions; `None` for no delivery or for QoS 0,
 /// which bypasses the Raft log. Spec: MQTT 5.0 section 3.3.4.
-pub(in crate::state) fn entry(
+pub(in crate::state) fn build_entry(
     client_id: &SessionKey,
     incoming: &Incoming<'_>,
     matching: impl Iterator<Item = (SubscriptionOptions, Option<SubscriptionId>)>,
 ) -> Option<Entry> {
     let is_own = incoming.publisher == Some(client_id.as_str());
     let (qos, retain, ids) =
-        terms(is_own, incoming.message.qos(), incoming.message.retain(), matching)?;
+        delivery_options(is_own, incoming.message.qos(), incoming.message.retain(), matching)?;
     let ids = (!ids.is_empty()).then(|| ids.into());
-    Some(Entry::new(incoming.message, qos, retain).by(ids, None))
+    Some(Entry::new(incoming.message, qos, retain).with_subscriptions(ids, None))
 }
 
 /// Such an entry for the subscriptions that match a message and are not dormant.
@@ -324,14 +330,15 @@ pub(super) fn active_entry(
     incoming: &Incoming<'_>,
     access: Option<Access<'_>>,
 ) -> Option<Entry> {
-    let is_active = access.filter(|it| it.has_dormant(record)).map(|it| it.filter(record));
+    let is_active =
+        access.filter(|it| it.has_dormant(record)).map(|it| it.active_predicate(record));
     let matching = record.subscriptions.matching(incoming.topic);
     let active = matching.filter(|it| is_indexed(it) && is_active.as_ref().is_none_or(|is| is(it)));
-    entry(&record.client_id, incoming, active.map(|it| (it.options, it.id)))
+    build_entry(&record.client_id, incoming, active.map(|it| (it.options, it.id)))
 }
 
 /// The QoS, RETAIN and Subscription Identifiers of such an entry.
-pub(super) fn terms(
+pub(super) fn delivery_options(
     is_own: bool,
     published: QoS,
     is_retained: bool,

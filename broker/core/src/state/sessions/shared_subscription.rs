@@ -23,7 +23,7 @@ pub(in crate::state) struct Member {
 #[derive(Debug, Default)]
 pub(in crate::state) struct Group {
     connected: Sorted<(SessionKey, Member)>,
-    away: Sorted<(SessionKey, Member)>,
+    offline: Sorted<(SessionKey, Member)>,
     /// The number of connected members by node, never zero.
     pub(super) by_node: BTreeMap<NodeId, u32>,
 }
@@ -32,13 +32,13 @@ impl Group {
     /// Adds a member or replaces it.
     pub(in crate::state) fn insert(&mut self, session: &SessionKey, member: Member) {
         self.remove(session);
-        let Some(node) = member.node else { return self.away.set(session, member) };
+        let Some(node) = member.node else { return self.offline.set(session, member) };
         *self.by_node.entry(node).or_default() += 1;
         self.connected.set(session, member);
     }
 
     pub(in crate::state) fn remove(&mut self, session: &SessionKey) -> Option<Member> {
-        let member = self.connected.take(session).or_else(|| self.away.take(session))?;
+        let member = self.connected.take(session).or_else(|| self.offline.take(session))?;
         self.by_node.retain(|node, count| {
             *count -= u32::from(member.node == Some(*node));
             *count > 0
@@ -47,7 +47,7 @@ impl Group {
     }
 
     pub(in crate::state) const fn is_empty(&self) -> bool {
-        self.connected.is_empty() && self.away.is_empty()
+        self.connected.is_empty() && self.offline.is_empty()
     }
 
     pub(super) const fn has_connected(&self) -> bool {
@@ -55,7 +55,7 @@ impl Group {
     }
 
     pub(super) fn offline_after(&self, last: Option<&SessionKey>) -> Option<&SessionKey> {
-        self.away.behind(&|(key, _)| Some(key) <= last).next().map(|(key, _)| key)
+        self.offline.iter_after(&|(key, _)| Some(key) <= last).next().map(|(key, _)| key)
     }
 
     /// The connected or the offline members, in selection order. `last` is the previous recipient.
@@ -65,7 +65,7 @@ impl Group {
         last: Option<&'a SessionKey>,
         are_connected: bool,
     ) -> impl Iterator<Item = &'a (SessionKey, Member)> {
-        let members = if are_connected { &self.connected } else { &self.away };
+        let members = if are_connected { &self.connected } else { &self.offline };
         let (mark, begins_at_mark) = match pick {
             Pick::Next | Pick::Near(_) => (last, false),
             Pick::Sticky => (last, true),
@@ -82,7 +82,7 @@ impl Group {
             Pick::Offline(at) => members.len().saturating_sub(at as usize),
             _ => members.len(),
         };
-        let circle = || members.behind(&is_passed).chain(members.iter()).take(count);
+        let circle = || members.iter_after(&is_passed).chain(members.iter()).take(count);
         let near = match pick {
             Pick::Near(node) if are_connected && self.by_node.contains_key(&node) => Some(node),
             _ => None,

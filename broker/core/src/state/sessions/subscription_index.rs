@@ -92,7 +92,7 @@ struct SubscriberList {
     /// The filter string, shared by the session records.
     filter: Arc<str>,
     /// By shard and Client Identifier, which is the same order on every broker.
-    holdings: Sorted<IndexEntry>,
+    entries: Sorted<IndexEntry>,
     counts: [u32; SHARDS],
     /// The shards whose count is above zero, as bits.
     shards: u16,
@@ -100,8 +100,8 @@ struct SubscriberList {
 
 impl SubscriberList {
     fn of(filter: &Arc<str>, first: IndexEntry) -> Self {
-        let (holdings, counts, shards) = Default::default();
-        let mut crowd = Self { filter: Arc::clone(filter), holdings, counts, shards };
+        let (entries, counts, shards) = Default::default();
+        let mut crowd = Self { filter: Arc::clone(filter), entries, counts, shards };
         crowd.insert(first, |_| Ordering::Less);
         crowd
     }
@@ -109,7 +109,7 @@ impl SubscriberList {
     /// True if it is the first of its shard.
     fn insert(&mut self, holding: IndexEntry, order: impl Fn(&IndexEntry) -> Ordering) -> bool {
         let shard = holding.place.shard();
-        self.holdings.insert(holding, order);
+        self.entries.insert(holding, order);
         self.counts[shard] += 1;
         self.shards |= 1 << shard;
         self.counts[shard] == 1
@@ -131,7 +131,7 @@ pub(in crate::state) struct Index {
     filters: FilterTrie<Holders>,
     pub(in crate::state) groups: BTreeMap<Arc<str>, Group>,
     /// Each group's previous recipient. Separate, so that a snapshot need not visit every group.
-    pub(in crate::state) turns: crate::state::store::Turns,
+    pub(in crate::state) last_picks: crate::state::store::Turns,
     /// Group keys, indexed by the filter after the share name.
     group_filters: FilterTrie<Arc<str>>,
 }
@@ -144,7 +144,7 @@ fn shared_filter(key: &str) -> &str {
 impl Index {
     pub(in crate::state) fn new(seed: u64) -> Self {
         let (filters, group_filters) = (FilterTrie::with_seed(seed), FilterTrie::with_seed(seed));
-        Self { filters, groups: BTreeMap::new(), turns: Default::default(), group_filters }
+        Self { filters, groups: BTreeMap::new(), last_picks: Default::default(), group_filters }
     }
 
     pub(in crate::state) fn is_empty(&self) -> bool {
@@ -198,10 +198,10 @@ impl Index {
             return false;
         }
         if let [Holders::Many(crowd)] = self.filters.get_mut(&ended.filter)
-            && crowd.holdings.len() > 1
+            && crowd.entries.len() > 1
         {
             let (shard, key) = (place.shard(), Some(record.client_id.as_str()));
-            let removed = crowd.holdings.remove(|other| other.place.compare(shard, key, table));
+            let removed = crowd.entries.remove(|other| other.place.compare(shard, key, table));
             crowd.counts[shard] -= u32::from(removed.is_some());
             let is_last = crowd.counts[shard] == 0;
             crowd.shards &= !(u16::from(is_last) << shard);
@@ -212,7 +212,7 @@ impl Index {
 
     /// Counts the Subscriptions that match a topic. If they are at most `count_max`, `into` gets them
     /// by shard, with those of a session together.
-    pub(in crate::state) fn matching(
+    pub(in crate::state) fn collect_matching(
         &self,
         topic: &str,
         count_max: u64,
@@ -227,9 +227,9 @@ impl Index {
                     into.push(*holding);
                 }
                 Holders::Many(crowd) => {
-                    count += crowd.holdings.len() as u64;
+                    count += crowd.entries.len() as u64;
                     if count <= count_max {
-                        crowd.holdings.append_to(into);
+                        crowd.entries.append_to(into);
                     }
                 }
             }
@@ -254,11 +254,11 @@ impl Index {
         self.filters.for_each_match(topic, |holders| match holders {
             _ if holders.shards() & 1 << shard == 0 => {}
             Holders::One(one) => slots.extend((!is_passed(one)).then_some(one.place.slot())),
-            Holders::Many(crowd) => crowds.push(&crowd.holdings),
+            Holders::Many(crowd) => crowds.push(&crowd.entries),
         });
         let is_sorted = slots.len() + crowds.len() == 1;
         for crowd in crowds {
-            let own = crowd.behind(&is_passed).take_while(|it| it.place.shard() == shard);
+            let own = crowd.iter_after(&is_passed).take_while(|it| it.place.shard() == shard);
             slots.extend(own.take(count_max).map(|it| it.place.slot()));
         }
         if !is_sorted {
@@ -284,7 +284,7 @@ impl Index {
         group.remove(session);
         if group.is_empty() {
             self.groups.remove(key);
-            self.turns.remove(|(other, _)| (**other).cmp(key));
+            self.last_picks.remove(|(other, _)| (**other).cmp(key));
             self.group_filters.remove(shared_filter(key), |other| **other == *key);
         }
     }
@@ -299,7 +299,7 @@ impl Index {
     }
 
     /// Fills in a topic's durable recipients.
-    pub(in crate::state) fn route(&self, topic: &str, route: &mut DurableRoute) {
+    pub(in crate::state) fn fill_route(&self, topic: &str, route: &mut DurableRoute) {
         (route.shards, route.groups) = (0, Vec::new());
         self.filters.for_each_match(topic, |filter| route.shards |= filter.shards());
         self.group_filters.for_each_match(topic, |key| {

@@ -83,7 +83,7 @@ impl Table {
         &self,
         id: Option<&str>,
     ) -> impl Iterator<Item = Slot> + use<'_> {
-        self.order.behind(&|slot| id.is_some_and(|id| self.id(*slot) <= id)).copied()
+        self.order.iter_after(&|slot| id.is_some_and(|id| self.id(*slot) <= id)).copied()
     }
 
     /// The sessions after this client ID, in client ID order.
@@ -113,14 +113,14 @@ impl Records {
     pub(in crate::state) fn push(&mut self, mut record: Arc<SessionRecord>) {
         let table = &mut Arc::make_mut(&mut self.0)[shard_of(record.client_id.as_str())];
         if let Some(neighbour) = table.order.last().and_then(|slot| table.at(*slot)) {
-            share_texts(Arc::make_mut(&mut record), neighbour);
+            deduplicate_strings(Arc::make_mut(&mut record), neighbour);
         }
         table.insert(record);
     }
 }
 
 /// Deduplicates equal strings immediately. Freeing them later would fragment the heap.
-fn share_texts(record: &mut SessionRecord, neighbour: &SessionRecord) {
+fn deduplicate_strings(record: &mut SessionRecord, neighbour: &SessionRecord) {
     if record.username == neighbour.username {
         record.username.clone_from(&neighbour.username);
     } else if record.username.as_deref() == Some(record.client_id.as_str()) {

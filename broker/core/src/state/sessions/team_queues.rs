@@ -45,7 +45,7 @@ impl TeamUse {
 #[derive(Debug, Default)]
 struct Count {
     /// The number of entries of each message.
-    holders: BTreeMap<MessageKey, u32>,
+    ref_counts: BTreeMap<MessageKey, u32>,
     entries: u64,
     payload_bytes: u64,
 }
@@ -68,7 +68,7 @@ impl TeamQueues {
     }
 
     /// Adopts these quotas, and returns the teams whose queues have yet to be counted.
-    pub(in crate::state) fn follow(&mut self, quotas: &Quotas) -> Vec<TeamId> {
+    pub(in crate::state) fn update_quotas(&mut self, quotas: &Quotas) -> Vec<TeamId> {
         self.quotas = quotas.clone();
         self.counts.retain(|team, _| quotas.percent(*team).is_some());
         let teams = quotas.iter().map(|it| it.0);
@@ -78,29 +78,29 @@ impl TeamQueues {
     }
 
     /// Notes a new entry of a team's queue.
-    pub(in crate::state) fn hold(&mut self, team: TeamId, entry: &Entry) {
+    pub(in crate::state) fn add_entry(&mut self, team: TeamId, entry: &Entry) {
         if let (Some(count), Some(message)) = (self.counts.get_mut(&team), entry.stored()) {
-            let holders = count.holders.entry(message.key()).or_default();
+            let holders = count.ref_counts.entry(message.key()).or_default();
             count.payload_bytes += if *holders == 0 { entry.bytes() } else { 0 };
             (*holders, count.entries) = (*holders + 1, count.entries + 1);
         }
     }
 
-    pub(in crate::state) fn hold_all(&mut self, record: &SessionRecord) {
+    pub(in crate::state) fn add_session(&mut self, record: &SessionRecord) {
         if self.counts.contains_key(&record.team) {
-            record.queue.iter().for_each(|entry| self.hold(record.team, entry));
+            record.queue.iter().for_each(|entry| self.add_entry(record.team, entry));
         }
     }
 
-    /// The opposite of [`Self::hold`].
+    /// The opposite of [`Self::add_entry`].
     #[inline(never)]
-    pub(super) fn release(&mut self, team: TeamId, entry: &Entry) {
+    pub(super) fn remove_entry(&mut self, team: TeamId, entry: &Entry) {
         let Some(count) = self.counts.get_mut(&team) else { return };
         let Some(key) = entry.stored().map(StoredMessage::key) else { return };
-        let Some(holders) = count.holders.get_mut(&key) else { return };
+        let Some(holders) = count.ref_counts.get_mut(&key) else { return };
         (*holders, count.entries) = (*holders - 1, count.entries - 1);
         if *holders == 0 {
-            count.holders.remove(&key);
+            count.ref_counts.remove(&key);
             count.payload_bytes -= entry.bytes();
         }
     }
@@ -118,11 +118,11 @@ impl TeamQueues {
 
     /// Notes that a team's queue has taken the current message.
     #[inline(always)]
-    pub(super) fn admit(&mut self, team: TeamId, entry: &Entry) {
+    pub(super) fn record_enqueued(&mut self, team: TeamId, entry: &Entry) {
         if team == TeamId::default() {
             return;
         }
-        self.hold(team, entry);
+        self.add_entry(team, entry);
         if self.of_batch.contains_key(&team) {
             *self.added.entry(team).or_default() += 1;
         }
@@ -158,12 +158,12 @@ impl ReplicatedState {
     }
 
     /// Starts to count the queues of the teams that have gained a quota.
-    pub(crate) fn follow_quotas(&self, quotas: &Quotas) {
-        let mut control = self.control();
+    pub(crate) fn update_quotas(&self, quotas: &Quotas) {
+        let mut control = self.bookkeeping();
         let teams = &mut control.queues.teams;
-        let new = teams.follow(quotas);
+        let new = teams.update_quotas(quotas);
         for shard in (0..SHARDS).filter(|_| !new.is_empty()).map(|it| self.sessions.shard_at(it)) {
-            shard.iter().filter(|it| new.contains(&it.team)).for_each(|it| teams.hold_all(it));
+            shard.iter().filter(|it| new.contains(&it.team)).for_each(|it| teams.add_session(it));
         }
         self.publish_totals(&control);
         // The next batch measures it.
@@ -178,9 +178,9 @@ impl ReplicatedState {
 
     /// A team's durable sessions, replicated wills and delayed messages.
     #[must_use]
-    pub fn of_team(&self, team: TeamId) -> [Load; 3] {
-        let wills = self.wills.lock().of_team(team);
-        let control = self.control();
-        [control.queues.users.of_team(team), wills, control.delayed.of_team(team)]
+    pub fn team_loads(&self, team: TeamId) -> [Load; 3] {
+        let wills = self.wills.lock().team_load(team);
+        let control = self.bookkeeping();
+        [control.queues.users.team_load(team), wills, control.delayed.team_load(team)]
     }
 }

@@ -98,14 +98,14 @@ impl Loss {
         Self { address, segment, messages, ids }
     }
 
-    fn place(&self) -> (&str, &str, Option<u64>) {
+    fn location(&self) -> (&str, &str, Option<u64>) {
         (self.address.kind(), self.address.name(), self.segment)
     }
 }
 
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ((kind, name, _), (first, last)) = (self.place(), self.ids);
+        let ((kind, name, _), (first, last)) = (self.location(), self.ids);
         let is_session = matches!(self.address, MessageAddress::Session(..));
         let unit = if is_session { "sequence number" } else { "ID" };
         match self.messages {
@@ -126,7 +126,7 @@ impl ReplicatedSnapshot {
             }
         }
         for feed in &self.feeds.feeds {
-            for item in feed.after(0) {
+            for item in feed.iter_after(0) {
                 let address = || MessageAddress::Feed(feed.head.spec.name.clone(), item.number);
                 visit(&item.message, &address);
             }
@@ -159,7 +159,7 @@ impl ReplicatedSnapshot {
             {
                 return;
             }
-            stored.retry();
+            stored.retry_read();
             if stored.health() == Health::Damaged {
                 let place = *places.entry(block).or_insert(scan.blocks.len());
                 scan.blocks.resize_with(places.len(), Vec::new);
@@ -179,7 +179,10 @@ impl ReplicatedSnapshot {
             let is_lost = keys.contains(&stored.key());
             if is_lost {
                 let next = Loss::of(address(), stored.segment());
-                match losses.last_mut().filter(|last| was_lost && last.place() == next.place()) {
+                match losses
+                    .last_mut()
+                    .filter(|last| was_lost && last.location() == next.location())
+                {
                     Some(last) => {
                         last.messages += next.messages;
                         last.ids.1 = next.ids.1;
@@ -206,10 +209,10 @@ impl ReplicatedState {
             }
             MessageAddress::Feed(name, id) => {
                 let mut feeds = self.feeds().state();
-                let item = feeds.get_mut(name)?.after(id.saturating_sub(1)).next()?;
+                let item = feeds.get_mut(name)?.iter_after(id.saturating_sub(1)).next()?;
                 (item.number == *id).then(|| item.message.clone())
             }
-            MessageAddress::Chunk(name, head) => self.streams().stored(name, head),
+            MessageAddress::Chunk(name, head) => self.streams().stored_chunk(name, head),
             MessageAddress::Reassigned(id) => lock(&self.reassigned).get(id).cloned(),
         }
     }

@@ -18,14 +18,14 @@ pub(super) fn write(state: &FeedsState, sink: &mut Sink<'_>) -> io::Result<()> {
         sink.put_part(&(&feed.head, feed.items.len() as u64))?;
         if sink.has_links() {
             let mut last = 0;
-            sink.put_list(feed.after(0), |sink, item| {
+            sink.put_list(feed.iter_after(0), |sink, item| {
                 let step = item.number - std::mem::replace(&mut last, item.number);
                 (step, item.lane, sink.link(&item.message))
             })?;
             continue;
         }
-        for item in feed.after(0) {
-            let (place, is_new) = places.of(&item.message);
+        for item in feed.iter_after(0) {
+            let (place, is_new) = places.assign_index(&item.message);
             sink.put_part(&(item.number, item.lane, place))?;
             if is_new {
                 sink.put_message(&item.message)?;
@@ -45,7 +45,7 @@ pub(super) fn read(reader: &mut RangeReader<'_>, source: &mut Source<'_>) -> Opt
             let mut number = 0u64;
             reader.take_list(|(step, lane, link): (u64, u64, Link)| {
                 number = number.checked_add(step)?;
-                source.follow(link).map(|message| feed.insert(number, lane, message))
+                source.resolve_link(link).map(|message| feed.insert(number, lane, message))
             })?;
         }
         for _ in feed.items.len() as u64..count {
@@ -61,10 +61,13 @@ pub(super) fn read(reader: &mut RangeReader<'_>, source: &mut Source<'_>) -> Opt
 }
 
 /// Writes each feed's stream position. This section follows the streams.
-pub(super) fn write_places(state: &FeedsState, sink: &mut Sink<'_>) -> io::Result<()> {
-    state.feeds.iter().try_for_each(|feed| sink.put_part(&feed.place))
+pub(super) fn write_positions(state: &FeedsState, sink: &mut Sink<'_>) -> io::Result<()> {
+    state.feeds.iter().try_for_each(|feed| sink.put_part(&feed.stream_position))
 }
 
-pub(super) fn read_places(state: &mut FeedsState, reader: &mut RangeReader<'_>) -> Option<()> {
-    state.feeds.iter_mut().try_for_each(|feed| reader.take_part().map(|place| feed.place = place))
+pub(super) fn read_positions(state: &mut FeedsState, reader: &mut RangeReader<'_>) -> Option<()> {
+    state
+        .feeds
+        .iter_mut()
+        .try_for_each(|feed| reader.take_part().map(|place| feed.stream_position = place))
 }

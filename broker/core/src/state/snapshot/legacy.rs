@@ -17,24 +17,24 @@ use crate::state::sessions::queue_entry::Entry;
 
 impl ReplicatedSnapshot {
     /// Writes the sessions for members that may support no newer layout.
-    pub(crate) fn write_earlier(&self, sink: &mut Sink<'_>) -> io::Result<()> {
-        sink.put_part(&self.control)?;
+    pub(crate) fn write_legacy(&self, sink: &mut Sink<'_>) -> io::Result<()> {
+        sink.put_part(&self.bookkeeping)?;
         let queues = || self.records.iter().flat_map(|record| record.queue.iter());
         let messages = || queues().filter_map(Entry::stored);
         // Messages are renumbered each time, deterministically.
         let mut all = Places::default();
-        let count = messages().filter(|message| all.of(message).1).count();
+        let count = messages().filter(|message| all.assign_index(message).1).count();
         sink.put(&(count as u64).to_le_bytes())?;
         all = Places::default();
         for message in messages() {
-            if all.of(message).1 {
+            if all.assign_index(message).1 {
                 sink.put_part(&*message.load().map_err(io::Error::other)?)?;
             }
         }
         all = Places::default();
         sink.put(&(self.records.len() as u64).to_le_bytes())?;
         for record in &self.records {
-            let place = |entry: &Entry| entry.stored().map(|message| all.of(message).0);
+            let place = |entry: &Entry| entry.stored().map(|message| all.assign_index(message).0);
             let places: Vec<Option<u32>> = record.queue.iter().map(place).collect();
             sink.put_part(&form_of(record, &places))?;
         }
@@ -42,23 +42,23 @@ impl ReplicatedSnapshot {
     }
 
     /// Reads the sessions, leaving trailing bytes. The first versions had no delayed messages.
-    pub(crate) fn decode_earlier(bytes: &mut Bytes, has_delayed: bool) -> Option<Self> {
-        let control = take(bytes)?;
+    pub(crate) fn decode_legacy(bytes: &mut Bytes, has_delayed: bool) -> Option<Self> {
+        let bookkeeping = decode_value(bytes)?;
         let count = bytes.try_get_u64_le().ok()?;
         let (cache, mut messages) = (Cache::default(), Vec::new());
         for _ in 0..count {
-            messages.push(cache.keep(Arc::new(take::<Message>(bytes)?)));
+            messages.push(cache.keep(Arc::new(decode_value::<Message>(bytes)?)));
         }
         let count = bytes.try_get_u64_le().ok()?;
         let mut records = Records::default();
         for _ in 0..count {
-            records.push(Arc::new(record_of(take(bytes)?, &messages)?));
+            records.push(Arc::new(record_of(decode_value(bytes)?, &messages)?));
         }
         let delayed = match has_delayed {
             true => decode_delayed(bytes)?,
             false => Delayed::default(),
         };
-        Some(Self { control, records, delayed, ..Self::default() })
+        Some(Self { bookkeeping, records, delayed, ..Self::default() })
     }
 }
 
@@ -67,12 +67,12 @@ fn decode_delayed(bytes: &mut Bytes) -> Option<Delayed> {
     let count = bytes.try_get_u64_le().ok()?;
     let mut held = Vec::new();
     for _ in 0..count {
-        held.push(take(bytes)?);
+        held.push(decode_value(bytes)?);
     }
     Some(Delayed::from_parts(last, held))
 }
 
-fn take<T: DeserializeOwned>(bytes: &mut Bytes) -> Option<T> {
+fn decode_value<T: DeserializeOwned>(bytes: &mut Bytes) -> Option<T> {
     let length = bytes.try_get_u32_le().ok()? as usize;
     if length > bytes.remaining() {
         return None;
@@ -101,7 +101,7 @@ mod tests {
         }
         machine.restore();
         let mut bytes = Vec::new();
-        machine.store.snapshot().write_earlier(&mut Sink::new(&mut bytes)).unwrap();
+        machine.store.snapshot().write_legacy(&mut Sink::new(&mut bytes)).unwrap();
         // The format before feature levels: the message count and first message follow the control
         // part.
         let behind = 4 + u32::from_le_bytes(bytes[..4].try_into().unwrap()) as usize;
@@ -111,7 +111,7 @@ mod tests {
         assert_eq!(bytes[behind + 12..behind + 12 + first.len()], first);
 
         let mut bytes = Bytes::from(bytes);
-        let read = ReplicatedSnapshot::decode_earlier(&mut bytes, true).unwrap();
+        let read = ReplicatedSnapshot::decode_legacy(&mut bytes, true).unwrap();
         assert!(bytes.is_empty());
         let before = machine.encoded();
         machine.store = ReplicatedState::default();

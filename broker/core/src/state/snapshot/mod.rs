@@ -51,17 +51,17 @@ use session_format::ControlForm;
 /// The replicated state as of one moment: cheap to take, expensive to write.
 #[derive(Debug, Clone, Default)]
 pub struct ReplicatedSnapshot {
-    control: ControlForm,
+    bookkeeping: ControlForm,
     records: Records,
     delayed: Delayed,
     keys: super::idempotency::Keys,
     broadcasts: Broadcasts,
-    sweeps: Cleanups,
+    cleanups: Cleanups,
     feeds: FeedsState,
     pub(crate) streams: StreamsState,
     pub(crate) orphans: Orphans,
     pub(crate) downtime: super::sessions::downtime::Downtime,
-    reading: ConsumerState,
+    consumers: ConsumerState,
     wills: Wills,
     windows: Windows,
     devices: DeviceTable,
@@ -70,13 +70,13 @@ pub struct ReplicatedSnapshot {
 /// A snapshot with its indexes rebuilt.
 #[derive(Debug)]
 pub(crate) struct PreparedSnapshot {
-    control: Bookkeeping,
+    bookkeeping: Bookkeeping,
     shards: Vec<Shard>,
     index: Index,
     orphans: Orphans,
     feeds: FeedsState,
     streams: StreamsState,
-    reading: ConsumerState,
+    consumers: ConsumerState,
     wills: Wills,
     windows: Windows,
     devices: DeviceTable,
@@ -85,12 +85,12 @@ pub(crate) struct PreparedSnapshot {
 impl ReplicatedState {
     /// The state as of now.
     pub(crate) fn snapshot(&self) -> ReplicatedSnapshot {
-        let control = self.control();
+        let control = self.bookkeeping();
         let index = self.sessions.read_index();
         let form = ControlForm {
             attachments: control.attachments,
             proposers: control.proposers.clone(),
-            turns: index.turns.clone(),
+            turns: index.last_picks.clone(),
         };
         let (delayed, broadcasts) = (control.delayed.clone(), control.broadcasts.clone());
         drop(index);
@@ -99,17 +99,17 @@ impl ReplicatedState {
         let feeds = self.feeds().state().clone();
         let orphans = lock(&self.orphans).clone();
         ReplicatedSnapshot {
-            control: form,
+            bookkeeping: form,
             orphans,
             records,
             delayed,
             keys: control.keys.clone(),
             broadcasts,
-            sweeps: control.sweeps.clone(),
+            cleanups: control.cleanups.clone(),
             downtime: control.downtime.clone(),
             feeds,
             streams: self.streams().snapshot(),
-            reading: self.consumers.lock().clone(),
+            consumers: self.consumers.lock().clone(),
             wills: self.wills.lock().clone(),
             devices: self.devices.lock().clone(),
             windows: lock(&self.sessions.windows).clone(),
@@ -122,29 +122,29 @@ impl ReplicatedState {
         snapshot: ReplicatedSnapshot,
         quotas: &Quotas,
     ) -> PreparedSnapshot {
-        let ControlForm { attachments, proposers, turns } = snapshot.control;
-        let ReplicatedSnapshot { delayed, broadcasts, sweeps, keys, downtime, .. } = snapshot;
+        let ControlForm { attachments, proposers, turns } = snapshot.bookkeeping;
+        let ReplicatedSnapshot { delayed, broadcasts, cleanups, keys, downtime, .. } = snapshot;
         let empty = Bookkeeping::default();
-        let mut control = Bookkeeping {
+        let mut bookkeeping = Bookkeeping {
             attachments,
             proposers,
             delayed,
             broadcasts,
-            sweeps,
+            cleanups,
             keys,
             downtime,
             ..empty
         };
-        control.queues.teams.follow(quotas);
+        bookkeeping.queues.teams.update_quotas(quotas);
         let (mut index, mut shards) = (Index::new(self.seed), Vec::new());
         for (number, mut table) in Arc::unwrap_or_clone(snapshot.records.0).into_iter().enumerate()
         {
             for slot in Vec::from_iter(table.slots_after(None)) {
                 let Some(record) = table.at(slot) else { continue };
-                control.enter(record);
-                control.queues.teams.hold_all(record);
+                bookkeeping.add_session(record);
+                bookkeeping.queues.teams.add_session(record);
                 for message in record.queue.iter().filter_map(|entry| entry.stored()) {
-                    control.queues.hold(message, 1, message.is_shared());
+                    bookkeeping.queues.add_entries(message, 1, message.is_shared());
                 }
                 for at in 0..record.subscriptions.len() {
                     index.add(&mut table, Place::new(number, slot), at);
@@ -153,17 +153,18 @@ impl ReplicatedState {
             shards.push(Shard::new(self.seed, table));
         }
         for (key, last) in turns.iter().filter(|(key, _)| index.groups.contains_key(key)) {
-            index.turns.set(key, last.clone());
+            index.last_picks.set(key, last.clone());
         }
-        let ReplicatedSnapshot { orphans, feeds, streams, reading, wills, windows, .. } = snapshot;
+        let ReplicatedSnapshot { orphans, feeds, streams, consumers, wills, windows, .. } =
+            snapshot;
         PreparedSnapshot {
-            control,
+            bookkeeping,
             shards,
             index,
             orphans,
             feeds,
             streams,
-            reading,
+            consumers,
             wills,
             windows,
             devices: snapshot.devices,
@@ -172,12 +173,12 @@ impl ReplicatedState {
 
     /// Replaces the state and returns the old one. Concurrent route lookups see the old routes.
     pub(crate) fn swap(&self, prepared: PreparedSnapshot) -> Garbage {
-        let PreparedSnapshot { mut control, mut shards, mut index, mut wills, .. } = prepared;
-        let mut current = self.control();
+        let PreparedSnapshot { mut bookkeeping, mut shards, mut index, mut wills, .. } = prepared;
+        let mut current = self.bookkeeping();
         let SessionTotals { operations, full, expired, .. } = current.totals;
-        control.totals = SessionTotals { operations, full, expired, ..control.totals };
-        self.publish_totals(&control);
-        std::mem::swap(&mut *current, &mut control);
+        bookkeeping.totals = SessionTotals { operations, full, expired, ..bookkeeping.totals };
+        self.publish_totals(&bookkeeping);
+        std::mem::swap(&mut *current, &mut bookkeeping);
         for (number, shard) in shards.iter_mut().enumerate() {
             std::mem::swap(&mut *self.sessions.shard_at(number), shard);
         }
@@ -185,20 +186,25 @@ impl ReplicatedState {
         std::mem::swap(&mut *self.wills.lock(), &mut wills);
         self.sessions.index_changed();
         drop(current);
-        control.evaluate.take().into_iter().chain(control.keeper.take()).for_each(Waker::wake);
+        bookkeeping
+            .validation_waker
+            .take()
+            .into_iter()
+            .chain(bookkeeping.work_waker.take())
+            .for_each(Waker::wake);
         *lock(&self.orphans) = prepared.orphans;
         *lock(&self.sessions.windows) = prepared.windows;
-        let reading = std::mem::replace(&mut *self.consumers.lock(), prepared.reading);
+        let reading = std::mem::replace(&mut *self.consumers.lock(), prepared.consumers);
         let streams = self.streams().replace(prepared.streams, self.feeds());
         let feeds = self.feeds().replace(prepared.feeds);
         let devices = self.devices.replace(prepared.devices);
-        Box::new((control, shards, index, wills, streams, reading, feeds, devices))
+        Box::new((bookkeeping, shards, index, wills, streams, reading, feeds, devices))
     }
 
     /// Replaces the state with a snapshot.
     #[cfg(test)]
     pub(crate) fn install(&self, snapshot: ReplicatedSnapshot) {
-        let quotas = self.control().queues.teams.quotas().clone();
+        let quotas = self.bookkeeping().queues.teams.quotas().clone();
         self.swap(self.prepare(snapshot, &quotas));
     }
 }

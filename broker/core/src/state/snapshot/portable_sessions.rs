@@ -37,27 +37,28 @@ impl ReplicatedSnapshot {
         let records: Records = numbered
             .map(|(attachment, session)| SessionRecord {
                 attachment,
-                ..record(session, &mut shared)
+                ..record_from_plain(session, &mut shared)
             })
             .map(Arc::new)
             .collect();
-        let control = ControlForm { attachments: records.len() as u64, ..ControlForm::default() };
-        Self { control, records, ..Self::default() }
+        let bookkeeping =
+            ControlForm { attachments: records.len() as u64, ..ControlForm::default() };
+        Self { bookkeeping, records, ..Self::default() }
     }
 
     /// The sessions with their messages in memory, without wills.
     pub(crate) fn to_plain(&self) -> Result<Vec<PlainSession>, MessageLost> {
         let mut loaded = HashMap::new();
         let with_broadcasts = |record: &Arc<SessionRecord>| {
-            let mut session = plain(record, &mut loaded)?;
-            session.state.queue.extend(self.broadcasts.owed_to(record));
+            let mut session = plain_from_record(record, &mut loaded)?;
+            session.state.queue.extend(self.broadcasts.pending_for(record));
             Ok(session)
         };
         self.records.iter().filter(|record| !record.is_remnant()).map(with_broadcasts).collect()
     }
 }
 
-fn record(session: &PlainSession, shared: &mut Shared) -> SessionRecord {
+fn record_from_plain(session: &PlainSession, shared: &mut Shared) -> SessionRecord {
     let state = &session.state;
     let first = state.in_flight.first().map_or(state.next_packet_id, |sent| sent.packet_id);
     let mut record = SessionRecord {
@@ -80,26 +81,26 @@ fn record(session: &PlainSession, shared: &mut Shared) -> SessionRecord {
             record.queue.extend(std::iter::repeat_n(empty(Progress::Done), gap));
         }
         record.push(match &sent.delivery {
-            Some(delivery) => entry(delivery, shared),
+            Some(delivery) => entry_from_delivery(delivery, shared),
             None => empty(Progress::Received),
         });
     }
     record.sent_to = record.next_seq() - 1;
     for delivery in state.queue.iter().take(SPAN_MAX.saturating_sub(record.queue.len())) {
-        record.push(entry(delivery, shared));
+        record.push(entry_from_delivery(delivery, shared));
     }
     record
 }
 
-fn entry(delivery: &DeliveryState, (shared, cache): &mut Shared) -> Entry {
+fn entry_from_delivery(delivery: &DeliveryState, (shared, cache): &mut Shared) -> Entry {
     let DeliveryState { message, qos, retain, subscription_ids, share } = delivery;
     let stored = shared.entry(Arc::as_ptr(message));
     let stored = stored.or_insert_with(|| cache.keep(Arc::clone(message)));
     let ids = (!subscription_ids.is_empty()).then(|| subscription_ids.as_slice().into());
-    Entry::new(stored, *qos, *retain).by(ids, share.clone())
+    Entry::new(stored, *qos, *retain).with_subscriptions(ids, share.clone())
 }
 
-fn plain(
+fn plain_from_record(
     record: &SessionRecord,
     loaded: &mut HashMap<MessageKey, Arc<Message>>,
 ) -> Result<PlainSession, MessageLost> {
@@ -125,8 +126,8 @@ fn plain(
                 subscription_ids: entry.subscription_ids().unwrap_or_default().to_vec(),
                 share: entry
                     .share()
-                    .filter(|share| !ReaderTag::is(share))
-                    .map(|tag| share_tag::group(tag).into()),
+                    .filter(|share| !ReaderTag::is_tag(share))
+                    .map(|tag| share_tag::group_filter(tag).into()),
             });
         }
         match delivery {

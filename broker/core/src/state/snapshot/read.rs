@@ -18,7 +18,7 @@ impl ReplicatedSnapshot {
         source: &mut Source<'_>,
         feature_level: u16,
     ) -> Option<Self> {
-        let control = reader.take_part()?;
+        let bookkeeping = reader.take_part()?;
         let count = reader.take(8)?.get_u64_le();
         let mut messages = Vec::new();
         let mut records = Records::default();
@@ -27,7 +27,7 @@ impl ReplicatedSnapshot {
             for _ in 0..new {
                 messages.push(source.take_message(reader)?);
             }
-            let mut record = match Feature::Claims.is_in(feature_level) {
+            let mut record = match Feature::Claims.is_enabled_at(feature_level) {
                 true => {
                     let ClaimedForm { session, claim } = reader.take_part()?;
                     SessionRecord { claim, ..record_of(session, &messages)? }
@@ -46,43 +46,43 @@ impl ReplicatedSnapshot {
             held.push(reader.take_part()?);
         }
         let delayed = Delayed::from_parts(last, held);
-        let mut snapshot = Self { control, records, delayed, ..Self::default() };
-        if Feature::Feeds.is_in(feature_level) {
+        let mut snapshot = Self { bookkeeping, records, delayed, ..Self::default() };
+        if Feature::Feeds.is_enabled_at(feature_level) {
             snapshot.feeds = super::feeds::read(reader, source)?;
         }
-        if Feature::Broadcasts.is_in(feature_level) {
+        if Feature::Broadcasts.is_enabled_at(feature_level) {
             snapshot.broadcasts = reader.take_part()?;
         }
-        if Feature::Sweeps.is_in(feature_level) {
-            snapshot.sweeps = reader.take_part()?;
+        if Feature::Sweeps.is_enabled_at(feature_level) {
+            snapshot.cleanups = reader.take_part()?;
         }
-        if Feature::IdempotencyKeys.is_in(feature_level) {
+        if Feature::IdempotencyKeys.is_enabled_at(feature_level) {
             snapshot.keys = reader.take_part()?;
         }
-        if Feature::KeptWills.is_in(feature_level) {
+        if Feature::KeptWills.is_enabled_at(feature_level) {
             snapshot.wills = Wills::read(reader)?;
         }
-        if Feature::Streams.is_in(feature_level) {
+        if Feature::Streams.is_enabled_at(feature_level) {
             snapshot.streams = StreamsState::read(reader, source)?;
-            super::feeds::read_places(&mut snapshot.feeds, reader)?;
-            snapshot.reading = ConsumerState::read(reader)?;
+            super::feeds::read_positions(&mut snapshot.feeds, reader)?;
+            snapshot.consumers = ConsumerState::read(reader)?;
         }
-        if Feature::Orphans.is_in(feature_level) {
+        if Feature::Orphans.is_enabled_at(feature_level) {
             snapshot.orphans = reader.take_part()?;
         }
-        if Feature::WorkQueues.is_in(feature_level) {
+        if Feature::WorkQueues.is_enabled_at(feature_level) {
             snapshot.windows = reader.take_part()?;
         }
-        if Feature::GroupBackoff.is_in(feature_level) {
-            snapshot.reading.groups.set_schedules(reader.take_part()?);
+        if Feature::GroupBackoff.is_enabled_at(feature_level) {
+            snapshot.consumers.groups.set_schedules(reader.take_part()?);
         }
-        if Feature::DeviceRegistry.is_in(feature_level) {
+        if Feature::DeviceRegistry.is_enabled_at(feature_level) {
             snapshot.devices = super::DeviceTable::read(reader)?;
         }
-        if Feature::Reserves.is_in(feature_level) {
-            snapshot.reading.groups.set_origins(reader.take_part()?);
+        if Feature::Reserves.is_enabled_at(feature_level) {
+            snapshot.consumers.groups.set_origins(reader.take_part()?);
         }
-        if Feature::Dormancy.is_in(feature_level) {
+        if Feature::Dormancy.is_enabled_at(feature_level) {
             (snapshot.orphans.users, snapshot.downtime) = reader.take_part()?;
         }
         Some(snapshot)

@@ -43,7 +43,7 @@ pub(super) fn read(
             Step::Other(link, form) => (link, before.insert(form)),
         };
         let message = match link {
-            Some(link) => Some(source.follow(link)?),
+            Some(link) => Some(source.resolve_link(link)?),
             None => None,
         };
         EntryForm::add_to(form, record, message.as_ref());

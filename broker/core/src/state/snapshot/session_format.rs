@@ -52,7 +52,7 @@ impl EntryForm {
         let entry = Entry::restored(message, self.progress, self.qos, self.retain);
         match entry.progress() {
             Progress::Done => record.queue.push_back(entry),
-            _ => record.push(entry.by(ids, self.share.clone())),
+            _ => record.push(entry.with_subscriptions(ids, self.share.clone())),
         }
     }
 }

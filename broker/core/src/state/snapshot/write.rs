@@ -17,7 +17,7 @@ pub(super) struct Places {
 
 impl Places {
     /// The message's index, and whether it was newly assigned.
-    pub(super) fn of<Tag>(&mut self, message: &StoredMessage<Tag>) -> (u32, bool) {
+    pub(super) fn assign_index<Tag>(&mut self, message: &StoredMessage<Tag>) -> (u32, bool) {
         let next = self.next;
         // Most messages are in only one queue, and need no lookup.
         let place = match message.is_shared() {
@@ -32,8 +32,8 @@ impl Places {
 impl ReplicatedSnapshot {
     /// Writes the sessions in the layout of this feature level.
     pub(crate) fn write(&self, sink: &mut Sink<'_>, feature_level: u16) -> io::Result<()> {
-        let has_claims = Feature::Claims.is_in(feature_level);
-        sink.put_part(&self.control)?;
+        let has_claims = Feature::Claims.is_enabled_at(feature_level);
+        sink.put_part(&self.bookkeeping)?;
         sink.put(&(self.records.len() as u64).to_le_bytes())?;
         let mut all = Places::default();
         let (mut places, mut new) = (Vec::new(), Vec::new());
@@ -42,7 +42,7 @@ impl ReplicatedSnapshot {
             for entry in record.queue.iter().take_while(|_| !sink.has_links()) {
                 let message = entry.stored();
                 places.push(message.map(|message| {
-                    let (place, is_new) = all.of(message);
+                    let (place, is_new) = all.assign_index(message);
                     new.extend(is_new.then_some(message));
                     place
                 }));
@@ -61,49 +61,49 @@ impl ReplicatedSnapshot {
             }
         }
         self.write_delayed(sink)?;
-        if Feature::Feeds.is_in(feature_level) {
+        if Feature::Feeds.is_enabled_at(feature_level) {
             super::feeds::write(&self.feeds, sink)?;
         }
-        if Feature::Broadcasts.is_in(feature_level) {
+        if Feature::Broadcasts.is_enabled_at(feature_level) {
             sink.put_part(&self.broadcasts)?;
         }
-        if Feature::Sweeps.is_in(feature_level) {
-            sink.put_part(&self.sweeps)?;
+        if Feature::Sweeps.is_enabled_at(feature_level) {
+            sink.put_part(&self.cleanups)?;
         }
-        if Feature::IdempotencyKeys.is_in(feature_level) {
+        if Feature::IdempotencyKeys.is_enabled_at(feature_level) {
             sink.put_part(&self.keys)?;
         }
-        if Feature::KeptWills.is_in(feature_level) {
+        if Feature::KeptWills.is_enabled_at(feature_level) {
             self.wills.write(sink)?;
         }
-        if Feature::Streams.is_in(feature_level) {
+        if Feature::Streams.is_enabled_at(feature_level) {
             self.streams.write(sink)?;
-            super::feeds::write_places(&self.feeds, sink)?;
-            self.reading.write(sink)?;
+            super::feeds::write_positions(&self.feeds, sink)?;
+            self.consumers.write(sink)?;
         }
-        if Feature::Orphans.is_in(feature_level) {
+        if Feature::Orphans.is_enabled_at(feature_level) {
             sink.put_part(&self.orphans)?;
         }
-        if Feature::WorkQueues.is_in(feature_level) {
+        if Feature::WorkQueues.is_enabled_at(feature_level) {
             sink.put_part(&self.windows)?;
         }
-        if Feature::GroupBackoff.is_in(feature_level) {
-            sink.put_part(&self.reading.groups.schedules())?;
+        if Feature::GroupBackoff.is_enabled_at(feature_level) {
+            sink.put_part(&self.consumers.groups.schedules())?;
         }
-        if Feature::DeviceRegistry.is_in(feature_level) {
+        if Feature::DeviceRegistry.is_enabled_at(feature_level) {
             self.devices.write(sink)?;
         }
-        if Feature::Reserves.is_in(feature_level) {
-            sink.put_part(&self.reading.groups.origins())?;
+        if Feature::Reserves.is_enabled_at(feature_level) {
+            sink.put_part(&self.consumers.groups.origins())?;
         }
-        if Feature::Dormancy.is_in(feature_level) {
+        if Feature::Dormancy.is_enabled_at(feature_level) {
             sink.put_part(&(&self.orphans.users, &self.downtime))?;
         }
         Ok(())
     }
 
     pub(super) fn write_delayed(&self, sink: &mut Sink<'_>) -> io::Result<()> {
-        sink.put(&self.delayed.last().to_le_bytes())?;
+        sink.put(&self.delayed.last_number().to_le_bytes())?;
         sink.put(&(self.delayed.iter().count() as u64).to_le_bytes())?;
         for one in self.delayed.iter() {
             sink.put_part(&one)?;

@@ -10,10 +10,10 @@ use crate::state::{Applier, MessageForm, OperationOutcome, ReplicatedState};
 impl ReplicatedState {
     /// Dry run: the streams that match a client's message, and whether each has capacity.
     #[must_use]
-    pub fn try_streams(&self, stamp: &Stamp, message: &Message) -> BTreeMap<String, bool> {
+    pub fn dry_run_streams(&self, stamp: &Stamp, message: &Message) -> BTreeMap<String, bool> {
         match message.topic() {
             topic if topic.starts_with(EVENTS_PREFIX) => BTreeMap::new(),
-            topic => self.streams().try_offer(topic, stamp, MessageForm::of(message)),
+            topic => self.streams().dry_run_offer(topic, stamp, MessageForm::of(message)),
         }
     }
 }
@@ -41,7 +41,7 @@ impl Applier<'_> {
         specs: Vec<StreamSpec>,
     ) -> OperationOutcome {
         let earlier = self.store.streams().declare(serial, specs, self.store.feeds());
-        self.control.garbage.push(earlier);
+        self.bookkeeping.garbage.push(earlier);
         self.store.consumers.lock().groups.declare(self.store.streams(), self.now);
         OperationOutcome::Done
     }
@@ -57,7 +57,7 @@ impl Applier<'_> {
     }
 
     /// Appends a message to its streams and assigns its ID. Returns false if none stores it.
-    pub(in crate::state) fn append(
+    pub(in crate::state) fn append_to_streams(
         &self,
         topic: &str,
         message: MessageForm<'_>,

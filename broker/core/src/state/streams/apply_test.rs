@@ -26,18 +26,21 @@ fn spec(bytes_max: u64) -> StreamSpec {
 }
 
 fn declare(machine: &mut Machine, serial: u64, streams: Vec<StreamSpec>) {
-    assert_eq!(machine.one(Operation::Stream(StreamOperation::Declare { serial, streams })), Done);
+    assert_eq!(
+        machine.run_one(Operation::Stream(StreamOperation::Declare { serial, streams })),
+        Done
+    );
 }
 
 fn filled(spec: StreamSpec, numbers: Range<u64>) -> Machine {
-    let mut machine = Machine::fleet(0);
+    let mut machine = Machine::with_fleet(0);
     declare(&mut machine, 1, vec![spec]);
     fill(&mut machine, numbers);
     machine
 }
 
 fn publish(machine: &mut Machine, user: &str, topic: &str, payload: &str) -> OperationOutcome {
-    machine.one(Operation::PublishStamped(StampedForm {
+    machine.run_one(Operation::PublishStamped(StampedForm {
         publisher: None,
         shards: ALL_SHARDS,
         groups: Vec::new(),
@@ -69,13 +72,13 @@ fn read(machine: &Machine, mut offset: u64) -> (Vec<u64>, Vec<u64>) {
         match streams.read("s", offset, machine.now) {
             Read::Page(page) => {
                 for item in page.iter() {
-                    let number = String::from_utf8_lossy(item.publish().unwrap().payload);
+                    let number = String::from_utf8_lossy(item.as_publish().unwrap().payload);
                     assert_eq!(number.trim(), item.offset.to_string());
                     found.push((item.id, item.offset));
                 }
                 offset = page.end();
             }
-            Read::Loading => loaded.push(streams.load_wanted(1).pop().unwrap()),
+            Read::Loading => loaded.push(streams.load_requested(1).pop().unwrap()),
             Read::Overtaken(next) if next > offset => offset = next,
             Read::End => return found.into_iter().unzip(),
             other => panic!("{other:?}"),
@@ -110,14 +113,14 @@ fn a_long_tail_comes_in_short_pages_with_the_stamp_that_a_feed_has() {
     let mut machine = filled(spec(1 << 30), 0..0);
     let feeds =
         vec![FeedSpec { name: "f".into(), filters: vec!["#".into()], ..Default::default() }];
-    machine.one(Operation::Feed(FeedOperation::Declare { serial: 1, feeds }));
+    machine.run_one(Operation::Feed(FeedOperation::Declare { serial: 1, feeds }));
     fill(&mut machine, 0..500);
     assert_has(&machine, 0..500);
     let Read::Page(page) = machine.store.streams().read("s", 0, machine.now) else { panic!() };
     let (item, queued) =
         (page.iter().next().unwrap(), machine.store.feeds().peek("f", 0, 1).unwrap().remove(0));
     assert_eq!((item.id, item.client_id(), page.end() < 200), (queued.stamp.id, "pump", true));
-    assert_eq!((item.stamp(), item.message()), (queued.stamp, queued.message));
+    assert_eq!((item.stamp(), item.to_message()), (queued.stamp, queued.message));
 }
 
 #[test]
@@ -125,19 +128,20 @@ fn readers_of_a_file_share_one_load_and_are_woken_by_it_and_by_new_messages() {
     let mut machine = filled(spec(64_000), 0..300);
     machine.restore();
     let (streams, now, waker) = (machine.store.streams(), machine.now, Waker::noop());
-    let seen = streams.changes();
+    let seen = streams.change_count();
     assert!(
-        streams.poll_wanted(waker).is_pending() && streams.poll_changed(seen, waker).is_pending()
+        streams.poll_load_requests(waker).is_pending()
+            && streams.poll_changed(seen, waker).is_pending()
     );
     assert!((0..9).all(|offset| matches!(streams.read("s", offset, now), Read::Loading)));
-    assert!(streams.poll_wanted(waker).is_ready());
-    let loaded = streams.load_wanted(usize::MAX);
+    assert!(streams.poll_load_requests(waker).is_ready());
+    let loaded = streams.load_requested(usize::MAX);
     assert_eq!((loaded.len(), streams.poll_changed(seen, waker)), (1, Poll::Ready(seen + 1)));
     assert!(matches!(streams.read("s", 0, now), Read::Page(_)));
-    assert_eq!(streams.load_wanted(usize::MAX).len(), 4, "ahead of the reader");
+    assert_eq!(streams.load_requested(usize::MAX).len(), 4, "ahead of the reader");
     drop(loaded);
     assert!(matches!(streams.read("s", 0, now), Read::Loading), "the stream holds no body");
-    let seen = streams.changes();
+    let seen = streams.change_count();
     fill(&mut machine, 300..301);
     assert!(machine.store.streams().poll_changed(seen, waker).is_ready());
 }
@@ -201,13 +205,13 @@ fn a_rejected_message_is_stored_nowhere_and_the_stream_evicts_nothing_for_it() {
     let (of_rule, stamp) = (message("t/x", "5", QoS::AtLeastOnce), Default::default());
     let publication =
         FeedOperation::Publish { feed: None, stamp, message: MessageForm::of(&of_rule) };
-    assert_eq!(machine.one(Operation::Feed(publication.clone())), Refused);
+    assert_eq!(machine.run_one(Operation::Feed(publication.clone())), Refused);
     let in_other = machine.store.streams().stats("a").unwrap().messages;
     assert_eq!((in_other, machine.payloads("reader").len(), machine.retained.len()), (0, 0, 5));
     assert_eq!((stats(&machine).refused, stats(&machine).is_refusing), (2, true));
     declare(&mut machine, 3, refusing(9_999));
     assert!(!stats(&machine).is_refusing);
-    assert_eq!(machine.one(Operation::Feed(publication)), Done);
+    assert_eq!(machine.run_one(Operation::Feed(publication)), Done);
     assert_has(&machine, 0..6);
 }
 
@@ -217,7 +221,7 @@ fn a_late_declaration_deletes_nothing_and_a_purged_name_that_returns_is_a_new_st
     declare(&mut machine, 0, Vec::new());
     let before = stats(&machine).bounds;
     declare(&mut machine, 2, Vec::new());
-    machine.one(Operation::Orphan(OrphanOperation::Purge("stream/s")));
+    machine.run_one(Operation::Orphan(OrphanOperation::Purge("stream/s")));
     assert!(matches!(machine.store.streams().read("s", 0, machine.now), Read::Gone));
     assert_eq!(machine.store.feeds().version(), 0);
     machine.restore();
@@ -236,7 +240,7 @@ fn search(machine: &Machine, user: &str) -> (usize, Vec<u8>) {
     while let Some(PersonStep::Queues(shard, name, offset)) = next {
         let step = machine.store.search_queues(&person, shard, &name, offset).unwrap();
         (count, next) = (count + step.found.len(), step.next);
-        operations.extend(step.withdrawals);
+        operations.extend(step.removals);
     }
     (count, operations)
 }
@@ -274,12 +278,12 @@ fn an_erasure_reaches_a_readers_queued_copies_outside_the_users_topics() {
         let (plain, id) =
             (message("t/all", &at.to_string(), QoS::AtLeastOnce), ids[at].to_string());
         let pairs = [(ID_PROPERTY, id.as_str())];
-        let mut packet = plain.publish().unwrap();
+        let mut packet = plain.as_publish().unwrap();
         packet.properties.user_properties = UserProperties::from_pairs(&pairs);
         let copy = Message::new(&packet, Millis::NEVER).unwrap();
         let messages = vec![(at as u64, MessageForm::of(&copy))];
         let window = ConsumerOperation::Fill { session, text, messages, to: None };
-        assert_eq!(machine.one(Operation::Reading(window)), Done);
+        assert_eq!(machine.run_one(Operation::Reading(window)), Done);
     }
     // `forget` commits the streams' steps before it searches the queues.
     for listed in [14, 0] {
@@ -303,7 +307,11 @@ fn open_reader(machine: &mut Machine) -> SessionRef<'static> {
     let (tag, (options, id, past_id, position)) = (ReaderTag::new(READER, ""), Default::default());
     let reader =
         Cow::Owned(ReaderState { tag, selection: selection(), options, id, past_id, position });
-    machine.one(Operation::Reading(ConsumerOperation::Open { session, reader, goes_on: false }));
+    machine.run_one(Operation::Reading(ConsumerOperation::Open {
+        session,
+        reader,
+        goes_on: false,
+    }));
     session
 }
 
@@ -320,13 +328,13 @@ fn refer(
                 let item = page.iter().next().unwrap();
                 return (item.offset, item.for_reader(QoS::ExactlyOnce, false).unwrap());
             }
-            Read::Loading => loaded.extend(streams.load_wanted(1)),
+            Read::Loading => loaded.extend(streams.load_requested(1)),
             other => panic!("{other:?}"),
         }
     };
     let batch = Vec::from_iter(offsets.into_iter().map(copy));
     let to = Some(Position { offset: batch.last()?.0 + 1, ..Position::default() });
-    let messages = streams.refer(&selection(), &batch)?;
+    let messages = streams.to_references(&selection(), &batch)?;
     Some(Operation::Reading(ConsumerOperation::FillByReference {
         session,
         text: READER,
@@ -347,7 +355,7 @@ fn references_are_queued_once_and_outlive_their_chunks() {
     let session = open_reader(&mut machine);
     machine.restore();
     for offsets in [0..40, 30..63] {
-        assert_eq!(machine.one(refer(&machine, session, offsets).unwrap()), Done);
+        assert_eq!(machine.run_one(refer(&machine, session, offsets).unwrap()), Done);
     }
     assert!(machine.store.streams().referenced_bytes() > 40 * 100);
     fill(&mut machine, 63..700);
@@ -366,7 +374,7 @@ fn a_late_reference_to_a_removed_or_erased_message_changes_nothing() {
         let session = open_reader(&mut machine);
         let late = refer(&machine, session, offsets).unwrap();
         change(&mut machine);
-        assert_eq!((machine.one(late), queued(&machine)), (Stale, vec![]));
+        assert_eq!((machine.run_one(late), queued(&machine)), (Stale, vec![]));
         assert_eq!(machine.store.consumers().position_of("r", READER), Some(Position::default()));
     }
 }
@@ -375,7 +383,7 @@ fn a_late_reference_to_a_removed_or_erased_message_changes_nothing() {
 fn erasure_reaches_references_and_then_releases_their_chunks() {
     let mut machine = filled(spec(64_000), 0..63);
     let session = open_reader(&mut machine);
-    machine.one(refer(&machine, session, 0..16).unwrap());
+    machine.run_one(refer(&machine, session, 0..16).unwrap());
     for _ in 0..2 {
         let (_, operations) = search(&machine, "ann");
         commit(&mut machine, operations);
@@ -383,8 +391,8 @@ fn erasure_reaches_references_and_then_releases_their_chunks() {
     assert_eq!(queued(&machine), Vec::from_iter((2..10).chain(12..16)));
     assert!(!String::from_utf8_lossy(&machine.encoded()).contains("ann"));
     assert_eq!(refer(&machine, session, 2..22), None, "the chunk has erased messages");
-    let seqs = machine.waiting("r").iter().map(|it| it.0).collect();
-    machine.one(Operation::Acknowledge { session, seqs });
+    let seqs = machine.queued("r").iter().map(|it| it.0).collect();
+    machine.run_one(Operation::Acknowledge { session, seqs });
     assert_eq!(machine.store.streams().referenced_bytes(), 0);
 }
 

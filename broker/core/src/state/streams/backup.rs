@@ -57,7 +57,7 @@ impl<'a> StreamChunks<'a> {
     pub fn write(&self, index: usize, out: &mut dyn io::Write) -> io::Result<Vec<u8>> {
         let mut sink = Sink::new(out);
         sink.repairs.clone_from(&self.state.repairs);
-        let has_body = StreamsState::embed(self.chunks[index], &mut sink)?;
+        let has_body = StreamsState::write_chunk_inline(self.chunks[index], &mut sink)?;
         Ok(self.key_as(index, has_body))
     }
 }

@@ -33,7 +33,7 @@ impl ChunkHead {
             first_id: records.id(0).unwrap_or(0),
             last_id: records.id(records.count().saturating_sub(1)).unwrap_or(0),
             count: records.count() as u32,
-            erased: records.erased() as u32,
+            erased: records.erased_count() as u32,
             bytes: records.bytes() as u32,
             checksum: crc32fast::hash(body),
         }
@@ -68,7 +68,7 @@ struct Local {
     /// The body, while the loader or a reader holds it.
     loaded: Weak<Message>,
     /// Whether it is in the loader's queue.
-    is_wanted: bool,
+    is_load_requested: bool,
 }
 
 impl Chunk {
@@ -100,24 +100,25 @@ impl Chunk {
     }
 
     /// Marks the chunk for loading. Returns false if it is already queued or cannot be loaded.
-    pub(super) fn want(&self) -> bool {
-        self.health() == Health::Whole && !std::mem::replace(&mut lock(&self.local).is_wanted, true)
+    pub(super) fn request_load(&self) -> bool {
+        self.health() == Health::Whole
+            && !std::mem::replace(&mut lock(&self.local).is_load_requested, true)
     }
 
     /// Loads the body, from disk if necessary. It stays available to readers until the result is
     /// dropped. After a failure, the chunk is no longer [`Health::Whole`].
     pub(super) fn load(&self) -> Result<Body, MessageLost> {
-        self.share(self.stored.load())
+        self.finish_load(self.stored.load())
     }
 
     /// Like [`Self::load`], even if an earlier read has failed.
     pub(super) fn reload(&self) -> Result<Body, MessageLost> {
-        self.share(self.stored.reload())
+        self.finish_load(self.stored.reload())
     }
 
-    fn share(&self, loaded: Result<Arc<Message>, MessageLost>) -> Result<Body, MessageLost> {
+    fn finish_load(&self, loaded: Result<Arc<Message>, MessageLost>) -> Result<Body, MessageLost> {
         let mut local = lock(&self.local);
-        local.is_wanted = false;
+        local.is_load_requested = false;
         let body = loaded.map(|body| local.loaded.upgrade().unwrap_or(body))?;
         local.loaded = Arc::downgrade(&body);
         Ok(Body(body))

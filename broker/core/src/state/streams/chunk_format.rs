@@ -92,12 +92,12 @@ impl<'a> Records<'a> {
         self.record(self.count_below(id)) == id.to_le_bytes().as_slice()
     }
 
-    pub(super) fn erased(self) -> u64 {
+    pub(super) fn erased_count(self) -> u64 {
         (0..self.count()).filter(|at| self.record(*at).len() == ID_BYTES).count() as u64
     }
 
     /// The record at `from`, and those that start within `bytes` of it.
-    pub(super) fn within(self, from: usize, bytes: usize) -> Range<usize> {
+    pub(super) fn range_within(self, from: usize, bytes: usize) -> Range<usize> {
         let limit = self.start(from) + bytes;
         let last = self.ends.partition_point(|end| (u32::from_le_bytes(*end) as usize) < limit);
         from..self.count().min(last + 1)
@@ -142,12 +142,12 @@ pub(super) struct OpenRecords {
 }
 
 impl OpenRecords {
-    pub(super) fn read(&self) -> Records<'_> {
+    pub(super) fn as_records(&self) -> Records<'_> {
         Records { records: &self.records, ends: &self.ends }
     }
 
     pub(super) fn body(&self) -> Arc<Message> {
-        self.read().body(0..self.ends.len())
+        self.as_records().body(0..self.ends.len())
     }
 
     pub(super) fn push(&mut self, id: u64, node: NodeId, stamp: &Stamp, message: MessageForm<'_>) {

@@ -114,11 +114,11 @@ pub struct StreamStore {
     pub(in crate::state) time: ClusterTime,
     has_streams: AtomicBool,
     /// Whether readers must be notified at the end of the current batch.
-    has_news: AtomicBool,
+    has_changes: AtomicBool,
     changes: Signal,
     /// Chunks for the loader, and its signal.
-    wanted: Mutex<VecDeque<Weak<Chunk>>>,
-    wishes: Signal,
+    load_queue: Mutex<VecDeque<Weak<Chunk>>>,
+    load_signal: Signal,
     referenced: Arc<references::Referenced>,
     damaged: AtomicU64,
     repaired: AtomicU64,
@@ -146,7 +146,10 @@ impl StreamStore {
 
     /// Whether a message exceeds its stream's age limit.
     pub(crate) fn is_too_old(&self, name: &str, id: u64, now: Millis) -> bool {
-        self.inner().state.get(name).is_some_and(|stream| id < stream.least_id(now, &self.time))
+        self.inner()
+            .state
+            .get(name)
+            .is_some_and(|stream| id < stream.min_retained_id(now, &self.time))
     }
 
     /// `None` if there is no such stream.
@@ -166,16 +169,16 @@ impl StreamStore {
     /// The bytes of all unsealed messages, which are in no segment yet.
     #[must_use]
     pub fn tail_bytes(&self) -> u64 {
-        self.inner().state.streams.iter().map(|stream| stream.tail.read().bytes()).sum()
+        self.inner().state.streams.iter().map(|stream| stream.tail.as_records().bytes()).sum()
     }
 
     /// Increases whenever the result of [`Self::read`] may change. Load it before reading.
     #[must_use]
-    pub fn changes(&self) -> u64 {
+    pub fn change_count(&self) -> u64 {
         self.changes.count()
     }
 
-    /// [`Self::changes`], once it differs from `seen`.
+    /// [`Self::change_count`], once it differs from `seen`.
     pub fn poll_changed(&self, seen: u64, waker: &Waker) -> Poll<u64> {
         self.changes.poll(seen, waker)
     }

@@ -6,7 +6,7 @@ use super::chunk_format::Records;
 use crate::codec::packet::Publish;
 use crate::codec::publish_topic;
 use crate::feed::Stamp;
-use crate::router::{Message, decode_at_rest};
+use crate::router::{Message, decode_stored};
 use crate::state::MessageForm;
 use crate::types::{Millis, NodeId, QoS};
 
@@ -84,11 +84,11 @@ impl<'a> Item<'a> {
         publish_topic(self.frame).unwrap_or_default()
     }
 
-    /// As [`Message::publish`].
+    /// As [`Message::as_publish`].
     #[inline]
     #[must_use]
-    pub fn publish(&self) -> Option<Publish<'a>> {
-        Some(Publish { qos: self.qos, retain: self.retain, ..decode_at_rest(self.frame)? })
+    pub fn as_publish(&self) -> Option<Publish<'a>> {
+        Some(Publish { qos: self.qos, retain: self.retain, ..decode_stored(self.frame)? })
     }
 
     /// The message as encoded in an operation.
@@ -100,8 +100,8 @@ impl<'a> Item<'a> {
 
     /// A copy of the message.
     #[must_use]
-    pub fn message(&self) -> Message {
-        self.form().message()
+    pub fn to_message(&self) -> Message {
+        self.form().to_message()
     }
 
     /// As [`Message::bytes`].

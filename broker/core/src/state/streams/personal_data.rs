@@ -47,7 +47,7 @@ impl StreamStore {
 
     /// Whether a reader's queued message is the copy of an erased one. Blocks. A chunk that it loads
     /// counts in `bytes`, and stays in `held` for the next call.
-    pub(crate) fn has_erased(
+    pub(crate) fn is_copy_of_erased(
         &self,
         tag: Option<&str>,
         copy: &Message,
@@ -58,7 +58,7 @@ impl StreamStore {
         let inner = self.inner();
         let Some(stream) = inner.state.get(name) else { return Ok(false) };
         let chunk = stream.chunks_from(stream.seek(id)).next().cloned();
-        let Some(chunk) = chunk else { return Ok(stream.tail.read().is_erased(id)) };
+        let Some(chunk) = chunk else { return Ok(stream.tail.as_records().is_erased(id)) };
         drop(inner);
         if chunk.head.erased == 0 || chunk.health() == Health::Lost {
             return Ok(false);
@@ -77,7 +77,7 @@ impl StreamStore {
 /// The stream and the identifier of a message that the reader with this tag has queued.
 fn origin<'a>(tag: &'a str, copy: &Message) -> Option<(&'a str, u64)> {
     let address = StreamAddress::parse(ReaderTag::split(tag)?.1)?.ok()?;
-    let properties = copy.publish()?.properties.user_properties;
+    let properties = copy.as_publish()?.properties.user_properties;
     let (_, id) = properties.iter().find(|(name, _)| *name == ID_PROPERTY)?;
     Some((address.stream, id.parse().ok()?))
 }
@@ -91,7 +91,7 @@ fn search_body(person: &PersonRequest, stream: &str, first: u64, body: &Message)
     for at in 0..records.count() {
         match records.item(first, at).filter(is_own) {
             Some(item) => {
-                search.found.push((MessagePlace::Stream, Arc::new(item.message())));
+                search.found.push((MessagePlace::Stream, Arc::new(item.to_message())));
                 copy.push_erased(item.id);
             }
             None => copy.copy(records, at..at + 1),
@@ -101,7 +101,7 @@ fn search_body(person: &PersonRequest, stream: &str, first: u64, body: &Message)
         let (checksum, copy) = (crc32fast::hash(body.frame()), copy.body());
         let rewrite =
             StreamOperation::Rewrite { stream, first, checksum, body: MessageForm::of(&copy) };
-        let _ = Operation::Stream(rewrite).encode(&mut search.withdrawals);
+        let _ = Operation::Stream(rewrite).encode(&mut search.removals);
     }
     search
 }

@@ -32,7 +32,7 @@ impl StreamStore {
         let stream = inner.state.get(name)?;
         let Some(chunk) = stream.chunks_from(offset).next() else {
             let at = offset.min(stream.bounds().end).saturating_sub(stream.head.sealed);
-            return stream.tail.read().id(at as usize);
+            return stream.tail.as_records().id(at as usize);
         };
         let (head, at) = (chunk.head, offset.saturating_sub(chunk.head.first));
         let step = head.last_id.saturating_sub(head.first_id) / u64::from(head.count.max(2) - 1);
@@ -44,15 +44,15 @@ impl StreamStore {
     pub fn read(&self, name: &str, offset: u64, now: Millis) -> Read {
         let inner = self.inner();
         let Some(stream) = inner.state.get(name) else { return Read::Gone };
-        let (bounds, least_id) = (stream.bounds(), stream.least_id(now, &self.time));
+        let (bounds, least_id) = (stream.bounds(), stream.min_retained_id(now, &self.time));
         let incarnation = bounds.incarnation;
         if offset >= bounds.end {
             return Read::End;
         }
         if let Some(at) = offset.checked_sub(stream.head.sealed).map(|at| at as usize) {
-            let tail = stream.tail.read();
+            let tail = stream.tail.as_records();
             if tail.id(at) >= Some(least_id) {
-                let body = tail.body(tail.within(at, TAIL_PAGE_BYTES));
+                let body = tail.body(tail.range_within(at, TAIL_PAGE_BYTES));
                 return Read::Page(Page { body, incarnation, first: offset, skipped: 0 });
             }
         }
@@ -64,7 +64,7 @@ impl StreamStore {
             if chunk.health() == Health::Lost {
                 return Read::Overtaken(chunk.head.end());
             }
-            self.want(chunk, WANTED_MAX);
+            self.request_load(chunk, WANTED_MAX);
             return Read::Loading;
         };
         let first = chunk.head.first;
@@ -80,29 +80,30 @@ impl StreamStore {
 
     fn read_ahead(&self, stream: &Stream, offset: u64) {
         let next = stream.chunks_from(offset).take(AHEAD);
-        next.filter(|chunk| chunk.in_memory().is_none()).for_each(|chunk| self.want(chunk, AHEAD));
+        next.filter(|chunk| chunk.in_memory().is_none())
+            .for_each(|chunk| self.request_load(chunk, AHEAD));
     }
 
-    fn want(&self, chunk: &Arc<Chunk>, waiting_max: usize) {
-        let mut wanted = lock(&self.wanted);
-        if wanted.len() < waiting_max && chunk.want() {
+    fn request_load(&self, chunk: &Arc<Chunk>, waiting_max: usize) {
+        let mut wanted = lock(&self.load_queue);
+        if wanted.len() < waiting_max && chunk.request_load() {
             wanted.push_back(Arc::downgrade(chunk));
-            self.wishes.raise();
+            self.load_signal.raise();
         }
     }
 
-    /// Ready while [`Self::load_wanted`] has something to do.
-    pub fn poll_wanted(&self, waker: &Waker) -> Poll<()> {
-        let seen = self.wishes.count();
-        let is_idle = lock(&self.wanted).is_empty();
-        if is_idle { self.wishes.poll(seen, waker).map(drop) } else { Poll::Ready(()) }
+    /// Ready while [`Self::load_requested`] has something to do.
+    pub fn poll_load_requests(&self, waker: &Waker) -> Poll<()> {
+        let seen = self.load_signal.count();
+        let is_idle = lock(&self.load_queue).is_empty();
+        if is_idle { self.load_signal.poll(seen, waker).map(drop) } else { Poll::Ready(()) }
     }
 
     /// Loads requested chunks, up to the one that reaches `bytes_max`. Each stays available to
     /// readers until its body is dropped. Blocks.
     #[must_use]
-    pub fn load_wanted(&self, bytes_max: usize) -> Vec<Body> {
-        let next = || lock(&self.wanted).pop_front();
+    pub fn load_requested(&self, bytes_max: usize) -> Vec<Body> {
+        let next = || lock(&self.load_queue).pop_front();
         let (mut bodies, mut bytes) = (Vec::new(), 0);
         while bytes < bytes_max
             && let Some(wanted) = next()

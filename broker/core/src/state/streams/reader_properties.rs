@@ -57,7 +57,7 @@ impl ReaderProperties {
 
     /// A copy of a reader's message that reports `count` more missed messages.
     pub(crate) fn add_missed(message: &Message, count: u64) -> Option<Message> {
-        let publish = message.publish()?;
+        let publish = message.as_publish()?;
         let value = |name| {
             let mut properties = publish.properties.user_properties.iter();
             properties.find(|it| it.0 == name)?.1.parse::<u64>().ok()
@@ -72,7 +72,7 @@ impl ReaderProperties {
 impl Item<'_> {
     /// The message as a reader receives it on the first attempt, if it has missed nothing.
     pub(super) fn for_reader(&self, qos: QoS, retain: bool) -> Option<Message> {
-        let publish = Publish { qos, retain, ..self.publish()? };
+        let publish = Publish { qos, retain, ..self.as_publish()? };
         let properties = ReaderProperties { id: self.id, missed: 0, failures: 0 };
         properties.add(&publish, &mut String::new(), |it| Message::new(it, self.expires_at).ok())
     }

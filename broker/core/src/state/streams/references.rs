@@ -12,7 +12,7 @@ use super::chunk_format::Records;
 use super::stream::Stream;
 use super::{Chunk, StreamStore};
 use crate::message_store::{
-    DERIVED_MAX, MessageHead, MessageSource, MessageStore, StoredMessage, derive,
+    DERIVED_MAX, MessageHead, MessageSource, MessageStore, StoredMessage, lazy_handles,
 };
 use crate::router::Message;
 use crate::state::Selection;
@@ -93,7 +93,7 @@ impl MessageSource for Excerpt {
     fn build(&self, index: usize) -> io::Result<Message> {
         let body = self.chunk.in_memory().map_or_else(|| self.load(), Ok)?;
         let message =
-            build(Records::of(body.frame()), self.chunk.head.first, self.references[index]);
+            build_message(Records::of(body.frame()), self.chunk.head.first, self.references[index]);
         message.ok_or_else(|| io::ErrorKind::InvalidData.into())
     }
 
@@ -111,7 +111,7 @@ impl Drop for Excerpt {
     }
 }
 
-fn build(
+fn build_message(
     records: Records<'_>,
     first: u64,
     (offset, it): (u64, StreamReference),
@@ -128,7 +128,7 @@ impl Stream {
 
 impl StreamStore {
     /// References to messages that have only the ID property; `None` if their bodies are needed.
-    pub(crate) fn refer(
+    pub(crate) fn to_references(
         &self,
         of: &Selection,
         batch: &[(u64, Message)],
@@ -158,7 +158,7 @@ impl StreamStore {
 
     /// Copies the messages that are in the tail, and refers to the others. `None` if one may have
     /// been removed or erased since the reader saw it.
-    pub(in crate::state) fn resolve(
+    pub(in crate::state) fn resolve_references(
         &self,
         of: &Selection,
         mut rest: &[(u64, StreamReference)],
@@ -170,7 +170,7 @@ impl StreamStore {
         while let Some(&next) = rest.first() {
             let stream = stream?;
             if next.0 >= stream.head.sealed {
-                let message = build(stream.tail.read(), stream.head.sealed, next)?;
+                let message = build_message(stream.tail.as_records(), stream.head.sealed, next)?;
                 stored.push(messages.keep(Arc::new(message)));
                 rest = &rest[1..];
                 continue;
@@ -184,7 +184,7 @@ impl StreamStore {
             let (shared, messages) = (Arc::clone(&self.referenced), Arc::clone(messages));
             let excerpt = Excerpt { chunk, references, shared, messages };
             self.referenced.bytes.fetch_add(excerpt.bytes(), Relaxed);
-            stored.extend(derive(excerpt, &heads));
+            stored.extend(lazy_handles(excerpt, &heads));
         }
         Some(stored)
     }

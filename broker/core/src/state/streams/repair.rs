@@ -14,25 +14,25 @@ impl StreamsState {
 }
 
 impl StreamStore {
-    /// Updates [`Self::damaged`]. Scans every chunk, but reads no file.
-    pub fn count_damaged(&self) {
+    /// Updates [`Self::damaged_count`]. Scans every chunk, but reads no file.
+    pub fn recount_damaged(&self) {
         let count = self.snapshot().chunks().filter(|it| it.health() != Health::Whole).count();
         self.damaged.store(count as u64, Relaxed);
     }
 
     /// Number of damaged or lost chunks at the last count.
     #[must_use]
-    pub fn damaged(&self) -> u64 {
+    pub fn damaged_count(&self) -> u64 {
         self.damaged.load(Relaxed)
     }
 
     /// Number of chunks that this process has repaired.
     #[must_use]
-    pub fn repaired(&self) -> u64 {
+    pub fn repaired_count(&self) -> u64 {
         self.repaired.load(Relaxed)
     }
 
-    pub(crate) fn stored(&self, name: &str, head: &ChunkHead) -> Option<StoredMessage> {
+    pub(crate) fn stored_chunk(&self, name: &str, head: &ChunkHead) -> Option<StoredMessage> {
         let inner = self.inner();
         let chunk = inner.state.get(name)?.chunks.get(&head.end())?;
         (chunk.head == *head).then(|| chunk.stored().clone())

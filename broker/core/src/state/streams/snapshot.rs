@@ -38,7 +38,7 @@ impl StreamsState {
                     let link = sink.link(chunk.stored());
                     sink.put_part(&(chunk.head, Place::Linked(link)))?;
                 } else {
-                    Self::embed(chunk, sink)?;
+                    Self::write_chunk_inline(chunk, sink)?;
                 }
             }
         }
@@ -47,8 +47,8 @@ impl StreamsState {
 
     /// Writes a chunk with its body; false if that is lost. Incremental backups reuse these bytes, so
     /// a new encoding needs a new [`StreamChunks::key`].
-    pub(super) fn embed(chunk: &Chunk, sink: &mut Sink<'_>) -> io::Result<bool> {
-        let Some(body) = sink.read(chunk.stored(), || chunk.load())? else {
+    pub(super) fn write_chunk_inline(chunk: &Chunk, sink: &mut Sink<'_>) -> io::Result<bool> {
+        let Some(body) = sink.read_or_repair(chunk.stored(), || chunk.load())? else {
             return sink.put_part(&(chunk.head, Place::Missing)).map(|()| false);
         };
         sink.put_part(&(chunk.head, Place::Behind))?;
@@ -76,7 +76,7 @@ fn read_stream(reader: &mut RangeReader<'_>, source: &mut Source<'_>) -> Option<
         let stored = match place {
             Place::Missing => None,
             // A link into a damaged segment resolves to `None`.
-            Place::Linked(link) => source.follow(link),
+            Place::Linked(link) => source.resolve_link(link),
             Place::Behind => Some(source.take_message(reader)?),
         };
         stream.insert(head, stored);

@@ -71,20 +71,20 @@ impl Stream {
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        self.sealed_bytes + self.tail.read().bytes()
+        self.sealed_bytes + self.tail.as_records().bytes()
     }
 
     pub(super) fn bounds(&self) -> Bounds {
         let StreamHead { incarnation, sealed, last_id, .. } = self.head;
         let first = self.oldest().map_or(sealed, |oldest| oldest.first);
-        Bounds { incarnation, first, end: sealed + self.tail.read().count() as u64, last_id }
+        Bounds { incarnation, first, end: sealed + self.tail.as_records().count() as u64, last_id }
     }
 
     pub(super) fn stats(&self) -> StreamStats {
-        let tail = self.tail.read();
+        let tail = self.tail.as_records();
         StreamStats {
             bounds: self.bounds(),
-            messages: self.sealed_messages + tail.count() as u64 - tail.erased(),
+            messages: self.sealed_messages + tail.count() as u64 - tail.erased_count(),
             bytes: self.bytes(),
             bytes_max: self.head.spec.bytes_max,
             oldest_id: self.oldest().map(|oldest| oldest.first_id).or_else(|| tail.id(0)),
@@ -109,23 +109,23 @@ impl Stream {
                 false => high = chunk.head.first,
             }
         }
-        low + self.tail.read().count_below(id) as u64
+        low + self.tail.as_records().count_below(id) as u64
     }
 
     /// Messages with a lower ID exceed the age limit.
-    pub(super) fn least_id(&self, now: Millis, time: &ClusterTime) -> u64 {
+    pub(super) fn min_retained_id(&self, now: Millis, time: &ClusterTime) -> u64 {
         self.head.spec.age_millis_max.map_or(0, |age| time.first_id_within(age, now))
     }
 
     /// Whether a message of this size is accepted, possibly by evicting older ones.
-    pub(super) fn takes(&self, bytes: u64) -> bool {
+    pub(super) fn can_accept(&self, bytes: u64) -> bool {
         let staying = if self.head.spec.refuses { self.bytes() } else { 0 };
         staying + bytes <= self.head.spec.bytes_max
     }
 
-    /// As [`Self::takes`], and counts a refusal.
+    /// As [`Self::can_accept`], and counts a refusal.
     pub(super) fn admit(&mut self, bytes: u64) -> bool {
-        let is_taken = self.takes(bytes);
+        let is_taken = self.can_accept(bytes);
         self.head.refused += u64::from(!is_taken);
         if bytes <= self.head.spec.bytes_max {
             self.head.is_refusing = !is_taken;
@@ -137,7 +137,8 @@ impl Stream {
     pub(super) fn append(&mut self, arrival: Arrival<'_>, messages: &dyn MessageStore) {
         let Arrival { id, node, stamp, message, bytes } = arrival;
         let StreamSpec { bytes_max, age_millis_max, .. } = self.head.spec;
-        let (tail, chunk_bytes) = (self.tail.read(), CHUNK_BYTES_MAX.min(bytes_max / CHUNKS_MIN));
+        let (tail, chunk_bytes) =
+            (self.tail.as_records(), CHUNK_BYTES_MAX.min(bytes_max / CHUNKS_MIN));
         let span_millis = tail.id(0).map(|first| id.saturating_sub(first) / NUMBERS_PER_MILLI);
         let is_long = |span| age_millis_max.is_some_and(|age| span > age / CHUNKS_MIN);
         if span_millis.is_some_and(|span| is_long(span) || tail.bytes() + bytes > chunk_bytes) {
@@ -149,7 +150,7 @@ impl Stream {
             self.seal(messages);
         }
         for _ in 0..PUSHED_OUT_MAX {
-            if !self.is_over() {
+            if !self.needs_size_trim() {
                 break;
             }
             self.drop_oldest();
@@ -157,12 +158,12 @@ impl Stream {
     }
 
     fn seal(&mut self, messages: &dyn MessageStore) {
-        self.head.sealed = self.keep(self.head.sealed, self.tail.body(), messages);
+        self.head.sealed = self.add_chunk(self.head.sealed, self.tail.body(), messages);
         Arc::make_mut(&mut self.tail).clear(CHUNK_BYTES_MAX as usize);
     }
 
     /// Adds a chunk, and returns its end offset.
-    fn keep(&mut self, first: u64, body: Arc<Message>, messages: &dyn MessageStore) -> u64 {
+    fn add_chunk(&mut self, first: u64, body: Arc<Message>, messages: &dyn MessageStore) -> u64 {
         let head = ChunkHead::of(first, body.frame());
         self.insert(head, Some(messages.keep(body)));
         head.end()
@@ -183,13 +184,13 @@ impl Stream {
     }
 
     /// A stream that rejects when full keeps acknowledged messages even if its limit is lowered.
-    fn is_over(&self) -> bool {
+    fn needs_size_trim(&self) -> bool {
         !self.head.spec.refuses && self.bytes() > self.head.spec.bytes_max
     }
 
     /// When [`Self::drop_oldest`] is due.
     pub(super) fn next_due(&self, time: &ClusterTime) -> Option<Millis> {
-        if self.is_over() {
+        if self.needs_size_trim() {
             return Some(Millis(0));
         }
         let age = self.head.spec.age_millis_max.filter(|_| self.bytes() > 0)?;
@@ -202,7 +203,7 @@ impl Stream {
         self.head.is_refusing = false;
         match self.oldest().map(ChunkHead::end) {
             Some(end) => self.remove(end),
-            None => self.head.sealed += std::mem::take(&mut self.tail).read().count() as u64,
+            None => self.head.sealed += std::mem::take(&mut self.tail).as_records().count() as u64,
         }
     }
 
@@ -214,13 +215,13 @@ impl Stream {
         body: &[u8],
         messages: &dyn MessageStore,
     ) -> bool {
-        let (new, tail) = (Records::of(body), self.tail.read());
+        let (new, tail) = (Records::of(body), self.tail.as_records());
         let end = first.saturating_add(new.count() as u64);
         let is_it =
             |chunk: &Arc<Chunk>| (chunk.head.first, chunk.head.checksum) == (first, checksum);
         if self.chunks.get(&end).is_some_and(is_it) {
             self.remove(end);
-            self.keep(first, body_of(body), messages);
+            self.add_chunk(first, body_of(body), messages);
             return true;
         }
         let is_in_tail = first == self.head.sealed

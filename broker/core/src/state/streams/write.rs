@@ -66,7 +66,7 @@ impl StreamStore {
     }
 
     /// Visits each matching stream, with the message's stored size.
-    fn for_each_wanting(
+    fn for_each_matching(
         &self,
         topic: &str,
         stamp: &Stamp,
@@ -87,15 +87,15 @@ impl StreamStore {
     }
 
     /// The matching streams, and whether each has capacity.
-    pub(crate) fn try_offer(
+    pub(crate) fn dry_run_offer(
         &self,
         topic: &str,
         stamp: &Stamp,
         message: MessageForm<'_>,
     ) -> BTreeMap<String, bool> {
         let mut wanting = BTreeMap::new();
-        self.for_each_wanting(topic, stamp, message, |stream, bytes| {
-            wanting.insert(stream.head.spec.name.clone(), stream.takes(bytes));
+        self.for_each_matching(topic, stamp, message, |stream, bytes| {
+            wanting.insert(stream.head.spec.name.clone(), stream.can_accept(bytes));
         });
         wanting
     }
@@ -103,7 +103,7 @@ impl StreamStore {
     /// Whether all matching streams have capacity. Full streams count a rejection.
     pub(crate) fn admit(&self, topic: &str, stamp: &Stamp, message: MessageForm<'_>) -> bool {
         let mut is_taken = true;
-        self.for_each_wanting(topic, stamp, message, |stream, bytes| {
+        self.for_each_matching(topic, stamp, message, |stream, bytes| {
             is_taken &= stream.admit(bytes)
         });
         is_taken
@@ -119,11 +119,11 @@ impl StreamStore {
         messages: &dyn MessageStore,
     ) -> Option<u64> {
         let mut given = None;
-        self.for_each_wanting(topic, stamp, message, |stream, bytes| {
+        self.for_each_matching(topic, stamp, message, |stream, bytes| {
             if stream.admit(bytes) {
                 let id = *given.get_or_insert_with(&next_id);
                 stream.append(Arrival { id, node, stamp, message, bytes }, messages);
-                self.note_change();
+                self.mark_changed();
             }
         });
         given
@@ -138,7 +138,7 @@ impl StreamStore {
         body: &[u8],
         messages: &dyn MessageStore,
     ) -> bool {
-        self.note_change();
+        self.mark_changed();
         let state = &mut self.inner().state;
         let position = state.position(name);
         position.is_some_and(|at| state.streams[at].rewrite(first, checksum, body, messages))
@@ -156,19 +156,19 @@ impl StreamStore {
             while left > 0 && stream.next_due(&self.time).is_some_and(|at| at <= now) {
                 stream.drop_oldest();
                 left -= 1;
-                self.note_change();
+                self.mark_changed();
             }
         }
     }
 
-    /// Increments [`Self::changes`] at the end of the batch.
-    pub(crate) fn note_change(&self) {
-        self.has_news.store(true, Ordering::Relaxed);
+    /// Increments [`Self::change_count`] at the end of the batch.
+    pub(crate) fn mark_changed(&self) {
+        self.has_changes.store(true, Ordering::Relaxed);
     }
 
     /// Wakes the readers once for a whole batch.
     pub(crate) fn end_batch(&self) {
-        if self.has_news.swap(false, Ordering::Relaxed) {
+        if self.has_changes.swap(false, Ordering::Relaxed) {
             self.changes.raise();
         }
     }

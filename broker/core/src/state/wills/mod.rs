@@ -95,19 +95,19 @@ pub enum WillOperation<'a> {
 #[derive(Debug, Default)]
 pub struct WillStore {
     table: Mutex<Wills>,
-    keeping: Mutex<WillStorage>,
+    storage: Mutex<WillStorage>,
 }
 
 impl WillStore {
     /// Where this node stores wills.
     #[must_use]
-    pub fn keeping(&self) -> WillStorage {
-        *lock(&self.keeping)
+    pub fn storage(&self) -> WillStorage {
+        *lock(&self.storage)
     }
 
-    /// Sets [`Self::keeping`].
-    pub fn set_keeping(&self, keeping: WillStorage) {
-        *lock(&self.keeping) = keeping;
+    /// Sets [`Self::storage`].
+    pub fn set_storage(&self, keeping: WillStorage) {
+        *lock(&self.storage) = keeping;
     }
 
     /// The number of stored wills, and their accounted bytes.
@@ -118,15 +118,15 @@ impl WillStore {
 
     /// The connection whose will is kept for this client.
     #[must_use]
-    pub fn holding(&self, client_id: &str) -> Option<(SessionHolder, Claim)> {
+    pub fn connection_of(&self, client_id: &str) -> Option<(SessionHolder, Claim)> {
         self.lock().get(client_id).map(|(kept, holder)| (holder, kept.claim))
     }
 
     /// Visits all wills, without a lock.
-    pub fn show_holdings(&self, mut visit: impl FnMut(Holding<'_>)) {
+    pub fn visit_usage(&self, mut visit: impl FnMut(Holding<'_>)) {
         let wills = self.lock().clone();
         for (client_id, kept) in wills.iter().map(|(id, kept)| (id.as_str(), kept)) {
-            visit(Holding::of(
+            visit(Holding::of_client(
                 client_id,
                 kept.username.as_deref(),
                 Load::one(kept.bytes(client_id)),
@@ -137,7 +137,7 @@ impl WillStore {
     /// Whether a node has stored wills.
     #[must_use]
     pub fn has_any_of(&self, node: NodeId) -> bool {
-        self.lock().holders().any(|holder| holder.node == node)
+        self.lock().live_workers().any(|holder| holder.node == node)
     }
 
     /// Whether [`WillOperation::PublishOrphans`] has work.
@@ -174,7 +174,7 @@ impl WillStore {
 impl Applier<'_> {
     pub(super) fn change_wills(&mut self, operation: WillOperation<'_>) -> OperationOutcome {
         match operation {
-            WillOperation::Keep(form) => return self.keep_will(form),
+            WillOperation::Keep(form) => return self.store_will(form),
             WillOperation::End { client_id, claim, is_published } => {
                 self.end_will(client_id, claim, is_published);
             }
@@ -188,7 +188,7 @@ impl Applier<'_> {
                 self.end_will(client_id, claim, has_replaced);
             }
             WillOperation::CallOff(session) => {
-                if !self.is_current(session) {
+                if !self.is_attached(session) {
                     return OperationOutcome::Stale;
                 }
                 let client_id = session.client_id;
@@ -196,11 +196,11 @@ impl Applier<'_> {
             }
             WillOperation::PublishOrphans => {
                 let orphans = self.store.wills.lock().next_orphans();
-                let end = self.control.work.total + self.store.slice();
+                let end = self.bookkeeping.work.total + self.store.batch_budget();
                 for (client_id, claim) in orphans {
                     // Wills with many recipients end the batch early.
-                    if self.control.work.total >= end {
-                        self.store.wills.lock().go_on_at(client_id);
+                    if self.bookkeeping.work.total >= end {
+                        self.store.wills.lock().resume_at(client_id);
                         break;
                     }
                     // If the worker is still alive, it closes the connection.
@@ -212,7 +212,7 @@ impl Applier<'_> {
         OperationOutcome::Done
     }
 
-    fn keep_will(&mut self, form: KeepForm<'_>) -> OperationOutcome {
+    fn store_will(&mut self, form: KeepForm<'_>) -> OperationOutcome {
         let KeepForm { client_id, username, claim, worker, bytes_max, will } = form;
         let is_newest = self.newest_claim(client_id, Some(claim)).is_some();
         let mut wills = self.store.wills.lock();
@@ -225,16 +225,17 @@ impl Applier<'_> {
         let kept = WillEntry {
             claim,
             username: username.map(Arc::from),
-            message: Arc::new(will.message.message()),
+            message: Arc::new(will.message.to_message()),
             message_expiry_seconds: will.message_expiry_seconds,
             owner: wills.owner_of(holder),
             has_replaced,
         };
-        if !wills.has_room(client_id, &kept, bytes_max, self.store.quotas(self.context.policy)) {
+        if !wills.has_capacity(client_id, &kept, bytes_max, self.store.quotas(self.context.policy))
+        {
             return OperationOutcome::Full;
         }
         wills.insert(client_id, holder, kept);
-        self.control.work.total += CHANGE;
+        self.bookkeeping.work.total += CHANGE;
         OperationOutcome::Done
     }
 
@@ -246,7 +247,7 @@ impl Applier<'_> {
         is_published: bool,
     ) -> Option<SessionHolder> {
         let (kept, holder) = self.store.wills.lock().remove(client_id, claim)?;
-        self.control.work.total += CHANGE;
+        self.bookkeeping.work.total += CHANGE;
         let WillEntry { username, message, message_expiry_seconds, .. } = kept;
         if is_published && kept.claim == claim {
             if self.context.policy.admits(username.as_deref(), client_id).is_ok() {

@@ -42,7 +42,7 @@ pub(super) struct WillEntry {
 
 impl WillEntry {
     fn user(&self, client_id: &str) -> budget::Owner {
-        budget::Owner::of_single(client_id, self.username.as_deref())
+        budget::Owner::of_single_item(client_id, self.username.as_deref())
     }
 
     pub(super) fn bytes(&self, client_id: &str) -> u64 {
@@ -62,7 +62,7 @@ struct Owner {
 /// At most one will per client ID. An *orphan* is a will whose owner has failed.
 #[derive(Debug, Clone, Default)]
 pub(in crate::state) struct Wills {
-    kept: RedBlackTreeMapSync<ClientId, WillEntry>,
+    entries: RedBlackTreeMapSync<ClientId, WillEntry>,
     owners: BTreeMap<u64, Owner>,
     /// The cursor of the orphan scan.
     cursor: Option<ClientId>,
@@ -73,16 +73,16 @@ pub(in crate::state) struct Wills {
 impl Wills {
     /// Wills, and their bytes.
     pub(super) fn totals(&self) -> (u64, u64) {
-        (self.kept.size() as u64, self.bytes)
+        (self.entries.size() as u64, self.bytes)
     }
 
     pub(super) fn get(&self, client_id: &str) -> Option<(&WillEntry, SessionHolder)> {
-        let kept = self.kept.get(client_id)?;
+        let kept = self.entries.get(client_id)?;
         Some((kept, self.owners.get(&kept.owner)?.holder))
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&ClientId, &WillEntry)> {
-        self.kept.iter()
+        self.entries.iter()
     }
 
     /// The owner number for a worker's next will.
@@ -93,7 +93,7 @@ impl Wills {
     }
 
     /// Whether a will fits within `bytes_max`, or else in the reserve.
-    pub(super) fn has_room(
+    pub(super) fn has_capacity(
         &self,
         client_id: &str,
         kept: &WillEntry,
@@ -109,8 +109,8 @@ impl Wills {
             && self.users.admits_single(&budget, owner, item)
     }
 
-    pub(in crate::state) fn of_team(&self, team: TeamId) -> Load {
-        self.users.of_team(team)
+    pub(in crate::state) fn team_load(&self, team: TeamId) -> Load {
+        self.users.team_load(team)
     }
 
     /// Adds the will of a client that has none here.
@@ -119,7 +119,7 @@ impl Wills {
         self.owners.entry(kept.owner).or_insert(new).wills += 1;
         self.bytes += kept.bytes(client_id);
         self.users.add(kept.user(client_id), Load::one(kept.bytes(client_id)));
-        self.kept.insert_mut(ClientId::new(client_id), kept);
+        self.entries.insert_mut(ClientId::new(client_id), kept);
     }
 
     /// Removes the client's will, unless it belongs to a newer claim.
@@ -128,8 +128,8 @@ impl Wills {
         client_id: &str,
         claim: Claim,
     ) -> Option<(WillEntry, SessionHolder)> {
-        let kept = self.kept.get(client_id).filter(|kept| kept.claim <= claim)?.clone();
-        self.kept.remove_mut(client_id);
+        let kept = self.entries.get(client_id).filter(|kept| kept.claim <= claim)?.clone();
+        self.entries.remove_mut(client_id);
         self.bytes -= kept.bytes(client_id);
         self.users.remove(kept.user(client_id), Load::one(kept.bytes(client_id)));
         let owner = self.owners.get_mut(&kept.owner)?;
@@ -142,12 +142,12 @@ impl Wills {
     }
 
     /// The live workers that have wills.
-    pub(in crate::state) fn holders(&self) -> impl Iterator<Item = SessionHolder> {
+    pub(in crate::state) fn live_workers(&self) -> impl Iterator<Item = SessionHolder> {
         self.owners.values().filter(|owner| !owner.is_gone).map(|owner| owner.holder)
     }
 
     /// Marks these workers' current wills as orphans.
-    pub(in crate::state) fn orphan(&mut self, is_gone: impl Fn(&SessionHolder) -> bool) {
+    pub(in crate::state) fn mark_orphaned(&mut self, is_gone: impl Fn(&SessionHolder) -> bool) {
         self.owners.values_mut().for_each(|owner| owner.is_gone |= is_gone(&owner.holder));
     }
 
@@ -159,7 +159,7 @@ impl Wills {
     pub(super) fn next_orphans(&mut self) -> Vec<(ClientId, Claim)> {
         let from = self.cursor.take().map_or(Bound::Unbounded, Bound::Included);
         let (mut orphans, mut bytes) = (Vec::new(), 0);
-        let rest = self.kept.range::<ClientId, _>((from, Bound::Unbounded));
+        let rest = self.entries.range::<ClientId, _>((from, Bound::Unbounded));
         for (looks, (client_id, kept)) in rest.enumerate() {
             if looks == STEP_LOOKS_MAX || orphans.len() == STEP_WILLS_MAX || bytes >= STEP_BYTES {
                 self.cursor = Some(client_id.clone());
@@ -174,7 +174,7 @@ impl Wills {
     }
 
     /// Starts the next batch at this client.
-    pub(super) fn go_on_at(&mut self, client_id: ClientId) {
+    pub(super) fn resume_at(&mut self, client_id: ClientId) {
         self.cursor = Some(client_id);
     }
 

@@ -42,7 +42,7 @@ impl Machine {
         let message = MessageForm::of(&message);
         let will = WillForm { message, message_expiry_seconds: None, delay_seconds: 0 };
         let form = KeepForm { client_id, username, claim, worker: 0, bytes_max, will };
-        self.one(Operation::Will(WillOperation::Keep(form)))
+        self.run_one(Operation::Will(WillOperation::Keep(form)))
     }
 
     fn keep_many(&mut self, prefix: &str, count: usize) {
@@ -95,7 +95,7 @@ fn an_older_connection_neither_replaces_nor_ends_a_will() {
     assert_eq!(machine.keep_as("a", None, 1), OperationOutcome::Stale);
     let end = |seq| WillOperation::End { client_id: "a", claim: claim(seq), is_published: true };
     assert_eq!([1, 2, 2].map(|seq| machine.published_by(end(seq))), [0, 1, 0]);
-    machine.one(Operation::AttachClaimed { claim: claim(4), attach: attach_form("a") });
+    machine.run_one(Operation::AttachClaimed { claim: claim(4), attach: attach_form("a") });
     assert_eq!(machine.keep_as("a", None, 3), OperationOutcome::Stale);
 }
 
@@ -115,19 +115,22 @@ fn a_users_wills_are_found_and_erased() {
         machine.keep_as(name, Some(name), 1);
     }
     let ann = PersonRequest { username: "ann".into(), ..Default::default() };
-    assert_eq!(machine.store.pending_of(&ann).len(), 1);
+    assert_eq!(machine.store.deferred_messages_of(&ann).len(), 1);
     let mut batch = machine.batch(&[]);
     batch.operations = machine.store.wills().erasures(&ann).concat().into();
     assert_eq!(machine.apply(&batch).live, []);
-    assert_eq!(["ann", "bob"].map(|id| machine.store.wills().holding(id).is_some()), [false, true]);
+    assert_eq!(
+        ["ann", "bob"].map(|id| machine.store.wills().connection_of(id).is_some()),
+        [false, true]
+    );
 }
 
 #[test]
 fn a_dead_brokers_wills_reach_a_feed_once_and_under_their_clients_names() {
-    let mut machine = Machine::fleet(1);
+    let mut machine = Machine::with_fleet(1);
     let (name, filters) = ("presence".to_owned(), vec!["#".into()]);
     let feed = FeedSpec { name, filters, messages_max: 9, bytes_max: 9_999, ..FeedSpec::default() };
-    machine.one(Operation::Feed(FeedOperation::Declare { serial: 1, feeds: vec![feed] }));
+    machine.run_one(Operation::Feed(FeedOperation::Declare { serial: 1, feeds: vec![feed] }));
     machine.keep_as("clean", Some("fleet"), 1);
     for _ in 0..2 {
         machine.run(&[GONE, Operation::Will(WillOperation::PublishOrphans)]);
@@ -139,7 +142,7 @@ fn a_dead_brokers_wills_reach_a_feed_once_and_under_their_clients_names() {
 
 #[test]
 fn a_user_that_fills_the_limit_leaves_a_reserve_to_others_also_across_a_snapshot() {
-    let mut machine = Machine::fleet(0);
+    let mut machine = Machine::with_fleet(0);
     assert_eq!(machine.flood("bulk"), 256);
     machine.restore();
     assert_eq!([machine.flood("bulk"), machine.flood("pump")], [256, 3]);
@@ -147,7 +150,7 @@ fn a_user_that_fills_the_limit_leaves_a_reserve_to_others_also_across_a_snapshot
 
 #[test]
 fn a_teams_wills_stay_within_its_quota_and_release_it_when_they_are_published() {
-    let mut machine = Machine::fleet(0);
+    let mut machine = Machine::with_fleet(0);
     let quota =
         Record::Other(Opaque::of(&Quota { namespace: "weld".into(), percent: 25 }).unwrap());
     machine.policy = machine.policy.edited(&Edit::new(Owner::Console).put(quota)).unwrap();

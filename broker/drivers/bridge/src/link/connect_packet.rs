@@ -5,13 +5,13 @@ use std::time::Duration;
 use broker_config::{BridgeProfile, BridgeWill};
 use broker_core::codec::UserProperties;
 use broker_core::codec::packet::{SITE_PROPERTY, Will, WillProperties};
-use broker_remote::{Failure, optional_secret, secret};
+use broker_remote::{Failure, read_optional_secret, read_secret};
 use jiff::Timestamp;
 use mqtt_client::{Options, QoS, Session};
 
 use super::cloud_auth;
 use crate::Bridge;
-use crate::relay::translate::plain;
+use crate::relay::translate::plain_publish;
 use crate::remote_limits::{self, Limits, WINDOW_MAX};
 
 const AZURE_API_VERSION: &str = "2021-04-12";
@@ -27,9 +27,9 @@ pub(super) async fn encode(
     out: &mut Vec<u8>,
 ) -> Result<Option<Duration>, Failure> {
     let (remote, client_id) = (&bridge.spec.remote, bridge.client_id());
-    let limits = Limits::assumed(remote);
-    let mut username = optional_secret(remote.username.as_ref()).await?;
-    let mut password = optional_secret(remote.password.as_ref()).await?;
+    let limits = Limits::before_connack(remote);
+    let mut username = read_optional_secret(remote.username.as_ref()).await?;
+    let mut password = read_optional_secret(remote.password.as_ref()).await?;
     let mut lifetime = None;
     if remote.profile == BridgeProfile::AzureIotHub && username.is_none() {
         username = Some(format!("{host}/{client_id}/?api-version={AZURE_API_VERSION}").into());
@@ -37,7 +37,7 @@ pub(super) async fn encode(
     if let Some(azure) = &remote.azure {
         let seconds = azure.token_seconds.unwrap_or(AZURE_TOKEN_SECONDS);
         let resource = format!("{host}/{}", remote_limits::azure_device(&client_id));
-        let key = secret(&azure.shared_access_key).await?;
+        let key = read_secret(&azure.shared_access_key).await?;
         let expiry = Timestamp::now().as_second() + 1 + i64::from(seconds);
         let token = cloud_auth::azure_token(&resource, &key, azure.policy_name.as_deref(), expiry);
         let not_a_key = || Failure::Source("the shared access key must be base64".into());
@@ -71,8 +71,8 @@ pub(super) async fn encode(
         options = options.will(Will {
             topic: &will.topic,
             payload: will.payload.as_bytes(),
-            qos: limits.qos(will.qos),
-            retain: will.retain && limits.retains(&will.topic),
+            qos: limits.cap_qos(will.qos),
+            retain: will.retain && limits.allows_retain(&will.topic),
             properties: WillProperties::default(),
         });
     }
@@ -86,7 +86,7 @@ fn will(bridge: &Bridge<'_>) -> Option<BridgeWill> {
     }
     let mut will = bridge.spec.will.clone()?;
     if bridge.spec.remote.profile == BridgeProfile::AzureIotHub {
-        let publish = plain(&will.topic, b"", QoS::AtMostOnce, false);
+        let publish = plain_publish(&will.topic, b"", QoS::AtMostOnce, false);
         will.topic = remote_limits::azure_topic(&bridge.client_id(), &publish, None);
     }
     Some(will)

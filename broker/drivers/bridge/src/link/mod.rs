@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use broker_config::{BridgeAddress, BridgeProfile};
 use broker_core::codec::packet::{ConnAck, SITE_PROPERTY};
-use broker_remote::{Failure, Stream, within};
+use broker_remote::{Failure, Stream, with_timeout};
 use mqtt_client::{Connection, Error, Frame, Packet, ReasonCode};
 use tokio::time::sleep;
 
 use crate::Bridge;
 use crate::relay::RemoteBroker;
-use crate::relay::loop_detection::place;
+use crate::relay::loop_detection::hop_hash;
 use crate::remote_limits::Limits;
 
 /// Timeout per address, from DNS lookup to CONNACK.
@@ -26,7 +26,7 @@ const FIRST_ADDRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// An established connection to the remote broker.
 pub(crate) struct Link {
     pub(crate) connection: Connection<Box<dyn Stream>>,
-    pub(crate) far: RemoteBroker,
+    pub(crate) remote: RemoteBroker,
     /// The host and the port.
     pub(crate) address: String,
     /// Time until the credentials must be renewed.
@@ -39,14 +39,14 @@ pub(crate) struct Dialler<'a> {
     /// The address of the last connection.
     current: Option<usize>,
     /// Whether the remote broker has ever accepted the bridge flag.
-    knows_bridges: bool,
+    accepts_bridge_flag: bool,
 }
 
 impl<'a> Dialler<'a> {
     pub(crate) fn new(bridge: Bridge<'a>) -> Self {
         let urls = bridge.spec.remote.addresses.iter();
         let addresses = urls.filter_map(|url| BridgeAddress::parse(url)).collect();
-        Self { bridge, addresses, current: None, knows_bridges: false }
+        Self { bridge, addresses, current: None, accepts_bridge_flag: false }
     }
 
     /// Tries each address once. The error lists every failure.
@@ -56,25 +56,27 @@ impl<'a> Dialler<'a> {
         let mut problems = Vec::new();
         for at in (first..first + count).map(|at| at % count) {
             let address = self.addresses[at];
-            match within(DIAL_TIMEOUT, self.connect(address)).await.flatten() {
+            match with_timeout(DIAL_TIMEOUT, self.connect(address)).await.flatten() {
                 Ok(link) => {
                     self.current = Some(at);
                     return Ok(link);
                 }
-                Err(failure) => problems.push(failure.at(transport::authority(address)).text()),
+                Err(failure) => {
+                    problems.push(failure.context(transport::authority(address)).text())
+                }
             }
         }
         Err(problems.join("; "))
     }
 
     /// Waits until the credentials need renewal or the primary address recovers.
-    pub(crate) async fn obsolete(&self, lifetime: Option<Duration>) {
+    pub(crate) async fn until_reconnect_due(&self, lifetime: Option<Duration>) {
         let remote = &self.bridge.spec.remote;
         let first_is_back = async {
             loop {
                 sleep(FIRST_ADDRESS_INTERVAL).await;
                 if let Ok(Ok(_)) =
-                    within(DIAL_TIMEOUT, transport::open(remote, self.addresses[0])).await
+                    with_timeout(DIAL_TIMEOUT, transport::open(remote, self.addresses[0])).await
                 {
                     break;
                 }
@@ -88,7 +90,7 @@ impl<'a> Dialler<'a> {
 
     async fn connect(&mut self, address: BridgeAddress<'_>) -> Result<Link, Failure> {
         let remote = &self.bridge.spec.remote;
-        let version = Limits::assumed(remote).version;
+        let version = Limits::before_connack(remote).version;
         let mut is_private =
             remote.try_private && !version.is_v5() && remote.profile == BridgeProfile::Generic;
         loop {
@@ -98,16 +100,16 @@ impl<'a> Dialler<'a> {
                     .await?;
             match connection.receive().await.and_then(Frame::packet) {
                 Ok(Packet::ConnAck(ack)) if !ack.reason_code.is_error() => {
-                    self.knows_bridges |= is_private;
+                    self.accepts_bridge_flag |= is_private;
                     let address = transport::authority(address);
-                    let far = self.far(&ack, &address, is_private);
-                    return Ok(Link { connection, far, address, lifetime });
+                    let far = self.remote_broker(&ack, &address, is_private);
+                    return Ok(Link { connection, remote: far, address, lifetime });
                 }
                 Ok(Packet::ConnAck(ack))
                     if is_private && ack.reason_code == ReasonCode::UnsupportedProtocolVersion => {}
                 // Some servers close the connection on an unknown protocol level.
-                Err(_) if is_private && !self.knows_bridges => {}
-                Ok(Packet::ConnAck(ack)) => return Err(refusal(ack.reason_code)),
+                Err(_) if is_private && !self.accepts_bridge_flag => {}
+                Ok(Packet::ConnAck(ack)) => return Err(connack_failure(ack.reason_code)),
                 Ok(other) => return Err(Error::unexpected(&other).into()),
                 Err(error) => {
                     let advice = "check the URL scheme, the MQTT version and the credentials";
@@ -123,7 +125,7 @@ impl<'a> Dialler<'a> {
         }
     }
 
-    fn far(&self, ack: &ConnAck<'_>, address: &str, is_private: bool) -> RemoteBroker {
+    fn remote_broker(&self, ack: &ConnAck<'_>, address: &str, is_private: bool) -> RemoteBroker {
         let limits = Limits::new(&self.bridge.spec.remote, &ack.properties);
         let told = ack.properties.user_properties.iter().find(|(name, _)| *name == SITE_PROPERTY);
         let site =
@@ -131,7 +133,7 @@ impl<'a> Dialler<'a> {
         RemoteBroker {
             limits,
             // The same address may resolve to a different broker at another site.
-            site: site.unwrap_or_else(|| place(self.bridge.site, address)),
+            site: site.unwrap_or_else(|| hop_hash(self.bridge.site, address)),
             is_dunlin: site.is_some(),
             session_present: ack.session_present,
             echoes: !limits.version.is_v5() && !is_private,
@@ -139,7 +141,7 @@ impl<'a> Dialler<'a> {
     }
 }
 
-fn refusal(reason: ReasonCode) -> Failure {
+fn connack_failure(reason: ReasonCode) -> Failure {
     let advice = match reason {
         ReasonCode::BadUserNameOrPassword | ReasonCode::NotAuthorized => ": check the credentials",
         ReasonCode::UnsupportedProtocolVersion => ": choose another MQTT version",

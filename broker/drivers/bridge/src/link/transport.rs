@@ -3,8 +3,8 @@
 use std::io;
 
 use broker_config::{AwsLogin, BridgeAddress, BridgeProfile, BridgeRemote};
-use broker_remote::net::{address_of, secure};
-use broker_remote::{Failure, Stream, client_config_with, optional_secret, secret};
+use broker_remote::net::{address_of, tls_handshake};
+use broker_remote::{Failure, Stream, client_config_with, read_optional_secret, read_secret};
 use jiff::Timestamp;
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
 
@@ -16,7 +16,7 @@ pub(super) fn authority(address: BridgeAddress<'_>) -> String {
     address_of(address.host, address.port)
 }
 
-async fn tcp(remote: &BridgeRemote, address: BridgeAddress<'_>) -> io::Result<TcpStream> {
+async fn connect_tcp(remote: &BridgeRemote, address: BridgeAddress<'_>) -> io::Result<TcpStream> {
     let target = (address.host, address.port);
     let Some(local) = remote.bind_address else { return TcpStream::connect(target).await };
     let mut outcome = Err(io::Error::other("no host address matches the bind address family"));
@@ -36,14 +36,14 @@ pub(super) async fn open(
     remote: &BridgeRemote,
     address: BridgeAddress<'_>,
 ) -> Result<Box<dyn Stream>, Failure> {
-    let socket = tcp(remote, address).await?;
+    let socket = connect_tcp(remote, address).await?;
     socket.set_nodelay(true)?;
     let stream: Box<dyn Stream> = if address.is_tls {
         let config = client_config_with(&remote.tls, remote.ca_dir.as_deref()).await;
-        let mut config = config.map_err(|failure| failure.at("TLS"))?;
+        let mut config = config.map_err(|failure| failure.context("TLS"))?;
         config.alpn_protocols.extend(alpn(remote, address).map(Vec::from));
-        let stream = secure(socket, address.host, config.into()).await;
-        stream.map_err(|error| Failure::from(error).at("TLS"))?
+        let stream = tls_handshake(socket, address.host, config.into()).await;
+        stream.map_err(|error| Failure::from(error).context("TLS"))?
     } else {
         Box::new(socket)
     };
@@ -73,8 +73,9 @@ async fn signed_path(aws: &AwsLogin, host: &str) -> Result<String, Failure> {
     let Some(region) = aws.region.as_deref().or(named) else {
         return Err(Failure::Source("the hostname contains no AWS region: set the region".into()));
     };
-    let (id, key) = (secret(&aws.access_key_id).await?, secret(&aws.secret_access_key).await?);
-    let token = optional_secret(aws.session_token.as_ref()).await?;
+    let (id, key) =
+        (read_secret(&aws.access_key_id).await?, read_secret(&aws.secret_access_key).await?);
+    let token = read_optional_secret(aws.session_token.as_ref()).await?;
     let session_token = token.as_ref().map(|token| token.trim()).filter(|token| !token.is_empty());
     let key = AwsKey { id: id.trim(), secret: key.trim(), session_token, region };
     Ok(cloud_auth::aws_path(&key, host, Timestamp::now()))

@@ -11,7 +11,7 @@ use broker_core::types::Millis;
 use broker_redact::Sensitive;
 use mqtt_client::{Ack, Error, QoS};
 
-use super::translate::plain;
+use super::translate::plain_publish;
 use super::{HELD_BYTES_MAX, IN, NotForwarded, RETRY_MILLISECONDS, Relay};
 
 /// Per-entry memory overhead, which bounds the number of entries.
@@ -55,7 +55,7 @@ pub(super) struct InboundQueue {
 
 impl InboundQueue {
     /// Backpressure doubles the capacity, since the queue may fill before the failure is detected.
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         self.bytes < HELD_BYTES_MAX * if self.is_backed_up() { 2 } else { 1 }
     }
 
@@ -83,7 +83,7 @@ impl InboundQueue {
     }
 
     /// Queues a notification, replacing a pending one at the tail.
-    pub(super) fn notify(&mut self, state: Queued) {
+    pub(super) fn push_notification(&mut self, state: Queued) {
         match self.entries.iter_mut().skip(self.batch.len()).next_back() {
             Some(Entry { work: Work::Notify(waiting), .. }) => *waiting = state,
             _ => self.push(Work::Notify(state), Receipt::Nobody),
@@ -91,7 +91,7 @@ impl InboundQueue {
     }
 
     /// The next connection may reuse packet identifiers for other messages.
-    pub(super) fn forget_connection(&mut self) {
+    pub(super) fn on_disconnected(&mut self) {
         self.is_deferring = false;
         for entry in &mut self.entries {
             if let Receipt::Far(_) = entry.receipt {
@@ -103,7 +103,7 @@ impl InboundQueue {
 
 impl Relay<'_> {
     /// Stamps a message with this bridge as its publisher.
-    pub(super) fn stamped(&self, now: Millis, message: Message) -> Queued {
+    pub(super) fn stamp_message(&self, now: Millis, message: Message) -> Queued {
         let feed = Some(self.bridge.feed.to_owned());
         let stamp =
             Stamp { feed, from_bridge: true, hops: 1, ..Stamp::of(now, &self.client_id, None) };
@@ -111,57 +111,61 @@ impl Relay<'_> {
     }
 
     /// Handles a PUBLISH from the remote broker.
-    pub(super) fn receive(&mut self, now: Millis, publish: &Publish<'_>) -> Result<(), Error> {
+    pub(super) fn handle_publish(
+        &mut self,
+        now: Millis,
+        publish: &Publish<'_>,
+    ) -> Result<(), Error> {
         let expiry = publish.properties.message_expiry_seconds;
         let message = Message::new(publish, expiry.map_or(Millis::NEVER, |s| now.plus_seconds(s)))?;
         let receipt =
             Ack::for_publish(publish.qos, publish.packet_id).map_or(Receipt::Nobody, Receipt::Far);
         // Keep reading past a stuck message: later acknowledgements free disk space.
-        let is_stuck = self.arrivals.failure.is_some() && self.arrivals.bytes > HELD_BYTES_MAX / 2;
+        let is_stuck = self.inbound.failure.is_some() && self.inbound.bytes > HELD_BYTES_MAX / 2;
         if publish.qos != QoS::AtMostOnce {
-            self.arrivals.is_deferring |=
-                is_stuck && self.arrivals.is_backed_up() && self.far.limits.keeps_session;
-            if self.arrivals.is_deferring {
+            self.inbound.is_deferring |=
+                is_stuck && self.inbound.is_backed_up() && self.remote.limits.keeps_session;
+            if self.inbound.is_deferring {
                 return Ok(());
             }
         }
         if !self.inbox.receive(publish.qos, publish.packet_id) && publish.dup {
             // A duplicate's PUBREC is queued behind the first copy.
-            self.arrivals.push(Work::Done, receipt);
+            self.inbound.push(Work::Done, receipt);
         } else if is_stuck && publish.qos == QoS::AtMostOnce {
             self.counts.skipped += 1;
         } else {
-            self.deliver(now, receipt, self.stamped(now, message));
+            self.enqueue_inbound(now, receipt, self.stamp_message(now, message));
         }
         Ok(())
     }
 
-    pub(super) fn deliver(&mut self, now: Millis, receipt: Receipt, original: Queued) {
+    pub(super) fn enqueue_inbound(&mut self, now: Millis, receipt: Receipt, original: Queued) {
         match self.localise(now, &original.message) {
-            Ok(local) => self.arrivals.push(Work::Deliver { original, local }, receipt),
-            Err(NotForwarded::Refuse(reason)) => self.bury(receipt, original, IN, reason),
+            Ok(local) => self.inbound.push(Work::Deliver { original, local }, receipt),
+            Err(NotForwarded::Refuse(reason)) => self.dead_letter(receipt, original, IN, reason),
             Err(NotForwarded::Skip) => {
                 self.counts.skipped += 1;
-                self.arrivals.push(Work::Done, receipt);
+                self.inbound.push(Work::Done, receipt);
             }
         }
     }
 
     /// Queues a dead letter.
-    pub(super) fn bury(
+    pub(super) fn dead_letter(
         &mut self,
         receipt: Receipt,
         original: Queued,
         action: &'static str,
         reason: String,
     ) {
-        self.arrivals.push(Work::Bury { original, action, reason: reason.into() }, receipt);
+        self.inbound.push(Work::Bury { original, action, reason: reason.into() }, receipt);
     }
 
-    /// Returns the next batch to publish locally. Pass its outcome to [`Relay::published`].
+    /// Returns the next batch to publish locally. Pass its outcome to [`Relay::on_published`].
     pub(crate) fn next_batch(&mut self, now: Millis) -> Option<Vec<Publication>> {
-        self.give_receipts();
-        let InboundQueue { entries, batch, paused_until, .. } = &mut self.arrivals;
+        self.acknowledge_finished();
+        let InboundQueue { entries, batch, paused_until, .. } = &mut self.inbound;
         if entries.is_empty() || !batch.is_empty() || now < *paused_until {
             return None;
         }
@@ -193,12 +197,12 @@ impl Relay<'_> {
     }
 
     /// Applies the result of publishing the batch.
-    pub(crate) fn published(
+    pub(crate) fn on_published(
         &mut self,
         now: Millis,
         outcome: Result<Vec<PublishOutcome>, FeedError>,
     ) {
-        let InboundQueue { entries, batch, failure, paused_until, .. } = &mut self.arrivals;
+        let InboundQueue { entries, batch, failure, paused_until, .. } = &mut self.inbound;
         let batch = std::mem::take(batch);
         *failure = outcome.as_ref().err().copied();
         if let Ok(answers) = outcome {
@@ -210,7 +214,7 @@ impl Relay<'_> {
                     continue;
                 }
                 let work = std::mem::replace(&mut entry.work, Work::Done);
-                entry.work = work.after(answer, &mut self.counts);
+                entry.work = work.remaining_after(answer, &mut self.counts);
             }
         }
         if failure.is_some() {
@@ -220,14 +224,14 @@ impl Relay<'_> {
     }
 
     /// Acknowledges finished entries in the order of their arrival [MQTT-4.6.0-2].
-    pub(super) fn give_receipts(&mut self) {
+    pub(super) fn acknowledge_finished(&mut self) {
         while let Some(entry) =
-            self.arrivals.entries.pop_front_if(|entry| matches!(entry.work, Work::Done))
+            self.inbound.entries.pop_front_if(|entry| matches!(entry.work, Work::Done))
         {
-            self.arrivals.bytes -= entry.bytes;
+            self.inbound.bytes -= entry.bytes;
             match entry.receipt {
                 Receipt::Nobody => {}
-                Receipt::Far(ack) => ack.encode(&mut self.receipts),
+                Receipt::Far(ack) => ack.encode(&mut self.pending_acks),
                 Receipt::Feed(number) => self.settled.push(number),
             }
         }
@@ -236,7 +240,7 @@ impl Relay<'_> {
 
 impl Work {
     /// Returns the work that remains after the cluster's response.
-    fn after(self, answer: PublishOutcome, counts: &mut crate::Report) -> Self {
+    fn remaining_after(self, answer: PublishOutcome, counts: &mut crate::Report) -> Self {
         match self {
             Self::Deliver { .. }
                 if matches!(answer, PublishOutcome::Yes | PublishOutcome::Marked(_)) =>
@@ -257,7 +261,8 @@ impl Work {
                 return Self::Bury { original, action: IN, reason };
             }
             Self::Bury { original, action, reason } => {
-                let bare = plain(original.message.topic(), b"", original.message.qos(), false);
+                let bare =
+                    plain_publish(original.message.topic(), b"", original.message.qos(), false);
                 if answer == PublishOutcome::Invalid
                     && let Ok(message) = Message::new(&bare, Millis::NEVER)
                     && message.bytes() < original.message.bytes()

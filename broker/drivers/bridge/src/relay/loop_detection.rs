@@ -23,7 +23,7 @@ const GENERATION_ENTRIES_MAX: usize = 50_000;
 const GENERATION_MILLISECONDS: u64 = 10_000;
 
 /// Hashes a site and topic with FNV-1a, so that other clusters compute the same value.
-pub(crate) fn place(site: u64, topic: &str) -> u64 {
+pub(crate) fn hop_hash(site: u64, topic: &str) -> u64 {
     let bytes = site.to_be_bytes().into_iter().chain(topic.bytes());
     bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
@@ -36,7 +36,7 @@ fn checksum(payload: &[u8]) -> String {
 
 /// Returns the path without its checksum. If an application copies a request's properties to its
 /// response, the different payload starts a new path.
-fn steps<'a>(publish: &Publish<'a>) -> &'a str {
+fn path_steps<'a>(publish: &Publish<'a>) -> &'a str {
     let path = publish.properties.user_properties.iter().find(|(name, _)| *name == PATH);
     path.and_then(|(_, value)| value.strip_prefix(&checksum(publish.payload))).unwrap_or_default()
 }
@@ -50,13 +50,18 @@ pub fn with_hops(payload: &[u8], path: Option<String>, hops: u8) -> String {
 /// The hop count before the message crossed a bridge; 0 if its path has none.
 #[must_use]
 pub fn carried_hops(publish: &Publish<'_>) -> u8 {
-    let counts = steps(publish).split(',').filter_map(|step| step.strip_prefix('h')?.parse().ok());
+    let counts =
+        path_steps(publish).split(',').filter_map(|step| step.strip_prefix('h')?.parse().ok());
     counts.max().unwrap_or(0)
 }
 
-/// The path of a message after it has crossed from one [`place`] to another.
-pub(super) fn cross(publish: &Publish<'_>, from: u64, to: u64) -> Result<String, NotForwarded> {
-    let (mut path, before) = (checksum(publish.payload), steps(publish));
+/// The path of a message after it has crossed from one [`hop_hash`] to another.
+pub(super) fn extend_path(
+    publish: &Publish<'_>,
+    from: u64,
+    to: u64,
+) -> Result<String, NotForwarded> {
+    let (mut path, before) = (checksum(publish.payload), path_steps(publish));
     let places = || before.split(',').filter_map(|place| u64::from_str_radix(place, 16).ok());
     if places().any(|place| place == from || place == to) {
         return Err(NotForwarded::Skip);
@@ -88,7 +93,7 @@ struct Recent<V> {
 }
 
 impl<V: Default> Recent<V> {
-    fn of(&mut self, now: Millis, topic: &str, payload: &[u8]) -> &mut V {
+    fn entry_for(&mut self, now: Millis, topic: &str, payload: &[u8]) -> &mut V {
         let age = now.since(self.since);
         if age >= GENERATION_MILLISECONDS || self.young.len() >= GENERATION_ENTRIES_MAX {
             (self.old, self.since) = (std::mem::take(&mut self.young), now);
@@ -110,12 +115,12 @@ impl<V: Default> Recent<V> {
 pub(super) struct Echoes(Recent<u64>);
 
 impl Echoes {
-    pub(super) fn expect(&mut self, now: Millis, topic: &str, payload: &[u8]) {
-        *self.0.of(now, topic, payload) += 1;
+    pub(super) fn expect_echo(&mut self, now: Millis, topic: &str, payload: &[u8]) {
+        *self.0.entry_for(now, topic, payload) += 1;
     }
 
-    pub(super) fn take(&mut self, now: Millis, topic: &str, payload: &[u8]) -> bool {
-        let count = self.0.of(now, topic, payload);
+    pub(super) fn take_echo(&mut self, now: Millis, topic: &str, payload: &[u8]) -> bool {
+        let count = self.0.entry_for(now, topic, payload);
         std::mem::replace(count, count.saturating_sub(1)) > 0
     }
 }
@@ -132,7 +137,7 @@ pub(super) enum Crossing {
 }
 
 #[derive(Default)]
-struct Sightings {
+struct SeenCounts {
     originals: u64,
     through: Returns,
     incoming: Returns,
@@ -149,18 +154,18 @@ struct Returns {
 /// An identical message may be new, so it is dead-lettered rather than dropped, at most once per
 /// direction for each original.
 #[derive(Default)]
-pub(super) struct LoopDetector(Recent<Sightings>);
+pub(super) struct LoopDetector(Recent<SeenCounts>);
 
 impl LoopDetector {
     /// `publish` has its local topic.
-    pub(super) fn pass(
+    pub(super) fn check_crossing(
         &mut self,
         now: Millis,
         publish: &Publish<'_>,
         passage: Crossing,
     ) -> Result<(), NotForwarded> {
-        let Sightings { originals, through, incoming } =
-            self.0.of(now, publish.topic, publish.payload);
+        let SeenCounts { originals, through, incoming } =
+            self.0.entry_for(now, publish.topic, publish.payload);
         *originals += u64::from(passage == Crossing::Original);
         let returns = match passage {
             Crossing::Through if *originals > 0 => through,

@@ -8,7 +8,7 @@ use broker_core::types::Millis;
 use mqtt_client::{Ack, AckKind, PacketId, QoS, ReasonCode};
 
 use super::inbound::Receipt;
-use super::resync::is_copy;
+use super::resync::is_retained_copy;
 use super::{HELD_BYTES_MAX, NotForwarded, OUT, RETRY_MILLISECONDS, Relay};
 use crate::DIRECT;
 use crate::remote_limits::{self, WINDOW_MAX};
@@ -34,7 +34,7 @@ pub(super) struct Outgoing {
     pub(super) packet_id: Option<PacketId>,
     is_released: bool,
     /// How often the connection closed while the message was in flight.
-    closings: u8,
+    disconnects: u8,
     detector: PoisonDetector,
 }
 
@@ -47,21 +47,21 @@ impl Outgoing {
             is_notification: false,
             packet_id: None,
             is_released: false,
-            closings: 0,
+            disconnects: 0,
             detector: PoisonDetector::default(),
         }
     }
 
-    fn travels_alone(&self) -> bool {
-        self.closings >= FAILURES_IN_COMPANY || self.is_suspect()
+    fn must_send_alone(&self) -> bool {
+        self.disconnects >= FAILURES_IN_COMPANY || self.is_poison_suspect()
     }
 
-    fn is_suspect(&self) -> bool {
+    fn is_poison_suspect(&self) -> bool {
         self.detector.failures() > 0
     }
 
-    fn can_testify(&self) -> bool {
-        !self.is_suspect() && !self.is_notification
+    fn can_be_probe(&self) -> bool {
+        !self.is_poison_suspect() && !self.is_notification
     }
 }
 
@@ -80,24 +80,24 @@ pub(super) struct Outbox {
     /// The reason code of the last temporary rejection.
     pub(super) refusal: Option<ReasonCode>,
     /// The number of messages that the remote broker has acknowledged.
-    passes: u64,
+    acked_count: u64,
     /// Failures of the oldest suspected poison message since it was last overtaken.
-    failures_in_line: u8,
+    head_failures: u8,
 }
 
 impl Outbox {
     /// How many messages and bytes may be read from the feed. Reads are large and infrequent.
-    pub(super) fn room(&self) -> Option<(usize, usize)> {
+    pub(super) fn read_capacity(&self) -> Option<(usize, usize)> {
         let window = usize::from(WINDOW_MAX);
         (self.waiting.len() < window && self.bytes < HELD_BYTES_MAX)
             .then(|| (window, HELD_BYTES_MAX - self.bytes))
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.waiting.is_empty() && !self.awaits_answer()
+        self.waiting.is_empty() && !self.awaits_ack()
     }
 
-    pub(super) fn awaits_answer(&self) -> bool {
+    pub(super) fn awaits_ack(&self) -> bool {
         !self.in_flight.is_empty() || self.releasing > 0
     }
 
@@ -107,7 +107,7 @@ impl Outbox {
     }
 
     /// Queues a notification before all messages that were never sent.
-    pub(super) fn announce(&mut self, item: Outgoing) {
+    pub(super) fn push_notification(&mut self, item: Outgoing) {
         let is_same = |other: &Outgoing| {
             other.is_notification && other.packet_id.is_none() && other.topic == item.topic
         };
@@ -119,7 +119,7 @@ impl Outbox {
     }
 
     /// Handles the loss of the previous remote session. The remote broker may have a different one.
-    pub(super) fn forget_session(&mut self, has_other: bool) {
+    pub(super) fn on_session_lost(&mut self, has_other: bool) {
         self.has_stale_ids = has_other;
         let mut is_free = vec![true; usize::from(PACKET_IDS) + 1];
         for item in &mut self.waiting {
@@ -132,27 +132,31 @@ impl Outbox {
     }
 
     /// Returns the next message, if it may be sent now.
-    fn next(&mut self, limits: &remote_limits::Limits, out: &mut Vec<u8>) -> Option<Outgoing> {
-        let at = self.witness().unwrap_or(0);
+    fn next_to_send(
+        &mut self,
+        limits: &remote_limits::Limits,
+        out: &mut Vec<u8>,
+    ) -> Option<Outgoing> {
+        let at = self.probe_index().unwrap_or(0);
         let item = self.waiting.get_mut(at)?;
         item.qos = item.qos.min(limits.qos_max);
         if item.qos == QoS::ExactlyOnce && item.packet_id.is_none() && self.has_stale_ids {
             self.release_stale_ids(out);
             return None;
         }
-        let is_careful = item.travels_alone()
+        let is_careful = item.must_send_alone()
             || at > 0
             || self.refusal.is_some()
-            || self.in_flight.front().is_some_and(Outgoing::travels_alone);
-        let window = if is_careful { 1 } else { limits.window(item.qos) };
+            || self.in_flight.front().is_some_and(Outgoing::must_send_alone);
+        let window = if is_careful { 1 } else { limits.in_flight_max(item.qos) };
         let has_id = item.packet_id.is_some() || !self.free_ids.is_empty();
         let may_go = has_id && self.releasing == 0 && self.in_flight.len() < window;
         let mut item = may_go.then(|| self.waiting.remove(at)).flatten()?;
         if at > 0 {
             // Attribute the next disconnection to this message.
-            item.closings = item.closings.max(FAILURES_IN_COMPANY);
+            item.disconnects = item.disconnects.max(FAILURES_IN_COMPANY);
             // QoS 0 is not acknowledged, so keep looking for a probe.
-            self.failures_in_line *= u8::from(item.qos == QoS::AtMostOnce);
+            self.head_failures *= u8::from(item.qos == QoS::AtMostOnce);
         }
         Some(item)
     }
@@ -160,35 +164,35 @@ impl Outbox {
     /// The index of a probe: a message that overtakes the suspects to test the remote broker. The
     /// oldest suspect gets two attempts per probe, so that it is likely to be first after a
     /// recovery.
-    fn witness(&self) -> Option<usize> {
-        let is_due = self.failures_in_line >= TRIES - 1
-            && self.waiting.front()?.detector.needs_witness(self.passes);
-        is_due.then(|| self.waiting.iter().position(Outgoing::can_testify))?
+    fn probe_index(&self) -> Option<usize> {
+        let is_due = self.head_failures >= TRIES - 1
+            && self.waiting.front()?.detector.needs_other_success(self.acked_count);
+        is_due.then(|| self.waiting.iter().position(Outgoing::can_be_probe))?
     }
 
     /// Whether the outbox is full and no message can serve as a probe. One message is in flight.
     fn is_full_of_suspects(&self) -> bool {
         let is_full = self.waiting.len() + 1 >= WINDOW_MAX.into() || self.bytes >= HELD_BYTES_MAX;
-        is_full && self.in_flight.is_empty() && !self.waiting.iter().any(Outgoing::can_testify)
+        is_full && self.in_flight.is_empty() && !self.waiting.iter().any(Outgoing::can_be_probe)
     }
 
     /// Attributes a failure to the message. Returns whether it is a confirmed poison message.
-    fn blame(&mut self, item: &mut Outgoing, tries: u8) -> bool {
+    fn record_failure(&mut self, item: &mut Outgoing, tries: u8) -> bool {
         let is_first = self
             .waiting
             .front()
-            .is_none_or(|it| item.queued.number < it.queued.number || !it.is_suspect());
-        self.failures_in_line = self.failures_in_line.saturating_add(is_first.into());
-        item.detector.fail(self.passes);
+            .is_none_or(|it| item.queued.number < it.queued.number || !it.is_poison_suspect());
+        self.head_failures = self.head_failures.saturating_add(is_first.into());
+        item.detector.record_failure(self.acked_count);
         // Notifications are expendable and must not block other messages.
-        item.detector.is_proved(tries)
+        item.detector.is_poison(tries)
             || (item.is_notification && item.detector.failures() >= tries)
     }
 
     /// Sends PUBREL for every packet identifier not used by a QoS 2 exchange. Waits for open
     /// exchanges first, since QoS 1 exchanges may be using stale identifiers.
     fn release_stale_ids(&mut self, out: &mut Vec<u8>) {
-        if self.awaits_answer() {
+        if self.awaits_ack() {
             return;
         }
         let of_qos_1 = self.waiting.iter_mut().filter(|item| item.qos != QoS::ExactlyOnce);
@@ -200,13 +204,13 @@ impl Outbox {
 
 impl Relay<'_> {
     /// Appends as many messages as the remote broker's limits allow.
-    pub(super) fn send(&mut self, now: Millis, out: &mut Vec<u8>) {
+    pub(super) fn send_outbound(&mut self, now: Millis, out: &mut Vec<u8>) {
         while out.len() < OUTPUT_BYTES_MAX
             && self.outbox.paused_until <= now
-            && let Some(mut item) = self.outbox.next(&self.far.limits, out)
+            && let Some(mut item) = self.outbox.next_to_send(&self.remote.limits, out)
         {
-            if self.renewal.is_refused(&item.queued) {
-                self.finish(item, Err(NotForwarded::Skip));
+            if self.resync.is_refused(&item.queued) {
+                self.finish_outgoing(item, Err(NotForwarded::Skip));
                 continue;
             }
             if let Some(id) = item.packet_id.filter(|_| item.is_released) {
@@ -218,20 +222,23 @@ impl Relay<'_> {
             let (id, start) = (id.filter(|_| item.qos != QoS::AtMostOnce), out.len());
             let outcome = self.encode(now, &item, id, out);
             if outcome.is_ok() {
-                let gap = remote_limits::gap(self.bridge.spec.remote.profile, out.len() - start);
+                let gap = remote_limits::publish_gap_ms(
+                    self.bridge.spec.remote.profile,
+                    out.len() - start,
+                );
                 self.outbox.paused_until = now.plus(gap);
             }
             if outcome.is_ok() && id.is_some() {
                 item.packet_id = item.packet_id.or_else(|| self.outbox.free_ids.pop_front());
                 self.outbox.in_flight.push_back(item);
             } else {
-                self.finish(item, outcome);
+                self.finish_outgoing(item, outcome);
             }
         }
     }
 
     /// Applies a PUBACK, PUBREC or PUBCOMP.
-    pub(super) fn answered(&mut self, now: Millis, ack: Ack, out: &mut Vec<u8>) {
+    pub(super) fn handle_ack(&mut self, now: Millis, ack: Ack, out: &mut Vec<u8>) {
         let outbox = &mut self.outbox;
         let found = outbox.in_flight.iter().position(|item| item.packet_id == Some(ack.packet_id));
         let Some(at) = found else {
@@ -256,9 +263,9 @@ impl Relay<'_> {
         let tries = match ack.reason {
             reason if item.is_released || !reason.is_error() => {
                 if !item.is_notification {
-                    (outbox.passes, outbox.failures_in_line) = (outbox.passes + 1, 0);
+                    (outbox.acked_count, outbox.head_failures) = (outbox.acked_count + 1, 0);
                 }
-                return self.finish(item, Ok(()));
+                return self.finish_outgoing(item, Ok(()));
             }
             _ if item.is_notification => Some(0),
             ReasonCode::TopicNameInvalid
@@ -266,21 +273,21 @@ impl Relay<'_> {
             | ReasonCode::PacketTooLarge => Some(0),
             ReasonCode::QuotaExceeded => None,
             // Dunlin returns this without a quorum. Other brokers may be rejecting the message.
-            ReasonCode::ImplementationSpecificError if self.far.is_dunlin => None,
+            ReasonCode::ImplementationSpecificError if self.remote.is_dunlin => None,
             ReasonCode::NotAuthorized => Some(FIRM_TRIES),
             _ => Some(TRIES),
         };
         let is_firm = tries == Some(FIRM_TRIES);
-        if tries.is_some_and(|tries| tries == 0 || outbox.blame(&mut item, tries))
+        if tries.is_some_and(|tries| tries == 0 || outbox.record_failure(&mut item, tries))
             || is_firm && outbox.is_full_of_suspects()
         {
             let reason = format!("the remote broker refused the message: {:?}", ack.reason);
-            return self.finish(item, Err(NotForwarded::Refuse(reason)));
+            return self.finish_outgoing(item, Err(NotForwarded::Refuse(reason)));
         }
         outbox.refusal = Some(ack.reason);
         if is_firm && item.detector.failures() == 1 {
             // Try the next probe immediately.
-            outbox.failures_in_line = TRIES - 1;
+            outbox.head_failures = TRIES - 1;
         } else {
             outbox.paused_until = now.plus(RETRY_MILLISECONDS);
         }
@@ -292,21 +299,21 @@ impl Relay<'_> {
 
     /// Requeues in-flight messages after a disconnection. `blame` is the cause if a message may be
     /// responsible: an MQTT 3 broker can reject a message only by disconnecting.
-    pub(super) fn recall(&mut self, blame: Option<&str>) {
+    pub(super) fn requeue_in_flight(&mut self, blame: Option<&str>) {
         self.outbox.has_stale_ids |= std::mem::take(&mut self.outbox.releasing) > 0;
         while let Some(mut item) = self.outbox.in_flight.pop_back() {
-            let was_alone = item.travels_alone();
-            item.closings = item.closings.saturating_add(blame.is_some().into());
+            let was_alone = item.must_send_alone();
+            item.disconnects = item.disconnects.saturating_add(blame.is_some().into());
             match blame {
-                Some(cause) if was_alone && self.outbox.blame(&mut item, TRIES) => {
-                    let times = item.closings;
+                Some(cause) if was_alone && self.outbox.record_failure(&mut item, TRIES) => {
+                    let times = item.disconnects;
                     let reason =
                         format!("the connection closed {times} times on this message: {cause}");
-                    self.finish(item, Err(NotForwarded::Refuse(reason)));
+                    self.finish_outgoing(item, Err(NotForwarded::Refuse(reason)));
                 }
                 _ => {
                     let is_overtaken = |other: &&Outgoing| {
-                        other.is_suspect() && other.queued.number < item.queued.number
+                        other.is_poison_suspect() && other.queued.number < item.queued.number
                     };
                     let at = self.outbox.waiting.iter().take_while(is_overtaken).count();
                     self.outbox.waiting.insert(at, item);
@@ -319,21 +326,21 @@ impl Relay<'_> {
     /// kept until that is confirmed, since every new connection would resend it.
     pub(super) fn drop_outdated(&mut self) {
         for item in std::mem::take(&mut self.outbox.waiting) {
-            let is_on_trial = item.closings > 0 && is_copy(&item.queued);
+            let is_on_trial = item.disconnects > 0 && is_retained_copy(&item.queued);
             if item.is_notification || is_on_trial || !self.is_outdated(&item.queued) {
                 self.outbox.waiting.push_back(item);
             } else {
-                self.finish(item, Err(NotForwarded::Skip));
+                self.finish_outgoing(item, Err(NotForwarded::Skip));
             }
         }
     }
 
-    fn finish(&mut self, item: Outgoing, outcome: Result<(), NotForwarded>) {
+    fn finish_outgoing(&mut self, item: Outgoing, outcome: Result<(), NotForwarded>) {
         self.outbox.bytes -= item.queued.message.bytes();
         self.outbox.free_ids.extend(item.packet_id);
         self.outbox.has_stale_ids |= item.packet_id.is_some() && item.qos == QoS::ExactlyOnce;
         if !item.is_notification {
-            self.settle(item.queued, outcome);
+            self.release_from_feed(item.queued, outcome);
         } else if outcome.is_err() && item.packet_id.is_some() {
             // The remote broker disconnects on every notification.
             self.remote_notification_topic.take_if(|topic| *topic == item.topic);
@@ -342,15 +349,15 @@ impl Relay<'_> {
     }
 
     /// Releases a message from the feed; if rejected, only after its dead letter is stored.
-    pub(super) fn settle(&mut self, queued: Queued, outcome: Result<(), NotForwarded>) {
-        self.renewal.note(&queued, matches!(outcome, Err(NotForwarded::Refuse(_))));
+    pub(super) fn release_from_feed(&mut self, queued: Queued, outcome: Result<(), NotForwarded>) {
+        self.resync.record_outcome(&queued, matches!(outcome, Err(NotForwarded::Refuse(_))));
         match outcome {
             Ok(()) => self.counts.sent += 1,
             Err(NotForwarded::Skip) => self.counts.skipped += 1,
             Err(NotForwarded::Refuse(reason)) => {
                 let action =
                     if queued.stamp.note.as_deref() == Some(DIRECT) { DIRECT } else { OUT };
-                return self.bury(Receipt::Feed(queued.number), queued, action, reason);
+                return self.dead_letter(Receipt::Feed(queued.number), queued, action, reason);
             }
         }
         self.settled.push(queued.number);

@@ -27,19 +27,19 @@ pub(super) enum Backlog {
 pub(super) struct Subscriptions<'a> {
     pub(super) backlog: Option<Backlog>,
     unsent: Vec<&'a BridgeTopic>,
-    asked: Vec<(PacketId, &'a BridgeTopic)>,
+    in_flight: Vec<(PacketId, &'a BridgeTopic)>,
     refused: Vec<(ReasonCode, &'a BridgeTopic)>,
     /// The error for a subscription that was skipped because the profile forbids it.
     forbidden: Option<String>,
 }
 
 impl Subscriptions<'_> {
-    pub(super) fn are_answered(&self) -> bool {
-        self.unsent.is_empty() && self.asked.is_empty()
+    pub(super) fn are_acknowledged(&self) -> bool {
+        self.unsent.is_empty() && self.in_flight.is_empty()
     }
 
     pub(super) fn are_granted(&self) -> bool {
-        self.are_answered() && self.refused.is_empty()
+        self.are_acknowledged() && self.refused.is_empty()
     }
 
     pub(super) fn problem(&self) -> Option<String> {
@@ -79,19 +79,19 @@ impl Relay<'_> {
             }
             false
         });
-        let waits = self.far.session_present && !unsent.is_empty();
+        let waits = self.remote.session_present && !unsent.is_empty();
         let backlog = waits.then_some(Backlog::Unread { before: now });
         self.subscriptions =
             Subscriptions { backlog, unsent, forbidden, ..Subscriptions::default() };
     }
 
     /// Whether subscribing is deferred until the feed's backlog has been read.
-    pub(crate) fn reads_backlog(&self) -> bool {
+    pub(crate) fn is_reading_backlog(&self) -> bool {
         matches!(self.subscriptions.backlog, Some(Backlog::Unread { .. }))
     }
 
     /// Records that all feed messages from before `time` have been read.
-    pub(crate) fn has_read_until(&mut self, time: Millis) {
+    pub(crate) fn mark_read_until(&mut self, time: Millis) {
         let backlog = &mut self.subscriptions.backlog;
         if matches!(*backlog, Some(Backlog::Unread { before }) if before <= time) {
             *backlog = Some(Backlog::Read);
@@ -104,21 +104,21 @@ impl Relay<'_> {
         if self.subscriptions.backlog.is_some() {
             return Ok(());
         }
-        let limits = self.far.limits;
+        let limits = self.remote.limits;
         let has_options =
             limits.version.is_v5() && self.bridge.spec.remote.profile == BridgeProfile::Generic;
         while !self.subscriptions.unsent.is_empty()
             && let Some(packet_id) = self.outbox.free_ids.pop_front()
         {
             let topic = self.subscriptions.unsent.remove(0);
-            self.subscriptions.asked.push((packet_id, topic));
+            self.subscriptions.in_flight.push((packet_id, topic));
             let filter = topic.remote_filter();
             if topic.direction == Direction::Out {
                 request::unsubscribe(limits.version, packet_id, &[filter], out)?;
                 continue;
             }
             let mut options =
-                SubscriptionOptions { qos: limits.qos(topic.qos), ..Default::default() };
+                SubscriptionOptions { qos: limits.cap_qos(topic.qos), ..Default::default() };
             if has_options {
                 let is_queue = topic.direction == Direction::In && filter.starts_with(QUEUE);
                 options.no_local = !filter.starts_with("$share/") && !is_queue;
@@ -136,18 +136,18 @@ impl Relay<'_> {
     }
 
     /// Applies a SUBACK or an UNSUBACK.
-    pub(super) fn subscribed(&mut self, packet_id: PacketId, refusal: Option<ReasonCode>) {
-        let Subscriptions { asked, refused, .. } = &mut self.subscriptions;
-        for (id, topic) in asked.extract_if(.., |(id, _)| *id == packet_id) {
+    pub(super) fn handle_suback(&mut self, packet_id: PacketId, refusal: Option<ReasonCode>) {
+        let Subscriptions { in_flight, refused, .. } = &mut self.subscriptions;
+        for (id, topic) in in_flight.extract_if(.., |(id, _)| *id == packet_id) {
             self.outbox.free_ids.push_back(id);
             refused.extend(refusal.map(|reason| (reason, topic)));
         }
     }
 
     /// Keeps the unfinished requests for the next connection.
-    pub(super) fn recall_subscriptions(&mut self) {
+    pub(super) fn requeue_subscriptions(&mut self) {
         self.subscriptions.retry_refused();
-        for (id, topic) in self.subscriptions.asked.drain(..) {
+        for (id, topic) in self.subscriptions.in_flight.drain(..) {
             self.outbox.free_ids.push_back(id);
             self.subscriptions.unsent.push(topic);
         }

@@ -29,7 +29,7 @@ impl<'a> Mapping<'a> {
     }
 
     /// The mapping for a remote broker that reads `$queue/` as a shared subscription.
-    fn without_queue(&self) -> Option<Self> {
+    fn without_queue_prefix(&self) -> Option<Self> {
         let filter = self.filter.strip_prefix(QUEUE)?.to_owned();
         Some(Self { filter, from: self.from.get(QUEUE.len()..).unwrap_or_default(), ..*self })
     }
@@ -48,7 +48,7 @@ impl<'a> Mappings<'a> {
         let topics = spec.topics.iter().filter(|topic| topic.direction != Direction::Out);
         let mut all =
             Vec::from_iter(topics.map(|t| Mapping::new(t, &t.remote_prefix, &t.local_prefix)));
-        all.extend(Vec::from_iter(all.iter().filter_map(Mapping::without_queue)));
+        all.extend(Vec::from_iter(all.iter().filter_map(Mapping::without_queue_prefix)));
         Self(all)
     }
 

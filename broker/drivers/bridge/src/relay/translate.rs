@@ -8,20 +8,25 @@ use broker_core::router::Message;
 use broker_core::topic::{LEVELS_MAX, TopicName};
 use broker_core::types::{Millis, PacketId, QoS};
 
-use super::loop_detection::{self, Crossing, place};
+use super::loop_detection::{self, Crossing, hop_hash};
 use super::outbox::Outgoing;
 use super::{NotForwarded, Relay};
 use crate::{DIRECT, remote_limits};
 
 /// A message without properties.
-pub(crate) fn plain<'a>(topic: &'a str, payload: &'a [u8], qos: QoS, retain: bool) -> Publish<'a> {
+pub(crate) fn plain_publish<'a>(
+    topic: &'a str,
+    payload: &'a [u8],
+    qos: QoS,
+    retain: bool,
+) -> Publish<'a> {
     let (packet_id, properties) = (None, PublishProperties::default());
     Publish { dup: false, qos, retain, topic, packet_id, properties, payload }
 }
 
-fn unpack(now: Millis, message: &Message) -> Result<Publish<'_>, NotForwarded> {
+fn decode_publish(now: Millis, message: &Message) -> Result<Publish<'_>, NotForwarded> {
     let mut publish =
-        message.publish().ok_or_else(|| NotForwarded::refuse("the message is corrupt"))?;
+        message.as_publish().ok_or_else(|| NotForwarded::refuse("the message is corrupt"))?;
     if message.expires_at() < now {
         return Err(NotForwarded::Skip);
     }
@@ -39,12 +44,12 @@ fn check_topic(topic: &str) -> Result<(), NotForwarded> {
 
 impl Relay<'_> {
     /// The remote topic and the QoS of a message from the feed.
-    pub(super) fn route(
+    pub(super) fn remote_topic_and_qos(
         &mut self,
         now: Millis,
         queued: &Queued,
     ) -> Result<(String, QoS), NotForwarded> {
-        let (publish, stamp) = (unpack(now, &queued.message)?, &queued.stamp);
+        let (publish, stamp) = (decode_publish(now, &queued.message)?, &queued.stamp);
         if self.is_outdated(queued) {
             return Err(NotForwarded::Skip);
         }
@@ -54,11 +59,11 @@ impl Relay<'_> {
         let mapped = self.outgoing.map(publish.topic);
         let (topic, qos) =
             mapped.ok_or_else(|| NotForwarded::refuse("the bridge no longer maps this topic"))?;
-        if !self.far.limits.version.is_v5() && stamp.note.is_none() {
+        if !self.remote.limits.version.is_v5() && stamp.note.is_none() {
             let passage = if stamp.from_bridge { Crossing::Through } else { Crossing::Original };
-            self.rings.pass(now, &publish, passage)?;
+            self.loop_detector.check_crossing(now, &publish, passage)?;
         }
-        Ok((topic, self.far.limits.qos(qos).min(publish.qos)))
+        Ok((topic, self.remote.limits.cap_qos(qos).min(publish.qos)))
     }
 
     /// Appends the outbound PUBLISH. Appends nothing on error.
@@ -69,15 +74,19 @@ impl Relay<'_> {
         packet_id: Option<PacketId>,
         out: &mut Vec<u8>,
     ) -> Result<(), NotForwarded> {
-        let (limits, topic) = (self.far.limits, item.topic.as_str());
-        let original = unpack(now, &item.queued.message)?;
+        let (limits, topic) = (self.remote.limits, item.topic.as_str());
+        let original = decode_publish(now, &item.queued.message)?;
         let mut path = None;
         // A rule's output has no local topic to record in the path.
         let has_place = !item.is_notification && item.queued.stamp.note.as_deref() != Some(DIRECT);
         if has_place && (limits.version.is_v5() || !original.properties.user_properties.is_empty())
         {
-            let here = place(self.bridge.site, original.topic);
-            path = Some(loop_detection::cross(&original, here, place(self.far.site, topic))?);
+            let here = hop_hash(self.bridge.site, original.topic);
+            path = Some(loop_detection::extend_path(
+                &original,
+                here,
+                hop_hash(self.remote.site, topic),
+            )?);
         }
         let stamp = &item.queued.stamp;
         if stamp.hops > 0 && !stamp.from_bridge && !item.is_notification {
@@ -90,7 +99,7 @@ impl Relay<'_> {
         let azure_topic;
         let mut publish = Publish { topic, packet_id, qos: item.qos, ..original };
         publish.dup = item.packet_id.is_some() && packet_id.is_some();
-        publish.retain &= limits.retains(topic);
+        publish.retain &= limits.allows_retain(topic);
         publish.properties.user_properties = UserProperties::from_pairs(&pairs);
         match self.bridge.spec.remote.profile {
             BridgeProfile::Generic => {}
@@ -121,11 +130,11 @@ impl Relay<'_> {
                 "the packet is {bytes} bytes, but the remote broker's limit is {most}"
             )));
         }
-        let comes_back = self.far.echoes && self.subscriptions.are_granted();
+        let comes_back = self.remote.echoes && self.subscriptions.are_granted();
         // An echo that maps to a different local topic is new to local subscribers.
         let is_copy = |(local, _): (_, _)| !has_place || local == original.topic;
         if comes_back && !publish.dup && self.incoming.map(publish.topic).is_some_and(is_copy) {
-            self.echoes.expect(now, publish.topic, publish.payload);
+            self.echoes.expect_echo(now, publish.topic, publish.payload);
         }
         Ok(())
     }
@@ -136,11 +145,11 @@ impl Relay<'_> {
         now: Millis,
         message: &Message,
     ) -> Result<Message, NotForwarded> {
-        let original = unpack(now, message)?;
+        let original = decode_publish(now, message)?;
         // RETAIN marks a stored message here, which is not an echo.
-        if self.far.echoes
+        if self.remote.echoes
             && !original.retain
-            && self.echoes.take(now, original.topic, original.payload)
+            && self.echoes.take_echo(now, original.topic, original.payload)
         {
             return Err(NotForwarded::Skip);
         }
@@ -148,11 +157,15 @@ impl Relay<'_> {
         check_topic(&topic)?;
         let mut publish = Publish { topic: &topic, ..original };
         let mut path = None;
-        if self.far.limits.version.is_v5() {
-            let there = place(self.far.site, original.topic);
-            path = Some(loop_detection::cross(&original, there, place(self.bridge.site, &topic))?);
+        if self.remote.limits.version.is_v5() {
+            let there = hop_hash(self.remote.site, original.topic);
+            path = Some(loop_detection::extend_path(
+                &original,
+                there,
+                hop_hash(self.bridge.site, &topic),
+            )?);
         } else {
-            self.rings.pass(now, &publish, Crossing::In)?;
+            self.loop_detector.check_crossing(now, &publish, Crossing::In)?;
         }
         let pairs = loop_detection::with_path(&original, path.as_deref());
         publish.properties.user_properties = UserProperties::from_pairs(&pairs);

@@ -8,7 +8,7 @@ use broker_logins::{ProviderRequest, ProviderResponse, Refusal};
 use broker_remote::failure::Result;
 use broker_remote::http_client::{Endpoint, TemplatedEndpoint};
 use broker_remote::pool::Pool;
-use broker_remote::secret_files::{optional_secret, secret};
+use broker_remote::secret_files::{read_optional_secret, read_secret};
 use futures::future::BoxFuture;
 
 use crate::driver::ProviderClient;
@@ -35,17 +35,17 @@ impl TemplatedService {
     }
 
     /// Reads the parts of the template that may be in files.
-    async fn texts(&self) -> Result<Texts<'_>> {
+    async fn load_texts(&self) -> Result<Texts<'_>> {
         let mut headers = Vec::new();
         for (name, value) in &self.config.headers {
-            headers.push((name.as_str(), secret(value).await?));
+            headers.push((name.as_str(), read_secret(value).await?));
         }
         Ok(Texts {
             method: self.config.method,
             target: self.config.split_url().1,
-            query: optional_secret(self.config.query.as_ref()).await?,
+            query: read_optional_secret(self.config.query.as_ref()).await?,
             headers,
-            body: optional_secret(self.config.body.as_ref()).await?,
+            body: read_optional_secret(self.config.body.as_ref()).await?,
         })
     }
 }
@@ -62,12 +62,12 @@ impl ProviderClient for TemplatedService {
     ) -> BoxFuture<'a, Result<ProviderResponse>> {
         Box::pin(async move {
             // A client must not be able to cause a provider failure, or to skip the service.
-            let Some(request) = request::render(&self.texts().await?, self.purpose, question)?
+            let Some(request) = request::render(&self.load_texts().await?, self.purpose, question)?
             else {
                 return Ok(ProviderResponse::Refused(Refusal::Denied));
             };
             let (status, body) = self.pool.send(&request).await?;
-            response::read(self.purpose, status, &body, &question.username)
+            response::parse_response(self.purpose, status, &body, &question.username)
         })
     }
 }

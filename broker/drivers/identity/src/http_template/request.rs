@@ -34,7 +34,7 @@ pub(super) struct Texts<'a> {
 #[derive(Clone, Copy)]
 struct Values<'a> {
     purpose: TemplatePurpose,
-    question: &'a ProviderRequest,
+    request: &'a ProviderRequest,
 }
 
 /// `None` if a value of the client cannot be sent in its place.
@@ -43,11 +43,11 @@ pub(super) fn render(
     purpose: TemplatePurpose,
     question: &ProviderRequest,
 ) -> Result<Option<Request<Bytes>>> {
-    let values = Values { purpose, question };
+    let values = Values { purpose, request: question };
     let not_an_object = |_| Failure::Source("the body template must be a JSON object".into());
     let body = serde_json::from_str(texts.body.as_deref().map_or("{}", |body| body));
-    let body = values.object(body.map_err(not_an_object)?)?;
-    let Some(target) = values.target(texts, &body)? else { return Ok(None) };
+    let body = values.render_object(body.map_err(not_an_object)?)?;
+    let Some(target) = values.render_target(texts, &body)? else { return Ok(None) };
     if target.len() > LINE_BYTES_MAX
         || question.password.is_some() && text_password(question).is_none()
     {
@@ -56,10 +56,10 @@ pub(super) fn render(
     let mut request = Request::builder().uri(target).body(Bytes::new())?;
     for (name, template) in &texts.headers {
         // Servers trim a header's value, which would turn `ann ` into `ann`.
-        let text = values.text(template.trim(), str::to_owned)?;
+        let text = values.render_text(template.trim(), str::to_owned)?;
         let is_trimmed = |value: &str| value.trim().to_owned();
-        let is_intact =
-            text.len() <= LINE_BYTES_MAX && text == values.text(template.trim(), is_trimmed)?;
+        let is_intact = text.len() <= LINE_BYTES_MAX
+            && text == values.render_text(template.trim(), is_trimmed)?;
         let Some(value) = HeaderValue::from_str(&text).ok().filter(|_| is_intact) else {
             return Ok(None);
         };
@@ -70,13 +70,13 @@ pub(super) fn render(
         let kind = request.headers_mut().entry(CONTENT_TYPE).or_insert(JSON);
         let is_form = kind.as_bytes().to_ascii_lowercase().starts_with(b"application/x-www-form");
         *request.body_mut() =
-            if is_form { form(&body) } else { Value::Object(body).to_string() }.into();
+            if is_form { encode_form(&body) } else { Value::Object(body).to_string() }.into();
         *request.method_mut() = Method::POST;
     }
     Ok(Some(request))
 }
 
-fn form(fields: &Map<String, Value>) -> String {
+fn encode_form(fields: &Map<String, Value>) -> String {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let pairs = fields.iter().map(|(name, value)| (name, text(value)));
     form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
@@ -85,7 +85,7 @@ fn form(fields: &Map<String, Value>) -> String {
 impl<'a> Values<'a> {
     /// A missing value is empty, as in EMQX.
     fn get(self, name: &str) -> &'a str {
-        let question = self.question;
+        let question = self.request;
         let is_publish = matches!(question.access, Some((Action::Publish, _)));
         let known = question.placeholders.as_ref().and_then(|all| all.get(name));
         match name {
@@ -102,35 +102,35 @@ impl<'a> Values<'a> {
         }
     }
 
-    fn text(self, template: &str, escape: impl Fn(&str) -> String) -> Result<String> {
+    fn render_text(self, template: &str, escape: impl Fn(&str) -> String) -> Result<String> {
         self.purpose.render(template, |name| escape(self.get(name))).map_err(|name| {
             Failure::Source(format!("the request has the unknown placeholder ${{{name:.64}}}"))
         })
     }
 
     /// Placeholders are replaced in the parsed strings, so a value cannot change the structure.
-    fn object(self, fields: Map<String, Value>) -> Result<Map<String, Value>> {
+    fn render_object(self, fields: Map<String, Value>) -> Result<Map<String, Value>> {
         let field = |(name, value): (String, Value)| {
-            Ok((self.text(&name, str::to_owned)?, self.json(value)?))
+            Ok((self.render_text(&name, str::to_owned)?, self.render_json(value)?))
         };
         fields.into_iter().map(field).collect()
     }
 
-    fn json(self, value: Value) -> Result<Value> {
+    fn render_json(self, value: Value) -> Result<Value> {
         Ok(match value {
-            Value::String(text) => self.text(&text, str::to_owned)?.into(),
+            Value::String(text) => self.render_text(&text, str::to_owned)?.into(),
             Value::Array(items) => {
-                items.into_iter().map(|it| self.json(it)).collect::<Result<_>>()?
+                items.into_iter().map(|it| self.render_json(it)).collect::<Result<_>>()?
             }
-            Value::Object(fields) => self.object(fields)?.into(),
+            Value::Object(fields) => self.render_object(fields)?.into(),
             other => other,
         })
     }
 
     /// `None` if a value would be a dot segment, which servers resolve to another path.
-    fn target(self, texts: &Texts<'_>, body: &Map<String, Value>) -> Result<Option<String>> {
+    fn render_target(self, texts: &Texts<'_>, body: &Map<String, Value>) -> Result<Option<String>> {
         let escaped =
-            |text: &str| self.text(text, |it| utf8_percent_encode(it, ESCAPED).to_string());
+            |text: &str| self.render_text(text, |it| utf8_percent_encode(it, ESCAPED).to_string());
         let (path, query) = texts.target.split_once('?').unwrap_or((texts.target, ""));
         let path = escaped(if path.is_empty() { "/" } else { path })?;
         if path.replace("%2F", "/").split('/').any(|segment| segment == "." || segment == "..") {
@@ -139,7 +139,7 @@ impl<'a> Values<'a> {
         let parts = [
             escaped(query)?,
             escaped(texts.query.as_deref().map_or("", |more| more))?,
-            if texts.method == TemplateMethod::Get { form(body) } else { String::new() },
+            if texts.method == TemplateMethod::Get { encode_form(body) } else { String::new() },
         ];
         let query = Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join("&");
         Ok(Some(if query.is_empty() { path } else { format!("{path}?{query}") }))

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker_config::{ConsoleOidc, JwtSource};
 use broker_remote::failure::{Failure, Result};
-use broker_remote::{Endpoint, optional_secret};
+use broker_remote::{Endpoint, read_optional_secret};
 use bytes::Bytes;
 use http::Request;
 use http::header::{ACCEPT, AUTHORIZATION};
@@ -48,7 +48,7 @@ pub struct CodeFlow {
     keys: Keys,
     /// The cached discovery result and its expiry in Unix seconds. Locked during discovery.
     discovered: Mutex<Option<(Result<Value>, u64)>>,
-    turns: Semaphore,
+    permits: Semaphore,
 }
 
 impl CodeFlow {
@@ -64,15 +64,15 @@ impl CodeFlow {
             ..JwtSource::default()
         };
         let keys = Keys::new(&tokens, Duration::ZERO, TIMEOUT);
-        let (discovered, turns) = (Mutex::default(), Semaphore::new(LOGINS_MAX));
-        Self { config: config.clone(), redirect_uri, tokens, keys, discovered, turns }
+        let (discovered, permits) = (Mutex::default(), Semaphore::new(LOGINS_MAX));
+        Self { config: config.clone(), redirect_uri, tokens, keys, discovered, permits }
     }
 
     /// Returns the authorisation URL for the browser. `now` is in Unix seconds.
     ///
     /// # Errors
     /// Why the provider can't be used, in one line.
-    pub async fn begin(&self, attempt: &CodeAttempt, now: u64) -> Result<String, String> {
+    pub async fn begin_login(&self, attempt: &CodeAttempt, now: u64) -> Result<String, String> {
         self.authorization_url(attempt, now).await.map_err(|failure| failure.text())
     }
 
@@ -105,31 +105,31 @@ impl CodeFlow {
     ///
     /// # Errors
     /// Why the login failed, in one line without secrets.
-    pub async fn finish(
+    pub async fn finish_login(
         &self,
         code: &str,
         attempt: &CodeAttempt,
         now: u64,
     ) -> Result<ConsoleUser, String> {
-        in_time(self.identify(code, attempt, now)).await.map_err(|failure| failure.text())
+        with_timeout(self.identify(code, attempt, now)).await.map_err(|failure| failure.text())
     }
 
     async fn identify(&self, code: &str, attempt: &CodeAttempt, now: u64) -> Result<ConsoleUser> {
-        let _turn = self.turns.acquire().await?;
+        let _turn = self.permits.acquire().await?;
         let document = self.discovery(now).await?;
-        let tokens = self.redeem(&document, code, &attempt.verifier).await;
-        let tokens = tokens.map_err(|failure| failure.at("token_endpoint"))?;
+        let tokens = self.redeem_code(&document, code, &attempt.verifier).await;
+        let tokens = tokens.map_err(|failure| failure.context("token_endpoint"))?;
         let token = tokens.id_token.secret().as_str();
         let header = jsonwebtoken::decode_header(token)?;
         if header.crit.is_some() || !self.keys.verify(&header, token, now).await? {
-            return Err(wrong("the ID token is not signed by any published key"));
+            return Err(provider_failure("the ID token is not signed by any published key"));
         }
         let mut claims = Entry(insecure_decode_claims(token)?);
-        check_addressee(&self.config, &claims, &attempt.nonce)?;
+        check_id_token(&self.config, &claims, &attempt.nonce)?;
         if self.needs_user_info(&claims) && !document["userinfo_endpoint"].is_null() {
             let user_info = self.user_info(&document, &tokens).await;
             let added = user_info.and_then(|more| add_user_info(&mut claims, more));
-            added.map_err(|failure| failure.at("userinfo_endpoint"))?;
+            added.map_err(|failure| failure.context("userinfo_endpoint"))?;
         }
         ConsoleUser::from_claims(&self.tokens, &claims, now)
     }
@@ -140,13 +140,13 @@ impl CodeFlow {
         let has_users = self.config.users.names().next().is_some();
         let grants_by_email =
             email::is_email_claim(groups) || has_users && email::is_email_claim(name);
-        claims::find(token, name).and(claims::find(token, groups)).is_none()
-            || grants_by_email && email::lacks_flag(token)
+        claims::find_claim(token, name).and(claims::find_claim(token, groups)).is_none()
+            || grants_by_email && email::lacks_verified_flag(token)
     }
 
     /// Exchanges the code for tokens. Spec: RFC 6749 sections 2.3.1 and 4.1.3.
-    async fn redeem(&self, document: &Value, code: &str, verifier: &str) -> Result<Tokens> {
-        let secret = optional_secret(self.config.client_secret.as_ref()).await?;
+    async fn redeem_code(&self, document: &Value, code: &str, verifier: &str) -> Result<Tokens> {
+        let secret = read_optional_secret(self.config.client_secret.as_ref()).await?;
         let secret = secret.as_deref().map(String::as_str);
         let url = self.endpoint(document, "token_endpoint")?;
         let transport = Transport(Endpoint::new(url, &self.config.tls)?);
@@ -166,10 +166,10 @@ impl CodeFlow {
             (RequestTokenError::Request(error), Some(secret))
                 if secret.len() >= MASKED_BYTES_MIN =>
             {
-                wrong(&error.to_string().replace(secret, "(client secret)"))
+                provider_failure(&error.to_string().replace(secret, "(client secret)"))
             }
             (RequestTokenError::Request(error), _) => error.into(),
-            _ => wrong("the response has no ID token or no access token"),
+            _ => provider_failure("the response has no ID token or no access token"),
         })
     }
 
@@ -188,7 +188,8 @@ impl CodeFlow {
             true => url.starts_with("https:"),
             false => self.config.tls.allows_url(url),
         };
-        let missing = || wrong(&format!("the discovery document has no {name} with https"));
+        let missing =
+            || provider_failure(&format!("the discovery document has no {name} with https"));
         document[name].as_str().filter(is_safe).ok_or_else(missing)
     }
 
@@ -198,31 +199,31 @@ impl CodeFlow {
         if let Some((outcome, _)) = discovered.as_ref().filter(|(_, until)| now < *until) {
             return outcome.clone();
         }
-        let outcome = in_time(discover(&self.tokens)).await;
+        let outcome = with_timeout(discover(&self.tokens)).await;
         let seconds = if outcome.is_ok() { REFRESH_SECONDS_DEFAULT.into() } else { PAUSE_SECONDS };
         *discovered = Some((outcome.clone(), now + seconds));
         outcome
     }
 }
 
-fn wrong(what: &str) -> Failure {
+fn provider_failure(what: &str) -> Failure {
     Failure::Source(what.to_owned())
 }
 
-async fn in_time<T>(step: impl Future<Output = Result<T>>) -> Result<T> {
-    let late = |_| Err(wrong("the request timed out"));
+async fn with_timeout<T>(step: impl Future<Output = Result<T>>) -> Result<T> {
+    let late = |_| Err(provider_failure("the request timed out"));
     tokio::time::timeout(TIMEOUT, step).await.unwrap_or_else(late)
 }
 
 /// Spec: OpenID Connect Core 1.0 section 3.1.3.7. [`claims::evaluate`] checks audience and times.
-fn check_addressee(config: &ConsoleOidc, claims: &Entry, nonce: &str) -> Result<()> {
+fn check_id_token(config: &ConsoleOidc, claims: &Entry, nonce: &str) -> Result<()> {
     let text = |name| claims.0.get(name).and_then(Value::as_str);
     if !text("iss").is_some_and(|named| is_same_issuer(named, &config.issuer)) {
-        Err(wrong("the ID token is from another issuer"))
+        Err(provider_failure("the ID token is from another issuer"))
     } else if text("nonce") != Some(nonce) {
-        Err(wrong("the ID token belongs to another login"))
+        Err(provider_failure("the ID token belongs to another login"))
     } else if text("azp").is_some_and(|party| party != config.client_id) {
-        Err(wrong("the ID token is for another client"))
+        Err(provider_failure("the ID token is for another client"))
     } else {
         Ok(())
     }
@@ -242,7 +243,7 @@ mod tests {
     fn an_id_token_is_valid_only_for_its_issuer_login_and_client() {
         let config =
             ConsoleOidc { issuer: "https://a".into(), client_id: "c".into(), ..Default::default() };
-        let holds = |claims| check_addressee(&config, &entry(claims), "n").is_ok();
+        let holds = |claims| check_id_token(&config, &entry(claims), "n").is_ok();
         assert!(holds(json!({"iss": "https://a/", "nonce": "n", "azp": "c"})));
         assert!(!holds(json!({"iss": "https://b", "nonce": "n"})));
         assert!(!holds(json!({"iss": "https://a", "nonce": "m"})));

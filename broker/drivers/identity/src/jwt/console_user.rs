@@ -48,7 +48,7 @@ impl ConsoleUser {
 
     /// Whether this is one of `users`, or a member of one of `groups`.
     #[must_use]
-    pub fn is_among(&self, users: &[String], groups: &[String]) -> bool {
+    pub fn is_listed_in(&self, users: &[String], groups: &[String]) -> bool {
         let is_name = |user: &String| {
             *user == self.name || self.is_name_an_email && user.eq_ignore_ascii_case(&self.name)
         };
@@ -119,7 +119,7 @@ mod tests {
             let listed = [ADA.to_owned()];
             for claims in [[claim, "groups"], ["sub", claim]] {
                 let user = user(claims, token.clone(), user_info.clone());
-                let granted = user.is_some_and(|user| user.is_among(&listed, &listed));
+                let granted = user.is_some_and(|user| user.is_listed_in(&listed, &listed));
                 assert_eq!(granted, is_granted, "{claims:?} {token} {user_info}");
             }
         }
@@ -130,14 +130,16 @@ mod tests {
         let token = json!({"name": "Ada", "email": "Ada@Example.com", "email_verified": true, "groups": ["sre"]});
         let [by_name, by_email] = ["name", "email"]
             .map(|claim| user([claim, "groups"], token.clone(), json!({})).unwrap());
-        assert!(by_name.is_among(&["Ada".into()], &[]) && by_email.is_among(&[ADA.into()], &[]));
-        assert!(!by_name.is_among(&["ada".into(), "sre".into()], &["Ada".into()]));
+        assert!(
+            by_name.is_listed_in(&["Ada".into()], &[]) && by_email.is_listed_in(&[ADA.into()], &[])
+        );
+        assert!(!by_name.is_listed_in(&["ada".into(), "sre".into()], &["Ada".into()]));
     }
 
     #[test]
     fn groups_still_count_if_the_provider_says_nothing_about_the_email() {
         let user = user(["email", "groups"], json!({"email": ADA, "groups": ["sre"]}), json!({}));
-        assert!(user.unwrap().is_among(&[], &["sre".into()]));
+        assert!(user.unwrap().is_listed_in(&[], &["sre".into()]));
     }
 
     #[test]

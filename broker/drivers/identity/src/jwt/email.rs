@@ -4,7 +4,7 @@
 
 use serde_json::{Map, Value};
 
-use super::claims::find;
+use super::claims::find_claim;
 use crate::user_entry::{self, Entry};
 
 /// Claims that mark `email` as verified. The second is specific to Entra ID.
@@ -18,21 +18,22 @@ pub(super) fn is_email_claim(claim: &str) -> bool {
 
 /// Whether the issuer marks this claim value as verified; `None` if unspecified.
 fn verification(claims: &Entry, claim: &str, value: &str) -> Option<bool> {
-    let is_the_email = match find(claims, "email").and_then(Value::as_str) {
+    let is_the_email = match find_claim(claims, "email").and_then(Value::as_str) {
         Some(email) => email.eq_ignore_ascii_case(value),
         None => is_email_claim(claim),
     };
     let own = format!("{claim}_verified");
     let names = FLAGS.into_iter().filter(|_| is_the_email).chain([own.as_str()]);
     names
-        .filter_map(|name| find(claims, name))
-        .map(|flag| user_entry::flag(flag) == Some(true))
+        .filter_map(|name| find_claim(claims, name))
+        .map(|flag| user_entry::as_flag(flag) == Some(true))
         .min()
 }
 
 /// Whether the claim holds an address that the issuer marks as unverified.
 pub(super) fn is_marked_unverified(claims: &Entry, claim: &str) -> bool {
-    let values = find(claims, claim).filter(|_| is_email_claim(claim)).and_then(user_entry::names);
+    let values =
+        find_claim(claims, claim).filter(|_| is_email_claim(claim)).and_then(user_entry::as_names);
     values.iter().flatten().any(|value| verification(claims, claim, value) == Some(false))
 }
 
@@ -42,7 +43,7 @@ pub(super) fn may_grant_role(claims: &Entry, claim: &str, value: &str) -> bool {
 }
 
 /// Whether the claims have no email verification flag.
-pub(super) fn lacks_flag(claims: &Entry) -> bool {
+pub(super) fn lacks_verified_flag(claims: &Entry) -> bool {
     FLAGS.iter().all(|flag| !claims.0.contains_key(*flag))
 }
 
@@ -53,7 +54,7 @@ pub(super) fn drop_unrelated_flags(token: &mut Entry, user_info: &mut Map<String
         match (token.0.get("email"), user_info.get("email")) {
             (own, other) if own == other => {}
             (Some(_), _) => drop(user_info.remove(flag)),
-            (None, _) if token.0.get(flag).and_then(user_entry::flag) == Some(true) => {
+            (None, _) if token.0.get(flag).and_then(user_entry::as_flag) == Some(true) => {
                 token.0.remove(flag);
             }
             (None, _) => {}

@@ -23,7 +23,7 @@ pub(super) struct Keys {
     /// Shorter than the provider's timeout, to allow a fallback to cached keys.
     timeout: Duration,
     /// The cached keys and their load time.
-    held: RwLock<Option<(KeySet, u64)>>,
+    cached: RwLock<Option<(KeySet, u64)>>,
     /// The time and the outcome of the last load. It is locked during a load.
     last_load: Mutex<LastLoad>,
 }
@@ -43,14 +43,14 @@ impl Keys {
             },
             grace_seconds: grace.as_secs(),
             timeout: timeout * 3 / 4,
-            held: RwLock::default(),
+            cached: RwLock::default(),
             last_load: Mutex::default(),
         }
     }
 
     /// Whether the issuer signed the token.
     pub(super) async fn verify(&self, header: &Header, token: &str, now: u64) -> Result<bool> {
-        let mut last_load = match self.try_held(header, token, now).await {
+        let mut last_load = match self.try_cached(header, token, now).await {
             Some((true, age)) if age < self.refresh_seconds => return Ok(true),
             // One login refreshes old keys, and the others don't wait for it.
             Some((true, _)) => match self.last_load.try_lock() {
@@ -61,20 +61,20 @@ impl Keys {
         };
         let outcome = self.refresh(&mut last_load, now).await;
         drop(last_load);
-        match (self.try_held(header, token, now).await, outcome) {
+        match (self.try_cached(header, token, now).await, outcome) {
             (Some((true, _)), _) => Ok(true),
             (_, Ok(())) => Ok(false),
             // The token may have a new key. Tokens with known keys still work.
             (Some(_), Err(failure)) => {
-                Err(Failure::User(failure.text()).at("no known key matches"))
+                Err(Failure::User(failure.text()).context("no known key matches"))
             }
             (None, Err(failure)) => Err(failure),
         }
     }
 
     /// Whether the cached keys verify the token, and their age; `None` without usable keys.
-    async fn try_held(&self, header: &Header, token: &str, now: u64) -> Option<(bool, u64)> {
-        let held = self.held.read().await;
+    async fn try_cached(&self, header: &Header, token: &str, now: u64) -> Option<(bool, u64)> {
+        let held = self.cached.read().await;
         let (keys, loaded_at) = held.as_ref()?;
         let age = now.saturating_sub(*loaded_at);
         (age <= self.refresh_seconds + self.grace_seconds)
@@ -90,7 +90,7 @@ impl Keys {
         let late = |_| Err(Failure::Source("timed out loading the signing keys".into()));
         let loaded =
             tokio::time::timeout(self.timeout, load(&self.config)).await.unwrap_or_else(late);
-        let mut held = self.held.write().await;
+        let mut held = self.cached.write().await;
         let outcome = loaded.map(|keys| *held = Some((keys, now)));
         if let (Some((_, Ok(()))), Err(failure)) = (&last_load, &outcome) {
             tracing::warn!(error = failure.text(), "cannot refresh the keys of a token issuer");
@@ -102,11 +102,11 @@ impl Keys {
 
 async fn load(config: &JwtSource) -> Result<KeySet> {
     if let Some(secret) = &config.secret {
-        return KeySet::of_secret(&secret_files::key(secret).await?);
+        return KeySet::from_secret(&secret_files::read_key(secret).await?);
     }
     if let Some(path) = &config.keys_file {
-        return KeySet::parse(secret_files::text(path).await?.as_bytes())
-            .map_err(|f| f.at(path.display()));
+        return KeySet::parse(secret_files::read_text(path).await?.as_bytes())
+            .map_err(|f| f.context(path.display()));
     }
     let url = match &config.jwks_url {
         Some(url) => url.clone(),

@@ -21,23 +21,23 @@ struct Key {
 }
 
 impl KeySet {
-    pub(super) fn of_secret(secret: &[u8]) -> Result<Self> {
+    pub(super) fn from_secret(secret: &[u8]) -> Result<Self> {
         if secret.is_empty() {
             return Err(Failure::Source("the shared secret is empty".into()));
         }
-        Self::new([Key::plain(DecodingKey::from_secret(secret))])
+        Self::new([Key::without_id(DecodingKey::from_secret(secret))])
     }
 
     /// Parses a JSON Web Key Set, a single JWK, or PEM, keeping only public signing keys.
     pub(super) fn parse(text: &[u8]) -> Result<Self> {
         match serde_json::from_slice::<Value>(text) {
             Ok(set) => match set["keys"].as_array() {
-                Some(keys) => Self::new(keys.iter().filter_map(Key::of_jwk)),
-                None => Self::new(Key::of_jwk(&set)),
+                Some(keys) => Self::new(keys.iter().filter_map(Key::from_jwk)),
+                None => Self::new(Key::from_jwk(&set)),
             },
             Err(_) => {
                 let blocks = Pem::iter_from_buffer(text).map_while(Result::ok);
-                Self::new(blocks.filter_map(|block| of_pem(&block)).map(Key::plain))
+                Self::new(blocks.filter_map(|block| key_from_pem(&block)).map(Key::without_id))
             }
         }
     }
@@ -66,11 +66,11 @@ impl KeySet {
 }
 
 impl Key {
-    fn plain(key: DecodingKey) -> Self {
+    fn without_id(key: DecodingKey) -> Self {
         Self { id: None, algorithm: None, key }
     }
 
-    fn of_jwk(jwk: &Value) -> Option<Self> {
+    fn from_jwk(jwk: &Value) -> Option<Self> {
         let key = DecodingKey::from_jwk(&serde_json::from_value(jwk.clone()).ok()?).ok()?;
         let algorithm = jwk["alg"].as_str().map(str::parse).transpose().ok()?;
         // A shared secret in a published set would let every reader sign.
@@ -79,7 +79,7 @@ impl Key {
     }
 }
 
-fn of_pem(block: &Pem) -> Option<DecodingKey> {
+fn key_from_pem(block: &Pem) -> Option<DecodingKey> {
     let info = match block.label.as_str() {
         "RSA PUBLIC KEY" => return Some(DecodingKey::from_rsa_der(&block.contents)),
         "CERTIFICATE" => block.parse_x509().ok()?.tbs_certificate.subject_pki,

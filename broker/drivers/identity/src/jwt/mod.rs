@@ -19,7 +19,7 @@ use serde_json::Value;
 
 use crate::driver::{ProviderClient, text_password};
 use crate::http_service::{Service, Subject};
-use crate::restrictions::{is_unrelated_claim, narrow};
+use crate::restrictions::{is_unrelated_claim, merge_restrictions};
 use crate::sql::Sql;
 use crate::user_entry::Entry;
 use broker_remote::failure::Result;
@@ -61,7 +61,7 @@ impl Jwt {
     }
 
     /// Returns the client's token and its unverified claims, if the issuer matches this provider.
-    fn token<'a>(&self, question: &'a ProviderRequest) -> Option<(&'a str, Entry)> {
+    fn extract_token<'a>(&self, question: &'a ProviderRequest) -> Option<(&'a str, Entry)> {
         let text = match self.config.token_from {
             TokenFrom::Password => text_password(question)?,
             TokenFrom::Username => &question.username,
@@ -80,7 +80,7 @@ impl Jwt {
     }
 
     /// Removes claims that are not meant as login restrictions.
-    fn restrictions(&self, mut claims: Entry) -> Entry {
+    fn restriction_claims(&self, mut claims: Entry) -> Entry {
         // Groups are read only from a token that the broker verifies itself.
         if let Some(groups) =
             self.config.groups_claim.as_ref().filter(|_| !self.config.trusts_service())
@@ -124,7 +124,7 @@ fn is_same_issuer(one: &str, other: &str) -> bool {
 
 impl ProviderClient for Jwt {
     fn concerns(&self, question: &ProviderRequest) -> bool {
-        self.token(question).is_some()
+        self.extract_token(question).is_some()
     }
 
     fn decides_topics(&self) -> bool {
@@ -137,18 +137,18 @@ impl ProviderClient for Jwt {
         now: u64,
     ) -> BoxFuture<'a, Result<ProviderResponse>> {
         Box::pin(async move {
-            let Some((token, claims)) = self.token(question) else {
+            let Some((token, claims)) = self.extract_token(question) else {
                 return Ok(ProviderResponse::NotMine);
             };
             let mut answer = match self.evaluate(token, &claims, now).await? {
                 ProviderResponse::Accepted(identity) => {
-                    self.restrictions(claims).accept(identity)?
+                    self.restriction_claims(claims).accept(identity)?
                 }
                 refusal => refusal,
             };
             let ProviderResponse::Accepted(identity) = &mut answer else { return Ok(answer) };
             if let Some(database) = &self.database {
-                if !database.knows(&identity.name).await? {
+                if !database.has_user(&identity.name).await? {
                     return Ok(ProviderResponse::Refused(Refusal::Denied));
                 }
                 database.add_permissions(identity).await?;
@@ -156,11 +156,11 @@ impl ProviderClient for Jwt {
             if let Some(service) = &self.service {
                 let (name, is_named) = (&identity.name.clone(), !self.config.trusts_service());
                 let user = Subject { name, is_named, token: Some(token) };
-                if let Some(checked) = service.check(user, question).await? {
+                if let Some(checked) = service.authorize_topic(user, question).await? {
                     return Ok(checked);
                 }
                 match service.log_in(user, Vec::new()).await? {
-                    ProviderResponse::Accepted(limits) => narrow(identity, limits)?,
+                    ProviderResponse::Accepted(limits) => merge_restrictions(identity, limits)?,
                     refusal => return Ok(refusal),
                 }
                 service.add_permissions(user, identity).await?;

@@ -77,7 +77,7 @@ impl Transport {
                 Err(Failure::Source(oauth_error(code, response["error_description"].as_str())))
             }
             None if status == StatusCode::OK => Ok(body),
-            None => Err(http_client::unexpected(status)),
+            None => Err(http_client::unexpected_status(status)),
         }
     }
 }

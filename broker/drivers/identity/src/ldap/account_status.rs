@@ -73,7 +73,7 @@ fn generalized_time(text: &str) -> Option<u64> {
 }
 
 /// Classifies a bind result code; `None` if it is not user-specific. Spec: RFC 4511 appendix A.
-pub(super) fn refusal(code: u32, message: &str) -> Option<Refusal> {
+pub(super) fn classify_bind_error(code: u32, message: &str) -> Option<Refusal> {
     let detail = message.split(", ").find_map(|part| part.strip_prefix("data "));
     match code {
         49 if detail.is_some_and(|detail| RESTRICTIONS.contains(&detail)) => Some(Refusal::Denied),
@@ -90,9 +90,9 @@ mod tests {
     #[test]
     fn a_failed_bind_distinguishes_a_wrong_password_a_restriction_and_a_busy_server() {
         let message = |data| format!("80090308: AcceptSecurityContext error, data {data}, v3839");
-        assert_eq!(refusal(49, &message("52e")), Some(Refusal::WrongPassword));
-        assert_eq!(refusal(49, &message("775")), Some(Refusal::Denied));
-        assert_eq!(refusal(51, ""), None);
+        assert_eq!(classify_bind_error(49, &message("52e")), Some(Refusal::WrongPassword));
+        assert_eq!(classify_bind_error(49, &message("775")), Some(Refusal::Denied));
+        assert_eq!(classify_bind_error(51, ""), None);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::user_entry::{ITEMS_MAX, check_count};
 use broker_remote::failure::{Failure, Result};
 use broker_remote::net::SocketTask;
 use broker_remote::pool::Protocol;
-use broker_remote::secret_files::secret;
+use broker_remote::secret_files::read_secret;
 use broker_remote::tls::client_config;
 
 const SIZE_LIMIT_EXCEEDED: u32 = 4;
@@ -55,12 +55,14 @@ impl Protocol for Searches {
     async fn connect(&self) -> Result<Connection> {
         let (mut ldap, socket) = open(&self.0, self.1).await?;
         if let (Some(dn), Some(password)) = (&self.0.bind_dn, &self.0.bind_password) {
-            let (dn, password) = (secret(dn).await?, secret(password).await?);
+            let (dn, password) = (read_secret(dn).await?, read_secret(password).await?);
             if password.is_empty() {
                 return Err(Failure::Source("bind_password is empty".into()));
             }
             let result = ldap.simple_bind(&dn, &password).await?;
-            result.success().map_err(|e| Failure::from(e).at("check bind_dn and bind_password"))?;
+            result
+                .success()
+                .map_err(|e| Failure::from(e).context("check bind_dn and bind_password"))?;
         }
         Ok((ldap, socket))
     }
@@ -114,7 +116,7 @@ impl Protocol for Binds {
             return Ok(Err(Refusal::WrongPassword));
         }
         let result = ldap.simple_bind(dn, password).await?;
-        if let Some(refusal) = account_status::refusal(result.rc, &result.text) {
+        if let Some(refusal) = account_status::classify_bind_error(result.rc, &result.text) {
             return Ok(Err(refusal));
         }
         result.success()?;

@@ -9,7 +9,7 @@ use ldap3::SearchEntry;
 
 use super::account_status::values;
 use super::dn::Dn;
-use super::{Directory, fill};
+use super::{Directory, render_filter};
 use crate::user_entry;
 use broker_remote::failure::{Failure, Result};
 
@@ -27,8 +27,9 @@ impl Directory {
             let base = config.group_base_dn.as_ref().unwrap_or(&self.domain_dn);
             let attributes = [&config.acl_topic_attribute, &config.acl_access_attribute];
             let attributes: Vec<&str> = attributes.into_iter().flatten().map(|a| &**a).collect();
-            let found =
-                self.search(base, fill(filter, &identity.name, &user.dn), &attributes).await?;
+            let found = self
+                .search(base, render_filter(filter, &identity.name, &user.dn), &attributes)
+                .await?;
             identity.grants.extend(found.iter().flat_map(|group| grants(config, group)));
             found.into_iter().map(|group| group.dn).collect()
         } else if user.attrs.keys().any(|name| name.contains(";range=")) {
@@ -37,7 +38,7 @@ impl Directory {
             values(user, "memberOf").iter().cloned().collect()
         };
         if config.nested_groups.unwrap_or(self.is_active_directory()) {
-            self.add_parents(&mut groups).await?;
+            self.add_parent_groups(&mut groups).await?;
         }
         let base = Dn::parse(config.group_base_dn.as_deref().unwrap_or_default());
         identity.groups.extend(groups.into_iter().filter_map(|text| {
@@ -52,13 +53,13 @@ impl Directory {
     }
 
     /// Resolves nested groups. Each group is queried once, so cycles terminate.
-    async fn add_parents(&self, groups: &mut BTreeSet<String>) -> Result<()> {
+    async fn add_parent_groups(&self, groups: &mut BTreeSet<String>) -> Result<()> {
         let mut open: Vec<String> = groups.iter().cloned().collect();
         while !open.is_empty() {
             user_entry::check_count(groups.len(), user_entry::ITEMS_MAX)?;
             let batch = open.split_off(open.len().saturating_sub(GROUPS_PER_SEARCH));
             let members: String =
-                batch.iter().map(|dn| fill(self.parent_filter(), "", dn)).collect();
+                batch.iter().map(|dn| render_filter(self.parent_filter(), "", dn)).collect();
             for parent in self.search(&self.domain_dn, format!("(|{members})"), &[]).await? {
                 if groups.insert(parent.dn.clone()) {
                     open.push(parent.dn);
@@ -85,6 +86,6 @@ fn grants(config: &LdapSource, group: &SearchEntry) -> Vec<Grant> {
         .map_or(u8::MAX, |n| n.parse::<i32>().unwrap_or(0) as u8);
     of(&config.acl_topic_attribute)
         .iter()
-        .flat_map(|topic| user_entry::plain_grants(topic, access))
+        .flat_map(|topic| user_entry::literal_grants(topic, access))
         .collect()
 }

@@ -71,7 +71,7 @@ impl Directory {
     }
 
     /// Strips `DOMAIN\` from the username; `None` if it specifies another domain.
-    fn login<'a>(&self, username: &'a str) -> Option<&'a str> {
+    fn strip_domain<'a>(&self, username: &'a str) -> Option<&'a str> {
         match username.split_once('\\').filter(|_| self.is_active_directory()) {
             Some((named, login)) => {
                 let is_ours =
@@ -93,12 +93,12 @@ impl Directory {
         self.searches.send(&Search { base: base.to_owned(), filter, attributes }).await
     }
 
-    async fn find(&self, login: &str) -> Result<Option<SearchEntry>> {
+    async fn find_user(&self, login: &str) -> Result<Option<SearchEntry>> {
         let mut wanted = account_status::ATTRIBUTES.to_vec();
         wanted.extend(self.name_attribute.as_deref());
         wanted.extend(self.is_active_directory().then_some(PRINCIPAL_NAME));
         wanted.extend(self.config.group_filter.is_none().then_some("memberOf"));
-        let filter = fill(&self.user_filter, login, "");
+        let filter = render_filter(&self.user_filter, login, "");
         let mut found = self.search(&self.config.base_dn, filter, &wanted).await?;
         if found.len() > 1 {
             return Err(Failure::User(
@@ -147,8 +147,9 @@ impl Directory {
             Identity { expires_at: account_status::expires_at(user), ..Identity::named(name) };
         self.add_groups(user, &mut identity).await?;
         if let Some(filter) = &self.config.superuser_filter {
-            let found =
-                self.search(&self.config.base_dn, fill(filter, name, &user.dn), &[]).await?;
+            let found = self
+                .search(&self.config.base_dn, render_filter(filter, name, &user.dn), &[])
+                .await?;
             identity.is_superuser = found.len() == 1;
         }
         Ok(identity)
@@ -162,10 +163,12 @@ impl ProviderClient for Directory {
         now: u64,
     ) -> BoxFuture<'a, Result<ProviderResponse>> {
         Box::pin(async move {
-            let Some(login) = self.login(&question.username) else {
+            let Some(login) = self.strip_domain(&question.username) else {
                 return Ok(ProviderResponse::NotMine);
             };
-            let Some(user) = self.find(login).await? else { return Ok(ProviderResponse::NotMine) };
+            let Some(user) = self.find_user(login).await? else {
+                return Ok(ProviderResponse::NotMine);
+            };
             if account_status::is_disabled(&user, now) {
                 return Ok(ProviderResponse::Refused(Refusal::Disabled));
             }
@@ -181,7 +184,7 @@ impl ProviderClient for Directory {
 }
 
 /// Substitutes escaped values into a filter. Placeholders inside values are not expanded.
-fn fill(filter: &str, username: &str, dn: &str) -> String {
+fn render_filter(filter: &str, username: &str, dn: &str) -> String {
     let parts = filter.split("{username}").map(|part| part.replace("{dn}", &ldap_escape(dn)));
     parts.collect::<Vec<_>>().join(&ldap_escape(username))
 }

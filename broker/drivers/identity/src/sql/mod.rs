@@ -84,37 +84,38 @@ impl Sql {
         Self { format, ..self }
     }
 
-    async fn rows(&self, text: &str, username: &str, access: Option<u8>) -> Result<Vec<Row>> {
+    async fn query_rows(&self, text: &str, username: &str, access: Option<u8>) -> Result<Vec<Row>> {
         self.database.rows(&Query { text: text.into(), username: username.into(), access }).await
     }
 
-    async fn counts(&self, text: &str, username: &str) -> Result<bool> {
-        match self.rows(text, username, None).await?.first().and_then(|row| row.first()) {
+    async fn is_count_positive(&self, text: &str, username: &str) -> Result<bool> {
+        match self.query_rows(text, username, None).await?.first().and_then(|row| row.first()) {
             None | Some((_, Value::Null)) => Ok(false),
-            Some((name, count)) => user_entry::flag(count)
+            Some((name, count)) => user_entry::as_flag(count)
                 .ok_or_else(|| Failure::User(format!("the column {name} must be a count"))),
         }
     }
 
     /// Whether a token's user exists in the database.
-    pub(crate) async fn knows(&self, username: &str) -> Result<bool> {
-        Ok(self.config.query.is_empty() || self.counts(&self.config.query, username).await?)
+    pub(crate) async fn has_user(&self, username: &str) -> Result<bool> {
+        Ok(self.config.query.is_empty()
+            || self.is_count_positive(&self.config.query, username).await?)
     }
 
     /// Runs the mosquitto-go-auth superuser and ACL queries.
     pub(crate) async fn add_permissions(&self, identity: &mut Identity) -> Result<()> {
         if let Some(text) = &self.config.superuser_query {
-            identity.is_superuser = self.counts(text, &identity.name).await?;
+            identity.is_superuser = self.is_count_positive(text, &identity.name).await?;
         }
         let (Some(text), false) = (&self.config.acl_query, identity.is_superuser) else {
             return Ok(());
         };
         for access in [READ, WRITE, SUBSCRIBE] {
-            let rows = self.rows(text, &identity.name, Some(access)).await?;
+            let rows = self.query_rows(text, &identity.name, Some(access)).await?;
             rows.first().map_or(Ok(()), check_unconditional)?;
             let cells = rows.iter().filter_map(|row| row.first());
             for (column, value) in cells.filter(|(_, value)| !value.is_null()) {
-                let topic = user_entry::name(value).ok_or_else(|| {
+                let topic = user_entry::as_name(value).ok_or_else(|| {
                     Failure::User(format!("the column {column} must be a topic; cast it to text"))
                 })?;
                 identity.grants.extend(user_entry::grants(&topic, access));
@@ -131,15 +132,15 @@ impl ProviderClient for Sql {
         _: u64,
     ) -> BoxFuture<'a, Result<ProviderResponse>> {
         Box::pin(async move {
-            let mut rows = self.rows(&self.config.query, &question.username, None).await?;
+            let mut rows = self.query_rows(&self.config.query, &question.username, None).await?;
             if self.config.first_row {
                 rows.truncate(1);
             }
-            let Some(entry) = merge(rows, &self.format)? else {
+            let Some(entry) = merge_rows(rows, &self.format)? else {
                 return Ok(ProviderResponse::NotMine);
             };
             let mut answer =
-                entry.answer(&question.username, self.config.salt_encoding, &self.format)?;
+                entry.to_response(&question.username, self.config.salt_encoding, &self.format)?;
             if let ProviderResponse::Hash(_, identity) = &mut answer {
                 self.add_permissions(identity).await?;
             }
@@ -165,22 +166,22 @@ fn login(config: &SqlSource) -> Login<'_> {
 }
 
 /// Merges the rows of a join into one entry. They may differ only in their groups.
-fn merge(rows: Vec<Row>, format: &EntryFormat) -> Result<Option<Entry>> {
+fn merge_rows(rows: Vec<Row>, format: &EntryFormat) -> Result<Option<Entry>> {
     let (mut merged, mut groups) = (None, Vec::new());
     for mut row in rows {
         let first = row.first().filter(|_| !format.is_emqx());
         let first = first.map(|(_, value)| value.clone()).unwrap_or_default();
-        row.retain(|(name, _)| format.reads(name));
+        row.retain(|(name, _)| format.uses_field(name));
         let mut entry = Entry(row.into_iter().map(|(name, v)| (name.to_lowercase(), v)).collect());
         if !entry.0.contains_key("password") {
             entry.0.entry("password_hash").or_insert(first);
         }
         groups.extend(entry.groups()?);
-        groups.extend(entry.field("group_name", "text", user_entry::name)?);
+        groups.extend(entry.field("group_name", "text", user_entry::as_name)?);
         entry.0.retain(|name, _| {
             name != "groups" && Entry::FIELDS.contains(&name.as_str())
                 || name == SUPERUSER_FIELD && format.is_emqx()
-                || restrictions::named(name).is_some()
+                || restrictions::restriction_name(name).is_some()
         });
         if merged.as_ref().is_some_and(|other| *other != entry) {
             return Err(Failure::User(

@@ -12,7 +12,7 @@ use super::{Query, Row, login};
 use crate::user_entry;
 use broker_remote::failure::{Failure, Result};
 use broker_remote::http_client::REPLY_BYTES_MAX;
-use broker_remote::mysql::{describe, options, set_if_known};
+use broker_remote::mysql::{describe_error, options, set_if_supported};
 use broker_remote::pool::Protocol;
 
 /// Errors for a username that the column's character set cannot represent.
@@ -44,7 +44,7 @@ impl Protocol for Server {
             format!("max_execution_time = {}", self.timeout.as_millis()),
             format!("group_concat_max_len = {REPLY_BYTES_MAX}"),
         ] {
-            set_if_known(&mut connection, &setting).await?;
+            set_if_supported(&mut connection, &setting).await?;
         }
         Ok(connection)
     }
@@ -59,9 +59,11 @@ impl Protocol for Server {
                 Ok(Vec::new())
             }
             Err(Error::Server(e)) if WRONG_DATA.contains(&e.code) => {
-                Err(Failure::User(describe(e.code, &e.message).to_string()))
+                Err(Failure::User(describe_error(e.code, &e.message).to_string()))
             }
-            Err(Error::Server(e)) => Err(Failure::Source(describe(e.code, &e.message).to_string())),
+            Err(Error::Server(e)) => {
+                Err(Failure::Source(describe_error(e.code, &e.message).to_string()))
+            }
             Err(error) => Err(error.into()),
         }
     }
@@ -96,11 +98,11 @@ fn value(column: ColumnType, cell: Option<&Cell>) -> Value {
         Some(Cell::Bytes(bits)) if column == ColumnType::MYSQL_TYPE_BIT => {
             if bits.iter().any(|byte| *byte != 0) { "yes" } else { "no" }.into()
         }
-        Some(Cell::Bytes(bytes)) => user_entry::text(bytes),
+        Some(Cell::Bytes(bytes)) => user_entry::value_from_bytes(bytes),
         Some(&Cell::Int(number)) => number.into(),
         Some(&Cell::UInt(number)) => number.into(),
         Some(&Cell::Double(number)) => number.into(),
         // A date arrives without its time zone.
-        _ => user_entry::unreadable(),
+        _ => user_entry::unreadable_value(),
     }
 }

@@ -16,7 +16,7 @@ use super::{Query, Row, login};
 use crate::user_entry::{self, SUPERUSER_FIELD};
 use broker_remote::failure::{Failure, Result};
 use broker_remote::pool::Protocol;
-use broker_remote::postgresql::{Connection, describe};
+use broker_remote::postgresql::{Connection, describe_error};
 
 /// PostgreSQL counts time from the year 2000.
 const EPOCH_UNIX_SECONDS: i64 = 946_684_800;
@@ -49,7 +49,7 @@ impl Protocol for Server {
         let mut connection = Connection::open(login(&self.config), database, self.timeout).await?;
         connection.is_busy = true;
         let queries = [Some(query), superuser_query.as_ref(), acl_query.as_ref()];
-        learn_types(&connection.client, queries.into_iter().flatten().collect()).await?;
+        preload_types(&connection.client, queries.into_iter().flatten().collect()).await?;
         connection.is_busy = false;
         Ok(connection)
     }
@@ -61,10 +61,10 @@ impl Protocol for Server {
         connection.is_busy = false;
         outcome.or_else(|error| {
             let Some(reply) = error.as_db_error() else { return Err(error.into()) };
-            if IMPOSSIBLE_VALUE.contains(reply.code()) && is_about_the_name(&error) {
+            if IMPOSSIBLE_VALUE.contains(reply.code()) && is_parameter_error(&error) {
                 return Ok(Vec::new());
             }
-            let text = describe(reply).to_string();
+            let text = describe_error(reply).to_string();
             Err(match reply.code().code().get(..2) {
                 // These classes depend on one user's data.
                 Some("21" | "22" | "P0") => Failure::User(text),
@@ -78,7 +78,10 @@ impl Protocol for Server {
 ///
 /// The library would otherwise look them up while rows are unread, which stalls a long reply. It
 /// also uses a named statement, which a pooler loses between transactions.
-async fn learn_types(client: &Client, queries: Vec<&String>) -> Result<(), tokio_postgres::Error> {
+async fn preload_types(
+    client: &Client,
+    queries: Vec<&String>,
+) -> Result<(), tokio_postgres::Error> {
     client.batch_execute("BEGIN; SAVEPOINT types").await?;
     for query in queries {
         // An invalid query reports its error when it runs.
@@ -90,7 +93,7 @@ async fn learn_types(client: &Client, queries: Vec<&String>) -> Result<(), tokio
 }
 
 /// Whether the parameter, rather than stored data, caused the error. Requires PostgreSQL 14.
-fn is_about_the_name(error: &tokio_postgres::Error) -> bool {
+fn is_parameter_error(error: &tokio_postgres::Error) -> bool {
     error.as_db_error().and_then(|error| error.where_()).is_some_and(|place| place.contains("$1"))
 }
 
@@ -108,7 +111,7 @@ async fn select(client: &Client, query: &Query) -> Result<Vec<Row>, tokio_postgr
             Ok(text) if ["salt", SUPERUSER_FIELD].contains(&row.columns()[index].name()) => {
                 text.into()
             }
-            _ => row.try_get(index).map_or_else(|_| user_entry::unreadable(), |Cell(v)| v),
+            _ => row.try_get(index).map_or_else(|_| user_entry::unreadable_value(), |Cell(v)| v),
         };
         let columns = row.columns().iter().enumerate();
         rows.push(
@@ -157,16 +160,16 @@ impl FromSql<'_> for Cell {
             (&Type::DATE, _) => time(i64::from(i32::from_sql(ty, raw)?) * 86_400),
             (&Type::UUID, _) => uuid(u128::from_be_bytes(raw.try_into()?)).into(),
             (&Type::NUMERIC, _) => {
-                whole_number(raw).map_or_else(user_entry::unreadable, Value::from)
+                decode_numeric(raw).map_or_else(user_entry::unreadable_value, Value::from)
             }
             (&Type::JSON, _) => serde_json::from_slice(raw)?,
             // A version byte comes first.
             (&Type::JSONB, _) => serde_json::from_slice(raw.get(1..).unwrap_or_default())?,
-            (&Type::BPCHAR, _) => user_entry::text(raw.trim_ascii_end()),
-            (&Type::BYTEA, _) | (_, Kind::Enum(_)) => user_entry::text(raw),
+            (&Type::BPCHAR, _) => user_entry::value_from_bytes(raw.trim_ascii_end()),
+            (&Type::BYTEA, _) | (_, Kind::Enum(_)) => user_entry::value_from_bytes(raw),
             (_, Kind::Array(_)) => Vec::from_sql(ty, raw)?.into_iter().map(|Self(v)| v).collect(),
-            _ if <&str as FromSql>::accepts(ty) => user_entry::text(raw),
-            _ => user_entry::unreadable(),
+            _ if <&str as FromSql>::accepts(ty) => user_entry::value_from_bytes(raw),
+            _ => user_entry::unreadable_value(),
         }))
     }
 
@@ -185,7 +188,7 @@ fn uuid(bits: u128) -> String {
 }
 
 /// Decodes a non-negative integer `numeric`, whose digits are in base 10,000.
-fn whole_number(raw: &[u8]) -> Option<u64> {
+fn decode_numeric(raw: &[u8]) -> Option<u64> {
     let words = Vec::from_iter(raw.as_chunks().0.iter().map(|word| u16::from_be_bytes(*word)));
     let [_count, weight, 0, _scale, digits @ ..] = &words[..] else { return None };
     let places =

@@ -2,7 +2,7 @@
 
 use std::sync::mpsc::sync_channel;
 
-use broker_config::{FileSource, HttpRequest, HttpResponse, HttpSource};
+use broker_config::{FileProvider, HttpRequest, HttpResponse, HttpSource};
 use test_servers::{Web, hash};
 
 use crate::support::*;
@@ -80,7 +80,7 @@ async fn a_password_file_may_change_and_a_service_names_its_superusers() {
         Some(HttpSource { superuser_url, response: HttpResponse::Status, ..source(&web) });
     let (file, hash) = (tempfile::NamedTempFile::new().unwrap(), hash("pw"));
     std::fs::write(&file, format!("\u{feff}root:{hash}\r\n\r\n#old:{hash}\r\nada:{hash}")).unwrap();
-    let config = FileSource { path: file.path().into(), superuser, ..FileSource::default() };
+    let config = FileProvider { path: file.path().into(), superuser, ..FileProvider::default() };
     let driver = driver!(file, config);
     assert!(identity(&driver, "root", None).await.is_superuser);
     assert!(!identity(&driver, "ada", None).await.is_superuser);

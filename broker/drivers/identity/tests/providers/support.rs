@@ -46,7 +46,7 @@ pub(crate) async fn ask(
         password,
         ..ProviderRequest::default()
     };
-    tokio::time::timeout(DEADLINE, driver.ask(&question, now)).await.unwrap()
+    tokio::time::timeout(DEADLINE, driver.query(&question, now)).await.unwrap()
 }
 
 /// Returns `name [group|group]` for an accepted user, and otherwise the response.

@@ -31,7 +31,7 @@ pub struct RedisServers {
     /// Per node.
     connections_max: Option<u16>,
     timeout: Option<Duration>,
-    map: Mutex<Topology>,
+    topology: Mutex<Topology>,
 }
 
 /// The known cluster topology, by node address.
@@ -52,7 +52,7 @@ struct EvictionGuard<'a>(Option<(&'a RedisServers, &'a str)>);
 impl Drop for EvictionGuard<'_> {
     fn drop(&mut self) {
         let Some((servers, address)) = self.0 else { return };
-        let mut map = servers.map();
+        let mut map = servers.topology();
         // Keep a pool that is still in use, so that its connection limit holds.
         if map.pools.get(address).is_some_and(|pool| Arc::strong_count(pool) == 1) {
             map.pools.remove(address);
@@ -67,12 +67,12 @@ impl RedisServers {
     pub fn new(config: RedisSink, connections_max: Option<u16>, timeout: Option<Duration>) -> Self {
         // Without a cluster, all commands use the same address.
         let contact = (!config.cluster).then(|| config.address.trim_matches([',', ' ']).into());
-        let map = Mutex::new(Topology { contact, ..Topology::default() });
-        Self { config: Arc::new(config), connections_max, timeout, map }
+        let topology = Mutex::new(Topology { contact, ..Topology::default() });
+        Self { config: Arc::new(config), connections_max, timeout, topology }
     }
 
     /// Runs one command. The reply may be a command error.
-    pub async fn ask(&self, command: &Cmd) -> Result<Value> {
+    pub async fn run_one(&self, command: &Cmd) -> Result<Value> {
         self.run(std::slice::from_ref(command), false).await.remove(0)
     }
 
@@ -87,7 +87,7 @@ impl RedisServers {
         // Each round settles or redirects at least one command.
         while replies.iter().any(Option::is_none) {
             let contact = match redirections {
-                0..=REDIRECTIONS_MAX => self.contact().await,
+                0..=REDIRECTIONS_MAX => self.contact_node().await,
                 _ => Err(Failure::Source("the Redis nodes disagree about a slot".into())),
             };
             let contact = match contact {
@@ -103,7 +103,10 @@ impl RedisServers {
             for at in (0..commands.len()).filter(|at| replies[*at].is_none()) {
                 let key = key(&commands[at]);
                 let way = detours.get(key).cloned().unwrap_or_else(|| {
-                    (self.map().slots.get(&Slot::for_key(key)).unwrap_or(&contact).clone(), false)
+                    (
+                        self.topology().slots.get(&Slot::for_key(key)).unwrap_or(&contact).clone(),
+                        false,
+                    )
                 });
                 jobs.entry(way).or_default().entry(key).or_default().push(at);
             }
@@ -121,7 +124,7 @@ impl RedisServers {
                     let reply = answer
                         .as_mut()
                         .map_or_else(|f| Some(Err(f.clone())), |all| all.next().flatten());
-                    match self.follow(&reply, address) {
+                    match self.redirect_target(&reply, address) {
                         Some(way) => {
                             detours.insert(key(&commands[at]), way);
                             is_redirected = true;
@@ -136,19 +139,19 @@ impl RedisServers {
     }
 
     /// Returns the redirection target of a reply, if any.
-    fn follow(&self, reply: &Reply, from: &str) -> Option<Route> {
+    fn redirect_target(&self, reply: &Reply, from: &str) -> Option<Route> {
         let reply = reply.as_ref().filter(|_| self.config.cluster)?.as_ref().ok()?;
-        let Redirection { slot, address, is_for_good } = Redirection::of(reply, from)?;
+        let Redirection { slot, address, is_permanent } = Redirection::from_reply(reply, from)?;
         let address = Arc::<str>::from(address);
-        if is_for_good {
-            self.map().slots.insert(slot, address.clone());
+        if is_permanent {
+            self.topology().slots.insert(slot, address.clone());
         }
-        Some((address, !is_for_good))
+        Some((address, !is_permanent))
     }
 
-    async fn contact(&self) -> Result<Arc<str>> {
+    async fn contact_node(&self) -> Result<Arc<str>> {
         let addresses: BTreeSet<Arc<str>> = {
-            let map = self.map();
+            let map = self.topology();
             if let Some(contact) = &map.contact {
                 return Ok(contact.clone());
             }
@@ -166,13 +169,13 @@ impl RedisServers {
             }));
         }
         let (address, _) = select_ok(attempts).await?;
-        Ok(self.map().contact.insert(address).clone())
+        Ok(self.topology().contact.insert(address).clone())
     }
 
     async fn send(&self, address: &Arc<str>, groups: Vec<Group>) -> Result<Vec<Reply>> {
-        let mut doubt = EvictionGuard(self.config.cluster.then_some((self, address)));
+        let mut uncertainty = EvictionGuard(self.config.cluster.then_some((self, address)));
         let replies = self.send_to(address, groups).await?;
-        doubt.0.take();
+        uncertainty.0.take();
         Ok(replies)
     }
 
@@ -181,14 +184,14 @@ impl RedisServers {
             let node = Node { address: address.clone(), config: self.config.clone() };
             Arc::new(Pool::new(node, self.connections_max))
         };
-        let pool = self.map().pools.entry(address.clone()).or_insert_with(new).clone();
+        let pool = self.topology().pools.entry(address.clone()).or_insert_with(new).clone();
         match self.timeout {
             Some(timeout) => pool.send_within(timeout, &groups).await,
             None => pool.send(&groups).await,
         }
     }
 
-    fn map(&self) -> MutexGuard<'_, Topology> {
-        broker_process::poison_free_lock::lock(&self.map)
+    fn topology(&self) -> MutexGuard<'_, Topology> {
+        broker_process::poison_free_lock::lock(&self.topology)
     }
 }

@@ -13,7 +13,7 @@ use super::reply::{Redirection, redis_refusal};
 use crate::failure::{Failure, Result};
 use crate::net::{self, Login, SocketTask, address_of};
 use crate::pool::Protocol;
-use crate::secret_files::optional_secret;
+use crate::secret_files::read_optional_secret;
 
 const PORT: u16 = 6379;
 const SENTINEL_PORT: u16 = 26_379;
@@ -48,7 +48,7 @@ impl Group {
     }
 
     /// Consumes the group's values and returns the replies to the caller's commands.
-    fn read(&self, values: &mut impl Iterator<Item = Value>, node: &Node) -> Vec<Reply> {
+    fn take_replies(&self, values: &mut impl Iterator<Item = Value>, node: &Node) -> Vec<Reply> {
         let (mut own, mut last) = (Vec::new(), Value::Nil);
         for ((_, is_own), value) in self.commands.iter().zip(values) {
             if *is_own { own.push(value) } else { last = value }
@@ -60,7 +60,7 @@ impl Group {
             Value::Array(results) if results.len() == own.len() => {
                 return results.into_iter().map(|value| Some(Ok(value))).collect();
             }
-            abort if Redirection::of(&abort, &node.address).is_some() => Ok(abort),
+            abort if Redirection::from_reply(&abort, &node.address).is_some() => Ok(abort),
             abort => match own.iter().find_map(|value| node.failure(value)) {
                 Some(failure) => Err(failure),
                 None if own.iter().any(is_error) => {
@@ -102,7 +102,8 @@ type Socket = (MultiplexedConnection, SocketTask);
 impl Node {
     /// Returns the server failure that a reply indicates, if any.
     fn failure(&self, reply: &Value) -> Option<Failure> {
-        let is_followed = self.config.cluster && Redirection::of(reply, &self.address).is_some();
+        let is_followed =
+            self.config.cluster && Redirection::from_reply(reply, &self.address).is_some();
         redis_refusal(reply).err().filter(|_| !is_followed)
     }
 
@@ -113,12 +114,17 @@ impl Node {
         connect(login, PORT, *database).await
     }
 
-    async fn open_by(&self, sentinel: &RedisSentinel, address: &str) -> Result<Connection> {
+    async fn open_via_sentinel(
+        &self,
+        sentinel: &RedisSentinel,
+        address: &str,
+    ) -> Result<Connection> {
         let (username, password) = (sentinel.username.as_ref(), sentinel.password.as_ref());
         let login = Login { address, username, password, tls: &self.config.tls };
-        let mut socket = connect(login, SENTINEL_PORT, 0).await.map_err(|f| f.at("Sentinel"))?;
-        let primary = primary(&mut socket, sentinel).await?;
-        let mut server = self.open(&primary).await.map_err(|failure| failure.at(&primary))?;
+        let mut socket =
+            connect(login, SENTINEL_PORT, 0).await.map_err(|f| f.context("Sentinel"))?;
+        let primary = query_primary(&mut socket, sentinel).await?;
+        let mut server = self.open(&primary).await.map_err(|failure| failure.context(&primary))?;
         // A Sentinel may be stale. Without permission to run `ROLE`, it must be trusted.
         if let Value::Array(role) = server.0.send_packed_command(&cmd("ROLE")).await?
             && role.first() != Some(&Value::BulkString(b"master".into()))
@@ -145,7 +151,7 @@ impl Protocol for Node {
         // Query all Sentinels concurrently, so that an unresponsive one causes no delay.
         let mut attempts = Vec::new();
         for address in self.config.addresses() {
-            attempts.push(Box::pin(self.open_by(sentinel, address)));
+            attempts.push(Box::pin(self.open_via_sentinel(sentinel, address)));
         }
         if attempts.is_empty() {
             return Err(Failure::User("specify a Sentinel address".into()));
@@ -161,7 +167,7 @@ impl Protocol for Node {
         // A demoted primary accepts writes until a Sentinel reaches it, and then loses them.
         if let (Some((socket, named)), Some(sentinel)) =
             (&mut connection.sentinel, &self.config.sentinel)
-            && primary(socket, sentinel).await? != *named
+            && query_primary(socket, sentinel).await? != *named
         {
             return Err(Failure::Source("Sentinel reports a different primary".into()));
         }
@@ -184,7 +190,7 @@ impl Protocol for Node {
             return Err(Failure::Source("Redis did not reply to every command".into()));
         }
         let replies: Vec<_> =
-            groups.iter().flat_map(|group| group.read(&mut values, self)).collect();
+            groups.iter().flat_map(|group| group.take_replies(&mut values, self)).collect();
         // If every command failed, a new connection may find the new primary or new credentials.
         let failures = replies.iter().map(|reply| match reply.as_ref()? {
             Ok(value) => self.failure(value),
@@ -198,11 +204,11 @@ impl Protocol for Node {
 }
 
 /// Asks a Sentinel for the primary's address.
-async fn primary((client, _): &mut Socket, sentinel: &RedisSentinel) -> Result<String> {
+async fn query_primary((client, _): &mut Socket, sentinel: &RedisSentinel) -> Result<String> {
     let mut question = cmd("SENTINEL");
     question.arg("get-master-addr-by-name").arg(&sentinel.primary);
     let reply = client.send_packed_command(&question).await.and_then(Value::extract_error);
-    let reply = reply.map_err(|error| Failure::from(error).at("Sentinel"))?;
+    let reply = reply.map_err(|error| Failure::from(error).context("Sentinel"))?;
     let Ok((host, port)) = <(String, u16)>::from_redis_value(reply) else {
         let name = &sentinel.primary;
         return Err(Failure::Source(format!(
@@ -215,10 +221,10 @@ async fn primary((client, _): &mut Socket, sentinel: &RedisSentinel) -> Result<S
 /// Connects, logs in and selects the database.
 async fn connect(server: Login<'_>, default_port: u16, database: u16) -> Result<Socket> {
     let mut login = RedisConnectionInfo::default().set_db(database.into()).set_skip_set_lib_name();
-    if let Some(username) = optional_secret(server.username).await? {
+    if let Some(username) = read_optional_secret(server.username).await? {
         login = login.set_username(username.as_str());
     }
-    if let Some(password) = optional_secret(server.password).await? {
+    if let Some(password) = read_optional_secret(server.password).await? {
         login = login.set_password(password.as_str());
     }
     let tls = (server.tls.mode != TlsMode::Disable).then_some(server.tls);

@@ -20,39 +20,40 @@ impl RedisServers {
     ///
     /// Each node is sent the other's command. A node is at fault if it rejects the good command
     /// with the same error, while the other node would accept the rejected one.
-    pub async fn blame_nodes(&self, commands: &[Cmd], replies: &mut [Result<Value>], passed: &Cmd) {
+    pub async fn node_faults(&self, commands: &[Cmd], replies: &mut [Result<Value>], passed: &Cmd) {
         let Some(good) = self.node_of(passed) else { return };
         let mut refusals = BTreeMap::<_, Vec<_>>::new();
         for (command, reply) in commands.iter().zip(replies) {
-            if code_of(reply).is_some()
+            if error_code(reply).is_some()
                 && let Some(node) = self.node_of(command).filter(|node| *node != good)
             {
                 refusals.entry(node).or_default().push((command, reply));
             }
         }
         for (node, mut refused) in refusals {
-            let trial = self.try_at(&node, vec![passed]).await.remove(0);
+            let trial = self.probe_node(&node, vec![passed]).await.remove(0);
             let Some(trial) = trial else { continue };
-            refused.retain(|(_, reply)| trial.is_err() || code_of(reply) == code_of(&trial));
+            refused.retain(|(_, reply)| trial.is_err() || error_code(reply) == error_code(&trial));
             let commands = refused.iter().map(|(command, _)| *command).collect();
-            for (second, (_, reply)) in self.try_at(&good, commands).await.into_iter().zip(refused)
+            for (second, (_, reply)) in
+                self.probe_node(&good, commands).await.into_iter().zip(refused)
             {
                 *reply = second.unwrap_or_else(|| {
                     let reason = redis_refusal(reply.as_ref().map_err(Clone::clone)?)?;
                     let reason = reason.unwrap_or_default();
-                    Err(Failure::User(format!("{reason}; other nodes allow it")).at(&node))
+                    Err(Failure::User(format!("{reason}; other nodes allow it")).context(&node))
                 });
             }
         }
     }
 
     fn node_of(&self, command: &Cmd) -> Option<Arc<str>> {
-        let map = self.map();
+        let map = self.topology();
         map.slots.get(&Slot::for_key(key_of(command))).or(map.contact.as_ref()).cloned()
     }
 
     /// Sends commands to a node that should not own their slots. `None` means a redirection.
-    async fn try_at(&self, node: &Arc<str>, commands: Vec<&Cmd>) -> Vec<Reply> {
+    async fn probe_node(&self, node: &Arc<str>, commands: Vec<&Cmd>) -> Vec<Reply> {
         if commands.is_empty() {
             return Vec::new();
         }
@@ -60,12 +61,12 @@ impl RedisServers {
         let replies = self.send(node, vec![group]).await;
         let replies = replies.unwrap_or_else(|failure| vec![Some(Err(failure)); commands.len()]);
         let read = |(command, reply): (&Cmd, Reply)| {
-            if self.follow(&reply, node).is_some() {
+            if self.redirect_target(&reply, node).is_some() {
                 return None;
             }
-            if reply.as_ref().is_some_and(|reply| reply.is_ok() && code_of(reply).is_none()) {
+            if reply.as_ref().is_some_and(|reply| reply.is_ok() && error_code(reply).is_none()) {
                 // The node does own the slot, so do not probe it this way again.
-                self.map().slots.insert(Slot::for_key(key_of(command)), node.clone());
+                self.topology().slots.insert(Slot::for_key(key_of(command)), node.clone());
             }
             reply
         };
@@ -73,7 +74,7 @@ impl RedisServers {
     }
 }
 
-fn code_of(reply: &Result<Value>) -> Option<&str> {
+fn error_code(reply: &Result<Value>) -> Option<&str> {
     match reply {
         Ok(Value::ServerError(error)) => Some(error.code()),
         _ => None,

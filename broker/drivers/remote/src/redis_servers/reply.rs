@@ -74,12 +74,12 @@ pub(super) struct Redirection {
     pub(super) slot: Slot,
     pub(super) address: String,
     /// `true` for `MOVED`; otherwise the slot is still migrating.
-    pub(super) is_for_good: bool,
+    pub(super) is_permanent: bool,
 }
 
 impl Redirection {
     /// `from` is the address of the node that has replied.
-    pub(super) fn of(reply: &Value, from: &str) -> Option<Self> {
+    pub(super) fn from_reply(reply: &Value, from: &str) -> Option<Self> {
         let Value::ServerError(error) = reply else { return None };
         let redirection = RedisError::from(error.clone());
         let (address, slot) = redirection.redirect_node()?;
@@ -89,7 +89,7 @@ impl Redirection {
         Some(Self {
             slot: Slot::new(slot)?,
             address: address_of(host, port),
-            is_for_good: error.code() == "MOVED",
+            is_permanent: error.code() == "MOVED",
         })
     }
 }
@@ -125,8 +125,8 @@ mod tests {
         for (details, address) in [("7 :6380", "here:6380"), ("7 fd00::1:6380", "[fd00::1]:6380")] {
             let reply = redis::parse_redis_value(format!("-ASK {details}\r\n").as_bytes()).unwrap();
             let slot = Slot::new(7).unwrap();
-            let expected = Redirection { slot, address: address.into(), is_for_good: false };
-            assert_eq!(Redirection::of(&reply, "here:6379"), Some(expected));
+            let expected = Redirection { slot, address: address.into(), is_permanent: false };
+            assert_eq!(Redirection::from_reply(&reply, "here:6379"), Some(expected));
         }
     }
 }

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{MetadataRequest, TopicName};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::connection::{AnyCall, Call, Server, failure, too_old, violation};
+use super::connection::{AnyCall, Call, Server, failure, protocol_violation, unsupported_version};
 use super::idempotence::ClusterId;
 use crate::Result;
 
@@ -56,7 +56,7 @@ pub(super) struct Node {
     pool: Pool<Server>,
     /// One per connection.
     permits: Semaphore,
-    quiet_until: Mutex<Instant>,
+    throttled_until: Mutex<Instant>,
 }
 
 impl Node {
@@ -64,32 +64,32 @@ impl Node {
     /// Call [`Self::throttle`] before dropping the permit, so that the next writer sees it.
     pub(super) async fn reserve(&self) -> Result<SemaphorePermit<'_>> {
         let permit = self.permits.acquire().await?;
-        while let Some(end) = self.pause_ends() {
+        while let Some(end) = self.throttle_end() {
             sleep_until(end).await;
         }
         Ok(permit)
     }
 
     /// Returns `None` if the server does not support this API.
-    async fn offer<C: Call>(&self, timeout: Duration, call: C) -> Result<Option<C::Answer>> {
+    async fn try_call<C: Call>(&self, timeout: Duration, call: C) -> Result<Option<C::Answer>> {
         let question: Box<dyn AnyCall> = Box::new(call);
         let reply = self.pool.send_within(timeout, &question).await?;
         reply.map(|reply| reply.read::<C>()).transpose()
     }
 
-    pub(super) async fn ask<C: Call>(&self, timeout: Duration, call: C) -> Result<C::Answer> {
-        self.offer(timeout, call).await?.ok_or_else(too_old)
+    pub(super) async fn call<C: Call>(&self, timeout: Duration, call: C) -> Result<C::Answer> {
+        self.try_call(timeout, call).await?.ok_or_else(unsupported_version)
     }
 
-    fn pause_ends(&self) -> Option<Instant> {
-        Some(*lock(&self.quiet_until)).filter(|end| *end > Instant::now())
+    fn throttle_end(&self) -> Option<Instant> {
+        Some(*lock(&self.throttled_until)).filter(|end| *end > Instant::now())
     }
 
     /// Delays subsequent requests. Spec: KIP-219.
     pub(super) fn throttle(&self, milliseconds: i32) {
         if let Ok(milliseconds @ 1..) = u64::try_from(milliseconds) {
             let end = Instant::now() + Duration::from_millis(milliseconds).min(THROTTLE_MAX);
-            let mut quiet_until = lock(&self.quiet_until);
+            let mut quiet_until = lock(&self.throttled_until);
             *quiet_until = end.max(*quiet_until);
         }
     }
@@ -119,11 +119,11 @@ impl Cluster {
         let server = Server { address, config: self.config.clone() };
         let pool = Pool::new(server, Some(connections_max));
         let permits = Semaphore::new(connections_max.into());
-        Arc::new(Node { pool, permits, quiet_until: Mutex::new(Instant::now()) })
+        Arc::new(Node { pool, permits, throttled_until: Mutex::new(Instant::now()) })
     }
 
     /// Returns a responsive bootstrap server.
-    pub(super) async fn contact(&self) -> Result<Arc<Node>> {
+    pub(super) async fn bootstrap_node(&self) -> Result<Arc<Node>> {
         if let Some(node) = lock(&self.contact).clone() {
             return Ok(node);
         }
@@ -132,7 +132,7 @@ impl Cluster {
         for address in &self.config.addresses {
             let node = self.node(address.clone(), QUESTIONS_MAX);
             attempts.push(Box::pin(async move {
-                node.ask(self.timeout, MetadataRequest::default()).await.map(|_| node)
+                node.call(self.timeout, MetadataRequest::default()).await.map(|_| node)
             }));
         }
         if attempts.is_empty() {
@@ -143,8 +143,8 @@ impl Cluster {
     }
 
     /// Sends a request to any server. Returns `None` if the API is unsupported.
-    pub(super) async fn offer<C: Call>(&self, call: C) -> Result<Option<C::Answer>> {
-        let answer = self.contact().await?.offer(self.timeout, call).await;
+    pub(super) async fn try_call<C: Call>(&self, call: C) -> Result<Option<C::Answer>> {
+        let answer = self.bootstrap_node().await?.try_call(self.timeout, call).await;
         if answer.is_err() {
             lock(&self.contact).take();
         }
@@ -153,14 +153,14 @@ impl Cluster {
 
     pub(super) async fn probe(&self) -> Result<()> {
         // Cached leaders would hide a replaced cluster for a minute.
-        if let Some(answer) = self.offer(MetadataRequest::default()).await? {
+        if let Some(answer) = self.try_call(MetadataRequest::default()).await? {
             *lock(&self.id) = answer.cluster_id.as_deref().map(Arc::from);
         }
         Ok(())
     }
 
     /// Invalidates the topic's cached leaders.
-    pub(super) fn forget(&self, topic: &str) {
+    pub(super) fn invalidate_leaders(&self, topic: &str) {
         lock(&self.topics).remove(topic);
     }
 
@@ -174,13 +174,14 @@ impl Cluster {
         loop {
             let wanted = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
             let question = MetadataRequest::default().with_topics(Some(vec![wanted]));
-            let answer = self.offer(question).await?.ok_or_else(too_old)?;
+            let answer = self.try_call(question).await?.ok_or_else(unsupported_version)?;
             *lock(&self.id) = answer.cluster_id.as_deref().map(Arc::from);
-            let found = answer.topics.first().ok_or_else(|| violation("the topic is missing"))?;
+            let found =
+                answer.topics.first().ok_or_else(|| protocol_violation("the topic is missing"))?;
             let is_late = Instant::now() > deadline;
             match ResponseError::try_from_code(found.error_code) {
                 None if !found.partitions.is_empty() => {
-                    return Ok(self.learn(topic, found, &answer.brokers));
+                    return Ok(self.cache_leaders(topic, found, &answer.brokers));
                 }
                 None | Some(UnknownTopicOrPartition) => {
                     let mut missing = lock(&self.missing);
@@ -199,7 +200,7 @@ impl Cluster {
         }
     }
 
-    fn learn(
+    fn cache_leaders(
         &self,
         name: &str,
         topic: &MetadataResponseTopic,

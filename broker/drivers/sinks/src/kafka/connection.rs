@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 
 use broker_config::{KafkaSink, SaslMechanism, TlsMode};
-use broker_remote::{Failure, Protocol, Stream, connect, host_and_port, optional_secret};
+use broker_remote::{Failure, Protocol, Stream, connect, host_and_port, read_optional_secret};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{self as m, ApiKey, RequestHeader, ResponseHeader};
@@ -63,7 +63,7 @@ impl<C: Call> AnyCall for C {
     }
 
     fn write(&self, frame: &mut BytesMut, version: i16) -> Result<()> {
-        self.encode(frame, version).map_err(violation)
+        self.encode(frame, version).map_err(protocol_violation)
     }
 }
 
@@ -72,8 +72,8 @@ pub(super) struct Reply(Bytes, i16);
 
 impl Reply {
     pub(super) fn read<C: Call>(mut self) -> Result<C::Answer> {
-        C::Answer::decode(&mut Capped(self.0.clone()), self.1).map_err(violation)?;
-        C::Answer::decode(&mut self.0, self.1).map_err(violation)
+        C::Answer::decode(&mut Capped(self.0.clone()), self.1).map_err(protocol_violation)?;
+        C::Answer::decode(&mut self.0, self.1).map_err(protocol_violation)
     }
 }
 
@@ -88,7 +88,7 @@ pub(super) struct Connection {
     /// The latest version that the server supports, by API key.
     versions: BTreeMap<i16, i16>,
     /// The last correlation ID.
-    number: i32,
+    correlation_id: i32,
 }
 
 impl Protocol for Server {
@@ -106,12 +106,12 @@ impl Protocol for Server {
         let tls = (tls.mode != TlsMode::Disable).then_some(tls);
         let stream = connect(host_and_port(&self.address, PORT)?, tls).await?;
         let versions = BTreeMap::from([(ApiKey::ApiVersions as i16, 0)]);
-        let mut connection = Connection { stream, versions, number: 0 };
+        let mut connection = Connection { stream, versions, correlation_id: 0 };
         let offer = connection.call(m::ApiVersionsRequest::default()).await?;
-        check(offer.error_code, None)?;
+        check_error_code(offer.error_code, None)?;
         connection.versions = offer.api_keys.iter().map(|a| (a.api_key, a.max_version)).collect();
-        if let Some(username) = optional_secret(username.as_ref()).await? {
-            let password = optional_secret(password.as_ref()).await?.unwrap_or_default();
+        if let Some(username) = read_optional_secret(username.as_ref()).await? {
+            let password = read_optional_secret(password.as_ref()).await?.unwrap_or_default();
             let user =
                 SASLConfig::with_credentials(None, username.to_string(), password.to_string())?;
             connection.log_in(*mechanism, user).await?;
@@ -141,7 +141,7 @@ impl Connection {
             names if names.is_empty() => "this port does not use SASL; remove the user".to_owned(),
             names => format!("set mechanism to one of {}", names.join(", ")),
         };
-        check(offer.error_code, Some(&advice))?;
+        check_error_code(offer.error_code, Some(&advice))?;
         let mut session =
             SASLClient::new(user).start_suggested(&[Mechname::parse(name.as_bytes())?])?;
         let mut challenge: Option<Bytes> = None;
@@ -151,7 +151,7 @@ impl Connection {
             if state.has_sent_message() {
                 let request = m::SaslAuthenticateRequest::default().with_auth_bytes(proof.into());
                 let answer = self.call(request).await?;
-                check(answer.error_code, answer.error_message.as_deref())?;
+                check_error_code(answer.error_code, answer.error_message.as_deref())?;
                 challenge = Some(answer.auth_bytes);
             }
             if state.is_finished() {
@@ -161,7 +161,7 @@ impl Connection {
     }
 
     async fn call<C: Call>(&mut self, call: C) -> Result<C::Answer> {
-        self.exchange(&call).await?.ok_or_else(too_old)?.read::<C>()
+        self.exchange(&call).await?.ok_or_else(unsupported_version)?.read::<C>()
     }
 
     async fn exchange(&mut self, question: &dyn AnyCall) -> Result<Option<Reply>> {
@@ -170,21 +170,25 @@ impl Connection {
         else {
             return Ok(None);
         };
-        self.number = self.number.wrapping_add(1);
+        self.correlation_id = self.correlation_id.wrapping_add(1);
         let header = RequestHeader::default()
             .with_request_api_key(key as i16)
             .with_request_api_version(version)
-            .with_correlation_id(self.number)
+            .with_correlation_id(self.correlation_id)
             .with_client_id(Some(CLIENT_ID.into()));
         let mut frame = BytesMut::new();
         frame.put_u32(0);
-        header.encode(&mut frame, key.request_header_version(version)).map_err(violation)?;
+        header
+            .encode(&mut frame, key.request_header_version(version))
+            .map_err(protocol_violation)?;
         question.write(&mut frame, version)?;
         let length = frame.len() as u32 - 4;
         frame[..4].copy_from_slice(&length.to_be_bytes());
         let mut answer = self.send(&frame).await?;
         match ResponseHeader::decode(&mut answer, key.response_header_version(version)) {
-            Ok(header) if header.correlation_id == self.number => Ok(Some(Reply(answer, version))),
+            Ok(header) if header.correlation_id == self.correlation_id => {
+                Ok(Some(Reply(answer, version)))
+            }
             _ => Err(not_kafka()),
         }
     }
@@ -208,7 +212,7 @@ impl Connection {
 }
 
 /// Converts a response's error code into a failure.
-pub(super) fn check(code: i16, details: Option<&str>) -> Result<()> {
+pub(super) fn check_error_code(code: i16, details: Option<&str>) -> Result<()> {
     ResponseError::try_from_code(code).map_or(Ok(()), |error| Err(failure(error, details)))
 }
 
@@ -225,11 +229,11 @@ pub(super) fn failure(error: ResponseError, details: Option<&str>) -> Failure {
     }
 }
 
-pub(super) fn violation(cause: impl std::fmt::Display) -> Failure {
+pub(super) fn protocol_violation(cause: impl std::fmt::Display) -> Failure {
     Failure::Source(format!("invalid Kafka protocol message: {cause}"))
 }
 
-pub(super) fn too_old() -> Failure {
+pub(super) fn unsupported_version() -> Failure {
     Failure::Source(
         "the server does not support a required API; use a broker port of Kafka 1.0 or later"
             .into(),

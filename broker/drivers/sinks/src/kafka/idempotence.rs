@@ -45,7 +45,7 @@ impl ProducerState {
     }
 
     /// Advances the sequence by `count` accepted records; `None` if exhausted.
-    pub(super) fn advanced(
+    pub(super) fn advance_sequence(
         mut self,
         (topic, number): TopicPartition<'_>,
         count: usize,
@@ -53,11 +53,11 @@ impl ProducerState {
         let sequence = self.sequences.entry((topic.to_owned(), number)).or_default();
         *sequence += count as i32;
         let has_room = *sequence < SEQUENCE_MAX && self.sequences.len() <= PLACES_MAX;
-        if has_room { Some(self) } else { self.restarted() }
+        if has_room { Some(self) } else { self.bump_epoch() }
     }
 
     /// Bumps the epoch, which resets all sequences to 0. Spec: KIP-360.
-    pub(super) fn restarted(self) -> Option<Self> {
+    pub(super) fn bump_epoch(self) -> Option<Self> {
         let epoch = if self.id < 0 { self.epoch } else { self.epoch.checked_add(1)? };
         Some(Self::new(self.id, epoch))
     }
@@ -99,9 +99,13 @@ impl Ledger {
     }
 
     /// Tracks a batch whose records have these sizes.
-    pub(super) fn note(&mut self, batch: &Arc<SequencedBatch>, sizes: impl Iterator<Item = usize>) {
+    pub(super) fn track_batch(
+        &mut self,
+        batch: &Arc<SequencedBatch>,
+        sizes: impl Iterator<Item = usize>,
+    ) {
         for (&key, size) in batch.keys.iter().zip(sizes) {
-            self.forget(key);
+            self.untrack(key);
             while self.bytes + size > BYTES_MAX
                 && let Some((_, (_, freed))) = self.records.pop_first()
             {
@@ -112,7 +116,7 @@ impl Ledger {
         }
     }
 
-    pub(super) fn forget(&mut self, key: Key) {
+    pub(super) fn untrack(&mut self, key: Key) {
         self.bytes -= self.records.remove(&key).map_or(0, |(_, size)| size);
     }
 }
@@ -124,21 +128,22 @@ mod tests {
     #[test]
     fn a_producer_bumps_its_epoch_before_a_sequence_overflows() {
         let place = ("t", 0);
-        let pen = ProducerState::new(7, 0).advanced(place, SEQUENCE_MAX as usize - 1).unwrap();
+        let pen =
+            ProducerState::new(7, 0).advance_sequence(place, SEQUENCE_MAX as usize - 1).unwrap();
         assert_eq!(
             (pen.epoch, pen.sequence(place), pen.sequence(("t", 1))),
             (0, SEQUENCE_MAX - 1, 0)
         );
-        let pen = pen.advanced(place, 1).unwrap();
+        let pen = pen.advance_sequence(place, 1).unwrap();
         assert_eq!((pen.id, pen.epoch, pen.sequence(place)), (7, 1, 0));
-        assert!(ProducerState::new(7, i16::MAX).restarted().is_none());
+        assert!(ProducerState::new(7, i16::MAX).bump_epoch().is_none());
     }
 
     #[test]
     fn a_full_ledger_forgets_its_oldest_records() {
         let (mut ledger, keys) = (Ledger::default(), [1, 2, 3].map(|id| (id, 0, 0)));
         let batch = Arc::new(SequencedBatch::new(None, 0, keys.into(), Bytes::new()));
-        ledger.note(&batch, std::iter::repeat(BYTES_MAX / 2));
+        ledger.track_batch(&batch, std::iter::repeat(BYTES_MAX / 2));
         assert_eq!(keys.map(|key| ledger.batch_of(key).is_some()), [false, true, true]);
     }
 }

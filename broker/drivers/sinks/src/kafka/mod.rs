@@ -53,7 +53,10 @@ impl Kafka {
     }
 
     /// The number of partitions of each topic.
-    async fn counts<'a>(&self, records: &[&'a KafkaRecord]) -> BTreeMap<&'a str, Result<usize>> {
+    async fn partition_counts<'a>(
+        &self,
+        records: &[&'a KafkaRecord],
+    ) -> BTreeMap<&'a str, Result<usize>> {
         let topics: BTreeSet<_> = records.iter().map(|record| record.topic.as_str()).collect();
         let mut questions = Vec::new();
         for topic in topics {
@@ -68,7 +71,7 @@ impl Kafka {
     /// Writes to one partition with sequential requests.
     async fn append(&self, place: TopicPartition<'_>, entries: &[Entry<'_>]) -> Vec<Outcome> {
         let mut bytes = 0;
-        let runs = bisect::runs(entries, |last, next| {
+        let runs = bisect::adjacent_ranges(entries, |last, next| {
             bytes += size(last.record);
             let fits = bytes + size(next.record) <= self.request_bytes_max;
             if !fits {
@@ -79,15 +82,15 @@ impl Kafka {
         let written = bisect::write(runs, |run| async move {
             let entries = &entries[run];
             let outcome = self.producer.write(place, entries).await;
-            outcome.or_else(|failure| blame(failure, entries[0].record))
+            outcome.or_else(|failure| classify_failure(failure, entries[0].record))
         });
         written.await
     }
 
     async fn send(&self, items: &[Item<'_>], ordered: bool) -> Result<Vec<Outcome>> {
         let records = requests!(items, Kafka);
-        self.producer.cluster.contact().await?;
-        let counts = self.counts(&records).await;
+        self.producer.cluster.bootstrap_node().await?;
+        let counts = self.partition_counts(&records).await;
         // Records without a key share a partition. It changes with the batch, unless order matters.
         let spare_key = items.first().filter(|_| !ordered).map_or(0, |item| item.id).to_le_bytes();
         let bytes_max = self.request_bytes_max;
@@ -98,14 +101,16 @@ impl Kafka {
                 _ if size(record) > bytes_max => Outcome::refused(format!(
                     "the record exceeds the sink's request size, {bytes_max} bytes"
                 )),
-                Err(failure) => blame(failure.clone(), record).unwrap_or_else(Outcome::from),
+                Err(failure) => {
+                    classify_failure(failure.clone(), record).unwrap_or_else(Outcome::from)
+                }
                 Ok(count) => {
                     let entry = Entry { position, key: key(item, record), item, record };
                     // Kafka deduplicates per partition, so a retry must use the same one.
                     let earlier =
                         self.producer.partition_of(entry.key).filter(|n| *n < *count as i32);
                     let number = earlier.unwrap_or_else(|| {
-                        partition::of_key(record.key.as_deref().unwrap_or(&spare_key), *count)
+                        partition::for_key(record.key.as_deref().unwrap_or(&spare_key), *count)
                     });
                     partitions.entry((topic, number)).or_default().push(entry);
                     continue;
@@ -120,7 +125,7 @@ impl Kafka {
         let written = join_all(appends).await.into_iter().flatten();
         for (entry, outcome) in partitions.values().flatten().zip(written) {
             if outcome == Outcome::Delivered {
-                self.producer.forget(entry.key);
+                self.producer.untrack(entry.key);
             }
             outcomes.push((entry.position, outcome));
         }
@@ -151,17 +156,17 @@ fn key(item: Item<'_>, record: &KafkaRecord) -> Key {
 }
 
 /// A missing or forbidden topic may be the message's fault if it derives from the message.
-fn blame(failure: Failure, record: &KafkaRecord) -> Result<Outcome> {
+fn classify_failure(failure: Failure, record: &KafkaRecord) -> Result<Outcome> {
     match failure {
-        failure if record.is_topic_fixed => Err(failure.at(&record.topic)),
-        Failure::User(reason) => Ok(Outcome::doubted(at_topic(&reason.into(), record), true)),
+        failure if record.is_topic_fixed => Err(failure.context(&record.topic)),
+        Failure::User(reason) => Ok(Outcome::ambiguous(with_topic(&reason.into(), record), true)),
         failure => Err(failure),
     }
 }
 
 /// Adds the topic to an error. A templated topic may contain payload data.
-fn at_topic(reason: &Sensitive, record: &KafkaRecord) -> Sensitive {
-    let named = reason.at(&record.topic);
+fn with_topic(reason: &Sensitive, record: &KafkaRecord) -> Sensitive {
+    let named = reason.prefixed_with(&record.topic);
     if record.is_topic_fixed { named } else { Sensitive::new(reason.redacted(), named.reveal()) }
 }
 

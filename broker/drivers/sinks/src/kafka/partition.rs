@@ -1,7 +1,7 @@
 //! Key partitioner, compatible with Kafka's Java client. Pure.
 
 /// Selects one of `count` partitions.
-pub(super) fn of_key(key: &[u8], count: usize) -> i32 {
+pub(super) fn for_key(key: &[u8], count: usize) -> i32 {
     ((murmur2(key) & 0x7fff_ffff) as usize % count.max(1)) as i32
 }
 

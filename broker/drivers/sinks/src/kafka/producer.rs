@@ -20,9 +20,9 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use super::cluster::{Cluster, topic_name};
-use super::connection::{failure, violation};
+use super::connection::{failure, protocol_violation};
 use super::idempotence::{ClusterId, Key, Ledger, ProducerState, SequencedBatch};
-use super::{Entry, REQUESTS_MAX, TopicPartition, at_topic, size};
+use super::{Entry, REQUESTS_MAX, TopicPartition, size, with_topic};
 use crate::{Outcome, Result};
 
 const ID_HEADER: &str = "mqtt-id";
@@ -41,7 +41,7 @@ pub(super) struct Producer {
     timeout: Duration,
     permits: Semaphore,
     /// Idle producer IDs, at most one per permit.
-    pens: Mutex<Vec<(ClusterId, ProducerState)>>,
+    idle_states: Mutex<Vec<(ClusterId, ProducerState)>>,
     /// When Kafka last refused to assign a producer ID.
     refused_at: Mutex<Option<Instant>>,
     ledger: Mutex<Ledger>,
@@ -65,8 +65,8 @@ impl Producer {
         };
         let (cluster, permits) =
             (Cluster::new(config, timeout, connections_max), Semaphore::new(REQUESTS_MAX.into()));
-        let (pens, refused_at, ledger) = Default::default();
-        Self { cluster, compression, timeout, permits, pens, refused_at, ledger }
+        let (idle_states, refused_at, ledger) = Default::default();
+        Self { cluster, compression, timeout, permits, idle_states, refused_at, ledger }
     }
 
     /// The partition that a record was sent to before.
@@ -75,8 +75,8 @@ impl Producer {
     }
 
     /// Stops tracking a record that will not be retried.
-    pub(super) fn forget(&self, key: Key) {
-        lock(&self.ledger).forget(key);
+    pub(super) fn untrack(&self, key: Key) {
+        lock(&self.ledger).untrack(key);
     }
 
     /// Writes the records that the partition doesn't have yet, all or none.
@@ -88,18 +88,18 @@ impl Producer {
         let _permit = self.permits.acquire().await?;
         let mut pauses = PAUSES_MILLISECONDS.into_iter();
         loop {
-            let failure = match self.attempt(place, entries).await {
+            let failure = match self.try_write(place, entries).await {
                 Ok(()) => return Ok(Outcome::Delivered),
                 Err(ProduceError::Refused(Code::MessageTooLarge, reason)) => {
-                    return Ok(Outcome::refused(at_topic(&reason, entries[0].record)));
+                    return Ok(Outcome::refused(with_topic(&reason, entries[0].record)));
                 }
                 Err(ProduceError::Refused(
                     Code::RecordListTooLarge | Code::InvalidRecord,
                     reason,
                 )) => {
-                    return Ok(Outcome::doubted(at_topic(&reason, entries[0].record), true));
+                    return Ok(Outcome::ambiguous(with_topic(&reason, entries[0].record), true));
                 }
-                Err(ProduceError::Refused(code, _)) if is_about_numbers(code) => {
+                Err(ProduceError::Refused(code, _)) if is_producer_state_lost(code) => {
                     failure(code, None)
                 }
                 Err(ProduceError::Brief(failure)) => failure,
@@ -110,7 +110,7 @@ impl Producer {
         }
     }
 
-    async fn attempt(
+    async fn try_write(
         &self,
         place: TopicPartition<'_>,
         entries: &[Entry<'_>],
@@ -122,7 +122,7 @@ impl Producer {
                 fresh.push(entry);
                 continue;
             };
-            match self.transmit(place, &batch).await {
+            match self.send_unconfirmed(place, &batch).await {
                 // The offending record may not be among these entries.
                 Err(ProduceError::Refused(..)) => fresh.push(entry),
                 outcome => outcome?,
@@ -132,25 +132,25 @@ impl Producer {
             return Ok(());
         }
         let cluster = self.cluster.id();
-        let pen = self.pen(&cluster).await?;
+        let pen = self.acquire_producer_id(&cluster).await?;
         let bytes = self.encode(&pen, place, &fresh).map_err(ProduceError::Lasting)?;
         let keys = fresh.iter().map(|entry| entry.key).collect();
         let batch = Arc::new(SequencedBatch::new(cluster.clone(), place.1, keys, bytes));
         // Track the batch before sending, because the caller may cancel at any time.
-        lock(&self.ledger).note(&batch, fresh.iter().map(|entry| size(entry.record)));
-        let outcome = self.transmit(place, &batch).await;
+        lock(&self.ledger).track_batch(&batch, fresh.iter().map(|entry| size(entry.record)));
+        let outcome = self.send_unconfirmed(place, &batch).await;
         let pen = match outcome {
-            Ok(()) => pen.advanced(place, fresh.len()),
-            Err(ProduceError::Refused(..)) => pen.restarted(),
+            Ok(()) => pen.advance_sequence(place, fresh.len()),
+            Err(ProduceError::Refused(..)) => pen.bump_epoch(),
             Err(_) => None,
         };
-        lock(&self.pens)
+        lock(&self.idle_states)
             .extend(pen.filter(|pen| pen.id != NO_PRODUCER_ID).map(|pen| (cluster, pen)));
         outcome
     }
 
     /// Sends a batch unless Kafka has confirmed it, and notes the answer in the ledger.
-    async fn transmit(
+    async fn send_unconfirmed(
         &self,
         place: TopicPartition<'_>,
         batch: &SequencedBatch,
@@ -159,8 +159,8 @@ impl Producer {
         let outcome = self.produce(place, batch, bytes).await;
         match outcome {
             Ok(()) => *lock(&batch.bytes) = None,
-            Err(ProduceError::Refused(..)) => batch.keys.iter().for_each(|key| self.forget(*key)),
-            Err(_) => self.cluster.forget(place.0),
+            Err(ProduceError::Refused(..)) => batch.keys.iter().for_each(|key| self.untrack(*key)),
+            Err(_) => self.cluster.invalidate_leaders(place.0),
         }
         outcome
     }
@@ -189,13 +189,13 @@ impl Producer {
             .with_timeout_ms(timeout.as_millis() as i32)
             .with_topic_data(vec![data.with_partition_data(vec![partition])]);
         let started = Instant::now();
-        let answer = leader.ask(timeout, request).await;
+        let answer = leader.call(timeout, request).await;
         *lock(&batch.timeouts) += u32::from(started.elapsed() >= timeout);
         let answer = answer.map_err(ProduceError::Lasting)?;
         leader.throttle(answer.throttle_time_ms);
         let result = answer.responses.first().and_then(|topic| topic.partition_responses.first());
-        let result =
-            result.ok_or_else(|| ProduceError::Lasting(violation("the partition is missing")))?;
+        let result = result
+            .ok_or_else(|| ProduceError::Lasting(protocol_violation("the partition is missing")))?;
         let code = match Code::try_from_code(result.error_code) {
             None | Some(Code::DuplicateSequenceNumber) => return Ok(()),
             Some(code) => code,
@@ -211,10 +211,13 @@ impl Producer {
         })
     }
 
-    async fn pen(&self, cluster: &ClusterId) -> Result<ProducerState, ProduceError> {
+    async fn acquire_producer_id(
+        &self,
+        cluster: &ClusterId,
+    ) -> Result<ProducerState, ProduceError> {
         let nameless = ProducerState::new(NO_PRODUCER_ID, NO_PRODUCER_EPOCH);
-        lock(&self.pens).retain(|(own, _)| own == cluster);
-        if let Some((_, pen)) = lock(&self.pens).pop() {
+        lock(&self.idle_states).retain(|(own, _)| own == cluster);
+        if let Some((_, pen)) = lock(&self.idle_states).pop() {
             return Ok(pen);
         }
         if lock(&self.refused_at).is_some_and(|at| at.elapsed() < REFUSAL_AGE_MAX) {
@@ -223,7 +226,7 @@ impl Producer {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(None)
             .with_transaction_timeout_ms(i32::MAX);
-        if let Some(answer) = self.cluster.offer(request).await.map_err(ProduceError::Lasting)? {
+        if let Some(answer) = self.cluster.try_call(request).await.map_err(ProduceError::Lasting)? {
             match Code::try_from_code(answer.error_code) {
                 None => return Ok(ProducerState::new(answer.producer_id.0, answer.producer_epoch)),
                 Some(code) if code.is_retriable() => {
@@ -271,13 +274,13 @@ impl Producer {
         let records: Vec<_> = entries.iter().copied().zip(0..).map(record).collect();
         let options = RecordEncodeOptions { version: 2, compression: self.compression };
         let mut bytes = BytesMut::new();
-        RecordBatchEncoder::encode(&mut bytes, &records, &options).map_err(violation)?;
+        RecordBatchEncoder::encode(&mut bytes, &records, &options).map_err(protocol_violation)?;
         Ok(bytes.freeze())
     }
 }
 
 /// Whether Kafka has lost the producer's state. A retry in the next epoch succeeds.
-const fn is_about_numbers(code: Code) -> bool {
+const fn is_producer_state_lost(code: Code) -> bool {
     matches!(
         code,
         Code::OutOfOrderSequenceNumber | Code::UnknownProducerId | Code::InvalidProducerEpoch

@@ -40,12 +40,16 @@ impl Job {
     }
 
     /// Merges the rows into a few multi-row statements, if that is equivalent.
-    fn merged(&self) -> Option<Vec<(String, &[Value])>> {
+    fn merge_rows(&self) -> Option<Vec<(String, &[Value])>> {
         let width = self.width();
         let rows_max = PARAMETERS_MAX.checked_div(width).filter(|max| *max > 1 && self.rows > 1)?;
         let insert = multi_row_insert::Insert::parse(&self.statement)?;
         let parts = self.values.chunks(rows_max * width);
-        Some(parts.map(|values| (insert.repeat(values.len() / width, width), values)).collect())
+        Some(
+            parts
+                .map(|values| (insert.render_for_rows(values.len() / width, width), values))
+                .collect(),
+        )
     }
 }
 
@@ -68,7 +72,7 @@ impl<P: Protocol<Request = Job, Reply = Outcome>> Driver for Sql<P> {
     fn write<'a>(&'a self, items: &'a [Item<'_>], _: bool) -> BoxFuture<'a, Result<Vec<Outcome>>> {
         Box::pin(async move {
             let requests = requests!(items, Sql);
-            let runs = bisect::runs(&requests, |a, b| a.statement == b.statement);
+            let runs = bisect::adjacent_ranges(&requests, |a, b| a.statement == b.statement);
             let written = bisect::write(runs, |run| {
                 let rows = &requests[run];
                 let values = rows.iter().flat_map(|row| &row.parameters).cloned().collect();

@@ -14,7 +14,7 @@ pub(super) struct Insert<'a> {
 
 impl<'a> Insert<'a> {
     pub(super) fn parse(statement: &'a str) -> Option<Self> {
-        let code = without_quoted(statement)?;
+        let code = mask_quoted(statement)?;
         let is_in_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
         let words: Vec<_> =
             code.split(|c| !is_in_word(c)).filter(|word| !word.is_empty()).collect();
@@ -56,7 +56,7 @@ impl<'a> Insert<'a> {
     }
 
     /// The statement for `rows` rows of `width` parameters.
-    pub(super) fn repeat(&self, rows: usize, width: usize) -> String {
+    pub(super) fn render_for_rows(&self, rows: usize, width: usize) -> String {
         let mut statement = self.head.to_owned();
         for index in 0..rows {
             if index > 0 {
@@ -75,7 +75,7 @@ impl<'a> Insert<'a> {
 
 /// The statement in upper case, with `_` for each byte that is quoted or not ASCII. `None` if it has
 /// comments or escapes, whose rules depend on the server.
-fn without_quoted(statement: &str) -> Option<String> {
+fn mask_quoted(statement: &str) -> Option<String> {
     let mut open = None;
     let mask = |byte: u8| {
         match open {

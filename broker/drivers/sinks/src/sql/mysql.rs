@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker_config::SqlSink;
-use broker_remote::mysql::{describe, options, set_if_known};
+use broker_remote::mysql::{describe_error, options, set_if_supported};
 use broker_remote::{Failure, Protocol};
 use broker_sql::Value;
 use mysql_async::prelude::Queryable as _;
@@ -67,14 +67,14 @@ impl Protocol for Server {
              sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_ALL_TABLES')"
         );
         client.query_drop(settings).await?;
-        set_if_known(&mut client, "max_error_count = 65535").await?;
+        set_if_supported(&mut client, "max_error_count = 65535").await?;
         let packet_bytes_max = client.query_first("SELECT @@max_allowed_packet").await?;
         Ok(Connection { client, packet_bytes_max: packet_bytes_max.unwrap_or(usize::MAX) })
     }
 
     async fn exchange(&self, connection: &mut Connection, job: &Job) -> Result<Outcome> {
         let Connection { client, packet_bytes_max } = connection;
-        let parts = match job.merged() {
+        let parts = match job.merge_rows() {
             Some(merged) => {
                 merged.into_iter().map(|(text, values)| (text, vec![cells(values)])).collect()
             }
@@ -84,7 +84,7 @@ impl Protocol for Server {
         };
         // The server would close the connection, which looks like an outage.
         let is_too_long = |(text, rows): &(String, Vec<Vec<Cell>>)| {
-            rows.iter().any(|row| text.len() + bytes(row) > *packet_bytes_max)
+            rows.iter().any(|row| text.len() + row_bytes(row) > *packet_bytes_max)
         };
         if parts.iter().any(is_too_long) {
             return Ok(Outcome::refused(format!(
@@ -97,9 +97,9 @@ impl Protocol for Server {
             let refusal = match written {
                 Ok(refusal) => refusal,
                 Err(Error::Server(error)) if !is_unavailable(&error) => {
-                    Some(evaluate(error.code, &error.message, is_about_data(&error)))
+                    Some(classify_error(error.code, &error.message, is_data_error(&error)))
                 }
-                Err(error) => return Err(outage(error)),
+                Err(error) => return Err(redacted_failure(error)),
             };
             client.close(statement).await?;
             if let Some(outcome) = refusal {
@@ -107,7 +107,7 @@ impl Protocol for Server {
                 return Ok(outcome);
             }
         }
-        client.query_drop("COMMIT").await.map_err(outage)?;
+        client.query_drop("COMMIT").await.map_err(redacted_failure)?;
         Ok(Outcome::Delivered)
     }
 }
@@ -130,7 +130,7 @@ async fn write(
                 && level != "Note"
                 && (LOSS_WARNINGS.contains(&code) || DATA_ERRORS.contains(&code))
             {
-                return Ok(Some(evaluate(code, &String::from_utf8_lossy(&text), true)));
+                return Ok(Some(classify_error(code, &String::from_utf8_lossy(&text), true)));
             }
         }
     }
@@ -148,15 +148,15 @@ fn cells(values: &[Value]) -> Vec<Cell> {
     values.iter().map(cell).collect()
 }
 
-fn bytes(row: &[Cell]) -> usize {
+fn row_bytes(row: &[Cell]) -> usize {
     let content = |cell: &Cell| if let Cell::Bytes(bytes) = cell { bytes.len() } else { 0 };
     row.iter().map(|cell| PARAMETER_OVERHEAD + content(cell)).sum()
 }
 
-fn evaluate(code: u16, message: &str, is_firm: bool) -> Outcome {
+fn classify_error(code: u16, message: &str, is_firm: bool) -> Outcome {
     match REFUSED.contains(&code) {
-        true => Outcome::refused(describe(code, message)),
-        false => Outcome::doubted(describe(code, message), is_firm),
+        true => Outcome::refused(describe_error(code, message)),
+        false => Outcome::ambiguous(describe_error(code, message), is_firm),
     }
 }
 
@@ -164,7 +164,7 @@ fn is_unavailable(error: &ServerError) -> bool {
     error.code == READ_ONLY || UNAVAILABLE.iter().any(|class| error.state.starts_with(class))
 }
 
-fn is_about_data(error: &ServerError) -> bool {
+fn is_data_error(error: &ServerError) -> bool {
     DATA_ERRORS.contains(&error.code)
         || DATA_CLASSES.iter().any(|class| error.state.starts_with(class))
 }
@@ -173,7 +173,7 @@ fn is_about_data(error: &ServerError) -> bool {
 fn failure(error: Error) -> Failure {
     let Error::Server(error) = error else { return error.into() };
     let text = format!("{} (error {})", error.message, error.code);
-    if error.state.starts_with("42") || error.code == NO_DEFAULT || is_about_data(&error) {
+    if error.state.starts_with("42") || error.code == NO_DEFAULT || is_data_error(&error) {
         Failure::User(text)
     } else {
         Failure::Source(text)
@@ -181,7 +181,7 @@ fn failure(error: Error) -> Failure {
 }
 
 /// Converts a server failure that occurred after values were sent.
-fn outage(error: Error) -> Failure {
+fn redacted_failure(error: Error) -> Failure {
     let Error::Server(error) = error else { return error.into() };
-    Failure::Source(describe(error.code, &error.message).to_string())
+    Failure::Source(describe_error(error.code, &error.message).to_string())
 }

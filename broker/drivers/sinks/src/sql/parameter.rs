@@ -35,7 +35,7 @@ impl ToSql for Parameter<'_> {
     }
 
     fn encode_format(&self, ty: &Type) -> Format {
-        if *base(ty) == Type::BYTEA { Format::Binary } else { Format::Text }
+        if *base_type(ty) == Type::BYTEA { Format::Binary } else { Format::Text }
     }
 
     to_sql_checked!();
@@ -44,7 +44,7 @@ impl ToSql for Parameter<'_> {
 /// Returns a row's parameter types, with `bigint` where a value exceeds `integer`.
 ///
 /// The server infers `integer` for `$1 / 1000`, which is too small for a timestamp in milliseconds.
-pub(super) fn widened(types: &[Type], values: &[Value]) -> Vec<Type> {
+pub(super) fn widen_types(types: &[Type], values: &[Value]) -> Vec<Type> {
     let mut types = types.to_vec();
     for (value, index) in values.iter().zip((0..types.len()).cycle()) {
         if types[index] == Type::INT4
@@ -56,18 +56,18 @@ pub(super) fn widened(types: &[Type], values: &[Value]) -> Vec<Type> {
     types
 }
 
-fn base(ty: &Type) -> &Type {
+fn base_type(ty: &Type) -> &Type {
     match ty.kind() {
-        Kind::Domain(inner) => base(inner),
+        Kind::Domain(inner) => base_type(inner),
         _ => ty,
     }
 }
 
 fn write_text(value: &Value, ty: &Type, out: &mut BytesMut) -> fmt::Result {
-    let ty = base(ty);
+    let ty = base_type(ty);
     match (value, ty, ty.kind()) {
         (_, &Type::TIMESTAMPTZ | &Type::TIMESTAMP | &Type::DATE, _)
-            if let Some(time) = time(value) =>
+            if let Some(time) = to_timestamp(value) =>
         {
             write!(out, "{time}")
         }
@@ -93,7 +93,7 @@ fn write_text(value: &Value, ty: &Type, out: &mut BytesMut) -> fmt::Result {
 }
 
 /// Numbers are Unix milliseconds.
-fn time(value: &Value) -> Option<Timestamp> {
+fn to_timestamp(value: &Value) -> Option<Timestamp> {
     match *value {
         Value::Int(milliseconds) => Timestamp::from_millisecond(milliseconds).ok(),
         Value::Float(milliseconds) => {

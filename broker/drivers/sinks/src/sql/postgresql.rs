@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use broker_config::SqlSink;
-use broker_remote::postgresql::{Connection as PostgresConnection, describe};
+use broker_remote::postgresql::{Connection as PostgresConnection, describe_error};
 use broker_remote::{Failure, Protocol};
 use broker_sql::Value;
 use futures::TryStreamExt as _;
@@ -16,7 +16,7 @@ use tokio_postgres::error::DbError;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Error, Statement};
 
-use super::parameter::{Parameter, widened};
+use super::parameter::{Parameter, widen_types};
 use super::{Job, login};
 use crate::{Outcome, Result};
 
@@ -65,7 +65,7 @@ impl Protocol for Server {
         let trial = format!("{WAIT_FOR_STANDBY} AND pg_backend_pid() = 0");
         let commit = match link.client.batch_execute(&trial).await {
             Ok(()) => format!("{WAIT_FOR_STANDBY}; COMMIT"),
-            Err(error) => objection(&error).map(|_| "COMMIT".to_owned())?,
+            Err(error) => statement_error(&error).map(|_| "COMMIT".to_owned())?,
         };
         Ok(Connection { link, commit })
     }
@@ -91,7 +91,7 @@ impl Server {
         begun?;
         let statement = match prepared {
             Ok(statement) => statement,
-            Err(error) => return Err(Failure::User(reason(objection(&error)?))),
+            Err(error) => return Err(Failure::User(reason(statement_error(&error)?))),
         };
         let outcome = run(client, statement, job).await?;
         if outcome != Outcome::Delivered || job.rows == 0 {
@@ -99,7 +99,7 @@ impl Server {
             return Ok(outcome);
         }
         // Deferred constraints are checked here.
-        evaluate(client.batch_execute(commit).await)
+        classify_result(client.batch_execute(commit).await)
     }
 }
 
@@ -107,25 +107,25 @@ async fn run(client: &Client, mut statement: Statement, job: &Job) -> Result<Out
     if job.rows == 0 {
         let plan = explain(client, &job.statement, statement.params()).await;
         if let Some(error) = plan.as_ref().err().and_then(Error::as_db_error)
-            && is_among(error, &SETUP)
+            && has_sqlstate_prefix(error, &SETUP)
         {
             return Err(Failure::User(reason(error)));
         }
-        return evaluate(plan);
+        return classify_result(plan);
     }
-    let types = widened(statement.params(), &job.values);
+    let types = widen_types(statement.params(), &job.values);
     if types != statement.params() {
         statement = match client.prepare_typed(&job.statement, &types).await {
             Ok(statement) => statement,
             Err(error) => {
-                let reason = reason(objection(&error)?);
+                let reason = reason(statement_error(&error)?);
                 return Ok(Outcome::refused(format!(
                     "a value is out of range for type integer: {reason}"
                 )));
             }
         };
     }
-    evaluate(write(client, &statement, job).await)
+    classify_result(write(client, &statement, job).await)
 }
 
 /// Privileges and the `ON CONFLICT` target are checked only during planning.
@@ -138,7 +138,7 @@ async fn explain(client: &Client, text: &str, types: &[Type]) -> Result<(), Erro
 }
 
 async fn write(client: &Client, statement: &Statement, job: &Job) -> Result<(), Error> {
-    if let Some(merged) = job.merged() {
+    if let Some(merged) = job.merge_rows() {
         for (text, values) in merged {
             execute(client, &text, statement.params(), values).await?;
         }
@@ -171,31 +171,33 @@ async fn execute(
     client.execute_typed(text, &typed).await
 }
 
-fn evaluate(result: Result<(), Error>) -> Result<Outcome> {
+fn classify_result(result: Result<(), Error>) -> Result<Outcome> {
     let Err(error) = result else { return Ok(Outcome::Delivered) };
-    if let Some(error) = error.as_db_error().filter(|error| is_among(error, &[LIMIT_EXCEEDED])) {
-        return Ok(Outcome::doubted(describe(error), false));
+    if let Some(error) =
+        error.as_db_error().filter(|error| has_sqlstate_prefix(error, &[LIMIT_EXCEEDED]))
+    {
+        return Ok(Outcome::ambiguous(describe_error(error), false));
     }
-    let error = objection(&error)?;
+    let error = statement_error(&error)?;
     let names_a_value = error.where_().is_some_and(|place| place.contains("portal parameter $"));
-    Ok(match names_a_value || is_among(error, &REFUSED) {
-        true => Outcome::refused(describe(error)),
-        false => Outcome::doubted(describe(error), true),
+    Ok(match names_a_value || has_sqlstate_prefix(error, &REFUSED) {
+        true => Outcome::refused(describe_error(error)),
+        false => Outcome::ambiguous(describe_error(error), true),
     })
 }
 
 /// Extracts a statement error from a healthy server. Any other error is a failure.
-fn objection(error: &Error) -> Result<&DbError> {
+fn statement_error(error: &Error) -> Result<&DbError> {
     match error.as_db_error() {
-        Some(error) if is_among(error, &UNAVAILABLE) => {
-            Err(Failure::Source(describe(error).to_string()))
+        Some(error) if has_sqlstate_prefix(error, &UNAVAILABLE) => {
+            Err(Failure::Source(describe_error(error).to_string()))
         }
         Some(error) => Ok(error),
-        None => Err(Failure::of(error)),
+        None => Err(Failure::from_error(error)),
     }
 }
 
-fn is_among(error: &DbError, starts: &[&str]) -> bool {
+fn has_sqlstate_prefix(error: &DbError, starts: &[&str]) -> bool {
     starts.iter().any(|start| error.code().code().starts_with(start))
 }
 

@@ -24,7 +24,7 @@ pub(super) struct Origin {
 
 impl Origin {
     /// The first row of the message at this index.
-    pub(super) const fn of(message: usize, queued: &Queued) -> Self {
+    pub(super) const fn first_row(message: usize, queued: &Queued) -> Self {
         Self { message, number: queued.number, id: queued.stamp.id, row: 0 }
     }
 }
@@ -67,7 +67,12 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    pub(super) fn refuse(&mut self, origin: Origin, action: Option<usize>, reason: Sensitive) {
+    pub(super) fn record_rejection(
+        &mut self,
+        origin: Origin,
+        action: Option<usize>,
+        reason: Sensitive,
+    ) {
         let failure = self.failures.entry((origin.message, action));
         failure.or_insert(Failure { reason, rows: Vec::new() }).rows.push(origin.row);
     }
@@ -80,7 +85,7 @@ impl Batch {
     pub(super) fn dead_letters(&self, actions: &[Action]) -> Vec<(Origin, &Queued, Cause)> {
         let letters = self.failures().map(|(message, action, Failure { reason, rows: failed })| {
             let (queued, rows) = (&self.messages[message].0, self.messages[message].1);
-            let origin = Origin::of(message, queued);
+            let origin = Origin::first_row(message, queued);
             let Some(action) = action else {
                 let note = queued.stamp.note.as_deref().unwrap_or(WHOLE_RULE).to_owned();
                 return (origin, queued, Cause::new(reason, None, Some(note)));
@@ -88,7 +93,7 @@ impl Batch {
             let mut failed = if failed.len() < rows { failed.clone() } else { Vec::new() };
             failed.sort_unstable();
             let target = actions[action].to_string();
-            let reason = reason.at(&target);
+            let reason = reason.prefixed_with(&target);
             let replay = Replay { action, actions: actions.len(), target, failed, rows };
             let note = serde_json::to_string(&replay).ok();
             (origin, queued, Cause::new(&reason, u32::try_from(action + 1).ok(), note))
@@ -102,7 +107,7 @@ impl Batch {
     }
 
     /// The sequence numbers of the finished messages, and their counters.
-    pub(super) fn finished(&self) -> (Vec<u64>, IntegrationCounts) {
+    pub(super) fn finished_messages(&self) -> (Vec<u64>, IntegrationCounts) {
         let failed: Vec<_> = self.failures().map(|(message, ..)| message).collect();
         let mut counts = IntegrationCounts { failed: failed.len() as u64, ..Default::default() };
         let mut numbers = Vec::with_capacity(self.messages.len());

@@ -12,7 +12,7 @@ pub(super) struct BatchLimit {
     rows_max: Option<usize>,
     /// The last successful limit, while a higher one is being tried.
     proven: Option<usize>,
-    passes_needed: u8,
+    successes_needed: u8,
     has_failed: bool,
 }
 
@@ -23,23 +23,23 @@ impl BatchLimit {
     }
 
     /// Records a successful batch of this size.
-    pub(super) fn passed(&mut self, rows: usize) {
+    pub(super) fn record_success(&mut self, rows: usize) {
         self.has_failed = false;
         if self.rows_max.is_some_and(|max| rows >= max) {
-            self.passes_needed = self.passes_needed.saturating_sub(1);
-            if self.passes_needed == 0 {
+            self.successes_needed = self.successes_needed.saturating_sub(1);
+            if self.successes_needed == 0 {
                 (self.proven, self.rows_max) = (Some(rows), rows.checked_mul(2));
             }
         }
     }
 
     /// Records that a whole batch failed although the target is reachable.
-    pub(super) fn failed(&mut self, rows: usize) {
+    pub(super) fn record_failure(&mut self, rows: usize) {
         // The first retry is the same request, so that the target can recognise a duplicate.
         if !std::mem::replace(&mut self.has_failed, true) || self.cap(rows) < rows {
             return;
         }
-        (self.rows_max, self.passes_needed) = match self.proven.take().filter(|it| *it < rows) {
+        (self.rows_max, self.successes_needed) = match self.proven.take().filter(|it| *it < rows) {
             Some(proven) => (Some(proven), PASSES_BEFORE_RETRY),
             None => (Some(rows.div_ceil(4)), 0),
         };
@@ -53,10 +53,10 @@ fn a_targets_batch_limit_is_learned_with_few_failures_and_forgotten_when_it_is_l
         for _ in 0..200 {
             let rows = limit.cap(500);
             failures += usize::from(rows > most);
-            if rows > most { limit.failed(rows) } else { limit.passed(rows) }
+            if rows > most { limit.record_failure(rows) } else { limit.record_success(rows) }
         }
         assert!(failures < 20 && limit.cap(500) > most / 2, "{most}: {failures}");
-        (0..50).for_each(|_| limit.passed(limit.cap(500)));
+        (0..50).for_each(|_| limit.record_success(limit.cap(500)));
         assert_eq!(limit.cap(500), 500);
     }
 }

@@ -43,7 +43,7 @@ impl CrashMarker {
     }
 
     /// Marks a message before evaluation. False if it has crashed the broker too often.
-    pub(super) fn begin(&self, number: u64) -> bool {
+    pub(super) fn try_mark(&self, number: u64) -> bool {
         let [at, deaths] = self.found;
         self.write(match deaths {
             0 => [0, 1],
@@ -54,7 +54,7 @@ impl CrashMarker {
     }
 
     /// Clears the marker. Call it before the thread waits.
-    pub(super) fn rest(&self) {
+    pub(super) fn clear(&self) {
         self.write(IDLE);
     }
 
@@ -85,11 +85,11 @@ mod tests {
         let open = || CrashMarker::open(dir.path(), "r");
         for _ in 0..DEATHS_MAX {
             let trail = open();
-            assert!(trail.begin(7) && trail.begin(8));
+            assert!(trail.try_mark(7) && trail.try_mark(8));
         }
         let trail = open();
-        assert_eq!([7, 8, 9].map(|number| trail.begin(number)), [true, false, true]);
-        trail.rest();
+        assert_eq!([7, 8, 9].map(|number| trail.try_mark(number)), [true, false, true]);
+        trail.clear();
         drop(trail);
         assert_eq!(dir.path().read_dir().unwrap().count(), 0);
     }

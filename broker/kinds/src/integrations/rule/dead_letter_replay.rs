@@ -21,12 +21,12 @@ pub(super) struct Replay {
 }
 
 impl Replay {
-    pub(super) fn of(stamp: &Stamp) -> Option<Self> {
+    pub(super) fn from_stamp(stamp: &Stamp) -> Option<Self> {
         serde_json::from_str(stamp.note.as_ref()?).ok()
     }
 
     /// Finds the action in a rule that may have been edited: by target, or else by index.
-    pub(super) fn action_in(&self, actions: &[Action]) -> Result<usize, String> {
+    pub(super) fn find_action(&self, actions: &[Action]) -> Result<usize, String> {
         let same = (0..actions.len()).filter(|at| actions[*at].to_string() == self.target);
         match same.collect::<Vec<_>>()[..] {
             [only] => Ok(only),
@@ -41,7 +41,7 @@ impl Replay {
     }
 
     /// Whether to repeat a row. All are repeated if the SQL now returns a different row count.
-    pub(super) fn repeats(&self, row: u32, rows: usize) -> bool {
+    pub(super) fn includes_row(&self, row: u32, rows: usize) -> bool {
         self.failed.is_empty() || rows != self.rows || self.failed.binary_search(&row).is_ok()
     }
 }

@@ -35,11 +35,11 @@ const LETTERS_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The state shared by all batches of one action.
 #[derive(Default)]
 pub(super) struct Target {
-    evidence: RefCell<TargetHistory>,
+    history: RefCell<TargetHistory>,
     /// Held while a row is sent as a probe, so that its batch does not send it too.
-    scouting: Mutex<()>,
+    probe_lock: Mutex<()>,
     /// The earliest time of the next probe.
-    next_search: Cell<Option<Instant>>,
+    next_probe: Cell<Option<Instant>>,
     batch_limit: RefCell<BatchLimit>,
 }
 
@@ -56,22 +56,22 @@ struct ActionSender<'a, T, S> {
 impl Running<'_> {
     /// Runs all actions at once, writes the dead letters, and then acknowledges.
     pub(super) async fn deliver(&self, mut batch: Batch) {
-        let _charge = self.context.site.rule_memory.charge(batch.bytes);
+        let _charge = self.context.env.rule_memory.charge(batch.bytes);
         let outputs = std::mem::take(&mut batch.outputs).into_iter();
-        let acting = outputs.map(async |(at, outputs)| (at, self.act(at, outputs).await));
+        let acting = outputs.map(async |(at, outputs)| (at, self.run_action(at, outputs).await));
         for (action, Undelivered { refused, unsent }) in join_all(acting).await {
             batch.leave_queued(unsent);
             for (origin, reason) in refused {
-                batch.refuse(origin, Some(action), reason);
+                batch.record_rejection(origin, Some(action), reason);
             }
         }
-        self.write_dead_letters_in_turn(&mut batch).await;
-        let (numbers, finished) = batch.finished();
-        self.context.health.count(|counts| *counts += finished);
+        self.write_dead_letters_limited(&mut batch).await;
+        let (numbers, finished) = batch.finished_messages();
+        self.context.health.update_counts(|counts| *counts += finished);
         self.member.acknowledge(&numbers);
     }
 
-    async fn act(&self, at: usize, outputs: Outputs) -> Undelivered {
+    async fn run_action(&self, at: usize, outputs: Outputs) -> Undelivered {
         let (action, spec) = (&self.evaluator.rule.actions[at], &self.work.definition.spec);
         if let Some(sink) = self.sink_of(action) {
             let name = Digest::of(format!("{}/{at}", spec.name).as_bytes()).to_string();
@@ -87,17 +87,18 @@ impl Running<'_> {
                     && sink.probe(None).await.is_ok()
                 {
                     let reason = fault.to_string().into();
-                    let doubt = AmbiguousError { reason, is_firm: false, is_singled_out: false };
-                    return vec![Outcome::Doubted(doubt)];
+                    let uncertainty =
+                        AmbiguousError { reason, is_deterministic: false, is_isolated: false };
+                    return vec![Outcome::Doubted(uncertainty)];
                 }
                 let limit = &self.targets[at].batch_limit;
                 if !outcomes.iter().all(|outcome| matches!(outcome, Outcome::Retry(_))) {
-                    limit.borrow_mut().passed(rows.len());
+                    limit.borrow_mut().record_success(rows.len());
                 } else if rows.len() > 1
                     && started.elapsed() < self.limits.timeout
                     && sink.probe(None).await.is_ok()
                 {
-                    limit.borrow_mut().failed(rows.len());
+                    limit.borrow_mut().record_failure(rows.len());
                 }
                 outcomes
             };
@@ -105,7 +106,7 @@ impl Running<'_> {
                 &|mut batch: Batch| batch.outputs.remove(&at)?.requests.into_iter().next();
             let way =
                 ActionSender { name: action, target: &self.targets[at], send: write, first_row };
-            return self.retry(&way, outputs.requests).await;
+            return self.send_with_retries(&way, outputs.requests).await;
         }
         let full = |publication: &Publication| {
             Outcome::Refused(Sensitive::from(match publication.feed {
@@ -116,8 +117,8 @@ impl Running<'_> {
         self.publish_all(action, outputs.publications, full).await
     }
 
-    async fn write_dead_letters_in_turn(&self, batch: &mut Batch) {
-        let turns = &self.context.site.readings.letter_turns;
+    async fn write_dead_letters_limited(&self, batch: &mut Batch) {
+        let turns = &self.context.env.parse_cache.dead_letter_permit;
         let _turn = match batch.failed_bytes() {
             LARGE_LETTERS_BYTES.. => timeout(LETTERS_WAIT_MAX, turns.acquire()).await.ok(),
             _ => None,
@@ -126,10 +127,10 @@ impl Running<'_> {
     }
 
     async fn write_dead_letters(&self, batch: &mut Batch) {
-        let (health, letters) = (&self.context.health, &self.evaluator.letters);
+        let (health, letters) = (&self.context.health, &self.evaluator.dead_letters);
         let (mut kept, mut announced) = (Vec::new(), Vec::new());
         for (origin, queued, cause) in batch.dead_letters(&self.evaluator.rule.actions) {
-            health.error(cause.redacted(), "a message became a dead letter");
+            health.record_error(cause.redacted(), "a message became a dead letter");
             for letter in letters.write(queued, &cause) {
                 let list = if letter.feed.is_some() { &mut kept } else { &mut announced };
                 list.push((origin, letter));
@@ -140,7 +141,7 @@ impl Running<'_> {
         let (kept, _) = tokio::join!(publish(kept), publish(announced));
         batch.leave_queued(kept.unsent);
         for (origin, reason) in kept.refused {
-            health.error(
+            health.record_error(
                 reason.redacted(),
                 "cannot store a dead letter, so its message stays queued",
             );
@@ -156,7 +157,7 @@ impl Running<'_> {
         full: impl Fn(&Publication) -> Outcome,
     ) -> Undelivered {
         let send = async |rows: &[(Origin, Publication)]| self.publish(rows, &full).await;
-        self.retry(
+        self.send_with_retries(
             &ActionSender { name, target: &Target::default(), send, first_row: &|_| None },
             rows,
         )
@@ -170,7 +171,7 @@ impl Running<'_> {
     ) -> Vec<Outcome> {
         let retry = |reason: &str| Outcome::Retry(Fault::Unavailable(reason.into()));
         let publications = rows.iter().map(|(_, row)| row);
-        let answers = match self.context.site.feeds.publish(publications.clone()).await {
+        let answers = match self.context.env.feeds.publish(publications.clone()).await {
             Ok(answers) => answers,
             Err(error) => return vec![retry(&error.to_string()); rows.len()],
         };
@@ -190,27 +191,27 @@ impl Running<'_> {
     }
 
     /// Sends the rows in order, and retries transient failures until the rule stops.
-    async fn retry<T>(
+    async fn send_with_retries<T>(
         &self,
         way: &ActionSender<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
         rows: Vec<(Origin, T)>,
     ) -> Undelivered {
-        let (mut problem, mut backoff) = (self.context.health.problem(), BACKOFF);
-        let evidence = &way.target.evidence;
-        drop(way.target.scouting.lock().await);
+        let (mut problem, mut backoff) = (self.context.health.new_problem_slot(), BACKOFF);
+        let evidence = &way.target.history;
+        drop(way.target.probe_lock.lock().await);
         let mut line = RetryQueue::new(rows, &mut evidence.borrow_mut());
         let mut count_max = self.limits.messages_max;
         let capped = |count| way.target.batch_limit.borrow().cap(count);
-        while let Some(turn) = line.turn(capped(count_max)) {
+        while let Some(turn) = line.next_attempt(capped(count_max)) {
             let started = Instant::now();
-            let Progress { has_settled, fault, doubt, .. } =
-                self.attempt(way, &mut line, turn).await;
+            let Progress { has_settled, fault, ambiguous, .. } =
+                self.send_attempt(way, &mut line, turn).await;
             if has_settled {
                 backoff = BACKOFF;
             }
             count_max = match (turn, started.elapsed()) {
                 // A large attempt is wasted if all its rows fail.
-                _ if doubt.is_some() => 1,
+                _ if ambiguous.is_some() => 1,
                 (_, time) if has_settled && time < self.limits.timeout / 4 => {
                     self.limits.messages_max.min(count_max * 2)
                 }
@@ -220,15 +221,15 @@ impl Running<'_> {
                 }
                 _ => count_max,
             };
-            let pause = backoff.clone().pause();
-            let reason = match (fault, doubt) {
+            let pause = backoff.clone().next_delay();
+            let reason = match (fault, ambiguous) {
                 (Some(fault), _) => fault,
-                (None, Some(doubt)) => {
-                    let wants_witness = line.wants_witness(&doubt, &evidence.borrow());
-                    if wants_witness && self.search(way, &mut line, pause).await {
+                (None, Some(ambiguous)) => {
+                    let wants_witness = line.needs_probe(&ambiguous, &evidence.borrow());
+                    if wants_witness && self.probe_with_later_rows(way, &mut line, pause).await {
                         continue;
                     }
-                    format!("{}; messages stay queued until one is accepted", doubt.reason)
+                    format!("{}; messages stay queued until one is accepted", ambiguous.reason)
                 }
                 (None, None) => {
                     problem.clear();
@@ -236,15 +237,15 @@ impl Running<'_> {
                 }
             };
             problem.set(format_args!("{}: {reason}", way.name));
-            self.context.health.count(|counts| counts.retries += 1);
-            if self.context.unless_stopped(sleep(backoff.pause())).await.is_none() {
+            self.context.health.update_counts(|counts| counts.retries += 1);
+            if self.context.unless_stopped(sleep(backoff.next_delay())).await.is_none() {
                 break;
             }
         }
         line.undelivered()
     }
 
-    async fn attempt<T>(
+    async fn send_attempt<T>(
         &self,
         way: &ActionSender<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
         line: &mut RetryQueue<T>,
@@ -253,13 +254,13 @@ impl Running<'_> {
         let started = Instant::now();
         let outcomes = (way.send)(line.rows(turn)).await;
         let has_failed = outcomes.iter().any(|outcome| *outcome != Outcome::Delivered);
-        line.was_unanswered |= has_failed && started.elapsed() >= self.limits.timeout;
-        line.settle(turn, outcomes, &mut way.target.evidence.borrow_mut())
+        line.has_timed_out |= has_failed && started.elapsed() >= self.limits.timeout;
+        line.apply_outcomes(turn, outcomes, &mut way.target.history.borrow_mut())
     }
 
     /// Probes the target with the rows after the suspects, from this batch and then the queue.
     /// Returns whether one succeeded. `pause` is the backoff that follows otherwise.
-    async fn search<T>(
+    async fn probe_with_later_rows<T>(
         &self,
         way: &ActionSender<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
         line: &mut RetryQueue<T>,
@@ -267,17 +268,17 @@ impl Running<'_> {
     ) -> bool {
         let is_ordered = self.work.definition.spec.ordered;
         let time = if is_ordered { pause / ORDERED_SEARCH_DIVISOR } else { SEARCH_TIME };
-        let (started, next_search) = (Instant::now(), &way.target.next_search);
+        let (started, next_search) = (Instant::now(), &way.target.next_probe);
         if next_search.get().is_some_and(|next| started < next) {
             return false;
         }
         loop {
-            let end = if line.has_others() {
-                let Progress { has_passed, fault, .. } =
-                    self.attempt(way, line, Attempt::Others(1)).await;
-                (has_passed || fault.is_some()).then_some(has_passed)
+            let end = if line.has_non_suspects() {
+                let Progress { has_succeeded, fault, .. } =
+                    self.send_attempt(way, line, Attempt::Others(1)).await;
+                (has_succeeded || fault.is_some()).then_some(has_succeeded)
             } else {
-                self.scout(way).await
+                self.probe_from_queue(way).await
             };
             let spent = started.elapsed();
             if is_ordered && end != Some(true) && spent >= self.limits.timeout {
@@ -290,27 +291,27 @@ impl Running<'_> {
         }
     }
 
-    /// Probes with the next message that is not yet in a batch. See [`TargetHistory::scouted`].
-    async fn scout<T>(
+    /// Probes with the next message that is not yet in a batch. See [`TargetHistory::record_probe`].
+    async fn probe_from_queue<T>(
         &self,
         way: &ActionSender<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
     ) -> Option<bool> {
-        let (evidence, _turn) = (&way.target.evidence, way.target.scouting.lock().await);
-        let Ok(schemas) = self.settled_schemas().await else { return Some(false) };
-        let after = evidence.borrow().scouted_until.max(self.dispatched_until.get());
+        let (evidence, _turn) = (&way.target.history, way.target.probe_lock.lock().await);
+        let Ok(schemas) = self.applied_schemas().await else { return Some(false) };
+        let after = evidence.borrow().probed_until.max(self.dispatched_until.get());
         let Some(queued) = self.member.next_after(after) else { return Some(false) };
         let (mut batch, number) = (Batch::default(), queued.number);
-        let permit = self.context.site.rule_memory.evaluation();
+        let permit = self.context.env.rule_memory.evaluation_permit();
         self.evaluate(&mut batch, queued, schemas.as_ref());
         drop(permit);
-        self.trail.rest();
+        self.crash_marker.clear();
         let Some(row) =
-            (way.first_row)(batch).filter(|(row, _)| !evidence.borrow().has_passed(*row))
+            (way.first_row)(batch).filter(|(row, _)| !evidence.borrow().was_sent_as_probe(*row))
         else {
-            evidence.borrow_mut().scouted_until = number;
+            evidence.borrow_mut().probed_until = number;
             return None;
         };
         let outcome = (way.send)(std::slice::from_ref(&row)).await.pop()?;
-        evidence.borrow_mut().scouted(row.0, &outcome)
+        evidence.borrow_mut().record_probe(row.0, &outcome)
     }
 }

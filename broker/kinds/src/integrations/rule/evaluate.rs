@@ -10,7 +10,7 @@ use broker_core::feed::{Publication, Queued, Stamp};
 use broker_core::router::Message;
 use broker_core::types::{Millis, QoS};
 use broker_integration_spec::{Action, PublishTemplate, Rule};
-use broker_policy::external_user::sent_name;
+use broker_policy::external_user::displayed_username;
 use broker_process::wall_clock;
 use broker_redact::Sensitive;
 use broker_schema::Schemas;
@@ -33,7 +33,7 @@ pub(super) struct EvalContext<'a> {
     pub(super) node: &'a str,
     pub(super) now_ns: i64,
     /// `Err`: the reason why it must not be evaluated.
-    pub(super) reading: Result<Arc<SharedInput>, String>,
+    pub(super) input: Result<Arc<SharedInput>, String>,
     /// `None` if the SQL uses none.
     pub(super) schemas: Option<&'a Schemas>,
     pub(super) emqx_compatibility: bool,
@@ -42,29 +42,34 @@ pub(super) struct EvalContext<'a> {
 /// A compiled rule.
 pub(super) struct Evaluator {
     pub(super) rule: Rule,
-    pub(super) letters: DeadLetterWriter,
+    pub(super) dead_letters: DeadLetterWriter,
     /// For the random functions of SQL.
     pub(super) seed: u128,
 }
 
 impl Evaluator {
     /// Adds a message to the batch.
-    pub(super) fn add(&self, batch: &mut Batch, queued: Queued, occasion: EvalContext<'_>) {
-        let origin = Origin::of(batch.messages.len(), &queued);
+    pub(super) fn add_to_batch(
+        &self,
+        batch: &mut Batch,
+        queued: Queued,
+        occasion: EvalContext<'_>,
+    ) {
+        let origin = Origin::first_row(batch.messages.len(), &queued);
         let least = batch.bytes + queued.message.bytes();
-        let reading = occasion.reading.clone();
+        let reading = occasion.input.clone();
         let work = || {
             let rows = self.rows(&queued, occasion)?;
             self.render(batch, origin, &queued, &rows).map(|()| rows.len())
         };
         let evaluate = AssertUnwindSafe(|| match reading {
-            Ok(reading) => reading.in_turn(work),
+            Ok(reading) => reading.with_permit(work),
             Err(_) => work(),
         });
         // After a restart of the thread, the same message would panic again and block the queue.
         let panicked = |_| Err("the rule panicked: see the broker's log".into());
         let rows = catch_unwind(evaluate).unwrap_or_else(panicked).unwrap_or_else(|reason| {
-            batch.refuse(origin, None, reason);
+            batch.record_rejection(origin, None, reason);
             0
         });
         batch.bytes = batch.bytes.max(least);
@@ -72,32 +77,32 @@ impl Evaluator {
     }
 
     /// Whether the SQL applies to the message. Dead letters have a note, and match any topic.
-    pub(super) fn reads(&self, queued: &Queued) -> bool {
-        queued.stamp.note.is_some() || self.rule.query.reads(queued.message.topic())
+    pub(super) fn applies_to(&self, queued: &Queued) -> bool {
+        queued.stamp.note.is_some() || self.rule.query.matches_topic(queued.message.topic())
     }
 
     fn rows(&self, queued: &Queued, occasion: EvalContext<'_>) -> Result<Vec<Row>, Sensitive> {
-        let EvalContext { node, now_ns, reading, schemas, emqx_compatibility } = occasion;
+        let EvalContext { node, now_ns, input, schemas, emqx_compatibility } = occasion;
         let Queued { stamp, message, .. } = queued;
-        if self.letters.is_own(stamp) {
+        if self.dead_letters.is_own_announcement(stamp) {
             return Ok(Vec::new());
         }
-        if !self.reads(queued) {
+        if !self.applies_to(queued) {
             return Err(
                 "FROM no longer matches this topic: replay it to run the current SQL".into()
             );
         }
         let schemas = schemas.map(|schemas| schemas as _);
         let context = Context {
-            rule: &self.letters.key.name,
+            rule: &self.dead_letters.key.name,
             now_ns,
             seed: self.seed,
             schemas,
             emqx_compatibility,
         };
-        let (reading, query) = (reading?, &self.rule.query);
+        let (input, query) = (input?, &self.rule.query);
         let rows =
-            with_sql_message(stamp, message, node, |it| query.run_among(&reading, it, &context));
+            with_sql_message(stamp, message, node, |it| query.run_shared(&input, it, &context));
         rows.ok_or("the queued message is damaged")?.map_err(Sensitive::from)
     }
 
@@ -108,21 +113,22 @@ impl Evaluator {
         queued: &Queued,
         rows: &[Row],
     ) -> Result<(), Sensitive> {
-        let (actions, replay) = (&self.rule.actions, Replay::of(&queued.stamp));
-        let only = replay.as_ref().map(|replay| replay.action_in(actions)).transpose()?;
+        let (actions, replay) = (&self.rule.actions, Replay::from_stamp(&queued.stamp));
+        let only = replay.as_ref().map(|replay| replay.find_action(actions)).transpose()?;
         for at in (0..actions.len()).filter(|at| only.is_none_or(|only| only == *at)) {
             for (index, row) in (0..).zip(rows) {
-                if replay.as_ref().is_some_and(|replay| !replay.repeats(index, rows.len())) {
+                if replay.as_ref().is_some_and(|replay| !replay.includes_row(index, rows.len())) {
                     continue;
                 }
                 let (origin, outputs) =
                     (Origin { row: index, ..first }, batch.outputs.entry(at).or_default());
-                let room = row.keep(ROW_OVERHEAD_BYTES).map_err(|error| error.to_string());
+                let room =
+                    row.charge_retained(ROW_OVERHEAD_BYTES).map_err(|error| error.to_string());
                 let rendered =
                     room.and_then(|()| self.render_row(&actions[at], row, origin, queued, outputs));
                 match rendered {
                     Ok(bytes) => batch.bytes += bytes + ROW_OVERHEAD_BYTES,
-                    Err(reason) => batch.refuse(origin, Some(at), reason.into()),
+                    Err(reason) => batch.record_rejection(origin, Some(at), reason.into()),
                 }
             }
         }
@@ -152,7 +158,7 @@ impl Evaluator {
             }
         };
         // A replayed message has a note, and restarts its hop count.
-        let publish = queued.message.publish().filter(|_| cause.note.is_none());
+        let publish = queued.message.as_publish().filter(|_| cause.note.is_none());
         let carried = publish.as_ref().map_or(0, broker_bridge::carried_hops);
         let hops = cause.hops.max(carried);
         if hops >= HOPS_MAX {
@@ -162,11 +168,11 @@ impl Evaluator {
             ));
         }
         let note = feed.as_ref().map(|_| broker_bridge::DIRECT.to_owned());
-        let stamp = Stamp { note, hops: hops + 1, ..self.letters.key.stamp_after(cause) };
+        let stamp = Stamp { note, hops: hops + 1, ..self.dead_letters.key.derived_stamp(cause) };
         let message =
             message_of(template, row, &queued.message, (carried > 0).then_some(stamp.hops))?;
         let bytes = message.bytes();
-        row.keep(size_of::<Publication>()).map_err(|error| error.to_string())?;
+        row.charge_retained(size_of::<Publication>()).map_err(|error| error.to_string())?;
         outputs.publications.push((origin, Publication { feed, stamp, message }));
         Ok(bytes)
     }
@@ -179,7 +185,7 @@ pub fn with_sql_message<T>(
     node: &str,
     run: impl FnOnce(&broker_sql::Message<'_>) -> T,
 ) -> Option<T> {
-    let Publish { topic, payload, properties, .. } = message.publish()?;
+    let Publish { topic, payload, properties, .. } = message.as_publish()?;
     let user: Vec<_> = properties.user_properties.iter().collect();
     let lifetime = message.expires_at().0.saturating_sub(stamp.received_at.0).div_ceil(1_000);
     let message = broker_sql::Message {
@@ -190,9 +196,9 @@ pub fn with_sql_message<T>(
         qos: message.qos() as u8,
         retain: message.retain(),
         client_id: &stamp.client_id,
-        username: sent_name(stamp.username.as_deref()),
+        username: displayed_username(stamp.username.as_deref()),
         peer: stamp.address,
-        received_ms: wall_clock::of(stamp.received_at.0).cast_signed(),
+        received_ms: wall_clock::to_unix_ms(stamp.received_at.0).cast_signed(),
         node,
         node_id: stamp.node.0,
         properties: Properties {
@@ -219,7 +225,7 @@ fn message_of(
     let pairs = rendered.user_properties.iter().map(|(name, value)| (&**name, value.as_str()));
     let path = hops.map(|hops| broker_bridge::with_hops(&rendered.payload, None, hops));
     let pairs = path.iter().map(|path| (broker_bridge::PATH, path.as_str())).chain(pairs);
-    let pairs: Vec<_> = pairs.chain(cause.publish().as_ref().and_then(loop_guard)).collect();
+    let pairs: Vec<_> = pairs.chain(cause.as_publish().as_ref().and_then(loop_guard)).collect();
     let user_properties = UserProperties::from_pairs(&pairs);
     let publish = Publish {
         dup: false,

@@ -32,7 +32,7 @@ impl RuleMemory {
     }
 
     /// Blocks the thread until it may evaluate messages. The permit must not be held across an await.
-    pub(super) fn evaluation(&self) -> Option<SemaphorePermit<'_>> {
+    pub(super) fn evaluation_permit(&self) -> Option<SemaphorePermit<'_>> {
         block_on(unconstrained(self.evaluations.acquire())).ok()
     }
 
@@ -41,7 +41,7 @@ impl RuleMemory {
         Charge { memory: self, bytes }
     }
 
-    pub(super) fn is_spent(&self) -> bool {
+    pub(super) fn is_exhausted(&self) -> bool {
         self.batch_bytes.load(Relaxed) >= self.batch_bytes_max
     }
 }
@@ -55,10 +55,10 @@ impl Drop for Charge<'_> {
 #[test]
 fn evaluations_and_batches_of_all_rules_share_one_budget() {
     let memory = RuleMemory::new(Some(512 << 20));
-    let _permits = [(); 2].map(|()| memory.evaluation());
+    let _permits = [(); 2].map(|()| memory.evaluation_permit());
     assert!(memory.evaluations.try_acquire().is_err());
     let mut batches = Vec::from_iter((0..16).map(|_| memory.charge(4 << 20)));
-    assert!(memory.is_spent());
+    assert!(memory.is_exhausted());
     batches.pop();
-    assert!(!memory.is_spent());
+    assert!(!memory.is_exhausted());
 }

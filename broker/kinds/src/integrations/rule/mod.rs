@@ -65,14 +65,14 @@ impl Work for RuleWork {
     async fn run(&mut self, context: &Context) -> Result<(), Interruption> {
         let (work, spec, mut seed) = (&*self, &self.definition.spec, [0; 16]);
         Process::fill_random(&mut seed).map_err(|error| error.to_string())?;
-        let filler = Filler::of(context, spec);
+        let filler = Filler::for_rule(context, spec);
         if let Some(filler) = &filler {
             // A start such as `new` counts from now, even if the rule has to wait for its sink.
-            context.unless_stopped(filler.place()).await.transpose()?;
+            context.unless_stopped(filler.position()).await.transpose()?;
         }
         let evaluator = Evaluator {
             rule: self.definition.compile()?,
-            letters: DeadLetterWriter {
+            dead_letters: DeadLetterWriter {
                 key: context.health.key.clone(),
                 topic: spec.dead_letter_topic(),
             },
@@ -87,7 +87,7 @@ impl Work for RuleWork {
                 limits,
                 targets: evaluator.rule.actions.iter().map(|_| Target::default()).collect(),
                 evaluator,
-                trail: CrashMarker::open(&context.site.data_dir, &spec.name),
+                crash_marker: CrashMarker::open(&context.env.data_dir, &spec.name),
                 nodes: RefCell::default(),
                 dispatched_until: Cell::new(0),
             };
@@ -97,11 +97,11 @@ impl Work for RuleWork {
             tokio::select! {
                 result = running.serve() => result,
                 Some(never) = fill => match never {},
-                never = running.probe() => match never {},
+                never = running.probe_sinks() => match never {},
             }
         };
         let takes_turns = spec.ordered || filler.is_some();
-        context.as_member(takes_turns, serve).await
+        context.run_as_member(takes_turns, serve).await
     }
 }
 
@@ -153,7 +153,7 @@ struct Running<'a> {
     limits: Limits,
     /// One for each action.
     targets: Vec<Target>,
-    trail: CrashMarker,
+    crash_marker: CrashMarker,
     /// The names of the brokers that messages came from.
     nodes: RefCell<BTreeMap<NodeId, String>>,
     /// The highest message number in any dispatched batch.
@@ -166,13 +166,13 @@ impl Running<'_> {
         let (mut intake, mut under_way) = (PendingBatch::default(), FuturesUnordered::new());
         let mut stopped = std::pin::pin!(self.context.stopped());
         loop {
-            let is_spent = self.context.site.rule_memory.is_spent();
+            let is_spent = self.context.env.rule_memory.is_exhausted();
             let has_room = under_way.len() < if is_spent { 1 } else { self.limits.batches_max };
             tokio::select! {
                 biased;
                 () = &mut stopped => break,
                 Some(()) = under_way.next() => {}
-                batch = self.fill(&mut intake, has_room) => under_way.push(self.deliver(batch?)),
+                batch = self.fill_batch(&mut intake, has_room) => under_way.push(self.deliver(batch?)),
             }
             // Yield, or a long run of messages that produce no rows would starve the timers.
             tokio::task::coop::consume_budget().await;
@@ -182,16 +182,16 @@ impl Running<'_> {
     }
 
     /// Returns the batch when it is full or due, but only if `may_leave` is set. Cancel-safe.
-    async fn fill<'a>(
+    async fn fill_batch<'a>(
         &'a self,
         intake: &mut PendingBatch<'a>,
         may_leave: bool,
     ) -> Result<Batch, FeedError> {
         let Limits { messages_max, bytes_max, linger, .. } = self.limits;
         let PendingBatch { batch, charge, due, unread } = intake;
-        let (mut schemas, memory) = (None, &self.context.site.rule_memory);
+        let (mut schemas, memory) = (None, &self.context.env.rule_memory);
         let bytes_max =
-            || if memory.is_spent() { bytes_max.min(SMALL_BATCH_BYTES) } else { bytes_max };
+            || if memory.is_exhausted() { bytes_max.min(SMALL_BATCH_BYTES) } else { bytes_max };
         let has_room =
             |batch: &Batch| batch.messages.len() < messages_max && batch.bytes < bytes_max();
         let mut recharge = |batch_bytes: usize, unread: &VecDeque<Queued>| {
@@ -201,20 +201,21 @@ impl Running<'_> {
                 ));
         };
         while has_room(batch) {
-            while unread.front().is_some_and(|queued| self.is_for_successor(queued)) {
-                self.trail.rest();
+            while unread.front().is_some_and(|queued| self.is_for_newer_version(queued)) {
+                self.crash_marker.clear();
                 sleep(SUCCESSOR_POLL).await;
             }
             if !unread.is_empty() && schemas.is_none() {
-                schemas = self.schemas().await;
+                schemas = self.wait_for_schemas().await;
             }
             if let Some(first) = unread.pop_front() {
-                self.trail.rest();
-                let (_permit, end) = (memory.evaluation(), Instant::now() + EVALUATION_SLICE);
+                self.crash_marker.clear();
+                let (_permit, end) =
+                    (memory.evaluation_permit(), Instant::now() + EVALUATION_SLICE);
                 self.evaluate(batch, first, schemas.as_ref());
                 while has_room(batch)
                     && Instant::now() < end
-                    && let Some(queued) = unread.pop_front_if(|it| !self.is_for_successor(it))
+                    && let Some(queued) = unread.pop_front_if(|it| !self.is_for_newer_version(it))
                 {
                     self.evaluate(batch, queued, schemas.as_ref());
                 }
@@ -222,7 +223,7 @@ impl Running<'_> {
                 due.get_or_insert_with(|| Instant::now() + linger);
                 continue;
             }
-            self.trail.rest();
+            self.crash_marker.clear();
             let read = self.member.read(messages_max - batch.messages.len(), bytes_max());
             let read = match due.filter(|_| may_leave) {
                 Some(_) if linger.is_zero() => break,
@@ -234,7 +235,7 @@ impl Running<'_> {
             (*unread, schemas) = (read?.into(), None);
             recharge(batch.bytes, unread);
         }
-        self.trail.rest();
+        self.crash_marker.clear();
         if !may_leave {
             std::future::pending::<()>().await;
         }
@@ -247,13 +248,13 @@ impl Running<'_> {
 
     /// Adds a message to a batch. The caller must clear the crash marker before it waits.
     fn evaluate(&self, batch: &mut Batch, queued: Queued, schemas: Option<&Schemas>) {
-        let (site, mut nodes) = (&self.context.site, self.nodes.borrow_mut());
+        let (site, mut nodes) = (&self.context.env, self.nodes.borrow_mut());
         let node = nodes.entry(queued.stamp.node).or_insert_with_key(|node| site.name_of(*node));
         let now_ns = i64::try_from(wall_clock::now().as_nanos()).unwrap_or(i64::MAX);
-        let reading = if self.trail.begin(queued.number) {
+        let input = if self.crash_marker.try_mark(queued.number) {
             let (kind, topic) = (IntegrationKind::Rule.as_str(), queued.message.topic());
-            let readers = site.feeds.count_wanting(kind, topic);
-            Ok(site.readings.of(queued.number, queued.message.bytes(), readers))
+            let readers = site.feeds.count_matching(kind, topic);
+            Ok(site.parse_cache.shared_input(queued.number, queued.message.bytes(), readers))
         } else {
             Err(format!(
                 "the broker crashed {DEATHS_MAX} times while the rule evaluated this message: give \
@@ -261,42 +262,42 @@ impl Running<'_> {
             ))
         };
         let emqx_compatibility = site.emqx_compatibility;
-        self.evaluator.add(
+        self.evaluator.add_to_batch(
             batch,
             queued,
-            EvalContext { node, now_ns, reading, schemas, emqx_compatibility },
+            EvalContext { node, now_ns, input, schemas, emqx_compatibility },
         );
     }
 
     /// Whether the message belongs to a new `FROM` that another broker has declared first.
-    fn is_for_successor(&self, queued: &Queued) -> bool {
-        if self.evaluator.reads(queued) {
+    fn is_for_newer_version(&self, queued: &Queued) -> bool {
+        if self.evaluator.applies_to(queued) {
             return false;
         }
-        let (declared, own) = (self.context.site.feeds.specs(), self.context.health.key.feed());
+        let (declared, own) = (self.context.env.feeds.specs(), self.context.health.key.feed());
         let mut filters = declared.iter().filter(|it| it.name == own).flat_map(|it| &it.filters);
         filters.any(|filter| mqtt_protocol::topic::matches(filter, queued.message.topic()))
     }
 
     /// Checks the sinks and statements, so that the status reports faults before messages fail.
-    async fn probe(&self) -> Infallible {
-        let (mut problem, mut backoff) = (self.context.health.problem(), BACKOFF);
+    async fn probe_sinks(&self) -> Infallible {
+        let (mut problem, mut backoff) = (self.context.health.new_problem_slot(), BACKOFF);
         loop {
             let pause = if let Some(fault) = self.first_fault().await {
                 problem.set(fault);
-                backoff.pause()
+                backoff.next_delay()
             } else {
                 problem.clear();
                 backoff = BACKOFF;
                 PROBE_INTERVAL
             };
-            self.context.health.probed();
+            self.context.health.mark_probed();
             sleep(pause).await;
         }
     }
 
     async fn first_fault(&self) -> Option<String> {
-        if let Err(fault) = self.settled_schemas().await {
+        if let Err(fault) = self.applied_schemas().await {
             return Some(fault);
         }
         for action in &self.evaluator.rule.actions {

@@ -13,14 +13,14 @@ const KEPT_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 2;
 /// The state shared by all rules of a broker.
 pub(crate) struct ParseCache {
     /// Parsed messages that some rules have not evaluated yet.
-    kept: Mutex<Entries>,
+    entries: Mutex<Entries>,
     /// One permit, for the rule that writes large dead letters.
-    pub(super) letter_turns: Semaphore,
+    pub(super) dead_letter_permit: Semaphore,
 }
 
 impl Default for ParseCache {
     fn default() -> Self {
-        Self { kept: Mutex::default(), letter_turns: Semaphore::new(1) }
+        Self { entries: Mutex::default(), dead_letter_permit: Semaphore::new(1) }
     }
 }
 
@@ -33,12 +33,17 @@ struct Entries {
 
 impl ParseCache {
     /// Returns the shared parse state of a message that `readers` rules evaluate.
-    pub(super) fn of(&self, number: u64, payload_bytes: usize, readers: usize) -> Arc<SharedInput> {
+    pub(super) fn shared_input(
+        &self,
+        number: u64,
+        payload_bytes: usize,
+        readers: usize,
+    ) -> Arc<SharedInput> {
         let new = || Arc::new(SharedInput::new(payload_bytes, readers));
         if readers < 2 {
             return new();
         }
-        let Entries { waiting, bytes } = &mut *lock(&self.kept);
+        let Entries { waiting, bytes } = &mut *lock(&self.entries);
         let (reading, to_come) = waiting.remove(&number).unwrap_or_else(|| {
             let reading = new();
             *bytes += reading.bytes_max();
@@ -65,13 +70,13 @@ mod tests {
     #[test]
     fn rules_share_a_parsed_message_until_the_last_has_read_it_or_it_is_evicted() {
         let readings = ParseCache::default();
-        let first = readings.of(1, 100, 3);
-        assert!([2, 3].iter().all(|_| Arc::ptr_eq(&first, &readings.of(1, 100, 3))));
+        let first = readings.shared_input(1, 100, 3);
+        assert!([2, 3].iter().all(|_| Arc::ptr_eq(&first, &readings.shared_input(1, 100, 3))));
         assert_eq!(Arc::strong_count(&first), 1);
 
-        let large = readings.of(2, 1 << 20, 2);
+        let large = readings.shared_input(2, 1 << 20, 2);
         assert_eq!(Arc::strong_count(&large), 2);
-        readings.of(3, 1 << 20, 2);
+        readings.shared_input(3, 1 << 20, 2);
         assert_eq!(Arc::strong_count(&large), 1);
     }
 }

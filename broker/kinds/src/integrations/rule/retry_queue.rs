@@ -22,36 +22,36 @@ const UNANSWERED_TRIES: u8 = 10;
 #[derive(Default)]
 pub(super) struct TargetHistory {
     /// The number of rows accepted.
-    passes: u64,
+    successes: u64,
     /// The highest message number used as a probe since the last in-order success.
-    pub(super) scouted_until: u64,
+    pub(super) probed_until: u64,
     /// Messages up to this number had failed before a probe succeeded.
-    witnessed_until: u64,
+    confirmed_until: u64,
     /// The rows delivered as probes, by message number and row index.
-    passed: BTreeSet<(u64, u32)>,
+    delivered_probes: BTreeSet<(u64, u32)>,
 }
 
 impl TargetHistory {
     /// Records a probe's outcome. Returns whether it is a witness, or `None` to keep probing.
-    pub(super) fn scouted(&mut self, row: Origin, outcome: &Outcome) -> Option<bool> {
+    pub(super) fn record_probe(&mut self, row: Origin, outcome: &Outcome) -> Option<bool> {
         if matches!(outcome, Outcome::Retry(_)) {
             return Some(false);
         }
-        self.scouted_until = row.number;
+        self.probed_until = row.number;
         (*outcome == Outcome::Delivered).then(|| {
-            (self.passes, self.witnessed_until) = (self.passes + 1, row.number);
-            self.passed.insert((row.number, row.row))
+            (self.successes, self.confirmed_until) = (self.successes + 1, row.number);
+            self.delivered_probes.insert((row.number, row.row))
         })
     }
 
     /// Whether the row was already delivered as a probe.
-    pub(super) fn has_passed(&self, row: Origin) -> bool {
-        self.passed.contains(&(row.number, row.row))
+    pub(super) fn was_sent_as_probe(&self, row: Origin) -> bool {
+        self.delivered_probes.contains(&(row.number, row.row))
     }
 
-    fn pass(&mut self) {
-        self.passes += 1;
-        (self.scouted_until, self.witnessed_until) = (0, 0);
+    fn record_success(&mut self) {
+        self.successes += 1;
+        (self.probed_until, self.confirmed_until) = (0, 0);
     }
 }
 
@@ -69,11 +69,11 @@ pub(super) enum Attempt {
 pub(super) struct Progress {
     /// Whether a row was delivered or refused.
     pub(super) has_settled: bool,
-    pub(super) has_passed: bool,
+    pub(super) has_succeeded: bool,
     /// Why the target is currently unavailable.
     pub(super) fault: Option<String>,
     /// The first unresolved ambiguous failure.
-    pub(super) doubt: Option<AmbiguousError>,
+    pub(super) ambiguous: Option<AmbiguousError>,
 }
 
 pub(super) struct RetryQueue<T> {
@@ -81,28 +81,29 @@ pub(super) struct RetryQueue<T> {
     others: VecDeque<(Origin, T)>,
     refused: Vec<(Origin, Sensitive)>,
     /// Whether an attempt timed out.
-    pub(super) was_unanswered: bool,
+    pub(super) has_timed_out: bool,
 }
 
 impl<T> RetryQueue<T> {
     /// Skips the rows already delivered as probes.
     pub(super) fn new(mut rows: Vec<(Origin, T)>, evidence: &mut TargetHistory) -> Self {
-        if !evidence.passed.is_empty() {
+        if !evidence.delivered_probes.is_empty() {
             let last = rows.last().map_or(0, |(origin, _)| origin.number);
-            rows.retain(|(origin, _)| !evidence.has_passed(*origin));
-            evidence.passed.retain(|(number, _)| *number > last);
+            rows.retain(|(origin, _)| !evidence.was_sent_as_probe(*origin));
+            evidence.delivered_probes.retain(|(number, _)| *number > last);
         }
         let (suspects, refused) = Default::default();
-        Self { suspects, others: rows.into(), refused, was_unanswered: false }
+        Self { suspects, others: rows.into(), refused, has_timed_out: false }
     }
 
     /// Selects up to `count_max` rows for the next attempt; `None` when done.
-    pub(super) fn turn(&self, count_max: usize) -> Option<Attempt> {
-        let others = self.has_others().then(|| Attempt::Others(self.others.len().min(count_max)));
+    pub(super) fn next_attempt(&self, count_max: usize) -> Option<Attempt> {
+        let others =
+            self.has_non_suspects().then(|| Attempt::Others(self.others.len().min(count_max)));
         self.suspects.front().map(|_| Attempt::Suspect).or(others)
     }
 
-    pub(super) fn has_others(&self) -> bool {
+    pub(super) fn has_non_suspects(&self) -> bool {
         !self.others.is_empty()
     }
 
@@ -114,14 +115,19 @@ impl<T> RetryQueue<T> {
     }
 
     /// Whether the oldest suspect has failed so often that other rows may overtake it.
-    pub(super) fn wants_witness(&self, doubt: &AmbiguousError, evidence: &TargetHistory) -> bool {
+    pub(super) fn needs_probe(
+        &self,
+        uncertainty: &AmbiguousError,
+        evidence: &TargetHistory,
+    ) -> bool {
         self.suspects.front().is_some_and(|(_, detector)| {
-            detector.needs_witness(evidence.passes) && detector.failures() >= self.tries(doubt) - 1
+            detector.needs_other_success(evidence.successes)
+                && detector.failures() >= self.attempts_max(uncertainty) - 1
         })
     }
 
-    const fn tries(&self, doubt: &AmbiguousError) -> u8 {
-        match (self.was_unanswered, doubt.is_firm) {
+    const fn attempts_max(&self, uncertainty: &AmbiguousError) -> u8 {
+        match (self.has_timed_out, uncertainty.is_deterministic) {
             (true, _) => UNANSWERED_TRIES,
             (false, true) => FIRM_TRIES,
             (false, false) => CHANCE_TRIES,
@@ -129,7 +135,7 @@ impl<T> RetryQueue<T> {
     }
 
     /// Applies one outcome for each row of the attempt.
-    pub(super) fn settle(
+    pub(super) fn apply_outcomes(
         &mut self,
         turn: Attempt,
         outcomes: Vec<Outcome>,
@@ -141,15 +147,16 @@ impl<T> RetryQueue<T> {
                 self.others.drain(..count).map(|row| (row, PoisonDetector::default())).collect()
             }
         };
-        let has_passed = outcomes.contains(&Outcome::Delivered);
-        if has_passed {
-            evidence.pass();
+        let has_succeeded = outcomes.contains(&Outcome::Delivered);
+        if has_succeeded {
+            evidence.record_success();
         }
-        let mut progress = Progress { has_settled: has_passed, has_passed, ..Progress::default() };
+        let mut progress =
+            Progress { has_settled: has_succeeded, has_succeeded, ..Progress::default() };
         let mut again = Vec::new();
         for ((row, mut detector), outcome) in sent.into_iter().zip(outcomes) {
             let is_doubted = matches!(outcome, Outcome::Doubted(_));
-            match self.verdict(row.0, &mut detector, outcome, evidence, &mut progress) {
+            match self.classify_outcome(row.0, &mut detector, outcome, evidence, &mut progress) {
                 Some(refusal) => self.refused.extend(refusal.map(|reason| (row.0, reason))),
                 None if turn == Attempt::Suspect => self.suspects.push_front((row, detector)),
                 None if is_doubted => self.suspects.push_back((row, detector)),
@@ -161,7 +168,7 @@ impl<T> RetryQueue<T> {
     }
 
     /// `None`: retry the row. Otherwise it is finished, with the reason if it was rejected.
-    fn verdict(
+    fn classify_outcome(
         &mut self,
         row: Origin,
         detector: &mut PoisonDetector,
@@ -169,7 +176,7 @@ impl<T> RetryQueue<T> {
         evidence: &TargetHistory,
         progress: &mut Progress,
     ) -> Option<Option<Sensitive>> {
-        let doubt = match outcome {
+        let uncertainty = match outcome {
             Outcome::Delivered => return Some(None),
             Outcome::Refused(reason) => {
                 progress.has_settled = true;
@@ -180,24 +187,25 @@ impl<T> RetryQueue<T> {
                 progress.fault.get_or_insert_with(|| fault.to_string());
                 return None;
             }
-            Outcome::Doubted(doubt) => doubt,
+            Outcome::Doubted(uncertainty) => uncertainty,
         };
         if *detector == PoisonDetector::default()
-            && (doubt.is_singled_out || doubt.is_firm && row.number <= evidence.witnessed_until)
+            && (uncertainty.is_isolated
+                || uncertainty.is_deterministic && row.number <= evidence.confirmed_until)
         {
             *detector = PoisonDetector::WITNESSED;
         }
-        detector.fail(evidence.passes);
-        if !detector.is_proved(self.tries(&doubt)) {
-            progress.doubt.get_or_insert(doubt);
+        detector.record_failure(evidence.successes);
+        if !detector.is_poison(self.attempts_max(&uncertainty)) {
+            progress.ambiguous.get_or_insert(uncertainty);
             return None;
         }
-        if !doubt.is_firm {
+        if !uncertainty.is_deterministic {
             // The witness may have succeeded by chance, so it counts against only one suspect.
             self.suspects.iter_mut().for_each(|(_, other)| *other = PoisonDetector::default());
         }
         progress.has_settled = true;
-        Some(Some(doubt.reason))
+        Some(Some(uncertainty.reason))
     }
 
     pub(super) fn undelivered(self) -> Undelivered {

@@ -19,7 +19,7 @@ use broker_integration_spec::RuleRecord;
 use broker_sql::Query;
 use tokio::time::sleep;
 
-use crate::integrations::streams::{in_words, next_of};
+use crate::integrations::streams::{describe_error, resume_position};
 use crate::integrations::thread::{BACKOFF, Context};
 
 /// The queue is filled up to this size, which keeps a rule's batches busy.
@@ -56,67 +56,68 @@ struct Capacity {
 
 impl<'a> Filler<'a> {
     /// `None` for a rule without a stream.
-    pub(super) fn of(context: &'a Context, spec: &'a RuleSpec) -> Option<Self> {
+    pub(super) fn for_rule(context: &'a Context, spec: &'a RuleSpec) -> Option<Self> {
         let (source, feed) = (spec.stream.as_ref()?, context.health.key.feed());
-        let (state, streams) = (context.site.meta.state(), context.site.feeds.streams());
+        let (state, streams) = (context.env.raft.state(), context.env.feeds.streams());
         Some(Self { context, spec, source, feed, state, streams })
     }
 
     /// The feed's stream position, which is reset if the configured start has changed.
-    pub(super) async fn place(&self) -> Result<FeedPosition, String> {
+    pub(super) async fn position(&self) -> Result<FeedPosition, String> {
         let RuleStream { name: stream, start } = self.source;
-        let stored = || self.state.feeds().place(&self.feed);
-        let is_own = |place: &FeedPosition| place.stream == *stream && place.start == *start;
-        let (from, meta) = (stored(), &self.context.site.meta);
+        let stored = || self.state.feeds().stream_position(&self.feed);
+        let is_own =
+            |position: &FeedPosition| position.stream == *stream && position.start == *start;
+        let (from, raft) = (stored(), &self.context.env.raft);
         if !from.as_ref().is_some_and(is_own)
-            && let Some(serial) = self.serial()
-            && from.as_ref().is_none_or(|place| place.serial < serial)
+            && let Some(serial) = self.policy_serial()
+            && from.as_ref().is_none_or(|position| position.serial < serial)
         {
             let last_id = self.streams.store().bounds(stream).map_or(0, |it| it.last_id);
-            let least_id = self.state.time().least_id(self.source.start(), meta.now());
+            let least_id = self.state.time().start_id(self.source.start(), raft.now());
             let least_id = least_id.unwrap_or(last_id + 1);
             let (stream, start) = (stream.clone(), start.clone());
             let to = FeedPosition { stream, start, serial, least_id, next: None };
             self.commit(FeedFill { from, to, missed: 0, messages: Vec::new() })
                 .await
-                .map_err(in_words)?;
+                .map_err(describe_error)?;
         }
         stored().filter(is_own).ok_or_else(|| "the rule's start position is changing".to_owned())
     }
 
     /// The serial of this broker's records, if they still have this start.
-    fn serial(&self) -> Option<u64> {
-        let policy = Arc::clone(&self.context.site.meta.policy().borrow().policy);
+    fn policy_serial(&self) -> Option<u64> {
+        let policy = Arc::clone(&self.context.env.raft.policy().borrow().policy);
         let RuleRecord(newest) = policy.get(&self.spec.name)?;
         (newest.stream == self.spec.stream).then(|| policy.serial())
     }
 
     /// Queues the messages that match `query`, until the future is dropped.
     pub(super) async fn run(&self, query: &Query) -> Infallible {
-        let (mut problem, mut backoff) = (self.context.health.problem(), BACKOFF);
+        let (mut problem, mut backoff) = (self.context.health.new_problem_slot(), BACKOFF);
         loop {
-            match self.step(query, || problem.clear()).await {
+            match self.enqueue_window(query, || problem.clear()).await {
                 Ok(()) => backoff = BACKOFF,
                 Err(reason) => {
                     problem.set(reason);
-                    sleep(backoff.pause()).await;
+                    sleep(backoff.next_delay()).await;
                 }
             }
         }
     }
 
     /// Queues one window. It calls `is_well` before it waits for messages.
-    async fn step(&self, query: &Query, is_well: impl FnOnce()) -> Result<(), String> {
-        let (room, name) = (self.room().await, &self.source.name);
-        let from = self.place().await?;
-        let next = next_of(self.streams.store(), &from);
+    async fn enqueue_window(&self, query: &Query, is_well: impl FnOnce()) -> Result<(), String> {
+        let (room, name) = (self.free_capacity().await, &self.source.name);
+        let from = self.position().await?;
+        let next = resume_position(self.streams.store(), &from);
         let (incarnation, first) = next.ok_or_else(|| format!("there is no stream {name:?}"))?;
         is_well();
-        let Some((kept, pages)) = self.pages(incarnation, first).await else { return Ok(()) };
+        let Some((kept, pages)) = self.read_pages(incarnation, first).await else { return Ok(()) };
         let mut end = pages.last().map_or(kept, Page::end);
         let (mut messages, mut bytes) = (Vec::new(), 0);
         let items = pages.iter().flat_map(Page::iter);
-        for item in items.filter(|it| it.id >= from.least_id && query.reads(it.topic())) {
+        for item in items.filter(|it| it.id >= from.least_id && query.matches_topic(it.topic())) {
             let stamp = item.stamp();
             let names = stamp.client_id.len() + stamp.username.as_ref().map_or(0, String::len);
             bytes += (item.bytes() + names + STAMP_BYTES) as u64;
@@ -144,7 +145,7 @@ impl<'a> Filler<'a> {
         Ok(())
     }
 
-    async fn room(&self) -> Capacity {
+    async fn free_capacity(&self) -> Capacity {
         let (limits, mut pauses) = (self.spec.queue, ROOM_POLL);
         loop {
             let lag = self.state.feeds().lag(&self.feed).unwrap_or_default();
@@ -158,22 +159,22 @@ impl<'a> Filler<'a> {
             if messages > 0 && bytes > 0 && lag.bytes < QUEUE_BYTES {
                 return Capacity { messages, bytes };
             }
-            sleep(pauses.pause()).await;
+            sleep(pauses.next_delay()).await;
         }
     }
 
     /// Waits for a page, and adds the following pages already loaded. Also returns the first
     /// offset, which retention may have advanced. `None` if the stream was deleted.
-    async fn pages(&self, incarnation: u64, mut offset: u64) -> Option<(u64, Vec<Page>)> {
+    async fn read_pages(&self, incarnation: u64, mut offset: u64) -> Option<(u64, Vec<Page>)> {
         let name = &self.source.name;
         let page = loop {
-            match self.streams.follow(name, offset).await {
+            match self.streams.read_or_wait(name, offset).await {
                 Read::Page(page) => break page,
                 Read::Overtaken(next) => offset = next,
                 Read::End | Read::Loading | Read::Gone => return None,
             }
         };
-        let now = self.context.site.meta.now();
+        let now = self.context.env.raft.now();
         let behind = |page: &Page| match self.streams.store().read(name, page.end(), now) {
             Read::Page(page) => Some(page),
             _ => None,

@@ -79,7 +79,7 @@ pub enum TemplatePurpose {
 
 impl TemplatePurpose {
     /// Whether its requests have this placeholder.
-    pub fn has(self, name: &str) -> bool {
+    pub fn has_placeholder(self, name: &str) -> bool {
         OF_CLIENT.contains(&name)
             || match self {
                 Self::Authentication => name == "password",
@@ -96,7 +96,7 @@ impl TemplatePurpose {
     pub fn render(self, text: &str, value: impl Fn(&str) -> String) -> Result<String, &str> {
         replace_placeholders(text, |name| match name {
             "$" => Ok("$".to_owned()),
-            _ if self.has(name) => Ok(value(name)),
+            _ if self.has_placeholder(name) => Ok(value(name)),
             _ => Err(name),
         })
     }

@@ -21,7 +21,7 @@ pub use http_template::{
 };
 pub use jwt_http::{HttpRequest, HttpResponse, HttpSource, JwtSource, TokenFrom};
 pub use ldap::{GroupNames, LdapFlavor, LdapSource};
-pub(crate) use validate::sources;
+pub(crate) use validate::validate_providers;
 pub use validate::{SERVICE_ACCOUNT_PROVIDER, SOURCES_MAX};
 
 use crate::listener::CertificateUsername;
@@ -69,7 +69,7 @@ pub struct RawProvider {
     /// Client certificates issued by an external CA.
     pub certificates: Option<CertificateSource>,
     /// A mosquitto-go-auth password file.
-    pub file: Option<FileSource>,
+    pub file: Option<FileProvider>,
     /// A web service that was written for EMQX.
     pub http_template: Option<HttpTemplate>,
     /// Accepts every client without checking a password, unless it uses a built-in user's name.
@@ -146,7 +146,7 @@ pub enum ProviderKind {
     /// Client certificates issued by an external CA.
     Certificates(CertificateSource),
     /// A mosquitto-go-auth password file.
-    File(FileSource),
+    File(FileProvider),
     /// A web service that was written for EMQX.
     HttpTemplate(HttpTemplate),
     /// Every username, without a password check.
@@ -196,7 +196,7 @@ pub struct CertificateSource {
 /// `[authentication.file]`: a mosquitto-go-auth password file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub struct FileSource {
+pub struct FileProvider {
     /// The file, with one `name:hash` per line.
     pub path: PathBuf,
     /// The salt encoding of `PBKDF2$` hashes.

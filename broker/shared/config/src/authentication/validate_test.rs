@@ -63,8 +63,8 @@ fn a_refusal_names_the_key_and_no_secret() {
         ("certificates = {}", "certificates.ca_file"),
         ("certificates.ca_file = '/ca'", "certificates"),
     ] {
-        let error = sources(&[raw(text)], &[]).unwrap_err();
-        assert_eq!(error.mistake.path.to_string(), key, "{text}");
+        let error = validate_providers(&[raw(text)], &[]).unwrap_err();
+        assert_eq!(error.error.path.to_string(), key, "{text}");
         assert!(!error.to_string().contains("hunter2"));
     }
 }
@@ -73,9 +73,9 @@ fn a_refusal_names_the_key_and_no_secret() {
 fn providers_are_limited_in_number_and_have_unique_names() {
     let named = |n: usize| RawProvider { name: format!("s{n}"), ..raw("redis.address = 'r'") };
     let many: Vec<_> = (0..=SOURCES_MAX).map(named).collect();
-    assert!(sources(&many[1..], &[]).is_ok());
-    assert!(sources(&many, &[]).is_err());
-    assert!(sources(&[named(1), named(1)], &[]).is_err());
+    assert!(validate_providers(&many[1..], &[]).is_ok());
+    assert!(validate_providers(&many, &[]).is_err());
+    assert!(validate_providers(&[named(1), named(1)], &[]).is_err());
 }
 
 #[test]

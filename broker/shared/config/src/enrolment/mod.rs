@@ -12,7 +12,7 @@ pub use tokens::{TokenFileError, TokenLine, TokenSecret, token_lines};
 use crate::error::ConfigError;
 use crate::key_path::{KeyPath, Step};
 use crate::raw::{RawConfig, is_default};
-use crate::validate::{named, range};
+use crate::validate::{check_path, check_range};
 
 /// Ten years.
 const LIFETIME_SECONDS_MAX: u32 = 87_600 * 3_600;
@@ -101,11 +101,11 @@ impl Default for EnrolmentLimits {
 }
 
 /// Validates `[enrolment]`.
-pub(crate) fn enrolment(raw: &RawConfig) -> Result<Option<Enrolment>, ConfigError> {
+pub(crate) fn validate_enrolment(raw: &RawConfig) -> Result<Option<Enrolment>, ConfigError> {
     let Some(table) = &raw.enrolment else { return Ok(None) };
     let at = KeyPath::from("enrolment");
-    named(at.join("ca_certificate"), Some(&table.ca_certificate), "a PEM file")?;
-    named(at.join("ca_key"), Some(&table.ca_key), "a PEM file")?;
+    check_path(at.join("ca_certificate"), Some(&table.ca_certificate), "a PEM file")?;
+    check_path(at.join("ca_key"), Some(&table.ca_key), "a PEM file")?;
     if table.factory_crl_file.is_some() && table.factory_ca_file.is_none() {
         let expected = "the CA that signs factory_crl_file";
         return Err(ConfigError::Empty { path: at.join("factory_ca_file"), expected });
@@ -114,7 +114,7 @@ pub(crate) fn enrolment(raw: &RawConfig) -> Result<Option<Enrolment>, ConfigErro
         let path = at.join("names").join(Step::Index(index));
         return Err(ConfigError::Empty { path, expected: "a name, or a pattern like pump-*" });
     }
-    range("enrolment.lifetime_seconds", table.lifetime_seconds, 3_600, LIFETIME_SECONDS_MAX)?;
+    check_range("enrolment.lifetime_seconds", table.lifetime_seconds, 3_600, LIFETIME_SECONDS_MAX)?;
     table.proxy().validate("enrolment.trusted_proxies")?;
     let limits = &table.limits;
     for (key, value, max) in [
@@ -123,7 +123,7 @@ pub(crate) fn enrolment(raw: &RawConfig) -> Result<Option<Enrolment>, ConfigErro
         ("per_second", limits.per_second, 10_000),
         ("connections", limits.connections, CONNECTIONS_MAX),
     ] {
-        range(at.join("limits").join(key), value, 1, max)?;
+        check_range(at.join("limits").join(key), value, 1, max)?;
     }
     Ok(Some(table.clone()))
 }

@@ -55,7 +55,7 @@ pub fn token_lines(text: &str) -> Result<Vec<TokenLine<'_>>, TokenFileError> {
         let wrong = |advice: String| TokenFileError { line: number, advice };
         let mut words = text.split_whitespace().take_while(|word| !word.starts_with('#'));
         let Some(token) = words.next() else { continue };
-        let line = line(number, token, words).map_err(|advice| wrong(advice.to_owned()))?;
+        let line = parse_line(number, token, words).map_err(|advice| wrong(advice.to_owned()))?;
         if let Some(first) = seen.insert(line.secret, number) {
             return Err(wrong(format!("line {first} has the same token: remove one of them")));
         }
@@ -70,12 +70,12 @@ pub fn token_lines(text: &str) -> Result<Vec<TokenLine<'_>>, TokenFileError> {
     Ok(lines)
 }
 
-fn line<'a>(
+fn parse_line<'a>(
     number: usize,
     token: &'a str,
     options: impl Iterator<Item = &'a str>,
 ) -> Result<TokenLine<'a>, &'static str> {
-    let secret = secret(token)?;
+    let secret = parse_secret(token)?;
     let (mut names, mut expires_at, mut is_single_use) = (None, None, false);
     for option in options {
         match option.split_once('=') {
@@ -99,7 +99,7 @@ fn line<'a>(
     Ok(TokenLine { number, secret, names, expires_at, is_single_use })
 }
 
-fn secret(token: &str) -> Result<TokenSecret<'_>, &'static str> {
+fn parse_secret(token: &str) -> Result<TokenSecret<'_>, &'static str> {
     if token.starts_with("name=") || token.starts_with("expires=") {
         return Err("the token is missing: it must start the line");
     }

@@ -24,12 +24,12 @@ impl TryFrom<&RawConfig> for Integrations {
 
     fn try_from(raw: &RawConfig) -> Result<Self, EntryError> {
         let is_alone = raw.cluster.is_none();
-        list("rule", raw.rules.iter().map(|rule| &rule.name), is_alone)?;
-        list("sink", raw.sinks.iter().map(|sink| &sink.name), is_alone)?;
-        list("bridge", raw.bridges.iter().map(|bridge| &bridge.name), is_alone)?;
-        list("schema", raw.schemas.iter().map(|schema| &schema.name), is_alone)?;
-        list("extension", raw.extensions.iter().map(|extension| &extension.name), is_alone)?;
-        list("stream", raw.streams.iter().map(|stream| &stream.name), is_alone)?;
+        check_list("rule", raw.rules.iter().map(|rule| &rule.name), is_alone)?;
+        check_list("sink", raw.sinks.iter().map(|sink| &sink.name), is_alone)?;
+        check_list("bridge", raw.bridges.iter().map(|bridge| &bridge.name), is_alone)?;
+        check_list("schema", raw.schemas.iter().map(|schema| &schema.name), is_alone)?;
+        check_list("extension", raw.extensions.iter().map(|extension| &extension.name), is_alone)?;
+        check_list("stream", raw.streams.iter().map(|stream| &stream.name), is_alone)?;
         raw.streams.iter().try_for_each(crate::StreamSpec::validate)?;
         raw.extensions.iter().try_for_each(crate::ExtensionSpec::validate)?;
         raw.rules.iter().try_for_each(RuleSpec::validate)?;
@@ -46,7 +46,7 @@ impl TryFrom<&RawConfig> for Integrations {
     }
 }
 
-fn list<'a>(
+fn check_list<'a>(
     kind: &'static str,
     entries: impl Iterator<Item = &'a String>,
     is_alone: bool,
@@ -54,7 +54,9 @@ fn list<'a>(
     let mut names = BTreeSet::new();
     for name in entries {
         let need = |holds, key, advice: &str| {
-            Table::default().need(holds, key, advice).map_err(|mistake| mistake.of(kind, name))
+            Table::default()
+                .require(holds, key, advice)
+                .map_err(|mistake| mistake.for_entry(kind, name))
         };
         let advice = "remove it; in a cluster use MqttRule, MqttSink, MqttBridge, MqttSchema, \
             MqttExtension and MqttStream";
@@ -72,26 +74,26 @@ impl RuleSpec {
     /// # Errors
     /// Returns the first invalid key.
     pub fn validate(&self) -> Result<(), EntryError> {
-        self.check().map_err(|mistake| mistake.of("rule", &self.name))
+        self.check().map_err(|mistake| mistake.for_entry("rule", &self.name))
     }
 
     fn check(&self) -> Checked {
         let table = Table::default();
-        table.name(&self.name)?;
-        table.need(
+        table.check_name(&self.name)?;
+        table.require(
             !self.sql.trim().is_empty(),
             "sql",
             "write a query, such as SELECT * FROM \"a/#\"",
         )?;
         let advice = format!("specify 1 to {ACTIONS_MAX} republish, sink or bridge actions");
-        table.need((1..=ACTIONS_MAX).contains(&self.actions.len()), "actions", &advice)?;
+        table.require((1..=ACTIONS_MAX).contains(&self.actions.len()), "actions", &advice)?;
         for (index, action) in self.actions.iter().enumerate() {
             if let ActionSpec::Sink(sink) = action {
-                table.item("actions", index).inner("sink").header_names(sink.headers.keys())?;
+                table.item("actions", index).subtable("sink").check_headers(sink.headers.keys())?;
             }
         }
-        self.stream.iter().try_for_each(|stream| stream.check(&table.inner("stream")))?;
-        table.queue(&self.queue, &self.dead_letter_topic())
+        self.stream.iter().try_for_each(|stream| stream.check(&table.subtable("stream")))?;
+        table.check_queue(&self.queue, &self.dead_letter_topic())
     }
 }
 
@@ -101,17 +103,17 @@ impl SinkSpec {
     /// # Errors
     /// Returns the first invalid key.
     pub fn validate(&self) -> Result<(), EntryError> {
-        self.check().map_err(|mistake| mistake.of("sink", &self.name))
+        self.check().map_err(|mistake| mistake.for_entry("sink", &self.name))
     }
 
     fn check(&self) -> Checked {
         let table = Table::default();
-        table.name(&self.name)?;
-        table.range("connections_max", Some(self.connections_max), 1, 256)?;
-        table.range("timeout_milliseconds", Some(self.timeout_milliseconds), 1, 600_000)?;
-        table.range("batch.messages_max", Some(self.batch.messages_max), 1, 10_000)?;
-        table.range("batch.bytes_max", Some(self.batch.bytes_max), 1_024, BATCH_BYTES_MAX)?;
-        table.range(
+        table.check_name(&self.name)?;
+        table.check_range("connections_max", Some(self.connections_max), 1, 256)?;
+        table.check_range("timeout_milliseconds", Some(self.timeout_milliseconds), 1, 600_000)?;
+        table.check_range("batch.messages_max", Some(self.batch.messages_max), 1, 10_000)?;
+        table.check_range("batch.bytes_max", Some(self.batch.bytes_max), 1_024, BATCH_BYTES_MAX)?;
+        table.check_range(
             "batch.linger_milliseconds",
             Some(self.batch.linger_milliseconds),
             0,
@@ -121,15 +123,15 @@ impl SinkSpec {
             let advice = "set exactly one of postgresql, mysql, redis, kafka and http";
             return Err(KeyError::new("its target", advice));
         };
-        let table = table.inner(kind.name());
+        let table = table.subtable(kind.name());
         match target {
             SinkTarget::Postgresql(sql) | SinkTarget::Mysql(sql) => {
-                table.database(&sql.address, &sql.database, sql.username.as_ref())?;
-                table.tls(&sql.tls)
+                table.check_database(&sql.address, &sql.database, sql.username.as_ref())?;
+                table.check_tls(&sql.tls)
             }
-            SinkTarget::Redis(redis) => table.redis_servers(redis),
-            SinkTarget::Kafka(kafka) => table.kafka(kafka),
-            SinkTarget::Http(http) => table.webhook(http),
+            SinkTarget::Redis(redis) => table.check_redis_servers(redis),
+            SinkTarget::Kafka(kafka) => table.check_kafka(kafka),
+            SinkTarget::Http(http) => table.check_webhook(http),
         }
     }
 }
@@ -139,60 +141,68 @@ fn is_host(address: &str) -> bool {
 }
 
 impl Table {
-    pub(crate) fn name(&self, name: &str) -> Checked {
+    pub(crate) fn check_name(&self, name: &str) -> Checked {
         let advice = format!("use 1 to {NAME_BYTES_MAX} bytes without +, # and control characters");
-        self.need(name.len() <= NAME_BYTES_MAX && wildcards(name) == Some(0), "name", &advice)
+        self.require(name.len() <= NAME_BYTES_MAX && wildcards(name) == Some(0), "name", &advice)
     }
 
-    pub(super) fn topic(&self, key: &'static str, topic: &str) -> Checked {
-        self.need(
+    pub(super) fn check_topic(&self, key: &'static str, topic: &str) -> Checked {
+        self.require(
             wildcards(topic) == Some(0),
             key,
             "must be a topic of 1 to 1024 bytes without + or #",
         )
     }
 
-    pub(super) fn queue(&self, queue: &QueueSpec, dead_letter_topic: &str) -> Checked {
-        self.need(queue.bytes_max >= 1_024, "queue.bytes_max", "use at least 1024")?;
-        self.range("queue.messages_max", Some(queue.messages_max), 1, QUEUED_MESSAGES_MAX)?;
-        self.topic("dead_letter_topic", dead_letter_topic)?;
+    pub(super) fn check_queue(&self, queue: &QueueSpec, dead_letter_topic: &str) -> Checked {
+        self.require(queue.bytes_max >= 1_024, "queue.bytes_max", "use at least 1024")?;
+        self.check_range("queue.messages_max", Some(queue.messages_max), 1, QUEUED_MESSAGES_MAX)?;
+        self.check_topic("dead_letter_topic", dead_letter_topic)?;
         let advice = "must not start with $";
-        self.need(!dead_letter_topic.starts_with('$'), "dead_letter_topic", advice)
+        self.require(!dead_letter_topic.starts_with('$'), "dead_letter_topic", advice)
     }
 
-    pub(super) fn addresses(
+    pub(super) fn check_addresses(
         &self,
         all: &[String],
         is_valid: fn(&str) -> bool,
         form: &str,
     ) -> Checked {
         let holds = (1..=ADDRESSES_MAX).contains(&all.len()) && all.iter().all(|a| is_valid(a));
-        self.need(holds, "address", &format!("specify 1 to {ADDRESSES_MAX} addresses, each {form}"))
+        self.require(
+            holds,
+            "address",
+            &format!("specify 1 to {ADDRESSES_MAX} addresses, each {form}"),
+        )
     }
 
-    fn kafka(&self, kafka: &KafkaSink) -> Checked {
-        self.addresses(&kafka.addresses, is_host, "host or host:port")?;
+    fn check_kafka(&self, kafka: &KafkaSink) -> Checked {
+        self.check_addresses(&kafka.addresses, is_host, "host or host:port")?;
         let is_pair = kafka.username.is_some() == kafka.password.is_some();
-        self.need(is_pair, "username", "set both username and password, or neither")?;
-        self.range("request_bytes_max", kafka.request_bytes_max, 1_024, BATCH_BYTES_MAX)?;
-        self.tls(&kafka.tls)
+        self.require(is_pair, "username", "set both username and password, or neither")?;
+        self.check_range("request_bytes_max", kafka.request_bytes_max, 1_024, BATCH_BYTES_MAX)?;
+        self.check_tls(&kafka.tls)
     }
 
-    fn webhook(&self, http: &HttpSink) -> Checked {
+    fn check_webhook(&self, http: &HttpSink) -> Checked {
         let advice = "move the placeholders to the path of the rule's action";
-        self.need(!http.url.contains("${"), "url", advice)?;
-        self.need(!http.url.contains('#'), "url", "remove the fragment")?;
-        self.url("url", Some(&http.url), &http.tls)?;
-        self.need(
+        self.require(!http.url.contains("${"), "url", advice)?;
+        self.require(!http.url.contains('#'), "url", "remove the fragment")?;
+        self.check_url("url", Some(&http.url), &http.tls)?;
+        self.require(
             !http.json_array || http.lines.is_none(),
             "lines",
             "batch either as lines or as a JSON array",
         )?;
         let has_user = http.username.is_some();
-        self.need(has_user || http.password.is_none(), "username", "is required with a password")?;
+        self.require(
+            has_user || http.password.is_none(),
+            "username",
+            "is required with a password",
+        )?;
         let advice = "set either a token or a username";
-        self.need(!has_user || http.bearer_token.is_none(), "bearer_token", advice)?;
-        self.header_names(http.headers.keys())?;
-        self.tls(&http.tls)
+        self.require(!has_user || http.bearer_token.is_none(), "bearer_token", advice)?;
+        self.check_headers(http.headers.keys())?;
+        self.check_tls(&http.tls)
     }
 }

@@ -7,7 +7,7 @@ use crate::{assert_refused, compile, message, request, spec, with};
 
 fn sent(action: &str, payload: &str) -> Result<String, String> {
     let rows =
-        compile(&spec(action)).unwrap().trial(&message(payload), &Context::default()).unwrap();
+        compile(&spec(action)).unwrap().dry_run(&message(payload), &Context::default()).unwrap();
     rows[0].actions[0].clone().map_err(|error| error.to_string())
 }
 
@@ -136,9 +136,9 @@ fn a_dry_run_needs_no_sink() {
         ("body = 'a'", "POST\na"),
     ] {
         let rule =
-            Rule::compile_for_trial(&spec(&format!("sink = {{ name = 's', {keys} }}")), |_| None)
+            Rule::compile_for_dry_run(&spec(&format!("sink = {{ name = 's', {keys} }}")), |_| None)
                 .unwrap();
-        let rows = rule.trial(&message("{}"), &Context::default()).unwrap();
+        let rows = rule.dry_run(&message("{}"), &Context::default()).unwrap();
         assert_eq!(rows[0].actions, [Ok(expected.to_owned())]);
     }
 }
@@ -147,10 +147,10 @@ fn a_dry_run_needs_no_sink() {
 fn a_sample_event_gets_its_client_and_its_payload_overrides_made_up_fields() {
     let sql = r#"SELECT clientid, reason, proto_ver FROM "$events/client/disconnected""#.into();
     let rule = broker_config::RuleSpec { sql, ..Default::default() };
-    let rule = Rule::compile_for_trial(&rule, |_| None).unwrap();
+    let rule = Rule::compile_for_dry_run(&rule, |_| None).unwrap();
     let (topic, given) = (&*rule.sample_topic(), message(r#"{"reason": "kicked"}"#));
     let sample = broker_sql::Message { topic, client_id: "c", ..given };
-    let trial = rule.try_sample(&sample, &Context::default()).unwrap();
+    let trial = rule.run_sample(&sample, &Context::default()).unwrap();
     assert_eq!(trial.rows[0].text, r#"{"clientid":"c","reason":"kicked","proto_ver":5}"#);
-    assert!(trial.passes() && !rule.try_sample(&given, &Context::default()).unwrap().passes());
+    assert!(trial.passes() && !rule.run_sample(&given, &Context::default()).unwrap().passes());
 }

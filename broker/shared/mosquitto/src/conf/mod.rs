@@ -79,43 +79,43 @@ pub struct Line {
 
 /// Reads the main file and its includes. Returns the valid lines and all errors.
 pub fn read(path: &str, source: &mut dyn ConfSource) -> (Vec<Line>, ConfErrors) {
-    let mut reader = Reader { source, lines: Vec::new(), faults: Vec::new(), files: 0 };
-    reader.file(path, None);
-    (reader.lines, ConfErrors(reader.faults))
+    let mut reader = Reader { source, lines: Vec::new(), errors: Vec::new(), files: 0 };
+    reader.read_file(path, None);
+    (reader.lines, ConfErrors(reader.errors))
 }
 
 struct Reader<'a> {
     source: &'a mut dyn ConfSource,
     lines: Vec<Line>,
-    faults: Vec<ConfError>,
+    errors: Vec<ConfError>,
     files: usize,
 }
 
 impl Reader<'_> {
     /// `included` is the position of the `include_dir` line; `None` for the main file.
-    fn file(&mut self, path: &str, included: Option<&Position>) {
+    fn read_file(&mut self, path: &str, included: Option<&Position>) {
         let number = self.files;
         self.files += 1;
         let text = match self.source.read(path) {
             Ok(text) => text,
             Err(reason) => {
                 let (at, path) = (included.cloned(), path.to_owned());
-                return self.faults.push(ConfError::Unreadable { at, path, reason });
+                return self.errors.push(ConfError::Unreadable { at, path, reason });
             }
         };
         let file: Arc<str> = path.into();
         for (index, text) in text.split('\n').enumerate() {
             let line = u32::try_from(index + 1).unwrap_or(u32::MAX);
             let at = Position { file: Arc::clone(&file), line };
-            match split(text) {
+            match split_directive(text) {
                 _ if self.lines.len() >= LINES_MAX => {
-                    return self.faults.push(ConfError::TooManyLines { at, max: LINES_MAX });
+                    return self.errors.push(ConfError::TooManyLines { at, max: LINES_MAX });
                 }
                 _ if text.len() > LINE_BYTES_MAX => {
-                    self.faults.push(ConfError::LineTooLong { at, max: LINE_BYTES_MAX });
+                    self.errors.push(ConfError::LineTooLong { at, max: LINE_BYTES_MAX });
                 }
                 None => {}
-                Some(("include_dir", dir)) => self.include(&at, dir, included.is_some()),
+                Some(("include_dir", dir)) => self.include_dir(&at, dir, included.is_some()),
                 Some((name, value)) => {
                     let (name, value) = (name.to_owned(), value.to_owned());
                     self.lines.push(Line { at, file: number, name, value });
@@ -124,33 +124,33 @@ impl Reader<'_> {
         }
     }
 
-    fn include(&mut self, at: &Position, dir: &str, is_included: bool) {
+    fn include_dir(&mut self, at: &Position, dir: &str, is_included: bool) {
         if is_included {
-            return self.faults.push(ConfError::NestedInclude { at: at.clone() });
+            return self.errors.push(ConfError::NestedInclude { at: at.clone() });
         }
         if dir.is_empty() {
             return self
-                .faults
+                .errors
                 .push(ConfError::NoValue { at: at.clone(), name: "include_dir".into() });
         }
         let names = match self.source.list(dir) {
             Ok(names) => include_order(names),
             Err(reason) => {
                 let (at, path) = (Some(at.clone()), dir.to_owned());
-                return self.faults.push(ConfError::Unreadable { at, path, reason });
+                return self.errors.push(ConfError::Unreadable { at, path, reason });
             }
         };
         if self.files + names.len() > FILES_MAX {
-            return self.faults.push(ConfError::TooManyFiles { at: at.clone(), max: FILES_MAX });
+            return self.errors.push(ConfError::TooManyFiles { at: at.clone(), max: FILES_MAX });
         }
         for name in names {
-            self.file(&format!("{}/{name}", dir.trim_end_matches('/')), Some(at));
+            self.read_file(&format!("{}/{name}", dir.trim_end_matches('/')), Some(at));
         }
     }
 }
 
 /// The directive and its value; `None` for a comment or a blank line.
-fn split(line: &str) -> Option<(&str, &str)> {
+fn split_directive(line: &str) -> Option<(&str, &str)> {
     if line.trim_start().starts_with('#') {
         return None;
     }

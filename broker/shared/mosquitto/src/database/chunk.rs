@@ -107,12 +107,12 @@ impl<'a> Fields<'a> {
             // A power cut leaves zeros.
             0 => None,
             kind::RETAINED => Some(Chunk::Retained { message: body.id()? }),
-            _ if is_early => body.early_body(kind, version),
-            _ => body.body(kind, version),
+            _ if is_early => body.parse_legacy_body(kind, version),
+            _ => body.parse_body(kind, version),
         }
     }
 
-    fn body(mut self, kind: u32, version: u32) -> Option<Chunk<'a>> {
+    fn parse_body(mut self, kind: u32, version: u32) -> Option<Chunk<'a>> {
         Some(match kind {
             kind::CONFIGURATION => Chunk::Configuration { is_final: *self.0.get(8)? != 0 },
             kind::MESSAGE => {
@@ -168,7 +168,7 @@ impl<'a> Fields<'a> {
         })
     }
 
-    fn early_body(mut self, kind: u32, version: u32) -> Option<Chunk<'a>> {
+    fn parse_legacy_body(mut self, kind: u32, version: u32) -> Option<Chunk<'a>> {
         Some(match kind {
             kind::CONFIGURATION => Chunk::Configuration { is_final: *self.0.first()? != 0 },
             kind::MESSAGE => {

@@ -78,7 +78,7 @@ pub enum SessionName {
 
 impl SessionName {
     /// The number of bytes of `client_id` matched; `None` if it does not match.
-    fn fit(&self, client_id: &str) -> Option<usize> {
+    fn match_len(&self, client_id: &str) -> Option<usize> {
         match self {
             Self::Whole(whole) => (whole == client_id).then_some(whole.len()),
             Self::AfterHost(name) => {
@@ -97,11 +97,11 @@ pub struct Database {
     /// Messages queued for remote brokers, by bridge name. No queue is empty.
     pub bridge_queues: BTreeMap<String, Vec<Message>>,
     /// Whether the file stores session usernames, which versions before 6 do not.
-    pub names_users: bool,
+    pub has_usernames: bool,
     /// Whether Mosquitto wrote the file at shutdown. Otherwise later messages are missing.
     pub is_final: bool,
     /// Messages with the counts of skipped entries.
-    pub left_out: Vec<String>,
+    pub skipped: Vec<String>,
 }
 
 /// An error reading a database.
@@ -151,7 +151,7 @@ pub enum DatabaseError {
 
 /// The path of an SQLite database's write-ahead log.
 #[must_use]
-pub fn log_path(database: &Path) -> PathBuf {
+pub fn wal_path(database: &Path) -> PathBuf {
     let mut path = database.as_os_str().to_owned();
     path.push("-wal");
     path.into()

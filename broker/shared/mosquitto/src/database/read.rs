@@ -31,7 +31,7 @@ pub fn read_database(
     let mut reader = Reader { now, bridges, ..Reader::default() };
     if bytes.starts_with(sqlite::MAGIC) {
         sqlite_plugin::read(bytes, log, &mut reader)?;
-        return Ok(Database { names_users: true, is_final: log.is_empty(), ..reader.finish() });
+        return Ok(Database { has_usernames: true, is_final: log.is_empty(), ..reader.finish() });
     }
     if bytes.is_empty() {
         return Ok(Database::default());
@@ -49,9 +49,9 @@ pub fn read_database(
     loop {
         let offset = bytes.len() - fields.0.len();
         let chunk = fields.chunk(version).ok_or(DatabaseError::Damaged { offset })?;
-        reader.take(chunk);
+        reader.add_or_skip(chunk);
         if fields.0.is_empty() {
-            return Ok(Database { names_users: version == VERSION, ..reader.finish() });
+            return Ok(Database { has_usernames: version == VERSION, ..reader.finish() });
         }
     }
 }
@@ -65,30 +65,31 @@ pub(super) struct Reader<'a> {
     sessions: BTreeMap<String, PlainSession>,
     /// QoS 2 messages that wait for PUBREL, with their publishers.
     unreleased: Vec<(String, Arc<Message>)>,
-    left_out: BTreeMap<&'static str, usize>,
+    skipped: BTreeMap<&'static str, usize>,
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn leave_out(&mut self, kind: &'static str, count: usize) {
+    pub(super) fn count_skipped(&mut self, kind: &'static str, count: usize) {
         if count > 0 {
-            *self.left_out.entry(kind).or_default() += count;
+            *self.skipped.entry(kind).or_default() += count;
         }
     }
 
-    pub(super) fn take(&mut self, chunk: Chunk<'_>) {
-        if self.add(chunk).is_none() {
-            self.leave_out("unknown, invalid or orphaned entries", 1);
+    pub(super) fn add_or_skip(&mut self, chunk: Chunk<'_>) {
+        if self.add_chunk(chunk).is_none() {
+            self.count_skipped("unknown, invalid or orphaned entries", 1);
         }
     }
 
     /// The bridge whose queue this session is.
     fn bridge_of(&self, client_id: &str) -> Option<&'a str> {
-        let fits = self.bridges.iter().filter_map(|it| Some((it.client_id.fit(client_id)?, it)));
+        let fits =
+            self.bridges.iter().filter_map(|it| Some((it.client_id.match_len(client_id)?, it)));
         fits.max_by_key(|(bytes, _)| *bytes).map(|(_, session)| session.bridge.as_str())
     }
 
     /// `None` if the chunk can't be used.
-    fn add(&mut self, chunk: Chunk<'_>) -> Option<()> {
+    fn add_chunk(&mut self, chunk: Chunk<'_>) -> Option<()> {
         match chunk {
             Chunk::Configuration { is_final } => self.database.is_final = is_final,
             Chunk::Message(chunk) => {
@@ -97,7 +98,7 @@ impl<'a> Reader<'a> {
             Chunk::Client(chunk) => {
                 self.sessions.insert(chunk.client_id.to_owned(), session(&chunk, self.now));
             }
-            Chunk::Delivery(chunk) => self.delivery(&chunk)?,
+            Chunk::Delivery(chunk) => self.add_delivery(&chunk)?,
             Chunk::Subscription { client_id, filter, options, id } => {
                 TopicFilter::parse(filter, usize::MAX).ok()?;
                 let (options, id) =
@@ -105,24 +106,26 @@ impl<'a> Reader<'a> {
                 let own = &mut self.sessions.get_mut(client_id)?.state.subscriptions;
                 own.push(SubscriptionState { filter: filter.into(), options, id });
             }
-            Chunk::Retained { message } => self.retain(Arc::clone(self.messages.get(&message)?)),
+            Chunk::Retained { message } => {
+                self.add_retained(Arc::clone(self.messages.get(&message)?))
+            }
             Chunk::Unknown => return None,
         }
         Some(())
     }
 
-    fn retain(&mut self, message: Arc<Message>) {
+    fn add_retained(&mut self, message: Arc<Message>) {
         let retained = &mut self.database.state.retained;
-        if message.publish().is_none_or(|publish| publish.payload.is_empty()) {
+        if message.as_publish().is_none_or(|publish| publish.payload.is_empty()) {
             retained.remove(message.topic());
         } else if message.expires_at() <= self.now {
-            self.leave_out("expired messages", 1);
+            self.count_skipped("expired messages", 1);
         } else if !message.topic().starts_with("$SYS/") {
             retained.insert(message.topic().into(), message);
         }
     }
 
-    fn delivery(&mut self, chunk: &DeliveryChunk<'_>) -> Option<()> {
+    fn add_delivery(&mut self, chunk: &DeliveryChunk<'_>) -> Option<()> {
         // A bridge cannot resume Mosquitto's in-flight exchanges, so it resends the messages.
         let state = self.bridge_of(chunk.client_id).map_or(chunk.state, |_| state::QUEUED);
         let session = &mut self.sessions.get_mut(chunk.client_id)?.state;
@@ -137,8 +140,8 @@ impl<'a> Reader<'a> {
         let (retain, subscription_ids) = (chunk.retain, subscription_ids(chunk.properties));
         let delivery = DeliveryState { message, qos, retain, subscription_ids, share: None };
         match state {
-            _ if qos == QoS::AtMostOnce => self.leave_out("queued QoS 0 messages", 1),
-            state::QUEUED if is_expired => self.leave_out("expired messages", 1),
+            _ if qos == QoS::AtMostOnce => self.count_skipped("queued QoS 0 messages", 1),
+            state::QUEUED if is_expired => self.count_skipped("expired messages", 1),
             state::QUEUED => session.queue.push(delivery),
             sent => {
                 let is_received = matches!(sent, state::RESENDS_PUBREL | state::AWAITS_PUBCOMP);
@@ -152,7 +155,7 @@ impl<'a> Reader<'a> {
 
     /// Routes a QoS 2 message that awaits PUBREL. Mosquitto routes at PUBREL but Dunlin before
     /// PUBREC, so it would otherwise be lost.
-    fn release(&mut self, publisher: &str, message: Arc<Message>) {
+    fn route_unreleased(&mut self, publisher: &str, message: Arc<Message>) {
         let topic = message.topic();
         for (client_id, PlainSession { state, .. }) in &mut self.sessions {
             let matching = state.subscriptions.iter().filter(|own| {
@@ -170,13 +173,13 @@ impl<'a> Reader<'a> {
             });
         }
         if message.retain() {
-            self.retain(message);
+            self.add_retained(message);
         }
     }
 
     fn finish(mut self) -> Database {
         for (publisher, message) in std::mem::take(&mut self.unreleased) {
-            self.release(&publisher, message);
+            self.route_unreleased(&publisher, message);
         }
         for mut session in std::mem::take(&mut self.sessions).into_values() {
             if let Some(bridge) = self.bridge_of(session.state.client_id.as_str()) {
@@ -188,11 +191,11 @@ impl<'a> Reader<'a> {
                 let SessionState { client_id, in_flight, queue, .. } = &session.state;
                 // Mosquitto 2.0 stores the queue of its own bridge without an expiry interval.
                 match client_id.as_str().starts_with("local.") {
-                    true => self.leave_out(
+                    true => self.count_skipped(
                         "messages for a bridge that is not configured",
                         in_flight.len() + queue.len(),
                     ),
-                    false => self.leave_out("expired sessions", 1),
+                    false => self.count_skipped("expired sessions", 1),
                 }
                 continue;
             }
@@ -200,21 +203,21 @@ impl<'a> Reader<'a> {
             subscriptions.sort_by(|one, other| one.filter.cmp(&other.filter));
             subscriptions.dedup_by(|one, other| one.filter == other.filter);
             let beyond = (in_flight.len() + queue.len()).saturating_sub(PlainSession::MESSAGES_MAX);
-            self.leave_out("messages beyond the first 65,535 of a queue", beyond);
+            self.count_skipped("messages beyond the first 65,535 of a queue", beyond);
             in_flight.truncate(PlainSession::MESSAGES_MAX);
             queue.truncate(PlainSession::MESSAGES_MAX - in_flight.len());
             self.database.state.sessions.push(session);
         }
         self.database.bridge_queues.retain(|_, messages| !messages.is_empty());
-        let left_out = self.left_out.iter().map(|(kind, count)| format!("skipped {kind}: {count}"));
-        Database { left_out: left_out.collect(), ..self.database }
+        let left_out = self.skipped.iter().map(|(kind, count)| format!("skipped {kind}: {count}"));
+        Database { skipped: left_out.collect(), ..self.database }
     }
 }
 
 /// The message with the QoS and RETAIN of its delivery.
 fn as_delivered(delivery: &DeliveryState) -> Option<Message> {
     let DeliveryState { message, qos, retain, .. } = delivery;
-    let publish = Publish { qos: *qos, retain: *retain, ..message.publish()? };
+    let publish = Publish { qos: *qos, retain: *retain, ..message.as_publish()? };
     Message::new(&publish, message.expires_at()).ok()
 }
 

@@ -76,7 +76,7 @@ pub(super) struct File<'a> {
     page_bytes: usize,
     usable_bytes: usize,
     /// The pages whose latest version is in the write-ahead log.
-    logged: HashMap<u32, &'a [u8]>,
+    wal_pages: HashMap<u32, &'a [u8]>,
 }
 
 impl<'a> File<'a> {
@@ -87,17 +87,17 @@ impl<'a> File<'a> {
             size => usize::from(size),
         };
         let usable_bytes = page_bytes.checked_sub(header[20].into())?;
-        let logged = committed_pages(log, page_bytes);
+        let wal_pages = committed_pages(log, page_bytes);
         (usable_bytes >= USABLE_BYTES_MIN).then_some(Self {
             bytes,
             page_bytes,
             usable_bytes,
-            logged,
+            wal_pages,
         })
     }
 
     /// Visits the rows in rowid order. Returns whether the table exists.
-    pub(super) fn rows(&self, table: &str, mut visit: impl FnMut(&Row<'_>)) -> Option<bool> {
+    pub(super) fn visit_rows(&self, table: &str, mut visit: impl FnMut(&Row<'_>)) -> Option<bool> {
         let mut found = None;
         let schema = ["type", "name", "tbl_name", "rootpage", "sql"].map(String::from);
         self.scan(SCHEMA_PAGE, &schema, &mut |row| {
@@ -112,7 +112,7 @@ impl<'a> File<'a> {
     /// Each page is referenced only once, so a second visit indicates a cycle.
     fn page(&self, number: u32, seen: &mut HashSet<u32>) -> Option<&'a [u8]> {
         let start = (number as usize).checked_sub(1)?.checked_mul(self.page_bytes)?;
-        let page = self.logged.get(&number).copied().or_else(|| self.bytes.get(start..))?;
+        let page = self.wal_pages.get(&number).copied().or_else(|| self.bytes.get(start..))?;
         page.get(..self.usable_bytes).filter(|_| seen.insert(number))
     }
 

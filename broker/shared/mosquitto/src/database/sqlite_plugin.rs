@@ -19,12 +19,12 @@ type Take = fn(&Row<'_>, &mut Reader<'_>) -> Option<()>;
 
 /// In dependency order: rows refer only to earlier tables.
 const TABLES: [(&str, Take); 5] = [
-    ("base_msgs", message),
-    ("clients", client),
-    ("subscriptions", subscription),
-    ("client_msgs", delivery),
+    ("base_msgs", read_message),
+    ("clients", read_client),
+    ("subscriptions", read_subscription),
+    ("client_msgs", read_delivery),
     ("retains", |row, reader| {
-        reader.take(Chunk::Retained { message: row.integer("store_id").cast_unsigned() });
+        reader.add_or_skip(Chunk::Retained { message: row.integer("store_id").cast_unsigned() });
         Some(())
     }),
 ];
@@ -32,7 +32,7 @@ const TABLES: [(&str, Take); 5] = [
 pub(super) fn read(bytes: &[u8], log: &[u8], reader: &mut Reader<'_>) -> Result<(), DatabaseError> {
     let file = File::open(bytes, log);
     let rows = |table, visit: &mut dyn FnMut(&Row<'_>)| {
-        let exists = file.as_ref().and_then(|file| file.rows(table, visit));
+        let exists = file.as_ref().and_then(|file| file.visit_rows(table, visit));
         exists.ok_or(DatabaseError::DamagedTable { table })
     };
     let mut found = SCHEMA;
@@ -47,12 +47,12 @@ pub(super) fn read(bytes: &[u8], log: &[u8], reader: &mut Reader<'_>) -> Result<
     for (table, take) in TABLES {
         let exists = rows(table, &mut |row| {
             if take(row, reader).is_none() {
-                reader.take(Chunk::Unknown);
+                reader.add_or_skip(Chunk::Unknown);
             }
         })?;
         exists.then_some(()).ok_or(DatabaseError::DamagedTable { table })?;
     }
-    rows("wills", &mut |_| reader.leave_out("wills", 1)).map(drop)
+    rows("wills", &mut |_| reader.count_skipped("wills", 1)).map(drop)
 }
 
 fn number<N: TryFrom<i64>>(row: &Row<'_>, column: &str) -> Option<N> {
@@ -65,8 +65,8 @@ fn time(row: &Row<'_>, column: &str) -> Option<Millis> {
     Some(Millis(seconds.saturating_mul(1_000)))
 }
 
-fn message(row: &Row<'_>, reader: &mut Reader<'_>) -> Option<()> {
-    reader.take(Chunk::Message(MessageChunk {
+fn read_message(row: &Row<'_>, reader: &mut Reader<'_>) -> Option<()> {
+    reader.add_or_skip(Chunk::Message(MessageChunk {
         id: row.integer("store_id").cast_unsigned(),
         expires_at: time(row, "expiry_time"),
         topic: &row.bytes("topic"),
@@ -108,10 +108,10 @@ fn from_hex(digits: &str) -> Option<Vec<u8>> {
     (0..digits.len()).step_by(2).map(byte).collect()
 }
 
-fn client(row: &Row<'_>, reader: &mut Reader<'_>) -> Option<()> {
+fn read_client(row: &Row<'_>, reader: &mut Reader<'_>) -> Option<()> {
     // The plugin stores a signed value, so "never expires" is -1.
     let expiry_seconds = row.integer("session_expiry_interval") & i64::from(u32::MAX);
-    reader.take(Chunk::Client(ClientChunk {
+    reader.add_or_skip(Chunk::Client(ClientChunk {
         client_id: row.text("client_id").filter(|client_id| !client_id.is_empty())?,
         username: row.text("username")?,
         expires_at: time(row, "session_expiry_time"),
@@ -120,8 +120,8 @@ fn client(row: &Row<'_>, reader: &mut Reader<'_>) -> Option<()> {
     Some(())
 }
 
-fn subscription(row: &Row<'_>, reader: &mut Reader<'_>) -> Option<()> {
-    reader.take(Chunk::Subscription {
+fn read_subscription(row: &Row<'_>, reader: &mut Reader<'_>) -> Option<()> {
+    reader.add_or_skip(Chunk::Subscription {
         client_id: row.text("client_id")?,
         filter: row.text("topic")?,
         options: number(row, "subscription_options")?,
@@ -130,10 +130,10 @@ fn subscription(row: &Row<'_>, reader: &mut Reader<'_>) -> Option<()> {
     Some(())
 }
 
-fn delivery(row: &Row<'_>, reader: &mut Reader<'_>) -> Option<()> {
+fn read_delivery(row: &Row<'_>, reader: &mut Reader<'_>) -> Option<()> {
     let id = SubscriptionId::new(number(row, "subscription_identifier")?);
     let subscription_ids = SubscriptionIds::from_slice(id.as_slice());
-    reader.take(Chunk::Delivery(DeliveryChunk {
+    reader.add_or_skip(Chunk::Delivery(DeliveryChunk {
         client_id: row.text("client_id")?,
         message: row.integer("store_id").cast_unsigned(),
         packet_id: number(row, "mid")?,

@@ -11,7 +11,7 @@ use broker_core::session::{DeliveryState, SessionState};
 use broker_core::state::PlainSession;
 use broker_core::types::{Millis, PacketId, QoS, SubscriptionId};
 
-use super::message::{bare, encoded};
+use super::message::{encoded, plain_publish};
 use super::{MAGIC, OUTBOUND, VERSION, kind, state};
 
 /// Writes a `mosquitto.db` without publishers, so Mosquitto needs `check_retain_source false`.
@@ -19,16 +19,16 @@ use super::{MAGIC, OUTBOUND, VERSION, kind, state};
 pub fn write_database(state: &PlainState) -> Vec<u8> {
     let mut writer = Writer::default();
     for session in &state.sessions {
-        writer.session(session);
+        writer.write_session(session);
     }
     for message in state.retained.values() {
-        if let Some(id) = writer.message(message) {
-            put(&mut writer.references, kind::RETAINED, &[&id.to_le_bytes()]);
+        if let Some(id) = writer.write_message_once(message) {
+            write_chunk(&mut writer.references, kind::RETAINED, &[&id.to_le_bytes()]);
         }
     }
     let mut file = [&MAGIC[..], &[0; 4], &VERSION.to_be_bytes()].concat();
     let (is_final, id_bytes) = (1, 8);
-    put(
+    write_chunk(
         &mut file,
         kind::CONFIGURATION,
         &[&writer.last_id.to_le_bytes(), &[is_final, id_bytes], &[0; 6]],
@@ -38,7 +38,7 @@ pub fn write_database(state: &PlainState) -> Vec<u8> {
     file
 }
 
-fn put(out: &mut Vec<u8>, kind: u32, fields: &[&[u8]]) {
+fn write_chunk(out: &mut Vec<u8>, kind: u32, fields: &[&[u8]]) {
     let length: usize = fields.iter().map(|field| field.len()).sum();
     out.extend(kind.to_be_bytes());
     out.extend((length as u32).to_be_bytes());
@@ -46,11 +46,11 @@ fn put(out: &mut Vec<u8>, kind: u32, fields: &[&[u8]]) {
 }
 
 /// Every string came from an MQTT packet, so its length fits in two bytes.
-fn length(text: &str) -> [u8; 2] {
+fn encode_length(text: &str) -> [u8; 2] {
     (text.len() as u16).to_be_bytes()
 }
 
-fn time(at: Millis) -> [u8; 8] {
+fn encode_time(at: Millis) -> [u8; 8] {
     if at == Millis::NEVER { [0; 8] } else { at.0.div_ceil(1_000).to_le_bytes() }
 }
 
@@ -65,78 +65,78 @@ struct Writer {
 
 impl Writer {
     /// Returns a message's ID, writing the message on first use.
-    fn message(&mut self, message: &Arc<Message>) -> Option<u64> {
+    fn write_message_once(&mut self, message: &Arc<Message>) -> Option<u64> {
         if let Some(id) = self.ids.get(&Arc::as_ptr(message)) {
             return Some(*id);
         }
-        let id = self.publish(&message.publish()?, message.expires_at());
+        let id = self.write_publish(&message.as_publish()?, message.expires_at());
         self.ids.insert(Arc::as_ptr(message), id);
         Some(id)
     }
 
-    fn publish(&mut self, publish: &Publish<'_>, expires_at: Millis) -> u64 {
+    fn write_publish(&mut self, publish: &Publish<'_>, expires_at: Millis) -> u64 {
         self.last_id += 1;
         let (no_publisher, no_port) = ([0; 6], [0; 2]);
         let fields: &[&[u8]] = &[
             &self.last_id.to_le_bytes(),
-            &time(expires_at),
+            &encode_time(expires_at),
             &(publish.payload.len() as u32).to_be_bytes(),
             &no_publisher,
-            &length(publish.topic),
+            &encode_length(publish.topic),
             &no_port,
             &[publish.qos.as_u8(), publish.retain.into()],
             publish.topic.as_bytes(),
             publish.payload,
             &encoded(publish.properties),
         ];
-        put(&mut self.messages, kind::MESSAGE, fields);
+        write_chunk(&mut self.messages, kind::MESSAGE, fields);
         self.last_id
     }
 
-    fn session(&mut self, PlainSession { state: session, expires_at }: &PlainSession) {
+    fn write_session(&mut self, PlainSession { state: session, expires_at }: &PlainSession) {
         let client_id = session.client_id.as_str();
         let username = session.username.as_deref().unwrap_or_default();
         let ids = || std::iter::successors(Some(session.next_packet_id), |id| Some(id.next()));
         let last_id = ids().nth(session.queue.len()).map_or(0, |unused| unused.get() - 1);
         let (no_port, padding) = ([0; 2], [0; 4]);
         let fields: &[&[u8]] = &[
-            &time(*expires_at),
+            &encode_time(*expires_at),
             &session.expiry_seconds.to_be_bytes(),
             &last_id.to_be_bytes(),
-            &length(client_id),
+            &encode_length(client_id),
             &no_port,
-            &length(username),
+            &encode_length(username),
             &padding,
             client_id.as_bytes(),
             username.as_bytes(),
         ];
-        put(&mut self.references, kind::CLIENT, fields);
+        write_chunk(&mut self.references, kind::CLIENT, fields);
         for sent in &session.in_flight {
             let state = match sent.delivery.as_ref().map(|delivery| delivery.qos) {
                 None => state::AWAITS_PUBCOMP,
                 Some(QoS::ExactlyOnce) => state::AWAITS_PUBREC,
                 Some(_) => state::AWAITS_PUBACK,
             };
-            self.delivery(session, sent.packet_id, state, sent.delivery.as_ref());
+            self.write_delivery(session, sent.packet_id, state, sent.delivery.as_ref());
         }
         for (packet_id, delivery) in ids().zip(&session.queue) {
-            self.delivery(session, packet_id, state::QUEUED, Some(delivery));
+            self.write_delivery(session, packet_id, state::QUEUED, Some(delivery));
         }
         for subscription in &session.subscriptions {
             let options = subscription.options.as_u8();
             let fields: &[&[u8]] = &[
                 &subscription.id.map_or(0, SubscriptionId::get).to_be_bytes(),
-                &length(client_id),
-                &length(&subscription.filter),
+                &encode_length(client_id),
+                &encode_length(&subscription.filter),
                 &[options & 0b11, options & 0b1100, 0, 0],
                 client_id.as_bytes(),
                 subscription.filter.as_bytes(),
             ];
-            put(&mut self.references, kind::SUBSCRIPTION, fields);
+            write_chunk(&mut self.references, kind::SUBSCRIPTION, fields);
         }
     }
 
-    fn delivery(
+    fn write_delivery(
         &mut self,
         session: &SessionState,
         packet_id: PacketId,
@@ -145,25 +145,30 @@ impl Writer {
     ) {
         let (message, qos, retain, ids) = match delivery {
             Some(DeliveryState { message, qos, retain, subscription_ids, .. }) => {
-                let Some(message) = self.message(message) else { return };
+                let Some(message) = self.write_message_once(message) else { return };
                 (message, *qos, *retain, subscription_ids.as_slice())
             }
             // Only PUBREL remains, but Mosquitto needs a message that the client may read.
             None => {
                 let filter = session.subscriptions.first().map_or("-", |first| &first.filter);
                 let topic = filter.replace(['+', '#'], "-");
-                (self.publish(&bare(&topic, &[]), Millis::NEVER), QoS::ExactlyOnce, false, &[][..])
+                (
+                    self.write_publish(&plain_publish(&topic, &[]), Millis::NEVER),
+                    QoS::ExactlyOnce,
+                    false,
+                    &[][..],
+                )
             }
         };
         let subscription_ids = SubscriptionIds::from_slice(ids);
         let fields: &[&[u8]] = &[
             &message.to_le_bytes(),
             &packet_id.get().to_be_bytes(),
-            &length(session.client_id.as_str()),
+            &encode_length(session.client_id.as_str()),
             &[qos.as_u8(), state, u8::from(retain) << 4, OUTBOUND],
             session.client_id.as_str().as_bytes(),
             &encoded(PublishProperties { subscription_ids, ..PublishProperties::default() }),
         ];
-        put(&mut self.references, kind::DELIVERY, fields);
+        write_chunk(&mut self.references, kind::DELIVERY, fields);
     }
 }

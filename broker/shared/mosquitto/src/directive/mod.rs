@@ -61,11 +61,11 @@ pub struct Directive {
     /// Its name.
     pub name: &'static str,
     /// The value type.
-    pub shape: ValueType,
+    pub value_type: ValueType,
     /// The section in which it is valid.
     pub scope: Scope,
     /// The support level.
-    pub fate: Support,
+    pub support: Support,
 }
 
 /// Prefixes of plugin options. The plugin defines the rest of the name.

@@ -7,36 +7,36 @@ use super::{Directive, Scope, Support, ValueType};
 const INT: i64 = i32::MAX as i64;
 const U16: i64 = u16::MAX as i64;
 
-const fn applied(name: &'static str, shape: ValueType, scope: Scope) -> Directive {
-    Directive { name, shape, scope, fate: Support::Applied }
+const fn applied(name: &'static str, value_type: ValueType, scope: Scope) -> Directive {
+    Directive { name, value_type, scope, support: Support::Applied }
 }
 
-const fn harmless(name: &'static str, shape: ValueType, scope: Scope) -> Directive {
-    Directive { name, shape, scope, fate: Support::Harmless }
+const fn harmless(name: &'static str, value_type: ValueType, scope: Scope) -> Directive {
+    Directive { name, value_type, scope, support: Support::Harmless }
 }
 
 const fn warned(
     name: &'static str,
-    shape: ValueType,
+    value_type: ValueType,
     scope: Scope,
     unless: &'static str,
     why: &'static str,
 ) -> Directive {
-    let fate =
+    let support =
         if unless.is_empty() { Support::Warned(why) } else { Support::WarnedUnless(unless, why) };
-    Directive { name, shape, scope, fate }
+    Directive { name, value_type, scope, support }
 }
 
 const fn refused(
     name: &'static str,
-    shape: ValueType,
+    value_type: ValueType,
     scope: Scope,
     unless: &'static str,
     why: &'static str,
 ) -> Directive {
-    let fate =
+    let support =
         if unless.is_empty() { Support::Refused(why) } else { Support::RefusedUnless(unless, why) };
-    Directive { name, shape, scope, fate }
+    Directive { name, value_type, scope, support }
 }
 
 const fn bridge(name: &'static str, shape: ValueType) -> Directive {

@@ -48,7 +48,7 @@ pub(super) enum Permissions {
 
 /// A backend other than `files`.
 pub(super) struct Backend {
-    pub(super) source: RawProvider,
+    pub(super) provider: RawProvider,
     pub(super) checks: Checks,
     pub(super) permissions: Permissions,
 }
@@ -66,31 +66,31 @@ impl Backend {
         name: &str,
         decides_permissions: bool,
     ) -> Option<Self> {
-        let faults = options.faults.len();
+        let faults = options.errors.len();
         let prefix = if name == "postgres" { "pg" } else { name };
         let mut checks = Checks::read(options, prefix);
         checks.superuser &= decides_permissions;
         checks.acl &= decides_permissions;
-        let source = RawProvider { name: name.to_owned(), ..RawProvider::default() };
-        let mut own = Self { source, checks, permissions: Permissions::None };
+        let provider = RawProvider { name: name.to_owned(), ..RawProvider::default() };
+        let mut own = Self { provider, checks, permissions: Permissions::None };
         match name {
             "postgres" => {
-                own.source.postgresql = Some(own.sql(options, Database::Postgres, prefix))
+                own.provider.postgresql = Some(own.read_sql(options, Database::Postgres, prefix))
             }
-            "mysql" => own.source.mysql = Some(own.sql(options, Database::Mysql, prefix)),
-            "redis" => own.source.redis = Some(own.redis(options)),
-            "http" => own.source.http = Some(own.http(options, name)),
-            "ldap" => own.source.ldap = Some(own.ldap(options)),
-            "jwt" => own.source.jwt = Some(own.jwt(options)?),
+            "mysql" => own.provider.mysql = Some(own.read_sql(options, Database::Mysql, prefix)),
+            "redis" => own.provider.redis = Some(own.read_redis(options)),
+            "http" => own.provider.http = Some(own.read_http(options, name)),
+            "ldap" => own.provider.ldap = Some(own.read_ldap(options)),
+            "jwt" => own.provider.jwt = Some(own.read_jwt(options)?),
             _ => {
                 let known = "files, postgres, mysql, redis, http, ldap or jwt";
                 options.refuse("backends", &format!("{name:?} is not supported; use {known}"));
             }
         }
-        if options.faults.len() > faults {
+        if options.errors.len() > faults {
             return None;
         }
-        if let Err(error) = ProviderConfig::try_from(own.source.clone()) {
+        if let Err(error) = ProviderConfig::try_from(own.provider.clone()) {
             let why = format!("{name} has an invalid {error}");
             options.refuse("backends", &why);
             return None;
@@ -99,43 +99,53 @@ impl Backend {
     }
 
     /// Keeps an authorisation option if the backend is registered for its check.
-    fn asked(&mut self, is_registered: bool, text: Option<&str>) -> Option<String> {
+    fn if_registered(&mut self, is_registered: bool, text: Option<&str>) -> Option<String> {
         let text = text.filter(|_| is_registered)?;
         self.permissions = Permissions::Asked;
         Some(text.to_owned())
     }
 
     /// The plugin allows everything if a backend checks topics, but lacks the option for it.
-    fn open_without(&mut self, options: &mut Options<'_>, missing: &str, permissions: Permissions) {
+    fn allow_if_absent(
+        &mut self,
+        options: &mut Options<'_>,
+        missing: &str,
+        permissions: Permissions,
+    ) {
         if self.checks.acl {
             self.permissions = permissions;
             options.warn_of_open_topics(missing);
         }
     }
 
-    fn sql(&mut self, options: &mut Options<'_>, database: Database, prefix: &str) -> SqlSource {
+    fn read_sql(
+        &mut self,
+        options: &mut Options<'_>,
+        database: Database,
+        prefix: &str,
+    ) -> SqlSource {
         let (superuser, acl) = (format!("{prefix}_superquery"), format!("{prefix}_aclquery"));
         let source = SqlSource {
             query: options.required(&format!("{prefix}_userquery")).to_owned(),
             first_row: true,
-            superuser_query: self.asked(self.checks.superuser, options.text(&superuser)),
-            acl_query: self.asked(self.checks.acl, options.text(&acl)),
+            superuser_query: self.if_registered(self.checks.superuser, options.text(&superuser)),
+            acl_query: self.if_registered(self.checks.acl, options.text(&acl)),
             salt_encoding: options.salt_encoding(prefix),
             ..connection(options, database, prefix)
         };
         if source.acl_query.is_none() {
-            self.open_without(options, &acl, Permissions::Open);
+            self.allow_if_absent(options, &acl, Permissions::Open);
         }
         source
     }
 
-    fn redis(&mut self, options: &mut Options<'_>) -> RedisSource {
-        let cluster = options.word("redis_mode") == Some("cluster");
+    fn read_redis(&mut self, options: &mut Options<'_>) -> RedisSource {
+        let cluster = options.first_word("redis_mode") == Some("cluster");
         let (mut address, mut database) =
             (options.address("redis", 6379), options.number("redis_db").unwrap_or(1));
         if cluster {
             // The plugin reads the first name, but its manual documents the second.
-            let nodes = options.renamed("redis_cluster_addresses", "redis_addresses");
+            let nodes = options.text_or_legacy("redis_cluster_addresses", "redis_addresses");
             (address, database) =
                 (nodes.unwrap_or_else(|| options.required("redis_cluster_addresses")).into(), 0);
         }
@@ -157,7 +167,7 @@ impl Backend {
     }
 
     /// The web service of the backend `http`, or of `jwt` in its remote mode.
-    fn http(&mut self, options: &mut Options<'_>, prefix: &str) -> HttpSource {
+    fn read_http(&mut self, options: &mut Options<'_>, prefix: &str) -> HttpSource {
         let name = |name: &str| format!("{prefix}_{name}");
         let (scheme, port, mode) =
             match (options.is_set(&name("with_tls")), options.is_set(&name("verify_peer"))) {
@@ -171,7 +181,7 @@ impl Backend {
         let address = options.address(prefix, port);
         let url = |path: &str| format!("{scheme}://{address}{path}");
         if !is_jwt {
-            self.source.timeout_milliseconds =
+            self.provider.timeout_milliseconds =
                 options.number::<u32>("http_timeout").map(|seconds| seconds.clamp(1, 60) * 1_000);
         }
         let requests = [("json", HttpRequest::Json), ("form", HttpRequest::Form)];
@@ -180,8 +190,9 @@ impl Backend {
             ("json", HttpResponse::Json),
             ("text", HttpResponse::Text),
         ];
-        let superuser = self.asked(self.checks.superuser, options.text(&name("superuser_uri")));
-        let acl = self.asked(self.checks.acl, options.text(&name("aclcheck_uri")));
+        let superuser =
+            self.if_registered(self.checks.superuser, options.text(&name("superuser_uri")));
+        let acl = self.if_registered(self.checks.acl, options.text(&name("aclcheck_uri")));
         let agent = options.text(&name("user_agent")).into_iter();
         HttpSource {
             url: url(options.required(&name("getuser_uri"))),
@@ -197,17 +208,19 @@ impl Backend {
         }
     }
 
-    fn ldap(&mut self, options: &mut Options<'_>) -> LdapSource {
+    fn read_ldap(&mut self, options: &mut Options<'_>) -> LdapSource {
         let filter = |text: &str| text.replace("%[1]s", "%s").replace("%s", "{username}");
-        let base = options.renamed("ldap_user_dn", "ldap_base_dn");
-        let group_base = options.renamed("ldap_group_dn", "ldap_group_base_dn");
+        let base = options.text_or_legacy("ldap_user_dn", "ldap_base_dn");
+        let group_base = options.text_or_legacy("ldap_group_dn", "ldap_group_base_dn");
         let group_filter = options.text("ldap_group_filter").unwrap_or("(member=%s)");
         let topic = options.text("ldap_acl_topic_pattern_attribute");
         let access = options.text("ldap_acl_acc_attribute");
-        let superuser = self.asked(self.checks.superuser, options.text("ldap_superuser_filter"));
-        let acl_topic_attribute = self.asked(self.checks.acl && group_base.is_some(), topic);
+        let superuser =
+            self.if_registered(self.checks.superuser, options.text("ldap_superuser_filter"));
+        let acl_topic_attribute =
+            self.if_registered(self.checks.acl && group_base.is_some(), topic);
         if topic.is_none() && access.is_none() {
-            self.open_without(options, "ldap_acl_topic_pattern_attribute", Permissions::Open);
+            self.allow_if_absent(options, "ldap_acl_topic_pattern_attribute", Permissions::Open);
         }
         let has_acls = acl_topic_attribute.is_some();
         LdapSource {
@@ -228,9 +241,9 @@ impl Backend {
         }
     }
 
-    fn jwt(&mut self, options: &mut Options<'_>) -> Option<JwtSource> {
+    fn read_jwt(&mut self, options: &mut Options<'_>) -> Option<JwtSource> {
         let earlier = if options.is_set("jwt_remote") { "remote" } else { "local" };
-        let mode = options.word("jwt_mode").unwrap_or(earlier);
+        let mode = options.first_word("jwt_mode").unwrap_or(earlier);
         if !matches!(mode, "local" | "remote") {
             options.refuse(
                 "jwt_mode",
@@ -238,7 +251,7 @@ impl Backend {
             );
             return None;
         }
-        let has_username = options.word("jwt_userfield") == Some("Username");
+        let has_username = options.first_word("jwt_userfield") == Some("Username");
         let mut source = JwtSource {
             username_claim: has_username.then(|| "username".to_owned()),
             groups_claim: Some(String::new()),
@@ -257,13 +270,13 @@ impl Backend {
             }
         }
         match mode {
-            "local" => self.jwt_database(options, &mut source),
-            _ => source.service = Some(Box::new(self.http(options, "jwt"))),
+            "local" => self.read_jwt_database(options, &mut source),
+            _ => source.service = Some(Box::new(self.read_http(options, "jwt"))),
         }
         Some(source)
     }
 
-    fn jwt_database(&mut self, options: &mut Options<'_>, source: &mut JwtSource) {
+    fn read_jwt_database(&mut self, options: &mut Options<'_>, source: &mut JwtSource) {
         let choices =
             [("postgres", (Database::Postgres, "pg")), ("mysql", (Database::Mysql, "mysql"))];
         let (database, shared) = options.choice("jwt_db", &choices).unwrap_or(choices[0].1);
@@ -271,16 +284,16 @@ impl Backend {
         let own = format!("jwt_{shared}");
         let mut names_database = |prefix: &str| options.text(&format!("{prefix}_dbname")).is_some();
         let prefix = if !names_database(&own) && names_database(shared) { shared } else { &own };
-        let superuser = options.renamed(&format!("{own}_superquery"), "jwt_superquery");
-        let acl = options.renamed(&format!("{own}_aclquery"), "jwt_aclquery");
+        let superuser = options.text_or_legacy(&format!("{own}_superquery"), "jwt_superquery");
+        let acl = options.text_or_legacy(&format!("{own}_aclquery"), "jwt_aclquery");
         let sql = Some(Box::new(SqlSource {
             query: options.required("jwt_userquery").to_owned(),
-            superuser_query: self.asked(self.checks.superuser, superuser),
-            acl_query: self.asked(self.checks.acl, acl),
+            superuser_query: self.if_registered(self.checks.superuser, superuser),
+            acl_query: self.if_registered(self.checks.acl, acl),
             ..connection(options, database, prefix)
         }));
         if acl.is_none() {
-            self.open_without(options, &format!("{own}_aclquery"), Permissions::OpenToItsUsers);
+            self.allow_if_absent(options, &format!("{own}_aclquery"), Permissions::OpenToItsUsers);
         }
         match database {
             Database::Postgres => source.postgresql = sql,

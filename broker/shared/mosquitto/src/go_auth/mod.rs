@@ -9,7 +9,7 @@ pub(crate) mod records;
 
 use std::path::PathBuf;
 
-use broker_config::{FileSource, GoAuthPolicy, PolicyPaths, RawProvider};
+use broker_config::{FileProvider, GoAuthPolicy, PolicyPaths, RawProvider};
 
 use crate::error::ConfError;
 use crate::model::{Plugin, Security};
@@ -27,11 +27,11 @@ const CACHE_SECONDS_MAX: u32 = 86_400;
 #[derive(Debug, Clone)]
 pub struct GoAuth {
     /// The backends that authenticate users, in query order.
-    pub sources: Vec<RawProvider>,
+    pub providers: Vec<RawProvider>,
     /// The password file and the ACL file.
     pub policy: PolicyPaths,
     pub(crate) warnings: Vec<Warning>,
-    pub(crate) faults: Vec<ConfError>,
+    pub(crate) errors: Vec<ConfError>,
 }
 
 impl GoAuth {
@@ -40,7 +40,7 @@ impl GoAuth {
         let mut options = Options::new(plugin);
         options.required("backends");
         let mut names = options.list("backends").unwrap_or_default();
-        let is_usable = general_options(&mut options, names.len());
+        let is_usable = check_general_options(&mut options, names.len());
         let mut seen = std::collections::BTreeSet::new();
         names.retain(|name| seen.insert(*name));
         // Mosquitto 2.0 skips plugin ACL checks if it has its own ACL file.
@@ -62,23 +62,23 @@ impl GoAuth {
         };
         let has_permissions = mosquitto_acl
             || acl.is_some()
-            || files.source.is_some()
+            || files.provider.is_some()
             || backends.iter().any(|own| own.checks.user && own.permissions != Permissions::None);
-        let sources = sources(&mut options, files, backends);
-        if options.faults.is_empty() {
-            options.warn_of_unread();
+        let providers = build_providers(&mut options, files, backends);
+        if options.errors.is_empty() {
+            options.warn_of_unused();
             if !has_permissions {
                 let why = "no user would have any permissions, because a backend authorises only \
                     the users that it authenticates; add acl_file";
                 options.refuse("backends", why);
             }
         }
-        Self { sources, policy, warnings: options.warnings, faults: options.faults }
+        Self { providers, policy, warnings: options.warnings, errors: options.errors }
     }
 }
 
 /// Rejects options that change the username sent to backends. Returns true if none is set.
-fn general_options(options: &mut Options<'_>, backends: usize) -> bool {
+fn check_general_options(options: &mut Options<'_>, backends: usize) -> bool {
     if options.is_set("use_clientid_as_username") {
         options.refuse(
             "use_clientid_as_username",
@@ -92,7 +92,7 @@ fn general_options(options: &mut Options<'_>, backends: usize) -> bool {
         let why = "every backend receives the full username; remove this option if that is safe";
         options.refuse("check_prefix", why);
     }
-    options.faults.is_empty()
+    options.errors.is_empty()
 }
 
 /// The backend `files`.
@@ -103,7 +103,7 @@ struct Files<'a> {
     policy: GoAuthPolicy,
     is_open: bool,
     /// Its users are stored as records, unless a web service authorises them.
-    source: Option<FileSource>,
+    provider: Option<FileProvider>,
 }
 
 impl<'a> Files<'a> {
@@ -117,56 +117,56 @@ impl<'a> Files<'a> {
             return Self::default();
         }
         let checks = Checks::read(options, "files");
-        let passwords = options.renamed("files_password_path", "password_path");
-        let acl = options.renamed("files_acl_path", "acl_path").filter(|_| checks.acl);
+        let passwords = options.text_or_legacy("files_password_path", "password_path");
+        let acl = options.text_or_legacy("files_acl_path", "acl_path").filter(|_| checks.acl);
         let salt_encoding = options.salt_encoding("files");
-        let service = backends.iter().find_map(|own| own.source.http.clone());
+        let service = backends.iter().find_map(|own| own.provider.http.clone());
         let superuser =
             service.filter(|service| service.superuser_url.is_some() || service.acl_url.is_some());
-        let source = passwords
+        let provider = passwords
             .filter(|_| checks.user && superuser.is_some())
-            .map(|path| FileSource { path: path.into(), salt_encoding, superuser });
-        let names_only = source.is_some() || !checks.user;
+            .map(|path| FileProvider { path: path.into(), salt_encoding, superuser });
+        let names_only = provider.is_some() || !checks.user;
         let policy = GoAuthPolicy { salt_encoding, names_only, mosquitto_acl: false };
         let is_open = checks.acl && acl.is_none() && names.len() == 1;
         if is_open && !has_own_acl {
             options.warn_of_open_topics("files_acl_path");
         }
-        Self { passwords, acl, policy, is_open, source }
+        Self { passwords, acl, policy, is_open, provider }
     }
 }
 
-fn sources(
+fn build_providers(
     options: &mut Options<'_>,
     files: Files<'_>,
     backends: Vec<Backend>,
 ) -> Vec<RawProvider> {
     let mut sources = Vec::new();
-    let asks_service = files.source.is_some();
+    let asks_service = files.provider.is_some();
     if asks_service {
         sources.push(RawProvider {
             name: "files".to_owned(),
-            file: files.source,
+            file: files.provider,
             ..RawProvider::default()
         });
     }
-    for Backend { mut source, checks, permissions } in backends {
+    for Backend { mut provider, checks, permissions } in backends {
         if !checks.user {
-            if permissions == Permissions::Asked && !(asks_service && source.http.is_some()) {
+            if permissions == Permissions::Asked && !(asks_service && provider.http.is_some()) {
                 let why = "grants no permissions, because it is not registered to check users";
-                options.warn("backends", &format!("{} {why}", source.name));
+                options.warn("backends", &format!("{} {why}", provider.name));
             }
             continue;
         }
-        source.groups.extend(
+        provider.groups.extend(
             (permissions == Permissions::OpenToItsUsers).then(|| EVERYTHING_ROLE.to_owned()),
         );
-        sources.push(source);
+        sources.push(provider);
     }
     // A token must not reach the other backends as a username.
-    sources.sort_by_key(|source| source.jwt.is_none());
+    sources.sort_by_key(|provider| provider.jwt.is_none());
     let cache_seconds = Some(cache_seconds(options));
-    let complete = |source| RawProvider { cache_seconds, continue_on_refusal: true, ..source };
+    let complete = |provider| RawProvider { cache_seconds, continue_on_refusal: true, ..provider };
     sources.into_iter().map(complete).collect()
 }
 

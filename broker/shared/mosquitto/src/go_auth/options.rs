@@ -32,12 +32,12 @@ pub(super) struct Options<'a> {
     plugin: &'a Plugin,
     read: BTreeSet<String>,
     pub(super) warnings: Vec<Warning>,
-    pub(super) faults: Vec<ConfError>,
+    pub(super) errors: Vec<ConfError>,
 }
 
 impl<'a> Options<'a> {
     pub(super) fn new(plugin: &'a Plugin) -> Self {
-        Self { plugin, read: BTreeSet::new(), warnings: Vec::new(), faults: Vec::new() }
+        Self { plugin, read: BTreeSet::new(), warnings: Vec::new(), errors: Vec::new() }
     }
 
     /// If an option is repeated, the last line wins.
@@ -45,7 +45,7 @@ impl<'a> Options<'a> {
         self.plugin.options.iter().rfind(|(key, _)| key == name).map(|(_, setting)| setting)
     }
 
-    fn place(&self, name: &str) -> Position {
+    fn position(&self, name: &str) -> Position {
         self.setting(name).map_or(&self.plugin.at, |setting| &setting.at).clone()
     }
 
@@ -55,7 +55,7 @@ impl<'a> Options<'a> {
     }
 
     /// An option that had another name in earlier versions of the plugin.
-    pub(super) fn renamed(&mut self, name: &str, earlier: &str) -> Option<&'a str> {
+    pub(super) fn text_or_legacy(&mut self, name: &str, earlier: &str) -> Option<&'a str> {
         self.text(name).or_else(|| self.text(earlier))
     }
 
@@ -67,12 +67,12 @@ impl<'a> Options<'a> {
     }
 
     /// The first word, so that a comment may follow.
-    pub(super) fn word(&mut self, name: &str) -> Option<&'a str> {
+    pub(super) fn first_word(&mut self, name: &str) -> Option<&'a str> {
         self.text(name)?.split_whitespace().next()
     }
 
     pub(super) fn is_set(&mut self, name: &str) -> bool {
-        self.word(name) == Some("true")
+        self.first_word(name) == Some("true")
     }
 
     pub(super) fn list(&mut self, name: &str) -> Option<Vec<&'a str>> {
@@ -80,7 +80,7 @@ impl<'a> Options<'a> {
     }
 
     pub(super) fn number<T: FromStr>(&mut self, name: &str) -> Option<T> {
-        let number = self.word(name)?.parse().ok();
+        let number = self.first_word(name)?.parse().ok();
         if number.is_none() {
             self.refuse(name, "it is not an integer or is out of range; correct it");
         }
@@ -88,7 +88,7 @@ impl<'a> Options<'a> {
     }
 
     pub(super) fn choice<T: Copy>(&mut self, name: &str, choices: &[(&str, T)]) -> Option<T> {
-        let word = self.word(name)?;
+        let word = self.first_word(name)?;
         let chosen = choices.iter().find(|(choice, _)| *choice == word);
         if chosen.is_none() {
             let words: Vec<_> = choices.iter().map(|(choice, _)| *choice).collect();
@@ -113,7 +113,7 @@ impl<'a> Options<'a> {
         let has_own = self.text(&format!("{prefix}_hasher")).is_some();
         let mut under = |scope: &str| {
             let mut names = ["hasher_salt_encoding", "salt_encoding"].into_iter();
-            names.find_map(|name| self.word(&format!("{scope}{name}")))
+            names.find_map(|name| self.first_word(&format!("{scope}{name}")))
         };
         match under(&format!("{prefix}_")).or_else(|| under("").filter(|_| !has_own)) {
             Some("utf-8") => SaltEncoding::Utf8,
@@ -122,7 +122,7 @@ impl<'a> Options<'a> {
     }
 
     pub(super) fn warn(&mut self, name: &str, message: &str) {
-        let (at, message) = (Some(self.place(name)), format!("auth_opt_{name}: {message}"));
+        let (at, message) = (Some(self.position(name)), format!("auth_opt_{name}: {message}"));
         self.warnings.push(Warning { at, message });
     }
 
@@ -131,11 +131,11 @@ impl<'a> Options<'a> {
     }
 
     pub(super) fn refuse(&mut self, name: &str, why: &str) {
-        let (at, name) = (self.place(name), format!("auth_opt_{name}"));
-        self.faults.push(ConfError::Refused { at, name, why: why.to_owned() });
+        let (at, name) = (self.position(name), format!("auth_opt_{name}"));
+        self.errors.push(ConfError::Refused { at, name, why: why.to_owned() });
     }
 
-    pub(super) fn warn_of_unread(&mut self) {
+    pub(super) fn warn_of_unused(&mut self) {
         for (name, _) in &self.plugin.options {
             if !self.read.contains(name) && !TUNING.iter().any(|part| name.contains(part)) {
                 // After a tab or `=`, the value is a part of the name.

@@ -35,7 +35,7 @@ pub(crate) fn read(texts: &PolicyTexts<'_>, how: GoAuthPolicy) -> Result<ParsedP
     let passwords = texts.password_file.map(|file| read_hashes(file.path, file.text, parse));
     let mut passwords = passwords.unwrap_or_default();
     if let Some(file) = texts.password_file.filter(|_| dialect == Dialect::GoAuth) {
-        drop_unlisted(&mut acl, file);
+        drop_unknown_users(&mut acl, file);
     }
     if how.names_only {
         passwords.entries.clear();
@@ -45,7 +45,7 @@ pub(crate) fn read(texts: &PolicyTexts<'_>, how: GoAuthPolicy) -> Result<ParsedP
     let everything = || vec![RoleAssignment::new(EVERYTHING_ROLE)];
     let roles_of = |user: Option<&str>| match is_open {
         true => everything(),
-        false => assigned(user.filter(|user| acl.users.contains_key(*user))),
+        false => assigned_roles(user.filter(|user| acl.users.contains_key(*user))),
     };
     let group = |name: &str, roles| {
         Record::Group(Group { name: name.to_owned(), roles, ..Group::default() })
@@ -84,7 +84,7 @@ pub(crate) fn read(texts: &PolicyTexts<'_>, how: GoAuthPolicy) -> Result<ParsedP
 }
 
 /// The plugin skips the lines of a user that its password file lacks.
-fn drop_unlisted(acl: &mut AclFile, passwords: NamedText<'_>) {
+fn drop_unknown_users(acl: &mut AclFile, passwords: NamedText<'_>) {
     let lines = passwords.text.lines().filter_map(|line| line.split_once(':'));
     let listed: BTreeSet<&str> = lines.map(|(name, _)| name.trim()).collect();
     acl.users.retain(|user, _| {
@@ -98,7 +98,7 @@ fn drop_unlisted(acl: &mut AclFile, passwords: NamedText<'_>) {
 }
 
 /// Global deny rules, then the user's own rules, then the patterns.
-fn assigned(user: Option<&str>) -> Vec<RoleAssignment> {
+fn assigned_roles(user: Option<&str>) -> Vec<RoleAssignment> {
     let mut roles = vec![RoleAssignment::with_priority(DENIALS_ROLE, 2)];
     roles.extend(user.map(|user| RoleAssignment::with_priority(format!("{OWN_ROLE}{user}"), 1)));
     roles.push(RoleAssignment::with_priority(PATTERN_ROLE, 0));

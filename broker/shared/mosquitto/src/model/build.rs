@@ -31,7 +31,7 @@ const AFTER_LISTENER: [&str; 9] = [
 pub(crate) struct Built {
     pub(crate) config: MosquittoConfig,
     pub(crate) warnings: Vec<Warning>,
-    pub(crate) faults: ConfErrors,
+    pub(crate) errors: ConfErrors,
 }
 
 impl MosquittoConfig {
@@ -46,7 +46,7 @@ impl MosquittoConfig {
         // The default listener, removed later if it is not configured.
         builder.built.config.listeners.push(Listener::default());
         for line in lines {
-            builder.line(line);
+            builder.add_line(line);
         }
         builder.finish()
     }
@@ -67,37 +67,37 @@ struct Builder {
 }
 
 impl Builder {
-    fn fault(&mut self, fault: ConfError) {
-        self.built.faults.0.push(fault);
+    fn add_error(&mut self, fault: ConfError) {
+        self.built.errors.0.push(fault);
     }
 
-    fn line(&mut self, line: &Line) {
+    fn add_line(&mut self, line: &Line) {
         let Some(directive) = find(&line.name) else {
             let (at, name) = (line.at.clone(), without_secret(&line.name));
             let nearest = nearest_name(&line.name);
-            return self.fault(ConfError::Unknown { at, name, nearest });
+            return self.add_error(ConfError::Unknown { at, name, nearest });
         };
         let value = match check(line, directive) {
             Ok(value) => value,
-            Err(fault) => return self.fault(fault),
+            Err(fault) => return self.add_error(fault),
         };
-        if !self.accept(line, directive, &value) {
+        if !self.check_supported(line, directive, &value) {
             return;
         }
         match directive.name {
-            "listener" => self.listener(line, &value),
-            "connection" => self.connection(line, &value),
+            "listener" => self.add_listener(line, &value),
+            "connection" => self.add_bridge(line, &value),
             "plugin" | "auth_plugin" | "global_plugin" | "plugin_load" | "plugin_use" => {
-                self.plugin(line, directive.name, &value);
+                self.add_plugin(line, directive.name, &value);
             }
-            _ => self.setting(line, directive, value),
+            _ => self.add_setting(line, directive, value),
         }
     }
 
     /// Whether the broker may start with this line.
-    fn accept(&mut self, line: &Line, directive: &Directive, value: &str) -> bool {
+    fn check_supported(&mut self, line: &Line, directive: &Directive, value: &str) -> bool {
         let (at, name) = (line.at.clone(), line.name.clone());
-        match directive.fate {
+        match directive.support {
             Support::Applied | Support::Harmless => {}
             Support::WarnedUnless(harmless, _) | Support::RefusedUnless(harmless, _)
                 if value == harmless => {}
@@ -106,23 +106,23 @@ impl Builder {
                 self.built.warnings.push(Warning { at: Some(at), message });
             }
             Support::Refused(why) | Support::RefusedUnless(_, why) => {
-                self.fault(ConfError::Refused { at, name, why: why.to_owned() });
+                self.add_error(ConfError::Refused { at, name, why: why.to_owned() });
                 return false;
             }
         }
         true
     }
 
-    fn current(&mut self, file: usize) -> &mut Current {
+    fn current_section(&mut self, file: usize) -> &mut Current {
         self.current.entry(file).or_default()
     }
 
-    fn listener(&mut self, line: &Line, value: &str) {
+    fn add_listener(&mut self, line: &Line, value: &str) {
         let mut words = value.split(' ').filter(|word| !word.is_empty());
         let port = words.next().unwrap_or_default();
         let host = words.next().filter(|host| !host.starts_with('#'));
         let Ok(port) = port.parse::<u16>() else {
-            return self.fault(ConfError::Value {
+            return self.add_error(ConfError::Value {
                 at: line.at.clone(),
                 name: "listener",
                 value: value.to_owned(),
@@ -130,7 +130,7 @@ impl Builder {
             });
         };
         if port == 0 && host.is_none() {
-            return self.fault(ConfError::Value {
+            return self.add_error(ConfError::Value {
                 at: line.at.clone(),
                 name: "listener",
                 value: value.to_owned(),
@@ -141,30 +141,30 @@ impl Builder {
         let number = listeners.len();
         let (at, host) = (Some(line.at.clone()), host.map(str::to_owned));
         listeners.push(Listener { at, port, host, settings: Default::default() });
-        self.current(line.file).listener = number;
+        self.current_section(line.file).listener = number;
     }
 
-    fn connection(&mut self, line: &Line, value: &str) {
+    fn add_bridge(&mut self, line: &Line, value: &str) {
         let name = value.split(' ').next().unwrap_or_default().to_owned();
         let bridges = &mut self.built.config.bridges;
         if let Some(other) = bridges.iter().find(|bridge| bridge.name == name) {
             let (at, first) = (line.at.clone(), other.at.clone());
-            return self.fault(ConfError::Duplicate { at, name: "connection", first });
+            return self.add_error(ConfError::Duplicate { at, name: "connection", first });
         }
         let number = bridges.len();
         bridges.push(Bridge { at: line.at.clone(), name, settings: Default::default() });
-        self.current(line.file).bridge = Some(number);
+        self.current_section(line.file).bridge = Some(number);
     }
 
-    fn plugin(&mut self, line: &Line, directive: &'static str, value: &str) {
-        let listener = self.current(line.file).listener;
+    fn add_plugin(&mut self, line: &Line, directive: &'static str, value: &str) {
+        let listener = self.current_section(line.file).listener;
         let per_listener = self.built.config.per_listener;
         let (first, rest) = value.split_once(' ').unwrap_or((value, ""));
         let plugins = &mut self.built.config.plugins;
         let number = if directive == "plugin_use" {
             let Some(number) = plugins.iter().position(|p| p.name.as_deref() == Some(first)) else {
                 let (at, needs) = (line.at.clone(), "plugin_load");
-                return self.fault(ConfError::Misplaced { at, name: "plugin_use", needs });
+                return self.add_error(ConfError::Misplaced { at, name: "plugin_use", needs });
             };
             plugins[number].listeners.push(listener);
             number
@@ -180,12 +180,12 @@ impl Builder {
             });
             plugins.len() - 1
         };
-        self.current(line.file).plugin = Some(number);
+        self.current_section(line.file).plugin = Some(number);
     }
 
-    fn setting(&mut self, line: &Line, directive: &'static Directive, text: String) {
+    fn add_setting(&mut self, line: &Line, directive: &'static Directive, text: String) {
         let setting = Setting { at: line.at.clone(), text };
-        let current = *self.current(line.file);
+        let current = *self.current_section(line.file);
         let config = &mut self.built.config;
         let has_listener = current.listener > 0 || config.listeners[0].port > 0;
         if !has_listener && AFTER_LISTENER.contains(&directive.name) {
@@ -201,17 +201,17 @@ impl Builder {
             Scope::Security if !config.per_listener => &mut config.global,
             // These two always configure the default listener.
             Scope::Listener if matches!(directive.name, "port" | "bind_address") => {
-                self.current(line.file).listener = 0;
-                return self.default_listener(directive, setting);
+                self.current_section(line.file).listener = 0;
+                return self.set_on_default_listener(directive, setting);
             }
             Scope::Listener | Scope::Security => &mut config.listeners[current.listener].settings,
             Scope::Bridge => match current.bridge {
                 Some(bridge) => &mut config.bridges[bridge].settings,
-                None => return self.fault(misplaced("connection")),
+                None => return self.add_error(misplaced("connection")),
             },
             Scope::Plugin => {
                 let Some(plugin) = current.plugin else {
-                    return self.fault(misplaced("plugin"));
+                    return self.add_error(misplaced("plugin"));
                 };
                 if let Some(option) = plugin_option(&line.name) {
                     config.plugins[plugin].options.push((option.to_owned(), setting));
@@ -220,14 +220,14 @@ impl Builder {
             }
         };
         let first = settings.get(directive.name).map(|first| first.at.clone());
-        if let (Some(first), ValueType::Text) = (first, directive.shape) {
+        if let (Some(first), ValueType::Text) = (first, directive.value_type) {
             let at = line.at.clone();
-            return self.fault(ConfError::Duplicate { at, name: directive.name, first });
+            return self.add_error(ConfError::Duplicate { at, name: directive.name, first });
         }
         settings.push(directive.name, setting);
     }
 
-    fn default_listener(&mut self, directive: &'static Directive, setting: Setting) {
+    fn set_on_default_listener(&mut self, directive: &'static Directive, setting: Setting) {
         let listener = &mut self.built.config.listeners[0];
         match directive.name {
             "port" => listener.port = setting.text.parse().unwrap_or(PORT_DEFAULT),

@@ -81,7 +81,7 @@ pub(crate) enum PluginKind {
 
 impl Plugin {
     /// Whether Dunlin supports this plugin.
-    pub fn is_known(&self) -> bool {
+    pub fn is_supported(&self) -> bool {
         self.kind().is_some()
     }
 

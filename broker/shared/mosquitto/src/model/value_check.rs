@@ -14,10 +14,10 @@ pub(super) fn check(line: &Line, directive: &Directive) -> Result<String, ConfEr
         expected: expected.to_owned(),
     };
     let word = line.value.split(' ').next().unwrap_or_default();
-    if word.is_empty() && directive.shape != ValueType::Any {
+    if word.is_empty() && directive.value_type != ValueType::Any {
         return Err(ConfError::NoValue { at: line.at.clone(), name: line.name.clone() });
     }
-    match directive.shape {
+    match directive.value_type {
         ValueType::Bool => match word {
             "true" | "1" => Ok("true".to_owned()),
             "false" | "0" => Ok("false".to_owned()),
@@ -36,7 +36,7 @@ pub(super) fn check(line: &Line, directive: &Directive) -> Result<String, ConfEr
         ValueType::Text | ValueType::Repeated | ValueType::Any => {
             match line.value.chars().any(|c| c.is_control() && c != '\t') {
                 true => Err(wrong("text without control characters")),
-                false if line.value.contains(UNREADABLE) && matters(directive) => {
+                false if line.value.contains(UNREADABLE) && is_needed_to_start(directive) => {
                     let (at, problem) = (line.at.clone(), UNREADABLE_ADVICE);
                     let problem = format!("{}: {problem}", directive.name);
                     Err(ConfError::Line { at, problem })
@@ -48,8 +48,8 @@ pub(super) fn check(line: &Line, directive: &Directive) -> Result<String, ConfEr
 }
 
 /// Whether the value is required for startup. An unreadable bridge is only skipped.
-fn matters(directive: &Directive) -> bool {
-    directive.fate == Support::Applied && directive.scope != Scope::Bridge
+fn is_needed_to_start(directive: &Directive) -> bool {
+    directive.support == Support::Applied && directive.scope != Scope::Bridge
 }
 
 /// Whether the value must be redacted in messages.

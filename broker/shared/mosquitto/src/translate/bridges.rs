@@ -48,7 +48,7 @@ fn suspend(at: &Position, why: &str) -> BridgeProblem {
 }
 
 impl Translator<'_> {
-    pub(super) fn bridges(
+    pub(super) fn translate_bridges(
         &mut self,
         config: &MosquittoConfig,
         is_persistent: bool,
@@ -59,14 +59,14 @@ impl Translator<'_> {
                 name: name(bridge),
                 notifications: Notifications::Off,
                 remote: BridgeRemote { suspended: true, ..BridgeRemote::default() },
-                queue: queue(&config.global, is_persistent),
+                queue: queue_spec(&config.global, is_persistent),
                 ..BridgeSpec::default()
             };
             let about = |note| format!("connection {}: {note}", bridge.name);
-            match spec(bridge, &config.global, suspended.clone()) {
+            match bridge_spec(bridge, &config.global, suspended.clone()) {
                 Ok(spec) => {
                     specs.push(spec);
-                    for (at, note) in differences(bridge) {
+                    for (at, note) in compat_warnings(bridge) {
                         self.warn(Some(at), about(note));
                     }
                 }
@@ -74,7 +74,7 @@ impl Translator<'_> {
                     specs.push(suspended);
                     self.warn(Some(&at), about(format!("this bridge is not started: {why}")));
                 }
-                Err(BridgeProblem::Fault(fault)) => self.faults.push(fault),
+                Err(BridgeProblem::Fault(fault)) => self.errors.push(fault),
             }
         }
         specs
@@ -89,7 +89,7 @@ fn name(bridge: &Bridge) -> String {
 /// The session in which Mosquitto keeps the bridge's queue.
 pub(super) fn session(bridge: &Bridge) -> BridgeSession {
     let own = &bridge.settings;
-    let of_remote = first(own, &["remote_clientid", "clientid"]);
+    let of_remote = first_setting(own, &["remote_clientid", "clientid"]);
     let client_id = match (own.text("local_clientid"), of_remote) {
         (Some(local), _) => SessionName::Whole(local.to_owned()),
         (None, Some(remote)) => SessionName::Whole(format!("local.{}", remote.text)),
@@ -99,11 +99,11 @@ pub(super) fn session(bridge: &Bridge) -> BridgeSession {
 }
 
 /// The value of the first of these directives that the section has.
-fn first<'a>(own: &'a Settings, names: &[&str]) -> Option<&'a Setting> {
+fn first_setting<'a>(own: &'a Settings, names: &[&str]) -> Option<&'a Setting> {
     names.iter().find_map(|name| own.get(name))
 }
 
-fn positive<N: TryFrom<i64>>(settings: &Settings, name: &str) -> Option<N> {
+fn positive_setting<N: TryFrom<i64>>(settings: &Settings, name: &str) -> Option<N> {
     settings.integer(name).filter(|number| *number > 0)?.try_into().ok()
 }
 
@@ -113,31 +113,31 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// The leading digits of a word, or else 0. Mosquitto reads numbers like that.
-fn number(word: &str) -> u32 {
+fn leading_number(word: &str) -> u32 {
     let digits = word.trim_start_matches('+').chars().map_while(|c| c.to_digit(10));
     digits.fold(0, |number, digit| number.saturating_mul(10).saturating_add(digit))
 }
 
-fn wrong(name: &'static str, setting: &Setting, expected: &str) -> BridgeProblem {
+fn invalid_setting(name: &'static str, setting: &Setting, expected: &str) -> BridgeProblem {
     let (at, value) = (setting.at.clone(), setting.text.clone());
     BridgeProblem::Fault(ConfError::Value { at, name, value, expected: expected.to_owned() })
 }
 
 fn has_tls(own: &Settings) -> bool {
-    first(own, &["bridge_cafile", "bridge_capath"]).is_some()
+    first_setting(own, &["bridge_cafile", "bridge_capath"]).is_some()
         || own.bool("bridge_tls_use_os_certs") == Some(true)
 }
 
 /// Finds a line that prevents the bridge from running securely and as configured.
-fn obstacle(own: &Settings) -> Option<(&Position, &'static str)> {
-    if let Some(psk) = first(own, &["bridge_psk", "bridge_identity"]) {
+fn blocking_setting(own: &Settings) -> Option<(&Position, &'static str)> {
+    if let Some(psk) = first_setting(own, &["bridge_psk", "bridge_identity"]) {
         return Some((&psk.at, "pre-shared keys are not supported; use bridge_cafile"));
     }
     if let Some(ocsp) = own.get("bridge_require_ocsp").filter(|ocsp| ocsp.text == "true") {
         return Some((&ocsp.at, "OCSP is not supported; remove bridge_require_ocsp"));
     }
-    if let Some(password) = first(own, &["remote_password", "password"])
-        && first(own, &["remote_username", "username"]).is_none()
+    if let Some(password) = first_setting(own, &["remote_password", "password"])
+        && first_setting(own, &["remote_username", "username"]).is_none()
         && own.text("bridge_protocol_version") != Some("mqttv50")
     {
         return Some((&password.at, "a password needs a username in MQTT 3; add remote_username"));
@@ -150,14 +150,14 @@ fn obstacle(own: &Settings) -> Option<(&Position, &'static str)> {
     }
     let texts = TEXTS.iter().filter_map(|name| own.get(name));
     let topics = own.all("topic").iter().filter(|line| {
-        topic(&line.text)
+        parse_topic(&line.text)
             .is_some_and(|t| (t.local_filter() + &t.remote_prefix).contains(UNREADABLE))
     });
     let unreadable = texts.chain(topics).find(|line| line.text.contains(UNREADABLE))?;
     Some((&unreadable.at, UNREADABLE_ADVICE))
 }
 
-fn differences(bridge: &Bridge) -> Vec<(&Position, String)> {
+fn compat_warnings(bridge: &Bridge) -> Vec<(&Position, String)> {
     let own = &bridge.settings;
     let mut notes = Vec::new();
     if own.all("topic").is_empty() {
@@ -166,8 +166,8 @@ fn differences(bridge: &Bridge) -> Vec<(&Position, String)> {
             "this bridge forwards nothing, and Mosquitto rejects it; add a topic line".to_owned(),
         ));
     }
-    if let Some(line) =
-        first(own, &["bridge_certfile", "bridge_keyfile", "bridge_alpn"]).filter(|_| !has_tls(own))
+    if let Some(line) = first_setting(own, &["bridge_certfile", "bridge_keyfile", "bridge_alpn"])
+        .filter(|_| !has_tls(own))
     {
         notes.push((&line.at, "the bridge has no TLS; add bridge_cafile".to_owned()));
     }
@@ -179,9 +179,13 @@ fn differences(bridge: &Bridge) -> Vec<(&Position, String)> {
     notes
 }
 
-fn spec(bridge: &Bridge, global: &Settings, base: BridgeSpec) -> Result<BridgeSpec, BridgeProblem> {
+fn bridge_spec(
+    bridge: &Bridge,
+    global: &Settings,
+    base: BridgeSpec,
+) -> Result<BridgeSpec, BridgeProblem> {
     let own = &bridge.settings;
-    if let Some((at, why)) = obstacle(own) {
+    if let Some((at, why)) = blocking_setting(own) {
         return Err(suspend(at, why));
     }
     let mut spec = BridgeSpec {
@@ -193,7 +197,7 @@ fn spec(bridge: &Bridge, global: &Settings, base: BridgeSpec) -> Result<BridgeSp
         notification_topic: own.text("notification_topic").map(str::to_owned),
         forward_state: true,
         resend_retained: true,
-        drop_while_disconnected: first(own, &["local_cleansession", "cleansession"])
+        drop_while_disconnected: first_setting(own, &["local_cleansession", "cleansession"])
             .is_some_and(|clean| clean.text == "true"),
         reload_lazily: own.text("bridge_reload_type") == Some("lazy"),
         remote: within_cloud_limits(remote(bridge, global)?),
@@ -202,15 +206,16 @@ fn spec(bridge: &Bridge, global: &Settings, base: BridgeSpec) -> Result<BridgeSp
     let lines = own.all("topic");
     for line in lines {
         let expected = "PATTERN [in|out|both [QOS [LOCAL-PREFIX [REMOTE-PREFIX]]]]";
-        spec.topics.push(topic(&line.text).ok_or_else(|| wrong("topic", line, expected))?);
+        spec.topics
+            .push(parse_topic(&line.text).ok_or_else(|| invalid_setting("topic", line, expected))?);
     }
     let Err(error) = spec.validate() else {
         // Mosquitto maps a topic by the first matching line that has a prefix.
         spec.topics.sort_by_key(|t| t.local_prefix.is_empty() && t.remote_prefix.is_empty());
         return Ok(spec);
     };
-    let KeyError { path, cause } = error.mistake;
-    let (at, key) = match path.steps() {
+    let KeyError { path, cause } = error.error;
+    let (at, key) = match path.segments() {
         [Step::Key("topics"), Step::Index(index), Step::Key(key)] => {
             (lines.get(*index).map_or(&bridge.at, |line| &line.at), (*key).to_owned())
         }
@@ -240,14 +245,14 @@ fn within_cloud_limits(mut remote: BridgeRemote) -> BridgeRemote {
 }
 
 /// Applies only an explicit limit: Mosquitto's default of 1,000 loses data in a short outage.
-fn queue(global: &Settings, is_persistent: bool) -> QueueSpec {
+fn queue_spec(global: &Settings, is_persistent: bool) -> QueueSpec {
     let default = QueueSpec::default();
     let bytes = if is_persistent { default.bytes_max } else { TRANSIENT_QUEUE_BYTES };
     let most = u64::from(QUEUED_MESSAGES_UNLIMITED);
     QueueSpec {
-        bytes_max: positive(global, "max_queued_bytes").unwrap_or(bytes).max(1_024),
+        bytes_max: positive_setting(global, "max_queued_bytes").unwrap_or(bytes).max(1_024),
         messages_max: match global.get("max_queued_messages") {
-            Some(_) => positive(global, "max_queued_messages").unwrap_or(most).min(most),
+            Some(_) => positive_setting(global, "max_queued_messages").unwrap_or(most).min(most),
             None => default.messages_max,
         },
         when_full: WhenFull::DropNewest,
@@ -256,14 +261,14 @@ fn queue(global: &Settings, is_persistent: bool) -> QueueSpec {
 
 fn remote(bridge: &Bridge, global: &Settings) -> Result<BridgeRemote, BridgeProblem> {
     let own = &bridge.settings;
-    let text = |names: &[&str]| first(own, names).map(|setting| setting.text.clone());
+    let text = |names: &[&str]| first_setting(own, names).map(|setting| setting.text.clone());
     let for_tls = |name| text(&[name]).filter(|_| has_tls(own));
     let file = |name| for_tls(name).map(PathBuf::from);
     let bind_address = own.get("bridge_bind_address").map(|line| {
         let address = words(&line.text).next().and_then(|word| word.parse().ok());
         address.ok_or_else(|| suspend(&line.at, "bridge_bind_address needs an IP address"))
     });
-    let (reconnect_min_milliseconds, reconnect_max_milliseconds) = pauses(own)?;
+    let (reconnect_min_milliseconds, reconnect_max_milliseconds) = backoff_range(own)?;
     let is_insecure = own.bool("bridge_insecure") == Some(true);
     let protocol = match own.text("bridge_protocol_version") {
         Some("mqttv31") => ProtocolVersion::V31,
@@ -290,10 +295,10 @@ fn remote(bridge: &Bridge, global: &Settings) -> Result<BridgeRemote, BridgeProb
         try_private: own.bool("try_private") != Some(false),
         outgoing_retain: own.bool("bridge_outgoing_retain") != Some(false),
         attempt_unsubscribe: own.bool("bridge_attempt_unsubscribe") != Some(false),
-        packet_bytes_max: positive(own, "bridge_max_packet_size")
+        packet_bytes_max: positive_setting(own, "bridge_max_packet_size")
             .filter(|bytes| *bytes <= PACKET_BYTES_PROTOCOL),
-        inflight_max: positive(global, "max_inflight_messages"),
-        receive_maximum: positive(own, "bridge_receive_maximum"),
+        inflight_max: positive_setting(global, "max_inflight_messages"),
+        receive_maximum: positive_setting(own, "bridge_receive_maximum"),
         reconnect_min_milliseconds,
         reconnect_max_milliseconds,
         alpn: for_tls("bridge_alpn"),
@@ -311,7 +316,7 @@ fn remote(bridge: &Bridge, global: &Settings) -> Result<BridgeRemote, BridgeProb
 /// The port follows the last colon, also in an IPv6 address. It is 1883 by default, also with TLS.
 fn addresses(bridge: &Bridge) -> Result<Vec<String>, BridgeProblem> {
     let advice = "write `address HOST:PORT`";
-    let Some(line) = first(&bridge.settings, &["address", "addresses"]) else {
+    let Some(line) = first_setting(&bridge.settings, &["address", "addresses"]) else {
         let problem = format!("connection {}: {advice}", bridge.name);
         return Err(BridgeProblem::Fault(ConfError::Line { at: bridge.at.clone(), problem }));
     };
@@ -319,7 +324,7 @@ fn addresses(bridge: &Bridge) -> Result<Vec<String>, BridgeProblem> {
     let url = |word: &str| {
         let (host, port) =
             word.rsplit_once(':').filter(|_| !word.ends_with(']')).unwrap_or((word, "1883"));
-        let port = number(port);
+        let port = leading_number(port);
         let url = match host.contains(':') && !host.starts_with('[') {
             true => format!("{scheme}://[{host}]:{port}"),
             false => format!("{scheme}://{host}:{port}"),
@@ -331,13 +336,13 @@ fn addresses(bridge: &Bridge) -> Result<Vec<String>, BridgeProblem> {
 }
 
 /// `restart_timeout` as the initial and maximum backoff in milliseconds.
-fn pauses(own: &Settings) -> Result<(u32, u32), BridgeProblem> {
+fn backoff_range(own: &Settings) -> Result<(u32, u32), BridgeProblem> {
     let Some(line) = own.get("restart_timeout") else { return Ok((5_000, 30_000)) };
-    let milliseconds = |word| number(word).clamp(1, 86_400) * 1_000;
+    let milliseconds = |word| leading_number(word).clamp(1, 86_400) * 1_000;
     match words(&line.text).map(milliseconds).collect::<Vec<_>>()[..] {
         [constant] => Ok((constant, constant)),
         [base, cap, ..] if base <= cap => Ok((base, cap)),
-        _ => Err(wrong(
+        _ => Err(invalid_setting(
             "restart_timeout",
             line,
             "a delay in seconds, or an initial and a longer maximum delay",
@@ -346,7 +351,7 @@ fn pauses(own: &Settings) -> Result<(u32, u32), BridgeProblem> {
 }
 
 /// A pattern with spaces is in double quotes, and `""` is an empty word.
-fn topic(text: &str) -> Option<BridgeTopic> {
+fn parse_topic(text: &str) -> Option<BridgeTopic> {
     let quoted = text.strip_prefix('"').and_then(|rest| rest.split_once('"'));
     let (filter, rest) = quoted.or_else(|| text.split_once([' ', '\t'])).unwrap_or((text, ""));
     let mut words = words(rest);
@@ -357,7 +362,7 @@ fn topic(text: &str) -> Option<BridgeTopic> {
         _ => return None,
     };
     let mut next = || words.next().filter(|word| *word != "\"\"");
-    let qos = next().map_or(0, number).try_into().ok()?;
+    let qos = next().map_or(0, leading_number).try_into().ok()?;
     let [local_prefix, remote_prefix] = [next(), next()].map(|word| word.unwrap_or("").to_owned());
     Some(BridgeTopic { direction, filter: filter.to_owned(), qos, local_prefix, remote_prefix })
 }

@@ -7,7 +7,7 @@ use crate::model::MosquittoConfig;
 const ID_PREFIX_BYTES_MAX: usize = 50;
 
 impl Translator<'_> {
-    pub(super) fn tolerated(&mut self, config: &MosquittoConfig) {
+    pub(super) fn add_compat_warnings(&mut self, config: &MosquittoConfig) {
         for listener in &config.listeners {
             let own = &listener.settings;
             let prefix = own.get("listener_auto_id_prefix");

@@ -18,7 +18,7 @@ impl Translator<'_> {
         };
         let mut refuse = |name: &str, why: &str| {
             if let Some(line) = lines.get(name) {
-                self.refuse(&line.at, name, why);
+                self.reject(&line.at, name, why);
             }
         };
         if console.listen.is_none() {

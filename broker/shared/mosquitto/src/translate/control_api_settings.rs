@@ -6,7 +6,7 @@ use super::Translator;
 use crate::model::{MosquittoConfig, PluginKind};
 
 impl Translator<'_> {
-    pub(super) fn control(&mut self, config: &MosquittoConfig) -> Option<Control> {
+    pub(super) fn translate_control(&mut self, config: &MosquittoConfig) -> Option<Control> {
         let mut control = Control {
             dynamic_security: (0..config.listeners.len())
                 .any(|listener| config.security(listener).dynamic_security.is_some()),

@@ -8,7 +8,7 @@ use crate::model::{MosquittoConfig, Plugin, Security};
 
 impl Translator<'_> {
     /// Adds the providers of listener `name` and returns its policy; `None` without the plugin.
-    pub(super) fn go_auth(
+    pub(super) fn translate_go_auth(
         &mut self,
         config: &MosquittoConfig,
         index: usize,
@@ -16,37 +16,37 @@ impl Translator<'_> {
     ) -> Option<PolicyPaths> {
         let security = config.security(index);
         let plugin = &config.plugins[security.go_auth?];
-        let (faults, warnings) = (self.faults.len(), self.warnings.len());
+        let (faults, warnings) = (self.errors.len(), self.warnings.len());
         for second in config.go_auth_plugins(index).skip(1) {
             let why = "a listener loads go-auth twice; list all backends in one plugin";
-            self.refuse(&config.plugins[second].at, "plugin", why);
+            self.reject(&config.plugins[second].at, "plugin", why);
         }
-        self.beside_go_auth(plugin, &security);
+        self.check_go_auth_conflicts(plugin, &security);
         let own = GoAuth::read(plugin, &security);
-        self.faults.extend(own.faults);
+        self.errors.extend(own.errors);
         self.warnings.extend(own.warnings);
-        drop_repeated(&mut self.faults, faults);
+        drop_repeated(&mut self.errors, faults);
         drop_repeated(&mut self.warnings, warnings);
         if !security.by_certificate {
-            match self.chains.iter_mut().find(|chain| chain.sources == own.sources) {
+            match self.chains.iter_mut().find(|chain| chain.providers == own.providers) {
                 Some(chain) => chain.listeners.push(name.to_owned()),
                 None => self
                     .chains
-                    .push(Chain { sources: own.sources, listeners: vec![name.to_owned()] }),
+                    .push(Chain { providers: own.providers, listeners: vec![name.to_owned()] }),
             }
         }
         Some(own.policy)
     }
 
-    fn beside_go_auth(&mut self, plugin: &Plugin, security: &Security) {
+    fn check_go_auth_conflicts(&mut self, plugin: &Plugin, security: &Security) {
         if let Some(file) = &security.password_file {
             let why = "it cannot be combined with go-auth; move its lines to the file in \
                 auth_opt_files_password_path";
-            self.refuse(&file.at, "password_file", why);
+            self.reject(&file.at, "password_file", why);
         }
         if let Some(file) = &security.dynamic_security {
             let why = "dynamic security cannot be combined with go-auth; remove one of them";
-            self.refuse(&file.at, "plugin_opt_config_file", why);
+            self.reject(&file.at, "plugin_opt_config_file", why);
         }
         for (holds, message) in [
             (
@@ -66,10 +66,10 @@ impl Translator<'_> {
     }
 
     /// The identity providers of all listeners, with unique names.
-    pub(super) fn sources(&mut self) -> Vec<RawProvider> {
+    pub(super) fn providers(&mut self) -> Vec<RawProvider> {
         let mut all: Vec<RawProvider> = Vec::new();
-        for (number, Chain { sources, listeners }) in (1..).zip(self.chains.drain(..)) {
-            for mut source in sources {
+        for (number, Chain { providers, listeners }) in (1..).zip(self.chains.drain(..)) {
+            for mut source in providers {
                 if all.iter().any(|other| other.name == source.name) {
                     source.name = format!("{}-{number}", source.name);
                 }
@@ -82,7 +82,7 @@ impl Translator<'_> {
 
 /// Identity providers and the listeners that use them.
 pub(super) struct Chain {
-    sources: Vec<RawProvider>,
+    providers: Vec<RawProvider>,
     listeners: Vec<String>,
 }
 

@@ -87,7 +87,7 @@ impl Translator<'_> {
         let setting = config.global.get(name)?;
         let seconds = setting.text.parse().ok();
         if seconds.is_none() {
-            self.faults.push(crate::error::ConfError::Value {
+            self.errors.push(crate::error::ConfError::Value {
                 at: setting.at.clone(),
                 name,
                 value: setting.text.clone(),
@@ -152,7 +152,7 @@ impl Translator<'_> {
         match seconds {
             Some(seconds) => u32::try_from(seconds).unwrap_or(u32::MAX),
             None => {
-                self.faults.push(crate::error::ConfError::Value {
+                self.errors.push(crate::error::ConfError::Value {
                     at: setting.at.clone(),
                     name: "persistent_client_expiration",
                     value: setting.text.clone(),

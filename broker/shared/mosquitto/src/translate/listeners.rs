@@ -10,7 +10,7 @@ use broker_config::{
 
 use super::Translator;
 use super::policy::Policies;
-use super::tls::{NAMED_BY_CERTIFICATE, own_files, shared_files};
+use super::tls::{NAMED_BY_CERTIFICATE, extract_shared_files, listener_tls_files};
 use crate::conf::Position;
 use crate::model::{Listener, MosquittoConfig};
 
@@ -44,7 +44,7 @@ impl Translator<'_> {
                 None
             }
         };
-        let tls = shared_files(&mut listeners);
+        let tls = extract_shared_files(&mut listeners);
         (listeners, tls, policy)
     }
 
@@ -90,7 +90,7 @@ impl Translator<'_> {
             authentication,
             anonymous: Some(anonymous),
             client_certificates: Some(client_certificates),
-            websocket_origins: self.origins(listener, protocol),
+            websocket_origins: self.allowed_origins(listener, protocol),
             http_dir: self.http_dir(listener, protocol),
             http_publish: false,
             certificate_username: certificate_username(listener),
@@ -98,10 +98,10 @@ impl Translator<'_> {
             tls_record_bytes_max: None,
             tls_session_tickets: None,
             http: Default::default(),
-            tls: own_files(listener),
+            tls: listener_tls_files(listener),
             policy: None,
             mqtt: Default::default(),
-            limits: Self::connections(listener),
+            limits: Self::connection_limits(listener),
         }
     }
 
@@ -115,7 +115,7 @@ impl Translator<'_> {
     }
 
     /// The allowed WebSocket origins, if any are configured.
-    fn origins(&mut self, listener: &Listener, protocol: Protocol) -> Vec<String> {
+    fn allowed_origins(&mut self, listener: &Listener, protocol: Protocol) -> Vec<String> {
         let name = "websockets_origin";
         let named = listener.settings.all(name);
         if let Some(first) = named.first().filter(|_| !protocol.is_websocket()) {
@@ -125,7 +125,7 @@ impl Translator<'_> {
         }
         for origin in named.iter().filter(|origin| !is_origin(&origin.text)) {
             let why = "it must be a browser origin, such as https://app.example.org";
-            self.refuse(&origin.at, name, why);
+            self.reject(&origin.at, name, why);
         }
         named.iter().map(|origin| origin.text.clone()).collect()
     }
@@ -179,7 +179,7 @@ impl Translator<'_> {
             Ok(address) => address,
             Err(reason) => {
                 let (at, path) = (at.cloned(), host.clone());
-                self.faults.push(crate::error::ConfError::Unreadable { at, path, reason });
+                self.errors.push(crate::error::ConfError::Unreadable { at, path, reason });
                 everywhere
             }
         }
@@ -201,10 +201,10 @@ impl Translator<'_> {
                 listener; check the output of `ip address`";
             Ok((wanted.next().ok_or(none)?, wanted.collect()))
         });
-        found.map_err(|why| self.refuse(&line.at, "bind_interface", why)).ok()
+        found.map_err(|why| self.reject(&line.at, "bind_interface", why)).ok()
     }
 
-    fn connections(listener: &Listener) -> ListenerLimits {
+    fn connection_limits(listener: &Listener) -> ListenerLimits {
         let defaults = ListenerLimits { connections: CONNECTIONS_MAX, ..Default::default() };
         let limit = |setting: Option<i64>| {
             setting.filter(|count| *count > 0).and_then(|count| u32::try_from(count).ok())

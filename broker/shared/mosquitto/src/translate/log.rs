@@ -45,7 +45,9 @@ impl Translator<'_> {
                 ("stderr", _) => to.stderr = true,
                 ("stdout", _) => to.stdout = true,
                 ("syslog", _) => to.syslog_facility = Some(facility),
-                ("file", "") => self.unknown(setting, "log_dest", "a path after `file`"),
+                ("file", "") => {
+                    self.report_unknown_value(setting, "log_dest", "a path after `file`")
+                }
                 ("file", path) => to.file = Some(PathBuf::from(path)),
                 ("topic" | "dlt" | "android", _) => {
                     unknown = true;
@@ -57,7 +59,7 @@ impl Translator<'_> {
                 }
                 _ => {
                     let words = "one of stderr, stdout, syslog, topic, file or none";
-                    self.unknown(setting, "log_dest", words);
+                    self.report_unknown_value(setting, "log_dest", words);
                 }
             }
         }
@@ -86,12 +88,12 @@ impl Translator<'_> {
                 "subscribe" | "unsubscribe" | "debug" | "all" => Some(LogLevel::Debug),
                 _ => {
                     let words = "one of debug, error, warning, notice, information, none or all";
-                    self.unknown(setting, "log_type", words);
+                    self.report_unknown_value(setting, "log_type", words);
                     continue;
                 }
             };
             level = match (level, this) {
-                (Some(level), Some(this)) if !is_first => Some(more(level, this)),
+                (Some(level), Some(this)) if !is_first => Some(more_verbose(level, this)),
                 _ => this,
             };
             is_first = false;
@@ -99,14 +101,14 @@ impl Translator<'_> {
         level
     }
 
-    fn unknown(&mut self, setting: &Setting, name: &'static str, expected: &str) {
+    fn report_unknown_value(&mut self, setting: &Setting, name: &'static str, expected: &str) {
         let (at, value) = (setting.at.clone(), setting.text.clone());
-        self.faults.push(ConfError::Value { at, name, value, expected: expected.to_owned() });
+        self.errors.push(ConfError::Value { at, name, value, expected: expected.to_owned() });
     }
 }
 
 /// The more verbose level.
-fn more(one: LogLevel, other: LogLevel) -> LogLevel {
+fn more_verbose(one: LogLevel, other: LogLevel) -> LogLevel {
     let rank = |level| match level {
         LogLevel::Error => 0,
         LogLevel::Warn => 1,

@@ -65,9 +65,9 @@ pub struct Translation {
     /// The equivalent of `broker.toml`.
     pub config: RawConfig,
     /// Whether the file sets `user`. Otherwise Mosquitto runs as `mosquitto`.
-    pub names_user: bool,
+    pub sets_user: bool,
     /// The data directory of releases that ignored `persistence_file`, if it differs.
-    pub earlier_data_dir: Option<PathBuf>,
+    pub legacy_data_dir: Option<PathBuf>,
     /// Mosquitto's database, if it has `persistence` or the SQLite plugin.
     pub database: Option<DatabaseFile>,
     /// Differences from Mosquitto's behaviour, in line order.
@@ -84,7 +84,7 @@ pub struct ConfAnalysis {
     /// The translation, with the same listeners as `model`. Unsafe to run if there are errors.
     pub translation: Translation,
     /// Errors for lines that are invalid or cannot be applied.
-    pub faults: ConfErrors,
+    pub errors: ConfErrors,
 }
 
 /// Reads a configuration with its includes, and translates it to a broker configuration.
@@ -98,32 +98,32 @@ pub fn translate(
     source: &mut dyn ConfSource,
     options: Options<'_>,
 ) -> Result<Translation, ConfErrors> {
-    let ConfAnalysis { translation, faults, .. } = survey(path, source, options);
-    faults.into_result().map(|()| translation)
+    let ConfAnalysis { translation, errors, .. } = analyse(path, source, options);
+    errors.into_result().map(|()| translation)
 }
 
 /// Like [`translate`], for callers that report errors and continue.
-pub fn survey(
+pub fn analyse(
     path: Option<&str>,
     source: &mut dyn ConfSource,
     options: Options<'_>,
 ) -> ConfAnalysis {
-    let (lines, faults) = match path {
+    let (lines, errors) = match path {
         Some(path) => conf::read(path, source),
         None => Default::default(),
     };
     let mut built = MosquittoConfig::build(&lines);
-    let mut all = faults.0;
-    all.append(&mut built.faults.0);
+    let mut all = errors.0;
+    all.append(&mut built.errors.0);
     let Built { mut config, warnings, .. } = built;
-    let mut translator = Translator { source, faults: all, warnings, chains: Vec::new() };
-    translator.command_line(&mut config, options);
-    let raw = translator.raw(&config, options);
-    let Translator { mut faults, mut warnings, .. } = translator;
-    if faults.is_empty()
+    let mut translator = Translator { source, errors: all, warnings, chains: Vec::new() };
+    translator.apply_command_line(&mut config, options);
+    let raw = translator.raw_config(&config, options);
+    let Translator { mut errors, mut warnings, .. } = translator;
+    if errors.is_empty()
         && let Err(error) = Config::try_from(raw.clone())
     {
-        faults.push(match place_of(&error, &config) {
+        errors.push(match error_position(&error, &config) {
             Some(at) => ConfError::Line { at, problem: error.to_string() },
             None => {
                 let (path, reason) = (path.unwrap_or_default().to_owned(), error.to_string());
@@ -136,19 +136,19 @@ pub fn survey(
         at.as_ref().and_then(file).unwrap_or(usize::MAX)
     };
     warnings.sort_by_key(|warning| place(&warning.at));
-    let names_user = config.global.get("user").is_some();
+    let sets_user = config.global.get("user").is_some();
     let persistence = Persistence::of(&config);
-    let earlier_data_dir = persistence.and_then(Persistence::earlier_data_dir);
+    let legacy_data_dir = persistence.and_then(Persistence::legacy_data_dir);
     let database = persistence.map(|persistence| DatabaseFile {
         path: persistence.database(),
         bridges: config.bridges.iter().map(bridges::session).collect(),
     });
-    let translation = Translation { config: raw, names_user, earlier_data_dir, database, warnings };
-    ConfAnalysis { lines, model: config, translation, faults: ConfErrors(faults) }
+    let translation = Translation { config: raw, sets_user, legacy_data_dir, database, warnings };
+    ConfAnalysis { lines, model: config, translation, errors: ConfErrors(errors) }
 }
 
 /// The line that caused a validation error in the translated configuration.
-fn place_of(error: &ConfigError, config: &MosquittoConfig) -> Option<Position> {
+fn error_position(error: &ConfigError, config: &MosquittoConfig) -> Option<Position> {
     match error {
         ConfigError::DuplicateAddress { address, .. } => {
             let mut later = config.listeners.iter().rev();
@@ -160,7 +160,7 @@ fn place_of(error: &ConfigError, config: &MosquittoConfig) -> Option<Position> {
 
 struct Translator<'a> {
     source: &'a mut dyn ConfSource,
-    faults: Vec<ConfError>,
+    errors: Vec<ConfError>,
     warnings: Vec<Warning>,
     chains: Vec<go_auth::Chain>,
 }
@@ -170,13 +170,13 @@ impl Translator<'_> {
         self.warnings.push(Warning { at: at.cloned(), message: message.into() });
     }
 
-    fn refuse(&mut self, at: &Position, name: &str, why: impl Into<String>) {
+    fn reject(&mut self, at: &Position, name: &str, why: impl Into<String>) {
         let (at, name) = (at.clone(), name.to_owned());
-        self.faults.push(ConfError::Refused { at, name, why: why.into() });
+        self.errors.push(ConfError::Refused { at, name, why: why.into() });
     }
 
     /// As in Mosquitto, `-p` applies only if no listener is configured.
-    fn command_line(&mut self, config: &mut MosquittoConfig, options: Options<'_>) {
+    fn apply_command_line(&mut self, config: &mut MosquittoConfig, options: Options<'_>) {
         let Some((first, more)) = options.ports.split_first() else { return };
         if !config.is_local {
             let why = "the configuration already defines listeners";
@@ -193,9 +193,9 @@ impl Translator<'_> {
         }
     }
 
-    fn raw(&mut self, config: &MosquittoConfig, options: Options<'_>) -> RawConfig {
+    fn raw_config(&mut self, config: &MosquittoConfig, options: Options<'_>) -> RawConfig {
         self.plugins(config);
-        self.tolerated(config);
+        self.add_compat_warnings(config);
         let data_dir = self.persistence(config);
         let is_persistent = data_dir.is_some();
         let mqtt = Mqtt { profile: Profile::Mosquitto, ..self.mqtt(config) };
@@ -214,9 +214,9 @@ impl Translator<'_> {
             retained: limits::retained(config),
             limits: self.limits(config),
             sys: sys(config),
-            bridges: self.bridges(config, is_persistent),
-            authentication: self.sources(),
-            control: self.control(config),
+            bridges: self.translate_bridges(config, is_persistent),
+            authentication: self.providers(),
+            control: self.translate_control(config),
             // Mosquitto treats delayed-publish topics as ordinary topics.
             delayed: Delayed { messages_max: 0, ..Delayed::default() },
             log: self.log(config, options),
@@ -225,14 +225,14 @@ impl Translator<'_> {
     }
 
     fn plugins(&mut self, config: &MosquittoConfig) {
-        for plugin in config.plugins.iter().filter(|plugin| !plugin.is_known()) {
+        for plugin in config.plugins.iter().filter(|plugin| !plugin.is_supported()) {
             let why = format!(
                 "{:?} is not one of the supported plugins: mosquitto_dynamic_security, \
                  mosquitto_password_file, mosquitto_acl_file, mosquitto_persist_sqlite, go-auth. \
                  An extension can replace it: see docs/migrate/plugins.md",
                 plugin.path
             );
-            self.refuse(&plugin.at, "plugin", why);
+            self.reject(&plugin.at, "plugin", why);
         }
     }
 }

@@ -28,7 +28,7 @@ fn sqlite_plugin(config: &MosquittoConfig) -> Option<&Plugin> {
 }
 
 /// `persistence true`.
-fn built_in(config: &MosquittoConfig) -> Option<&Setting> {
+fn built_in_persistence(config: &MosquittoConfig) -> Option<&Setting> {
     let names = ["persistence", "retained_persistence"];
     names.into_iter().find_map(|name| config.global.get(name)).filter(|line| line.text == "true")
 }
@@ -47,7 +47,7 @@ impl<'a> Persistence<'a> {
             let file = config.global.text("persistence_file").unwrap_or(PERSISTENCE_FILE);
             // Mosquitto concatenates the two, so even an absolute path is inside the directory.
             let file = Path::new(location.map_or(file, |_| file.trim_start_matches('/')));
-            Some(Self { at: &built_in(config)?.at, dir, file, is_sqlite: false })
+            Some(Self { at: &built_in_persistence(config)?.at, dir, file, is_sqlite: false })
         })
     }
 
@@ -67,7 +67,7 @@ impl<'a> Persistence<'a> {
     }
 
     /// The data directory of releases that ignored `persistence_file`, if it differs.
-    pub(super) fn earlier_data_dir(self) -> Option<PathBuf> {
+    pub(super) fn legacy_data_dir(self) -> Option<PathBuf> {
         Some(self.dir.join(DATA_DIR)).filter(|it| !self.is_sqlite && *it != self.data_dir())
     }
 }
@@ -93,7 +93,9 @@ impl Translator<'_> {
         self.warn(Some(persistence.at), message);
         let named = sqlite_plugin(config).and_then(|plugin| plugin.option("db_file"));
         let named = named.filter(|file| Path::new(&file.text) != database);
-        for other in [named, built_in(config)].into_iter().flatten().filter(|_| is_sqlite) {
+        for other in
+            [named, built_in_persistence(config)].into_iter().flatten().filter(|_| is_sqlite)
+        {
             let message = format!("this line has no effect: only {} is read", database.display());
             self.warn(Some(&other.at), message);
         }

@@ -25,7 +25,8 @@ impl Translator<'_> {
         for (index, listener) in listeners.iter().enumerate() {
             let security = config.security(index);
             all.push(
-                self.go_auth(config, index, &listener.name).unwrap_or_else(|| policy(&security)),
+                self.translate_go_auth(config, index, &listener.name)
+                    .unwrap_or_else(|| policy(&security)),
             );
         }
         match all.iter().all(|policy| *policy == all[0]) {

@@ -45,7 +45,7 @@ impl Translator<'_> {
     fn mount_point(&mut self, setting: &Setting) -> String {
         if setting.text.contains(['+', '#']) || setting.text.starts_with('$') {
             let expected = "a topic prefix without a leading $ or wildcards";
-            self.wrong(setting, "mount_point", expected);
+            self.report_invalid_value(setting, "mount_point", expected);
         }
         setting.text.clone()
     }
@@ -60,7 +60,7 @@ impl Translator<'_> {
                 "5" => ProtocolVersion::V5,
                 _ => {
                     let expected = "a comma-separated list of 3, 4 and 5, such as 4,5";
-                    self.wrong(setting, "accept_protocol_versions", expected);
+                    self.report_invalid_value(setting, "accept_protocol_versions", expected);
                     return ProtocolVersion::ALL.to_vec();
                 }
             };
@@ -71,9 +71,9 @@ impl Translator<'_> {
         versions
     }
 
-    fn wrong(&mut self, setting: &Setting, name: &'static str, expected: &str) {
+    fn report_invalid_value(&mut self, setting: &Setting, name: &'static str, expected: &str) {
         let (at, value) = (setting.at.clone(), setting.text.clone());
-        self.faults.push(ConfError::Value { at, name, value, expected: expected.to_owned() });
+        self.errors.push(ConfError::Value { at, name, value, expected: expected.to_owned() });
     }
 }
 

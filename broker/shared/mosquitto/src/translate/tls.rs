@@ -24,17 +24,17 @@ impl Translator<'_> {
         if !has_proxy {
             if let Some(line) = required {
                 let why = "it needs enable_proxy_protocol 2 and no certfile for this listener";
-                self.refuse(&line.at, name, why);
+                self.reject(&line.at, name, why);
             }
             return false;
         }
-        if required.is_none() && asking(listener).is_none() {
+        if required.is_none() && client_cert_setting(listener).is_none() {
             return false;
         }
         for name in ["use_subject_as_username", "keyfile", "cafile", "capath", "crlfile"] {
             if let Some(line) = settings.get(name).filter(|line| line.text != "false") {
                 let why = "the proxy verifies the certificate and forwards only its common name; remove the line";
-                self.refuse(&line.at, name, why);
+                self.reject(&line.at, name, why);
             }
         }
         true
@@ -45,17 +45,19 @@ impl Translator<'_> {
         let settings = &listener.settings;
         let (certificate, key) = (settings.get("certfile"), settings.get("keyfile"));
         if let (Some(one), None) | (None, Some(one)) = (certificate, key) {
-            self.refuse(&one.at, "TLS", "it needs both certfile and keyfile: add the missing one");
+            self.reject(&one.at, "TLS", "it needs both certfile and keyfile: add the missing one");
         }
         let is_tls = certificate.is_some();
         let has_authority = AUTHORITIES.iter().any(|name| settings.get(name).is_some());
-        if let Some((name, setting)) = asking(listener).filter(|_| !is_tls || !has_authority) {
+        if let Some((name, setting)) =
+            client_cert_setting(listener).filter(|_| !is_tls || !has_authority)
+        {
             let why = "it needs certfile, keyfile, and cafile or capath for this listener";
-            self.refuse(&setting.at, name, why);
+            self.reject(&setting.at, name, why);
         }
         for name in [&AUTHORITIES[..], &["crlfile"]].concat() {
             if let (Some(setting), false) = (settings.get(name), is_tls) {
-                self.refuse(&setting.at, name, "it needs certfile and keyfile for this listener");
+                self.reject(&setting.at, name, "it needs certfile and keyfile for this listener");
             }
         }
         if let Some(setting) = settings.get("tls_version")
@@ -68,7 +70,7 @@ impl Translator<'_> {
 }
 
 /// The setting that makes the listener request client certificates.
-fn asking(listener: &Listener) -> Option<(&'static str, &Setting)> {
+fn client_cert_setting(listener: &Listener) -> Option<(&'static str, &Setting)> {
     let names = std::iter::once("require_certificate").chain(NAMED_BY_CERTIFICATE);
     let mut settings = names.filter_map(|name| Some((name, listener.settings.get(name)?)));
     settings.find(|(_, setting)| setting.text == "true")
@@ -76,11 +78,11 @@ fn asking(listener: &Listener) -> Option<(&'static str, &Setting)> {
 
 /// A listener's TLS files. If it requests no client certificates, the CA files only complete the
 /// server chain.
-pub(super) fn own_files(listener: &Listener) -> Option<TlsPaths> {
+pub(super) fn listener_tls_files(listener: &Listener) -> Option<TlsPaths> {
     let settings = &listener.settings;
     let file = |name: &str| settings.text(name).map(PathBuf::from);
     let authorities: Vec<PathBuf> = AUTHORITIES.into_iter().filter_map(file).collect();
-    let asks = asking(listener).is_some();
+    let asks = client_cert_setting(listener).is_some();
     let mut trusted = authorities.clone().into_iter().filter(|_| asks);
     Some(TlsPaths {
         server_certificate: file("certfile")?,
@@ -99,7 +101,7 @@ pub(super) fn own_files(listener: &Listener) -> Option<TlsPaths> {
 }
 
 /// Moves the TLS files from the listeners to the shared settings, if they are compatible.
-pub(super) fn shared_files(listeners: &mut [RawListener]) -> Option<RawTls> {
+pub(super) fn extract_shared_files(listeners: &mut [RawListener]) -> Option<RawTls> {
     let own: Vec<&TlsPaths> = listeners.iter().filter_map(|l| l.tls.as_ref()).collect();
     let first = own.first()?;
     let asking = own.iter().find(|files| files.client_ca.is_some()).unwrap_or(first);

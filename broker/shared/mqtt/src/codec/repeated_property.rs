@@ -29,13 +29,13 @@ impl<'a> Run<'a> {
         self.span = (self.block.len() - rest.len()) as u32;
     }
 
-    fn stretch(&self) -> &'a [u8] {
+    fn span_bytes(&self) -> &'a [u8] {
         self.block.get(..self.span as usize).unwrap_or_default()
     }
 
     /// The span, if it contains no other properties.
     fn contiguous(&self) -> Option<&'a [u8]> {
-        (self.own == self.span).then(|| self.stretch())
+        (self.own == self.span).then(|| self.span_bytes())
     }
 }
 
@@ -66,7 +66,7 @@ enum Iter<'a, T> {
 impl<'a, T> Repeated<'a, T> {
     fn iter(&self) -> Iter<'a, T> {
         match self {
-            Self::Encoded(run) => Iter::Encoded(Reader::new(run.stretch())),
+            Self::Encoded(run) => Iter::Encoded(Reader::new(run.span_bytes())),
             Self::Listed(items) => Iter::Listed(items.iter()),
         }
     }

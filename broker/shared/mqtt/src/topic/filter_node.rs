@@ -84,7 +84,7 @@ impl<V> Node<V> {
         Self { parent, plus, multi, children, level, values: Values::None }
     }
 
-    pub(super) fn is_needless(&self) -> bool {
+    pub(super) fn is_unused(&self) -> bool {
         self.children == 0
             && self.plus == NO_NODE
             && self.multi == NO_NODE

@@ -375,7 +375,7 @@ impl<V> FilterTrie<V> {
     /// Frees an unused node, and any ancestors that become unused.
     fn prune(&mut self, node: NodeIndex) {
         let mut at = node;
-        while at != LITERALS && at != ROOT && self.nodes[at].is_needless() {
+        while at != LITERALS && at != ROOT && self.nodes[at].is_unused() {
             let freed = Node::new(self.free, LevelText::EMPTY);
             let node = std::mem::replace(&mut self.nodes[at], freed);
             self.free = at;

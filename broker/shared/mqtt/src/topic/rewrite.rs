@@ -33,7 +33,7 @@ impl Rewrite {
     /// the source's wildcards, or to nothing if there is no such wildcard.
     #[must_use]
     pub fn new(action: RewriteAction, source: &str, destination: &str) -> Self {
-        Self { action, source: source.into(), destination: pieces(destination) }
+        Self { action, source: source.into(), destination: parse_destination(destination) }
     }
 
     /// Rewrites a topic or filter. `None` if the rule does not apply or the result is too long.
@@ -64,7 +64,7 @@ pub fn rewrite(rules: &[Rewrite], action: RewriteAction, text: &str) -> Option<S
     rules.iter().find_map(|rule| rule.apply(action, text))
 }
 
-fn pieces(destination: &str) -> Box<[Piece]> {
+fn parse_destination(destination: &str) -> Box<[Piece]> {
     let (mut pieces, mut text, mut rest) = (Vec::new(), String::new(), destination);
     while let Some(at) = rest.find('$') {
         let (before, from) = rest.split_at(at);

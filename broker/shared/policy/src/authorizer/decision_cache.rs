@@ -24,7 +24,7 @@ pub struct DecisionCache {
 /// A cached decision. It keeps its inputs alive, so their addresses cannot be reused.
 #[derive(Debug, Clone, Default)]
 struct Slot {
-    asked: Option<Asked>,
+    key: Option<Asked>,
     topic: String,
     is_allowed: bool,
 }
@@ -50,23 +50,23 @@ impl DecisionCache {
         if topic.len() > TOPIC_BYTES_KEPT || !rules.has_rules(action) || authorizer.acl.is_some() {
             return authorizer.allows(action, topic);
         }
-        let identity = rules.names_matter(action).then_some(&authorizer.identity);
-        let slot = &mut self.slots[place(rules, identity, action, topic)];
+        let identity = rules.depends_on_identity(action).then_some(&authorizer.identity);
+        let slot = &mut self.slots[slot_index(rules, identity, action, topic)];
         if slot.topic != topic
-            || !slot.asked.as_ref().is_some_and(|asked| asked.is(rules, identity, action))
+            || !slot.key.as_ref().is_some_and(|asked| asked.matches(rules, identity, action))
         {
             slot.is_allowed = authorizer.allows(action, topic);
             slot.topic.clear();
             slot.topic.push_str(topic);
             let (rules, identity) = (Arc::clone(rules), identity.cloned());
-            slot.asked = Some(Asked { rules, identity, action });
+            slot.key = Some(Asked { rules, identity, action });
         }
         slot.is_allowed
     }
 }
 
 impl Asked {
-    fn is(&self, rules: &Arc<RuleSet>, identity: Option<&Identity>, action: Action) -> bool {
+    fn matches(&self, rules: &Arc<RuleSet>, identity: Option<&Identity>, action: Action) -> bool {
         let is_same_identity = match (&self.identity, identity) {
             (None, None) => true,
             (Some(own), Some(other)) => own.is_same_allocation(other),
@@ -78,7 +78,12 @@ impl Asked {
 
 /// The slot index for a lookup. Deliberate collisions only cause cache misses, because the full key
 /// is compared.
-fn place(rules: &Arc<RuleSet>, identity: Option<&Identity>, action: Action, topic: &str) -> usize {
+fn slot_index(
+    rules: &Arc<RuleSet>,
+    identity: Option<&Identity>,
+    action: Action,
+    topic: &str,
+) -> usize {
     const FACTOR: u64 = 0x9E37_79B9_7F4A_7C15;
     let mix = |hash: u64, word: u64| (hash.rotate_left(5) ^ word).wrapping_mul(FACTOR);
     let mut hash = mix(action as u64, Arc::as_ptr(rules).addr() as u64);
@@ -154,7 +159,7 @@ mod tests {
             let authorizer = policy.authorizer(Some(&format!("u{number}")), "c");
             cache.allows(&authorizer, Action::Publish, "t/u1");
         }
-        let asked = cache.slots.iter().filter_map(|slot| slot.asked.as_ref());
+        let asked = cache.slots.iter().filter_map(|slot| slot.key.as_ref());
         asked.map(|asked| asked.identity.is_some()).collect()
     }
 

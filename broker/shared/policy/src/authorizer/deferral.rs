@@ -9,7 +9,7 @@ impl RuleSet {
     /// Defers to the identity provider unless a policy ACL allows the action. A will grant or the
     /// absence of an ACL file does not count.
     #[cold]
-    pub(super) fn decide_or_ask(
+    pub(super) fn decide_or_defer(
         &self,
         action: Action,
         topic: &str,
@@ -28,7 +28,7 @@ impl RuleSet {
         let is_never_asked = matches!(action, Action::Unsubscribe | Action::Replay);
         if is_settled
             || is_never_asked
-            || shared_subscription::real_filter(action, topic).starts_with(CONTROL)
+            || shared_subscription::without_share_prefix(action, topic).starts_with(CONTROL)
         {
             return verdict;
         }
@@ -60,7 +60,7 @@ impl RuleSet {
         };
         if !is_open
             || !matches!(action, Action::Publish | Action::Subscribe)
-            || shared_subscription::real_filter(action, topic).starts_with(CONTROL)
+            || shared_subscription::without_share_prefix(action, topic).starts_with(CONTROL)
         {
             return verdict;
         }

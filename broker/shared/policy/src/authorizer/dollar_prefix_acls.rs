@@ -10,7 +10,7 @@ use crate::record::{Acl, AclType, Role};
 ///
 /// A Deny for part of a stream blocks all of it, because another start position or a wider filter
 /// would bypass it. An Allow overrides a Deny only if it covers the whole stream.
-pub(super) fn scope(role: &Role, acl: &Acl) -> Option<(Action, String)> {
+pub(super) fn action_and_filter(role: &Role, acl: &Acl) -> Option<(Action, String)> {
     let topic = &acl.topic;
     let action = match acl.acl_type {
         AclType::PublishClientSend if topic.starts_with("$delayed/") => {

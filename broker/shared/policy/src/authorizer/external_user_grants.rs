@@ -6,7 +6,7 @@ use super::decision::AclDecision;
 use super::rule_set::RuleSet;
 use super::{Action, Authorizer, RuleSource};
 use crate::external_user::ExternalUser;
-use crate::permissions::unlisted;
+use crate::permissions::synthetic_role_entry;
 use crate::record::DefaultAccess;
 
 /// Compiled grants, kept with the login on the client's broker. Cheap to clone.
@@ -16,12 +16,13 @@ pub struct Grants(Arc<RuleSet>);
 impl Grants {
     /// Compiles the user's grants.
     pub fn of(user: &ExternalUser) -> Self {
-        let source = RuleSource::Roles(user.granted_roles().filter_map(unlisted).collect());
+        let source =
+            RuleSource::Roles(user.granted_roles().filter_map(synthetic_role_entry).collect());
         let closed = DefaultAccess { publish_client_receive: false, ..DefaultAccess::default() };
         Self(Arc::new(RuleSet::compile(source.key(closed), source, closed)))
     }
 
-    /// Decides an action that `client` [defers to its provider](Authorizer::is_asked), as if the
+    /// Decides an action that `client` [defers to its provider](Authorizer::is_deferred), as if the
     /// grants were in its stored username.
     pub fn allow(&self, client: &Authorizer, action: Action, topic: &str) -> bool {
         let decide = |rules: &RuleSet| rules.decide(action, topic, &client.identity);

@@ -28,7 +28,7 @@ use mqtt_protocol::types::QoS;
 pub use decision_cache::DecisionCache;
 pub use explanation::{Because, Explanation};
 pub use external_user_grants::Grants;
-pub use shared_subscription::after_group;
+pub use shared_subscription::strip_share_prefix;
 
 use decision::AclDecision;
 use rule_set::RuleSet;
@@ -113,7 +113,7 @@ impl Authorizer {
     /// Emulates brokers below feature level 9, so that all apply the Raft log identically. They
     /// skip a Deny with `%u` for an external username containing `/`, and treat invalid
     /// placeholders as literal text.
-    pub fn act_as_below_level_9(&mut self) {
+    pub fn emulate_below_level_9(&mut self) {
         if let Some(rules) = self.rules.uncorrected.clone() {
             self.rules = rules;
         }
@@ -128,7 +128,7 @@ impl Authorizer {
     }
 
     /// An authorizer with this client's identity and the rule set of `other`.
-    pub(crate) fn under_rules_of(&self, other: &Self) -> Self {
+    pub(crate) fn with_rules_of(&self, other: &Self) -> Self {
         Self {
             rules: Arc::clone(&other.rules),
             identity: self.identity.clone(),
@@ -143,7 +143,7 @@ impl Authorizer {
     /// `+`, `%u` and `%c` branches that could beat the best match so far, and it visits no node
     /// twice. Use a [`DecisionCache`] for repeated checks.
     ///
-    /// If the decision is [deferred to the provider](Self::is_asked), receiving and subscribing are
+    /// If the decision is [deferred to the provider](Self::is_deferred), receiving and subscribing are
     /// provisionally allowed, so nothing is dropped before the response. Publishing is not, except
     /// to the will topic.
     pub fn allows(&self, action: Action, topic: &str) -> bool {
@@ -152,15 +152,15 @@ impl Authorizer {
 
     /// Whether a decision can depend on QoS or RETAIN, so that it can't be cached by topic.
     #[inline]
-    pub fn reads_flags(&self) -> bool {
-        self.acl.as_ref().is_some_and(|acl| acl.reads_flags)
+    pub fn depends_on_flags(&self) -> bool {
+        self.acl.as_ref().is_some_and(|acl| acl.depends_on_flags)
     }
 
     /// Rechecks a publish or subscription with its QoS and RETAIN flag. The other methods assume
     /// the most permissive values.
     #[inline]
     pub fn allows_flags(&self, action: Action, topic: &str, qos: QoS, retain: bool) -> bool {
-        !self.reads_flags() || {
+        !self.depends_on_flags() || {
             let verdict = self.decide(action, topic, login_acl::flags(qos, retain));
             verdict.is_allowed() || matches!(verdict, AclDecision::Asked { .. })
         }
@@ -189,7 +189,7 @@ impl Authorizer {
         is_replay: bool,
     ) -> Option<Explanation> {
         let (rules, client) = (&self.rules, &self.identity);
-        if let Some(denial) = group.and_then(|group| rules.foreign_share(group)) {
+        if let Some(denial) = group.and_then(|group| rules.foreign_share_denial(group)) {
             return Some(rules.explain(Action::Subscribe, denial));
         }
         let actions = [Action::Subscribe, Action::Receive].into_iter();
@@ -210,13 +210,13 @@ impl Authorizer {
     fn decide(&self, action: Action, topic: &str, flags: Flags) -> AclDecision {
         let verdict = self.rules.decide(action, topic, &self.identity);
         let Some(acl) = &self.acl else { return verdict };
-        let real = shared_subscription::real_filter(action, topic);
+        let real = shared_subscription::without_share_prefix(action, topic);
         let Some((rank, allow)) = acl.decide(action, real, flags) else { return verdict };
         match verdict {
             _ if !allow => AclDecision::Login { rank, allow },
             AclDecision::Default { .. } => AclDecision::Login { rank, allow },
             // Whether the service is queried must not depend on the flags.
-            AclDecision::Asked { yields_to_login: true, for_now, .. } if acl.reads_flags => {
+            AclDecision::Asked { yields_to_login: true, for_now, .. } if acl.depends_on_flags => {
                 AclDecision::Asked { by_rules: true, for_now, yields_to_login: true }
             }
             AclDecision::Asked { yields_to_login: true, .. } => AclDecision::Login { rank, allow },
@@ -225,17 +225,17 @@ impl Authorizer {
     }
 
     /// Whether this decision is deferred to the client's identity provider.
-    pub fn is_asked(&self, action: Action, topic: &str) -> bool {
+    pub fn is_deferred(&self, action: Action, topic: &str) -> bool {
         matches!(self.decide(action, topic, ANY_FLAGS), AclDecision::Asked { .. })
     }
 
     /// Whether an [HTTP service](crate::external_user::AuthorizationService) authorises the client.
-    pub fn has_service(&self) -> bool {
-        self.rules.has_service()
+    pub fn uses_http_authorizer(&self) -> bool {
+        self.rules.uses_http_authorizer()
     }
 
     /// The decision if the provider leaves it to the ACLs and default access.
-    pub fn allows_unasked(&self, action: Action, topic: &str, qos: QoS, retain: bool) -> bool {
+    pub fn allows_locally(&self, action: Action, topic: &str, qos: QoS, retain: bool) -> bool {
         match self.decide(action, topic, login_acl::flags(qos, retain)) {
             AclDecision::Asked { by_rules, .. } => by_rules,
             verdict => verdict.is_allowed(),
@@ -246,7 +246,8 @@ impl Authorizer {
     /// alone, because it is not told the stream's name.
     pub fn allows_stream_filter(&self, filter: &str, qos: QoS) -> bool {
         self.allows_subscription(filter, qos)
-            && (!self.has_service() || self.allows_unasked(Action::Subscribe, filter, qos, false))
+            && (!self.uses_http_authorizer()
+                || self.allows_locally(Action::Subscribe, filter, qos, false))
     }
 
     /// Returns the decision with the role and ACL, or the default, that determined it.

@@ -34,15 +34,21 @@ impl Naive<'_> {
         }
         match (action, &topic.splitn(3, '/').collect::<Vec<_>>()[..]) {
             (Action::Subscribe | Action::Unsubscribe, ["$share", _, filter]) => {
-                self.shared(&roles, action, topic, filter)
+                self.explain_shared(&roles, action, topic, filter)
             }
-            (Action::Replay, ["$share", _, filter]) => self.plain(&roles, action, filter),
-            _ => self.plain(&roles, action, topic),
+            (Action::Replay, ["$share", _, filter]) => self.explain_one(&roles, action, filter),
+            _ => self.explain_one(&roles, action, topic),
         }
     }
 
-    fn shared(&self, roles: &[&Role], action: Action, topic: &str, filter: &str) -> Explanation {
-        let plain = self.plain(roles, action, filter);
+    fn explain_shared(
+        &self,
+        roles: &[&Role],
+        action: Action,
+        topic: &str,
+        filter: &str,
+    ) -> Explanation {
+        let plain = self.explain_one(roles, action, filter);
         let inner = |acl: &Acl| acl.topic.splitn(3, '/').nth(2).unwrap_or("#").to_owned();
         let by_group = roles.iter().find_map(|&role| {
             let mut role = role.clone();
@@ -51,11 +57,11 @@ impl Naive<'_> {
                 role.acls.retain(|acl| seen.insert((acl.acl_type, acl.topic.clone())));
                 role.acls.retain(|acl| !acl.allow || inner(acl).starts_with('$'));
             }
-            self.ask(&role, action, topic)
+            self.evaluate_role(&role, action, topic)
         });
         let Some(by_group) = by_group else {
             let stands = !plain.is_allowed || roles.iter().any(|role| role.extends_to_shared);
-            return if stands { plain } else { self.plain(&[], action, filter) };
+            return if stands { plain } else { self.explain_one(&[], action, filter) };
         };
         let place = |name: &str| roles.iter().position(|role| role.name == name);
         let is_denied = match (&by_group.because, &plain.because) {
@@ -79,9 +85,10 @@ impl Naive<'_> {
         if is_denied { plain } else { by_group }
     }
 
-    fn plain(&self, roles: &[&Role], action: Action, topic: &str) -> Explanation {
+    fn explain_one(&self, roles: &[&Role], action: Action, topic: &str) -> Explanation {
         let deny = |because| Explanation { is_allowed: false, because };
-        if let Some(decided) = roles.iter().find_map(|role| self.ask(role, action, topic)) {
+        if let Some(decided) = roles.iter().find_map(|role| self.evaluate_role(role, action, topic))
+        {
             return decided;
         }
         if topic.starts_with("$CONTROL") {
@@ -94,7 +101,7 @@ impl Naive<'_> {
         }
     }
 
-    fn ask(&self, role: &Role, action: Action, topic: &str) -> Option<Explanation> {
+    fn evaluate_role(&self, role: &Role, action: Action, topic: &str) -> Option<Explanation> {
         let (literal, pattern) = match action {
             Action::Publish => (None, AclType::PublishClientSend),
             Action::Receive => (None, AclType::PublishClientReceive),
@@ -119,21 +126,22 @@ impl Naive<'_> {
         };
         let is_filter = literal.is_some() || action == Action::Replay;
         let is_meant = |acl: &Acl| {
-            crate::bad_placeholders::corrected_denial(acl, role.substitution)
-                .is_some_and(|it| self.hits(Substitution::Anywhere, &it.topic, topic, is_filter))
+            crate::bad_placeholders::corrected_denial(acl, role.substitution).is_some_and(|it| {
+                self.acl_matches(Substitution::Anywhere, &it.topic, topic, is_filter)
+            })
         };
         let exact = literal
             .and_then(|kind| of_type(kind).into_iter().find(|a| a.topic == topic || is_meant(a)));
         let hit = exact.or_else(|| {
             of_type(pattern).into_iter().find(|acl| {
-                self.hits(role.substitution, &acl.topic, topic, is_filter) || is_meant(acl)
+                self.acl_matches(role.substitution, &acl.topic, topic, is_filter) || is_meant(acl)
             })
         })?;
         let because = Because::Acl { role: role.name.clone(), acl: hit.clone() };
         Some(Explanation { is_allowed: hit.allow, because })
     }
 
-    fn hits(&self, names: Substitution, acl: &str, topic: &str, is_filter: bool) -> bool {
+    fn acl_matches(&self, names: Substitution, acl: &str, topic: &str, is_filter: bool) -> bool {
         if acl.starts_with('$') != topic.starts_with('$') {
             return false;
         }

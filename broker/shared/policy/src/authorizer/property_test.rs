@@ -304,7 +304,7 @@ fn a_stored_deny_with_a_mistaken_placeholder_is_enforced_but_not_by_a_log_below_
         let mut client = policy_with(acls.into(), &["a"]).authorizer(Some("a"), "c");
         assert!(!client.allows(Action::Publish, topic), "{denial}");
         assert!(client.allows(Action::Publish, "dev-d/caf%c3"), "{denial}");
-        client.act_as_below_level_9();
+        client.emulate_below_level_9();
         assert!(client.allows(Action::Publish, topic), "{denial}");
     }
 }

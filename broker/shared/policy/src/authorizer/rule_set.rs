@@ -52,7 +52,7 @@ pub(crate) struct RuleSet {
     /// Per action: the first rank after a role whose [`Role::allows_rest`] allows it.
     allowed_from: [u32; Action::ALL.len()],
     /// Per action: whether any rule uses `%u` or `%c`.
-    names_matter: [bool; Action::ALL.len()],
+    depends_on_identity: [bool; Action::ALL.len()],
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,16 +83,18 @@ impl RuleSet {
             RuleSource::UnknownUser => (Basis::UnknownUser, Vec::new()),
             RuleSource::AnonymousRefused => (Basis::AnonymousRefused, Vec::new()),
         };
-        let mut compiled = Self::as_written(key, basis.clone(), roles, default_access);
-        if compiled.correct_denials() {
-            let uncorrected = Self::as_written(key, basis, compiled.roles.clone(), default_access);
+        let mut compiled = Self::compile_uncorrected(key, basis.clone(), roles, default_access);
+        if compiled.add_corrected_denials() {
+            let uncorrected =
+                Self::compile_uncorrected(key, basis, compiled.roles.clone(), default_access);
             compiled.uncorrected = Some(Arc::new(uncorrected));
-            compiled.names_matter = Action::ALL.map(|action| compiled.trie(action).has_names());
+            compiled.depends_on_identity =
+                Action::ALL.map(|action| compiled.trie(action).has_placeholders());
         }
         compiled
     }
 
-    fn as_written(
+    fn compile_uncorrected(
         key: Digest,
         basis: Basis,
         roles: Vec<Arc<Entry>>,
@@ -118,7 +120,7 @@ impl RuleSet {
             share_prefix: None,
             extends_to_shared: false,
             allowed_from: [UNRANKED; Action::ALL.len()],
-            names_matter: [false; Action::ALL.len()],
+            depends_on_identity: [false; Action::ALL.len()],
         };
         for index in 0..compiled.roles.len() {
             let entry = Arc::clone(&compiled.roles[index]);
@@ -126,7 +128,8 @@ impl RuleSet {
                 compiled.add_role(index, role);
             }
         }
-        compiled.names_matter = Action::ALL.map(|action| compiled.trie(action).has_names());
+        compiled.depends_on_identity =
+            Action::ALL.map(|action| compiled.trie(action).has_placeholders());
         compiled
     }
 
@@ -141,8 +144,8 @@ impl RuleSet {
     }
 
     /// Whether the decision can depend on the username or client ID.
-    pub(super) const fn names_matter(&self, action: Action) -> bool {
-        self.names_matter[action as usize]
+    pub(super) const fn depends_on_identity(&self, action: Action) -> bool {
+        self.depends_on_identity[action as usize]
     }
 
     /// Whether there are patterns to search for this action.
@@ -161,7 +164,7 @@ impl RuleSet {
         let names = role.substitution;
         for (position, acl) in role.evaluated_acls() {
             let rank = self.push(Rule { role: index, acl: Some(position), allow: acl.allow });
-            if let Some(namespace) = team::of_role(&role.name) {
+            if let Some(namespace) = team::namespace_of_role(&role.name) {
                 self.share_prefix = Some((team::prefix_of(namespace), rank));
                 continue;
             }
@@ -171,7 +174,7 @@ impl RuleSet {
         }
         let next = u32::try_from(self.rules.len()).unwrap_or(UNRANKED);
         for (from, action) in self.allowed_from.iter_mut().zip(Action::ALL) {
-            if role.allows_rest.is_some_and(|rest| is_default(rest, action)) {
+            if role.allows_rest.is_some_and(|rest| is_allowed_by_default(rest, action)) {
                 *from = next.min(*from);
             }
         }
@@ -179,7 +182,7 @@ impl RuleSet {
 
     /// Adds the intended form of each Deny with an invalid placeholder. Returns whether there were
     /// any.
-    fn correct_denials(&mut self) -> bool {
+    fn add_corrected_denials(&mut self) -> bool {
         let mut has_mistake = false;
         for rank in (0..UNRANKED).take(self.rules.len()) {
             let corrected =
@@ -196,7 +199,7 @@ impl RuleSet {
 
     fn insert(&mut self, role: &Role, acl: &Acl, rank: u32, names: Substitution) {
         let topic = acl.topic.as_str();
-        if let Some((action, scope)) = dollar_prefix_acls::scope(role, acl) {
+        if let Some((action, scope)) = dollar_prefix_acls::action_and_filter(role, acl) {
             self.prefixes.entry(action).or_default().insert(&scope, rank, names);
         }
         let pattern_of = match acl.acl_type {
@@ -254,10 +257,10 @@ impl RuleSet {
 
     /// The central authorisation decision. The caller resolves all prefixes except `$share/GROUP/`.
     pub(super) fn decide(&self, action: Action, topic: &str, identity: &Identity) -> AclDecision {
-        let verdict = self.decide_as(action, topic, identity);
+        let verdict = self.decide_by_basis(action, topic, identity);
         match verdict {
             AclDecision::Rule { allow: true, .. } | AclDecision::Default { allow: true }
-                if identity.username_only_denies && self.names_matter(action) =>
+                if identity.username_only_denies && self.depends_on_identity(action) =>
             {
                 self.decide_without_username(action, topic, identity)
             }
@@ -272,14 +275,14 @@ impl RuleSet {
         topic: &str,
         identity: &Identity,
     ) -> AclDecision {
-        self.decide_as(action, topic, &Identity { username: None, ..identity.clone() })
+        self.decide_by_basis(action, topic, &Identity { username: None, ..identity.clone() })
     }
 
     #[inline(always)]
-    fn decide_as(&self, action: Action, topic: &str, identity: &Identity) -> AclDecision {
+    fn decide_by_basis(&self, action: Action, topic: &str, identity: &Identity) -> AclDecision {
         match &self.basis {
             Basis::Roles => self.decide_by_rules(action, topic, identity),
-            Basis::Asked => self.decide_or_ask(action, topic, identity),
+            Basis::Asked => self.decide_or_defer(action, topic, identity),
             Basis::Service(service) => self.decide_with_service(service, action, topic, identity),
             Basis::UnknownUser => AclDecision::UnknownUser,
             Basis::AnonymousRefused => AclDecision::AnonymousRefused,
@@ -296,10 +299,10 @@ impl RuleSet {
         if action == Action::Publish && is_reserved(topic) {
             return AclDecision::ReservedTopic;
         }
-        let real = shared_subscription::real_filter(action, topic);
+        let real = shared_subscription::without_share_prefix(action, topic);
         let rank = self.lowest_rank(self.trie(action), action, real, identity);
         if real.len() == topic.len() || action == Action::Replay {
-            return self.verdict(action, real, rank);
+            return self.decision_at_rank(action, real, rank);
         }
         self.decide_shared(action, topic, rank, identity)
     }
@@ -314,11 +317,11 @@ impl RuleSet {
         identity: &Identity,
     ) -> AclDecision {
         let group = topic.split('/').nth(1).filter(|_| action == Action::Subscribe);
-        if let Some(denial) = group.and_then(|group| self.foreign_share(group)) {
+        if let Some(denial) = group.and_then(|group| self.foreign_share_denial(group)) {
             return denial;
         }
-        let filter = shared_subscription::real_filter(action, topic);
-        let by_filter = self.verdict(action, filter, rank);
+        let filter = shared_subscription::without_share_prefix(action, topic);
+        let by_filter = self.decision_at_rank(action, filter, rank);
         let patterns = match filter.starts_with('$') && !by_filter.is_allowed() {
             true => self.dollar_groups.get(&action),
             false => Some(self.trie(action)),
@@ -327,13 +330,13 @@ impl RuleSet {
             Some(patterns) => self.lowest_rank(patterns, action, topic, identity),
             None => self.lowest_rank(&Trie::default(), action, topic, identity),
         };
-        let by_group = self.verdict(action, filter, group_rank);
+        let by_group = self.decision_at_rank(action, filter, group_rank);
         let is_first_mqtt_acl =
             rank < group_rank && self.acl(rank).is_some_and(|(role, _)| role.is_from_operator());
         let filter_decides = match (by_filter, by_group) {
             _ if is_first_mqtt_acl => true,
             (AclDecision::Rule { allow: false, .. }, AclDecision::Rule { allow: true, .. }) => {
-                !self.overrules(group_rank, rank)
+                !self.overrides_denial(group_rank, rank)
             }
             (_, AclDecision::Rule { .. }) => false,
             _ => self.extends_to_shared || !by_filter.is_allowed(),
@@ -342,13 +345,13 @@ impl RuleSet {
     }
 
     /// The denial of a share name without the prefix of the client's team.
-    pub(super) fn foreign_share(&self, name: &str) -> Option<AclDecision> {
+    pub(super) fn foreign_share_denial(&self, name: &str) -> Option<AclDecision> {
         let (prefix, rank) = self.share_prefix.as_ref()?;
         (!name.starts_with(prefix)).then_some(AclDecision::Rule { rank: *rank, allow: false })
     }
 
     /// Whether a group ACL is an exception to a Deny and has enough priority to override it.
-    fn overrules(&self, group_rank: u32, denial_rank: u32) -> bool {
+    fn overrides_denial(&self, group_rank: u32, denial_rank: u32) -> bool {
         let is_first = group_rank < denial_rank;
         let Some(((role, group), (other, denial))) =
             self.acl(group_rank).zip(self.acl(denial_rank))
@@ -357,11 +360,11 @@ impl RuleSet {
         };
         shared_subscription::is_exception(group, denial)
             && (is_first
-                || shared_subscription::needs_no_priority(group, denial)
+                || shared_subscription::applies_at_any_priority(group, denial)
                 || role.name == other.name && group.priority >= denial.priority)
     }
 
-    pub(super) const fn has_service(&self) -> bool {
+    pub(super) const fn uses_http_authorizer(&self) -> bool {
         matches!(self.basis, Basis::Service(_))
     }
 
@@ -379,7 +382,7 @@ impl RuleSet {
 
     /// The decision of the rule with this rank, falling back to default access.
     #[inline(always)]
-    fn verdict(&self, action: Action, topic: &str, rank: u32) -> AclDecision {
+    fn decision_at_rank(&self, action: Action, topic: &str, rank: u32) -> AclDecision {
         let allowed_from = self.allowed_from[action as usize];
         if allowed_from != UNRANKED && rank >= allowed_from && !topic.starts_with(CONTROL) {
             return AclDecision::Default { allow: true };
@@ -390,7 +393,7 @@ impl RuleSet {
         if topic.starts_with(CONTROL) {
             return AclDecision::ControlTopic;
         }
-        AclDecision::Default { allow: is_default(self.default_access, action) }
+        AclDecision::Default { allow: is_allowed_by_default(self.default_access, action) }
     }
 
     fn lowest_rank(
@@ -446,7 +449,7 @@ impl RuleSet {
 }
 
 /// Whether this default access allows the action.
-fn is_default(access: DefaultAccess, action: Action) -> bool {
+fn is_allowed_by_default(access: DefaultAccess, action: Action) -> bool {
     action.access_kind().is_some_and(|kind| access.allows(kind))
 }
 

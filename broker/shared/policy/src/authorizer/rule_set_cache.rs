@@ -60,7 +60,7 @@ const SWEEP_MIN: usize = 64;
 const KEPT_MAX: usize = 16;
 
 /// The rule sets in use, keyed by content so that derived policies share one cache. It holds only
-/// weak references, except through [`keep`](Self::keep).
+/// weak references, except through [`keep_cached`](Self::keep_cached).
 #[derive(Debug, Default)]
 pub(crate) struct RuleSetCache {
     inner: Mutex<Inner>,
@@ -81,7 +81,7 @@ impl RuleSetCache {
         default_access: DefaultAccess,
     ) -> Arc<RuleSet> {
         let key = source.key(default_access);
-        if let Some(shared) = self.shared(&key) {
+        if let Some(shared) = self.lookup(&key) {
             return shared;
         }
         // Compile outside the lock. Two threads may race, in which case the later result is cached.
@@ -96,7 +96,7 @@ impl RuleSetCache {
     }
 
     /// Keeps an authorizer's rule set cached for a while if it has no other references.
-    pub(crate) fn keep(&self, authorizer: &super::Authorizer) {
+    pub(crate) fn keep_cached(&self, authorizer: &super::Authorizer) {
         if Arc::strong_count(&authorizer.rules) == 1 {
             let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
             inner.kept.truncate(KEPT_MAX - 1);
@@ -104,7 +104,7 @@ impl RuleSetCache {
         }
     }
 
-    fn shared(&self, key: &Digest) -> Option<Arc<RuleSet>> {
+    fn lookup(&self, key: &Digest) -> Option<Arc<RuleSet>> {
         let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
         inner.rule_sets.get(key).and_then(Weak::upgrade)
     }

@@ -11,23 +11,23 @@ use crate::record::Acl;
 
 /// The topic or filter to authorise, without a subscription's `$share/GROUP/` prefix.
 #[inline(always)]
-pub(super) fn real_filter(action: Action, topic: &str) -> &str {
+pub(super) fn without_share_prefix(action: Action, topic: &str) -> &str {
     match action {
         Action::Publish | Action::Receive => topic,
         Action::Subscribe | Action::Unsubscribe | Action::Replay => {
-            after_group(topic).unwrap_or(topic)
+            strip_share_prefix(topic).unwrap_or(topic)
         }
     }
 }
 
 /// The topic filter after `$share/GROUP/`; `None` without that prefix.
-pub fn after_group(topic: &str) -> Option<&str> {
+pub fn strip_share_prefix(topic: &str) -> Option<&str> {
     Some(topic.strip_prefix("$share/")?.split_once('/')?.1)
 }
 
 /// The filter that a group ACL applies to; `None` for other ACLs.
 fn filter_of(acl: &Acl) -> Option<&str> {
-    after_group(&acl.topic).or((acl.topic == "$share/#").then_some("#"))
+    strip_share_prefix(&acl.topic).or((acl.topic == "$share/#").then_some("#"))
 }
 
 /// Whether a group ACL applies to filters that begin with `$`. A wildcard allows none of them.
@@ -38,7 +38,7 @@ pub(super) fn reaches_dollar_filters(acl: &Acl) -> bool {
 
 /// Whether an exception applies regardless of priority, as in Mosquitto: it is for a single group,
 /// and the Deny is not a catch-all.
-pub(super) fn needs_no_priority(group: &Acl, denial: &Acl) -> bool {
+pub(super) fn applies_at_any_priority(group: &Acl, denial: &Acl) -> bool {
     denial.topic != "#" && !matches!(group.topic.split('/').nth(1), Some("+" | "#"))
 }
 

@@ -39,7 +39,7 @@ struct Node {
     /// Rank of the filter that continues with `#`.
     multi_level: u32,
     /// The lowest rank in this subtree, used to prune searches.
-    best: u32,
+    lowest_rank: u32,
 }
 
 impl Node {
@@ -52,7 +52,7 @@ impl Node {
             composed: Vec::new(),
             end: UNRANKED,
             multi_level: UNRANKED,
-            best: UNRANKED,
+            lowest_rank: UNRANKED,
         }
     }
 }
@@ -86,20 +86,20 @@ impl Trie {
         names: Substitution,
     ) -> &mut Node {
         let mut at = ROOT;
-        self.nodes[at].best = self.nodes[at].best.min(rank);
+        self.nodes[at].lowest_rank = self.nodes[at].lowest_rank.min(rank);
         for level in levels {
             at = self.child(at, level, names);
-            self.nodes[at].best = self.nodes[at].best.min(rank);
+            self.nodes[at].lowest_rank = self.nodes[at].lowest_rank.min(rank);
         }
         &mut self.nodes[at]
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.nodes[ROOT].best == UNRANKED
+        self.nodes[ROOT].lowest_rank == UNRANKED
     }
 
     /// Whether any filter uses `%u` or `%c`.
-    pub(super) fn has_names(&self) -> bool {
+    pub(super) fn has_placeholders(&self) -> bool {
         self.nodes.iter().any(|node| {
             node.username != NO_NODE || node.client_id != NO_NODE || !node.composed.is_empty()
         })
@@ -144,15 +144,15 @@ impl Trie {
         search: Search,
         topic: &str,
         identity: &Identity,
-        best: u32,
+        lowest_rank: u32,
     ) -> u32 {
-        let mut walk = Walk { trie: self, search, identity, best };
+        let mut walk = Walk { trie: self, search, identity, lowest_rank };
         if topic.starts_with('$') {
             walk.visit_dollar_root(topic);
         } else {
             walk.visit(ROOT, Some(topic));
         }
-        walk.best
+        walk.lowest_rank
     }
 }
 
@@ -160,7 +160,7 @@ struct Walk<'a> {
     trie: &'a Trie,
     search: Search,
     identity: &'a Identity,
-    best: u32,
+    lowest_rank: u32,
 }
 
 impl Walk<'_> {
@@ -173,12 +173,12 @@ impl Walk<'_> {
     /// Visits a node with the remaining levels. The deepest filter bounds the recursion.
     fn visit(&mut self, at: usize, levels: Option<&str>) {
         let node = &self.trie.nodes[at];
-        if node.best >= self.best {
+        if node.lowest_rank >= self.lowest_rank {
             return;
         }
-        self.best = self.best.min(node.multi_level);
+        self.lowest_rank = self.lowest_rank.min(node.multi_level);
         let Some(levels) = levels else {
-            self.best = self.best.min(node.end);
+            self.lowest_rank = self.lowest_rank.min(node.end);
             return;
         };
         let (level, rest) = split_level(levels);

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 use super::DocumentForm;
 use super::fields::{allows, field, flag, names, objects, priority, text, texts, truncate_numbers};
-use super::malformed_acl::keep_denial;
+use super::malformed_acl::add_intended_denials;
 use crate::bad_placeholders::PlaceholderError;
 use crate::password::PasswordHash;
 use crate::record::{
@@ -38,7 +38,7 @@ pub struct Imported {
     /// The skipped entries.
     pub skipped: Vec<SkippedEntry>,
     /// ACLs that were kept, but have an [invalid placeholder](PlaceholderError).
-    pub mistaken: Vec<SkippedEntry>,
+    pub bad_placeholders: Vec<SkippedEntry>,
     /// The paths of all Deny ACLs and of their roles. A skipped Deny is still enforced.
     pub denials: BTreeSet<String>,
     /// The document format, detected from its passwords.
@@ -79,7 +79,7 @@ pub fn import(json: &str) -> Result<Imported, DocumentError> {
         false => DocumentForm::V2_0,
     };
     let change_index = field(document, "changeIndex").and_then(Value::as_u64).unwrap_or(0);
-    Ok(Imported { denials: denials(document), form, change_index, ..reader.finish(settings) })
+    Ok(Imported { denials: denial_paths(document), form, change_index, ..reader.finish(settings) })
 }
 
 type JsonType = (&'static str, fn(&Value) -> bool);
@@ -99,9 +99,9 @@ struct Reader {
     clients: BTreeMap<String, Client>,
     groups: BTreeMap<String, Group>,
     /// The document path of each record.
-    places: BTreeMap<RecordKey, String>,
+    record_paths: BTreeMap<RecordKey, String>,
     skipped: Vec<SkippedEntry>,
-    mistaken: Vec<SkippedEntry>,
+    bad_placeholders: Vec<SkippedEntry>,
 }
 
 impl Reader {
@@ -130,7 +130,8 @@ impl Reader {
             let Some(name) = self.name(entry, "roles", "rolename", index) else { continue };
             let path = format!("roles/{index}");
             if let Some(first) = self.roles.get_mut(&name) {
-                objects(entry, "acls").for_each(|(_, acl)| keep_denial(&mut first.acls, acl));
+                objects(entry, "acls")
+                    .for_each(|(_, acl)| add_intended_denials(&mut first.acls, acl));
                 self.skip(&path, format!("role {name:?}"), "another entry has the same name");
                 continue;
             }
@@ -141,7 +142,7 @@ impl Reader {
                 && !self.is_mistyped(&path, &what, entry, ("allowwildcardsubs", TRUE_BY_DEFAULT));
             self.is_mistyped(&path, &format!("role {name:?}, acls"), entry, ("acls", LIST));
             role.acls = self.read_acls(&path, &name, entry);
-            self.places.insert(RecordKey::role(&name), path);
+            self.record_paths.insert(RecordKey::role(&name), path);
             self.roles.insert(name, role);
         }
     }
@@ -150,26 +151,26 @@ impl Reader {
         let mut acls: Vec<Acl> = Vec::new();
         let mut seen = BTreeSet::new();
         if let Some(only) = field(entry, "acls").and_then(Value::as_object) {
-            keep_denial(&mut acls, only);
+            add_intended_denials(&mut acls, only);
         }
         for (index, entry) in objects(entry, "acls") {
             let path = format!("{path}/acls/{index}");
             let what = format!("role {role:?}, acls[{index}]");
             let Some(acl_type) = text(entry, "acltype").and_then(AclType::parse) else {
                 self.skip(&path, what, "its acltype is missing or unknown");
-                keep_denial(&mut acls, entry);
+                add_intended_denials(&mut acls, entry);
                 continue;
             };
             let topic = text(entry, "topic").unwrap_or_default().to_owned();
             if let Err(error) = mqtt_protocol::topic::validate_filter(&topic) {
                 self.skip(&path, what, error);
-                keep_denial(&mut acls, entry);
+                add_intended_denials(&mut acls, entry);
             } else if seen.insert((acl_type, topic.clone())) {
                 let priority = priority(entry, 0);
                 let allow = allows(entry);
                 let acl = Acl { acl_type, topic, priority, allow };
                 if let Some(mistake) = PlaceholderError::in_acl(&acl) {
-                    self.mistaken.push(SkippedEntry {
+                    self.bad_placeholders.push(SkippedEntry {
                         path,
                         entry: what,
                         reason: mistake.to_string(),
@@ -178,7 +179,7 @@ impl Reader {
                 acls.push(acl);
             } else {
                 self.skip(&path, what, "the role has another ACL with this acltype and topic");
-                keep_denial(&mut acls, entry);
+                add_intended_denials(&mut acls, entry);
             }
         }
         acls
@@ -207,7 +208,7 @@ impl Reader {
                 client.client_ids = vec![ClientIdPattern::Literal(client_id.to_owned())];
             }
             self.read_extras(&path, &what, entry, &mut client);
-            self.places.insert(RecordKey::client(&username), path);
+            self.record_paths.insert(RecordKey::client(&username), path);
             self.clients.insert(username, client);
         }
     }
@@ -307,7 +308,7 @@ impl Reader {
                     );
                 }
             }
-            self.places.insert(RecordKey::group(&name), path);
+            self.record_paths.insert(RecordKey::group(&name), path);
             self.groups.insert(name.clone(), Group { name, text_name, text_description, roles });
         }
     }
@@ -392,7 +393,7 @@ impl Reader {
                 Ok(()) => valid.push(record),
                 Err(error) => {
                     let key = record.key();
-                    let path = self.places.get(&key).cloned().unwrap_or_default();
+                    let path = self.record_paths.get(&key).cloned().unwrap_or_default();
                     self.skip(&path, key.to_string(), error);
                 }
             }
@@ -400,7 +401,7 @@ impl Reader {
         Imported {
             records: valid,
             skipped: self.skipped,
-            mistaken: self.mistaken,
+            bad_placeholders: self.bad_placeholders,
             ..Imported::default()
         }
     }
@@ -419,7 +420,7 @@ struct Extras {
 }
 
 /// See [`Imported::denials`].
-fn denials(document: &Map<String, Value>) -> BTreeSet<String> {
+fn denial_paths(document: &Map<String, Value>) -> BTreeSet<String> {
     let mut paths = BTreeSet::new();
     for (role, entry) in objects(document, "roles") {
         for (index, acl) in objects(entry, "acls") {

@@ -14,7 +14,7 @@ pub fn line_of(json: &str, path: &str) -> u32 {
             break;
         }
     }
-    walk.blanks();
+    walk.skip_whitespace();
     let lines = walk.text[..walk.at.min(json.len())].iter().filter(|byte| **byte == b'\n').count();
     u32::try_from(lines + 1).unwrap_or(u32::MAX)
 }
@@ -30,7 +30,7 @@ impl Walk<'_> {
         self.text.get(self.at).copied()
     }
 
-    fn blanks(&mut self) {
+    fn skip_whitespace(&mut self) {
         while self
             .peek()
             .is_some_and(|byte| byte.is_ascii_whitespace() || byte == b',' || byte == b':')
@@ -41,7 +41,7 @@ impl Walk<'_> {
 
     /// Moves to a member of the object or array at the cursor; `false` if there is no such member.
     fn enter(&mut self, step: &str) -> bool {
-        self.blanks();
+        self.skip_whitespace();
         let is_object = self.peek() == Some(b'{');
         if !is_object && self.peek() != Some(b'[') {
             return false;
@@ -49,12 +49,12 @@ impl Walk<'_> {
         self.at += 1;
         let mut number = 0_usize;
         loop {
-            self.blanks();
+            self.skip_whitespace();
             match self.peek() {
                 None | Some(b'}' | b']') => return false,
                 Some(_) => {}
             }
-            let is_meant = if is_object {
+            let is_match = if is_object {
                 let name = self.at + 1;
                 self.skip();
                 let name = self.text.get(name..self.at.saturating_sub(1)).unwrap_or_default();
@@ -62,8 +62,8 @@ impl Walk<'_> {
             } else {
                 number.to_string() == step
             };
-            self.blanks();
-            if is_meant {
+            self.skip_whitespace();
+            if is_match {
                 return true;
             }
             self.skip();
@@ -77,7 +77,7 @@ impl Walk<'_> {
         loop {
             match self.peek() {
                 None => return,
-                Some(b'"') => self.string(),
+                Some(b'"') => self.skip_string(),
                 Some(b'{' | b'[') => {
                     depth += 1;
                     self.at += 1;
@@ -95,7 +95,7 @@ impl Walk<'_> {
         }
     }
 
-    fn string(&mut self) {
+    fn skip_string(&mut self) {
         self.at += 1;
         while let Some(byte) = self.peek() {
             self.at += if byte == b'\\' { 2 } else { 1 };

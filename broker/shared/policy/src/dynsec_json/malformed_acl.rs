@@ -7,7 +7,7 @@ use super::fields::{allows, field, priority, text};
 use crate::record::{Acl, AclType};
 
 /// Adds to `acls` the Deny ACLs that the skipped `entry` may have intended.
-pub(super) fn keep_denial(acls: &mut Vec<Acl>, entry: &Map<String, Value>) {
+pub(super) fn add_intended_denials(acls: &mut Vec<Acl>, entry: &Map<String, Value>) {
     if allows(entry) || field(entry, "acltype").or_else(|| field(entry, "topic")).is_none() {
         return;
     }

@@ -68,7 +68,7 @@ impl LoginRule {
     }
 
     /// As in EMQX, a deny rule's leading wildcard also matches a level that starts with `$`.
-    fn comparable<'a>(&self, topic: &'a str) -> &'a str {
+    fn comparable_topic<'a>(&self, topic: &'a str) -> &'a str {
         let is_open = !self.allow && self.topic().starts_with(['+', '#']);
         if is_open { topic.trim_start_matches('$') } else { topic }
     }
@@ -76,7 +76,7 @@ impl LoginRule {
     fn matches(&self, action: Action, topic: &str) -> bool {
         match &self.on {
             Topics::Filter(filter) if self.allow => covers(filter, topic),
-            Topics::Filter(filter) => matches(filter, self.comparable(topic)),
+            Topics::Filter(filter) => matches(filter, self.comparable_topic(topic)),
             Topics::Eq(filter) if self.allow && action == Action::Receive => matches(filter, topic),
             Topics::Eq(text) => text == topic,
             Topics::All => true,
@@ -86,13 +86,13 @@ impl LoginRule {
     /// Whether the rule applies to receiving any topic that `filter` matches.
     fn overlaps(&self, filter: &str) -> bool {
         (self.allow || !matches!(&self.on, Topics::Eq(text) if has_wildcard(text)))
-            && overlaps(self.topic(), self.comparable(filter))
+            && overlaps(self.topic(), self.comparable_topic(filter))
     }
 
     /// Substitutes the placeholders. A value that is not a plain topic level never widens access:
     /// an allow rule is dropped, and a deny rule covers at least the topics that the value could
     /// match.
-    fn bound(&self, username: &str, client_id: &str) -> Option<Self> {
+    fn bind_placeholders(&self, username: &str, client_id: &str) -> Option<Self> {
         let Topics::Filter(filter) = &self.on else { return Some(self.clone()) };
         let mut levels = Vec::new();
         for level in filter.split('/') {
@@ -165,22 +165,22 @@ pub(crate) struct LoginAcl {
     role: String,
     rules: Vec<LoginRule>,
     /// Whether a rule depends on QoS or RETAIN.
-    pub(crate) reads_flags: bool,
+    pub(crate) depends_on_flags: bool,
 }
 
 impl LoginAcl {
     /// `None` if the login came without an ACL.
     pub(crate) fn of(stored_name: &str, client_id: &str) -> Option<Self> {
-        let user = &ExternalUser::with_acl(stored_name)?;
-        let username = crate::realm::name_of(Some(stored_name)).unwrap_or_default();
+        let user = &ExternalUser::parse_if_has_acl(stored_name)?;
+        let username = crate::realm::login_name(Some(stored_name)).unwrap_or_default();
         let mut flags = user.acl.iter().flat_map(|rule| [rule.publish, rule.subscribe]);
         // Mounted first, so that a client can't make a rule absolute by its choice of client ID.
         let rules =
             user.acl.iter().flat_map(|rule| rule.clone().mounted(user.mount_point.as_deref()));
         Some(Self {
             role: role_name(user),
-            rules: rules.filter_map(|rule| rule?.bound(username, client_id)).collect(),
-            reads_flags: flags.any(|flags| !matches!(flags, 0 | ANY_FLAGS)),
+            rules: rules.filter_map(|rule| rule?.bind_placeholders(username, client_id)).collect(),
+            depends_on_flags: flags.any(|flags| !matches!(flags, 0 | ANY_FLAGS)),
         })
     }
 
@@ -192,7 +192,7 @@ impl LoginAcl {
         for (at, rule) in (0_u32..).zip(&self.rules) {
             if rule.flags(action) & undecided != 0
                 && (rule.matches(action, topic)
-                    || checks_overlap && self.is_evaded(at as usize, topic, flags))
+                    || checks_overlap && self.is_bypassed_by(at as usize, topic, flags))
             {
                 undecided &= !rule.flags(action);
                 if rule.allow || undecided == 0 {
@@ -205,7 +205,7 @@ impl LoginAcl {
 
     /// Whether a wider filter would bypass this deny rule. Deliveries are checked by topic only, so
     /// they pass if the topic is allowed at another QoS.
-    fn is_evaded(&self, at: usize, filter: &str, flags: Flags) -> bool {
+    fn is_bypassed_by(&self, at: usize, filter: &str, flags: Flags) -> bool {
         let denial = &self.rules[at];
         let allows_other_qos = |rule: &LoginRule| {
             let is_other_qos = rule.subscribe != 0 && rule.subscribe & flags == 0;

@@ -103,11 +103,11 @@ fn a_deny_rule_binds_superusers_and_services_but_no_other_client() {
         let bob = ExternalUser { acl: Vec::new(), ..ann.clone() };
         let [ann, bob] = [ann, bob].map(|it| policy.authorizer(Some(&it.stored_name("u")), "c"));
         assert!(cache.allows(&bob, Publish, "open/a") && !cache.allows(&ann, Publish, "open/a"));
-        check(&ann.under_rules_of(&bob), Receive, "open/b", "open/a");
+        check(&ann.with_rules_of(&bob), Receive, "open/b", "open/a");
     }
     let asked = ExternalUser { is_asked: true, ..user(&json!({"pub": ["a"]})) };
     let asked = policy.authorizer(Some(&asked.stored_name("u")), "c");
-    assert!(asked.is_asked(Publish, "a") && !asked.is_asked(Publish, "b"));
+    assert!(asked.is_deferred(Publish, "a") && !asked.is_deferred(Publish, "b"));
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn an_unenforceable_acl_is_an_error_with_its_position() {
 fn the_stored_form_of_a_rule_stays_readable() {
     let json = r#"{"acl":[{"allow":true,"pub":63,"sub":0,"on":{"filter":"a"}},
         {"allow":true,"pub":63,"sub":0,"on":{"eq":"b"}},{"allow":false,"pub":63,"sub":63,"on":"all"}]}"#;
-    let stored = ExternalUser::of(&format!("\0\0ann\0web\0{json}"));
+    let stored = ExternalUser::parse(&format!("\0\0ann\0web\0{json}"));
     assert_eq!(stored, Some(user(&json!({"pub": ["a", "eq b"]}))));
 }
 

@@ -115,13 +115,13 @@ impl PasswordHash {
     ///
     /// # Errors
     /// As `parse_any`.
-    pub fn parse_outside(text: &str, salt: &str) -> Result<Self, PasswordError> {
+    pub fn parse_external(text: &str, salt: &str) -> Result<Self, PasswordError> {
         let labelled = text.strip_prefix('{').and_then(|rest| Some(rest.split_once('}')?.1));
         let text = match labelled.or_else(|| text.strip_prefix("bcrypt$")) {
             Some(rest) => rest.to_owned(),
             None => digest::with_salt(text, salt).unwrap_or_else(|| text.to_owned()),
         };
-        Form::parse_outside(&text).map(|_| ()).map(|()| Self(text.into()))
+        Form::parse_external(&text).map(|_| ()).map(|()| Self(text.into()))
     }
 
     /// Combines one of EMQX's hexadecimal hashes with its salt and scheme. The scheme is a digest
@@ -166,7 +166,7 @@ impl PasswordHash {
 
     /// Verifies a password. The time taken does not depend on whether it is correct.
     pub fn verify(&self, password: &[u8]) -> bool {
-        match Form::parse_outside(&self.0) {
+        match Form::parse_external(&self.0) {
             Ok(Form::Pbkdf2Sha512(form)) => form.verify(password),
             Ok(Form::Sha512(form)) => form.verify(password),
             Ok(Form::Argon2(form)) => form.verify(password),
@@ -182,7 +182,7 @@ impl PasswordHash {
 
     /// The cost class of [`verify`](Self::verify).
     pub fn cost(&self) -> VerificationCost {
-        match Form::parse_outside(&self.0) {
+        match Form::parse_external(&self.0) {
             Ok(Form::Pbkdf2Sha512(form)) if form.iterations > INLINE_ITERATIONS_MAX => {
                 VerificationCost::Pool
             }
@@ -229,7 +229,7 @@ impl Form {
         }
     }
 
-    fn parse_outside(text: &str) -> Result<Self, PasswordError> {
+    fn parse_external(text: &str) -> Result<Self, PasswordError> {
         match text.strip_prefix(digest::BCRYPT_LABEL) {
             Some(rest) => crypt::check_bcrypt(rest).map(|()| Self::BcryptOfDigest),
             None if text.starts_with(digest::LABEL) => Ok(Self::Digest),

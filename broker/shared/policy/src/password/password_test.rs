@@ -152,12 +152,12 @@ fn the_hashes_of_spring_django_and_emqx_verify_but_enter_no_record() {
         (salt_first, "s$1"),
         ("1ac8abc0e034c5035e23a47e38a1b876a9d261a35a36da79f49c3e1f59b595c5", "s"),
     ] {
-        let hash = PasswordHash::parse_outside(text, salt).unwrap();
+        let hash = PasswordHash::parse_external(text, salt).unwrap();
         assert!(hash.verify(b"pw") && !hash.verify(b"pW"), "{text}");
         assert!(PasswordHash::parse_any(text).is_err(), "{text}");
     }
-    assert!(PasswordHash::parse_outside(salt_first, "").is_err());
-    assert!(PasswordHash::parse_outside("{noop}pw", "").is_err());
+    assert!(PasswordHash::parse_external(salt_first, "").is_err());
+    assert!(PasswordHash::parse_external("{noop}pw", "").is_err());
 }
 
 /// Computed with OpenSSL from the password `correct horse` and the salt `4f1c`.

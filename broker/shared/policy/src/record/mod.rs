@@ -116,7 +116,7 @@ impl Record {
     pub fn is_known_to_older_brokers(&self) -> bool {
         match self {
             Self::Client(client) => client.password.iter().all(PasswordHash::is_mosquitto_form),
-            Self::Role(role) => !role.names_replay(),
+            Self::Role(role) => !role.has_replay_acl(),
             Self::Group(_) | Self::Settings(_) => true,
             Self::Other(_) => false,
         }

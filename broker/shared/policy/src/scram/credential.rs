@@ -67,7 +67,7 @@ impl ScramCredential {
     /// A dummy credential for an unknown user. No password matches it and its salt is stable.
     /// Without `secret`, it is indistinguishable from a real credential of the same cost.
     #[must_use]
-    pub fn nobody(secret: &[u8], username: &str, cost: ScramCost) -> Self {
+    pub fn dummy(secret: &[u8], username: &str, cost: ScramCost) -> Self {
         let part = |name: &[u8]| hmac(secret, &[name, b"\0", username.as_bytes()].concat());
         let salt = [part(b"salt"), part(b"more salt")].concat();
         let salt = &salt[..cost.salt_bytes.min(salt.len())];
@@ -118,7 +118,7 @@ impl ScramCredential {
 
     /// Whether the credential matches this password. Costs as much as deriving it.
     #[must_use]
-    pub fn is_of(&self, password: &[u8]) -> bool {
+    pub fn matches_password(&self, password: &[u8]) -> bool {
         Self::derive(password, &self.salt, self.iterations).is_ok_and(|own| own == *self)
     }
 }

@@ -72,7 +72,7 @@ impl ClientFirst {
 
     /// Whether `username` is the same after normalisation.
     #[must_use]
-    pub fn is_of(&self, username: &str) -> bool {
+    pub fn matches_username(&self, username: &str) -> bool {
         username == self.username || prepare(username).is_some_and(|name| *name == *self.prepared)
     }
 

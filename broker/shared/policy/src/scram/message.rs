@@ -49,12 +49,12 @@ pub(super) fn read_first(message: &[u8]) -> Result<First<'_>, ScramError> {
     let bare = bare.ok_or(ScramError::Malformed)?;
     let mut attributes = bare.split(',');
     // A mandatory extension (`m`) would come first, and so is rejected here.
-    let username = name(value(attributes.next(), 'n')?)?;
+    let username = decode_username(value(attributes.next(), 'n')?)?;
     let nonce = value(attributes.next(), 'r')?;
     match identity {
         Some("") => {}
         // An authorisation identity must equal the username.
-        Some(identity) if name(value(Some(identity), 'a')?)? == username => {}
+        Some(identity) if decode_username(value(Some(identity), 'a')?)? == username => {}
         _ => return Err(ScramError::OtherIdentity),
     }
     let header = &text[..text.len() - bare.len()];
@@ -63,7 +63,7 @@ pub(super) fn read_first(message: &[u8]) -> Result<First<'_>, ScramError> {
 
 /// Decodes `=2C` to a comma and `=3D` to an equals sign, and rejects NUL. Spec: RFC 5802 section 7,
 /// `value-safe-char`.
-fn name(text: &str) -> Result<String, ScramError> {
+fn decode_username(text: &str) -> Result<String, ScramError> {
     if text.contains('\0') {
         return Err(ScramError::Malformed);
     }

@@ -38,7 +38,7 @@ fn a_wrong_password_a_tampered_proof_and_an_unknown_user_are_refused_alike() {
     let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
     let other = ScramCredential::derive(b"pencils", &salt, 4096).unwrap();
     assert_eq!(exchange(other, FINAL), Err(ScramError::WrongProof));
-    let nobody = ScramCredential::nobody(b"secret", "user", ScramCost::default());
+    let nobody = ScramCredential::dummy(b"secret", "user", ScramCost::default());
     assert_eq!(exchange(nobody, FINAL), Err(ScramError::WrongProof));
     let changed = FINAL.replace("p=d", "p=e");
     assert_eq!(exchange(pencil(), &changed), Err(ScramError::WrongProof));
@@ -87,7 +87,7 @@ fn a_credential_round_trips_in_postgresqls_text_format() {
                 wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU=";
     assert_eq!(credential.as_str(), text);
     assert_eq!(ScramCredential::parse(text), Ok(credential.clone()));
-    assert!(credential.is_of(b"pencil") && !credential.is_of(b"pen"));
+    assert!(credential.matches_password(b"pencil") && !credential.matches_password(b"pen"));
     assert_eq!(format!("{credential:?}"), "ScramCredential(redacted)");
     for (from, to) in [("4096", "4095"), ("4096", "9999999"), ("W22Z", "W2!Z"), ("==$", "==")] {
         assert!(ScramCredential::parse(&text.replace(from, to)).is_err(), "{to}");
@@ -98,7 +98,7 @@ fn a_credential_round_trips_in_postgresqls_text_format() {
 #[test]
 fn an_unknown_user_gets_a_stable_salt_derived_from_the_secret() {
     let cost = ScramCost::default();
-    let salt = |secret: &[u8], name| ScramCredential::nobody(secret, name, cost).salt;
+    let salt = |secret: &[u8], name| ScramCredential::dummy(secret, name, cost).salt;
     assert_eq!(salt(b"a", "eve"), salt(b"a", "eve"));
     assert_ne!(salt(b"a", "eve"), salt(b"b", "eve"));
     assert_ne!(salt(b"a", "eve"), salt(b"a", "eva"));
@@ -124,7 +124,7 @@ fn an_unknown_user_is_challenged_with_the_most_common_scram_cost() {
     let mixed = policy(&[few.clone(), most.clone(), most.clone()]);
     let cost = mixed.scram_cost();
     assert_eq!(cost, ScramCost { iterations: 5_000, salt_bytes: 40 });
-    assert_eq!(ScramCredential::nobody(b"secret", "eve", cost).cost(), cost);
+    assert_eq!(ScramCredential::dummy(b"secret", "eve", cost).cost(), cost);
     // Changing the records changes which parameters are most common.
     let removals = [1, 2].map(|n| crate::RecordKey::client(&format!("user-{n}"))).to_vec();
     let change = mixed.change(vec![], removals).unwrap();
@@ -155,7 +155,7 @@ fn equivalent_passwords_are_normalized_and_prohibited_characters_are_refused() {
     let salt = [7; 16];
     let of = |password: &[u8]| ScramCredential::derive(password, &salt, 4_096);
     assert_eq!(of("I\u{AD}X".as_bytes()), of(b"IX"));
-    assert!(of(b"IX").unwrap().is_of("\u{2168}".as_bytes()));
+    assert!(of(b"IX").unwrap().matches_password("\u{2168}".as_bytes()));
     assert_eq!(of("bell\u{7}".as_bytes()), Err(PasswordError::NotPreparable));
     assert_eq!(of(&[0xFF]), Err(PasswordError::NotPreparable));
 }
@@ -164,7 +164,11 @@ fn equivalent_passwords_are_normalized_and_prohibited_characters_are_refused() {
 fn equivalent_names_are_normalized_and_prohibited_characters_are_refused() {
     let first = ClientFirst::read("n,,n=\u{FF30}ump,r=x".as_bytes()).unwrap();
     assert_eq!((first.username(), first.prepared_username()), ("\u{FF30}ump", "Pump"));
-    assert!(first.is_of("Pump") && first.is_of("\u{FF30}ump") && !first.is_of("pump"));
+    assert!(
+        first.matches_username("Pump")
+            && first.matches_username("\u{FF30}ump")
+            && !first.matches_username("pump")
+    );
     let error = ClientFirst::read(b"n,,n=a\x07,r=x").unwrap_err();
     assert_eq!(error, ScramError::Username);
 }

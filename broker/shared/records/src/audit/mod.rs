@@ -1,6 +1,6 @@
 //! The audit trail: record changes, administrative actions and rejected attempts. Pure.
 //!
-//! A broker proposes a [`AuditNote`]. The [`Trail`] numbers it and stores it until newer entries evict
+//! A broker proposes a [`PendingAuditEntry`]. The [`Trail`] numbers it and stores it until newer entries evict
 //! it. The trail is replicated state, so its limits and erasure logic may change only with a
 //! feature level.
 
@@ -9,5 +9,5 @@ mod note;
 mod tests;
 mod trail;
 
-pub use note::{AuditNote, ERASED, Event, cut};
+pub use note::{ERASED, Event, PendingAuditEntry, truncate};
 pub use trail::{AuditEntry, Erasure, Trail, TrailChange};

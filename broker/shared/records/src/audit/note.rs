@@ -44,7 +44,7 @@ impl Event {
 
 /// An audited event and its actor. It never contains secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AuditNote {
+pub struct PendingAuditEntry {
     /// The kind of entry.
     pub event: Event,
     /// The user, object or file that acted.
@@ -61,7 +61,7 @@ pub struct AuditNote {
     pub count: u64,
 }
 
-impl AuditNote {
+impl PendingAuditEntry {
     /// An action other than a change to a single record.
     #[must_use]
     pub fn action(actor: Actor, detail: String) -> Self {
@@ -71,31 +71,31 @@ impl AuditNote {
 
     /// Truncates overlong fields.
     #[must_use]
-    pub fn bounded(mut self) -> Self {
+    pub fn truncated(mut self) -> Self {
         let names = [&mut self.actor.name, &mut self.kind, &mut self.subject, &mut self.origin];
         for name in names.into_iter().chain(&mut self.actor.client_id) {
-            *name = cut(name);
+            *name = truncate(name);
         }
-        self.detail = cut_to(&self.detail, DETAIL_BYTES_MAX);
+        self.detail = truncate_to(&self.detail, DETAIL_BYTES_MAX);
         self
     }
 
     /// Whether the name is a whole word in any text: `pump` is in `fleet/pump/#`, not in `pump-17`.
     #[must_use]
-    pub fn names(&self, name: &str) -> bool {
-        let name = cut(name);
-        self.texts().any(|text| words(text, &name).next().is_some())
+    pub fn mentions(&self, name: &str) -> bool {
+        let name = truncate(name);
+        self.texts().any(|text| word_positions(text, &name).next().is_some())
     }
 
     /// Erases the name and other fields that identify the user.
     pub(super) fn erase(&mut self, name: &str) {
-        let name = cut(name);
+        let name = truncate(name);
         let blank = |text: &mut String| {
             if !text.is_empty() {
                 *text = ERASED.to_owned();
             }
         };
-        if words(&self.actor.name, &name).next().is_some() {
+        if word_positions(&self.actor.name, &name).next().is_some() {
             (self.actor.address, self.actor.client_id) = (None, None);
             if self.event == Event::Refused {
                 blank(&mut self.subject);
@@ -103,13 +103,13 @@ impl AuditNote {
         }
         if self.subject == name && self.event != Event::Refused {
             // The user's resource may have a different name, and may be the actor.
-            self.actor.name = without(&self.actor.name, &self.origin);
+            self.actor.name = erase_word(&self.actor.name, &self.origin);
             blank(&mut self.origin);
             blank(&mut self.detail);
         }
         let texts = [&mut self.actor.name, &mut self.subject, &mut self.origin, &mut self.detail];
         for text in texts.into_iter().chain(&mut self.actor.client_id) {
-            *text = without(text, &name);
+            *text = erase_word(text, &name);
         }
     }
 
@@ -125,11 +125,11 @@ impl AuditNote {
 
 /// Truncates a long name with `…`, as the trail stores it.
 #[must_use]
-pub fn cut(name: &str) -> String {
-    cut_to(name, NAME_BYTES_MAX)
+pub fn truncate(name: &str) -> String {
+    truncate_to(name, NAME_BYTES_MAX)
 }
 
-fn cut_to(text: &str, bytes_max: usize) -> String {
+fn truncate_to(text: &str, bytes_max: usize) -> String {
     if text.len() <= bytes_max {
         return text.to_owned();
     }
@@ -137,7 +137,7 @@ fn cut_to(text: &str, bytes_max: usize) -> String {
 }
 
 /// The positions at which the name is a whole word.
-fn words<'a>(text: &'a str, name: &'a str) -> impl Iterator<Item = usize> + 'a {
+fn word_positions<'a>(text: &'a str, name: &'a str) -> impl Iterator<Item = usize> + 'a {
     // Unicode tables differ between compilers, and erasure must be identical on all brokers.
     let joins = |c: char| !c.is_ascii() || c.is_ascii_alphanumeric() || "-_.@".contains(c);
     text.match_indices(name).map(|(at, _)| at).filter(move |at| {
@@ -147,9 +147,9 @@ fn words<'a>(text: &'a str, name: &'a str) -> impl Iterator<Item = usize> + 'a {
     })
 }
 
-fn without(text: &str, name: &str) -> String {
+fn erase_word(text: &str, name: &str) -> String {
     let (mut out, mut from) = (String::new(), 0);
-    for at in words(text, name) {
+    for at in word_positions(text, name) {
         out.extend([&text[from..at], ERASED]);
         from = at + name.len();
     }

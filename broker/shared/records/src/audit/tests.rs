@@ -2,13 +2,17 @@ use super::trail::{BYTES_MAX, ENTRIES_MAX};
 use super::*;
 use crate::{Actor, Via};
 
-fn note(event: Event, actor: &str, subject: &str, detail: &str) -> AuditNote {
+fn note(event: Event, actor: &str, subject: &str, detail: &str) -> PendingAuditEntry {
     let (address, client_id) = (Some([192, 0, 2, 7].into()), Some("phone".to_owned()));
     let actor = Actor { address, client_id, ..Actor::new(Via::Control, actor) };
-    AuditNote { event, subject: subject.into(), ..AuditNote::action(actor, detail.into()) }
+    PendingAuditEntry {
+        event,
+        subject: subject.into(),
+        ..PendingAuditEntry::action(actor, detail.into())
+    }
 }
 
-fn adding(notes: Vec<AuditNote>) -> TrailChange {
+fn adding(notes: Vec<PendingAuditEntry>) -> TrailChange {
     TrailChange { notes, ..TrailChange::default() }
 }
 
@@ -17,7 +21,12 @@ fn erasing(name: &str, term_millis: u64) -> TrailChange {
 }
 
 fn naming(trail: &Trail, name: &str) -> Vec<u64> {
-    trail.after(0).iter().filter(|entry| entry.note.names(name)).map(|one| one.number).collect()
+    trail
+        .entries_after(0)
+        .iter()
+        .filter(|entry| entry.note.mentions(name))
+        .map(|one| one.number)
+        .collect()
 }
 
 #[test]
@@ -25,20 +34,20 @@ fn a_flood_of_refusals_evicts_no_change_and_every_entry_is_returned_for_the_log(
     let mut trail = Trail::default();
     trail.apply(1, adding(vec![note(Event::Created, "admin", "ann", "")]));
     let added = trail.apply(2, adding(vec![note(Event::Refused, "x", "", ""); ENTRIES_MAX + 10]));
-    assert!(added.iter().map(|entry| entry.number).eq(2..=trail.last()));
-    let kept = trail.after(0);
+    assert!(added.iter().map(|entry| entry.number).eq(2..=trail.last_number()));
+    let kept = trail.entries_after(0);
     assert_eq!((kept.len(), kept[0].number, kept[1].number), (ENTRIES_MAX + 1, 1, 12));
-    assert!(trail.after(u64::MAX).is_empty());
+    assert!(trail.entries_after(u64::MAX).is_empty());
 }
 
 #[test]
 fn long_texts_are_cut_and_the_trail_is_bounded_by_bytes() {
     let (mut trail, long) = (Trail::default(), "€".repeat(2_000));
     trail.apply(1, adding(vec![note(Event::Changed, &long, &long, &long); 1_000]));
-    let kept = trail.after(0);
+    let kept = trail.entries_after(0);
     assert!(kept.iter().map(|entry| entry.note.bytes()).sum::<usize>() <= BYTES_MAX);
     assert!(kept.len() > 600 && kept[0].note.subject.ends_with("€…"));
-    assert!(kept[0].note.names(&long));
+    assert!(kept[0].note.mentions(&long));
 }
 
 #[test]
@@ -62,12 +71,15 @@ fn erasure_removes_all_identifying_data_of_the_person_and_spares_others() {
     let (mut trail, object) = (Trail::default(), "MqttUser iot/smith");
     let notes = vec![
         note(Event::Refused, "ann", "homes/phone", "NotAuthorized"),
-        AuditNote { origin: object.into(), ..note(Event::Created, object, "ann", "Mrs Smith") },
+        PendingAuditEntry {
+            origin: object.into(),
+            ..note(Event::Created, object, "ann", "Mrs Smith")
+        },
         note(Event::Changed, "admin", "homes", "+a/ann/# +a/anna/# +ann-2"),
     ];
     trail.apply(5, adding(notes));
     trail.apply(1, erasing("ann", 0));
-    let notes: Vec<_> = trail.after(0).iter().map(|entry| entry.note.clone()).collect();
+    let notes: Vec<_> = trail.entries_after(0).iter().map(|entry| entry.note.clone()).collect();
     assert_eq!((&notes[0].actor, &*notes[0].subject), (&Actor::new(Via::Control, ERASED), ERASED));
     assert!(!format!("{:?}", notes[1]).contains("mith"), "{notes:?}");
     assert_eq!(notes[2], note(Event::Changed, "admin", "homes", "+a/(erased)/# +a/anna/# +ann-2"));

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
-use super::note::{AuditNote, Event, cut};
+use super::note::{Event, PendingAuditEntry, truncate};
 
 /// Maximum entries per ring. The oldest entry is evicted.
 pub(super) const ENTRIES_MAX: usize = 5_000;
@@ -23,7 +23,7 @@ pub struct AuditEntry {
     /// The cluster time, in milliseconds.
     pub time_millis: u64,
     /// The content.
-    pub note: AuditNote,
+    pub note: PendingAuditEntry,
     /// Names pending erasure, each with its due time in milliseconds.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub erasures: BTreeMap<String, u64>,
@@ -48,7 +48,7 @@ impl Erasure {
 #[serde(default)]
 pub struct TrailChange {
     /// New entries.
-    pub notes: Vec<AuditNote>,
+    pub notes: Vec<PendingAuditEntry>,
     /// New erasures. They also apply to the new entries.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub erasures: Vec<Erasure>,
@@ -67,13 +67,13 @@ pub struct Trail {
 impl Trail {
     /// Applies a change and returns the new entries, including any that were already evicted.
     pub fn apply(&mut self, time_millis: u64, change: TrailChange) -> Vec<Arc<AuditEntry>> {
-        let numbered = (self.last() + 1..).zip(change.notes).map(|(number, note)| {
+        let numbered = (self.last_number() + 1..).zip(change.notes).map(|(number, note)| {
             let erasures = BTreeMap::new();
-            Arc::new(AuditEntry { number, time_millis, note: note.bounded(), erasures })
+            Arc::new(AuditEntry { number, time_millis, note: note.truncated(), erasures })
         });
         let added: Vec<_> = numbered.collect();
         added.iter().for_each(|entry| self.put(Arc::clone(entry)));
-        change.erasures.iter().for_each(|erasure| self.mark(time_millis, erasure));
+        change.erasures.iter().for_each(|erasure| self.schedule_erasure(time_millis, erasure));
         if self.next_erasure.is_some_and(|at| at <= time_millis) {
             self.erase_due(time_millis);
         }
@@ -84,7 +84,7 @@ impl Trail {
 
     /// The number of the latest entry; 0 before the first.
     #[must_use]
-    pub fn last(&self) -> u64 {
+    pub fn last_number(&self) -> u64 {
         let last = |ring: &Ring| ring.entries.last().map_or(0, |(number, _)| *number);
         last(&self.changes).max(last(&self.refusals))
     }
@@ -97,7 +97,7 @@ impl Trail {
 
     /// The entries after `number`, oldest first.
     #[must_use]
-    pub fn after(&self, number: u64) -> Vec<Arc<AuditEntry>> {
+    pub fn entries_after(&self, number: u64) -> Vec<Arc<AuditEntry>> {
         let range = (Bound::Excluded(number), Bound::Unbounded);
         let both = self.changes.entries.range(range).chain(self.refusals.entries.range(range));
         let mut entries: Vec<_> = both.map(|(_, entry)| Arc::clone(entry)).collect();
@@ -132,11 +132,12 @@ impl Trail {
         ring.entries.insert_mut(entry.number, entry);
     }
 
-    fn mark(&mut self, now: u64, Erasure { name, term_millis }: &Erasure) {
-        for mut entry in self.after(0).into_iter().filter(|entry| entry.note.names(name)) {
+    fn schedule_erasure(&mut self, now: u64, Erasure { name, term_millis }: &Erasure) {
+        for mut entry in self.entries_after(0).into_iter().filter(|entry| entry.note.mentions(name))
+        {
             // The clock of the entry's proposer may be ahead.
             let due = entry.time_millis.min(now).saturating_add(*term_millis);
-            let at = Arc::make_mut(&mut entry).erasures.entry(cut(name)).or_insert(due);
+            let at = Arc::make_mut(&mut entry).erasures.entry(truncate(name)).or_insert(due);
             *at = due.min(*at);
             self.put(entry);
         }
@@ -144,7 +145,9 @@ impl Trail {
 
     fn erase_due(&mut self, now: u64) {
         self.next_erasure = None;
-        for mut entry in self.after(0).into_iter().filter(|entry| !entry.erasures.is_empty()) {
+        for mut entry in
+            self.entries_after(0).into_iter().filter(|entry| !entry.erasures.is_empty())
+        {
             let AuditEntry { note, erasures, .. } = Arc::make_mut(&mut entry);
             erasures.extract_if(.., |_, at| *at <= now).for_each(|(name, _)| note.erase(&name));
             self.put(entry);
@@ -176,7 +179,7 @@ struct Stored {
 
 impl From<Trail> for Stored {
     fn from(trail: Trail) -> Self {
-        Self { entries: trail.after(0).into_iter().map(Arc::unwrap_or_clone).collect() }
+        Self { entries: trail.entries_after(0).into_iter().map(Arc::unwrap_or_clone).collect() }
     }
 }
 

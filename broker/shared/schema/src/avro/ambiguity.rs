@@ -23,12 +23,9 @@ pub(super) fn misread_field(reader: &Table, writer: &Table) -> Option<String> {
                     return Some(moved.name.to_string());
                 }
                 let last = ours.len().max(theirs.len());
-                pending.extend(
-                    ours.iter()
-                        .zip(theirs)
-                        .zip(1..)
-                        .map(|((a, b), number)| (a.of, b.of, is_last && number == last, &*a.name)),
-                );
+                pending.extend(ours.iter().zip(theirs).zip(1..).map(|((a, b), number)| {
+                    (a.type_index, b.type_index, is_last && number == last, &*a.name)
+                }));
                 // Extra fields at the very end make the datum too short or too long.
                 is_last || ours.len() == theirs.len()
             }

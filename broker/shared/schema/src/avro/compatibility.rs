@@ -17,10 +17,10 @@ const COMPARED_MAX: usize = 200_000;
 /// The reader's type, the writer's type, and the enclosing record and field.
 type Pair<'a> = (usize, usize, Option<(&'a str, &'a str)>);
 
-pub(super) fn reads(reader: &Table, writer: &Table) -> CanRead {
+pub(super) fn check_readable(reader: &Table, writer: &Table) -> CanRead {
     let mut comparison =
         Comparison { reader, writer, pending: vec![(ROOT, ROOT, None)], compared: 0 };
-    let (mut met, mut doubt) = (HashSet::new(), None);
+    let (mut met, mut uncertainty) = (HashSet::new(), None);
     while let Some(pair) = comparison.pending.pop() {
         if comparison.compared > COMPARED_MAX {
             return CanRead::Perhaps("the schemas are too large to compare".into());
@@ -29,11 +29,11 @@ pub(super) fn reads(reader: &Table, writer: &Table) -> CanRead {
             match comparison.compare(pair) {
                 CanRead::Yes => {}
                 no @ CanRead::No(_) => return no,
-                perhaps => doubt = doubt.or(Some(perhaps)),
+                perhaps => uncertainty = uncertainty.or(Some(perhaps)),
             }
         }
     }
-    doubt.unwrap_or(CanRead::Yes)
+    uncertainty.unwrap_or(CanRead::Yes)
 }
 
 struct Comparison<'a> {
@@ -101,7 +101,7 @@ impl<'a> Comparison<'a> {
                 self.pending.push((*ours, *theirs, field));
             }
             (Shape::Record(fields), Shape::Record(written)) => {
-                return self.records(short_name(ours), fields, written);
+                return self.compare_records(short_name(ours), fields, written);
             }
             (Shape::Enum { symbols, has_default: false }, Shape::Enum { symbols: written, .. }) => {
                 self.compared += symbols.len() + written.len();
@@ -114,7 +114,7 @@ impl<'a> Comparison<'a> {
                 }
             }
             // The bytes decode, but with a different meaning.
-            _ if ours.logical().is_some() && ours.logical() != theirs.logical() => {
+            _ if ours.logical_type().is_some() && ours.logical_type() != theirs.logical_type() => {
                 return CanRead::Perhaps(types());
             }
             _ => {}
@@ -122,15 +122,15 @@ impl<'a> Comparison<'a> {
         CanRead::Yes
     }
 
-    fn records(&mut self, name: &'a str, ours: &'a [Field], theirs: &[Field]) -> CanRead {
+    fn compare_records(&mut self, name: &'a str, ours: &'a [Field], theirs: &[Field]) -> CanRead {
         let written =
-            HashMap::<_, _>::from_iter(theirs.iter().map(|field| (&*field.name, field.of)));
+            HashMap::<_, _>::from_iter(theirs.iter().map(|field| (&*field.name, field.type_index)));
         self.compared += theirs.len();
         for field in ours {
             self.compared += 1 + field.aliases.len();
             let mut names = once(&*field.name).chain(field.aliases.iter().map(String::as_str));
             match names.find_map(|name| written.get(name)) {
-                Some(&of) => self.pending.push((field.of, of, Some((name, &field.name)))),
+                Some(&of) => self.pending.push((field.type_index, of, Some((name, &field.name)))),
                 None if field.default.is_some() => {}
                 None => {
                     return CanRead::No(format!(

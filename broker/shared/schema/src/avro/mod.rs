@@ -16,7 +16,7 @@ use std::any::Any;
 use broker_config::SchemaText;
 use broker_sql::{Meter, Value};
 
-use crate::avro_protobuf_helpers::{fault, or_json};
+use crate::avro_protobuf_helpers::{invalid, or_json};
 use crate::format::{CanRead, CompileError, Format, ValidationError};
 use type_table::Table;
 
@@ -35,7 +35,7 @@ struct Avro {
 }
 
 pub(crate) fn compile(text: &SchemaText) -> Result<Box<dyn Format>, CompileError> {
-    let table = parse::table(&text.source)?;
+    let table = parse::parse_table(&text.source)?;
     let fingerprints =
         [false, true].map(|keeps_braces| table.fingerprint(keeps_braces).to_le_bytes());
     Ok(Box::new(Avro { table, fingerprints, known: Vec::new() }))
@@ -59,20 +59,22 @@ impl Avro {
         let datum =
             object.and_then(|(named, datum)| self.fingerprints.contains(named).then_some(datum));
         if datum.is_none() && object.is_some_and(|(named, _)| self.known.contains(named)) {
-            return Err(fault("has the single-object header of another version"));
+            return Err(invalid("has the single-object header of another version"));
         }
         // A plain datum can start with any bytes, so other markers only explain a failure.
-        read::datum::<KEEPS>(&self.table, datum.unwrap_or(payload), meter).map_err(|violation| {
-            if datum.is_some() || meter.has_refused() {
-                violation
-            } else if payload.starts_with(CONTAINER) {
-                fault("is an Avro container file, but must be a single datum")
-            } else if object.is_some() {
-                fault("has the single-object header of another schema")
-            } else {
-                or_json(payload, "Avro", violation)
-            }
-        })
+        read::read_datum::<KEEPS>(&self.table, datum.unwrap_or(payload), meter).map_err(
+            |violation| {
+                if datum.is_some() || meter.was_exceeded() {
+                    violation
+                } else if payload.starts_with(CONTAINER) {
+                    invalid("is an Avro container file, but must be a single datum")
+                } else if object.is_some() {
+                    invalid("has the single-object header of another schema")
+                } else {
+                    or_json(payload, "Avro", violation)
+                }
+            },
+        )
     }
 }
 
@@ -86,7 +88,7 @@ impl Format for Avro {
     }
 
     fn encode(&self, value: &Value, meter: &Meter) -> Result<Vec<u8>, ValidationError> {
-        write::datum(&self.table, value, meter)
+        write::write_datum(&self.table, value, meter)
     }
 
     fn misreads(&self, writer: &dyn Format) -> Option<String> {
@@ -95,7 +97,7 @@ impl Format for Avro {
 
     fn reads(&self, writer: &dyn Format) -> CanRead {
         match (writer as &dyn Any).downcast_ref::<Self>() {
-            Some(writer) => compatibility::reads(&self.table, &writer.table),
+            Some(writer) => compatibility::check_readable(&self.table, &writer.table),
             None => CanRead::No("only one of the versions is Avro".into()),
         }
     }

@@ -20,13 +20,13 @@ const NESTING_MAX: usize = 32;
 /// The library copies a namespace into each name.
 const NAME_BYTES_MAX: usize = 200;
 
-pub(super) fn table(source: &str) -> Result<Table, CompileError> {
+pub(super) fn parse_table(source: &str) -> Result<Table, CompileError> {
     let document = Document::read(source)?;
     let mistake = |pointer: &str, message| {
         let path = Vec::from_iter(pointer.split('/').skip(1).map(str::to_owned));
-        CompileError { message, ..document.mistake(&path, "") }
+        CompileError { message, ..document.error_at_path(&path, "") }
     };
-    let (count, whole) = beginning(&document.value, usize::MAX);
+    let (count, whole) = compile_prefix(&document.value, usize::MAX);
     let table = match whole {
         Ok(table) => table,
         Err(mut failure) => {
@@ -34,7 +34,7 @@ pub(super) fn table(source: &str) -> Result<Table, CompileError> {
             let (mut passing, mut failing) = (0, count);
             while passing + 1 < failing {
                 let middle = passing.midpoint(failing);
-                match beginning(&document.value, middle).1 {
+                match compile_prefix(&document.value, middle).1 {
                     Ok(_) => passing = middle,
                     Err(earlier) => (failing, failure) = (middle, earlier),
                 }
@@ -42,14 +42,14 @@ pub(super) fn table(source: &str) -> Result<Table, CompileError> {
             return Err(mistake(&failure.pointer, failure.message));
         }
     };
-    let meter = Meter::for_gate(source.len());
+    let meter = Meter::for_checks(source.len());
     let records = table.types.iter().filter_map(|of| match &of.shape {
         Shape::Record(fields) => Some(fields),
         _ => None,
     });
     for field in records.flatten() {
         let Some((pointer, value)) = &field.default else { continue };
-        check_default(&table, field.of, value, &meter).map_err(|violation| {
+        check_default(&table, field.type_index, value, &meter).map_err(|violation| {
             let violation = in_field(&field.name, violation);
             mistake(pointer, format!("the default of {violation}"))
         })?;
@@ -64,7 +64,7 @@ struct Failure {
 }
 
 /// Compiles at most the first `most` types and fields, and returns their count.
-fn beginning(schema: &Json, most: usize) -> (usize, Result<Table, Failure>) {
+fn compile_prefix(schema: &Json, most: usize) -> (usize, Result<Table, Failure>) {
     let mut cut = SchemaPrefix { left: most, last: String::new() };
     let table = cut.of_type(schema, "", 0).and_then(|schema| {
         let schema = Schema::parse(schema.unwrap_or_default());

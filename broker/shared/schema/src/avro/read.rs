@@ -8,12 +8,12 @@ use broker_sql::{Map, Meter, Value};
 
 use super::type_table::{Field, ROOT, Shape, Table};
 use crate::avro_protobuf_helpers::{
-    deeper, fault, from_float, from_single, in_element, in_field, out_of_range, utf8,
+    from_f32, from_float, in_element, in_field, increment_depth, invalid, out_of_range, utf8,
 };
 use crate::format::ValidationError;
 
 /// Without `KEEPS`, nothing is allocated and the returned value is a placeholder.
-pub(super) fn datum<const KEEPS: bool>(
+pub(super) fn read_datum<const KEEPS: bool>(
     table: &Table,
     datum: &[u8],
     meter: &Meter,
@@ -22,13 +22,13 @@ pub(super) fn datum<const KEEPS: bool>(
     let value = reader.value(ROOT, 0)?;
     match reader.input.0.len() {
         0 => Ok(value),
-        1 => Err(fault("has 1 trailing byte")),
-        count => Err(fault(format!("has {count} trailing bytes"))),
+        1 => Err(invalid("has 1 trailing byte")),
+        count => Err(invalid(format!("has {count} trailing bytes"))),
     }
 }
 
 pub(super) fn check_uuid(text: &str) -> Result<(), ValidationError> {
-    Uuid::try_parse(text).map(drop).map_err(|_| fault("is not a UUID"))
+    Uuid::try_parse(text).map(drop).map_err(|_| invalid("is not a UUID"))
 }
 
 struct Reader<'a, const KEEPS: bool> {
@@ -45,13 +45,13 @@ impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
     }
 
     fn bytes(&mut self) -> Result<&'a [u8], ValidationError> {
-        let length = u64::try_from(self.long()?).map_err(|_| fault("has a negative length"))?;
+        let length = u64::try_from(self.long()?).map_err(|_| invalid("has a negative length"))?;
         Ok(self.input.take(length)?)
     }
 
     fn choice<'c, T>(&mut self, choices: &'c [T], what: &str) -> Result<&'c T, ValidationError> {
         let chosen = usize::try_from(self.long()?).ok().and_then(|index| choices.get(index));
-        chosen.ok_or_else(|| fault(format!("is not a {what}")))
+        chosen.ok_or_else(|| invalid(format!("is not a {what}")))
     }
 
     fn text(&self, bytes: &[u8]) -> Result<Value, ValidationError> {
@@ -63,7 +63,7 @@ impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
     }
 
     fn value(&mut self, of: usize, depth: usize) -> Result<Value, ValidationError> {
-        self.meter.step(2)?;
+        self.meter.charge_steps(2)?;
         let table = self.table;
         match &table.types[of].shape {
             // Unions cannot nest directly, so this terminates.
@@ -71,9 +71,9 @@ impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
                 let branch = *self.choice(branches, "branch of its union")?;
                 self.value(branch, depth)
             }
-            Shape::Record(fields) => self.record(fields, deeper(depth)?),
-            Shape::Array(items) => self.array(*items, deeper(depth)?),
-            Shape::Map(values) => self.map(*values, deeper(depth)?),
+            Shape::Record(fields) => self.record(fields, increment_depth(depth)?),
+            Shape::Array(items) => self.array(*items, increment_depth(depth)?),
+            Shape::Map(values) => self.map(*values, increment_depth(depth)?),
             simple => self.simple(simple),
         }
     }
@@ -90,7 +90,7 @@ impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
             Shape::Long => Value::Int(self.long()?),
             Shape::Float => {
                 let number = f32::from_le_bytes(self.input.array()?);
-                if KEEPS { from_single(number, self.meter)? } else { Value::Null }
+                if KEEPS { from_f32(number, self.meter)? } else { Value::Null }
             }
             Shape::Double => from_float(f64::from_le_bytes(self.input.array()?)),
             Shape::Bytes => self.bytes().and_then(|bytes| self.binary(bytes))?,
@@ -117,7 +117,7 @@ impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
         let mut map = KEEPS.then(Map::new);
         for field in fields {
             let value = self
-                .value(field.of, depth)
+                .value(field.type_index, depth)
                 .map_err(|violation| in_field(&field.name, violation))?;
             if let Some(map) = &mut map {
                 *self.meter.entry(map, Arc::clone(&field.name))? = value;
@@ -174,7 +174,7 @@ impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
             }
             // A reader that skips the block by its size would otherwise see different values.
             if size.is_some_and(|size| size != (before - self.input.0.len()) as i64) {
-                return Err(fault("has a block whose size is wrong"));
+                return Err(invalid("has a block whose size is wrong"));
             }
         }
     }

@@ -51,7 +51,7 @@ pub(super) enum Shape {
 pub(super) struct Field {
     pub(super) name: Arc<str>,
     pub(super) aliases: Vec<String>,
-    pub(super) of: usize,
+    pub(super) type_index: usize,
     /// Its JSON Pointer in the schema's text, and its value.
     pub(super) default: Option<(String, Value)>,
 }
@@ -131,7 +131,7 @@ impl Table {
         Ok(Field {
             name: field.name.as_str().into(),
             aliases: aliases(&field.custom_attributes)?,
-            of: self.add(&field.schema, named)?,
+            type_index: self.add(&field.schema, named)?,
             default: default.transpose().map_err(|error| error.to_string())?,
         })
     }
@@ -163,12 +163,13 @@ impl Table {
             Shape::Array(items) => ("items", inner(items)),
             Shape::Map(values) => ("values", inner(values)),
             Shape::Record(fields) => {
-                let field =
-                    |it: &Field| format!(r#"{{"name":"{}","type":{}}}"#, it.name, inner(&it.of));
+                let field = |it: &Field| {
+                    format!(r#"{{"name":"{}","type":{}}}"#, it.name, inner(&it.type_index))
+                };
                 ("fields", list(fields.iter().map(field).collect()))
             }
             Shape::Union(branches) => return list(branches.iter().map(inner).collect()),
-            _ if keeps_braces && self.types[index].logical().is_some() => {
+            _ if keeps_braces && self.types[index].logical_type().is_some() => {
                 return format!(r#"{{"type":"{}"}}"#, shape.keyword());
             }
             _ => return format!(r#""{}""#, shape.keyword()),
@@ -185,13 +186,13 @@ impl Type {
             (Some(name), shape) => format!("{} {}", shape.keyword(), name.name()),
             (None, shape) => shape.keyword().to_owned(),
         };
-        match self.logical() {
+        match self.logical_type() {
             Some(logical) => format!("{base} ({logical})"),
             None => base,
         }
     }
 
-    pub(super) fn logical(&self) -> Option<String> {
+    pub(super) fn logical_type(&self) -> Option<String> {
         let simple = self.simple.as_ref()?;
         if let Schema::Decimal(decimal) = simple {
             let (precision, scale) = (decimal.precision, decimal.scale);

@@ -5,12 +5,12 @@ use broker_sql::{Map, Meter, Value};
 use super::read::check_uuid;
 use super::type_table::{Field, ROOT, Shape, Table};
 use crate::avro_protobuf_helpers::{
-    deeper, fault, in_element, in_field, to_bool, to_bytes, to_double, to_float, to_integer,
-    to_text, wrong_type,
+    in_element, in_field, increment_depth, invalid, to_bool, to_bytes, to_double, to_float,
+    to_integer, to_text, wrong_type,
 };
 use crate::format::ValidationError;
 
-pub(super) fn datum(
+pub(super) fn write_datum(
     table: &Table,
     value: &Value,
     meter: &Meter,
@@ -42,7 +42,7 @@ impl Writer<'_> {
     fn push(&mut self, bytes: &[u8]) -> Result<(), ValidationError> {
         let length = self.out.len() + bytes.len();
         self.meter.reserve(&mut self.out, length)?;
-        self.meter.step(1 + bytes.len() / 8)?;
+        self.meter.charge_steps(1 + bytes.len() / 8)?;
         self.out.extend_from_slice(bytes);
         Ok(())
     }
@@ -62,20 +62,20 @@ impl Writer<'_> {
     }
 
     fn value(&mut self, of: usize, value: &Value, depth: usize) -> Result<(), ValidationError> {
-        self.meter.step(4)?;
+        self.meter.charge_steps(4)?;
         let table = self.table;
         match (&table.types[of].shape, value) {
             (Shape::Union(branches), _) => self.union(branches, value, depth),
             (Shape::Record(fields), Value::Map(members)) => {
-                self.record(fields, members, deeper(depth)?)
+                self.record(fields, members, increment_depth(depth)?)
             }
             (Shape::Array(of), Value::Array(items)) => {
-                self.block(items.iter().map(|item| (None, item)), *of, deeper(depth)?)
+                self.block(items.iter().map(|item| (None, item)), *of, increment_depth(depth)?)
             }
             (Shape::Map(of), Value::Map(members)) => self.block(
                 members.iter().map(|(key, item)| (Some(&**key), item)),
                 *of,
-                deeper(depth)?,
+                increment_depth(depth)?,
             ),
             (shape, _) => self.simple(shape, value),
         }
@@ -100,9 +100,9 @@ impl Writer<'_> {
             }
             Shape::Enum { symbols, .. } => {
                 let text = to_text(value)?;
-                self.meter.step(symbols.len())?;
+                self.meter.charge_steps(symbols.len())?;
                 let index = symbols.iter().position(|symbol| &**symbol == text);
-                self.long(index.ok_or_else(|| fault("is not a symbol of its enum"))? as i64)
+                self.long(index.ok_or_else(|| invalid("is not a symbol of its enum"))? as i64)
             }
             Shape::Array(_) => Err(wrong_type(value, "an array")),
             Shape::Map(_) | Shape::Record(_) | Shape::Union(_) => Err(wrong_type(value, "a map")),
@@ -113,14 +113,14 @@ impl Writer<'_> {
         let latin: Vec<u8>;
         let mut bytes = to_bytes(value)?;
         if self.is_default {
-            self.meter.step(bytes.len())?;
+            self.meter.charge_steps(bytes.len())?;
             let all = to_text(value)?.chars().map(u8::try_from).collect::<Result<_, _>>();
-            latin = all.map_err(|_| fault("has a character above U+00FF"))?;
+            latin = all.map_err(|_| invalid("has a character above U+00FF"))?;
             bytes = &latin;
         }
         match shape {
             Shape::Fixed(size) if *size != bytes.len() => {
-                Err(fault(format!("must have the length {size}")))
+                Err(invalid(format!("must have the length {size}")))
             }
             Shape::Fixed(_) => self.push(bytes),
             _ => self.bytes(bytes),
@@ -151,21 +151,21 @@ impl Writer<'_> {
         depth: usize,
     ) -> Result<(), ValidationError> {
         for field in fields {
-            self.meter.step(4 + field.name.len() / 8)?;
+            self.meter.charge_steps(4 + field.name.len() / 8)?;
             let written = match (members.get(&field.name), &field.default) {
                 (None | Some(Value::Undefined), Some((_, default))) => {
                     let was_default = std::mem::replace(&mut self.is_default, true);
-                    let written = self.value(field.of, default, depth);
+                    let written = self.value(field.type_index, default, depth);
                     self.is_default = was_default;
                     written
                 }
                 (None | Some(Value::Undefined), None) => {
-                    let written = self.value(field.of, &Value::Null, depth);
+                    let written = self.value(field.type_index, &Value::Null, depth);
                     written.map_err(|violation| {
-                        if self.meter.has_refused() { violation } else { fault("is required") }
+                        if self.meter.was_exceeded() { violation } else { invalid("is required") }
                     })
                 }
-                (Some(member), _) => self.value(field.of, member, depth),
+                (Some(member), _) => self.value(field.type_index, member, depth),
             };
             written.map_err(|violation| in_field(&field.name, violation))?;
         }
@@ -194,10 +194,10 @@ impl Writer<'_> {
                 }
                 self.long(index as i64)?;
                 let Err(violation) = self.value(branch, value, depth) else { return Ok(()) };
-                if self.meter.has_refused() {
+                if self.meter.was_exceeded() {
                     return Err(violation);
                 }
-                self.meter.step(40)?;
+                self.meter.charge_steps(40)?;
                 self.out.truncate(start);
                 if wants_exact || !violation.field.is_empty() {
                     closest.get_or_insert(violation);
@@ -205,15 +205,16 @@ impl Writer<'_> {
             }
         }
         Err(closest.unwrap_or_else(|| {
-            fault(format!("is {}, which matches no branch of its union", value.kind()))
+            invalid(format!("is {}, which matches no branch of its union", value.kind()))
         }))
     }
 
     fn is_exact(&self, of: usize, value: &Value) -> Result<bool, ValidationError> {
-        self.meter.step(1)?;
+        self.meter.charge_steps(1)?;
         Ok(match (&self.table.types[of].shape, value) {
             (Shape::Record(fields), Value::Map(members)) => {
-                self.meter.step(fields.iter().map(|field| 4 + field.name.len() / 8).sum())?;
+                self.meter
+                    .charge_steps(fields.iter().map(|field| 4 + field.name.len() / 8).sum())?;
                 fields.iter().filter(|field| members.contains_key(&field.name)).count()
                     == members.len()
             }

@@ -33,10 +33,10 @@ const DANGLING: &str = "does not resolve to a schema. URLs are not fetched: put 
 #[derive(Debug, Default)]
 pub(super) struct Analysis {
     pub(super) subschemas: usize,
-    pub(super) prices: Costs,
+    pub(super) costs: Costs,
     /// Whether a string at the root is valid only by a keyword that applies to strings.
     pub(super) constrains_strings: bool,
-    pub(super) doubts: Vec<String>,
+    pub(super) warnings: Vec<String>,
     pub(super) patterns: BTreeMap<String, Arc<Pattern>>,
 }
 
@@ -56,37 +56,43 @@ impl Analysis {
     pub(super) fn of(document: &Document) -> Result<Self, CompileError> {
         let root = &document.value;
         if !is_schema(root) {
-            return Err(document.mistake(&[], "must be an object, such as {\"type\": \"object\"}"));
+            return Err(
+                document.error_at_path(&[], "must be an object, such as {\"type\": \"object\"}")
+            );
         }
         let draft = draft_of(root, Draft::default(), document)?;
         let unusable = |error: jsonschema::ReferencingError| {
-            document.mistake(&[], &format!("has an invalid $id or $ref: {error}"))
+            document.error_at_path(&[], &format!("has an invalid $id or $ref: {error}"))
         };
         let registry = Registry::new().retriever(NullRetriever).draft(draft).add(BASE, root);
         let registry = registry.and_then(|builder| builder.prepare()).map_err(unusable)?;
         let base = registry.resolver(jsonschema::uri::from_str(BASE).map_err(unusable)?);
         let resolver = base.in_subresource(draft.create_resource_ref(root)).map_err(unusable)?;
 
-        let (mut in_place, mut order, mut doubts) = (InPlace::new(), Vec::new(), Vec::new());
+        let (mut in_place, mut order, mut warnings) = (InPlace::new(), Vec::new(), Vec::new());
         let mut patterns = Patterns { document, known: BTreeMap::new(), bytes: 0 };
-        let (mut prices, mut waiting) = (Costs::default(), vec![(root, resolver, draft)]);
+        let (mut costs, mut waiting) = (Costs::default(), vec![(root, resolver, draft)]);
         while let Some((schema, resolver, draft)) = waiting.pop() {
             if in_place.contains_key(&std::ptr::from_ref(schema)) {
                 continue;
             }
             if order.len() == SUBSCHEMAS_MAX {
                 let fault = format!("has more than {SUBSCHEMAS_MAX} subschemas; split it");
-                return Err(document.mistake(&[], &fault));
+                return Err(document.error_at_path(&[], &fault));
             }
-            patterns.raise(&mut prices, schema)?;
-            let doubtful = lints::of(schema, draft).take(DOUBTS_MAX - doubts.len());
-            doubts.extend(doubtful.map(|(part, doubt)| document.mistake_in(part, &doubt).message));
-            let mut applied: Vec<_> = written_in_place(schema).map(|part| (part, part)).collect();
+            patterns.raise_costs(&mut costs, schema)?;
+            let doubtful = lints::lint_subschema(schema, draft).take(DOUBTS_MAX - warnings.len());
+            warnings
+                .extend(doubtful.map(|(part, uncertainty)| {
+                    document.error_at_value(part, &uncertainty).message
+                }));
+            let mut applied: Vec<_> =
+                in_place_subschemas(schema).map(|part| (part, part)).collect();
             for keyword in ["$ref", "$dynamicRef", "$recursiveRef"] {
                 let reference = &schema[keyword];
                 let Some(address) = reference.as_str() else { continue };
                 let found = resolver.lookup(address).ok().filter(|to| is_schema(to.contents()));
-                let target = found.ok_or_else(|| document.mistake_in(reference, DANGLING))?;
+                let target = found.ok_or_else(|| document.error_at_value(reference, DANGLING))?;
                 applied.push((target.contents(), reference));
                 waiting.push(target.into_inner());
             }
@@ -100,11 +106,13 @@ impl Analysis {
         }
         let mut chains = Chains { in_place: &in_place, lengths: BTreeMap::new() };
         for schema in &order {
-            chains.length(schema, 0).map_err(|(part, fault)| document.mistake_in(part, &fault))?;
+            chains
+                .length(schema, 0)
+                .map_err(|(part, fault)| document.error_at_value(part, &fault))?;
         }
         let constrains_strings = constrains_strings(root, &in_place, &mut BTreeMap::new());
         let patterns = patterns.known;
-        Ok(Self { subschemas: order.len(), prices, constrains_strings, doubts, patterns })
+        Ok(Self { subschemas: order.len(), costs, constrains_strings, warnings, patterns })
     }
 }
 
@@ -139,12 +147,12 @@ fn is_schema(value: &Value) -> bool {
 
 fn draft_of(schema: &Value, outer: Draft, document: &Document) -> Result<Draft, CompileError> {
     match outer.detect(schema) {
-        Draft::Unknown => Err(document.mistake_in(&schema["$schema"], DRAFTS)),
+        Draft::Unknown => Err(document.error_at_value(&schema["$schema"], DRAFTS)),
         draft => Ok(draft),
     }
 }
 
-fn written_in_place(schema: &Value) -> impl Iterator<Item = &Value> {
+fn in_place_subschemas(schema: &Value) -> impl Iterator<Item = &Value> {
     let single = ["not", "if", "then", "else"].into_iter().map(|keyword| &schema[keyword]);
     let lists = ["allOf", "anyOf", "oneOf"].into_iter().filter_map(|key| schema[key].as_array());
     let maps = ["dependentSchemas", "dependencies"].into_iter();
@@ -193,17 +201,17 @@ struct Patterns<'a> {
 
 impl Patterns<'_> {
     /// Raises the cost estimates to cover one subschema.
-    fn raise(&mut self, prices: &mut Costs, schema: &Value) -> Result<(), CompileError> {
+    fn raise_costs(&mut self, prices: &mut Costs, schema: &Value) -> Result<(), CompileError> {
         let mut string = usize::from(schema.get("format").is_some());
         if schema["format"] == "regex" || schema.get("contentMediaType").is_some() {
             string += PARSING_PRICE;
         }
         if let Some(pattern) = schema["pattern"].as_str() {
-            self.price(pattern, &schema["pattern"])?;
+            self.pattern_cost(pattern, &schema["pattern"])?;
         }
         let mut name = 0;
         for (pattern, part) in schema["patternProperties"].as_object().into_iter().flatten() {
-            name += self.price(pattern, part)?;
+            name += self.pattern_cost(pattern, part)?;
         }
         prices.string = prices.string.max(string);
         prices.has_regex_format |= schema["format"] == "regex";
@@ -212,12 +220,12 @@ impl Patterns<'_> {
         Ok(())
     }
 
-    fn price(&mut self, pattern: &str, part: &Value) -> Result<usize, CompileError> {
+    fn pattern_cost(&mut self, pattern: &str, part: &Value) -> Result<usize, CompileError> {
         if let Some(known) = self.known.get(pattern) {
             return Ok(known.steps);
         }
-        let compiled =
-            pattern::compile(pattern).map_err(|fault| self.document.mistake_in(part, &fault))?;
+        let compiled = pattern::compile(pattern)
+            .map_err(|fault| self.document.error_at_value(part, &fault))?;
         let price = compiled.steps;
         self.bytes += compiled.bytes();
         self.known.insert(pattern.to_owned(), Arc::new(compiled));
@@ -227,7 +235,7 @@ impl Patterns<'_> {
                  MiB in total",
                 PATTERNS_BYTES_MAX >> 20
             );
-            return Err(self.document.mistake_in(part, &fault));
+            return Err(self.document.error_at_value(part, &fault));
         }
         Ok(price)
     }

@@ -37,7 +37,7 @@ pub fn bundle(name: &str, source: String, files: &mut dyn SchemaFiles) -> Result
     };
     let (names, read) = (vec![name.to_owned()], BTreeMap::new());
     let mut bundler = Bundler { files, names, read, by_id: None, has_links: false };
-    let mut root = bundler.link(0, root.value, &Value::Null);
+    let mut root = bundler.rewrite_references(0, root.value, &Value::Null);
     let (mut embedded, draft) = (Map::new(), root["$schema"].clone());
     while let Some(name) = bundler.names.get(embedded.len() + 1).cloned() {
         if embedded.len() == FILES_MAX {
@@ -46,7 +46,7 @@ pub fn bundle(name: &str, source: String, files: &mut dyn SchemaFiles) -> Result
         let schema = bundler.load(&name).clone()?;
         let number = embedded.len() + 1;
         let key = format!("{} ({number})", name.rsplit('/').next().unwrap_or_default());
-        embedded.insert(key, bundler.link(number, schema, &draft));
+        embedded.insert(key, bundler.rewrite_references(number, schema, &draft));
     }
     let Some(members) = root.as_object_mut().filter(|_| bundler.has_links) else {
         return Ok(source);
@@ -67,7 +67,7 @@ fn id_of(schema: &Map<String, Value>) -> Option<String> {
 }
 
 /// Resolves a reference against an `$id`.
-fn absolute(base: Option<&String>, address: &str) -> String {
+fn resolve_reference(base: Option<&String>, address: &str) -> String {
     let resolve =
         |base: &String| uri::resolve_against(&uri::from_str(base).ok()?.borrow(), address).ok();
     base.filter(|base| base.contains(':'))
@@ -92,7 +92,7 @@ struct Bundler<'a> {
 
 impl Bundler<'_> {
     /// Gives a file its new `$id`, and points its references at those of the others.
-    fn link(&mut self, number: usize, schema: Value, root_draft: &Value) -> Value {
+    fn rewrite_references(&mut self, number: usize, schema: Value, root_draft: &Value) -> Value {
         let draft = schema.get("$schema").unwrap_or(root_draft).clone();
         let mut schema = if schema.is_object() { schema } else { json!({"allOf": [schema]}) };
         let (base, mut inner) = (schema.as_object().and_then(id_of), BTreeSet::new());
@@ -108,7 +108,7 @@ impl Bundler<'_> {
             {
                 return;
             }
-            let id = absolute(base.as_ref(), &address);
+            let id = resolve_reference(base.as_ref(), &address);
             let target = if Some(&id) == base.as_ref() {
                 Some(number)
             } else {

@@ -3,7 +3,7 @@
 use broker_sql::{Map, Meter, Value};
 use ciborium_ll::{Decoder, Encoder, Header, simple, tag};
 
-use crate::avro_protobuf_helpers::{deeper, fault, from_float, or_json, utf8};
+use crate::avro_protobuf_helpers::{from_float, increment_depth, invalid, or_json, utf8};
 use crate::format::ValidationError;
 
 type Result<T> = std::result::Result<T, ValidationError>;
@@ -12,11 +12,11 @@ type Result<T> = std::result::Result<T, ValidationError>;
 pub(super) fn decode(payload: &[u8], meter: &Meter) -> Result<Value> {
     let mut reader = Reader { rest: payload, meter };
     let value = reader.value(0).map_err(|error| or_json(payload, "CBOR", error))?;
-    if reader.rest.is_empty() { Ok(value) } else { Err(fault("has bytes after its CBOR item")) }
+    if reader.rest.is_empty() { Ok(value) } else { Err(invalid("has bytes after its CBOR item")) }
 }
 
 fn malformed() -> ValidationError {
-    fault("is not well-formed CBOR")
+    invalid("is not well-formed CBOR")
 }
 
 struct Reader<'a> {
@@ -26,7 +26,7 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn header(&mut self) -> Result<Header> {
-        self.meter.step(4)?;
+        self.meter.charge_steps(4)?;
         Decoder::from(&mut self.rest).pull().map_err(|_| malformed())
     }
 
@@ -65,7 +65,7 @@ impl Reader<'_> {
     fn value(&mut self, depth: usize) -> Result<Value> {
         let (meter, is_single) = (self.meter, self.rest.starts_with(&[0xfa]));
         let integer = |number: i128| {
-            meter.made(
+            meter.charge_new(
                 number
                     .try_into()
                     .map_or_else(|_| Value::Big(number.to_string().into()), Value::Int),
@@ -76,11 +76,11 @@ impl Reader<'_> {
             Header::Negative(number) => integer(-1 - i128::from(number))?,
             // JSON has no such number, so a schema's bounds could not check it.
             Header::Float(number) if !number.is_finite() => {
-                return Err(fault("has a number that is not finite"));
+                return Err(invalid("has a number that is not finite"));
             }
             Header::Float(number) => {
-                meter.step(20)?;
-                if is_single { Value::from_single(number as f32) } else { from_float(number) }
+                meter.charge_steps(20)?;
+                if is_single { Value::from_f32(number as f32) } else { from_float(number) }
             }
             Header::Simple(flag @ (simple::FALSE | simple::TRUE)) => {
                 Value::Bool(flag == simple::TRUE)
@@ -88,32 +88,34 @@ impl Reader<'_> {
             Header::Simple(simple::NULL | simple::UNDEFINED) => Value::Null,
             Header::Simple(_) | Header::Break => return Err(malformed()),
             Header::Tag(tag::BIGPOS | tag::BIGNEG) => {
-                return Err(fault("has a bignum, which is not supported"));
+                return Err(invalid("has a bignum, which is not supported"));
             }
-            Header::Tag(_) => self.value(deeper(depth)?)?,
+            Header::Tag(_) => self.value(increment_depth(depth)?)?,
             Header::Bytes(length) => self.string(length, false)?,
             Header::Text(length) => self.string(length, true)?,
             Header::Array(length) => {
                 let mut items = Vec::new();
                 while self.has_more(length, items.len()) {
-                    meter.push(&mut items, self.value(deeper(depth)?)?)?;
+                    meter.push(&mut items, self.value(increment_depth(depth)?)?)?;
                 }
                 meter.wrap(items)?
             }
             Header::Map(length) => {
                 let mut map = Map::new();
                 while self.has_more(length, map.len()) {
-                    let key = match self.value(deeper(depth)?)? {
+                    let key = match self.value(increment_depth(depth)?)? {
                         Value::Text(key) | Value::Big(key) => key,
                         Value::Int(key) => meter.key(&key.to_string())?,
                         _ => {
-                            return Err(fault("has a key that is neither a string nor an integer"));
+                            return Err(invalid(
+                                "has a key that is neither a string nor an integer",
+                            ));
                         }
                     };
                     if map.contains_key(&key) {
-                        return Err(fault("has a duplicate key"));
+                        return Err(invalid("has a duplicate key"));
                     }
-                    *meter.entry(&mut map, key)? = self.value(deeper(depth)?)?;
+                    *meter.entry(&mut map, key)? = self.value(increment_depth(depth)?)?;
                 }
                 meter.wrap(map)?
             }
@@ -121,12 +123,12 @@ impl Reader<'_> {
     }
 }
 
-/// Encodes a value that [`Meter::weigh`] has measured as `size`, which bounds its encoding.
+/// Encodes a value that [`Meter::charge_traversal`] has measured as `size`, which bounds its encoding.
 pub(super) fn encode(value: &Value, size: usize) -> Result<Vec<u8>> {
     let mut bytes = vec![0; size];
     let mut rest = &mut bytes[..];
     write(value, &mut Encoder::from(&mut rest))
-        .ok_or_else(|| fault("has a number beyond 64 bits"))?;
+        .ok_or_else(|| invalid("has a number beyond 64 bits"))?;
     let length = size - rest.len();
     bytes.truncate(length);
     Ok(bytes)

@@ -19,7 +19,7 @@ const PASSED_OVER: &str = "$anchor $comment $defs $id $ref $schema allOf default
                            deprecated description examples id items properties readOnly title \
                            writeOnly";
 
-pub(super) fn reads(reader: &Value, writer: &Value) -> CanRead {
+pub(super) fn check_readable(reader: &Value, writer: &Value) -> CanRead {
     let strict = covers(reader, writer, "");
     if strict == Some(true) {
         return CanRead::Yes;
@@ -100,7 +100,7 @@ impl<'a> Side<'a> {
         Self { root, parts }
     }
 
-    fn below(&self, suffix: &str) -> Self {
+    fn descend(&self, suffix: &str) -> Self {
         Self::new(self.root, self.parts.iter().map(|(pointer, _)| format!("{pointer}/{suffix}")))
     }
 
@@ -108,12 +108,12 @@ impl<'a> Side<'a> {
         self.parts.iter().filter_map(move |(_, part)| part.get(keyword))
     }
 
-    fn declared(&self) -> BTreeSet<&'a str> {
+    fn declared_fields(&self) -> BTreeSet<&'a str> {
         let maps = self.values("properties").filter_map(Value::as_object);
         maps.flat_map(Map::keys).map(String::as_str).collect()
     }
 
-    fn required(&self) -> BTreeSet<&'a str> {
+    fn required_fields(&self) -> BTreeSet<&'a str> {
         let lists = self.values("required").filter_map(Value::as_array);
         lists.flatten().filter_map(Value::as_str).collect()
     }
@@ -152,7 +152,8 @@ impl<'a> Pair<'a> {
     }
 
     fn children(&self) -> Vec<Self> {
-        let fields = self.reader.declared().into_iter().map(|name| (property(name), Some(name)));
+        let fields =
+            self.reader.declared_fields().into_iter().map(|name| (property(name), Some(name)));
         let mut steps: Vec<_> = fields.collect();
         steps.extend([("items".into(), Some("0")), ("additionalProperties".into(), Some("*"))]);
         for keyword in ["anyOf", "oneOf"] {
@@ -162,8 +163,8 @@ impl<'a> Pair<'a> {
         }
         let children = steps.into_iter().map(|(suffix, name)| Self {
             path: self.path.iter().cloned().chain(name.map(str::to_owned)).collect(),
-            reader: self.reader.below(&suffix),
-            writer: self.writer.below(&suffix),
+            reader: self.reader.descend(&suffix),
+            writer: self.writer.descend(&suffix),
         });
         children
             .filter(|pair| !pair.reader.parts.is_empty() && !pair.writer.parts.is_empty())
@@ -178,9 +179,11 @@ impl<'a> Pair<'a> {
     /// The optional fields that the reader declares and the writer leaves open, with the pointers
     /// to their declarations.
     fn optional_additions(&self) -> Vec<(String, String)> {
-        let known = &(&self.writer.declared() | &self.writer.required()) | &self.reader.required();
+        let known = &(&self.writer.declared_fields() | &self.writer.required_fields())
+            | &self.reader.required_fields();
         let mut additions = Vec::new();
-        for name in (&self.reader.declared() - &known).into_iter().filter(|_| self.writer.is_open())
+        for name in
+            (&self.reader.declared_fields() - &known).into_iter().filter(|_| self.writer.is_open())
         {
             for (pointer, _) in &self.reader.parts {
                 additions.push((self.field(Some(name)), format!("{pointer}/{}", property(name))));
@@ -194,11 +197,12 @@ impl<'a> Pair<'a> {
         let (reader, writer) = (&self.reader, &self.writer);
         let only_one = |name, what| format!("{} is {what} in only one version", self.field(name));
         let mut found = Vec::new();
-        for name in &reader.required() - &writer.required() {
+        for name in &reader.required_fields() - &writer.required_fields() {
             found.push((only_one(Some(name), "required"), json!({"required": [name]})));
         }
-        for name in
-            (&writer.declared() - &reader.declared()).into_iter().filter(|_| !reader.is_open())
+        for name in (&writer.declared_fields() - &reader.declared_fields())
+            .into_iter()
+            .filter(|_| !reader.is_open())
         {
             found.push((
                 only_one(Some(name), "allowed"),

@@ -23,20 +23,25 @@ impl Document {
     pub(crate) fn read(source: &str) -> Result<Self, CompileError> {
         if source.len() > SOURCE_BYTES_MAX {
             let message = "the definition is larger than 1 MiB; shorten it".into();
-            return Err(CompileError { place: None, message });
+            return Err(CompileError { position: None, message });
         }
         let text = text_decoding::decode(source.as_bytes().to_vec());
         let mut document = Self { text, value: Value::Null };
-        document.value = match payload::strictly(&document.text) {
+        document.value = match payload::parse_strictly(&document.text) {
             Ok(()) => serde_json::from_str(&document.text).map_err(|e| document.not_json(&e))?,
             Err((path, error)) if error.is_data() => {
                 let message = format!("{} is duplicated; remove one", error_text::field(&path));
                 return Err(CompileError { message, ..document.not_json(&error) });
             }
-            Err((_, error)) if document.is_meant_as_json() => return Err(document.not_json(&error)),
+            Err((_, error)) if document.looks_like_json() => {
+                return Err(document.not_json(&error));
+            }
             // The parser takes more than 1 MiB of stack in a build without optimisation.
-            Err(_) => on_deep_stack(|| document.yaml()).unwrap_or_else(|| {
-                Err(CompileError { place: None, message: "cannot parse the YAML; use JSON".into() })
+            Err(_) => on_deep_stack(|| document.parse_yaml()).unwrap_or_else(|| {
+                Err(CompileError {
+                    position: None,
+                    message: "cannot parse the YAML; use JSON".into(),
+                })
             })?,
         };
         let is_unreadable = |name: &str, value: &Value| {
@@ -44,14 +49,16 @@ impl Document {
             name.contains(text_decoding::UNREADABLE) || text.contains(text_decoding::UNREADABLE)
         };
         match find("", &document.value, &is_unreadable) {
-            Some(path) => Err(document
-                .mistake(&path, &format!("is damaged: {}", text_decoding::UNREADABLE_ADVICE))),
+            Some(path) => Err(document.error_at_path(
+                &path,
+                &format!("is damaged: {}", text_decoding::UNREADABLE_ADVICE),
+            )),
             None => Ok(document),
         }
     }
 
     /// YAML would parse some invalid JSON, such as a comment, as part of a key.
-    fn is_meant_as_json(&self) -> bool {
+    fn looks_like_json(&self) -> bool {
         let start = self.text.trim_start();
         let inside = start.strip_prefix('{').map(str::trim_start);
         start.starts_with('/') || inside.is_some_and(|inside| inside.starts_with(['"', '/']))
@@ -63,38 +70,38 @@ impl Document {
         let words = error.to_string();
         let words = words.split(" at line ").next().unwrap_or_default();
         CompileError {
-            place: place(error.line(), column.max(1)),
+            position: line_and_column(error.line(), column.max(1)),
             message: format!("not JSON: {words}"),
         }
     }
 
-    fn yaml(&self) -> Result<Value, CompileError> {
+    fn parse_yaml(&self) -> Result<Value, CompileError> {
         // Fields are often called `y`, `n` or `on`.
         let options = serde_saphyr::options! { with_snippet: false, strict_booleans: true };
         serde_saphyr::from_str_with_options(&self.text, options).map_err(|error| {
             let words = error.without_snippet().render_with_formatter(&UserMessageFormatter);
             let words = words.lines().next().and_then(|line| line.split(" at line ").next());
             CompileError {
-                place: error.location().and_then(|at| place(at.line(), at.column())),
+                position: error.location().and_then(|at| line_and_column(at.line(), at.column())),
                 message: format!("neither JSON nor YAML: {}", words.unwrap_or_default()),
             }
         })
     }
 
     /// Creates an error for the value at `path`.
-    pub(crate) fn mistake(&self, path: &[String], fault: &str) -> CompileError {
+    pub(crate) fn error_at_path(&self, path: &[String], fault: &str) -> CompileError {
         let subject = if path.is_empty() { "the schema".into() } else { error_text::field(path) };
-        CompileError { place: self.place_of(path), message: format!("{subject} {fault}") }
+        CompileError { position: self.position_of(path), message: format!("{subject} {fault}") }
     }
 
-    /// As [`Self::mistake`], for a part of [`Self::value`].
-    pub(super) fn mistake_in(&self, part: &Value, fault: &str) -> CompileError {
+    /// As [`Self::error_at_path`], for a part of [`Self::value`].
+    pub(super) fn error_at_value(&self, part: &Value, fault: &str) -> CompileError {
         let path = find("", &self.value, &|_, value| std::ptr::eq(value, part));
-        self.mistake(&path.unwrap_or_default(), fault)
+        self.error_at_path(&path.unwrap_or_default(), fault)
     }
 
     /// The position of the value at `path`, or else of its nearest ancestor.
-    fn place_of(&self, path: &[String]) -> Option<(u32, u32)> {
+    fn position_of(&self, path: &[String]) -> Option<(u32, u32)> {
         // YAML does not accept JSON's tabs and surrogate escapes.
         let text = self.text.replace('\t', " ").replace("\\ud", "\\u0").replace("\\uD", "\\u0");
         let mut events = Parser::new_from_str(&text).map_while(Result::ok).filter(|(event, _)| {
@@ -123,7 +130,7 @@ impl Document {
             let Some(found) = found.filter(|(event, _)| nesting(event) >= 0) else { break };
             (event, span) = found;
         }
-        place(span.start.line(), span.start.col() + 1)
+        line_and_column(span.start.line(), span.start.col() + 1)
     }
 }
 
@@ -135,7 +142,7 @@ const fn nesting(event: &Event<'_>) -> i32 {
     }
 }
 
-fn place<T: TryInto<u32>>(line: T, column: T) -> Option<(u32, u32)> {
+fn line_and_column<T: TryInto<u32>>(line: T, column: T) -> Option<(u32, u32)> {
     line.try_into().ok().filter(|line| *line > 0).zip(column.try_into().ok())
 }
 

@@ -16,7 +16,7 @@ const FIELD_BYTES_MAX: usize = 160;
 const QUOTE_CHARS_MAX: usize = 100;
 
 /// The path to the invalid value, and the error text.
-pub(super) fn of(error: &ValidationError<'_>) -> (Vec<String>, String) {
+pub(super) fn describe_error(error: &ValidationError<'_>) -> (Vec<String>, String) {
     let segments = error.instance_path().as_str().split('/').skip(1);
     let mut path: Vec<_> =
         segments.map(|name| name.replace("~1", "/").replace("~0", "~")).collect();
@@ -31,12 +31,12 @@ pub(super) fn of(error: &ValidationError<'_>) -> (Vec<String>, String) {
         }
         Kind::PropertyNames { error } => {
             path.extend(error.instance().as_str().map(str::to_owned));
-            format!("has a name that {}", of(error).1)
+            format!("has a name that {}", describe_error(error).1)
         }
         Kind::AnyOf { context } | Kind::OneOfNotValid { context } => {
-            let types = |branch: &Vec<_>| wanted_types(branch, error);
-            match closest(context.iter().filter(|branch| types(branch).is_empty())) {
-                Some(closest) => return of(closest),
+            let types = |branch: &Vec<_>| expected_types(branch, error);
+            match closest_branch_error(context.iter().filter(|branch| types(branch).is_empty())) {
+                Some(closest) => return describe_error(closest),
                 None if context.iter().all(|branch| !types(branch).is_empty()) => {
                     wrong_type(error.instance(), context.iter().flat_map(types).collect())
                 }
@@ -44,13 +44,13 @@ pub(super) fn of(error: &ValidationError<'_>) -> (Vec<String>, String) {
             }
         }
         Kind::Type { kind } => wrong_type(error.instance(), types_of(kind)),
-        other => fault(other),
+        other => describe_kind(other),
     };
     (path, fault)
 }
 
 /// The first error of the closest alternative, unless there is a tie.
-fn closest<'a>(
+fn closest_branch_error<'a>(
     branches: impl Iterator<Item = &'a Vec<ValidationError<'static>>>,
 ) -> Option<&'a ValidationError<'static>> {
     // A wrong constant usually is the tag of another alternative.
@@ -66,7 +66,7 @@ fn closest<'a>(
 }
 
 /// The types that an alternative requires, if the value of `outer` has none of them.
-fn wanted_types(branch: &[ValidationError<'_>], outer: &ValidationError<'_>) -> Vec<JsonType> {
+fn expected_types(branch: &[ValidationError<'_>], outer: &ValidationError<'_>) -> Vec<JsonType> {
     let wanted = branch.iter().find_map(|error| match error.kind() {
         Kind::Type { kind } if error.instance_path() == outer.instance_path() => Some(kind),
         _ => None,
@@ -100,7 +100,7 @@ fn wrong_type(value: &Value, wanted: Vec<JsonType>) -> String {
     }
 }
 
-fn fault(kind: &Kind) -> String {
+fn describe_kind(kind: &Kind) -> String {
     let count = |limit: u64, noun| format!("{limit} {noun}{}", if limit == 1 { "" } else { "s" });
     match kind {
         Kind::Maximum { limit } => format!("is above the maximum of {limit}"),
@@ -133,7 +133,7 @@ fn fault(kind: &Kind) -> String {
         Kind::Format { format: name }
         | Kind::ContentEncoding { content_encoding: name }
         | Kind::ContentMediaType { content_media_type: name } => {
-            format!("is not in the format {}", cut(name, NAME_CHARS_MAX))
+            format!("is not in the format {}", truncate_printable(name, NAME_CHARS_MAX))
         }
         Kind::FalseSchema => "is not allowed".into(),
         Kind::Not { schema } => format!("must not match {}", quote(schema)),
@@ -144,12 +144,12 @@ fn fault(kind: &Kind) -> String {
 }
 
 pub(super) fn mismatch(pattern: &str) -> String {
-    format!("does not match the pattern {}", cut(pattern, QUOTE_CHARS_MAX))
+    format!("does not match the pattern {}", truncate_printable(pattern, QUOTE_CHARS_MAX))
 }
 
 /// A part of a schema, as short JSON.
 pub(super) fn quote(value: &Value) -> String {
-    cut(&value.to_string(), QUOTE_CHARS_MAX)
+    truncate_printable(&value.to_string(), QUOTE_CHARS_MAX)
 }
 
 /// The keys that a schema declares. Any other key of a payload is data.
@@ -157,7 +157,7 @@ pub(super) fn quote(value: &Value) -> String {
 pub(crate) struct Declared(BTreeSet<String>);
 
 impl Declared {
-    pub(super) fn by(definition: &Value) -> Self {
+    pub(super) fn from_definition(definition: &Value) -> Self {
         let (mut keys, mut open) = (BTreeSet::new(), vec![definition]);
         while let Some(value) = open.pop() {
             match value {
@@ -208,7 +208,7 @@ pub(super) fn field(path: &[String]) -> String {
         let part = match name.as_str() {
             "" => ".\"\"".to_owned(),
             _ if is_index => format!("[{name}]"),
-            _ => format!(".{}", cut(name, NAME_CHARS_MAX)),
+            _ => format!(".{}", truncate_printable(name, NAME_CHARS_MAX)),
         };
         if !field.is_empty() && field.len() + part.len() > FIELD_BYTES_MAX {
             return format!("…{field}");
@@ -219,7 +219,7 @@ pub(super) fn field(path: &[String]) -> String {
 }
 
 /// Truncates text, and filters characters that are unsafe for MQTT strings and terminals.
-fn cut(text: &str, chars_max: usize) -> String {
+fn truncate_printable(text: &str, chars_max: usize) -> String {
     let is_noncharacter = |c| matches!(c, '\u{FDD0}'..='\u{FDEF}') || c as u32 & 0xFFFE == 0xFFFE;
     let safe = |c: char| if c.is_control() || is_noncharacter(c) { '?' } else { c };
     let mut chars = text.chars();

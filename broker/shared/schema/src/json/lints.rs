@@ -19,7 +19,10 @@ const BOOLEAN: &str = "may stand for a name such as y or off, which kubectl read
                        put that name in quotes";
 
 /// The suspect members of one subschema, each with its warning text.
-pub(super) fn of(schema: &Value, draft: Draft) -> impl Iterator<Item = (&Value, String)> {
+pub(super) fn lint_subschema(
+    schema: &Value,
+    draft: Draft,
+) -> impl Iterator<Item = (&Value, String)> {
     let unknown = schema.as_object().into_iter().flatten().filter(move |(name, _)| {
         !draft.is_known_keyword(name)
             && !name.starts_with("x-")
@@ -27,18 +30,18 @@ pub(super) fn of(schema: &Value, draft: Draft) -> impl Iterator<Item = (&Value, 
     });
     let booleans =
         ["true", "false"].into_iter().filter_map(move |name| schema["properties"].get(name));
-    let unknown = unknown.map(move |(name, part)| (part, no_keyword(name, draft)));
+    let unknown = unknown.map(move |(name, part)| (part, unknown_keyword_warning(name, draft)));
     unknown.chain(booleans.map(|part| (part, BOOLEAN.to_owned())))
 }
 
-fn no_keyword(name: &str, draft: Draft) -> String {
-    let doubt = "is not a keyword of this draft, so it is ignored";
+fn unknown_keyword_warning(name: &str, draft: Draft) -> String {
+    let uncertainty = "is not a keyword of this draft, so it is ignored";
     let known = Vec::from_iter(COMMON.split(' ').filter(|word| draft.is_known_keyword(word)));
     // A keyword from a later draft is not a misspelling.
     let may_be_misspelt =
         name.len() <= KEYWORD_BYTES_MAX && !Draft::default().is_known_keyword(name);
     match may_be_misspelt.then(|| nearest(name, &known)).flatten() {
-        Some(meant) => format!("{doubt}; did you mean {meant}?"),
-        None => doubt.to_owned(),
+        Some(meant) => format!("{uncertainty}; did you mean {meant}?"),
+        None => uncertainty.to_owned(),
     }
 }

@@ -1,7 +1,7 @@
 //! A JSON representation that charges the meter for every access by the validator.
 //!
 //! The library's instance traits cannot return errors, so a run that exceeds its budget unwinds to
-//! [`Run::within`]. No panic hook runs, and the library keeps no state between runs.
+//! [`Run::with_step_limit`]. No panic hook runs, and the library keeps no state between runs.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -14,7 +14,7 @@ use jsonschema::JsonType;
 use jsonschema::json::{Array, Json, Node, NodeIdentity, Object, cmp};
 use serde_json::{Number, Value};
 
-use super::payload::{Member, Outline, Tree, price_of};
+use super::payload::{Member, Outline, Tree, float_cost};
 use crate::format::ValidationError;
 
 /// Steps that may accumulate before the meter is charged.
@@ -36,31 +36,31 @@ pub(super) struct Costs {
 /// Cost accounting for one payload. Its stack address marks the base of the recursion.
 pub(super) struct Run<'a> {
     meter: &'a Meter,
-    prices: Costs,
+    costs: Costs,
     outline: Outline,
-    paid: Cell<usize>,
-    owed: Cell<usize>,
+    charged: Cell<usize>,
+    pending: Cell<usize>,
     limit: Cell<usize>,
     /// Scratch memory used by the current keyword.
     scratch: Cell<usize>,
 }
 
 impl<'a> Run<'a> {
-    pub(super) fn new(meter: &'a Meter, prices: Costs, outline: Outline) -> Self {
-        let (paid, owed, limit) = (Cell::new(0), Cell::new(0), Cell::new(usize::MAX));
-        Self { meter, prices, outline, paid, owed, limit, scratch: Cell::new(0) }
+    pub(super) fn new(meter: &'a Meter, costs: Costs, outline: Outline) -> Self {
+        let (charged, pending, limit) = (Cell::new(0), Cell::new(0), Cell::new(usize::MAX));
+        Self { meter, costs, outline, charged, pending, limit, scratch: Cell::new(0) }
     }
 
-    pub(super) const fn node(&'a self, inner: &'a Tree<'a>) -> PaidNode<'a> {
+    pub(super) const fn node(&'a self, inner: &'a Tree<'a>) -> MeteredNode<'a> {
         Charged { inner, run: self }
     }
 
-    pub(super) fn spent(&self) -> usize {
-        self.paid.get()
+    pub(super) fn steps_used(&self) -> usize {
+        self.charged.get()
     }
 
     /// Aborts `work` when the meter is exhausted, or the whole run has taken `limit` steps.
-    pub(super) fn within<T>(
+    pub(super) fn with_step_limit<T>(
         &self,
         limit: usize,
         work: impl FnOnce() -> T,
@@ -71,51 +71,52 @@ impl<'a> Run<'a> {
                 .downcast()
                 .map_or_else(|_| ValidationError::new("", "can't be checked"), |stop| *stop)
         })?;
-        self.settle().map(|()| result)
+        self.flush_charges().map(|()| result)
     }
 
-    fn settle(&self) -> Result<(), ValidationError> {
-        let owed = self.owed.take();
-        self.paid.set(self.paid.get().saturating_add(owed));
-        Ok(self.meter.step(owed)?)
+    fn flush_charges(&self) -> Result<(), ValidationError> {
+        let owed = self.pending.take();
+        self.charged.set(self.charged.get().saturating_add(owed));
+        Ok(self.meter.charge_steps(owed)?)
     }
 
     #[inline]
-    fn pay(&self, steps: usize) {
-        self.owed.set(self.owed.get() + steps);
-        if self.owed.get() > CREDIT {
-            self.settle_or_stop();
+    fn charge(&self, steps: usize) {
+        self.pending.set(self.pending.get() + steps);
+        if self.pending.get() > CREDIT {
+            self.flush_or_abort();
         }
     }
 
     #[cold]
-    fn settle_or_stop(&self) {
+    fn flush_or_abort(&self) {
         // Work is charged in advance, so any cost beyond the limit is for work that never runs.
-        let (owed, room) = (self.owed.get(), self.limit.get().saturating_sub(self.paid.get()));
-        self.owed.set(owed.min(room));
-        if let Err(violation) = self.settle() {
-            stop(violation);
+        let (owed, room) =
+            (self.pending.get(), self.limit.get().saturating_sub(self.charged.get()));
+        self.pending.set(owed.min(room));
+        if let Err(violation) = self.flush_charges() {
+            abort_validation(violation);
         }
         if owed > room {
-            stop(ValidationError::new("", "takes too many steps"));
+            abort_validation(ValidationError::new("", "takes too many steps"));
         }
     }
 
     /// Adds to the scratch memory, and aborts if that exceeds the budget.
-    fn take(&self, bytes: usize) {
+    fn charge_scratch(&self, bytes: usize) {
         self.scratch.set(self.scratch.get() + bytes);
-        if let Err(error) = self.meter.afford(self.outline.bytes + self.scratch.get()) {
-            stop(error.into());
+        if let Err(error) = self.meter.check_fits(self.outline.bytes + self.scratch.get()) {
+            abort_validation(error.into());
         }
     }
 
     /// The regex parser scans all earlier groups for each named group and each reference. It also
     /// allocates for each open group and each reference.
     #[cold]
-    fn pay_for_regex(&self, text: &str) {
+    fn charge_regex(&self, text: &str) {
         let names = text.matches("(?<").count() + text.matches("\\k<").count();
-        self.pay(names * text.len() / 8);
-        self.take(128 * text.matches(['(', '\\']).count());
+        self.charge(names * text.len() / 8);
+        self.charge_scratch(128 * text.matches(['(', '\\']).count());
         self.scratch.set(0);
     }
 
@@ -123,14 +124,14 @@ impl<'a> Run<'a> {
     fn descend(&self, steps: usize) {
         let here = 0_u8;
         if (&raw const here).addr().abs_diff(std::ptr::from_ref(self).addr()) > STACK_BYTES_MAX {
-            stop(ValidationError::new("", "is nested too deeply for this schema"));
+            abort_validation(ValidationError::new("", "is nested too deeply for this schema"));
         }
-        self.pay(steps);
+        self.charge(steps);
     }
 }
 
 #[cold]
-fn stop(violation: ValidationError) -> ! {
+fn abort_validation(violation: ValidationError) -> ! {
     resume_unwind(Box::new(violation))
 }
 
@@ -144,10 +145,10 @@ pub(super) struct Charged<'a, T> {
     run: &'a Run<'a>,
 }
 
-pub(super) type PaidNode<'a> = Charged<'a, &'a Tree<'a>>;
+pub(super) type MeteredNode<'a> = Charged<'a, &'a Tree<'a>>;
 
 impl Json for Metered {
-    type Node<'a> = PaidNode<'a>;
+    type Node<'a> = MeteredNode<'a>;
     type PreparedKey = String;
     type StringBuffer = ();
 
@@ -161,37 +162,37 @@ impl Json for Metered {
     }
 
     /// The library visits keys through `try_for_each_name_node`, which has the payload's run.
-    fn with_string_node<T>((): &mut (), string: &str, f: impl FnOnce(PaidNode<'_>) -> T) -> T {
-        let meter = Meter::for_gate(string.len());
+    fn with_string_node<T>((): &mut (), string: &str, f: impl FnOnce(MeteredNode<'_>) -> T) -> T {
+        let meter = Meter::for_checks(string.len());
         let run = Run::new(&meter, Costs::default(), Outline::default());
         f(run.node(&Tree::Text(string.into())))
     }
 }
 
-impl<'a> PaidNode<'a> {
+impl<'a> MeteredNode<'a> {
     #[inline]
-    fn look(&self) -> &'a Tree<'a> {
-        self.run.pay(1);
+    fn charged_value(&self) -> &'a Tree<'a> {
+        self.run.charge(1);
         self.inner
     }
 
-    pub(super) fn pay(&self, steps: usize) {
-        self.run.pay(steps);
+    pub(super) fn charge(&self, steps: usize) {
+        self.run.charge(steps);
     }
 
     /// Returns the string, charging for one comparison.
     pub(super) fn text(&self) -> Option<&'a str> {
-        let Tree::Text(text) = self.look() else { return None };
-        self.run.pay(text.len() / 8);
+        let Tree::Text(text) = self.charged_value() else { return None };
+        self.run.charge(text.len() / 8);
         Some(text)
     }
 
     /// Appends a canonical encoding, which is identical exactly for equal values.
     fn write_key(&self, out: &mut Vec<u8>) {
         let mut write = |tag: u8, length: usize, bytes: &[u8]| {
-            self.run.pay(4 + bytes.len() / 2);
+            self.run.charge(4 + bytes.len() / 2);
             // A growing vector may have twice the capacity it needs.
-            self.run.take(2 * (1 + size_of::<usize>() + bytes.len()));
+            self.run.charge_scratch(2 * (1 + size_of::<usize>() + bytes.len()));
             out.push(tag);
             out.extend(length.to_le_bytes().iter().chain(bytes));
         };
@@ -210,10 +211,10 @@ impl<'a> PaidNode<'a> {
         } else if let Some(object) = self.as_object() {
             write(b'{', object.len(), &[]);
             let mut members: Vec<_> = object.members().collect();
-            self.run.pay(sorting(members.len()));
+            self.run.charge(sort_cost(members.len()));
             members.sort_unstable_by(|left, right| left.0.cmp(right.0));
             for (name, value) in members {
-                self.run.take(2 * (size_of::<usize>() + name.len()));
+                self.run.charge_scratch(2 * (size_of::<usize>() + name.len()));
                 out.extend(name.len().to_le_bytes().iter().chain(name.as_bytes()));
                 value.write_key(out);
             }
@@ -223,42 +224,42 @@ impl<'a> PaidNode<'a> {
     }
 }
 
-fn sorting(count: usize) -> usize {
+fn sort_cost(count: usize) -> usize {
     count * (4 + count.max(1).ilog2() as usize)
 }
 
-impl<'a> Node<'a, Metered> for PaidNode<'a> {
+impl<'a> Node<'a, Metered> for MeteredNode<'a> {
     type Object = Charged<'a, &'a [Member<'a>]>;
     type Array = Charged<'a, &'a [Tree<'a>]>;
     type Number = Number;
 
     fn as_object(&self) -> Option<Self::Object> {
-        let Tree::Object(members) = self.look() else { return None };
+        let Tree::Object(members) = self.charged_value() else { return None };
         Some(Charged { inner: members, run: self.run })
     }
 
     fn as_array(&self) -> Option<Self::Array> {
-        let Tree::Array(elements) = self.look() else { return None };
+        let Tree::Array(elements) = self.charged_value() else { return None };
         Some(Charged { inner: elements, run: self.run })
     }
 
     fn as_string(&self) -> Option<Cow<'a, str>> {
         let text = self.text()?;
-        self.run.pay(text.len() * self.run.prices.string);
-        if self.run.prices.has_regex_format {
-            self.run.pay_for_regex(text);
+        self.run.charge(text.len() * self.run.costs.string);
+        if self.run.costs.has_regex_format {
+            self.run.charge_regex(text);
         }
         Some(text.into())
     }
 
     fn as_number(&self) -> Option<Number> {
-        let Tree::Number(number) = self.look() else { return None };
-        self.run.pay(number.as_f64().filter(|_| number.is_f64()).map_or(0, price_of));
+        let Tree::Number(number) = self.charged_value() else { return None };
+        self.run.charge(number.as_f64().filter(|_| number.is_f64()).map_or(0, float_cost));
         Some(number.clone())
     }
 
     fn as_boolean(&self) -> Option<bool> {
-        let Tree::Bool(flag) = self.look() else { return None };
+        let Tree::Bool(flag) = self.charged_value() else { return None };
         Some(*flag)
     }
 
@@ -271,7 +272,7 @@ impl<'a> Node<'a, Metered> for PaidNode<'a> {
     }
 
     fn json_type(&self) -> JsonType {
-        self.look().kind()
+        self.charged_value().kind()
     }
 
     fn string_length(&self) -> Option<u64> {
@@ -302,7 +303,7 @@ impl<'a> Node<'a, Metered> for PaidNode<'a> {
     /// Only used for errors, so it charges for an error and its path. Containers are left empty.
     fn to_value(&self) -> Cow<'a, Value> {
         let Outline { depth, longest_name, .. } = self.run.outline;
-        self.run.pay(100 + self.run.prices.error + depth * (2 + longest_name / 2));
+        self.run.charge(100 + self.run.costs.error + depth * (2 + longest_name / 2));
         Cow::Owned(match self.json_type() {
             JsonType::Object => Value::Object(serde_json::Map::new()),
             JsonType::Array => Value::Array(Vec::new()),
@@ -314,13 +315,13 @@ impl<'a> Node<'a, Metered> for PaidNode<'a> {
 
     /// The library calls this at each reference that it may have followed before.
     fn identity(&self) -> Option<NodeIdentity> {
-        self.run.pay(4);
+        self.run.charge(4);
         Some(NodeIdentity::new(std::ptr::from_ref(self.inner).addr()))
     }
 }
 
 impl<'a> Object<'a, Metered> for Charged<'a, &'a [Member<'a>]> {
-    type Node = PaidNode<'a>;
+    type Node = MeteredNode<'a>;
     type MemberName = &'a str;
     type MembersIter = Charged<'a, Iter<'a, Member<'a>>>;
 
@@ -328,7 +329,7 @@ impl<'a> Object<'a, Metered> for Charged<'a, &'a [Member<'a>]> {
         self.inner.len()
     }
 
-    fn get(&self, key: &String) -> Option<PaidNode<'a>> {
+    fn get(&self, key: &String) -> Option<MeteredNode<'a>> {
         self.run.descend(1 + self.inner.len() * (8 + key.len()) / 16);
         self.inner.iter().find(|(name, _)| name == key).map(|(_, value)| self.run.node(value))
     }
@@ -341,25 +342,25 @@ impl<'a> Object<'a, Metered> for Charged<'a, &'a [Member<'a>]> {
     fn try_for_each_name_node<B>(
         &self,
         (): &mut (),
-        mut f: impl FnMut(PaidNode<'_>) -> ControlFlow<B>,
+        mut f: impl FnMut(MeteredNode<'_>) -> ControlFlow<B>,
     ) -> ControlFlow<B> {
         self.members().try_for_each(|(name, _)| f(self.run.node(&Tree::Text(name.into()))))
     }
 }
 
 impl<'a> Iterator for Charged<'a, Iter<'a, Member<'a>>> {
-    type Item = (&'a str, PaidNode<'a>);
+    type Item = (&'a str, MeteredNode<'a>);
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         let (name, value) = self.inner.next()?;
-        self.run.pay(2 + name.len() / 8 + (1 + name.len()) * self.run.prices.name);
+        self.run.charge(2 + name.len() / 8 + (1 + name.len()) * self.run.costs.name);
         Some((name, self.run.node(value)))
     }
 }
 
 impl<'a> Array<'a, Metered> for Charged<'a, &'a [Tree<'a>]> {
-    type Node = PaidNode<'a>;
+    type Node = MeteredNode<'a>;
     type ElementsIter = Charged<'a, Iter<'a, Tree<'a>>>;
 
     fn len(&self) -> usize {
@@ -373,9 +374,9 @@ impl<'a> Array<'a, Metered> for Charged<'a, &'a [Tree<'a>]> {
 
     /// Sorts instead of hashing, because a client can force collisions in the library's hash.
     fn is_unique(&self) -> bool {
-        self.run.pay(sorting(self.inner.len()));
-        self.run.take(2 * size_of::<Vec<u8>>() * self.inner.len());
-        let key = |element: PaidNode<'_>| {
+        self.run.charge(sort_cost(self.inner.len()));
+        self.run.charge_scratch(2 * size_of::<Vec<u8>>() * self.inner.len());
+        let key = |element: MeteredNode<'_>| {
             let mut key = Vec::new();
             element.write_key(&mut key);
             key
@@ -388,10 +389,10 @@ impl<'a> Array<'a, Metered> for Charged<'a, &'a [Tree<'a>]> {
 }
 
 impl<'a> Iterator for Charged<'a, Iter<'a, Tree<'a>>> {
-    type Item = PaidNode<'a>;
+    type Item = MeteredNode<'a>;
 
-    fn next(&mut self) -> Option<PaidNode<'a>> {
-        self.run.pay(1);
+    fn next(&mut self) -> Option<MeteredNode<'a>> {
+        self.run.charge(1);
         self.inner.next().map(|inner| self.run.node(inner))
     }
 }

@@ -39,7 +39,7 @@ const REASON_STEPS: usize = 30_000;
 struct JsonSchema {
     encoding: PayloadEncoding,
     definition: serde_json::Value,
-    survey: Analysis,
+    analysis: Analysis,
     declared: error_text::Declared,
     /// `Some` until dropped.
     validator: Option<Validator<Metered>>,
@@ -53,7 +53,7 @@ pub(crate) fn compile(
     let compiled =
         on_deep_stack(|| JsonSchema::compile(&text.source, options)).unwrap_or_else(|| {
             Err(CompileError {
-                place: None,
+                position: None,
                 message: "the schema can't be compiled; simplify it".into(),
             })
         });
@@ -73,22 +73,22 @@ impl JsonSchema {
     ) -> Result<Self, CompileError> {
         let mut document = Document::read(source)?;
         pattern::normalise_all(&mut document.value);
-        let survey = Analysis::of(&document)?;
+        let analysis = Analysis::of(&document)?;
         let options = jsonschema::options_for::<Metered>()
             .offline()
             .should_validate_formats(!ignore_formats)
-            .with_keyword("pattern", pattern::keyword(&survey.patterns))
+            .with_keyword("pattern", pattern::keyword_factory(&analysis.patterns))
             .with_content_media_type("application/json", payload::is_json)
             .with_pattern_options(pattern::options());
         let validator = options.build(&document.value).map_err(|error| {
-            let (path, fault) = error_text::of(&error);
-            document.mistake(&path, &format!("{fault}{}", advice(&document.value, &error)))
+            let (path, fault) = error_text::describe_error(&error);
+            document.error_at_path(&path, &format!("{fault}{}", advice(&document.value, &error)))
         })?;
-        let declared = error_text::Declared::by(&document.value);
+        let declared = error_text::Declared::from_definition(&document.value);
         Ok(Self {
             encoding,
             definition: document.value,
-            survey,
+            analysis,
             declared,
             validator: Some(validator),
         })
@@ -96,15 +96,19 @@ impl JsonSchema {
 
     /// The payload as JSON.
     #[inline]
-    fn json<'a>(&self, payload: &'a [u8], meter: &Meter) -> Result<Cow<'a, [u8]>, ValidationError> {
+    fn as_json<'a>(
+        &self,
+        payload: &'a [u8],
+        meter: &Meter,
+    ) -> Result<Cow<'a, [u8]>, ValidationError> {
         Ok(match self.encoding {
             PayloadEncoding::Json => payload.into(),
-            PayloadEncoding::Cbor => cbor::decode(payload, meter)?.to_json_within(meter)?.into(),
+            PayloadEncoding::Cbor => cbor::decode(payload, meter)?.to_json_metered(meter)?.into(),
             PayloadEncoding::Text => {
                 let text = utf8(payload.strip_suffix(b"\0").unwrap_or(payload), meter)?;
-                let quoted = meter.text(text.as_bytes())?.to_json_within(meter)?;
+                let quoted = meter.text(text.as_bytes())?.to_json_metered(meter)?;
                 let is_string = !payload::is_json(text)
-                    || self.survey.constrains_strings && self.validate(&quoted, meter, false)?;
+                    || self.analysis.constrains_strings && self.validate(&quoted, meter, false)?;
                 if is_string { quoted.into() } else { text.as_bytes().into() }
             }
         })
@@ -120,16 +124,17 @@ impl JsonSchema {
         let (tree, outline) = payload::parse(payload, meter, &self.declared)?;
         let unexplained = || ValidationError::new("", "does not match the schema");
         let validator = self.validator.as_ref().ok_or_else(unexplained)?;
-        let run = Run::new(meter, self.survey.prices, outline);
-        let fits = run.within(usize::MAX, || validator.is_valid(run.node(&tree)))?;
+        let run = Run::new(meter, self.analysis.costs, outline);
+        let fits = run.with_step_limit(usize::MAX, || validator.is_valid(run.node(&tree)))?;
         if fits || !needs_reason {
             return Ok(fits);
         }
         // Other versions and schemas still need the meter.
-        let steps = (REASON_STEPS + 3 * (run.spent() + self.survey.prices.error))
+        let steps = (REASON_STEPS + 3 * (run.steps_used() + self.analysis.costs.error))
             .min(meter.steps_left() / 2);
-        let explain = || validator.validate(run.node(&tree)).err().map(|e| error_text::of(&e));
-        match run.within(run.spent() + steps, explain) {
+        let explain =
+            || validator.validate(run.node(&tree)).err().map(|e| error_text::describe_error(&e));
+        match run.with_step_limit(run.steps_used() + steps, explain) {
             Ok(Some((path, fault))) => {
                 Err(ValidationError::new(self.declared.field_in(&path, &tree), fault))
             }
@@ -161,28 +166,28 @@ fn advice(definition: &serde_json::Value, error: &jsonschema::ValidationError<'_
 
 impl Format for JsonSchema {
     fn check(&self, _: &str, payload: &[u8], meter: &Meter) -> Result<(), ValidationError> {
-        self.validate(&self.json(payload, meter)?, meter, true).map(drop)
+        self.validate(&self.as_json(payload, meter)?, meter, true).map(drop)
     }
 
     fn fits(&self, _: &str, payload: &[u8], meter: &Meter) -> bool {
-        self.json(payload, meter).and_then(|json| self.validate(&json, meter, false)) == Ok(true)
+        self.as_json(payload, meter).and_then(|json| self.validate(&json, meter, false)) == Ok(true)
     }
 
     fn decode(&self, _: &str, payload: &[u8], meter: &Meter) -> Result<Value, ValidationError> {
-        let json = self.json(payload, meter)?;
+        let json = self.as_json(payload, meter)?;
         self.validate(&json, meter, true)?;
         match self.encoding {
             PayloadEncoding::Cbor => cbor::decode(payload, meter),
             PayloadEncoding::Json | PayloadEncoding::Text => {
-                Ok(Value::from_json_within(&json, meter)?)
+                Ok(Value::from_json_metered(&json, meter)?)
             }
         }
     }
 
     fn encode(&self, value: &Value, meter: &Meter) -> Result<Vec<u8>, ValidationError> {
-        let bytes = meter.weigh(value)?;
+        let bytes = meter.charge_traversal(value)?;
         let payload = match self.encoding {
-            PayloadEncoding::Json => value.to_json_within(meter)?,
+            PayloadEncoding::Json => value.to_json_metered(meter)?,
             PayloadEncoding::Cbor => {
                 meter.allocate(bytes)?;
                 cbor::encode(value, bytes)?
@@ -196,7 +201,7 @@ impl Format for JsonSchema {
     }
 
     fn doubts(&self) -> &[String] {
-        &self.survey.doubts
+        &self.analysis.warnings
     }
 
     fn reads(&self, writer: &dyn Format) -> CanRead {
@@ -206,10 +211,11 @@ impl Format for JsonSchema {
         if self.definition == writer.definition {
             return CanRead::Yes;
         }
-        if self.survey.subschemas.max(writer.survey.subschemas) > compatibility::SUBSCHEMAS_MAX {
+        if self.analysis.subschemas.max(writer.analysis.subschemas) > compatibility::SUBSCHEMAS_MAX
+        {
             return CanRead::Perhaps("the versions are too large to be compared".into());
         }
-        on_deep_stack(|| compatibility::reads(&self.definition, &writer.definition))
+        on_deep_stack(|| compatibility::check_readable(&self.definition, &writer.definition))
             .unwrap_or_else(|| CanRead::Perhaps("the versions can't be compared".into()))
     }
 }
@@ -217,7 +223,7 @@ impl Format for JsonSchema {
 impl Drop for JsonSchema {
     /// The library drops a chain of references recursively.
     fn drop(&mut self) {
-        if self.survey.subschemas > SHALLOW_SUBSCHEMAS {
+        if self.analysis.subschemas > SHALLOW_SUBSCHEMAS {
             on_deep_stack(|| self.validator = None);
         }
     }

@@ -12,7 +12,7 @@ use regex_syntax::hir::{Hir, HirKind};
 use serde_json::{Map, Value};
 
 use super::document::each_subschema;
-use super::metered::{Metered, PaidNode};
+use super::metered::{Metered, MeteredNode};
 
 const SOURCE_BYTES_MAX: usize = 2_048;
 const COMPILED_BYTES_MAX: usize = 6 << 20;
@@ -185,7 +185,7 @@ struct PatternKeyword(Arc<Pattern>);
 type Built<'a> = Result<Box<dyn for<'i> Keyword<'i, Metered>>, ValidationError<'a>>;
 
 /// The keyword's factory, for a definition with these patterns.
-pub(super) fn keyword(
+pub(super) fn keyword_factory(
     patterns: &BTreeMap<String, Arc<Pattern>>,
 ) -> impl for<'a> Fn(&'a Map<String, Value>, &'a Value, Location) -> Built<'a> + use<> {
     let patterns = patterns.clone();
@@ -198,15 +198,15 @@ pub(super) fn keyword(
 }
 
 impl<'i> Keyword<'i, Metered> for PatternKeyword {
-    fn validate(&self, node: PaidNode<'i>) -> Result<(), ValidationError<'i>> {
+    fn validate(&self, node: MeteredNode<'i>) -> Result<(), ValidationError<'i>> {
         match self.is_valid(node) {
             true => Ok(()),
             false => Err(ValidationError::custom(super::error_text::mismatch(&self.0.source))),
         }
     }
 
-    fn is_valid(&self, node: PaidNode<'i>) -> bool {
-        node.text().is_none_or(|text| self.0.is_match(text.as_bytes(), |steps| node.pay(steps)))
+    fn is_valid(&self, node: MeteredNode<'i>) -> bool {
+        node.text().is_none_or(|text| self.0.is_match(text.as_bytes(), |steps| node.charge(steps)))
     }
 }
 

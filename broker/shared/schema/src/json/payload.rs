@@ -71,7 +71,7 @@ pub(crate) fn parse<'a>(
             "is not JSON: it ends with a NUL, which only the encoding Text allows",
         ));
     }
-    meter.step(8 + bytes.len() / 2)?;
+    meter.charge_steps(8 + bytes.len() / 2)?;
     let text = str::from_utf8(bytes).map_err(|error| {
         ValidationError::new(
             "",
@@ -94,7 +94,7 @@ pub(crate) fn parse<'a>(
 }
 
 /// Parses a definition. A duplicate key is returned as a data error, with its path.
-pub(super) fn strictly(text: &str) -> Result<(), (Vec<String>, serde_json::Error)> {
+pub(super) fn parse_strictly(text: &str) -> Result<(), (Vec<String>, serde_json::Error)> {
     let mut reader = Reader::default();
     reader.read(text).map(drop).map_err(|error| (reader.path, error))
 }
@@ -105,7 +105,7 @@ pub(super) fn is_json(text: &str) -> bool {
 }
 
 /// Extra steps for a float. Parsing and `multipleOf` use big integers far from 1.
-pub(super) fn price_of(float: f64) -> usize {
+pub(super) fn float_cost(float: f64) -> usize {
     if float == 0.0 || (1e-15..1e15).contains(&float.abs()) { 3 } else { 100 }
 }
 
@@ -130,21 +130,21 @@ impl Reader<'_> {
     }
 
     #[inline]
-    fn pay<E: Error>(&mut self, steps: usize, bytes: usize) -> Result<(), E> {
+    fn charge<E: Error>(&mut self, steps: usize, bytes: usize) -> Result<(), E> {
         self.outline.bytes += bytes;
         let taken = self.outline.bytes;
-        let paid = |meter: &Meter| meter.step(steps).and_then(|()| meter.afford(taken));
-        self.meter.map_or(Ok(()), paid).map_err(|error: EvalError| self.stopped(error.into()))
+        let paid = |meter: &Meter| meter.charge_steps(steps).and_then(|()| meter.check_fits(taken));
+        self.meter.map_or(Ok(()), paid).map_err(|error: EvalError| self.abort_with(error.into()))
     }
 
     #[cold]
-    fn stopped<E: Error>(&mut self, why: ValidationError) -> E {
+    fn abort_with<E: Error>(&mut self, why: ValidationError) -> E {
         self.stop = Some(why);
         E::custom("a limit is reached")
     }
 
     #[cold]
-    fn within<E>(&mut self, name: impl ToString, is_index: bool, error: E) -> E {
+    fn add_path_segment<E>(&mut self, name: impl ToString, is_index: bool, error: E) -> E {
         self.is_index.insert(0, is_index);
         self.path.insert(0, name.to_string());
         error
@@ -163,7 +163,7 @@ impl<'m> Level<'_, 'm> {
         self.depth += 1;
         if self.depth > DEPTH_MAX && self.reader.meter.is_some() {
             let why = ValidationError::new("", format!("is nested deeper than {DEPTH_MAX} levels"));
-            return Err(self.reader.stopped(why));
+            return Err(self.reader.abort_with(why));
         }
         self.reader.outline.depth = self.reader.outline.depth.max(self.depth);
         Ok(())
@@ -179,7 +179,7 @@ impl<'m> Level<'_, 'm> {
         if list.len() == list.capacity() {
             let more = list.len().max(if self.depth == 1 { 8 } else { 2 });
             let bytes = more * size_of::<T>();
-            self.reader.pay(4 + bytes / 16, bytes + list.len() * size_of::<T>() / 2)?;
+            self.reader.charge(4 + bytes / 16, bytes + list.len() * size_of::<T>() / 2)?;
             list.reserve_exact(more);
         }
         list.push(item);
@@ -220,7 +220,7 @@ impl<'de> Visitor<'de> for Level<'_, '_> {
     }
 
     fn visit_f64<E: Error>(self, number: f64) -> Result<Tree<'de>, E> {
-        self.reader.pay(price_of(number), 0)?;
+        self.reader.charge(float_cost(number), 0)?;
         Ok(Number::from_f64(number).map_or(Tree::Null, Tree::Number))
     }
 
@@ -229,7 +229,7 @@ impl<'de> Visitor<'de> for Level<'_, '_> {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Tree<'de>, E> {
-        self.reader.pay(4 + text.len(), 0)?;
+        self.reader.charge(4 + text.len(), 0)?;
         Ok(Tree::Text(text.to_owned().into()))
     }
 
@@ -240,7 +240,7 @@ impl<'de> Visitor<'de> for Level<'_, '_> {
             match items.next_element_seed(self.inner()) {
                 Ok(Some(item)) => self.push(&mut all, item)?,
                 Ok(None) => return Ok(Tree::Array(all)),
-                Err(error) => return Err(self.reader.within(all.len(), true, error)),
+                Err(error) => return Err(self.reader.add_path_segment(all.len(), true, error)),
             }
         }
     }
@@ -253,7 +253,7 @@ impl<'de> Visitor<'de> for Level<'_, '_> {
             outline.longest_name = outline.longest_name.max(name.len());
             let is_repeated = all.iter().take(FEW_NAMES).any(|(known, _)| *known == name)
                 || all.len() >= FEW_NAMES && {
-                    self.reader.pay(20, 2 * size_of_val(&name) + name.len())?;
+                    self.reader.charge(20, 2 * size_of_val(&name) + name.len())?;
                     !names.insert(name.clone())
                 };
             let value = match is_repeated {
@@ -262,7 +262,7 @@ impl<'de> Visitor<'de> for Level<'_, '_> {
             };
             match value {
                 Ok(value) => self.push(&mut all, (name, value))?,
-                Err(error) => return Err(self.reader.within(name, false, error)),
+                Err(error) => return Err(self.reader.add_path_segment(name, false, error)),
             }
         }
         Ok(Tree::Object(all))

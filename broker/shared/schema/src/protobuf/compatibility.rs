@@ -12,7 +12,7 @@ use crate::format::CanRead;
 /// Maximum fields and values to compare. The worst case is quadratic.
 const COMPARED_MAX: usize = 200_000;
 
-pub(super) fn reads(reader: &Protobuf, writer: &Protobuf) -> CanRead {
+pub(super) fn check_readable(reader: &Protobuf, writer: &Protobuf) -> CanRead {
     let mut comparison = Comparison {
         pending: vec![(reader.message().clone(), writer.message().clone())],
         allows_unknown: reader.allows_unknown,
@@ -22,24 +22,24 @@ pub(super) fn reads(reader: &Protobuf, writer: &Protobuf) -> CanRead {
         if comparison.compared > COMPARED_MAX {
             return CanRead::Perhaps("the messages are too large to compare".into());
         }
-        if let Err(difference) = comparison.messages(&ours, &theirs) {
+        if let Err(difference) = comparison.compare_messages(&ours, &theirs) {
             return CanRead::No(difference);
         }
     }
     if writer.allows_unknown && !reader.allows_unknown {
-        comparison.doubt(|| "only one version allows unknown fields".into());
+        comparison.uncertain(|| "only one version allows unknown fields".into());
     }
-    comparison.doubt.map_or(CanRead::Yes, CanRead::Perhaps)
+    comparison.uncertainty.map_or(CanRead::Yes, CanRead::Perhaps)
 }
 
 #[derive(Default)]
 struct Comparison {
     /// The reader's message, and the writer's.
     pending: Vec<(MessageDescriptor, MessageDescriptor)>,
-    met: HashSet<(String, String)>,
+    visited: HashSet<(String, String)>,
     compared: usize,
     allows_unknown: bool,
-    doubt: Option<String>,
+    uncertainty: Option<String>,
 }
 
 fn label(field: &FieldDescriptor) -> String {
@@ -63,15 +63,15 @@ fn oneof_name(field: &FieldDescriptor) -> Option<String> {
 }
 
 impl Comparison {
-    fn doubt(&mut self, sentence: impl FnOnce() -> String) {
-        self.doubt.get_or_insert_with(sentence);
+    fn uncertain(&mut self, sentence: impl FnOnce() -> String) {
+        self.uncertainty.get_or_insert_with(sentence);
     }
 
-    fn is_new(&mut self, ours: &str, theirs: &str) -> bool {
-        self.met.insert((ours.into(), theirs.into()))
+    fn is_first_visit(&mut self, ours: &str, theirs: &str) -> bool {
+        self.visited.insert((ours.into(), theirs.into()))
     }
 
-    fn messages(
+    fn compare_messages(
         &mut self,
         ours: &MessageDescriptor,
         theirs: &MessageDescriptor,
@@ -93,9 +93,9 @@ impl Comparison {
                 return Err(format!("{} is required in only one version", label()));
             }
             match written {
-                Some(written) => self.fields(&field, &written)?,
+                Some(written) => self.compare_fields(&field, &written)?,
                 None if theirs.reserved_ranges().any(|range| range.contains(&number)) => {
-                    self.doubt(|| {
+                    self.uncertain(|| {
                         format!("the number of {} is reserved in the other version", label())
                     });
                 }
@@ -104,12 +104,18 @@ impl Comparison {
         }
         let unknown = theirs.fields().find(|field| ours.get_field(field.number()).is_none());
         if let Some(field) = unknown.filter(|_| !self.allows_unknown) {
-            self.doubt(|| format!("{} is unknown to one version, which rejects it", label(&field)));
+            self.uncertain(|| {
+                format!("{} is unknown to one version, which rejects it", label(&field))
+            });
         }
         Ok(())
     }
 
-    fn fields(&mut self, ours: &FieldDescriptor, theirs: &FieldDescriptor) -> Result<(), String> {
+    fn compare_fields(
+        &mut self,
+        ours: &FieldDescriptor,
+        theirs: &FieldDescriptor,
+    ) -> Result<(), String> {
         let label = label(ours);
         if ours.name() != theirs.name() {
             return Err(format!("{label} is named {} in the other version", theirs.name()));
@@ -132,11 +138,11 @@ impl Comparison {
         }
         match (ours.kind(), theirs.kind()) {
             (Kind::Message(ours), Kind::Message(theirs)) => {
-                if self.is_new(ours.full_name(), theirs.full_name()) {
+                if self.is_first_visit(ours.full_name(), theirs.full_name()) {
                     self.pending.push((ours, theirs));
                 }
             }
-            (Kind::Enum(ours), Kind::Enum(theirs)) => self.enums(&ours, &theirs)?,
+            (Kind::Enum(ours), Kind::Enum(theirs)) => self.compare_enums(&ours, &theirs)?,
             (ours, theirs) if ours == theirs => {}
             (Kind::Int64, Kind::Int32 | Kind::Uint32)
             | (Kind::Uint64, Kind::Uint32)
@@ -146,7 +152,9 @@ impl Comparison {
             (Kind::Int32 | Kind::Uint32, Kind::Int32 | Kind::Uint32)
             | (Kind::Int64 | Kind::Uint64, Kind::Int32 | Kind::Int64 | Kind::Uint64)
             | (Kind::Fixed32 | Kind::Sfixed32, Kind::Fixed32 | Kind::Sfixed32)
-            | (Kind::Fixed64 | Kind::Sfixed64, Kind::Fixed64 | Kind::Sfixed64) => self.doubt(types),
+            | (Kind::Fixed64 | Kind::Sfixed64, Kind::Fixed64 | Kind::Sfixed64) => {
+                self.uncertain(types)
+            }
             _ => return Err(types()),
         }
         let [our_default, their_default] =
@@ -157,8 +165,14 @@ impl Comparison {
         Ok(())
     }
 
-    fn enums(&mut self, ours: &EnumDescriptor, theirs: &EnumDescriptor) -> Result<(), String> {
-        if !self.is_new(ours.full_name(), theirs.full_name()) || self.compared > COMPARED_MAX {
+    fn compare_enums(
+        &mut self,
+        ours: &EnumDescriptor,
+        theirs: &EnumDescriptor,
+    ) -> Result<(), String> {
+        if !self.is_first_visit(ours.full_name(), theirs.full_name())
+            || self.compared > COMPARED_MAX
+        {
             return Ok(());
         }
         self.compared += theirs.values().len();
@@ -186,11 +200,13 @@ impl Comparison {
                 (None, None) if is_closed(ours) => {
                     return Err(format!("{} is unknown to one version, which rejects it", label()));
                 }
-                (None, None) => self.doubt(|| format!("{} has no name in one version", label())),
+                (None, None) => {
+                    self.uncertain(|| format!("{} has no name in one version", label()))
+                }
             }
         }
         if is_closed(ours) && !is_closed(theirs) {
-            self.doubt(|| format!("the enum {} is open in only one version", ours.name()));
+            self.uncertain(|| format!("the enum {} is open in only one version", ours.name()));
         }
         Ok(())
     }

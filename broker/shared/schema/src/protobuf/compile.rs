@@ -27,8 +27,8 @@ const OPTION_PARTS_MAX: usize = 32;
 const NAME_BYTES_MAX: usize = 200;
 const NO_EDITIONS: &str = r#"editions are not supported; write syntax = "proto3" or "proto2""#;
 
-pub(super) fn mistake(message: impl Into<String>) -> CompileError {
-    CompileError { place: None, message: message.into() }
+pub(super) fn error_at(message: impl Into<String>) -> CompileError {
+    CompileError { position: None, message: message.into() }
 }
 
 /// Compiles the files, and also returns the main file's top-level messages.
@@ -48,11 +48,13 @@ pub(super) fn compile(
             files.compiled = descriptor_set(&schema.descriptor_set)?;
             files.compiled.iter().map(|file| file.name().to_owned()).collect()
         }
-        _ => return Err(mistake("specify either the text of a .proto file or a descriptor set")),
+        _ => {
+            return Err(error_at("specify either the text of a .proto file or a descriptor set"));
+        }
     };
     let texts = files.texts.clone();
     let mut compiler = Compiler::with_file_resolver(files);
-    compiler.open_files(&roots).map_err(|error| explain(&error, &texts))?;
+    compiler.open_files(&roots).map_err(|error| to_compile_error(&error, &texts))?;
     let pool = compiler.descriptor_pool();
     // protoc writes a file after those that it imports.
     let main = roots.last().and_then(|name| pool.get_file_by_name(name));
@@ -62,13 +64,13 @@ pub(super) fn compile(
 fn descriptor_set(base64: &str) -> Result<Vec<FileDescriptorProto>, CompileError> {
     let base64: String = base64.split_whitespace().collect();
     let bytes = base64::engine::general_purpose::STANDARD.decode(base64);
-    let bytes = bytes.map_err(|_| mistake("the descriptor set is not Base64"))?;
+    let bytes = bytes.map_err(|_| error_at("the descriptor set is not Base64"))?;
     let set = FileDescriptorSet::decode(&*bytes).ok().filter(|set| !set.file.is_empty());
     let advice = "not a valid descriptor set; generate one with `protoc --include_imports --descriptor_set_out=FILE`";
-    let files = set.ok_or_else(|| mistake(advice))?.file;
+    let files = set.ok_or_else(|| error_at(advice))?.file;
     // The compiler panics on any other syntax.
     if files.iter().any(|it| !matches!(it.syntax.as_deref(), None | Some("proto2" | "proto3"))) {
-        return Err(mistake(NO_EDITIONS));
+        return Err(error_at(NO_EDITIONS));
     }
     Ok(files
         .into_iter()
@@ -109,14 +111,14 @@ impl FileResolver for Files {
         declared.source_code_info = None;
         let mut dynamic = DynamicMessage::new(declared.descriptor());
         dynamic.transcode_from(&declared).map_err(Error::new)?;
-        self.bound(&dynamic).map_err(Error::new)?;
+        self.check_complexity(&dynamic).map_err(Error::new)?;
         Ok(file)
     }
 }
 
 impl Files {
     /// Rejects a declaration that would take the compiler too much time or stack, or make it panic.
-    fn bound(&self, declaration: &DynamicMessage) -> Result<(), String> {
+    fn check_complexity(&self, declaration: &DynamicMessage) -> Result<(), String> {
         self.declarations.update(|count| count + 1);
         if self.declarations.get() > DECLARATIONS_MAX {
             return Err(format!(
@@ -147,7 +149,10 @@ impl Files {
                 return Err(format!("an option has more than {OPTION_PARTS_MAX} parts; remove it"));
             }
             let values = value.as_list().unwrap_or(std::slice::from_ref(value));
-            values.iter().filter_map(Value::as_message).try_for_each(|inner| self.bound(inner))?;
+            values
+                .iter()
+                .filter_map(Value::as_message)
+                .try_for_each(|inner| self.check_complexity(inner))?;
         }
         Ok(())
     }
@@ -158,7 +163,7 @@ fn is_identifier(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
 }
 
-fn explain(error: &Error, texts: &BTreeMap<String, String>) -> CompileError {
+fn to_compile_error(error: &Error, texts: &BTreeMap<String, String>) -> CompileError {
     let mut message = error.to_string();
     if message.contains("'edition'") || message.contains("'editions'") {
         message = NO_EDITIONS.into();
@@ -169,16 +174,16 @@ fn explain(error: &Error, texts: &BTreeMap<String, String>) -> CompileError {
     }
     // When two declarations conflict, report the later one.
     let offset = error.labels().into_iter().flatten().map(|label| label.offset()).max();
-    let place = error.file().and_then(|name| {
+    let position = error.file().and_then(|name| {
         let source = text_of(texts, name)?;
         let before = &source[..source.floor_char_boundary(offset?)];
         let column = before.chars().rev().take_while(|character| *character != '\n').count();
         Some((before.matches('\n').count() as u32 + 1, column as u32 + 1))
     });
-    let found = CompileError { place, message };
+    let found = CompileError { position, message };
     match error.file() {
         None | Some(SOURCE) => found,
         // A position would be misread as referring to `source`.
-        Some(name) => mistake(format!("in {name}: {found}")),
+        Some(name) => error_at(format!("in {name}: {found}")),
     }
 }

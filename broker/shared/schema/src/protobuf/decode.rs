@@ -5,13 +5,13 @@ use std::sync::Arc;
 use broker_sql::{EvalError, Map, Meter, Value};
 use prost_reflect::{DynamicMessage, Kind, MapKey, ReflectMessage, Value as Decoded};
 
-use crate::avro_protobuf_helpers::{from_float, from_single};
+use crate::avro_protobuf_helpers::{from_f32, from_float};
 
 /// Maps fields by declared name. An unset field is omitted if it tracks presence, and otherwise has
 /// its default.
 pub(super) fn message(message: &DynamicMessage, meter: &Meter) -> Result<Value, EvalError> {
     let (descriptor, mut map) = (message.descriptor(), Map::new());
-    meter.step(6 * (descriptor.fields().len() + descriptor.extensions().len()))?;
+    meter.charge_steps(6 * (descriptor.fields().len() + descriptor.extensions().len()))?;
     let mut add = |name: &str, kind: Kind, decoded: &Decoded| {
         *meter.entry(&mut map, meter.key(name)?)? = value(decoded, &kind, meter)?;
         Ok::<_, EvalError>(())
@@ -35,9 +35,9 @@ fn value(decoded: &Decoded, kind: &Kind, meter: &Meter) -> Result<Value, EvalErr
         Decoded::I64(number) => Value::Int(*number),
         Decoded::U64(number) => match i64::try_from(*number) {
             Ok(number) => Value::Int(number),
-            Err(_) => meter.made(Value::Big(number.to_string().into()))?,
+            Err(_) => meter.charge_new(Value::Big(number.to_string().into()))?,
         },
-        Decoded::F32(number) => from_single(*number, meter)?,
+        Decoded::F32(number) => from_f32(*number, meter)?,
         Decoded::F64(number) => from_float(*number),
         Decoded::String(text) => meter.text(text.as_bytes())?,
         Decoded::Bytes(bytes) => meter.binary(bytes)?,
@@ -51,7 +51,7 @@ fn value(decoded: &Decoded, kind: &Kind, meter: &Meter) -> Result<Value, EvalErr
             let of = kind.as_message().map_or(Kind::Bytes, |of| of.map_entry_value_field().kind());
             // The library's order differs from run to run.
             let (mut sorted, mut map) = (Vec::from_iter(entries), Map::new());
-            meter.step(20 * sorted.len())?;
+            meter.charge_steps(20 * sorted.len())?;
             sorted.sort_unstable_by_key(|(key, _)| *key);
             for (key, item) in sorted {
                 *meter.entry(&mut map, map_key(key, meter)?)? = value(item, &of, meter)?;

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use prost_reflect::{Cardinality, DescriptorPool, EnumDescriptor, Kind, MessageDescriptor, Syntax};
 
-use super::compile::mistake;
+use super::compile::error_at;
 use crate::format::CompileError;
 
 #[derive(Debug, Default)]
@@ -100,8 +100,8 @@ impl Table {
     }
 
     fn message(&mut self, message: &MessageDescriptor) -> Result<Message, CompileError> {
-        if message.is_map_entry() && !is_sound_entry(message) {
-            return Err(mistake(format!("{} is not a valid map entry", message.full_name())));
+        if message.is_map_entry() && !is_valid_map_entry(message) {
+            return Err(error_at(format!("{} is not a valid map entry", message.full_name())));
         }
         let own = message.fields().map(|field| {
             (
@@ -139,7 +139,7 @@ impl Table {
         fields.sort_by_key(|field| field.number);
         if let Some([_, twice]) = fields.windows(2).find(|pair| pair[0].number == pair[1].number) {
             let (name, number) = (message.full_name(), twice.number);
-            return Err(mistake(format!("{name} has two extensions with the number {number}")));
+            return Err(error_at(format!("{name} has two extensions with the number {number}")));
         }
         let members = message.oneofs().map(|oneof| oneof.fields().len()).max().unwrap_or(0);
         let searched = members + message.extensions().len();
@@ -157,7 +157,7 @@ impl Table {
             Kind::String => Shape::Text,
             Kind::Bytes => Shape::Bytes,
             Kind::Message(of) if is_group && of.is_map_entry() => {
-                return Err(mistake(format!("{} is both a group and a map", of.full_name())));
+                return Err(error_at(format!("{} is both a group and a map", of.full_name())));
             }
             Kind::Message(of) if is_group => Shape::Group(self.find(of.full_name())[0]),
             Kind::Message(of) => Shape::Message(self.find(of.full_name())[0]),
@@ -176,7 +176,7 @@ impl Table {
 }
 
 /// The library panics on other entries, which `option map_entry` or a descriptor set can declare.
-fn is_sound_entry(entry: &MessageDescriptor) -> bool {
+fn is_valid_map_entry(entry: &MessageDescriptor) -> bool {
     let is_key = |kind| {
         !matches!(kind, Kind::Float | Kind::Double | Kind::Bytes | Kind::Message(_) | Kind::Enum(_))
     };

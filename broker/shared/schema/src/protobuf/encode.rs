@@ -11,8 +11,8 @@ use prost_reflect::{
 
 use super::validate::{MESSAGE_BYTES, VALUE_BYTES};
 use crate::avro_protobuf_helpers::{
-    deeper, fault, in_element, in_field, to_bool, to_bytes, to_double, to_float, to_integer,
-    to_text, wrong_type,
+    in_element, in_field, increment_depth, invalid, to_bool, to_bytes, to_double, to_float,
+    to_integer, to_text, wrong_type,
 };
 use crate::format::{UNDECLARED, ValidationError};
 
@@ -40,20 +40,21 @@ impl Builder<'_> {
         depth: usize,
     ) -> Result<DynamicMessage, ValidationError> {
         let Value::Map(members) = value else { return Err(wrong_type(value, "a map")) };
-        let (depth, mut message) = (deeper(depth)?, DynamicMessage::new(of.clone()));
+        let (depth, mut message) = (increment_depth(depth)?, DynamicMessage::new(of.clone()));
         self.meter.allocate(MESSAGE_BYTES)?;
         for (key, member) in members.iter() {
-            self.meter.step(10 + key.len() / 8)?;
+            self.meter.charge_steps(10 + key.len() / 8)?;
             if !member.is_null() {
                 let name = &key[..key.floor_char_boundary(KEY_BYTES_MAX)];
                 self.set(&mut message, of, key, member, depth).map_err(|violation| {
-                    let ValidationError { field, fault } =
+                    let ValidationError { field, problem } =
                         in_field(&name.escape_debug().to_string(), violation);
                     match of.get_field_by_name(key) {
-                        Some(_) => ValidationError { field, fault },
-                        None => {
-                            ValidationError::new(Sensitive::new(UNDECLARED, field.reveal()), fault)
-                        }
+                        Some(_) => ValidationError { field, problem },
+                        None => ValidationError::new(
+                            Sensitive::new(UNDECLARED, field.reveal()),
+                            problem,
+                        ),
                     }
                 })?;
             }
@@ -73,9 +74,11 @@ impl Builder<'_> {
             self.check_oneof(message, &field)?;
             let encoded =
                 self.field(&field.kind(), field.is_list(), field.is_map(), value, depth)?;
-            return message.try_set_field(&field, encoded).map_err(|_| fault("has the wrong type"));
+            return message
+                .try_set_field(&field, encoded)
+                .map_err(|_| invalid("has the wrong type"));
         }
-        self.meter.step(10 * of.extensions().len())?;
+        self.meter.charge_steps(10 * of.extensions().len())?;
         match of.extensions().find(|extension| key_of(extension) == key) {
             Some(field) => {
                 let encoded =
@@ -84,7 +87,7 @@ impl Builder<'_> {
                 Ok(())
             }
             None if self.skips_unknown => Ok(()),
-            None => Err(fault(format!("is not a field of {}", of.name()))),
+            None => Err(invalid(format!("is not a field of {}", of.name()))),
         }
     }
 
@@ -95,9 +98,9 @@ impl Builder<'_> {
         field: &FieldDescriptor,
     ) -> Result<(), ValidationError> {
         let Some(oneof) = field.containing_oneof() else { return Ok(()) };
-        self.meter.step(6 * oneof.fields().len())?;
+        self.meter.charge_steps(6 * oneof.fields().len())?;
         match oneof.fields().find(|other| message.has_field(other)) {
-            Some(other) => Err(fault(format!("and {} are mutually exclusive", other.name()))),
+            Some(other) => Err(invalid(format!("and {} are mutually exclusive", other.name()))),
             None => Ok(()),
         }
     }
@@ -118,7 +121,7 @@ impl Builder<'_> {
                     let located = |part, violation| in_element(index, in_field(part, violation));
                     let key =
                         self.key(&keys, key).map_err(|violation| located("key", violation))?;
-                    let member = self.single(&values, member, deeper(depth)?);
+                    let member = self.single(&values, member, increment_depth(depth)?);
                     all.insert(key, member.map_err(|violation| located("value", violation))?);
                 }
                 Ok(Encoded::Map(all))
@@ -141,14 +144,14 @@ impl Builder<'_> {
             (Kind::String | Kind::Bool, _) => key.into(),
             _ => Value::Big(key.into()),
         };
-        self.meter.step(key.len())?;
-        self.single(kind, &value, 0)?.into_map_key().ok_or_else(|| fault("has the wrong type"))
+        self.meter.charge_steps(key.len())?;
+        self.single(kind, &value, 0)?.into_map_key().ok_or_else(|| invalid("has the wrong type"))
     }
 
     fn single(&self, kind: &Kind, value: &Value, depth: usize) -> Result<Encoded, ValidationError> {
-        self.meter.hold(VALUE_BYTES)?;
+        self.meter.charge_memory(VALUE_BYTES)?;
         // The library recomputes a value's length for each enclosing message.
-        self.meter.step(8 + 4 * depth)?;
+        self.meter.charge_steps(8 + 4 * depth)?;
         let paid = |bytes: &[u8]| self.meter.allocate(bytes.len());
         Ok(match kind {
             Kind::Bool => Encoded::Bool(to_bool(value)?),
@@ -175,7 +178,7 @@ impl Builder<'_> {
             Kind::Enum(of) => Encoded::EnumNumber(match value.as_str() {
                 Some(name) => {
                     let named = of.get_value_by_name(name);
-                    named.ok_or_else(|| fault("is not a value of its enum"))?.number()
+                    named.ok_or_else(|| invalid("is not a value of its enum"))?.number()
                 }
                 None => to_integer(value, "int32")?,
             }),

@@ -19,7 +19,7 @@ use broker_sql::{Meter, Value};
 use prost_reflect::prost::Message as _;
 use prost_reflect::{DynamicMessage, MessageDescriptor};
 
-use crate::avro_protobuf_helpers::{fault, or_json};
+use crate::avro_protobuf_helpers::{invalid, or_json};
 use crate::format::{CanRead, CompileError, Format, ValidationError};
 use descriptor_table::Table;
 use validate::DecodeCost;
@@ -50,7 +50,9 @@ pub(crate) fn compile(schema: &ProtobufSchema) -> Result<Box<dyn Format>, Compil
                 allows_unknown: schema.allow_unknown_fields,
             }));
         }
-        [] if declared.is_empty() => return Err(compile::mistake("the file declares no message")),
+        [] if declared.is_empty() => {
+            return Err(compile::error_at("the file declares no message"));
+        }
         [] if name.is_empty() => ("the file declares several messages".into(), declared.clone()),
         [] => (format!("there is no message {name}"), declared.clone()),
         several => {
@@ -60,7 +62,7 @@ pub(crate) fn compile(schema: &ProtobufSchema) -> Result<Box<dyn Format>, Compil
     };
     let choices =
         Vec::from_iter(choices.iter().take(CHOICES_MAX).map(MessageDescriptor::full_name));
-    Err(compile::mistake(format!("{problem}; set `message` to {}", choices.join(" or "))))
+    Err(compile::error_at(format!("{problem}; set `message` to {}", choices.join(" or "))))
 }
 
 /// Whether the definition is one file, and the payload its only message that no other contains.
@@ -97,10 +99,10 @@ impl Format for Protobuf {
 
     fn decode(&self, _: &str, payload: &[u8], meter: &Meter) -> Result<Value, ValidationError> {
         let DecodeCost { steps, bytes } = self.walk(payload, meter)?;
-        meter.step(steps)?;
-        meter.hold(bytes)?;
+        meter.charge_steps(steps)?;
+        meter.charge_memory(bytes)?;
         let value = DynamicMessage::decode(self.message().clone(), payload)
-            .map_err(|_| fault("is not a valid message"))
+            .map_err(|_| invalid("is not a valid message"))
             .and_then(|message| Ok(decode::message(&message, meter)?));
         meter.release(bytes);
         value
@@ -116,7 +118,7 @@ impl Format for Protobuf {
 
     fn reads(&self, writer: &dyn Format) -> CanRead {
         match (writer as &dyn Any).downcast_ref::<Self>() {
-            Some(writer) => compatibility::reads(self, writer),
+            Some(writer) => compatibility::check_readable(self, writer),
             None => CanRead::No("only one of the versions is Protobuf".into()),
         }
     }

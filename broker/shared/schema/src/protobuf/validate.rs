@@ -5,7 +5,9 @@ use broker_sql::protobuf_wire::Input;
 
 use super::Protobuf;
 use super::descriptor_table::{Field, Message, Shape, Table};
-use crate::avro_protobuf_helpers::{deeper, fault, in_element, in_field, out_of_range, utf8};
+use crate::avro_protobuf_helpers::{
+    in_element, in_field, increment_depth, invalid, out_of_range, utf8,
+};
 use crate::format::ValidationError;
 
 // The wire types.
@@ -33,29 +35,29 @@ pub(super) fn check(
     meter: &Meter,
 ) -> Result<DecodeCost, ValidationError> {
     let (table, allows_unknown) = (&*format.table, format.allows_unknown);
-    let load = DecodeCost { steps: payload.len() / 8, bytes: 2 * payload.len() };
-    let mut walk = Walk { table, allows_unknown, meter, load };
-    walk.message(&table.messages[format.root], &mut Input(payload), None, 0)?;
-    Ok(walk.load)
+    let cost = DecodeCost { steps: payload.len() / 8, bytes: 2 * payload.len() };
+    let mut walk = Walk { table, allows_unknown, meter, cost };
+    walk.check_message(&table.messages[format.root], &mut Input(payload), None, 0)?;
+    Ok(walk.cost)
 }
 
 struct Walk<'a> {
     table: &'a Table,
     allows_unknown: bool,
     meter: &'a Meter,
-    load: DecodeCost,
+    cost: DecodeCost,
 }
 
 /// The number and wire type of the next field, or `None` at the end of the message or group.
 #[inline]
-fn key(input: &mut Input, group: Option<u32>) -> Result<Option<(u32, u8)>, ValidationError> {
+fn read_tag(input: &mut Input, group: Option<u32>) -> Result<Option<(u32, u8)>, ValidationError> {
     if input.0.is_empty() && group.is_none() {
         return Ok(None);
     }
     let key = input.varint()?;
     match (u32::try_from(key).map_or(0, |key| key >> 3), key as u8 & 7) {
         (number, GROUP_END) if group == Some(number) => Ok(None),
-        (0, _) | (_, GROUP_END | 6 | 7) => Err(fault("has an invalid field tag")),
+        (0, _) | (_, GROUP_END | 6 | 7) => Err(invalid("has an invalid field tag")),
         key => Ok(Some(key)),
     }
 }
@@ -71,36 +73,36 @@ const fn wire_type(shape: Shape) -> u8 {
 }
 
 impl Walk<'_> {
-    fn message(
+    fn check_message(
         &mut self,
         message: &Message,
         input: &mut Input,
         group: Option<u32>,
         depth: usize,
     ) -> Result<(), ValidationError> {
-        let (depth, start) = (deeper(depth)?, *input);
-        self.meter.step(2 + message.required)?;
-        self.load.steps += 20;
-        self.load.bytes += MESSAGE_BYTES;
+        let (depth, start) = (increment_depth(depth)?, *input);
+        self.meter.charge_steps(2 + message.required)?;
+        self.cost.steps += 20;
+        self.cost.bytes += MESSAGE_BYTES;
         let (mut few, mut many) = ([false; 32], Vec::new());
         let seen = few.get_mut(..message.required).unwrap_or_else(|| {
             many.resize(message.required, false);
             &mut many
         });
-        while let Some((number, wire)) = key(input, group)? {
-            self.meter.step(2)?;
-            self.load.steps += 10 + 2 * message.searched;
-            self.load.bytes += 2 * VALUE_BYTES;
+        while let Some((number, wire)) = read_tag(input, group)? {
+            self.meter.charge_steps(2)?;
+            self.cost.steps += 10 + 2 * message.searched;
+            self.cost.bytes += 2 * VALUE_BYTES;
             let Some(field) = message.field(number) else {
                 if !self.allows_unknown {
-                    return Err(fault(format!("has an unknown field with the number {number}")));
+                    return Err(invalid(format!("has an unknown field with the number {number}")));
                 }
                 self.skip(input, (number, wire), depth)?;
                 continue;
             };
             let before = Input(&start.0[..start.0.len() - input.0.len()]);
-            if let Err(violation) = self.field(field, wire, input, depth) {
-                return Err(self.locate(field, wire, before, violation));
+            if let Err(violation) = self.check_field(field, wire, input, depth) {
+                return Err(self.add_field_to_path(field, wire, before, violation));
             }
             if let Some(position) = field.required {
                 seen[position] = true;
@@ -108,12 +110,12 @@ impl Walk<'_> {
         }
         let Some(missing) = seen.iter().position(|is_seen| !is_seen) else { return Ok(()) };
         let field = message.fields.iter().find(|field| field.required == Some(missing));
-        Err(in_field(field.map_or("", |field| &field.name), fault("is required")))
+        Err(in_field(field.map_or("", |field| &field.name), invalid("is required")))
     }
 
     /// Adds a field to an error's path. Its index is derived from the bytes `before` its value.
     #[cold]
-    fn locate(
+    fn add_field_to_path(
         &mut self,
         field: &Field,
         wire: u8,
@@ -122,7 +124,7 @@ impl Walk<'_> {
     ) -> ValidationError {
         if field.is_repeated && wire == wire_type(field.shape) {
             let mut index = 0;
-            while let Ok(Some(key)) = key(&mut before, None) {
+            while let Ok(Some(key)) = read_tag(&mut before, None) {
                 if before.0.is_empty() {
                     violation = in_element(index, violation);
                     break;
@@ -136,7 +138,7 @@ impl Walk<'_> {
         in_field(&field.name, violation)
     }
 
-    fn field(
+    fn check_field(
         &mut self,
         field: &Field,
         wire: u8,
@@ -146,34 +148,34 @@ impl Walk<'_> {
         let (messages, expected) = (&self.table.messages, wire_type(field.shape));
         if wire != expected {
             if wire == DELIMITED && field.is_repeated && expected != GROUP_START {
-                return self.packed(field.shape, Input(input.delimited()?));
+                return self.check_packed(field.shape, Input(input.delimited()?));
             }
-            return Err(fault(format!("has the wire type {wire}, but must have {expected}")));
+            return Err(invalid(format!("has the wire type {wire}, but must have {expected}")));
         }
         match field.shape {
             Shape::Text => utf8(input.delimited()?, self.meter).map(drop),
             Shape::Bytes => input.delimited().map(drop).map_err(ValidationError::from),
             Shape::Message(of) => {
-                self.message(&messages[of], &mut Input(input.delimited()?), None, depth)
+                self.check_message(&messages[of], &mut Input(input.delimited()?), None, depth)
             }
-            Shape::Group(of) => self.message(&messages[of], input, Some(field.number), depth),
-            shape => self.number(shape, input),
+            Shape::Group(of) => self.check_message(&messages[of], input, Some(field.number), depth),
+            shape => self.check_number(shape, input),
         }
     }
 
-    fn packed(&mut self, shape: Shape, mut input: Input) -> Result<(), ValidationError> {
+    fn check_packed(&mut self, shape: Shape, mut input: Input) -> Result<(), ValidationError> {
         while !input.0.is_empty() {
-            self.meter.step(1)?;
-            self.load.steps += 2;
-            self.load.bytes += VALUE_BYTES;
-            self.number(shape, &mut input)?;
+            self.meter.charge_steps(1)?;
+            self.cost.steps += 2;
+            self.cost.bytes += VALUE_BYTES;
+            self.check_number(shape, &mut input)?;
         }
         Ok(())
     }
 
     /// Checks a number's range, since decoders silently truncate it to the type's width.
     #[inline]
-    fn number(&self, shape: Shape, input: &mut Input) -> Result<(), ValidationError> {
+    fn check_number(&self, shape: Shape, input: &mut Input) -> Result<(), ValidationError> {
         let number = match shape {
             Shape::Fixed32 => return input.take(4).map(drop).map_err(ValidationError::from),
             Shape::Fixed64 => return input.take(8).map(drop).map_err(ValidationError::from),
@@ -192,7 +194,7 @@ impl Walk<'_> {
             Shape::ClosedEnum(of)
                 if self.table.enums[of].binary_search(&(number as i32)).is_err() =>
             {
-                Err(fault("is not a value of its enum"))
+                Err(invalid("is not a value of its enum"))
             }
             _ => Ok(()),
         }
@@ -204,17 +206,17 @@ impl Walk<'_> {
         (number, wire): (u32, u8),
         depth: usize,
     ) -> Result<(), ValidationError> {
-        self.meter.step(2)?;
-        self.load.steps += 10;
-        self.load.bytes += 2 * VALUE_BYTES;
+        self.meter.charge_steps(2)?;
+        self.cost.steps += 10;
+        self.cost.bytes += 2 * VALUE_BYTES;
         match wire {
             VARINT => input.varint().map(drop).map_err(ValidationError::from),
             FIXED_64 => input.take(8).map(drop).map_err(ValidationError::from),
             FIXED_32 => input.take(4).map(drop).map_err(ValidationError::from),
             DELIMITED => input.delimited().map(drop).map_err(ValidationError::from),
             _ => {
-                let depth = deeper(depth)?;
-                while let Some(inner) = key(input, Some(number))? {
+                let depth = increment_depth(depth)?;
+                while let Some(inner) = read_tag(input, Some(number))? {
                     self.skip(input, inner, depth)?;
                 }
                 Ok(())

@@ -13,7 +13,7 @@ use broker_config::{SchemaSpec, SparkplugSchema};
 use broker_sql::sparkplug::{self, CERTIFICATES, Fields, Item, Topic, Verb};
 use broker_sql::{Meter, Value};
 
-use self::validate_metric::{Walk, inside};
+use self::validate_metric::{Walk, at_path};
 use crate::format::{CanRead, CompileError, Format, ValidationError};
 
 /// A STATE has two short fields.
@@ -33,8 +33,8 @@ pub(crate) fn is_format(format: &dyn Format) -> bool {
 }
 
 /// Whether a payload may be Sparkplug. A spent budget leaves that open.
-pub(crate) fn is_payload(payload: &[u8], meter: &Meter) -> bool {
-    Sparkplug.fits("", payload, meter) || meter.has_refused()
+pub(crate) fn may_be_sparkplug(payload: &[u8], meter: &Meter) -> bool {
+    Sparkplug.fits("", payload, meter) || meter.was_exceeded()
 }
 
 /// Whether a schema makes the broker Sparkplug Aware for its topics.
@@ -47,18 +47,19 @@ impl Format for Sparkplug {
         // A payload without a topic only has to be well-formed.
         let topic = (!topic.is_empty()).then(|| Topic::parse(topic)).transpose();
         match topic.map_err(|fault| ValidationError::new("the topic", fault))? {
-            Some(Topic::State) => state(payload, meter).map(drop),
-            Some(Topic::Edge { verb, device, .. }) => {
-                edge(payload, Walk { verb: Some(verb), is_node: device.is_none(), meter })
-            }
-            None => edge(payload, Walk { verb: None, is_node: true, meter }),
+            Some(Topic::State) => decode_state(payload, meter).map(drop),
+            Some(Topic::Edge { verb, device, .. }) => validate_edge_payload(
+                payload,
+                Walk { verb: Some(verb), is_node: device.is_none(), meter },
+            ),
+            None => validate_edge_payload(payload, Walk { verb: None, is_node: true, meter }),
         }
     }
 
     fn decode(&self, topic: &str, payload: &[u8], meter: &Meter) -> Result<Value, ValidationError> {
         let topic = topic.strip_prefix(CERTIFICATES).unwrap_or(topic);
         match Topic::parse(topic) {
-            Ok(Topic::State) => return state(payload, meter),
+            Ok(Topic::State) => return decode_state(payload, meter),
             Ok(Topic::Edge { .. }) => self.check(topic, payload, meter)?,
             // A rule may read a payload that came on any topic.
             Err(_) => self.check("", payload, meter)?,
@@ -74,7 +75,7 @@ impl Format for Sparkplug {
 
     fn kept_at(&self, topic: &str) -> Option<String> {
         let topic = Topic::parse(topic).ok()?;
-        matches!(topic, Topic::Edge { verb: Verb::Birth, .. }).then(|| topic.certificate())?
+        matches!(topic, Topic::Edge { verb: Verb::Birth, .. }).then(|| topic.certificate_topic())?
     }
 
     fn reads(&self, writer: &dyn Format) -> CanRead {
@@ -86,14 +87,14 @@ impl Format for Sparkplug {
 }
 
 /// Validates and decodes a host application's STATE.
-fn state(payload: &[u8], meter: &Meter) -> Result<Value, ValidationError> {
+fn decode_state(payload: &[u8], meter: &Meter) -> Result<Value, ValidationError> {
     if payload.len() > STATE_BYTES_MAX {
         return Err(ValidationError::new(
             "",
             format!("of a STATE is longer than {STATE_BYTES_MAX} bytes"),
         ));
     }
-    meter.step(8 * payload.len())?;
+    meter.charge_steps(8 * payload.len())?;
     let Ok(Value::Map(fields)) = Value::from_json(payload) else {
         return Err(ValidationError::new("", "of a STATE is not a JSON object"));
     };
@@ -109,7 +110,7 @@ fn state(payload: &[u8], meter: &Meter) -> Result<Value, ValidationError> {
 }
 
 /// Validates a message from, or a command for, an edge node or device.
-fn edge(payload: &[u8], walk: Walk) -> Result<(), ValidationError> {
+fn validate_edge_payload(payload: &[u8], walk: Walk) -> Result<(), ValidationError> {
     let payload = sparkplug::decompress(payload, walk.meter)?;
     let (mut fields, mut aliases) = (Fields::of(&payload), Vec::new());
     let (mut has_timestamp, mut sequence, mut has_bd_seq, mut count) = (false, None, false, 0);
@@ -125,7 +126,7 @@ fn edge(payload: &[u8], walk: Walk) -> Result<(), ValidationError> {
             }
             ("seq", Item::Number(number)) => sequence = Some(number),
             ("metrics", Item::Message(metric)) => {
-                let metric = inside("metrics", Some(count), walk.metric(metric, false))?;
+                let metric = at_path("metrics", Some(count), walk.check_metric(metric, false))?;
                 has_bd_seq |= metric.name == BIRTH_DEATH_SEQUENCE;
                 if let (Some(alias), Some(Verb::Birth)) = (metric.alias, walk.verb) {
                     walk.meter.push(&mut aliases, (alias, count))?;
@@ -149,7 +150,7 @@ fn edge(payload: &[u8], walk: Walk) -> Result<(), ValidationError> {
     if walk.is_node && matches!(verb, Verb::Birth | Verb::Death) && !has_bd_seq {
         return Err(ValidationError::new("metrics", "has no metric with the name bdSeq"));
     }
-    walk.meter.step(8 * aliases.len())?;
+    walk.meter.charge_steps(8 * aliases.len())?;
     aliases.sort_unstable();
     match aliases.array_windows().find(|[(one, _), (other, _)]| one == other) {
         Some([(_, first), (_, second)]) => Err(ValidationError::new(

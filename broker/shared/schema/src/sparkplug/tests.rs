@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use broker_config::{FailureAction, OnFailure, SchemaVersion};
-use broker_sql::sparkplug::{Arrival, Births, name_aliases};
+use broker_sql::sparkplug::{Arrival, Births, resolve_aliases};
 use broker_sql::{Context, Message, Query};
 use proptest::prelude::*;
 
@@ -190,7 +190,7 @@ fn sparkplug_aliases_get_their_names_from_the_birth_before_them() {
         let metrics =
             r#"{"alias":-1},{"alias":2},{"alias":1},{"alias":1,"name":"own"},{"alias":1}"#;
         let mut value = sparkplug::decode(&with_metrics(sent, metrics), &meter()).unwrap();
-        name_aliases(&mut value, topic, arrival, Some(births), &meter()).unwrap();
+        resolve_aliases(&mut value, topic, arrival, Some(births), &meter()).unwrap();
         let json: serde_json::Value = serde_json::from_str(&value.to_json()).unwrap();
         let metrics = json["metrics"].as_array().unwrap().iter();
         metrics.map(|it| it["name"].as_str().unwrap_or("-")).collect::<Vec<_>>().join(" ")
@@ -226,9 +226,9 @@ fn only_the_broker_stores_sparkplug_births_and_only_delivered_ones() {
         let checks = aware("spBv1.0/plant/#", action, Kept("", Vec::new())).for_topic(topic);
         let message = Message { topic, payload, retain: payload.is_empty(), ..Message::default() };
         let judgement = checks.unwrap().evaluate(&message, &Context::default(), None);
-        assert!(judgement.also.iter().all(|made| made.retain && made.payload == payload));
-        let kept: Vec<_> = judgement.also.into_iter().map(|made| made.topic).collect();
-        (matches!(judgement.verdict, Disposition::Refuse(_)), kept)
+        assert!(judgement.extras.iter().all(|made| made.retain && made.payload == payload));
+        let kept: Vec<_> = judgement.extras.into_iter().map(|made| made.topic).collect();
+        (matches!(judgement.disposition, Disposition::Refuse(_)), kept)
     };
     let (good, bad) = (with_metrics(1, BD_SEQ), with_metrics(1, "{}"));
     for topic in [NBIRTH, DBIRTH] {
@@ -255,15 +255,19 @@ fn a_flagged_behaviour_neither_forges_a_sparkplug_certificate_nor_loses_a_birth(
         aware("spBv1.0/#", FailureAction::Flag, Kept("", vec![])).all()[0].spec().clone();
     spec.behaviour.messages_max = Some(1);
     let schemas = Schemas::new([Arc::new(Schema::compile(&spec).unwrap())]);
-    let (mut habits, payload) = (PublishHistory::new(1), &with_metrics(1, BD_SEQ));
+    let (mut history, payload) = (PublishHistory::new(1), &with_metrics(1, BD_SEQ));
     let certificate = format!("{CERTIFICATES}{NBIRTH}");
     let [first, second, forged] = [NBIRTH, NBIRTH, certificate.as_str()].map(|topic| {
         let message = Message { topic, payload, ..Message::default() };
-        schemas.for_topic(topic).unwrap().evaluate(&message, &Context::default(), Some(&mut habits))
+        schemas.for_topic(topic).unwrap().evaluate(
+            &message,
+            &Context::default(),
+            Some(&mut history),
+        )
     });
-    assert_eq!((first.is_flagged, first.also.len()), (false, 1));
-    assert_eq!((second.is_flagged, second.also.len()), (true, 1));
-    assert!(matches!(forged.verdict, Disposition::Refuse(_)), "{forged:?}");
+    assert_eq!((first.is_flagged, first.extras.len()), (false, 1));
+    assert_eq!((second.is_flagged, second.extras.len()), (true, 1));
+    assert!(matches!(forged.disposition, Disposition::Refuse(_)), "{forged:?}");
 }
 
 #[test]

@@ -33,7 +33,7 @@ pub(super) struct Label<'a> {
 }
 
 /// The fields that may hold a value of a data type. An unknown type has none.
-fn holders(datatype: u64) -> &'static [&'static str] {
+fn value_fields(datatype: u64) -> &'static [&'static str] {
     match datatype {
         1..=3 | 5 | 6 => &["int_value"],
         // The specification puts UInt32 in `int_value`; older encoders use `long_value`.
@@ -53,8 +53,8 @@ fn holders(datatype: u64) -> &'static [&'static str] {
 }
 
 /// Prepends a nested message's name to an error's path.
-pub(super) fn inside<T>(name: &str, index: Option<usize>, checked: Checked<T>) -> Checked<T> {
-    checked.map_err(|ValidationError { field, fault }| {
+pub(super) fn at_path<T>(name: &str, index: Option<usize>, checked: Checked<T>) -> Checked<T> {
+    checked.map_err(|ValidationError { field, problem }| {
         let outer = index.map_or_else(|| name.to_owned(), |index| format!("{name}[{index}]"));
         let field = field.map(|field| match field.len() {
             0 => outer.clone(),
@@ -62,11 +62,11 @@ pub(super) fn inside<T>(name: &str, index: Option<usize>, checked: Checked<T>) -
             FIELD_BYTES_MAX.. => format!("…{field}"),
             _ => format!("{outer}.{field}"),
         });
-        ValidationError { field, fault }
+        ValidationError { field, problem }
     })
 }
 
-fn need(is_true: bool, field: &str, fault: &str) -> Checked {
+fn require(is_true: bool, field: &str, fault: &str) -> Checked {
     if is_true { Ok(()) } else { Err(ValidationError::new(field, fault)) }
 }
 
@@ -79,26 +79,26 @@ impl Walk<'_> {
         if fields.is_empty() {
             return Ok(None);
         }
-        self.meter.step(Fields::STEPS)?;
+        self.meter.charge_steps(Fields::STEPS)?;
         match fields.read() {
             None | Some((_, Item::Unknown(0))) => Err(ValidationError::new(
                 "",
                 "is not Sparkplug B: it is damaged, or nested too deeply",
             )),
             Some(field @ (name, Item::Text(text))) => {
-                self.meter.step(text.len() / 8)?;
-                need(str::from_utf8(text).is_ok(), name, "is not UTF-8").map(|()| Some(field))
+                self.meter.charge_steps(text.len() / 8)?;
+                require(str::from_utf8(text).is_ok(), name, "is not UTF-8").map(|()| Some(field))
             }
             field => Ok(field),
         }
     }
 
     /// Checks that the field `type_field` is known and agrees with the field that has the value.
-    fn typed(self, type_field: &str, datatype: Option<u64>, value: Option<&str>) -> Checked {
+    fn check_type(self, type_field: &str, datatype: Option<u64>, value: Option<&str>) -> Checked {
         let Some(datatype) = datatype else {
-            return need(self.verb != Some(Verb::Birth), type_field, "is missing");
+            return require(self.verb != Some(Verb::Birth), type_field, "is missing");
         };
-        match (holders(datatype), value) {
+        match (value_fields(datatype), value) {
             ([], _) => Err(ValidationError::new(type_field, "is not a Sparkplug B data type")),
             (holders, Some(value)) if !holders.contains(&value) => {
                 let fault = format!("is set, but its {type_field} requires {}", holders[0]);
@@ -109,7 +109,11 @@ impl Walk<'_> {
     }
 
     /// A member of a template's definition needs no value.
-    pub(super) fn metric(self, mut fields: Fields<'_>, is_defining: bool) -> Checked<Label<'_>> {
+    pub(super) fn check_metric(
+        self,
+        mut fields: Fields<'_>,
+        is_defining: bool,
+    ) -> Checked<Label<'_>> {
         let (mut label, mut datatype, mut value, mut is_excused) =
             (Label::default(), None, None, is_defining);
         while let Some((name, item)) = self.next(&mut fields)? {
@@ -127,9 +131,9 @@ impl Walk<'_> {
                     ));
                 }
                 ("template_value", Item::Message(nested)) => {
-                    inside(name, None, self.template(nested, is_defining))?
+                    at_path(name, None, self.check_template(nested, is_defining))?
                 }
-                (_, Item::Message(nested)) => inside(name, None, self.nested(name, nested))?,
+                (_, Item::Message(nested)) => at_path(name, None, self.check_nested(name, nested))?,
                 _ => {}
             }
             if name.ends_with("_value") {
@@ -137,24 +141,24 @@ impl Walk<'_> {
             }
         }
         if label.name.is_empty() {
-            need(self.verb != Some(Verb::Birth), "name", "is missing")?;
-            need(label.alias.is_some(), "", "has neither a name nor an alias")?;
+            require(self.verb != Some(Verb::Birth), "name", "is missing")?;
+            require(label.alias.is_some(), "", "has neither a name nor an alias")?;
         }
-        self.typed("datatype", datatype, value)?;
-        need(value.is_some() || is_excused, "", "has no value, and is_null is not set")?;
+        self.check_type("datatype", datatype, value)?;
+        require(value.is_some() || is_excused, "", "has no value, and is_null is not set")?;
         Ok(label)
     }
 
     /// Validates the nested message in the field `name`.
-    fn nested(self, name: &str, mut fields: Fields) -> Checked {
+    fn check_nested(self, name: &str, mut fields: Fields) -> Checked {
         match name {
-            "properties" | "propertyset_value" | "propertyset" => self.properties(fields),
-            "dataset_value" => self.data_set(fields),
+            "properties" | "propertyset_value" | "propertyset" => self.check_properties(fields),
+            "dataset_value" => self.check_data_set(fields),
 
             _ => {
                 while let Some((name, item)) = self.next(&mut fields)? {
                     if let Item::Message(nested) = item {
-                        inside(name, None, self.nested(name, nested))?;
+                        at_path(name, None, self.check_nested(name, nested))?;
                     }
                 }
                 Ok(())
@@ -162,77 +166,81 @@ impl Walk<'_> {
         }
     }
 
-    fn properties(self, mut fields: Fields) -> Checked {
+    fn check_properties(self, mut fields: Fields) -> Checked {
         let (mut keys, mut values) = (0, 0);
         while let Some(field) = self.next(&mut fields)? {
             match field {
                 ("keys", _) => keys += 1,
                 ("values", Item::Message(value)) => {
-                    inside("values", Some(values), self.value(value, false))?;
+                    at_path("values", Some(values), self.check_value(value, false))?;
                     values += 1;
                 }
                 _ => {}
             }
         }
-        need(keys == values, "", "must have as many values as keys")
+        require(keys == values, "", "must have as many values as keys")
     }
 
     /// Validates a property value, or a template parameter, which requires a name.
-    fn value(self, mut fields: Fields, mut lacks_name: bool) -> Checked {
+    fn check_value(self, mut fields: Fields, mut lacks_name: bool) -> Checked {
         let (mut datatype, mut value) = (None, None);
         while let Some((name, item)) = self.next(&mut fields)? {
             match (name, item) {
                 ("name", _) => lacks_name = false,
                 ("type", Item::Number(number)) => datatype = Some(number),
-                (_, Item::Message(nested)) => inside(name, None, self.nested(name, nested))?,
+                (_, Item::Message(nested)) => at_path(name, None, self.check_nested(name, nested))?,
                 _ => {}
             }
             if name.ends_with("_value") {
                 value = Some(name);
             }
         }
-        need(!lacks_name, "name", "is missing")?;
-        self.typed("type", datatype, value)
+        require(!lacks_name, "name", "is missing")?;
+        self.check_type("type", datatype, value)
     }
 
-    fn data_set(self, fields: Fields) -> Checked {
+    fn check_data_set(self, fields: Fields) -> Checked {
         let (mut head, mut declared, mut columns, mut types) = (fields, None, 0, 0);
         while let Some(field) = self.next(&mut head)? {
             match field {
                 ("num_of_columns", Item::Number(number)) => declared = Some(number),
                 ("columns", _) => columns += 1,
                 ("types", Item::Number(datatype)) => {
-                    inside("types", Some(types), self.typed("", Some(datatype), None))?;
+                    at_path("types", Some(types), self.check_type("", Some(datatype), None))?;
                     types += 1;
                 }
                 _ => {}
             }
         }
-        need(declared == Some(columns as u64), "num_of_columns", "is not the number of columns")?;
-        need(types == columns, "", "must have as many types as columns")?;
+        require(
+            declared == Some(columns as u64),
+            "num_of_columns",
+            "is not the number of columns",
+        )?;
+        require(types == columns, "", "must have as many types as columns")?;
         // The rows may come before the columns.
         let (mut body, mut rows) = (fields, 0);
         while let Some(field) = self.next(&mut body)? {
             if let ("rows", Item::Message(row)) = field {
-                inside("rows", Some(rows), self.row(row, columns))?;
+                at_path("rows", Some(rows), self.check_row(row, columns))?;
                 rows += 1;
             }
         }
         Ok(())
     }
 
-    fn row(self, mut fields: Fields, columns: usize) -> Checked {
+    fn check_row(self, mut fields: Fields, columns: usize) -> Checked {
         let mut count = 0;
         while let Some(field) = self.next(&mut fields)? {
             if let (name, Item::Message(element)) = field {
-                inside(name, Some(count), self.nested(name, element))?;
+                at_path(name, Some(count), self.check_nested(name, element))?;
                 count += 1;
             }
         }
-        need(count == columns, "", "must have one element for each column")
+        require(count == columns, "", "must have one element for each column")
     }
 
-    fn template(self, fields: Fields, is_defining: bool) -> Checked {
+    fn check_template(self, fields: Fields, is_defining: bool) -> Checked {
         let (mut head, mut is_definition, mut has_reference) = (fields, None, false);
         while let Some(field) = self.next(&mut head)? {
             match field {
@@ -244,23 +252,23 @@ impl Walk<'_> {
         let is_definition = is_definition == Some(true);
         if is_definition {
             let may_define = self.is_node && self.verb.is_none_or(|verb| verb == Verb::Birth);
-            need(may_define, "", "is a definition, which only an NBIRTH may have")?;
+            require(may_define, "", "is a definition, which only an NBIRTH may have")?;
         } else {
-            need(has_reference || self.verb != Some(Verb::Birth), "template_ref", "is missing")?;
+            require(has_reference || self.verb != Some(Verb::Birth), "template_ref", "is missing")?;
         }
         let (mut body, mut metrics, mut parameters) = (fields, 0, 0);
         while let Some(field) = self.next(&mut body)? {
             match field {
                 ("metrics", Item::Message(metric)) => {
-                    inside(
+                    at_path(
                         "metrics",
                         Some(metrics),
-                        self.metric(metric, is_definition || is_defining),
+                        self.check_metric(metric, is_definition || is_defining),
                     )?;
                     metrics += 1;
                 }
                 ("parameters", Item::Message(parameter)) => {
-                    inside("parameters", Some(parameters), self.value(parameter, true))?;
+                    at_path("parameters", Some(parameters), self.check_value(parameter, true))?;
                     parameters += 1;
                 }
                 _ => {}

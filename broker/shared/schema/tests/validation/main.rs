@@ -65,21 +65,21 @@ fn evaluate(schemas: &Schemas, message: &Message) -> SchemaReport {
 }
 
 #[track_caller]
-fn made(judgement: SchemaReport) -> OwnedMessage {
-    match judgement.verdict {
+fn made(verdict: SchemaReport) -> OwnedMessage {
+    match verdict.disposition {
         Disposition::Changed(made) => *made,
         other => panic!("{other:?}"),
     }
 }
 
 #[track_caller]
-fn refusal(judgement: SchemaReport) -> String {
-    match judgement.verdict {
+fn refusal(verdict: SchemaReport) -> String {
+    match verdict.disposition {
         Disposition::Refuse(reason) => reason,
         other => panic!("{other:?}"),
     }
 }
 
-fn failed(judgement: &SchemaReport) -> Vec<&str> {
-    judgement.failures.iter().map(|failure| &*failure.name).collect()
+fn failed(verdict: &SchemaReport) -> Vec<&str> {
+    verdict.failures.iter().map(|failure| &*failure.name).collect()
 }

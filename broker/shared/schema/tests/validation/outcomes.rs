@@ -10,11 +10,11 @@ use super::*;
 fn a_valid_message_passes_without_a_second_evaluation() {
     let schemas = set([schema("a", "other", &[UP_TO_200]), schema("b", "in/+", &[UP_TO_200])]);
     let checks = schemas.for_topic("in/1").unwrap();
-    let glance = CheckInput { topic: "in/1", payload: GOOD.as_bytes(), ..CheckInput::default() };
-    let exam = checks.examine(glance, None);
+    let input = CheckInput { topic: "in/1", payload: GOOD.as_bytes(), ..CheckInput::default() };
+    let exam = checks.validate(input, None);
     assert!(exam.is_clean() && exam.steps() > 0);
     assert_eq!(exam.passed(), [Passed { schema: 1, version: Some(1) }]);
-    assert!(!checks.examine(CheckInput { payload: HOT.as_bytes(), ..glance }, None).is_clean());
+    assert!(!checks.validate(CheckInput { payload: HOT.as_bytes(), ..input }, None).is_clean());
     assert!(schemas.for_topic("in").is_none());
     assert!(set([schema("a", "#", &[UP_TO_200])]).for_topic("$aws/x").is_none());
 }
@@ -24,8 +24,8 @@ fn each_action_has_its_verdict() {
     let reason = format!("schema s: {TOO_HOT}");
     let hot = Message { retain: true, ..message("in", HOT) };
     let by = |on_failure: &str| evaluate(&set([schema("s", "in", &[UP_TO_200, on_failure])]), &hot);
-    assert_eq!(by("").verdict, Disposition::Refuse(reason.clone()));
-    assert_eq!(by(&action("disconnect")).verdict, Disposition::Disconnect(reason.clone()));
+    assert_eq!(by("").disposition, Disposition::Refuse(reason.clone()));
+    assert_eq!(by(&action("disconnect")).disposition, Disposition::Disconnect(reason.clone()));
 
     assert!(by(&action("flag")).is_flagged);
     let flagged = made(by(&action("flag")));
@@ -52,17 +52,17 @@ fn all_failures_count_in_the_order_of_names_and_the_first_of_the_strictest_decid
         spec.topics.push("#".to_owned());
         Schema::compile(&spec).unwrap()
     }));
-    let judgement = evaluate(&schemas, &message("in", HOT));
-    assert_eq!(failed(&judgement), names);
-    assert!(judgement.failures.iter().all(|failure| failure.outcome == SchemaOutcome::Refused));
-    assert_eq!(refusal(judgement), format!("schema s30: {TOO_HOT}"));
+    let verdict = evaluate(&schemas, &message("in", HOT));
+    assert_eq!(failed(&verdict), names);
+    assert!(verdict.failures.iter().all(|failure| failure.outcome == SchemaOutcome::Refused));
+    assert_eq!(refusal(verdict), format!("schema s30: {TOO_HOT}"));
 }
 
 #[test]
 fn an_empty_retained_payload_passes_untouched() {
     let schemas = set([schema("s", "in", &[UP_TO_200, &sql("SELECT 1 AS a")])]);
-    let judgement = evaluate(&schemas, &Message { retain: true, ..message("in", "") });
-    assert_eq!((judgement.verdict, judgement.passed), (Disposition::Pass, vec![]));
+    let verdict = evaluate(&schemas, &Message { retain: true, ..message("in", "") });
+    assert_eq!((verdict.disposition, verdict.passed), (Disposition::Pass, vec![]));
     refusal(evaluate(&schemas, &message("in", "")));
 }
 

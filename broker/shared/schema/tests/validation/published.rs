@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use broker_config::SchemaSpec;
-use broker_schema::{Schema, Schemas, fill};
+use broker_schema::{Schema, Schemas, inline_file};
 use broker_sql::sparkplug::Arrival;
 use broker_sql::{CodecCall, Codecs, Meter};
 use flate2::write::{GzEncoder, ZlibEncoder};
@@ -26,7 +26,7 @@ fn compile(
             .iter()
             .find(|(name, _)| std::path::absolute(path).ok() == std::path::absolute(name).ok())
     };
-    fill(&mut spec.versions[0], &|path| find(path).is_some(), &mut |path| {
+    inline_file(&mut spec.versions[0], &|path| find(path).is_some(), &mut |path| {
         Ok(find(path).unwrap().1.clone().into())
     })?;
     Ok(Schemas::new([Arc::new(Schema::compile(&spec).map_err(|error| error.to_string())?)]))
@@ -204,7 +204,7 @@ fn cbor_is_validated_decoded_and_encoded() {
         arrival: Arrival::Now,
         message: None,
         topic: TOPIC,
-        meter: &Meter::for_gate(0),
+        meter: &Meter::for_checks(0),
     };
     let encoded = schemas.encode(&call, &schemas.decode(TOPIC, payload).unwrap().value).unwrap();
     assert_eq!(decode(&schemas, encoded), decode(&schemas, payload));
@@ -278,7 +278,7 @@ fn active_avro_versions_that_read_the_same_bytes_differently_are_reported() {
         )
         .unwrap();
         assert_eq!(
-            Schema::compile(&spec).unwrap().compatibility(None).unwrap().len(),
+            Schema::compile(&spec).unwrap().check_compat(None).unwrap().len(),
             count,
             "{names}"
         );
@@ -322,7 +322,7 @@ fn a_descriptor_set_that_the_compiler_cannot_handle_is_refused() {
 #[test]
 fn a_number_that_a_float_would_round_is_encoded_as_a_double() {
     let union = json!({"avro": {"source": r#"["null", "float", "double"]"#}});
-    let meter = &Meter::for_gate(0);
+    let meter = &Meter::for_checks(0);
     let call = CodecCall { schema: "s", arrival: Arrival::Now, message: None, topic: TOPIC, meter };
     for schemas in
         [compile(union, json!({}), &[]).unwrap(), inline(json!({}), json!({"encoding": "cbor"}))]
@@ -340,7 +340,7 @@ fn the_default_of_a_union_is_written_as_its_first_branch() {
     let source =
         r#"{type: record, name: R, fields: [{name: a, type: [double, long], default: 1}]}"#;
     let schemas = compile(json!({"avro": {"source": source}}), json!({}), &[]).unwrap();
-    let meter = &Meter::for_gate(0);
+    let meter = &Meter::for_checks(0);
     let call = CodecCall { schema: "s", arrival: Arrival::Now, message: None, topic: TOPIC, meter };
     let encoded = schemas.encode(&call, &broker_sql::Value::from_json(b"{}").unwrap()).unwrap();
     assert_eq!(encoded, [&[0][..], &1f64.to_le_bytes()].concat());

@@ -10,11 +10,11 @@ fn transformed(text: &str, message: &Message) -> SchemaReport {
 
 #[test]
 fn the_row_becomes_the_payload_and_is_not_checked_again() {
-    let judgement = transformed("SELECT payload.t * 100 AS t", &message("in", GOOD));
-    assert_eq!(judgement.passed.len(), 1);
-    assert_eq!(made(judgement).payload, br#"{"t":2000}"#);
+    let verdict = transformed("SELECT payload.t * 100 AS t", &message("in", GOOD));
+    assert_eq!(verdict.passed.len(), 1);
+    assert_eq!(made(verdict).payload, br#"{"t":2000}"#);
     let rejected = transformed("SELECT 1 AS a WHERE payload.t > 20", &message("in", GOOD));
-    assert_eq!(rejected.verdict, Disposition::Pass);
+    assert_eq!(rejected.disposition, Disposition::Pass);
     refusal(transformed("SELECT 1 AS t", &message("in", HOT)));
 }
 
@@ -58,9 +58,9 @@ fn an_error_or_a_value_that_no_packet_can_carry_is_a_failure_of_the_schema() {
         ("pad('', 70000) AS mqtt.correlation_data", "65535"),
     ];
     for (column, words) in cases {
-        let judgement = transformed(&format!("SELECT {column}"), &message("in", GOOD));
-        assert_eq!(judgement.passed, []);
-        let reason = refusal(judgement);
+        let verdict = transformed(&format!("SELECT {column}"), &message("in", GOOD));
+        assert_eq!(verdict.passed, []);
+        let reason = refusal(verdict);
         assert!(reason.contains(words), "{column}: {reason}");
     }
 }
@@ -84,9 +84,9 @@ fn a_moved_message_must_pass_the_schemas_of_its_new_topic_which_do_not_transform
     let moving = schema("a", "in", &[&sql("SELECT payload.t * 2 AS t, 'out' AS mqtt.topic")]);
     let schemas =
         set([moving, schema("b", "out", &[UP_TO_200, &sql("SELECT 0 AS t"), &divert("bad")])]);
-    let judgement = evaluate(&schemas, &message("in", GOOD));
-    assert_eq!(judgement.passed.len(), 2);
-    assert_eq!(made(judgement).payload, br#"{"t":40}"#);
+    let verdict = evaluate(&schemas, &message("in", GOOD));
+    assert_eq!(verdict.passed.len(), 2);
+    assert_eq!(made(verdict).payload, br#"{"t":40}"#);
     let reason = refusal(evaluate(&schemas, &message("in", r#"{"t":150}"#)));
     assert_eq!(reason, format!("schema b: {TOO_HOT}"));
 }
@@ -128,7 +128,7 @@ fn the_deepest_transformation_fits_the_stack_of_a_worker() {
         let deepest = depths.find_map(|spec| Schema::compile(&spec).ok()).unwrap();
         let (schemas, payload) =
             (set([deepest, schema("deep", "other", &[endless])]), payload.clone());
-        let work = move || evaluate(&schemas, &message("in", &payload)).verdict;
+        let work = move || evaluate(&schemas, &message("in", &payload)).disposition;
         // The rest of 2 MiB is for the worker's own calls.
         let thread = std::thread::Builder::new().stack_size(3 << 19).spawn(work).unwrap();
         assert_ne!(thread.join().unwrap(), Disposition::Pass);

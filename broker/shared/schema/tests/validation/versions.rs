@@ -16,7 +16,7 @@ fn a_message_counts_for_the_highest_active_version_that_it_fits() {
     let schema = versioned("none", &[(2, 20), (3, 10), (1, 30)]);
     let fits = |schema: &Schema, payload: &str| schema.check("in", payload.as_bytes());
     assert_eq!(["5", "15", "25"].map(|it| fits(&schema, it).unwrap()), [Some(3), Some(2), Some(1)]);
-    assert!(fits(&schema, "35").unwrap_err().fault.ends_with(" 10"));
+    assert!(fits(&schema, "35").unwrap_err().problem.ends_with(" 10"));
 
     let mut spec = schema.spec().clone();
     spec.versions[2].retired = true;
@@ -45,15 +45,14 @@ fn an_old_device_gets_the_reason_of_its_own_version() {
 #[test]
 fn each_compatibility_level_checks_its_direction() {
     let levels = ["none", "backward", "forward", "full"];
-    let accepts = |new| {
-        levels.map(|level| versioned(level, &[(1, 20), (2, new)]).compatibility(None).is_ok())
-    };
+    let accepts =
+        |new| levels.map(|level| versioned(level, &[(1, 20), (2, new)]).check_compat(None).is_ok());
     assert_eq!(accepts(20), [true; 4]);
     assert_eq!(accepts(30), [true, true, false, false]);
     assert_eq!(accepts(10), [true, false, true, false]);
 
     let error =
-        versioned("backward", &[(2, 10), (1, 20)]).compatibility(None).unwrap_err().to_string();
+        versioned("backward", &[(2, 10), (1, 20)]).check_compat(None).unwrap_err().to_string();
     let start = "versions[0].json_schema: version 2 is not backward compatible with version 1: ";
     assert!(error.starts_with(start) && error.contains("maximum"), "{error}");
 }
@@ -69,7 +68,7 @@ fn only_a_transitive_level_checks_beyond_the_adjacent_version() {
     for way in ["backward", "forward", "full"] {
         let with = |level: &str| {
             let schema = schema("s", "in", &[&format!("compatibility = {level:?}"), &tables]);
-            schema.compatibility(None).err().map(|error| error.to_string()).unwrap_or_default()
+            schema.check_compat(None).err().map(|error| error.to_string()).unwrap_or_default()
         };
         assert!(!with(way).contains("with version 1"), "{}", with(way));
         let error = with(&format!("{way}_transitive"));
@@ -81,7 +80,7 @@ fn only_a_transitive_level_checks_beyond_the_adjacent_version() {
 fn a_new_version_number_is_compared_with_the_active_schema_and_a_correction_is_not() {
     let in_effect = versioned("backward", &[(5, 20)]);
     let accepts =
-        |versions: &[_]| versioned("backward", versions).compatibility(Some(&in_effect)).is_ok();
+        |versions: &[_]| versioned("backward", versions).check_compat(Some(&in_effect)).is_ok();
     assert!(accepts(&[(5, 10)]) && accepts(&[(6, 30)]) && accepts(&[(4, 10), (5, 20)]));
     assert!(!accepts(&[(6, 10)]), "the edit removes the old version");
     assert!(!accepts(&[(5, 10), (6, 10)]), "the edit corrects it");
@@ -94,7 +93,7 @@ fn a_misspelt_keyword_of_an_active_version_is_a_warning_at_every_level() {
         { version = 1, json_schema.source = 'maximun: 1', retired = true }, \
         { version = 2, json_schema.source = 'maximun: 1' }]";
     for level in ["compatibility = 'none'", "compatibility = 'full'"] {
-        let warnings = schema("s", "in", &[level, versions]).compatibility(None).unwrap();
+        let warnings = schema("s", "in", &[level, versions]).check_compat(None).unwrap();
         let [warning] = warnings.try_into().unwrap();
         assert!(warning.starts_with("version 2: maximun is not a keyword"), "{warning}");
     }
@@ -105,6 +104,6 @@ fn a_change_that_only_may_break_a_reader_is_a_warning() {
     let versions = "versions = [\
         { version = 1, json_schema.source = 'type: object' }, \
         { version = 2, json_schema.source = '{type: object, properties: {unit: {type: string}}}' }]";
-    let [warning] = schema("s", "in", &[versions]).compatibility(None).unwrap().try_into().unwrap();
+    let [warning] = schema("s", "in", &[versions]).check_compat(None).unwrap().try_into().unwrap();
     assert!(warning.starts_with("version 2 may not be backward compatible with version 1"));
 }

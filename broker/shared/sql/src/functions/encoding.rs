@@ -10,7 +10,7 @@ use flate2::{Compression, GzBuilder};
 use lz4_flex::frame::{BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
 use sha2::{Digest, Sha256};
 
-use super::{Call, Cost, Function, Options, function, own};
+use super::{Call, Cost, Function, Options, function, metered};
 use crate::error::{Result, fail};
 use crate::limits::check_length;
 use crate::{Value, json};
@@ -48,21 +48,21 @@ pub(super) const TABLE: &[Function] = &[
     function("sha", 1..=1, |call| Ok(hash("sha", call.bytes(0)?))),
     function("sha256", 1..=1, |call| Ok(hash("sha256", call.bytes(0)?))),
     function("hash", 2..=2, |call| Ok(hash(call.text(0)?, call.bytes(1)?)))
-        .options(&[(0, HASHES)])
-        .costs(Cost { bytes: 0, steps: 2 }),
+        .with_options(&[(0, HASHES)])
+        .with_cost(Cost { bytes: 0, steps: 2 }),
     function("hash_to_range", 3..=3, |call| to_range(call, Some(&Sha256::digest(call.bytes(0)?)))),
     function("map_to_range", 3..=3, |call| to_range(call, call.value(0).as_bytes()))
-        .costs(Cost::CONVERT),
+        .with_cost(Cost::CONVERT),
     function("base64_encode", 1..=3, |call| Ok(base64(call).encode(call.bytes(0)?).into()))
-        .options(BASE64),
+        .with_options(BASE64),
     function("base64_decode", 1..=3, base64_decode)
-        .options(BASE64)
-        .costs(Cost { bytes: 4, steps: 2 }),
-    own("json_encode", 1..=1, |call| call.written(|out| json::write(call.value(0), out))),
-    own("json_decode", 1..=1, |call| call.json(0)),
+        .with_options(BASE64)
+        .with_cost(Cost { bytes: 4, steps: 2 }),
+    metered("json_encode", 1..=1, |call| call.build_string(|out| json::write(call.value(0), out))),
+    metered("json_decode", 1..=1, |call| call.json(0)),
     function("bin2hexstr", 1..=2, |call| upper_hex(call, call.text_or(1, "")?))
-        .costs(Cost::CONVERT),
-    function("sqlserver_bin2hexstr", 1..=1, |call| upper_hex(call, "0x")).costs(Cost::CONVERT),
+        .with_cost(Cost::CONVERT),
+    function("sqlserver_bin2hexstr", 1..=1, |call| upper_hex(call, "0x")).with_cost(Cost::CONVERT),
     function("hexstr2bin", 1..=2, |call| {
         let digits = call.text(0)?.strip_prefix(call.text_or(1, "")?);
         digits
@@ -70,33 +70,33 @@ pub(super) const TABLE: &[Function] = &[
             .map_or_else(|| fail("the string is not hexadecimal"), Ok)
     }),
     function("gzip", 1..=1, |call| {
-        drain(call, STATE_BYTES, || {
+        read_to_end(call, STATE_BYTES, || {
             Ok(GzBuilder::new().operating_system(UNIX).buf_read(call.bytes(0)?, LEVEL))
         })
     })
-    .costs(DEFLATE),
+    .with_cost(DEFLATE),
     function("gunzip", 1..=1, |call| {
-        drain(call, STATE_BYTES / 8, || Ok(MultiGzDecoder::new(call.bytes(0)?)))
+        read_to_end(call, STATE_BYTES / 8, || Ok(MultiGzDecoder::new(call.bytes(0)?)))
     })
-    .costs(INFLATE),
+    .with_cost(INFLATE),
     function("zip", 1..=1, |call| {
-        drain(call, STATE_BYTES, || Ok(DeflateEncoder::new(call.bytes(0)?, LEVEL)))
+        read_to_end(call, STATE_BYTES, || Ok(DeflateEncoder::new(call.bytes(0)?, LEVEL)))
     })
-    .costs(DEFLATE),
+    .with_cost(DEFLATE),
     function("unzip", 1..=1, |call| {
-        drain(call, STATE_BYTES / 8, || Ok(DeflateDecoder::new(call.bytes(0)?)))
+        read_to_end(call, STATE_BYTES / 8, || Ok(DeflateDecoder::new(call.bytes(0)?)))
     })
-    .costs(INFLATE),
+    .with_cost(INFLATE),
     function("zip_compress", 1..=1, |call| {
-        drain(call, STATE_BYTES, || Ok(ZlibEncoder::new(call.bytes(0)?, LEVEL)))
+        read_to_end(call, STATE_BYTES, || Ok(ZlibEncoder::new(call.bytes(0)?, LEVEL)))
     })
-    .costs(DEFLATE),
+    .with_cost(DEFLATE),
     function("zip_uncompress", 1..=1, |call| {
-        drain(call, STATE_BYTES / 8, || Ok(ZlibDecoder::new(call.bytes(0)?)))
+        read_to_end(call, STATE_BYTES / 8, || Ok(ZlibDecoder::new(call.bytes(0)?)))
     })
-    .costs(INFLATE),
-    function("lz4_compress", 1..=1, lz4_compress).costs(Cost { bytes: 4, steps: 2 }),
-    function("lz4_uncompress", 1..=1, lz4_uncompress).costs(Cost { bytes: 0, steps: 2 }),
+    .with_cost(INFLATE),
+    function("lz4_compress", 1..=1, lz4_compress).with_cost(Cost { bytes: 4, steps: 2 }),
+    function("lz4_uncompress", 1..=1, lz4_uncompress).with_cost(Cost { bytes: 0, steps: 2 }),
 ];
 
 fn upper_hex(call: &Call, prefix: &str) -> Result<Value> {
@@ -142,7 +142,7 @@ fn to_range(call: &Call, number: Option<&[u8]>) -> Result<Value> {
 }
 
 fn base64(call: &Call) -> GeneralPurpose {
-    let has = |option| call.is(1, option) || call.is(2, option);
+    let has = |option| call.is_option(1, option) || call.is_option(2, option);
     let config = GeneralPurposeConfig::new()
         .with_encode_padding(!has("no_padding"))
         .with_decode_padding_mode(DecodePaddingMode::Indifferent);
@@ -158,18 +158,22 @@ fn base64_decode(call: &Call) -> Result<Value> {
 }
 
 /// Reads a reader to the end. `state_bytes` is the reader's own memory use.
-fn drain<R: Read>(call: &Call, state_bytes: usize, open: impl Fn() -> Result<R>) -> Result<Value> {
-    call.meter.hold(state_bytes)?;
-    call.meter.step(state_bytes / 64)?;
+fn read_to_end<R: Read>(
+    call: &Call,
+    state_bytes: usize,
+    open: impl Fn() -> Result<R>,
+) -> Result<Value> {
+    call.meter.charge_memory(state_bytes)?;
+    call.meter.charge_steps(state_bytes / 64)?;
     let (mut reader, mut chunk) = (open()?, [0; 8 << 10]);
-    let drained = call.written(|out| {
+    let drained = call.build_string(|out| {
         loop {
             let read = reader.read(&mut chunk);
             match read.or_else(|_| fail("the data is damaged, or in another format"))? {
                 0 => return Ok(()),
                 length => {
                     check_length(out.bytes.len() + length)?;
-                    call.meter.step(length / 2)?;
+                    call.meter.charge_steps(length / 2)?;
                     out.push(&chunk[..length])?;
                 }
             }
@@ -192,13 +196,13 @@ fn lz4_uncompress(call: &Call) -> Result<Value> {
         [0x02, 0x21, 0x4c, 0x18, ..] => 8 << 20,
         _ => 0,
     };
-    drain(call, lz4_bytes(block_bytes), || Ok(FrameDecoder::new(frame)))
+    read_to_end(call, lz4_bytes(block_bytes), || Ok(FrameDecoder::new(frame)))
 }
 
 fn lz4_compress(call: &Call) -> Result<Value> {
     const BLOCK_BYTES: usize = 64 << 10;
-    call.meter.afford(lz4_bytes(BLOCK_BYTES) + 4 * call.bytes(0)?.len())?;
-    call.meter.step(BLOCK_BYTES / 64)?;
+    call.meter.check_fits(lz4_bytes(BLOCK_BYTES) + 4 * call.bytes(0)?.len())?;
+    call.meter.charge_steps(BLOCK_BYTES / 64)?;
     let blocks = FrameInfo::new().block_size(BlockSize::Max64KB);
     let mut encoder = FrameEncoder::with_frame_info(blocks, Vec::new());
     let frame = encoder.write_all(call.bytes(0)?).and_then(|()| Ok(encoder.finish()?));

@@ -1,13 +1,17 @@
 //! SQL maths and random value functions.
 
-use super::{Call, Function, function, own};
+use super::{Call, Function, function, metered};
 use crate::error::Result;
 use crate::operator::Operator;
 use crate::{Value, number};
 
 pub(super) const TABLE: &[Function] = &[
-    own("div", 2..=2, |call| Operator::Quotient.apply(call.value(0), call.value(1), call.meter)),
-    own("mod", 2..=2, |call| Operator::Remainder.apply(call.value(0), call.value(1), call.meter)),
+    metered("div", 2..=2, |call| {
+        Operator::Quotient.apply(call.value(0), call.value(1), call.meter)
+    }),
+    metered("mod", 2..=2, |call| {
+        Operator::Remainder.apply(call.value(0), call.value(1), call.meter)
+    }),
     function("abs", 1..=1, abs),
     function("ceil", 1..=1, |call| number::rounded(call.value(0), f64::ceil)),
     function("floor", 1..=1, |call| number::rounded(call.value(0), f64::floor)),
@@ -33,7 +37,7 @@ pub(super) const TABLE: &[Function] = &[
     function("power", 2..=2, |call| Value::float(call.float(0)?.powf(call.float(1)?))),
     function("fmod", 2..=2, |call| Value::float(call.float(0)? % call.float(1)?)),
     function("random", 0..=0, |call| {
-        Value::float((call.input.draw() % (1 << 53)) as f64 / 2f64.powi(53))
+        Value::float((call.input.random_bits() % (1 << 53)) as f64 / 2f64.powi(53))
     }),
     function("uuid_v4", 0..=0, |call| Ok(uuid(call, "-"))),
     function("uuid_v4_no_hyphen", 0..=0, |call| Ok(uuid(call, ""))),
@@ -48,7 +52,7 @@ fn abs(call: &Call) -> Result<Value> {
 }
 
 fn uuid(call: &Call, hyphen: &str) -> Value {
-    uuid_text(call.input.draw(), 4, hyphen).into()
+    uuid_text(call.input.random_bits(), 4, hyphen).into()
 }
 
 /// Formats `bits` as a UUID with this version and the RFC 9562 variant.

@@ -16,7 +16,7 @@ mod types;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use crate::error::{Result, brief, fail, nearest};
+use crate::error::{Result, closest_name, excerpt, fail};
 use crate::input::Input;
 use crate::meter::{Buffer, Meter};
 use crate::pcre::Pcre;
@@ -101,8 +101,8 @@ const fn function(name: &'static str, arguments: RangeInclusive<usize>, run: Run
 }
 
 /// Declares a function that charges the meter itself.
-const fn own(name: &'static str, arguments: RangeInclusive<usize>, run: Run) -> Function {
-    function(name, arguments, run).costs(Cost { bytes: 0, steps: 0 })
+const fn metered(name: &'static str, arguments: RangeInclusive<usize>, run: Run) -> Function {
+    function(name, arguments, run).with_cost(Cost { bytes: 0, steps: 0 })
 }
 
 /// The names of all built-in functions.
@@ -111,23 +111,23 @@ pub fn function_names() -> impl Iterator<Item = &'static str> {
 }
 
 impl Function {
-    const fn options(self, options: Options) -> Self {
+    const fn with_options(self, options: Options) -> Self {
         Self { options, ..self }
     }
 
-    const fn costs(self, cost: Cost) -> Self {
+    const fn with_cost(self, cost: Cost) -> Self {
         Self { cost, ..self }
     }
 
-    const fn compiles(self, index: usize, compile: Compile) -> Self {
+    const fn with_compiler(self, index: usize, compile: Compile) -> Self {
         Self { compile: Some((index, compile)), ..self }
     }
 
     pub(crate) fn find(name: &str) -> Result<&'static Self, String> {
-        let name = brief(name).to_ascii_lowercase();
+        let name = excerpt(name).to_ascii_lowercase();
         TABLES.into_iter().flatten().find(|function| function.name == name).ok_or_else(|| {
             let absent = ABSENT.iter().find(|(start, _)| name.starts_with(start));
-            match (absent, nearest(&name, function_names())) {
+            match (absent, closest_name(&name, function_names())) {
                 (Some((_, why)), _) => format!("`{name}` is not supported: {why}"),
                 (_, Some(near)) => format!("there is no function `{name}`; did you mean `{near}`?"),
                 _ => {
@@ -147,7 +147,7 @@ impl Function {
         matches!(self.name, "spb_decode" | "sparkplug_decode")
     }
 
-    pub(crate) fn check_count(&self, count: usize) -> Result<(), String> {
+    pub(crate) fn check_arity(&self, count: usize) -> Result<(), String> {
         let wanted = match self.arguments.clone().into_inner() {
             _ if self.arguments.contains(&count) => return Ok(()),
             (1, 1) => "1 argument".into(),
@@ -191,16 +191,17 @@ impl Function {
             for (index, argument) in arguments.iter().enumerate() {
                 self.check_option(index, argument)?;
             }
-            meter.afford(bytes * self.cost.bytes)?;
-            meter.step(CALL_STEPS + bytes * self.cost.steps)?;
+            meter.check_fits(bytes * self.cost.bytes)?;
+            meter.charge_steps(CALL_STEPS + bytes * self.cost.steps)?;
             match (self.run)(&Call { arguments, prepared, input, meter })? {
                 // Arrays, maps and shared strings have already been charged.
-                result if result.is_new_text() => meter.made(result),
-                result => meter.read(result),
+                result if result.is_unshared_text() => meter.charge_new(result),
+                result => meter.charge_read(result),
             }
         };
-        run()
-            .or_else(|error: crate::EvalError| fail(error.message().at(format!("{}()", self.name))))
+        run().or_else(|error: crate::EvalError| {
+            fail(error.message().prefixed_with(format!("{}()", self.name)))
+        })
     }
 }
 
@@ -213,7 +214,7 @@ struct Call<'a> {
 }
 
 impl Call<'_> {
-    fn has(&self, index: usize) -> bool {
+    fn has_argument(&self, index: usize) -> bool {
         index < self.arguments.len()
     }
 
@@ -222,18 +223,18 @@ impl Call<'_> {
     }
 
     /// Builds a string with `write`.
-    fn written(&self, write: impl FnOnce(&mut Buffer) -> Result<()>) -> Result<Value> {
+    fn build_string(&self, write: impl FnOnce(&mut Buffer) -> Result<()>) -> Result<Value> {
         let mut out = self.meter.buffer();
         write(&mut out)?;
         out.to_value()
     }
 
     /// Builds an array from existing values.
-    fn list<'v>(&self, items: impl Iterator<Item = &'v Value>) -> Result<Value> {
+    fn build_array<'v>(&self, items: impl Iterator<Item = &'v Value>) -> Result<Value> {
         self.meter.array(items.cloned().map(Ok))
     }
 
-    fn wrong<T>(&self, index: usize, wanted: &str) -> Result<T> {
+    fn wrong_argument<T>(&self, index: usize, wanted: &str) -> Result<T> {
         fail(format!(
             "argument {} must be {wanted}, but is {}",
             index + 1,
@@ -242,33 +243,34 @@ impl Call<'_> {
     }
 
     fn text(&self, index: usize) -> Result<&str> {
-        self.value(index).as_str().map_or_else(|| self.wrong(index, "a string"), Ok)
+        self.value(index).as_str().map_or_else(|| self.wrong_argument(index, "a string"), Ok)
     }
 
     fn text_or(&self, index: usize, default: &'static str) -> Result<&str> {
-        if self.has(index) { self.text(index) } else { Ok(default) }
+        if self.has_argument(index) { self.text(index) } else { Ok(default) }
     }
 
-    fn is(&self, index: usize, option: &str) -> bool {
+    fn is_option(&self, index: usize, option: &str) -> bool {
         self.value(index).as_str() == Some(option)
     }
 
     fn bytes(&self, index: usize) -> Result<&[u8]> {
         self.value(index)
             .as_bytes()
-            .map_or_else(|| self.wrong(index, "a string or binary data"), Ok)
+            .map_or_else(|| self.wrong_argument(index, "a string or binary data"), Ok)
     }
 
     fn float(&self, index: usize) -> Result<f64> {
-        number::approximate(self.value(index)).map_or_else(|| self.wrong(index, "a number"), Ok)
+        number::to_nearest_f64(self.value(index))
+            .map_or_else(|| self.wrong_argument(index, "a number"), Ok)
     }
 
     fn integer(&self, index: usize) -> Result<i128> {
         let value = self.value(index);
         if number::is_integer(value) {
-            number::exact(value)
+            number::to_i128(value)
         } else {
-            self.wrong(index, "an integer")
+            self.wrong_argument(index, "an integer")
         }
     }
 
@@ -278,37 +280,37 @@ impl Call<'_> {
     }
 
     /// Converts a 1-based position argument to a 0-based index.
-    fn before(&self, index: usize) -> Result<usize> {
+    fn zero_based_index(&self, index: usize) -> Result<usize> {
         self.count(index)?.checked_sub(1).map_or_else(|| fail("positions start at 1"), Ok)
     }
 
     /// An argument, parsed if it is a JSON string.
-    fn opened(&self, index: usize) -> Result<Value> {
-        self.input.walker().open(self.value(index))
+    fn parsed_argument(&self, index: usize) -> Result<Value> {
+        self.input.walker().parse_if_json(self.value(index))
     }
 
     /// Parses a string argument that must be JSON.
     fn json(&self, index: usize) -> Result<Value> {
-        match self.input.reading.json_of(self.value(index)) {
+        match self.input.shared.json_of(self.value(index)) {
             Some(json) => json.cloned(),
             None => json::read(self.bytes(index)?, self.meter),
         }
     }
 
     fn array(&self, index: usize) -> Result<Arc<Vec<Value>>> {
-        match self.opened(index)? {
+        match self.parsed_argument(index)? {
             Value::Array(items) => Ok(items),
-            _ => self.wrong(index, "an array"),
+            _ => self.wrong_argument(index, "an array"),
         }
     }
 
     fn map(&self, index: usize) -> Result<Arc<Map>> {
-        match self.opened(index)? {
+        match self.parsed_argument(index)? {
             Value::Map(map) => Ok(map),
             Value::Array(items) if items.is_empty() => {
                 self.meter.allocate(size_of::<Map>()).map(|()| Arc::default())
             }
-            _ => self.wrong(index, "a map"),
+            _ => self.wrong_argument(index, "a map"),
         }
     }
 }

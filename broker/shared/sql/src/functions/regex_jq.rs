@@ -1,6 +1,6 @@
 //! SQL functions for regular expressions and jq programs.
 
-use super::{Call, Function, Prepared, own};
+use super::{Call, Function, Prepared, metered};
 use crate::Value;
 use crate::error::{Result, fail};
 use crate::jq::Program;
@@ -9,23 +9,23 @@ use crate::meter::{Buffer, Meter};
 use crate::pcre::{Match, Pcre};
 
 pub(super) const TABLE: &[Function] = &[
-    own("regex_match", 2..=2, |call| {
+    metered("regex_match", 2..=2, |call| {
         with_pattern(call, |pattern| Ok(pattern.is_match(call.bytes(0)?, call.meter)?.into()))
     })
-    .compiles(1, prepare),
-    own("regex_replace", 3..=3, |call| with_pattern(call, |pattern| replace(call, pattern)))
-        .compiles(1, prepare),
-    own("regex_extract", 2..=2, |call| with_pattern(call, |pattern| extract(call, pattern)))
-        .compiles(1, prepare),
+    .with_compiler(1, prepare),
+    metered("regex_replace", 3..=3, |call| with_pattern(call, |pattern| replace(call, pattern)))
+        .with_compiler(1, prepare),
+    metered("regex_extract", 2..=2, |call| with_pattern(call, |pattern| extract(call, pattern)))
+        .with_compiler(1, prepare),
     // The third argument is EMQX's timeout. The meter replaces it.
-    own("jq", 2..=3, jq).compiles(0, |code| match code.and_then(Value::as_str) {
+    metered("jq", 2..=3, jq).with_compiler(0, |code| match code.and_then(Value::as_str) {
         Some(code) => Ok(Prepared::Jq(Program::compile(code)?.into())),
         None => fail("write the jq program as one string in quotes"),
     }),
 ];
 
 fn jq(call: &Call) -> Result<Value> {
-    let Prepared::Jq(program) = call.prepared else { return call.wrong(0, "a constant") };
+    let Prepared::Jq(program) = call.prepared else { return call.wrong_argument(0, "a constant") };
     let is_text = call.value(1).as_bytes().is_some();
     program.run(if is_text { call.json(1)? } else { call.value(1).clone() }, call.input)
 }
@@ -49,21 +49,22 @@ fn with_pattern(call: &Call, run: impl Fn(&Pcre) -> Result<Value>) -> Result<Val
 
 fn extract(call: &Call, pattern: &Pcre) -> Result<Value> {
     let found = pattern.find(call.bytes(0)?, 0, call.meter)?;
-    let groups = found.iter().flat_map(|found| (1..=found.last()).map(|index| found.group(index)));
+    let groups =
+        found.iter().flat_map(|found| (1..=found.last_group()).map(|index| found.group(index)));
     call.meter.array(groups.map(|group| call.meter.text(group)))
 }
 
 fn replace(call: &Call, pattern: &Pcre) -> Result<Value> {
     let (text, replacement) = (call.bytes(0)?, call.bytes(2)?);
-    call.written(|out| {
+    call.build_string(|out| {
         let (mut copied, mut from) = (0, 0);
         while from <= text.len()
             && let Some(found) = pattern.find(text, from, call.meter)?
         {
-            out.push(&text[copied..found.whole.start])?;
+            out.push(&text[copied..found.range.start])?;
             expand(replacement, &found, out)?;
-            copied = found.whole.end;
-            from = copied + usize::from(found.whole.is_empty());
+            copied = found.range.end;
+            from = copied + usize::from(found.range.is_empty());
         }
         out.push(&text[copied..])
     })
@@ -72,7 +73,7 @@ fn replace(call: &Call, pattern: &Pcre) -> Result<Value> {
 /// Expands a replacement: `&` is the match, and `\1`, `\g1` and `\g{1}` are groups. A backslash
 /// escapes any other character, including zero.
 fn expand<'a>(mut rest: &'a [u8], found: &Match<'a>, out: &mut Buffer) -> Result<()> {
-    out.meter.step(rest.len())?;
+    out.meter.charge_steps(rest.len())?;
     loop {
         let piece;
         (piece, rest) = match rest {

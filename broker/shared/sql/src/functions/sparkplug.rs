@@ -15,7 +15,13 @@ fn decode(call: &Call) -> Result<Value> {
     let mut payload = sparkplug::decode(call.bytes(0)?, call.meter)?;
     let topic = call.input.message.topic;
     let births = call.input.context.schemas.and_then(|schemas| schemas.births(topic));
-    sparkplug::name_aliases(&mut payload, topic, call.input.message.arrival(), births, call.meter)?;
+    sparkplug::resolve_aliases(
+        &mut payload,
+        topic,
+        call.input.message.arrival(),
+        births,
+        call.meter,
+    )?;
     Ok(payload)
 }
 

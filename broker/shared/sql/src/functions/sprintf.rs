@@ -19,15 +19,15 @@ pub(super) fn sprintf(mut format: &str, values: &[Value], out: &mut Buffer) -> R
     let mut values = values.iter();
     while let Some((before, rest)) = format.split_once('~') {
         out.push(before)?;
-        out.meter.step(16)?;
+        out.meter.charge_steps(16)?;
         format = rest;
         let Some(control) = Control::read(&mut format) else {
             return fail("the format ends inside a `~`");
         };
         let mut text = out.meter.buffer();
         match control.letter {
-            '~' => repeat('~', control.times(), &mut text),
-            'n' => repeat('\n', control.times(), &mut text),
+            '~' => repeat('~', control.repeat_count(), &mut text),
+            'n' => repeat('\n', control.repeat_count(), &mut text),
             _ => values.next().map_or_else(
                 || fail("the format needs more values"),
                 |value| control.write(value, &mut text),
@@ -85,7 +85,7 @@ impl Control {
     }
 
     /// The repeat count of a character.
-    fn times(&self) -> usize {
+    fn repeat_count(&self) -> usize {
         self.precision.or(self.width).unwrap_or(1)
     }
 
@@ -109,7 +109,7 @@ impl Control {
             's' => {
                 let mut whole = out.meter.buffer();
                 stringify(value, &mut whole)?;
-                out.meter.afford(6 * whole.bytes.len())?;
+                out.meter.check_fits(6 * whole.bytes.len())?;
                 let text = String::from_utf8_lossy(&whole.bytes);
                 let end =
                     self.precision.or(self.width).and_then(|most| text.char_indices().nth(most));
@@ -118,50 +118,53 @@ impl Control {
                 let missing = self.precision.unwrap_or(0).saturating_sub(text.chars().count());
                 repeat(self.filler, missing, out)
             }
-            'c' => match u32::try_from(number::exact(value)?).ok().and_then(char::from_u32) {
-                Some(character) => repeat(character, self.times(), out),
+            'c' => match u32::try_from(number::to_i128(value)?).ok().and_then(char::from_u32) {
+                Some(character) => repeat(character, self.repeat_count(), out),
                 None => fail("the number is not a character"),
             },
             'p' | 'w' => json::write(value, out),
-            _ => out.push(self.short(value, out.meter)?),
+            _ => out.push(self.format_number(value, out.meter)?),
         }
     }
 
     /// Handles the numeric format specifiers.
-    fn short(&self, value: &Value, meter: &Meter) -> Result<String> {
+    fn format_number(&self, value: &Value, meter: &Meter) -> Result<String> {
         let decimals = self.precision.unwrap_or(6).min(DECIMALS_MAX);
-        let float = || match number::approximate(value) {
+        let float = || match number::to_nearest_f64(value) {
             Some(float) if float.is_finite() => {
-                number::pay_for_digits(float, decimals + 21, meter).map(|()| float)
+                number::charge_formatting(float, decimals + 21, meter).map(|()| float)
             }
             _ => fail(format!("expected a number, found {}", value.kind())),
         };
-        meter.step(256)?;
+        meter.charge_steps(256)?;
         match self.letter {
             'f' => {
                 let float = float()?;
                 let digits = rounded(float, |_| -(decimals as i32)).0;
-                Ok(number::with_point(float, digits.trim_start_matches('0'), decimals))
+                Ok(number::insert_decimal_point(float, digits.trim_start_matches('0'), decimals))
             }
             'e' => {
                 let (float, decimals) = (float()?, decimals.saturating_sub(1));
                 let (mut digits, first) = rounded(float, |first| first - decimals as i32);
                 let exponent = first + i32::from(digits.len() > decimals + 1);
                 digits.truncate(decimals + 1);
-                Ok(format!("{}e{exponent:+}", number::with_point(float, &digits, decimals)))
+                Ok(format!(
+                    "{}e{exponent:+}",
+                    number::insert_decimal_point(float, &digits, decimals)
+                ))
             }
-            'b' => self.in_base(value),
-            'B' => Ok(self.in_base(value)?.to_uppercase()),
+            'b' => self.format_in_base(value),
+            'B' => Ok(self.format_in_base(value)?.to_uppercase()),
             'i' => Ok(String::new()),
             _ => fail("the format may use ~s, ~p, ~w, ~f, ~e, ~b, ~B, ~c, ~i, ~n and ~~"),
         }
     }
 
-    fn in_base(&self, value: &Value) -> Result<String> {
+    fn format_in_base(&self, value: &Value) -> Result<String> {
         let base @ 2..=36 = self.precision.unwrap_or(10) as u128 else {
             return fail("the base must be 2 to 36");
         };
-        let number = number::exact(value)?;
+        let number = number::to_i128(value)?;
         let rests = std::iter::successors(Some(number.unsigned_abs()), |&rest| {
             (rest >= base).then_some(rest / base)
         });

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::sprintf::sprintf;
-use super::{Call, Cost, Function, MANY, function, own, size};
+use super::{Call, Cost, Function, MANY, function, metered, size};
 use crate::Value;
 use crate::error::{Result, fail};
 use crate::limits::check_length;
@@ -14,16 +14,21 @@ pub(super) const TABLE: &[Function] = &[
         // `str::to_lowercase` would make a final sigma, which EMQX doesn't.
         Ok(String::from_iter(call.text(0)?.chars().flat_map(char::to_lowercase)).into())
     })
-    .costs(Cost::CONVERT),
-    function("upper", 1..=1, |call| Ok(call.text(0)?.to_uppercase().into())).costs(Cost::CONVERT),
-    function("trim", 1..=2, |call| Ok(call.text(0)?.trim_matches(unwanted(call)?).into()))
-        .costs(Cost::CONVERT),
-    function("ltrim", 1..=2, |call| Ok(call.text(0)?.trim_start_matches(unwanted(call)?).into()))
-        .costs(Cost::CONVERT),
-    function("rtrim", 1..=2, |call| Ok(call.text(0)?.trim_end_matches(unwanted(call)?).into()))
-        .costs(Cost::CONVERT),
+    .with_cost(Cost::CONVERT),
+    function("upper", 1..=1, |call| Ok(call.text(0)?.to_uppercase().into()))
+        .with_cost(Cost::CONVERT),
+    function("trim", 1..=2, |call| Ok(call.text(0)?.trim_matches(trim_predicate(call)?).into()))
+        .with_cost(Cost::CONVERT),
+    function("ltrim", 1..=2, |call| {
+        Ok(call.text(0)?.trim_start_matches(trim_predicate(call)?).into())
+    })
+    .with_cost(Cost::CONVERT),
+    function("rtrim", 1..=2, |call| {
+        Ok(call.text(0)?.trim_end_matches(trim_predicate(call)?).into())
+    })
+    .with_cost(Cost::CONVERT),
     function("reverse", 1..=1, |call| Ok(String::from_iter(call.text(0)?.chars().rev()).into()))
-        .costs(Cost::CONVERT),
+        .with_cost(Cost::CONVERT),
     function("strlen", 1..=1, |call| size(call.text(0)?.chars().count())),
     function("ascii", 1..=1, |call| {
         call.bytes(0)?
@@ -34,29 +39,31 @@ pub(super) const TABLE: &[Function] = &[
     function("rm_prefix", 2..=2, |call| {
         Ok(call.text(0)?.strip_prefix(call.text(1)?).unwrap_or(call.text(0)?).into())
     }),
-    own("concat", 1..=MANY, |call| match call.arguments {
+    metered("concat", 1..=MANY, |call| match call.arguments {
         [Value::Array(items)] => join(call, "", items),
         all => join(call, "", all),
     }),
-    own("join_to_string", 1..=2, |call| {
-        let (separator, next) = if call.has(1) { (call.text(0)?, 1) } else { (", ", 0) };
+    metered("join_to_string", 1..=2, |call| {
+        let (separator, next) = if call.has_argument(1) { (call.text(0)?, 1) } else { (", ", 0) };
         join(call, separator, &call.array(next)?)
     }),
-    function("find", 2..=3, find).options(&[(2, &["leading", "trailing"])]),
-    function("pad", 2..=4, pad).options(&[(2, &["leading", "trailing", "both"])]),
-    function("replace", 3..=4, replace).options(&[(3, &["all", "leading", "trailing"])]),
-    function("split", 2..=3, split)
-        .options(&[(2, &["notrim", "leading", "trailing", "leading_notrim", "trailing_notrim"])]),
-    function("tokens", 2..=3, tokens).options(&[(2, &["nocrlf"])]).costs(Cost::CONVERT),
+    function("find", 2..=3, find).with_options(&[(2, &["leading", "trailing"])]),
+    function("pad", 2..=4, pad).with_options(&[(2, &["leading", "trailing", "both"])]),
+    function("replace", 3..=4, replace).with_options(&[(3, &["all", "leading", "trailing"])]),
+    function("split", 2..=3, split).with_options(&[(
+        2,
+        &["notrim", "leading", "trailing", "leading_notrim", "trailing_notrim"],
+    )]),
+    function("tokens", 2..=3, tokens).with_options(&[(2, &["nocrlf"])]).with_cost(Cost::CONVERT),
     function("unescape", 1..=1, |call| {
         unescape(call.text(0)?).map_or_else(|| fail("invalid escape sequence"), Ok)
     })
-    .costs(Cost::CONVERT),
+    .with_cost(Cost::CONVERT),
     function("sprintf", 1..=MANY, |call| {
-        call.written(|out| sprintf(call.text(0)?, &call.arguments[1..], out))
+        call.build_string(|out| sprintf(call.text(0)?, &call.arguments[1..], out))
     }),
     function("sprintf_s", 2..=2, |call| {
-        call.written(|out| sprintf(call.text(0)?, &call.array(1)?, out))
+        call.build_string(|out| sprintf(call.text(0)?, &call.array(1)?, out))
     }),
 ];
 
@@ -69,8 +76,8 @@ const fn is_space(character: char) -> bool {
 }
 
 /// The characters that trimming removes.
-fn unwanted(call: &Call) -> Result<impl Fn(char) -> bool + use<>> {
-    let listed = call.has(1).then(|| call.text(1).map(characters)).transpose()?;
+fn trim_predicate(call: &Call) -> Result<impl Fn(char) -> bool + use<>> {
+    let listed = call.has_argument(1).then(|| call.text(1).map(characters)).transpose()?;
     Ok(move |c: char| listed.as_ref().map_or(is_space(c), |listed| listed.contains(&c)))
 }
 
@@ -82,7 +89,7 @@ fn characters(text: &str) -> BTreeSet<char> {
 }
 
 fn substr(call: &Call) -> Result<Value> {
-    let length = if call.has(2) { call.count(2)? } else { usize::MAX };
+    let length = if call.has_argument(2) { call.count(2)? } else { usize::MAX };
     let after = |text: &str, count| text.char_indices().nth(count).map_or(text.len(), |(at, _)| at);
     let text = call.text(0)?;
     let rest = &text[after(text, call.count(1)?)..];
@@ -90,7 +97,7 @@ fn substr(call: &Call) -> Result<Value> {
 }
 
 fn join(call: &Call, separator: &str, values: &[Value]) -> Result<Value> {
-    call.written(|out| {
+    call.build_string(|out| {
         values.iter().enumerate().try_for_each(|(index, value)| {
             out.push(if index == 0 { "" } else { separator })?;
             stringify(value, out)?;
@@ -101,7 +108,7 @@ fn join(call: &Call, separator: &str, values: &[Value]) -> Result<Value> {
 
 fn find(call: &Call) -> Result<Value> {
     let (text, part) = (call.text(0)?, call.text(1)?);
-    let at = if call.is(2, "trailing") { text.rfind(part) } else { text.find(part) };
+    let at = if call.is_option(2, "trailing") { text.rfind(part) } else { text.find(part) };
     Ok(at.map_or("", |at| &text[at..]).into())
 }
 
@@ -114,9 +121,9 @@ fn pad(call: &Call) -> Result<Value> {
         "both" => missing / 2,
         _ => 0,
     };
-    call.written(|out| {
+    call.build_string(|out| {
         out.reserve(missing * filler.len() + text.len())?;
-        call.meter.afford(missing * filler.len())?;
+        call.meter.check_fits(missing * filler.len())?;
         out.bytes.extend(filler.repeat(before).bytes().chain(text.bytes()));
         out.bytes.extend(filler.repeat(missing - before).bytes());
         Ok(())
@@ -124,7 +131,7 @@ fn pad(call: &Call) -> Result<Value> {
 }
 
 /// Splits text at every separator, or only at the first or last.
-fn pieces<'a>(
+fn split_pieces<'a>(
     text: &'a str,
     separator: &'a str,
     which: &str,
@@ -140,8 +147,8 @@ fn pieces<'a>(
 
 fn replace(call: &Call) -> Result<Value> {
     let (text, new) = (call.text(0)?, call.text(2)?);
-    let mut pieces = pieces(text, call.text(1)?, call.text_or(3, "all")?).enumerate();
-    call.written(|out| {
+    let mut pieces = split_pieces(text, call.text(1)?, call.text_or(3, "all")?).enumerate();
+    call.build_string(|out| {
         out.reserve(text.len())?;
         pieces.try_for_each(|(index, piece)| {
             check_length(index * new.len())?;
@@ -153,13 +160,13 @@ fn replace(call: &Call) -> Result<Value> {
 
 fn split(call: &Call) -> Result<Value> {
     let option = call.text_or(2, "all")?;
-    let pieces = pieces(call.text(0)?, call.text(1)?, option.trim_end_matches("_notrim"));
+    let pieces = split_pieces(call.text(0)?, call.text(1)?, option.trim_end_matches("_notrim"));
     texts(call, pieces.filter(|piece| !piece.is_empty() || option.ends_with("notrim")))
 }
 
 fn tokens(call: &Call) -> Result<Value> {
     let mut separators = characters(call.text(1)?);
-    if call.has(2) {
+    if call.has_argument(2) {
         separators.extend(['\r', '\n']);
     }
     texts(call, call.text(0)?.split(|c| separators.contains(&c)).filter(|piece| !piece.is_empty()))

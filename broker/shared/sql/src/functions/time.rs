@@ -17,21 +17,24 @@ const FIELDS: [&str; 12] = ["Y", "m", "d", "H", "M", "S", "3N", "6N", "N", "z", 
 
 pub(super) const TABLE: &[Function] = &[
     function("now_timestamp", 0..=1, |call| Ok(Unit::of(call, 0).count(now(call)?)))
-        .options(&[(0, UNITS)]),
+        .with_options(&[(0, UNITS)]),
     function("now_rfc3339", 0..=1, |call| Ok(Unit::of(call, 0).rfc3339(now(call)?)))
-        .options(&[(0, UNITS)]),
-    function("unix_ts_to_rfc3339", 1..=2, to_rfc3339).options(&[(1, UNITS)]),
-    function("rfc3339_to_unix_ts", 1..=2, from_rfc3339).options(&[(1, UNITS)]),
+        .with_options(&[(0, UNITS)]),
+    function("unix_ts_to_rfc3339", 1..=2, to_rfc3339).with_options(&[(1, UNITS)]),
+    function("rfc3339_to_unix_ts", 1..=2, from_rfc3339).with_options(&[(1, UNITS)]),
     function("format_date", 3..=4, format_date)
-        .options(&[(0, UNITS)])
-        .costs(Cost::CONVERT)
-        .compiles(2, |format| {
-            fields(format.and_then(Value::as_str).unwrap_or_default()).map(|_| Prepared::Nothing)
+        .with_options(&[(0, UNITS)])
+        .with_cost(Cost::CONVERT)
+        .with_compiler(2, |format| {
+            split_format(format.and_then(Value::as_str).unwrap_or_default())
+                .map(|_| Prepared::Nothing)
         }),
-    function("date_to_unix_ts", 3..=4, date_to_unix_ts).options(&[(0, UNITS)]).costs(Cost::CONVERT),
+    function("date_to_unix_ts", 3..=4, date_to_unix_ts)
+        .with_options(&[(0, UNITS)])
+        .with_cost(Cost::CONVERT),
     function("timezone_to_offset_seconds", 1..=1, offset_seconds),
     function("timezone_to_second", 1..=1, offset_seconds),
-    function("mongo_date", 0..=2, mongo_date).options(&[(1, UNITS)]),
+    function("mongo_date", 0..=2, mongo_date).with_options(&[(1, UNITS)]),
 ];
 
 /// A time unit, as the number of fractional digits of a second.
@@ -40,7 +43,7 @@ struct Unit(usize);
 
 impl Unit {
     fn of(call: &Call, index: usize) -> Self {
-        Self(UNITS.iter().position(|unit| call.is(index, unit)).unwrap_or(0) * 3)
+        Self(UNITS.iter().position(|unit| call.is_option(index, unit)).unwrap_or(0) * 3)
     }
 
     fn nanoseconds(self) -> i128 {
@@ -81,8 +84,8 @@ fn from_rfc3339(call: &Call) -> Result<Value> {
 }
 
 fn mongo_date(call: &Call) -> Result<Value> {
-    let unit = if call.has(1) { Unit::of(call, 1) } else { Unit(3) };
-    let time = if call.has(0) { unit.time(call.integer(0)?)? } else { now(call)? };
+    let unit = if call.has_argument(1) { Unit::of(call, 1) } else { Unit(3) };
+    let time = if call.has_argument(0) { unit.time(call.integer(0)?)? } else { now(call)? };
     Ok(format!("ISODate({time:.3})").into())
 }
 
@@ -124,7 +127,7 @@ fn read_offset(text: &mut &str) -> Option<Offset> {
 }
 
 /// Splits a format into pairs of literal and specifier. The last pair has no specifier.
-fn fields(mut format: &str) -> Result<Vec<(&str, &'static str)>> {
+fn split_format(mut format: &str) -> Result<Vec<(&str, &'static str)>> {
     if format.len() > FORMAT_BYTES_MAX {
         return fail(format!("a format must be at most {FORMAT_BYTES_MAX} bytes"));
     }
@@ -146,7 +149,8 @@ fn fraction_digits(field: &str) -> usize {
 }
 
 fn format_date(call: &Call) -> Result<Value> {
-    let time = if call.has(3) { Unit::of(call, 0).time(call.integer(3)?)? } else { now(call)? };
+    let time =
+        if call.has_argument(3) { Unit::of(call, 0).time(call.integer(3)?)? } else { now(call)? };
     let offset = offset(call, 1)?;
     let (civil, seconds) = (offset.to_datetime(time), offset.seconds().abs());
     let sign = if offset.is_negative() { '-' } else { '+' };
@@ -164,16 +168,17 @@ fn format_date(call: &Call) -> Result<Value> {
         "::z" => format!("{sign}{hours:02}:{minutes:02}:{:02}", seconds % 60),
         _ => format!("{:09}", civil.subsec_nanosecond())[..fraction_digits(field)].to_owned(),
     };
-    call.written(|out| {
-        fields(call.text(2)?)?.into_iter().try_for_each(|(literal, field)| {
+    call.build_string(|out| {
+        split_format(call.text(2)?)?.into_iter().try_for_each(|(literal, field)| {
             out.push(literal).and_then(|()| out.push(write(field)))
         })
     })
 }
 
 fn date_to_unix_ts(call: &Call) -> Result<Value> {
-    let (offset, next) = if call.has(3) { (offset(call, 1)?, 2) } else { (Offset::UTC, 1) };
-    match read_date(&fields(call.text(next)?)?, call.text(next + 1)?, offset) {
+    let (offset, next) =
+        if call.has_argument(3) { (offset(call, 1)?, 2) } else { (Offset::UTC, 1) };
+    match read_date(&split_format(call.text(next)?)?, call.text(next + 1)?, offset) {
         Some(time) => Ok(Unit::of(call, 0).count(time)),
         None => fail("the string is not a date in that format"),
     }

@@ -13,8 +13,8 @@ use crate::operator::Operator;
 use crate::{Map, Value, number};
 
 fn calculate(left: Value, math: Math, right: Value) -> ValR<Jq> {
-    meter::step(4 + left.text_bytes());
-    let mut operands = [left, meter::with(|meter| meter.read(right))];
+    meter::charge_steps(4 + left.text_bytes());
+    let mut operands = [left, meter::with_meter(|meter| meter.charge_read(right))];
     if !operands.iter().any(Value::is_null) {
         operands = operands.map(bytes_as_text);
     }
@@ -23,13 +23,13 @@ fn calculate(left: Value, math: Math, right: Value) -> ValR<Jq> {
         (Value::Undefined | Value::Null, Math::Add, other)
         | (other, Math::Add, Value::Undefined | Value::Null) => Jq::of(other),
         (Value::Text(a), Math::Add, Value::Text(b)) => {
-            meter::with(|meter| meter.afford(2 * (a.len() + b.len())));
-            Jq::made([a, b].concat())
+            meter::with_meter(|meter| meter.check_fits(2 * (a.len() + b.len())));
+            Jq::charged([a, b].concat())
         }
         (Value::Array(a), Math::Add, Value::Array(b)) => {
             let mut items = owned_array(a);
             let length = items.len() + b.len();
-            meter::with(|meter| meter.reserve(&mut items, length));
+            meter::with_meter(|meter| meter.reserve(&mut items, length));
             items.extend_from_slice(&b);
             Jq::wrapped(items)
         }
@@ -45,8 +45,10 @@ fn calculate(left: Value, math: Math, right: Value) -> ValR<Jq> {
         (Value::Text(text), Math::Mul, Value::Int(times))
         | (Value::Int(times), Math::Mul, Value::Text(text)) => {
             let times = usize::try_from(times).unwrap_or(0);
-            meter::with(|meter| meter.afford(text.len().saturating_mul(times).saturating_mul(2)));
-            Jq::made(if times == 0 { Value::Null } else { text.repeat(times).into() })
+            meter::with_meter(|meter| {
+                meter.check_fits(text.len().saturating_mul(times).saturating_mul(2))
+            });
+            Jq::charged(if times == 0 { Value::Null } else { text.repeat(times).into() })
         }
         (Value::Text(text), Math::Div, Value::Text(separator)) => {
             let keeps_empty = !text.is_empty() && !separator.is_empty();
@@ -57,7 +59,7 @@ fn calculate(left: Value, math: Math, right: Value) -> ValR<Jq> {
         }
         (left, _, right) => match on_numbers(&left, math, &right) {
             Some(Value::Float(float)) => float.into(),
-            Some(exact) => Jq::made(exact),
+            Some(exact) => Jq::charged(exact),
             None => return Err(Error::math(Jq::of(left), math, Jq::of(right))),
         },
     })
@@ -79,7 +81,7 @@ fn on_numbers(left: &Value, math: Math, right: &Value) -> Option<Value> {
 fn merge(map: Arc<Map>, over: &Map, deeply: bool) -> Value {
     let mut map = owned_map(map);
     for (key, new) in over {
-        let slot = meter::with(|meter| meter.entry(&mut map, key.clone()));
+        let slot = meter::with_meter(|meter| meter.entry(&mut map, key.clone()));
         *slot = match (std::mem::take(slot), new) {
             (Value::Map(old), Value::Map(new)) if deeply => merge(old, new, true),
             _ => new.clone(),
@@ -121,7 +123,7 @@ fn rank(value: &Value) -> u8 {
 }
 
 fn order(left: &Value, right: &Value) -> Ordering {
-    meter::step(8);
+    meter::charge_steps(8);
     rank(left).cmp(&rank(right)).then_with(|| match (left, right) {
         (Value::Array(a), Value::Array(b)) => {
             first_difference(a.iter().zip(b.iter())).then(a.len().cmp(&b.len()))
@@ -132,7 +134,7 @@ fn order(left: &Value, right: &Value) -> Ordering {
                 .then_with(|| first_difference(keys.iter().map(|&key| (&a[key], &b[key]))))
         }
         _ => {
-            meter::step(left.text_bytes() + right.text_bytes());
+            meter::charge_steps(left.text_bytes() + right.text_bytes());
             number::compare(left, right).unwrap_or_else(|| left.as_bytes().cmp(&right.as_bytes()))
         }
     })
@@ -144,8 +146,8 @@ fn first_difference<'a>(pairs: impl Iterator<Item = (&'a Value, &'a Value)>) -> 
 
 fn sorted_keys(map: &Map) -> Vec<&str> {
     let comparisons = 2 + map.len().checked_ilog2().unwrap_or(0) as usize;
-    meter::step(map.keys().map(|key| (2 + key.len() / 8) * comparisons).sum());
-    meter::with(|meter| meter.afford(2 * map.len() * size_of::<&str>()));
+    meter::charge_steps(map.keys().map(|key| (2 + key.len() / 8) * comparisons).sum());
+    meter::with_meter(|meter| meter.check_fits(2 * map.len() * size_of::<&str>()));
     let mut keys: Vec<&str> = map.keys().map(AsRef::as_ref).collect();
     keys.sort_unstable();
     keys

@@ -86,10 +86,10 @@ pub(super) fn natives() -> impl Iterator<Item = Fun<Metered>> {
         ("now", v(0), |cv| bome(Ok(Jq::from(cv.0.data().now_ns as f64 / 1e9)))),
         ("length", v(0), |cv| bome(length(cv.1))),
         ("has", v(1), |cv| unary(cv, |all, key| Ok(all.member(&key)?.is_some().into()))),
-        ("tojson", v(0), |cv| bome(Ok(cv.1.written(json::write)))),
+        ("tojson", v(0), |cv| bome(Ok(cv.1.stringify_with(json::write)))),
         ("fromjson", v(0), |cv| bome(from_json(cv.1))),
         ("_number", v(0), |cv| bome(to_number(cv.1))),
-        ("_afford", v(0), |cv| bome(Ok(afford(cv.1)))),
+        ("_afford", v(0), |cv| bome(Ok(charge_formatting(cv.1)))),
         ("matches", v(2), |cv| bome(search(Wanted::Matches, cv))),
         ("split_matches", v(2), |cv| bome(search(Wanted::Both, cv))),
         ("split_", v(2), |cv| bome(search(Wanted::Gaps, cv))),
@@ -109,8 +109,8 @@ fn length(of: Jq) -> ValR<Jq> {
 
 fn from_json(text: Jq) -> ValR<Jq> {
     let read = |json: &str| {
-        meter::with(|meter| match json::read(json.as_bytes(), meter) {
-            Err(error) if error.is_of_meter => Err(error),
+        meter::with_meter(|meter| match json::read(json.as_bytes(), meter) {
+            Err(error) if error.is_over_budget => Err(error),
             read => Ok(read.ok()),
         })
     };
@@ -120,14 +120,14 @@ fn from_json(text: Jq) -> ValR<Jq> {
 fn to_number(text: Jq) -> ValR<Jq> {
     let digits = text.as_bytes().and_then(|bytes| str::from_utf8(bytes).ok());
     let number = digits.and_then(crate::number::from_text);
-    number.map(Jq::made).ok_or_else(|| Error::typ(text, "a number"))
+    number.map(Jq::charged).ok_or_else(|| Error::typ(text, "a number"))
 }
 
 /// Charges for escaping text or formatting a date. Five format bytes can produce 255.
-fn afford(text: Jq) -> Jq {
+fn charge_formatting(text: Jq) -> Jq {
     let bytes = text.value.as_bytes().unwrap_or_default();
     let special = bytes.iter().filter(|byte| **byte == b'%').count();
-    meter::with(|meter| meter.afford(18 * bytes.len() + 3 * 255 * special));
-    meter::step(4_096 + 4 * bytes.len() + 64 * special);
+    meter::with_meter(|meter| meter.check_fits(18 * bytes.len() + 3 * 255 * special));
+    meter::charge_steps(4_096 + 4 * bytes.len() + 64 * special);
     text
 }

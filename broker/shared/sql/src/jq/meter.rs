@@ -37,20 +37,20 @@ fn stack_position() -> usize {
     std::ptr::from_ref(std::hint::black_box(&marker)).addr()
 }
 
-pub(super) fn stop(error: EvalError) -> ! {
+pub(super) fn abort_program(error: EvalError) -> ! {
     resume_unwind(Box::new(error))
 }
 
 /// Runs `work` with the program's meter. An error aborts the program.
-pub(super) fn with<T>(work: impl FnOnce(&Meter) -> Result<T>) -> T {
-    METER.with_borrow(|meter| work(meter)).unwrap_or_else(|error| stop(error))
+pub(super) fn with_meter<T>(work: impl FnOnce(&Meter) -> Result<T>) -> T {
+    METER.with_borrow(|meter| work(meter)).unwrap_or_else(|error| abort_program(error))
 }
 
-pub(super) fn step(count: usize) {
+pub(super) fn charge_steps(count: usize) {
     if stack_position().abs_diff(STACK_START.get()) > STACK_BYTES_MAX {
-        stop(EvalError::new("the program recurses too deeply"));
+        abort_program(EvalError::new("the program recurses too deeply"));
     }
-    with(|meter| meter.step(count));
+    with_meter(|meter| meter.charge_steps(count));
 }
 
 /// A guard that charges for interpreter memory until dropped. jaq's allocations cannot be observed,
@@ -59,7 +59,7 @@ pub(super) struct Held<const BYTES: usize>(());
 
 impl<const BYTES: usize> Held<BYTES> {
     pub(super) fn new() -> Self {
-        with(|meter| meter.hold(BYTES));
+        with_meter(|meter| meter.charge_memory(BYTES));
         Self(())
     }
 }

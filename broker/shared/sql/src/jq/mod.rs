@@ -14,13 +14,13 @@ use jaq_core::load::{self, Arena, File, Lexer, Loader};
 use jaq_core::{Compiler, Ctx, DataT, Filter, Lut, Vars};
 
 use crate::Value;
-use crate::error::{Result, brief, fail};
+use crate::error::{Result, excerpt, fail};
 use crate::input::Input;
 use value::Jq;
 
 /// Maximum brackets in a program. jaq's lexer recurses into each.
 const BRACKETS_MAX: usize = 200;
-/// Maximum [`height`] of a program, which bounds recursion in jaq's parser and compiler.
+/// Maximum [`max_depth`] of a program, which bounds recursion in jaq's parser and compiler.
 const HEIGHT_MAX: usize = 256;
 /// Meter steps per interpreter step.
 const STEPS: usize = 32;
@@ -53,7 +53,7 @@ struct Run<'a> {
 impl<'a> HasLut<'a, Metered> for Run<'a> {
     /// jaq calls this at every step.
     fn lut(&self) -> &'a Lut<Metered> {
-        meter::step(STEPS);
+        meter::charge_steps(STEPS);
         self.terms
     }
 }
@@ -64,20 +64,20 @@ impl Program {
         if code.matches(['(', '[', '{']).count() > BRACKETS_MAX {
             return too_large();
         }
-        if height(&Lexer::new(code).lex().unwrap_or_default())? > HEIGHT_MAX {
+        if max_depth(&Lexer::new(code).lex().unwrap_or_default())? > HEIGHT_MAX {
             return too_large();
         }
         let arena = Arena::default();
         let modules = Loader::new(library::definitions()).load(&arena, File { code, path: () });
-        let modules =
-            modules.or_else(|errors| fail(explain(errors.first().map(|(_, error)| error))))?;
+        let modules = modules
+            .or_else(|errors| fail(describe_load_error(errors.first().map(|(_, error)| error))))?;
         Compiler::default().with_funs(library::natives()).compile(modules).map(Self).or_else(
             |errors| {
                 let name =
                     errors.iter().flat_map(|(_, names)| names).next().map_or("", |(name, _)| name);
                 fail(format!(
                     "the jq program uses `{}`, which is not defined in that form",
-                    brief(name)
+                    excerpt(name)
                 ))
             },
         )
@@ -90,7 +90,7 @@ impl Program {
             let run = Run { terms: &self.0.lut, now_ns, patterns, _held: meter::Held::new() };
             let outputs = self.0.id.run((Ctx::<Metered>::new(run, Vars::new([])), Jq::of(value)));
             input.meter.array(outputs.map(|output| match output.map_err(jaq_core::Exn::get_err) {
-                Ok(output) => Ok(output.read()),
+                Ok(output) => Ok(output.into_value()),
                 Err(Ok(error)) => fail(format!("the program raised an error ({error})")),
                 Err(Err(_)) => fail("the program halted"),
             }))
@@ -98,7 +98,7 @@ impl Program {
     }
 }
 
-fn explain(error: Option<&load::Error<&str>>) -> String {
+fn describe_load_error(error: Option<&load::Error<&str>>) -> String {
     let expectation = match error {
         Some(load::Error::Lex(errors)) => errors.first().map(|(wanted, at)| (wanted.as_str(), *at)),
         Some(load::Error::Parse(errors)) => {
@@ -109,14 +109,14 @@ fn explain(error: Option<&load::Error<&str>>) -> String {
     match expectation {
         Some((wanted, "")) => format!("the jq program ends too early: expected {wanted}"),
         Some((wanted, at)) => {
-            format!("the jq program is not valid at `{}`: expected {wanted}", brief(at))
+            format!("the jq program is not valid at `{}`: expected {wanted}", excerpt(at))
         }
         None => "a jq program can't load modules".into(),
     }
 }
 
 /// The lists of tokens in a block or a string.
-fn inner<'t, 's>(token: &'t Token<&'s str>) -> Vec<&'t [Token<&'s str>]> {
+fn nested_tokens<'t, 's>(token: &'t Token<&'s str>) -> Vec<&'t [Token<&'s str>]> {
     let term = |part: &'t StrPart<_, _>| match part {
         StrPart::Term(term) => Some(std::slice::from_ref(term)),
         _ => None,
@@ -129,7 +129,7 @@ fn inner<'t, 's>(token: &'t Token<&'s str>) -> Vec<&'t [Token<&'s str>]> {
 }
 
 /// An upper bound on the depth of the syntax tree. Also validates definitions.
-fn height(tokens: &[Token<&str>]) -> Result<usize> {
+fn max_depth(tokens: &[Token<&str>]) -> Result<usize> {
     let weight = |token: &Token<&str>| match token.0 {
         ":" | "then" | "else" | "end" => 0,
         // The parser recurses at these, with 10 KiB of stack in a build without optimisation.
@@ -143,9 +143,9 @@ fn height(tokens: &[Token<&str>]) -> Result<usize> {
         check_definition(&tokens[index..])?;
         // The compiler copies a string that is a key, so strings in strings grow exponentially.
         let toll = if let Tok::Str(parts) = &token.1 { parts.len() + 48 } else { 4 };
-        let inside = inner(token)
+        let inside = nested_tokens(token)
             .into_iter()
-            .try_fold(0, |most, list| height(list).map(|own| own.max(most)))?;
+            .try_fold(0, |most, list| max_depth(list).map(|own| own.max(most)))?;
         tallest = tallest.max(toll + inside);
     }
     Ok(own + tallest)
@@ -168,12 +168,12 @@ fn check_definition(tokens: &[Token<&str>]) -> Result<()> {
     {
         return fail(format!(
             "`{}` calls itself, so its parameters must be `$values`",
-            brief(name)
+            excerpt(name)
         ));
     }
     Ok(())
 }
 
 fn mentions(token: &Token<&str>, name: &str) -> bool {
-    token.0 == name || inner(token).into_iter().flatten().any(|token| mentions(token, name))
+    token.0 == name || nested_tokens(token).into_iter().flatten().any(|token| mentions(token, name))
 }

@@ -48,7 +48,7 @@ impl Compiled {
             .dot_matches_new_line(flags.contains(['s', 'p']))
             .swap_greed(flags.contains('l'))
             .ignore_whitespace(flags.contains('x'));
-        meter.afford(12 * text.len())?;
+        meter.check_fits(12 * text.len())?;
         let pattern = Rc::new(Pattern::compile(&with_ascii_classes(text), syntax, meter)?);
         if all.len() == COMPILED_MAX {
             all.clear();
@@ -80,17 +80,17 @@ fn with_ascii_classes(text: &str) -> String {
 
 /// Takes a pattern and its flags as arguments, and returns an array.
 pub(super) fn search(wanted: Wanted, (mut context, text): Cv<'_, Metered>) -> ValR<Jq> {
-    let (flags, pattern) = (context.pop_var().read(), context.pop_var().read());
+    let (flags, pattern) = (context.pop_var().into_value(), context.pop_var().into_value());
     let (text, has) =
         (text.try_as_utf8_bytes()?, |flag| flags.as_str().is_some_and(|all| all.contains(flag)));
     let (count_max, skips_empty) = (if has('g') { usize::MAX } else { 1 }, has('n'));
     let compiled =
-        meter::with(|meter| match context.data().patterns.get([pattern, flags], meter) {
-            Err(error) if error.is_of_meter => Err(error),
+        meter::with_meter(|meter| match context.data().patterns.get([pattern, flags], meter) {
+            Err(error) if error.is_over_budget => Err(error),
             compiled => Ok(compiled),
         });
     let pattern = compiled.map_err(Error::str)?;
-    Ok(Jq::of(meter::with(|meter| {
+    Ok(Jq::of(meter::with_meter(|meter| {
         let is_kept = |found: &Result<Captures>| {
             let whole = found.as_ref().ok().and_then(|found| found.get_group(0));
             let splits_character = |at| text.get(at).is_some_and(|byte| !starts_character(*byte));
@@ -105,14 +105,17 @@ pub(super) fn search(wanted: Wanted, (mut context, text): Cv<'_, Metered>) -> Va
             }
             let offset_of = |at| characters(&text[done..at], meter).map(|count| offset + count);
             if wanted != Wanted::Gaps {
-                let groups = captures.iter().zip(pattern.names());
+                let groups = captures.iter().zip(pattern.group_names());
                 let groups =
                     groups.filter_map(|(span, name)| Some((span?, name))).map(|(span, name)| {
                         meter.object([
                             ("offset", offset_of(span.start).map(Value::Int)),
                             ("length", characters(&text[span.range()], meter).map(Value::Int)),
                             ("string", meter.text(&text[span.range()])),
-                            ("name", name.map_or(Ok(Value::Undefined), |name| meter.made(name))),
+                            (
+                                "name",
+                                name.map_or(Ok(Value::Undefined), |name| meter.charge_new(name)),
+                            ),
                         ])
                     });
                 meter.push(&mut parts, meter.array(groups)?)?;
@@ -131,6 +134,6 @@ const fn starts_character(byte: u8) -> bool {
 }
 
 fn characters(text: &[u8], meter: &Meter) -> Result<i64> {
-    meter.step(text.len() / 4)?;
+    meter.charge_steps(text.len() / 4)?;
     Ok(text.iter().filter(|byte| starts_character(**byte)).count() as i64)
 }

@@ -31,33 +31,33 @@ impl Jq {
     }
 
     /// Charges for a new value, which is small or was checked against the budget.
-    pub(super) fn made(value: impl Into<Value>) -> Self {
-        Self::of(meter::with(|meter| meter.read(meter.made(value)?)))
+    pub(super) fn charged(value: impl Into<Value>) -> Self {
+        Self::of(meter::with_meter(|meter| meter.charge_read(meter.charge_new(value)?)))
     }
 
     pub(super) fn text(bytes: &[u8]) -> Self {
-        Self::of(meter::with(|meter| meter.text(bytes)))
+        Self::of(meter::with_meter(|meter| meter.text(bytes)))
     }
 
     /// Wraps elements or members that are already charged.
     pub(super) fn wrapped(filled: impl Into<Value>) -> Self {
-        Self::of(meter::with(|meter| meter.wrap(filled)))
+        Self::of(meter::with_meter(|meter| meter.wrap(filled)))
     }
 
-    fn joined(slices: &[&[Value]]) -> Self {
-        Self::of(meter::with(|meter| {
+    fn concat_arrays(slices: &[&[Value]]) -> Self {
+        Self::of(meter::with_meter(|meter| {
             meter.array(slices.iter().copied().flatten().cloned().map(Ok))
         }))
     }
 
     /// Unwraps the value for insertion into another.
-    pub(super) fn read(self) -> Value {
-        meter::with(|meter| meter.read(self.value))
+    pub(super) fn into_value(self) -> Value {
+        meter::with_meter(|meter| meter.charge_read(self.value))
     }
 
     /// Converts the value to a string with `write`.
-    pub(super) fn written(self, write: fn(&Value, &mut Buffer) -> Metered<()>) -> Self {
-        Self::of(meter::with(|meter| {
+    pub(super) fn stringify_with(self, write: fn(&Value, &mut Buffer) -> Metered<()>) -> Self {
+        Self::of(meter::with_meter(|meter| {
             let mut out = meter.buffer();
             write(&self.value, &mut out)?;
             meter.text(&out.bytes)
@@ -66,14 +66,16 @@ impl Jq {
 
     fn part(&self, value: Value) -> Self {
         if self.steps == PATH_STEPS_MAX {
-            meter::stop(EvalError::new(format!("a path has more than {PATH_STEPS_MAX} steps")));
+            meter::abort_program(EvalError::new(format!(
+                "a path has more than {PATH_STEPS_MAX} steps"
+            )));
         }
-        meter::step(8);
+        meter::charge_steps(8);
         Self { value, steps: self.steps + 1, held: self.held.clone() }
     }
 
     pub(super) fn member(&self, key: &Self) -> ValR<Option<&Value>, Self> {
-        meter::step(key.value.text_bytes());
+        meter::charge_steps(key.value.text_bytes());
         match (&self.value, &key.value) {
             (Value::Undefined | Value::Null, _) => Ok(None),
             (Value::Map(map), key) if let Some(key) = key.as_str() => Ok(map.get(key)),
@@ -104,7 +106,7 @@ fn span(range: Range<&Jq>, length: usize) -> ValR<std::ops::Range<usize>, Jq> {
 }
 
 pub(super) fn bytes_as_text(value: Value) -> Value {
-    meter::with(|meter| meter.bytes_as_text(value))
+    meter::with_meter(|meter| meter.bytes_as_text(value))
 }
 
 /// Returns a mutable array, charging for the copy if it is shared.
@@ -118,19 +120,21 @@ pub(super) fn owned_map(map: Arc<Map>) -> Map {
 
 fn owned<T: Clone>(shared: Arc<T>, value: fn(Arc<T>) -> Value) -> T {
     Arc::try_unwrap(shared).unwrap_or_else(|shared| {
-        meter::with(|meter| meter.outermost(&value(Arc::clone(&shared))));
+        meter::with_meter(|meter| meter.charge_shallow(&value(Arc::clone(&shared))));
         T::clone(&shared)
     })
 }
 
 /// The first output of an update. No output deletes the member.
-fn first<'a>(mut outputs: impl Iterator<Item = ValX<'a, Jq>>) -> ValX<'a, Option<Value>, Jq> {
-    Ok(outputs.next().transpose()?.map(Jq::read))
+fn first_output<'a>(
+    mut outputs: impl Iterator<Item = ValX<'a, Jq>>,
+) -> ValX<'a, Option<Value>, Jq> {
+    Ok(outputs.next().transpose()?.map(Jq::into_value))
 }
 
 impl jaq_core::ValT for Jq {
     fn from_num(text: &str) -> ValR<Self> {
-        number::from_text(text).map(Self::made).ok_or_else(|| Error::str("not a number"))
+        number::from_text(text).map(Self::charged).ok_or_else(|| Error::str("not a number"))
     }
 
     fn from_map<I: IntoIterator<Item = (Self, Self)>>(members: I) -> ValR<Self> {
@@ -139,7 +143,7 @@ impl jaq_core::ValT for Jq {
                 Value::Text(key) => Ok((key, value.value)),
                 _ => Err(Error::typ(key, "a key")),
             });
-        members.collect::<Result<Map, _>>().map(Self::made)
+        members.collect::<Result<Map, _>>().map(Self::charged)
     }
 
     fn key_values(self) -> BoxIter<'static, ValR<(Self, Self), Self>> {
@@ -167,10 +171,10 @@ impl jaq_core::ValT for Jq {
     }
 
     fn range(self, range: Range<&Self>) -> ValR<Self> {
-        meter::step(self.value.text_bytes());
+        meter::charge_steps(self.value.text_bytes());
         let slice = match &self.value {
             Value::Undefined | Value::Null => Value::Null,
-            Value::Array(items) => Self::joined(&[&items[span(range, items.len())?]]).value,
+            Value::Array(items) => Self::concat_arrays(&[&items[span(range, items.len())?]]).value,
             value if let Some(text) = value.as_str() => {
                 let span = span(range, text.chars().count())?;
                 let at = |count| text.char_indices().nth(count).map_or(text.len(), |(at, _)| at);
@@ -193,8 +197,8 @@ impl jaq_core::ValT for Jq {
             Value::Map(map) => {
                 let mut updated = Map::new();
                 for (key, value) in map.iter() {
-                    if let Some(new) = first(update(self.part(value.clone())))? {
-                        *meter::with(|meter| meter.entry(&mut updated, key.clone())) = new;
+                    if let Some(new) = first_output(update(self.part(value.clone())))? {
+                        *meter::with_meter(|meter| meter.entry(&mut updated, key.clone())) = new;
                     }
                 }
                 Ok(Self::wrapped(updated))
@@ -210,7 +214,7 @@ impl jaq_core::ValT for Jq {
         update: impl Fn(Self) -> I,
     ) -> ValX<'a, Self> {
         let new = match self.member(key) {
-            Ok(old) => first(update(self.part(old.cloned().unwrap_or(Value::Null))))?,
+            Ok(old) => first_output(update(self.part(old.cloned().unwrap_or(Value::Null))))?,
             Err(error) => return opt.fail(self, |_| error.into()),
         };
         if new.is_none() && self.member(key)?.is_none() {
@@ -219,9 +223,9 @@ impl jaq_core::ValT for Jq {
         if let Value::Text(key) = &bytes_as_text(key.value.clone()) {
             let mut map =
                 if let Value::Map(map) = self.value { owned_map(map) } else { Map::new() };
-            meter::step(if new.is_none() { 2 * map.len() } else { 0 });
+            meter::charge_steps(if new.is_none() { 2 * map.len() } else { 0 });
             match new {
-                Some(new) => *meter::with(|meter| meter.entry(&mut map, key.clone())) = new,
+                Some(new) => *meter::with_meter(|meter| meter.entry(&mut map, key.clone())) = new,
                 None => drop(map.shift_remove(key)),
             }
             return Ok(Self::wrapped(map));
@@ -231,8 +235,8 @@ impl jaq_core::ValT for Jq {
         let at = key
             .position(items.len())?
             .ok_or_else(|| Error::typ(key.clone(), "an index within the array"))?;
-        meter::with(|meter| meter.reserve(&mut items, at.saturating_add(1)));
-        meter::step(if new.is_none() { items.len() } else { 0 });
+        meter::with_meter(|meter| meter.reserve(&mut items, at.saturating_add(1)));
+        meter::charge_steps(if new.is_none() { items.len() } else { 0 });
         items.resize(items.len().max(at + 1), Value::Null);
         items.splice(at..=at, new);
         Ok(Self::wrapped(items))
@@ -248,12 +252,12 @@ impl jaq_core::ValT for Jq {
             return opt.fail(self, |other| Error::typ(other, "an array").into());
         };
         let span = span(range, items.len())?;
-        let new = match first(update(Self::joined(&[&items[span.clone()]])))? {
+        let new = match first_output(update(Self::concat_arrays(&[&items[span.clone()]])))? {
             Some(Value::Array(new)) => new,
             Some(other) => return Err(Error::typ(Self::of(other), "an array").into()),
             None => Arc::default(),
         };
-        Ok(Self::joined(&[&items[..span.start], &new, &items[span.end..]]))
+        Ok(Self::concat_arrays(&[&items[..span.start], &new, &items[span.end..]]))
     }
 
     fn as_bool(&self) -> bool {
@@ -261,7 +265,7 @@ impl jaq_core::ValT for Jq {
     }
 
     fn into_string(self) -> Self {
-        if self.value.as_bytes().is_some() { self } else { self.written(json::write) }
+        if self.value.as_bytes().is_some() { self } else { self.stringify_with(json::write) }
     }
 }
 
@@ -272,7 +276,7 @@ impl jaq_std::ValT for Jq {
     }
 
     fn is_int(&self) -> bool {
-        meter::step(self.value.text_bytes());
+        meter::charge_steps(self.value.text_bytes());
         number::is_integer(&self.value)
     }
 
@@ -281,8 +285,8 @@ impl jaq_std::ValT for Jq {
     }
 
     fn as_f64(&self) -> Option<f64> {
-        meter::step(self.value.text_bytes());
-        number::approximate(&self.value)
+        meter::charge_steps(self.value.text_bytes());
+        number::to_nearest_f64(&self.value)
     }
 
     fn is_utf8_str(&self) -> bool {
@@ -291,8 +295,8 @@ impl jaq_std::ValT for Jq {
 
     fn as_bytes(&self) -> Option<&[u8]> {
         // jaq's string filters make one or two copies before their result is metered.
-        meter::with(|meter| meter.afford(3 * self.value.text_bytes()));
-        meter::step(self.value.text_bytes());
+        meter::with_meter(|meter| meter.check_fits(3 * self.value.text_bytes()));
+        meter::charge_steps(self.value.text_bytes());
         self.value.as_bytes()
     }
 
@@ -308,7 +312,7 @@ impl jaq_std::ValT for Jq {
 impl Clone for Jq {
     /// Metered, because some jaq loops take no interpreter step, but all of them clone.
     fn clone(&self) -> Self {
-        meter::step(4);
+        meter::charge_steps(4);
         Self { value: self.value.clone(), steps: self.steps, held: self.held.clone() }
     }
 }
@@ -334,11 +338,11 @@ conversions! {
     flag: bool => Self::of(flag);
     number: isize => Self::of(number as i64);
     number: usize => Self::of(Value::integer(number as i128));
-    text: String => Self::made(text);
+    text: String => Self::charged(text);
     range: Range<Jq> => {
-        let end = |end: Option<Jq>| Ok(end.map_or(Value::Null, Jq::read));
+        let end = |end: Option<Jq>| Ok(end.map_or(Value::Null, Jq::into_value));
         let ends = [("start", end(range.start)), ("end", end(range.end))];
-        Self::of(meter::with(|meter| meter.object(ends)))
+        Self::of(meter::with_meter(|meter| meter.object(ends)))
     };
     // jq writes 50.0 as 50, and NaN as null.
     number: f64 => if number.fract() == 0.0 && number.abs() < 2f64.powi(53) {
@@ -350,6 +354,8 @@ conversions! {
 
 impl FromIterator<Jq> for Jq {
     fn from_iter<I: IntoIterator<Item = Jq>>(items: I) -> Self {
-        Self::of(meter::with(|meter| meter.array(items.into_iter().map(|item| Ok(item.read())))))
+        Self::of(meter::with_meter(|meter| {
+            meter.array(items.into_iter().map(|item| Ok(item.into_value())))
+        }))
     }
 }

@@ -38,28 +38,28 @@ const OPERATORS: [(&str, Operator, u8); 18] = [
 
 impl Parser<'_> {
     pub(super) fn expression(&mut self) -> Parsed<Expression> {
-        self.tighter_than(0)
+        self.expression_above(0)
     }
 
-    fn tighter_than(&mut self, floor: u8) -> Parsed<Expression> {
+    fn expression_above(&mut self, floor: u8) -> Parsed<Expression> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
             return self
-                .refuse(self.peek(0).at, format!("nest expressions at most {DEPTH_MAX} deep"));
+                .error(self.peek(0).at, format!("nest expressions at most {DEPTH_MAX} deep"));
         }
-        let first = self.prefixed()?;
+        let first = self.prefix_expression()?;
         let mut rest = Vec::new();
         while let Some(&(_, operator, power)) =
             OPERATORS.iter().find(|(text, _, power)| *power > floor && self.peek(0).is(text))
         {
             self.take();
-            rest.push((operator, self.right_side(operator, power)?));
+            rest.push((operator, self.right_operand(operator, power)?));
         }
         self.depth -= 1;
         Ok(if rest.is_empty() { first } else { Expression::Chain(first.into(), rest) })
     }
 
-    fn right_side(&mut self, operator: Operator, power: u8) -> Parsed<Expression> {
+    fn right_operand(&mut self, operator: Operator, power: u8) -> Parsed<Expression> {
         if operator == Operator::NotIn {
             self.expect("IN")?;
         }
@@ -67,16 +67,16 @@ impl Parser<'_> {
             return self.list(")").map(|(_, items)| Expression::Array(items));
         }
         let at = self.peek(0).at;
-        let right = self.tighter_than(power)?;
+        let right = self.expression_above(power)?;
         if let (Operator::Matches, Expression::Constant(Value::Text(filter))) = (operator, &right) {
-            topic::validate_filter(filter).or_else(|error| self.refuse(at, error.to_string()))?;
+            topic::validate_filter(filter).or_else(|error| self.error(at, error.to_string()))?;
         }
         Ok(right)
     }
 
-    fn prefixed(&mut self) -> Parsed<Expression> {
+    fn prefix_expression(&mut self) -> Parsed<Expression> {
         if self.eat("NOT") {
-            return Ok(Expression::Not(self.tighter_than(NOT_POWER)?.into()));
+            return Ok(Expression::Not(self.expression_above(NOT_POWER)?.into()));
         }
         if self.peek(0).is("-") || self.peek(0).is("+") {
             let sign = self.take().text;
@@ -85,7 +85,7 @@ impl Parser<'_> {
             }
             let factor = Expression::Constant(Value::Int(if sign == "-" { -1 } else { 1 }));
             return Ok(Expression::Chain(
-                self.tighter_than(SIGN_POWER)?.into(),
+                self.expression_above(SIGN_POWER)?.into(),
                 vec![(Operator::Multiply, factor)],
             ));
         }
@@ -100,7 +100,9 @@ impl Parser<'_> {
     fn access(&mut self) -> Parsed<Option<Access>> {
         let at = self.peek(0).at;
         if let Some(step) = self.step()? {
-            return self.readable(at, vec![step]).map(|steps| Some(Access::Steps(steps)));
+            return self
+                .reject_alias_only_steps(at, vec![step])
+                .map(|steps| Some(Access::Steps(steps)));
         }
         if !self.eat("[") {
             return Ok(None);
@@ -194,18 +196,17 @@ impl Parser<'_> {
 
     fn call(&mut self) -> Parsed<Expression> {
         let name = self.take();
-        let function =
-            Function::find(name.text).or_else(|message| self.refuse(name.at, message))?;
+        let function = Function::find(name.text).or_else(|message| self.error(name.at, message))?;
         self.expect("(")?;
         let (offsets, arguments) = self.list(")")?;
-        function.check_count(arguments.len()).or_else(|message| self.refuse(name.at, message))?;
+        function.check_arity(arguments.len()).or_else(|message| self.error(name.at, message))?;
         let mut prepared = Prepared::Nothing;
         for (index, (argument, at)) in arguments.iter().zip(offsets).enumerate() {
             let constant =
                 if let Expression::Constant(value) = argument { Some(value) } else { None };
             function
                 .prepare(index, constant, &mut prepared)
-                .or_else(|error| self.refuse(at, error.to_string()))?;
+                .or_else(|error| self.error(at, error.to_string()))?;
         }
         if function.reads_births() {
             self.schemas.get_or_insert_default();
@@ -220,7 +221,7 @@ impl Parser<'_> {
         }
         self.compiled += usize::from(!matches!(prepared, Prepared::Nothing));
         if self.compiled > COMPILED_MAX {
-            return self.refuse(
+            return self.error(
                 name.at,
                 format!("use at most {COMPILED_MAX} regular expressions and jq programs"),
             );

@@ -55,9 +55,11 @@ pub(super) fn tokens(source: &str) -> Result<Vec<Token<'_>>, SyntaxError> {
         }
         let in_word = |c: char| c.is_alphanumeric() || matches!(c, '_' | '$' | '@');
         let (kind, length) = match first {
-            '\'' | '"' => (Kind::Quoted, quoted(rest, first).ok_or_else(|| unclosed(&rest[..1]))?),
+            '\'' | '"' => {
+                (Kind::Quoted, quoted_length(rest, first).ok_or_else(|| unclosed(&rest[..1]))?)
+            }
             '0'..='9' if !tokens.last().is_some_and(|last| last.is(".")) => {
-                (Kind::Number, number(rest.as_bytes()))
+                (Kind::Number, number_length(rest.as_bytes()))
             }
             _ if in_word(first) => (Kind::Word, rest.find(|c| !in_word(c)).unwrap_or(rest.len())),
             _ if matches!(rest.get(..2), Some("<=" | ">=" | "<>" | "!=" | "=~" | "..")) => {
@@ -70,7 +72,7 @@ pub(super) fn tokens(source: &str) -> Result<Vec<Token<'_>>, SyntaxError> {
     }
 }
 
-fn quoted(text: &str, quote: char) -> Option<usize> {
+fn quoted_length(text: &str, quote: char) -> Option<usize> {
     let mut length = 0;
     while text[length..].starts_with(quote) {
         length += text[length + 1..].find(quote)? + 2;
@@ -79,7 +81,7 @@ fn quoted(text: &str, quote: char) -> Option<usize> {
 }
 
 /// Includes letters, so that `0x1F` is rejected rather than parsed as `0 AS x1F`.
-fn number(text: &[u8]) -> usize {
+fn number_length(text: &[u8]) -> usize {
     let mut length = 0;
     loop {
         length += match &text[length..] {

@@ -6,7 +6,7 @@ mod name;
 
 use mqtt_protocol::topic;
 
-use crate::error::{brief, nearest};
+use crate::error::{closest_name, excerpt};
 use crate::expression::{Access, Expression, Place};
 use crate::limits::SOURCE_BYTES_MAX;
 use crate::path::Step;
@@ -38,7 +38,7 @@ pub(crate) fn parse(source: &str, purpose: Purpose) -> Parsed<Statement> {
     let mut parser = Parser { source, purpose, ..Parser::default() };
     if source.len() > SOURCE_BYTES_MAX {
         return parser
-            .refuse(0, format!("the SQL is longer than {SOURCE_BYTES_MAX} bytes; shorten it"));
+            .error(0, format!("the SQL is longer than {SOURCE_BYTES_MAX} bytes; shorten it"));
     }
     parser.tokens = lexer::tokens(source)?;
     let statement = parser.statement()?;
@@ -105,12 +105,12 @@ impl<'a> Parser<'a> {
             _ if token.is("like") => "LIKE; use regex_match(), or `=~` for topics".into(),
             _ if token.is("%") => "`%`; use `mod`".into(),
             _ if token.is("is") => "IS; use is_null() or is_not_null()".into(),
-            _ => format!("`{}`", brief(token.text)),
+            _ => format!("`{}`", excerpt(token.text)),
         };
-        self.refuse(token.at, format!("expected {what}, found {found}"))
+        self.error(token.at, format!("expected {what}, found {found}"))
     }
 
-    fn refuse<T>(&self, at: usize, message: impl Into<String>) -> Parsed<T> {
+    fn error<T>(&self, at: usize, message: impl Into<String>) -> Parsed<T> {
         Err(SyntaxError::at(self.source, at, message))
     }
 
@@ -128,7 +128,7 @@ impl<'a> Parser<'a> {
         let mut statement =
             Statement { columns: self.columns(Place::Columns)?, ..Statement::default() };
         if is_each {
-            statement.each = Some(self.each(statement.columns.pop())?);
+            statement.each = Some(self.foreach_clause(statement.columns.pop())?);
         }
         self.sources(&mut statement)?;
         (self.alias_read, self.is_in_where) = (None, true);
@@ -139,7 +139,7 @@ impl<'a> Parser<'a> {
         let mut aliased = (1..)
             .zip(&statement.columns)
             .filter(|(_, column)| matches!(column, Column::One { aliased: true, .. }));
-        statement.needed =
+        statement.columns_before_where =
             self.alias_read.and_then(|slot| aliased.nth(slot)).map_or(0, |(count, _)| count);
         self.eat(";");
         if self.peek(0).kind == Kind::End {
@@ -156,7 +156,7 @@ impl<'a> Parser<'a> {
             (Purpose::Rule, true) => self.source(statement)?,
             (Purpose::Transform, false) => statement.filters.push("#".to_owned()),
             (Purpose::Transform, true) => {
-                return self.refuse(at, "remove FROM: a transformation reads the schema's topics");
+                return self.error(at, "remove FROM: a transformation reads the schema's topics");
             }
         }
         while self.eat(",") {
@@ -170,9 +170,9 @@ impl<'a> Parser<'a> {
         self.eat(keyword).then(|| self.expression()).transpose()
     }
 
-    fn each(&mut self, last: Option<Column>) -> Parsed<Each> {
+    fn foreach_clause(&mut self, last: Option<Column>) -> Parsed<Each> {
         let Some(Column::One { value: array, name, aliased }) = last else {
-            return self.refuse(
+            return self.error(
                 self.end_of(self.next) - 1,
                 "FOREACH needs an array, such as `payload.readings`",
             );
@@ -194,11 +194,11 @@ impl<'a> Parser<'a> {
         while self.eat(",") {
             let at = self.peek(0).at;
             if columns.len() == COLUMNS_MAX {
-                return self.refuse(at, format!("select at most {COLUMNS_MAX} columns"));
+                return self.error(at, format!("select at most {COLUMNS_MAX} columns"));
             }
             let column = self.column(place)?;
-            if column.name().is_some_and(|name| loses_element(name, &columns)) {
-                return self.refuse(
+            if column.name().is_some_and(|name| overwrites_element(name, &columns)) {
+                return self.error(
                     at,
                     "an index in a column's name creates a one-element array, which an earlier \
                      column already created; give each column a name with `AS`, or append with \
@@ -234,10 +234,10 @@ impl<'a> Parser<'a> {
         }
         let (at, name) = (self.peek(0).at, self.path()?);
         if self.purpose == Purpose::Transform {
-            transform::check_alias(&name).or_else(|message| self.refuse(at, message))?;
+            transform::check_alias(&name).or_else(|message| self.error(at, message))?;
         }
         if self.peek(0).is("[") {
-            return self.refuse(self.peek(0).at, "an index in an alias must be a number");
+            return self.error(self.peek(0).at, "an index in an alias must be a number");
         }
         self.aliases.push((place, name.clone()));
         Ok(Column::One { value, name, aliased: true })
@@ -248,7 +248,7 @@ impl<'a> Parser<'a> {
             return self.expected("a topic filter in quotes, such as \"devices/#\"");
         }
         let token = self.take();
-        add_source(statement, token.content()).or_else(|message| self.refuse(token.at, message))
+        add_source(statement, token.content()).or_else(|message| self.error(token.at, message))
     }
 
     fn check_fields(&self, statement: &Statement) -> Parsed<()> {
@@ -258,10 +258,10 @@ impl<'a> Parser<'a> {
             .find(|token| !statement.fields().any(|field| field == token.content()));
         let Some(token) = unknown else { return Ok(()) };
         let name = token.content();
-        let name = brief(&name);
+        let name = excerpt(&name);
         let known =
             statement.fields().chain(self.aliases.iter().filter_map(|(_, alias)| alias.root()));
-        let hint = match nearest(name, known) {
+        let hint = match closest_name(name, known) {
             _ if statement.each.as_ref().is_some_and(|each| each.item.root() == Some(name)) => {
                 "only DO and INCASE can access the element".into()
             }
@@ -278,12 +278,12 @@ impl<'a> Parser<'a> {
             Purpose::Rule => "the rule's sources have",
             Purpose::Transform => "a message has",
         };
-        self.refuse(token.at, format!("{subject} no field `{name}`; {hint}"))
+        self.error(token.at, format!("{subject} no field `{name}`; {hint}"))
     }
 }
 
 /// Whether a column would replace the element that an earlier one has put into a new array, or be dropped.
-fn loses_element(name: &Path, earlier: &[Column]) -> bool {
+fn overwrites_element(name: &Path, earlier: &[Column]) -> bool {
     let array = name.keys();
     let Some(Step::Index(index)) = name.0.get(array.len()) else { return false };
     let is_whole = |column: &Column| column.name().is_none_or(|other| array.starts_with(&other.0));
@@ -295,7 +295,7 @@ fn loses_element(name: &Path, earlier: &[Column]) -> bool {
 }
 
 /// Suggests an alternative to an EMQX-only event.
-fn instead_of(event: &str) -> String {
+fn suggest_event(event: &str) -> String {
     if event.ends_with("check_authn_complete") {
         "select \"$events/client_connack\", whose `reason_code` is the authentication result".into()
     } else if event.ends_with("check_authz_complete") {
@@ -313,7 +313,7 @@ fn add_source(statement: &mut Statement, filter: String) -> Result<(), String> {
         Some("$events") => {
             let wanted = |event: &Event| event.is_selected_by(&filter);
             if !Event::ALL.iter().any(wanted) {
-                return Err(format!("there is no such event; {}", instead_of(&filter)));
+                return Err(format!("there is no such event; {}", suggest_event(&filter)));
             }
             let all = Event::ALL.into_iter();
             statement.events =

@@ -22,8 +22,8 @@ impl Parser<'_> {
     pub(super) fn reference(&mut self) -> Parsed<Expression> {
         let token = self.peek(0);
         let (root, path) = (token.content(), self.path()?);
-        let path = Path(self.readable(token.at, path.0)?);
-        let (mut meanings, is_final) = self.selected(&path);
+        let path = Path(self.reject_alias_only_steps(token.at, path.0)?);
+        let (mut meanings, is_final) = self.resolve_alias_scopes(&path);
         let is_in_payload = root == "payload" && path.0.len() > 1;
         if meanings.is_empty() {
             self.fields.push(token);
@@ -46,7 +46,7 @@ impl Parser<'_> {
 
     /// The alias scopes that may resolve a path, innermost first, and whether the last shadows the
     /// message field. As in EMQX, an alias without a value shadows nothing in its own list.
-    fn selected(&mut self, path: &Path) -> (Vec<Expression>, bool) {
+    fn resolve_alias_scopes(&mut self, path: &Path) -> (Vec<Expression>, bool) {
         let mut meanings = Vec::new();
         for place in [Place::Do, Place::Item, Place::Columns] {
             let overlaps = |alias: &Path| match place {
@@ -69,9 +69,9 @@ impl Parser<'_> {
     }
 
     /// Rejects path steps that are valid only in an alias.
-    pub(super) fn readable(&self, at: usize, steps: Vec<Step>) -> Parsed<Vec<Step>> {
+    pub(super) fn reject_alias_only_steps(&self, at: usize, steps: Vec<Step>) -> Parsed<Vec<Step>> {
         if steps.iter().any(|step| matches!(step, Step::Prepend | Step::Append)) {
-            return self.refuse(at, "the first element of an array has the index 1");
+            return self.error(at, "the first element of an array has the index 1");
         }
         Ok(steps)
     }
@@ -84,7 +84,7 @@ impl Parser<'_> {
             steps.push(step);
         }
         if steps.len() > DEPTH_MAX {
-            return self.refuse(at, format!("a path can have at most {DEPTH_MAX} levels"));
+            return self.error(at, format!("a path can have at most {DEPTH_MAX} levels"));
         }
         Ok(Path(steps))
     }

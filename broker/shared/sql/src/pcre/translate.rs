@@ -32,9 +32,9 @@ pub(super) fn translate(pattern: &str) -> Result<(String, bool)> {
     let group = Group { is_unicode, ..Group::default() };
     let mut translator = Translator { rest: pattern, group, ..Translator::default() };
     while let Some(token) = translator.token(false)? {
-        translator.add(&token)?;
+        translator.translate_token(&token)?;
     }
-    Ok((translator.out, translator.goes_on_after_end))
+    Ok((translator.out, translator.consumes_after_end))
 }
 
 #[derive(Default)]
@@ -47,7 +47,7 @@ struct Translator<'a> {
     is_quoting: bool,
     is_after_count: bool,
     is_after_end: bool,
-    goes_on_after_end: bool,
+    consumes_after_end: bool,
 }
 
 /// A group's active flags, and whether an earlier branch ends with `$`.
@@ -83,43 +83,44 @@ impl<'a> Translator<'a> {
 
     fn check(&self, token: &str) -> Result<()> {
         match REFUSED.iter().find(|(starts, ..)| starts.iter().any(|it| token.starts_with(it))) {
-            Some((_, what, advice)) => refuse(what, advice),
+            Some((_, what, advice)) => unsupported(what, advice),
             None if !self.group.is_unicode && matches!(token.get(..2), Some(r"\p" | r"\P")) => {
-                refuse(r"`\p` on bytes", "start the pattern with `(?u)`")
+                unsupported(r"`\p` on bytes", "start the pattern with `(?u)`")
             }
             None => Ok(()),
         }
     }
 
     /// Translates a token outside of a class.
-    fn add(&mut self, token: &str) -> Result<()> {
+    fn translate_token(&mut self, token: &str) -> Result<()> {
         let is_count = matches!(token, "*" | "+" | "?") || (token.starts_with('{') && token != "{");
         if std::mem::replace(&mut self.is_after_count, is_count) && token == "+" {
-            return refuse("possessive quantifiers such as `++`", "remove the second `+`");
+            return unsupported("possessive quantifiers such as `++`", "remove the second `+`");
         }
         let is_end = token == r"\Z" || (token == "$" && !self.group.is_multiline);
-        self.goes_on_after_end |= self.is_after_end && !is_end && !matches!(token, ")" | "|" | "?");
+        self.consumes_after_end |=
+            self.is_after_end && !is_end && !matches!(token, ")" | "|" | "?");
         match token {
             _ if is_end => {
                 self.is_after_end = true;
                 self.out += &format!(r"(?:(?<{BREAK_GROUP}{}>\n)?\z)", self.out.len());
                 return Ok(());
             }
-            "[" => return self.class(),
+            "[" => return self.translate_class(),
             "|" => self.group.has_end |= std::mem::take(&mut self.is_after_end),
             ")" => {
                 self.is_after_end |= self.group.has_end;
                 self.group = self.outer.pop().unwrap_or_default();
             }
-            _ if token.starts_with('(') => self.open(token)?,
+            _ if token.starts_with('(') => self.open_group(token)?,
             _ => {}
         }
-        self.out += &spelling(token);
+        self.out += &translate_spelling(token);
         Ok(())
     }
 
     /// Starts a group, or sets flags.
-    fn open(&mut self, token: &str) -> Result<()> {
+    fn open_group(&mut self, token: &str) -> Result<()> {
         if !token.ends_with(')') {
             self.outer.push(self.group);
             self.group.has_end = false;
@@ -134,7 +135,7 @@ impl<'a> Translator<'a> {
                 'u' => self.group.is_unicode = is_on,
                 'i' | 's' | 'U' | ':' | ')' => {}
                 _ => {
-                    return refuse(
+                    return unsupported(
                         "recursion, conditions or this flag",
                         "use only i, m, s, x, U and u",
                     );
@@ -145,7 +146,7 @@ impl<'a> Translator<'a> {
     }
 
     /// Translates a class after its `[`. The library would read `[`, `&&`, `--` and `~~` as operators.
-    fn class(&mut self) -> Result<()> {
+    fn translate_class(&mut self) -> Result<()> {
         self.out.push('[');
         if let Some(rest) = self.rest.strip_prefix('^') {
             self.rest = rest;
@@ -169,18 +170,18 @@ impl<'a> Translator<'a> {
             match token.parse() {
                 Ok(character) => self.out += &literal(character),
                 _ if token == r"\b" => self.out += r"\x08",
-                _ => self.out += &spelling(&token),
+                _ => self.out += &translate_spelling(&token),
             }
         }
         Ok(())
     }
 }
 
-fn refuse<T>(what: &str, advice: &str) -> Result<T> {
+fn unsupported<T>(what: &str, advice: &str) -> Result<T> {
     fail(format!("a regular expression can't use {what}; {advice}"))
 }
 
-fn spelling(token: &str) -> Cow<'_, str> {
+fn translate_spelling(token: &str) -> Cow<'_, str> {
     // With braces, the library matches a code point, never a byte.
     if let Some(digits) = token.strip_prefix(r"\x{").and_then(|rest| rest.strip_suffix('}'))
         && let Ok(byte) = u8::from_str_radix(digits, 16)

@@ -56,7 +56,7 @@ pub enum History {
 ///
 /// # Errors
 /// The budget is exceeded, or the birth of a queued or replayed message is gone.
-pub fn name_aliases(
+pub fn resolve_aliases(
     payload: &mut Value,
     topic: &str,
     arrival: Arrival,
@@ -76,19 +76,19 @@ pub fn name_aliases(
         return Ok(());
     };
     let mut names = Vec::new();
-    for alias in metrics.iter().filter_map(bare_alias) {
+    for alias in metrics.iter().filter_map(unnamed_metric_alias) {
         meter.push(&mut names, (alias, Value::Undefined))?;
     }
-    let Some(certificate) = topic.certificate().filter(|_| !names.is_empty()) else {
+    let Some(certificate) = topic.certificate_topic().filter(|_| !names.is_empty()) else {
         return Ok(());
     };
-    meter.step(8 * names.len() + certificate.len())?;
+    meter.charge_steps(8 * names.len() + certificate.len())?;
     names.sort_unstable_by_key(|(alias, _)| *alias);
     names.dedup_by_key(|(alias, _)| *alias);
     let mut found = Ok(true);
     let mut read = |birth: &[u8], sent| {
-        found =
-            super::decompress(birth, meter).and_then(|birth| find(&mut names, &birth, sent, meter));
+        found = super::decompress(birth, meter)
+            .and_then(|birth| fill_names(&mut names, &birth, sent, meter));
     };
     let history = match arrival {
         Arrival::Now | Arrival::Displayed | Arrival::Unknown => History::Empty,
@@ -104,12 +104,12 @@ pub fn name_aliases(
         Ok(false) if arrival != Arrival::Displayed => {
             return fail("the birth that declares this message's aliases is no longer stored");
         }
-        Err(error) if error.is_of_meter => return Err(error),
+        Err(error) if error.is_over_budget => return Err(error),
         // A malformed birth must not fail this message.
         Ok(false) | Err(_) => return Ok(()),
     }
     for metric in Arc::make_mut(metrics) {
-        let name = bare_alias(metric).and_then(|alias| slot(&mut names, alias));
+        let name = unnamed_metric_alias(metric).and_then(|alias| slot(&mut names, alias));
         if let (Some(name @ Value::Text(_)), Value::Map(metric)) = (name, metric) {
             *meter.entry(Arc::make_mut(metric), meter.key("name")?)? = name.clone();
         }
@@ -118,10 +118,10 @@ pub fn name_aliases(
 }
 
 fn unsigned(value: &Value) -> Option<u64> {
-    number::exact(value).ok()?.try_into().ok()
+    number::to_i128(value).ok()?.try_into().ok()
 }
 
-fn bare_alias(metric: &Value) -> Option<u64> {
+fn unnamed_metric_alias(metric: &Value) -> Option<u64> {
     let Value::Map(metric) = metric else { return None };
     // Some encoders write an empty name beside the alias.
     let has_name = metric.get("name").is_some_and(|name| name.as_str() != Some(""));
@@ -134,13 +134,13 @@ fn slot(names: &mut [(u64, Value)], alias: u64) -> Option<&mut Value> {
 }
 
 /// Fills in the names. Returns whether the birth is no newer than `sent`.
-fn find(names: &mut [(u64, Value)], birth: &[u8], sent: u64, meter: &Meter) -> Result<bool> {
+fn fill_names(names: &mut [(u64, Value)], birth: &[u8], sent: u64, meter: &Meter) -> Result<bool> {
     let (mut fields, mut born) = (Fields::of(birth), None);
     while let Some(field) = fields.next(meter)? {
         match field {
             ("timestamp", Item::Number(timestamp)) => born = Some(timestamp),
             ("metrics", Item::Message(metric)) => {
-                if let Some((alias, name)) = declared(metric, meter)?
+                if let Some((alias, name)) = alias_and_name(metric, meter)?
                     && let Some(slot) = slot(names, alias)
                 {
                     *slot = match slot {
@@ -157,7 +157,7 @@ fn find(names: &mut [(u64, Value)], birth: &[u8], sent: u64, meter: &Meter) -> R
 }
 
 /// The alias and the name of a birth's metric.
-fn declared<'a>(mut metric: Fields<'a>, meter: &Meter) -> Result<Option<(u64, &'a [u8])>> {
+fn alias_and_name<'a>(mut metric: Fields<'a>, meter: &Meter) -> Result<Option<(u64, &'a [u8])>> {
     let (mut alias, mut name) = (None, None);
     while alias.zip(name).is_none()
         && let Some(field) = metric.next(meter)?

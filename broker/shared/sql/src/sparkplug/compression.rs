@@ -48,7 +48,7 @@ pub fn is_envelope(uuid: &[u8]) -> bool {
 pub fn decompress<'a>(payload: &'a [u8], meter: &Meter) -> Result<Cow<'a, [u8]>> {
     let Some(mut body) = body(payload) else { return Ok(payload.into()) };
     meter.allocate(DECODER_BYTES)?;
-    meter.step(8 * body.len())?;
+    meter.charge_steps(8 * body.len())?;
     let mut decoder: Box<dyn Read> = match body {
         // Hosts read every member of a GZIP file.
         [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(&mut body)),
@@ -66,5 +66,5 @@ pub fn decompress<'a>(payload: &'a [u8], meter: &Meter) -> Result<Cow<'a, [u8]>>
     if !body.is_empty() {
         return fail("its compressed body has trailing bytes");
     }
-    content.keep().map(Cow::from)
+    content.into_charged_bytes().map(Cow::from)
 }

@@ -7,7 +7,7 @@ mod read;
 mod topic;
 mod write;
 
-pub use aliases::{Arrival, Births, History, name_aliases};
+pub use aliases::{Arrival, Births, History, resolve_aliases};
 pub use compression::{decompress, is_envelope};
 pub use read::{Fields, Item, decode};
 pub use topic::{CERTIFICATES, Topic, Verb};

@@ -40,7 +40,7 @@ pub struct Fields<'a> {
     depth: usize,
 }
 
-fn damaged() -> EvalError {
+fn malformed_error() -> EvalError {
     EvalError::new("the data is not a Sparkplug B payload")
 }
 
@@ -94,8 +94,8 @@ impl<'a> Fields<'a> {
         if self.is_empty() {
             return Ok(None);
         }
-        meter.step(Self::STEPS)?;
-        self.read().ok_or_else(damaged).map(Some)
+        meter.charge_steps(Self::STEPS)?;
+        self.read().ok_or_else(malformed_error).map(Some)
     }
 
     fn value(mut self, meter: &Meter) -> Result<Value> {
@@ -104,13 +104,13 @@ impl<'a> Fields<'a> {
             *meter.entry(&mut map, meter.key(name)?)? = meter.array([])?;
         }
         while let Some((name, item)) = self.next(meter)? {
-            meter.step(20)?;
+            meter.charge_steps(20)?;
             let value = match item {
-                Item::Number(number) => meter.made(Value::integer(number.into()))?,
+                Item::Number(number) => meter.charge_new(Value::integer(number.into()))?,
                 Item::Flag(flag) => flag.into(),
                 // Sensors do send NaN, and one such metric must not fail the whole payload.
                 Item::Float(float) => Value::float(float).unwrap_or(Value::Null),
-                Item::Single(float) => Value::from_single(float),
+                Item::Single(float) => Value::from_f32(float),
                 Item::Text(bytes) => meter.text(bytes)?,
                 Item::Bytes(bytes) => meter.binary(bytes)?,
                 Item::Message(fields) => fields.value(meter)?,

@@ -66,7 +66,7 @@ impl<'a> Topic<'a> {
     }
 
     /// The topic that retains this edge node's or device's birth; `None` for a host.
-    pub fn certificate(self) -> Option<String> {
+    pub fn certificate_topic(self) -> Option<String> {
         let Self::Edge { group, node, device, .. } = self else { return None };
         Some(match device {
             None => format!("{CERTIFICATES}spBv1.0/{group}/NBIRTH/{node}"),

@@ -17,9 +17,9 @@ pub fn encode(value: &Value, meter: &Meter) -> Result<Vec<u8>> {
         return fail(format!("a Sparkplug B payload must be a map, not {}", value.kind()));
     };
     // No field is longer than its value in memory, and each level copies those below it.
-    let bytes = meter.weigh(value)?;
-    meter.afford(4 * bytes)?;
-    meter.step(bytes)?;
+    let bytes = meter.charge_traversal(value)?;
+    meter.check_fits(4 * bytes)?;
+    meter.charge_steps(bytes)?;
     write_message(&PAYLOAD, map)
 }
 
@@ -46,11 +46,11 @@ fn write_field(number: u64, (name, of): Field, value: &Value, out: &mut Vec<u8>)
     // Sparkplug stores a negative number as its two's complement.
     let integer = |bits: u32| {
         let fitting =
-            number::exact(value).ok().filter(|n| (-1 << (bits - 1)..1 << bits).contains(n));
+            number::to_i128(value).ok().filter(|n| (-1 << (bits - 1)..1 << bits).contains(n));
         fitting.map(|n| n.rem_euclid(1 << bits) as u64).ok_or_else(unfit)
     };
     let float = |most: f64| {
-        number::approximate(value).filter(|float| float.abs() <= most).ok_or_else(unfit)
+        number::to_nearest_f64(value).filter(|float| float.abs() <= most).ok_or_else(unfit)
     };
     write_varint((number << 3) | of.wire(), out);
     match (of, value) {

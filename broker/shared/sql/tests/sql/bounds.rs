@@ -58,7 +58,7 @@ fn among(readers: usize, sql: &str, payload: &str) -> String {
         Err(error) => return format!("! {error}"),
     };
     let template = Template::parse("${.}").unwrap();
-    let rows = query.run_among(&reading, &message, &CONTEXT);
+    let rows = query.run_shared(&reading, &message, &CONTEXT);
     let rendered =
         rows.and_then(|rows| rows.iter().try_for_each(|row| template.render(row).map(drop)));
     rendered.map_or_else(|error| format!("! {error}"), |()| "done".into())
@@ -115,7 +115,7 @@ fn concurrent_rules_are_limited_by_their_memory_shares() {
     };
     std::thread::scope(|threads| {
         for _ in 0..40 {
-            threads.spawn(|| (start.wait(), reading.in_turn(work)));
+            threads.spawn(|| (start.wait(), reading.with_permit(work)));
         }
     });
     assert_eq!(most.into_inner(), 5);
@@ -124,10 +124,10 @@ fn concurrent_rules_are_limited_by_their_memory_shares() {
 #[test]
 fn rules_that_share_a_parsed_message_get_the_same_payload() {
     let (reading, message) = (Arc::new(SharedInput::new(9, 2)), message(br#"{"a":[1]}"#));
-    let path = Template::parse("${a}").unwrap().single().unwrap().clone();
+    let path = Template::parse("${a}").unwrap().sole_field().unwrap().clone();
     let selected = || {
         let query = Query::parse("SELECT payload.a AS a FROM 't'").unwrap();
-        query.run_among(&reading, &message, &CONTEXT).unwrap()[0].get(&path).unwrap()
+        query.run_shared(&reading, &message, &CONTEXT).unwrap()[0].get(&path).unwrap()
     };
     assert!(
         matches!((selected(), selected()), (Value::Array(a), Value::Array(b)) if Arc::ptr_eq(&a, &b))

@@ -66,7 +66,7 @@ fn a_rule_selects_the_failures_of_schemas_in_both_spellings() {
     for source in ["schema_validation_failed", "schema_validation/failed"] {
         let sql = format!("SELECT event, validation, topic FROM '$events/{source}'");
         let wanted = r#"{"event":"schema.validation_failed","validation":"telemetry","topic":"a"}"#;
-        assert!(Query::parse(&sql).unwrap().reads(event.topic));
+        assert!(Query::parse(&sql).unwrap().matches_topic(event.topic));
         assert_eq!(outcome(&sql, &event), wanted);
     }
 }
@@ -92,7 +92,7 @@ fn a_transformation_is_a_select_without_from() {
     let run = |sql: &str| -> Result<String, String> {
         let transform = Transform::parse(sql).map_err(|error| error.to_string())?;
         let change =
-            transform.run(&message(b"{\"t\": 21}"), &CONTEXT, &Meter::for_gate(0), || Ok(None));
+            transform.run(&message(b"{\"t\": 21}"), &CONTEXT, &Meter::for_checks(0), || Ok(None));
         let Some(change) = change.unwrap() else { return Ok("unchanged".to_owned()) };
         let payload = change.payload.map_or("-".to_owned(), |it| String::from_utf8(it).unwrap());
         Ok(format!("{payload} {}", Value::from(change.parts)))
@@ -102,15 +102,15 @@ fn a_transformation_is_a_select_without_from() {
 
 #[test]
 fn a_transformation_uses_its_callers_meter_and_decodes_only_if_it_reads_the_payload() {
-    let (meter, message) = (Meter::for_gate(0), message(b"{}"));
+    let (meter, message) = (Meter::for_checks(0), message(b"{}"));
     let before = meter.steps_left();
     let transform = Transform::parse("SELECT [1..1000] AS a").unwrap();
     transform.run(&message, &CONTEXT, &meter, || panic!("it decodes")).unwrap();
-    assert!(before - meter.steps_left() > 1_000 && !meter.has_refused());
+    assert!(before - meter.steps_left() > 1_000 && !meter.was_exceeded());
 
-    meter.step(meter.steps_left() - 1_000).unwrap();
+    meter.charge_steps(meter.steps_left() - 1_000).unwrap();
     let error = transform.run(&message, &CONTEXT, &meter, || Ok(None)).unwrap_err();
-    assert!(error.to_string().contains("it needs too many steps") && meter.has_refused());
+    assert!(error.to_string().contains("it needs too many steps") && meter.was_exceeded());
 }
 
 #[test]

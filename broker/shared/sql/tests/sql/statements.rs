@@ -147,7 +147,10 @@ fn events_have_two_spellings_and_their_own_fields() {
             .unwrap();
     assert_eq!(query.filters(), ["#"]);
     assert_eq!(query.events(), [Event::Subscribed, Event::Unsubscribed]);
-    assert!(query.reads(Event::Subscribed.topic()) && !query.reads(Event::Connected.topic()));
+    assert!(
+        query.matches_topic(Event::Subscribed.topic())
+            && !query.matches_topic(Event::Connected.topic())
+    );
     let event = Message {
         topic: Event::Dropped.topic(),
         ..message(br#"{"topic":"a","payload_hex":"ff"}"#)

@@ -9,7 +9,7 @@ use crate::{message, rows, seeded, table};
 fn render(sql: &str, template: &str, message: &Message) -> String {
     let run = || -> Result<_, Box<dyn std::error::Error>> {
         let template = Template::parse(template)?;
-        Query::parse(sql)?.check(&template)?;
+        Query::parse(sql)?.check_template(&template)?;
         Ok(String::from_utf8(template.render(&rows(sql, message)?[0])?)?)
     };
     run().unwrap_or_else(|error| format!("! {error}"))

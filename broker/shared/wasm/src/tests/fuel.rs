@@ -9,7 +9,7 @@ use super::{Bench, answer, assert_has, event, repeated, zeros};
 /// The fuel of a call with this body.
 fn fuel(body: &str) -> u64 {
     let mut bench = Bench::with(Publish, &format!("{body} PASS"), "");
-    assert_eq!(bench.call(&mut event(Publish)).answer, Ok(HookOutput::Pass));
+    assert_eq!(bench.call(&mut event(Publish)).result, Ok(HookOutput::Pass));
     bench.guest.fuel()
 }
 
@@ -33,7 +33,7 @@ fn a_sliced_call_has_the_same_result_and_fuel_use_as_an_unsliced_one() {
             assert!(!bench.guest.is_ready());
         };
         assert_eq!(
-            (ending.answer, message.text(Field::Payload)),
+            (ending.result, message.text(Field::Payload)),
             (Ok(HookOutput::Pass), Some("300"))
         );
         assert_eq!(bench.guest.fuel(), whole, "in slices of {slice}");
@@ -75,7 +75,7 @@ fn each_kind_of_endless_loop_is_confined_by_its_fuel() {
             .hook("publish", &format!("(loop $again {turn} (br $again)) PASS"));
         let mut bench = Bench::new(&module.bytes(), "limits.fuel = 500000");
         assert_has(
-            bench.call(&mut event(Publish)).answer.expect_err(turn).reveal(),
+            bench.call(&mut event(Publish)).result.expect_err(turn).reveal(),
             "used all its fuel of 500000",
         );
         assert!((498_000..502_000).contains(&bench.guest.fuel()), "{turn}: {}", bench.guest.fuel());
@@ -86,9 +86,9 @@ fn each_kind_of_endless_loop_is_confined_by_its_fuel() {
 #[test]
 fn memory_grows_to_its_limit_and_no_further() {
     let mut bench = Bench::with(Publish, "(memory.grow 1) PASS", "limits.memory_bytes = 131072");
-    assert_eq!(bench.call(&mut event(Publish)).answer, Ok(HookOutput::Pass));
+    assert_eq!(bench.call(&mut event(Publish)).result, Ok(HookOutput::Pass));
     assert_has(
-        bench.call(&mut event(Publish)).answer.unwrap_err().reveal(),
+        bench.call(&mut event(Publish)).result.unwrap_err().reveal(),
         "exceeded its 128 KiB of memory",
     );
     assert_eq!(bench.guest.memory_bytes(), 128 << 10);
@@ -122,6 +122,6 @@ fn traps_and_endless_recursions_are_confined_to_their_call() {
         let deeper = format!("(func $deeper (local {}) (call $deeper))", "i64 ".repeat(locals));
         let module = Module::new().with(&deeper).hook("publish", "(call $deeper) PASS");
         let ending = Bench::new(&module.bytes(), "").call(&mut event(Publish));
-        assert_has(ending.answer.unwrap_err().reveal(), "check for infinite recursion");
+        assert_has(ending.result.unwrap_err().reveal(), "check for infinite recursion");
     }
 }

@@ -17,7 +17,7 @@ fn a_read_returns_the_full_length_and_truncates_the_copy_to_the_buffer() {
     let (mut bench, mut message) = (Bench::with(Publish, body, ""), event(Publish));
     message.address = "[::1]:7".parse().ok();
     bench.pass_time(1_500);
-    assert_eq!(bench.call(&mut message).answer, Ok(HookOutput::Pass));
+    assert_eq!(bench.call(&mut message).result, Ok(HookOutput::Pass));
     assert_eq!(message.text(Field::Payload), Some("[::1]:7 fleet-0 1 1500 1 -1 a/\0"));
     assert_eq!(message.editor.as_deref(), Some("x"));
     assert_eq!(served("(call $read USERNAME 0 9)", ""), "-1");
@@ -177,25 +177,28 @@ fn a_failed_call_rolls_back_its_own_changes_and_messages_but_not_those_of_an_ear
     let spoil = "(call $write PAYLOAD 'spoiled') (call $append PROPERTIES 'c') (call $append PROPERTIES 'd')
         (call $set_number RETAIN 1L) (call $publish 'out' '' '' '' '' 0 0)";
     let mut message = event(Publish);
-    assert_eq!(Bench::with(Publish, first, "").call(&mut message).answer, Ok(HookOutput::Pass));
-    let (properties, bytes) = (message.get(Field::Properties).map(<[u8]>::to_vec), message.bytes());
+    assert_eq!(Bench::with(Publish, first, "").call(&mut message).result, Ok(HookOutput::Pass));
+    let (properties, bytes) =
+        (message.get(Field::Properties).map(<[u8]>::to_vec), message.byte_size());
     for (end, is_ready) in
         [("FAIL", true), ("(call $remove TOPIC) PASS", true), ("unreachable", false)]
     {
         let mut bench = Bench::with(Publish, &format!("{spoil} {end}"), "allow.publish = ['out']");
         let ending = bench.call(&mut message);
-        assert!(ending.deeds.is_empty() && !ending.answer.unwrap_err().reveal().contains("mine"));
+        assert!(
+            ending.side_effects.is_empty() && !ending.result.unwrap_err().reveal().contains("mine")
+        );
         assert_eq!(
             (message.text(Field::Topic), message.text(Field::Payload)),
             (Some("a/b"), Some("first"))
         );
         assert_eq!(
-            (message.get(Field::Properties), message.bytes()),
+            (message.get(Field::Properties), message.byte_size()),
             (properties.as_deref(), bytes)
         );
         assert_eq!((message.number(Number::Retain), bench.guest.is_ready()), (None, is_ready));
     }
-    let refused = Bench::with(Publish, "REFUSE", "").call(&mut message).answer;
+    let refused = Bench::with(Publish, "REFUSE", "").call(&mut message).result;
     assert_eq!(refused, Ok(HookOutput::Refuse(ReasonCode::NotAuthorized, "refused".into())));
 }
 
@@ -212,7 +215,7 @@ fn only_a_granted_or_continuing_login_keeps_its_changes() {
         let mut login = event(Authenticate);
         login.set(Field::Payload, Some(case));
         login.set(Field::Method, Some("riddle"));
-        assert_eq!(bench.call(&mut login).answer, Ok(answer));
+        assert_eq!(bench.call(&mut login).result, Ok(answer));
         assert_eq!(login.text(Field::Username), name);
     }
 }
@@ -232,7 +235,7 @@ fn a_guests_text_is_redacted_once_its_instance_has_read_a_payload_or_a_secret() 
         let mut empty = event(Publish);
         empty.set(Field::Payload, Some(""));
         for mut event in [event(Publish), empty] {
-            let why = bench.call(&mut event).answer.unwrap_err();
+            let why = bench.call(&mut event).result.unwrap_err();
             assert_eq!(why.to_string(), format!("publish failed: {shown}"));
             assert_has(why.reveal(), "publish failed: at");
         }

@@ -66,8 +66,8 @@ impl Bench {
         let setup = Arc::new(Setup {
             spec,
             secrets: [("key".to_owned(), "\u{feff}s3cret\r\n".into())].into(),
-            journal: Arc::default(),
-            outside: world.clone(),
+            shared_state: Arc::default(),
+            env: world.clone(),
             limits: DecodeLimits::default(),
         });
         Ok(Self { guest: Guest::new(&*load(module)?, Arc::clone(&setup))?, setup, world })
@@ -75,7 +75,7 @@ impl Bench {
 
     fn new(module: &[u8], keys: &str) -> Self {
         let mut this = Self::unstarted(module, keys).unwrap();
-        assert_eq!(this.call(&mut Event::new(Hook::Start)).answer, Ok(HookOutput::Pass));
+        assert_eq!(this.call(&mut Event::new(Hook::Start)).result, Ok(HookOutput::Pass));
         this
     }
 
@@ -94,7 +94,7 @@ impl Bench {
 
     /// The lines of its log, the oldest first.
     fn lines(&self) -> Vec<String> {
-        self.setup.journal.tally(true).log.into_iter().rev().map(|line| line.text).collect()
+        self.setup.shared_state.stats(true).log.into_iter().rev().map(|line| line.text).collect()
     }
 
     fn pass_time(&self, millis: u64) {
@@ -114,7 +114,7 @@ fn event(which: Hook) -> Box<Event> {
 
 /// The output of a hook with this body.
 fn answer(which: Hook, body: &str, keys: &str) -> Result<HookOutput, String> {
-    Bench::with(which, body, keys).call(&mut event(which)).answer.map_err(|why| why.reveal().into())
+    Bench::with(which, body, keys).call(&mut event(which)).result.map_err(|why| why.reveal().into())
 }
 
 /// A body that runs this code, and reports its last value and the RESULT field for [`told`].
@@ -127,7 +127,7 @@ fn telling(text: &str) -> String {
 }
 
 fn told(ending: CallOutcome) -> String {
-    ending.answer.unwrap_err().reveal().split_once(" failed: ").unwrap().1.to_owned()
+    ending.result.unwrap_err().reveal().split_once(" failed: ").unwrap().1.to_owned()
 }
 
 /// What the last call in this text returns in the hook `publish`, and its result.

@@ -121,12 +121,12 @@ fn initialize_runs_before_start_and_both_have_more_fuel_than_a_hook() {
         .hook("publish", &format!("{spin} PASS"));
     let mut bench = Bench::new(&module.bytes(), "limits.fuel = 1000");
     assert_eq!(
-        bench.call(&mut event(Hook::Timer)).answer,
+        bench.call(&mut event(Hook::Timer)).result,
         Ok(HookOutput::Pass),
         "it has no such hook"
     );
     assert_has(
-        bench.call(&mut event(Hook::Publish)).answer.unwrap_err().reveal(),
+        bench.call(&mut event(Hook::Publish)).result.unwrap_err().reveal(),
         "all its fuel of 1000",
     );
 }

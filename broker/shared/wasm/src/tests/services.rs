@@ -99,7 +99,8 @@ fn messages_and_disconnections_are_handed_out_in_order_when_the_call_ends() {
     let mut bench = Bench::with(Timer, body, ALL);
     for _ in 0..2 {
         let ending = bench.call(&mut Event::new(Timer));
-        let [SideEffect::Publish(message), SideEffect::Disconnect(client_id)] = &ending.deeds[..]
+        let [SideEffect::Publish(message), SideEffect::Disconnect(client_id)] =
+            &ending.side_effects[..]
         else {
             panic!("{ending:?}")
         };
@@ -145,8 +146,8 @@ fn a_number_in_the_store_counts_in_windows_and_no_number_overflows() {
     let mut bench = Bench::with(Timer, add, ALL);
     for (millis, sum) in [(0, 2), (9_999, 4), (1, 2)] {
         bench.pass_time(millis);
-        assert_eq!(bench.call(&mut Event::new(Timer)).answer, Ok(HookOutput::Pass));
-        let metrics = bench.setup.journal.tally(false).metrics;
+        assert_eq!(bench.call(&mut Event::new(Timer)).result, Ok(HookOutput::Pass));
+        let metrics = bench.setup.shared_state.stats(false).metrics;
         assert_eq!((metrics["n"], metrics["top"]), (sum, i64::MAX));
     }
 }
@@ -159,7 +160,7 @@ fn the_result_of_one_call_is_not_there_for_the_next() {
         &telling("(call $read RESULT 0 0)"),
     );
     let (mut bench, mut next) = (Bench::with(Publish, &body, ALL), Event::new(Publish));
-    assert_eq!(bench.call(&mut event(Publish)).answer, Ok(HookOutput::Pass));
+    assert_eq!(bench.call(&mut event(Publish)).result, Ok(HookOutput::Pass));
     assert_eq!(told(bench.call(&mut next)), "0");
 }
 
@@ -168,14 +169,14 @@ fn a_flood_of_lines_is_counted_until_the_next_window_and_each_line_is_short_and_
     let flood = repeated(250, r"(drop (call $log 9 'a\0ab\1b[0m'))") + "PASS";
     let long = format!("(call $log -1 '{}') PASS", "x".repeat(2_000));
     let mut bench = Bench::with(Publish, &cases("PAYLOAD", &[("21", &flood)], &long), ALL);
-    assert_eq!(bench.call(&mut event(Publish)).answer, Ok(HookOutput::Pass));
+    assert_eq!(bench.call(&mut event(Publish)).result, Ok(HookOutput::Pass));
     let lines = bench.lines();
     assert_eq!((lines.len(), &*lines[0]), (100, "a b [0m"));
     assert_has(&lines[99], "more than 100 lines in 10 s");
     for (millis, dropped) in [(9_999, 151), (1, 151)] {
         bench.pass_time(millis);
         bench.call(&mut Event::new(Publish));
-        assert_eq!(bench.setup.journal.tally(false).log_dropped, dropped);
+        assert_eq!(bench.setup.shared_state.stats(false).log_dropped, dropped);
     }
     assert_eq!(bench.lines()[99], "x".repeat(1_024));
 }

@@ -45,13 +45,13 @@ fn printed_lines_go_to_the_log_if_that_is_granted_and_a_flood_is_only_counted() 
     let denied = ["the extension may not write to the log: set allow.log"];
     for (keys, lines) in [("allow.log = true", &["one", "two", "three"][..]), ("", &denied)] {
         let mut bench = bench(body, keys);
-        assert_eq!(bench.call(&mut event(Publish)).answer, Ok(HookOutput::Pass));
+        assert_eq!(bench.call(&mut event(Publish)).result, Ok(HookOutput::Pass));
         assert_eq!(bench.lines(), lines);
     }
     let flood = repeated(50, &format!("(drop (call $print 1 '{}'))", r"\0a".repeat(10))) + "PASS";
     let mut bench = bench(&flood, "allow.log = true");
-    assert_eq!(bench.call(&mut event(Publish)).answer, Ok(HookOutput::Pass));
-    assert_eq!(bench.setup.journal.tally(false).log_dropped, 400);
+    assert_eq!(bench.call(&mut event(Publish)).result, Ok(HookOutput::Pass));
+    assert_eq!(bench.setup.shared_state.stats(false).log_dropped, 400);
     assert!(bench.guest.fuel() > 500_000, "each line is paid for");
 }
 
@@ -77,7 +77,7 @@ fn the_last_output_of_a_guest_runtime_is_in_the_failure_even_without_a_log() {
         ("(call $abort 0 -1 1 1) PASS", "aborted at :1:"),
     ] {
         let mut bench = bench(body, "");
-        assert_has(bench.call(&mut event(Publish)).answer.unwrap_err().reveal(), said);
+        assert_has(bench.call(&mut event(Publish)).result.unwrap_err().reveal(), said);
         assert!(!bench.guest.is_ready());
     }
 }

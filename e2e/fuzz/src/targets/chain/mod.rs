@@ -44,7 +44,7 @@ struct Fixture {
 static MADE: LazyLock<Vec<Fixture>> = LazyLock::new(|| {
     let read = |entry: &'static str| {
         let mut words = entry.lines().next()?.split(' ');
-        let (der, _) = pem::blocks(entry.as_bytes()).ok()?.pop()?;
+        let (der, _) = pem::parse_blocks(entry.as_bytes()).ok()?.pop()?;
         Some(Fixture { name: words.next()?, needs: words.next().map(|_| words.collect()), der })
     };
     include_str!("certificates.pem").split("# ").filter_map(read).collect()
@@ -101,7 +101,7 @@ impl Fixture {
 fn check(input: &[u8]) {
     let chain = chain(input);
     let (own, sent) = (&chain[0], &chain[1..]);
-    let now = CertificateFields::of(&MADE[0].der).expect("it is a root").not_before + 86_400;
+    let now = CertificateFields::parse(&MADE[0].der).expect("it is a root").not_before + 86_400;
     let is_sent = |name: &&str| {
         MADE.iter().any(|made| made.name == *name && sent.iter().any(|der| made.is(der)))
     };
@@ -115,15 +115,15 @@ fn check(input: &[u8]) {
         let (each, per_byte, signatures) = BYTES_MAX;
         assert!(taken.allocated <= each * chain.len() + per_byte * input.len() + signatures);
         match verdict {
-            Ok(()) => assert!(good.is_some(), "{} is accepted", name::name_of(own)),
+            Ok(()) => assert!(good.is_some(), "{} is accepted", name::printable_subject(own)),
             // Longer chains may exhaust the path search budget.
             Err(fault) if chain.len() <= 4 && chain.iter().all(is_unchanged) => {
-                assert!(good.is_none(), "{} {fault}", name::name_of(own));
+                assert!(good.is_none(), "{} {fault}", name::printable_subject(own));
             }
             Err(fault) => assert!(!fault.to_string().contains(char::is_control)),
         }
     }
     // A listener logs these fields of a rejected certificate.
-    assert!(!name::name_of(own).contains(char::is_control));
+    assert!(!name::printable_subject(own).contains(char::is_control));
     drop((name::common_name(own), name::subject_name(own), hosts::all_names(own)));
 }

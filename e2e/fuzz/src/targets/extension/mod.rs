@@ -136,7 +136,7 @@ impl Harness {
             store_bytes: if has("store") { 1024 } else { 0 },
         };
         let world = Arc::new(World {
-            nowhere: StubEnv::at(0),
+            nowhere: StubEnv::starting_at(0),
             readable: allow.retained.clone(),
             lines: AtomicUsize::new(0),
             forbidden: AtomicUsize::new(0),
@@ -155,8 +155,8 @@ impl Harness {
             payload_format_checked: true,
             ..DecodeLimits::default()
         };
-        let (secrets, outside) = ([("a".into(), b"secret".to_vec())].into(), Arc::clone(&world));
-        let setup = Arc::new(Setup { spec, secrets, journal: Arc::default(), outside, limits });
+        let (secrets, env) = ([("a".into(), b"secret".to_vec())].into(), Arc::clone(&world));
+        let setup = Arc::new(Setup { spec, secrets, shared_state: Arc::default(), env, limits });
         let (has_method, is_fed) = (has("auth"), has("fed"));
         Self { setup, world, attributes: Attributes::default(), has_method, is_fed }
     }
@@ -225,18 +225,21 @@ impl Harness {
         }
     }
 
-    fn check_ending(&self, event: &Event, CallOutcome { answer, deeds }: &CallOutcome) {
+    fn check_ending(&self, event: &Event, CallOutcome { result, side_effects }: &CallOutcome) {
         let (hook, allow) = (event.hook(), &self.setup.spec.allow);
         let before = self.event(hook);
         let is_kept = |field: &Field| event.get(*field) == before.get(*field);
         assert!([Field::ClientId, Field::Password, Field::Method].iter().all(is_kept));
         assert!(hook == Hook::Authenticate || is_kept(&Field::Username));
         assert!(hook == Hook::Subscribe || event.qos() == before.qos());
-        match answer {
+        match result {
             Err(why) => {
                 assert!(Field::ALL.iter().all(is_kept), "{why}: {event:?}");
                 assert!(Number::ALL.iter().all(|it| event.number(*it) == before.number(*it)));
-                assert!(deeds.is_empty() && event.editor.is_none(), "{why}: {deeds:?}");
+                assert!(
+                    side_effects.is_empty() && event.editor.is_none(),
+                    "{why}: {side_effects:?}"
+                );
                 assert!(is_line(why.reveal(), 1024), "{why:?}");
             }
             Ok(HookOutput::Pass) if hook.has_message() => {
@@ -256,8 +259,12 @@ impl Harness {
             Ok(HookOutput::Allow) => assert!(matches!(hook, Hook::Authenticate | Hook::Authorise)),
             Ok(HookOutput::Challenge) => assert!(hook == Hook::Authenticate && self.has_method),
         }
-        assert!(deeds.len() <= if hook == Hook::Start { 0 } else { 64 }, "{} deeds", deeds.len());
-        for deed in deeds {
+        assert!(
+            side_effects.len() <= if hook == Hook::Start { 0 } else { 64 },
+            "{} deeds",
+            side_effects.len()
+        );
+        for deed in side_effects {
             match deed {
                 SideEffect::Publish(message) => {
                     assert!(is_among(&allow.publish, &self.check_message(message)), "{message:?}");
@@ -285,7 +292,7 @@ impl Harness {
     }
 
     fn check_kept(&self) {
-        let (allow, tally) = (&self.setup.spec.allow, self.setup.journal.tally(true));
+        let (allow, tally) = (&self.setup.spec.allow, self.setup.shared_state.stats(true));
         assert_eq!(self.world.forbidden.load(Relaxed), 0, "it has read a retained message");
         assert!(tally.store_bytes <= u64::from(allow.store_bytes));
         assert!(tally.metrics.len() <= if allow.metrics { 32 } else { 0 });

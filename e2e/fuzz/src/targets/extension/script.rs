@@ -95,9 +95,9 @@ fn choose<T: Copy>(all: &[T], word: &[u8], name: impl Fn(&T) -> &'static str) ->
 
 fn number(word: &[u8]) -> i64 {
     let word = String::from_utf8_lossy(word);
-    let named = Field::named(&word).map(|field| field as i64);
-    let named = named.or_else(|| Number::named(&word).map(|number| number as i64));
-    let named = named.or_else(|| Verdict::named(&word).map(|verdict| verdict as i64));
+    let named = Field::from_name(&word).map(|field| field as i64);
+    let named = named.or_else(|| Number::from_name(&word).map(|number| number as i64));
+    let named = named.or_else(|| Verdict::from_name(&word).map(|verdict| verdict as i64));
     named.or_else(|| word.parse().ok()).unwrap_or(0)
 }
 
@@ -171,7 +171,9 @@ impl Instance for Running {
                 *letter = b'A' + round % 58;
             }
             let (import, result) = match line.action {
-                Action::Serve(import, given) => (import, self.host.serve(import, &given, memory)),
+                Action::Serve(import, given) => {
+                    (import, self.host.call_import(import, &given, memory))
+                }
                 Action::Return(verdict) => return (Progress::Returned(verdict), used),
                 Action::Trap => return (Progress::Trapped("it trapped".into()), used),
             };

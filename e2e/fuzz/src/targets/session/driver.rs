@@ -15,7 +15,9 @@ use broker_core::engine::{
 };
 use broker_core::interest::Destination;
 use broker_core::memory_budget::Pressure;
-use broker_core::retained::{RetainedMessage, RetainedNote, RetainedSearch, RetainedSource};
+use broker_core::retained::{
+    RetainedJournalEntry, RetainedMessage, RetainedSearch, RetainedSource,
+};
 use broker_core::topic::{Rewrite, RewriteAction, matches};
 use broker_core::types::{Claim, ConnectionId, Millis, ProtocolVersion, QoS};
 use broker_policy::{
@@ -45,8 +47,8 @@ impl RetainedSource for Retained {
                 return RetainedSearch::Stopped { after: last };
             };
             *budget = left;
-            let is_meant = message.expires_at() > now && matches(filter, topic);
-            if is_meant && visit(message).is_break() {
+            let is_match = message.expires_at() > now && matches(filter, topic);
+            if is_match && visit(message).is_break() {
                 return RetainedSearch::Stopped { after: last };
             }
             last = Some(topic.as_str().into());
@@ -64,7 +66,7 @@ impl RetainedSource for Retained {
         0
     }
 
-    fn changes(&self, _done: u64, _known: u64) -> Option<Vec<RetainedNote>> {
+    fn changes(&self, _done: u64, _known: u64) -> Option<Vec<RetainedJournalEntry>> {
         Some(Vec::new())
     }
 }
@@ -177,7 +179,7 @@ impl Driver {
         let listener = u8::from(variant & 16 != 0);
         let refusal = (variant & 96 == 96).then_some(ReasonCode::QuotaExceeded);
         let origin = ConnectionOrigin { listener, refusal, ..ConnectionOrigin::default() };
-        let id = self.engine.connection_opened(self.now, origin);
+        let id = self.engine.on_connection_opened(self.now, origin);
         self.clients[client] = Some(id);
         self.versions.insert(id, (Vec::new(), None));
     }
@@ -237,7 +239,7 @@ impl Driver {
     /// Checks that a client's output consists of complete server packets of its protocol version.
     pub(super) fn read(&mut self, id: ConnectionId) {
         let output = self.engine.output(id).to_vec();
-        self.engine.output_written(self.now, id, output.len());
+        self.engine.on_output_written(self.now, id, output.len());
         let version = self.versions.get(&id).and_then(|(_, version)| *version);
         let limits = DecodeLimits {
             sender: Sender::Server,
@@ -262,7 +264,7 @@ impl Driver {
     }
 
     pub(super) fn lose(&mut self, id: ConnectionId) {
-        self.engine.connection_closed(self.now, id);
+        self.engine.on_connection_closed(self.now, id);
         self.clients.iter_mut().filter(|client| **client == Some(id)).for_each(|c| *c = None);
         self.versions.remove(&id);
         self.settle();
@@ -284,12 +286,12 @@ impl Driver {
     }
 
     pub(super) fn forwarded(&mut self, batch: &[u8]) {
-        self.engine.deliver(self.now, batch);
+        self.engine.deliver_forwarded(self.now, batch);
         self.settle();
     }
 
     pub(super) fn drain(&mut self, count: usize) {
-        self.engine.drain_some(self.now, count);
+        self.engine.drain_batch(self.now, count);
         self.settle();
     }
 
@@ -312,7 +314,7 @@ impl Driver {
             self.answer_oldest(true);
         }
         let mut touched = Vec::new();
-        self.engine.take_touched(&mut touched);
+        self.engine.take_pending_writers(&mut touched);
         // There are no peers, so discard forwarded messages.
         while let Some(number) = Some(self.engine.pending_forwards()).filter(|&all| all != 0) {
             let number = number.trailing_zeros() as u8;
@@ -335,32 +337,32 @@ impl Driver {
                     true => AuthOutcome::Accepted { username, proof: AuthMethod::None },
                     false => AuthOutcome::Refused { reason_code: ReasonCode::NotAuthorized },
                 };
-                engine.authenticated(now, connection, outcome);
+                engine.on_authenticated(now, connection, outcome);
             }
             Effect::BeginExchange { connection, .. } if is_good => {
                 let data = Box::default();
-                engine.exchanged(now, connection, ExchangeOutcome::Continue { data });
+                engine.on_exchange(now, connection, ExchangeOutcome::Continue { data });
             }
             Effect::ContinueExchange { connection, .. } if is_good => {
                 let outcome =
                     ExchangeOutcome::Proved { username: "u".into(), data: Box::default() };
-                engine.exchanged(now, connection, outcome);
+                engine.on_exchange(now, connection, outcome);
             }
             Effect::BeginExchange { connection, .. }
             | Effect::ContinueExchange { connection, .. } => {
                 let reason_code = ReasonCode::NotAuthorized;
-                engine.exchanged(now, connection, ExchangeOutcome::Refused { reason_code });
+                engine.on_exchange(now, connection, ExchangeOutcome::Refused { reason_code });
             }
             Effect::Claim { connection, client_id, clean_start } if is_good => {
                 self.claims += 1;
                 let claim = Claim { term: 1, seq: self.claims };
-                let session = engine.hand_over(now, &client_id, claim, clean_start);
-                engine.claimed(now, connection, ClaimOutcome::Granted { claim, session });
+                let session = engine.hand_over_session(now, &client_id, claim, clean_start);
+                engine.on_claim(now, connection, ClaimOutcome::Granted { claim, session });
             }
             Effect::Claim { connection, .. } => {
-                engine.claimed(now, connection, ClaimOutcome::Superseded);
+                engine.on_claim(now, connection, ClaimOutcome::Superseded);
             }
-            Effect::Interest { seq, .. } => engine.interest_confirmed(now, seq),
+            Effect::Interest { seq, .. } => engine.on_interest_confirmed(now, seq),
             Effect::Propose { proposal, change } => {
                 if is_good && let Ok(mut store) = self.retained.0.lock() {
                     match change.message {
@@ -370,13 +372,13 @@ impl Driver {
                 }
                 let outcome =
                     if is_good { CommitOutcome::Committed } else { CommitOutcome::Failed };
-                engine.committed(now, proposal, outcome);
+                engine.on_committed(now, proposal, outcome);
             }
             Effect::Close { connection } => {
                 self.read(connection);
                 return self.lose(connection);
             }
-            Effect::FetchRest { claim } => engine.rest_fetched(now, claim, None),
+            Effect::FetchRest { claim } => engine.on_remainder(now, claim, None),
             // This engine has only local sessions.
             Effect::Withdraw { .. }
             | Effect::Ask { .. }
@@ -413,6 +415,6 @@ impl Driver {
         let delayed = (counters.delayed_messages, counters.delayed_bytes);
         assert_eq!(delayed, (0, 0), "delayed messages are left");
         assert_eq!(counters.in_flight_bytes, 0, "bytes in flight are left");
-        assert!(self.engine.interest().is_empty(), "interest is left");
+        assert!(self.engine.local_filters().is_empty(), "interest is left");
     }
 }

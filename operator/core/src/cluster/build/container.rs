@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use operator_api::cluster::Discovery;
 
 use super::peer_discovery::{TOKEN_DIR, TOKEN_VOLUME};
-use crate::capacity::{memory_limit, start_minutes};
+use crate::capacity::{memory_limit, startup_minutes};
 use crate::cluster::ValidatedCluster;
 use crate::cluster::configuration::Placement;
 use crate::cluster::names::{ADMIN_PORT, PEER_PORT};
@@ -35,7 +35,7 @@ pub(super) fn build(cluster: &ValidatedCluster) -> Container {
         args: Some(args.map(str::to_owned).to_vec()),
         env: Some(vec![pod_name()]),
         ports: Some(ports(cluster)),
-        startup_probe: Some(probe("/healthz", 2, start_minutes(memory_limit(cluster)) * 30)),
+        startup_probe: Some(probe("/healthz", 2, startup_minutes(memory_limit(cluster)) * 30)),
         liveness_probe: Some(probe("/healthz", 10, 6)),
         readiness_probe: Some(probe("/readyz", 2, 2)),
         resources: resources(cluster),

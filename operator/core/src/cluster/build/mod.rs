@@ -43,7 +43,7 @@ pub struct BuildFacts {
     pub configuration: Configuration,
     /// The certificates that brokers and devices trust.
     pub trust: TrustAnchors,
-    /// The accepted spec, as serialised by [`super::accepted_spec::record`].
+    /// The accepted spec, as serialised by [`super::accepted_spec::serialize`].
     pub accepted: String,
     /// The volume size in the existing StatefulSet, whose claim templates are immutable.
     pub existing_volume_size: Option<String>,

@@ -17,7 +17,7 @@ pub fn check_overlay(overlay: &Map<String, Value>) -> Vec<Problem> {
     }
     let problem = |message: String| Problem::new(ProblemReason::InvalidPodTemplate, message);
     let overlay = Value::Object(overlay.clone());
-    let template: PodTemplateSpec = match serde_json::from_value(completed(overlay.clone())) {
+    let template: PodTemplateSpec = match serde_json::from_value(with_containers(overlay.clone())) {
         Ok(template) => template,
         Err(error) => {
             return vec![problem(format!("podTemplate is not a valid pod template: {error}"))];
@@ -30,13 +30,13 @@ pub fn check_overlay(overlay: &Map<String, Value>) -> Vec<Problem> {
         .into_iter()
         .map(|path| problem(format!("{path} is not a field of a pod template: remove it")))
         .collect();
-    problems.extend(taken_keys(&overlay).into_iter().map(problem));
-    problems.extend(emptied(&overlay).into_iter().map(problem));
+    problems.extend(check_reserved_keys(&overlay).into_iter().map(problem));
+    problems.extend(check_removed_parts(&overlay).into_iter().map(problem));
     problems
 }
 
 /// Reports labels and annotations that are reserved for the operator.
-fn taken_keys(overlay: &Value) -> Vec<String> {
+fn check_reserved_keys(overlay: &Value) -> Vec<String> {
     let mut messages = Vec::new();
     for field in ["labels", "annotations"] {
         let keys = overlay["metadata"][field].as_object().into_iter().flat_map(Map::keys);
@@ -55,7 +55,7 @@ fn taken_keys(overlay: &Value) -> Vec<String> {
 }
 
 /// Reports values that would remove required parts of the pod.
-fn emptied(overlay: &Value) -> Vec<String> {
+fn check_removed_parts(overlay: &Value) -> Vec<String> {
     let paths =
         ["/metadata", "/metadata/labels", "/metadata/annotations", "/spec", "/spec/containers"];
     let mut messages = Vec::new();
@@ -80,7 +80,7 @@ fn emptied(overlay: &Value) -> Vec<String> {
 }
 
 /// Adds `containers`, which a pod spec requires but an overlay may omit.
-fn completed(mut overlay: Value) -> Value {
+fn with_containers(mut overlay: Value) -> Value {
     if let Some(spec) = overlay.get_mut("spec").and_then(Value::as_object_mut) {
         spec.entry("containers").or_insert_with(|| Value::Array(Vec::new()));
     }

@@ -23,14 +23,14 @@ pub fn has_default_requests(existing: Option<&StatefulSet>, pod: Option<&Pod>) -
     let orphan = pod.filter(|pod| pod.metadata.owner_references.as_ref().is_none_or(Vec::is_empty));
     orphan.and_then(|pod| pod.spec.as_ref()).is_none_or(|spec| {
         let mut filled = spec.clone();
-        fill_in(&mut filled);
+        add_default_requests(&mut filled);
         filled == *spec
     })
 }
 
 /// Adds a request for each resource with no request or limit. Kubernetes defaults a request to its
 /// limit.
-pub(super) fn fill_in(pod: &mut PodSpec) {
+pub(super) fn add_default_requests(pod: &mut PodSpec) {
     // The containers' requests must not exceed those of the whole pod.
     if pod.resources.is_some() {
         return;
@@ -58,7 +58,7 @@ mod tests {
         let spec = PodSpec { containers: vec![broker], ..PodSpec::default() };
         let mut pod = Pod { spec: Some(spec), ..Pod::default() };
         assert!(!has_default_requests(None, Some(&pod)));
-        fill_in(pod.spec.as_mut().unwrap());
+        add_default_requests(pod.spec.as_mut().unwrap());
         assert!(has_default_requests(None, Some(&pod)));
     }
 }

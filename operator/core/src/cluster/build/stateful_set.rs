@@ -43,12 +43,12 @@ pub(super) fn build(cluster: &ValidatedCluster, facts: &BuildFacts) -> StatefulS
     };
     if facts.has_default_requests {
         mark(requests::ANNOTATION);
-        template.spec.iter_mut().for_each(requests::fill_in);
+        template.spec.iter_mut().for_each(requests::add_default_requests);
     }
     if facts.derives_workers {
         mark(workers::ANNOTATION);
         if !cluster.broker_config.contains_key("workers") {
-            template.spec.iter_mut().for_each(workers::fill_in);
+            template.spec.iter_mut().for_each(workers::set_worker_count);
         }
     }
     StatefulSet {
@@ -113,19 +113,19 @@ fn pod(cluster: &ValidatedCluster) -> PodSpec {
         image_pull_secrets: (!pull_secrets.is_empty()).then_some(pull_secrets),
         security_context: Some(pod_security(cluster)),
         containers: vec![container::build(cluster)],
-        volumes: Some([settings(cluster)].into_iter().chain(token).collect()),
+        volumes: Some([config_volume(cluster)].into_iter().chain(token).collect()),
         topology_spread_constraints: Some(vec![
-            spread(cluster, "topology.kubernetes.io/zone"),
-            spread(cluster, NODE_LABEL),
+            spread_constraint(cluster, "topology.kubernetes.io/zone"),
+            spread_constraint(cluster, NODE_LABEL),
         ]),
-        affinity: Some(apart(cluster)),
+        affinity: Some(anti_affinity(cluster)),
         ..PodSpec::default()
     }
 }
 
 /// Preferred anti-affinity between brokers. The spread constraints are not enough, because the
 /// scheduler ignores both for nodes without a zone.
-fn apart(cluster: &ValidatedCluster) -> Affinity {
+fn anti_affinity(cluster: &ValidatedCluster) -> Affinity {
     let pod_affinity_term = PodAffinityTerm {
         label_selector: Some(selector(cluster)),
         topology_key: NODE_LABEL.into(),
@@ -139,7 +139,7 @@ fn apart(cluster: &ValidatedCluster) -> Affinity {
     Affinity { pod_anti_affinity: Some(apart), ..Affinity::default() }
 }
 
-fn spread(cluster: &ValidatedCluster, topology_key: &str) -> TopologySpreadConstraint {
+fn spread_constraint(cluster: &ValidatedCluster, topology_key: &str) -> TopologySpreadConstraint {
     TopologySpreadConstraint {
         max_skew: 1,
         topology_key: topology_key.into(),
@@ -153,7 +153,7 @@ fn spread(cluster: &ValidatedCluster, topology_key: &str) -> TopologySpreadConst
 ///
 /// It lists the peer Secret of every possible ordinal. Otherwise scaling would change the pod
 /// template and restart all brokers.
-fn settings(cluster: &ValidatedCluster) -> Volume {
+fn config_volume(cluster: &ValidatedCluster) -> Volume {
     let names = &cluster.names;
     let mut sources = vec![
         from_config_map(

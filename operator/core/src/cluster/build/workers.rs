@@ -26,21 +26,23 @@ pub fn derives_workers(existing: Option<&StatefulSet>, pod: Option<&Pod>) -> boo
         return set.metadata.annotations.iter().any(|all| all.contains_key(ANNOTATION));
     }
     let orphan = pod.filter(|pod| pod.metadata.owner_references.as_ref().is_none_or(Vec::is_empty));
-    orphan.and_then(|pod| pod.spec.as_ref()).is_none_or(|spec| spec.containers.iter().any(is_set))
+    orphan
+        .and_then(|pod| pod.spec.as_ref())
+        .is_none_or(|spec| spec.containers.iter().any(has_worker_count))
 }
 
-fn is_set(container: &Container) -> bool {
+fn has_worker_count(container: &Container) -> bool {
     container.env.iter().flatten().any(|variable| variable.name == VARIABLE)
 }
 
 /// Sets the number of workers, unless `podTemplate` has set it. The CPU limit counts, or else the
 /// request. The container's amounts take precedence over those of the whole pod.
-pub(super) fn fill_in(pod: &mut PodSpec) {
+pub(super) fn set_worker_count(pod: &mut PodSpec) {
     let broker = pod.containers.iter_mut().find(|container| container.name == CONTAINER_NAME);
-    let Some(broker) = broker.filter(|broker| !is_set(broker)) else { return };
+    let Some(broker) = broker.filter(|broker| !has_worker_count(broker)) else { return };
     let resources = || broker.resources.iter().chain(&pod.resources);
-    let limit = |name: &str| resources().find_map(|it| thousandths(it.limits.as_ref()?, name));
-    let request = resources().find_map(|it| thousandths(it.requests.as_ref()?, "cpu"));
+    let limit = |name: &str| resources().find_map(|it| milli_amount(it.limits.as_ref()?, name));
+    let request = resources().find_map(|it| milli_amount(it.requests.as_ref()?, "cpu"));
     let millicores = limit("cpu").or(request).unwrap_or(0);
     let count = worker_count(millicores, limit("memory").map(|amount| amount / 1000));
     let variable =
@@ -49,7 +51,7 @@ pub(super) fn fill_in(pod: &mut PodSpec) {
 }
 
 /// A resource's amount in thousandths; `None` if it is missing or 0, which Kubernetes treats alike.
-fn thousandths(amounts: &BTreeMap<String, Quantity>, name: &str) -> Option<u64> {
+fn milli_amount(amounts: &BTreeMap<String, Quantity>, name: &str) -> Option<u64> {
     let billionths = measure::quantity(&amounts.get(name)?.0)?;
     u64::try_from(billionths / 1_000_000).ok().filter(|amount| *amount > 0)
 }

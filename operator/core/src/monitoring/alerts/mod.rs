@@ -67,7 +67,7 @@ impl Alert {
 
 /// The spec of a cluster's PrometheusRule, which is also a rule file for Prometheus.
 #[must_use]
-pub fn of_cluster(subject: &Subject<'_>, runbook: &str) -> Value {
+pub fn cluster_rules(subject: &Subject<'_>, runbook: &str) -> Value {
     let Subject { namespace, name, .. } = subject;
     let brokers = format!(r#"namespace="{namespace}",pod=~"{name}-[0-9]+""#);
     let cluster = format!(r#"mqtt_namespace="{namespace}",mqtt_cluster="{name}""#);
@@ -94,7 +94,7 @@ pub fn of_cluster(subject: &Subject<'_>, runbook: &str) -> Value {
     alerts.extend(disk(subject.volume_bytes));
     alerts.extend(hosts());
     alerts.extend(messages());
-    alerts.push(sources());
+    alerts.push(identity_providers());
     alerts.extend(revocation_checks());
     alerts.extend(rules_schemas_streams::integrations());
     alerts.extend(rules_schemas_streams::schemas());
@@ -112,7 +112,7 @@ pub fn of_cluster(subject: &Subject<'_>, runbook: &str) -> Value {
 
 /// The same for the operator that runs in `namespace`.
 #[must_use]
-pub fn of_operator(namespace: &str, runbook: &str) -> Value {
+pub fn operator_rules(namespace: &str, runbook: &str) -> Value {
     let alert = Alert {
         name: "MqttOperatorDown",
         severity: CRITICAL,
@@ -375,7 +375,7 @@ fn backups() -> Alert {
     }
 }
 
-fn sources() -> Alert {
+fn identity_providers() -> Alert {
     Alert {
         name: "MqttIdentitySourceDown",
         severity: CRITICAL,

@@ -67,7 +67,7 @@ fn a_rejecting_connack_does_not_set_session_present() {
     rig.answers.claim = false;
     let a = rig.open();
     rig.send(a, &Packet::Connect(returning("a")));
-    rig.engine.claimed(rig.now, a, ClaimOutcome::Superseded);
+    rig.engine.on_claim(rig.now, a, ClaimOutcome::Superseded);
     rig.settle();
     assert_eq!(rig.received(a), ["CONNACK 0x89"]);
     assert!(rig.is_closed(a));

@@ -7,7 +7,7 @@ use crate::types::QoS;
 
 fn retained(rig: &Rig) -> Vec<(QoS, Vec<u8>)> {
     let store = rig.retained.0.lock().unwrap();
-    let publish = |message: &RetainedMessage| message.publish().unwrap().payload.to_vec();
+    let publish = |message: &RetainedMessage| message.as_publish().unwrap().payload.to_vec();
     store.values().map(|message| (message.qos(), publish(message))).collect()
 }
 

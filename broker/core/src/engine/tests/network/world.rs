@@ -151,7 +151,7 @@ impl World {
             true => self.chance.below(written.len() as u64 + 1) as usize,
             false => written.len(),
         };
-        self.rig.engine.output_written(now, id, taken);
+        self.rig.engine.on_output_written(now, id, taken);
         self.rig.settle();
         let Some(link) = self.links.get_mut(&id) else { return };
         link.to_client.push(now, &mut self.chance, &written[..taken]);

@@ -116,12 +116,9 @@ fn the_provider_is_queried_for_the_inner_filter_and_each_topic() {
         assert_eq!(rig.consume(reader), NOTHING);
         // The decision is not cacheable, and the reader is scheduled later.
         let topic = "t/yes".into();
-        let yes = crate::engine::TopicDecision {
-            question: topic,
-            is_allowed: Some(true),
-            until: rig.now,
-        };
-        rig.engine.answered(rig.now, reader, Action::Receive, vec![yes]);
+        let yes =
+            crate::engine::TopicDecision { query: topic, is_allowed: Some(true), until: rig.now };
+        rig.engine.on_acl_response(rig.now, reader, Action::Receive, vec![yes]);
         rig.now = rig.now.plus(5);
         assert_eq!(rig.consume(reader), [1]);
     }

@@ -68,7 +68,7 @@ fn a_group_that_starts_at_a_date_gets_messages_from_before_a_clock_correction() 
     rig.append("t/a", 2..5);
     rig.wait(1_000);
     let time = rig.store().time();
-    time.mark(TimeMark { at: rig.now, offset: 86_400_000, ..TimeMark::default() });
+    time.apply_mark(TimeMark { at: rig.now, offset: 86_400_000, ..TimeMark::default() });
     let groups = vec![group_from(GroupStart::At(time.date_of(since).0 * 1_000))];
     rig.declare_streams(vec![StreamSpec { groups, ..spec() }]);
     let member = rig.reader(connect("a"), GROUP, AtLeastOnce);
@@ -269,7 +269,7 @@ fn members_can_create_only_a_limited_number_of_groups() {
     }));
     assert_eq!(rig.store().stream_groups("s").len(), 1_025);
     let mut users = crate::budget::LargestUsers::new(false, None);
-    rig.store().show_groups(|it| users.add(it));
+    rig.store().visit_group_usage(|it| users.add(it));
     assert_eq!(Vec::from_iter(users.finish().iter().map(|it| it.used)), [1_024, 1]);
     // A group that has had no members for a week makes room.
     rig.wait(7 * 24 * 3_600_000);

@@ -5,7 +5,7 @@ use broker_policy::external_user::{AuthorizationService, ExternalUser, Grant};
 use super::groups::declared;
 use super::*;
 use crate::engine::tests::external_acl::enter_as;
-use crate::engine::{Effect, TopicDecision, TopicQuestion};
+use crate::engine::{Effect, TopicAuthRequest, TopicDecision};
 
 const STREAM: &str = "$stream/s/t/#";
 const FILTERS: [&str; 4] = ["t/#", "$share/g/t/#", STREAM, "$share/g/$stream/s/t/#"];
@@ -31,13 +31,13 @@ fn serve(rig: &mut Rig, allows: impl Fn(&str) -> bool) -> Vec<String> {
         for effect in std::mem::take(&mut rig.effects) {
             let Effect::Ask { connection, action, topics } = effect else { continue };
             asked.extend(topics.iter().map(|it| it.topic.to_string()));
-            let decide = |question: TopicQuestion| TopicDecision {
-                is_allowed: Some(allows(&question.topic)),
-                question,
+            let decide = |query: TopicAuthRequest| TopicDecision {
+                is_allowed: Some(allows(&query.topic)),
+                query,
                 until: rig.now,
             };
             let decisions = topics.into_iter().map(decide).collect();
-            rig.engine.answered(rig.now, connection, action, decisions);
+            rig.engine.on_acl_response(rig.now, connection, action, decisions);
         }
     }
     asked

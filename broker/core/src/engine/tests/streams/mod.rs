@@ -177,7 +177,7 @@ impl Rig {
 
     fn stream_events(&self) -> Vec<serde_json::Value> {
         let queued = self.store().feeds().peek("events", 0, 99).unwrap();
-        let payloads = queued.iter().map(|one| one.message.publish().unwrap().payload);
+        let payloads = queued.iter().map(|one| one.message.as_publish().unwrap().payload);
         payloads.map(|payload| serde_json::from_slice(payload).unwrap()).collect()
     }
 

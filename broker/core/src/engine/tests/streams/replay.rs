@@ -175,7 +175,8 @@ fn a_session_in_memory_takes_its_position_to_another_engine() {
     rig.finish(reader, &got[..2]);
     other.answers.claim = false;
     let reader = other.come(returning("r"));
-    let session = rig.engine.hand_over(rig.now, &"r".into(), Claim { term: 1, seq: 99 }, false);
+    let session =
+        rig.engine.hand_over_session(rig.now, &"r".into(), Claim { term: 1, seq: 99 }, false);
     other.grant(reader, session);
     assert_eq!(other.consume(reader), Vec::from_iter(2..10));
     assert_eq!([&rig, &other].map(|it| it.engine.counters().stream_readers), [0, 1]);
@@ -303,8 +304,8 @@ fn queued_messages_that_disk_damage_destroyed_count_as_missed() {
     let first = rig.take(reader);
     rig.reload_state();
     let (sessions, mut queue) = (rig.store().sessions(), Vec::new());
-    sessions.read("r", sessions.holding("r").unwrap().1, 2, 2, &mut queue).unwrap();
-    queue.iter().for_each(|it| it.message.as_ref().unwrap().give_up());
+    sessions.read("r", sessions.attachment_of("r").unwrap().1, 2, 2, &mut queue).unwrap();
+    queue.iter().for_each(|it| it.message.as_ref().unwrap().mark_lost());
     rig.finish(reader, &first);
     for expected in [(3, Some(2)), (4, None)] {
         let got = rig.take(reader);

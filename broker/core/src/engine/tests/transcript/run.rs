@@ -153,7 +153,7 @@ impl Replay<'_> {
                 }
                 _ => continue,
             };
-            self.rig.engine.exchanged(self.rig.now, id, outcome);
+            self.rig.engine.on_exchange(self.rig.now, id, outcome);
             self.rig.settle();
         }
     }

@@ -57,14 +57,15 @@ fn connected_by(spec: &BridgeSpec, test: impl FnOnce(&mut Rig<'_>)) {
 
 impl Rig<'_> {
     fn reconnect(&mut self, session_present: bool) {
-        self.relay.disconnected(self.now, None);
+        self.relay.on_disconnected(self.now, None);
         self.out.clear();
-        self.relay.connected(self.now, RemoteBroker { site: 2, session_present, ..self.relay.far });
-        self.relay.has_read_until(self.now);
+        self.relay
+            .on_connected(self.now, RemoteBroker { site: 2, session_present, ..self.relay.remote });
+        self.relay.mark_read_until(self.now);
     }
 
     fn grant(&mut self, code: u8) {
-        self.relay.write(self.now, &mut self.out).unwrap();
+        self.relay.write_packets(self.now, &mut self.out).unwrap();
         let out = std::mem::take(&mut self.out);
         let &[0x82, _, high, low, ..] = out.strip_prefix(&request::PINGREQ).unwrap_or(&out) else {
             panic!("no SUBSCRIBE: {out:?}")
@@ -74,13 +75,13 @@ impl Rig<'_> {
 
     fn hear(&mut self, mut bytes: &[u8]) {
         while let Some(frame) = Frame::take(&mut bytes, V5).unwrap() {
-            self.relay.handle(self.now, frame, &mut self.out).unwrap();
+            self.relay.handle_packet(self.now, frame, &mut self.out).unwrap();
         }
     }
 
     fn hear_publish(&mut self, id: u16, qos: QoS, dup: bool) {
         let mut bytes = Vec::new();
-        Publish { packet_id: PacketId::new(id), dup, ..plain("there/a", b"", qos, false) }
+        Publish { packet_id: PacketId::new(id), dup, ..plain_publish("there/a", b"", qos, false) }
             .encode(V5, &mut bytes)
             .unwrap();
         self.hear(&bytes);
@@ -89,16 +90,16 @@ impl Rig<'_> {
     /// Queues a message that expires after ten seconds.
     fn queue(&mut self, number: u64, topic: &str, qos: QoS, note: Option<&str>) {
         let stamp = Stamp { note: note.map(Into::into), ..Stamp::of(self.now, "", None) };
-        self.take(number, plain(topic, b"", qos, false), stamp);
+        self.take(number, plain_publish(topic, b"", qos, false), stamp);
     }
 
     fn take(&mut self, number: u64, publish: Publish<'_>, stamp: Stamp) {
         let message = Message::new(&publish, self.now.plus(10_000)).unwrap();
-        self.relay.take(self.now, vec![Queued { number, stamp, message }], None);
+        self.relay.enqueue(self.now, vec![Queued { number, stamp, message }], None);
     }
 
     fn written(&mut self) -> Vec<String> {
-        self.relay.write(self.now, &mut self.out).unwrap();
+        self.relay.write_packets(self.now, &mut self.out).unwrap();
         let mut unread = &std::mem::take(&mut self.out)[..];
         let frames = std::iter::from_fn(|| Frame::take(&mut unread, V5).unwrap());
         frames
@@ -113,7 +114,7 @@ impl Rig<'_> {
     /// Answers the next batch. Returns its topics, and the actions of its dead letters.
     fn commit(&mut self, outcome: Result<PublishOutcome, FeedError>) -> Vec<String> {
         let batch = self.relay.next_batch(self.now).unwrap();
-        self.relay.published(self.now, outcome.map(|answer| vec![answer; batch.len()]));
+        self.relay.on_published(self.now, outcome.map(|answer| vec![answer; batch.len()]));
         self.now = self.now.plus(RETRY_MILLISECONDS);
         batch.into_iter().map(|one| one.feed.unwrap_or(one.message.topic().into())).collect()
     }
@@ -164,14 +165,14 @@ fn remote_broker(rig: &mut Rig<'_>, closes: bool, takes: impl Fn(&str) -> bool) 
     let mut taken = Vec::new();
     for _ in 0..100 {
         rig.now = rig.now.plus(RETRY_MILLISECONDS / 5);
-        rig.relay.write(rig.now, &mut rig.out).unwrap();
+        rig.relay.write_packets(rig.now, &mut rig.out).unwrap();
         let mut unread = &std::mem::take(&mut rig.out)[..];
         while let Some(frame) = Frame::take(&mut unread, V5).unwrap() {
             let Ok(Packet::Publish(publish)) = frame.packet() else { continue };
             let ([high, low], is_taken) =
                 (publish.packet_id.unwrap().get().to_be_bytes(), takes(publish.topic));
             if closes && !is_taken {
-                rig.relay.disconnected(rig.now, Some(&LinkError::Stuck));
+                rig.relay.on_disconnected(rig.now, Some(&LinkError::Stuck));
                 rig.reconnect(true);
                 break;
             }
@@ -184,14 +185,17 @@ fn remote_broker(rig: &mut Rig<'_>, closes: bool, takes: impl Fn(&str) -> bool) 
 
 fn queue_all(rig: &mut Rig<'_>, levels: &[&str]) {
     let message = |level| {
-        Message::new(&plain(&format!("here/{level}"), b"", QoS::AtLeastOnce, false), Millis::NEVER)
+        Message::new(
+            &plain_publish(&format!("here/{level}"), b"", QoS::AtLeastOnce, false),
+            Millis::NEVER,
+        )
     };
     let queued = |(number, level)| Queued {
         number,
         stamp: Stamp::default(),
         message: message(level).unwrap(),
     };
-    rig.relay.take(rig.now, (1..).zip(levels).map(queued).collect(), None);
+    rig.relay.enqueue(rig.now, (1..).zip(levels).map(queued).collect(), None);
 }
 
 #[test]
@@ -237,11 +241,11 @@ fn a_state_notification_is_no_evidence_that_the_remote_broker_accepts_messages()
 fn forbidden_messages_that_fill_the_outbox_are_removed_to_free_space() {
     connected(|rig| {
         queue_all(rig, &["bad"; remote_limits::WINDOW_MAX as usize]);
-        assert_eq!(rig.relay.outbox.room(), None);
+        assert_eq!(rig.relay.outbox.read_capacity(), None);
         for _ in 0..12 {
             remote_broker(rig, false, |_| false);
         }
-        assert!(rig.relay.outbox.room().is_some());
+        assert!(rig.relay.outbox.read_capacity().is_some());
     });
 }
 
@@ -253,7 +257,7 @@ fn messages_beyond_a_quota_are_repeated_in_order_after_a_pause() {
         assert_eq!(rig.written(), ["there/a", "there/b"]);
         rig.hear(&[0x40, 3, 0, 2, 0x97, 0x40, 3, 0, 3, 0x97]);
         assert!(rig.written().is_empty());
-        rig.now = rig.relay.wake_at(rig.now).unwrap();
+        rig.now = rig.relay.next_deadline(rig.now).unwrap();
         assert_eq!(rig.written(), ["there/a"]);
         rig.hear(&[0x40, 2, 0, 4]);
         assert_eq!(rig.written(), ["there/b"]);
@@ -295,7 +299,7 @@ fn qos_2_also_frees_the_identifier_that_qos_1_was_using() {
 #[test]
 fn a_dunlin_cluster_without_a_quorum_makes_no_dead_letters() {
     connected(|rig| {
-        rig.relay.far.is_dunlin = true;
+        rig.relay.remote.is_dunlin = true;
         rig.queue(1, "here/a", QoS::AtLeastOnce, None);
         for id in 2..10 {
             assert_eq!(rig.written(), ["there/a"]);
@@ -335,10 +339,10 @@ fn a_refused_subscription_is_reported_and_retried() {
 #[test]
 fn an_unanswered_ping_ends_the_connection() {
     connected(|rig| {
-        rig.now = rig.relay.wake_at(rig.now).unwrap();
+        rig.now = rig.relay.next_deadline(rig.now).unwrap();
         assert_eq!(rig.written(), ["c0"]);
         assert!(matches!(
-            rig.relay.write(rig.now.plus_seconds(60), &mut rig.out),
+            rig.relay.write_packets(rig.now.plus_seconds(60), &mut rig.out),
             Err(LinkError::Silent)
         ));
     });
@@ -362,9 +366,9 @@ fn topic_prefixes_are_remapped() {
 fn loop_detection_stops_at_a_visited_broker_or_the_hop_limit_unless_the_payload_changed() {
     let cross = |path: &str, payload: &[u8], from, to| {
         let pairs = [("dunlin-path", path)];
-        let mut publish = plain("a", payload, QoS::AtMostOnce, false);
+        let mut publish = plain_publish("a", payload, QoS::AtMostOnce, false);
         publish.properties.user_properties = UserProperties::from_pairs(&pairs);
-        loop_detection::cross(&publish, from, to)
+        loop_detection::extend_path(&publish, from, to)
     };
     let path =
         (0..8).fold(String::new(), |path, at| cross(&path, b"ask", at, at + 1).ok().unwrap());
@@ -378,9 +382,9 @@ fn equal_messages_in_a_pair_or_a_chain_are_not_treated_as_a_loop() {
     use loop_detection::Crossing::{In, Original, Through};
     for (first, repeated) in [(Original, Original), (Original, In), (Through, Through)] {
         let (mut rings, publish) =
-            (LoopDetector::default(), plain("a", b"on", QoS::AtMostOnce, false));
+            (LoopDetector::default(), plain_publish("a", b"on", QoS::AtMostOnce, false));
         for passage in [first].into_iter().chain([repeated; 100]) {
-            assert!(rings.pass(Millis(0), &publish, passage).is_ok());
+            assert!(rings.check_crossing(Millis(0), &publish, passage).is_ok());
         }
     }
 }
@@ -390,9 +394,9 @@ fn the_profiles_limit_the_window_and_the_rate() {
     use broker_config::BridgeProfile::{AwsIotCore, AzureIotHub};
     for (profile, window, gaps) in [(AwsIotCore, 100, [10, 250]), (AzureIotHub, 16, [10, 10])] {
         let limits =
-            Limits::assumed(&broker_config::BridgeRemote { profile, ..Default::default() });
-        assert_eq!(limits.window(limits.qos(2)), window);
-        assert_eq!([1, 128_000].map(|bytes| remote_limits::gap(profile, bytes)), gaps);
+            Limits::before_connack(&broker_config::BridgeRemote { profile, ..Default::default() });
+        assert_eq!(limits.in_flight_max(limits.cap_qos(2)), window);
+        assert_eq!([1, 128_000].map(|bytes| remote_limits::publish_gap_ms(profile, bytes)), gaps);
     }
 }
 
@@ -407,7 +411,7 @@ fn a_message_on_the_hubs_own_topic_keeps_its_properties() {
         let topic = format!("{events}{rest}");
         let sent = remote_limits::azure_topic(
             "plant",
-            &plain(&topic, b"", QoS::AtLeastOnce, false),
+            &plain_publish(&topic, b"", QoS::AtLeastOnce, false),
             Some(7),
         );
         assert_eq!(sent, format!("{events}{expected}"));
@@ -428,8 +432,8 @@ fn messages_queued_during_an_outage_may_be_dropped_except_those_from_rules() {
     connected_by(&spec, |rig| {
         rig.queue(1, "here/unanswered", QoS::AtLeastOnce, None);
         assert_eq!(rig.written(), ["there/unanswered"]);
-        rig.relay.disconnected(rig.now, None);
-        assert!(rig.relay.room().is_some(), "the queue does not fill");
+        rig.relay.on_disconnected(rig.now, None);
+        assert!(rig.relay.read_capacity().is_some(), "the queue does not fill");
         rig.queue(2, "here/outage", QoS::AtLeastOnce, None);
         rig.queue(3, "rule", QoS::AtLeastOnce, Some(DIRECT));
         let before = rig.now;
@@ -437,7 +441,7 @@ fn messages_queued_during_an_outage_may_be_dropped_except_those_from_rules() {
         rig.reconnect(true);
         rig.take(
             4,
-            plain("here/unread", b"", QoS::AtLeastOnce, false),
+            plain_publish("here/unread", b"", QoS::AtLeastOnce, false),
             Stamp::of(before, "c", None),
         );
         rig.queue(5, "here/new", QoS::AtLeastOnce, None);
@@ -450,9 +454,9 @@ fn messages_queued_during_an_outage_may_be_dropped_except_those_from_rules() {
 fn a_refused_retained_message_is_not_sent_again_until_it_has_a_new_value() {
     let spec = BridgeSpec { resend_retained: true, ..spec("#", "here/", "there/") };
     connected_by(&spec, |rig| {
-        assert!(!rig.relay.renewal.owes_retained);
+        assert!(!rig.relay.resync.is_resend_pending);
         let mut offer = |number, publisher, answer: &[u8]| {
-            let message = plain("here/a", b"1", QoS::AtLeastOnce, true);
+            let message = plain_publish("here/a", b"1", QoS::AtLeastOnce, true);
             rig.take(number, message, Stamp::of(rig.now, publisher, None));
             let count = rig.written().len();
             rig.hear(answer);
@@ -464,7 +468,7 @@ fn a_refused_retained_message_is_not_sent_again_until_it_has_a_new_value() {
         assert_eq!(offer(4, "", &[]), 1);
         for is_owed in [true, false] {
             rig.reconnect(false);
-            assert_eq!(std::mem::take(&mut rig.relay.renewal.owes_retained), is_owed);
+            assert_eq!(std::mem::take(&mut rig.relay.resync.is_resend_pending), is_owed);
         }
     });
 }

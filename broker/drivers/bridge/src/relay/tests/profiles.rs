@@ -17,7 +17,7 @@ fn sent(publish: Publish<'_>) -> Option<bool> {
     let mut first = None;
     connected_by(&aws(), |rig| {
         rig.take(1, publish, Stamp { note: Some(DIRECT.into()), ..Stamp::of(rig.now, "", None) });
-        rig.relay.write(rig.now, &mut rig.out).unwrap();
+        rig.relay.write_packets(rig.now, &mut rig.out).unwrap();
         first = rig.out.first().copied();
     });
     first.map(|byte| byte & 1 == 1)
@@ -28,7 +28,11 @@ fn aws_gets_no_retain_flag_on_a_reserved_topic() {
     for (topic, is_retained) in
         [("a", true), ("$aws/rules/r/a", false), ("$aws/things/t/shadow/update", false)]
     {
-        assert_eq!(sent(plain(topic, b"1", QoS::AtLeastOnce, true)), Some(is_retained), "{topic}");
+        assert_eq!(
+            sent(plain_publish(topic, b"1", QoS::AtLeastOnce, true)),
+            Some(is_retained),
+            "{topic}"
+        );
     }
 }
 
@@ -42,7 +46,8 @@ fn aws_gets_no_property_beyond_its_limit() {
             PublishProperties { correlation_data: Some(text.as_bytes()), ..none },
             PublishProperties { user_properties: UserProperties::from_pairs(&pairs), ..none },
         ] {
-            let publish = Publish { properties, ..plain("a", b"", QoS::AtLeastOnce, false) };
+            let publish =
+                Publish { properties, ..plain_publish("a", b"", QoS::AtLeastOnce, false) };
             assert_eq!(sent(publish).is_some(), excess == 0);
         }
     }

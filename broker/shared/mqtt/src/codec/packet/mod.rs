@@ -133,14 +133,14 @@ impl<'p> Packet<'p> {
             Self::SubAck(packet) => packet.encode(version, out),
             Self::Unsubscribe(packet) => packet.encode(version, out),
             Self::UnsubAck(packet) => packet.encode(version, out),
-            Self::PingReq => Self::encode_bare(PacketType::PingReq, out),
-            Self::PingResp => Self::encode_bare(PacketType::PingResp, out),
+            Self::PingReq => Self::encode_header_only(PacketType::PingReq, out),
+            Self::PingResp => Self::encode_header_only(PacketType::PingResp, out),
             Self::Disconnect(packet) => packet.encode(version, out),
             Self::Auth(packet) => packet.encode(version, out),
         }
     }
 
-    fn encode_bare(packet: PacketType, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+    fn encode_header_only(packet: PacketType, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         out.extend_from_slice(&[packet.first_byte(), 0]);
         Ok(())
     }
@@ -178,11 +178,11 @@ pub(super) fn decode_body<'a>(
         let publish = Publish::decode(reader, header.flags, context)?;
         return Ok(Decoded::Packet { packet: Packet::Publish(publish), consumed });
     }
-    decode_rarer(reader, context, consumed)
+    decode_infrequent(reader, context, consumed)
 }
 
 #[inline(never)]
-fn decode_rarer<'a>(
+fn decode_infrequent<'a>(
     reader: &mut Reader<'a>,
     context: Context<'_>,
     consumed: usize,

@@ -145,11 +145,14 @@ impl<'a> PublishProperties<'a> {
             reader.u8("property length")?;
             return Ok(Self::default());
         }
-        Self::decode_some(reader, limits)
+        Self::decode_non_empty(reader, limits)
     }
 
     #[inline(never)]
-    fn decode_some(reader: &mut Reader<'a>, limits: &DecodeLimits) -> Result<Self, DecodeError> {
+    fn decode_non_empty(
+        reader: &mut Reader<'a>,
+        limits: &DecodeLimits,
+    ) -> Result<Self, DecodeError> {
         let mut all = Self::default();
         let mut reader = PropertyReader::new(reader, PacketType::Publish, ALLOWED)?;
         while let Some(id) = reader.next()? {

@@ -15,7 +15,7 @@ fn assert_stopped(source: &str, payload: &str) {
 fn needs_much_memory(source: &str, payload: &Value) -> bool {
     let (schema, meter) = (compiled(source).unwrap(), Meter::for_rule(0, 1_000));
     let checked = schema.check("a", payload.to_string().as_bytes(), &meter);
-    checked.is_err_and(|violation| violation.fault.contains("too much memory"))
+    checked.is_err_and(|violation| violation.problem.contains("too much memory"))
 }
 
 fn nested(depth: usize) -> String {
@@ -61,8 +61,8 @@ fn a_search_for_the_reason_leaves_steps_for_other_versions() {
     // One match takes more than half of the steps.
     let text = format!("\"{}\"", "ab".repeat(3_000));
     let violation = schema.check("a", text.as_bytes(), &meter).unwrap_err();
-    assert_eq!(violation.fault, "does not match the schema");
-    assert!(!meter.has_refused() && meter.steps_left() > 100_000, "{meter:?}");
+    assert_eq!(violation.problem, "does not match the schema");
+    assert!(!meter.was_exceeded() && meter.steps_left() > 100_000, "{meter:?}");
 }
 
 #[test]

@@ -16,7 +16,7 @@ fn compiled(source: &str) -> Result<Box<dyn Format>, CompileError> {
 
 /// A million steps.
 fn meter() -> Meter {
-    Meter::for_gate(0)
+    Meter::for_checks(0)
 }
 
 /// Why the payload fails, or `fits`.

@@ -26,7 +26,7 @@ fn compile(versions: &[SchemaVersion]) -> Result<Schema, String> {
         versions.iter().zip(1..).map(|(it, version)| SchemaVersion { version, ..it.clone() });
     let spec =
         SchemaSpec { name: "s".into(), versions: numbered.collect(), ..SchemaSpec::default() };
-    Schema::compile(&spec).map_err(|error| error.mistake.to_string())
+    Schema::compile(&spec).map_err(|error| error.error.to_string())
 }
 
 fn mistake(version: SchemaVersion) -> String {
@@ -36,11 +36,11 @@ fn mistake(version: SchemaVersion) -> String {
 /// `yes`, or `perhaps: ` or `no: ` with the change.
 fn backward(old: SchemaVersion, new: SchemaVersion) -> String {
     let change = |text: &str| text.split([':', ';']).nth(1).unwrap().to_owned();
-    match compile(&[SchemaVersion { retired: true, ..old }, new]).unwrap().compatibility(None) {
+    match compile(&[SchemaVersion { retired: true, ..old }, new]).unwrap().check_compat(None) {
         Ok(warnings) => {
             warnings.first().map_or("yes".into(), |it| format!("perhaps:{}", change(it)))
         }
-        Err(error) => format!("no:{}", change(&error.mistake.message)),
+        Err(error) => format!("no:{}", change(&error.error.message)),
     }
 }
 
@@ -86,7 +86,7 @@ impl Codec {
     /// JSON, or the reason.
     fn decode(&self, payload: &[u8]) -> String {
         let value =
-            Codecs::decode(&self.schemas, &self.coding(&Meter::for_gate(payload.len())), payload);
+            Codecs::decode(&self.schemas, &self.coding(&Meter::for_checks(payload.len())), payload);
         value.map_or_else(
             |error| error.to_string().replace("schema s: ", ""),
             |value| value.to_json(),
@@ -95,7 +95,7 @@ impl Codec {
 
     fn encode(&self, json: &str) -> Result<Vec<u8>, String> {
         let value = Value::from_json(json.as_bytes()).unwrap();
-        let payload = self.schemas.encode(&self.coding(&Meter::for_gate(json.len())), &value);
+        let payload = self.schemas.encode(&self.coding(&Meter::for_checks(json.len())), &value);
         payload.map_err(|error| error.to_string().replace("schema s: ", ""))
     }
 
