@@ -332,24 +332,26 @@ async fn start(prepared: Box<Prepared>) -> Result<(Broker, mpsc::Receiver<()>), 
             return Err(StartError::Alone { source });
         }
     }
-    broker.tasks.spawn(broker_tls::watch(Arc::clone(&broker.tls)).boxed());
-    broker_tls::start_revocation_checks(&mut broker.tasks, &broker.tls, &config.data_dir);
-    let only_logs = config.cluster.is_none() && config.console.listen.is_none();
-    broker.tasks.spawn(broker_services::audit::run(broker.cluster.raft.clone(), only_logs).boxed());
+    start_background_tasks(&mut broker, &config);
     control_api_thread::start(&broker, &config, commands)?;
     prepared.enrolment.map(|endpoint| start_enrolment(&mut broker, endpoint, &gate)).transpose()?;
     monitor.start(&mut broker);
-    if config.cluster.is_some() {
-        let Cluster { totals, links, .. } = &broker.cluster;
-        broker
-            .tasks
-            .spawn(broker_services::cluster_stats::run(totals.clone(), links.clone()).boxed());
-    }
     sys::start(&mut broker, &config, sys_tree, version, started, accepted);
     let is_alone = config.cluster.is_none();
     let listening = accept_clients(&mut broker, listeners, prepared.clients, &gate, is_alone);
     log_started(&broker, admin, started);
     Ok((broker, listening))
+}
+
+fn start_background_tasks(Broker { tasks, tls, cluster, .. }: &mut Broker, config: &Config) {
+    tasks.spawn(broker_tls::watch(Arc::clone(tls)).boxed());
+    broker_tls::start_revocation_checks(tasks, tls, &config.data_dir);
+    let Cluster { raft, totals, links, .. } = cluster;
+    let only_logs = config.cluster.is_none() && config.console.listen.is_none();
+    tasks.spawn(broker_services::audit::run(raft.clone(), only_logs).boxed());
+    if config.cluster.is_some() {
+        tasks.spawn(broker_services::cluster_stats::run(totals.clone(), links.clone()).boxed());
+    }
 }
 
 fn log_started(broker: &Broker, admin: admin::Addresses, started: Instant) {

@@ -38,10 +38,7 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
     }
     let stream = match Stream::try_from(socket) {
         Ok(stream) => stream,
-        Err(error) => {
-            tracing::warn!(?address, %error, "cannot poll a socket, closing it");
-            return;
-        }
+        Err(error) => return tracing::warn!(?address, %error, "cannot poll a socket, closing it"),
     };
     let (spawner, worker) = (worker, Rc::clone(worker));
     spawner.spawn("handshake", async move {
@@ -53,9 +50,10 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
         let handshake =
             catch_panic(run_handshakes(&worker, stream, id, listener, &mut permit, &time));
         let timeout = Duration::from_millis(worker.shared.engine.connect_timeout_millis());
-        match time.with_timeout(timeout, handshake).await {
+        let result = time.with_timeout(timeout, handshake).await;
+        let address = permit.proxied().or(address);
+        match result {
             Some(Ok((transport, origin, certificate))) if listener.http_publish => {
-                let address = permit.proxied().or(address);
                 let peer =
                     http_publish::Peer { listener: id, address, origin, certificate, permit };
                 http_publish::start(&worker, transport, peer, slot);
@@ -67,7 +65,7 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
                 let since =
                     worker.shared.time_at(worker.shared.clock.at(accepted + time.time_queued()));
                 let connection = worker.engine.borrow_mut().on_connection_opened(since, origin);
-                worker.engine.borrow_mut().record_address(connection, permit.proxied().or(address));
+                worker.engine.borrow_mut().record_address(connection, address);
                 attach(&worker, connection, id, transport, Some(slot), permit);
                 // CONNECT may have arrived, but is answered at the end of the iteration.
                 if let Some(socket) = worker.socket(connection) {
@@ -78,10 +76,9 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
                 worker.handle.counters.handshake_abandoned();
                 tracing::debug!(?address, listener = listener.name, %error, "handshake abandoned");
                 let reason = "the client disconnected while the broker was busy";
-                record_failed(&worker, permit.proxied().or(address), None, reason);
+                record_failed(&worker, address, None, reason);
             }
             Some(Err(error)) => {
-                let address = permit.proxied().or(address);
                 worker.handle.counters.handshake_failed();
                 if let Some(FailedHandshake { reason, name }) =
                     tell_refused(&listener.name, address, &error)
@@ -90,7 +87,6 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
                 }
             }
             None => {
-                let address = permit.proxied().or(address);
                 worker.handle.counters.handshake_failed();
                 worker.handle.counters.handshake_timed_out();
                 tracing::debug!(?address, listener = listener.name, "handshake timed out");

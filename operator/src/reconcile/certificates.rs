@@ -97,7 +97,7 @@ impl<B: Backend> Reconcile<'_, B> {
     }
 
     /// The brokers that serve an earlier server certificate than the one in its Secret.
-    pub(crate) fn brokers_with_old_cert(
+    pub(crate) fn outdated_brokers(
         &self,
         certificates: &Certificates<B::Error>,
         brokers: &[Observed],

@@ -5,26 +5,21 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use broker_config::OnHookFailure;
-use broker_core::feed::{Publication, Stamp};
+use broker_core::feed::Publication;
 use broker_core::hook_retry::FailureKind;
-use broker_core::types::Millis;
 use broker_extension::{
-    CallOutcome, Event, Field, Guest, Hook, HookOutput, Hooks, Program, RetriedBy, Setup,
-    SideEffect, Step,
+    CallOutcome, Event, Guest, Hook, HookOutput, Hooks, Program, RetriedBy, Setup, Step,
 };
 use broker_process::critical_tasks::panic_message;
 use broker_process::poison_free_lock::lock;
 use broker_redact::Sensitive;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use super::dead_letters::PoisonTracker;
-use super::hook_result::message_of;
 use super::http_client::HttpClient;
 use super::memory_budget::CacheCharge;
-use super::publisher::PublishError;
 use super::shared_runtime::{Instances, Platform};
-use crate::queue_consumer::loop_guard;
 
 /// The fuel per time slice, and the limit for a call on a worker: about 0.1 ms.
 pub(super) const SLICE_FUEL: u64 = 100_000;
@@ -293,7 +288,7 @@ impl Extension {
         Err(why.to_string())
     }
 
-    fn timeout(&self) -> Duration {
+    pub(super) fn timeout(&self) -> Duration {
         Duration::from_millis(self.setup.spec.limits.timeout_ms.into())
     }
 
@@ -400,7 +395,7 @@ impl Extension {
         }
     }
 
-    fn timeout_error(&self, hook: Hook) -> Sensitive {
+    pub(super) fn timeout_error(&self, hook: Hook) -> Sensitive {
         let millis = self.setup.spec.limits.timeout_ms;
         format!(
             "{hook} failed: timed out after {millis} ms: make it faster, or raise its time limit"
@@ -448,61 +443,5 @@ impl Extension {
             Outcome::Answered(answer) => matches!(answer, HookOutput::Pass),
             _ => self.setup.spec.on_failure == OnHookFailure::Continue,
         }
-    }
-
-    /// Publishes or defers the call's messages, and then disconnects its clients.
-    async fn apply_side_effects(
-        self: &Arc<Self>,
-        cause: &Event,
-        effects: Vec<SideEffect>,
-        deferred: Option<&mut DeferredMessages>,
-    ) -> Result<(), PublishError> {
-        let (mut publications, mut clients) = (Vec::new(), Vec::new());
-        for effect in effects {
-            match effect {
-                SideEffect::Publish(message) => {
-                    publications.extend(self.publication(cause, message))
-                }
-                SideEffect::Disconnect(client_id) => clients.push(client_id),
-            }
-        }
-        match deferred {
-            _ if publications.is_empty() => {}
-            Some(deferred) => deferred.push((Arc::clone(self), publications)),
-            None => {
-                self.platform.publish_queue.publish(&self.setup, publications, cause.hook()).await?
-            }
-        }
-        for client_id in clients {
-            let (done, is_done) = oneshot::channel();
-            let _ = self.platform.disconnects.send((self.name().to_owned(), client_id, done)).await;
-            let _ = is_done.await;
-        }
-        Ok(())
-    }
-
-    /// Publishes the deferred messages of a connect hook. False if a failure rejects the client.
-    pub(super) async fn publish_deferred(&self, publications: Vec<Publication>) -> bool {
-        let is_required = publications.iter().any(|it| it.message.qos().as_u8() > 0);
-        let published =
-            self.platform.publish_queue.publish(&self.setup, publications, Hook::Connect);
-        let why = match timeout(self.timeout(), published).await {
-            Ok(Ok(())) => return true,
-            Ok(Err(error)) => error.why,
-            Err(_) => self.timeout_error(Hook::Connect),
-        };
-        self.setup.log_hint(why);
-        !is_required || self.continues_chain(&Outcome::Unavailable)
-    }
-
-    fn publication(&self, cause: &Event, mut message: Box<Event>) -> Option<Publication> {
-        if let Ok(Some((name, value))) = cause.with_message(loop_guard) {
-            message.append(Field::Properties, name.as_bytes());
-            message.append(Field::Properties, value.as_bytes());
-        }
-        let now: Millis = self.platform.env.raft.now();
-        let (hops, feed) = (cause.hops.saturating_add(1), Some(self.provider_name()));
-        let stamp = Stamp { hops, feed, ..Stamp::of(now, self.name(), None) };
-        Some(Publication { feed: None, stamp, message: message_of(&message, now)? })
     }
 }

@@ -17,6 +17,7 @@ mod loader;
 mod memory_budget;
 mod publisher;
 mod shared_runtime;
+mod side_effects;
 mod status;
 mod timer_event_hooks;
 

@@ -473,10 +473,8 @@ impl Driver {
     #[must_use]
     pub fn pending_reason(&self) -> Obstacle {
         if self.has_no_serving_broker() {
-            return Obstacle {
-                reason: "NoBrokerServes",
-                message: "no broker is serving yet".into(),
-            };
+            let message = "no broker is serving yet".into();
+            return Obstacle { reason: "NoBrokerServes", message };
         }
         if let Some(failure) = &self.failure {
             return Obstacle { reason: failure.reason, message: failure.summary.clone() };
@@ -485,8 +483,7 @@ impl Driver {
         if let Some(coverage) = &self.coverage
             && !coverage.unreachable.is_empty()
         {
-            message.push_str("; no response from ");
-            message.push_str(&coverage.unreachable.join(", "));
+            message += &format!("; no response from {}", coverage.unreachable.join(", "));
         }
         Obstacle { reason: "Propagating", message }
     }

@@ -121,12 +121,10 @@ pub(crate) fn load<'a>(
         }
         _ => input.topmost(input.names().filter(|name| is_candidate(name))),
     };
-    let mut parsed_files = Vec::new();
+    let mut read = Vec::new();
     let deployed = choose(&input, Kind::Deployment, &|name| deploys_emqx(&input, name))?;
-    let mut deployment = deployed
-        .as_ref()
-        .map(|name| deployment::read_deployment(&mut input, name, plan))
-        .transpose()?;
+    let parse = |name| deployment::read_deployment(&mut input, name, plan);
+    let mut deployment = deployed.as_deref().map(parse).transpose()?;
     if deployment.is_none()
         && let Some(name) = choose(&input, Kind::Variables, &|name| is_env_file(&input, name))?
     {
@@ -134,7 +132,7 @@ pub(crate) fn load<'a>(
             variables: read_env_file(&name, &input.text(&name)?, &Variables::new()),
             ..Deployment::default()
         });
-        parsed_files.push(name);
+        read.push(name);
     }
     let mut layers =
         if is_alone { vec![None; LAYERS.len()] } else { find_layers(&input, main.as_ref())? };
@@ -161,20 +159,15 @@ pub(crate) fn load<'a>(
     let tagged = version::image_version(&image);
     check_version(tagged.is_some_and(|major| major < 5), deployed.as_deref())?;
     let version = version::detect_version(&input, &image, exported.as_deref(), plan);
-    parsed_files.extend(deployed);
-    let mut reader = Reader {
-        input: &input,
-        variables: &variables,
-        read: parsed_files,
-        is_version_known: tagged.is_some(),
-    };
+    read.extend(deployed);
+    let is_version_known = tagged.is_some();
+    let mut reader = Reader { input: &input, variables: &variables, read, is_version_known };
     let config = reader.merge_layers(&layers, inline, is_alone, plan)?;
     check_chains(&config.root())?;
-    let parsed_files = reader.read;
-    parsed_files
-        .iter()
-        .for_each(|name| plan.report.entry_for(Note, "These configuration files were read", name));
-    let parsed_files = parsed_files.into_iter().chain(files).collect();
+    let read = reader.read;
+    read.iter()
+        .for_each(|it| plan.report.entry_for(Note, "These configuration files were read", it));
+    let parsed_files = read.into_iter().chain(files).collect();
     let tables = exported.map(|dir| format!("{dir}/mnesia"));
     let mut source = Source {
         input,

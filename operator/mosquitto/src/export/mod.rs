@@ -57,23 +57,7 @@ pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Expo
     let mut out = Exported::default();
     let compiled = manifests.compile();
     report_problems(&compiled, &mut out.report);
-    for source in &manifests.cluster.spec.authentication {
-        let text = "Mosquitto does not use these identity providers, so their users can't log in";
-        out.report.entry_for(Gap, text, &source.name);
-    }
-    for team in &manifests.cluster.spec.allowed_namespaces {
-        let text = "The users and ACLs of these namespaces are not exported";
-        out.report.entry_for(Gap, text, &team.name);
-    }
-    if manifests.cluster.spec.service_accounts.is_some() {
-        out.report.add(Gap, "Mosquitto does not accept ServiceAccount tokens");
-    }
-    for object in
-        manifests.integrations.iter().filter(|object| object.cluster() == manifests.name())
-    {
-        let text = "These objects and their messages are not exported. Write a connection section for each bridge";
-        out.report.entry_for(Gap, text, format!("{} {}", object.kind(), object.name()));
-    }
+    report_omissions(manifests, &mut out.report);
     let refused = |error: InvalidRecord| {
         Error::invalid_object("the access policy of", manifests.name(), &[error])
     };
@@ -127,6 +111,26 @@ pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Expo
         ),
     }
     Ok(out)
+}
+
+fn report_omissions(manifests: &Manifests, report: &mut Report) {
+    for source in &manifests.cluster.spec.authentication {
+        let text = "Mosquitto does not use these identity providers, so their users can't log in";
+        report.entry_for(Gap, text, &source.name);
+    }
+    for team in &manifests.cluster.spec.allowed_namespaces {
+        let text = "The users and ACLs of these namespaces are not exported";
+        report.entry_for(Gap, text, &team.name);
+    }
+    if manifests.cluster.spec.service_accounts.is_some() {
+        report.add(Gap, "Mosquitto does not accept ServiceAccount tokens");
+    }
+    for object in
+        manifests.integrations.iter().filter(|object| object.cluster() == manifests.name())
+    {
+        let text = "These objects and their messages are not exported. Write a connection section for each bridge";
+        report.entry_for(Gap, text, format!("{} {}", object.kind(), object.name()));
+    }
 }
 
 fn without_replay_acls(records: &RecordSet, report: &mut Report) -> Result<Policy, InvalidRecord> {

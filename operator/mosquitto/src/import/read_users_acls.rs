@@ -75,9 +75,8 @@ pub(super) fn read_access_policy(
     let has_other_plugin = has_unknown_plugin(analysis, kept, report);
     let lacks_backends = providers.is_empty() && go_auth.is_some_and(|own| !own.mosquitto_acl);
     let has_unknown_permissions = has_other_plugin || !is_whole || lacks_backends;
-    let has = |way| {
-        kept.iter().any(|index| survey.translation.config.listeners[*index].authentication == [way])
-    };
+    let listeners = &analysis.translation.config.listeners;
+    let has = |way| kept.iter().any(|index| listeners[*index].authentication == [way]);
     let (has_certificates, believes) = (has(Authentication::X509), has(Authentication::Believed));
     if document.is_some() {
         report.add(Gap, "The imported MqttUsers and MqttAcls are read-only over $CONTROL. spec.policy.dynamicSecurityAdministrators enables that API for further clients");
@@ -102,11 +101,8 @@ pub(super) fn read_access_policy(
     })?;
     for warning in &read.warnings {
         let is_denial = warning.message.contains("although it denies");
-        report.entry_for(
-            if is_denial { Wider } else { Gap },
-            "These entries can't be used",
-            warning,
-        );
+        let kind = if is_denial { Wider } else { Gap };
+        report.entry_for(kind, "These entries can't be used", warning);
     }
     if go_auth.is_some() {
         go_auth::convert_hashes(&mut read.records);

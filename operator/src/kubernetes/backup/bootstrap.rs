@@ -30,7 +30,7 @@ pub(in super::super) struct RestoreState {
 
 impl RestoreState {
     /// The status, with the restore in its `Ready` condition.
-    pub(in super::super) fn add_to_status(
+    pub(in super::super) fn annotate(
         &self,
         mut status: MqttClusterStatus,
         object: &MqttCluster,

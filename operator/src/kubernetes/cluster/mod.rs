@@ -13,6 +13,7 @@ use operator_api::latest::{MqttCluster, MqttUser};
 use operator_core::cluster::build::{self, BuildFacts};
 use operator_core::cluster::configuration::{Placement, render};
 use operator_core::cluster::{Problem, failure_status};
+use operator_core::condition;
 use operator_core::membership;
 
 use super::access_control;
@@ -133,7 +134,7 @@ async fn resolve_and_reconcile(cluster: &Arc<MqttCluster>, scope: &Scope) -> Res
             scope,
             cluster,
             &before,
-            &bootstrap.add_to_status(before.clone(), cluster, now),
+            &bootstrap.annotate(before.clone(), cluster, now),
         )
         .await?;
         return Ok(Action::requeue(BUSY));
@@ -163,18 +164,14 @@ async fn run_steps(
             let problems = status_and_events::messages(&certificates.problems, Some(&problem));
             failure_status::report_certificate_errors(&mut after, &problems, generation, now);
             if certificates.problems.iter().any(Error::is_lost_ca) {
-                operator_core::condition::mark_stalled(&mut after.conditions);
-                operator_core::condition::keep_transition_times(
-                    &mut after.conditions,
-                    &before.conditions,
-                );
+                condition::mark_stalled(&mut after.conditions);
+                condition::keep_transition_times(&mut after.conditions, &before.conditions);
             }
             status_and_events::write(scope, object, &before, &after).await?;
             return Ok(Action::requeue(scope.backoff.next_delay(&key.to_string())));
         }
     };
     let copied = pass.copy(certificates.enrolment.as_ref()).await;
-
     let brokers = observe::observe(scope, key, &prepared).await;
     let applied = apply_objects(&pass, &prepared, &effective_spec, &brokers, copied).await;
 
@@ -183,10 +180,9 @@ async fn run_steps(
     let rotation = pass.rotate_ca(&certificates, &brokers, users, issued).await;
     certificates.problems.extend(rotation.problem);
     let is_rotating = rotation.is_due || !rotation.lagging_brokers.is_empty();
-    let outdated =
-        brokers_blocking_ready(object, pass.brokers_with_old_cert(&certificates, &brokers));
-    mounts::refresh_certificates(scope, &cluster, [&*rotation.lagging_brokers, &outdated].concat())
-        .await;
+    let outdated = brokers_blocking_ready(object, pass.outdated_brokers(&certificates, &brokers));
+    let stale = [&*rotation.lagging_brokers, &outdated].concat();
+    mounts::refresh_certificates(scope, &cluster, stale).await;
     scope.access_control.wake_if_changed(key, &cluster);
 
     let plan = Plan::make(scope, key, &cluster, &before, brokers, applied.is_workload_applied);
@@ -205,8 +201,7 @@ async fn run_steps(
         outdated_crds: scope.discovered.missing_fields().problem(),
     };
     let base = MqttClusterStatus { founded, authority: rotation.report, ..before.clone() };
-    let mut after =
-        bootstrap.add_to_status(problems.status(&plan, object, &base, now), object, now);
+    let mut after = bootstrap.annotate(problems.status(&plan, object, &base, now), object, now);
     let is_routing = routes::reconcile(scope, key, &cluster, &mut after).await;
     let forecast = lookup::expiry_forecast(scope, key, object, &cluster, now);
     scope.metrics.record_certificates(&key.namespace, &key.name, &forecast);
@@ -217,7 +212,7 @@ async fn run_steps(
     pass.write_status_with_expiry(&mut after, &forecast).await?;
     console_diagnosis::push_diagnosis(scope, key, (object, &after), &prepared, &plan.brokers).await;
 
-    let is_ready = operator_core::condition::is_true(&after.conditions, "Ready", generation);
+    let is_ready = condition::is_true(&after.conditions, "Ready", generation);
     let is_at_rest = is_ready || plan.is_held() || problems.awaits_manual_action(plan.is_settled());
     let ended = Ended {
         step_result,

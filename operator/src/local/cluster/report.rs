@@ -96,9 +96,8 @@ impl ClusterTask {
         let generation = self.desired.cluster.metadata.generation;
         // Only edits wait, not routine renewals. An edited Secret does not change the generation.
         if self.desired.receipt.is_some() || !is_true(&before.conditions, "Ready", generation) {
-            let outdated = self
-                .begin_reconcile(cluster)
-                .brokers_with_old_cert(&self.certificates, &found.observed);
+            let outdated =
+                self.begin_reconcile(cluster).outdated_brokers(&self.certificates, &found.observed);
             await_certificate(&mut status, &outdated, generation, now);
         }
         if !self.problems.is_empty() {

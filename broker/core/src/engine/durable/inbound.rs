@@ -145,11 +145,8 @@ impl Proposals<'_> {
         let message = kept.map(|it| it.expiring_at(expires_at));
         let author =
             slot.filter(|_| self.durable.wants_authors()).and_then(|it| self.sessions.author(it));
-        let message = message.or_else(|| {
-            Some(
-                Message::new(publish, expires_at).ok()?.with_author(author.map(Author::plain_user)),
-            )
-        });
+        let new = || Message::new(publish, expires_at).ok();
+        let message = message.or_else(|| Some(new()?.with_author(author.map(Author::plain_user))));
         let Some(message) = message else { return Proposed { proposal: None, is_full } };
         let publisher = key.as_ref().map(|(client_id, attachment)| PublisherForm {
             session: SessionRef { client_id, attachment: *attachment },

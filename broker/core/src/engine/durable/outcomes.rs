@@ -192,9 +192,7 @@ impl Engine {
             }
             Completion::Acknowledge(connection, seqs) => match verdict {
                 ProposalResult::Done => {}
-                ProposalResult::Stale => {
-                    drop(self.close_unless_committed(now, connection, verdict))
-                }
+                ProposalResult::Stale => _ = self.close_unless_committed(now, connection, verdict),
                 _ => self.deliveries().retry_acks(connection, seqs),
             },
             Completion::Receive(connection, packet_ids) => {
