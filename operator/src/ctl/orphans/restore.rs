@@ -31,6 +31,8 @@ use crate::reconcile::revocation::record_replaced;
 
 /// How long the operator may take to accept a further Secret.
 const ACCEPTS_WITHIN: Duration = Duration::from_secs(120);
+/// How often a Secret is written. After a large prune, the operator is still creating them.
+const WRITE_ATTEMPTS: usize = 3;
 const POLL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
@@ -108,7 +110,7 @@ pub(super) async fn restore(secrets: Secrets<'_>, args: &RestoreArgs) -> Result<
         outcomes.extend(restores.iter().map(|it| (it.user.username(), Ok(planned(it)))));
     } else {
         revoke_others(secrets, &orphans, &restores).await?;
-        let restores = write_secrets(secrets, restores, &mut outcomes).await?;
+        let restores = write_with_retries(&source, restores, &mut outcomes).await?;
         let done = wait_until_accepted(secrets, restores, &mut outcomes).await?;
         let used = done.iter().flat_map(|restore| {
             orphans.of_user(restore.user).into_iter().map(|(name, orphan)| {
@@ -250,13 +252,39 @@ async fn revoke_others(
     Ok(())
 }
 
-/// Writes the users' Secrets. Returns the restores that have not failed.
+/// Returns the restores whose Secrets are written. A failed one is planned again.
+async fn write_with_retries<'a>(
+    source: &Source<'_>,
+    mut restores: Vec<Restore<'a>>,
+    outcomes: &mut Vec<Outcome>,
+) -> Result<Vec<Restore<'a>>> {
+    let mut written = Vec::new();
+    for attempt in 1..=WRITE_ATTEMPTS {
+        let failed =
+            write_secrets(source.secrets, std::mem::take(&mut restores), &mut written).await?;
+        if failed.is_empty() {
+            break;
+        }
+        let users = Vec::from_iter(failed.iter().map(|(user, _)| *user));
+        for ((user, error), now) in
+            failed.into_iter().zip(source.secrets.user_secrets(&users).await?)
+        {
+            match source.plan_restore(user, now.as_ref()) {
+                Ok(Some(restore)) if attempt < WRITE_ATTEMPTS => restores.push(restore),
+                other => outcomes.push((user.username(), Err(other.err().unwrap_or(error)))),
+            }
+        }
+    }
+    Ok(written)
+}
+
+/// Writes the users' Secrets, and returns the failures.
 async fn write_secrets<'a>(
     secrets: Secrets<'_>,
     restores: Vec<Restore<'a>>,
-    outcomes: &mut Vec<Outcome>,
-) -> Result<Vec<Restore<'a>>> {
-    let (count, mut written) = (restores.len(), Vec::new());
+    written: &mut Vec<Restore<'a>>,
+) -> Result<Vec<(&'a MqttUser, String)>> {
+    let (count, mut failed) = (written.len() + restores.len(), Vec::new());
     let writes = futures::stream::iter(restores).map(async |it| match it.is_written {
         true => (Ok(()), it),
         false => (secrets.write(it.user, it.version.as_deref(), &it.data).await, it),
@@ -269,10 +297,10 @@ async fn write_secrets<'a>(
             .set_message(&format!("writing Secrets: {} of {count}", written.len()));
         match result {
             Ok(()) => written.push(restore),
-            Err(error) => outcomes.push((restore.user.username(), Err(format!("{error:#}")))),
+            Err(error) => failed.push((restore.user, format!("{error:#}"))),
         }
     }
-    secrets.notify_operator().map(|()| written)
+    secrets.notify_operator().map(|()| failed)
 }
 
 /// Waits until the operator has processed the Secrets. Returns the restores that it has kept.
