@@ -45,12 +45,21 @@ pub(crate) async fn crowd(cluster: Cluster, mut random: Random, numbers: Numbers
         while let Ok(reason) = script.publish("noise/firmware", 0, MESSAGE_BYTES, false).await {
             stored += u64::from(reason == 0) * MESSAGE_BYTES as u64;
             if stored > 2 * TOTAL_BYTES {
-                return cluster.history.violate("the total queue limit is not enforced".to_owned());
+                return check_limit(&cluster);
             }
             if reason == QUOTA_EXCEEDED && stored > TOTAL_BYTES / 2 {
                 return;
             }
             sleep(random.millis(20, 200)).await;
         }
+    }
+}
+
+/// A connected subscriber to `#` takes messages that the abandoned sessions drop, so acknowledgements
+/// do not show what is queued.
+fn check_limit(cluster: &Cluster) {
+    let mut nodes = (0..cluster.size()).filter_map(|place| cluster.node(place));
+    if nodes.any(|node| node.meta.state().queued_bytes() > TOTAL_BYTES * 7 / 4) {
+        cluster.history.violate("the total queue limit is not enforced".to_owned());
     }
 }
