@@ -90,6 +90,20 @@ const PURE_FILE: &[&str] =
 /// Markers of unfinished work.
 const UNFINISHED: [&str; 4] = ["todo!(", "unimplemented!(", "FIXME", "#[ignore"];
 
+/// Words that names must not contain, each with the term to use.
+const AVOIDED_WORDS: [(&str, &str); 10] = [
+    ("bequeath", "reassign"),
+    ("expel", "disconnect"),
+    ("look_again", "recheck"),
+    ("make_good", "repair"),
+    ("obey", "execute"),
+    ("send_away", "disconnect"),
+    ("surroundings", "context"),
+    ("turn_away", "reject"),
+    ("whoever", "the client or user that is meant"),
+    ("whom", "recipient"),
+];
+
 /// Runs all checks and reports each violation.
 ///
 /// # Errors
@@ -104,6 +118,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
         sizes(&name, &text, &mut breaches);
         layers(&name, &text, &mut breaches);
         examples(&name, &text, &mut breaches);
+        terminology(&name, &text, &mut breaches);
         sources.push((name, text));
     }
     breaches.extend(crate::docs::breaches(root, &sources)?);
@@ -157,6 +172,19 @@ fn layers(name: &str, text: &str, breaches: &mut Vec<String>) {
         }
         for word in UNFINISHED.iter().filter(|word| line.contains(**word)) {
             breaches.push(format!("{name}:{}: {word}", number + 1));
+        }
+    }
+}
+
+/// Checks the names of functions, variables, constants and modules.
+fn terminology(name: &str, text: &str, breaches: &mut Vec<String>) {
+    for (number, line) in text.lines().enumerate() {
+        let code = line.split(['"', '/']).next().unwrap_or_default().to_lowercase();
+        let words = format!("_{}_", code.replace(|it: char| !it.is_alphanumeric(), "_"));
+        for (word, term) in AVOIDED_WORDS {
+            if words.contains(word) && words.contains(&format!("_{word}_")) {
+                breaches.push(format!("{name}:{}: instead of {word}, write {term}", number + 1));
+            }
         }
     }
 }
@@ -230,6 +258,14 @@ pub(crate) fn files_of_type(wanted: &str, dirs: &[PathBuf]) -> Result<Vec<PathBu
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn avoided_words_are_reported_in_names_but_not_in_text() {
+        let (text, mut breaches) =
+            ("f(\"expel\"); // expel\nfn expel_all() {}\nlet expelled;", Vec::new());
+        terminology("a.rs", text, &mut breaches);
+        assert_eq!(breaches, ["a.rs:2: instead of expel, write disconnect"]);
+    }
 
     #[test]
     fn pure_modules_and_the_simulation_may_not_read_the_clock() {

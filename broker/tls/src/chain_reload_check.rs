@@ -146,13 +146,13 @@ fn key_usage_error(chain: &[CertificateDer<'_>], is_client_too: bool) -> Option<
     let leaf = CertificateFields::parse(chain.first()?)?;
     let is_fit =
         leaf.is_usable_for(Purpose::Server) && (!is_client_too || leaf.eku_allows(Purpose::Client));
-    let (whom, purposes) = match is_client_too {
+    let (peer, purposes) = match is_client_too {
         true => ("links between brokers", "serverAuth and clientAuth"),
         false => ("servers", "serverAuth"),
     };
     (!is_fit).then(|| {
         format!(
-            "is not valid for {whom}: issue one whose key usage has digitalSignature and whose \
+            "is not valid for {peer}: issue one whose key usage has digitalSignature and whose \
              extended key usage has {purposes}"
         )
     })

@@ -89,17 +89,17 @@ impl ExternalCa {
     /// A cluster member can start without the files, because their Secret may be created later.
     pub(super) fn load(
         files: ExternalCaFiles,
-        surroundings: &TlsContext,
+        tls_context: &TlsContext,
     ) -> Result<Arc<Self>, TlsError> {
         let mark = FilesMark::of(files.paths());
         let (scope, source) = (format!("source {}", files.name), &files.provider);
         let checker =
             RevocationChecker::new(scope, &source.revocation, source.crl_file.as_deref(), None);
-        let ((trusted, fingerprints), error) = match files.read(&checker, &surroundings.expiry) {
+        let ((trusted, fingerprints), error) = match files.read(&checker, &tls_context.expiry) {
             Ok(read) => (read, None),
-            Err(error) if surroundings.is_standalone => return Err(error),
+            Err(error) if tls_context.is_standalone => return Err(error),
             Err(error) => {
-                (Default::default(), Some(log_error("source", &error, surroundings.now())))
+                (Default::default(), Some(log_error("source", &error, tls_context.now())))
             }
         };
         Ok(Arc::new(Self {
@@ -107,7 +107,7 @@ impl ExternalCa {
             trusted: ArcSwap::from_pointee(trusted),
             fingerprints: Mutex::new(fingerprints),
             checker,
-            tls_context: surroundings.clone(),
+            tls_context: tls_context.clone(),
             state: Mutex::new((mark, error)),
         }))
     }

@@ -36,14 +36,14 @@ impl PerListenerTls {
         listener: u8,
         files: TlsPaths,
         name: &str,
-        surroundings: &TlsContext,
+        tls_context: &TlsContext,
         outside: &[Arc<ExternalCa>],
     ) -> Result<Self, TlsError> {
         let snapshot = FilesMark::of(paths_of(&files));
-        let is_standalone = surroundings.is_standalone;
-        let (certs, error) = ServerCerts::load(&files, format!("listener {name}"), surroundings)?;
+        let is_standalone = tls_context.is_standalone;
+        let (certs, error) = ServerCerts::load(&files, format!("listener {name}"), tls_context)?;
         let server = read_server(&files, broker_mode(is_standalone), outside, &certs)?;
-        let error = error.map(|error| log_error("listener", &error, surroundings.now()));
+        let error = error.map(|error| log_error("listener", &error, tls_context.now()));
         Ok(Self {
             listener,
             files,

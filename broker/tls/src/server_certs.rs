@@ -64,19 +64,19 @@ impl ServerCerts {
     pub(super) fn load(
         files: &TlsPaths,
         scope: String,
-        surroundings: &TlsContext,
+        tls_context: &TlsContext,
     ) -> Result<(Self, Option<TlsError>), TlsError> {
-        let reading = Loader::new(files, surroundings.now());
+        let reading = Loader::new(files, tls_context.now());
         let main = reading.load_pair(&files.server_certificate, &files.server_key, None)?;
         reading.warn(&files.server_certificate, &main);
         let (mut named, mut first_error) = (Vec::new(), None);
         for entry in &files.named_certificates {
-            match reading.load_named(entry, None, surroundings.is_standalone) {
+            match reading.load_named(entry, None, tls_context.is_standalone) {
                 Ok(pair) => {
                     reading.warn(&entry.certificate, &pair);
                     named.push(Some(pair));
                 }
-                Err(error) if surroundings.is_standalone => return Err(error),
+                Err(error) if tls_context.is_standalone => return Err(error),
                 Err(error) => {
                     first_error.get_or_insert(error);
                     named.push(None);
@@ -85,11 +85,11 @@ impl ServerCerts {
         }
         let this = Self {
             chains: Arc::new(ArcSwap::from_pointee(chains(&main, &named))),
-            tickets: Arc::new(TicketKeys::new(main.share.clone(), surroundings.clone())?),
+            tickets: Arc::new(TicketKeys::new(main.share.clone(), tls_context.clone())?),
             main,
             named,
             refused: Vec::new(),
-            tls_context: surroundings.clone(),
+            tls_context: tls_context.clone(),
             checker: RevocationChecker::of_files(scope, files),
         };
         this.start_stapling(&reading.issuers);

@@ -412,8 +412,8 @@ impl TlsStore {
 }
 
 /// At startup there is no previous certificate, so any readable one is accepted.
-fn load_peer(paths: &PeerTlsPaths, surroundings: &TlsContext) -> Result<PeerSide, TlsError> {
-    read_peer(paths, surroundings).inspect(|peer| peer.track_expiry(paths, &surroundings.expiry))
+fn load_peer(paths: &PeerTlsPaths, tls_context: &TlsContext) -> Result<PeerSide, TlsError> {
+    read_peer(paths, tls_context).inspect(|peer| peer.track_expiry(paths, &tls_context.expiry))
 }
 
 pub(super) fn log_error(side: &'static str, error: &TlsError, at: i64) -> ReloadError {

@@ -205,7 +205,7 @@ pub(crate) fn keep_credentials(
     request: &IssueRequest<'_>,
     mut data: SecretData,
     problem: Option<Problem>,
-    look_again_at: Timestamp,
+    recheck_at: Timestamp,
 ) -> Issued {
     data.insert("ca.crt".into(), request.authority.root_bundle_pem().into_bytes());
     data.insert("uri".into(), request.uri.as_bytes().to_vec());
@@ -213,7 +213,7 @@ pub(crate) fn keep_credentials(
     Issued {
         credential: fallback_credential(request.user, None, Some(&data)),
         certificate: facts.as_ref().map(certificate_report),
-        renew_at: Some(look_again_at),
+        renew_at: Some(recheck_at),
         data,
         problem,
     }

@@ -8,7 +8,7 @@ use broker_config::OnHookFailure;
 use broker_core::feed::Publication;
 use broker_core::hook_retry::FailureKind;
 use broker_extension::{
-    CallOutcome, Event, Guest, Hook, HookOutput, Hooks, Program, RetriedBy, Setup, Step,
+    CallOutcome, Event, Field, Guest, Hook, HookOutput, Hooks, Program, RetriedBy, Setup, Step,
 };
 use broker_process::critical_tasks::panic_message;
 use broker_process::poison_free_lock::lock;
@@ -19,6 +19,7 @@ use tokio::time::timeout;
 use super::dead_letters::PoisonTracker;
 use super::http_client::HttpClient;
 use super::memory_budget::CacheCharge;
+use super::publisher::PublishError;
 use super::shared_runtime::{Instances, Platform};
 
 /// The fuel per time slice, and the limit for a call on a worker: about 0.1 ms.
