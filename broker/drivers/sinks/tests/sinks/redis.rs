@@ -34,8 +34,7 @@ async fn each_good_command_runs_once_beside_bad_ones() {
     let batch = ["RPUSH list a", "INCR list", "RPUSH list", "SET other 1", "RPUSH list b\r\nPING"]
         .map(command);
     for ordered in [false, true] {
-        let expected =
-            [OK, "WRONGTYPE…singled_out: true", "Doubted…arguments", "Doubted…NOPERM", OK];
+        let expected = [OK, "WRONGTYPE…isolated: true", "Doubted…arguments", "Doubted…NOPERM", OK];
         assert_outcomes(&write(&sink, &batch, ordered).await, &expected);
         assert_eq!(redis.commands("LPOP list 9"), "a\nb\r\nPING");
     }
@@ -45,7 +44,7 @@ async fn each_good_command_runs_once_beside_bad_ones() {
 async fn commands_stay_queued_through_configuration_server_and_login_errors() {
     let Some((mut redis, sink)) = start() else { return };
     let batch = ["RPUSH list a", "RPUSH list b"].map(command);
-    expect(&sink, &[command("RPUSCH list a")], &["unknown command…singled_out: false"]).await;
+    expect(&sink, &[command("RPUSCH list a")], &["unknown command…isolated: false"]).await;
     for (harm, fault) in [
         ("ACL SETUSER default -rpush", "Doubted…rpush"),
         ("ACL SETUSER default -multi", "Setup…multi"),

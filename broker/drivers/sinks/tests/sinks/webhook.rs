@@ -68,10 +68,10 @@ async fn the_http_status_decides_the_outcome_and_no_request_overtakes_a_pending_
         ("408", "Unavailable"),
         ("429", "Unavailable"),
         ("502", "Unavailable"),
-        ("302", "Doubted…firm: false"),
-        ("404", "Doubted…firm: false"),
-        ("409", "Doubted…firm: false"),
-        ("500", "Doubted…firm: false"),
+        ("302", "Doubted…deterministic: false"),
+        ("404", "Doubted…deterministic: false"),
+        ("409", "Doubted…deterministic: false"),
+        ("500", "Doubted…deterministic: false"),
         ("413", "Refused"),
     ] {
         expect(&sink, &[post(status)], &[outcome]).await;
@@ -81,7 +81,7 @@ async fn the_http_status_decides_the_outcome_and_no_request_overtakes_a_pending_
     expect(
         &sink,
         &[chosen, broken].map(Request::Http),
-        &["Doubted…404…firm: true", "Refused…site"],
+        &["Doubted…404…deterministic: true", "Refused…site"],
     )
     .await;
 }
