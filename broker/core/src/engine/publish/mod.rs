@@ -13,12 +13,13 @@ pub(super) use route::{Publisher, Scope};
 use broker_admin_api::TraceVerdict;
 use broker_config::OnDenial;
 
-use super::{Engine, Profile, ProposalId};
+use super::{Engine, EngineConfig, Profile, ProposalId};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::{Connection, ConnectionSlot, Connections, slot_of};
 use crate::engine::receive::Handled;
 use crate::router::hash_topic;
+use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis, QoS};
 
 /// The topic prefix of broker commands. Client messages to it are never routed.
@@ -66,30 +67,45 @@ impl Engine {
         result
     }
 
-    /// The totals of forwarded messages and proposed bytes.
-    const fn traffic_totals(&self) -> (u64, u64) {
-        (self.counters.forwards_sent, self.durable.backlog.position())
-    }
-
-    /// Attributes to a connection what was forwarded and proposed since [`Self::traffic_totals`].
-    #[inline(always)]
-    fn attribute_traffic(
-        &mut self,
-        id: ConnectionId,
-        (forwards, position): (u64, u64),
-        topic_hash: u64,
-        qos: QoS,
-    ) {
-        if self.counters.forwards_sent != forwards {
-            self.record_forwarded(id, topic_hash, qos);
-        }
-        if self.durable.backlog.position() != position {
-            self.record_proposed(id, topic_hash, qos);
-            self.charge_log(id, position);
-        }
-    }
-
     fn process_publish(&mut self, now: Millis, id: ConnectionId, publish: &Publish<'_>) -> Handled {
+        let slot = slot_of(id);
+        let session = self.pass_flow_control(now, id, publish)?;
+        // Mosquitto sends a message on after PUBREL, so a client that receives its own expects PUBREC first.
+        let is_pubrec_first =
+            publish.qos == QoS::ExactlyOnce && self.config.mqtt.profile == Profile::Mosquitto;
+        let before = is_pubrec_first.then(|| self.connections.output_bytes(slot));
+        let admitted = self.admit_publish(now, slot, session, publish)?;
+        let is_reported = matches!(admitted, AdmitResult::Decided(_));
+        let Some(outcome) = self.dispatch_publish(now, id, session, publish, admitted) else {
+            return Ok(());
+        };
+        if outcome.reason_code != ReasonCode::Success {
+            self.outputs()
+                .tap(move |tap| tap.trace_undelivered(session, publish, outcome.reason_code));
+            if !is_reported {
+                self.emit_dropped(now, session, publish, outcome.reason_code);
+                self.config.disconnect_if_denied(self.callers.contains_key(&id), outcome)?;
+            }
+        }
+        let own_copy = before.map(|before| (before, self.connections.output_bytes(slot)));
+        self.acknowledge_publish(id, session, publish, outcome);
+        if let Some((before, after)) = own_copy
+            && after > before
+            && let Some(connection) = self.connections.at_mut(slot)
+        {
+            connection.output.move_bytes_forward(after, before);
+        }
+        Ok(())
+    }
+
+    /// Counts a PUBLISH and returns its session, unless order or backpressure block it.
+    #[inline(always)]
+    fn pass_flow_control(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        publish: &Publish<'_>,
+    ) -> Handled<SessionSlot> {
         let slot = slot_of(id);
         let Some(Connection { session: Some(session), counts, flow, version, .. }) =
             self.connections.at_mut(slot)
@@ -107,70 +123,63 @@ impl Engine {
             self.connections.at_mut(slot).into_iter().for_each(|it| it.counts.received -= 1);
             return Err(blocked);
         }
-        // Mosquitto sends a message on after PUBREL, so a client that receives its own expects PUBREC first.
-        let is_pubrec_first =
-            publish.qos == QoS::ExactlyOnce && self.config.mqtt.profile == Profile::Mosquitto;
-        let before = is_pubrec_first.then(|| self.connections.output_bytes(slot));
-        let mut is_reported = false;
-        let outcome = match self.admit_publish(now, slot, session, publish)? {
+        Ok(session)
+    }
+
+    /// Acts on the result of admission, and attributes the resulting traffic to the connection.
+    /// `None`: the PUBLISH has no acknowledgement to send now.
+    #[inline(always)]
+    fn dispatch_publish(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        session: SessionSlot,
+        publish: &Publish<'_>,
+        admitted: AdmitResult,
+    ) -> Option<Outcome> {
+        let (forwards, position) = (self.counters.forwards_sent, self.durable.backlog.position());
+        let (topic_hash, outcome) = match admitted {
             AdmitResult::Accept(route) => {
-                let (marks, topic_hash) = (self.traffic_totals(), route.hash);
-                let outcome = self.route_publish(now, session, publish, route, true);
-                self.attribute_traffic(id, marks, topic_hash, publish.qos);
-                outcome
+                (route.hash, Some(self.route_publish(now, session, publish, route, true)))
             }
             AdmitResult::Decided(decision) => {
-                let marks = self.traffic_totals();
                 let outcome = self.apply_decision(now, id, session, publish, decision);
-                self.attribute_traffic(id, marks, hash_topic(publish.topic), publish.qos);
-                let Some(outcome) = outcome else { return Ok(()) };
-                is_reported = true;
-                outcome
+                (hash_topic(publish.topic), outcome)
             }
             AdmitResult::Delay => {
-                let marks = self.traffic_totals();
                 let (reason_code, proposal) = self.delay_publish(now, session, publish);
-                self.attribute_traffic(id, marks, hash_topic(publish.topic), publish.qos);
-                Outcome { reason_code, proposal, is_awaited: true }
+                let outcome = Outcome { reason_code, proposal, is_awaited: true };
+                (hash_topic(publish.topic), Some(outcome))
             }
             AdmitResult::Answer(reason_code) => {
-                Outcome { reason_code, proposal: None, is_awaited: true }
+                return Some(Outcome { reason_code, proposal: None, is_awaited: true });
             }
             AdmitResult::Repeated(packet_id) => {
                 let why = "a duplicate, so it is not published again";
                 self.outputs()
                     .tap(move |tap| tap.trace_unrouted(session, publish, TraceVerdict::None, why));
-                self.outputs().resend_pubrec(slot, packet_id);
-                return Ok(());
+                self.outputs().resend_pubrec(slot_of(id), packet_id);
+                return None;
             }
         };
-        if outcome.reason_code != ReasonCode::Success {
-            self.outputs()
-                .tap(move |tap| tap.trace_undelivered(session, publish, outcome.reason_code));
-            if !is_reported {
-                self.emit_dropped(now, session, publish, outcome.reason_code);
-                self.disconnect_if_denied(id, outcome.reason_code)?;
-            }
+        if self.counters.forwards_sent != forwards {
+            self.record_forwarded(id, topic_hash, publish.qos);
         }
-        let own_copy = before.map(|before| (before, self.connections.output_bytes(slot)));
-        self.acknowledge_publish(id, session, publish, outcome);
-        if let Some((before, after)) = own_copy
-            && after > before
-            && let Some(connection) = self.connections.at_mut(slot)
-        {
-            connection.output.move_bytes_forward(after, before);
+        if self.durable.backlog.position() != position {
+            self.record_proposed(id, topic_hash, publish.qos);
+            self.charge_log(id, position);
         }
-        Ok(())
+        outcome
     }
 }
 
-impl Engine {
+impl EngineConfig {
     /// Applies `mqtt.on_denial` to a rejected PUBLISH. An HTTP caller always gets its response.
     #[cold]
-    fn disconnect_if_denied(&self, id: ConnectionId, reason_code: ReasonCode) -> Handled {
+    fn disconnect_if_denied(&self, is_http: bool, Outcome { reason_code, .. }: Outcome) -> Handled {
         let disconnects = reason_code == ReasonCode::NotAuthorized
-            && self.config.mqtt.on_denial != OnDenial::Reject
-            && !self.callers.contains_key(&id);
+            && self.mqtt.on_denial != OnDenial::Reject
+            && !is_http;
         if disconnects { Err(reason_code.into()) } else { Ok(()) }
     }
 }

@@ -10,7 +10,7 @@ use super::super::{DropReason, Engine};
 use super::{Outcome, expiry};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
-use crate::engine::split_borrows::Deliveries;
+use crate::engine::split_borrows::{Deliveries, Proposals};
 use crate::engine::trace::{Source, TracedDrop};
 use crate::forward_batch_format::visit_batch;
 use crate::interest::Destination;
@@ -140,63 +140,63 @@ impl Engine {
             let proposal = self.proposals().failed_proposal(now, of_limit::QUEUE);
             return Outcome { reason_code: ReasonCode::QuotaExceeded, proposal, is_awaited: true };
         }
-        self.durable.refresh_subscribers(&mut route, publish.qos);
+        let mut outgoing = Outgoing::new(publish, expiry(now, publish));
+        let (published, is_replica_stale) =
+            self.proposals().plan_storage(now, (session, is_own_topic), &mut outgoing, &mut route);
         let taken = &*route;
         self.outputs().tap(move |tap| tap.trace_accepted(now, session, publish, taken));
-        let publisher = Publisher::Session(session);
-        let has_feed = self.durable.route_has_feed(&mut route);
-        // The guarantees of streams and refusing queues override the topic's setting.
-        let is_awaited = !route.acks_before_commit
-            || self.config.sessions.rejects_when_full()
-            || (has_feed && self.durable.needs_commit(publish.topic));
-        let unknown = self.durable.fallback_recipients(now, publish.qos);
-        let is_known = unknown.is_none();
-        // A stale replica may be missing a feed as well as a session.
-        let has_feed = has_feed
-            || (!is_known && is_awaited && self.durable.may_have_unknown_feed(publish.topic));
-        let mut outgoing = Outgoing::new(publish, expiry(now, publish));
-        if self.durable.wants_authors() {
-            outgoing.set_author(self.sessions.author(session));
-        }
-        outgoing.stored_for =
-            unknown.unwrap_or_else(|| DurableRecipients::for_shards(route.durable.shards));
         let has_subscribers =
-            self.send_along_route(now, &mut outgoing, publisher, Scope::All, &route);
-        let packet_id = publish.packet_id.filter(|_| publish.qos == QoS::ExactlyOnce);
-        let is_retained = publish.retain;
-        let published =
-            Published { publisher, packet_id, is_retained, is_own_topic, is_awaited, has_feed };
-        let is_disk_checked = self.begin_disk_check(now, publish);
-        let Proposed { mut proposal, is_full } =
-            self.proposals().propose_publish(now, publish, published, &mut outgoing.stored_for);
-        let reason_code = match has_subscribers || has_feed || !is_known {
-            _ if is_full => ReasonCode::QuotaExceeded,
-            true => ReasonCode::Success,
-            false => ReasonCode::NoMatchingSubscribers,
-        };
+            self.send_along_route(now, &mut outgoing, published.publisher, Scope::All, &route);
+        let Proposed { proposal, is_full } = self.store_publish(now, &mut outgoing, published);
         if publish.retain {
             self.record_live_retained(now, publish, &route);
         }
         self.router.put_route(route);
-        if publish.retain && !is_full && proposal.is_none() {
-            let mut proposals = self.proposals();
-            let author = proposals.sessions.author(session).filter(|_| is_own_topic);
+        let reason_code = match has_subscribers || is_replica_stale {
+            _ if is_full => ReasonCode::QuotaExceeded,
+            true => ReasonCode::Success,
+            false if published.has_feed => self.report_feeds_only(now, session, publish),
+            false => ReasonCode::NoMatchingSubscribers,
+        };
+        Outcome { reason_code, proposal, is_awaited: published.is_awaited }
+    }
+
+    /// Proposes a client's message for durable sessions, feeds and the retained store.
+    #[inline(always)]
+    fn store_publish(
+        &mut self,
+        now: Millis,
+        outgoing: &mut Outgoing<'_>,
+        published: Published,
+    ) -> Proposed {
+        let publish = outgoing.publish;
+        let is_disk_checked = self.begin_disk_check(now, publish);
+        let mut proposals = self.proposals();
+        let mut proposed =
+            proposals.propose_publish(now, publish, published, &mut outgoing.stored_for);
+        if publish.retain && !proposed.is_full && proposed.proposal.is_none() {
+            let author = published.publisher.session().filter(|_| published.is_own_topic);
+            let author = author.and_then(|slot| proposals.sessions.author(slot));
             let message = proposals.to_retained_message(publish, author);
-            proposal = proposals.propose_retained(now, publish, message);
+            proposed.proposal = proposals.propose_retained(now, publish, message);
         }
         if is_disk_checked {
-            self.end_disk_check(proposal, publish.payload.len());
+            self.end_disk_check(proposed.proposal, publish.payload.len());
         }
-        // In EMQX, a rule is not a subscriber.
-        if has_feed
-            && self.config.mqtt.emqx_compatibility
-            && !has_subscribers
-            && is_known
-            && !is_full
-        {
+        proposed
+    }
+
+    /// Accepts a message that only rules or streams receive. EMQX reports that as a drop.
+    fn report_feeds_only(
+        &mut self,
+        now: Millis,
+        session: SessionSlot,
+        publish: &Publish<'_>,
+    ) -> ReasonCode {
+        if self.config.mqtt.emqx_compatibility {
             self.emit_message_dropped(now, session, publish, ReasonCode::NoMatchingSubscribers);
         }
-        Outcome { reason_code, proposal, is_awaited }
+        ReasonCode::Success
     }
 
     /// Routes an already authorised message that needs no acknowledgement.
@@ -315,6 +315,42 @@ impl Engine {
             is_wanted |= self.sharing().deliver_to_groups(now, outgoing, publisher, scope, route);
         }
         is_wanted
+    }
+}
+
+impl Proposals<'_> {
+    /// Decides how a client's message is stored and acknowledged. Also returns whether the local
+    /// replica may be missing a recipient.
+    #[inline(always)]
+    fn plan_storage(
+        &mut self,
+        now: Millis,
+        (session, is_own_topic): (SessionSlot, bool),
+        outgoing: &mut Outgoing<'_>,
+        route: &mut Route,
+    ) -> (Published, bool) {
+        let publish = outgoing.publish;
+        self.durable.refresh_subscribers(route, publish.qos);
+        let has_feed = self.durable.route_has_feed(route);
+        // The guarantees of streams and refusing queues override the topic's setting.
+        let is_awaited = !route.acks_before_commit
+            || self.config.sessions.rejects_when_full()
+            || (has_feed && self.durable.needs_commit(publish.topic));
+        let fallback = self.durable.fallback_recipients(now, publish.qos);
+        let is_stale = fallback.is_some();
+        // A stale replica may be missing a feed as well as a session.
+        let has_feed = has_feed
+            || (is_stale && is_awaited && self.durable.may_have_unknown_feed(publish.topic));
+        if self.durable.wants_authors() {
+            outgoing.set_author(self.sessions.author(session));
+        }
+        outgoing.stored_for =
+            fallback.unwrap_or_else(|| DurableRecipients::for_shards(route.durable.shards));
+        let packet_id = publish.packet_id.filter(|_| publish.qos == QoS::ExactlyOnce);
+        let (publisher, is_retained) = (Publisher::Session(session), publish.retain);
+        let published =
+            Published { publisher, packet_id, is_retained, is_own_topic, is_awaited, has_feed };
+        (published, is_stale)
     }
 }
 
