@@ -19,9 +19,7 @@ use broker_core::codec::{Packet, UserProperties, encode};
 use broker_core::engine::{
     AuthMethod, AuthOutcome, ClaimOutcome, ConnectionOrigin, Effect, Engine, EngineConfig,
 };
-use broker_core::retained::{
-    RetainedJournalEntry, RetainedMessage, RetainedSearch, RetainedSource,
-};
+use broker_core::retained::{RetainedMessage, RetainedSearch, RetainedSource};
 use broker_core::types::{Claim, Millis, PacketId, ProtocolVersion};
 use broker_policy::{Acl, AclType, Client, Policy, Record, Role, RoleAssignment};
 
@@ -41,20 +39,6 @@ impl RetainedSource for NothingRetained {
         _: &mut dyn FnMut(&RetainedMessage) -> ControlFlow<()>,
     ) -> RetainedSearch {
         RetainedSearch::Done
-    }
-
-    fn watch(&self) -> u64 {
-        0
-    }
-
-    fn unwatch(&self) {}
-
-    fn latest_change(&self) -> u64 {
-        0
-    }
-
-    fn changes(&self, _: u64, _: u64) -> Option<Vec<RetainedJournalEntry>> {
-        Some(Vec::new())
     }
 }
 

@@ -23,6 +23,7 @@ pub mod message_store;
 mod paged_slab;
 pub mod personal_data;
 pub mod poison_message;
+mod recent_map;
 pub mod retained;
 pub mod router;
 pub mod routing_dry_run;

@@ -1,12 +1,12 @@
 //! Retained message types shared by the replicated state and the engine. Pure.
 
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster_state::RetainedJournal;
 use crate::router::Message;
-use crate::types::{Millis, QoS};
+use crate::types::Millis;
 
 /// The retained message of a topic, with its QoS and expiry.
 pub type RetainedMessage = Message;
@@ -35,27 +35,6 @@ pub enum RetainedSearch {
     },
 }
 
-/// A journal entry for a retained message change.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RetainedJournalEntry {
-    /// The sequence number, consecutive within one store.
-    pub number: u64,
-    /// The topic.
-    pub topic: Arc<str>,
-    /// The [`payload_digest`] of the new message, or of an empty payload for a removal.
-    pub payload: u64,
-    /// QoS that the new message was published with.
-    pub qos: QoS,
-}
-
-impl RetainedJournalEntry {
-    /// Whether the change cleared the retained message.
-    #[must_use]
-    pub fn is_removal(&self) -> bool {
-        self.payload == payload_digest(b"")
-    }
-}
-
 /// A digest that distinguishes one topic's payloads: length and CRC-32.
 #[must_use]
 pub fn payload_digest(payload: &[u8]) -> u64 {
@@ -80,16 +59,8 @@ pub trait RetainedSource: Send + Sync {
         visit: &mut dyn FnMut(&RetainedMessage) -> ControlFlow<()>,
     ) -> RetainedSearch;
 
-    /// Journals changes until the matching [`unwatch`](Self::unwatch) call. Returns the latest
-    /// change number.
-    fn watch(&self) -> u64;
-
-    /// Cancels one [`watch`](Self::watch).
-    fn unwatch(&self);
-
-    /// The number of the latest change.
-    fn latest_change(&self) -> u64;
-
-    /// The changes after `done` up to `known`, in order; `None` if some were evicted.
-    fn changes(&self, done: u64, known: u64) -> Option<Vec<RetainedJournalEntry>>;
+    /// The recent changes, if the messages can change while a subscription is being added.
+    fn journal(&self) -> Option<&RetainedJournal> {
+        None
+    }
 }

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 use std::sync::{Arc, PoisonError, RwLock};
 
+use broker_core::cluster_state::RetainedJournal;
 use broker_core::engine::SysValue;
-use broker_core::retained::{
-    RetainedJournalEntry, RetainedMessage, RetainedSearch, RetainedSource,
-};
+use broker_core::retained::{RetainedMessage, RetainedSearch, RetainedSource};
 use broker_core::topic::{SYS_PREFIX, matches};
 use broker_core::types::Millis;
 
@@ -87,20 +86,8 @@ impl RetainedSource for SysTree {
         }
     }
 
-    fn watch(&self) -> u64 {
-        self.retained.watch()
-    }
-
-    fn unwatch(&self) {
-        self.retained.unwatch();
-    }
-
-    fn latest_change(&self) -> u64 {
-        self.retained.latest_change()
-    }
-
-    fn changes(&self, done: u64, known: u64) -> Option<Vec<RetainedJournalEntry>> {
-        self.retained.changes(done, known)
+    fn journal(&self) -> Option<&RetainedJournal> {
+        self.retained.journal()
     }
 }
 

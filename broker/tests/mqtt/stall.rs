@@ -7,9 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 
 use broker_core::engine::ListenerRates;
-use broker_core::retained::{
-    RetainedJournalEntry, RetainedMessage, RetainedSearch, RetainedSource,
-};
+use broker_core::retained::{RetainedMessage, RetainedSearch, RetainedSource};
 use broker_core::types::Millis;
 
 use crate::support::client::{
@@ -97,20 +95,6 @@ impl RetainedSource for Broken {
             _ => {}
         }
         RetainedSearch::Done
-    }
-
-    fn watch(&self) -> u64 {
-        0
-    }
-
-    fn unwatch(&self) {}
-
-    fn latest_change(&self) -> u64 {
-        0
-    }
-
-    fn changes(&self, _: u64, _: u64) -> Option<Vec<RetainedJournalEntry>> {
-        Some(Vec::new())
     }
 }
 

@@ -16,13 +16,14 @@ use openraft::AsyncRuntime;
 
 use super::RaftGroup;
 use super::intake::Intake;
+use super::proposals::PROPOSE_TIMEOUT;
 use super::read_lease::{APPLIED_TIMEOUT, parse_u64s};
 use super::rpc_client::kind;
 use super::sessions::AppliedIndex;
 use crate::replier::Replier;
 use crate::runtime_traits::{Environment, PeerLinks, spawn};
 
-/// How long a SUBACK waits for retained messages. Later ones follow it.
+/// How long a lookup waits for uncommitted retained messages. Later ones arrive live.
 const RETAINED_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Follows the index of a [`kind::APPLIED`] that also waits for the workers. Since feature level 9.
@@ -36,6 +37,8 @@ pub(super) struct Progress {
     pub(super) urgent: AtomicU64,
     /// The last one with a retained message.
     retained: AtomicU64,
+    /// The last one of those whose message has left the workers.
+    routed: AtomicU64,
     /// The last one with a result.
     pub(super) settled: AppliedIndex,
     /// The last entry that the proposer has committed.
@@ -61,12 +64,9 @@ impl<E: Environment> RaftGroup<E> {
     pub(crate) async fn wait_barrier(&self, kind: BarrierKind) {
         let progress = &self.proposals.progress;
         if kind == BarrierKind::Retained {
-            let synced = async {
-                let own = self.wait_settled(&progress.retained);
-                let (own, others) = join(own, self.query_peers(Vec::new(), RETAINED_TIMEOUT)).await;
-                self.wait_applied(own.max(others)).await;
-            };
-            let _ = E::Runtime::timeout(RETAINED_TIMEOUT, synced).await;
+            let peers = self.query_peers(Vec::new(), RETAINED_TIMEOUT);
+            let (own, others) = join(self.wait_retained_routed(), peers).await;
+            let _ = E::Runtime::timeout(PROPOSE_TIMEOUT, self.wait_applied(own.max(others))).await;
             return;
         }
         let log_index =
@@ -131,13 +131,33 @@ impl<E: Environment> RaftGroup<E> {
         join_all(awaited).await.into_iter().flatten().max().unwrap_or(0)
     }
 
+    /// Waits until this node's retained messages are committed and routed. Returns a log index that follows
+    /// all that have been routed.
+    async fn wait_retained_routed(&self) -> u64 {
+        let progress = &self.proposals.progress;
+        let proposal = progress.retained.load(Acquire);
+        let routed = async {
+            if proposal > progress.routed.load(Acquire) {
+                self.wait_settled(&progress.retained).await;
+                self.session_events().flush().await;
+                progress.routed.fetch_max(proposal, AcqRel);
+            }
+        };
+        let timeout = match self.state().wills().storage() {
+            // It routes a message before the commit.
+            WillStorage::StandAlone => PROPOSE_TIMEOUT,
+            // A peer must not mistake a slow log for a failure of this node.
+            WillStorage::Replicated => RETAINED_TIMEOUT * 3 / 4,
+            WillStorage::CutOff => return 0,
+        };
+        let _ = E::Runtime::timeout(timeout, routed).await;
+        progress.log_index.load(Acquire)
+    }
+
     fn handle_retained_request(&self, replier: Replier) {
         let raft = self.clone();
         spawn::<E>(async move {
-            // The requester must not mistake a slow log for a failure of this node.
-            let settled = raft.wait_settled(&raft.proposals.progress.retained);
-            let log_index = E::Runtime::timeout(RETAINED_TIMEOUT * 3 / 4, settled).await;
-            replier.reply(&log_index.unwrap_or(0).to_le_bytes());
+            replier.reply(&raft.wait_retained_routed().await.to_le_bytes());
         });
     }
 }

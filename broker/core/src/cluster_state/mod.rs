@@ -25,6 +25,7 @@ pub use command::{Command, CommandBatch, CommandError, Outcome, RetainedLimits};
 pub use feature_level::{FEATURE_LEVEL_FIRST, FEATURE_LEVEL_MAX, Feature};
 pub use portable_state::PlainState;
 pub use records::{EditId, RecordsCommand};
+pub use retained_journal::RetainedJournal;
 pub use retained_store::{RetainedRefusal, RetainedStore, RetainedTotals};
 pub use secret::{CLUSTER_SECRET_BYTES, ClusterSecret, SharedSecret};
 pub use snapshot::{PreparedState, SnapshotError, StateSnapshot};

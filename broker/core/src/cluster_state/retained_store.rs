@@ -11,11 +11,9 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use broker_policy::team::{Quotas, TeamId};
 
 use super::command::{Outcome, RetainedLimits};
-use super::retained_journal::Journal;
+use super::retained_journal::RetainedJournal;
 use crate::budget::{Budget, Holding, Load, Owner, Owners};
-use crate::retained::{
-    RetainedChange, RetainedJournalEntry, RetainedMessage, RetainedSearch, RetainedSource,
-};
+use crate::retained::{RetainedChange, RetainedMessage, RetainedSearch, RetainedSource};
 use crate::router::Author;
 use crate::sorted_list::Sorted;
 use crate::topic;
@@ -72,7 +70,6 @@ pub(super) struct Content {
     totals: RetainedTotals,
     /// Messages that expire, ordered by expiry time.
     expiring: BTreeSet<(Millis, Arc<str>)>,
-    journal: Journal,
     owners: Owners,
 }
 
@@ -80,6 +77,7 @@ pub(super) struct Content {
 #[derive(Debug, Default)]
 pub struct RetainedStore {
     content: RwLock<Content>,
+    journal: RetainedJournal,
 }
 
 impl RetainedStore {
@@ -159,10 +157,9 @@ impl RetainedStore {
     }
 
     /// Replaces everything, and returns the earlier messages.
-    pub(super) fn swap(&self, mut content: Content) -> Content {
+    pub(super) fn swap(&self, content: Content) -> Content {
         let mut now = self.write();
-        content.journal = std::mem::take(&mut now.journal);
-        content.journal.invalidate();
+        self.journal.clear();
         std::mem::replace(&mut *now, content)
     }
 
@@ -198,21 +195,21 @@ impl RetainedWriter<'_> {
         limits: RetainedLimits,
         quotas: Option<&Quotas>,
     ) -> Result<(), RetainedRefusal> {
+        let journal = &self.store.journal;
         let content = self.content();
         let Some(message) = change.message else {
-            if content.remove(&change.topic) {
-                content.journal.record_change(&Arc::from(change.topic), None);
-            }
+            content.remove(&change.topic);
+            journal.record(&change.topic, None);
             return Ok(());
         };
         let item = Item { topic: Arc::from(change.topic), message: Arc::new(message) };
         content.check_capacity(&item, limits, quotas)?;
-        content.journal.record_change(&item.topic, Some(&item.message));
+        journal.record(&item.topic, Some(&item.message));
         content.set(item);
         Ok(())
     }
 
-    /// Deletes a message without a journal entry for new subscribers.
+    /// Deletes a message without a journal entry, because no subscriber is notified.
     pub(super) fn delete(&mut self, topic: &str) -> Outcome {
         self.content().remove(topic);
         Outcome::Retained
@@ -326,10 +323,10 @@ impl Content {
         self.add_to_totals(&item);
     }
 
-    /// `false` if there was none.
-    fn remove(&mut self, topic: &str) -> bool {
-        let removed = self.by_topic.remove(|item| (*item.topic).cmp(topic));
-        removed.inspect(|item| self.subtract_from_totals(item)).is_some()
+    fn remove(&mut self, topic: &str) {
+        if let Some(removed) = self.by_topic.remove(|item| (*item.topic).cmp(topic)) {
+            self.subtract_from_totals(&removed);
+        }
     }
 }
 
@@ -364,20 +361,8 @@ impl RetainedSource for RetainedStore {
         RetainedSearch::Done
     }
 
-    fn watch(&self) -> u64 {
-        self.write().journal.watch()
-    }
-
-    fn unwatch(&self) {
-        self.write().journal.unwatch();
-    }
-
-    fn latest_change(&self) -> u64 {
-        self.read().journal.latest()
-    }
-
-    fn changes(&self, done: u64, known: u64) -> Option<Vec<RetainedJournalEntry>> {
-        self.read().journal.between(done, known)
+    fn journal(&self) -> Option<&RetainedJournal> {
+        Some(&self.journal)
     }
 }
 

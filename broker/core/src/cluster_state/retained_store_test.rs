@@ -47,15 +47,15 @@ fn found(state: &ClusterState, filter: &str, after: Option<&str>) -> Vec<String>
 }
 
 #[test]
-fn a_deleted_message_is_removed_and_only_a_cleared_one_is_reported_to_new_subscribers() {
+fn a_deleted_message_is_removed_and_only_a_cleared_one_is_journaled() {
     let (mut state, limits) = (ClusterState::default(), RetainedLimits::default());
     apply(&mut state, limits, &[retain("cleared", b"x"), retain("deleted", b"x")]);
     let store = Arc::clone(state.retained());
-    let before = store.watch();
+    let journal = store.journal().unwrap();
     apply(&mut state, limits, &[clear("cleared"), Command::DeleteRetained("deleted".into())]);
     assert_eq!(store.totals(), RetainedTotals::default());
-    let notes = store.changes(before, store.latest_change()).unwrap();
-    assert_eq!(notes.iter().map(|note| &*note.topic).collect::<Vec<_>>(), ["cleared"]);
+    let numbers = ["cleared", "deleted"].map(|it| journal.last_change(it).unwrap().number);
+    assert_eq!(numbers, [3, 2]);
 }
 
 #[test]

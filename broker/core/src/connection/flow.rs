@@ -14,6 +14,8 @@ pub(crate) struct Flow {
     pub(crate) forwarded_qos0: u64,
     /// Whether its next packet could overtake a retained copy in its own queue, or its earlier will.
     pub(crate) needs_barrier: bool,
+    /// Whether the retained lookups in its session wait for a barrier.
+    pub(crate) awaits_lookups: bool,
     /// SUBSCRIBE packets without a response.
     pub(crate) subscribes: u16,
     /// UNSUBSCRIBE packets without a response.

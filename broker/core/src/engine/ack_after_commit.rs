@@ -15,6 +15,9 @@ impl Engine {
     /// 3.1.1 has neither: a failure closes the connection unacknowledged so that the client
     /// resends. A rejection would recur, so it is acknowledged like an unauthorised publish.
     pub fn on_committed(&mut self, now: Millis, proposal: ProposalId, outcome: CommitOutcome) {
+        if !self.order.held.is_empty() {
+            self.route_held(now, self.durable.backlog.end_of(proposal));
+        }
         self.finish_retained(now, proposal, outcome);
         self.release_log_capacity(now, proposal);
     }

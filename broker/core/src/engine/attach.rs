@@ -191,7 +191,7 @@ impl Engine {
         self.inherit_quota(now, id, &pending.client_id);
         self.registry().set_member_connected(slot, true);
         if self.sessions.get(slot).is_some_and(|session| session.durable.is_some()) {
-            self.begin_auto_subscriptions(now, slot, pending.session_present);
+            self.begin_auto_subscriptions(slot, pending.session_present);
         } else {
             pending.awaits_will = self.propose_will(id, slot);
             self.auto_subscribe(now, slot);

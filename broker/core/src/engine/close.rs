@@ -135,6 +135,9 @@ impl Engine {
         }
         self.registry().set_member_connected(slot, false);
         self.redispatch_queued(now, slot);
+        if self.sessions.get(slot).is_some_and(|it| it.queue.will_at.is_some()) {
+            self.deliveries().take_queued_if(slot, |it| it.qos == QoS::AtMostOnce);
+        }
         let Some(session) = self.sessions.get_mut(slot) else { return };
         session.expires_at = expiry_time(now, session.expiry_seconds);
         // The will is due after its delay or at session expiry. [MQTT-3.1.3-9]

@@ -12,6 +12,7 @@ use crate::codec::{PublishHeader, ReceiverProperties};
 use crate::connection::{ClientOutput, ConnectionSlot};
 use crate::engine::split_borrows::{Deliveries, Outputs};
 use crate::engine::trace::TracedDrop;
+use crate::forward_batch_format::is_will_number;
 use crate::router::Target;
 use crate::session::{Delivery, QueueLimits, Session, SessionSlot, Sessions, Since};
 use crate::state::DropCause;
@@ -47,10 +48,12 @@ impl Engine {
         {}
         while self.outputs().has_output_space(connection) && self.send_queued(now, slot, connection)
         {
+            self.send_durable_pending(now, slot, connection);
         }
         self.deliveries().mark_queue_changed(now, slot);
         self.sessions.end_recheck(slot);
         self.send_retained(now, slot);
+        self.deliveries().end_new_subscriptions(slot);
     }
 
     /// Sends the oldest queued message.
@@ -58,11 +61,15 @@ impl Engine {
         let Some(state) = self.connections.at(connection) else { return false };
         let Some(session) = self.sessions.get_mut(slot) else { return false };
         let Some(next) = session.queue.front() else { return false };
+        if session.durable_ahead().is_some_and(|count| count > 0) {
+            return false;
+        }
         let is_dead = next.message.expires_at() <= now;
         let is_denied = !session.may_still_receive(next);
         let (window, bytes, is_asked) =
             (state.send_window, next.message.bytes(), state.topic_auth.is_some());
-        if !is_dead && !is_denied && !self.deliveries().has_window_space(slot, window, bytes) {
+        let needs_window = !is_dead && !is_denied && next.qos != QoS::AtMostOnce;
+        if needs_window && !self.deliveries().has_window_space(slot, window, bytes) {
             return false;
         }
         let mut is_refused = false;
@@ -119,6 +126,9 @@ impl Deliveries<'_> {
             // The replicated state delivers QoS 1 and 2, except periodic `$SYS` values.
             let is_kept = outgoing.publish.qos.min(target.qos) != QoS::AtMostOnce;
             if is_kept && !is_broker_sys_topic(outgoing.publish.topic) {
+                if is_will_number(outgoing.number) {
+                    session.queue.will_at = Some(now);
+                }
                 return;
             }
             qos = QoS::AtMostOnce;
@@ -150,8 +160,9 @@ impl Deliveries<'_> {
                 self.drop_message(target.session, DropReason::SlowConsumer);
                 let (publish, cause) = (outgoing.publish, DropCause::SlowConsumer);
                 self.emit_undelivered(now, target.session, publish, outgoing.author(), cause);
-            } else if self.outputs().send_publish(now, slot, outgoing, header, ids)
-                == Sent::TooLarge
+            } else if (session.queue.will_at.is_none() && !is_will_number(outgoing.number)
+                || self.queue_behind_will(now, outgoing, target).is_none())
+                && self.outputs().send_publish(now, slot, outgoing, header, ids) == Sent::TooLarge
             {
                 self.report_too_large(target.session, outgoing.publish.topic);
             }
@@ -223,6 +234,12 @@ impl Deliveries<'_> {
         self.track_growth(now, slot, &budget, delivery.message.bytes());
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let limits = self.config.drop_limits(now, &budget, session, publish.qos, &delivery);
+        if delivery.qos != QoS::AtMostOnce
+            && session.durable.is_none()
+            && is_will_number(delivery.number)
+        {
+            session.queue.will_at = Some(now);
+        }
         let bytes = delivery.message.bytes() as u64;
         let named = self.durable.wants_authors().then(|| delivery.message.clone());
         if let Some(limits) = limits

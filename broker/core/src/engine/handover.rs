@@ -17,7 +17,7 @@ use super::subscribe::Waiting;
 use super::{Claim, Effect, Engine, EngineConfig};
 use crate::connection::Stage;
 use crate::session::{
-    Delivery, HandoverItem, RetainedProgress, SessionSlot, SessionState, Sessions,
+    Delivery, HandoverItem, RetainedProgress, Session, SessionSlot, SessionState, Sessions,
     SubscriptionState,
 };
 use crate::types::{ClientId, Millis, QoS};
@@ -180,7 +180,7 @@ impl Engine {
             return;
         };
         let Some(claim) = handover.taken_by else { return };
-        let progress = self.take_retained_progress(now, slot);
+        let progress = self.sessions.get_mut(slot).and_then(Session::take_lookups);
         let messages =
             self.registry().remove_session(slot).map(|session| session.queue.into_inner());
         let deliveries = messages.into_iter().flat_map(|queue| queue.into_deliveries());
@@ -221,7 +221,6 @@ impl Engine {
         let at = session.queue.len();
         session.handover.get_or_insert_default().insert_at = Some(at);
         self.handovers.fetching.insert(claim, (slot, session.serial));
-        self.await_retained_progress(now, slot);
         if self.handover_stub(claim).is_some() {
             // The handover is local, so new messages already reach both stub and session.
             return self.mark_handover_complete(now, claim);
@@ -276,8 +275,8 @@ impl Engine {
             counters.queued_bytes = counters.queued_bytes + session.queue.bytes() as u64 - bytes;
         }
         let connection = session.connection;
+        session.resume_lookups(rest.progress);
         self.sessions.charge_all(slot);
-        self.resume_retained(now, slot, rest.progress);
         if given.is_some() {
             return self.send_remainder_if_complete(now, slot);
         }

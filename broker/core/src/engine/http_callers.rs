@@ -93,12 +93,7 @@ impl Engine {
     pub fn end_http_request(&mut self, now: Millis, id: ConnectionId) {
         self.set_http_caller(id, Vec::new());
         let Some(slot) = self.connections.get(id).and_then(|it| it.session) else { return };
-        let Some(session) = self.sessions.get_mut(slot) else { return };
-        if let Some(new) = &mut session.new_subscriptions {
-            // The next request must receive these retained values again.
-            let until = std::mem::take(&mut **new).until;
-            new.until = until;
-        }
+        let Some(session) = self.sessions.get(slot) else { return };
         for filter in Vec::from_iter(session.all_subscriptions().map(|it| Arc::clone(&it.filter))) {
             self.remove_subscription(now, slot, &filter);
         }

@@ -16,7 +16,7 @@
 //! | `deliver`, `resend`, `publish_frame_cache` | send messages to clients |
 //! | `external_acl` | authorises topics through an identity provider |
 //! | `shared_subscriptions`, `redispatch` | select members of shared subscriptions |
-//! | `subscribe`, `retained`, `retained_catch_up` | add subscriptions and send retained messages |
+//! | `subscribe`, `retained` | add subscriptions and send retained messages |
 //! | `durable` | serves the sessions in the replicated state |
 //! | `streams` | serves stream subscriptions |
 //! | `order` | keeps a client's packets in order across brokers and the Raft log |
@@ -75,7 +75,6 @@ mod redispatch;
 mod rejection_log;
 mod resend;
 mod retained;
-mod retained_catch_up;
 mod rewrite_auto_subscribe;
 mod shared_subscriptions;
 mod split_borrows;
@@ -128,6 +127,7 @@ use crate::retained::RetainedSource;
 pub use crate::router::{AcknowledgeWhen, DurabilityRule};
 use crate::router::{DurabilityRules, MemberHolder, Router};
 use crate::session::Sessions;
+use crate::state::WillStorage;
 use crate::types::{Claim, ClientId, ConnectionId, Millis, ProposalId};
 
 /// The protocol engine of one worker.
@@ -147,7 +147,6 @@ pub struct Engine {
     forwards: forwarding::Forwards,
     delayed: delayed::Delayed,
     handovers: handover::Handovers,
-    retained_catch_up: retained_catch_up::RetainedCatchUp,
     full_queues: backpressure::FullQueues,
     /// Responses deferred until peers confirm a subscription interest change.
     waiting: BTreeMap<(InterestSeq, u64), subscribe::Waiting>,
@@ -222,7 +221,6 @@ impl Engine {
             move_scan: Scan::default(),
             handovers: handover::Handovers::new(&config),
             durable: durable::DurablePart::new(config.uncommitted_bytes_max),
-            retained_catch_up: retained_catch_up::RetainedCatchUp::default(),
             full_queues: backpressure::FullQueues::default(),
             config,
             policy,
@@ -270,6 +268,11 @@ impl Engine {
 
     /// Appends the effects since the last call to `into`.
     pub fn take_effects(&mut self, into: &mut Vec<Effect>) {
+        if !self.order.held.is_empty() {
+            let storage = self.durable.store().map(|it| it.wills().storage());
+            let position = self.durable.backlog.ordered(storage == Some(WillStorage::Replicated));
+            self.route_held(self.order.held.held_at, position);
+        }
         self.process_held_deliveries();
         if !self.connections.declined.is_empty() {
             self.redispatch_declined();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::durable::DurableRecipients;
+use super::order::HeldMessage;
 use crate::codec::packet::Publish;
 pub(super) use crate::router::seconds_left;
 use crate::router::{Author, Message};
@@ -24,6 +25,8 @@ pub(super) struct Outgoing<'a> {
     has_author: bool,
     /// The recipients that the replicated state delivers to.
     pub(super) stored_for: DurableRecipients,
+    /// Present if in-memory sessions receive it later.
+    pub(super) held: Option<Box<HeldMessage>>,
     /// Whether a delivery hook applies.
     pub(super) hook_stage: HookStage,
     /// Identifies its cached frames; 0 before the first send.
@@ -52,6 +55,7 @@ impl<'a> Outgoing<'a> {
             stored: None,
             has_author: false,
             stored_for,
+            held: None,
             hook_stage: HookStage::Unknown,
             frames_key: 0,
         }

@@ -10,14 +10,15 @@ use super::durable::Completion;
 use super::publish::expiry;
 use super::{Effect, Engine};
 use crate::budget::Owner;
-use crate::cluster_state::Feature;
+use crate::cluster_state::{Feature, RetainedJournal};
 use crate::codec::packet::Publish;
+use crate::connection::slot_of;
 use crate::engine::split_borrows::{Deliveries, Outputs, Proposals};
 use crate::engine::trace::TracedDrop;
-use crate::retained::{RetainedChange, RetainedMessage, RetainedSearch, payload_digest};
+use crate::retained::{RetainedChange, RetainedMessage, RetainedSearch};
 use crate::router::{Author, Message};
 use crate::session::{Delivery, LazyBox, RetainedCursor, SessionSlot};
-use crate::types::{Millis, ProposalId, QoS};
+use crate::types::{ConnectionId, Millis, ProposalId, QoS};
 
 /// Maximum topics scanned per call for one session.
 const SEARCH_TOPICS_MAX: usize = 256;
@@ -66,13 +67,20 @@ impl Engine {
             {
                 session.is_searching = false;
                 self.look_up_retained(now, slot, &mut budget);
+                self.deliveries().end_new_subscriptions(slot);
             }
         }
         self.retained_lookups.since = now;
     }
 
     fn look_up_retained(&mut self, now: Millis, slot: SessionSlot, budget: &mut usize) {
-        while let Some(mut cursor) = self.deliveries().next_retained_cursor(slot) {
+        while let Some(connection) = self.deliveries().lookup_connection(slot)
+            && let Some(session) = self.sessions.get_mut(slot)
+        {
+            if session.retained_cursors.front().is_some_and(|it| it.last_change.is_none()) {
+                return self.start_lookups(now, connection, None);
+            }
+            let Some(mut cursor) = session.retained_cursors.pop_front() else { return };
             let source = self.retained_source(&cursor.filter);
             let after = cursor.after.take();
             let search = source.for_each_match(
@@ -80,7 +88,7 @@ impl Engine {
                 after.as_deref(),
                 now,
                 budget,
-                &mut |message| match self.should_withhold(message)
+                &mut |message| match self.should_skip(slot, &cursor, message, source.journal())
                     || self.proposals().try_send_retained(now, slot, &cursor, message)
                 {
                     true => ControlFlow::Continue(()),
@@ -104,6 +112,17 @@ impl Engine {
                 return;
             }
         }
+    }
+
+    fn should_skip(
+        &mut self,
+        slot: SessionSlot,
+        cursor: &RetainedCursor,
+        message: &RetainedMessage,
+        journal: Option<&RetainedJournal>,
+    ) -> bool {
+        self.should_withhold(message)
+            || self.sessions.get(slot).is_some_and(|it| it.receives_live(cursor, message, journal))
     }
 
     /// Whether to withhold (and count) a message whose publisher is no longer authorised.
@@ -140,7 +159,7 @@ impl Engine {
                     return ControlFlow::Break(());
                 };
                 room = left;
-                if !self.should_withhold(message)
+                if !self.should_skip(slot, &cursor, message, source.journal())
                     && let Some(qos @ (QoS::AtLeastOnce | QoS::ExactlyOnce)) =
                         self.deliveries().retained_delivery_qos(slot, &cursor, message)
                     && self.durable.charge_retained_copy(message.bytes())
@@ -262,17 +281,14 @@ impl Proposals<'_> {
 }
 
 impl Deliveries<'_> {
-    /// The next cursor, if the connection has capacity and no earlier message is pending.
-    fn next_retained_cursor(&mut self, slot: SessionSlot) -> Option<RetainedCursor> {
+    /// The session's connection, if it has a lookup, capacity, and no earlier message pending.
+    fn lookup_connection(&mut self, slot: SessionSlot) -> Option<ConnectionId> {
         let session = self.sessions.get(slot)?;
         if session.retained_cursors.is_empty() || !session.queue.is_empty() {
             return None;
         }
-        let connection = session.connection?;
-        if !self.outputs().has_output_space(connection) {
-            return None;
-        }
-        self.sessions.get_mut(slot)?.retained_cursors.pop_front()
+        let id = self.connections.of_session(session)?.id;
+        self.outputs().has_output_space(slot_of(id)).then_some(id)
     }
 
     /// The delivery QoS; `None` if the session must not receive the message.
@@ -286,16 +302,6 @@ impl Deliveries<'_> {
         if !session.authorizer.allows(Action::Receive, message.topic()) {
             self.counters.dropped.receive_denied += 1;
             self.outputs().tap(|tap| tap.trace_queued_drop(slot, message, TracedDrop::Denied));
-            return None;
-        }
-        if let Some(new) = &session.new_subscriptions
-            && let Some(publish) = message.as_publish()
-            && let payload = payload_digest(publish.payload)
-            && (new.last_unretained(publish.topic).is_some_and(|last| last != payload)
-                || new.last_received(publish.topic) == Some(payload)
-                    && !session.client_id.is_http())
-        {
-            // The session already received this value, or the one that is about to replace it.
             return None;
         }
         Some(self.config.delivery_qos(message.qos(), cursor.options.qos))

@@ -8,7 +8,7 @@ use super::listener_restrictions::ListenerRules as _;
 use super::subscribe::Added;
 use super::{Engine, EngineConfig, InterestSeq, ListenerMqtt};
 use crate::codec::packet::{SubscribeFilter, SubscriptionOptions};
-use crate::session::{RetainedCursor, SessionSlot, Subscription, SubscriptionState};
+use crate::session::{SessionSlot, Subscription, SubscriptionState};
 use crate::topic::{LEVELS_MAX, RewriteAction, TopicFilter, rewrite};
 use crate::types::Millis;
 
@@ -61,12 +61,7 @@ impl Engine {
     }
 
     /// Starts retained delivery for a durable session's automatic subscriptions, if it is new.
-    pub(super) fn begin_auto_subscriptions(
-        &mut self,
-        now: Millis,
-        slot: SessionSlot,
-        session_present: bool,
-    ) {
+    pub(super) fn begin_auto_subscriptions(&mut self, slot: SessionSlot, session_present: bool) {
         let Some(session) = self.sessions.get(slot).filter(|_| !session_present) else { return };
         let username = session.identity.username.as_deref();
         let options = self.listeners().options_of_session(slot);
@@ -78,19 +73,7 @@ impl Engine {
                 Added { subscription, is_new: true, seq: InterestSeq(0) }.retained_cursor()
             })
             .collect();
-        self.begin_lookups(now, slot, cursors);
-    }
-
-    /// Serves automatic Subscriptions with retained messages, including those being committed.
-    fn begin_lookups(&mut self, now: Millis, slot: SessionSlot, cursors: Vec<RetainedCursor>) {
-        if cursors.is_empty() {
-            return;
-        }
-        self.track_new(now, slot, &cursors);
-        cursors.iter().for_each(|cursor| self.record_lookup_start(slot, cursor));
-        if let Some(session) = self.sessions.get_mut(slot) {
-            session.retained_cursors.extend(cursors);
-        }
+        self.sessions.add_lookups(slot, cursors);
     }
 
     /// Adds the automatic subscriptions that the session does not have yet.
@@ -114,7 +97,7 @@ impl Engine {
                 Ok(added) => added.retained_cursor(),
                 Err(_) => None,
             };
-            self.begin_lookups(now, slot, cursor.into_iter().collect());
+            self.sessions.add_lookups(slot, cursor.into_iter().collect());
         }
     }
 }

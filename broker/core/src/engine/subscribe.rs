@@ -130,13 +130,13 @@ impl Engine {
                 }
             }
         }
-        self.track_new(now, session, &cursors);
+        self.sessions.number_cursors(session, &mut cursors);
         let packet_id = subscribe.packet_id;
         let answer = Box::new(SubscribeResponse { packet_id, reason_codes, cursors });
         if seq > self.router.confirmed_seq() {
             self.defer_until_confirmed(seq, Waiting::SubAck { connection: id, answer });
         } else {
-            self.sync_retained_for_suback(now, id, *answer);
+            self.start_lookups(now, id, Some(*answer));
         }
         Ok(())
     }
@@ -215,7 +215,7 @@ impl Engine {
             match waiting {
                 Waiting::ConnAck { connection } => self.finish_connect(now, connection),
                 Waiting::SubAck { connection, answer } => {
-                    self.sync_retained_for_suback(now, connection, *answer);
+                    self.start_lookups(now, connection, Some(*answer));
                 }
                 Waiting::FetchRest { claim } => self.fetch_remainder(claim),
                 Waiting::JoinRest { claim, rest } => self.merge_remainder(now, claim, *rest),
@@ -239,7 +239,6 @@ impl Engine {
         };
         self.outputs().send_rejection_ack(slot_of(id), Packet::SubAck(packet), &reason_codes);
         let Some(slot) = session else { return };
-        cursors.iter().for_each(|cursor| self.record_lookup_start(slot, cursor));
         if let Some(session) = self.sessions.get_mut(slot) {
             for cursor in cursors {
                 // The subscription may have been removed or revoked meanwhile.
@@ -250,6 +249,7 @@ impl Engine {
         }
         self.send_pending(now, slot);
         self.finish_subscription_change(now, id, |flow| &mut flow.subscribes);
+        self.deliveries().end_new_subscriptions(slot);
     }
 
     pub(super) fn handle_unsubscribe(
@@ -460,14 +460,13 @@ impl Added {
     /// The start of the retained lookup, if Retain Handling requires one. [MQTT-3.3.1-9]
     /// [MQTT-3.3.1-10] [MQTT-3.3.1-11]
     pub(super) fn retained_cursor(self) -> Option<RetainedCursor> {
-        let Self { subscription: Subscription { filter, options, id }, is_new, .. } = self;
-        let wants = match options.retain_handling {
+        let wants = match self.subscription.options.retain_handling {
             RetainHandling::SendAtSubscribe => true,
-            RetainHandling::SendAtNewSubscription => is_new,
+            RetainHandling::SendAtNewSubscription => self.is_new,
             RetainHandling::DoNotSend => false,
         };
         // Shared subscriptions get no retained messages. Spec: MQTT 5.0 section 4.8.2.
-        let wants = wants && !is_shared(&filter);
-        wants.then_some(RetainedCursor { filter, options, id, after: None, topic: None })
+        (wants && !is_shared(&self.subscription.filter))
+            .then(|| RetainedCursor::new(self.subscription))
     }
 }

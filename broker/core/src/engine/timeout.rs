@@ -29,8 +29,7 @@ impl Engine {
             self.timers.paused_until = now.plus(1);
         }
         self.continue_retained_lookups(now);
-        self.process_retained_changes(now);
-        self.check_retained_conflicts(now);
+        self.resolve_retained_conflicts(now);
         self.run_departure_timers(now);
         self.balance_groups(now);
         self.check_full_queues(now);
@@ -59,8 +58,7 @@ impl Engine {
         let others = [
             self.retained_lookups.next_resume_at(),
             self.next_budget_reset(),
-            self.retained_catch_up.next_check_at(),
-            self.order.conflicts.next_check,
+            self.order.conflicts.next_check(),
             self.order.departures.next_timeout(),
             self.next_balance_at(),
             self.full_queues.next_check(),

@@ -40,7 +40,7 @@ pub(crate) use in_flight::{AckError, InFlight, Resend};
 pub(crate) use inbound_qos2::InboundQoS2;
 pub(crate) use inspect::Since;
 pub(crate) use lazy_box::LazyBox;
-pub(crate) use new_subscriptions::NewSubscriptions;
+pub(crate) use new_subscriptions::{LastValue, NewSubscriptions};
 pub(crate) use queue::{Queue, QueueLimits};
 pub(crate) use queue_account::{Charge, QueueAccount, TeamAccount};
 pub(crate) use reader_tag::ReaderTag;
@@ -117,7 +117,7 @@ pub(crate) struct Session {
     pub(crate) durable: Option<Box<DurableView>>,
     /// Present during a handover between engines.
     pub(crate) handover: Option<Box<Handover>>,
-    /// Present while its newest subscriptions may have missed messages in transit.
+    /// Present while its newest subscriptions await retained messages.
     pub(crate) new_subscriptions: Option<Box<NewSubscriptions>>,
 }
 

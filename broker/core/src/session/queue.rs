@@ -5,6 +5,7 @@ use std::collections::{HashSet, VecDeque};
 use super::delivery::Delivery;
 use super::lazy_box::Unwritten;
 use super::serialised_state::DeliveryState;
+use crate::types::Millis;
 
 /// A session's waiting messages, oldest first. Overflow: the newest is refused.
 #[derive(Debug, Default)]
@@ -13,11 +14,13 @@ pub(crate) struct Queue {
     bytes: usize,
     /// Whether messages were dropped since the queue was last empty.
     is_dropping: bool,
+    /// When a will arrived that QoS 0 messages must not overtake.
+    pub(crate) will_at: Option<Millis>,
 }
 
 impl Unwritten for Queue {
     const UNWRITTEN: &'static Self =
-        &Self { deliveries: VecDeque::new(), bytes: 0, is_dropping: false };
+        &Self { deliveries: VecDeque::new(), bytes: 0, is_dropping: false, will_at: None };
 }
 
 /// A queue above this capacity frees its memory when empty.
@@ -35,7 +38,7 @@ impl Queue {
     pub(crate) fn from_state(state: Vec<DeliveryState>) -> Self {
         let deliveries: VecDeque<_> = state.into_iter().map(Delivery::from_state).collect();
         let bytes = deliveries.iter().map(|delivery| delivery.message.bytes()).sum();
-        Self { deliveries, bytes, is_dropping: false }
+        Self { deliveries, bytes, is_dropping: false, will_at: None }
     }
 
     pub(crate) fn into_deliveries(self) -> impl Iterator<Item = Delivery> {
@@ -132,6 +135,7 @@ impl Queue {
         let delivery = self.deliveries.pop_front()?;
         self.bytes -= delivery.message.bytes();
         self.is_dropping &= !self.deliveries.is_empty();
+        self.will_at.take_if(|_| self.deliveries.is_empty());
         if self.deliveries.is_empty() && self.deliveries.capacity() > IDLE_CAPACITY_MAX {
             self.deliveries = VecDeque::new();
         }

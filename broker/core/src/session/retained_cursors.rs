@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use super::Subscription;
 use super::lazy_box::Unwritten;
 use crate::codec::packet::SubscriptionOptions;
 use crate::types::SubscriptionId;
@@ -20,6 +21,19 @@ pub(crate) struct RetainedCursor {
     pub(crate) after: Option<Box<str>>,
     /// Restricts the search to one topic.
     pub(crate) topic: Option<Box<str>>,
+    /// The number of its SUBSCRIBE, from [`NewSubscriptions`](super::NewSubscriptions).
+    pub(crate) subscribe: u32,
+    /// The retained store's last change that the lookup sends. Later ones arrive live. `None` until a
+    /// barrier has passed.
+    pub(crate) last_change: Option<u64>,
+}
+
+impl RetainedCursor {
+    /// A lookup of all matching messages.
+    pub(crate) fn new(Subscription { filter, options, id }: Subscription) -> Self {
+        let (subscribe, last_change) = (u32::MAX, None);
+        Self { filter, options, id, after: None, topic: None, subscribe, last_change }
+    }
 }
 
 /// A queue of cursors. Cancelling a filter does not search it, since a packet can name thousands.
@@ -54,6 +68,14 @@ impl RetainedCursors {
         let (_, cursor) = self.queue.pop_front()?;
         self.skip_cancelled();
         Some(cursor)
+    }
+
+    pub(crate) fn front(&self) -> Option<&RetainedCursor> {
+        self.queue.front().map(|it| &it.1)
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut RetainedCursor> {
+        self.queue.iter_mut().map(|it| &mut it.1)
     }
 
     pub(crate) fn extend(&mut self, cursors: impl IntoIterator<Item = RetainedCursor>) {
@@ -118,7 +140,7 @@ mod tests {
                     cursors.cancel(&filter);
                 } else {
                     model.push_back(Arc::clone(&filter));
-                    cursors.restart(RetainedCursor { filter, options, id: None, after: None, topic: None });
+                    cursors.restart(RetainedCursor::new(Subscription { filter, options, id: None }));
                 }
                 prop_assert!(cursors.is_empty() == model.is_empty() && cursors.queue.len() <= 70);
             }

@@ -112,12 +112,8 @@ pub enum HandoverItem {
 pub struct RetainedProgress {
     /// Unfinished searches: the filter, and the last topic visited.
     pub(crate) searches: Vec<(Arc<str>, Option<Box<str>>)>,
-    /// Filters that may still miss a message which is being committed.
-    pub(crate) new_filters: Vec<Arc<str>>,
-    /// The remaining tracking time, in milliseconds.
-    pub(crate) millis_left: u64,
-    /// Topics and digests of values that were delivered live and are not retained yet.
-    pub(crate) live: Vec<(Box<str>, u64)>,
+    /// Always empty. Brokers below feature level 10 expect these fields.
+    pub(crate) unused: (Vec<Arc<str>>, u64, Vec<(Box<str>, u64)>),
 }
 
 /// A message that the client has not completely acknowledged.

@@ -15,6 +15,7 @@ use super::{
 use crate::budget::Owner;
 use crate::cluster_state::Feature;
 use crate::feed::{EVENTS_PREFIX, Stamp};
+use crate::forward_batch_format::will_number;
 use crate::router::{Author, Message, hash_topic, scale};
 use crate::topic::SYS_PREFIX;
 use crate::types::{ClientId, Millis, QoS};
@@ -154,7 +155,8 @@ impl Applier<'_> {
             && let Some(live) = self.applied.live[earlier..].last_mut()
         {
             let BatchOrigin { node, seq, .. } = self.origin;
-            live.local_number = Some(node.0 ^ (seq << 24) ^ earlier as u64);
+            // A validated will cannot be told from a delayed message here.
+            live.local_number = Some(will_number(node.0 ^ (seq << 24) ^ earlier as u64));
         }
     }
 

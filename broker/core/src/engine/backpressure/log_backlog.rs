@@ -25,6 +25,8 @@ pub(in crate::engine) struct LogBacklog {
     window: LogWindow,
     position: u64,
     committed: u64,
+    /// The end of the last proposal.
+    submitted: u64,
     is_full: bool,
     /// Each outstanding proposal with its end position.
     proposals: VecDeque<(ProposalId, u64)>,
@@ -97,6 +99,19 @@ impl LogBacklog {
 
     pub(in crate::engine) fn record_proposal(&mut self, proposal: ProposalId, end: u64) {
         self.proposals.push_back((proposal, end));
+        self.submitted = self.submitted.max(end);
+    }
+
+    /// The position up to which the order in the log is fixed. Without a quorum to wait for, the order of
+    /// submission decides.
+    pub(in crate::engine) const fn ordered(&self, is_replicated: bool) -> u64 {
+        if is_replicated { self.committed } else { self.submitted }
+    }
+
+    /// The position that a proposal's outcome completes.
+    pub(in crate::engine) fn end_of(&self, proposal: ProposalId) -> u64 {
+        let completed = self.proposals.iter().take_while(|it| it.0 <= proposal);
+        completed.fold(self.committed, |end, it| end.max(it.1))
     }
 
     pub(in crate::engine) fn add_retained(&mut self, proposal: ProposalId, bytes: usize) {

@@ -163,13 +163,7 @@ impl Engine {
     fn resend_presence(&mut self, now: Millis, slot: SessionSlot) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let watching = session.subscriptions.iter().filter(|it| is_presence_filter(&it.filter));
-        let cursors = Vec::from_iter(watching.map(|it| RetainedCursor {
-            filter: it.filter.clone(),
-            options: it.options,
-            id: it.id,
-            after: None,
-            topic: None,
-        }));
+        let cursors = Vec::from_iter(watching.cloned().map(RetainedCursor::new));
         if !cursors.is_empty() {
             session.retained_cursors.retain(|it| !is_presence_filter(&it.filter));
             session.retained_cursors.extend(cursors);

@@ -20,7 +20,7 @@ use crate::engine::trace::TracedDrop;
 use crate::message_store::Health;
 use crate::retained::RetainedMessage;
 use crate::router::Message;
-use crate::session::{Delivery, ReaderTag, RetainedCursor, SessionSlot, Sessions};
+use crate::session::{Delivery, LastValue, ReaderTag, RetainedCursor, SessionSlot, Sessions};
 use crate::state::streams::ReaderProperties;
 use crate::state::{
     LeaseEnd, LiveMessage, MessageForm, Operation, Outbound, ReassignmentId, SessionRef,
@@ -56,7 +56,9 @@ impl Engine {
             else {
                 return;
             };
-            let room = session.in_flight.free_capacity(window).min(READ_MAX);
+            let ahead =
+                session.durable_ahead().map_or(READ_MAX, |it| it.min(READ_MAX as u64) as usize);
+            let room = session.in_flight.free_capacity(window).min(ahead);
             let Some(view) = session.durable.as_mut().filter(|_| room > 0) else { return };
             let mut buffer = std::mem::take(&mut durable.buffer);
             let (from, id) = (view.next_seq, session.client_id.as_str());
@@ -159,8 +161,7 @@ impl Proposals<'_> {
             None => Some(session.may_deliver_queued(message.topic(), qos)).filter(|_| {
                 dup || !message.retain()
                     || share.is_some()
-                    || self.sessions.is_retained_superseded(slot, seq, &message, retain)
-                        != Some(true)
+                    || !session.is_copy_superseded(seq, &message, retain)
             }),
         };
         self.counters.dropped.receive_denied += u64::from(may_take == Some(false));
@@ -363,7 +364,9 @@ impl Proposals<'_> {
         let view = session.durable.as_mut().filter(|view| view.delivering < DELIVERING_MAX);
         let Some(view) = view else { return false };
         view.delivering += 1;
-        session.new_subscriptions.iter_mut().for_each(|new| new.on_copy_queued(message.topic()));
+        if let Some(new) = &mut session.new_subscriptions {
+            new.record(message.topic(), LastValue::Missing);
+        }
         let topic = Some(message.topic().into());
         let filter = Arc::clone(&cursor.filter);
         let again = RetainedCursor { filter, after: None, topic, ..*cursor };

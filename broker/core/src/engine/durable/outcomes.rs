@@ -128,6 +128,9 @@ impl Engine {
     ) {
         let Some(durable) = self.durable.get_mut() else { return };
         let Some(waits) = durable.proposed.remove(&proposal) else { return };
+        if !self.order.held.is_empty() {
+            self.route_held(now, self.durable.backlog.end_of(proposal));
+        }
         let is_applied = matches!(outcome, SessionsOutcome::Applied(_));
         let (outcomes, rest) = match outcome {
             SessionsOutcome::Applied(outcomes) => (outcomes, ProposalResult::Unknown),

@@ -13,7 +13,6 @@ use crate::engine::events::Event;
 use crate::engine::hooks::{filter_after_hook, subscriptions_after_hooks};
 use crate::engine::split_borrows::Proposals;
 use crate::engine::streams::Served;
-use crate::engine::subscribe::Added;
 use crate::hooks::HookResult;
 use crate::session::{DurableView, SessionSlot, Sessions, Subscription, SubscriptionState};
 use crate::state::{Operation, SessionRef};
@@ -26,6 +25,8 @@ pub(in crate::engine) struct DurableSubscribe {
     packet_id: PacketId,
     /// Per filter, the subscription to add or the reason code of its rejection.
     filters: Vec<Result<Subscription, ReasonCode>>,
+    /// The number for its retained lookups.
+    number: u32,
 }
 
 /// An UNSUBSCRIBE that awaits its Raft commit.
@@ -61,8 +62,13 @@ impl Engine {
         self.charge_subscribe((id, slot), subscribe.packet_id, &mut filters);
         let subscriptions: Vec<SubscriptionState> =
             filters.iter().flatten().map(subscription_state).collect();
-        let answer = Box::new(DurableSubscribe { packet_id: subscribe.packet_id, filters });
-        self.track_durable_subscribe(now, slot, &answer);
+        let Some(session) = self.sessions.get_mut(slot) else { return };
+        // The queue receives retained values from the commit on.
+        let number = session.begin_subscribe();
+        if let Some((store, new)) = self.durable.store().zip(session.new_subscriptions.as_mut()) {
+            new.first_seq = store.sessions().next_seq(session.client_id.as_str());
+        }
+        let answer = Box::new(DurableSubscribe { packet_id: subscribe.packet_id, filters, number });
         if self.proposals().has_all_subscriptions(slot, &answer) {
             return self.on_durable_subscribed(now, id, *answer, ProposalResult::Done);
         }
@@ -78,26 +84,6 @@ impl Engine {
             Completion::Subscribe(id, answer),
             CommitLevel::AppliedEverywhere,
         );
-    }
-
-    /// Starts tracking retained messages, because the queue receives them from the commit on.
-    fn track_durable_subscribe(
-        &mut self,
-        now: Millis,
-        slot: SessionSlot,
-        asked: &DurableSubscribe,
-    ) {
-        let cursors = asked
-            .filters
-            .iter()
-            .flatten()
-            .filter_map(|it| Added::for_resend(it.clone()).retained_cursor());
-        self.track_new(now, slot, &Vec::from_iter(cursors));
-        if let Some((store, session)) = self.durable.store().zip(self.sessions.get_mut(slot))
-            && let Some(new) = &mut session.new_subscriptions
-        {
-            new.first_seq = store.sessions().next_seq(session.client_id.as_str());
-        }
     }
 
     /// Adds the subscriptions locally once every reachable node has applied them.
@@ -134,15 +120,13 @@ impl Engine {
             seq = seq.max(added.seq);
             cursors.extend(added.retained_cursor());
         }
-        if !cursors.is_empty() {
-            self.watch_retained_changes(now, slot, &[]);
-        }
+        cursors.iter_mut().for_each(|it| it.subscribe = subscribe.number);
         let packet_id = subscribe.packet_id;
         let answer = Box::new(SubscribeResponse { packet_id, reason_codes, cursors });
         if seq > self.router.confirmed_seq() {
             self.defer_until_confirmed(seq, Waiting::SubAck { connection: id, answer });
         } else {
-            self.sync_retained_for_suback(now, id, *answer);
+            self.start_lookups(now, id, Some(*answer));
         }
     }
 

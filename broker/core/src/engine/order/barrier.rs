@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::subscriptions::PendingSubAck;
+use super::lookups::PendingLookups;
 use crate::connection::PauseReason;
 use crate::engine::durable::DeferredOperation;
 use crate::engine::{Effect, Engine};
@@ -30,7 +30,9 @@ pub struct Barrier {
 pub(super) enum AfterBarrier {
     /// Retry a blocked packet.
     Resume(ConnectionId),
-    SubAck(PendingSubAck),
+    Lookups(PendingLookups),
+    /// The requester compares barrier numbers.
+    Nothing,
     /// Propose the will and the other last operations of a closed connection.
     Propose(ClientId, Vec<DeferredOperation>),
     /// Let the client's next connection proceed.
@@ -73,9 +75,14 @@ impl Engine {
                 && number > barriers.issued
             {
                 barriers.issued = number;
-                self.effects.push(Effect::Barrier(Barrier { kind, number }));
+                let barrier = Barrier { kind, number };
+                match kind {
+                    BarrierKind::Outbound => self.order.held.push_barrier(barrier),
+                    BarrierKind::Retained => self.effects.push(Effect::Barrier(barrier)),
+                }
             }
         }
+        self.order.held.issue_barriers(&mut self.effects);
     }
 
     /// Completes [`Effect::Barrier`], and all earlier barriers of its kind.
@@ -86,7 +93,8 @@ impl Engine {
         {
             match action {
                 AfterBarrier::Resume(id) => self.resume_in_order(now, id),
-                AfterBarrier::SubAck(pending) => self.on_retained_synced(now, pending),
+                AfterBarrier::Lookups(pending) => self.continue_lookups(now, pending),
+                AfterBarrier::Nothing => {}
                 AfterBarrier::Propose(client_id, operations) => {
                     self.durable.propose_deferred(operations);
                     self.order.outbound.request(AfterBarrier::Depart(client_id));

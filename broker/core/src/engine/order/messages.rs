@@ -3,7 +3,9 @@
 
 use super::barrier::Barriers;
 use crate::codec::packet::Publish;
+use crate::connection::Connection;
 use crate::engine::Engine;
+use crate::engine::publish::Publisher;
 use crate::engine::receive::Handled;
 use crate::router::{RouteChecks, hash_topic};
 use crate::types::{ConnectionId, Millis, QoS};
@@ -45,8 +47,8 @@ impl Engine {
         publish: &Publish<'_>,
     ) -> Handled {
         self.await_subscriptions(id)?;
-        let Some((flow, connected_at)) =
-            self.connections.get_mut(id).and_then(|it| Some((it.flow.as_mut()?, it.connected_at)))
+        let Some(&mut Connection { flow: Some(ref mut flow), connected_at, session, .. }) =
+            self.connections.get_mut(id)
         else {
             return Ok(());
         };
@@ -61,7 +63,8 @@ impl Engine {
                 Some(_) => return Err(self.retry_soon(now, id)),
             }
         }
-        if std::mem::take(&mut flow.needs_barrier) {
+        let is_full = |slot| self.order.held.is_full_for(Publisher::Session(slot), &self.sessions);
+        if std::mem::take(&mut flow.needs_barrier) || session.is_some_and(is_full) {
             return Err(self.await_outbound_barrier(id));
         }
         let is_direct = publish.qos == QoS::AtMostOnce;

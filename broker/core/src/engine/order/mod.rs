@@ -4,17 +4,24 @@
 //! | module | orders |
 //! |---|---|
 //! | `messages` | a connection's messages on one topic, across QoS levels |
-//! | `subscriptions` | SUBSCRIBE and UNSUBSCRIBE against messages |
-//! | `departure` | a connection's messages, will and events before the client's next connection |
+//! | `held` | a retained message before the answers to it |
 //! | `retained_conflicts` | values that several engines retain on one topic |
+//! | `subscriptions` | SUBSCRIBE and UNSUBSCRIBE against messages |
+//! | `lookups` | the retained messages of a new subscription against live ones |
+//! | `departure` | a connection's messages, will and events before the client's next connection |
+//! | `wills` | a queued will before later messages at QoS 0 |
 
 mod barrier;
 mod departure;
+mod held;
+mod lookups;
 mod messages;
 mod retained_conflicts;
 mod subscriptions;
+mod wills;
 
 pub use barrier::{Barrier, BarrierKind};
+pub(super) use held::HeldMessage;
 
 use super::Engine;
 use super::receive::Interrupt;
@@ -31,6 +38,7 @@ pub(super) struct Order {
     /// Whether other brokers may exist, as of the last CONNACK.
     is_clustered: bool,
     pub(super) departures: departure::Departures,
+    pub(super) held: held::HeldMessages,
     pub(super) conflicts: retained_conflicts::RetainedConflicts,
 }
 

@@ -1,115 +1,145 @@
 //! Makes subscribers end with the retained value when publishers race on one topic.
 //!
-//! Live copies do not wait for the Raft log, so they can arrive in another order than the log's.
-//! If the last ones differ, the engine sends the retained message again.
+//! Each engine routes its own values, so those of two engines can arrive in another order than the log's.
+//! If the last one has been replaced, and a barrier shows that no other is in transit, the engine sends
+//! the current one again.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
 
-use crate::codec::packet::Publish;
+use super::barrier::{AfterBarrier, Barriers};
+use crate::cluster_state::RetainedJournal;
+use crate::codec::packet::{Publish, PublishProperties};
 use crate::engine::Engine;
 use crate::engine::outgoing::Outgoing;
-use crate::engine::retained_catch_up::{LOOK_MILLIS, UNDER_WAY_MILLIS_MAX, retained_delete_packet};
-use crate::retained::{RetainedJournalEntry, payload_digest};
-use crate::router::{OwnMessages, Route, Target, hash_topic};
+use crate::retained::payload_digest;
+use crate::router::{Message, OwnMessages, Target};
 use crate::types::{Millis, QoS};
 
-/// Maximum tracked topics. Conflicts on further ones go unnoticed.
-const TOPICS_MAX: usize = 16_384;
+/// Maximum bytes of tracked topics. Conflicts on further ones go unnoticed.
+const BYTES_MAX: usize = 2 << 20;
+/// The accounting overhead of a topic.
+const ENTRY_BYTES: usize = 64;
+const CHECK_MILLIS: u64 = 50;
+/// How long a topic is tracked. It is less than the timeout of a proposal, so that the value before a
+/// failed one is not resent.
+const TRACKED_MILLIS_MAX: u64 = 3_000;
 
-/// The topics whose live values are not all committed yet.
+/// The topics whose last live value is not known to be the retained one.
 #[derive(Default)]
 pub(in crate::engine) struct RetainedConflicts {
-    topics: HashMap<u64, LiveValues, foldhash::fast::FixedState>,
-    /// The last change processed, and the latest one at the previous check.
-    changes: (u64, u64),
-    pub(in crate::engine) next_check: Option<Millis>,
+    topics: BTreeMap<Box<str>, LiveValue>,
+    bytes: usize,
+    next_check: Millis,
 }
 
-struct LiveValues {
-    /// The sum of the weights of the live values, minus those of the committed ones.
-    balance: u64,
-    last: u64,
-    since: Millis,
+struct LiveValue {
+    digest: u64,
+    at: Millis,
+    /// The number of the change that has replaced it, and of the barrier that follows.
+    replaced: Option<(u64, u64)>,
 }
 
-/// What a value with this digest adds to a balance. A deletion, whose digest is zero, counts too.
-const fn weight(digest: u64) -> u64 {
-    digest + 1
+impl RetainedConflicts {
+    pub(in crate::engine) fn next_check(&self) -> Option<Millis> {
+        (!self.topics.is_empty()).then_some(self.next_check)
+    }
+
+    /// Records the live delivery of a retained value.
+    #[inline(never)]
+    pub(in crate::engine) fn record(&mut self, now: Millis, publish: &Publish<'_>) {
+        if self.topics.is_empty() {
+            self.next_check = now.plus(CHECK_MILLIS);
+        }
+        let value = LiveValue { digest: payload_digest(publish.payload), at: now, replaced: None };
+        if let Some(known) = self.topics.get_mut(publish.topic) {
+            *known = value;
+        } else if self.bytes < BYTES_MAX {
+            self.bytes += publish.topic.len() + ENTRY_BYTES;
+            self.topics.insert(publish.topic.into(), value);
+        }
+    }
+
+    /// Returns the topics whose current value must be sent again, with its digest.
+    fn check(
+        &mut self,
+        now: Millis,
+        journal: &RetainedJournal,
+        barriers: &mut Barriers,
+    ) -> Vec<(Box<str>, u64)> {
+        let (mut conflicts, mut needs_barrier) = (Vec::new(), false);
+        self.next_check = now.plus(CHECK_MILLIS);
+        self.topics.retain(|topic, live| {
+            let current = journal.last_change(topic);
+            if current.is_some_and(|it| it.digest == live.digest)
+                || now.since(live.at) > TRACKED_MILLIS_MAX
+            {
+                return false;
+            }
+            let Some(current) = current.filter(|_| journal.contains(topic, live.digest)) else {
+                return true;
+            };
+            match live.replaced {
+                Some((_, barrier)) if barrier > barriers.passed => {}
+                Some((change, _)) if change == current.number => {
+                    conflicts.push((topic.clone(), current.digest));
+                    return false;
+                }
+                _ => {
+                    live.replaced = Some((current.number, barriers.next_number()));
+                    needs_barrier = true;
+                }
+            }
+            true
+        });
+        if needs_barrier {
+            barriers.request(AfterBarrier::Nothing);
+        }
+        self.bytes = self.topics.keys().map(|topic| topic.len() + ENTRY_BYTES).sum();
+        conflicts
+    }
 }
 
 impl Engine {
-    /// Records the live delivery of a message that is being retained.
-    #[inline(never)]
-    pub(in crate::engine) fn record_live_retained(
-        &mut self,
-        now: Millis,
-        publish: &Publish<'_>,
-        route: &Route,
-    ) {
-        let conflicts = &mut self.order.conflicts;
-        if route.targets.is_empty()
-            || conflicts.topics.len() >= TOPICS_MAX
-            || self.durable.store().is_none()
-        {
+    /// Sends the current value of each topic whose live values have arrived out of order.
+    pub(in crate::engine) fn resolve_retained_conflicts(&mut self, now: Millis) {
+        let (source, order) = (Arc::clone(&self.retained), &mut self.order);
+        let is_due = order.conflicts.next_check().is_some_and(|at| at <= now);
+        let Some(journal) = source.journal().filter(|_| is_due) else { return };
+        let conflicts = order.conflicts.check(now, journal, &mut order.retained);
+        // Without a quorum, the replica may be older than the live value.
+        if self.durable.store().is_none_or(|it| !it.is_confirmed_at(now)) {
             return;
         }
-        conflicts.next_check.get_or_insert_with(|| {
-            conflicts.changes = [self.retained.watch(); 2].into();
-            now.plus(LOOK_MILLIS)
-        });
-        let last = payload_digest(publish.payload);
-        let values = conflicts.topics.entry(route.hash).or_insert(LiveValues {
-            balance: 0,
-            last,
-            since: now,
-        });
-        (values.balance, values.last) = (values.balance.wrapping_add(weight(last)), last);
-    }
-
-    /// Compares live values with the changes that were applied before the previous check.
-    pub(in crate::engine) fn check_retained_conflicts(&mut self, now: Millis) {
-        if self.order.conflicts.next_check.is_none_or(|at| at > now) {
-            return;
-        }
-        let (done, known) = self.order.conflicts.changes;
-        for note in self.retained.changes(done, known).unwrap_or_default() {
-            let (topics, hash) = (&mut self.order.conflicts.topics, hash_topic(&note.topic));
-            let Some(values) = topics.get_mut(&hash) else { continue };
-            values.balance = values.balance.wrapping_sub(weight(note.payload));
-            if values.balance == 0 && topics.remove(&hash).is_some_and(|it| it.last != note.payload)
-            {
-                self.republish_retained(now, &note);
+        for (topic, digest) in conflicts {
+            let mut message = None;
+            let _ = source.for_each_match(&topic, None, now, &mut 1, &mut |found| {
+                message = (!self.should_withhold(found)).then(|| found.clone());
+                ControlFlow::Break(())
+            });
+            let publish = message.as_ref().and_then(Message::as_publish).unwrap_or(Publish {
+                dup: false,
+                qos: QoS::AtLeastOnce,
+                retain: false,
+                topic: &topic,
+                packet_id: None,
+                properties: PublishProperties::default(),
+                payload: b"",
+            });
+            if payload_digest(publish.payload) != digest {
+                continue;
             }
+            let publish = Publish { qos: publish.qos.min(QoS::AtLeastOnce), ..publish };
+            let expires_at = message.as_ref().map_or(Millis::NEVER, Message::expires_at);
+            let mut outgoing = Outgoing::new(&publish, expires_at);
+            let route = self.router.take_route(&topic, &self.sessions);
+            // A subscriber with No Local may be the publisher.
+            for target in route.targets.iter().filter(|it| it.own_messages != OwnMessages::Kept) {
+                let target = Target { retain_as_published: true, ..target.clone() };
+                self.deliveries().deliver_one(now, &mut outgoing, &target);
+            }
+            self.router.put_route(route);
         }
-        let conflicts = &mut self.order.conflicts;
-        conflicts.changes = (known, self.retained.latest_change());
-        conflicts.topics.retain(|_, it| now.since(it.since) < UNDER_WAY_MILLIS_MAX);
-        conflicts.next_check = Some(now.plus(LOOK_MILLIS));
-        if conflicts.topics.is_empty() {
-            *conflicts = RetainedConflicts::default();
-            self.retained.unwatch();
-        }
-    }
-
-    fn republish_retained(&mut self, now: Millis, note: &RetainedJournalEntry) {
-        let message = self.read_retained(now, &note.topic);
-        let publish = message
-            .as_ref()
-            .and_then(|it| it.as_publish())
-            .unwrap_or_else(|| retained_delete_packet(&note.topic));
-        if payload_digest(publish.payload) != note.payload {
-            // A newer value is in transit.
-            return;
-        }
-        let publish = Publish { qos: publish.qos.min(QoS::AtLeastOnce), ..publish };
-        let mut outgoing =
-            Outgoing::new(&publish, message.as_ref().map_or(Millis::NEVER, |it| it.expires_at()));
-        let route = self.router.take_route(&note.topic, &self.sessions);
-        // A subscriber with No Local may be the publisher.
-        for target in route.targets.iter().filter(|it| it.own_messages != OwnMessages::Kept) {
-            let target = Target { retain_as_published: true, ..target.clone() };
-            self.deliveries().deliver_one(now, &mut outgoing, &target);
-        }
-        self.router.put_route(route);
     }
 }

@@ -1,30 +1,13 @@
-//! Orders SUBSCRIBE and UNSUBSCRIBE against the connection's messages, and against retained
-//! messages that are being committed.
+//! Orders SUBSCRIBE and UNSUBSCRIBE against the connection's messages.
 
-use super::barrier::AfterBarrier;
 use crate::codec::packet::Packet;
 use crate::connection::{Flow, PauseReason};
 use crate::engine::Engine;
 use crate::engine::receive::{Handled, Interrupt};
-use crate::engine::subscribe::SubscribeResponse;
-use crate::topic::matches;
 use crate::types::{ConnectionId, Millis};
 
 /// Maximum SUBSCRIBE and UNSUBSCRIBE packets of a connection in progress. Further ones wait.
 const CHANGES_MAX: u16 = 1_024;
-/// Maximum comparisons of filters with recent retained changes per SUBSCRIBE. Beyond it, a value
-/// may arrive both live and as a retained message.
-const COMPARISONS_MAX: u64 = 256;
-
-/// A SUBACK that waits for other brokers' retained messages.
-#[derive(Debug)]
-pub(super) struct PendingSubAck {
-    connection: ConnectionId,
-    response: SubscribeResponse,
-    /// The last retained change before the barrier.
-    change: u64,
-    is_second_barrier: bool,
-}
 
 impl Engine {
     /// Blocks a packet other than PUBLISH that could overtake an earlier one.
@@ -74,42 +57,5 @@ impl Engine {
             **flow == Flow::default()
         });
         self.resume_in_order(now, id);
-    }
-
-    /// Sends SUBACK for filters that have propagated, once the retained messages that were
-    /// published before then can be read here.
-    pub(in crate::engine) fn sync_retained_for_suback(
-        &mut self,
-        now: Millis,
-        connection: ConnectionId,
-        response: SubscribeResponse,
-    ) {
-        if response.cursors.is_empty() || self.durable.store().is_none() {
-            return self.send_suback(now, connection, response);
-        }
-        let change = self.retained.latest_change();
-        let pending = PendingSubAck { connection, response, change, is_second_barrier: false };
-        self.order.retained.request(AfterBarrier::SubAck(pending));
-    }
-
-    /// A value that changed during the first barrier may have a live copy in transit, which a
-    /// second barrier awaits. A value that changed later is certain to arrive live.
-    pub(super) fn on_retained_synced(&mut self, now: Millis, pending: PendingSubAck) {
-        let (change, cursors) = (self.retained.latest_change(), &pending.response.cursors);
-        let first =
-            pending.change.max(change.saturating_sub(COMPARISONS_MAX / cursors.len() as u64));
-        let changed = (first < change).then(|| self.retained.changes(first, change));
-        let mut changed = changed.flatten().unwrap_or_default();
-        changed.retain(|note| cursors.iter().any(|it| matches(&it.filter, &note.topic)));
-        if !changed.is_empty() && !pending.is_second_barrier {
-            let pending = PendingSubAck { change, is_second_barrier: true, ..pending };
-            return self.order.retained.request(AfterBarrier::SubAck(pending));
-        }
-        let slot = self.connections.get(pending.connection).and_then(|it| it.session);
-        if let Some(new) = slot.and_then(|it| self.sessions.get_mut(it)?.new_subscriptions.as_mut())
-        {
-            changed.iter().for_each(|note| new.set_received(&note.topic, note.payload));
-        }
-        self.send_suback(now, pending.connection, pending.response);
     }
 }

@@ -137,7 +137,9 @@ impl Engine {
         publish: &Publish<'_>,
         admitted: AdmitResult,
     ) -> Option<Outcome> {
-        let (forwards, position) = (self.counters.forwards_sent, self.durable.backlog.position());
+        // A held message is forwarded later.
+        let forwards = self.counters.forwards_sent + self.order.held.count();
+        let position = self.durable.backlog.position();
         let (topic_hash, outcome) = match admitted {
             AdmitResult::Accept(route) => {
                 (route.hash, Some(self.route_publish(now, session, publish, route, true)))
@@ -162,7 +164,7 @@ impl Engine {
                 return None;
             }
         };
-        if self.counters.forwards_sent != forwards {
+        if self.counters.forwards_sent + self.order.held.count() != forwards {
             self.record_forwarded(id, topic_hash, publish.qos);
         }
         if self.durable.backlog.position() != position {

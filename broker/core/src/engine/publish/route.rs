@@ -12,7 +12,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::engine::split_borrows::{Deliveries, Proposals};
 use crate::engine::trace::{Source, TracedDrop};
-use crate::forward_batch_format::visit_batch;
+use crate::forward_batch_format::{visit_batch, will_number};
 use crate::interest::Destination;
 use crate::message_store::Health;
 use crate::router::{OwnMessages, Route, Subscriber, Target, hash_topic, merge};
@@ -35,6 +35,8 @@ pub(in crate::engine) enum Publisher {
 pub(in crate::engine) enum Scope<'a> {
     /// All subscribers.
     All,
+    /// All subscribers of a will.
+    Will,
     /// In-memory sessions only. The replicated state has served durable ones, and these groups.
     Live(&'a [Arc<str>]),
     /// The other shared subscriptions only.
@@ -45,7 +47,7 @@ impl Scope<'_> {
     /// Whether a member of the group has the message already.
     pub(in crate::engine) fn is_served(&self, key: &str) -> bool {
         match self {
-            Self::All => false,
+            Self::All | Self::Will => false,
             Self::Live(served) | Self::Groups(served) => served.iter().any(|known| **known == *key),
         }
     }
@@ -54,6 +56,16 @@ impl Scope<'_> {
 impl Publisher {
     pub(in crate::engine) fn disconnected(client_id: &ClientId) -> Self {
         Self::Gone(hash_topic(client_id.as_str()))
+    }
+
+    /// The hash of its client ID.
+    pub(in crate::engine) fn client_hash(self, sessions: &Sessions) -> u64 {
+        match self {
+            Self::Gone(hash) => hash,
+            Self::Session(slot) => {
+                sessions.get(slot).map_or(0, |it| hash_topic(it.client_id.as_str()))
+            }
+        }
     }
 
     pub(in crate::engine) const fn session(self) -> Option<SessionSlot> {
@@ -87,7 +99,7 @@ impl Engine {
                 outgoing.set_author(Some(author));
             }
             match forwarded.shared {
-                None => self.deliver_locally(now, &mut outgoing, &route),
+                None => self.deliver_locally(now, &mut outgoing, None, &route),
                 Some(shared) => {
                     self.durable.refresh_subscribers(&mut route, forwarded.publish.qos);
                     self.receive_shared(now, &mut outgoing, (shared, source), &route);
@@ -109,6 +121,7 @@ impl Engine {
                 self.deliver_locally(
                     now,
                     &mut Outgoing::new(&publish, message.expires_at()).with_number(number),
+                    None,
                     &route,
                 );
                 self.router.put_route(route);
@@ -117,10 +130,19 @@ impl Engine {
     }
 
     #[inline(always)]
-    fn deliver_locally(&mut self, now: Millis, outgoing: &mut Outgoing<'_>, route: &Route) {
-        self.deliveries().deliver_to_all(now, outgoing, None, route);
-        if outgoing.publish.retain {
-            self.record_live_retained(now, outgoing.publish, route);
+    fn deliver_locally(
+        &mut self,
+        now: Millis,
+        outgoing: &mut Outgoing<'_>,
+        publisher: Option<SessionSlot>,
+        route: &Route,
+    ) {
+        if route.targets.is_empty() && route.denied.is_empty() {
+            return;
+        }
+        self.deliveries().deliver_to_all(now, outgoing, publisher, route);
+        if outgoing.publish.retain && self.durable.store().is_some() {
+            self.order.conflicts.record(now, outgoing.publish);
         }
     }
 
@@ -148,8 +170,8 @@ impl Engine {
         let has_subscribers =
             self.send_along_route(now, &mut outgoing, published.publisher, Scope::All, &route);
         let Proposed { proposal, is_full } = self.store_publish(now, &mut outgoing, published);
-        if publish.retain {
-            self.record_live_retained(now, publish, &route);
+        if let Some(held) = outgoing.held.take() {
+            self.order.held.push(now, held, self.durable.backlog.position());
         }
         self.router.put_route(route);
         let reason_code = match has_subscribers || is_replica_stale {
@@ -211,7 +233,7 @@ impl Engine {
         self.durable.refresh_subscribers(&mut route, publish.qos);
         let mut outgoing = Outgoing::new(publish, expiry(now, publish));
         outgoing.stored_for = match scope {
-            Scope::All => DurableRecipients::for_shards(route.durable.shards),
+            Scope::All | Scope::Will => DurableRecipients::for_shards(route.durable.shards),
             Scope::Live(_) | Scope::Groups(_) => DurableRecipients::NONE,
         };
         match scope {
@@ -220,9 +242,6 @@ impl Engine {
             }
             _ => self.send_along_route(now, &mut outgoing, publisher, scope, &route),
         };
-        if publish.retain && !matches!(scope, Scope::Groups(_)) {
-            self.record_live_retained(now, publish, &route);
-        }
         let published = Published {
             publisher,
             packet_id: None,
@@ -238,7 +257,28 @@ impl Engine {
         {
             self.durable.propose_acked_message(&message, &outgoing.stored_for);
         }
+        if let Some(held) = outgoing.held.take() {
+            self.order.held.push(now, held, self.durable.backlog.position());
+        }
         self.router.put_route(route);
+    }
+
+    /// Routes the held messages whose proposals end at or before this position of the log's backlog.
+    #[inline(never)]
+    pub(in crate::engine) fn route_held(&mut self, now: Millis, position: u64) {
+        while let Some(held) = self.order.held.pop(position) {
+            let Some(publish) = held.message.to_publish_at(now) else { continue };
+            let mut route = self.router.take_route(publish.topic, &self.sessions);
+            let mut outgoing =
+                Outgoing::from_stored(&publish, &held.message).with_number(held.number);
+            self.deliver_directly(now, &mut outgoing, held.publisher(&self.sessions), &route);
+            if !held.members.is_empty() {
+                self.durable.refresh_subscribers(&mut route, publish.qos);
+                self.sharing().deliver_held(now, &mut outgoing, &held.members, &route);
+                self.durable.propose_acked_message(&held.message, &outgoing.stored_for);
+            }
+            self.router.put_route(route);
+        }
     }
 
     /// Routes a message from the replicated state to in-memory sessions.
@@ -300,21 +340,41 @@ impl Engine {
     ) -> bool {
         let publish = outgoing.publish;
         outgoing.number = self.handovers.next_message_number(publish.qos);
-        if !route.targets.is_empty() || !route.denied.is_empty() {
-            self.deliveries().deliver_to_all(now, outgoing, publisher.session(), route);
+        if matches!(scope, Scope::Will) {
+            outgoing.number = will_number(outgoing.number);
         }
-        let remote = route.remote_for(publish.qos);
-        if remote != 0 {
-            let count = self.forwards.push(outgoing, remote);
-            self.counters.forwards_sent += u64::from(count);
+        if (publish.retain || !self.order.held.is_empty())
+            && !matches!(scope, Scope::Live(_))
+            && self.durable.store().is_some()
+        {
+            self.order.held.mark(outgoing, publisher, &self.sessions);
+        }
+        if outgoing.held.is_none() {
+            self.deliver_directly(now, outgoing, publisher.session(), route);
         }
         let mut is_wanted = !route.targets.is_empty()
-            || remote != 0
+            || route.remote_for(publish.qos) != 0
             || self.durable.has_durable_subscriber(route, publish.qos);
         if !route.groups.is_empty() || !route.durable.groups.is_empty() {
             is_wanted |= self.sharing().deliver_to_groups(now, outgoing, publisher, scope, route);
         }
         is_wanted
+    }
+
+    /// Delivers a message to this engine's subscribers, and forwards it to the other engines that have any.
+    #[inline(always)]
+    fn deliver_directly(
+        &mut self,
+        now: Millis,
+        outgoing: &mut Outgoing<'_>,
+        publisher: Option<SessionSlot>,
+        route: &Route,
+    ) {
+        self.deliver_locally(now, outgoing, publisher, route);
+        let remote = route.remote_for(outgoing.publish.qos);
+        if remote != 0 {
+            self.counters.forwards_sent += u64::from(self.forwards.push(outgoing, remote));
+        }
     }
 }
 

@@ -10,11 +10,13 @@
 mod balance;
 mod decline;
 mod exchange;
+mod held;
 mod member_ranking;
 mod member_window;
 mod sticky;
 
 pub(super) use balance::{Balancer, MOVED_MAX};
+pub(super) use held::HeldMember;
 
 use self::member_ranking::Readiness;
 use super::outgoing::Outgoing;
@@ -24,9 +26,7 @@ use crate::budget::Load;
 use crate::engine::split_borrows::{Deliveries, Registry, Sharing};
 use crate::engine::trace::TracedDrop;
 use crate::forward_batch_format::{HOPS_MAX, Shared};
-use crate::router::{
-    GroupIndex, MemberPlace, Presence, Route, SharedRoute, Target, hash_topic, scale,
-};
+use crate::router::{GroupIndex, MemberPlace, Presence, Route, SharedRoute, Target, scale};
 use crate::session::share_tag;
 use crate::state::{DurableGroup, Pick, SessionLimits};
 use crate::types::{Millis, QoS};
@@ -302,6 +302,11 @@ impl Sharing<'_> {
         choice: Choice<'_>,
         hops: u8,
     ) {
+        if let Some(held) = &mut outgoing.held
+            && let Some(member) = HeldMember::new(group, choice)
+        {
+            return held.members.push(member);
+        }
         match choice {
             Choice::Here(target) => {
                 outgoing.share = Some(group.key.clone());
@@ -428,11 +433,6 @@ impl Deliveries<'_> {
         if self.config.mqtt.shared_subscription_strategy != Strategy::HashClient {
             return route.hash;
         }
-        match publisher {
-            Publisher::Gone(hash) => hash,
-            Publisher::Session(slot) => {
-                self.sessions.get(slot).map_or(0, |session| hash_topic(session.client_id.as_str()))
-            }
-        }
+        publisher.client_hash(self.sessions)
     }
 }

@@ -48,7 +48,7 @@ mod redirect;
 mod rejection_log;
 mod replicated_wills;
 mod retained;
-mod retained_catch_up;
+mod retained_order;
 mod rig;
 mod robustness;
 mod session;

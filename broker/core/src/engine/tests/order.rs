@@ -4,7 +4,7 @@ use std::sync::mpsc::{Receiver, sync_channel};
 
 use super::rig::*;
 use crate::codec::packet::*;
-use crate::engine::{CommitOutcome, Effect};
+use crate::engine::{CommitOutcome, Effect, EngineConfig};
 use crate::types::{Claim, ClientId, ConnectionId, QoS};
 
 impl Rig {
@@ -180,4 +180,45 @@ fn a_new_durable_session_reaches_every_broker_before_the_clients_next_connection
         rig.answers.barriers = false;
         assert_eq!(rig.request_takeover("device").try_recv().is_ok(), is_immediate);
     }
+}
+
+/// A subscriber whose window of one is full, after a device has died at QoS 1 and reconnected.
+fn after_queued_will(rig: &mut Rig, mut host: Connect<'_>) -> (ConnectionId, ConnectionId) {
+    host.properties.receive_maximum = Some(1);
+    let host = rig.connect(host);
+    rig.subscribe(host, "#", AtLeastOnce);
+    let properties = WillProperties::default();
+    let will = Will { topic: "death", payload: b"2", qos: AtLeastOnce, retain: false, properties };
+    let device = rig.connect(Connect { will: Some(will), ..connect("device") });
+    rig.put(device, AtLeastOnce, 1, "1");
+    rig.lose(device);
+    assert_eq!(rig.numbers(host), [1]);
+    (host, rig.client("device"))
+}
+
+#[test]
+fn a_will_precedes_its_clients_next_messages_at_a_subscriber_with_a_full_window() {
+    for host in [connect("host"), returning("host")] {
+        let mut rig = Rig::durable();
+        let (host, device) = after_queued_will(&mut rig, host);
+        rig.wait(60_000);
+        rig.put(device, AtMostOnce, 0, "3");
+        rig.put(device, AtLeastOnce, 1, "4");
+        assert!(rig.numbers(host).is_empty());
+        rig.send(host, &Packet::PubAck(ack(1)));
+        assert_eq!(rig.numbers(host), [2, 3]);
+        rig.send(host, &Packet::PubAck(ack(2)));
+        rig.put(device, AtLeastOnce, 2, "6");
+        rig.put(device, AtMostOnce, 0, "5");
+        assert_eq!(rig.numbers(host), [4, 5], "QoS 0 needs no window once the will is sent");
+    }
+}
+
+#[test]
+fn qos_0_messages_overtake_a_will_instead_of_filling_the_queue() {
+    let config = EngineConfig::default().with(|it| it.sessions.queued_messages_max = 8);
+    let mut rig = Rig::durable_with(config);
+    let (host, device) = after_queued_will(&mut rig, connect("host"));
+    (3..20).for_each(|number| rig.put(device, AtMostOnce, 0, &number.to_string()));
+    assert_eq!(rig.numbers(host), Vec::from_iter(3..20));
 }

@@ -12,16 +12,14 @@ use broker_policy::{
 
 use super::describe::describe;
 use super::state::StateRig;
+use crate::cluster_state::RetainedJournal;
 use crate::codec::packet::*;
 use crate::codec::{DecodeLimits, Decoded, ReasonCode, Sender, UserProperties};
 use crate::codec::{decode, encode};
 use crate::engine::*;
 use crate::engine::{Barrier, BarrierKind};
 use crate::interest::{FilterTable, RemoteInterest};
-use crate::retained::{
-    RetainedChange, RetainedJournalEntry, RetainedMessage, RetainedSearch, RetainedSource,
-    payload_digest,
-};
+use crate::retained::{RetainedChange, RetainedMessage, RetainedSearch, RetainedSource};
 use crate::session::SessionState;
 use crate::types::*;
 
@@ -32,20 +30,12 @@ pub(super) use crate::types::QoS::{AtLeastOnce, AtMostOnce, ExactlyOnce};
 #[derive(Default)]
 pub(super) struct TestRetained(
     pub(super) Mutex<BTreeMap<String, RetainedMessage>>,
-    Mutex<Vec<RetainedJournalEntry>>,
+    RetainedJournal,
 );
 
 impl TestRetained {
     pub(super) fn commit(&self, change: RetainedChange) {
-        let mut notes = self.1.lock().unwrap();
-        let publish = change.message.as_ref().and_then(RetainedMessage::as_publish);
-        let number = notes.len() as u64 + 1;
-        notes.push(RetainedJournalEntry {
-            number,
-            topic: Arc::from(&*change.topic),
-            payload: payload_digest(publish.map_or(b"", |publish| publish.payload)),
-            qos: publish.map(|publish| publish.qos).unwrap_or_default(),
-        });
+        self.1.record(&change.topic, change.message.as_ref());
         let mut store = self.0.lock().unwrap();
         match change.message {
             Some(message) => drop(store.insert(change.topic.into(), message)),
@@ -82,18 +72,8 @@ impl RetainedSource for TestRetained {
         RetainedSearch::Done
     }
 
-    fn watch(&self) -> u64 {
-        self.latest_change()
-    }
-
-    fn unwatch(&self) {}
-
-    fn latest_change(&self) -> u64 {
-        self.1.lock().unwrap().len() as u64
-    }
-
-    fn changes(&self, done: u64, known: u64) -> Option<Vec<RetainedJournalEntry>> {
-        Some(self.1.lock().unwrap()[done as usize..known as usize].to_vec())
+    fn journal(&self) -> Option<&RetainedJournal> {
+        Some(&self.1)
     }
 }
 

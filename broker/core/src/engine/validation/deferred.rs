@@ -232,7 +232,12 @@ impl Engine {
         }
         proposals.feed_broker_message(now, publish, source.1, source.2);
         self.outputs().tap(|tap| tap.trace_originated(now, source, publish));
-        self.route(now, publish, publisher, Scope::All);
+        self.route(
+            now,
+            publish,
+            publisher,
+            if source.0 == WILL { Scope::Will } else { Scope::All },
+        );
         self.durable.set_routing_will(was_will);
     }
 }

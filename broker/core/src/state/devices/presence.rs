@@ -12,7 +12,7 @@ use serde_json::json;
 use super::ConnectOptions;
 use super::entry::Entry;
 use crate::feed::Stamp;
-use crate::retained::{RetainedJournalEntry, RetainedMessage, RetainedSearch, RetainedSource};
+use crate::retained::{RetainedMessage, RetainedSearch, RetainedSource};
 use crate::router::Message;
 use crate::state::events::json_message;
 use crate::state::{Applier, DurableRoute, LiveMessage, MessageForm, ReplicatedState};
@@ -183,19 +183,5 @@ impl RetainedSource for Presence {
             *budget -= 1;
             last = Some(entry.client_id.to_owned());
         }
-    }
-
-    fn watch(&self) -> u64 {
-        0
-    }
-
-    fn unwatch(&self) {}
-
-    fn latest_change(&self) -> u64 {
-        0
-    }
-
-    fn changes(&self, _: u64, _: u64) -> Option<Vec<RetainedJournalEntry>> {
-        Some(Vec::new())
     }
 }

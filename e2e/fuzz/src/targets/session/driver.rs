@@ -15,9 +15,7 @@ use broker_core::engine::{
 };
 use broker_core::interest::Destination;
 use broker_core::memory_budget::Pressure;
-use broker_core::retained::{
-    RetainedJournalEntry, RetainedMessage, RetainedSearch, RetainedSource,
-};
+use broker_core::retained::{RetainedMessage, RetainedSearch, RetainedSource};
 use broker_core::topic::{Rewrite, RewriteAction, matches};
 use broker_core::types::{Claim, ConnectionId, Millis, ProtocolVersion, QoS};
 use broker_policy::{
@@ -54,20 +52,6 @@ impl RetainedSource for Retained {
             last = Some(topic.as_str().into());
         }
         RetainedSearch::Done
-    }
-
-    fn watch(&self) -> u64 {
-        0
-    }
-
-    fn unwatch(&self) {}
-
-    fn latest_change(&self) -> u64 {
-        0
-    }
-
-    fn changes(&self, _done: u64, _known: u64) -> Option<Vec<RetainedJournalEntry>> {
-        Some(Vec::new())
     }
 }
 

@@ -1,0 +1,213 @@
+//! Orders the retained lookups of new subscriptions against live messages.
+//!
+//! A lookup starts after a barrier, which applies every value that was routed before the subscription
+//! had propagated. It sends the values up to that point, except for topics that the session has
+//! received since. Later values arrive live.
+
+use super::barrier::AfterBarrier;
+use crate::cluster_state::RetainedJournal;
+use crate::codec::packet::Publish;
+use crate::connection::Flow;
+use crate::engine::Engine;
+use crate::engine::split_borrows::Deliveries;
+use crate::engine::subscribe::{Added, SubscribeResponse};
+use crate::retained::{RetainedMessage, payload_digest};
+use crate::router::Target;
+use crate::session::{LastValue, RetainedCursor, RetainedProgress, Session, SessionSlot, Sessions};
+use crate::types::{ConnectionId, Millis, QoS};
+
+/// Lookups that wait for a barrier.
+#[derive(Debug)]
+pub(super) struct PendingLookups {
+    connection: ConnectionId,
+    /// Without a SUBACK, the cursors are in the session.
+    suback: Option<SubscribeResponse>,
+    /// The retained store's last change before the barrier.
+    last_change: u64,
+    is_second_barrier: bool,
+}
+
+impl Engine {
+    /// Starts the lookups of filters that have propagated, after their SUBACK if there is one.
+    pub(in crate::engine) fn start_lookups(
+        &mut self,
+        now: Millis,
+        connection: ConnectionId,
+        suback: Option<SubscribeResponse>,
+    ) {
+        if suback.is_none()
+            && let Some(flow) = self.connections.flow(connection)
+            && std::mem::replace(&mut flow.awaits_lookups, true)
+        {
+            return;
+        }
+        let last_change = self.retained.journal().map_or(0, RetainedJournal::latest);
+        let pending = PendingLookups { connection, suback, last_change, is_second_barrier: false };
+        let is_empty = pending.suback.as_ref().is_some_and(|it| it.cursors.is_empty());
+        match is_empty || self.durable.store().is_none() {
+            true => self.continue_lookups(now, pending),
+            false => self.order.retained.request(AfterBarrier::Lookups(pending)),
+        }
+    }
+
+    /// A value that was applied during the first barrier may have a live copy in transit, which a second
+    /// barrier awaits.
+    pub(super) fn continue_lookups(&mut self, now: Millis, pending: PendingLookups) {
+        let PendingLookups { connection, mut suback, last_change, is_second_barrier } = pending;
+        let latest = self.retained.journal().map_or(0, RetainedJournal::latest);
+        let has_cursors = suback.as_ref().is_none_or(|it| !it.cursors.is_empty());
+        if has_cursors && latest != last_change && !is_second_barrier {
+            let pending =
+                PendingLookups { connection, suback, last_change: latest, is_second_barrier: true };
+            return self.order.retained.request(AfterBarrier::Lookups(pending));
+        }
+        let start = |it: &mut RetainedCursor| _ = it.last_change.get_or_insert(last_change);
+        if let Some(mut suback) = suback.take() {
+            suback.cursors.iter_mut().for_each(start);
+            return self.send_suback(now, connection, suback);
+        }
+        let Some(connection) = self.connections.get_mut(connection) else { return };
+        connection.flow.take_if(|flow| {
+            flow.awaits_lookups = false;
+            **flow == Flow::default()
+        });
+        let Some(slot) = connection.session else { return };
+        if let Some(session) = self.sessions.get_mut(slot) {
+            session.retained_cursors.iter_mut().for_each(start);
+        }
+        self.send_pending(now, slot);
+    }
+}
+
+impl Sessions {
+    /// Calls [`Session::begin_subscribe`] for the cursors of subscriptions that were just added.
+    pub(in crate::engine) fn number_cursors(
+        &mut self,
+        slot: SessionSlot,
+        cursors: &mut [RetainedCursor],
+    ) {
+        if let Some(session) = self.get_mut(slot).filter(|_| !cursors.is_empty()) {
+            let subscribe = session.begin_subscribe();
+            cursors.iter_mut().for_each(|it| it.subscribe = subscribe);
+        }
+    }
+
+    /// Adds the lookups of subscriptions that get no SUBACK.
+    pub(in crate::engine) fn add_lookups(
+        &mut self,
+        slot: SessionSlot,
+        mut cursors: Vec<RetainedCursor>,
+    ) {
+        self.number_cursors(slot, &mut cursors);
+        if let Some(session) = self.get_mut(slot).filter(|_| !cursors.is_empty()) {
+            session.retained_cursors.extend(cursors);
+        }
+    }
+}
+
+impl Session {
+    /// Starts recording the values that it receives. Returns the number for the cursors.
+    pub(in crate::engine) fn begin_subscribe(&mut self) -> u32 {
+        // An HTTP request only reads the store.
+        match self.client_id.is_http() {
+            true => u32::MAX,
+            false => self.new_subscriptions.get_or_insert_default().begin(),
+        }
+    }
+
+    /// Whether a lookup must skip a message, because the session receives it or a newer one as a subscriber.
+    pub(in crate::engine) fn receives_live(
+        &self,
+        cursor: &RetainedCursor,
+        message: &RetainedMessage,
+        journal: Option<&RetainedJournal>,
+    ) -> bool {
+        let (Some(new), Some(publish)) = (&self.new_subscriptions, message.as_publish()) else {
+            return false;
+        };
+        match new.last_since(cursor.subscribe, publish.topic) {
+            Some(LastValue::Live) => true,
+            Some(LastValue::Missing) => false,
+            Some(LastValue::Queued(digest)) if digest == payload_digest(publish.payload) => true,
+            _ => journal
+                .and_then(|it| it.last_change(publish.topic))
+                .zip(cursor.last_change)
+                .is_some_and(|(change, last)| change.number > last),
+        }
+    }
+
+    /// Whether a message in its durable queue is a retained copy that a live value has overtaken.
+    /// Otherwise records it, so that a lookup does not repeat it.
+    pub(in crate::engine) fn is_copy_superseded(
+        &mut self,
+        seq: u64,
+        message: &RetainedMessage,
+        retain: bool,
+    ) -> bool {
+        let new = self.new_subscriptions.as_mut();
+        let new = new.filter(|it| it.first_seq.is_some_and(|first| seq >= first));
+        let Some((new, publish)) = new.zip(message.as_publish()) else { return false };
+        if retain {
+            return new.last_since(0, publish.topic).is_some_and(|it| it != LastValue::Missing)
+                && !self.subscriptions.iter().any(|it| it.options.retain_as_published);
+        }
+        new.record(publish.topic, LastValue::Queued(payload_digest(publish.payload)));
+        false
+    }
+
+    /// Removes its unfinished lookups, for the engine that has taken it over.
+    pub(in crate::engine) fn take_lookups(&mut self) -> Option<Box<RetainedProgress>> {
+        let cursors = std::mem::take(&mut self.retained_cursors).into_inner().into_cursors();
+        let searches = Vec::from_iter(cursors.map(|cursor| (cursor.filter, cursor.after)));
+        (!searches.is_empty())
+            .then(|| Box::new(RetainedProgress { searches, ..Default::default() }))
+    }
+
+    /// Continues the lookups of its previous engine.
+    pub(in crate::engine) fn resume_lookups(&mut self, progress: RetainedProgress) {
+        for (filter, after) in progress.searches {
+            let held = self.subscription_index(&filter).and_then(|at| self.subscriptions.get(at));
+            if let Some(cursor) =
+                held.and_then(|it| Added::for_resend(it.clone()).retained_cursor())
+            {
+                let subscribe = self.begin_subscribe();
+                self.retained_cursors.push_back(RetainedCursor { after, subscribe, ..cursor });
+            }
+        }
+    }
+}
+
+impl Deliveries<'_> {
+    /// Records the live delivery of a retained value.
+    pub(in crate::engine) fn record_live_delivery(
+        &mut self,
+        target: &Target,
+        publish: &Publish<'_>,
+    ) {
+        let Some(session) = self.sessions.get_mut(target.session) else { return };
+        let connection = self.connections.of_session(session);
+        let Some(new) = &mut session.new_subscriptions else { return };
+        let bytes_max = self.config.mqtt.output_bytes_max;
+        let is_qos0 = publish.qos.min(target.qos) == QoS::AtMostOnce;
+        let keeps_up = connection
+            .is_some_and(|it| it.is_open() && !self.connections.is_output_full(it, bytes_max));
+        // The replicated state delivers QoS 1 and 2 to durable sessions.
+        if is_qos0 || session.durable.is_none() {
+            let is_sent = keeps_up || !is_qos0;
+            new.record(publish.topic, if is_sent { LastValue::Live } else { LastValue::Missing });
+        }
+    }
+
+    /// Stops recording once no lookup can send or queue another message.
+    pub(in crate::engine) fn end_new_subscriptions(&mut self, slot: SessionSlot) {
+        let Some(session) = self.sessions.get_mut(slot) else { return };
+        if session.new_subscriptions.is_some()
+            && session.retained_cursors.is_empty()
+            && session.durable.as_ref().is_none_or(|it| it.delivering == 0 && !it.has_more)
+            && let Some(connection) = self.connections.of_session(session)
+            && connection.flow.as_ref().is_none_or(|it| it.subscribes == 0)
+        {
+            session.new_subscriptions = None;
+        }
+    }
+}

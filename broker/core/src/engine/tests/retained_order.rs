@@ -1,0 +1,252 @@
+//! Tests the order of retained messages against answers, other messages and new subscriptions.
+
+use super::handover::{announce, fetch, move_session};
+use super::rig::*;
+use crate::codec::packet::*;
+use crate::engine::*;
+use crate::retained::{RetainedChange, RetainedMessage};
+use crate::state::WillStorage;
+use crate::types::{ConnectionId, Millis, QoS};
+
+/// Longer than any message can be in flight.
+const LONG: u64 = 10_000;
+const NOTHING: [&str; 0] = [];
+
+fn rig() -> Rig {
+    let mut rig = Rig::new();
+    rig.answers.propose = false;
+    rig
+}
+
+/// A broker whose log has stopped.
+fn stalled(storage: WillStorage) -> Rig {
+    let mut rig = Rig::durable();
+    rig.store().wills().set_storage(storage);
+    rig.answers.propose = false;
+    rig
+}
+
+fn retain(rig: &mut Rig, at: ConnectionId, payload: &str) {
+    let publish = Publish { retain: true, ..publish("t", AtMostOnce, 0, payload) };
+    rig.send(at, &Packet::Publish(publish));
+}
+
+/// Completes the proposals so far, in order.
+fn complete(rig: &mut Rig, outcome: CommitOutcome) {
+    for effect in std::mem::take(&mut rig.effects) {
+        if let Effect::Propose { proposal, change } = effect {
+            if outcome == CommitOutcome::Committed {
+                rig.retained.commit(*change);
+            }
+            rig.engine.on_committed(rig.now, proposal, outcome);
+            rig.settle();
+        }
+    }
+}
+
+fn commit(rig: &mut Rig) {
+    complete(rig, CommitOutcome::Committed);
+}
+
+fn subscribe_now(rig: &mut Rig, at: ConnectionId, filter: &str, qos: QoS) {
+    rig.send(at, &subscribe(1, filter, qos));
+}
+
+fn messages(rig: &mut Rig, at: ConnectionId) -> Vec<String> {
+    rig.settle();
+    rig.wait(LONG);
+    let received = rig.received(at);
+    received.into_iter().filter(|packet| packet.starts_with("PUBLISH")).collect()
+}
+
+fn payloads(rig: &mut Rig, at: ConnectionId) -> Vec<String> {
+    let payload = |packet: &String| packet.split('"').nth(1).unwrap().to_owned();
+    messages(rig, at).iter().map(payload).collect()
+}
+
+/// Commits a retained message without a live copy.
+fn store(rig: &Rig, topic: &str, payload: &str) {
+    let publish = Publish { retain: true, ..publish(topic, AtLeastOnce, 1, payload) };
+    let message = RetainedMessage::new(&publish, Millis::NEVER).ok();
+    rig.retained.commit(RetainedChange { topic: topic.into(), message });
+}
+
+#[test]
+fn a_retained_message_and_its_clients_later_ones_are_delivered_once_its_proposal_has_ended() {
+    for filter in ["#", "$share/g/#"] {
+        for outcome in [CommitOutcome::Committed, CommitOutcome::Refused, CommitOutcome::Failed] {
+            let mut rig = stalled(WillStorage::Replicated);
+            let (p, other, a) = (rig.client("p"), rig.client("other"), rig.client("a"));
+            rig.subscribe(a, filter, AtMostOnce);
+            retain(&mut rig, p, "1");
+            rig.send(p, &Packet::Publish(publish("u", AtMostOnce, 0, "2")));
+            retain(&mut rig, p, "3");
+            rig.put(other, AtMostOnce, 0, "0");
+            assert_eq!(payloads(&mut rig, a), ["0"], "{filter}");
+            complete(&mut rig, outcome);
+            rig.put(p, AtMostOnce, 0, "4");
+            assert_eq!(payloads(&mut rig, a), ["1", "2", "3", "4"], "{filter} {outcome:?}");
+        }
+    }
+}
+
+#[test]
+fn a_broker_without_a_quorum_to_wait_for_delivers_before_the_commit() {
+    for storage in [WillStorage::StandAlone, WillStorage::CutOff] {
+        let mut rig = stalled(storage);
+        let (p, a) = (rig.client("p"), rig.client("a"));
+        rig.subscribe(a, "t", AtMostOnce);
+        retain(&mut rig, p, "1");
+        assert_eq!(rig.numbers(a), [1], "{storage:?}");
+    }
+}
+
+#[test]
+fn a_held_message_goes_to_another_member_if_the_chosen_one_has_left() {
+    let mut rig = stalled(WillStorage::Replicated);
+    let (p, first, second) = (rig.client("p"), rig.client("first"), rig.client("second"));
+    rig.subscribe(first, "$share/g/t", AtMostOnce);
+    retain(&mut rig, p, "1");
+    rig.subscribe(second, "$share/g/t", AtMostOnce);
+    rig.lose(first);
+    commit(&mut rig);
+    assert_eq!(rig.numbers(second), [1]);
+}
+
+#[test]
+fn a_publisher_pauses_when_many_messages_are_held_and_loses_none() {
+    let mut rig = stalled(WillStorage::Replicated);
+    let (p, a) = (rig.client("p"), rig.client("a"));
+    rig.subscribe(a, "t", AtMostOnce);
+    retain(&mut rig, p, "0");
+    (0..20).for_each(|_| rig.put(p, AtMostOnce, 0, &"1".repeat(50_000)));
+    assert!(rig.engine.has_paused_input(p));
+    commit(&mut rig);
+    assert_eq!(payloads(&mut rig, a).len(), 21);
+}
+
+#[test]
+fn a_new_subscriber_ends_with_the_value_that_was_being_committed() {
+    let (old, new) = (r#"PUBLISH t q0 retain "old""#, r#"PUBLISH t q0 retain "new""#);
+    for (storage, expected) in [
+        (WillStorage::Replicated, vec![old, r#"PUBLISH t q0 "new""#]),
+        (WillStorage::StandAlone, vec![new]),
+    ] {
+        let mut rig = stalled(storage);
+        let (p, a) = (rig.client("p"), rig.client("a"));
+        store(&rig, "t", "old");
+        retain(&mut rig, p, "new");
+        // Only a stand-alone broker's barrier waits for a slow commit.
+        rig.answers.barriers = storage == WillStorage::Replicated;
+        subscribe_now(&mut rig, a, "t", AtMostOnce);
+        commit(&mut rig);
+        rig.answers.barriers = true;
+        assert_eq!(messages(&mut rig, a), expected);
+    }
+}
+
+#[test]
+fn resubscribing_after_a_live_delivery_sends_the_message_again_as_retained() {
+    let mut rig = stalled(WillStorage::Replicated);
+    let (p, a) = (rig.client("p"), rig.client("a"));
+    rig.answers.barriers = false;
+    subscribe_now(&mut rig, a, "t", AtMostOnce);
+    retain(&mut rig, p, "x");
+    commit(&mut rig);
+    subscribe_now(&mut rig, a, "t", AtMostOnce);
+    rig.answers.barriers = true;
+    assert_eq!(messages(&mut rig, a), [r#"PUBLISH t q0 "x""#, r#"PUBLISH t q0 retain "x""#]);
+}
+
+#[test]
+fn a_subscriber_that_got_the_new_value_live_is_not_sent_the_old_one() {
+    let mut rig = stalled(WillStorage::StandAlone);
+    let (p, a) = (rig.client("p"), rig.client("a"));
+    store(&rig, "t", "old");
+    rig.answers.barriers = false;
+    subscribe_now(&mut rig, a, "t", AtMostOnce);
+    retain(&mut rig, p, "new");
+    rig.answers.barriers = true;
+    assert_eq!(messages(&mut rig, a), [r#"PUBLISH t q0 "new""#]);
+}
+
+#[test]
+fn a_slow_lookup_skips_a_value_whose_live_copy_is_in_transit() {
+    let mut rig = stalled(WillStorage::Replicated);
+    let mut slow = connect("a");
+    slow.properties.receive_maximum = Some(1);
+    let (p, a) = (rig.client("p"), rig.connect(slow));
+    ["s", "t"].iter().for_each(|topic| store(&rig, topic, "old"));
+    subscribe_now(&mut rig, a, "+", AtLeastOnce);
+    assert_eq!(payloads(&mut rig, a), ["old"]);
+    retain(&mut rig, p, "new");
+    store(&rig, "t", "new");
+    rig.send(a, &Packet::PubAck(ack(1)));
+    commit(&mut rig);
+    assert_eq!(messages(&mut rig, a), [r#"PUBLISH t q0 "new""#]);
+}
+
+#[test]
+fn an_automatic_subscription_gets_a_value_that_is_being_committed() {
+    for client in [connect("a"), returning("a")] {
+        let mut rig = stalled(WillStorage::StandAlone);
+        let auto = AutoSubscription { filter: "t".into(), options: SubscriptionOptions::default() };
+        rig.engine.config.auto_subscriptions = [auto].into();
+        rig.answers.barriers = false;
+        let a = rig.connect(client);
+        store(&rig, "t", "x");
+        rig.answers.barriers = true;
+        assert_eq!(payloads(&mut rig, a), ["x"]);
+    }
+}
+
+#[test]
+fn a_value_is_not_resent_when_its_replacement_fails_or_is_in_transit() {
+    let mut rig = stalled(WillStorage::Replicated);
+    let (p, a) = (rig.client("p"), rig.client("a"));
+    rig.subscribe(a, "t", AtMostOnce);
+    for (payload, outcome) in [("1", CommitOutcome::Committed), ("2", CommitOutcome::Refused)] {
+        retain(&mut rig, p, payload);
+        complete(&mut rig, outcome);
+    }
+    rig.wait(1_000);
+    retain(&mut rig, p, "3");
+    commit(&mut rig);
+    assert_eq!(rig.numbers(a), [1, 2, 3]);
+    rig.answers.barriers = false;
+    retain(&mut rig, p, "4");
+    store(&rig, "t", "4");
+    rig.wait(1_000);
+    assert_eq!(rig.received(a), NOTHING);
+    commit(&mut rig);
+    rig.answers.barriers = true;
+    assert_eq!(payloads(&mut rig, a), ["4"]);
+}
+
+#[test]
+fn an_unfinished_search_continues_on_the_next_connection() {
+    for moves in [false, true] {
+        let (mut left, mut right) = (rig(), rig());
+        right.answers.rest = false;
+        for topic in ["1", "2", "3"] {
+            store(&left, topic, topic);
+            store(&right, topic, topic);
+        }
+        let mut slow = returning("a");
+        slow.properties.receive_maximum = Some(1);
+        let old = left.connect(slow);
+        subscribe_now(&mut left, old, "+", AtLeastOnce);
+        left.lose(old);
+        left.wait(LONG);
+        let received = if moves {
+            let a = move_session(&mut left, &mut right);
+            announce(&mut left, &mut right);
+            fetch(&mut left, &mut right);
+            payloads(&mut right, a)
+        } else {
+            let a = left.connect_returning("a");
+            payloads(&mut left, a)
+        };
+        assert_eq!(received, ["1", "2", "3"], "moves: {moves}");
+    }
+}
