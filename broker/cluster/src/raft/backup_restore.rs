@@ -192,7 +192,7 @@ impl<E: Environment> RaftGroup<E> {
     pub async fn copy_state_with_log(&self) -> io::Result<Option<StateCopy>> {
         let erasures = Erasures::new(self.messages());
         let (mut last, applied) = self.machine.copy().unzip();
-        let entries = self.log.clone().try_get_log_entries(index_after(last)..).await?;
+        let entries = self.stores.log.clone().try_get_log_entries(index_after(last)..).await?;
         E::blocking(move || {
             let mut state = ClusterState::default();
             applied.into_iter().for_each(|applied| state.install(applied));
@@ -225,8 +225,8 @@ impl<E: Environment> RaftGroup<E> {
     /// `AlreadyInitialised` when the node has ever voted or written a log entry; `Stopped`;
     /// `TimedOut` when it does not lead in time.
     pub async fn restore(&self, restored: CheckedState) -> Result<GroupStatus, MembershipError> {
-        let _alone = self.membership_lock.lock().await;
-        if !self.log.is_pristine() {
+        let _alone = self.level.membership_lock.lock().await;
+        if !self.stores.log.is_pristine() {
             return Err(MembershipError::AlreadyInitialised);
         }
         let CheckedState { log_index, log_term, content, is_latest, policy, awaits_policy } =

@@ -12,11 +12,15 @@ use futures::future::join_all;
 use openraft::AsyncRuntime;
 use tokio::sync::SetOnce;
 
+use super::proposals::ProposalQueue;
 use super::read_lease::parse_u64s;
 use super::rpc_client::kind;
+use super::state_machine::StateMachine;
+use super::status::StatusReader;
 use super::{GroupStatus, PROPOSE_TIMEOUT, ProposeError, RaftGroup, RaftRole};
 use crate::replier::Replier;
 use crate::runtime_traits::{Environment, PeerLinks, WallClock};
+use crate::storage_health::Health;
 
 /// Interval between rounds.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
@@ -53,7 +57,7 @@ impl<E: Environment> RaftGroup<E> {
     /// The date on which the cluster agrees.
     #[must_use]
     pub fn date(&self) -> Millis {
-        self.time.state.time().date(self.now())
+        self.time.date()
     }
 
     /// Makes [`broker_process::wall_clock`] follow this cluster.
@@ -66,19 +70,35 @@ impl<E: Environment> RaftGroup<E> {
     /// # Errors
     /// `Unavailable` after [`PROPOSE_TIMEOUT`].
     pub async fn wait_time_known(&self) -> Result<(), ProposeError> {
-        let known = E::Runtime::timeout(PROPOSE_TIMEOUT, self.time.wait_known());
-        known.await.map_err(|_| ProposeError::Unavailable)
+        self.time.wait_known_or_time_out().await
     }
+}
 
-    /// Handles [`kind::TIME`].
-    pub(super) fn handle_time_request(&self, replier: Replier) {
-        let time = if self.time.is_known() { self.now() } else { Millis::NEVER };
-        replier.reply(&[self.time.clock.system().0.to_le_bytes(), time.0.to_le_bytes()].concat());
+/// The task that keeps this node's cluster time in step with its peers'.
+pub(super) struct ClockSync<E: Environment> {
+    time: NodeTime<E>,
+    links: E::Links,
+    status: Arc<StatusReader<E>>,
+    machine: StateMachine<E>,
+    proposals: ProposalQueue<E>,
+    health: Health,
+}
+
+impl<E: Environment> ClockSync<E> {
+    pub(super) fn new(
+        time: NodeTime<E>,
+        links: E::Links,
+        status: Arc<StatusReader<E>>,
+        machine: StateMachine<E>,
+        proposals: ProposalQueue<E>,
+        health: Health,
+    ) -> Self {
+        Self { time, links, status, machine, proposals, health }
     }
 
     /// Runs until it is dropped.
-    pub(super) async fn run_clock_sync(self) {
-        let mut level = self.feature_level();
+    pub(super) async fn run(self) {
+        let mut level = self.machine.watch_feature_level();
         while !self.time.is_known() {
             if !(self.has_current_calendar().await && self.compare_clocks().await) {
                 E::Runtime::sleep(START_PAUSE).await;
@@ -93,21 +113,22 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     async fn has_current_calendar(&self) -> bool {
-        if !self.wait_for(ROUND_PAUSE, |status| status.is_caught_up).await {
+        if !self.status.wait_for(ROUND_PAUSE, |status| status.is_caught_up).await {
             return false;
         }
         // A restarted leader's commit index may lag its log.
-        let status = self.status();
+        let status = self.status.get();
         let last = status.last_log_index.filter(|_| status.role == RaftRole::Leader);
         let Some(last) = last else { return true };
-        E::Runtime::timeout(ROUND_PAUSE, self.wait_applied(last)).await.is_ok()
+        E::Runtime::timeout(ROUND_PAUSE, self.machine.wait_applied(last)).await.is_ok()
     }
 
     /// Runs one round. Returns false if it did not set the time.
     async fn compare_clocks(&self) -> bool {
         let responses = join_all(self.links.live().into_iter().map(|node| self.query_time(node)));
         let responses: Vec<_> = responses.await.into_iter().flatten().collect();
-        let Some((monotonic, mut adjustment)) = self.decide_time(&self.status(), &responses) else {
+        let Some((monotonic, mut adjustment)) = self.decide_time(&self.status.get(), &responses)
+        else {
             return false;
         };
         // After a restart, no message may get its ID or timestamp from an outdated offset, and
@@ -123,8 +144,8 @@ impl<E: Environment> RaftGroup<E> {
         if let Some(mark) = adjustment.mark {
             self.commit_mark(mark).await;
         }
-        let skew = difference(self.time.clock.system(), self.date());
-        self.health().set_clock(skew, skew.unsigned_abs() > SKEW_MILLIS_MAX);
+        let skew = difference(self.time.clock.system(), self.time.date());
+        self.health.set_clock(skew, skew.unsigned_abs() > SKEW_MILLIS_MAX);
         true
     }
 
@@ -155,7 +176,8 @@ impl<E: Environment> RaftGroup<E> {
             Reading { system: interval(it.system), time: has_time.then(|| interval(it.time)) }
         };
         let peers: Vec<_> = responses.iter().map(reading).collect();
-        let voters = status.members.iter().filter(|it| it.is_voter && it.node != self.node_id());
+        let voters =
+            status.members.iter().filter(|it| it.is_voter && it.node != self.links.node_id());
         let round = Round {
             now: state.time().at(monotonic),
             is_known: self.time.is_known(),
@@ -180,7 +202,7 @@ impl<E: Environment> RaftGroup<E> {
 
     fn has_deadlines(&self) -> bool {
         let state = &self.time.state;
-        state.next_due().or(self.retained().next_expiry()).is_some()
+        state.next_due().or(self.machine.retained().next_expiry()).is_some()
             || state.queued_messages() > 0
             || state.feeds().totals() != (0, 0)
             || !state.streams().is_empty()
@@ -193,11 +215,15 @@ impl<E: Environment> RaftGroup<E> {
 
     async fn commit_mark(&self, mark: TimeMark) -> bool {
         let jump_millis = self.date_jump_millis(&mark);
-        let Ok(proposed) = self.propose(&Command::MarkTime(mark)).await else { return false };
+        let Ok(proposed) = self.proposals.propose(&Command::MarkTime(mark)).await else {
+            return false;
+        };
         if jump_millis != 0 {
             tracing::warn!(jump_millis, "the date has jumped: timestamps follow, deadlines do not");
         }
-        E::Runtime::timeout(PROPOSE_TIMEOUT, self.wait_applied(proposed.log_index)).await.is_ok()
+        E::Runtime::timeout(PROPOSE_TIMEOUT, self.machine.wait_applied(proposed.log_index))
+            .await
+            .is_ok()
     }
 }
 
@@ -219,6 +245,10 @@ impl<E: Environment> NodeTime<E> {
         self.state.time().at(self.clock.now())
     }
 
+    fn date(&self) -> Millis {
+        self.state.time().date(self.now())
+    }
+
     pub(super) fn is_known(&self) -> bool {
         self.known.initialized()
     }
@@ -226,6 +256,18 @@ impl<E: Environment> NodeTime<E> {
     /// Waits until the time is known.
     pub(super) async fn wait_known(&self) {
         self.known.wait().await;
+    }
+
+    /// Like [`Self::wait_known`], for at most [`PROPOSE_TIMEOUT`].
+    pub(super) async fn wait_known_or_time_out(&self) -> Result<(), ProposeError> {
+        let known = E::Runtime::timeout(PROPOSE_TIMEOUT, self.wait_known());
+        known.await.map_err(|_| ProposeError::Unavailable)
+    }
+
+    /// Handles [`kind::TIME`].
+    pub(super) fn handle_time_request(&self, replier: Replier) {
+        let time = if self.is_known() { self.now() } else { Millis::NEVER };
+        replier.reply(&[self.clock.system().0.to_le_bytes(), time.0.to_le_bytes()].concat());
     }
 
     fn adjust(&self, monotonic: Millis, adjustment: &Adjustment) {
@@ -251,7 +293,7 @@ impl<E: Environment> DateSource for NodeTime<E> {
 
     fn now(&self) -> Option<u64> {
         let is_agreed = self.is_known() && self.state.has_feature(Feature::ClusterTime);
-        is_agreed.then(|| self.state.time().date(Self::now(self)).0)
+        is_agreed.then(|| self.date().0)
     }
 
     fn date_of(&self, time: u64) -> u64 {

@@ -17,13 +17,19 @@ use tokio::sync::Notify;
 
 use super::disk_reports::{DiskReport, Staleness, VoterDisks};
 use super::encoding::{decode_form, encode_form};
+use super::leadership_transfer::{successors, transfer_to_first};
+use super::open_storage::Stores;
 use super::proposals::InstantOf;
+use super::rejoin::ReplicaGuard;
+use super::state_machine::StateMachine;
+use super::status::StatusReader;
+use super::type_config::Raft;
 use super::{GroupStatus, RaftGroup, RaftRole};
 use crate::frame::FrameKind;
 use crate::link_types::{LinkEvent, PeerHandler};
 use crate::replier::Replier;
 use crate::runtime_traits::{Environment, PeerLinks};
-use crate::storage::{DiskPath, OpenMode, ballast_bytes, set_ballast};
+use crate::storage::{DataDirectory, OpenMode, ballast_bytes, set_ballast};
 use crate::storage_health::Part;
 
 /// Minimum interval between checks, unless a disk's pressure changes.
@@ -47,7 +53,7 @@ pub(super) struct PeerDisks {
     reports: Mutex<BTreeMap<NodeId, DiskReport>>,
     pressure_changed: Notify,
     /// See [`RaftGroup::is_replica_stale`].
-    pub(super) is_own_stale: AtomicBool,
+    is_own_stale: AtomicBool,
 }
 
 impl PeerDisks {
@@ -58,6 +64,33 @@ impl PeerDisks {
 
     pub(super) fn report_for(&self, node: NodeId) -> DiskReport {
         lock(&self.reports).get(&node).copied().unwrap_or(DiskReport::UNKNOWN)
+    }
+
+    pub(super) fn is_own_stale(&self) -> bool {
+        self.is_own_stale.load(Relaxed)
+    }
+
+    /// Updates [`Self::is_own_stale`]. Unlike [`DiskMonitor`], it never waits for the disk.
+    pub(super) async fn watch_staleness<E: Environment>(
+        self: Arc<Self>,
+        status: Arc<StatusReader<E>>,
+        stores: Arc<Stores<E>>,
+    ) {
+        let (mut pressure, mut staleness) = (stores.writer.watch_disk_low(), Staleness::default());
+        while self.is_own_stale() || pressure.wait_for(|is_low| *is_low).await.is_ok() {
+            let status = status.get();
+            let peers = status.members.iter().map(|it| self.report_for(it.node).applied);
+            let is_stale = staleness.check(
+                status.last_applied_index.unwrap_or(0),
+                peers.max().unwrap_or(0),
+                stores.writer.is_stalled(),
+                stores.writer.free_bytes().is_some_and(|free| free < stores.log_segment_bytes()),
+            );
+            if self.is_own_stale.swap(is_stale, Relaxed) != is_stale {
+                self.pressure_changed.notify_one();
+            }
+            E::Runtime::sleep(BUSY_PAUSE).await;
+        }
     }
 }
 
@@ -79,9 +112,17 @@ impl PeerHandler for PeerDisks {
 
 /// The task that acts on this node's and its peers' disk space.
 pub(super) struct DiskMonitor<E: Environment> {
-    raft: RaftGroup<E>,
-    root: DiskPath,
+    raft: Raft<E>,
+    links: E::Links,
+    status: Arc<StatusReader<E>>,
+    stores: Arc<Stores<E>>,
+    guard: ReplicaGuard<E>,
     peers: Arc<PeerDisks>,
+    state: MonitorState<E>,
+}
+
+#[derive(Default)]
+struct MonitorState<E: Environment> {
     is_rejecting: bool,
     has_ballast: Option<bool>,
     sent: Option<(DiskReport, InstantOf<E>)>,
@@ -92,23 +133,30 @@ pub(super) struct DiskMonitor<E: Environment> {
 }
 
 impl<E: Environment> DiskMonitor<E> {
-    pub(super) fn new(raft: RaftGroup<E>, root: DiskPath, peers: Arc<PeerDisks>) -> Self {
-        raft.links.serve(FrameKind::DISK..=FrameKind::DISK, Arc::<PeerDisks>::clone(&peers));
-        let (is_rejecting, has_ballast, sent, offered_at, settled_at, stuck) = Default::default();
-        Self { raft, root, peers, is_rejecting, has_ballast, sent, offered_at, settled_at, stuck }
+    pub(super) fn new(
+        raft: Raft<E>,
+        links: E::Links,
+        status: Arc<StatusReader<E>>,
+        stores: Arc<Stores<E>>,
+        guard: ReplicaGuard<E>,
+        peers: Arc<PeerDisks>,
+    ) -> Self {
+        links.serve(FrameKind::DISK..=FrameKind::DISK, Arc::<PeerDisks>::clone(&peers));
+        Self { raft, links, status, stores, guard, peers, state: MonitorState::default() }
     }
 
     pub(super) async fn run(mut self) {
-        let (mut pressure, mut metrics) = (self.raft.watch_disk_low(), self.raft.raft.metrics());
+        let (mut pressure, mut metrics) =
+            (self.stores.writer.watch_disk_low(), self.raft.metrics());
         loop {
-            let (is_low, status) = (*pressure.borrow_and_update(), self.raft.status());
+            let (is_low, status) = (*pressure.borrow_and_update(), self.status.get());
             let own = self.report(is_low, &status);
             let disks = self.voter_disks(own, &status);
             self.limit_new_data(own.headroom, disks.quorum_headroom(), status.members.len());
             if is_low {
                 self.relieve_pressure(&status, &disks).await;
             } else if status.last_applied_index.is_some() {
-                self.stuck = None;
+                self.state.stuck = None;
                 self.hold_ballast(true).await;
             }
             let activity = async {
@@ -125,29 +173,24 @@ impl<E: Environment> DiskMonitor<E> {
         }
     }
 
-    fn log_segment_bytes(&self) -> u64 {
-        self.root.file_system().sizes().log_segment_bytes
-    }
-
     /// Builds this node's report, and sends it to the peers if it has changed or is due.
     fn report(&mut self, is_low: bool, status: &GroupStatus) -> DiskReport {
-        let RaftGroup { writer, machine, log, links, .. } = &self.raft;
-        let reserve = writer.reserved_bytes() + 2 * self.log_segment_bytes();
+        let Stores { writer, machine, log, .. } = &*self.stores;
+        let reserve = writer.reserved_bytes() + 2 * self.stores.log_segment_bytes();
         let free = writer.free_bytes().unwrap_or(u64::MAX);
-        let stored =
-            machine.growth().snapshot_bytes + machine.segments.stats().disk_bytes.load(Relaxed);
+        let stored = machine.growth().snapshot_bytes + self.stores.segment_bytes();
         let report = DiskReport {
             headroom: (!is_low).then_some(free.saturating_sub(reserve)),
             applied: status.last_applied_index.unwrap_or(0),
-            is_stale: self.raft.is_replica_stale(),
-            replica_bytes: stored + log.bytes() + self.log_segment_bytes() + reserve,
+            is_stale: self.peers.is_own_stale(),
+            replica_bytes: stored + log.bytes() + self.stores.log_segment_bytes() + reserve,
         };
-        if self.sent.is_none_or(|(sent, at)| sent != report || at.elapsed() >= REPORT_PAUSE)
+        if self.state.sent.is_none_or(|(sent, at)| sent != report || at.elapsed() >= REPORT_PAUSE)
             && let Ok(body) = encode_form(&report)
         {
-            self.sent = Some((report, InstantOf::<E>::now()));
-            for peer in links.live() {
-                let _ = links.send(peer, FrameKind::DISK, &body);
+            self.state.sent = Some((report, InstantOf::<E>::now()));
+            for peer in self.links.live() {
+                let _ = self.links.send(peer, FrameKind::DISK, &body);
             }
         }
         report
@@ -155,47 +198,48 @@ impl<E: Environment> DiskMonitor<E> {
 
     fn voter_disks(&self, own: DiskReport, status: &GroupStatus) -> VoterDisks {
         let voters = status.members.iter().filter(|member| member.is_voter);
-        let reports = voters.clone().filter_map(|voter| match voter.node == self.raft.node_id() {
+        let reports = voters.clone().filter_map(|voter| match voter.node == self.links.node_id() {
             true => Some(own),
-            false => self.raft.links.is_live(voter.node).then(|| self.peers.report_for(voter.node)),
+            false => self.links.is_live(voter.node).then(|| self.peers.report_for(voter.node)),
         });
         VoterDisks { voters: voters.count(), reports: reports.collect() }
     }
 
     /// Limits the new data that this node proposes.
     fn limit_new_data(&mut self, own: Option<u64>, quorum: Option<u64>, brokers: usize) {
-        let (state, headroom) = (self.raft.state(), own.min(quorum));
-        let burst = headroom.unwrap_or(0).saturating_add(self.log_segment_bytes());
+        let (state, headroom) = (self.stores.machine.state(), own.min(quorum));
+        let burst = headroom.unwrap_or(0).saturating_add(self.stores.log_segment_bytes());
         state.set_burst_bytes_max(burst / BURST_SHARE);
         // Rejecting clients would not protect a minority's disks, which store the others' data too.
-        state.measure_allowance(quorum, brokers, self.raft.retained().totals().bytes);
-        if self.settled_at.is_none_or(|at| at.elapsed() >= REPORT_PAUSE) {
-            self.settled_at = Some(InstantOf::<E>::now());
+        state.measure_allowance(quorum, brokers, self.stores.machine.retained().totals().bytes);
+        if self.state.settled_at.is_none_or(|at| at.elapsed() >= REPORT_PAUSE) {
+            self.state.settled_at = Some(InstantOf::<E>::now());
             state.allowance().refund_unused();
         }
-        if std::mem::replace(&mut self.is_rejecting, headroom.is_none()) != headroom.is_none() {
+        if std::mem::replace(&mut self.state.is_rejecting, headroom.is_none()) != headroom.is_none()
+        {
             state.set_disk_low(headroom.is_none());
         }
     }
 
     async fn hold_ballast(&mut self, is_held: bool) {
-        if self.has_ballast.replace(is_held) != Some(is_held) {
-            let root = self.root.clone();
-            let set = move || {
-                set_ballast(&root, is_held);
+        if self.state.has_ballast.replace(is_held) != Some(is_held) {
+            let set = move |directory: &DataDirectory| {
+                set_ballast(directory.root(), is_held);
                 Ok(())
             };
-            let _ = E::blocking(set).await;
+            let _ = self.stores.on_disk(set).await;
         }
     }
 
     /// Acts on this node's own disk pressure.
     async fn relieve_pressure(&mut self, status: &GroupStatus, disks: &VoterDisks) {
-        let stats = Arc::clone(self.raft.messages().stats());
+        let Stores { writer, machine, directory, .. } = &*self.stores;
+        let stats = Arc::clone(machine.segments.stats());
         // A snapshot first writes the cached messages, which must not use up the ballast in vain.
-        if self.raft.machine.growth().is_snapshot_being_made
-            && self.raft.writer.free_bytes().is_some_and(|free| free < self.log_segment_bytes())
-            && stats.cached_bytes.load(Relaxed) < ballast_bytes(&self.root)
+        if machine.growth().is_snapshot_being_made
+            && writer.free_bytes().is_some_and(|free| free < self.stores.log_segment_bytes())
+            && stats.cached_bytes.load(Relaxed) < ballast_bytes(directory.root())
         {
             self.hold_ballast(false).await;
         }
@@ -207,26 +251,25 @@ impl<E: Environment> DiskMonitor<E> {
         let applied = status.last_applied_index.unwrap_or(0);
         let needed = disks.replacement_bytes(applied, status.last_log_index.unwrap_or(0));
         let position = [applied, stats.disk_bytes.load(Relaxed)];
-        self.stuck.take_if(|(at, _)| *at != position || needed.is_none());
-        let (_, since) = *self.stuck.get_or_insert((position, InstantOf::<E>::now()));
-        let root = self.root.clone();
+        self.state.stuck.take_if(|(at, _)| *at != position || needed.is_none());
+        let (_, since) = *self.state.stuck.get_or_insert((position, InstantOf::<E>::now()));
         if let Some(needed) = needed.filter(|_| since.elapsed() >= STUCK_MAX)
-            && E::blocking(move || capacity(&root)).await.is_ok_and(|bytes| bytes >= needed)
+            && self.stores.on_disk(capacity).await.is_ok_and(|bytes| bytes >= needed)
         {
             self.hold_ballast(false).await;
-            self.raft.rebuild(Part::Log, "the disk was too full to catch up with the leader");
+            self.guard.rebuild(Part::Log, "the disk was too full to catch up with the leader");
         }
     }
 
     /// Transfers leadership to a voter with free space, so that this node cannot stall the cluster.
     async fn transfer_leadership(&mut self, status: &GroupStatus) {
-        let mut to = self.raft.successors(status);
+        let mut to = successors(&self.links, status);
         to.retain(|node| self.peers.report_for(*node).headroom.is_some());
-        if to.is_empty() || self.offered_at.is_some_and(|at| at.elapsed() < HAND_OVER_PAUSE) {
+        if to.is_empty() || self.state.offered_at.is_some_and(|at| at.elapsed() < HAND_OVER_PAUSE) {
             return;
         }
-        self.offered_at = Some(InstantOf::<E>::now());
-        match self.raft.transfer_to_first(&to).await {
+        self.state.offered_at = Some(InstantOf::<E>::now());
+        match transfer_to_first(&self.raft, &self.links, &self.status, &to).await {
             Ok(to) => {
                 tracing::warn!(node_id = %to, "the disk is nearly full: transferring leadership")
             }
@@ -236,62 +279,42 @@ impl<E: Environment> DiskMonitor<E> {
 }
 
 /// The free space that the disk would have without the replica.
-fn capacity(root: &DiskPath) -> io::Result<u64> {
-    let mut bytes = root.free_bytes()?;
-    for directory in ["log", "snapshots", "segments"] {
-        for file in root.join(directory).list()? {
+fn capacity(directory: &DataDirectory) -> io::Result<u64> {
+    let mut bytes = directory.root().free_bytes()?;
+    for name in ["log", "snapshots", "segments"] {
+        for file in directory.root().join(name).list()? {
             bytes += file.open(OpenMode::Read)?.size()?;
         }
     }
     Ok(bytes)
 }
 
+/// Tracks the size of the records, which each snapshot contains.
+pub(super) async fn measure_records<E: Environment>(machine: StateMachine<E>) {
+    let (mut applied, mut measured) = (machine.watch_policy(), Arc::<Policy>::default());
+    loop {
+        let after = Arc::clone(&applied.borrow_and_update().policy);
+        let before = std::mem::replace(&mut measured, Arc::clone(&after));
+        let growth = E::blocking(move || Ok(crate::records::size_change(&before, &after))).await;
+        machine.state().allowance().add_record_bytes(growth.unwrap_or(0));
+        if applied.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
 impl<E: Environment> RaftGroup<E> {
     /// Whether a full disk keeps this node from applying entries that its peers have applied. It then
     /// acts as if partitioned: it is fenced, proposes nothing, and the leader publishes its wills.
     pub(crate) fn is_replica_stale(&self) -> bool {
-        self.peer_disks.is_own_stale.load(Relaxed)
-    }
-
-    /// Updates [`Self::is_replica_stale`]. Unlike [`DiskMonitor`], it never waits for the disk.
-    pub(super) async fn watch_staleness(self, log_segment_bytes: u64) {
-        let (mut pressure, mut staleness) = (self.watch_disk_low(), Staleness::default());
-        while self.is_replica_stale() || pressure.wait_for(|is_low| *is_low).await.is_ok() {
-            let status = self.status();
-            let peers = status.members.iter().map(|it| self.peer_disks.report_for(it.node).applied);
-            let is_stale = staleness.check(
-                status.last_applied_index.unwrap_or(0),
-                peers.max().unwrap_or(0),
-                self.writer.is_stalled(),
-                self.writer.free_bytes().is_some_and(|free| free < log_segment_bytes),
-            );
-            if self.peer_disks.is_own_stale.swap(is_stale, Relaxed) != is_stale {
-                self.peer_disks.pressure_changed.notify_one();
-            }
-            E::Runtime::sleep(BUSY_PAUSE).await;
-        }
-    }
-
-    /// Tracks the size of the records, which each snapshot contains.
-    pub(super) async fn measure_records(self) {
-        let (mut applied, mut measured) = (self.policy(), Arc::<Policy>::default());
-        loop {
-            let after = Arc::clone(&applied.borrow_and_update().policy);
-            let before = std::mem::replace(&mut measured, Arc::clone(&after));
-            let growth =
-                E::blocking(move || Ok(crate::records::size_change(&before, &after))).await;
-            self.state().allowance().add_record_bytes(growth.unwrap_or(0));
-            if applied.changed().await.is_err() {
-                return;
-            }
-        }
+        self.peer_disks.is_own_stale()
     }
 
     /// This node's repairs, clock offset and disk pressure.
     #[must_use]
     pub fn health_report(&self) -> broker_admin_api::BrokerHealth {
-        let mut report = self.health.report();
-        report.disk_pressure = *self.watch_disk_low().borrow();
+        let mut report = self.health().report();
+        report.disk_pressure = self.stores.is_disk_low();
         report.rejects_data = self.state().is_disk_low();
         report
     }

@@ -18,8 +18,8 @@ use openraft::storage::RaftStateMachine;
 use openraft::{AsyncRuntime, EntryPayload, RaftLogReader};
 use serde::{Deserialize, Serialize};
 
-use super::RaftGroup;
 use super::encoding::{decode_form, encode_form};
+use super::open_storage::Stores;
 use super::rpc_client::kind;
 use crate::runtime_traits::{Environment, PeerLinks};
 
@@ -103,12 +103,13 @@ fn is_damaged(message: &DamagedMessage) -> bool {
 /// Repairs the messages of one block, and returns those that are corrupt on every peer. Peers that
 /// time out are added to `silent` and skipped.
 pub(super) async fn repair_from_peers<E: Environment>(
-    meta: &RaftGroup<E>,
+    links: &E::Links,
+    state: &ReplicatedState,
     damaged: &[DamagedMessage],
     peers: &[NodeId],
     silent: &mut Vec<NodeId>,
 ) -> Vec<DamagedMessage> {
-    let (state, mut nowhere) = (meta.state(), Vec::new());
+    let mut nowhere = Vec::new();
     let batches: Vec<_> = damaged.chunk_by(can_share_request).collect();
     for batch in batches {
         let mut corrupt = vec![0; batch.len()];
@@ -116,8 +117,7 @@ pub(super) async fn repair_from_peers<E: Environment>(
             if silent.contains(&peer) || !batch.iter().any(is_damaged) {
                 continue;
             }
-            let copies =
-                E::Runtime::timeout(FETCH_TIMEOUT, fetch_copies(&meta.links, peer, batch)).await;
+            let copies = E::Runtime::timeout(FETCH_TIMEOUT, fetch_copies(links, peer, batch)).await;
             silent.extend(copies.is_err().then_some(peer));
             let copies = copies.ok().flatten().unwrap_or_default();
             for ((one, count), copy) in batch.iter().zip(&mut corrupt).zip(copies) {
@@ -140,15 +140,15 @@ pub(super) type Replayed = Option<Arc<ReplicatedState>>;
 /// Repairs messages that are newer than the snapshot, and returns those that the log does not
 /// contain. `replayed` is reused between calls.
 pub(super) async fn repair_from_log<E: Environment>(
-    meta: &RaftGroup<E>,
+    stores: &Stores<E>,
     sessions_at_once: u64,
     replayed: &mut Option<Replayed>,
     mut damaged: Vec<DamagedMessage>,
 ) -> io::Result<Vec<DamagedMessage>> {
     if replayed.is_none() {
-        *replayed = Some(replay(meta, sessions_at_once).await.ok());
+        *replayed = Some(replay(stores, sessions_at_once).await.ok());
     }
-    let (Some(Some(replayed)), state) = (replayed.clone(), meta.state()) else {
+    let (Some(Some(replayed)), state) = (replayed.clone(), stores.machine.state()) else {
         return Ok(damaged);
     };
     E::blocking(move || {
@@ -164,14 +164,14 @@ pub(super) async fn repair_from_log<E: Environment>(
 
 /// Builds a second state from the snapshot and the applied log entries, as a restart would.
 async fn replay<E: Environment>(
-    meta: &RaftGroup<E>,
+    stores: &Stores<E>,
     sessions_at_once: u64,
 ) -> io::Result<Arc<ReplicatedState>> {
     // A new snapshot would allow the entries to be purged.
-    let _file = meta.machine.file.lock().await;
-    let (mut machine, mut log, mut seed) = (meta.machine.clone(), meta.log.clone(), [0; 8]);
+    let _file = stores.machine.file.lock().await;
+    let (mut machine, mut log, mut seed) = (stores.machine.clone(), stores.log.clone(), [0; 8]);
     E::fill_random(&mut seed)?;
-    let messages = Arc::new(meta.messages.clone());
+    let messages = Arc::new(stores.messages.clone());
     let mut state =
         ClusterState::with_batch_size(u64::from_le_bytes(seed), messages, sessions_at_once);
     let (mut next, end) = (0, machine.applied_index().map_or(0, |applied| applied + 1));

@@ -3,6 +3,7 @@
 //! The state in memory is intact, so a new snapshot replaces any damaged log or snapshot file.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::cluster_state::Scope;
@@ -10,9 +11,11 @@ use broker_records::Owner;
 use openraft::{AsyncRuntime, EntryPayload};
 
 use super::log_repair::record;
-use super::open_storage::{index_after, intact_snapshot};
+use super::open_storage::{Stores, index_after, intact_snapshot};
+use super::rejoin::ReplicaGuard;
 use super::state_machine::StateMachine;
-use super::type_config::{Entry, SnapshotMeta};
+use super::status::StatusReader;
+use super::type_config::{Entry, Raft, SnapshotMeta};
 use super::{RaftGroup, RaftPhase};
 use crate::node_identity::Identity;
 use crate::runtime_traits::{Environment, spawn};
@@ -50,15 +53,35 @@ impl<E: Environment> RaftGroup<E> {
                 E::Runtime::sleep(PAUSE / 10).await;
             }
         };
-        if self.directory.checkpoint.get(|it| it.is_only_voter) {
+        if self.stores.directory.checkpoint.get(|it| it.is_only_voter) {
             let _ = E::Runtime::timeout(ERASURE_WAIT, covered).await;
         }
     }
 
     /// Verifies and repairs the log, the snapshot and the small files once, at an average rate.
     pub async fn scrub_files(&self, bytes_per_second: u64) {
+        let scrubber =
+            FileScrubber::new(self.raft.clone(), self.stores.clone(), self.guard.clone());
+        scrubber.scrub(bytes_per_second).await;
+    }
+}
+
+/// Verifies and repairs the log, the snapshot and the small files.
+pub(super) struct FileScrubber<E: Environment> {
+    raft: Raft<E>,
+    stores: Arc<Stores<E>>,
+    guard: ReplicaGuard<E>,
+}
+
+impl<E: Environment> FileScrubber<E> {
+    pub(super) const fn new(raft: Raft<E>, stores: Arc<Stores<E>>, guard: ReplicaGuard<E>) -> Self {
+        Self { raft, stores, guard }
+    }
+
+    /// Makes one pass, at an average rate.
+    pub(super) async fn scrub(&self, bytes_per_second: u64) {
         let time_for = |bytes: u64| Duration::from_millis(bytes * 1000 / bytes_per_second.max(1));
-        let small = self.on_disk(|directory| {
+        let small = self.stores.on_disk(|directory| {
             if !directory.checkpoint.verify()? {
                 directory.report_repair(Part::Identity, Checkpoint::FILE_NAME, "rewritten");
             }
@@ -67,18 +90,18 @@ impl<E: Environment> RaftGroup<E> {
         });
         let small = small.await;
         let snapshot = self.scrub_snapshot().await;
-        E::Runtime::sleep(time_for(self.machine.growth().snapshot_bytes)).await;
-        let file_bytes = self.directory.root().file_system().sizes().log_segment_bytes;
+        E::Runtime::sleep(time_for(self.stores.machine.growth().snapshot_bytes)).await;
+        let file_bytes = self.stores.log_segment_bytes();
         if let Err(error) = small.and(snapshot).and(self.scrub_log(time_for(file_bytes)).await) {
             tracing::warn!(%error, "cannot scrub the data directory");
         }
     }
 
     async fn scrub_snapshot(&self) -> io::Result<()> {
-        let _file = self.machine.file.lock().await;
-        let Some(copies) = self.machine.copies.clone() else { return Ok(()) };
-        let expected = self.machine.newest_snapshot();
-        let is_intact = self.on_disk(move |directory| {
+        let _file = self.stores.machine.file.lock().await;
+        let Some(copies) = self.stores.machine.copies.clone() else { return Ok(()) };
+        let expected = self.stores.machine.newest_snapshot();
+        let is_intact = self.stores.on_disk(move |directory| {
             let is_intact = intact_snapshot(&directory.snapshots_path())? == expected;
             if is_intact && copies.are_maintained() && intact_snapshot(&copies.path())? != expected
             {
@@ -94,21 +117,22 @@ impl<E: Environment> RaftGroup<E> {
             Ok(is_intact && copies.are_entries_intact())
         });
         if !is_intact.await? {
-            self.machine.replace_damaged_snapshot();
+            self.stores.machine.replace_damaged_snapshot();
         }
         Ok(())
     }
 
     async fn scrub_log(&self, pause: Duration) -> io::Result<()> {
-        let (end, mut batch) = (self.directory.checkpoint.get(|it| it.log_end), 0);
-        for sequence in self.writer.first_segment()..=end.0 {
-            let read = self.on_disk(move |it| verify_segment(&it.log_path(), sequence, end, batch));
+        let (end, mut batch) = (self.stores.directory.checkpoint.get(|it| it.log_end), 0);
+        for sequence in self.stores.writer.first_segment()..=end.0 {
+            let read =
+                self.stores.on_disk(move |it| verify_segment(&it.log_path(), sequence, end, batch));
             match read.await {
                 Ok(last) => batch = last,
-                Err(_) if sequence < self.writer.first_segment() => batch = 0,
+                Err(_) if sequence < self.stores.writer.first_segment() => batch = 0,
                 Err(error) if is_unreadable(&error) => {
                     let name = format!("{sequence:016x}.log");
-                    self.health.report_damage(Part::Log, &name, &error.to_string());
+                    self.stores.health.report_damage(Part::Log, &name, &error.to_string());
                     self.purge_segment(sequence).await?;
                     batch = 0;
                 }
@@ -116,60 +140,63 @@ impl<E: Environment> RaftGroup<E> {
             }
             E::Runtime::sleep(pause).await;
         }
-        if !self.is_abstaining() {
-            self.health.report_all_repaired(Part::Log);
+        if !self.guard.is_abstaining() {
+            self.stores.health.report_all_repaired(Part::Log);
         }
         Ok(())
     }
 
     async fn purge_segment(&self, sequence: u64) -> io::Result<()> {
-        self.writer.rotate();
-        self.log.wait_synced().await?;
-        let last = self.log.last_id();
+        let Stores { writer, log, machine, .. } = &*self.stores;
+        writer.rotate();
+        log.wait_synced().await?;
+        let last = log.last_id();
         for _ in 0..REPAIR_CHECKS {
-            if self.writer.first_segment() > sequence {
+            if writer.first_segment() > sequence {
                 return Ok(());
             }
-            match self.machine.newest_snapshot().filter(|it| Some(*it) >= last) {
+            match machine.newest_snapshot().filter(|it| Some(*it) >= last) {
                 Some(it) => {
                     self.raft.trigger().purge_log(it.index).await.map_err(io::Error::other)?
                 }
-                None if self.machine.growth().entries > 0 => self.messages().request_snapshot(),
+                None if machine.growth().entries > 0 => machine.segments.request_snapshot(),
                 None => {}
             }
             E::Runtime::sleep(PAUSE).await;
         }
         Err(io::Error::other("a damaged log segment has entries that are not in a snapshot yet"))
     }
+}
 
-    /// Deletes the quarantine when it may hold erased personal data, or its space is needed. Without
-    /// a quorum it stays, as it may hold the last copy of some entries.
-    pub(super) async fn expire_quarantine(self, mut is_known: bool) {
-        let mut checked = None;
-        loop {
-            E::Runtime::sleep(if is_known { PAUSE } else { IDLE_PAUSE }).await;
-            let status = self.status();
-            if !status.has_leader_contact {
-                continue;
-            }
-            // An erasure that arrives in a snapshot is visible only in the audit trail.
-            let snapshot = self.machine.newest_snapshot();
-            let is_erased = self.messages().erasure_count() > 0
-                || checked != snapshot && self.machine.trail.borrow().may_have_erased();
-            let is_disk_low = *self.writer.watch_disk_low().borrow();
-            if is_disk_low || is_erased && status.phase == RaftPhase::Serving {
-                let reason =
-                    if is_erased { "personal data was erased" } else { "disk space is low" };
-                let erased_at = match self.messages().erasure_count() {
-                    _ if status.phase != RaftPhase::Serving => 0,
-                    0 => self.machine.trail.borrow().last_erasure().unwrap_or(0),
-                    _ => u64::MAX,
-                };
-                is_known =
-                    self.on_disk(move |it| it.clear_quarantine(reason, erased_at)).await.is_err();
-            } else if !is_erased {
-                checked = snapshot;
-            }
+/// Deletes the quarantine when it may hold erased personal data, or its space is needed. Without
+/// a quorum it stays, as it may hold the last copy of some entries.
+pub(super) async fn expire_quarantine<E: Environment>(
+    status: Arc<StatusReader<E>>,
+    stores: Arc<Stores<E>>,
+    mut is_known: bool,
+) {
+    let (machine, mut checked) = (&stores.machine, None);
+    loop {
+        E::Runtime::sleep(if is_known { PAUSE } else { IDLE_PAUSE }).await;
+        let status = status.get();
+        if !status.has_leader_contact {
+            continue;
+        }
+        // An erasure that arrives in a snapshot is visible only in the audit trail.
+        let snapshot = machine.newest_snapshot();
+        let is_erased = machine.segments.erasure_count() > 0
+            || checked != snapshot && machine.trail.borrow().may_have_erased();
+        if stores.is_disk_low() || is_erased && status.phase == RaftPhase::Serving {
+            let reason = if is_erased { "personal data was erased" } else { "disk space is low" };
+            let erased_at = match machine.segments.erasure_count() {
+                _ if status.phase != RaftPhase::Serving => 0,
+                0 => machine.trail.borrow().last_erasure().unwrap_or(0),
+                _ => u64::MAX,
+            };
+            is_known =
+                stores.on_disk(move |it| it.clear_quarantine(reason, erased_at)).await.is_err();
+        } else if !is_erased {
+            checked = snapshot;
         }
     }
 }

@@ -9,7 +9,8 @@ use openraft::raft::TransferLeaderRequest;
 
 use super::encoding::encode;
 use super::rpc_client::kind;
-use super::type_config::{TypeConfig, Vote};
+use super::status::StatusReader;
+use super::type_config::{Raft, TypeConfig, Vote};
 use super::{GroupStatus, MembershipError, RaftGroup};
 use crate::runtime_traits::{Environment, PeerLinks};
 
@@ -22,9 +23,9 @@ impl<E: Environment> RaftGroup<E> {
     /// # Errors
     /// `NotLeader`, `NotMember` without such a voter, `NotLinked`, `CannotLead`, `Stopped`.
     pub async fn transfer_leader(&self, to: Option<NodeId>) -> Result<NodeId, MembershipError> {
-        let (status, this) = (self.ensure_leader(None)?, self.node_id());
+        let (status, this) = (self.status().ensure_leader(None)?, self.node_id());
         let candidates = match to {
-            None => self.successors(&status),
+            None => successors(&self.links, &status),
             Some(node) if !status.member(node).is_some_and(|member| member.is_voter) => {
                 return Err(MembershipError::NotMember { node, role: "a voter" });
             }
@@ -34,42 +35,44 @@ impl<E: Environment> RaftGroup<E> {
             }
             Some(node) => vec![node],
         };
-        self.transfer_to_first(&candidates).await
+        transfer_to_first(&self.raft, &self.links, &self.status, &candidates).await
     }
+}
 
-    /// The other connected voters, longest log first.
-    pub(super) fn successors(&self, status: &GroupStatus) -> Vec<NodeId> {
-        let others = status.members.iter().filter(|it| it.is_voter && it.node != self.node_id());
-        let mut linked = Vec::from_iter(others.filter(|it| self.links.is_live(it.node)));
-        linked.sort_by_key(|it| Reverse((it.matched_index, it.node)));
-        linked.iter().map(|it| it.node).collect()
-    }
+/// The other connected voters, longest log first.
+pub(super) fn successors(links: &impl PeerLinks, status: &GroupStatus) -> Vec<NodeId> {
+    let others = status.members.iter().filter(|it| it.is_voter && it.node != links.node_id());
+    let mut linked = Vec::from_iter(others.filter(|it| links.is_live(it.node)));
+    linked.sort_by_key(|it| Reverse((it.matched_index, it.node)));
+    linked.iter().map(|it| it.node).collect()
+}
 
-    /// Transfers leadership to the first of `candidates` that would campaign.
-    pub(super) async fn transfer_to_first(
-        &self,
-        candidates: &[NodeId],
-    ) -> Result<NodeId, MembershipError> {
-        let role = "one of several reachable voters";
-        let mut error = MembershipError::NotMember { node: self.node_id(), role };
-        for &node in candidates {
-            if self.can_lead(node).await {
-                self.ensure_leader(None)?;
-                let triggered = self.raft.trigger().transfer_leader(node.0).await;
-                triggered.map_err(|it| MembershipError::Stopped { reason: it.to_string() })?;
-                return Ok(node);
-            }
-            error = MembershipError::CannotLead { node };
+/// Transfers leadership to the first of `candidates` that would campaign.
+pub(super) async fn transfer_to_first<E: Environment>(
+    raft: &Raft<E>,
+    links: &E::Links,
+    status: &StatusReader<E>,
+    candidates: &[NodeId],
+) -> Result<NodeId, MembershipError> {
+    let role = "one of several reachable voters";
+    let mut error = MembershipError::NotMember { node: links.node_id(), role };
+    for &node in candidates {
+        if can_lead::<E>(links, node).await {
+            status.get().ensure_leader(None)?;
+            let triggered = raft.trigger().transfer_leader(node.0).await;
+            triggered.map_err(|it| MembershipError::Stopped { reason: it.to_string() })?;
+            return Ok(node);
         }
-        Err(error)
+        error = MembershipError::CannotLead { node };
     }
+    Err(error)
+}
 
-    /// A transfer from term 0 changes nothing, but a node that abstains rejects it.
-    async fn can_lead(&self, node: NodeId) -> bool {
-        let this = self.node_id().0;
-        let probe = TransferLeaderRequest::<TypeConfig<E>>::new(Vote::new(0, this), this, None);
-        let body = encode(&probe).unwrap_or_default();
-        let response = self.links.request(node, kind::TRANSFER, &body);
-        matches!(E::Runtime::timeout(PROBE_TIMEOUT, response).await, Ok(Ok(_)))
-    }
+/// A transfer from term 0 changes nothing, but a node that abstains rejects it.
+async fn can_lead<E: Environment>(links: &E::Links, node: NodeId) -> bool {
+    let this = links.node_id().0;
+    let probe = TransferLeaderRequest::<TypeConfig<E>>::new(Vote::new(0, this), this, None);
+    let body = encode(&probe).unwrap_or_default();
+    let response = links.request(node, kind::TRANSFER, &body);
+    matches!(E::Runtime::timeout(PROBE_TIMEOUT, response).await, Ok(Ok(_)))
 }

@@ -123,8 +123,8 @@ impl<E: Environment> RaftGroup<E> {
     /// # Errors
     /// `AlreadyInitialised` when the node has ever voted or written a log entry.
     pub async fn bootstrap(&self) -> Result<GroupStatus, MembershipError> {
-        let _alone = self.membership_lock.lock().await;
-        if !self.log.is_pristine() {
+        let _alone = self.level.membership_lock.lock().await;
+        if !self.stores.log.is_pristine() {
             return Err(MembershipError::AlreadyInitialised);
         }
         let node = MemberNode { name: self.links.name().to_owned() };
@@ -148,8 +148,8 @@ impl<E: Environment> RaftGroup<E> {
         name: &str,
         expected: Option<u64>,
     ) -> Result<GroupStatus, MembershipError> {
-        let _step = self.membership_lock.lock().await;
-        let status = self.ensure_leader(expected)?;
+        let _step = self.level.membership_lock.lock().await;
+        let status = self.status().ensure_leader(expected)?;
         if status.member(node).is_some() {
             return Ok(status);
         }
@@ -178,8 +178,8 @@ impl<E: Environment> RaftGroup<E> {
         node: NodeId,
         expected: Option<u64>,
     ) -> Result<GroupStatus, MembershipError> {
-        let _step = self.membership_lock.lock().await;
-        let status = self.ensure_leader(expected)?;
+        let _step = self.level.membership_lock.lock().await;
+        let status = self.status().ensure_leader(expected)?;
         let member = member_of(&status, node)?;
         if member.is_voter {
             return Ok(status);
@@ -217,8 +217,8 @@ impl<E: Environment> RaftGroup<E> {
         node: NodeId,
         expected: Option<u64>,
     ) -> Result<GroupStatus, MembershipError> {
-        let _step = self.membership_lock.lock().await;
-        let status = self.ensure_leader(expected)?;
+        let _step = self.level.membership_lock.lock().await;
+        let status = self.status().ensure_leader(expected)?;
         match status.member(node) {
             None => Ok(status),
             // The node is removed on commit, not retained as a learner.
@@ -240,8 +240,8 @@ impl<E: Environment> RaftGroup<E> {
         node: NodeId,
         expected: Option<u64>,
     ) -> Result<GroupStatus, MembershipError> {
-        let _step = self.membership_lock.lock().await;
-        let status = self.ensure_leader(expected)?;
+        let _step = self.level.membership_lock.lock().await;
+        let status = self.status().ensure_leader(expected)?;
         match member_of(&status, node)?.is_voter {
             true => self.demote_voter(&status, node, true).await,
             false => Ok(status),
@@ -273,28 +273,6 @@ impl<E: Environment> RaftGroup<E> {
         linked * 2 > voters().count()
     }
 
-    pub(super) fn ensure_leader(
-        &self,
-        expected: Option<u64>,
-    ) -> Result<GroupStatus, MembershipError> {
-        let status = self.status();
-        if let Some(reason) = status.failure {
-            return Err(MembershipError::Stopped { reason });
-        }
-        if status.role != RaftRole::Leader {
-            let leader = status.leader.and_then(|leader| status.member(leader).cloned());
-            return Err(MembershipError::NotLeader { leader });
-        }
-        let current = status.membership_log_index.unwrap_or(0);
-        match expected {
-            Some(expected) if expected != current => {
-                Err(MembershipError::Changed { expected, current })
-            }
-            _ if !status.is_membership_settled => Err(MembershipError::Unsettled),
-            _ => Ok(status),
-        }
-    }
-
     /// Applies a change only if the membership is still the one that was checked.
     async fn change_membership(
         &self,
@@ -315,37 +293,59 @@ impl<E: Environment> RaftGroup<E> {
         let changed = self.raft.change_membership_if(change, is_retained, [unchanged]);
         match E::Runtime::timeout(super::proposals::PROPOSE_TIMEOUT, changed).await {
             Ok(Ok(_)) => Ok(self.status()),
-            Ok(Err(error)) => Err(self.to_membership_error(error)),
+            Ok(Err(error)) => Err(to_membership_error(error, &self.status(), self.node_id())),
             Err(_) => Err(MembershipError::TimedOut),
         }
     }
+}
 
-    fn to_membership_error(&self, error: WriteError<E>) -> MembershipError {
-        let status = self.status();
-        match error {
-            RaftError::APIError(
-                ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_),
-            ) => {
-                let leader = status.leader.and_then(|leader| status.member(leader).cloned());
-                MembershipError::NotLeader { leader }
+impl GroupStatus {
+    /// Checks that this node leads, with a settled membership at the `expected` log index.
+    pub(super) fn ensure_leader(self, expected: Option<u64>) -> Result<Self, MembershipError> {
+        if let Some(reason) = self.failure {
+            return Err(MembershipError::Stopped { reason });
+        }
+        if self.role != RaftRole::Leader {
+            return Err(self.not_leader_error());
+        }
+        let current = self.membership_log_index.unwrap_or(0);
+        match expected {
+            Some(expected) if expected != current => {
+                Err(MembershipError::Changed { expected, current })
             }
-            RaftError::APIError(ClientWriteError::PreconditionFailed(_)) => {
+            _ if !self.is_membership_settled => Err(MembershipError::Unsettled),
+            _ => Ok(self),
+        }
+    }
+
+    fn not_leader_error(&self) -> MembershipError {
+        MembershipError::NotLeader { leader: self.leader.and_then(|it| self.member(it).cloned()) }
+    }
+}
+
+fn to_membership_error<E: Environment>(
+    error: WriteError<E>,
+    status: &GroupStatus,
+    this: NodeId,
+) -> MembershipError {
+    match error {
+        RaftError::APIError(
+            ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_),
+        ) => status.not_leader_error(),
+        RaftError::APIError(ClientWriteError::PreconditionFailed(_)) => MembershipError::Unsettled,
+        RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => match error {
+            ChangeMembershipError::LearnerNotFound(error) => {
+                MembershipError::NotMember { node: NodeId(error.node_id), role: "a learner" }
+            }
+            ChangeMembershipError::EmptyMembership(_) => {
+                MembershipError::WouldLoseQuorum { node: this }
+            }
+            error => {
+                tracing::debug!(%error, "membership change rejected");
                 MembershipError::Unsettled
             }
-            RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => match error {
-                ChangeMembershipError::LearnerNotFound(error) => {
-                    MembershipError::NotMember { node: NodeId(error.node_id), role: "a learner" }
-                }
-                ChangeMembershipError::EmptyMembership(_) => {
-                    MembershipError::WouldLoseQuorum { node: self.links.node_id() }
-                }
-                error => {
-                    tracing::debug!(%error, "membership change rejected");
-                    MembershipError::Unsettled
-                }
-            },
-            RaftError::Fatal(error) => MembershipError::Stopped { reason: error.to_string() },
-        }
+        },
+        RaftError::Fatal(error) => MembershipError::Stopped { reason: error.to_string() },
     }
 }
 

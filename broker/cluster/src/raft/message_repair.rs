@@ -14,11 +14,13 @@ use broker_core::state::{
 use broker_process::poison_free_lock::lock;
 use openraft::AsyncRuntime;
 
-use super::RaftGroup;
 use super::backup_restore::Erasures;
 use super::fetch_intact_messages::{repair_from_log, repair_from_peers};
-use crate::runtime_traits::Environment;
-use crate::storage::segment_name;
+use super::open_storage::Stores;
+use super::sessions::SessionProposer;
+use super::status::StatusReader;
+use crate::runtime_traits::{Environment, PeerLinks};
+use crate::storage::{Segments, segment_name};
 use crate::storage_health::Part;
 
 /// Delay after a round without progress.
@@ -40,7 +42,10 @@ const AWAITED_SEGMENTS_MAX: u32 = 5;
 
 /// The repair task.
 pub(super) struct Repairer<E: Environment> {
-    raft: RaftGroup<E>,
+    stores: Arc<Stores<E>>,
+    links: E::Links,
+    status: Arc<StatusReader<E>>,
+    proposer: SessionProposer<E>,
     sessions_at_once: u64,
     /// Consecutive rounds without progress.
     stalled: u32,
@@ -50,33 +55,47 @@ pub(super) struct Repairer<E: Environment> {
 }
 
 impl<E: Environment> Repairer<E> {
-    /// Runs for as long as the broker does.
-    pub(super) async fn run(raft: RaftGroup<E>, sessions_at_once: u64) {
-        let (segments, state) = (Arc::clone(raft.messages()), raft.state());
-        let mut repairer = Self {
-            raft,
+    pub(super) fn new(
+        stores: Arc<Stores<E>>,
+        links: E::Links,
+        status: Arc<StatusReader<E>>,
+        proposer: SessionProposer<E>,
+        sessions_at_once: u64,
+    ) -> Self {
+        let (stalled, needs_snapshot, unwritten) = (0, false, Vec::new());
+        Self {
+            stores,
+            links,
+            status,
+            proposer,
             sessions_at_once,
-            stalled: 0,
-            needs_snapshot: false,
-            unwritten: Vec::new(),
-        };
+            stalled,
+            needs_snapshot,
+            unwritten,
+        }
+    }
+
+    /// Runs for as long as the broker does.
+    pub(super) async fn run(mut self) {
+        let (segments, state) =
+            (Arc::clone(&self.stores.machine.segments), self.stores.machine.state());
         loop {
             let found = segments.damage().wait_found();
             if state.streams().damaged_count() == 0 {
                 found.await;
             } else if E::Runtime::timeout(ROUND_PAUSE, found).await.is_err() {
                 // Retention deletes lost chunks.
-                repairer.count_chunks().await;
+                self.count_chunks().await;
                 continue;
             }
-            if repairer.repair_all().await.is_err() {
+            if self.repair_all().await.is_err() {
                 return;
             }
         }
     }
 
     async fn count_chunks(&self) {
-        let state = self.raft.state();
+        let state = self.stores.machine.state();
         let count = move || {
             state.streams().recount_damaged();
             Ok(())
@@ -88,7 +107,7 @@ impl<E: Environment> Repairer<E> {
     async fn repair_all(&mut self) -> io::Result<()> {
         self.stalled = 0;
         loop {
-            let _erasures = Erasures::new(self.raft.messages());
+            let _erasures = Erasures::new(&self.stores.machine.segments);
             let DamageScan { blocks, lost_in_feeds } = self.scan().await?;
             let is_done = blocks.is_empty();
             let has_progress = self.repair(blocks).await?;
@@ -97,17 +116,17 @@ impl<E: Environment> Repairer<E> {
             self.needs_snapshot |= has_progress;
             let is_stalled = self.stalled >= STALLED_ROUNDS;
             if (is_done || is_stalled) && std::mem::take(&mut self.needs_snapshot) {
-                self.raft.messages().request_snapshot();
+                self.stores.machine.segments.request_snapshot();
             }
             if is_done && lost_in_feeds.is_empty() && self.unwritten.is_empty() {
-                self.raft.health.report_all_repaired(Part::Segment);
+                self.stores.health.report_all_repaired(Part::Segment);
                 return Ok(());
             }
             for (feed, numbers) in lost_in_feeds {
                 let removal = FeedOperation::Remove { feed: &feed, numbers: numbers.into() };
                 let mut encoded = Vec::new();
                 let _ = Operation::Feed(removal).encode(&mut encoded);
-                let _ = self.raft.propose_sessions(self.raft.now(), encoded.into()).await;
+                let _ = self.proposer.propose_now(encoded.into()).await;
             }
             if !has_progress {
                 E::Runtime::sleep(ROUND_PAUSE * if is_stalled { 10 } else { 1 }).await;
@@ -116,14 +135,14 @@ impl<E: Environment> Repairer<E> {
     }
 
     async fn resume_readers(&self) -> io::Result<()> {
-        let (state, events) = (self.raft.state(), self.raft.session_events());
+        let (state, events) = (self.stores.machine.state(), self.stores.machine.session_events());
         state.wake_readers();
         events.mark_all_ready();
         let (repaired, lost) = E::blocking(move || Ok(state.take_repaired_deliveries())).await?;
         repaired.into_iter().for_each(|live| events.push_live_message(live));
         if lost > 0 {
             let detail = format!("shared subscriptions lost {lost} of their reassigned messages");
-            self.raft.health.report_loss(Part::Segment, "", &detail);
+            self.stores.health.report_loss(Part::Segment, "", &detail);
         }
         Ok(())
     }
@@ -133,22 +152,23 @@ impl<E: Environment> Repairer<E> {
         &self,
         work: impl FnOnce(&ReplicatedSnapshot) -> T + Send + 'static,
     ) -> io::Result<T> {
-        let Some((_, state)) = self.raft.machine.copy() else { return Ok(T::default()) };
+        let Some((_, state)) = self.stores.machine.copy() else { return Ok(T::default()) };
         E::blocking(move || Ok(work(state.replicated()))).await
     }
 
     async fn scan(&mut self) -> io::Result<DamageScan> {
-        let (damage, health) = (self.raft.messages().damage(), &self.raft.health);
+        let (damage, health) = (self.stores.machine.segments.damage(), &self.stores.health);
         let detail = "the file is corrupt, truncated, missing or unreadable: check the disk";
         let suspects = damage
             .take_suspects(|id| health.report_damage(Part::Segment, &segment_name(id), detail));
-        self.needs_snapshot |= !suspects.is_empty() && self.raft.machine.applied_index().is_some();
+        self.needs_snapshot |=
+            !suspects.is_empty() && self.stores.machine.applied_index().is_some();
         let mut scan = self.with_state(move |state| state.find_damage(&suspects)).await?;
-        let state = self.raft.state();
+        let state = self.stores.machine.state();
         scan.blocks.extend(E::blocking(move || Ok(state.find_reassigned_damage())).await?);
-        let known = self.raft.state().streams().damaged_count();
+        let known = self.stores.machine.state().streams().damaged_count();
         self.count_chunks().await;
-        let chunks = self.raft.state().streams().damaged_count();
+        let chunks = self.stores.machine.state().streams().damaged_count();
         if chunks > known {
             tracing::warn!(chunks, "cannot read stream chunks on this broker: check the disk");
         }
@@ -157,21 +177,22 @@ impl<E: Environment> Repairer<E> {
 
     /// Returns whether any message was repaired or found to be lost.
     async fn repair(&mut self, blocks: Vec<Vec<DamagedMessage>>) -> io::Result<bool> {
-        let status = self.raft.status();
+        let status = self.status.get();
         let members = status.members.iter().map(|member| member.node);
-        let peers: Vec<_> = members.filter(|node| *node != self.raft.node_id()).collect();
+        let peers: Vec<_> = members.filter(|node| *node != self.links.node_id()).collect();
         let (mut lost, mut silent, mut replayed) = (Vec::new(), Vec::new(), None);
-        let mut has_repaired = false;
+        let (state, mut has_repaired) = (self.stores.machine.state(), false);
         self.write_repaired().await?;
         for damaged in blocks {
             if self.unwritten.len() >= UNWRITTEN_MAX {
                 break;
             }
-            let mut nowhere = repair_from_peers(&self.raft, &damaged, &peers, &mut silent).await;
+            let mut nowhere =
+                repair_from_peers::<E>(&self.links, &state, &damaged, &peers, &mut silent).await;
             nowhere.retain(|one| status.is_caught_up && one.stored.is_corrupt());
             if peers.is_empty() && !nowhere.is_empty() {
                 nowhere =
-                    repair_from_log(&self.raft, self.sessions_at_once, &mut replayed, nowhere)
+                    repair_from_log(&self.stores, self.sessions_at_once, &mut replayed, nowhere)
                         .await?;
             }
             lost.append(&mut nowhere);
@@ -185,11 +206,11 @@ impl<E: Environment> Repairer<E> {
         if lost.is_empty() {
             return Ok(has_repaired);
         }
-        let meta = self.raft.clone();
+        let stores = Arc::clone(&self.stores);
         let give_up = move |state: &ReplicatedSnapshot| {
             let losses = state.losses(lost.iter().map(|one| &one.stored));
-            meta.health
-                .report_losses(Part::Segment, losses.iter().map(|loss| record_loss(&meta, loss)));
+            let losses = losses.iter().map(|loss| record_loss(&stores.machine.segments, loss));
+            stores.health.report_losses(Part::Segment, losses);
             lost.iter().for_each(|one| one.stored.mark_lost());
             true
         };
@@ -199,7 +220,7 @@ impl<E: Environment> Repairer<E> {
     /// Moves repaired messages from memory to disk.
     async fn write_repaired(&mut self) -> io::Result<()> {
         let (segments, mut blocks) =
-            (Arc::clone(self.raft.messages()), std::mem::take(&mut self.unwritten));
+            (Arc::clone(&self.stores.machine.segments), std::mem::take(&mut self.unwritten));
         let write = move || {
             blocks.retain(|block| segments.rewrite_block(block).is_err());
             Ok(blocks)
@@ -210,8 +231,8 @@ impl<E: Environment> Repairer<E> {
 }
 
 /// Returns the file name and the detail to report.
-fn record_loss<E: Environment>(meta: &RaftGroup<E>, loss: &Loss) -> (String, String) {
-    loss.segment.iter().for_each(|id| meta.messages().damage().record_loss(*id));
+fn record_loss(segments: &Segments, loss: &Loss) -> (String, String) {
+    loss.segment.iter().for_each(|id| segments.damage().record_loss(*id));
     if let MessageAddress::Chunk(stream, _) = &loss.address {
         tracing::error!(
             stream,

@@ -57,9 +57,7 @@ use broker_core::engine::CommitLevel;
 use broker_core::state::{ReplicatedState, SessionLimits};
 use broker_core::types::{Millis, NodeId};
 use bytes::Bytes;
-use futures::future::{Either, FutureExt as _};
-use openraft::async_runtime::WatchReceiver;
-use openraft::{AsyncRuntime, Instant};
+use openraft::AsyncRuntime;
 use tokio::sync::watch;
 
 pub use backup_restore::{CheckError, CheckedState, StateCopy};
@@ -74,16 +72,17 @@ pub use state_machine::AppliedPolicy;
 pub use status::{GroupStatus, RaftMember, RaftPhase, RaftRole};
 
 use super::runtime_traits::{Environment, PeerLinks, Process};
-use crate::storage::{LogWriter, SpillStore};
-use crate::storage_health::Health;
-use feature_level::{FeatureLevel, MembershipLock};
-use log_store::LogStore;
+use crate::storage_health::{Health, Part};
+use feature_level::FeatureLevel;
+use leadership_transfer::successors;
+use open_storage::Stores;
 use policy_barrier::PolicyBarrier;
-use proposals::{InstantOf, ProposalQueue};
+use proposals::ProposalQueue;
 use read_lease::ReadLeases;
-use rpc_server::LeaderContact;
+use rejoin::ReplicaGuard;
 use sessions::SessionProposer;
 use state_machine::StateMachine;
+use status::StatusReader;
 use type_config::Raft;
 
 /// Polling interval while waiting for a status.
@@ -109,29 +108,20 @@ pub struct Leadership {
 pub struct RaftGroup<E: Environment = Process> {
     raft: Raft<E>,
     links: E::Links,
-    log: LogStore<E>,
-    writer: LogWriter,
-    messages: SpillStore,
+    stores: Arc<Stores<E>>,
     machine: StateMachine<E>,
     proposals: ProposalQueue<E>,
     session_proposer: SessionProposer<E>,
     leadership: watch::Receiver<Leadership>,
-    leader_contact: LeaderContact<E>,
-    contact_timeout: Duration,
+    status: Arc<StatusReader<E>>,
+    guard: ReplicaGuard<E>,
     read_leases: ReadLeases<E>,
-    uses_read_leases: bool,
-    membership_lock: MembershipLock,
     level: Arc<FeatureLevel<E>>,
     policy_barrier: Arc<PolicyBarrier<E>>,
-    health: Health,
     peer_disks: Arc<disk_pressure::PeerDisks>,
     time: clock_sync::NodeTime<E>,
-    directory: crate::storage::DataDirectory,
-    voting: watch::Sender<vote_eligibility::Voting>,
     /// The last will or delayed message that [`Self::wait_verdicts_applied`] has waited for in vain.
     overdue_verdict: Arc<AtomicU64>,
-    /// Why this node must restart, once it is ready to.
-    stopped: watch::Sender<Option<String>>,
 }
 
 impl<E: Environment> RaftGroup<E> {
@@ -172,16 +162,7 @@ impl<E: Environment> RaftGroup<E> {
         operations: Bytes,
         reach: CommitLevel,
     ) -> impl Future<Output = Result<SessionsProposed, ProposeError>> + Send + use<E> {
-        let can_wait = reach == CommitLevel::Later;
-        if self.time.is_known() {
-            return Either::Left(self.session_proposer.propose(now, operations, can_wait));
-        }
-        let meta = self.clone();
-        let deferred = async move {
-            meta.wait_time_known().await?;
-            meta.session_proposer.propose(meta.now(), operations, can_wait).await
-        };
-        Either::Right(deferred.boxed())
+        self.session_proposer.propose(now, operations, reach == CommitLevel::Later)
     }
 
     /// The data directory's start counter for this process.
@@ -210,7 +191,7 @@ impl<E: Environment> RaftGroup<E> {
 
     /// Waits until this node has applied a log entry.
     pub async fn wait_applied(&self, log_index: u64) {
-        self.machine.watch_applied().wait_applied(log_index).await;
+        self.machine.wait_applied(log_index).await;
     }
 
     /// Waits until every node has applied a log entry or lost its read lease. An unresponsive node
@@ -241,8 +222,8 @@ impl<E: Environment> RaftGroup<E> {
 
     /// This node's record of damage, repairs and its clock offset.
     #[must_use]
-    pub const fn health(&self) -> &Health {
-        &self.health
+    pub fn health(&self) -> &Health {
+        &self.stores.health
     }
 
     /// This node's identity.
@@ -266,7 +247,7 @@ impl<E: Environment> RaftGroup<E> {
     /// Watches whether disk space is so low that optional proposals should be rejected.
     #[must_use]
     pub fn watch_disk_low(&self) -> watch::Receiver<bool> {
-        self.writer.watch_disk_low()
+        self.stores.writer.watch_disk_low()
     }
 
     /// The cluster's secret, once it has one; may be read from any thread.
@@ -284,20 +265,7 @@ impl<E: Environment> RaftGroup<E> {
     /// The group as this node sees it now.
     #[must_use]
     pub fn status(&self) -> GroupStatus {
-        let metrics = self.raft.metrics().borrow_watched().clone();
-        let within = self.contact_timeout;
-        let mut status = GroupStatus::from_metrics(&metrics, within, |leader| {
-            let leads =
-                !self.uses_read_leases || self.read_leases.is_confirmed_leader(leader, within);
-            leads && self.leader_contact.is_recent(leader, within)
-        });
-        if status.phase == RaftPhase::Serving && !self.time.is_known() {
-            status.phase = RaftPhase::Joining;
-        }
-        if status.phase == RaftPhase::Serving && self.is_abstaining() {
-            (status.phase, status.is_caught_up) = (RaftPhase::Joining, false);
-        }
-        status
+        self.status.get()
     }
 
     /// Watches the current leader.
@@ -331,40 +299,31 @@ impl<E: Environment> RaftGroup<E> {
 
     /// Waits until the status satisfies `is_met`; false when it has not within `timeout`.
     pub async fn wait_for(&self, timeout: Duration, is_met: impl Fn(&GroupStatus) -> bool) -> bool {
-        let mut metrics = self.raft.metrics();
-        let until = InstantOf::<E>::now() + timeout;
-        while !is_met(&self.status()) {
-            let left = until.saturating_duration_since(InstantOf::<E>::now());
-            if left.is_zero() {
-                return false;
-            }
-            // Link changes do not update the metrics, so poll as well.
-            let pause = E::Runtime::timeout(left.min(STATUS_POLL), metrics.changed());
-            tokio::select! {
-                biased;
-                _ = pause => {}
-                () = self.time.wait_known(), if !self.time.is_known() => {}
-            }
-        }
-        true
+        self.status.wait_for(timeout, is_met).await
     }
 
     /// Waits for a fatal Raft error (damage, a disk failure or a bug) and returns it. The broker must then
     /// stop, because it cannot uphold its guarantees.
     pub async fn wait_for_failure(&self) -> String {
-        // The full metrics would wake this thread on every log entry. The server metrics channel
-        // also closes whenever Raft stops.
-        let mut server = self.raft.server_metrics();
-        let mut stopped = self.stopped.subscribe();
-        tokio::select! {
-            biased;
-            Ok(reason) = stopped.wait_for(Option::is_some) => return reason.clone().unwrap_or_default(),
-            () = async { while server.changed().await.is_ok() {} } => {}
-        }
-        match &self.raft.metrics().borrow_watched().running_state {
-            Err(fatal) => fatal.to_string(),
-            Ok(()) => "it has panicked".to_owned(),
-        }
+        self.guard.wait_for_failure().await
+    }
+
+    /// Whether the [`wait_for_failure`](Self::wait_for_failure) is one that a restart repairs.
+    #[must_use]
+    pub fn needs_restart(&self) -> bool {
+        self.guard.is_restarting() || self.stores.log.has_read_failed()
+    }
+
+    /// Whether this node may have lost entries, and withholds its vote until it has caught up.
+    #[must_use]
+    pub fn is_abstaining(&self) -> bool {
+        self.guard.is_abstaining()
+    }
+
+    /// Stops this replica, which is damaged or has diverged. The next start quarantines its data
+    /// and fetches the leader's. The only voter has no other source, and continues.
+    pub fn rebuild(&self, part: Part, reason: &str) {
+        self.guard.rebuild(part, reason);
     }
 
     /// Stops without notifying peers, like a crash, but flushes queued writes. Used in tests and
@@ -373,7 +332,7 @@ impl<E: Environment> RaftGroup<E> {
         if self.raft.shutdown().await.is_err() {
             tracing::error!("the Raft task panicked");
         }
-        let writer = self.writer.clone();
+        let writer = self.stores.writer.clone();
         let closed = E::blocking(move || {
             writer.close();
             Ok(())
@@ -387,7 +346,7 @@ impl<E: Environment> RaftGroup<E> {
     /// must still be up.
     pub async fn shutdown(&self) {
         let status = self.status();
-        if status.role == RaftRole::Leader && !self.successors(&status).is_empty() {
+        if status.role == RaftRole::Leader && !successors(&self.links, &status).is_empty() {
             let this = self.links.node_id();
             match self.transfer_leader(None).await {
                 Ok(to) => {

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use broker_core::cluster_state::ClusterState;
 use broker_core::message_store::MessageStore;
@@ -21,7 +22,7 @@ use crate::storage::{
     Copies, DataDirectory, DiskPath, GroupId, LogError, LogWriter, Marker, NewLog, SnapshotError,
     SnapshotStore, SpillStore, is_full, is_unreadable,
 };
-use crate::storage_health::Part;
+use crate::storage_health::{Health, Part};
 
 /// A node's storage, as recovered from its data directory.
 pub(super) struct Stores<E: Environment> {
@@ -29,10 +30,12 @@ pub(super) struct Stores<E: Environment> {
     pub(super) log: LogStore<E>,
     pub(super) messages: SpillStore,
     pub(super) machine: StateMachine<E>,
-    /// The start counter, higher than that of any earlier process on this disk.
-    pub(super) start: u64,
-    pub(super) voting: Voting,
+    pub(super) directory: DataDirectory,
+    pub(super) health: Health,
 }
+
+/// The storage, a start counter above that of any earlier process on this disk, and the right to vote.
+type Recovered<E> = (Arc<Stores<E>>, u64, Voting);
 
 const fn storage_error(source: io::Error) -> RaftStartError {
     RaftStartError::State { source }
@@ -48,7 +51,7 @@ impl<E: Environment> Stores<E> {
         config: &RaftConfig,
         this: NodeId,
         directory: &DataDirectory,
-    ) -> Result<Self, RaftStartError> {
+    ) -> Result<Recovered<E>, RaftStartError> {
         let is_only_voter = config.is_standalone || directory.checkpoint.get(|it| it.is_only_voter);
         NewLog::resume(directory).map_err(storage_error)?;
         if directory.has_marker(Marker::Discard) && !is_only_voter {
@@ -103,7 +106,7 @@ impl<E: Environment> Stores<E> {
         this: (NodeId, u64),
         directory: &DataDirectory,
         snapshot: Option<LogId>,
-    ) -> Result<Self, RaftStartError> {
+    ) -> Result<Recovered<E>, RaftStartError> {
         let (group, checkpoint, copies) =
             (GroupId::META, &directory.checkpoint, Copies::new(directory));
         let has_copies = Copies::exist_in(directory.root());
@@ -160,7 +163,31 @@ impl<E: Environment> Stores<E> {
             directory.health.report_all_repaired(Part::Snapshot);
         }
         let voting = initial_voting(directory, log.is_pristine()).map_err(storage_error)?;
-        Ok(Self { writer, log, messages, machine, start: this.1, voting })
+        let (directory, health) = (directory.share(), config.health.clone());
+        Ok((Arc::new(Self { writer, log, messages, machine, directory, health }), this.1, voting))
+    }
+
+    /// Runs blocking work on the data directory.
+    pub(super) async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&DataDirectory) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let directory = self.directory.clone();
+        E::blocking(move || work(&directory)).await
+    }
+
+    /// The size at which the log starts a new file.
+    pub(super) fn log_segment_bytes(&self) -> u64 {
+        self.directory.root().file_system().sizes().log_segment_bytes
+    }
+
+    /// The size of the message segments.
+    pub(super) fn segment_bytes(&self) -> u64 {
+        self.machine.segments.stats().disk_bytes.load(Relaxed)
+    }
+
+    pub(super) fn is_disk_low(&self) -> bool {
+        *self.writer.watch_disk_low().borrow()
     }
 }
 

@@ -2,20 +2,23 @@
 //! bounded time, however little the log grows. See ADR 20.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use broker_core::cluster_state::Feature;
+use broker_core::state::ReplicatedState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{AsyncRuntime, Instant};
 
-use super::RaftGroup;
+use super::clock_sync::NodeTime;
 use super::disk_pressure::PeerDisks;
+use super::open_storage::Stores;
 use super::proposals::InstantOf;
-use super::snapshot_timing::SEGMENTS_PER_LOG;
+use super::sessions::SessionProposer;
+use super::snapshot_timing::{SEGMENTS_PER_LOG, slowest_follower};
 use super::state_machine::drop_in_background;
+use super::status::StatusReader;
+use super::type_config::Raft;
 use crate::runtime_traits::Environment;
-use crate::storage::Sizes;
 
 /// The periodic interval is this multiple of [`RaftTiming::reclaim_delay`](super::RaftTiming).
 const PERIOD_DELAYS: u32 = 100;
@@ -68,12 +71,30 @@ fn is_log_needed(slowest: Option<u64>, last: u64, log_bytes: u64, segment_bytes:
     slowest.is_some_and(|index| index < last) && log_bytes < segment_bytes / SEGMENTS_PER_LOG
 }
 
-impl<E: Environment> RaftGroup<E> {
+/// The task that replaces the files that contain removed data.
+pub(super) struct Compactor<E: Environment> {
+    raft: Raft<E>,
+    status: Arc<StatusReader<E>>,
+    stores: Arc<Stores<E>>,
+    peers: Arc<PeerDisks>,
+}
+
+impl<E: Environment> Compactor<E> {
+    pub(super) const fn new(
+        raft: Raft<E>,
+        status: Arc<StatusReader<E>>,
+        stores: Arc<Stores<E>>,
+        peers: Arc<PeerDisks>,
+    ) -> Self {
+        Self { raft, status, stores, peers }
+    }
+
     /// Compacts periodically, and soon after much data was removed.
-    pub(super) async fn reclaim_space(self, peers: Arc<PeerDisks>, sizes: Sizes, delay: Duration) {
-        let (mut pressure, mut metrics) = (self.watch_disk_low(), self.raft.metrics());
+    pub(super) async fn run(self, delay: Duration) {
+        let (mut pressure, mut metrics) =
+            (self.stores.writer.watch_disk_low(), self.raft.metrics());
         // An earlier process may have stopped before it compacted.
-        let mut peak = self.messages().stats().disk_bytes.load(Relaxed);
+        let mut peak = self.stores.segment_bytes();
         let (mut compacted_at, mut worthwhile_at) = (InstantOf::<E>::now(), None::<InstantOf<E>>);
         let mut cooldown = Duration::ZERO;
         loop {
@@ -82,18 +103,18 @@ impl<E: Environment> RaftGroup<E> {
             let usage = Usage {
                 live_bytes,
                 removed_bytes: peak - live_bytes,
-                snapshot_bytes: self.machine.growth().snapshot_bytes,
-                log_bytes: self.log.bytes(),
-                is_urgent: peers.is_any_low() | *pressure.borrow_and_update(),
+                snapshot_bytes: self.stores.machine.growth().snapshot_bytes,
+                log_bytes: self.stores.log.bytes(),
+                is_urgent: self.peers.is_any_low() | *pressure.borrow_and_update(),
                 is_cooling_down: compacted_at.elapsed() < cooldown,
             };
-            let is_worthwhile = usage.is_worthwhile(sizes.log_segment_bytes);
+            let is_worthwhile = usage.is_worthwhile(self.stores.log_segment_bytes());
             worthwhile_at =
                 is_worthwhile.then(|| worthwhile_at.unwrap_or_else(InstantOf::<E>::now));
             let wait = if usage.is_urgent { delay / URGENCY } else { delay };
             let is_due = worthwhile_at.is_some_and(|at| at.elapsed() >= wait)
                 || compacted_at.elapsed() >= delay * PERIOD_DELAYS + self.copy_time_allowance();
-            if is_due && self.compact(&peers, sizes, delay).await.is_some() {
+            if is_due && self.compact(delay).await.is_some() {
                 (peak, compacted_at, worthwhile_at) = (live_bytes, InstantOf::<E>::now(), None);
                 cooldown = delay * COOLDOWN_DELAYS;
                 continue;
@@ -111,85 +132,86 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     fn live_bytes(&self) -> u64 {
-        let state = self.state();
+        let state = self.stores.machine.state();
         let queued = state.queued_bytes() + state.feeds().totals().1 + state.streams().totals().1;
         let pending = state.totals().delayed_bytes + state.reassigned_bytes();
-        queued + pending + self.retained().totals().bytes
+        queued + pending + self.stores.machine.retained().totals().bytes
     }
 
     /// A minute per GiB of segments, which a compaction or a lagging follower may have to copy.
     fn copy_time_allowance(&self) -> Duration {
-        Duration::from_secs((self.messages().stats().disk_bytes.load(Relaxed) * 60) >> 30)
+        Duration::from_secs((self.stores.segment_bytes() * 60) >> 30)
     }
 
     /// Replaces every file that may contain removed data. `None` if entries are not being applied.
-    async fn compact(&self, peers: &PeerDisks, sizes: Sizes, delay: Duration) -> Option<()> {
-        self.status().has_leader_contact.then_some(())?;
-        let (segments, pause) = (self.messages(), delay / CHECKS_PER_DELAY);
+    async fn compact(&self, delay: Duration) -> Option<()> {
+        self.status.get().has_leader_contact.then_some(())?;
+        let Stores { writer, log, machine, .. } = &*self.stores;
+        let pause = delay / CHECKS_PER_DELAY;
         // A new log file must not take the snapshot's space.
-        let needed = self.writer.reserved_bytes() + sizes.log_segment_bytes;
-        if self.writer.free_bytes().is_none_or(|free| free >= needed) {
-            self.writer.rotate();
-            self.log.wait_synced().await.ok()?;
+        let needed = writer.reserved_bytes() + self.stores.log_segment_bytes();
+        if writer.free_bytes().is_none_or(|free| free >= needed) {
+            writer.rotate();
+            log.wait_synced().await.ok()?;
         }
-        let last = self.status().last_log_index?;
-        E::Runtime::timeout(delay, self.wait_applied(last)).await.ok()?;
-        segments.compact_all();
+        let last = self.status.get().last_log_index?;
+        E::Runtime::timeout(delay, machine.wait_applied(last)).await.ok()?;
+        machine.segments.compact_all();
         // Lagging followers get time to fetch the entries, unless this disk needs the space.
         let started = InstantOf::<E>::now();
-        let grace = || match *self.watch_disk_low().borrow() {
+        let grace = || match self.stores.is_disk_low() {
             true => delay / URGENCY,
             false => delay / URGENCY + self.copy_time_allowance(),
         };
-        while self.machine.growth().snapshot_index < Some(last) || started.elapsed() < grace() {
+        while machine.growth().snapshot_index < Some(last) || started.elapsed() < grace() {
             E::Runtime::sleep(pause).await;
         }
         let waiting_since = InstantOf::<E>::now();
-        while waiting_since.elapsed() < delay * FOLLOWER_DELAYS && self.awaits_follower(peers, last)
-        {
+        while waiting_since.elapsed() < delay * FOLLOWER_DELAYS && self.awaits_follower(last) {
             E::Runtime::sleep(pause).await;
         }
         self.raft.trigger().purge_log(last).await.ok()
     }
 
     /// Whether the leader should keep the entries up to `last` for its slowest follower.
-    fn awaits_follower(&self, peers: &PeerDisks, last: u64) -> bool {
-        let is_urgent = peers.is_any_low() || *self.watch_disk_low().borrow();
-        let (log_bytes, receiver) = (self.log.bytes(), self.raft.metrics());
-        let segment_bytes = self.messages().stats().disk_bytes.load(Relaxed);
-        let metrics = receiver.borrow_watched();
-        let matched = metrics.replication.iter().flatten();
-        let slowest = matched.map(|(_, id)| id.map_or(0, |id| id.index)).min();
+    fn awaits_follower(&self, last: u64) -> bool {
+        let is_urgent = self.peers.is_any_low() || self.stores.is_disk_low();
+        let (log_bytes, segment_bytes) = (self.stores.log.bytes(), self.stores.segment_bytes());
+        let slowest = slowest_follower(&self.raft.metrics().borrow_watched());
         !is_urgent && is_log_needed(slowest, last, log_bytes, segment_bytes)
     }
+}
 
-    /// On the leader, removes expired messages from the queues of offline sessions. Every node also
-    /// releases its copies of reassigned messages.
-    pub(super) async fn expire_queued(self, delay: Duration) {
-        let (mut is_complete, mut released_at) = (true, InstantOf::<E>::now());
-        loop {
-            let state = self.state();
-            let size = state.totals().sessions + state.queued_messages();
-            let pause = if is_complete { delay } else { delay / URGENCY };
-            E::Runtime::sleep(pause + Duration::from_micros(size * SCAN_MICROS)).await;
-            is_complete = true;
-            if released_at.elapsed() >= delay {
-                released_at = InstantOf::<E>::now();
-                state.release_reassigned().into_iter().for_each(drop_in_background::<E>);
-            }
-            if self.raft.is_leader()
-                && state.has_feature(Feature::QueueExpiry)
-                && state.queued_messages() > 0
+/// On the leader, removes expired messages from the queues of offline sessions. Every node also
+/// releases its copies of reassigned messages.
+pub(super) async fn expire_queued<E: Environment>(
+    raft: Raft<E>,
+    state: Arc<ReplicatedState>,
+    time: NodeTime<E>,
+    proposer: SessionProposer<E>,
+    delay: Duration,
+) {
+    let (mut is_complete, mut released_at) = (true, InstantOf::<E>::now());
+    loop {
+        let size = state.totals().sessions + state.queued_messages();
+        let pause = if is_complete { delay } else { delay / URGENCY };
+        E::Runtime::sleep(pause + Duration::from_micros(size * SCAN_MICROS)).await;
+        is_complete = true;
+        if released_at.elapsed() >= delay {
+            released_at = InstantOf::<E>::now();
+            state.release_reassigned().into_iter().for_each(drop_in_background::<E>);
+        }
+        if raft.is_leader()
+            && state.has_feature(Feature::QueueExpiry)
+            && state.queued_messages() > 0
+        {
+            let (state, now) = (Arc::clone(&state), time.now());
+            for batch in E::blocking(move || Ok(state.find_expired(now))).await.unwrap_or_default()
             {
-                let now = self.now();
-                for batch in
-                    E::blocking(move || Ok(state.find_expired(now))).await.unwrap_or_default()
-                {
-                    // A scan covers only the front of a very long queue.
-                    is_complete = false;
-                    if self.propose_sessions(self.now(), batch.into()).await.is_err() {
-                        break;
-                    }
+                // A scan covers only the front of a very long queue.
+                is_complete = false;
+                if proposer.propose_now(batch.into()).await.is_err() {
+                    break;
                 }
             }
         }

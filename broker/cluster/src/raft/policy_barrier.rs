@@ -101,6 +101,25 @@ impl<E: Environment> PolicyBarrier<E> {
     fn unlinked_duration(&self, node: NodeId) -> Duration {
         lock(&self.lost).get(&node).unwrap_or(&self.started).elapsed()
     }
+
+    async fn confirms_serial(
+        &self,
+        links: &E::Links,
+        node: NodeId,
+        serial: u64,
+        timeout: Duration,
+    ) -> bool {
+        if node == links.node_id() {
+            return self.wait_enforced(serial).await;
+        }
+        while links.is_live(node) || self.unlinked_duration(node) < timeout {
+            if links.request(node, kind::ENFORCED, &serial.to_le_bytes()).await.is_ok() {
+                return true;
+            }
+            E::Runtime::sleep(STATUS_POLL).await;
+        }
+        false
+    }
 }
 
 impl<E: Environment> RaftGroup<E> {
@@ -124,25 +143,13 @@ impl<E: Environment> RaftGroup<E> {
 
     /// Waits for all members, and returns the names of those that did not confirm the serial.
     pub async fn wait_enforced(&self, serial: u64) -> Vec<String> {
-        let timeout = self.contact_timeout + Duration::from_millis(LEADERLESS_MILLIS_MAX) + FENCING;
+        let timeout =
+            self.status.contact_timeout() + Duration::from_millis(LEADERLESS_MILLIS_MAX) + FENCING;
         let asked = self.status().members.into_iter().map(|member| async move {
             let confirms =
-                E::Runtime::timeout(timeout, self.confirms_serial(member.node, serial, timeout));
-            (!confirms.await.unwrap_or(false)).then_some(member.name)
+                self.policy_barrier.confirms_serial(&self.links, member.node, serial, timeout);
+            (!E::Runtime::timeout(timeout, confirms).await.unwrap_or(false)).then_some(member.name)
         });
         futures::future::join_all(asked).await.into_iter().flatten().collect()
-    }
-
-    async fn confirms_serial(&self, node: NodeId, serial: u64, timeout: Duration) -> bool {
-        if node == self.links.node_id() {
-            return self.policy_barrier.wait_enforced(serial).await;
-        }
-        while self.links.is_live(node) || self.policy_barrier.unlinked_duration(node) < timeout {
-            if self.links.request(node, kind::ENFORCED, &serial.to_le_bytes()).await.is_ok() {
-                return true;
-            }
-            E::Runtime::sleep(STATUS_POLL).await;
-        }
-        false
     }
 }

@@ -26,6 +26,7 @@ use super::batching::{Completed, Delay};
 use super::config::RaftConfig;
 use super::disk_pressure::PeerDisks;
 use super::encoding::{decode_form, encode_form};
+use super::open_storage::Stores;
 use super::proposals::{
     ForwardResponse, InstantOf, Origin, PROPOSE_TIMEOUT, PendingProposal, ProposalQueue,
     ProposeError, Proposed, reply_not_leader,
@@ -104,8 +105,8 @@ impl<E: Environment> Proposer<E> {
     pub(super) fn new(
         raft: Raft<E>,
         links: E::Links,
-        messages: SpillStore,
-        (writer, disks): (LogWriter, Arc<PeerDisks>),
+        stores: &Stores<E>,
+        disks: Arc<PeerDisks>,
         config: &RaftConfig,
     ) -> (Self, ProposalQueue<E>) {
         let (queue, receiver, queued_bytes) = ProposalQueue::new(config.command_bytes_max);
@@ -113,8 +114,8 @@ impl<E: Environment> Proposer<E> {
         let proposer = Self {
             raft,
             links,
-            messages,
-            writer,
+            messages: stores.messages.clone(),
+            writer: stores.writer.clone(),
             disks,
             limits: config.retained_limits,
             entry_bytes: config.timing.entry_bytes,
@@ -148,7 +149,7 @@ impl<E: Environment> Proposer<E> {
 
     /// Whether this node can apply new entries. It must, to route the wills that it proposes.
     fn can_apply(&self) -> bool {
-        !self.writer.is_stalled() && !self.disks.is_own_stale.load(Ordering::Relaxed)
+        !self.writer.is_stalled() && !self.disks.is_own_stale()
     }
 
     /// Collects the next round's proposals; `None` once the queue is closed.

@@ -9,15 +9,18 @@ use openraft::{EntryPayload, Membership};
 use super::RaftGroup;
 use super::backup_restore::stopped_error;
 use super::membership::MembershipError;
-use super::type_config::MemberNode;
+use super::rejoin::ReplicaGuard;
+use super::type_config::{MemberNode, Raft};
+use crate::links::Links;
 use crate::recovery_epoch::Epoch;
+use crate::runtime_traits::Process;
 use crate::storage_health::Part;
 
 impl RaftGroup {
     /// Describes this node's replica for planning a recovery.
     #[must_use]
     pub fn describe_replica(&self) -> Replica {
-        let last = self.log.last_id();
+        let last = self.stores.log.last_id();
         let membership = self.raft.metrics().borrow_watched().membership_config.clone();
         let voter = |id: &u64| Some((NodeId(*id), membership.get_node(id)?.name.clone()));
         let voters = membership.get_joint_config().iter();
@@ -38,7 +41,7 @@ impl RaftGroup {
     /// # Errors
     /// `Unsettled` if a leader has appeared; `Stopped`; `TimedOut` if it does not lead in time.
     pub async fn force_recovery(&self, unix_seconds: u64) -> Result<(), MembershipError> {
-        let _alone = self.membership_lock.lock().await;
+        let _alone = self.level.membership_lock.lock().await;
         if self.status().has_leader_contact {
             return Err(MembershipError::Unsettled);
         }
@@ -53,46 +56,51 @@ impl RaftGroup {
         let alone = Membership::new(vec![BTreeSet::from([this])], nodes).map_err(stopped_error)?;
         let mut payloads = vec![EntryPayload::Membership(alone)];
         payloads.extend(self.rewind_marker(*self.feature_level().borrow()));
-        let index = self.append_as_leader(term, self.log.last_id(), payloads).await?;
-        self.trust_own_log().await.map_err(stopped_error)?;
+        let index = self.append_as_leader(term, self.stores.log.last_id(), payloads).await?;
+        self.guard.trust_own_log().await.map_err(stopped_error)?;
         self.lead_after(index).await.map(drop)
     }
 
     /// Restricts the links to this node's recovery epoch. Call it before they start.
     pub async fn fence_former_members(&self) {
-        let Some((own, _)) = self.stored_epoch().await else { return };
+        let Some((own, _)) = stored_epoch(&self.raft).await else { return };
         self.links.set_epoch(own);
-        tokio::spawn(self.clone().track_epochs(own));
+        tokio::spawn(track_epochs(self.raft.clone(), self.links.clone(), self.guard.clone(), own));
     }
+}
 
-    /// The epoch of the Raft state, and whether the log is empty. `None` once Raft has stopped.
-    async fn stored_epoch(&self) -> Option<(Epoch, bool)> {
-        let read = self.raft.with_raft_state(|state| {
-            let appended = state.membership_state.effective().log_id().map(|id| id.leader_id.term);
-            (Epoch::from_terms(state.vote_ref().leader_id.term, appended), appended.is_none())
-        });
-        read.await.ok()
-    }
+/// The epoch of the Raft state, and whether the log is empty. `None` once Raft has stopped.
+async fn stored_epoch(raft: &Raft<Process>) -> Option<(Epoch, bool)> {
+    let read = raft.with_raft_state(|state| {
+        let appended = state.membership_state.effective().log_id().map(|id| id.leader_id.term);
+        (Epoch::from_terms(state.vote_ref().leader_id.term, appended), appended.is_none())
+    });
+    read.await.ok()
+}
 
-    /// Runs until Raft stops. An empty node joins a newer epoch; any other must be rebuilt first.
-    async fn track_epochs(self, mut known: Epoch) -> Option<()> {
-        let (mut metrics, mut newer) = (self.raft.server_metrics(), self.links.watch_newer_epoch());
-        loop {
-            let seen = *newer.borrow_and_update();
-            let (stored, is_empty) = self.stored_epoch().await?;
-            let is_behind = seen.number > self.links.epoch().number;
-            if stored != known {
-                known = stored;
-                self.links.set_epoch(stored);
-            } else if is_behind && is_empty {
-                self.links.set_epoch(Epoch { has_data: false, ..seen });
-            } else if is_behind && seen.has_data {
-                self.discard_replica(Part::Log, "the cluster was recovered from another broker");
-            }
-            tokio::select! {
-                changed = metrics.changed() => changed.ok()?,
-                changed = newer.changed() => changed.ok()?,
-            }
+/// Runs until Raft stops. An empty node joins a newer epoch; any other must be rebuilt first.
+async fn track_epochs(
+    raft: Raft<Process>,
+    links: Links,
+    guard: ReplicaGuard<Process>,
+    mut known: Epoch,
+) -> Option<()> {
+    let (mut metrics, mut newer) = (raft.server_metrics(), links.watch_newer_epoch());
+    loop {
+        let seen = *newer.borrow_and_update();
+        let (stored, is_empty) = stored_epoch(&raft).await?;
+        let is_behind = seen.number > links.epoch().number;
+        if stored != known {
+            known = stored;
+            links.set_epoch(stored);
+        } else if is_behind && is_empty {
+            links.set_epoch(Epoch { has_data: false, ..seen });
+        } else if is_behind && seen.has_data {
+            guard.discard_replica(Part::Log, "the cluster was recovered from another broker");
+        }
+        tokio::select! {
+            changed = metrics.changed() => changed.ok()?,
+            changed = newer.changed() => changed.ok()?,
         }
     }
 }

@@ -101,7 +101,7 @@ pub(super) struct ReadLeases<E: Environment> {
     /// The last node to confirm that it is leader with a quorum.
     confirmed_leader: LeaderContact<E>,
     /// The cluster time since which this node has had a lease without interruption.
-    pub(super) held_since: Arc<Mutex<Millis>>,
+    held_since: Arc<Mutex<Millis>>,
 }
 
 impl<E: Environment> ReadLeases<E> {
@@ -147,6 +147,11 @@ impl<E: Environment> ReadLeases<E> {
     /// Whether `node` was the last to confirm its leadership, at most `within` ago.
     pub(super) fn is_confirmed_leader(&self, node: NodeId, within: Duration) -> bool {
         self.confirmed_leader.is_recent(node, within)
+    }
+
+    /// Whether this node has had a lease without interruption from `at` until its last renewal.
+    pub(super) fn is_held_since(&self, at: Millis) -> bool {
+        at >= *lock(&self.held_since)
     }
 
     /// Renews the replica's read lease until Raft stops.

@@ -1,6 +1,7 @@
 //! Restricts a node whose storage is in doubt until it has caught up. See ADR 26.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::cluster_state::TermStart;
@@ -8,13 +9,18 @@ use broker_core::types::NodeId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use openraft::{AsyncRuntime, Instant};
+use tokio::sync::watch;
 
 use super::encoding::{Layout, LogIdForm, decode, decode_trailer, encode};
+use super::open_storage::Stores;
 use super::proposals::InstantOf;
+use super::read_lease::ReadLeases;
 use super::rpc_client::kind;
-use super::type_config::{LogId, TypeConfig, Vote};
+use super::sessions::SessionProposer;
+use super::status::StatusReader;
+use super::type_config::{LogId, Raft, TypeConfig, Vote};
 use super::vote_eligibility::{AbstainReason, Peers, Voting};
-use super::{RaftGroup, RaftTiming};
+use super::{Leadership, RaftTiming};
 use crate::link_types::LinkError;
 use crate::runtime_traits::{Environment, PeerLinks, spawn};
 use crate::storage::{DataDirectory, Marker};
@@ -52,41 +58,60 @@ pub(super) fn initial_voting(directory: &DataDirectory, is_pristine: bool) -> io
     Ok(Voting { abstain_reason, ..Voting::default() })
 }
 
-impl<E: Environment> RaftGroup<E> {
-    /// Whether this node may have lost entries, and withholds its vote until it has caught up.
-    #[must_use]
-    pub fn is_abstaining(&self) -> bool {
+/// Keeps a replica that may have lost entries from voting, and stops one that is damaged or has
+/// diverged. Clones share state.
+#[derive(Clone)]
+pub(super) struct ReplicaGuard<E: Environment> {
+    raft: Raft<E>,
+    links: E::Links,
+    stores: Arc<Stores<E>>,
+    leadership: watch::Receiver<Leadership>,
+    voting: watch::Sender<Voting>,
+    /// Why this node must restart, once it is ready to.
+    stopped: watch::Sender<Option<String>>,
+}
+
+impl<E: Environment> ReplicaGuard<E> {
+    pub(super) fn new(
+        raft: Raft<E>,
+        links: E::Links,
+        stores: Arc<Stores<E>>,
+        leadership: watch::Receiver<Leadership>,
+        voting: Voting,
+    ) -> Self {
+        let (voting, stopped) = (watch::Sender::new(voting), watch::Sender::default());
+        Self { raft, links, stores, leadership, voting, stopped }
+    }
+
+    pub(super) fn is_abstaining(&self) -> bool {
         self.voting.borrow().abstain_reason >= AbstainReason::Copied
     }
 
     /// Declares this node's log complete, so that it votes and campaigns again.
-    ///
-    /// # Errors
-    /// The disk fails.
-    pub async fn trust_own_log(&self) -> io::Result<()> {
+    pub(super) async fn trust_own_log(&self) -> io::Result<()> {
         if self.is_abstaining() {
             let voters = self.voters();
-            self.on_disk(move |directory| {
-                directory.set_rebuilding(false)?;
-                directory.accept_copy()?;
-                directory.checkpoint.update(|it| it.skipped_starts = Default::default())?;
-                directory.checkpoint.set_voters(&voters)
-            })
-            .await?;
-            Part::ALL.into_iter().for_each(|part| self.health.report_repaired(part, ""));
-            self.health.report_all_repaired(Part::Snapshot);
+            self.stores
+                .on_disk(move |directory| {
+                    directory.set_rebuilding(false)?;
+                    directory.accept_copy()?;
+                    directory.checkpoint.update(|it| it.skipped_starts = Default::default())?;
+                    directory.checkpoint.set_voters(&voters)
+                })
+                .await?;
+            Part::ALL.into_iter().for_each(|part| self.stores.health.report_repaired(part, ""));
+            self.stores.health.report_all_repaired(Part::Snapshot);
         }
-        if self.voting.borrow().restart.is_none() {
+        if !self.is_restarting() {
             self.voting.send_modify(|it| it.abstain_reason = AbstainReason::None);
             self.raft.runtime_config().elect(true);
         }
         Ok(())
     }
 
-    /// Stops this replica, which is damaged or has diverged. The next start quarantines its data
-    /// and fetches the leader's. The only voter has no other source, and continues.
-    pub fn rebuild(&self, part: Part, reason: &str) {
-        if !self.directory.checkpoint.get(|it| it.is_only_voter) {
+    /// See [`RaftGroup::rebuild`](super::RaftGroup::rebuild).
+    pub(super) fn rebuild(&self, part: Part, reason: &str) {
+        if !self.stores.directory.checkpoint.get(|it| it.is_only_voter) {
             self.restart_empty(part, reason, matches!(part, Part::State));
         }
     }
@@ -97,8 +122,8 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     fn restart_empty(&self, part: Part, reason: &str, has_diverged: bool) {
-        let erased_at = self.machine.trail.borrow().last_erasure().unwrap_or(0);
-        self.health.report_damage(part, "", reason);
+        let erased_at = self.stores.machine.trail.borrow().last_erasure().unwrap_or(0);
+        self.stores.health.report_damage(part, "", reason);
         let note = format!("{} {reason}", part.as_str());
         self.restart(reason, move |directory| {
             let flagged = directory.set_rebuilding(true);
@@ -110,10 +135,25 @@ impl<E: Environment> RaftGroup<E> {
         });
     }
 
-    /// Whether the [`wait_for_failure`](Self::wait_for_failure) is one that a restart repairs.
-    #[must_use]
-    pub fn needs_restart(&self) -> bool {
-        self.voting.borrow().restart.is_some() || self.log.has_read_failed()
+    pub(super) fn is_restarting(&self) -> bool {
+        self.voting.borrow().restart.is_some()
+    }
+
+    /// Waits until Raft stops or this node is ready to restart, and returns the reason.
+    pub(super) async fn wait_for_failure(&self) -> String {
+        // The full metrics would wake this thread on every log entry. The server metrics channel
+        // also closes whenever Raft stops.
+        let mut server = self.raft.server_metrics();
+        let mut stopped = self.stopped.subscribe();
+        tokio::select! {
+            biased;
+            Ok(reason) = stopped.wait_for(Option::is_some) => return reason.clone().unwrap_or_default(),
+            () = async { while server.changed().await.is_ok() {} } => {}
+        }
+        match &self.raft.metrics().borrow_watched().running_state {
+            Err(fatal) => fatal.to_string(),
+            Ok(()) => "it has panicked".to_owned(),
+        }
     }
 
     fn restart(
@@ -121,14 +161,14 @@ impl<E: Environment> RaftGroup<E> {
         reason: &str,
         prepare: impl FnOnce(&DataDirectory) -> io::Result<()> + Send + 'static,
     ) {
-        if self.voting.borrow().restart.is_some() {
+        if self.is_restarting() {
             return;
         }
         self.voting.send_modify(|it| it.restart = Some(reason.to_owned()));
         self.abstain();
         let (this, reason) = (self.clone(), reason.to_owned());
         spawn::<E>(async move {
-            if let Err(error) = this.on_disk(prepare).await {
+            if let Err(error) = this.stores.on_disk(prepare).await {
                 tracing::error!(%error, "cannot record the need for a repair");
             }
             this.stopped.send_replace(Some(reason));
@@ -143,15 +183,6 @@ impl<E: Environment> RaftGroup<E> {
         });
     }
 
-    /// Runs blocking work on the data directory.
-    pub(super) async fn on_disk<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&DataDirectory) -> io::Result<T> + Send + 'static,
-    ) -> io::Result<T> {
-        let directory = self.directory.clone();
-        E::blocking(move || work(&directory)).await
-    }
-
     fn voters(&self) -> Vec<u64> {
         self.raft.server_metrics().borrow_watched().membership_config.voter_ids().collect()
     }
@@ -163,10 +194,10 @@ impl<E: Environment> RaftGroup<E> {
     /// Stops this replica if a leader's terms began differently, so that [`Self::check_leader`] fails.
     pub(super) fn check_terms(&self, vote: Vote, terms: &[TermStart]) {
         let ids = terms.iter().flat_map(|it| LogId::from_form(LogIdForm::new(it.term, it.index)));
-        if let Some(id) = self.log.find_conflict(vote, ids) {
+        if let Some(id) = self.stores.log.find_conflict(vote, ids) {
             self.discard_conflicting_log(id.index);
-        } else if let Some(start) = terms.iter().find(|it| self.machine.conflicts_with(it))
-            && Some(vote) >= self.log.vote()
+        } else if let Some(start) = terms.iter().find(|it| self.stores.machine.conflicts_with(it))
+            && Some(vote) >= self.stores.log.vote()
         {
             self.discard_conflicting_log(start.index);
         }
@@ -178,9 +209,9 @@ impl<E: Environment> RaftGroup<E> {
         vote: Vote,
         ids: impl IntoIterator<Item = LogId>,
     ) -> io::Result<()> {
-        if let Some(id) = self.log.find_conflict(vote, ids) {
+        if let Some(id) = self.stores.log.find_conflict(vote, ids) {
             self.discard_conflicting_log(id.index);
-        } else if self.directory.checkpoint.get(|it| it.is_only_voter)
+        } else if self.stores.directory.checkpoint.get(|it| it.is_only_voter)
             && self.raft.is_leader()
             && vote.leader_id.term > self.leadership.borrow().term
         {
@@ -216,7 +247,7 @@ impl<E: Environment> RaftGroup<E> {
         self.check_leader(vote, request.prev_log_id.into_iter().chain(ids))?;
         let new_term = || AppendEntriesResponse::HigherVote(Vote::new(vote.leader_id.term + 1, 0));
         // A rolled-back voter has elected a second leader for this term.
-        if self.log.vote().is_some_and(|own| own.partial_cmp(&vote).is_none()) {
+        if self.stores.log.vote().is_some_and(|own| own.partial_cmp(&vote).is_none()) {
             return Ok(new_term());
         }
         let mut response = self.raft.append_entries(request).await.map_err(io::Error::other)?;
@@ -242,7 +273,12 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     /// Ends each doubt once this node has caught up.
-    pub(super) async fn resolve_abstentions(self, timing: RaftTiming) {
+    pub(super) async fn resolve_abstentions(
+        self,
+        status: Arc<StatusReader<E>>,
+        read_leases: ReadLeases<E>,
+        timing: RaftTiming,
+    ) {
         let mut voting = self.voting.subscribe();
         loop {
             let _ = voting
@@ -250,23 +286,23 @@ impl<E: Environment> RaftGroup<E> {
                 .await;
             let doubt = voting.borrow().abstain_reason;
             if doubt == AbstainReason::Damaged {
-                self.health.report_damage(
+                self.stores.health.report_damage(
                     Part::Log,
                     "",
                     "entries are missing: catching up with the leader",
                 );
-                let _ = self.on_disk(|directory| directory.set_rebuilding(true)).await;
+                let _ = self.stores.on_disk(|directory| directory.set_rebuilding(true)).await;
             } else if doubt == AbstainReason::Copied {
                 let detail =
                     "the data directory may be stale: waiting for a leader or for all voters";
-                self.health.report_damage(Part::Log, "", detail);
-                let _ = self.on_disk(DataDirectory::mark_as_copy).await;
+                self.stores.health.report_damage(Part::Log, "", detail);
+                let _ = self.stores.on_disk(DataDirectory::mark_as_copy).await;
             }
             tokio::select! {
                 biased;
                 () = async { drop(voting.wait_for(|it| it.abstain_reason != doubt).await) } => continue,
-                () = self.poll_voters(doubt, timing) => {}
-                () = self.wait_caught_up(timing.heartbeat) => {}
+                () = self.poll_voters(&status, doubt, timing) => {}
+                () = self.wait_caught_up(&read_leases, timing.heartbeat) => {}
             }
             if let Err(error) = self.trust_own_log().await {
                 tracing::warn!(%error, "cannot record the end of a repair");
@@ -275,12 +311,12 @@ impl<E: Environment> RaftGroup<E> {
         }
     }
 
-    async fn wait_caught_up(&self, pause: Duration) {
+    async fn wait_caught_up(&self, read_leases: &ReadLeases<E>, pause: Duration) {
         loop {
             let has_matched = self.voting.borrow().has_matched;
             if has_matched || self.raft.is_leader() {
-                self.read_leases.catch_up().await;
-                if self.log.wait_synced().await.is_ok() {
+                read_leases.catch_up().await;
+                if self.stores.log.wait_synced().await.is_ok() {
                     return;
                 }
             }
@@ -289,13 +325,18 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     /// Returns only when [`AbstainReason::Restarted`] expires.
-    async fn poll_voters(&self, doubt: AbstainReason, timing: RaftTiming) {
+    async fn poll_voters(
+        &self,
+        status: &StatusReader<E>,
+        doubt: AbstainReason,
+        timing: RaftTiming,
+    ) {
         let began = InstantOf::<E>::now();
         let has_passed = |elections: u32| began.elapsed() >= timing.election_max * elections;
         let mut is_quiet = doubt == AbstainReason::Restarted;
         let (mut alone_at, limit) = (began, timing.election_max * RESTARTED_ELECTIONS);
         while doubt != AbstainReason::Restarted || alone_at.elapsed() < limit {
-            if !is_quiet && has_passed(2 * WAIT_ELECTIONS) && !self.status().has_leader_contact {
+            if !is_quiet && has_passed(2 * WAIT_ELECTIONS) && !status.get().has_leader_contact {
                 is_quiet = true;
                 tracing::warn!(
                     "waiting for a leader to catch up with: start the other brokers or, if they \
@@ -317,7 +358,8 @@ impl<E: Environment> RaftGroup<E> {
             self.voting.send_modify(|it| {
                 (it.peers, it.abstain_reason) = (peers, it.abstain_reason.max(proven))
             });
-            let may_campaign = self.voting.borrow().check_can_elect(self.log.last_id()).is_ok();
+            let may_campaign =
+                self.voting.borrow().check_can_elect(self.stores.log.last_id()).is_ok();
             self.raft.runtime_config().elect(may_campaign);
             E::Runtime::sleep(timing.heartbeat).await;
         }
@@ -325,7 +367,7 @@ impl<E: Environment> RaftGroup<E> {
 
     /// A pre-vote for term 0 changes nothing, and returns a peer's vote and last entry.
     async fn poll_peers(&self, doubt: AbstainReason, timeout: Duration) -> Peers {
-        let this = self.node_id();
+        let this = self.links.node_id();
         let mut voters: Vec<_> = self.voters().into_iter().map(NodeId).collect();
         // A truncated log may end with an early, smaller membership.
         let is_known = voters.len() > if doubt == AbstainReason::Damaged { 2 } else { 1 };
@@ -350,8 +392,8 @@ impl<E: Environment> RaftGroup<E> {
                     let start =
                         decode_trailer::<<VoteResponse<TypeConfig<E>> as Layout>::Form, u64>(&body);
                     let has_led = vote.committed && vote.leader_id.voted_for == this.0;
-                    let own_term = self.log.vote().map_or(0, |own| own.leader_id.term);
-                    peers.prove_rollback |= self.directory.is_rolled_back(start)
+                    let own_term = self.stores.log.vote().map_or(0, |own| own.leader_id.term);
+                    peers.prove_rollback |= self.stores.directory.is_rolled_back(start)
                         || has_led && vote.leader_id.term > own_term;
                     peers.has_any_responded = true;
                     peers.highest_term = peers.highest_term.max(vote.leader_id.term);
@@ -366,14 +408,18 @@ impl<E: Environment> RaftGroup<E> {
 
     /// Restarts if an earlier process used this start counter or a higher one, as after a volume
     /// rollback. The cluster would discard this process's proposals as duplicates.
-    pub(super) async fn check_start_counter(self) {
-        let (state, applied) = (self.state(), self.machine.watch_applied());
-        let last = || state.last_proposal_of(self.node_id());
-        let is_stale = || last() > (self.process_start(), self.session_proposer.last_seq());
+    pub(super) async fn check_start_counter(
+        self,
+        proposer: SessionProposer<E>,
+        read_leases: ReadLeases<E>,
+    ) {
+        let (state, applied) = (self.stores.machine.state(), self.stores.machine.watch_applied());
+        let last = || state.last_proposal_of(self.links.node_id());
+        let is_stale = || last() > (proposer.start(), proposer.last_seq());
         tokio::select! {
             biased;
             () = applied.wait_until(is_stale) => {}
-            () = self.read_leases.catch_up() => {}
+            () = read_leases.catch_up() => {}
         }
         if is_stale() {
             let (start, _) = last();

@@ -15,34 +15,32 @@ use super::RaftGroup;
 use super::encoding::{
     AppendForm, Layout, VoteForm, decode, decode_form, decode_trailer, encode, encode_form,
 };
-use super::policy_barrier::PolicyBarrier;
-use super::proposals::{InstantOf, ProposalQueue};
+use super::fetch_intact_messages::handle_copies_request;
+use super::proposals::InstantOf;
 use super::proposer::wait_for_spill;
-use super::read_lease::ReadLeases;
 use super::rpc_client::{SnapshotPart, kind};
 use super::state_machine::StateMachine;
-use super::type_config::{Raft, Snapshot, SnapshotMeta, TypeConfig, Vote};
+use super::type_config::{Snapshot, SnapshotMeta, TypeConfig, Vote};
 use super::vote_eligibility::ABSTAINS;
 use crate::link_types::{LinkEvent, PeerHandler};
 use crate::replier::Replier;
 use crate::runtime_traits::{Environment, spawn};
-use crate::storage::{GroupId, NewSnapshot, Segments, SnapshotStore, SpillStore};
+use crate::storage::{GroupId, NewSnapshot, Segments, SnapshotStore};
 use broker_process::poison_free_lock::lock;
 
 /// A larger AppendEntries contains entries and may wait for the disk. Heartbeats never wait.
 const ENTRIES_BYTES_MIN: usize = 1024;
 
-/// Handles Raft RPCs from other nodes.
+/// Dispatches the requests of other nodes to the parts of the group.
 pub(super) struct RaftService<E: Environment> {
-    pub(super) raft: Raft<E>,
-    /// Storage for queued messages.
-    pub(super) messages: SpillStore,
-    pub(super) proposals: ProposalQueue<E>,
-    pub(super) incoming: Arc<IncomingSnapshots<E>>,
-    pub(super) leader_contact: LeaderContact<E>,
-    pub(super) read_leases: ReadLeases<E>,
-    pub(super) group: Arc<RaftGroup<E>>,
-    pub(super) policy_barrier: Arc<PolicyBarrier<E>>,
+    group: Arc<RaftGroup<E>>,
+    incoming: Arc<IncomingSnapshots<E>>,
+}
+
+impl<E: Environment> RaftService<E> {
+    pub(super) fn new(group: RaftGroup<E>) -> Self {
+        Self { incoming: IncomingSnapshots::new(&group.machine), group: Arc::new(group) }
+    }
 }
 
 /// Which node last sent log entries or a heartbeat, and when.
@@ -65,73 +63,57 @@ impl<E: Environment> LeaderContact<E> {
 
 impl<E: Environment> PeerHandler for RaftService<E> {
     fn peer_frame(&self, from: NodeId, kind: u8, body: Bytes, replier: Replier) {
-        if kind == kind::PROPOSE {
-            self.proposals.enqueue_forwarded(&self.raft, body, replier);
-            return;
-        }
-        if kind == kind::APPLIED {
-            return self.group.handle_applied_request(&body, replier);
-        }
-        if kind == kind::ENFORCED {
-            return self.policy_barrier.handle_enforced_request(&body, replier);
-        }
-        if kind == kind::ROUTED {
-            return self.group.handle_routed_request(&body, replier);
-        }
-        if kind == kind::TIME {
-            return self.group.handle_time_request(replier);
-        }
-        if kind == kind::CONFIRM {
-            return self.read_leases.handle_confirm_request(from, replier);
-        }
-        if kind == kind::APPLIED_BY {
-            return self.read_leases.handle_applied_by_request(&body, replier);
-        }
-        // The leader's retries would otherwise pile up in memory.
-        if kind == kind::APPEND && self.group.writer.is_stalled() {
-            return replier.fail("the follower's disk is full");
-        }
-        if kind == kind::APPEND || kind == kind::SNAPSHOT {
-            self.leader_contact.record(from);
-        }
-        if kind == kind::SEGMENT {
-            let segments = Arc::clone(&self.incoming.segments);
-            let take = move || receive_segment(&segments, &body);
-            return spawn::<E>(async move { reply(replier, E::blocking(take).await) });
-        }
-        if kind == kind::CHECKSUM {
-            return reply(replier, self.group.machine.checksums.handle_checksum_request());
-        }
-        if kind == kind::COPIES {
-            let state = self.group.state();
-            let serve = move || super::fetch_intact_messages::handle_copies_request(&state, &body);
-            return spawn::<E>(async move { reply(replier, E::blocking(serve).await) });
-        }
-        if kind == kind::REVERTED {
-            return self.group.abstain();
-        }
-        let meta = Arc::clone(&self.group);
-        if kind == kind::SNAPSHOT {
-            let incoming = Arc::clone(&self.incoming);
-            spawn::<E>(async move {
-                let taken = receive_snapshot(&meta, &incoming, from, &body).await;
-                reply(replier, taken);
-            });
-            return;
-        }
-        // The runtime polls new tasks in spawn order, so a link's requests reach openraft in order.
-        let messages =
-            (kind == kind::APPEND && body.len() > ENTRIES_BYTES_MIN).then(|| self.messages.clone());
-        spawn::<E>(async move {
-            if let Some(messages) = messages {
-                wait_for_spill::<E>(&messages).await;
+        let group = &self.group;
+        match kind {
+            kind::PROPOSE => group.proposals.enqueue_forwarded(&group.raft, body, replier),
+            kind::APPLIED => group.handle_applied_request(&body, replier),
+            kind::ENFORCED => group.policy_barrier.handle_enforced_request(&body, replier),
+            kind::ROUTED => group.handle_routed_request(&body, replier),
+            kind::TIME => group.time.handle_time_request(replier),
+            kind::CONFIRM => group.read_leases.handle_confirm_request(from, replier),
+            kind::APPLIED_BY => group.read_leases.handle_applied_by_request(&body, replier),
+            kind::CHECKSUM => reply(replier, group.machine.checksums.handle_checksum_request()),
+            kind::REVERTED => group.guard.abstain(),
+            kind::SEGMENT => {
+                let segments = Arc::clone(group.messages());
+                let receive = move || receive_segment(&segments, &body);
+                spawn::<E>(async move { reply(replier, E::blocking(receive).await) });
             }
-            reply(replier, handle_request(&meta, from, kind, &body).await);
-        });
+            kind::COPIES => {
+                let state = group.state();
+                let serve = move || handle_copies_request(&state, &body);
+                spawn::<E>(async move { reply(replier, E::blocking(serve).await) });
+            }
+            kind::SNAPSHOT => {
+                group.status.record_contact(from);
+                let (group, incoming) = (Arc::clone(group), Arc::clone(&self.incoming));
+                spawn::<E>(async move {
+                    reply(replier, receive_snapshot(&group, &incoming, from, &body).await);
+                });
+            }
+            // The leader's retries would otherwise pile up in memory.
+            kind::APPEND if group.stores.writer.is_stalled() => {
+                replier.fail("the follower's disk is full");
+            }
+            _ => {
+                if kind == kind::APPEND {
+                    group.status.record_contact(from);
+                }
+                let group = Arc::clone(group);
+                // The runtime polls new tasks in spawn order, so a link's requests reach openraft
+                // in order.
+                spawn::<E>(async move {
+                    if kind == kind::APPEND && body.len() > ENTRIES_BYTES_MIN {
+                        wait_for_spill::<E>(&group.stores.messages).await;
+                    }
+                    reply(replier, handle_request(&group, from, kind, &body).await);
+                });
+            }
+        }
     }
 
     fn link_event(&self, event: &LinkEvent) {
-        self.policy_barrier.on_link_event(event);
+        self.group.policy_barrier.on_link_event(event);
         if let LinkEvent::AcceptedClosed { node, .. } = event {
             self.incoming.drop_from(*node);
         }
@@ -155,7 +137,7 @@ fn receive_segment(segments: &Segments, mut body: &[u8]) -> io::Result<Bytes> {
 /// Everything that the response covers must be durable, because the leader never resends it.
 /// openraft skips a snapshot that is already applied or being installed, without syncing.
 async fn receive_snapshot<E: Environment>(
-    meta: &RaftGroup<E>,
+    group: &RaftGroup<E>,
     incoming: &IncomingSnapshots<E>,
     from: NodeId,
     body: &Bytes,
@@ -167,44 +149,45 @@ async fn receive_snapshot<E: Environment>(
     let vote = Vote::from_form(vote)?;
     let part: SnapshotPart = decode_form("snapshot part", body)?;
     let header = &body[..body.len().saturating_sub(part.content_bytes as usize)];
-    meta.check_terms(vote, &decode_trailer::<SnapshotPart, Vec<_>>(header));
-    meta.check_leader(vote, snapshot.meta.last_log_id)?;
-    let answer = meta.raft.install_full_snapshot(vote, snapshot).await.map_err(io::Error::other)?;
+    group.guard.check_terms(vote, &decode_trailer::<SnapshotPart, Vec<_>>(header));
+    group.guard.check_leader(vote, snapshot.meta.last_log_id)?;
+    let answer =
+        group.raft.install_full_snapshot(vote, snapshot).await.map_err(io::Error::other)?;
     if answer.vote == vote {
-        meta.wait_applied(last).await;
-        meta.log.wait_synced().await?;
+        group.wait_applied(last).await;
+        group.stores.log.wait_synced().await?;
     }
     encode(&Some(answer))
 }
 
 async fn handle_request<E: Environment>(
-    meta: &RaftGroup<E>,
+    group: &RaftGroup<E>,
     from: NodeId,
     kind: u8,
     body: &Bytes,
 ) -> io::Result<Bytes> {
-    let raft = &meta.raft;
+    let raft = &group.raft;
     match kind {
         kind::APPEND => {
             let request: AppendEntriesRequest<TypeConfig<E>> = decode("AppendEntries", body)?;
             if request.entries.is_empty() {
-                meta.check_terms(request.vote, &decode_trailer::<AppendForm, Vec<_>>(body));
+                group.guard.check_terms(request.vote, &decode_trailer::<AppendForm, Vec<_>>(body));
             }
-            encode(&meta.append_entries(request).await?)
+            encode(&group.guard.append_entries(request).await?)
         }
         kind::VOTE => {
             let request = decode("RequestVote", body)?;
-            meta.check_candidate(&request)?;
+            group.guard.check_candidate(&request)?;
             encode(&raft.vote(request).await.map_err(io::Error::other)?)
         }
         kind::PRE_VOTE => {
             let request = decode("pre-vote", body)?;
-            meta.check_candidate(&request)?;
+            group.guard.check_candidate(&request)?;
             let response = raft.pre_vote(request).await.map_err(io::Error::other)?;
-            let (known_start, _) = meta.state().last_proposal_of(from);
+            let (known_start, _) = group.state().last_proposal_of(from);
             encode_form(&(response.to_form(), known_start))
         }
-        kind::TRANSFER if meta.is_abstaining() => Err(io::Error::other(ABSTAINS)),
+        kind::TRANSFER if group.is_abstaining() => Err(io::Error::other(ABSTAINS)),
         kind::TRANSFER => {
             let request = decode("TransferLeader", body)?;
             encode(&raft.handle_transfer_leader(request).await.map_err(io::Error::other)?)
@@ -214,7 +197,7 @@ async fn handle_request<E: Environment>(
 }
 
 /// Snapshots being received from other nodes, each in its own file.
-pub(super) struct IncomingSnapshots<E: Environment> {
+struct IncomingSnapshots<E: Environment> {
     store: SnapshotStore,
     segments: Arc<Segments>,
     snapshots: Mutex<BTreeMap<NodeId, Incoming>>,
@@ -228,7 +211,7 @@ struct Incoming {
 }
 
 impl<E: Environment> IncomingSnapshots<E> {
-    pub(super) fn new(machine: &StateMachine<E>) -> Arc<Self> {
+    fn new(machine: &StateMachine<E>) -> Arc<Self> {
         let (store, segments) = (machine.store.clone(), Arc::clone(&machine.segments));
         Arc::new(Self { store, segments, snapshots: Mutex::default(), environment: PhantomData })
     }

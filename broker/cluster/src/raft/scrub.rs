@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use openraft::{AsyncRuntime, Instant};
 
-use super::RaftGroup;
+use super::file_repair::FileScrubber;
 use super::proposals::InstantOf;
 use crate::runtime_traits::Environment;
+use crate::storage::Segments;
 
 /// The read rate during a pass.
 const BYTES_PER_SECOND: u64 = 8 << 20;
@@ -20,12 +21,16 @@ const REST_FACTOR: u32 = 10;
 const REST_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// Runs for as long as the broker does. The first pass starts immediately.
-pub(super) async fn scrub<E: Environment>(raft: RaftGroup<E>, rest_min: Duration) {
+pub(super) async fn scrub<E: Environment>(
+    segments: Arc<Segments>,
+    files: FileScrubber<E>,
+    rest_min: Duration,
+) {
     let mut is_first = true;
     loop {
         let (started, mut position) = (InstantOf::<E>::now(), (0, 0));
         loop {
-            let segments = Arc::clone(raft.messages());
+            let segments = Arc::clone(&segments);
             let step = move || Ok((segments.scrub(&mut position, STEP_BYTES), position));
             let Ok((Some(bytes), next)) = E::blocking(step).await else { break };
             position = next;
@@ -33,7 +38,7 @@ pub(super) async fn scrub<E: Environment>(raft: RaftGroup<E>, rest_min: Duration
         }
         // Startup has just verified the other files.
         if !std::mem::take(&mut is_first) {
-            raft.scrub_files(BYTES_PER_SECOND).await;
+            files.scrub(BYTES_PER_SECOND).await;
         }
         E::Runtime::sleep((started.elapsed() * REST_FACTOR).min(REST_MAX).max(rest_min)).await;
     }

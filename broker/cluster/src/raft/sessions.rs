@@ -11,8 +11,10 @@ use broker_core::state::{
 };
 use broker_core::types::{ClientId, Millis, NodeId};
 use bytes::Bytes;
+use futures::future::{Either, FutureExt as _};
 use tokio::sync::{Notify, oneshot};
 
+use super::clock_sync::NodeTime;
 use super::proposals::{ProposalQueue, ProposeError};
 use crate::runtime_traits::Environment;
 use broker_process::poison_free_lock::lock;
@@ -25,6 +27,7 @@ pub(super) struct SessionProposer<E: Environment> {
     pub(super) limits: SessionLimits,
     queue: ProposalQueue<E>,
     state: Arc<ReplicatedState>,
+    time: NodeTime<E>,
     batches: Arc<Mutex<Batches>>,
 }
 
@@ -65,8 +68,9 @@ impl<E: Environment> SessionProposer<E> {
         limits: SessionLimits,
         queue: ProposalQueue<E>,
         state: Arc<ReplicatedState>,
+        time: NodeTime<E>,
     ) -> Self {
-        Self { node, start, limits, queue, state, batches: Arc::default() }
+        Self { node, start, limits, queue, state, time, batches: Arc::default() }
     }
 
     /// This process's start counter.
@@ -79,8 +83,34 @@ impl<E: Environment> SessionProposer<E> {
         lock(&self.batches).last
     }
 
-    /// Queues operations immediately and resolves to their outcomes. Non-urgent ones are batched.
+    /// Queues operations and resolves to their outcomes. Non-urgent ones are batched. Until the
+    /// cluster time is known, calls wait for it and ignore `now`.
     pub(super) fn propose(
+        &self,
+        now: Millis,
+        operations: Bytes,
+        can_wait: bool,
+    ) -> impl Future<Output = Result<SessionsProposed, ProposeError>> + Send + use<E> {
+        if self.time.is_known() {
+            return Either::Left(self.enqueue(now, operations, can_wait));
+        }
+        let this = self.clone();
+        let deferred = async move {
+            this.time.wait_known_or_time_out().await?;
+            this.enqueue(this.time.now(), operations, can_wait).await
+        };
+        Either::Right(deferred.boxed())
+    }
+
+    /// Proposes urgent operations at the current cluster time.
+    pub(super) async fn propose_now(
+        &self,
+        operations: Bytes,
+    ) -> Result<SessionsProposed, ProposeError> {
+        self.propose(self.time.now(), operations, false).await
+    }
+
+    fn enqueue(
         &self,
         now: Millis,
         operations: Bytes,

@@ -8,11 +8,10 @@ use broker_core::cluster_state::Feature;
 use openraft::AsyncRuntime;
 use openraft::async_runtime::WatchReceiver;
 
-use super::log_store::LogStore;
+use super::open_storage::Stores;
 use super::state_machine::{Growth, StateMachine};
-use super::type_config::Raft;
+use super::type_config::{Raft, RaftMetrics};
 use crate::runtime_traits::Environment;
-use crate::storage::LogWriter;
 
 /// Log growth that triggers a snapshot. These bytes must be replayed on restart.
 const SNAPSHOT_BYTES: u64 = 64 << 20;
@@ -91,11 +90,10 @@ impl SnapshotInputs {
 /// Takes snapshots, purges the log and removes unreferenced segments.
 pub(super) async fn make_snapshots<E: Environment>(
     raft: Raft<E>,
-    machine: StateMachine<E>,
-    log: LogStore<E>,
-    writer: LogWriter,
+    stores: Arc<Stores<E>>,
     timing: super::RaftTiming,
 ) {
+    let Stores { machine, log, writer, .. } = &*stores;
     let (mut is_low, mut metrics) = (writer.watch_disk_low(), raft.metrics());
     let (state, stats) = (machine.state(), Arc::clone(machine.segments.stats()));
     let (mut peak, mut pause) = (0, SNAPSHOT_CHECK);
@@ -107,9 +105,7 @@ pub(super) async fn make_snapshots<E: Environment>(
             if metrics.running_state.is_err() {
                 return;
             }
-            let matched = metrics.replication.iter().flatten();
-            let slowest = matched.map(|(_, last)| last.map_or(0, |last| last.index)).min();
-            (slowest, metrics.purged.map(|purged| purged.index))
+            (slowest_follower(&metrics), metrics.purged.map(|purged| purged.index))
         };
         let (fed_messages, fed_bytes) = state.feeds().totals();
         let (chunks, stream_bytes) = state.streams().totals();
@@ -118,7 +114,7 @@ pub(super) async fn make_snapshots<E: Environment>(
             growth: machine.growth(),
             snapshot_entries: timing.snapshot_entries,
             log_bytes: log.bytes(),
-            segment_bytes: stats.disk_bytes.load(Ordering::Relaxed),
+            segment_bytes: stores.segment_bytes(),
             queued_messages: state.queued_messages() + fed_messages + chunks * LINKS_PER_CHUNK,
             queued_bytes,
             queued_bytes_peak: queued_bytes.max(peak),
@@ -126,7 +122,7 @@ pub(super) async fn make_snapshots<E: Environment>(
             is_compacting: machine.segments.is_compacting(),
             slowest,
         };
-        writer.reserve(space_needed(&machine, &facts) + state.allowance().will_bytes());
+        writer.reserve(space_needed(machine, &facts) + state.allowance().will_bytes());
         let is_due = facts.is_snapshot_due();
         peak = if is_due { queued_bytes } else { facts.queued_bytes_peak };
         if is_due && raft.trigger().snapshot().await.is_err() {
@@ -157,6 +153,11 @@ pub(super) async fn make_snapshots<E: Environment>(
             }
         }
     }
+}
+
+/// On the leader, the last index that the slowest follower has acknowledged.
+pub(super) fn slowest_follower<E: Environment>(metrics: &RaftMetrics<E>) -> Option<u64> {
+    metrics.replication.iter().flatten().map(|(_, last)| last.map_or(0, |last| last.index)).min()
 }
 
 /// Estimates the maximum disk space needed by the next snapshot.

@@ -1,29 +1,33 @@
 //! Starts a Raft node.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use tokio::sync::watch;
 
-use super::clock_sync::NodeTime;
+use super::clock_sync::{ClockSync, NodeTime};
 use super::config::{RaftConfig, RaftStartError, RaftTiming, raft_config};
-use super::disk_pressure::{DiskMonitor, PeerDisks};
+use super::disk_pressure::{DiskMonitor, PeerDisks, measure_records};
 use super::feature_level::{FeatureLevel, announce_level};
+use super::file_repair::{FileScrubber, expire_quarantine};
 use super::joint_consensus::finish_joint;
-use super::log_store::LogStore;
 use super::maintenance::{
     expire_retained, generate_cluster_secret, maintain_sessions, track_leadership,
 };
 use super::message_repair::Repairer;
 use super::open_storage::Stores;
+use super::payload_purge::{Compactor, expire_queued};
 use super::proposer::Proposer;
 use super::read_lease::ReadLeases;
+use super::rejoin::ReplicaGuard;
 use super::rpc_client::NetworkFactory;
-use super::rpc_server::{IncomingSnapshots, LeaderContact, RaftService};
+use super::rpc_server::RaftService;
 use super::scrub::scrub;
 use super::sessions::SessionProposer;
 use super::snapshot_timing::make_snapshots;
-use super::state_machine::StateMachine;
+use super::state_checksums::{ChecksumVerifier, propose_checksums};
+use super::status::StatusReader;
 use super::type_config::Raft;
 use super::vote_eligibility::AbstainReason;
 use super::{Leadership, RaftGroup};
@@ -32,21 +36,17 @@ use crate::runtime_traits::{Environment, PeerLinks, spawn};
 use crate::storage::{DataDirectory, LogWriterStats};
 use crate::streams::loader::load_chunks;
 
-/// Leader contact timeout, in multiples of the maximum election timeout. It outlasts an election,
-/// so that a leader change is not reported as a lost leader.
-const HEARD_ELECTIONS: u32 = 3;
-
 impl<E: Environment> RaftGroup<E> {
     /// Counters of the write-ahead log.
     #[must_use]
     pub fn log_stats(&self) -> &LogWriterStats {
-        self.writer.stats()
+        self.stores.writer.stats()
     }
 
     /// Free disk space at the last check, if known.
     #[must_use]
     pub fn disk_free_bytes(&self) -> Option<u64> {
-        self.writer.free_bytes()
+        self.stores.writer.free_bytes()
     }
 
     /// Recovers the node's state from disk and starts Raft on the current runtime. `links` has the
@@ -62,25 +62,28 @@ impl<E: Environment> RaftGroup<E> {
         clock: E::Clock,
     ) -> Result<Self, RaftStartError> {
         let this = links.node_id();
-        let Stores { writer, log, messages, machine, start, voting } =
-            Stores::<E>::recover(&config, this, directory)?;
-        let raft =
-            start_raft(&config, &links, &log, &machine, voting.abstain_reason).boxed().await?;
+        let (stores, start, voting) = Stores::<E>::recover(&config, this, directory)?;
+        let (machine, state) = (stores.machine.clone(), stores.machine.state());
+        let raft = start_raft(&config, &links, &stores, voting.abstain_reason).boxed().await?;
         let peer_disks = Arc::<PeerDisks>::default();
-        let disk = (writer.clone(), Arc::clone(&peer_disks));
         let (proposer, proposals) =
-            Proposer::new(raft.clone(), links.clone(), messages.clone(), disk, &config);
+            Proposer::new(raft.clone(), links.clone(), &stores, peer_disks.clone(), &config);
         spawn::<E>(proposer.run(machine.state()));
         let (sender, leadership) = watch::channel(Leadership::default());
         spawn::<E>(track_leadership(raft.clone(), links.clone(), sender));
-        let session_proposer = SessionProposer::new(
-            this,
-            start,
-            config.session_limits,
-            proposals.clone(),
-            machine.state(),
-        );
+        let (time, limits) = (NodeTime::new(clock, machine.state()), config.session_limits);
+        let session_proposer =
+            SessionProposer::new(this, start, limits, proposals.clone(), state, time.clone());
         let read_leases = ReadLeases::new(raft.clone(), links.clone(), machine.watch_applied());
+        let guard = ReplicaGuard::new(
+            raft.clone(),
+            links.clone(),
+            stores.clone(),
+            leadership.clone(),
+            voting,
+        );
+        let status =
+            StatusReader::new(raft.clone(), &read_leases, time.clone(), guard.clone(), &config);
         let level = FeatureLevel {
             raft: raft.clone(),
             links: links.clone(),
@@ -90,121 +93,119 @@ impl<E: Environment> RaftGroup<E> {
             highest: config.feature_level_max,
             retained_limits: config.retained_limits,
         };
-        let meta = Self {
-            time: NodeTime::new(clock, machine.state()),
+        let group = Self {
             raft,
             links,
-            log,
-            writer,
-            messages,
+            stores,
             machine,
             proposals,
             session_proposer,
             leadership,
-            leader_contact: LeaderContact::default(),
-            contact_timeout: config.timing.election_max * HEARD_ELECTIONS,
+            status: Arc::new(status),
+            guard,
             read_leases,
-            uses_read_leases: config.uses_read_leases,
-            membership_lock: Arc::clone(&level.membership_lock),
             level: Arc::new(level.clone()),
             policy_barrier: Arc::default(),
-            directory: directory.share(),
-            voting: watch::Sender::new(voting),
-            overdue_verdict: Arc::default(),
-            stopped: watch::Sender::default(),
-            health: config.health.clone(),
             peer_disks,
+            time,
+            overdue_verdict: Arc::default(),
         };
         if config.uses_read_leases {
-            let replicated = meta.state();
-            replicated.require_confirmation();
-            spawn::<E>(meta.read_leases.clone().monitor_leader_quorum());
-            spawn::<E>(meta.read_leases.clone().keep_renewing(clock, replicated));
+            group.state().require_confirmation();
+            spawn::<E>(group.read_leases.clone().monitor_leader_quorum());
+            spawn::<E>(group.read_leases.clone().keep_renewing(clock, group.state()));
         }
-        meta.spawn_maintenance(&config.timing);
-        spawn::<E>(announce_level::<E>(meta.links.clone(), level.current.clone()));
+        group.spawn_maintenance(&config.timing);
+        spawn::<E>(announce_level::<E>(group.links.clone(), level.current.clone()));
         spawn::<E>(level.raise());
-        meta.manage_disk(directory, &config.timing);
-        meta.register_rpc_service();
-        Ok(meta)
-    }
-
-    fn register_rpc_service(&self) {
-        let service = RaftService {
-            raft: self.raft.clone(),
-            messages: self.messages.clone(),
-            proposals: self.proposals.clone(),
-            incoming: IncomingSnapshots::new(&self.machine),
-            leader_contact: self.leader_contact.clone(),
-            read_leases: self.read_leases.clone(),
-            group: Arc::new(self.clone()),
-            policy_barrier: Arc::clone(&self.policy_barrier),
-        };
+        group.manage_disk(config.timing.reclaim_delay);
         let kinds = FrameKind::CONSENSUS_FIRST..=FrameKind::CONSENSUS_LAST;
-        self.links.serve(kinds, Arc::new(service));
+        group.links.serve(kinds, Arc::new(RaftService::new(group.clone())));
+        Ok(group)
     }
 
     /// Spawns a task that stops when Raft does.
     fn spawn_while_running(&self, task: impl Future<Output = ()> + Send + 'static) {
         // Unboxed, each wrapping future would hold another copy of both.
-        let (meta, task) = (Box::new(self.clone()), Box::pin(task));
+        let (guard, task) = (Box::new(self.guard.clone()), Box::pin(task));
         spawn::<E>(async move {
             tokio::select! {
                 biased;
-                _ = meta.wait_for_failure() => {}
+                _ = guard.wait_for_failure() => {}
                 () = task => {}
             }
         });
     }
 
-    fn manage_disk(&self, directory: &DataDirectory, timing: &RaftTiming) {
-        let (root, peers) = (directory.root().clone(), Arc::clone(&self.peer_disks));
-        let (sizes, delay) = (root.file_system().sizes(), timing.reclaim_delay);
-        self.spawn_while_running(self.clone().reclaim_space(Arc::clone(&peers), sizes, delay));
-        self.spawn_while_running(self.clone().expire_queued(delay));
-        self.spawn_while_running(self.clone().watch_staleness(sizes.log_segment_bytes));
-        self.spawn_while_running(self.clone().measure_records());
-        self.spawn_while_running(DiskMonitor::new(self.clone(), root, peers).run());
+    fn manage_disk(&self, delay: Duration) {
+        let Self { raft, links, status, stores, guard, machine, time, .. } = self.clone();
+        let (peers, proposer) = (self.peer_disks.clone(), self.session_proposer.clone());
+        let compactor = Compactor::new(raft.clone(), status.clone(), stores.clone(), peers.clone());
+        self.spawn_while_running(compactor.run(delay));
+        self.spawn_while_running(expire_queued(raft.clone(), self.state(), time, proposer, delay));
+        self.spawn_while_running(peers.clone().watch_staleness(status.clone(), stores.clone()));
+        self.spawn_while_running(measure_records(machine));
+        self.spawn_while_running(DiskMonitor::new(raft, links, status, stores, guard, peers).run());
     }
 
     fn spawn_maintenance(&self, timing: &RaftTiming) {
-        let (raft, machine) = (&self.raft, &self.machine);
+        let Self { raft, machine, proposals, time, .. } = self;
         spawn::<E>(finish_joint(raft.clone()));
-        spawn::<E>(generate_cluster_secret(raft.clone(), machine.secret(), self.proposals.clone()));
-        let (log, writer) = (self.log.clone(), self.writer.clone());
-        spawn::<E>(make_snapshots(raft.clone(), machine.clone(), log, writer, *timing));
-        self.spawn_while_running(self.clone().resolve_abstentions(*timing));
-        self.spawn_while_running(self.clone().check_start_counter());
-        self.spawn_while_running(self.clone().expire_quarantine(self.directory.has_quarantine()));
-        self.spawn_while_running(load_chunks::<E>(self.state()));
-        self.spawn_while_running(Repairer::run(self.clone(), timing.sessions_at_once));
-        self.spawn_while_running(scrub(self.clone(), timing.scrub_interval));
-        self.spawn_while_running(self.clone().propose_checksums(timing.checksum_interval));
-        self.spawn_while_running(self.clone().compare_checksums(timing.checksum_interval));
-        self.spawn_while_running(self.clone().run_clock_sync());
+        spawn::<E>(generate_cluster_secret(raft.clone(), machine.secret(), proposals.clone()));
+        spawn::<E>(make_snapshots(raft.clone(), self.stores.clone(), *timing));
+        self.spawn_repair_tasks(timing);
+        let clock_sync = ClockSync::new(
+            time.clone(),
+            self.links.clone(),
+            self.status.clone(),
+            machine.clone(),
+            proposals.clone(),
+            self.health().clone(),
+        );
+        self.spawn_while_running(clock_sync.run());
         self.spawn_while_running(expire_retained(
             raft.clone(),
-            self.time.clone(),
+            time.clone(),
             machine.retained(),
-            self.proposals.clone(),
+            proposals.clone(),
             timing.expiry_interval,
         ));
         self.spawn_while_running(maintain_sessions(
             raft.clone(),
             (self.links.clone(), Arc::clone(&self.peer_disks)),
-            self.time.clone(),
+            time.clone(),
             machine.clone(),
             self.session_proposer.clone(),
             timing.session_interval,
         ));
+    }
+
+    fn spawn_repair_tasks(&self, timing: &RaftTiming) {
+        let Self { raft, links, status, stores, guard, proposals, read_leases, .. } = self.clone();
+        let (proposer, batch) = (self.session_proposer.clone(), timing.sessions_at_once);
+        let rejoin =
+            guard.clone().resolve_abstentions(status.clone(), read_leases.clone(), *timing);
+        self.spawn_while_running(rejoin);
+        self.spawn_while_running(guard.clone().check_start_counter(proposer.clone(), read_leases));
+        let has_quarantine = stores.directory.has_quarantine();
+        self.spawn_while_running(expire_quarantine(status.clone(), stores.clone(), has_quarantine));
+        self.spawn_while_running(load_chunks::<E>(self.state()));
+        let repairer =
+            Repairer::new(stores.clone(), links.clone(), status.clone(), proposer, batch);
+        self.spawn_while_running(repairer.run());
+        let files = FileScrubber::new(raft.clone(), stores.clone(), guard.clone());
+        self.spawn_while_running(scrub(self.messages().clone(), files, timing.scrub_interval));
+        let verifier = ChecksumVerifier::new(&stores, links, status.clone(), guard);
+        let interval = timing.checksum_interval;
+        self.spawn_while_running(propose_checksums(raft, status, stores, proposals, interval));
+        self.spawn_while_running(verifier.run(interval));
     }
 }
 
 async fn start_raft<E: Environment>(
     config: &RaftConfig,
     links: &E::Links,
-    log: &LogStore<E>,
-    machine: &StateMachine<E>,
+    Stores { log, machine, .. }: &Stores<E>,
     uncertainty: AbstainReason,
 ) -> Result<Raft<E>, RaftStartError> {
     let failed = |reason: String| RaftStartError::Raft { reason };

@@ -4,7 +4,7 @@
 //! the copy on another thread, and requests the voters' results.
 
 use std::io;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use broker_core::cluster_state::{Command, Feature, StateSnapshot, majority_checksum};
@@ -17,9 +17,12 @@ use tokio::sync::Notify;
 use super::RaftGroup;
 use super::backup_restore::Erasures;
 use super::encoding::{decode_form, encode_form};
-use super::proposals::InstantOf;
+use super::open_storage::Stores;
+use super::proposals::{InstantOf, ProposalQueue};
+use super::rejoin::ReplicaGuard;
 use super::rpc_client::kind;
-use super::type_config::LogId;
+use super::status::StatusReader;
+use super::type_config::{LogId, Raft};
 use crate::runtime_traits::{Environment, PeerLinks};
 use crate::storage_health::{Health, Part};
 
@@ -85,22 +88,48 @@ impl<E: Environment> RaftGroup<E> {
     pub fn state_checksum(&self) -> Option<(u64, u64)> {
         self.machine.copy().map(|(log_id, state)| (log_id.index, state.checksum()))
     }
+}
 
-    /// On the leader, starts a comparison in each interval.
-    pub(super) async fn propose_checksums(self, interval: Duration) {
-        loop {
-            E::Runtime::sleep(self.machine.checksums.interval(interval)).await;
-            if self.status().members.len() <= 1 {
-                report_agreement(&self.health, true);
-            } else if self.raft.is_leader() && self.state().has_feature(Feature::StateChecksums) {
-                let _ = self.propose(&Command::Checksum).await;
-            }
+/// On the leader, starts a comparison in each interval.
+pub(super) async fn propose_checksums<E: Environment>(
+    raft: Raft<E>,
+    status: Arc<StatusReader<E>>,
+    stores: Arc<Stores<E>>,
+    proposals: ProposalQueue<E>,
+    interval: Duration,
+) {
+    loop {
+        E::Runtime::sleep(stores.machine.checksums.interval(interval)).await;
+        if status.get().members.len() <= 1 {
+            report_agreement(&stores.health, true);
+        } else if raft.is_leader() && stores.machine.state().has_feature(Feature::StateChecksums) {
+            let _ = proposals.propose(&Command::Checksum).await;
         }
     }
+}
 
-    /// Computes and compares this broker's checksums.
-    pub(super) async fn compare_checksums(self, interval: Duration) {
-        let checksums = &self.machine.checksums;
+/// The task that compares this broker's checksums with the voters'.
+pub(super) struct ChecksumVerifier<E: Environment> {
+    checksums: Arc<Checksums>,
+    links: E::Links,
+    status: Arc<StatusReader<E>>,
+    guard: ReplicaGuard<E>,
+    health: Health,
+}
+
+impl<E: Environment> ChecksumVerifier<E> {
+    pub(super) fn new(
+        stores: &Stores<E>,
+        links: E::Links,
+        status: Arc<StatusReader<E>>,
+        guard: ReplicaGuard<E>,
+    ) -> Self {
+        let (checksums, health) = (Arc::clone(&stores.machine.checksums), stores.health.clone());
+        Self { checksums, links, status, guard, health }
+    }
+
+    pub(super) async fn run(self, interval: Duration) {
+        let checksums = &self.checksums;
         loop {
             checksums.offered.notified().await;
             let Some((log_id, state, erasures)) = lock(&checksums.pending).take() else { continue };
@@ -122,7 +151,7 @@ impl<E: Environment> RaftGroup<E> {
 
     /// Returns false if more checksums are needed for a decision.
     async fn compare(&self, own: Checksum) -> bool {
-        let (status, log_index) = (self.status(), own.log_index);
+        let (status, log_index) = (self.status.get(), own.log_index);
         if !status.is_membership_settled {
             return false;
         }
@@ -133,7 +162,7 @@ impl<E: Environment> RaftGroup<E> {
             Some(value) if value != own.value => {
                 let reason =
                     format!("the state at log index {log_index} differs from the majority's");
-                self.rebuild(Part::State, &reason);
+                self.guard.rebuild(Part::State, &reason);
             }
             None if values.contains(&None) => return false,
             None if values.iter().any(|value| *value != Some(own.value)) => {
@@ -147,7 +176,7 @@ impl<E: Environment> RaftGroup<E> {
 
     /// A voter's checksum for the same log entry, if it has one.
     async fn checksum_of(&self, voter: NodeId, own: Checksum) -> Option<u64> {
-        if voter == self.node_id() {
+        if voter == self.links.node_id() {
             return Some(own.value);
         }
         let request = self.links.request(voter, kind::CHECKSUM, &[]);

@@ -187,6 +187,11 @@ impl<E: Environment> StateMachine<E> {
         Arc::clone(&self.applied)
     }
 
+    /// Waits until an entry is applied.
+    pub(super) async fn wait_applied(&self, log_index: u64) {
+        self.applied.wait_applied(log_index).await;
+    }
+
     /// Index of the last applied entry.
     pub(super) fn applied_index(&self) -> Option<u64> {
         lock(&self.inner).applied.map(|applied| applied.index)

@@ -1,14 +1,23 @@
-//! One node's view of the Raft group. Pure: derived from openraft's metrics.
+//! One node's view of the Raft group. Derived from openraft's metrics.
 
 use std::time::Duration;
 
 use broker_core::types::NodeId;
-use openraft::{Instant, ServerState};
+use openraft::async_runtime::WatchReceiver;
+use openraft::{AsyncRuntime, Instant, ServerState};
 
-use super::type_config::{StoredMembership, TypeConfig};
+use super::clock_sync::NodeTime;
+use super::proposals::InstantOf;
+use super::read_lease::ReadLeases;
+use super::rejoin::ReplicaGuard;
+use super::rpc_server::LeaderContact;
+use super::type_config::{Raft, RaftMetrics, StoredMembership};
+use super::{RaftConfig, STATUS_POLL};
 use crate::runtime_traits::Environment;
 
-type RaftMetrics<E> = openraft::RaftMetrics<TypeConfig<E>>;
+/// Leader contact timeout, in multiples of the maximum election timeout. It outlasts an election,
+/// so that a leader change is not reported as a lost leader.
+const HEARD_ELECTIONS: u32 = 3;
 
 /// A node's Raft role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,7 +92,7 @@ pub struct GroupStatus {
 impl GroupStatus {
     /// Derives the status from the metrics. `is_heard` tests whether another node is a confirmed
     /// leader with heartbeats within `silence_max`. A local leader needs a quorum within that time.
-    pub(super) fn from_metrics<E: Environment>(
+    fn from_metrics<E: Environment>(
         metrics: &RaftMetrics<E>,
         silence_max: Duration,
         is_heard: impl Fn(NodeId) -> bool,
@@ -145,6 +154,81 @@ impl GroupStatus {
     #[must_use]
     pub fn member(&self, node: NodeId) -> Option<&RaftMember> {
         self.members.iter().find(|member| member.node == node)
+    }
+}
+
+/// Tracks contact with the leader, and computes the [`GroupStatus`].
+pub(super) struct StatusReader<E: Environment> {
+    raft: Raft<E>,
+    contact: LeaderContact<E>,
+    contact_timeout: Duration,
+    /// `None` if heartbeats count even from a leader without a quorum.
+    read_leases: Option<ReadLeases<E>>,
+    time: NodeTime<E>,
+    guard: ReplicaGuard<E>,
+}
+
+impl<E: Environment> StatusReader<E> {
+    pub(super) fn new(
+        raft: Raft<E>,
+        read_leases: &ReadLeases<E>,
+        time: NodeTime<E>,
+        guard: ReplicaGuard<E>,
+        config: &RaftConfig,
+    ) -> Self {
+        let contact_timeout = config.timing.election_max * HEARD_ELECTIONS;
+        let read_leases = config.uses_read_leases.then(|| read_leases.clone());
+        Self { raft, contact: LeaderContact::default(), contact_timeout, read_leases, time, guard }
+    }
+
+    /// Records that `leader` has sent entries, a heartbeat or part of a snapshot.
+    pub(super) fn record_contact(&self, leader: NodeId) {
+        self.contact.record(leader);
+    }
+
+    /// How long after its last contact a leader counts as lost.
+    pub(super) const fn contact_timeout(&self) -> Duration {
+        self.contact_timeout
+    }
+
+    pub(super) fn get(&self) -> GroupStatus {
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let within = self.contact_timeout;
+        let mut status = GroupStatus::from_metrics(&metrics, within, |leader| {
+            self.read_leases.as_ref().is_none_or(|it| it.is_confirmed_leader(leader, within))
+                && self.contact.is_recent(leader, within)
+        });
+        if status.phase == RaftPhase::Serving && !self.time.is_known() {
+            status.phase = RaftPhase::Joining;
+        }
+        if status.phase == RaftPhase::Serving && self.guard.is_abstaining() {
+            (status.phase, status.is_caught_up) = (RaftPhase::Joining, false);
+        }
+        status
+    }
+
+    /// Waits until the status satisfies `is_met`; false when it has not within `timeout`.
+    pub(super) async fn wait_for(
+        &self,
+        timeout: Duration,
+        is_met: impl Fn(&GroupStatus) -> bool,
+    ) -> bool {
+        let mut metrics = self.raft.metrics();
+        let until = InstantOf::<E>::now() + timeout;
+        while !is_met(&self.get()) {
+            let left = until.saturating_duration_since(InstantOf::<E>::now());
+            if left.is_zero() {
+                return false;
+            }
+            // Link changes do not update the metrics, so poll as well.
+            let pause = E::Runtime::timeout(left.min(STATUS_POLL), metrics.changed());
+            tokio::select! {
+                biased;
+                _ = pause => {}
+                () = self.time.wait_known(), if !self.time.is_known() => {}
+            }
+        }
+        true
     }
 }
 

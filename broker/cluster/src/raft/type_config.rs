@@ -53,6 +53,7 @@ impl<E: Environment> RaftTypeConfig for TypeConfig<E> {
 }
 
 pub(super) type Raft<E> = openraft::Raft<TypeConfig<E>, super::state_machine::StateMachine<E>>;
+pub(super) type RaftMetrics<E> = openraft::RaftMetrics<TypeConfig<E>>;
 
 // These types do not depend on the environment.
 pub(super) type Entry = openraft::alias::EntryOf<TypeConfig>;

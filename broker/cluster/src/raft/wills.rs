@@ -9,7 +9,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use broker_core::cluster_state::Feature;
-use broker_core::state::{LiveAudience, LiveMessage, Operation, WillOperation};
+use broker_core::state::{LiveAudience, LiveMessage, Operation, ReplicatedState, WillOperation};
 use broker_core::types::{Claim, ClientId, Millis, NodeId};
 use futures::future::{join, join_all};
 use openraft::async_runtime::WatchReceiver;
@@ -87,6 +87,13 @@ fn client_of(live: &LiveMessage) -> Option<&str> {
     }
 }
 
+/// The node that a will's client is connected to, according to the replicated state.
+fn node_of_client(state: &ReplicatedState, will: &LiveMessage) -> Option<NodeId> {
+    let client_id = client_of(will)?;
+    let kept = state.wills().connection_of(client_id).map(|(holder, _)| holder.node);
+    kept.or_else(|| state.sessions().attachment_of(client_id).map(|(holder, _)| holder.node))
+}
+
 impl<E: Environment> RaftGroup<E> {
     /// Waits until all locally applied wills are validated and have reached every broker. Returns
     /// immediately if there are none.
@@ -152,7 +159,7 @@ impl<E: Environment> RaftGroup<E> {
         let events = self.session_events();
         let is_late = |live: &mut LiveMessage| {
             live.will_at.is_some_and(|at| self.may_be_late(at))
-                && (self.node_of_client(live) != Some(self.node_id())
+                && (node_of_client(&self.state(), live) != Some(self.node_id())
                     || events.transit.is_superseded(live))
         };
         let late: Vec<LiveMessage> = live.extract_if(.., is_late).collect();
@@ -174,7 +181,7 @@ impl<E: Environment> RaftGroup<E> {
                 }
             }
             let latest = late.into_iter().filter(|will| events.transit.untrack(will));
-            for will in latest.filter(|will| raft.node_of_client(will).is_none()) {
+            for will in latest.filter(|will| node_of_client(&raft.state(), will).is_none()) {
                 events.push_live_message(LiveMessage { will_at: None, ..will });
             }
             events.wait_forwarded().await;
@@ -188,14 +195,7 @@ impl<E: Environment> RaftGroup<E> {
         let now = self.now();
         now.since(at) >= VIEW_MILLIS_MAX
             || !self.state().is_confirmed_at(now)
-            || at < *lock(&self.read_leases.held_since)
-    }
-
-    /// The node that a will's client is connected to, according to the replicated state.
-    fn node_of_client(&self, will: &LiveMessage) -> Option<NodeId> {
-        let (client_id, store) = (client_of(will)?, self.state());
-        let kept = store.wills().connection_of(client_id).map(|(holder, _)| holder.node);
-        kept.or_else(|| store.sessions().attachment_of(client_id).map(|(holder, _)| holder.node))
+            || !self.read_leases.is_held_since(at)
     }
 
     /// If the client taken over under `claim` has a replicated will on this node, returns a future
