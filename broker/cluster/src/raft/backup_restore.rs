@@ -18,7 +18,7 @@ use openraft::{EntryPayload, Membership, RaftLogReader as _};
 use super::RaftGroup;
 use super::encoding::{Layout as _, LogIdForm, VoteForm};
 use super::membership::MembershipError;
-use super::message_repair::Repairs;
+use super::message_repair::RepairWaiter;
 use super::open_storage::index_after;
 use super::status::{GroupStatus, RaftRole};
 use super::type_config::{Entry, LogId, MemberNode, SnapshotMeta, StoredMembership, Vote};
@@ -26,7 +26,7 @@ use crate::runtime_traits::{Environment, PeerLinks};
 use crate::storage::{NewSnapshot, Segments, into_io};
 
 /// Timeout for the restored node, the only voter, to become leader.
-const LEADS_WITHIN: Duration = Duration::from_secs(10);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Highest log index and term allowed in a backup, so that the log can continue after them.
 const LOG_NUMBER_MAX: u64 = u64::MAX / 2;
@@ -39,51 +39,45 @@ pub struct StateCopy {
     /// Its term.
     pub log_term: u64,
     state: StateSnapshot,
-    repairs: Arc<Repairs>,
+    repairs: Arc<RepairWaiter>,
     /// It is dropped after the state.
-    _erasures: Erasures,
+    _guard: CompactionGuard,
 }
 
 /// Triggers compaction after a state copy is dropped, because the copy pins removed messages in
 /// their segments.
 #[derive(Debug, Clone)]
-pub(super) struct Erasures {
+pub(super) struct CompactionGuard {
     segments: Arc<Segments>,
-    before: u64,
-    rewrites: u64,
+    erasure_count: u64,
+    rewrite_count: u64,
 }
 
-impl Erasures {
+impl CompactionGuard {
     pub(super) fn new(segments: &Arc<Segments>) -> Self {
         Self {
             segments: Arc::clone(segments),
-            before: segments.erasure_count(),
-            rewrites: segments.rewrite_count(),
+            erasure_count: segments.erasure_count(),
+            rewrite_count: segments.rewrite_count(),
         }
     }
 }
 
-impl Drop for Erasures {
+impl Drop for CompactionGuard {
     fn drop(&mut self) {
-        if self.segments.erasure_count() != self.before {
+        if self.segments.erasure_count() != self.erasure_count {
             self.segments.erased();
-        } else if self.segments.rewrite_count() != self.rewrites {
+        } else if self.segments.rewrite_count() != self.rewrite_count {
             self.segments.compact_all();
         }
     }
 }
 
 impl StateCopy {
-    fn new(last: LogId, state: StateSnapshot, erasures: Erasures, may_omit: bool) -> Self {
-        let repairs = Arc::new(Repairs::new(may_omit));
-        let state = state.for_backup().with_repairs(Arc::<Repairs>::clone(&repairs));
-        Self {
-            log_index: last.index,
-            log_term: last.leader_id.term,
-            state,
-            repairs,
-            _erasures: erasures,
-        }
+    fn new(last: LogId, state: StateSnapshot, guard: CompactionGuard, may_omit: bool) -> Self {
+        let repairs = Arc::new(RepairWaiter::new(may_omit));
+        let state = state.for_backup().with_repairs(Arc::<RepairWaiter>::clone(&repairs));
+        Self { log_index: last.index, log_term: last.leader_id.term, state, repairs, _guard: guard }
     }
 
     /// Describes the damaged messages that [`Self::write`] has omitted. May be slow.
@@ -178,9 +172,9 @@ impl<E: Environment> RaftGroup<E> {
     /// The state as of the last entry that this node has applied; `None` before the first.
     #[must_use]
     pub fn copy_state(&self) -> Option<StateCopy> {
-        let erasures = Erasures::new(self.messages());
+        let guard = CompactionGuard::new(self.messages());
         let (log_id, state) = self.machine.copy()?;
-        Some(StateCopy::new(log_id, state, erasures, false))
+        Some(StateCopy::new(log_id, state, guard, false))
     }
 
     /// Like [`Self::copy_state`], with the rest of the log applied to the copy. Without a leader, a
@@ -190,7 +184,7 @@ impl<E: Environment> RaftGroup<E> {
     /// # Errors
     /// The log cannot be read or applied.
     pub async fn copy_state_with_log(&self) -> io::Result<Option<StateCopy>> {
-        let erasures = Erasures::new(self.messages());
+        let guard = CompactionGuard::new(self.messages());
         let (mut last, applied) = self.machine.copy().unzip();
         let entries = self.stores.log.clone().try_get_log_entries(index_after(last)..).await?;
         E::blocking(move || {
@@ -204,7 +198,7 @@ impl<E: Environment> RaftGroup<E> {
                     state.apply(log_id.index, &batch).map_err(io::Error::other)?;
                 }
             }
-            Ok(last.map(|last| StateCopy::new(last, state.snapshot(), erasures, true)))
+            Ok(last.map(|last| StateCopy::new(last, state.snapshot(), guard, true)))
         })
         .await
     }
@@ -225,7 +219,7 @@ impl<E: Environment> RaftGroup<E> {
     /// `AlreadyInitialised` when the node has ever voted or written a log entry; `Stopped`;
     /// `TimedOut` when it does not lead in time.
     pub async fn restore(&self, restored: CheckedState) -> Result<GroupStatus, MembershipError> {
-        let _alone = self.level.membership_lock.lock().await;
+        let _lock = self.level.membership_lock.lock().await;
         if !self.stores.log.is_pristine() {
             return Err(MembershipError::AlreadyInitialised);
         }
@@ -249,7 +243,7 @@ impl<E: Environment> RaftGroup<E> {
         self.raft.runtime_config().elect(false);
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         installed.map_err(stopped_error)?;
-        let marker = self.rewind_marker(self.level.highest).filter(|_| !is_latest);
+        let marker = self.rewind_marker(self.level.level_max).filter(|_| !is_latest);
         let mark = policy
             .set_provisional(awaits_policy)
             .and_then(|it| self.command_payload(&Command::ApplyPolicy(it)));
@@ -299,10 +293,10 @@ impl<E: Environment> RaftGroup<E> {
     pub(super) async fn lead_after(&self, log_index: u64) -> Result<GroupStatus, MembershipError> {
         let elected = self.raft.trigger().elect(false).await;
         elected.map_err(stopped_error)?;
-        let leads = |status: &GroupStatus| {
+        let is_leader = |status: &GroupStatus| {
             status.role == RaftRole::Leader && status.last_applied_index > Some(log_index)
         };
-        match self.wait_for(LEADS_WITHIN, leads).await {
+        match self.wait_for(ELECTION_TIMEOUT, is_leader).await {
             true => Ok(self.status()),
             false => Err(MembershipError::TimedOut),
         }
@@ -327,9 +321,9 @@ mod tests {
     fn a_compaction_during_a_backup_is_repeated_afterwards() {
         let directory = tempfile::tempdir().unwrap();
         let segments = Arc::new(Segments::open(&directory.path().into(), 1).unwrap());
-        drop(Erasures::new(&segments));
+        drop(CompactionGuard::new(&segments));
         assert_eq!(segments.rewrite_count(), 0);
-        let backup = Erasures::new(&segments);
+        let backup = CompactionGuard::new(&segments);
         segments.compact_all();
         drop(backup);
         assert_eq!((segments.rewrite_count(), segments.erasure_count()), (2, 0));

@@ -10,7 +10,7 @@ use broker_core::state::OperationOutcome;
 
 /// Rounds with at most this many commands cause no delay. That covers one synchronous publisher and
 /// its subscriber.
-const COMMANDS_FEW: usize = 2;
+const FEW_COMMANDS_MAX: usize = 2;
 
 /// The delay per additional command, up to [`PERIOD_MAX`].
 const COMMAND_STEP: Duration = Duration::from_millis(1);
@@ -19,13 +19,13 @@ const COMMAND_STEP: Duration = Duration::from_millis(1);
 const PERIOD_MAX: Duration = Duration::from_millis(5);
 
 /// Rounds that attach at most this many clients cause no delay.
-const ARRIVALS_FEW: usize = 1;
+const FEW_CONNECTS_MAX: usize = 1;
 
 /// Like [`COMMAND_STEP`], per attached client. It batches the operations of a reconnect storm.
-const ARRIVAL_STEP: Duration = Duration::from_micros(250);
+const CONNECT_STEP: Duration = Duration::from_micros(250);
 
 /// Maximum of that delay, which bounds the added latency for connected publishers.
-const ARRIVAL_PERIOD_MAX: Duration = Duration::from_millis(2);
+const CONNECT_PERIOD_MAX: Duration = Duration::from_millis(2);
 
 /// The delay after a round that several brokers share. They all receive its result at about the
 /// same time, so their next proposals share a round too.
@@ -48,21 +48,21 @@ pub(super) struct Completed<'a> {
 
 /// The delay before the next round, counted from the end of the last.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Delay {
+pub(super) struct BatchDelay {
     minimum: Duration,
     followers: usize,
 }
 
-impl Delay {
+impl BatchDelay {
     pub(super) fn after_round(round: Completed<'_>) -> Self {
         let steps =
             |count: usize, few| u32::try_from(count.saturating_sub(few)).unwrap_or(u32::MAX);
-        let arrivals = steps(round.outcomes.iter().map(count_attachments).sum(), ARRIVALS_FEW);
+        let connects = steps(round.outcomes.iter().map(count_attachments).sum(), FEW_CONNECTS_MAX);
         let period = match round.has_fleet {
             true => PERIOD_MAX,
-            false => COMMAND_STEP.saturating_mul(steps(round.outcomes.len(), COMMANDS_FEW)),
+            false => COMMAND_STEP.saturating_mul(steps(round.outcomes.len(), FEW_COMMANDS_MAX)),
         };
-        let period = period.max(ARRIVAL_STEP.saturating_mul(arrivals).min(ARRIVAL_PERIOD_MAX));
+        let period = period.max(CONNECT_STEP.saturating_mul(connects).min(CONNECT_PERIOD_MAX));
         match round.is_forwarded || round.followers > 0 {
             _ if period.is_zero() => Self::default(),
             true => Self { minimum: period.min(SHARED_DELAY), followers: round.followers },
@@ -89,8 +89,8 @@ fn count_attachments(outcome: &Outcome) -> usize {
 mod tests {
     use super::*;
 
-    fn after(commands: usize, round: Completed<'_>) -> Delay {
-        Delay::after_round(Completed { outcomes: &vec![Outcome::Retained; commands], ..round })
+    fn after(commands: usize, round: Completed<'_>) -> BatchDelay {
+        BatchDelay::after_round(Completed { outcomes: &vec![Outcome::Retained; commands], ..round })
     }
 
     #[test]
@@ -114,7 +114,7 @@ mod tests {
             let attached = OperationOutcome::Attached { attachment: 1, session_present: true };
             let outcomes = [vec![attached; count], vec![OperationOutcome::Done]].concat();
             let outcomes = &[Outcome::Sessions { outcomes }];
-            Delay::after_round(Completed { outcomes, ..Completed::default() })
+            BatchDelay::after_round(Completed { outcomes, ..Completed::default() })
                 .with_followers(0)
                 .as_micros()
         });

@@ -32,13 +32,13 @@ const ROUND_PAUSE_ALONE: Duration = Duration::from_secs(2);
 const START_PAUSE: Duration = Duration::from_millis(20);
 
 /// Timeout for a peer's response.
-const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A system clock that differs from the cluster's date by more than this is reported.
 const SKEW_MILLIS_MAX: u64 = 3_000;
 
 /// A broker's clocks, read between two readings of the local monotonic clock.
-struct Response {
+struct ClockSample {
     node: NodeId,
     requested_at: Millis,
     responded_at: Millis,
@@ -149,27 +149,27 @@ impl<E: Environment> ClockSync<E> {
         true
     }
 
-    async fn query_time(&self, node: NodeId) -> Option<Response> {
+    async fn query_time(&self, node: NodeId) -> Option<ClockSample> {
         self.links
             .feature_level_max(node)
             .filter(|level| Feature::ClusterTime.is_enabled_at(*level))?;
         let requested_at = self.time.clock.now();
         let request = self.links.request(node, kind::TIME, &[]);
-        let body = E::Runtime::timeout(ASK_TIMEOUT, request).await.ok()?.ok()?;
+        let body = E::Runtime::timeout(REQUEST_TIMEOUT, request).await.ok()?.ok()?;
         let [system, time] = parse_u64s::<2>(&body)?.map(Millis);
-        Some(Response { node, requested_at, responded_at: self.time.clock.now(), system, time })
+        Some(ClockSample { node, requested_at, responded_at: self.time.clock.now(), system, time })
     }
 
     /// Returns the decision, with the reading of the monotonic clock at which it applies.
     fn decide_time(
         &self,
         status: &GroupStatus,
-        responses: &[Response],
+        responses: &[ClockSample],
     ) -> Option<(Millis, Adjustment)> {
         let NodeTime { clock, state, .. } = &self.time;
         let (before, system, uptime) = (clock.now(), clock.system(), clock.uptime());
         let (monotonic, calendar) = (clock.now(), state.time().calendar());
-        let reading = |it: &Response| {
+        let reading = |it: &ClockSample| {
             let interval =
                 |value| Interval::measured(value, it.requested_at, it.responded_at, monotonic);
             let has_time = it.time != Millis::NEVER && status.member(it.node).is_some();

@@ -33,13 +33,13 @@ use crate::storage::{DataDirectory, OpenMode, ballast_bytes, set_ballast};
 use crate::storage_health::Part;
 
 /// Minimum interval between checks, unless a disk's pressure changes.
-const BUSY_PAUSE: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// Maximum interval between reports.
-const REPORT_PAUSE: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Delay between leadership transfer attempts.
-const HAND_OVER_PAUSE: Duration = Duration::from_secs(30);
+const TRANSFER_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// How long a follower under disk pressure may make no progress before it replaces its replica.
 const STUCK_MAX: Duration = Duration::from_secs(5);
@@ -89,7 +89,7 @@ impl PeerDisks {
             if self.is_own_stale.swap(is_stale, Relaxed) != is_stale {
                 self.pressure_changed.notify_one();
             }
-            E::Runtime::sleep(BUSY_PAUSE).await;
+            E::Runtime::sleep(CHECK_INTERVAL_MIN).await;
         }
     }
 }
@@ -126,8 +126,8 @@ struct MonitorState<E: Environment> {
     is_rejecting: bool,
     has_ballast: Option<bool>,
     sent: Option<(DiskReport, InstantOf<E>)>,
-    settled_at: Option<InstantOf<E>>,
-    offered_at: Option<InstantOf<E>>,
+    refunded_at: Option<InstantOf<E>>,
+    transferred_at: Option<InstantOf<E>>,
     /// The applied index and the size of the segments, and since when this node is stuck there.
     stuck: Option<([u64; 2], InstantOf<E>)>,
 }
@@ -160,7 +160,7 @@ impl<E: Environment> DiskMonitor<E> {
                 self.hold_ballast(true).await;
             }
             let activity = async {
-                E::Runtime::sleep(BUSY_PAUSE).await;
+                E::Runtime::sleep(CHECK_INTERVAL_MIN).await;
                 let _ = metrics.changed().await;
             };
             tokio::select! {
@@ -168,7 +168,7 @@ impl<E: Environment> DiskMonitor<E> {
                 _ = pressure.changed() => {}
                 () = self.peers.pressure_changed.notified() => {}
                 () = activity => {}
-                () = E::Runtime::sleep(REPORT_PAUSE) => {}
+                () = E::Runtime::sleep(REPORT_INTERVAL) => {}
             }
         }
     }
@@ -185,7 +185,10 @@ impl<E: Environment> DiskMonitor<E> {
             is_stale: self.peers.is_own_stale(),
             replica_bytes: stored + log.bytes() + self.stores.log_segment_bytes() + reserve,
         };
-        if self.state.sent.is_none_or(|(sent, at)| sent != report || at.elapsed() >= REPORT_PAUSE)
+        if self
+            .state
+            .sent
+            .is_none_or(|(sent, at)| sent != report || at.elapsed() >= REPORT_INTERVAL)
             && let Ok(body) = encode_form(&report)
         {
             self.state.sent = Some((report, InstantOf::<E>::now()));
@@ -212,8 +215,8 @@ impl<E: Environment> DiskMonitor<E> {
         state.set_burst_bytes_max(burst / BURST_SHARE);
         // Rejecting clients would not protect a minority's disks, which store the others' data too.
         state.measure_allowance(quorum, brokers, self.stores.machine.retained().totals().bytes);
-        if self.state.settled_at.is_none_or(|at| at.elapsed() >= REPORT_PAUSE) {
-            self.state.settled_at = Some(InstantOf::<E>::now());
+        if self.state.refunded_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
+            self.state.refunded_at = Some(InstantOf::<E>::now());
             state.allowance().refund_unused();
         }
         if std::mem::replace(&mut self.state.is_rejecting, headroom.is_none()) != headroom.is_none()
@@ -237,7 +240,7 @@ impl<E: Environment> DiskMonitor<E> {
         let Stores { writer, machine, directory, .. } = &*self.stores;
         let stats = Arc::clone(machine.segments.stats());
         // A snapshot first writes the cached messages, which must not use up the ballast in vain.
-        if machine.growth().is_snapshot_being_made
+        if machine.growth().is_building_snapshot
             && writer.free_bytes().is_some_and(|free| free < self.stores.log_segment_bytes())
             && stats.cached_bytes.load(Relaxed) < ballast_bytes(directory.root())
         {
@@ -265,10 +268,12 @@ impl<E: Environment> DiskMonitor<E> {
     async fn transfer_leadership(&mut self, status: &GroupStatus) {
         let mut to = successors(&self.links, status);
         to.retain(|node| self.peers.report_for(*node).headroom.is_some());
-        if to.is_empty() || self.state.offered_at.is_some_and(|at| at.elapsed() < HAND_OVER_PAUSE) {
+        if to.is_empty()
+            || self.state.transferred_at.is_some_and(|at| at.elapsed() < TRANSFER_RETRY_DELAY)
+        {
             return;
         }
-        self.state.offered_at = Some(InstantOf::<E>::now());
+        self.state.transferred_at = Some(InstantOf::<E>::now());
         match transfer_to_first(&self.raft, &self.links, &self.status, &to).await {
             Ok(to) => {
                 tracing::warn!(node_id = %to, "the disk is nearly full: transferring leadership")

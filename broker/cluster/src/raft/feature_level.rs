@@ -28,7 +28,7 @@ pub(super) struct FeatureLevel<E: Environment> {
     /// The locally applied level.
     pub(super) current: watch::Receiver<u16>,
     /// The configured maximum.
-    pub(super) highest: u16,
+    pub(super) level_max: u16,
     pub(super) retained_limits: RetainedLimits,
 }
 
@@ -36,8 +36,8 @@ impl<E: Environment> FeatureLevel<E> {
     /// Checks periodically until the maximum level is reached or Raft stops.
     pub(super) async fn raise(mut self) {
         loop {
-            let highest = self.highest;
-            if self.current.wait_for(|current| *current < highest).await.is_err() {
+            let level_max = self.level_max;
+            if self.current.wait_for(|current| *current < level_max).await.is_err() {
                 return;
             }
             E::Runtime::sleep(self.interval).await;
@@ -53,7 +53,7 @@ impl<E: Environment> FeatureLevel<E> {
         if !self.raft.is_leader() || self.common_supported_level().is_none() {
             return;
         }
-        let _step = self.membership_lock.lock().await;
+        let _lock = self.membership_lock.lock().await;
         if let Some(level) = self.common_supported_level() {
             self.write(level).await;
         }
@@ -63,7 +63,7 @@ impl<E: Environment> FeatureLevel<E> {
     fn common_supported_level(&self) -> Option<u16> {
         let metrics = self.raft.server_metrics().borrow_watched().clone();
         let this = self.links.node_id();
-        let mut level = self.highest;
+        let mut level = self.level_max;
         for (node, _) in metrics.membership_config.nodes() {
             let node = NodeId(*node);
             if node != this {
@@ -91,18 +91,18 @@ pub(super) async fn announce_level<E: Environment>(
     links: E::Links,
     mut current: watch::Receiver<u16>,
 ) {
-    let mut told = None;
+    let mut previous = None;
     loop {
         let level = *current.borrow_and_update();
         links.set_feature_level(level);
-        if told.is_some_and(|told| told != level) {
+        if previous.is_some_and(|previous| previous != level) {
             tracing::info!(
                 feature_level = level,
                 newest = FEATURE_LEVEL_MAX,
                 "the cluster's feature level has risen"
             );
         }
-        told = Some(level);
+        previous = Some(level);
         if current.changed().await.is_err() {
             return;
         }

@@ -2,7 +2,7 @@
 //!
 //! A [`kind::COPIES`] request has one of two forms. A stream's name and a chunk's metadata return the
 //! chunk's body, or nothing if it is corrupt. From feature level 9, [`LIST_MARK`] and a list of
-//! addresses return a [`Found`] for each.
+//! addresses return a [`MessageCopy`] for each.
 
 use std::io;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A broker's copy of a message.
 #[derive(Serialize, Deserialize)]
-enum Found {
+enum MessageCopy {
     Intact(Arc<Message>),
     Corrupt,
     /// The broker lags, has removed the message, or may be able to read it later.
@@ -43,12 +43,12 @@ enum Found {
 }
 
 /// Blocks.
-fn find_local_copy(state: &ReplicatedState, address: &MessageAddress) -> Found {
-    let Some(stored) = state.message_at(address) else { return Found::Unknown };
+fn find_local_copy(state: &ReplicatedState, address: &MessageAddress) -> MessageCopy {
+    let Some(stored) = state.message_at(address) else { return MessageCopy::Unknown };
     match stored.load() {
-        Ok(message) => Found::Intact(message),
-        Err(_) if stored.is_corrupt() => Found::Corrupt,
-        Err(_) => Found::Unknown,
+        Ok(message) => MessageCopy::Intact(message),
+        Err(_) if stored.is_corrupt() => MessageCopy::Corrupt,
+        Err(_) => MessageCopy::Unknown,
     }
 }
 
@@ -63,9 +63,9 @@ pub(super) fn handle_copies_request(state: &ReplicatedState, request: &[u8]) -> 
     }
     let (stream, head) = postcard::from_bytes(request).map_err(io::Error::other)?;
     match find_local_copy(state, &MessageAddress::Chunk(stream, head)) {
-        Found::Intact(body) => Ok(Bytes::copy_from_slice(body.frame())),
-        Found::Corrupt => Ok(Bytes::new()),
-        Found::Unknown => Err(io::ErrorKind::NotFound.into()),
+        MessageCopy::Intact(body) => Ok(Bytes::copy_from_slice(body.frame())),
+        MessageCopy::Corrupt => Ok(Bytes::new()),
+        MessageCopy::Unknown => Err(io::ErrorKind::NotFound.into()),
     }
 }
 
@@ -73,18 +73,18 @@ async fn fetch_copies(
     links: &impl PeerLinks,
     peer: NodeId,
     batch: &[DamagedMessage],
-) -> Option<Vec<Found>> {
+) -> Option<Vec<MessageCopy>> {
     if let [DamagedMessage { address: MessageAddress::Chunk(stream, head), .. }] = batch {
         let request = postcard::to_stdvec(&(stream, head)).ok()?;
         let body = links.request(peer, kind::COPIES, &request).await.ok()?;
         let chunk = Message::from_frame(QoS::AtMostOnce, false, Millis::NEVER, &body[..]);
         return Some(vec![if body.is_empty() {
-            Found::Corrupt
+            MessageCopy::Corrupt
         } else {
-            Found::Intact(chunk.into())
+            MessageCopy::Intact(chunk.into())
         }]);
     }
-    let addresses = Vec::from_iter(batch.iter().map(|one| &one.address));
+    let addresses = Vec::from_iter(batch.iter().map(|it| &it.address));
     let request = postcard::to_stdvec(&(LIST_MARK, addresses)).ok()?;
     decode_form("message copies", &links.request(peer, kind::COPIES, &request).await.ok()?).ok()
 }
@@ -101,37 +101,37 @@ fn is_damaged(message: &DamagedMessage) -> bool {
 }
 
 /// Repairs the messages of one block, and returns those that are corrupt on every peer. Peers that
-/// time out are added to `silent` and skipped.
+/// time out are added to `unresponsive` and skipped.
 pub(super) async fn repair_from_peers<E: Environment>(
     links: &E::Links,
     state: &ReplicatedState,
     damaged: &[DamagedMessage],
     peers: &[NodeId],
-    silent: &mut Vec<NodeId>,
+    unresponsive: &mut Vec<NodeId>,
 ) -> Vec<DamagedMessage> {
-    let mut nowhere = Vec::new();
+    let mut unrepairable = Vec::new();
     let batches: Vec<_> = damaged.chunk_by(can_share_request).collect();
     for batch in batches {
         let mut corrupt = vec![0; batch.len()];
         for &peer in peers {
-            if silent.contains(&peer) || !batch.iter().any(is_damaged) {
+            if unresponsive.contains(&peer) || !batch.iter().any(is_damaged) {
                 continue;
             }
             let copies = E::Runtime::timeout(FETCH_TIMEOUT, fetch_copies(links, peer, batch)).await;
-            silent.extend(copies.is_err().then_some(peer));
+            unresponsive.extend(copies.is_err().then_some(peer));
             let copies = copies.ok().flatten().unwrap_or_default();
-            for ((one, count), copy) in batch.iter().zip(&mut corrupt).zip(copies) {
+            for ((it, count), copy) in batch.iter().zip(&mut corrupt).zip(copies) {
                 match copy {
-                    Found::Intact(copy) if is_damaged(one) => _ = state.repair(one, copy),
-                    Found::Corrupt => *count += 1,
-                    Found::Intact(_) | Found::Unknown => {}
+                    MessageCopy::Intact(copy) if is_damaged(it) => _ = state.repair(it, copy),
+                    MessageCopy::Corrupt => *count += 1,
+                    MessageCopy::Intact(_) | MessageCopy::Unknown => {}
                 }
             }
         }
         let everywhere = batch.iter().zip(corrupt).filter(|(_, count)| *count == peers.len());
-        nowhere.extend(everywhere.map(|(one, _)| one.clone()));
+        unrepairable.extend(everywhere.map(|(it, _)| it.clone()));
     }
-    nowhere
+    unrepairable
 }
 
 /// A copy of the state from [`replay`]; `None` if the log or snapshot is unreadable too.
@@ -152,10 +152,10 @@ pub(super) async fn repair_from_log<E: Environment>(
         return Ok(damaged);
     };
     E::blocking(move || {
-        damaged.retain(|one| match find_local_copy(&replayed, &one.address) {
-            Found::Intact(copy) => !state.repair(one, copy),
+        damaged.retain(|it| match find_local_copy(&replayed, &it.address) {
+            MessageCopy::Intact(copy) => !state.repair(it, copy),
             // If the address has changed since the scan, the next round has the new one.
-            Found::Corrupt | Found::Unknown => state.message_at(&one.address).is_some(),
+            MessageCopy::Corrupt | MessageCopy::Unknown => state.message_at(&it.address).is_some(),
         });
         Ok(damaged)
     })

@@ -47,7 +47,7 @@ impl<E: Environment> RaftGroup<E> {
         let applied = self.machine.applied_index();
         let covered = async {
             while self.machine.growth().snapshot_index < applied {
-                if !self.machine.growth().is_snapshot_being_made {
+                if !self.machine.growth().is_building_snapshot {
                     self.messages().request_snapshot();
                 }
                 E::Runtime::sleep(PAUSE / 10).await;
@@ -173,11 +173,11 @@ impl<E: Environment> FileScrubber<E> {
 pub(super) async fn expire_quarantine<E: Environment>(
     status: Arc<StatusReader<E>>,
     stores: Arc<Stores<E>>,
-    mut is_known: bool,
+    mut has_quarantine: bool,
 ) {
     let (machine, mut checked) = (&stores.machine, None);
     loop {
-        E::Runtime::sleep(if is_known { PAUSE } else { IDLE_PAUSE }).await;
+        E::Runtime::sleep(if has_quarantine { PAUSE } else { IDLE_PAUSE }).await;
         let status = status.get();
         if !status.has_leader_contact {
             continue;
@@ -193,7 +193,7 @@ pub(super) async fn expire_quarantine<E: Environment>(
                 0 => machine.trail.borrow().last_erasure().unwrap_or(0),
                 _ => u64::MAX,
             };
-            is_known =
+            has_quarantine =
                 stores.on_disk(move |it| it.clear_quarantine(reason, erased_at)).await.is_err();
         } else if !is_erased {
             checked = snapshot;

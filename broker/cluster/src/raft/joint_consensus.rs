@@ -15,31 +15,31 @@ use super::type_config::Raft;
 use crate::runtime_traits::Environment;
 
 /// Check interval. A change normally takes less; completing a slow one twice is harmless.
-const JOINT_CHECK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// On the leader, completes a joint configuration that persists across two checks.
-pub(super) async fn finish_joint<E: Environment>(raft: Raft<E>) {
+pub(super) async fn finish_joint_consensus<E: Environment>(raft: Raft<E>) {
     let (mut before, mut changes) = (None, raft.server_metrics());
     loop {
         // Nothing can be interrupted while the membership and the leader are unchanged.
         if before.is_none() && changes.changed().await.is_err() {
             return;
         }
-        E::Runtime::sleep(JOINT_CHECK).await;
+        E::Runtime::sleep(CHECK_INTERVAL).await;
         let metrics = raft.metrics().borrow_watched().clone();
         if metrics.running_state.is_err() {
             return;
         }
         let membership = &metrics.membership_config;
         let is_joint = membership.get_joint_config().len() > 1;
-        let leads = metrics.state == ServerState::Leader;
-        let joint = (leads && is_joint).then(|| *membership.log_id());
+        let is_leader = metrics.state == ServerState::Leader;
+        let joint = (is_leader && is_joint).then(|| *membership.log_id());
         if joint.is_some() && joint == before {
             let last_membership_log_id = joint.flatten();
             let unchanged = Precondition::LastMembershipLogId { last_membership_log_id };
-            let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
+            let empty_change = ChangeMembers::AddVoterIds(BTreeSet::new());
             // The log does not record whether a voter was to be removed, so it stays as a learner.
-            let finished = raft.change_membership_if(nobody, true, [unchanged]);
+            let finished = raft.change_membership_if(empty_change, true, [unchanged]);
             match E::Runtime::timeout(PROPOSE_TIMEOUT, finished).await {
                 Ok(Ok(_)) => tracing::info!("completed an interrupted membership change"),
                 Ok(Err(error)) => tracing::debug!(%error, "cannot complete the membership change"),

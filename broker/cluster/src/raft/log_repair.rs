@@ -125,14 +125,14 @@ fn term_of(id: Option<LogId>) -> u64 {
 /// For a cluster member: keeps the entries before the damage. The leader resends the rest.
 pub(super) fn keep_prefix(directory: &DataDirectory, base: Option<LogId>) -> io::Result<()> {
     directory.set_rebuilding(true)?;
-    let mut observation = LogScan::scan(directory, base, false)?;
+    let mut scan = LogScan::scan(directory, base, false)?;
     let mut expected = index_after(base)..;
-    observation.entries.retain(|index, _| expected.next() == Some(*index));
-    let mut log = observation.begin(directory, base, false)?;
-    observation.read(directory, |found| log.push(found.record))?;
-    let is_kept = |id: &LogId| observation.entries.get(&id.index).is_some_and(|kept| kept.1 == *id);
-    let last = observation.entries.values().next_back().map(|(_, id)| *id);
-    observation.finish(log, last.or(base), observation.committed.filter(is_kept))
+    scan.entries.retain(|index, _| expected.next() == Some(*index));
+    let mut log = scan.begin(directory, base, false)?;
+    scan.read(directory, |found| log.push(found.record))?;
+    let is_kept = |id: &LogId| scan.entries.get(&id.index).is_some_and(|kept| kept.1 == *id);
+    let last = scan.entries.values().next_back().map(|(_, id)| *id);
+    scan.finish(log, last.or(base), scan.committed.filter(is_kept))
 }
 
 /// For the only voter: keeps every intact entry, and reports the others as lost.
@@ -141,18 +141,18 @@ pub(super) fn keep_intact_entries(
     mut base: Option<LogId>,
     config: &RaftConfig,
 ) -> io::Result<()> {
-    let (observation, first) = (LogScan::scan(directory, base, true)?, index_after(base));
+    let (scan, first) = (LogScan::scan(directory, base, true)?, index_after(base));
     let copied = Copies::new(directory).read_entries();
     let copied_from = copied.complete_from.unwrap_or(u64::MAX);
     let copied_to = copied.records.last().map_or(copied_from, |last| last.index + 1);
     let copies = copied.records.into_iter().filter(|record| record.index >= first);
     let (copies, summaries): (BTreeMap<_, _>, BTreeMap<_, _>) =
         copies.map(|it| (it.index, it)).partition(|(_, it)| it.kind == RecordKind::Entry);
-    let intact: BTreeSet<u64> = observation.entries.keys().chain(copies.keys()).copied().collect();
+    let intact: BTreeSet<u64> = scan.entries.keys().chain(copies.keys()).copied().collect();
     let expected = directory.checkpoint.get(Clone::clone);
     let last = intact.last().max(summaries.keys().next_back());
     let end = last.map_or(first, |last| last + 1).max(expected.log_next).max(1);
-    let (lost, open_end) = (gaps(first..end, &intact), observation.is_end_unknown.then_some(end));
+    let (lost, open_end) = (gaps(first..end, &intact), scan.is_end_unknown.then_some(end));
     let uncopied = [0..copied_from, copied_to..expected.configuration_next.unwrap_or(u64::MAX)];
     let mut missing = lost.iter().cloned().chain(open_end.map(|end| end..u64::MAX));
     let has_records =
@@ -170,9 +170,9 @@ pub(super) fn keep_intact_entries(
     if let Some(gap) = lost.first().filter(|gap| gap.start == 0) {
         base = Some(write_empty_snapshot(directory, gap.end - 1, alone.clone(), config)?);
     }
-    let mut filler = Filler {
+    let mut filler = GapFiller {
         marked: LogRewrite::was_interrupted(directory).then(BTreeSet::new),
-        log: observation.begin(directory, base, LogRewrite::is_needed(directory, copied.bytes)?)?,
+        log: scan.begin(directory, base, LogRewrite::is_needed(directory, copied.bytes)?)?,
         copies,
         summaries,
         uncopied,
@@ -182,10 +182,10 @@ pub(super) fn keep_intact_entries(
         times: [(0, None); 2],
         offset: None,
     };
-    observation.read(directory, |found| filler.copy_through(&found))?;
+    scan.read(directory, |found| filler.copy_through(&found))?;
     filler.log.advance(u64::MAX)?;
     // The marker also stands for any unrecorded entries, such as a PUBREL.
-    filler.fill_gap(end + u64::from(observation.is_end_unknown))?;
+    filler.fill_gap(end + u64::from(scan.is_end_unknown))?;
     if filler.has_gap {
         filler.write_gap_marker(LogGap::End)?;
     }
@@ -201,7 +201,7 @@ pub(super) fn keep_intact_entries(
         let detail = describe_loss(&lost, open_end, filler.times, content);
         directory.health.report_loss(Part::Log, "", &detail);
     }
-    observation.finish(filler.log, filler.last, filler.last)?;
+    scan.finish(filler.log, filler.last, filler.last)?;
     directory.health.report_repaired(Part::Log, "");
     Ok(())
 }
@@ -244,7 +244,7 @@ fn describe_loss(
 }
 
 /// Writes a log in which copies or markers replace the lost ones.
-struct Filler<'a> {
+struct GapFiller<'a> {
     log: RepairedLog<'a>,
     /// After an interrupted repair, the entries that it had already replaced with markers.
     marked: Option<BTreeSet<u64>>,
@@ -261,7 +261,7 @@ struct Filler<'a> {
     times: [Time; 2],
 }
 
-impl Filler<'_> {
+impl GapFiller<'_> {
     /// Writes the log up to and including an intact entry.
     fn copy_through(&mut self, Salvaged { record, end, .. }: &Salvaged) -> io::Result<()> {
         self.log.advance(end.0)?;

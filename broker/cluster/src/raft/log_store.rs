@@ -16,7 +16,7 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogState, Membership, OptionalSend, RaftLogReader};
 
 use super::encoding::{decode, encode};
-use super::log_tail::Tail;
+use super::log_tail::LogTail;
 use super::type_config::{Entry, LogId, MemberNode, TypeConfig, Vote};
 use crate::runtime_traits::{Environment, Process};
 use crate::storage::{GroupId, LogRecord, LogWriter, RecordKind, RecoveredGroup};
@@ -27,7 +27,7 @@ use broker_process::poison_free_lock::lock;
 pub(super) struct LogStore<E: Environment = Process> {
     group: GroupId,
     writer: LogWriter,
-    tail: Arc<Mutex<Tail>>,
+    tail: Arc<Mutex<LogTail>>,
     /// The last entry that is known to be durable.
     durable: Arc<AtomicU64>,
     environment: PhantomData<E>,
@@ -46,7 +46,7 @@ impl<E: Environment> LogStore<E> {
         group: GroupId,
         recovered: &RecoveredGroup,
     ) -> io::Result<Self> {
-        let mut tail = Tail::default();
+        let mut tail = LogTail::default();
         if let Some(vote) = &recovered.vote {
             tail.vote = Some(decode("vote", vote)?);
         }
@@ -128,8 +128,8 @@ impl<E: Environment> LogStore<E> {
 
     async fn try_read(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
         for _ in 0..READ_TRIES {
-            let (elsewhere, cached) = lock(&self.tail).find(range.clone());
-            let (Some(first), Some(last)) = (elsewhere.first(), elsewhere.last()) else {
+            let (evicted, cached) = lock(&self.tail).find(range.clone());
+            let (Some(first), Some(last)) = (evicted.first(), evicted.last()) else {
                 return Ok(cached);
             };
             let (writer, group) = (self.writer.clone(), self.group);
@@ -140,7 +140,7 @@ impl<E: Environment> LogStore<E> {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
                 Err(error) => return Err(error),
             };
-            if entries.iter().map(|entry: &Entry| entry.log_id).eq(elsewhere.iter().copied()) {
+            if entries.iter().map(|entry: &Entry| entry.log_id).eq(evicted.iter().copied()) {
                 entries.extend(cached);
                 return Ok(entries);
             }

@@ -18,7 +18,7 @@ struct Slot {
 
 /// The unpurged part of the log.
 #[derive(Debug, Default)]
-pub(super) struct Tail {
+pub(super) struct LogTail {
     /// Contiguous, starting after `purged`. Evicted entries come first.
     slots: VecDeque<Slot>,
     /// The number of evicted entries.
@@ -33,7 +33,7 @@ pub(super) struct Tail {
     pub(super) membership: Option<(u64, Membership<u64, MemberNode>)>,
 }
 
-impl Tail {
+impl LogTail {
     pub(super) fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }
@@ -168,8 +168,8 @@ mod tests {
     }
 
     /// Returns a log that starts at index 1, and the size of one entry.
-    fn tail(count: u64) -> (Tail, usize) {
-        let mut tail = Tail::default();
+    fn tail(count: u64) -> (LogTail, usize) {
+        let mut tail = LogTail::default();
         let batch = CommandBatch::new(RetainedLimits::default(), [&Bytes::from(vec![7; 100])]);
         for index in 1..=count {
             tail.push(Entry::new_normal(log_id(index), batch.clone()));
@@ -178,7 +178,7 @@ mod tests {
     }
 
     /// The indices that are only on disk, and those in memory.
-    fn found(tail: &Tail, range: Range<u64>) -> (Vec<u64>, Vec<u64>) {
+    fn found(tail: &LogTail, range: Range<u64>) -> (Vec<u64>, Vec<u64>) {
         let (elsewhere, cached) = tail.find(range);
         let elsewhere = elsewhere.iter().map(|log_id| log_id.index).collect();
         (elsewhere, cached.iter().map(|entry| entry.log_id.index).collect())

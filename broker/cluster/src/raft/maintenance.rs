@@ -27,7 +27,7 @@ use crate::runtime_traits::{Environment, PeerLinks};
 const EXPIRED_AT_ONCE_MAX: u32 = 10_000;
 
 /// Maximum sleep between deadline checks, because cluster time may be corrected.
-const REST_MAX: Duration = Duration::from_secs(10);
+const IDLE_SLEEP_MAX: Duration = Duration::from_secs(10);
 
 /// Publishes the leader, and passes the members to the links. Disables Raft ticks in a single-node
 /// cluster, where they would needlessly wake the thread forty times per second.
@@ -71,11 +71,11 @@ pub(super) async fn expire_retained<E: Environment>(
     time: NodeTime<E>,
     retained: Arc<RetainedStore>,
     proposals: ProposalQueue<E>,
-    every: Duration,
+    interval: Duration,
 ) {
     time.wait_known().await;
     loop {
-        E::Runtime::sleep(every).await;
+        E::Runtime::sleep(interval).await;
         loop {
             if raft.metrics().borrow_watched().running_state.is_err() {
                 return;
@@ -129,10 +129,10 @@ pub(super) async fn generate_cluster_secret<E: Environment>(
 const SESSIONS_AT_ONCE_MAX: u32 = 1_000;
 
 /// Checks without a link after which a node's sessions are detached.
-const LOOKS_GONE: u32 = 10;
+const FAILED_CHECKS_MAX: u32 = 10;
 
 /// Maximum wait for a worker to route a batch of wills.
-const ROUTING_MAX: Duration = Duration::from_secs(1);
+const ROUTING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Processes due wills, expired sessions and the sessions of failed brokers. Runs on the leader.
 pub(super) async fn maintain_sessions<E: Environment>(
@@ -141,27 +141,27 @@ pub(super) async fn maintain_sessions<E: Environment>(
     time: NodeTime<E>,
     machine: StateMachine<E>,
     proposer: SessionProposer<E>,
-    every: Duration,
+    interval: Duration,
 ) {
     time.wait_known().await;
-    let (mut silent, mut metrics) = (BTreeMap::new(), raft.metrics());
+    let (mut failed_checks, mut metrics) = (BTreeMap::new(), raft.metrics());
     let (state, events) = (machine.state(), machine.session_events());
-    let (mut pause, mut looked_at) = (every, InstantOf::<E>::now());
+    let (mut pause, mut checked_at) = (interval, InstantOf::<E>::now());
     loop {
         if !pause.is_zero() {
             tokio::select! {
                 biased;
                 () = poll_fn(|it| state.poll_pending_work(it)), if raft.is_leader() => {}
-                () = E::Runtime::sleep(pause.saturating_sub(looked_at.elapsed())) => {}
+                () = E::Runtime::sleep(pause.saturating_sub(checked_at.elapsed())) => {}
             }
         }
-        pause = every;
+        pause = interval;
         if metrics.borrow_watched().running_state.is_err() {
             return;
         }
         if !raft.is_leader() {
-            silent.clear();
-            looked_at = InstantOf::<E>::now();
+            failed_checks.clear();
+            checked_at = InstantOf::<E>::now();
             continue;
         }
         let now = time.now();
@@ -171,9 +171,9 @@ pub(super) async fn maintain_sessions<E: Environment>(
             let _ = expire.encode(&mut operations);
         }
         // Batches are only milliseconds apart, and must not count as liveness checks.
-        if looked_at.elapsed() >= every {
-            looked_at = InstantOf::<E>::now();
-            for (node, start) in failed_processes::<E>(&state, &links, &disks, &mut silent) {
+        if checked_at.elapsed() >= interval {
+            checked_at = InstantOf::<E>::now();
+            for (node, start) in failed_processes::<E>(&state, &links, &disks, &mut failed_checks) {
                 tracing::info!(node_id = %node, "a broker is down: detaching its clients' sessions");
                 let _ = Operation::NodeGone { node, start }.encode(&mut operations);
             }
@@ -182,11 +182,11 @@ pub(super) async fn maintain_sessions<E: Environment>(
             // The log determines the next deadline, unless another broker may have failed.
             if state.processes().iter().all(|(node, _)| *node == links.node_id()) {
                 let due = state.next_due().map(|at| Duration::from_millis(at.since(now)));
-                let rest = E::Runtime::sleep(due.unwrap_or(REST_MAX).min(REST_MAX));
+                let idle = E::Runtime::sleep(due.unwrap_or(IDLE_SLEEP_MAX).min(IDLE_SLEEP_MAX));
                 tokio::select! {
                     biased;
                     _ = metrics.changed() => {}
-                    () = rest => pause = Duration::ZERO,
+                    () = idle => pause = Duration::ZERO,
                 }
             }
             continue;
@@ -195,13 +195,13 @@ pub(super) async fn maintain_sessions<E: Environment>(
             // More is due than one command handles. Continue, so that delayed messages are not
             // late.
             Ok(_) if state.next_due().is_some_and(|at| at <= now) => {
-                let _ = E::Runtime::timeout(ROUTING_MAX, events.wait_routed()).await;
+                let _ = E::Runtime::timeout(ROUTING_TIMEOUT, events.wait_routed()).await;
                 pause = Duration::ZERO;
             }
             Ok(_) => {}
             Err(error) => {
                 tracing::debug!(%error, "cannot process session timers");
-                E::Runtime::sleep(every).await;
+                E::Runtime::sleep(interval).await;
                 pause = Duration::ZERO;
             }
         }
@@ -213,7 +213,7 @@ fn failed_processes<E: Environment>(
     state: &ReplicatedState,
     links: &E::Links,
     disks: &PeerDisks,
-    silent: &mut BTreeMap<(NodeId, u64), u32>,
+    failed_checks: &mut BTreeMap<(NodeId, u64), u32>,
 ) -> Vec<(NodeId, u64)> {
     let mut processes = state.processes();
     let accepted = links.accepted();
@@ -221,11 +221,11 @@ fn failed_processes<E: Environment>(
         let is_linked = links.is_live(*node) || accepted.contains(node);
         *node != links.node_id() && (!is_linked || disks.report_for(*node).is_stale)
     });
-    silent.retain(|process, _| processes.contains(process));
+    failed_checks.retain(|process, _| processes.contains(process));
     processes.retain(|process| {
-        let looks = silent.entry(*process).or_default();
-        *looks += 1;
-        *looks >= LOOKS_GONE
+        let checks = failed_checks.entry(*process).or_default();
+        *checks += 1;
+        *checks >= FAILED_CHECKS_MAX
     });
     processes
 }

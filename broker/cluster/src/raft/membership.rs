@@ -123,7 +123,7 @@ impl<E: Environment> RaftGroup<E> {
     /// # Errors
     /// `AlreadyInitialised` when the node has ever voted or written a log entry.
     pub async fn bootstrap(&self) -> Result<GroupStatus, MembershipError> {
-        let _alone = self.level.membership_lock.lock().await;
+        let _lock = self.level.membership_lock.lock().await;
         if !self.stores.log.is_pristine() {
             return Err(MembershipError::AlreadyInitialised);
         }
@@ -148,7 +148,7 @@ impl<E: Environment> RaftGroup<E> {
         name: &str,
         expected: Option<u64>,
     ) -> Result<GroupStatus, MembershipError> {
-        let _step = self.level.membership_lock.lock().await;
+        let _lock = self.level.membership_lock.lock().await;
         let status = self.status().ensure_leader(expected)?;
         if status.member(node).is_some() {
             return Ok(status);
@@ -178,7 +178,7 @@ impl<E: Environment> RaftGroup<E> {
         node: NodeId,
         expected: Option<u64>,
     ) -> Result<GroupStatus, MembershipError> {
-        let _step = self.level.membership_lock.lock().await;
+        let _lock = self.level.membership_lock.lock().await;
         let status = self.status().ensure_leader(expected)?;
         let member = member_of(&status, node)?;
         if member.is_voter {
@@ -197,10 +197,10 @@ impl<E: Environment> RaftGroup<E> {
         }
         let last = status.last_log_index.unwrap_or(0);
         let lag = last.saturating_sub(member.matched_index.unwrap_or(0));
-        let has_lately = last.min(status.last_applied_index.unwrap_or(0));
-        let has_lately = has_lately.saturating_sub(PromoteRequest::LAG_MAX);
+        let recent_index = last.min(status.last_applied_index.unwrap_or(0));
+        let recent_index = recent_index.saturating_sub(PromoteRequest::LAG_MAX);
         if lag > PromoteRequest::LAG_MAX
-            || !self.read_leases.has_applied_soon(node, has_lately).await
+            || !self.read_leases.has_applied_soon(node, recent_index).await
         {
             return Err(MembershipError::NotCaughtUp { node, lag });
         }
@@ -217,7 +217,7 @@ impl<E: Environment> RaftGroup<E> {
         node: NodeId,
         expected: Option<u64>,
     ) -> Result<GroupStatus, MembershipError> {
-        let _step = self.level.membership_lock.lock().await;
+        let _lock = self.level.membership_lock.lock().await;
         let status = self.status().ensure_leader(expected)?;
         match status.member(node) {
             None => Ok(status),
@@ -240,7 +240,7 @@ impl<E: Environment> RaftGroup<E> {
         node: NodeId,
         expected: Option<u64>,
     ) -> Result<GroupStatus, MembershipError> {
-        let _step = self.level.membership_lock.lock().await;
+        let _lock = self.level.membership_lock.lock().await;
         let status = self.status().ensure_leader(expected)?;
         match member_of(&status, node)?.is_voter {
             true => self.demote_voter(&status, node, true).await,

@@ -14,7 +14,7 @@ use broker_core::state::{
 use broker_process::poison_free_lock::lock;
 use openraft::AsyncRuntime;
 
-use super::backup_restore::Erasures;
+use super::backup_restore::CompactionGuard;
 use super::fetch_intact_messages::{repair_from_log, repair_from_peers};
 use super::open_storage::Stores;
 use super::sessions::SessionProposer;
@@ -41,7 +41,7 @@ const BACKUP_POLL: Duration = Duration::from_millis(10);
 const AWAITED_SEGMENTS_MAX: u32 = 5;
 
 /// The repair task.
-pub(super) struct Repairer<E: Environment> {
+pub(super) struct MessageRepairer<E: Environment> {
     stores: Arc<Stores<E>>,
     links: E::Links,
     status: Arc<StatusReader<E>>,
@@ -54,7 +54,7 @@ pub(super) struct Repairer<E: Environment> {
     unwritten: Vec<Arc<Block>>,
 }
 
-impl<E: Environment> Repairer<E> {
+impl<E: Environment> MessageRepairer<E> {
     pub(super) fn new(
         stores: Arc<Stores<E>>,
         links: E::Links,
@@ -107,7 +107,7 @@ impl<E: Environment> Repairer<E> {
     async fn repair_all(&mut self) -> io::Result<()> {
         self.stalled = 0;
         loop {
-            let _erasures = Erasures::new(&self.stores.machine.segments);
+            let _guard = CompactionGuard::new(&self.stores.machine.segments);
             let DamageScan { blocks, lost_in_feeds } = self.scan().await?;
             let is_done = blocks.is_empty();
             let has_progress = self.repair(blocks).await?;
@@ -180,25 +180,30 @@ impl<E: Environment> Repairer<E> {
         let status = self.status.get();
         let members = status.members.iter().map(|member| member.node);
         let peers: Vec<_> = members.filter(|node| *node != self.links.node_id()).collect();
-        let (mut lost, mut silent, mut replayed) = (Vec::new(), Vec::new(), None);
+        let (mut lost, mut unresponsive, mut replayed) = (Vec::new(), Vec::new(), None);
         let (state, mut has_repaired) = (self.stores.machine.state(), false);
         self.write_repaired().await?;
         for damaged in blocks {
             if self.unwritten.len() >= UNWRITTEN_MAX {
                 break;
             }
-            let mut nowhere =
-                repair_from_peers::<E>(&self.links, &state, &damaged, &peers, &mut silent).await;
-            nowhere.retain(|one| status.is_caught_up && one.stored.is_corrupt());
-            if peers.is_empty() && !nowhere.is_empty() {
-                nowhere =
-                    repair_from_log(&self.stores, self.sessions_at_once, &mut replayed, nowhere)
-                        .await?;
+            let mut unrepairable =
+                repair_from_peers::<E>(&self.links, &state, &damaged, &peers, &mut unresponsive)
+                    .await;
+            unrepairable.retain(|it| status.is_caught_up && it.stored.is_corrupt());
+            if peers.is_empty() && !unrepairable.is_empty() {
+                unrepairable = repair_from_log(
+                    &self.stores,
+                    self.sessions_at_once,
+                    &mut replayed,
+                    unrepairable,
+                )
+                .await?;
             }
-            lost.append(&mut nowhere);
-            if let Some(one) = damaged.iter().find(|one| one.stored.health() == Health::Whole) {
+            lost.append(&mut unrepairable);
+            if let Some(it) = damaged.iter().find(|it| it.stored.health() == Health::Whole) {
                 has_repaired = true;
-                self.unwritten.push(Arc::clone(one.stored.block()));
+                self.unwritten.push(Arc::clone(it.stored.block()));
                 self.write_repaired().await?;
             }
         }
@@ -207,14 +212,14 @@ impl<E: Environment> Repairer<E> {
             return Ok(has_repaired);
         }
         let stores = Arc::clone(&self.stores);
-        let give_up = move |state: &ReplicatedSnapshot| {
-            let losses = state.losses(lost.iter().map(|one| &one.stored));
+        let mark_lost = move |state: &ReplicatedSnapshot| {
+            let losses = state.losses(lost.iter().map(|it| &it.stored));
             let losses = losses.iter().map(|loss| record_loss(&stores.machine.segments, loss));
             stores.health.report_losses(Part::Segment, losses);
-            lost.iter().for_each(|one| one.stored.mark_lost());
+            lost.iter().for_each(|it| it.stored.mark_lost());
             true
         };
-        self.with_state(give_up).await
+        self.with_state(mark_lost).await
     }
 
     /// Moves repaired messages from memory to disk.
@@ -245,9 +250,9 @@ fn record_loss(segments: &Segments, loss: &Loss) -> (String, String) {
     (loss.segment.map(segment_name).unwrap_or_default(), loss.to_string())
 }
 
-/// Lets a backup thread wait for the [`Repairer`].
+/// Lets a backup thread wait for the [`MessageRepairer`].
 #[derive(Debug)]
-pub(super) struct Repairs {
+pub(super) struct RepairWaiter {
     /// Set for a backup without a quorum, which omits damaged messages instead of failing.
     omissions: Option<Mutex<Omissions>>,
 }
@@ -258,7 +263,7 @@ struct Omissions {
     segments: BTreeSet<Option<u64>>,
 }
 
-impl Repairs {
+impl RepairWaiter {
     pub(super) fn new(may_omit: bool) -> Self {
         Self { omissions: may_omit.then(Mutex::default) }
     }
@@ -270,7 +275,7 @@ impl Repairs {
     }
 }
 
-impl AwaitRepair for Repairs {
+impl AwaitRepair for RepairWaiter {
     fn await_repair(&self, message: &StoredMessage) {
         let polls = match self.omissions.as_ref().map(lock) {
             None => BACKUP_POLLS,

@@ -160,9 +160,9 @@ impl<E: Environment> RaftGroup<E> {
         &self,
         now: Millis,
         operations: Bytes,
-        reach: CommitLevel,
+        level: CommitLevel,
     ) -> impl Future<Output = Result<SessionsProposed, ProposeError>> + Send + use<E> {
-        self.session_proposer.propose(now, operations, reach == CommitLevel::Later)
+        self.session_proposer.propose(now, operations, level == CommitLevel::Later)
     }
 
     /// The data directory's start counter for this process.
@@ -350,11 +350,11 @@ impl<E: Environment> RaftGroup<E> {
             let this = self.links.node_id();
             match self.transfer_leader(None).await {
                 Ok(to) => {
-                    let is_handed_over = |status: &GroupStatus| {
+                    let is_transferred = |status: &GroupStatus| {
                         status.role != RaftRole::Leader
                             && status.leader.is_some_and(|leader| leader != this)
                     };
-                    if !self.wait_for(TRANSFER_TIMEOUT, is_handed_over).await {
+                    if !self.wait_for(TRANSFER_TIMEOUT, is_transferred).await {
                         tracing::warn!(node_id = %to, "leadership transfer timed out");
                     }
                 }

@@ -13,7 +13,7 @@ use super::config::{RaftConfig, RaftStartError};
 use super::encoding::decode;
 use super::log_repair::{keep_intact_entries, keep_prefix};
 use super::log_store::LogStore;
-use super::rejoin::{CONTRADICTS, initial_voting};
+use super::rejoin::{LOG_CONFLICT_SUFFIX, initial_voting};
 use super::state_machine::StateMachine;
 use super::type_config::{LogId, SnapshotMeta};
 use super::vote_eligibility::Voting;
@@ -59,7 +59,7 @@ impl<E: Environment> Stores<E> {
             if let Some((name, reason)) = String::from_utf8_lossy(&note).split_once(' ')
                 && let Some(part) = Part::ALL.into_iter().find(|part| part.as_str() == name)
             {
-                if reason.ends_with(CONTRADICTS) {
+                if reason.ends_with(LOG_CONFLICT_SUFFIX) {
                     let detail = format!(
                         "{reason}: the cluster lacks committed entries, as after a volume rollback; \
                          they remain in this broker's latest damaged-<number> directory"

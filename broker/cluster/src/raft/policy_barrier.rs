@@ -29,25 +29,25 @@ pub const LEADERLESS_MILLIS_MAX: u64 = 5_000;
 const FENCING: Duration = Duration::from_millis(500);
 
 /// Maximum time that a peer's request is held. The peer then retries.
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum lost links tracked. The oldest is evicted.
-const LOST_MAX: usize = 256;
+const LOST_LINKS_MAX: usize = 256;
 
 /// The hub's report.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Report {
+struct Enforcement {
     serial: Option<u64>,
     has_served: bool,
 }
 
 /// This node's progress, and the times at which it lost its peers.
 pub(super) struct PolicyBarrier<E: Environment> {
-    report: watch::Sender<Report>,
+    report: watch::Sender<Enforcement>,
     /// Only the cluster thread touches it.
     promised: AtomicU64,
     started: InstantOf<E>,
-    lost: Mutex<BTreeMap<NodeId, InstantOf<E>>>,
+    lost_links: Mutex<BTreeMap<NodeId, InstantOf<E>>>,
 }
 
 impl<E: Environment> Default for PolicyBarrier<E> {
@@ -57,7 +57,7 @@ impl<E: Environment> Default for PolicyBarrier<E> {
             report: watch::Sender::default(),
             promised: AtomicU64::new(0),
             started,
-            lost: Mutex::default(),
+            lost_links: Mutex::default(),
         }
     }
 }
@@ -65,11 +65,11 @@ impl<E: Environment> Default for PolicyBarrier<E> {
 impl<E: Environment> PolicyBarrier<E> {
     pub(super) fn on_link_event(&self, event: &LinkEvent) {
         let LinkEvent::Down { node, .. } = event else { return };
-        let mut lost = lock(&self.lost);
-        lost.insert(*node, InstantOf::<E>::now());
-        if lost.len() > LOST_MAX {
-            let oldest = lost.values().copied().min();
-            lost.retain(|_, at| Some(*at) != oldest);
+        let mut lost_links = lock(&self.lost_links);
+        lost_links.insert(*node, InstantOf::<E>::now());
+        if lost_links.len() > LOST_LINKS_MAX {
+            let oldest = lost_links.values().copied().min();
+            lost_links.retain(|_, at| Some(*at) != oldest);
         }
     }
 
@@ -86,7 +86,7 @@ impl<E: Environment> PolicyBarrier<E> {
         }
         let this = Arc::clone(self);
         spawn::<E>(async move {
-            if E::Runtime::timeout(ANSWER_WITHIN, this.wait_enforced(serial)).await.is_ok() {
+            if E::Runtime::timeout(RESPONSE_TIMEOUT, this.wait_enforced(serial)).await.is_ok() {
                 replier.reply(&[]);
             } else {
                 replier.fail("this broker does not enforce the policy yet");
@@ -99,7 +99,7 @@ impl<E: Environment> PolicyBarrier<E> {
     }
 
     fn unlinked_duration(&self, node: NodeId) -> Duration {
-        lock(&self.lost).get(&node).unwrap_or(&self.started).elapsed()
+        lock(&self.lost_links).get(&node).unwrap_or(&self.started).elapsed()
     }
 
     async fn confirms_serial(
@@ -126,7 +126,7 @@ impl<E: Environment> RaftGroup<E> {
     /// Called by the hub with the serial that all workers enforce, and its readiness.
     pub fn set_enforced(&self, serial: Option<u64>, is_open: bool) {
         self.policy_barrier.report.send_if_modified(|report| {
-            let next = Report { serial, has_served: report.has_served || is_open };
+            let next = Enforcement { serial, has_served: report.has_served || is_open };
             std::mem::replace(report, next) != next
         });
     }
@@ -145,11 +145,11 @@ impl<E: Environment> RaftGroup<E> {
     pub async fn wait_enforced(&self, serial: u64) -> Vec<String> {
         let timeout =
             self.status.contact_timeout() + Duration::from_millis(LEADERLESS_MILLIS_MAX) + FENCING;
-        let asked = self.status().members.into_iter().map(|member| async move {
+        let requests = self.status().members.into_iter().map(|member| async move {
             let confirms =
                 self.policy_barrier.confirms_serial(&self.links, member.node, serial, timeout);
             (!E::Runtime::timeout(timeout, confirms).await.unwrap_or(false)).then_some(member.name)
         });
-        futures::future::join_all(asked).await.into_iter().flatten().collect()
+        futures::future::join_all(requests).await.into_iter().flatten().collect()
     }
 }

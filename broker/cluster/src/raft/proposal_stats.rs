@@ -26,9 +26,9 @@ impl ProposalStats {
         read
     }
 
-    pub(super) fn record<T>(&self, answer: &Result<T, ProposeError>, time: Duration) {
-        match answer {
-            Ok(_) => self.committed.record(time),
+    pub(super) fn record<T>(&self, result: &Result<T, ProposeError>, latency: Duration) {
+        match result {
+            Ok(_) => self.committed.record(latency),
             Err(error) => {
                 if let Some(failed) = self.failed.get(error.reason_index()) {
                     failed.fetch_add(1, Ordering::Relaxed);
@@ -60,11 +60,11 @@ mod tests {
     #[test]
     fn failed_proposals_are_counted_by_reason_and_excluded_from_latencies() {
         let stats = ProposalStats::default();
-        let time = Duration::from_millis(3);
-        stats.record(&Ok(()), time);
-        stats.record::<()>(&Err(ProposeError::TimedOut), time);
-        stats.record::<()>(&Err(ProposeError::TimedOut), time);
-        stats.record::<()>(&Err(ProposeError::TooLong { bytes: 2, max: 1 }), time);
+        let latency = Duration::from_millis(3);
+        stats.record(&Ok(()), latency);
+        stats.record::<()>(&Err(ProposeError::TimedOut), latency);
+        stats.record::<()>(&Err(ProposeError::TimedOut), latency);
+        stats.record::<()>(&Err(ProposeError::TooLong { bytes: 2, max: 1 }), latency);
         let committed = stats.committed.snapshot();
         assert_eq!((committed.count, committed.sum_micros), (1, 3_000));
         let failed = stats.failed();

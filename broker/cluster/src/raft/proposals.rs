@@ -72,7 +72,7 @@ pub enum ProposeError {
 /// The runtime's instant type.
 pub(super) type InstantOf<E> = <<E as Environment>::Runtime as AsyncRuntime>::Instant;
 
-pub(super) type Answer = Result<Proposed, ProposeError>;
+pub(super) type ProposeResult = Result<Proposed, ProposeError>;
 
 /// Commands that are committed together, and their requester.
 pub(super) struct PendingProposal<E: Environment> {
@@ -92,7 +92,7 @@ pub(super) struct PendingProposal<E: Environment> {
 /// The requester of a proposal.
 pub(super) enum Origin {
     Local {
-        answer: oneshot::Sender<Answer>,
+        responder: oneshot::Sender<ProposeResult>,
     },
     /// Forwarded by a follower. Written in the same term or not at all: the follower retries
     /// elsewhere, and a late first attempt would undo a later change.
@@ -142,7 +142,7 @@ impl<E: Environment> ProposalQueue<E> {
     pub(super) fn propose(
         &self,
         command: &Command,
-    ) -> impl Future<Output = Answer> + Send + use<E> {
+    ) -> impl Future<Output = ProposeResult> + Send + use<E> {
         self.propose_when(command, false)
     }
 
@@ -151,17 +151,17 @@ impl<E: Environment> ProposalQueue<E> {
         &self,
         command: &Command,
         can_wait: bool,
-    ) -> impl Future<Output = Answer> + Send + use<E> {
+    ) -> impl Future<Output = ProposeResult> + Send + use<E> {
         let (stats, started) = (Arc::clone(&self.stats), InstantOf::<E>::now());
         let queued = self.queue_local(command, can_wait);
         async move {
-            let answer = match queued {
+            let result = match queued {
                 // The proposer ends only when the group shuts down.
                 Ok(queued) => queued.await.unwrap_or(Err(ProposeError::Unavailable)),
                 Err(error) => Err(error),
             };
-            stats.record(&answer, started.elapsed());
-            answer
+            stats.record(&result, started.elapsed());
+            result
         }
     }
 
@@ -174,7 +174,7 @@ impl<E: Environment> ProposalQueue<E> {
         &self,
         command: &Command,
         can_wait: bool,
-    ) -> Result<oneshot::Receiver<Answer>, ProposeError> {
+    ) -> Result<oneshot::Receiver<ProposeResult>, ProposeError> {
         let items = command
             .encode()
             .map_err(|error| ProposeError::Invalid { reason: error.to_string() })?;
@@ -182,9 +182,9 @@ impl<E: Environment> ProposalQueue<E> {
         if bytes > max {
             return Err(ProposeError::TooLong { bytes, max });
         }
-        let (answer, receiver) = oneshot::channel();
+        let (responder, receiver) = oneshot::channel();
         let deadline = InstantOf::<E>::now() + PROPOSE_TIMEOUT;
-        let origin = Origin::Local { answer };
+        let origin = Origin::Local { responder };
         let number = self.progress.numbered.fetch_add(1, Ordering::AcqRel) + 1;
         match self.queue(PendingProposal {
             items,
@@ -222,7 +222,7 @@ impl<E: Environment> ProposalQueue<E> {
         };
         let origin = Origin::Forwarded { replier, term };
         let deadline = InstantOf::<E>::now() + PROPOSE_TIMEOUT;
-        if let Err(unit) = self.queue(PendingProposal {
+        if let Err(proposal) = self.queue(PendingProposal {
             items,
             count,
             origin,
@@ -230,19 +230,19 @@ impl<E: Environment> ProposalQueue<E> {
             deadline,
             can_wait: false,
             is_uncertain: false,
-        }) && let Origin::Forwarded { replier, .. } = unit.origin
+        }) && let Origin::Forwarded { replier, .. } = proposal.origin
         {
             replier.fail("too many pending proposals");
         }
     }
 
-    fn queue(&self, unit: PendingProposal<E>) -> Result<(), Box<PendingProposal<E>>> {
-        let bytes = unit.items.len();
+    fn queue(&self, proposal: PendingProposal<E>) -> Result<(), Box<PendingProposal<E>>> {
+        let bytes = proposal.items.len();
         let queued = self.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
         // A single proposal may exceed the limit, if the configured packet size allows it.
         let result = match queued == 0 || queued + bytes <= QUEUED_BYTES_MAX {
-            true => self.sender.try_send(unit).map_err(|error| Box::new(error.into_inner())),
-            false => Err(Box::new(unit)),
+            true => self.sender.try_send(proposal).map_err(|error| Box::new(error.into_inner())),
+            false => Err(Box::new(proposal)),
         };
         if result.is_err() {
             self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);

@@ -22,7 +22,7 @@ use openraft::{AsyncRuntime, Instant, ServerState};
 use tokio::sync::mpsc;
 
 use super::barriers::Progress;
-use super::batching::{Completed, Delay};
+use super::batching::{BatchDelay, Completed};
 use super::config::RaftConfig;
 use super::disk_pressure::PeerDisks;
 use super::encoding::{decode_form, encode_form};
@@ -43,20 +43,20 @@ const ROUND_BYTES: usize = 4 << 20;
 const ROUND_BYTES_IN_RESERVE: usize = 512 << 10;
 
 /// Maximum proposals per round.
-const ROUND_UNITS: usize = 4096;
+const ROUND_PROPOSALS_MAX: usize = 4096;
 
 /// The size at which a round begins without further delay.
-const ROUND_BYTES_ENOUGH: usize = 32 << 10;
+const ROUND_BYTES_TARGET: usize = 32 << 10;
 
 /// Maximum batching delay for non-urgent proposals, such as subscriber acknowledgements.
-const COMPANY_MAX: Duration = Duration::from_millis(10);
+const LINGER_MAX: Duration = Duration::from_millis(10);
 
 /// Maximum delay per round while spilling to disk lags. It slows publishers, whose in-flight
 /// windows are bounded, while acknowledgements, which free space, still get through.
-const HOLD_MAX: Duration = Duration::from_millis(200);
+const SPILL_WAIT_MAX: Duration = Duration::from_millis(200);
 
 /// Interval between checks that the disk has caught up.
-const HOLD_PAUSE: Duration = Duration::from_millis(10);
+const SPILL_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The log's maximum growth rate within the disk reserve, so that snapshots purge it in time.
 const RESERVE_BYTES_PER_MILLI: usize = 4 << 10;
@@ -79,9 +79,9 @@ pub(super) struct Proposer<E: Environment> {
     queued_bytes: Arc<AtomicUsize>,
     progress: Arc<Progress>,
     /// Proposals with deadlines up to this one predate the most recent timeout.
-    given_up: Option<InstantOf<E>>,
+    failed_until: Option<InstantOf<E>>,
     /// The end of the last round, and the delay that it causes.
-    delay: Option<(InstantOf<E>, Delay)>,
+    delay: Option<(InstantOf<E>, BatchDelay)>,
 }
 
 /// Proposals that are written or forwarded together.
@@ -110,7 +110,7 @@ impl<E: Environment> Proposer<E> {
         config: &RaftConfig,
     ) -> (Self, ProposalQueue<E>) {
         let (queue, receiver, queued_bytes) = ProposalQueue::new(config.command_bytes_max);
-        let (next, given_up, delay) = (None, None, None);
+        let (next, failed_until, delay) = (None, None, None);
         let proposer = Self {
             raft,
             links,
@@ -123,7 +123,7 @@ impl<E: Environment> Proposer<E> {
             next,
             queued_bytes,
             progress: Arc::clone(&queue.progress),
-            given_up,
+            failed_until,
             delay,
         };
         (proposer, queue)
@@ -157,8 +157,8 @@ impl<E: Environment> Proposer<E> {
         let bytes_max =
             if state.allowance().is_in_reserve() { ROUND_BYTES_IN_RESERVE } else { ROUND_BYTES };
         let mut round = Round { proposals: Vec::new(), bytes: 0, bytes_max, followers: 0 };
-        if let Some(unit) = self.next.take() {
-            self.add(&mut round, unit);
+        if let Some(proposal) = self.next.take() {
+            self.add(&mut round, proposal);
         }
         let (ended, delay) = std::mem::take(&mut self.delay).unzip();
         let until = |round: &Round<E>| Some(ended? + delay?.with_followers(round.followers));
@@ -168,9 +168,11 @@ impl<E: Environment> Proposer<E> {
             let first = self.receiver.recv().await?;
             self.add(&mut round, first);
         }
-        let company = InstantOf::<E>::now() + COMPANY_MAX;
-        self.gather(&mut round, |it| it.proposals.iter().all(|it| it.can_wait).then_some(company))
-            .await;
+        let linger_until = InstantOf::<E>::now() + LINGER_MAX;
+        self.gather(&mut round, |it| {
+            it.proposals.iter().all(|it| it.can_wait).then_some(linger_until)
+        })
+        .await;
         Some(round)
     }
 
@@ -181,9 +183,9 @@ impl<E: Environment> Proposer<E> {
         until: impl Fn(&Round<E>) -> Option<InstantOf<E>>,
     ) {
         while self.next.is_none() {
-            let unit = match self.receiver.try_recv() {
-                Ok(unit) => Some(unit),
-                Err(_) if round.bytes >= ROUND_BYTES_ENOUGH => None,
+            let proposal = match self.receiver.try_recv() {
+                Ok(proposal) => Some(proposal),
+                Err(_) if round.bytes >= ROUND_BYTES_TARGET => None,
                 Err(_) => match until(round).filter(|at| *at > InstantOf::<E>::now()) {
                     Some(at) => {
                         E::Runtime::timeout_at(at, self.receiver.recv()).await.ok().flatten()
@@ -191,33 +193,35 @@ impl<E: Environment> Proposer<E> {
                     None => None,
                 },
             };
-            let Some(unit) = unit else { return };
-            self.add(round, unit);
+            let Some(proposal) = proposal else { return };
+            self.add(round, proposal);
         }
     }
 
     /// Adds a proposal, or keeps it for the next round if this one is full.
-    fn add(&mut self, round: &mut Round<E>, unit: PendingProposal<E>) {
-        let bytes = round.bytes + unit.items.len();
-        if round.bytes > 0 && (bytes > round.bytes_max || round.proposals.len() == ROUND_UNITS) {
-            self.next = Some(unit);
+    fn add(&mut self, round: &mut Round<E>, proposal: PendingProposal<E>) {
+        let bytes = round.bytes + proposal.items.len();
+        if round.bytes > 0
+            && (bytes > round.bytes_max || round.proposals.len() == ROUND_PROPOSALS_MAX)
+        {
+            self.next = Some(proposal);
             return;
         }
         round.bytes = bytes;
-        round.followers += usize::from(matches!(unit.origin, Origin::Forwarded { .. }));
-        round.proposals.push(unit);
+        round.followers += usize::from(matches!(proposal.origin, Origin::Forwarded { .. }));
+        round.proposals.push(proposal);
     }
 
     /// Retries until every proposal has a result.
     async fn commit_round(
         &mut self,
-        mut units: Vec<PendingProposal<E>>,
+        mut batch: Vec<PendingProposal<E>>,
         followers: usize,
         has_fleet: bool,
     ) {
         loop {
-            self.fail_timed_out(&mut units);
-            if units.is_empty() {
+            self.fail_timed_out(&mut batch);
+            if batch.is_empty() {
                 return;
             }
             // This runs for each entry, so avoid cloning all the metrics.
@@ -228,24 +232,24 @@ impl<E: Environment> Proposer<E> {
                 (has_failed, metrics.state, metrics.current_term, metrics.current_leader)
             };
             if has_failed {
-                return fail_proposals(units);
+                return fail_proposals(batch);
             }
-            let (begun, is_forwarded) = (InstantOf::<E>::now(), state != ServerState::Leader);
+            let (started, is_forwarded) = (InstantOf::<E>::now(), state != ServerState::Leader);
             let result = if !is_forwarded {
-                reject_other_terms(&mut units, term);
-                self.write(&mut units).await
+                reject_other_terms(&mut batch, term);
+                self.write(&mut batch).await
             } else {
-                reject_forwarded(&mut units);
+                reject_forwarded(&mut batch);
                 match leader.map(NodeId) {
                     Some(leader) if self.links.is_live(leader) && self.can_apply() => {
-                        self.forward(leader, &mut units).await
+                        self.forward(leader, &mut batch).await
                     }
                     _ => None,
                 }
             };
             match result {
                 Some(Committed { log_indexes, outcomes }) => {
-                    let (outcomes_of, duration) = (&outcomes[..], begun.elapsed());
+                    let (outcomes_of, duration) = (&outcomes[..], started.elapsed());
                     let round = Completed {
                         outcomes: outcomes_of,
                         duration,
@@ -253,11 +257,11 @@ impl<E: Environment> Proposer<E> {
                         is_forwarded,
                         followers,
                     };
-                    self.delay = Some((begun + duration, Delay::after_round(round)));
+                    self.delay = Some((started + duration, BatchDelay::after_round(round)));
                     if let Some(last) = log_indexes.last() {
                         self.progress.log_index.store(*last, Ordering::Release);
                     }
-                    return reply_with_outcomes(units, &log_indexes, outcomes);
+                    return reply_with_outcomes(batch, &log_indexes, outcomes);
                 }
                 None => E::Runtime::sleep(RETRY_PAUSE).await,
             }
@@ -266,35 +270,35 @@ impl<E: Environment> Proposer<E> {
 
     /// Fails timed-out proposals and all others made before the timeout. If their successors took
     /// effect, a client's retry would be applied out of order.
-    fn fail_timed_out(&mut self, units: &mut Vec<PendingProposal<E>>) {
+    fn fail_timed_out(&mut self, batch: &mut Vec<PendingProposal<E>>) {
         let now = InstantOf::<E>::now();
-        let is_late = |unit: &PendingProposal<E>| match &unit.origin {
-            Origin::Local { .. } => unit.deadline <= now,
+        let is_late = |proposal: &PendingProposal<E>| match &proposal.origin {
+            Origin::Local { .. } => proposal.deadline <= now,
             Origin::Forwarded { .. } => false,
         };
-        if units.iter().any(is_late) {
-            self.given_up = Some(now + PROPOSE_TIMEOUT);
+        if batch.iter().any(is_late) {
+            self.failed_until = Some(now + PROPOSE_TIMEOUT);
         }
-        let given_up = self.given_up;
-        for unit in units.extract_if(.., |unit| match &unit.origin {
-            Origin::Local { answer } => {
-                given_up.is_some_and(|given_up| unit.deadline <= given_up) || answer.is_closed()
+        let failed_until = self.failed_until;
+        for proposal in batch.extract_if(.., |proposal| match &proposal.origin {
+            Origin::Local { responder } => {
+                failed_until.is_some_and(|at| proposal.deadline <= at) || responder.is_closed()
             }
             // The originating node has already timed out, and preserves its own ordering.
-            Origin::Forwarded { .. } => unit.deadline <= now,
+            Origin::Forwarded { .. } => proposal.deadline <= now,
         }) {
-            fail_proposal(unit);
+            fail_proposal(proposal);
         }
     }
 
     /// Writes the round's log entries locally; `None` unless all are committed.
-    async fn write(&self, units: &mut [PendingProposal<E>]) -> Option<Committed> {
-        if units.is_empty() {
+    async fn write(&self, batch: &mut [PendingProposal<E>]) -> Option<Committed> {
+        if batch.is_empty() {
             return None;
         }
         let entries = CommandBatch::split(
             self.limits,
-            units.iter().map(|unit| &unit.items),
+            batch.iter().map(|proposal| &proposal.items),
             self.entry_bytes,
         );
         let mut committed = Committed::default();
@@ -310,25 +314,25 @@ impl<E: Environment> Proposer<E> {
             }
             Some(Ok(()))
         };
-        match E::Runtime::timeout_at(latest_deadline(units), write).await.ok().flatten() {
+        match E::Runtime::timeout_at(latest_deadline(batch), write).await.ok().flatten() {
             Some(Ok(())) => return Some(committed),
             Some(Err(ClientWriteError::ForwardToLeader(_))) if committed.outcomes.is_empty() => {}
             result => {
                 tracing::debug!(?result, "log entries were not confirmed");
-                mark_uncertain(units);
+                mark_uncertain(batch);
             }
         }
         None
     }
 
     /// Forwards proposals to the leader; `None` if they failed or the result is unknown.
-    async fn forward(&self, leader: NodeId, units: &mut [PendingProposal<E>]) -> Option<Committed> {
-        if units.is_empty() {
+    async fn forward(&self, leader: NodeId, batch: &mut [PendingProposal<E>]) -> Option<Committed> {
+        if batch.is_empty() {
             return None;
         }
-        let body = encode_forwarded(units);
+        let body = encode_forwarded(batch);
         let request = self.links.request(leader, kind::PROPOSE, &body);
-        match E::Runtime::timeout_at(latest_deadline(units), request).await {
+        match E::Runtime::timeout_at(latest_deadline(batch), request).await {
             Ok(Ok(body)) => match decode_form("forward response", &body) {
                 Ok(ForwardResponse::Committed { log_index, outcomes }) => {
                     return Some(Committed {
@@ -344,7 +348,7 @@ impl<E: Environment> Proposer<E> {
             Ok(Err(error)) => tracing::debug!(%error, "forwarding proposals failed"),
             Err(_) => {}
         }
-        mark_uncertain(units);
+        mark_uncertain(batch);
         None
     }
 }
@@ -352,67 +356,67 @@ impl<E: Environment> Proposer<E> {
 /// Applies backpressure while messages arrive faster than they spill to disk, because applying
 /// entries never blocks.
 pub(super) async fn wait_for_spill<E: Environment>(messages: &SpillStore) {
-    let until = InstantOf::<E>::now() + HOLD_MAX;
+    let until = InstantOf::<E>::now() + SPILL_WAIT_MAX;
     while messages.is_behind() && InstantOf::<E>::now() < until {
-        E::Runtime::sleep(HOLD_PAUSE).await;
+        E::Runtime::sleep(SPILL_POLL_INTERVAL).await;
     }
 }
 
-fn encode_forwarded<E: Environment>(units: &[PendingProposal<E>]) -> BytesMut {
-    let bytes: usize = units.iter().map(|unit| unit.items.len()).sum();
+fn encode_forwarded<E: Environment>(batch: &[PendingProposal<E>]) -> BytesMut {
+    let bytes: usize = batch.iter().map(|proposal| proposal.items.len()).sum();
     let mut body = BytesMut::with_capacity(size_of::<u32>() + bytes);
-    body.put_u32_le(units.iter().map(|unit| unit.count).sum::<usize>() as u32);
-    for unit in units {
-        body.put_slice(&unit.items);
+    body.put_u32_le(batch.iter().map(|proposal| proposal.count).sum::<usize>() as u32);
+    for proposal in batch {
+        body.put_slice(&proposal.items);
     }
     body
 }
 
 /// The latest deadline of these proposals.
-fn latest_deadline<E: Environment>(units: &[PendingProposal<E>]) -> InstantOf<E> {
-    let deadlines = units.iter().map(|unit| unit.deadline);
+fn latest_deadline<E: Environment>(batch: &[PendingProposal<E>]) -> InstantOf<E> {
+    let deadlines = batch.iter().map(|proposal| proposal.deadline);
     deadlines.max().unwrap_or_else(|| InstantOf::<E>::now() + PROPOSE_TIMEOUT)
 }
 
 /// Marks this attempt's result as unknown. A later rejection does not resolve it.
-fn mark_uncertain<E: Environment>(units: &mut [PendingProposal<E>]) {
-    for unit in units {
-        unit.is_uncertain = true;
+fn mark_uncertain<E: Environment>(batch: &mut [PendingProposal<E>]) {
+    for proposal in batch {
+        proposal.is_uncertain = true;
     }
 }
 
 /// Rejects forwarded proposals that were received in another term.
-fn reject_other_terms<E: Environment>(units: &mut Vec<PendingProposal<E>>, current: u64) {
-    for unit in units.extract_if(.., |unit| match &unit.origin {
+fn reject_other_terms<E: Environment>(batch: &mut Vec<PendingProposal<E>>, current: u64) {
+    for proposal in batch.extract_if(.., |proposal| match &proposal.origin {
         Origin::Local { .. } => false,
         Origin::Forwarded { term, .. } => *term != current,
     }) {
-        fail_proposal(unit);
+        fail_proposal(proposal);
     }
 }
 
 /// Rejects all forwarded proposals, because this node is not leader.
-fn reject_forwarded<E: Environment>(units: &mut Vec<PendingProposal<E>>) {
-    for unit in units.extract_if(.., |unit| matches!(unit.origin, Origin::Forwarded { .. })) {
-        fail_proposal(unit);
+fn reject_forwarded<E: Environment>(batch: &mut Vec<PendingProposal<E>>) {
+    for proposal in batch.extract_if(.., |it| matches!(it.origin, Origin::Forwarded { .. })) {
+        fail_proposal(proposal);
     }
 }
 
-fn fail_proposals<E: Environment>(units: Vec<PendingProposal<E>>) {
-    for unit in units {
-        fail_proposal(unit);
+fn fail_proposals<E: Environment>(batch: Vec<PendingProposal<E>>) {
+    for proposal in batch {
+        fail_proposal(proposal);
     }
 }
 
-fn fail_proposal<E: Environment>(unit: PendingProposal<E>) {
-    match (unit.origin, unit.is_uncertain) {
-        (Origin::Local { answer }, is_unclear) => {
-            let error = match is_unclear {
+fn fail_proposal<E: Environment>(proposal: PendingProposal<E>) {
+    match (proposal.origin, proposal.is_uncertain) {
+        (Origin::Local { responder }, is_uncertain) => {
+            let error = match is_uncertain {
                 true => ProposeError::TimedOut,
                 false => ProposeError::Unavailable,
             };
             // The caller may have cancelled.
-            let _ = answer.send(Err(error));
+            let _ = responder.send(Err(error));
         }
         (Origin::Forwarded { replier, .. }, true) => {
             replier.fail("leadership was lost; the proposal may be in the log");
@@ -422,11 +426,11 @@ fn fail_proposal<E: Environment>(unit: PendingProposal<E>) {
 }
 
 fn reply_with_outcomes<E: Environment>(
-    units: Vec<PendingProposal<E>>,
+    batch: Vec<PendingProposal<E>>,
     log_indexes: &[u64],
     outcomes: Vec<Outcome>,
 ) {
-    let expected = units.iter().map(|unit| unit.count).sum::<usize>();
+    let expected = batch.iter().map(|proposal| proposal.count).sum::<usize>();
     if outcomes.len() != expected {
         tracing::error!(
             log_index = log_indexes.last(),
@@ -434,21 +438,21 @@ fn reply_with_outcomes<E: Environment>(
             found = outcomes.len(),
             "outcomes don't match"
         );
-        return fail_proposals(units);
+        return fail_proposals(batch);
     }
-    let (mut outcomes, mut answered) = (outcomes.into_iter(), 0);
-    for unit in units {
-        answered += unit.count;
-        let log_index = log_indexes[..answered].last().copied().unwrap_or(0);
-        match unit.origin {
-            Origin::Local { answer } => {
+    let (mut outcomes, mut command_count) = (outcomes.into_iter(), 0);
+    for proposal in batch {
+        command_count += proposal.count;
+        let log_index = log_indexes[..command_count].last().copied().unwrap_or(0);
+        match proposal.origin {
+            Origin::Local { responder } => {
                 if let Some(outcome) = outcomes.next() {
                     // The caller may have cancelled.
-                    let _ = answer.send(Ok(Proposed { outcome, log_index }));
+                    let _ = responder.send(Ok(Proposed { outcome, log_index }));
                 }
             }
             Origin::Forwarded { replier, .. } => {
-                let outcomes = outcomes.by_ref().take(unit.count).collect();
+                let outcomes = outcomes.by_ref().take(proposal.count).collect();
                 match encode_form(&ForwardResponse::Committed { log_index, outcomes }) {
                     Ok(body) => replier.reply(&body),
                     Err(error) => replier.fail(&error.to_string()),
@@ -468,26 +472,26 @@ mod tests {
 
     #[test]
     fn a_proposal_times_out_if_an_earlier_attempt_is_uncertain_and_the_last_is_rejected() {
-        for is_unclear in [false, true] {
-            let (answer, mut receiver) = oneshot::channel();
+        for is_uncertain in [false, true] {
+            let (responder, mut receiver) = oneshot::channel();
             let deadline = InstantOf::<Process>::now();
-            let origin = Origin::Local { answer };
-            let (items, can_wait, is_unclear_yet) = (Bytes::new(), false, false);
-            let mut units = [PendingProposal::<Process> {
+            let origin = Origin::Local { responder };
+            let (items, can_wait, was_uncertain) = (Bytes::new(), false, false);
+            let mut batch = [PendingProposal::<Process> {
                 number: 0,
                 items,
                 count: 1,
                 origin,
                 deadline,
                 can_wait,
-                is_uncertain: is_unclear_yet,
+                is_uncertain: was_uncertain,
             }];
-            if is_unclear {
-                mark_uncertain(&mut units);
+            if is_uncertain {
+                mark_uncertain(&mut batch);
             }
-            units.into_iter().for_each(fail_proposal);
+            batch.into_iter().for_each(fail_proposal);
             let error = receiver.try_recv().unwrap().unwrap_err();
-            assert_eq!(matches!(error, ProposeError::TimedOut), is_unclear);
+            assert_eq!(matches!(error, ProposeError::TimedOut), is_uncertain);
         }
     }
 }

@@ -41,12 +41,12 @@ impl RaftGroup {
     /// # Errors
     /// `Unsettled` if a leader has appeared; `Stopped`; `TimedOut` if it does not lead in time.
     pub async fn force_recovery(&self, unix_seconds: u64) -> Result<(), MembershipError> {
-        let _alone = self.level.membership_lock.lock().await;
+        let _lock = self.level.membership_lock.lock().await;
         if self.status().has_leader_contact {
             return Err(MembershipError::Unsettled);
         }
-        let seen = *self.links.watch_newer_epoch().borrow();
-        let epoch = self.links.epoch().max(seen).next(unix_seconds);
+        let newest = *self.links.watch_newer_epoch().borrow();
+        let epoch = self.links.epoch().max(newest).next(unix_seconds);
         // Closes all links, so that no former member can adopt the new term.
         self.links.set_epoch(epoch);
         let (this, term) = (self.node_id().0, epoch.first_term());
@@ -83,19 +83,19 @@ async fn track_epochs(
     raft: Raft<Process>,
     links: Links,
     guard: ReplicaGuard<Process>,
-    mut known: Epoch,
+    mut current: Epoch,
 ) -> Option<()> {
     let (mut metrics, mut newer) = (raft.server_metrics(), links.watch_newer_epoch());
     loop {
-        let seen = *newer.borrow_and_update();
+        let newest = *newer.borrow_and_update();
         let (stored, is_empty) = stored_epoch(&raft).await?;
-        let is_behind = seen.number > links.epoch().number;
-        if stored != known {
-            known = stored;
+        let is_behind = newest.number > links.epoch().number;
+        if stored != current {
+            current = stored;
             links.set_epoch(stored);
         } else if is_behind && is_empty {
-            links.set_epoch(Epoch { has_data: false, ..seen });
-        } else if is_behind && seen.has_data {
+            links.set_epoch(Epoch { has_data: false, ..newest });
+        } else if is_behind && newest.has_data {
             guard.discard_replica(Part::Log, "the cluster was recovered from another broker");
         }
         tokio::select! {

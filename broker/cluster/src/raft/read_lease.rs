@@ -3,7 +3,7 @@
 //! A message without durable subscribers is acknowledged without the Raft log. That is safe only if
 //! the replica contains every acknowledged subscription. SUBACK therefore waits until each member
 //! has applied the subscription, or for [`APPLIED_TIMEOUT`], while a lease from the leader lasts
-//! only the shorter [`VIEW_MILLIS_MAX`]. By the time SUBACK is sent, a partitioned node's lease has
+//! only the shorter [`LEASE_MILLIS`]. By the time SUBACK is sent, a partitioned node's lease has
 //! expired and it proposes all messages.
 //!
 //! The leader tracks its leases and does not wait for members without one, so a failed broker does
@@ -37,36 +37,36 @@ use broker_process::poison_free_lock::lock;
 pub(super) const APPLIED_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Read lease duration in milliseconds, from the confirmed point in time.
-pub(super) const VIEW_MILLIS_MAX: u64 = 800;
+pub(super) const LEASE_MILLIS: u64 = 800;
 
 /// Lease renewal interval. Several renewals can be lost before a lease expires.
-const ASK_PAUSE: Duration = Duration::from_millis(150);
+const RENEWAL_INTERVAL: Duration = Duration::from_millis(150);
 
 /// Interval between checks that the leader has a quorum.
-const TOUCH_PAUSE: Duration = Duration::from_millis(500);
+const QUORUM_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Timeout for that check, which may outlast a lease on a slow network.
-const TOUCH_TIMEOUT: Duration = Duration::from_secs(2);
+const QUORUM_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Timeout for a lease renewal.
-const ASK_TIMEOUT: Duration = Duration::from_millis(300);
+const RENEWAL_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The response of a node that is not a leader with a confirmed quorum. Peers match this text.
-const NOT_LEADING: &str = "this broker does not lead the cluster";
+const NOT_LEADER: &str = "this broker does not lead the cluster";
 
 /// Why a read lease is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Unconfirmed {
+enum LeaseError {
     /// This node is not a leader with a confirmed quorum.
-    NotLeading,
+    NotLeader,
     /// The requesting node is not a member.
     NotMember(NodeId),
 }
 
-impl fmt::Display for Unconfirmed {
+impl fmt::Display for LeaseError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotLeading => f.write_str(NOT_LEADING),
+            Self::NotLeader => f.write_str(NOT_LEADER),
             Self::NotMember(node) => {
                 write!(f, "node {node} is not a member of this cluster: add it first")
             }
@@ -77,14 +77,14 @@ impl fmt::Display for Unconfirmed {
 /// A lease grant: a replica with this entry is current as of the request, minus the age of the
 /// leader's last quorum acknowledgement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct Confirmation {
+struct LeaseGrant {
     log_index: u64,
     silent_millis: u32,
 }
 
 /// The leases that this node has granted as leader.
 #[derive(Debug)]
-struct Confirmed<E: Environment> {
+struct GrantedLeases<E: Environment> {
     term: u64,
     /// When this node first saw itself leading this term. Earlier leaders' leases are unknown.
     since: InstantOf<E>,
@@ -97,7 +97,7 @@ pub(super) struct ReadLeases<E: Environment> {
     raft: Raft<E>,
     links: E::Links,
     applied: Arc<AppliedIndex>,
-    confirmed: Arc<Mutex<Option<Confirmed<E>>>>,
+    granted: Arc<Mutex<Option<GrantedLeases<E>>>>,
     /// The last node to confirm that it is leader with a quorum.
     confirmed_leader: LeaderContact<E>,
     /// The cluster time since which this node has had a lease without interruption.
@@ -110,7 +110,7 @@ impl<E: Environment> ReadLeases<E> {
             raft,
             links,
             applied,
-            confirmed: Arc::default(),
+            granted: Arc::default(),
             confirmed_leader: LeaderContact::default(),
             held_since: Arc::default(),
         }
@@ -125,28 +125,28 @@ impl<E: Environment> ReadLeases<E> {
             }
             let this = self.links.node_id();
             let leader = self.raft.server_metrics().borrow_watched().current_leader.map(NodeId);
-            let mut pause = ASK_PAUSE;
+            let mut pause = RENEWAL_INTERVAL;
             if let Some(leader) = leader.filter(|leader| *leader != this) {
-                let asked = self.links.request(leader, kind::CONFIRM, &[]);
-                let leads = match E::Runtime::timeout(TOUCH_TIMEOUT, asked).await {
+                let request = self.links.request(leader, kind::CONFIRM, &[]);
+                let is_leader = match E::Runtime::timeout(QUORUM_CHECK_TIMEOUT, request).await {
                     Ok(Ok(_)) => true,
                     // Other errors mean an older version without this request, or a leader refusing
                     // a non-member.
-                    Ok(Err(LinkError::Refused { reason, .. })) => reason != NOT_LEADING,
+                    Ok(Err(LinkError::Refused { reason, .. })) => reason != NOT_LEADER,
                     Ok(Err(_)) | Err(_) => false,
                 };
-                if leads {
+                if is_leader {
                     self.confirmed_leader.record(leader);
-                    pause = TOUCH_PAUSE;
+                    pause = QUORUM_CHECK_INTERVAL;
                 }
             }
             E::Runtime::sleep(pause).await;
         }
     }
 
-    /// Whether `node` was the last to confirm its leadership, at most `within` ago.
-    pub(super) fn is_confirmed_leader(&self, node: NodeId, within: Duration) -> bool {
-        self.confirmed_leader.is_recent(node, within)
+    /// Whether `node` was the last to confirm its leadership, at most `timeout` ago.
+    pub(super) fn is_confirmed_leader(&self, node: NodeId, timeout: Duration) -> bool {
+        self.confirmed_leader.is_recent(node, timeout)
     }
 
     /// Whether this node has had a lease without interruption from `at` until its last renewal.
@@ -157,22 +157,22 @@ impl<E: Environment> ReadLeases<E> {
     /// Renews the replica's read lease until Raft stops.
     pub(super) async fn keep_renewing(self, clock: E::Clock, state: Arc<ReplicatedState>) {
         loop {
-            E::Runtime::sleep(ASK_PAUSE).await;
+            E::Runtime::sleep(RENEWAL_INTERVAL).await;
             if self.raft.metrics().borrow_watched().running_state.is_err() {
                 return;
             }
-            let asked = clock.now();
-            let Some(confirmation) = self.request_confirmation(ASK_TIMEOUT).await else { continue };
-            let reached = self.applied.wait_applied(confirmation.log_index);
-            let time = Duration::from_millis(VIEW_MILLIS_MAX);
-            if E::Runtime::timeout(time, reached).await.is_ok() {
+            let requested_at = clock.now();
+            let Some(grant) = self.request_lease(RENEWAL_TIMEOUT).await else { continue };
+            let applied_wait = self.applied.wait_applied(grant.log_index);
+            let time = Duration::from_millis(LEASE_MILLIS);
+            if E::Runtime::timeout(time, applied_wait).await.is_ok() {
                 if let now = state.time().at(clock.now())
                     && !state.is_confirmed_at(now)
                 {
                     *lock(&self.held_since) = now;
                 }
-                let as_of = asked.0.saturating_sub(u64::from(confirmation.silent_millis));
-                state.confirm_until(state.time().at(Millis(as_of + VIEW_MILLIS_MAX)));
+                let as_of = requested_at.0.saturating_sub(u64::from(grant.silent_millis));
+                state.confirm_until(state.time().at(Millis(as_of + LEASE_MILLIS)));
             }
         }
     }
@@ -181,53 +181,53 @@ impl<E: Environment> ReadLeases<E> {
     /// leader.
     pub(super) async fn catch_up(&self) {
         loop {
-            match self.request_confirmation(TOUCH_TIMEOUT).await {
-                Some(confirmation) => {
-                    return self.applied.wait_applied(confirmation.log_index).await;
+            match self.request_lease(QUORUM_CHECK_TIMEOUT).await {
+                Some(grant) => {
+                    return self.applied.wait_applied(grant.log_index).await;
                 }
-                None => E::Runtime::sleep(ASK_PAUSE).await,
+                None => E::Runtime::sleep(RENEWAL_INTERVAL).await,
             }
         }
     }
 
-    async fn request_confirmation(&self, within: Duration) -> Option<Confirmation> {
+    async fn request_lease(&self, timeout: Duration) -> Option<LeaseGrant> {
         let leader = self.raft.server_metrics().borrow_watched().current_leader.map(NodeId)?;
         if leader == self.links.node_id() {
-            return self.confirm(leader).await.ok();
+            return self.grant_lease(leader).await.ok();
         }
-        let answer = self.links.request(leader, kind::CONFIRM, &[]);
-        let answer = E::Runtime::timeout(within, answer).await.ok()?.ok()?;
-        decode_form("confirmation", &answer).ok()
+        let response = self.links.request(leader, kind::CONFIRM, &[]);
+        let response = E::Runtime::timeout(timeout, response).await.ok()?.ok()?;
+        decode_form("confirmation", &response).ok()
     }
 
     /// On the leader: returns the index that a node must apply to be current.
-    async fn confirm(&self, node: NodeId) -> Result<Confirmation, Unconfirmed> {
+    async fn grant_lease(&self, node: NodeId) -> Result<LeaseGrant, LeaseError> {
         let linearizer = self.raft.get_read_linearizer(ReadPolicy::LeaseRead).await;
-        let linearizer = linearizer.map_err(|_| Unconfirmed::NotLeading)?;
+        let linearizer = linearizer.map_err(|_| LeaseError::NotLeader)?;
         let metrics = self.raft.metrics().borrow_watched().clone();
         let membership = &metrics.membership_config;
-        membership.get_node(&node.0).ok_or(Unconfirmed::NotMember(node))?;
+        membership.get_node(&node.0).ok_or(LeaseError::NotMember(node))?;
         // A quorum of one needs no messages, so nothing refreshes its time.
         let this = metrics.id;
-        let silent = match membership.voter_ids().all(|voter| voter == this) {
+        let quorum_ack_age = match membership.voter_ids().all(|voter| voter == this) {
             true => Duration::ZERO,
-            false => metrics.last_quorum_acked.ok_or(Unconfirmed::NotLeading)?.elapsed(),
+            false => metrics.last_quorum_acked.ok_or(LeaseError::NotLeader)?.elapsed(),
         };
-        self.with_confirmed(metrics.current_term, |confirmed| {
-            confirmed.nodes.insert(node, InstantOf::<E>::now());
+        self.with_granted(metrics.current_term, |granted| {
+            granted.nodes.insert(node, InstantOf::<E>::now());
         });
-        let silent_millis = u32::try_from(silent.as_millis()).unwrap_or(u32::MAX);
-        Ok(Confirmation { log_index: linearizer.read_log_id().index(), silent_millis })
+        let silent_millis = u32::try_from(quorum_ack_age.as_millis()).unwrap_or(u32::MAX);
+        Ok(LeaseGrant { log_index: linearizer.read_log_id().index(), silent_millis })
     }
 
     /// Handles [`kind::CONFIRM`].
     pub(super) fn handle_confirm_request(&self, from: NodeId, replier: Replier) {
-        let views = self.clone();
+        let leases = self.clone();
         spawn::<E>(async move {
-            match views.confirm(from).await.map(|confirmation| encode_form(&confirmation)) {
+            match leases.grant_lease(from).await.map(|grant| encode_form(&grant)) {
                 Ok(Ok(body)) => replier.reply(&body),
                 Ok(Err(error)) => replier.fail(&error.to_string()),
-                Err(unconfirmed) => replier.fail(&unconfirmed.to_string()),
+                Err(error) => replier.fail(&error.to_string()),
             }
         });
     }
@@ -239,8 +239,8 @@ impl<E: Environment> ReadLeases<E> {
         };
         let applied = Arc::clone(&self.applied);
         spawn::<E>(async move {
-            let reached = applied.wait_applied(log_index);
-            match E::Runtime::timeout(APPLIED_TIMEOUT, reached).await {
+            let applied_wait = applied.wait_applied(log_index);
+            match E::Runtime::timeout(APPLIED_TIMEOUT, applied_wait).await {
                 Ok(()) => replier.reply(&[]),
                 Err(_) => replier.fail("this broker has not applied the entry in time"),
             }
@@ -253,28 +253,28 @@ impl<E: Environment> ReadLeases<E> {
             return replier
                 .fail("index and node ID must be eight bytes each: run the same version");
         };
-        let views = self.clone();
+        let leases = self.clone();
         spawn::<E>(async move {
-            match views.wait_applied_or_expired(NodeId(node), log_index).await {
+            match leases.wait_applied_or_expired(NodeId(node), log_index).await {
                 Some(()) => replier.reply(&[]),
-                None => replier.fail(NOT_LEADING),
+                None => replier.fail(NOT_LEADER),
             }
         });
     }
 
-    fn with_confirmed<T>(&self, term: u64, act: impl FnOnce(&mut Confirmed<E>) -> T) -> T {
-        let mut confirmed = lock(&self.confirmed);
-        confirmed.take_if(|confirmed| confirmed.term != term);
-        let new = || Confirmed { term, since: InstantOf::<E>::now(), nodes: BTreeMap::new() };
-        act(confirmed.get_or_insert_with(new))
+    fn with_granted<T>(&self, term: u64, act: impl FnOnce(&mut GrantedLeases<E>) -> T) -> T {
+        let mut granted = lock(&self.granted);
+        granted.take_if(|granted| granted.term != term);
+        let new = || GrantedLeases { term, since: InstantOf::<E>::now(), nodes: BTreeMap::new() };
+        act(granted.get_or_insert_with(new))
     }
 
     /// Waits until the node applies the entry or its lease expires. `None` unless this is the
     /// leader.
     async fn wait_applied_or_expired(&self, node: NodeId, log_index: u64) -> Option<()> {
         let term = self.raft.is_leader().then(|| self.raft.metrics().borrow_watched().current_term);
-        let last = self.with_confirmed(term?, |confirmed| {
-            confirmed.nodes.get(&node).copied().unwrap_or(confirmed.since)
+        let last = self.with_granted(term?, |granted| {
+            granted.nodes.get(&node).copied().unwrap_or(granted.since)
         });
         let left = APPLIED_TIMEOUT.saturating_sub(last.elapsed());
         let until = InstantOf::<E>::now() + left;
@@ -291,8 +291,8 @@ impl<E: Environment> ReadLeases<E> {
 
     /// Waits for a connected node to apply an entry; false unless it confirms in time.
     async fn has_applied(&self, node: NodeId, log_index: u64, until: InstantOf<E>) -> bool {
-        let asked = self.links.request(node, kind::APPLIED, &log_index.to_le_bytes());
-        matches!(E::Runtime::timeout_at(until, asked).await, Ok(Ok(_)))
+        let request = self.links.request(node, kind::APPLIED, &log_index.to_le_bytes());
+        matches!(E::Runtime::timeout_at(until, request).await, Ok(Ok(_)))
     }
 
     /// Waits until every other node has applied an entry or has no valid read lease.
@@ -318,18 +318,18 @@ impl<E: Environment> ReadLeases<E> {
         }
         let metrics = self.raft.metrics().borrow_watched().clone();
         let leader = metrics.current_leader.map(NodeId);
-        let is_over = match leader {
+        let is_applied_or_expired = match leader {
             Some(leader) if leader == self.links.node_id() => {
                 self.wait_applied_or_expired(node, log_index).await.is_some()
             }
             Some(leader) if leader != node => {
                 let body = [log_index.to_le_bytes(), node.0.to_le_bytes()].concat();
-                let asked = self.links.request(leader, kind::APPLIED_BY, &body);
-                matches!(E::Runtime::timeout_at(until, asked).await, Ok(Ok(_)))
+                let request = self.links.request(leader, kind::APPLIED_BY, &body);
+                matches!(E::Runtime::timeout_at(until, request).await, Ok(Ok(_)))
             }
             _ => false,
         };
-        if !is_over {
+        if !is_applied_or_expired {
             tracing::debug!(node_id = %node, log_index, "peer is lagging or down");
             E::Runtime::sleep_until(until).await;
         }

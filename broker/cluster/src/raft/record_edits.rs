@@ -15,10 +15,10 @@ use super::{PROPOSE_TIMEOUT, ProposeError, RaftGroup};
 use crate::runtime_traits::Environment;
 
 /// Maximum wait for conflicted edits, whose writers may have given up.
-const YIELD_MAX: Duration = Duration::from_millis(500);
+const CONFLICT_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Maximum conflicted edits to wait for. Exceeding it clears the list.
-const OVERTAKEN_MAX: usize = 64;
+const CONFLICTED_MAX: usize = 64;
 
 /// Orders the edits of one node.
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ pub(super) struct EditQueue {
 impl EditQueue {
     pub(super) fn record_conflict(&self, id: EditId) {
         self.conflicted.send_modify(|edits| {
-            if edits.len() >= OVERTAKEN_MAX {
+            if edits.len() >= CONFLICTED_MAX {
                 edits.clear();
             }
             edits.insert(id);
@@ -45,14 +45,14 @@ impl EditQueue {
 impl<E: Environment> RaftGroup<E> {
     /// Waits for earlier local edits, and for conflicted edits from any node.
     pub async fn lock_for_edit(&self) -> MutexGuard<'_, ()> {
-        let turns = &self.machine.edit_queue;
-        let turn = turns.local_lock.lock().await;
-        let mut overtaken = turns.conflicted.subscribe();
-        let done = async { drop(overtaken.wait_for(BTreeSet::is_empty).await) };
-        if E::Runtime::timeout(YIELD_MAX, done).await.is_err() {
-            turns.conflicted.send_modify(BTreeSet::clear);
+        let queue = &self.machine.edit_queue;
+        let guard = queue.local_lock.lock().await;
+        let mut conflicted = queue.conflicted.subscribe();
+        let done = async { drop(conflicted.wait_for(BTreeSet::is_empty).await) };
+        if E::Runtime::timeout(CONFLICT_WAIT_MAX, done).await.is_err() {
+            queue.conflicted.send_modify(BTreeSet::clear);
         }
-        turn
+        guard
     }
 
     /// Waits until this node has applied every entry committed before the call.

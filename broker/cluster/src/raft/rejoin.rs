@@ -1,4 +1,4 @@
-//! Restricts a node whose storage is in doubt until it has caught up. See ADR 26.
+//! Restricts a node that may have lost entries until it has caught up. See ADR 26.
 
 use std::io;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use super::rpc_client::kind;
 use super::sessions::SessionProposer;
 use super::status::StatusReader;
 use super::type_config::{LogId, Raft, TypeConfig, Vote};
-use super::vote_eligibility::{AbstainReason, Peers, Voting};
+use super::vote_eligibility::{AbstainReason, PollResult, Voting};
 use super::{Leadership, RaftTiming};
 use crate::link_types::LinkError;
 use crate::runtime_traits::{Environment, PeerLinks, spawn};
@@ -27,17 +27,17 @@ use crate::storage::{DataDirectory, Marker};
 use crate::storage_health::Part;
 
 /// How long a starting node waits for unreachable voters, in maximum election timeouts.
-const WAIT_ELECTIONS: u32 = 3;
+const POLL_TIMEOUT_ELECTIONS: u32 = 3;
 
 /// How long [`AbstainReason::Restarted`] lasts at most once another voter responds, because the longest log
 /// may be unelectable.
 const RESTARTED_ELECTIONS: u32 = 10;
 
 /// Leaders that support this feature level resend entries that a follower has lost.
-const RESENDS_LEVEL: u16 = 9;
+const LOG_REVERSION_LEVEL: u16 = 9;
 
 /// Ends the reason for a rebuild that the next process also reports as a loss.
-pub(super) const CONTRADICTS: &str = "contradicts this broker's applied log";
+pub(super) const LOG_CONFLICT_SUFFIX: &str = "contradicts this broker's applied log";
 
 /// The state of a node that has just opened its storage.
 pub(super) fn initial_voting(directory: &DataDirectory, is_pristine: bool) -> io::Result<Voting> {
@@ -188,7 +188,10 @@ impl<E: Environment> ReplicaGuard<E> {
     }
 
     fn discard_conflicting_log(&self, index: u64) {
-        self.discard_replica(Part::State, &format!("the leader's entry {index} {CONTRADICTS}"));
+        self.discard_replica(
+            Part::State,
+            &format!("the leader's entry {index} {LOG_CONFLICT_SUFFIX}"),
+        );
     }
 
     /// Stops this replica if a leader's terms began differently, so that [`Self::check_leader`] fails.
@@ -251,9 +254,9 @@ impl<E: Environment> ReplicaGuard<E> {
             return Ok(new_term());
         }
         let mut response = self.raft.append_entries(request).await.map_err(io::Error::other)?;
-        let is_old = || {
+        let is_leader_outdated = || {
             let level = self.links.feature_level_max(NodeId(vote.leader_id.voted_for));
-            level.is_some_and(|level| level < RESENDS_LEVEL)
+            level.is_some_and(|level| level < LOG_REVERSION_LEVEL)
         };
         self.voting.send_if_modified(|it| match response {
             AppendEntriesResponse::Success => !std::mem::replace(&mut it.has_matched, true),
@@ -261,7 +264,7 @@ impl<E: Environment> ReplicaGuard<E> {
             AppendEntriesResponse::Conflict
                 if it.abstain_reason >= AbstainReason::Copied
                     && !it.has_forced_election
-                    && is_old() =>
+                    && is_leader_outdated() =>
             {
                 it.has_forced_election = true;
                 response = new_term();
@@ -272,7 +275,7 @@ impl<E: Environment> ReplicaGuard<E> {
         Ok(response)
     }
 
-    /// Ends each doubt once this node has caught up.
+    /// Ends each abstention once this node has caught up.
     pub(super) async fn resolve_abstentions(
         self,
         status: Arc<StatusReader<E>>,
@@ -284,15 +287,15 @@ impl<E: Environment> ReplicaGuard<E> {
             let _ = voting
                 .wait_for(|it| it.abstain_reason != AbstainReason::None && it.restart.is_none())
                 .await;
-            let doubt = voting.borrow().abstain_reason;
-            if doubt == AbstainReason::Damaged {
+            let reason = voting.borrow().abstain_reason;
+            if reason == AbstainReason::Damaged {
                 self.stores.health.report_damage(
                     Part::Log,
                     "",
                     "entries are missing: catching up with the leader",
                 );
                 let _ = self.stores.on_disk(|directory| directory.set_rebuilding(true)).await;
-            } else if doubt == AbstainReason::Copied {
+            } else if reason == AbstainReason::Copied {
                 let detail =
                     "the data directory may be stale: waiting for a leader or for all voters";
                 self.stores.health.report_damage(Part::Log, "", detail);
@@ -300,8 +303,8 @@ impl<E: Environment> ReplicaGuard<E> {
             }
             tokio::select! {
                 biased;
-                () = async { drop(voting.wait_for(|it| it.abstain_reason != doubt).await) } => continue,
-                () = self.poll_voters(&status, doubt, timing) => {}
+                () = async { drop(voting.wait_for(|it| it.abstain_reason != reason).await) } => continue,
+                () = self.poll_voters(&status, reason, timing) => {}
                 () = self.wait_caught_up(&read_leases, timing.heartbeat) => {}
             }
             if let Err(error) = self.trust_own_log().await {
@@ -328,35 +331,38 @@ impl<E: Environment> ReplicaGuard<E> {
     async fn poll_voters(
         &self,
         status: &StatusReader<E>,
-        doubt: AbstainReason,
+        reason: AbstainReason,
         timing: RaftTiming,
     ) {
-        let began = InstantOf::<E>::now();
-        let has_passed = |elections: u32| began.elapsed() >= timing.election_max * elections;
-        let mut is_quiet = doubt == AbstainReason::Restarted;
-        let (mut alone_at, limit) = (began, timing.election_max * RESTARTED_ELECTIONS);
-        while doubt != AbstainReason::Restarted || alone_at.elapsed() < limit {
-            if !is_quiet && has_passed(2 * WAIT_ELECTIONS) && !status.get().has_leader_contact {
-                is_quiet = true;
+        let started = InstantOf::<E>::now();
+        let has_passed = |elections: u32| started.elapsed() >= timing.election_max * elections;
+        let mut has_warned = reason == AbstainReason::Restarted;
+        let (mut unreachable_at, limit) = (started, timing.election_max * RESTARTED_ELECTIONS);
+        while reason != AbstainReason::Restarted || unreachable_at.elapsed() < limit {
+            if !has_warned
+                && has_passed(2 * POLL_TIMEOUT_ELECTIONS)
+                && !status.get().has_leader_contact
+            {
+                has_warned = true;
                 tracing::warn!(
                     "waiting for a leader to catch up with: start the other brokers or, if they \
                      are lost, recover the quorum"
                 );
             }
-            let has_waited = has_passed(WAIT_ELECTIONS);
-            let mut peers =
-                Peers { has_waited, ..self.poll_peers(doubt, timing.election_max).await };
+            let has_timed_out = has_passed(POLL_TIMEOUT_ELECTIONS);
+            let mut poll =
+                PollResult { has_timed_out, ..self.poll_peers(reason, timing.election_max).await };
             // The first voter to return may know of a rollback, however late it is.
-            if doubt == AbstainReason::Restarted
-                && !peers.has_any_responded
+            if reason == AbstainReason::Restarted
+                && !poll.has_any_responded
                 && self.voters().len() > 1
             {
-                (alone_at, peers.has_waited) = (InstantOf::<E>::now(), false);
+                (unreachable_at, poll.has_timed_out) = (InstantOf::<E>::now(), false);
             }
             let proven =
-                if peers.prove_rollback { AbstainReason::Copied } else { AbstainReason::None };
+                if poll.proves_rollback { AbstainReason::Copied } else { AbstainReason::None };
             self.voting.send_modify(|it| {
-                (it.peers, it.abstain_reason) = (peers, it.abstain_reason.max(proven))
+                (it.poll, it.abstain_reason) = (poll, it.abstain_reason.max(proven))
             });
             let may_campaign =
                 self.voting.borrow().check_can_elect(self.stores.log.last_id()).is_ok();
@@ -366,12 +372,12 @@ impl<E: Environment> ReplicaGuard<E> {
     }
 
     /// A pre-vote for term 0 changes nothing, and returns a peer's vote and last entry.
-    async fn poll_peers(&self, doubt: AbstainReason, timeout: Duration) -> Peers {
+    async fn poll_peers(&self, reason: AbstainReason, timeout: Duration) -> PollResult {
         let this = self.links.node_id();
         let mut voters: Vec<_> = self.voters().into_iter().map(NodeId).collect();
         // A truncated log may end with an early, smaller membership.
-        let is_known = voters.len() > if doubt == AbstainReason::Damaged { 2 } else { 1 };
-        if !is_known {
+        let knows_voters = voters.len() > if reason == AbstainReason::Damaged { 2 } else { 1 };
+        if !knows_voters {
             voters = self.links.live();
         }
         let request = VoteRequest::<TypeConfig<E>>::new(Vote::new(0, this.0), None);
@@ -383,7 +389,7 @@ impl<E: Environment> ReplicaGuard<E> {
                 self.links.request(node, kind::PRE_VOTE, &body),
             ));
         }
-        let mut peers = Peers { have_all_responded: is_known, ..Peers::default() };
+        let mut poll = PollResult { have_all_responded: knows_voters, ..PollResult::default() };
         for response in futures::future::join_all(requests).await {
             let decoded =
                 response.map(|it| it.map(|body| (decode("pre-vote response", &body), body)));
@@ -393,17 +399,17 @@ impl<E: Environment> ReplicaGuard<E> {
                         decode_trailer::<<VoteResponse<TypeConfig<E>> as Layout>::Form, u64>(&body);
                     let has_led = vote.committed && vote.leader_id.voted_for == this.0;
                     let own_term = self.stores.log.vote().map_or(0, |own| own.leader_id.term);
-                    peers.prove_rollback |= self.stores.directory.is_rolled_back(start)
+                    poll.proves_rollback |= self.stores.directory.is_rolled_back(start)
                         || has_led && vote.leader_id.term > own_term;
-                    peers.has_any_responded = true;
-                    peers.highest_term = peers.highest_term.max(vote.leader_id.term);
-                    peers.longest_log = peers.longest_log.max(last_log_id);
+                    poll.has_any_responded = true;
+                    poll.highest_term = poll.highest_term.max(vote.leader_id.term);
+                    poll.longest_log = poll.longest_log.max(last_log_id);
                 }
-                Ok(Err(LinkError::Refused { .. })) => peers.has_any_responded = true,
-                _ => peers.have_all_responded = false,
+                Ok(Err(LinkError::Refused { .. })) => poll.has_any_responded = true,
+                _ => poll.have_all_responded = false,
             }
         }
-        peers
+        poll
     }
 
     /// Restarts if an earlier process used this start counter or a higher one, as after a volume

@@ -135,8 +135,8 @@ impl<E: Environment> Network<E> {
         timeout: Duration,
         action: RPCTypes,
     ) -> Result<T, RPCError<TypeConfig<E>>> {
-        let answer = self.links.request(self.target, kind, body);
-        match E::Runtime::timeout(timeout, answer).await {
+        let response = self.links.request(self.target, kind, body);
+        match E::Runtime::timeout(timeout, response).await {
             Ok(Ok(body)) => {
                 decode("answer", &body).map_err(|error| unreachable_error(&error.to_string()))
             }
@@ -197,10 +197,10 @@ impl<E: Environment> Network<E> {
         let (mut offset, mut part) = (0u64, Vec::new());
         loop {
             let body = [&segment.id.to_le_bytes(), &offset.to_le_bytes(), &part[..]].concat();
-            let answer = self.links.request(self.target, kind::SEGMENT, &body);
-            let answer = E::Runtime::timeout(SNAPSHOT_PART_TIMEOUT, answer).await;
-            let answer = answer.or(Err(io::ErrorKind::TimedOut))?.map_err(io::Error::other)?;
-            offset = decode_form("segment length", &answer)?;
+            let response = self.links.request(self.target, kind::SEGMENT, &body);
+            let response = E::Runtime::timeout(SNAPSHOT_PART_TIMEOUT, response).await;
+            let response = response.or(Err(io::ErrorKind::TimedOut))?.map_err(io::Error::other)?;
+            offset = decode_form("segment length", &response)?;
             if offset >= segment.range.bytes() {
                 return Ok(());
             }
@@ -252,11 +252,11 @@ impl<E: Environment> Network<E> {
             let mut body = header.map_err(|error| unreachable_error(&error.to_string()))?.to_vec();
             body.extend_from_slice(&read);
             let timeout = SNAPSHOT_PART_TIMEOUT;
-            let answer: Option<SnapshotResponse<TypeConfig<E>>> =
+            let response: Option<SnapshotResponse<TypeConfig<E>>> =
                 self.call(kind::SNAPSHOT, &body, timeout, RPCTypes::InstallSnapshot).await?;
             offset += read.len() as u64;
             // A response before the last part rejects the snapshot because of its vote.
-            match answer {
+            match response {
                 Some(response) => return Ok(response),
                 None if offset < content.bytes() => {}
                 None => return Err(unreachable_error("snapshot was received but not installed")),
@@ -329,7 +329,7 @@ impl<E: Environment> RaftNetworkV2<TypeConfig<E>> for Network<E> {
         if has_gap(&request) {
             return Err(unreachable_error("the next entries were purged"));
         }
-        let is_cut = truncate_to_frame(&mut request.entries);
+        let is_truncated = truncate_to_frame(&mut request.entries);
         let last = request.entries.last().map(|entry| entry.log_id);
         let timeout = if last.is_some() { APPEND_TIMEOUT } else { option.soft_ttl() };
         let body = match last {
@@ -338,16 +338,16 @@ impl<E: Environment> RaftNetworkV2<TypeConfig<E>> for Network<E> {
         };
         let body = body.map_err(|error| unreachable_error(&error.to_string()))?;
         debug_assert!(body.len() <= FRAME_BODY_BYTES_MAX);
-        let answer = self.call(kind::APPEND, &body, timeout, RPCTypes::AppendEntries).await?;
-        match answer {
-            AppendEntriesResponse::Success if is_cut => {
+        let response = self.call(kind::APPEND, &body, timeout, RPCTypes::AppendEntries).await?;
+        match response {
+            AppendEntriesResponse::Success if is_truncated => {
                 Ok(AppendEntriesResponse::PartialSuccess(last))
             }
             AppendEntriesResponse::Conflict if self.has_acknowledged(&request) => {
                 let _ = self.links.send(self.target, kind::REVERTED, &[]);
-                Ok(answer)
+                Ok(response)
             }
-            answer => Ok(answer),
+            response => Ok(response),
         }
     }
 

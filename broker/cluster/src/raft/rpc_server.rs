@@ -45,9 +45,9 @@ impl<E: Environment> RaftService<E> {
 
 /// Which node last sent log entries or a heartbeat, and when.
 #[derive(Debug, Clone, Default)]
-pub(super) struct LeaderContact<E: Environment>(Arc<Mutex<LastHeard<E>>>);
+pub(super) struct LeaderContact<E: Environment>(Arc<Mutex<LastContact<E>>>);
 
-type LastHeard<E> = Option<(NodeId, InstantOf<E>)>;
+type LastContact<E> = Option<(NodeId, InstantOf<E>)>;
 
 impl<E: Environment> LeaderContact<E> {
     pub(super) fn record(&self, from: NodeId) {
@@ -120,9 +120,9 @@ impl<E: Environment> PeerHandler for RaftService<E> {
     }
 }
 
-fn reply(replier: Replier, answer: io::Result<Bytes>) {
-    match answer {
-        Ok(answer) => replier.reply(&answer),
+fn reply(replier: Replier, response: io::Result<Bytes>) {
+    match response {
+        Ok(response) => replier.reply(&response),
         Err(error) => replier.fail(&error.to_string()),
     }
 }
@@ -151,13 +151,13 @@ async fn receive_snapshot<E: Environment>(
     let header = &body[..body.len().saturating_sub(part.content_bytes as usize)];
     group.guard.check_terms(vote, &decode_trailer::<SnapshotPart, Vec<_>>(header));
     group.guard.check_leader(vote, snapshot.meta.last_log_id)?;
-    let answer =
+    let response =
         group.raft.install_full_snapshot(vote, snapshot).await.map_err(io::Error::other)?;
-    if answer.vote == vote {
+    if response.vote == vote {
         group.wait_applied(last).await;
         group.stores.log.wait_synced().await?;
     }
-    encode(&Some(answer))
+    encode(&Some(response))
 }
 
 async fn handle_request<E: Environment>(
@@ -200,11 +200,11 @@ async fn handle_request<E: Environment>(
 struct IncomingSnapshots<E: Environment> {
     store: SnapshotStore,
     segments: Arc<Segments>,
-    snapshots: Mutex<BTreeMap<NodeId, Incoming>>,
+    snapshots: Mutex<BTreeMap<NodeId, PartialSnapshot>>,
     environment: PhantomData<E>,
 }
 
-struct Incoming {
+struct PartialSnapshot {
     meta: SnapshotMeta,
     file: Box<dyn NewSnapshot>,
     bytes: u64,
@@ -232,23 +232,23 @@ impl<E: Environment> IncomingSnapshots<E> {
         let Some(start) = body.len().checked_sub(content_bytes as usize) else {
             return Err(invalid_data("snapshot part is truncated"));
         };
-        let earlier = lock(&self.snapshots).remove(&from).filter(|_| offset > 0);
-        if offset > 0 && earlier.is_none() {
+        let partial = lock(&self.snapshots).remove(&from).filter(|_| offset > 0);
+        if offset > 0 && partial.is_none() {
             return Err(invalid_data("earlier snapshot parts are missing"));
         }
-        if earlier.as_ref().is_some_and(|earlier| earlier.bytes != offset) {
+        if partial.as_ref().is_some_and(|partial| partial.bytes != offset) {
             return Err(invalid_data("snapshot part is out of order"));
         }
         let (store, meta) = (self.store.clone(), SnapshotMeta::from_form(meta)?);
         let (content, segments) = (body.slice(start..), Arc::clone(&self.segments));
         let is_last = offset + u64::from(content_bytes) >= total_bytes;
-        let (incoming, whole) = E::blocking(move || {
-            let mut incoming = match earlier {
-                Some(earlier) => earlier,
+        let (incoming, complete) = E::blocking(move || {
+            let mut incoming = match partial {
+                Some(partial) => partial,
                 None => {
                     let encoded = encode(&meta)?;
                     let file = store.begin(GroupId::META, &encoded).map_err(io::Error::other)?;
-                    Incoming { meta, file, bytes: 0 }
+                    PartialSnapshot { meta, file, bytes: 0 }
                 }
             };
             incoming.file.write_all(&content)?;
@@ -265,7 +265,7 @@ impl<E: Environment> IncomingSnapshots<E> {
             // A transfer that started meanwhile takes precedence.
             lock(&self.snapshots).entry(from).or_insert(incoming);
         }
-        Ok(whole.map(|snapshot| (vote, snapshot)))
+        Ok(complete.map(|snapshot| (vote, snapshot)))
     }
 }
 

@@ -17,14 +17,14 @@ const BYTES_PER_SECOND: u64 = 8 << 20;
 const STEP_BYTES: u64 = 1 << 20;
 
 /// The pause between two passes, as a multiple of a pass's duration, and its limit.
-const REST_FACTOR: u32 = 10;
-const REST_MAX: Duration = Duration::from_secs(24 * 3_600);
+const PAUSE_FACTOR: u32 = 10;
+const PAUSE_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// Runs for as long as the broker does. The first pass starts immediately.
 pub(super) async fn scrub<E: Environment>(
     segments: Arc<Segments>,
     files: FileScrubber<E>,
-    rest_min: Duration,
+    pause_min: Duration,
 ) {
     let mut is_first = true;
     loop {
@@ -40,6 +40,6 @@ pub(super) async fn scrub<E: Environment>(
         if !std::mem::take(&mut is_first) {
             files.scrub(BYTES_PER_SECOND).await;
         }
-        E::Runtime::sleep((started.elapsed() * REST_FACTOR).min(REST_MAX).max(rest_min)).await;
+        E::Runtime::sleep((started.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX).max(pause_min)).await;
     }
 }

@@ -175,13 +175,13 @@ pub struct SessionUpdates {
 
 impl SessionEvents {
     pub(super) fn push_ready_sessions(&self, node: NodeId, start: u64, sessions: Vec<Ready>) {
-        let mut waiting = lock(&self.pending);
+        let mut pending = lock(&self.pending);
         for Ready { holder, client_id } in sessions {
             if holder.node == node && holder.start == start {
-                waiting.ready.entry(holder.worker).or_default().insert(client_id);
+                pending.ready.entry(holder.worker).or_default().insert(client_id);
             }
         }
-        if !waiting.ready.is_empty() {
+        if !pending.ready.is_empty() {
             self.wake.notify_one();
         }
     }

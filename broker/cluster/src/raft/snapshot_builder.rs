@@ -9,19 +9,19 @@ use openraft::storage::RaftStateMachine;
 use openraft::{AsyncRuntime, RaftSnapshotBuilder};
 
 use super::encoding::encode;
-use super::state_machine::{Growth, StateMachine};
+use super::state_machine::{LogGrowth, StateMachine};
 use super::type_config::{Snapshot, SnapshotMeta, TypeConfig};
 use crate::runtime_traits::Environment;
 use crate::storage::{SnapshotContent, Watermark, into_io, is_full};
 
 /// Retry delay after a snapshot fails on a full disk.
-const FULL_PAUSE: Duration = Duration::from_secs(2);
+const DISK_FULL_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// A snapshot whose state has been captured, but not yet encoded or written.
 pub(super) struct SnapshotBuilder<E: Environment> {
     pub(super) machine: StateMachine<E>,
     /// The entries that this snapshot will make superfluous.
-    pub(super) replaced: Growth,
+    pub(super) replaced: LogGrowth,
     pub(super) meta: SnapshotMeta,
     /// Dropped on the writing thread, because it may hold the last reference to a lot of data.
     pub(super) state: Option<StateSnapshot>,
@@ -58,13 +58,14 @@ impl<E: Environment> SnapshotBuilder<E> {
     /// Writes the state to a temporary file. Waits while the disk is full, because only a snapshot
     /// allows the log to be purged.
     async fn write(&mut self) -> io::Result<SnapshotContent> {
-        let mut has_told = false;
+        let mut has_warned = false;
         while let Some(state) = self.state.take() {
-            let (machine, meta, moment) =
+            let (machine, meta, watermark) =
                 (self.machine.clone(), encode(&self.meta)?, self.watermark);
             let written = E::blocking(move || {
                 let file = machine.store.begin(machine.group, &meta).map_err(into_io);
-                match file.and_then(|file| machine.segments.write_snapshot(&state, moment, file)) {
+                match file.and_then(|file| machine.segments.write_snapshot(&state, watermark, file))
+                {
                     Err(error) if is_full(&error) => {
                         Ok(Err("not enough disk space for a snapshot"))
                     }
@@ -74,14 +75,14 @@ impl<E: Environment> SnapshotBuilder<E> {
                     written => written.map(Ok),
                 }
             });
-            let obstacle = match written.await? {
+            let reason = match written.await? {
                 Ok(content) => return Ok(content),
-                Err(obstacle) => obstacle,
+                Err(reason) => reason,
             };
-            if !std::mem::replace(&mut has_told, true) {
-                tracing::warn!("{obstacle}: waiting");
+            if !std::mem::replace(&mut has_warned, true) {
+                tracing::warn!("{reason}: waiting");
             }
-            E::Runtime::sleep(FULL_PAUSE).await;
+            E::Runtime::sleep(DISK_FULL_RETRY_DELAY).await;
             // Data may have been deleted meanwhile, so that a newer state fits.
             *self = self.machine.get_snapshot_builder().await;
         }

@@ -9,7 +9,7 @@ use openraft::AsyncRuntime;
 use openraft::async_runtime::WatchReceiver;
 
 use super::open_storage::Stores;
-use super::state_machine::{Growth, StateMachine};
+use super::state_machine::{LogGrowth, StateMachine};
 use super::type_config::{Raft, RaftMetrics};
 use crate::runtime_traits::Environment;
 
@@ -20,14 +20,14 @@ const SNAPSHOT_BYTES: u64 = 64 << 20;
 const KEPT_BYTES_MAX: u64 = 2 * SNAPSHOT_BYTES;
 
 /// Replaces both thresholds while the disk is nearly full.
-const SCARCE_BYTES: u64 = 4 << 20;
+const DISK_PRESSURE_BYTES: u64 = 4 << 20;
 
 /// Maximum snapshot overhead per queued message, when stored by reference and inline.
-const LINK_BYTES: u64 = 16;
+const REFERENCE_BYTES: u64 = 16;
 const RECORD_BYTES: u64 = 40;
 
 /// The snapshot size of a stream chunk, in message references.
-const LINKS_PER_CHUNK: u64 = 4;
+const REFERENCES_PER_CHUNK: u64 = 4;
 
 /// Overhead per log entry.
 const ENTRY_BYTES: u64 = 128;
@@ -45,7 +45,7 @@ const SNAPSHOT_CHECK: Duration = Duration::from_millis(500);
 /// The inputs of snapshot scheduling.
 #[derive(Debug, Clone, Copy, Default)]
 struct SnapshotInputs {
-    growth: Growth,
+    growth: LogGrowth,
     /// Entry count that triggers a snapshot of a small state.
     snapshot_entries: u64,
     log_bytes: u64,
@@ -63,32 +63,32 @@ struct SnapshotInputs {
 impl SnapshotInputs {
     /// Keeps a snapshot's cost comparable to the space that it frees.
     fn is_snapshot_due(&self) -> bool {
-        let Growth { entries, bytes, snapshot_bytes, is_snapshot_being_made, .. } = self.growth;
+        let LogGrowth { entries, bytes, snapshot_bytes, is_building_snapshot, .. } = self.growth;
         let delivered = self.queued_bytes_peak.saturating_sub(self.queued_bytes);
         let freed = delivered.min(self.segment_bytes);
         let cost = snapshot_bytes / 2 + self.queued_messages * LOG_BYTES_PER_MESSAGE;
         let is_log_long = (entries >= self.snapshot_entries || bytes >= SNAPSHOT_BYTES)
             && bytes + entries * ENTRY_BYTES >= cost;
         let are_queues_halved = freed >= SNAPSHOT_BYTES.max(cost) && delivered > self.queued_bytes;
-        let is_scarce =
-            self.is_disk_low && (bytes >= SCARCE_BYTES || freed >= SCARCE_BYTES.max(cost));
-        !is_snapshot_being_made
-            && (is_log_long || are_queues_halved || is_scarce || self.is_compacting)
+        let needs_space = self.is_disk_low
+            && (bytes >= DISK_PRESSURE_BYTES || freed >= DISK_PRESSURE_BYTES.max(cost));
+        !is_building_snapshot
+            && (is_log_long || are_queues_halved || needs_space || self.is_compacting)
     }
 
     /// The index to purge up to, retaining `kept_entries` for slightly lagging followers.
     fn purge_index(&self, kept_entries: u64) -> Option<u64> {
-        let kept_max = if self.is_disk_low { SCARCE_BYTES } else { KEPT_BYTES_MAX };
+        let kept_max = if self.is_disk_low { DISK_PRESSURE_BYTES } else { KEPT_BYTES_MAX };
         let kept_entries = if self.log_bytes > kept_max { 0 } else { kept_entries };
-        let cut = self.growth.snapshot_index?.checked_sub(kept_entries)?;
+        let index = self.growth.snapshot_index?.checked_sub(kept_entries)?;
         let covered_bytes = self.log_bytes.saturating_sub(self.growth.bytes);
         let waits = !self.is_disk_low && covered_bytes < self.segment_bytes / SEGMENTS_PER_LOG;
-        Some(self.slowest.filter(|_| waits).map_or(cut, |slowest| slowest.min(cut)))
+        Some(self.slowest.filter(|_| waits).map_or(index, |slowest| slowest.min(index)))
     }
 }
 
 /// Takes snapshots, purges the log and removes unreferenced segments.
-pub(super) async fn make_snapshots<E: Environment>(
+pub(super) async fn schedule_snapshots<E: Environment>(
     raft: Raft<E>,
     stores: Arc<Stores<E>>,
     timing: super::RaftTiming,
@@ -107,32 +107,36 @@ pub(super) async fn make_snapshots<E: Environment>(
             }
             (slowest_follower(&metrics), metrics.purged.map(|purged| purged.index))
         };
-        let (fed_messages, fed_bytes) = state.feeds().totals();
+        let (feed_messages, feed_bytes) = state.feeds().totals();
         let (chunks, stream_bytes) = state.streams().totals();
-        let queued_bytes = state.queued_bytes() + fed_bytes + stream_bytes;
-        let facts = SnapshotInputs {
+        let queued_bytes = state.queued_bytes() + feed_bytes + stream_bytes;
+        let inputs = SnapshotInputs {
             growth: machine.growth(),
             snapshot_entries: timing.snapshot_entries,
             log_bytes: log.bytes(),
             segment_bytes: stores.segment_bytes(),
-            queued_messages: state.queued_messages() + fed_messages + chunks * LINKS_PER_CHUNK,
+            queued_messages: state.queued_messages()
+                + feed_messages
+                + chunks * REFERENCES_PER_CHUNK,
             queued_bytes,
             queued_bytes_peak: queued_bytes.max(peak),
             is_disk_low: *is_low.borrow_and_update(),
             is_compacting: machine.segments.is_compacting(),
             slowest,
         };
-        writer.reserve(space_needed(machine, &facts) + state.allowance().will_bytes());
-        let is_due = facts.is_snapshot_due();
-        peak = if is_due { queued_bytes } else { facts.queued_bytes_peak };
+        writer.reserve(space_needed(machine, &inputs) + state.allowance().will_bytes());
+        let is_due = inputs.is_snapshot_due();
+        peak = if is_due { queued_bytes } else { inputs.queued_bytes_peak };
         if is_due && raft.trigger().snapshot().await.is_err() {
             return;
         }
-        let Growth { repaired_index, snapshot_index, .. } = facts.growth;
+        let LogGrowth { repaired_index, snapshot_index, .. } = inputs.growth;
         let repaired = repaired_index.filter(|_| repaired_index <= snapshot_index);
-        if let Some(cut) =
-            facts.purge_index(timing.kept_entries).max(repaired).filter(|cut| Some(*cut) > purged)
-            && raft.trigger().purge_log(cut).await.is_err()
+        if let Some(index) = inputs
+            .purge_index(timing.kept_entries)
+            .max(repaired)
+            .filter(|index| Some(*index) > purged)
+            && raft.trigger().purge_log(index).await.is_err()
         {
             return;
         }
@@ -143,7 +147,7 @@ pub(super) async fn make_snapshots<E: Environment>(
             tracing::warn!(%error, "cannot remove a segment until the next start");
         }
         // There is nothing to check until an entry is written or applied, or a snapshot ends.
-        if !is_due && !facts.growth.is_snapshot_being_made {
+        if !is_due && !inputs.growth.is_building_snapshot {
             pause = SNAPSHOT_CHECK;
             tokio::select! {
                 biased;
@@ -161,18 +165,18 @@ pub(super) fn slowest_follower<E: Environment>(metrics: &RaftMetrics<E>) -> Opti
 }
 
 /// Estimates the maximum disk space needed by the next snapshot.
-fn space_needed<E: Environment>(machine: &StateMachine<E>, facts: &SnapshotInputs) -> u64 {
-    let (replicated, growth) = (machine.state(), facts.growth);
+fn space_needed<E: Environment>(machine: &StateMachine<E>, inputs: &SnapshotInputs) -> u64 {
+    let (replicated, growth) = (machine.state(), inputs.growth);
     let totals = replicated.totals();
     let rest =
         totals.delayed_bytes + replicated.metadata_bytes() + machine.retained().totals().bytes;
-    let whole = rest + facts.queued_bytes + facts.queued_messages * RECORD_BYTES;
+    let whole = rest + inputs.queued_bytes + inputs.queued_messages * RECORD_BYTES;
     let grown = growth.snapshot_bytes + growth.bytes;
     match replicated.has_feature(Feature::Segments) {
         // Messages may still be stored in the last snapshot.
         true => {
-            let links = facts.queued_messages * LINK_BYTES;
-            let state = (rest.min(grown) + links).max(whole.min(growth.snapshot_bytes));
+            let references = inputs.queued_messages * REFERENCE_BYTES;
+            let state = (rest.min(grown) + references).max(whole.min(growth.snapshot_bytes));
             let streams = replicated.streams();
             state
                 + streams.tail_bytes()
@@ -187,23 +191,23 @@ fn space_needed<E: Environment>(machine: &StateMachine<E>, facts: &SnapshotInput
 mod tests {
     use super::*;
 
-    fn facts(entries: u64, bytes: u64, snapshot_bytes: u64) -> SnapshotInputs {
-        let growth = Growth { entries, bytes, snapshot_bytes, ..Growth::default() };
+    fn inputs(entries: u64, bytes: u64, snapshot_bytes: u64) -> SnapshotInputs {
+        let growth = LogGrowth { entries, bytes, snapshot_bytes, ..LogGrowth::default() };
         SnapshotInputs { growth, snapshot_entries: 5000, ..SnapshotInputs::default() }
     }
 
     #[test]
     fn a_snapshot_is_due_by_entries_or_bytes_but_not_for_a_fraction_of_the_state() {
-        assert!(!facts(4999, 1 << 20, 0).is_snapshot_due());
-        assert!(facts(5000, 1 << 20, 0).is_snapshot_due());
-        assert!(facts(10, SNAPSHOT_BYTES, 0).is_snapshot_due());
-        assert!(!facts(500_000, 1 << 20, 1 << 30).is_snapshot_due());
-        assert!(!facts(10, SNAPSHOT_BYTES, 1 << 30).is_snapshot_due());
-        assert!(facts(5000, 1 << 29, 1 << 30).is_snapshot_due());
-        assert!(facts(5_000_000, 1 << 20, 1 << 30).is_snapshot_due());
-        let mut due = facts(5000, SNAPSHOT_BYTES, 0);
+        assert!(!inputs(4999, 1 << 20, 0).is_snapshot_due());
+        assert!(inputs(5000, 1 << 20, 0).is_snapshot_due());
+        assert!(inputs(10, SNAPSHOT_BYTES, 0).is_snapshot_due());
+        assert!(!inputs(500_000, 1 << 20, 1 << 30).is_snapshot_due());
+        assert!(!inputs(10, SNAPSHOT_BYTES, 1 << 30).is_snapshot_due());
+        assert!(inputs(5000, 1 << 29, 1 << 30).is_snapshot_due());
+        assert!(inputs(5_000_000, 1 << 20, 1 << 30).is_snapshot_due());
+        let mut due = inputs(5000, SNAPSHOT_BYTES, 0);
         assert!(!SnapshotInputs { queued_messages: 5_000_000, ..due }.is_snapshot_due());
-        due.growth.is_snapshot_being_made = true;
+        due.growth.is_building_snapshot = true;
         assert!(!due.is_snapshot_due());
     }
 
@@ -212,7 +216,7 @@ mod tests {
         let full = SnapshotInputs {
             segment_bytes: 1 << 30,
             queued_bytes_peak: 1 << 30,
-            ..facts(9, 999, 0)
+            ..inputs(9, 999, 0)
         };
         let is_due = |megabytes: u64, is_disk_low| {
             SnapshotInputs { queued_bytes: megabytes << 20, is_disk_low, ..full }.is_snapshot_due()
@@ -223,7 +227,7 @@ mod tests {
 
     #[test]
     fn the_log_waits_for_a_follower_while_that_is_cheaper_than_a_copy_of_the_segments() {
-        let growth = Growth { snapshot_index: Some(9_000), ..Growth::default() };
+        let growth = LogGrowth { snapshot_index: Some(9_000), ..LogGrowth::default() };
         let small = SnapshotInputs {
             growth,
             log_bytes: 1 << 20,

@@ -11,11 +11,11 @@ use super::config::{RaftConfig, RaftStartError, RaftTiming, raft_config};
 use super::disk_pressure::{DiskMonitor, PeerDisks, measure_records};
 use super::feature_level::{FeatureLevel, announce_level};
 use super::file_repair::{FileScrubber, expire_quarantine};
-use super::joint_consensus::finish_joint;
+use super::joint_consensus::finish_joint_consensus;
 use super::maintenance::{
     expire_retained, generate_cluster_secret, maintain_sessions, track_leadership,
 };
-use super::message_repair::Repairer;
+use super::message_repair::MessageRepairer;
 use super::open_storage::Stores;
 use super::payload_purge::{Compactor, expire_queued};
 use super::proposer::Proposer;
@@ -25,7 +25,7 @@ use super::rpc_client::NetworkFactory;
 use super::rpc_server::RaftService;
 use super::scrub::scrub;
 use super::sessions::SessionProposer;
-use super::snapshot_timing::make_snapshots;
+use super::snapshot_timing::schedule_snapshots;
 use super::state_checksums::{ChecksumVerifier, propose_checksums};
 use super::status::StatusReader;
 use super::type_config::Raft;
@@ -90,7 +90,7 @@ impl<E: Environment> RaftGroup<E> {
             membership_lock: Arc::default(),
             current: machine.watch_feature_level(),
             interval: config.timing.feature_interval,
-            highest: config.feature_level_max,
+            level_max: config.feature_level_max,
             retained_limits: config.retained_limits,
         };
         let group = Self {
@@ -150,9 +150,9 @@ impl<E: Environment> RaftGroup<E> {
 
     fn spawn_maintenance(&self, timing: &RaftTiming) {
         let Self { raft, machine, proposals, time, .. } = self;
-        spawn::<E>(finish_joint(raft.clone()));
+        spawn::<E>(finish_joint_consensus(raft.clone()));
         spawn::<E>(generate_cluster_secret(raft.clone(), machine.secret(), proposals.clone()));
-        spawn::<E>(make_snapshots(raft.clone(), self.stores.clone(), *timing));
+        spawn::<E>(schedule_snapshots(raft.clone(), self.stores.clone(), *timing));
         self.spawn_repair_tasks(timing);
         let clock_sync = ClockSync::new(
             time.clone(),
@@ -191,7 +191,7 @@ impl<E: Environment> RaftGroup<E> {
         self.spawn_while_running(expire_quarantine(status.clone(), stores.clone(), has_quarantine));
         self.spawn_while_running(load_chunks::<E>(self.state()));
         let repairer =
-            Repairer::new(stores.clone(), links.clone(), status.clone(), proposer, batch);
+            MessageRepairer::new(stores.clone(), links.clone(), status.clone(), proposer, batch);
         self.spawn_while_running(repairer.run());
         let files = FileScrubber::new(raft.clone(), stores.clone(), guard.clone());
         self.spawn_while_running(scrub(self.messages().clone(), files, timing.scrub_interval));
@@ -206,14 +206,14 @@ async fn start_raft<E: Environment>(
     config: &RaftConfig,
     links: &E::Links,
     Stores { log, machine, .. }: &Stores<E>,
-    uncertainty: AbstainReason,
+    abstain_reason: AbstainReason,
 ) -> Result<Raft<E>, RaftStartError> {
     let failed = |reason: String| RaftStartError::Raft { reason };
     let membership = log
         .membership_from(machine.applied_index().unwrap_or(0))
         .unwrap_or_else(|| machine.membership());
     let is_alone = membership.nodes().all(|(node, _)| *node == links.node_id().0);
-    let is_trusted = uncertainty == AbstainReason::None;
+    let is_trusted = abstain_reason == AbstainReason::None;
     let mut raft_config = raft_config(config, is_alone && is_trusted);
     raft_config.enable_elect = is_trusted;
     let raft_config = Arc::new(raft_config.validate().map_err(|e| failed(e.to_string()))?);

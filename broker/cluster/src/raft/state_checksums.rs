@@ -15,7 +15,7 @@ use openraft::{AsyncRuntime, Instant};
 use tokio::sync::Notify;
 
 use super::RaftGroup;
-use super::backup_restore::Erasures;
+use super::backup_restore::CompactionGuard;
 use super::encoding::{decode_form, encode_form};
 use super::open_storage::Stores;
 use super::proposals::{InstantOf, ProposalQueue};
@@ -44,12 +44,12 @@ struct Checksum {
 }
 
 /// A state copy that awaits hashing.
-pub(super) type Pending = (LogId, StateSnapshot, Erasures);
+pub(super) type PendingChecksum = (LogId, StateSnapshot, CompactionGuard);
 
 /// A broker's newest checksum, and the input of the next.
 #[derive(Default)]
 pub(super) struct Checksums {
-    pending: Mutex<Option<Pending>>,
+    pending: Mutex<Option<PendingChecksum>>,
     offered: Notify,
     newest: Mutex<Option<Checksum>>,
     cost: Mutex<Duration>,
@@ -57,7 +57,7 @@ pub(super) struct Checksums {
 
 impl Checksums {
     /// Returns the earlier copy, if hashing has not started.
-    pub(super) fn offer(&self, pending: Pending) -> Option<Pending> {
+    pub(super) fn offer(&self, pending: PendingChecksum) -> Option<PendingChecksum> {
         let earlier = lock(&self.pending).replace(pending);
         self.offered.notify_one();
         earlier
@@ -68,8 +68,8 @@ impl Checksums {
         encode_form(&*lock(&self.newest))
     }
 
-    fn interval(&self, least: Duration) -> Duration {
-        least.max(*lock(&self.cost) * COST_FACTOR)
+    fn interval(&self, minimum: Duration) -> Duration {
+        minimum.max(*lock(&self.cost) * COST_FACTOR)
     }
 }
 
@@ -132,10 +132,10 @@ impl<E: Environment> ChecksumVerifier<E> {
         let checksums = &self.checksums;
         loop {
             checksums.offered.notified().await;
-            let Some((log_id, state, erasures)) = lock(&checksums.pending).take() else { continue };
+            let Some((log_id, state, pin)) = lock(&checksums.pending).take() else { continue };
             let started = InstantOf::<E>::now();
             let Ok(value) = E::blocking(move || Ok(state.checksum())).await else { return };
-            drop(erasures);
+            drop(pin);
             let own = Checksum { term: log_id.leader_id.term, log_index: log_id.index, value };
             *lock(&checksums.newest) = Some(own);
             *lock(&checksums.cost) = started.elapsed();

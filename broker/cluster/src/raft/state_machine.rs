@@ -23,7 +23,7 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, Membership, OptionalSend};
 use tokio::sync::watch;
 
-use super::backup_restore::Erasures;
+use super::backup_restore::CompactionGuard;
 use super::encoding::{decode, encode};
 use super::record_edits::EditQueue;
 use super::sessions::{AppliedIndex, SessionEvents};
@@ -56,12 +56,12 @@ struct Inner {
     membership: StoredMembership,
     /// The snapshot on disk, with its metadata.
     snapshot: Option<Snapshot>,
-    growth: Growth,
+    growth: LogGrowth,
 }
 
 /// Log growth since the last snapshot.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Growth {
+pub(super) struct LogGrowth {
     /// Entries applied since.
     pub(super) entries: u64,
     /// Their bytes.
@@ -73,7 +73,7 @@ pub(super) struct Growth {
     /// The end of a log with lost entries. A new member must receive a snapshot in its place.
     pub(super) repaired_index: Option<u64>,
     /// Whether a snapshot is in progress.
-    pub(super) is_snapshot_being_made: bool,
+    pub(super) is_building_snapshot: bool,
 }
 
 /// The Raft state machine. Clones share state.
@@ -125,7 +125,7 @@ impl<E: Environment> StateMachine<E> {
                 applied: None,
                 membership: StoredMembership::default(),
                 snapshot: None,
-                growth: Growth::default(),
+                growth: LogGrowth::default(),
             })),
             file: Arc::default(),
             policy: watch::Sender::new(AppliedPolicy::default()),
@@ -237,7 +237,7 @@ impl<E: Environment> StateMachine<E> {
     }
 
     /// Log growth since the last snapshot.
-    pub(super) fn growth(&self) -> Growth {
+    pub(super) fn growth(&self) -> LogGrowth {
         lock(&self.inner).growth
     }
 
@@ -247,7 +247,7 @@ impl<E: Environment> StateMachine<E> {
     }
 
     /// Records that a new snapshot on disk covers the entries in `replaced`.
-    pub(super) fn replace_snapshot(&self, snapshot: Snapshot, replaced: Growth) {
+    pub(super) fn replace_snapshot(&self, snapshot: Snapshot, replaced: LogGrowth) {
         let mut inner = lock(&self.inner);
         let growth = &mut inner.growth;
         growth.entries = growth.entries.saturating_sub(replaced.entries);
@@ -259,7 +259,7 @@ impl<E: Environment> StateMachine<E> {
 
     /// Records that no snapshot is in progress.
     pub(super) fn on_snapshot_ended(&self) {
-        lock(&self.inner).growth.is_snapshot_being_made = false;
+        lock(&self.inner).growth.is_building_snapshot = false;
     }
 
     /// Returns the earlier state.
@@ -269,11 +269,11 @@ impl<E: Environment> StateMachine<E> {
         let earlier = inner.state.swap(state);
         inner.applied = meta.last_log_id;
         inner.membership = meta.last_membership.clone();
-        inner.growth = Growth {
+        inner.growth = LogGrowth {
             snapshot_bytes: snapshot.snapshot.range().bytes(),
             snapshot_index: meta.last_log_id.map(|last| last.index),
-            is_snapshot_being_made: inner.growth.is_snapshot_being_made,
-            ..Growth::default()
+            is_building_snapshot: inner.growth.is_building_snapshot,
+            ..LogGrowth::default()
         };
         inner.snapshot = Some(snapshot);
         self.publish_feature_level(inner.state.feature_level());
@@ -357,7 +357,7 @@ impl<E: Environment> StateMachine<E> {
             }
         }
         if outcome.outcomes.contains(&Outcome::Checksum) {
-            let copy = (entry.log_id, inner.state.snapshot(), Erasures::new(&self.segments));
+            let copy = (entry.log_id, inner.state.snapshot(), CompactionGuard::new(&self.segments));
             self.checksums.offer(copy).into_iter().for_each(drop_in_background::<E>);
         }
         inner.applied = Some(entry.log_id);
@@ -416,7 +416,7 @@ impl<E: Environment> RaftStateMachine<TypeConfig<E>> for StateMachine<E> {
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder<E> {
         let mut inner = lock(&self.inner);
-        inner.growth.is_snapshot_being_made = true;
+        inner.growth.is_building_snapshot = true;
         SnapshotBuilder {
             machine: self.clone(),
             replaced: inner.growth,

@@ -17,7 +17,7 @@ use crate::runtime_traits::Environment;
 
 /// Leader contact timeout, in multiples of the maximum election timeout. It outlasts an election,
 /// so that a leader change is not reported as a lost leader.
-const HEARD_ELECTIONS: u32 = 3;
+const CONTACT_TIMEOUT_ELECTIONS: u32 = 3;
 
 /// A node's Raft role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,12 +90,12 @@ pub struct GroupStatus {
 }
 
 impl GroupStatus {
-    /// Derives the status from the metrics. `is_heard` tests whether another node is a confirmed
-    /// leader with heartbeats within `silence_max`. A local leader needs a quorum within that time.
+    /// Derives the status from the metrics. `is_in_contact` tests whether another node is a confirmed
+    /// leader with heartbeats within `contact_timeout`. A local leader needs a quorum within that time.
     fn from_metrics<E: Environment>(
         metrics: &RaftMetrics<E>,
-        silence_max: Duration,
-        is_heard: impl Fn(NodeId) -> bool,
+        contact_timeout: Duration,
+        is_in_contact: impl Fn(NodeId) -> bool,
     ) -> Self {
         let this = metrics.id;
         let membership = &metrics.membership_config;
@@ -117,8 +117,8 @@ impl GroupStatus {
             RaftRole::Follower | RaftRole::Learner | RaftRole::None => None,
         };
         let has_leader_contact = match role {
-            RaftRole::Leader => quorum_acknowledged.is_some_and(|ago| ago <= silence_max),
-            _ => leader.is_some_and(is_heard),
+            RaftRole::Leader => quorum_acknowledged.is_some_and(|ago| ago <= contact_timeout),
+            _ => leader.is_some_and(is_in_contact),
         };
         let applied = metrics.last_applied.map(|id| id.index);
         let committed = metrics.cluster_committed.map(|id| id.index);
@@ -176,7 +176,7 @@ impl<E: Environment> StatusReader<E> {
         guard: ReplicaGuard<E>,
         config: &RaftConfig,
     ) -> Self {
-        let contact_timeout = config.timing.election_max * HEARD_ELECTIONS;
+        let contact_timeout = config.timing.election_max * CONTACT_TIMEOUT_ELECTIONS;
         let read_leases = config.uses_read_leases.then(|| read_leases.clone());
         Self { raft, contact: LeaderContact::default(), contact_timeout, read_leases, time, guard }
     }
@@ -193,10 +193,10 @@ impl<E: Environment> StatusReader<E> {
 
     pub(super) fn get(&self) -> GroupStatus {
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let within = self.contact_timeout;
-        let mut status = GroupStatus::from_metrics(&metrics, within, |leader| {
-            self.read_leases.as_ref().is_none_or(|it| it.is_confirmed_leader(leader, within))
-                && self.contact.is_recent(leader, within)
+        let timeout = self.contact_timeout;
+        let mut status = GroupStatus::from_metrics(&metrics, timeout, |leader| {
+            self.read_leases.as_ref().is_none_or(|it| it.is_confirmed_leader(leader, timeout))
+                && self.contact.is_recent(leader, timeout)
         });
         if status.phase == RaftPhase::Serving && !self.time.is_known() {
             status.phase = RaftPhase::Joining;

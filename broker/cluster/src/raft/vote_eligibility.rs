@@ -1,4 +1,4 @@
-//! Decides whether a node whose storage is in doubt may take part in Raft. Pure. See ADR 26.
+//! Decides whether a node that may have lost entries may take part in Raft. Pure. See ADR 26.
 
 use super::type_config::LogId;
 
@@ -7,7 +7,7 @@ pub(super) const ABSTAINS: &str = "this broker does not vote until it has caught
 
 const POLLING: &str = "this broker is comparing its log with those of the other voters";
 
-/// Why a node's log may lack entries that it acknowledged. Catching up ends every doubt.
+/// Why a node's log may lack entries that it acknowledged. Catching up clears every reason.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum AbstainReason {
     #[default]
@@ -23,21 +23,21 @@ pub(super) enum AbstainReason {
 
 /// The other voters' responses to a poll.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Peers {
+pub(super) struct PollResult {
     pub(super) highest_term: u64,
     pub(super) longest_log: Option<LogId>,
     pub(super) have_all_responded: bool,
     pub(super) has_any_responded: bool,
     /// Whether one knows of a start or a leadership of this node that its own disk lacks.
-    pub(super) prove_rollback: bool,
+    pub(super) proves_rollback: bool,
     /// Whether they have had time to connect.
-    pub(super) has_waited: bool,
+    pub(super) has_timed_out: bool,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Voting {
     pub(super) abstain_reason: AbstainReason,
-    pub(super) peers: Peers,
+    pub(super) poll: PollResult,
     /// Whether an append has succeeded, so that the leader no longer counts any lost entry.
     pub(super) has_matched: bool,
     /// Whether this node has forced an election on an older leader.
@@ -49,10 +49,10 @@ pub(super) struct Voting {
 impl Voting {
     /// Checks whether to consider a candidate, possibly this node, with this last entry.
     pub(super) fn check_can_elect(&self, last: Option<LogId>) -> Result<(), &'static str> {
-        let Peers { longest_log, have_all_responded, has_waited, .. } = self.peers;
+        let PollResult { longest_log, have_all_responded, has_timed_out, .. } = self.poll;
         let is_informed = match self.abstain_reason {
             AbstainReason::None => return Ok(()),
-            AbstainReason::Restarted => have_all_responded || has_waited,
+            AbstainReason::Restarted => have_all_responded || has_timed_out,
             AbstainReason::Copied => have_all_responded,
             AbstainReason::Damaged => return Err(ABSTAINS),
         };
@@ -61,11 +61,12 @@ impl Voting {
 
     /// Checks whether to follow a leader. A node that lost its vote must not help a deposed one.
     pub(super) fn check_can_follow(&self, term: u64) -> Result<(), &'static str> {
-        let Peers { highest_term, have_all_responded, has_waited, .. } = self.peers;
+        let PollResult { highest_term, have_all_responded, has_timed_out, .. } = self.poll;
         let is_informed =
-            self.abstain_reason == AbstainReason::Restarted || have_all_responded || has_waited;
-        let may = self.abstain_reason == AbstainReason::None || is_informed && term >= highest_term;
-        may.then_some(()).ok_or(POLLING)
+            self.abstain_reason == AbstainReason::Restarted || have_all_responded || has_timed_out;
+        let can_follow =
+            self.abstain_reason == AbstainReason::None || is_informed && term >= highest_term;
+        can_follow.then_some(()).ok_or(POLLING)
     }
 }
 
@@ -84,15 +85,15 @@ mod tests {
             (AbstainReason::Damaged, [false, false, false], [false, true, true]),
         ] {
             let stages = [(false, false), (true, false), (false, true)].map(|stage| {
-                let (has_waited, have_all_responded) = stage;
-                let peers = Peers {
+                let (has_timed_out, have_all_responded) = stage;
+                let poll = PollResult {
                     highest_term: 3,
                     longest_log: id(7),
                     have_all_responded,
-                    has_waited,
-                    ..Peers::default()
+                    has_timed_out,
+                    ..PollResult::default()
                 };
-                Voting { abstain_reason, peers, ..Voting::default() }
+                Voting { abstain_reason, poll, ..Voting::default() }
             });
             assert_eq!(stages.each_ref().map(|it| it.check_can_elect(id(7)).is_ok()), votes);
             assert_eq!(stages.each_ref().map(|it| it.check_can_follow(3).is_ok()), follows);

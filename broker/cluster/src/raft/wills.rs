@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 use super::RaftGroup;
 use super::proposals::InstantOf;
-use super::read_lease::{APPLIED_TIMEOUT, VIEW_MILLIS_MAX, parse_u64s};
+use super::read_lease::{APPLIED_TIMEOUT, LEASE_MILLIS, parse_u64s};
 use super::rpc_client::kind;
 use crate::replier::Replier;
 use crate::runtime_traits::{Environment, PeerLinks, spawn};
@@ -28,7 +28,7 @@ use broker_process::poison_free_lock::lock;
 const ROUTED_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Maximum wait for the old connection's will in a takeover. The other node waits three seconds.
-const TAKE_OVER_TIMEOUT: Duration = Duration::from_secs(2);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A node that catches up this quickly is current. It tries at most so often before routing late wills.
 const CURRENT_WITHIN: Duration = Duration::from_millis(20);
@@ -90,8 +90,8 @@ fn client_of(live: &LiveMessage) -> Option<&str> {
 /// The node that a will's client is connected to, according to the replicated state.
 fn node_of_client(state: &ReplicatedState, will: &LiveMessage) -> Option<NodeId> {
     let client_id = client_of(will)?;
-    let kept = state.wills().connection_of(client_id).map(|(holder, _)| holder.node);
-    kept.or_else(|| state.sessions().attachment_of(client_id).map(|(holder, _)| holder.node))
+    let connection = state.wills().connection_of(client_id).map(|(holder, _)| holder.node);
+    connection.or_else(|| state.sessions().attachment_of(client_id).map(|(holder, _)| holder.node))
 }
 
 impl<E: Environment> RaftGroup<E> {
@@ -119,8 +119,8 @@ impl<E: Environment> RaftGroup<E> {
             return self.wait_routed_locally(log_index).await;
         }
         let until = InstantOf::<E>::now() + APPLIED_TIMEOUT;
-        let asked = self.links.request(node, kind::ROUTED, &log_index.to_le_bytes());
-        if let Ok(Err(_)) = E::Runtime::timeout(ROUTED_TIMEOUT, asked).await {
+        let request = self.links.request(node, kind::ROUTED, &log_index.to_le_bytes());
+        if let Ok(Err(_)) = E::Runtime::timeout(ROUTED_TIMEOUT, request).await {
             // After this, the node treats any will that it still routes as late.
             self.read_leases.wait_applied_by(node, log_index, until).await;
         }
@@ -135,8 +135,8 @@ impl<E: Environment> RaftGroup<E> {
             events.wait_forwarded().await;
             events.transit.late.closed().await;
             // Links are ordered, so any response confirms that the earlier frames arrived.
-            let ask = |node| self.links.request(node, kind::APPLIED, &[0; 8]);
-            join_all(self.links.live().into_iter().map(ask)).await;
+            let send_request = |node| self.links.request(node, kind::APPLIED, &[0; 8]);
+            join_all(self.links.live().into_iter().map(send_request)).await;
         };
         let _ = E::Runtime::timeout(ROUTED_TIMEOUT, routed).await;
     }
@@ -174,9 +174,9 @@ impl<E: Environment> RaftGroup<E> {
         spawn::<E>(async move {
             // A client may reconnect while this node catches up.
             for _ in 0..CATCH_UPS_MAX {
-                let began = InstantOf::<E>::now();
+                let started = InstantOf::<E>::now();
                 raft.read_leases.catch_up().await;
-                if began.elapsed() <= CURRENT_WITHIN {
+                if started.elapsed() <= CURRENT_WITHIN {
                     break;
                 }
             }
@@ -193,7 +193,7 @@ impl<E: Environment> RaftGroup<E> {
     /// not at all for a node without a read lease.
     fn may_be_late(&self, at: Millis) -> bool {
         let now = self.now();
-        now.since(at) >= VIEW_MILLIS_MAX
+        now.since(at) >= LEASE_MILLIS
             || !self.state().is_confirmed_at(now)
             || !self.read_leases.is_held_since(at)
     }
@@ -205,17 +205,17 @@ impl<E: Environment> RaftGroup<E> {
         client_id: &ClientId,
         claim: Claim,
     ) -> Option<impl Future<Output = ()> + Send + use<E>> {
-        let store = self.state();
-        let kept = store.wills().connection_of(client_id.as_str());
-        kept.filter(|(holder, older)| holder.node == self.node_id() && *older < claim)?;
+        let state = self.state();
+        let connection = state.wills().connection_of(client_id.as_str());
+        connection.filter(|(holder, older)| holder.node == self.node_id() && *older < claim)?;
         let (raft, client_id) = (self.clone(), client_id.clone());
         Some(Box::pin(async move {
             let ended = async {
-                let has_ended = || store.wills().connection_of(client_id.as_str()) != kept;
+                let has_ended = || state.wills().connection_of(client_id.as_str()) != connection;
                 raft.machine.watch_applied().wait_until(has_ended).await;
                 raft.wait_wills_delivered().await;
             };
-            let _ = E::Runtime::timeout(TAKE_OVER_TIMEOUT, ended).await;
+            let _ = E::Runtime::timeout(TAKEOVER_TIMEOUT, ended).await;
         }))
     }
 
@@ -238,9 +238,9 @@ impl<E: Environment> RaftGroup<E> {
             if self.state().wills().has_orphans()
                 && self.raft.is_leader()
                 && let next = self.propose_sessions(self.now(), operation.clone().into())
-                && let ((), Ok(slice)) = join(self.wait_wills_delivered(), next).await
+                && let ((), Ok(proposed)) = join(self.wait_wills_delivered(), next).await
             {
-                self.wait_applied(slice.log_index).await;
+                self.wait_applied(proposed.log_index).await;
             } else {
                 E::Runtime::sleep(ORPHANS_PAUSE).await;
             }

@@ -44,7 +44,7 @@ impl<E: Environment> Layout for AppendEntriesRequest<TypeConfig<E>> {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(in crate::raft) enum AppendedForm {
+pub(in crate::raft) enum AppendResponseForm {
     Success,
     PartialSuccess(Option<LogIdForm>),
     Conflict,
@@ -52,23 +52,25 @@ pub(in crate::raft) enum AppendedForm {
 }
 
 impl<E: Environment> Layout for AppendEntriesResponse<TypeConfig<E>> {
-    type Form = AppendedForm;
+    type Form = AppendResponseForm;
 
-    fn to_form(&self) -> AppendedForm {
+    fn to_form(&self) -> AppendResponseForm {
         match self {
-            Self::Success => AppendedForm::Success,
-            Self::PartialSuccess(last) => AppendedForm::PartialSuccess(last.to_form()),
-            Self::Conflict => AppendedForm::Conflict,
-            Self::HigherVote(vote) => AppendedForm::HigherVote(vote.to_form()),
+            Self::Success => AppendResponseForm::Success,
+            Self::PartialSuccess(last) => AppendResponseForm::PartialSuccess(last.to_form()),
+            Self::Conflict => AppendResponseForm::Conflict,
+            Self::HigherVote(vote) => AppendResponseForm::HigherVote(vote.to_form()),
         }
     }
 
-    fn from_form(form: AppendedForm) -> io::Result<Self> {
+    fn from_form(form: AppendResponseForm) -> io::Result<Self> {
         Ok(match form {
-            AppendedForm::Success => Self::Success,
-            AppendedForm::PartialSuccess(last) => Self::PartialSuccess(Option::from_form(last)?),
-            AppendedForm::Conflict => Self::Conflict,
-            AppendedForm::HigherVote(vote) => Self::HigherVote(Vote::from_form(vote)?),
+            AppendResponseForm::Success => Self::Success,
+            AppendResponseForm::PartialSuccess(last) => {
+                Self::PartialSuccess(Option::from_form(last)?)
+            }
+            AppendResponseForm::Conflict => Self::Conflict,
+            AppendResponseForm::HigherVote(vote) => Self::HigherVote(Vote::from_form(vote)?),
         })
     }
 }
@@ -101,24 +103,24 @@ impl<E: Environment> Layout for VoteRequest<TypeConfig<E>> {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(in crate::raft) struct VotedForm {
+pub(in crate::raft) struct VoteResponseForm {
     vote: VoteForm,
     is_granted: bool,
     last: Option<LogIdForm>,
 }
 
 impl<E: Environment> Layout for VoteResponse<TypeConfig<E>> {
-    type Form = VotedForm;
+    type Form = VoteResponseForm;
 
-    fn to_form(&self) -> VotedForm {
-        VotedForm {
+    fn to_form(&self) -> VoteResponseForm {
+        VoteResponseForm {
             vote: self.vote.to_form(),
             is_granted: self.vote_granted,
             last: self.last_log_id.to_form(),
         }
     }
 
-    fn from_form(form: VotedForm) -> io::Result<Self> {
+    fn from_form(form: VoteResponseForm) -> io::Result<Self> {
         Ok(Self {
             vote: Vote::from_form(form.vote)?,
             vote_granted: form.is_granted,
@@ -164,37 +166,37 @@ impl<E: Environment> Layout for TransferLeaderRequest<TypeConfig<E>> {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(in crate::raft) enum TransferredForm {
+pub(in crate::raft) enum TransferResponseForm {
     Accepted,
     VoteChanged { expected: VoteForm, actual: VoteForm },
     LogNotFlushed { expected: Option<LogIdForm>, actual: Option<LogIdForm> },
 }
 
 impl<E: Environment> Layout for TransferLeaderResponse<TypeConfig<E>> {
-    type Form = TransferredForm;
+    type Form = TransferResponseForm;
 
-    fn to_form(&self) -> TransferredForm {
+    fn to_form(&self) -> TransferResponseForm {
         match self {
-            Ok(()) => TransferredForm::Accepted,
+            Ok(()) => TransferResponseForm::Accepted,
             Err(TransferLeaderError::VoteChanged { expected, actual }) => {
                 let (expected, actual) = (expected.to_form(), actual.to_form());
-                TransferredForm::VoteChanged { expected, actual }
+                TransferResponseForm::VoteChanged { expected, actual }
             }
             Err(TransferLeaderError::LogNotFlushed { expected, actual }) => {
                 let (expected, actual) = (expected.to_form(), actual.to_form());
-                TransferredForm::LogNotFlushed { expected, actual }
+                TransferResponseForm::LogNotFlushed { expected, actual }
             }
         }
     }
 
-    fn from_form(form: TransferredForm) -> io::Result<Self> {
+    fn from_form(form: TransferResponseForm) -> io::Result<Self> {
         Ok(match form {
-            TransferredForm::Accepted => Ok(()),
-            TransferredForm::VoteChanged { expected, actual } => {
+            TransferResponseForm::Accepted => Ok(()),
+            TransferResponseForm::VoteChanged { expected, actual } => {
                 let (expected, actual) = (Vote::from_form(expected)?, Vote::from_form(actual)?);
                 Err(TransferLeaderError::VoteChanged { expected, actual })
             }
-            TransferredForm::LogNotFlushed { expected, actual } => {
+            TransferResponseForm::LogNotFlushed { expected, actual } => {
                 let expected = Option::from_form(expected)?;
                 let actual = Option::from_form(actual)?;
                 Err(TransferLeaderError::LogNotFlushed { expected, actual })
