@@ -17,7 +17,10 @@ pub(super) struct Broker {
     /// Each client's connection, by its Connect step.
     pub(super) connections: [Option<usize>; CLIENTS],
     wills: [Option<Delivery>; CLIENTS],
-    retained: Option<Delivery>,
+    /// The last message with RETAIN, even if it was empty.
+    pub(super) retained: Option<Delivery>,
+    /// Whether the observer's window can fill.
+    is_slow: bool,
     /// The observer's session.
     session: SessionState,
 }
@@ -40,7 +43,7 @@ struct SessionState {
 struct Lookup {
     step: usize,
     qos: QoS,
-    /// A newer retained value was delivered live meanwhile.
+    /// The current value was delivered live, for the subscription that this one replaces.
     is_optional: bool,
 }
 
@@ -50,6 +53,17 @@ pub(super) type Precedes<'a> = &'a dyn Fn(usize, usize) -> bool;
 impl Delivery {
     fn at(self, qos: QoS, retain: bool) -> Self {
         Self { message: Message { qos: qos.min(self.message.qos), retain, ..self.message }, ..self }
+    }
+}
+
+impl SessionState {
+    /// Updates the lookups for a new retained value, which met the subscription that step `end`
+    /// replaces. Returns false if the current subscription would miss the value.
+    fn follow_retained(&mut self, end: usize, is_delivered: bool) -> bool {
+        // Its own lookup would now repeat the value.
+        self.lookups.retain(|it| !is_delivered || it.step >= end);
+        self.lookups.iter_mut().for_each(|it| it.is_optional = is_delivered);
+        is_delivered || self.subscription.is_none() || !self.lookups.is_empty()
     }
 }
 
@@ -71,12 +85,13 @@ impl Broker {
     ) -> Vec<Self> {
         let (is_observer, session) = (client == self.observer, &mut self.session);
         match action {
-            Action::Connect { session, will, .. } => {
+            Action::Connect { session, will, receive_maximum, .. } => {
                 let mut results = self.close(step, client, precedes);
                 for broker in &mut results {
                     broker.connections[client] = Some(step);
                     broker.wills[client] = will.map(|message| Delivery { step, message });
                     if is_observer {
+                        broker.is_slow = receive_maximum.is_some();
                         if !matches!(session, Session::Resumed { .. }) {
                             broker.session = SessionState::default();
                         }
@@ -94,7 +109,8 @@ impl Broker {
             }
             Action::Subscribe(..) | Action::Unsubscribe(_) => {}
             Action::Publish(message) if is_observer => {
-                let is_blocked = message.topic == self.topic && !session.lookups.is_empty();
+                let is_blocked =
+                    message.topic == self.topic && !session.lookups.is_empty() && !self.is_slow;
                 return if is_blocked {
                     Vec::new()
                 } else {
@@ -139,29 +155,28 @@ impl Broker {
         }
         self.retained = Some(sent).filter(|it| it.message.retain).or(self.retained);
         let session = &mut self.session;
-        let changing = session.replaced.iter().filter(|it| !is_complete(it.0)).map(|it| it.1);
+        // Each subscription that may match, with the step that ends it.
+        let changing = session.replaced.iter().copied().filter(|it| !is_complete(it.0));
         let mut copies = Vec::from_iter(
-            changing.chain([session.subscription]).map(|qos| Some(sent.at(qos?, false))),
+            changing
+                .chain([(usize::MAX, session.subscription)])
+                .map(|(end, qos)| (end, qos.map(|qos| sent.at(qos, false)))),
         );
         let qos0 = sent.at(QoS::AtMostOnce, false);
         if session.is_persistent
-            && copies.contains(&Some(qos0))
-            && copies.iter().flatten().any(|it| *it != qos0)
+            && !sent.message.retain
+            && copies.iter().any(|it| it.1 == Some(qos0))
+            && copies.iter().filter_map(|it| it.1).any(|it| it != qos0)
         {
             session.extra_copies.push(qos0);
-            copies.push(None);
+            copies.push((usize::MAX, None));
         }
-        let results = copies.into_iter().map(|copy| {
+        let results = copies.into_iter().filter_map(|(end, copy)| {
             let mut broker = self.clone();
-            if let Some(copy) = copy {
-                broker.enqueue(copy);
-                broker
-                    .session
-                    .lookups
-                    .iter_mut()
-                    .for_each(|it| it.is_optional |= sent.message.retain);
-            }
-            broker
+            copy.into_iter().for_each(|it| broker.enqueue(it));
+            let is_possible =
+                !sent.message.retain || broker.session.follow_retained(end, copy.is_some());
+            is_possible.then_some(broker)
         });
         results.collect()
     }
@@ -172,26 +187,37 @@ impl Broker {
         }
     }
 
-    /// Sends the retained message for any one new subscription.
-    pub(super) fn look_up(&self) -> Vec<Self> {
+    /// Sends the retained message for any one new subscription, whose step it returns if there is one.
+    pub(super) fn look_up(&self) -> Vec<(Self, Option<usize>)> {
+        let retained = self.retained.filter(|it| !it.message.is_empty);
         let mut results = Vec::new();
         for (at, lookup) in self.session.lookups.iter().enumerate() {
             let mut broker = self.clone();
             broker.session.lookups.remove(at);
-            results.extend(lookup.is_optional.then(|| broker.clone()));
-            if let Some(retained) = self.retained {
+            results.extend(lookup.is_optional.then(|| (broker.clone(), None)));
+            if let Some(retained) = retained {
                 broker.enqueue(retained.at(lookup.qos, true));
             }
-            results.push(broker);
+            results.push((broker, retained.map(|_| lookup.step)));
         }
         results
     }
 
-    /// Lets the observer receive this message, if it can be the next.
-    pub(super) fn deliver(mut self, delivery: Delivery) -> Option<Self> {
+    /// Lets the observer receive this message, if it can be the next. `may_overtake` tells which
+    /// queued messages it can pass at a full window, which does not delay QoS 0.
+    pub(super) fn deliver(
+        mut self,
+        delivery: Delivery,
+        may_overtake: impl Fn(Delivery) -> bool,
+    ) -> Option<Self> {
         let SessionState { queue, extra_copies, .. } = &mut self.session;
         let extra = extra_copies.extract_if(.., |it| *it == delivery).next();
-        queue.pop_front_if(|it| *it == delivery).or(extra).map(|_| self)
+        let is_direct = self.is_slow && delivery.message.qos == QoS::AtMostOnce;
+        let is_passed =
+            |it: &&Delivery| is_direct && it.message.qos != QoS::AtMostOnce && may_overtake(**it);
+        let at = queue.iter().take_while(is_passed).count();
+        let queued = if queue.get(at) == Some(&delivery) { queue.remove(at) } else { None };
+        queued.or(extra).map(|_| self)
     }
 
     /// Forgets the details of messages that the observer never receives, which keeps the search small.
@@ -199,21 +225,18 @@ impl Broker {
         let SessionState { queue, extra_copies, .. } = &mut self.session;
         extra_copies.retain(|it| future.contains(it));
         extra_copies.sort_by_key(|it| it.step);
-        let (mut future, mut blocked) = (future.iter(), None);
+        // QoS 0 is in order, and so are the other levels. `None` once a message blocks the rest.
+        let mut futures = [Some(future.iter()), Some(future.iter())];
         queue.retain_mut(|queued| {
             let qos = queued.message.qos.min(QoS::AtLeastOnce);
-            if Some(qos) <= blocked {
-                return false;
-            }
-            let mut rest = future.clone();
-            if rest.find(|it| *it == queued || it.message.qos != QoS::AtMostOnce) == Some(queued) {
-                future = rest;
-            } else {
-                *queued = Delivery {
-                    step: usize::MAX,
-                    message: Message { topic: self.topic, qos, retain: false },
-                };
-                blocked = Some(qos);
+            let future = &mut futures[usize::from(qos.as_u8())];
+            let Some(rest) = future else { return false };
+            let is_next = |it: &&Delivery| {
+                *it == queued || qos != QoS::AtMostOnce && it.message.qos != QoS::AtMostOnce
+            };
+            if rest.find(is_next) != Some(queued) {
+                let message = Message { topic: self.topic, qos, retain: false, is_empty: false };
+                (*queued, *future) = (Delivery { step: usize::MAX, message }, None);
             }
             true
         });

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_core::codec::packet::{Publish, Will};
-use mqtt_client::ProtocolVersion::V5;
-use mqtt_client::{Ack, Input, Options, Packet, PacketId, QoS, request};
+use mqtt_client::{Ack, Input, Options, Packet, PacketId, ProtocolVersion, QoS, request};
 
 use super::script::{Action, CLIENTS, Filter, JOBS, Message, Script, Step, Wait};
 
 /// How many ticks a client waits for a response.
 const TIMEOUT_TICKS: u64 = 20_000;
+/// Limits the pings that end a round, in case the broker never stops sending.
+const PINGS_MAX: usize = 1_000;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -49,6 +50,8 @@ pub(super) struct Observations {
     pub(super) received: [Vec<Received>; CLIENTS],
     /// For each step that is known to have taken effect, the first step sent after that.
     pub(super) confirmed: BTreeMap<usize, usize>,
+    /// Likewise for the publication of each message, including wills.
+    pub(super) published: BTreeMap<usize, usize>,
     pub(super) session_present: BTreeMap<usize, bool>,
 }
 
@@ -58,6 +61,8 @@ struct Client {
     /// The Packet Identifiers and payloads that the broker may retransmit.
     known: BTreeSet<(PacketId, usize)>,
     awaits_ping: bool,
+    /// The acknowledgements that the client is withholding, unless it sends them at once.
+    withheld: Option<Vec<u8>>,
 }
 
 struct Run<'a, N> {
@@ -70,6 +75,8 @@ struct Run<'a, N> {
     round: usize,
     next_step: usize,
     quiet_ticks: u64,
+    /// The pings since a client last acknowledged a packet.
+    quiet_pings: usize,
     last_completed: Option<usize>,
     seen: Observations,
 }
@@ -89,13 +96,19 @@ pub(super) async fn run<N: Network>(
         round,
         next_step,
         quiet_ticks,
+        quiet_pings: 0,
         last_completed,
         seen,
     };
     for round in script.rounds() {
+        for client in &mut run.clients {
+            client.withheld =
+                client.connection.filter(|it| script.is_slow(*it)).map(|_| Vec::new());
+        }
         for index in round {
             run.step(index).await?;
         }
+        run.send_withheld().await?;
         run.settle().await?;
         run.round += 1;
     }
@@ -113,6 +126,11 @@ impl<N: Network> Run<'_, N> {
                 })
                 .await?
             }
+            Wait::Receipt => {
+                let is_request = |it: &Received| it.delivery.step + 1 == index;
+                self.poll(N::QUIET_TICKS / 5, |it| it.seen.received[client].iter().any(is_request))
+                    .await?
+            }
             Wait::Quiet => true,
         };
         // Otherwise no broker could tell which of two connections is the newer one.
@@ -122,9 +140,10 @@ impl<N: Network> Run<'_, N> {
             self.expect("CONNACK", |it| it.seen.session_present.contains_key(&connection)).await?;
         }
         let connection = self.script.connection_of(index);
-        if let Action::Connect { worker, .. } = action {
+        if let Action::Connect { worker, version, .. } = action {
             self.network.open(index, worker);
-            self.inputs.insert(index, Input::new(V5));
+            self.inputs.insert(index, Input::new(version));
+            self.clients[client].withheld = self.script.is_slow(index).then(Vec::new);
         }
         self.network.send(connection, self.encode(index)?);
         self.clients[client].connection =
@@ -145,9 +164,14 @@ impl<N: Network> Run<'_, N> {
             Filter::Shared => format!("$share/workers/{}", name(JOBS)),
         };
         let id = PacketId::new(index as u16 + 1).ok_or("the script is too long")?;
-        let (mut out, payload) = (Vec::new(), &[index as u8][..]);
+        let version = match self.script.0[self.script.connection_of(index)].action {
+            Action::Connect { version, .. } => version,
+            _ => ProtocolVersion::V5,
+        };
+        let is_empty = action.message().is_some_and(|it| it.is_empty);
+        let (mut out, payload) = (Vec::new(), if is_empty { &[][..] } else { &[index as u8] });
         match action {
-            Action::Connect { session, will, .. } => {
+            Action::Connect { session, will, receive_maximum, .. } => {
                 let (client_id, topic) =
                     (format!("{prefix}-{client}"), &name(will.map_or(0, |it| it.topic)));
                 let will = will.map(|Message { qos, retain, .. }| Will {
@@ -158,16 +182,19 @@ impl<N: Network> Run<'_, N> {
                     properties: Default::default(),
                 });
                 let options = Options::new(&client_id).login(Some("model"), None).session(session);
-                will.into_iter().fold(options, Options::will).encode(V5, &mut out)?;
+                let options = receive_maximum.into_iter().fold(options, Options::receive_maximum);
+                will.into_iter().fold(options, Options::will).encode(version, &mut out)?;
             }
             Action::Subscribe(filter, qos) => {
-                request::subscribe(V5, id, &[text(filter)], qos, &mut out)?
+                request::subscribe(version, id, &[text(filter)], qos, &mut out)?
             }
-            Action::Unsubscribe(filter) => request::unsubscribe(V5, id, &[text(filter)], &mut out)?,
-            Action::Publish(Message { topic, qos, retain }) => {
+            Action::Unsubscribe(filter) => {
+                request::unsubscribe(version, id, &[text(filter)], &mut out)?
+            }
+            Action::Publish(Message { topic, qos, retain, .. }) => {
                 let message =
                     request::Message { topic: &name(topic), payload, qos, retain, dup: false };
-                request::publish(V5, id, message, &mut out)?;
+                request::publish(version, id, message, &mut out)?;
             }
             Action::Disconnect => out.extend(request::DISCONNECT),
             Action::Close => {}
@@ -175,11 +202,31 @@ impl<N: Network> Run<'_, N> {
         Ok(out)
     }
 
+    /// Leaves time for messages to queue behind the full windows, and then opens them.
+    async fn send_withheld(&mut self) -> Result {
+        if self.clients.iter().any(|it| it.connection.is_some() && it.withheld.is_some()) {
+            self.poll(N::QUIET_TICKS / 5, |_| false).await?;
+        }
+        for client in &mut self.clients {
+            let acks = client.withheld.take().filter(|it| !it.is_empty());
+            if let Some((connection, acks)) = client.connection.zip(acks) {
+                self.network.send(connection, acks);
+                self.quiet_ticks = 0;
+            }
+        }
+        Ok(())
+    }
+
     /// Waits until the broker has handled all packets, and has sent all that they cause.
     async fn settle(&mut self) -> Result {
         let open = self.clients.iter().filter_map(|it| it.connection).count();
         self.expect("end of an old connection", |it| it.inputs.len() == open).await?;
-        for _ in 0..2 {
+        self.quiet_pings = 0;
+        for _ in 0..PINGS_MAX {
+            if self.quiet_pings == 2 {
+                break;
+            }
+            self.quiet_pings += 1;
             for client in &mut self.clients {
                 client.awaits_ping = client
                     .connection
@@ -238,6 +285,9 @@ impl<N: Network> Run<'_, N> {
             Packet::PingResp => client.awaits_ping = false,
             Packet::Publish(publish) => {
                 reply = Ack::for_publish(publish.qos, publish.packet_id);
+                if let Some(withheld) = &mut client.withheld {
+                    reply.take().inspect(|it| it.encode(withheld));
+                }
                 self.record(connection, publish)
                     .ok_or("a client received a message that nobody sent")?;
             }
@@ -247,24 +297,31 @@ impl<N: Network> Run<'_, N> {
             let mut out = Vec::new();
             reply.encode(&mut out);
             self.network.send(connection, out);
+            self.quiet_pings = 0;
         }
         Ok(())
     }
 
     fn record(&mut self, connection: usize, publish: &Publish<'_>) -> Option<()> {
-        let (client, step) =
-            (self.script.0[connection].client, usize::from(*publish.payload.first()?));
         let topic = publish.topic.rsplit('/').next()?.parse().ok()?;
+        let (client, payload) = (self.script.0[connection].client, publish.payload.first());
+        let step = payload.map(|it| usize::from(*it)).or_else(|| self.script.deletion_of(topic))?;
         let is_new =
             publish.packet_id.is_none_or(|id| self.clients[client].known.insert((id, step)));
         if is_new || !publish.dup {
             let delivery = Delivery {
                 step,
-                message: Message { topic, qos: publish.qos, retain: publish.retain },
+                message: Message {
+                    topic,
+                    qos: publish.qos,
+                    retain: publish.retain,
+                    is_empty: payload.is_none(),
+                },
             };
             self.seen.received[client].push(Received { round: self.round, connection, delivery });
         }
         self.confirm(step);
+        self.seen.published.entry(step).or_insert(self.next_step);
         Some(())
     }
 
@@ -278,6 +335,13 @@ impl<N: Network> Run<'_, N> {
         };
         for earlier in (first..=step).filter(|it| self.script.connection_of(*it) == connection) {
             self.seen.confirmed.entry(earlier).or_insert(self.next_step);
+            // Messages on different topics at different QoS levels have no order.
+            if let (Action::Publish(first), Action::Publish(second)) =
+                (self.script.0[earlier].action, self.script.0[step].action)
+                && (first.topic == second.topic || first.qos == second.qos)
+            {
+                self.seen.published.entry(earlier).or_insert(self.next_step);
+            }
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod broker;
 mod clients;
+mod generator;
 #[cfg(test)]
 mod mosquitto_test;
 mod script;
@@ -20,7 +21,7 @@ const SHRINK_TIMINGS: u64 = 3;
 /// # Errors
 /// An observation that is impossible in the model, and the script, shortened if `shrinks` is set.
 pub fn check_model(seed: u64, shrinks: bool) -> Result<(), String> {
-    let mut script = Script::generate(seed);
+    let mut script = generator::generate(seed);
     let Err(mut error) = simulated::check(&script, seed) else { return Ok(()) };
     if shrinks {
         script.shrink(|shorter| {

@@ -11,7 +11,7 @@ use openraft_rt_sim::SimRuntime;
 use test_kit::{Process, free_address, program};
 
 use super::clients::Network;
-use super::script::Script;
+use super::generator::generate;
 
 struct Sockets(SocketAddr, BTreeMap<usize, TcpStream>);
 
@@ -59,7 +59,7 @@ fn mosquitto_agrees_with_the_model() {
     broker.until_listening(address).unwrap();
     let scripts = std::env::var("DUNLIN_MODEL_SCRIPTS").map_or(50, |it| it.parse().unwrap());
     let errors = (1..=scripts).filter_map(|seed| {
-        let script = Script::generate(seed);
+        let script = generate(seed);
         let run = super::compare(Sockets(address, BTreeMap::new()), &script, seed);
         SimRuntime::with_seed(seed)
             .block_on(run)

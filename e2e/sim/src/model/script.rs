@@ -1,17 +1,14 @@
-//! Seeded scripts for a few clients that do not wait for acknowledgements. Pure.
+//! Scripts for a few clients that do not wait for acknowledgements. Pure.
 
 use std::fmt;
 
-use mqtt_client::{QoS, Session};
-
-use crate::random::Random;
+use mqtt_client::{ProtocolVersion, QoS, Session};
 
 pub(super) const CLIENTS: usize = 4;
-/// The ordinary topics. Only client `n` retains values on topic `n`.
+/// The ordinary topics.
 pub(super) const TOPICS: usize = 2;
 /// The topic of the shared subscription.
 pub(super) const JOBS: usize = TOPICS;
-const SECONDS: u32 = 3_600;
 
 /// A PUBLISH or a will. Its payload is the index of its step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -19,6 +16,8 @@ pub(super) struct Message {
     pub(super) topic: usize,
     pub(super) qos: QoS,
     pub(super) retain: bool,
+    /// It has no payload. A script has at most one per topic, which identifies its step.
+    pub(super) is_empty: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -33,7 +32,10 @@ pub(super) enum Action {
     /// Takes over the client's connection, if it has one.
     Connect {
         worker: usize,
+        version: ProtocolVersion,
         session: Session,
+        /// With a Receive Maximum, the client withholds acknowledgements until a round ends.
+        receive_maximum: Option<u16>,
         will: Option<Message>,
     },
     Subscribe(Filter, QoS),
@@ -48,8 +50,10 @@ pub(super) enum Action {
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Wait {
     Millis(u64),
-    /// The previous step is known to have taken effect, as when a request has arrived.
+    /// The previous step is known to have taken effect.
     Effect,
+    /// This client has received the previous step's message, if it arrives soon.
+    Receipt,
     /// All earlier steps have had all their effects. This starts a *round*.
     Quiet,
 }
@@ -70,56 +74,18 @@ impl Filter {
     }
 }
 
-impl Script {
-    pub(super) fn generate(seed: u64) -> Self {
-        let random = &mut Random::new(seed, "script");
-        // Brokers may send one copy per matching filter, so a client's filters do not overlap.
-        let has_wildcard = [(); CLIENTS].map(|()| random.percent(40));
-        let (mut steps, mut is_connected, mut client) = (Vec::new(), [false; CLIENTS], 0);
-        for _ in 0..20 + random.below(30) {
-            if random.percent(45) {
-                client = random.place(CLIENTS);
-            }
-            let qos = [QoS::AtMostOnce, QoS::AtLeastOnce, QoS::ExactlyOnce][random.place(3)];
-            let topic = if random.percent(25) { JOBS } else { random.place(TOPICS) };
-            let message = Message {
-                topic,
-                qos,
-                retain: topic == client && topic != JOBS && random.percent(60),
-            };
-            let (filter, qos) = match topic {
-                JOBS => (Filter::Shared, QoS::AtLeastOnce),
-                _ if has_wildcard[client] => (Filter::Wildcard, qos),
-                _ => (Filter::Topic(topic), qos),
-            };
-            let action = match if is_connected[client] { random.below(100) } else { 0 } {
-                0..7 => {
-                    let session = match random.below(10) {
-                        0..3 => Session::Clean,
-                        3 => Session::Kept { seconds: SECONDS },
-                        _ => Session::Resumed { seconds: SECONDS },
-                    };
-                    let will = Some(message).filter(|_| topic != JOBS && random.percent(60));
-                    Action::Connect { worker: random.place(6), session, will }
-                }
-                7..32 => Action::Subscribe(filter, qos),
-                32..38 => Action::Unsubscribe(filter),
-                38..43 => Action::Disconnect,
-                43..48 => Action::Close,
-                _ => Action::Publish(message),
-            };
-            is_connected[client] = !matches!(action, Action::Disconnect | Action::Close);
-            let wait = match random.below(100) {
-                0..12 => Wait::Quiet,
-                12..27 => Wait::Effect,
-                27..50 => Wait::Millis(random.below(40)),
-                _ => Wait::Millis(0),
-            };
-            steps.push(Step { wait, client, action });
+impl Action {
+    /// The message of a PUBLISH, or the will of a CONNECT.
+    pub(super) const fn message(self) -> Option<Message> {
+        match self {
+            Self::Publish(message) => Some(message),
+            Self::Connect { will, .. } => will,
+            _ => None,
         }
-        Self(steps)
     }
+}
 
+impl Script {
     /// Removes steps for as long as the script still fails.
     pub(super) fn shrink(&mut self, mut fails: impl FnMut(&Self) -> bool) {
         let mut length = 0;
@@ -162,6 +128,17 @@ impl Script {
         };
         self.0[..=index].iter().rposition(is_it).unwrap_or(index)
     }
+
+    /// Whether a connection withholds its acknowledgements, so that its window can fill.
+    pub(super) fn is_slow(&self, connection: usize) -> bool {
+        matches!(self.0[connection].action, Action::Connect { receive_maximum: Some(_), .. })
+    }
+
+    /// The step with the empty message of a topic.
+    pub(super) fn deletion_of(&self, topic: usize) -> Option<usize> {
+        let is_it = |it: Message| it.is_empty && it.topic == topic;
+        self.0.iter().position(|it| it.action.message().is_some_and(is_it))
+    }
 }
 
 impl fmt::Display for Script {
@@ -175,11 +152,12 @@ impl fmt::Display for Script {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::generator::generate;
 
     #[test]
     fn a_script_shrinks_to_the_failing_step_and_its_connect() {
         for seed in 1..20 {
-            let mut script = Script::generate(seed);
+            let mut script = generate(seed);
             script.shrink(|it| it.0.iter().any(|step| matches!(step.action, Action::Publish(_))));
             assert_eq!(script.0.len(), 2, "{script}");
         }

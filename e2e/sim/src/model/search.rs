@@ -27,6 +27,8 @@ struct State {
     /// How many steps of each client are handled.
     handled: [usize; CLIENTS],
     received: usize,
+    /// The highest step that has set or read the retained value so far.
+    last_access: usize,
 }
 
 pub(super) fn check(
@@ -75,6 +77,7 @@ impl Round<'_> {
             broker,
             handled: [0; CLIENTS],
             received: 0,
+            last_access: 0,
         }));
         let (mut visited, mut outcomes) = (HashSet::new(), HashSet::new());
         while let Some(mut state) = stack.pop() {
@@ -84,7 +87,10 @@ impl Round<'_> {
             }
             let (broker, next) = (&state.broker, self.received.get(state.received));
             let next = next.filter(|it| broker.connections[self.observer] == Some(it.connection));
-            if let Some(broker) = next.and_then(|it| broker.clone().deliver(it.delivery)) {
+            if let Some(&Received { delivery, .. }) = next
+                && let Some(broker) =
+                    broker.clone().deliver(delivery, |it| self.may_overtake(delivery, it))
+            {
                 stack.push(State { broker, received: state.received + 1, ..state });
                 continue;
             }
@@ -98,12 +104,26 @@ impl Round<'_> {
             {
                 outcomes.extend(broker.clone().settle());
             }
-            for broker in broker.look_up() {
-                stack.push(State { broker, ..state });
+            for (broker, step) in broker.look_up() {
+                let last_access = state.last_access.max(step.unwrap_or_default());
+                stack.push(State { broker, last_access, ..state });
             }
             (0..CLIENTS).for_each(|client| self.advance(&state, client, &mut stack));
         }
         outcomes
+    }
+
+    /// Whether a QoS 0 message may pass one that waits for the observer's window. A client's wills
+    /// and connections stay in order even then, although not in Mosquitto.
+    fn may_overtake(&self, later: Delivery, earlier: Delivery) -> bool {
+        let Some(first) = self.script.0.get(earlier.step) else { return true };
+        let connection = self.script.connection_of(earlier.step);
+        let has_will = [earlier.step, later.step].contains(&connection);
+        self.is_mosquitto
+            || first.client != self.script.0[later.step].client
+            || earlier.message.retain
+            || later.message.retain
+            || connection == self.script.connection_of(later.step) && !has_will
     }
 
     /// Whether a client's next packet cannot affect the observer's topic.
@@ -123,10 +143,17 @@ impl Round<'_> {
         let Some(&index) = pending(client).first() else { return };
         let (step, confirmed) = (self.script.0[index], &self.seen.confirmed);
         let precedes = |first, second| confirmed.get(&first).is_some_and(|it| *it <= second);
-        let mut push = |broker, count| {
-            let mut handled = state.handled;
+        let mut push = |broker: Broker, count| {
+            let State { mut handled, mut last_access, .. } = *state;
             handled[client] += count;
-            into.push(State { broker, handled, ..*state });
+            if let Some(value) = broker.retained.filter(|it| Some(*it) != state.broker.retained) {
+                // Once a value is received or acknowledged, later steps replace or read it.
+                if self.seen.published.get(&value.step).is_some_and(|it| *it <= last_access) {
+                    return;
+                }
+                last_access = last_access.max(index);
+            }
+            into.push(State { broker, handled, last_access, ..*state });
         };
         // A takeover may come before the broker reads the old connection's last packets.
         let takeover = pending(client).iter().position(|it| self.script.connection_of(*it) == *it);
@@ -135,7 +162,7 @@ impl Round<'_> {
         {
             push(state.broker.clone(), count);
         }
-        // Different publishers' messages have no order. All else that was confirmed comes first.
+        // What the observer knew to be complete comes first, except for its messages.
         let is_earlier = |it: &usize| {
             !matches!(self.script.0[*it].action, Action::Publish(_)) && precedes(*it, index)
         };
