@@ -164,11 +164,10 @@ impl Broker {
         );
         let qos0 = sent.at(QoS::AtMostOnce, false);
         if session.is_persistent
-            && !sent.message.retain
             && copies.iter().any(|it| it.1 == Some(qos0))
             && copies.iter().filter_map(|it| it.1).any(|it| it != qos0)
         {
-            session.extra_copies.push(qos0);
+            session.extra_copies.extend((!sent.message.retain).then_some(qos0));
             copies.push((usize::MAX, None));
         }
         let results = copies.into_iter().filter_map(|(end, copy)| {

@@ -19,7 +19,7 @@ pub(super) fn generate(seed: u64) -> Script {
     let mut random = Random::new(seed, "script");
     let has_wildcard = [(); CLIENTS].map(|()| random.percent(40));
     let (length, mut client) = (20 + random.place(30), 0);
-    let script = Script(Vec::new());
+    let (script, fills_windows) = (Script(Vec::new()), random.percent(50));
     let mut it = Generator { random, script, is_connected: [false; CLIENTS], has_wildcard };
     while it.script.0.len() < length {
         if it.random.percent(45) {
@@ -28,7 +28,7 @@ pub(super) fn generate(seed: u64) -> Script {
         let other = (client + 1 + it.random.place(CLIENTS - 1)) % CLIENTS;
         match it.random.below(100) {
             0..10 => it.request_and_answer(client, other),
-            10..13 => it.reconnect_at_full_window(client, other),
+            10..14 if fills_windows => it.reconnect_at_full_window(client, other),
             _ => it.random_step(client),
         }
     }
@@ -59,13 +59,19 @@ impl Generator {
             let qos = self.qos();
             self.subscribe(Wait::Millis(0), subscriber, topic, qos);
         }
+        // An earlier retained value keeps the Raft log busy, which delays the request's commit.
+        let (earlier, delay) = (self.message((topic + 1) % TOPICS, 80), self.random.below(4));
+        self.push(Wait::Effect, client, Action::Publish(earlier));
         for turn in 0..turns {
             let request = Action::Publish(self.message(topic, 80));
-            self.push(if turn == 0 { Wait::Effect } else { Wait::Receipt }, client, request);
+            self.push(if turn == 0 { Wait::Millis(delay) } else { Wait::Receipt }, client, request);
             (client, other) = (other, client);
             if self.random.percent(20) {
                 topic = self.random.place(TOPICS);
             }
+        }
+        if self.random.percent(50) {
+            self.subscribe(Wait::Quiet, client, topic, QoS::AtLeastOnce);
         }
     }
 
