@@ -13,68 +13,36 @@ use crate::engine::streams::Readers;
 use crate::router::Router;
 use crate::session::Sessions;
 
-/// Writes packets to the output buffers of connections.
-pub(super) struct Outputs<'a> {
-    pub(super) config: &'a EngineConfig,
-    pub(super) connections: &'a mut Connections,
-    pub(super) sessions: &'a Sessions,
-    pub(super) counters: &'a mut Counters,
-    pub(super) frames: &'a mut Frames,
-    pub(super) durable: &'a mut DurablePart,
+/// The type of each engine field that a view borrows.
+#[rustfmt::skip]
+macro_rules! field_type {
+    (config) => { EngineConfig };
+    (sessions) => { Sessions };
+    (connections) => { Connections };
+    (counters) => { Counters };
+    (frames) => { Frames };
+    (durable) => { DurablePart };
+    (readers) => { Readers };
+    (effects) => { Vec<Effect> };
+    (router) => { Router };
+    (random) => { Random };
+    (forwards) => { Forwards };
+    (proposal_ids) => { ProposalIds };
 }
 
-/// Delivers messages to this engine's sessions: sends them at once, or queues them.
-pub(super) struct Deliveries<'a> {
-    pub(super) config: &'a EngineConfig,
-    pub(super) connections: &'a mut Connections,
-    pub(super) sessions: &'a mut Sessions,
-    pub(super) counters: &'a mut Counters,
-    pub(super) frames: &'a mut Frames,
-    pub(super) effects: &'a mut Vec<Effect>,
-    pub(super) durable: &'a mut DurablePart,
-    pub(super) readers: &'a Readers,
-}
-
-/// Keeps the session table and the router in step when sessions or Subscriptions change.
-pub(super) struct Registry<'a> {
-    pub(super) config: &'a EngineConfig,
-    pub(super) connections: &'a mut Connections,
-    pub(super) sessions: &'a mut Sessions,
-    pub(super) counters: &'a mut Counters,
-    pub(super) router: &'a mut Router,
-}
-
-/// Chooses a member of a Shared Subscription and delivers a message to it.
-pub(super) struct Sharing<'a> {
-    pub(super) config: &'a EngineConfig,
-    pub(super) connections: &'a mut Connections,
-    pub(super) sessions: &'a mut Sessions,
-    pub(super) counters: &'a mut Counters,
-    pub(super) frames: &'a mut Frames,
-    pub(super) effects: &'a mut Vec<Effect>,
-    pub(super) router: &'a mut Router,
-    pub(super) random: &'a mut Random,
-    pub(super) forwards: &'a mut Forwards,
-    pub(super) durable: &'a mut DurablePart,
-    pub(super) readers: &'a Readers,
-}
-
-/// Proposes changes to the replicated state, and sends its messages to clients.
-pub(super) struct Proposals<'a> {
-    pub(super) config: &'a EngineConfig,
-    pub(super) connections: &'a mut Connections,
-    pub(super) sessions: &'a mut Sessions,
-    pub(super) counters: &'a mut Counters,
-    pub(super) frames: &'a mut Frames,
-    pub(super) effects: &'a mut Vec<Effect>,
-    pub(super) router: &'a mut Router,
-    pub(super) durable: &'a mut DurablePart,
-    pub(super) proposal_ids: &'a mut ProposalIds,
-    pub(super) readers: &'a mut Readers,
-}
-
-/// Defines the method that borrows a view from each listed owner: the engine, or a wider view.
+/// Defines a view, and the method that borrows it from each listed owner: the engine, or a wider
+/// view. Without a doc comment, the view is defined elsewhere.
 macro_rules! view {
+    ($(#[$doc:meta])+ $method:ident for $($owner:ty),+ => $view:ident {
+        $($read:ident),+ $(; mut $($written:ident),+)?
+    }) => {
+        $(#[$doc])+
+        pub(super) struct $view<'a> {
+            $(pub(super) $read: &'a field_type!($read),)+
+            $($(pub(super) $written: &'a mut field_type!($written),)+)?
+        }
+        view!($method for $($owner),+ => $view { $($read),+ $(; mut $($written),+)? });
+    };
     ($method:ident for $($owner:ty),+ => $view:ident $fields:tt) => {
         $(impl $owner { view!($method, $view $fields); })+
     };
@@ -93,20 +61,36 @@ macro_rules! view {
 view!(listeners for Engine, Deliveries<'_>, Proposals<'_> => Listeners {
     config, connections, sessions
 });
-view!(outputs for Engine, Deliveries<'_>, Proposals<'_> => Outputs {
-    config, sessions; mut connections, counters, frames, durable
-});
-view!(deliveries for Engine, Sharing<'_>, Proposals<'_> => Deliveries {
-    config, readers; mut connections, sessions, counters, frames, effects, durable
-});
-view!(registry for Engine, Sharing<'_>, Proposals<'_> => Registry {
-    config; mut connections, sessions, counters, router
-});
-view!(sharing for Engine => Sharing {
-    config, readers;
-    mut connections, sessions, counters, frames, effects, router, random, forwards, durable
-});
-view!(proposals for Engine => Proposals {
-    config;
-    mut connections, sessions, counters, frames, effects, router, durable, proposal_ids, readers
-});
+view! {
+    /// Writes packets to the output buffers of connections.
+    outputs for Engine, Deliveries<'_>, Proposals<'_> => Outputs {
+        config, sessions; mut connections, counters, frames, durable
+    }
+}
+view! {
+    /// Delivers messages to this engine's sessions: sends them at once, or queues them.
+    deliveries for Engine, Sharing<'_>, Proposals<'_> => Deliveries {
+        config, readers; mut connections, sessions, counters, frames, effects, durable
+    }
+}
+view! {
+    /// Keeps the session table and the router in step when sessions or Subscriptions change.
+    registry for Engine, Sharing<'_>, Proposals<'_> => Registry {
+        config; mut connections, sessions, counters, router
+    }
+}
+view! {
+    /// Chooses a member of a Shared Subscription and delivers a message to it.
+    sharing for Engine => Sharing {
+        config, readers;
+        mut connections, sessions, counters, frames, effects, router, random, forwards, durable
+    }
+}
+view! {
+    /// Proposes changes to the replicated state, and sends its messages to clients.
+    proposals for Engine => Proposals {
+        config;
+        mut connections, sessions, counters, frames, effects, router, durable,
+        proposal_ids, readers
+    }
+}
