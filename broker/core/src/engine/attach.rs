@@ -64,7 +64,7 @@ impl Engine {
     fn fail_claim(&mut self, now: Millis, connection: ConnectionId, fault: impl Into<Fault>) {
         let fault = fault.into();
         self.deliveries().log_rejection(connection, None, None, &fault);
-        self.emit_connack(now, connection, Attempt::InStage, fault.reason_code());
+        self.events().emit_connack(now, connection, Attempt::InStage, fault.reason_code());
         // The claim is no longer pending.
         self.connections.set_stage(connection, Stage::AwaitConnect);
         self.reject_connect(now, connection, fault);
@@ -115,7 +115,7 @@ impl Engine {
         if let Err(reason_code) =
             allowed.and_then(|()| self.charge_connect(id, &mut pending, is_durable))
         {
-            self.emit_connack(now, id, Attempt::Pending(&pending), reason_code);
+            self.events().emit_connack(now, id, Attempt::Pending(&pending), reason_code);
             self.store_offline_session(now, pending.client_id, claim, state);
             self.reject_user(now, id, identity.username, reason_code);
             return;
@@ -310,13 +310,20 @@ impl Engine {
             (connection.last_received, connection.connected_at) = (now, now);
         }
         if !self.deliveries().send_connack(id, session, &pending, keep_alive) {
-            self.emit_connack(now, id, Attempt::Pending(&pending), ReasonCode::PacketTooLarge);
+            self.events().emit_connack(
+                now,
+                id,
+                Attempt::Pending(&pending),
+                ReasonCode::PacketTooLarge,
+            );
             return self.close_without_connack(now, id);
         }
         self.counters.connects_accepted += 1;
         self.order_after_earlier_will(id, pending.client_id.as_str());
-        self.record_timeline_event(now, id, ClientEventKind::Connected, "");
-        self.emit_connected(now, id, &pending, keep_alive);
+        self.events().record_timeline_event(now, id, ClientEventKind::Connected, "");
+        if let Some(notice) = self.events().emit_connected(now, id, &pending, keep_alive) {
+            self.announce_client(now, notice);
+        }
         if keep_alive > 0 {
             self.arm_connection_timer(id, now.plus(u64::from(keep_alive) * 1500));
         }

@@ -33,9 +33,9 @@ impl Engine {
     pub fn on_connection_closed(&mut self, now: Millis, connection: ConnectionId) {
         let Some(state) = self.connections.get(connection) else { return };
         if !state.is_closing() {
-            self.record_connection_lost(now, connection);
+            self.events().record_connection_lost(now, connection);
             self.outputs().tap(move |tap| tap.trace_connection_lost(connection));
-            self.emit_disconnected(now, connection, || "tcp_closed".to_owned());
+            self.report_disconnect(now, connection, || "tcp_closed".to_owned());
             self.begin_closing(now, connection, WillAction::Published);
         }
         self.connections.remove(connection);
@@ -72,9 +72,9 @@ impl Engine {
             let packet = Packet::Disconnect(Disconnect::new(fault.reason_code()));
             self.send_final(slot_of(id), packet, &fault);
         }
-        self.record_close(now, id, fault);
+        self.events().record_close(now, id, fault);
         self.outputs().tap(move |tap| tap.trace_broker_close(id, fault));
-        self.emit_disconnected(now, id, || disconnect_reason(fault));
+        self.report_disconnect(now, id, || disconnect_reason(fault));
         self.close_silently(now, id, will);
     }
 
@@ -114,7 +114,9 @@ impl Engine {
             self.redispatch(now, unsent);
             self.detach_in_order(now, id, slot, will);
         }
-        self.announce_disconnect(now);
+        if let Some(notice) = self.details.take_disconnect_notice() {
+            self.announce_client(now, notice);
+        }
     }
 
     /// Marks the session as offline.
@@ -196,7 +198,7 @@ impl Engine {
 
     /// Ends a session, publishes its pending will and releases its claim.
     pub(super) fn end_session(&mut self, now: Millis, slot: SessionSlot) {
-        self.emit_session_ended(now, slot);
+        self.events().emit_session_ended(now, slot);
         self.erase_session(now, slot);
     }
 

@@ -22,7 +22,7 @@ impl Engine {
     pub(super) fn close_without_connack(&mut self, now: Millis, id: ConnectionId) {
         self.counters.connects_refused += 1;
         let reason = "the client's maximum packet size is too small for CONNACK";
-        self.record_timeline_event(now, id, ClientEventKind::Refused, reason);
+        self.events().record_timeline_event(now, id, ClientEventKind::Refused, reason);
         self.close_silently(now, id, WillAction::Dropped);
     }
 }

@@ -46,7 +46,7 @@ impl Engine {
         let certificate_name = connection.certificate_name.clone();
         let certificate_valid_from = connection.certificate_valid_from.into();
         let refusal = connection.refusal;
-        self.record_connect_properties(id, connect);
+        self.events().record_connect_properties(id, connect);
         match self.build_pending_connect(now, id, connect, refusal) {
             Ok(pending) if self.deliveries().begin_auth_exchange(id, connect, &pending) => {
                 self.connections.set_stage(id, Stage::Authenticating(Box::new(pending)));
@@ -69,7 +69,7 @@ impl Engine {
             }
             Err(fault) => {
                 let username = connect.user_name.map(Arc::from).or(certificate_name);
-                self.emit_connack(now, id, Attempt::Packet(connect), fault.reason_code());
+                self.events().emit_connack(now, id, Attempt::Packet(connect), fault.reason_code());
                 let client_id = Some(connect.client_id).filter(|id| !id.is_empty());
                 self.deliveries().log_rejection(id, client_id.map(ClientId::new), username, &fault);
                 self.reject_connect(now, id, fault);
@@ -169,7 +169,12 @@ impl Engine {
         {
             let Some(name) = realm::login_name(identity.username.as_deref()) else {
                 let reason = "a username is required: this listener uses it as the client ID";
-                self.record_timeline_event(now, connection, ClientEventKind::Refused, reason);
+                self.events().record_timeline_event(
+                    now,
+                    connection,
+                    ClientEventKind::Refused,
+                    reason,
+                );
                 return self.reject_connect(now, connection, ReasonCode::NotAuthorized);
             };
             pending.client_id = ClientId::new(name);
@@ -251,12 +256,12 @@ impl Engine {
                 if let Some(connection) = self.connections.get_mut(id) {
                     connection.version = version;
                 }
-                self.emit_connack(now, id, Attempt::Unreadable, error.reason_code());
+                self.events().emit_connack(now, id, Attempt::Unreadable, error.reason_code());
                 self.reject_and_log(now, id, *error);
             }
             _ => {
                 let reason = format!("invalid CONNECT packet: {error}");
-                self.record_timeline_event(now, id, ClientEventKind::Refused, reason);
+                self.events().record_timeline_event(now, id, ClientEventKind::Refused, reason);
                 self.close(now, id, None, WillAction::Dropped);
             }
         }
@@ -296,7 +301,7 @@ impl Engine {
         let fault = fault.into();
         self.counters.limits.count(fault.reason_code());
         self.outputs().tap(move |tap| tap.trace_rejected(id, fault));
-        self.emit_connack(now, id, Attempt::InStage, fault.reason_code());
+        self.events().emit_connack(now, id, Attempt::InStage, fault.reason_code());
         let is_told = match self.config.mqtt.profile {
             Profile::Dunlin => true,
             // Mosquitto sends no CONNACK at its connection limit.

@@ -153,7 +153,7 @@ impl Deliveries<'_> {
             } else if self.outputs().send_publish(now, slot, outgoing, header, ids)
                 == Sent::TooLarge
             {
-                self.report_too_large(target.session, outgoing.publish.topic);
+                self.devices().report_too_large(target.session, outgoing.publish.topic);
             }
             return;
         }
@@ -179,7 +179,7 @@ impl Deliveries<'_> {
         self.counters.count_in_flight(session);
         let header = PublishHeader { packet_id: Some(packet_id), ..header };
         if self.outputs().send_publish(now, slot, outgoing, header, ids) == Sent::TooLarge {
-            self.report_too_large(target.session, outgoing.publish.topic);
+            self.devices().report_too_large(target.session, outgoing.publish.topic);
             self.remove_oversized(target.session, packet_id);
             self.count_in_flight(target.session);
         }
@@ -296,7 +296,7 @@ impl Deliveries<'_> {
         if self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), false)
             == Sent::TooLarge
         {
-            self.report_too_large(slot, delivery.message.topic());
+            self.devices().report_too_large(slot, delivery.message.topic());
             self.remove_oversized(slot, packet_id);
         }
         self.count_in_flight(slot);

@@ -278,7 +278,7 @@ impl Engine {
         while let Some((seq, changes)) = self.router.issue_interest() {
             self.effects.push(Effect::Interest { seq, changes });
         }
-        self.propose_events();
+        self.feeds().propose_events();
         self.propose_batches();
         self.issue_barriers();
         into.append(&mut self.effects);

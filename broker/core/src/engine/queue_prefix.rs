@@ -26,7 +26,7 @@ impl Engine {
         id: ConnectionId,
         packet: &Subscribe<'_>,
     ) -> Handled {
-        self.record_filter_properties(
+        self.events().record_filter_properties(
             id,
             packet.filters.iter().map(|it| it.filter),
             packet.user_properties,
@@ -55,7 +55,7 @@ impl Engine {
         id: ConnectionId,
         packet: &Unsubscribe<'_>,
     ) -> Handled {
-        self.record_filter_properties(id, packet.filters.iter(), packet.user_properties);
+        self.events().record_filter_properties(id, packet.filters.iter(), packet.user_properties);
         if !packet.filters.iter().any(|filter| filter.starts_with(PREFIX)) {
             return self.handle_unsubscribe(now, id, packet);
         }

@@ -268,9 +268,9 @@ impl Engine {
         }
         let is_normal = disconnect.reason_code == ReasonCode::Success;
         let will = if is_normal { WillAction::Dropped } else { WillAction::Published };
-        self.record_disconnect(now, id, disconnect.reason_code);
-        self.record_disconnect_fields(id, disconnect);
-        self.emit_disconnected(now, id, || "normal".to_owned());
+        self.events().record_disconnect(now, id, disconnect.reason_code);
+        self.events().record_disconnect_fields(id, disconnect);
+        self.report_disconnect(now, id, || "normal".to_owned());
         self.close_silently(now, id, will);
         Ok(())
     }

@@ -35,7 +35,7 @@ impl Deliveries<'_> {
     /// Reports an authorisation failure. Repeats are suppressed until the topic changes, because
     /// devices retry.
     pub(super) fn log_denial(&mut self, slot: SessionSlot, action: Action, topic: &str) {
-        self.report_denied(slot, action, topic);
+        self.devices().report_denied(slot, action, topic);
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let told = crc32fast::hash(topic.as_bytes()) ^ action as u32;
         if session.denied == Some(told) {

@@ -5,8 +5,10 @@ use super::listener_restrictions::Listeners;
 use super::publish_frame_cache::Frames;
 use super::{Counters, Effect, Engine, EngineConfig};
 use crate::connection::Connections;
+use crate::connection_history::Timeline;
 use crate::engine::durable::DurablePart;
 use crate::engine::effect::ProposalIds;
+use crate::engine::events::ConnectionDetails;
 use crate::engine::forwarding::Forwards;
 use crate::engine::random::Random;
 use crate::engine::streams::Readers;
@@ -28,6 +30,8 @@ macro_rules! field_type {
     (random) => { Random };
     (forwards) => { Forwards };
     (proposal_ids) => { ProposalIds };
+    (details) => { ConnectionDetails };
+    (timeline) => { Timeline };
 }
 
 /// Defines a view, and the method that borrows it from each listed owner: the engine, or a wider
@@ -58,7 +62,7 @@ macro_rules! view {
     };
 }
 
-view!(listeners for Engine, Deliveries<'_>, Proposals<'_> => Listeners {
+view!(listeners for Engine, Deliveries<'_>, Proposals<'_>, Emitter<'_> => Listeners {
     config, connections, sessions
 });
 view! {
@@ -92,5 +96,23 @@ view! {
         config;
         mut connections, sessions, counters, frames, effects, router, durable,
         proposal_ids, readers
+    }
+}
+view! {
+    /// Reports connections and refusals to the device registry.
+    devices for Engine, Deliveries<'_>, Proposals<'_>, Feeds<'_>, Emitter<'_> => Devices {
+        config, connections, sessions, counters; mut durable
+    }
+}
+view! {
+    /// Proposes messages and events to feeds.
+    feeds for Engine, Outputs<'_>, Deliveries<'_>, Proposals<'_>, Emitter<'_> => Feeds {
+        config, sessions; mut connections, counters, durable
+    }
+}
+view! {
+    /// Reports what clients do: to rules, to the device registry and to the timeline.
+    events for Engine => Emitter {
+        config, sessions; mut connections, counters, durable, details, timeline
     }
 }

@@ -172,7 +172,7 @@ impl Engine {
         id: Option<SubscriptionId>,
     ) -> Result<Added, ReasonCode> {
         let subscription = self.deliveries().check_subscription(slot, filter, id)?;
-        self.emit_subscription(now, Event::Subscribed, slot, &subscription);
+        self.events().emit_subscription(now, Event::Subscribed, slot, &subscription);
         Ok(self.registry().add_subscription(slot, subscription))
     }
 
@@ -186,7 +186,7 @@ impl Engine {
         let Some(subscription) = self.registry().take_subscription(slot, filter) else {
             return false;
         };
-        self.emit_subscription(now, Event::Unsubscribed, slot, &subscription);
+        self.events().emit_subscription(now, Event::Unsubscribed, slot, &subscription);
         self.redispatch_group_queue(now, slot, filter);
         if self.sessions.get(slot).is_some_and(|session| session.durable.is_some()) {
             self.proposals().propose_unsubscribe(slot, filter);
@@ -397,7 +397,7 @@ impl Deliveries<'_> {
             let (kind, rule) = (broker_admin_api::RefusalKind::Quota, |_: &_| {
                 "sessions.subscriptions_max".to_owned()
             });
-            self.report_refusal(slot, kind, Some(text), rule);
+            self.devices().report_refusal(slot, kind, Some(text), rule);
             return Err(ReasonCode::QuotaExceeded);
         }
         // Members would see each device's changes out of order.

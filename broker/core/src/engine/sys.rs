@@ -69,7 +69,7 @@ impl Engine {
             }
             // Feeds get each value once from each broker.
             if self.config.worker == 0 {
-                self.proposals().feed_broker_message(now, &publish, "", None);
+                self.feeds().feed_broker_message(now, &publish, "", None);
             }
         }
     }

@@ -9,6 +9,7 @@ use broker_policy::realm::login_name;
 
 use super::Engine;
 use super::reason::Fault;
+use super::split_borrows::Emitter;
 use crate::codec::{PacketType, ReasonCode};
 use crate::connection_history::{Entry, truncate, truncate_shared};
 use crate::types::{ConnectionId, Millis};
@@ -48,12 +49,14 @@ impl Engine {
         let kept =
             |name: Option<&str>| name.filter(|name| !name.is_empty()).map(truncate).map(Arc::from);
         let reason = if reason.contains(' ') { reason } else { split_camel_case(&reason).into() };
-        self.report_rejected(now, who, &reason);
+        self.devices().report_rejected(now, who, &reason);
         let entry = Entry::new(now, ClientEventKind::Refused, who.address, reason);
         let (client_id, username) = (kept(who.client_id), kept(who.username));
         self.timeline.record(Entry { client_id, username, ..entry });
     }
+}
 
+impl Emitter<'_> {
     /// Adds a connection event, with the client's authenticated identity.
     pub(super) fn record_timeline_event(
         &mut self,
@@ -131,10 +134,10 @@ impl Engine {
             }
             Some(fault) => {
                 let text =
-                    fault.reason_string(PacketType::Disconnect, &self.config).unwrap_or_else(
-                        || split_camel_case(&format!("{:?}", fault.reason_code())).into(),
-                    );
-                self.report_fault(id, fault.reason_code(), &text);
+                    fault.reason_string(PacketType::Disconnect, self.config).unwrap_or_else(|| {
+                        split_camel_case(&format!("{:?}", fault.reason_code())).into()
+                    });
+                self.devices().report_fault(id, fault.reason_code(), &text);
                 text
             }
         };

@@ -93,7 +93,12 @@ impl Engine {
         match connection.stage {
             Stage::Closing => {}
             Stage::AwaitConnect => {
-                self.record_timeline_event(now, id, ClientEventKind::Refused, "CONNECT timed out");
+                self.events().record_timeline_event(
+                    now,
+                    id,
+                    ClientEventKind::Refused,
+                    "CONNECT timed out",
+                );
                 self.close(now, id, None, WillAction::Dropped);
             }
             Stage::Authenticating(_)

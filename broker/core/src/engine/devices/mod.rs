@@ -9,6 +9,7 @@ use broker_admin_api::RefusalKind;
 use broker_policy::realm::login_name;
 
 use super::durable::{CommitLevel, Completion, DurablePart, ProposalResult, needs_retry};
+use super::split_borrows::Devices;
 use super::{Engine, EngineConfig};
 use crate::cluster_state::Feature;
 use crate::connection::{Connection, PendingConnect};
@@ -35,7 +36,7 @@ const TAKEOVER_LOOP_MILLIS: u64 = 60_000;
 pub(super) struct DeviceReporter {
     pending: Vec<DeviceReport>,
     /// Whether they are proposed with the next events.
-    pub(super) is_urgent: bool,
+    is_urgent: bool,
     proposed_at: Millis,
     /// Disconnects whose proposals failed.
     retries: Vec<DeviceReport>,
@@ -56,6 +57,10 @@ impl DeviceReporter {
             1..REPORTS_MAX => Some(self.proposed_at.plus(BATCH_MILLIS)),
             _ => Some(self.proposed_at),
         }
+    }
+
+    pub(super) const fn is_urgent(&self) -> bool {
+        self.is_urgent
     }
 
     pub(super) fn next_timeout(&self) -> Option<Millis> {
@@ -116,6 +121,27 @@ impl Engine {
         }
     }
 
+    /// Runs the reporter's timers.
+    pub(super) fn run_device_report_timers(&mut self, now: Millis) {
+        if self.durable.devices.reconciler.due_at.is_some_and(|at| at <= now) {
+            for slot in self.devices().reconcile_devices(now) {
+                if reconcile::restart_presence_lookups(&mut self.sessions, slot) {
+                    self.send_pending(now, slot);
+                }
+            }
+        }
+        let reporter = &mut self.durable.devices;
+        if reporter.batch_due_at().is_some_and(|at| at <= now) {
+            if reporter.proposed_at.plus(BATCH_MILLIS) <= now {
+                reporter.proposed_at = now;
+                reporter.refusals.next_batch();
+            }
+            self.devices().propose_device_reports();
+        }
+    }
+}
+
+impl Devices<'_> {
     /// An open connection with its session.
     fn device_info(&self, id: ConnectionId) -> Option<(&Connection, &Session, ConnectionInfo)> {
         let connection = self.connections.get(id).filter(|it| it.is_open())?;
@@ -145,8 +171,9 @@ impl Engine {
         now: Millis,
         id: ConnectionId,
         pending: &PendingConnect,
+        event_fields: Option<String>,
     ) -> bool {
-        let is_enabled = self.durable.device_registry(&self.config).is_some();
+        let is_enabled = self.durable.device_registry(self.config).is_some();
         let may_be_enabled = || {
             self.config.devices.enabled != Some(false)
                 && self.durable.store().is_some_and(|it| !it.has_feature(Feature::DeviceRegistry))
@@ -170,8 +197,7 @@ impl Engine {
             self.durable.devices.reconciler.request_check(now);
             return true;
         }
-        let has_event = self.durable.wants_client_events();
-        let event_fields = has_event.then(|| self.connection_fields(id).to_string());
+        let has_event = event_fields.is_some();
         self.durable.devices.pending.push(DeviceReport { event_fields, ..report });
         if has_event {
             self.propose_device_reports();
@@ -185,6 +211,7 @@ impl Engine {
         at: Millis,
         id: ConnectionId,
         reason: &str,
+        event_fields: Option<String>,
     ) -> bool {
         let Some((state, session, connection)) = self.device_info(id) else {
             return false;
@@ -207,10 +234,10 @@ impl Engine {
             return true;
         }
         if let Some(slot) = slot.filter(|_| is_loop) {
-            self.deliveries().report_refusal(slot, RefusalKind::TakenOver, None, |_| String::new());
+            self.report_refusal(slot, RefusalKind::TakenOver, None, |_| String::new());
         }
-        if self.durable.wants_client_events() {
-            report.event_fields = Some(self.connection_fields(id).to_string());
+        if event_fields.is_some() {
+            report.event_fields = event_fields;
             // This report may wait for the will, and must not delay earlier ones.
             self.propose_device_reports();
             self.durable.devices.is_urgent = true;
@@ -285,21 +312,6 @@ impl Engine {
                 }
                 DeviceChange::Disconnected { .. } | DeviceChange::Refused { .. } => {}
             }
-        }
-    }
-
-    /// Runs the reporter's timers.
-    pub(super) fn run_device_report_timers(&mut self, now: Millis) {
-        if self.durable.devices.reconciler.due_at.is_some_and(|at| at <= now) {
-            self.reconcile_devices(now);
-        }
-        let reporter = &mut self.durable.devices;
-        if reporter.batch_due_at().is_some_and(|at| at <= now) {
-            if reporter.proposed_at.plus(BATCH_MILLIS) <= now {
-                reporter.proposed_at = now;
-                reporter.refusals.next_batch();
-            }
-            self.propose_device_reports();
         }
     }
 }

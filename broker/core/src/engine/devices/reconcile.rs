@@ -6,8 +6,8 @@
 
 use super::{REPORTS_MAX, device_report};
 use crate::connection::ConnectionSlot;
-use crate::engine::Engine;
-use crate::session::{RetainedCursor, SessionSlot};
+use crate::engine::split_borrows::Devices;
+use crate::session::{RetainedCursor, SessionSlot, Sessions};
 use crate::state::{DeviceChange, DeviceReport, is_presence_filter};
 use crate::types::Millis;
 
@@ -48,7 +48,7 @@ impl Reconciler {
     }
 }
 
-impl Engine {
+impl Devices<'_> {
     pub(super) fn start_reconciling(&mut self, now: Millis) {
         let Some(store) = self.durable.store() else { return };
         let disruptions = store.devices().disruptions();
@@ -66,29 +66,32 @@ impl Engine {
         }
     }
 
-    pub(super) fn reconcile_devices(&mut self, now: Millis) {
+    /// Runs one step. Returns the sessions that may have missed presence changes.
+    pub(super) fn reconcile_devices(&mut self, now: Millis) -> Vec<SessionSlot> {
+        let mut outdated = Vec::new();
         self.start_reconciling(now);
         let is_needed = self.counters.clients_connected > 0;
         let is_paused = self.is_reporting_paused(now);
-        if let Some(store) = self.durable.device_registry(&self.config) {
+        if let Some(store) = self.durable.device_registry(self.config) {
             let disruptions = store.devices().disruptions();
             let reporter = &mut self.durable.devices;
             reporter.pending.append(&mut reporter.retries);
             if is_needed && !is_paused && reporter.reconciler.scan.is_none() {
                 self.schedule_device_scan(now, disruptions);
             }
-            self.scan_device_connections(now);
+            self.scan_device_connections(&mut outdated);
         }
         let reconciler = &mut self.durable.devices.reconciler;
         reconciler.due_at = match reconciler.scan {
             Some(_) => Some(now.plus(STEP_MILLIS)),
             None => is_needed.then(|| now.plus(CHECK_MILLIS)),
         };
+        outdated
     }
 
     fn schedule_device_scan(&mut self, now: Millis, disruptions: (u64, u64)) {
         let is_heartbeat = self.durable.devices.reconciler.heartbeat_at <= now;
-        let (config, connected) = (&self.config, self.counters.clients_connected);
+        let (config, connected) = (self.config, self.counters.clients_connected);
         let counts_differ = is_heartbeat
             && self
                 .durable
@@ -112,7 +115,7 @@ impl Engine {
         }
     }
 
-    fn scan_device_connections(&mut self, now: Millis) {
+    fn scan_device_connections(&mut self, outdated: &mut Vec<SessionSlot>) {
         let Some(mut scan) = self.durable.devices.reconciler.scan.take() else { return };
         let (end, mut reports) = (self.connections.slot_count(), 0);
         let step_end = end.min(scan.next_slot + STEP_SLOTS);
@@ -127,10 +130,8 @@ impl Engine {
                     self.durable.devices.reconciler.request_check(until);
                 }
             }
-            if scan.resends_presence
-                && let Some(session) = self.connections.at(slot).and_then(|it| it.session)
-            {
-                self.resend_presence(now, session);
+            if scan.resends_presence {
+                outdated.extend(self.connections.at(slot).and_then(|it| it.session));
             }
         }
         self.durable.devices.reconciler.scan = Some(scan).filter(|it| it.next_slot < end);
@@ -159,21 +160,23 @@ impl Engine {
         let entry = entry.filter(|it| it.is_live && it.connection.order() == connection.order());
         entry.is_none_or(|it| is_behind(it.last_seen)).then_some((report, entry.is_none()))
     }
+}
 
-    fn resend_presence(&mut self, now: Millis, slot: SessionSlot) {
-        let Some(session) = self.sessions.get_mut(slot) else { return };
-        let watching = session.subscriptions.iter().filter(|it| is_presence_filter(&it.filter));
-        let cursors = Vec::from_iter(watching.map(|it| RetainedCursor {
-            filter: it.filter.clone(),
-            options: it.options,
-            id: it.id,
-            after: None,
-            topic: None,
-        }));
-        if !cursors.is_empty() {
-            session.retained_cursors.retain(|it| !is_presence_filter(&it.filter));
-            session.retained_cursors.extend(cursors);
-            self.send_pending(now, slot);
-        }
+/// Makes a session receive the current presence again. False if it does not subscribe to it.
+pub(super) fn restart_presence_lookups(sessions: &mut Sessions, slot: SessionSlot) -> bool {
+    let Some(session) = sessions.get_mut(slot) else { return false };
+    let watching = session.subscriptions.iter().filter(|it| is_presence_filter(&it.filter));
+    let cursors = Vec::from_iter(watching.map(|it| RetainedCursor {
+        filter: it.filter.clone(),
+        options: it.options,
+        id: it.id,
+        after: None,
+        topic: None,
+    }));
+    if cursors.is_empty() {
+        return false;
     }
+    session.retained_cursors.retain(|it| !is_presence_filter(&it.filter));
+    session.retained_cursors.extend(cursors);
+    true
 }

@@ -8,8 +8,8 @@ use broker_policy::Action;
 use super::{DeviceReporter, device_report};
 use crate::codec::ReasonCode;
 use crate::connection_history::truncate;
-use crate::engine::split_borrows::Deliveries;
-use crate::engine::{Engine, RejectedClient};
+use crate::engine::RejectedClient;
+use crate::engine::split_borrows::Devices;
 use crate::session::{Session, SessionSlot};
 use crate::state::{DeviceChange, DeviceReport};
 use crate::types::{ClientId, ConnectionId, Millis};
@@ -78,7 +78,7 @@ impl DeviceReporter {
     }
 }
 
-impl Deliveries<'_> {
+impl Devices<'_> {
     /// Reports a refusal of a session. `rule` must not reveal a payload.
     #[inline]
     pub(in crate::engine) fn report_refusal(
@@ -133,9 +133,7 @@ impl Deliveries<'_> {
             if explanation.is_allowed { String::new() } else { explanation.to_string() }
         });
     }
-}
 
-impl Engine {
     /// Reports a rejected connection, if it claims to be a registered device with that device's user.
     pub(in crate::engine) fn report_rejected(
         &mut self,
@@ -144,7 +142,7 @@ impl Engine {
         reason: &str,
     ) {
         let kind = RefusalKind::Connect;
-        if let Some(store) = self.durable.device_registry(&self.config).filter(|it| !it.is_disk_low())
+        if let Some(store) = self.durable.device_registry(self.config).filter(|it| !it.is_disk_low())
             && self.durable.devices.refusals.has_capacity(kind)
             // A failed TLS handshake reveals only the certificate's name.
             && let Some(client_id) = who.client_id.or(who.username)
@@ -179,7 +177,7 @@ impl Engine {
             _ => RefusalKind::Closed,
         };
         if let Some(slot) = self.connections.get(id).and_then(|it| it.session) {
-            self.deliveries().report_refusal(slot, kind, None, |_| text.to_owned());
+            self.report_refusal(slot, kind, None, |_| text.to_owned());
         }
     }
 
@@ -187,7 +185,7 @@ impl Engine {
     pub(in crate::engine) fn report_queue_overflow(&mut self, client_id: &ClientId) {
         let kind = RefusalKind::QueueFull;
         if let Some(store) =
-            self.durable.device_registry(&self.config).filter(|it| !it.is_disk_low())
+            self.durable.device_registry(self.config).filter(|it| !it.is_disk_low())
             && self.durable.devices.refusals.has_capacity(kind)
             && let Some(device) = store.device(client_id.as_str())
         {

@@ -146,7 +146,12 @@ impl Engine {
         }
         self.effects.push(Effect::Release { client_id: client_id.clone(), claim: *claim });
         if let (Some(pending), Some(fault)) = (pending, refusal) {
-            self.emit_connack(now, *connection, Attempt::Pending(&pending), fault.reason_code());
+            self.events().emit_connack(
+                now,
+                *connection,
+                Attempt::Pending(&pending),
+                fault.reason_code(),
+            );
             let username = pending.identity.and_then(|identity| identity.username);
             self.reject_user(now, *connection, username, fault);
         }

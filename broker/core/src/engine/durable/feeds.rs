@@ -9,7 +9,7 @@ use crate::cluster_state::Feature;
 use crate::codec::packet::Publish;
 use crate::connection::PauseReason;
 use crate::engine::publish::expiry;
-use crate::engine::split_borrows::Proposals;
+use crate::engine::split_borrows::Feeds;
 use crate::engine::{DropReason, Engine};
 use crate::feed::{EVENTS_PREFIX, Stamp};
 use crate::router::{Message, Route};
@@ -134,7 +134,7 @@ impl DurablePart {
     }
 }
 
-impl Proposals<'_> {
+impl Feeds<'_> {
     /// The origin metadata for a message that this session publishes now.
     #[inline(never)]
     pub(in crate::engine) fn origin_stamp(&self, now: Millis, slot: SessionSlot) -> Stamp {

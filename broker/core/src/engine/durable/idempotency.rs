@@ -52,7 +52,7 @@ impl Engine {
                     key,
                     is_wanted,
                     live: live.map(|group| &*group.key).collect(),
-                    stamp: self.proposals().origin_stamp(now, session),
+                    stamp: self.feeds().origin_stamp(now, session),
                     message: MessageForm::of(&message),
                     others: others.iter().map(MessageForm::of).collect(),
                 });

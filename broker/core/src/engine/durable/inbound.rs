@@ -55,7 +55,7 @@ impl Engine {
         dropped.publish_denied += drops.publish_denied;
         dropped.expired += drops.expired;
         self.deliveries().emit_state_drops(&drops.undelivered);
-        drops.dropping.iter().for_each(|client_id| self.report_queue_overflow(client_id));
+        drops.dropping.iter().for_each(|client_id| self.devices().report_queue_overflow(client_id));
     }
 }
 
@@ -80,7 +80,7 @@ impl Proposals<'_> {
             if published.has_feed
                 && let Some(slot) = published.publisher.session()
             {
-                self.feed_qos0_message(now, publish, slot);
+                self.feeds().feed_qos0_message(now, publish, slot);
             }
             return Proposed { proposal: None, is_full: false };
         }
@@ -157,7 +157,7 @@ impl Proposals<'_> {
         let is_conditional = is_told && published.is_awaited && self.rejects_atomically();
         let stamp = slot
             .filter(|_| published.has_feed || is_conditional)
-            .map(|slot| self.origin_stamp(now, slot));
+            .map(|slot| self.feeds().origin_stamp(now, slot));
         let operation = match publish_operation(&message, publisher, for_state, is_retained, stamp)
         {
             Operation::PublishStamped(form) if is_conditional => Operation::PublishIfRetained(form),

@@ -171,7 +171,7 @@ impl Proposals<'_> {
         let Some(is_allowed) = answer else { return self.resume_from(slot, seq) };
         if !is_allowed {
             if may_take.is_some() {
-                self.deliveries().report_denied(slot, Action::Receive, message.topic());
+                self.devices().report_denied(slot, Action::Receive, message.topic());
                 self.outputs().tap(|tap| tap.trace_queued_drop(slot, &message, TracedDrop::Denied));
                 let tag = share.as_ref().filter(|_| !dup || qos != QoS::ExactlyOnce);
                 self.connections.decline(now, tag, || Some(message));
@@ -188,7 +188,7 @@ impl Proposals<'_> {
         let delivery = Delivery { subscription_ids, share, ..Delivery::new(message, qos, retain) };
         let sent = self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), dup);
         if sent == Sent::TooLarge {
-            self.deliveries().report_too_large(slot, delivery.message.topic());
+            self.devices().report_too_large(slot, delivery.message.topic());
             if let Some(session) = self.sessions.get_mut(slot) {
                 session.in_flight.remove_unsent(packet_id);
             }

@@ -163,7 +163,9 @@ impl Engine {
             Completion::Accepted(operation) => self.on_accepted_result(now, operation, verdict),
             Completion::Nothing | Completion::Yield(_) => {}
             Completion::Reading(wait) => self.on_consumer_result(now, *wait, verdict),
-            Completion::Devices(reports) => self.on_device_reports_result(now, reports, verdict),
+            Completion::Devices(reports) => {
+                self.devices().on_device_reports_result(now, reports, verdict)
+            }
             Completion::Offer(bytes) => self.on_feed_result(now, bytes, verdict),
             Completion::Detach(end) => self.durable.on_detach_result(now, *end, verdict),
             Completion::Look(client_id, claim) => {
@@ -303,8 +305,7 @@ impl Engine {
         if let Some(slot) =
             session.filter(|_| matches!(verdict, ProposalResult::Full | ProposalResult::Refused))
         {
-            self.deliveries()
-                .report_refusal(slot, RefusalKind::Quota, None, |_| why_refused.into());
+            self.devices().report_refusal(slot, RefusalKind::Quota, None, |_| why_refused.into());
         }
         self.deliveries().send_ready_acks(id);
         self.try_resume(now, id);

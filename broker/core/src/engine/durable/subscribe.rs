@@ -129,7 +129,7 @@ impl Engine {
                 }
             };
             reason_codes.push(ReasonCode::granted(subscription.options.qos));
-            self.emit_subscription(now, Event::Subscribed, slot, &subscription);
+            self.events().emit_subscription(now, Event::Subscribed, slot, &subscription);
             let added = self.registry().add_subscription(slot, subscription);
             seq = seq.max(added.seq);
             cursors.extend(added.retained_cursor());
@@ -174,7 +174,12 @@ impl Engine {
                 Ok(filter) => match self.registry().take_subscription(slot, &filter) {
                     None => ReasonCode::NoSubscriptionExisted,
                     Some(subscription) => {
-                        self.emit_subscription(now, Event::Unsubscribed, slot, &subscription);
+                        self.events().emit_subscription(
+                            now,
+                            Event::Unsubscribed,
+                            slot,
+                            &subscription,
+                        );
                         ReasonCode::Success
                     }
                 },

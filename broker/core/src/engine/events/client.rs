@@ -4,12 +4,14 @@
 use serde_json::{Value, json};
 
 use super::Event;
+use super::sys_topics::Announcement;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Connect;
 use crate::connection::{PendingConnect, slot_of};
 use crate::engine::Engine;
 use crate::engine::connect::requested_expiry_seconds;
 use crate::engine::reason::Fault;
+use crate::engine::split_borrows::Emitter;
 use crate::feed::Stamp;
 use crate::session::{SessionSlot, Subscription};
 use crate::state::end_reason;
@@ -29,6 +31,23 @@ pub(in crate::engine) enum Attempt<'a> {
 }
 
 impl Engine {
+    /// Reports a close to the hooks and as an event, unless the client was never accepted.
+    pub(in crate::engine) fn report_disconnect(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        reason: impl Fn() -> String,
+    ) {
+        if self.connections.is_hook_enabled(|hooks| hooks.disconnect)
+            && self.connections.get(id).is_some_and(|state| state.is_open())
+        {
+            self.call_disconnect_hooks(now, id, &reason());
+        }
+        self.events().emit_disconnected(now, id, reason);
+    }
+}
+
+impl Emitter<'_> {
     /// Emits the event for an accepted or rejected CONNECT.
     pub(in crate::engine) fn emit_connack(
         &mut self,
@@ -66,18 +85,19 @@ impl Engine {
         self.emit_connection_event(Event::ConnAck, id, stamp, fields);
     }
 
-    /// Emits the connected event, with the granted Keep Alive.
+    /// Emits the connected event, with the granted Keep Alive. The caller publishes the result.
     pub(in crate::engine) fn emit_connected(
         &mut self,
         now: Millis,
         id: ConnectionId,
         pending: &PendingConnect,
         keep_alive_seconds: u16,
-    ) {
+    ) -> Option<Announcement> {
         self.emit_connack(now, id, Attempt::Pending(pending), ReasonCode::Success);
         let expiry = pending.session_expiry_seconds.min(self.config.sessions.expiry_max_seconds);
         let terms = || connect_fields(pending.clean_start, keep_alive_seconds, expiry);
-        if !self.report_connected(now, id, pending)
+        let event_fields = self.registry_event_fields(id);
+        if !self.devices().report_connected(now, id, pending, event_fields)
             && let Some(stamp) = self.open_stamp(now, Event::Connected, id)
         {
             let mut fields = terms();
@@ -86,31 +106,17 @@ impl Engine {
             self.emit_connection_event(Event::Connected, id, stamp, fields);
         }
         self.details.clear_packet_fields(id);
-        if self.config.mqtt.emqx_compatibility {
-            let mut fields = terms();
-            // EMQX's event has seconds, but its topic has milliseconds.
-            fields["expiry_interval"] = json!(u64::from(expiry) * 1_000);
-            if let Some(announcement) = self.client_announcement(now, id, "connected", fields) {
-                self.announce_client(now, announcement);
-            }
-        }
+        let mut fields = self.config.mqtt.emqx_compatibility.then(terms)?;
+        // EMQX's event has seconds, but its topic has milliseconds.
+        fields["expiry_interval"] = json!(u64::from(expiry) * 1_000);
+        self.client_announcement(now, id, "connected", fields)
     }
 
-    /// Emits the disconnected event before a close, unless the client was never accepted.
-    pub(in crate::engine) fn emit_disconnected(
-        &mut self,
-        now: Millis,
-        id: ConnectionId,
-        reason: impl FnOnce() -> String,
-    ) {
-        let is_hooked = self.connections.is_hook_enabled(|hooks| hooks.disconnect)
-            && self.connections.get(id).is_some_and(|state| state.is_open());
+    fn emit_disconnected(&mut self, now: Millis, id: ConnectionId, reason: impl Fn() -> String) {
         let stamp = self.open_stamp(now, Event::Disconnected, id);
-        let has_registry = self.durable.device_registry(&self.config).is_some();
+        let has_registry = self.durable.device_registry(self.config).is_some();
         let is_announced = self.config.mqtt.emqx_compatibility;
-        let Some(reason) =
-            (is_hooked || has_registry || is_announced || stamp.is_some()).then(reason)
-        else {
+        let Some(reason) = (has_registry || is_announced || stamp.is_some()).then(reason) else {
             return;
         };
         if is_announced {
@@ -118,10 +124,9 @@ impl Engine {
             self.details.disconnect_notice =
                 self.client_announcement(now, id, "disconnected", fields);
         }
-        if is_hooked {
-            self.call_disconnect_hooks(now, id, &reason);
-        }
-        let is_reported = has_registry && self.report_disconnected(now, id, &reason);
+        let event_fields = self.registry_event_fields(id);
+        let is_reported =
+            has_registry && self.devices().report_disconnected(now, id, &reason, event_fields);
         let Some(stamp) = stamp.filter(|_| !is_reported) else { return };
         let connected_at = self.connections.get(id).map(|it| self.durable.date(it.connected_at).0);
         let disconnected_at = self.durable.date(now).0;
@@ -143,7 +148,7 @@ impl Engine {
         let name = if event == Event::Subscribed { "sub_props" } else { "unsub_props" };
         fields[name] = self.take_filter_properties(slot, subscription);
         self.durable.emit(event, stamp, fields);
-        self.propose_client_events(slot);
+        self.feeds().propose_client_events(slot);
     }
 
     /// Emits the event for an in-memory session that is about to be removed.
@@ -165,7 +170,7 @@ impl Engine {
 
     /// HTTP callers emit no client events: a rule would conclude that the device is offline.
     fn client_stamp(&mut self, now: Millis, event: Event, slot: SessionSlot) -> Option<Stamp> {
-        let stamp = self.outputs().event_stamp(now, event, slot)?;
+        let stamp = self.feeds().event_stamp(now, event, slot)?;
         (!self.sessions.get(slot)?.client_id.is_http()).then_some(stamp)
     }
 
@@ -187,7 +192,7 @@ impl Engine {
         self.durable.emit(event, stamp, fields);
         // The disconnect event follows the will.
         if event != Event::Disconnected {
-            self.propose_events();
+            self.feeds().propose_events();
         }
     }
 }

@@ -137,7 +137,9 @@ impl Outputs<'_> {
 
     fn emit_to(&mut self, now: Millis, slot: ConnectionSlot, event: Event, fields: Value) {
         let session = self.connections.at(slot).and_then(|connection| connection.session);
-        if let Some(stamp) = session.and_then(|session| self.event_stamp(now, event, session)) {
+        if let Some(stamp) =
+            session.and_then(|session| self.feeds().event_stamp(now, event, session))
+        {
             self.durable.emit(event, stamp, fields);
         }
     }

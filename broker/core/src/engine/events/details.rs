@@ -6,11 +6,13 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
+use super::sys_topics::Announcement;
 use super::without_nulls;
 use crate::codec::UserProperties;
 use crate::codec::packet::{Connect, Disconnect};
 use crate::connection::slot_of;
 use crate::engine::Engine;
+use crate::engine::split_borrows::Emitter;
 use crate::session::{SessionSlot, Subscription};
 use crate::types::ConnectionId;
 
@@ -24,7 +26,7 @@ const FILTERS_MAX: usize = 16;
 pub(in crate::engine) struct ConnectionDetails {
     all: HashMap<ConnectionId, Details, foldhash::fast::FixedState>,
     /// The topic and payload that announce a disconnect, once the connection has left its session.
-    pub(super) disconnect_notice: Option<(String, Value)>,
+    pub(super) disconnect_notice: Option<Announcement>,
 }
 
 #[derive(Debug, Default)]
@@ -51,6 +53,11 @@ impl ConnectionDetails {
     pub(super) fn clear_packet_fields(&mut self, id: ConnectionId) {
         self.all.get_mut(&id).into_iter().for_each(|it| it.packet = None);
     }
+
+    /// Takes a pending disconnect. Published any earlier, it could reach the client after DISCONNECT.
+    pub(in crate::engine) const fn take_disconnect_notice(&mut self) -> Option<Announcement> {
+        self.disconnect_notice.take()
+    }
 }
 
 pub(super) fn user_properties(properties: UserProperties<'_>) -> Value {
@@ -74,7 +81,9 @@ impl Engine {
             self.details.all.entry(id).or_default().local = address;
         }
     }
+}
 
+impl Emitter<'_> {
     pub(in crate::engine) fn record_connect_properties(
         &mut self,
         id: ConnectionId,
@@ -140,7 +149,7 @@ impl Engine {
     }
 
     /// The fields `sockname`, `mountpoint` and those of the last CONNECT or DISCONNECT.
-    pub(in crate::engine) fn connection_fields(&self, id: ConnectionId) -> Value {
+    pub(super) fn connection_fields(&self, id: ConnectionId) -> Value {
         let details = self.details.all.get(&id);
         let mut fields = details.and_then(|it| it.packet.as_deref().cloned()).unwrap_or_default();
         fields["sockname"] = json!(details.and_then(|it| it.local));
@@ -162,5 +171,11 @@ impl Engine {
             "User-Property": given.unwrap_or_else(|| json!({})),
             "Subscription-Identifier": subscription.id.map(|id| id.get()),
         }))
+    }
+
+    /// The [fields](Self::connection_fields) for the registry's event, if a rule needs it.
+    pub(super) fn registry_event_fields(&mut self, id: ConnectionId) -> Option<String> {
+        (self.durable.device_registry(self.config).is_some() && self.durable.wants_client_events())
+            .then(|| self.connection_fields(id).to_string())
     }
 }

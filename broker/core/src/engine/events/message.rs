@@ -9,9 +9,9 @@ use super::client::snake_case;
 use super::{ACKED_TOPIC, DELIVERED_TOPIC, Event, event_payload, without_nulls};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Publish, PublishProperties};
-use crate::engine::Engine;
+use crate::engine::durable::DurablePart;
 use crate::engine::publish::CONTROL_PREFIX;
-use crate::engine::split_borrows::Deliveries;
+use crate::engine::split_borrows::{Deliveries, Feeds};
 use crate::engine::trace::TracedDrop;
 use crate::feed::Stamp;
 use crate::message_store::StoredMessage;
@@ -39,7 +39,7 @@ pub(super) fn has_loop_guard(publish: &Publish<'_>) -> bool {
 /// Events omit larger payloads, because one message may be dropped for many subscribers.
 const PAYLOAD_BYTES_MAX: usize = 64 * 1024;
 
-impl Engine {
+impl Feeds<'_> {
     /// Emits the event for a client's message that reaches no subscriber.
     #[inline]
     pub(in crate::engine) fn emit_dropped(
@@ -51,7 +51,7 @@ impl Engine {
     ) {
         if reason_code == ReasonCode::NoMatchingSubscribers {
             let kind = RefusalKind::NoSubscribers;
-            self.deliveries().report_refusal(slot, kind, Some(publish.topic), |_| String::new());
+            self.devices().report_refusal(slot, kind, Some(publish.topic), |_| String::new());
         }
         self.emit_message_dropped(now, slot, publish, reason_code);
     }
@@ -65,7 +65,7 @@ impl Engine {
         publish: &Publish<'_>,
         reason_code: ReasonCode,
     ) {
-        if let Some(stamp) = self.outputs().event_stamp(now, Event::MessageDropped, slot)
+        if let Some(stamp) = self.event_stamp(now, Event::MessageDropped, slot)
             && self.durable.has_event_capacity()
             // A command may hold a password.
             && !publish.topic.starts_with(CONTROL_PREFIX)
@@ -93,11 +93,14 @@ impl Deliveries<'_> {
     ) {
         self.outputs().tap(|tap| tap.trace_drop(slot, publish, TracedDrop::Undelivered(loss)));
         if loss != DropCause::Expired {
-            self.report_refusal(slot, RefusalKind::QueueFull, Some(publish.topic), |_| {
-                String::new()
-            });
+            self.devices().report_refusal(
+                slot,
+                RefusalKind::QueueFull,
+                Some(publish.topic),
+                |_| String::new(),
+            );
         }
-        if let Some(stamp) = self.outputs().event_stamp(now, Event::DeliveryDropped, slot) {
+        if let Some(stamp) = self.feeds().event_stamp(now, Event::DeliveryDropped, slot) {
             self.emit_delivery_drop(stamp, publish, author, loss);
         }
     }
@@ -111,7 +114,7 @@ impl Deliveries<'_> {
         message: &Message,
     ) {
         self.outputs().tap(|tap| tap.trace_queued_drop(slot, message, TracedDrop::EXPIRED));
-        if let Some(stamp) = self.outputs().event_stamp(now, Event::DeliveryDropped, slot)
+        if let Some(stamp) = self.feeds().event_stamp(now, Event::DeliveryDropped, slot)
             && let Some(publish) = message.as_publish()
         {
             self.emit_delivery_drop(stamp, &publish, message.author(), DropCause::Expired);
@@ -127,7 +130,7 @@ impl Deliveries<'_> {
         message: &StoredMessage,
     ) {
         self.outputs().tap(|tap| tap.trace_stored_expiry(slot, message));
-        if let Some(stamp) = self.outputs().event_stamp(now, Event::DeliveryDropped, slot) {
+        if let Some(stamp) = self.feeds().event_stamp(now, Event::DeliveryDropped, slot) {
             self.emit_stored_drop(stamp, message, DropCause::Expired);
         }
     }
@@ -163,7 +166,7 @@ impl Deliveries<'_> {
         of: &Selection,
         missed: u64,
     ) {
-        if let Some(stamp) = self.outputs().event_stamp(now, Event::Overtaken, slot)
+        if let Some(stamp) = self.feeds().event_stamp(now, Event::Overtaken, slot)
             && self.durable.has_event_capacity()
         {
             let fields = json!({
@@ -173,18 +176,6 @@ impl Deliveries<'_> {
                 "topic": of.filter,
             });
             self.durable.emit(Event::Overtaken, stamp, fields);
-        }
-    }
-
-    /// Emits a schema failure event for a message or, without `publish`, for a connection.
-    pub(in crate::engine) fn emit_schema_failure(
-        &mut self,
-        failure: &Failure,
-        stamp: &Stamp,
-        publish: Option<&Publish<'_>>,
-    ) {
-        if self.durable.wants_event(Event::SchemaFailed) && self.durable.has_event_capacity() {
-            self.durable.emit(Event::SchemaFailed, stamp.clone(), failure_fields(failure, publish));
         }
     }
 
@@ -217,6 +208,20 @@ impl Deliveries<'_> {
             stamp,
             with_author(drop_fields(publish, reason), author),
         );
+    }
+}
+
+impl DurablePart {
+    /// Emits a schema failure event for a message or, without `publish`, for a connection.
+    pub(in crate::engine) fn emit_schema_failure(
+        &mut self,
+        failure: &Failure,
+        stamp: &Stamp,
+        publish: Option<&Publish<'_>>,
+    ) {
+        if self.wants_event(Event::SchemaFailed) && self.has_event_capacity() {
+            self.emit(Event::SchemaFailed, stamp.clone(), failure_fields(failure, publish));
+        }
     }
 }
 

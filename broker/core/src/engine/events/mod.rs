@@ -15,9 +15,8 @@ pub(super) use details::ConnectionDetails;
 pub(crate) use message::failure_event;
 pub use message::{LOOP_GUARD_PROPERTY, needs_loop_guard};
 
-use super::Engine;
 use super::durable::DurablePart;
-use super::split_borrows::Outputs;
+use super::split_borrows::Feeds;
 use crate::cluster_state::Feature;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::connection::Connection;
@@ -148,7 +147,7 @@ fn event_payload(event: Event, stamp: &Stamp, date: Millis, mut fields: Value) -
     without_nulls(fields).to_string()
 }
 
-impl Outputs<'_> {
+impl Feeds<'_> {
     /// The origin metadata for a session's event; `None` if no feed subscribes to it.
     #[inline]
     fn event_stamp(&mut self, now: Millis, event: Event, slot: SessionSlot) -> Option<Stamp> {
@@ -161,23 +160,21 @@ impl Outputs<'_> {
         let username = session.identity.username.as_deref();
         Some(Stamp { address, ..Stamp::of(now, session.client_id.as_str(), username) })
     }
-}
 
-impl Engine {
     /// Proposes a client's events, and pauses the client if the Raft log cannot keep up.
     pub(super) fn propose_client_events(&mut self, slot: SessionSlot) {
         self.propose_events();
         let connection = self.sessions.get(slot).and_then(|session| session.connection);
         if connection.and_then(|slot| self.connections.at(slot)).is_some_and(Connection::is_open) {
-            self.proposals().pause_if_log_behind(slot);
+            self.pause_if_log_behind(slot);
         }
     }
 
     /// Proposes the buffered events to their feeds.
     #[inline]
     pub(super) fn propose_events(&mut self) {
-        if self.durable.devices.is_urgent {
-            self.propose_device_reports();
+        if self.durable.devices.is_urgent() {
+            self.devices().propose_device_reports();
         }
         let Some(events) = self.durable.events().filter(|events| events.bytes > 0) else { return };
         events.bytes = 0;
@@ -191,7 +188,7 @@ impl Engine {
                 properties: PublishProperties::default(),
                 payload: payload.as_bytes(),
             };
-            self.proposals().propose_to_feeds(&publish, stamp);
+            self.propose_to_feeds(&publish, stamp);
         }
     }
 }

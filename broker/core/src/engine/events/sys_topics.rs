@@ -8,10 +8,38 @@ use serde_json::{Value, json};
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::engine::Engine;
 use crate::engine::publish::{Publisher, Scope};
+use crate::engine::split_borrows::Emitter;
 use crate::topic::{LEVELS_MAX, TopicName};
 use crate::types::{ConnectionId, Millis, QoS};
 
+/// A topic and its payload.
+pub(in crate::engine) type Announcement = (String, Value);
+
 impl Engine {
+    #[cold]
+    pub(in crate::engine) fn announce_client(
+        &mut self,
+        now: Millis,
+        (topic, fields): Announcement,
+    ) {
+        if TopicName::parse(&topic, LEVELS_MAX).is_err() {
+            return;
+        }
+        let payload = fields.to_string();
+        let publish = Publish {
+            dup: false,
+            qos: QoS::AtMostOnce,
+            retain: false,
+            topic: &topic,
+            packet_id: None,
+            properties: PublishProperties::default(),
+            payload: payload.as_bytes(),
+        };
+        self.route(now, &publish, Publisher::Gone(0), Scope::All);
+    }
+}
+
+impl Emitter<'_> {
     /// The topic and payload for an open connection, unless it is an HTTP caller's.
     #[cold]
     pub(super) fn client_announcement(
@@ -20,7 +48,7 @@ impl Engine {
         id: ConnectionId,
         event: &str,
         mut fields: Value,
-    ) -> Option<(String, Value)> {
+    ) -> Option<Announcement> {
         let connection = self.connections.get(id).filter(|it| it.is_open())?;
         let session =
             self.sessions.get(connection.session?).filter(|it| !it.client_id.is_http())?;
@@ -42,30 +70,5 @@ impl Engine {
         // The ID stays one level, so that subscribers to `clients/+/…` miss no client.
         let level = client_id.replace('+', "%2B").replace('#', "%23").replace('/', "%2F");
         Some((format!("$SYS/brokers/{}/clients/{level}/{event}", self.config.node_name), fields))
-    }
-
-    #[cold]
-    pub(super) fn announce_client(&mut self, now: Millis, (topic, fields): (String, Value)) {
-        if TopicName::parse(&topic, LEVELS_MAX).is_err() {
-            return;
-        }
-        let payload = fields.to_string();
-        let publish = Publish {
-            dup: false,
-            qos: QoS::AtMostOnce,
-            retain: false,
-            topic: &topic,
-            packet_id: None,
-            properties: PublishProperties::default(),
-            payload: payload.as_bytes(),
-        };
-        self.route(now, &publish, Publisher::Gone(0), Scope::All);
-    }
-
-    /// Publishes a pending disconnect. Any earlier, the client itself could get it after DISCONNECT.
-    pub(in crate::engine) fn announce_disconnect(&mut self, now: Millis) {
-        if let Some(announcement) = self.details.disconnect_notice.take() {
-            self.announce_client(now, announcement);
-        }
     }
 }

@@ -120,7 +120,7 @@ impl Engine {
             self.durable.defer_operations();
         }
         self.detach(now, slot, will);
-        self.propose_events();
+        self.feeds().propose_events();
         self.order.outbound.request(match self.durable.take_deferred() {
             Some(operations) => AfterBarrier::Propose(client_id, operations),
             None => AfterBarrier::Depart(client_id),

@@ -74,7 +74,7 @@ impl Engine {
         if self.listeners().is_payload_too_large(slot, publish) {
             self.counters.dropped.count(DropReason::TooLarge);
             let rule = |_: &_| "the payload exceeds the listener's limit".to_owned();
-            self.deliveries().report_refusal(
+            self.devices().report_refusal(
                 session,
                 RefusalKind::PacketSize,
                 Some(publish.topic),

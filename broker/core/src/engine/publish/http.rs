@@ -102,7 +102,7 @@ impl Engine {
             }
             AdmitResult::Answer(code) => {
                 self.outputs().tap(move |tap| tap.trace_undelivered(session, publish, code));
-                self.emit_dropped(now, session, publish, code);
+                self.feeds().emit_dropped(now, session, publish, code);
                 self.send_keyed_puback(id, packet_id, code, None);
             }
             AdmitResult::Delay | AdmitResult::Repeated(_) => {

@@ -148,7 +148,7 @@ impl Engine {
             self.outputs()
                 .tap(move |tap| tap.trace_undelivered(session, publish, outcome.reason_code));
             if !is_reported {
-                self.emit_dropped(now, session, publish, outcome.reason_code);
+                self.feeds().emit_dropped(now, session, publish, outcome.reason_code);
                 self.disconnect_if_denied(id, outcome.reason_code)?;
             }
         }

@@ -194,7 +194,12 @@ impl Engine {
             && is_known
             && !is_full
         {
-            self.emit_message_dropped(now, session, publish, ReasonCode::NoMatchingSubscribers);
+            self.feeds().emit_message_dropped(
+                now,
+                session,
+                publish,
+                ReasonCode::NoMatchingSubscribers,
+            );
         }
         Outcome { reason_code, proposal, is_awaited }
     }
@@ -331,7 +336,11 @@ impl Deliveries<'_> {
             let publish = outgoing.publish;
             if self.durable.device_registry(self.config).is_some() {
                 route.denied.iter().for_each(|slot| {
-                    self.report_denied(*slot, broker_policy::Action::Receive, publish.topic)
+                    self.devices().report_denied(
+                        *slot,
+                        broker_policy::Action::Receive,
+                        publish.topic,
+                    )
                 });
             }
             self.outputs().tap(move |tap| {

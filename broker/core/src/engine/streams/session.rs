@@ -188,7 +188,7 @@ impl Engine {
                 "{} is paused until the client is authorised to read it again",
                 state.tag.text()
             );
-            self.record_timeline_event(now, id, ClientEventKind::Refused, why);
+            self.events().record_timeline_event(now, id, ClientEventKind::Refused, why);
         } else {
             // MQTT has no other way to say that a Subscription has ended.
             let why = if next == WaitFor::Gone { GONE } else { STUCK };
@@ -231,6 +231,6 @@ impl Engine {
     ) {
         let subscription =
             Subscription { filter: Arc::from(of.tag.text()), options: of.options, id: of.id };
-        self.emit_subscription(now, event, slot, &subscription);
+        self.events().emit_subscription(now, event, slot, &subscription);
     }
 }

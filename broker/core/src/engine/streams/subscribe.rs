@@ -142,7 +142,7 @@ impl Engine {
             // MQTT 3.1.1 has no Reason String.
             let text = sent.filters.iter().nth(place).map_or("", |one| one.filter);
             self.report_reader_problem(slot, text, why.clone());
-            self.record_timeline_event(
+            self.events().record_timeline_event(
                 now,
                 id,
                 ClientEventKind::Refused,

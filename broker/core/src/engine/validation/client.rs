@@ -168,9 +168,9 @@ impl Engine {
         publish: &Publish<'_>,
     ) {
         if !decision.failures.is_empty() && self.durable.has_feeds() {
-            let stamp = self.proposals().origin_stamp(now, session);
+            let stamp = self.feeds().origin_stamp(now, session);
             self.report_failures(now, decision, &stamp, publish);
-            self.propose_client_events(session);
+            self.feeds().propose_client_events(session);
         }
     }
 
@@ -190,7 +190,7 @@ impl Engine {
         self.publish_copies(now, session, &decision);
         if outcome.reason_code != ReasonCode::Success {
             // Rules must not see what a hook has removed.
-            self.emit_dropped(now, session, &made, outcome.reason_code);
+            self.feeds().emit_dropped(now, session, &made, outcome.reason_code);
         }
         Some(outcome)
     }
@@ -261,12 +261,12 @@ impl Engine {
         let verdict = self.count_refusal(decision);
         self.outputs().tap(|tap| tap.trace_unrouted(session, publish, verdict, reason.redacted()));
         let (kind, rule) = (broker_admin_api::RefusalKind::Validation, |_: &_| reason.to_string());
-        self.deliveries().report_refusal(session, kind, Some(publish.topic), rule);
+        self.devices().report_refusal(session, kind, Some(publish.topic), rule);
         if let Some(connection) = self.connections.get_mut(id) {
             connection.counts.rejected = connection.counts.rejected.saturating_add(1);
         }
         if code.is_error() {
-            self.emit_dropped(now, session, &decision.for_events(now, publish), code);
+            self.feeds().emit_dropped(now, session, &decision.for_events(now, publish), code);
         }
         self.connections.record_refusal(slot_of(id), code);
         // In MQTT 3, only a disconnect makes the client resend.
@@ -283,9 +283,14 @@ impl Engine {
             let packet = Packet::Disconnect(Disconnect::new(code));
             self.outputs().send_reason(slot_of(id), packet, reason.reveal());
         }
-        self.record_timeline_event(now, id, ClientEventKind::Disconnected, reason.to_string());
+        self.events().record_timeline_event(
+            now,
+            id,
+            ClientEventKind::Disconnected,
+            reason.to_string(),
+        );
         self.outputs().tap(move |tap| tap.trace_broker_close(id, Some(code.into())));
-        self.emit_disconnected(now, id, || disconnect_reason(Some(code.into())));
+        self.report_disconnect(now, id, || disconnect_reason(Some(code.into())));
         self.close_silently(now, id, WillAction::Published);
     }
 
@@ -304,10 +309,8 @@ impl Engine {
         {
             let failures = gate.part(self.durable.date(now), session.client_id.as_str(), memory);
             if !failures.is_empty() {
-                let stamp = self.proposals().origin_stamp(now, of);
-                failures
-                    .iter()
-                    .for_each(|it| self.deliveries().emit_schema_failure(it, &stamp, None));
+                let stamp = self.feeds().origin_stamp(now, of);
+                failures.iter().for_each(|it| self.durable.emit_schema_failure(it, &stamp, None));
             }
         }
     }

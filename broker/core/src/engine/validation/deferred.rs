@@ -230,7 +230,7 @@ impl Engine {
             let message = proposals.to_retained_message(publish, author);
             proposals.propose_retained(now, publish, message);
         }
-        proposals.feed_broker_message(now, publish, source.1, source.2);
+        self.feeds().feed_broker_message(now, publish, source.1, source.2);
         self.outputs().tap(|tap| tap.trace_originated(now, source, publish));
         self.route(now, publish, publisher, Scope::All);
         self.durable.set_routing_will(was_will);

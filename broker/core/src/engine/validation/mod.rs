@@ -90,11 +90,11 @@ impl Engine {
     ) {
         for failure in &decision.failures {
             let shown = decision.for_events(now, publish);
-            self.deliveries().emit_schema_failure(failure, stamp, Some(&shown));
+            self.durable.emit_schema_failure(failure, stamp, Some(&shown));
             if let Some((feed, stamp)) = failure.review_target(stamp)
                 && self.durable.has_feeds()
             {
-                self.proposals().propose_to_feed(Some(&feed), publish, stamp);
+                self.feeds().propose_to_feed(Some(&feed), publish, stamp);
             }
         }
     }
