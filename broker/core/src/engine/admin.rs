@@ -68,7 +68,7 @@ impl Engine {
         if !listeners.is_empty() && !listeners.iter().any(|it| it.takes_payload(publish.payload)) {
             return Err(AdmissionError::PayloadTooLarge);
         }
-        self.cap_expiry(&mut publish);
+        self.config.cap_expiry(&mut publish);
         let expires_at = match publish.retain {
             true => self.outputs().retained_expiry(now, &publish),
             false => expiry(now, &publish),

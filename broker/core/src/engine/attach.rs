@@ -296,7 +296,7 @@ impl Engine {
         let session = connection.session;
         if !matches!(&connection.stage, Stage::Settling(pending) if !pending.awaits_will && !pending.awaits_hooks)
             || session.is_some_and(|session| self.sessions.awaits_remainder(session))
-            || self.publish_hook_messages(id)
+            || self.validation().publish_hook_messages(id)
         {
             return;
         }

@@ -4,7 +4,7 @@ use broker_policy::{Action, Authorizer};
 
 use super::durable::WillEnd;
 use super::events::disconnect_reason;
-use super::publish::Publisher;
+use super::publish::{Publisher, may_publish};
 use super::reason::Fault;
 use super::{Effect, Engine, Profile};
 use crate::codec::packet::{Disconnect, Packet};
@@ -101,11 +101,12 @@ impl Engine {
         }
         if let Some(slot) = session {
             self.counters.clients_connected -= u64::from(!self.callers.contains_key(&id));
-            self.validate_end(now, id, slot);
-            self.return_held_leases(id, slot);
+            self.validation().validate_end(now, id, slot);
+            self.proposals().return_held_leases(id, slot);
         }
-        let unsent = session.map(|slot| self.take_held_shared(id, slot)).unwrap_or_default();
-        self.drop_hook_state(id);
+        let unsent =
+            session.map(|slot| self.proposals().take_held_shared(id, slot)).unwrap_or_default();
+        self.validation().drop_hook_state(id);
         self.durable.clear_unacked(slot_of(id));
         self.readers.on_connection_closed(id);
         if let Some(slot) = session {
@@ -243,7 +244,7 @@ impl Engine {
         let source = Source(WILL, client_id.as_str(), username);
         // Wills use the Will Delay Interval, not `$delayed`.
         if self.config.is_delayed(publish.topic)
-            || !Self::may_publish(authorizer, publish.topic)
+            || !may_publish(authorizer, publish.topic)
             || !authorizer.allows_flags(Action::Publish, publish.topic, publish.qos, publish.retain)
         {
             self.counters.dropped.count(super::DropReason::PublishDenied);

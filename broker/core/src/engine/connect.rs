@@ -201,7 +201,7 @@ impl Engine {
         if !self.connections.is_hook_enabled(|hooks| hooks.connect) {
             self.claim_client_id(now, connection);
         } else if let Some(hook_result) =
-            self.call_hooks(now, slot_of(connection), Ticket::Connect, subject)
+            self.validation().call_hooks(now, slot_of(connection), Ticket::Connect, subject)
         {
             self.handle_connect_hook_result(now, connection, &hook_result);
         }

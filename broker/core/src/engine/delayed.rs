@@ -13,7 +13,7 @@ use broker_admin_api::TraceVerdict;
 use broker_policy::{Action, Authorizer};
 
 use super::outgoing::seconds_left;
-use super::publish::{Publisher, expiry};
+use super::publish::{Publisher, expiry, may_publish};
 use super::{DropReason, Engine, EngineConfig, ProposalId};
 use crate::admin_scan::DelayedKey;
 use crate::budget::{Budget, Load, Owner};
@@ -136,7 +136,7 @@ impl Engine {
         let delay = self.config.parse_delay(publish.topic).ok_or(ReasonCode::TopicNameInvalid)?;
         let (seconds, topic) = (delay.0, &*delay.1);
         let session = self.sessions.get(slot).ok_or(ReasonCode::UnspecifiedError)?;
-        if !Self::may_delay(&session.authorizer, seconds, &Publish { topic, ..*publish }) {
+        if !may_delay(&session.authorizer, seconds, &Publish { topic, ..*publish }) {
             return Err(ReasonCode::NotAuthorized);
         }
         let message = Message::new(&Publish { topic, ..*publish }, expiry(now, publish))
@@ -162,15 +162,6 @@ impl Engine {
         self.counters.delayed_messages += 1;
         self.counters.delayed_bytes += bytes;
         Ok(None)
-    }
-
-    /// Only an ACL can allow it: the identity provider cannot be queried when it is due.
-    pub(super) fn may_delay(client: &Authorizer, seconds: u32, publish: &Publish<'_>) -> bool {
-        let Publish { topic, qos, retain, .. } = *publish;
-        Self::may_publish(client, topic)
-            && client.allows_flags(Action::Publish, topic, qos, retain)
-            && client.delay_denial(seconds, topic).is_none()
-            && !client.is_deferred(Action::Publish, topic)
     }
 
     /// Cancels a delayed message and returns it.
@@ -201,7 +192,7 @@ impl Engine {
     pub(super) fn publish_delayed(&mut self, now: Millis) {
         for _ in 0..PASS_MESSAGES_MAX {
             let first = self.delayed.messages.keys().next().copied();
-            let due = first.filter(|(at, _)| *at <= now && self.has_deferred_capacity());
+            let due = first.filter(|(at, _)| *at <= now && self.validation.has_deferred_capacity());
             let Some(held) = due.and_then(|key| self.take_delayed(key)) else { return };
             self.publish_one_delayed(now, &held);
             if self.validation.is_budget_exhausted() {
@@ -262,4 +253,13 @@ impl EngineConfig {
     pub(super) fn is_delayed(&self, topic: &str) -> bool {
         self.delayed.messages_max > 0 && topic.starts_with(PREFIX)
     }
+}
+
+/// Only an ACL can allow it: the identity provider cannot be queried when it is due.
+pub(super) fn may_delay(client: &Authorizer, seconds: u32, publish: &Publish<'_>) -> bool {
+    let Publish { topic, qos, retain, .. } = *publish;
+    may_publish(client, topic)
+        && client.allows_flags(Action::Publish, topic, qos, retain)
+        && client.delay_denial(seconds, topic).is_none()
+        && !client.is_deferred(Action::Publish, topic)
 }

@@ -126,7 +126,7 @@ impl Engine {
                 self.handle_interrupt(now, id, interrupt);
             } else {
                 input.drain(..consumed);
-                self.clear_hook_results(id);
+                self.connections.clear_hook_results(id);
             }
         }
         if let Some(connection) = self.connections.get_mut(id).filter(|state| state.is_open()) {

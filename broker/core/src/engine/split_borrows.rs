@@ -12,6 +12,7 @@ use crate::engine::events::ConnectionDetails;
 use crate::engine::forwarding::Forwards;
 use crate::engine::random::Random;
 use crate::engine::streams::Readers;
+use crate::engine::validation::ValidationState;
 use crate::router::Router;
 use crate::session::Sessions;
 
@@ -32,6 +33,7 @@ macro_rules! field_type {
     (proposal_ids) => { ProposalIds };
     (details) => { ConnectionDetails };
     (timeline) => { Timeline };
+    (validation) => { ValidationState };
 }
 
 /// Defines a view, and the method that borrows it from each listed owner: the engine, or a wider
@@ -67,7 +69,7 @@ view!(listeners for Engine, Deliveries<'_>, Proposals<'_>, Emitter<'_> => Listen
 });
 view! {
     /// Writes packets to the output buffers of connections.
-    outputs for Engine, Deliveries<'_>, Proposals<'_> => Outputs {
+    outputs for Engine, Deliveries<'_>, Proposals<'_>, Validation<'_> => Outputs {
         config, sessions; mut connections, counters, frames, durable
     }
 }
@@ -106,7 +108,7 @@ view! {
 }
 view! {
     /// Proposes messages and events to feeds.
-    feeds for Engine, Outputs<'_>, Deliveries<'_>, Proposals<'_>, Emitter<'_> => Feeds {
+    feeds for Engine, Outputs<'_>, Deliveries<'_>, Proposals<'_>, Emitter<'_>, Validation<'_> => Feeds {
         config, sessions; mut connections, counters, durable
     }
 }
@@ -114,5 +116,11 @@ view! {
     /// Reports what clients do: to rules, to the device registry and to the timeline.
     events for Engine => Emitter {
         config, sessions; mut connections, counters, durable, details, timeline
+    }
+}
+view! {
+    /// Runs schemas and extension hooks.
+    validation for Engine => Validation {
+        config, sessions; mut connections, counters, frames, router, durable, validation
     }
 }

@@ -80,7 +80,7 @@ impl Engine {
         if self.connections.is_hook_enabled(|hooks| hooks.subscribe) {
             let filters = subscribe.filters.iter();
             let subjects = filters.map(|one| HookEvent::Subscribe(one.filter, one.options.qos));
-            hook_results = self.run_filter_hooks(now, slot_of(id), subjects)?;
+            hook_results = self.validation().run_filter_hooks(now, slot_of(id), subjects)?;
         }
         let asked = match self.connections.get(id).is_some_and(|it| it.topic_auth.is_some()) {
             true => self.request_filter_decisions(now, id, session, subscribe, &hook_results),
@@ -264,7 +264,7 @@ impl Engine {
         let mut hook_results = Vec::new();
         if self.connections.is_hook_enabled(|hooks| hooks.unsubscribe) {
             let subjects = unsubscribe.filters.iter().map(HookEvent::Unsubscribe);
-            hook_results = self.run_filter_hooks(now, slot_of(id), subjects)?;
+            hook_results = self.validation().run_filter_hooks(now, slot_of(id), subjects)?;
             // An MQTT 3 UNSUBACK always means success.
             if !self.connections.version(slot_of(id)).is_v5()
                 && hook_results.iter().any(|it| matches!(it, HookResult::Failed(_)))

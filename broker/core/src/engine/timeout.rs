@@ -17,7 +17,10 @@ pub(super) const TIMERS_PER_CALL_MAX: usize = 1_024;
 impl Engine {
     /// Handles one batch of the timers due at `now`. Any others are due a millisecond later.
     pub fn handle_timeout(&mut self, now: Millis) {
-        self.reset_validation_budget(now);
+        self.validation.reset_budget(now, &mut self.connections);
+        while let Some(id) = self.validation.next_waiting() {
+            self.resume_input(now, id, PauseReason::ValidationBudget);
+        }
         for _ in 0..TIMERS_PER_CALL_MAX {
             let Some((at, key)) = self.timers.pop_due(now) else { break };
             match key {
@@ -58,13 +61,13 @@ impl Engine {
     pub fn next_timeout(&self) -> Option<Millis> {
         let others = [
             self.retained_lookups.next_resume_at(),
-            self.next_budget_reset(),
+            self.validation.next_budget_reset(&self.connections),
             self.retained_catch_up.next_check_at(),
             self.order.conflicts.next_check,
             self.order.departures.next_timeout(),
             self.next_balance_at(),
             self.full_queues.next_check(),
-            self.delayed.next_due_at().filter(|_| self.has_deferred_capacity()),
+            self.delayed.next_due_at().filter(|_| self.validation.has_deferred_capacity()),
             self.durable.next_retry_at(),
             self.readers.next_timeout(),
             self.durable.next_session_scan_at(),

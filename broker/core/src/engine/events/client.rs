@@ -8,7 +8,6 @@ use super::sys_topics::Announcement;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Connect;
 use crate::connection::{PendingConnect, slot_of};
-use crate::engine::Engine;
 use crate::engine::connect::requested_expiry_seconds;
 use crate::engine::reason::Fault;
 use crate::engine::split_borrows::Emitter;
@@ -28,23 +27,6 @@ pub(in crate::engine) enum Attempt<'a> {
     InStage,
     /// The packet could not be read.
     Unreadable,
-}
-
-impl Engine {
-    /// Reports a close to the hooks and as an event, unless the client was never accepted.
-    pub(in crate::engine) fn report_disconnect(
-        &mut self,
-        now: Millis,
-        id: ConnectionId,
-        reason: impl Fn() -> String,
-    ) {
-        if self.connections.is_hook_enabled(|hooks| hooks.disconnect)
-            && self.connections.get(id).is_some_and(|state| state.is_open())
-        {
-            self.call_disconnect_hooks(now, id, &reason());
-        }
-        self.events().emit_disconnected(now, id, reason);
-    }
 }
 
 impl Emitter<'_> {
@@ -112,7 +94,13 @@ impl Emitter<'_> {
         self.client_announcement(now, id, "connected", fields)
     }
 
-    fn emit_disconnected(&mut self, now: Millis, id: ConnectionId, reason: impl Fn() -> String) {
+    /// Emits the disconnected event before a close, unless the client was never accepted.
+    pub(in crate::engine) fn emit_disconnected(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        reason: impl Fn() -> String,
+    ) {
         let stamp = self.open_stamp(now, Event::Disconnected, id);
         let has_registry = self.durable.device_registry(self.config).is_some();
         let is_announced = self.config.mqtt.emqx_compatibility;

@@ -9,9 +9,9 @@ use broker_policy::Action;
 
 use crate::codec::packet::{Publish, PublishAck};
 use crate::codec::{PublishHeader, ReasonCode};
-use crate::connection::{ConnectionSlot, HeldDelivery, slot_of};
+use crate::connection::{ConnectionSlot, Connections, HeldDelivery, slot_of};
 use crate::engine::outgoing::{HookStage, Outgoing, Sent};
-use crate::engine::split_borrows::Outputs;
+use crate::engine::split_borrows::{Outputs, Proposals, Validation};
 use crate::engine::trace::TracedDrop;
 use crate::engine::validation::PASS_STEPS_MAX;
 use crate::engine::{DropReason, Engine};
@@ -86,37 +86,12 @@ impl Engine {
             hooked.steps += RELEASE_STEPS;
             let now = hooked.now;
             if self.connections.get(id).is_some_and(|connection| connection.is_open())
-                && let Some(hook_result) = self.call_next_delivery_hook(now, slot_of(id))
+                && let Some(hook_result) =
+                    self.validation().call_next_delivery_hook(now, slot_of(id))
             {
                 self.apply_hook_result(now, slot_of(id), hook_result);
             }
         }
-    }
-
-    /// Calls the hooks for the connection's next held message, or sets its retry timer.
-    fn call_next_delivery_hook(&mut self, now: Millis, slot: ConnectionSlot) -> Option<HookResult> {
-        let id = self.connections.at(slot)?.id;
-        let client = self.connections.hooks_mut(slot)?;
-        client.attempt = next_attempt(client.held.iter().map(|it| (order_key(it), it.retry)))?;
-        let Attempt { index, due, .. } = client.attempt;
-        if due > now {
-            self.connections.hook_state.as_mut()?.retries.insert((due, id));
-            return None;
-        }
-        let held = client.held.get(index)?;
-        let is_expired = held.message.expires_at() <= now && !held.header.dup;
-        let (message, PublishHeader { qos, retain, .. }) = (held.message.clone(), held.header);
-        let bytes = held.bytes() as usize;
-        let Some(publish) = message.to_publish_at(now).filter(|_| held.is_hooked && !is_expired)
-        else {
-            return Some(HookResult::Pass);
-        };
-        let subject = HookEvent::Deliver(&Publish { qos, retain, ..publish });
-        let hook_result = self.call_hooks(now, slot, Ticket::Delivery, subject);
-        if hook_result.is_none() {
-            self.connections.hook_state.as_mut()?.set_copied_bytes(slot, bytes);
-        }
-        hook_result
     }
 
     /// Sends, withholds or reschedules the message of the connection's current attempt.
@@ -126,7 +101,7 @@ impl Engine {
         slot: ConnectionSlot,
         hook_result: HookResult,
     ) {
-        let Some(held) = self.take_attempted(now, slot, &hook_result) else { return };
+        let Some(held) = self.connections.take_attempted(now, slot, &hook_result) else { return };
         // An HTTP read must not report that there is no message.
         if let HookResult::Failed(reason) = &hook_result
             && self.outputs().is_http_caller(slot)
@@ -209,18 +184,56 @@ impl Engine {
             _ => self.complete_delivery(now, slot, packet_id, InFlight::on_puback),
         };
     }
+}
 
+impl Connections {
     /// Whether the message of the connection's current attempt is for a group.
     pub(super) fn is_attempt_shared(&self, slot: ConnectionSlot) -> bool {
-        let client = self.connections.hook_state.as_ref().and_then(|it| it.clients.get(&slot));
+        let client = self.hook_state.as_ref().and_then(|it| it.clients.get(&slot));
         client.and_then(|it| it.held.get(it.attempt.index)).is_some_and(|it| it.share.is_some())
     }
 
     /// Whether a stream's message for this connection awaits a hook.
     pub(in crate::engine) fn holds_stream_message(&mut self, slot: ConnectionSlot) -> bool {
-        self.connections.hooks_mut(slot).is_some_and(|it| it.held.iter().any(is_stream_delivery))
+        self.hooks_mut(slot).is_some_and(|it| it.held.iter().any(is_stream_delivery))
     }
 
+    /// Removes the attempted message unless it must stay, and requeues the connection.
+    fn take_attempted(
+        &mut self,
+        now: Millis,
+        slot: ConnectionSlot,
+        hook_result: &HookResult,
+    ) -> Option<HeldDelivery> {
+        let client = self.hooks_mut(slot)?;
+        let (held, attempt) = (&mut client.held, client.attempt);
+        let (stays, has_passed) = match hook_result {
+            HookResult::Pass | HookResult::Message(_) | HookResult::Filter(..) => {
+                (attempt.is_probe, true)
+            }
+            HookResult::Refused(_) => (false, false),
+            HookResult::Failed(_) => {
+                (held.get(attempt.index)?.header.qos != QoS::AtMostOnce, false)
+            }
+        };
+        if stays {
+            attempt.record(now, has_passed, held.iter_mut().map(|it| &mut it.retry));
+        }
+        let taken = if stays { None } else { held.remove(attempt.index) };
+        let has_more = !held.is_empty();
+        let connection = self.at_mut(slot)?;
+        let left =
+            connection.held_bytes.saturating_sub(taken.as_ref().map_or(0, HeldDelivery::bytes));
+        connection.held_bytes = if has_more { left.max(1) } else { 0 };
+        let id = connection.id;
+        let hooked = self.hook_state.as_mut()?;
+        (hooked.held, hooked.now) = (hooked.held - usize::from(taken.is_some()), now);
+        hooked.ready.extend(has_more.then_some(id));
+        taken
+    }
+}
+
+impl Proposals<'_> {
     /// Returns a closing connection's unsent messages to their consumer groups, without using an attempt.
     pub(in crate::engine) fn return_held_leases(&mut self, id: ConnectionId, session: SessionSlot) {
         let held = self.connections.hooks_mut(slot_of(id)).into_iter().flat_map(|it| &it.held);
@@ -259,44 +272,38 @@ impl Engine {
         self.deliveries().count_in_flight(session);
         let (packet_ids, deliveries): (Vec<_>, Vec<_>) = unsent.into_iter().unzip();
         if self.sessions.get(session).is_some_and(|it| it.durable.is_some()) {
-            self.proposals().requeue_unsent(session, &all_ids, &packet_ids);
+            self.requeue_unsent(session, &all_ids, &packet_ids);
             return Vec::new();
         }
         deliveries
     }
+}
 
-    /// Removes the attempted message unless it must stay, and requeues the connection.
-    fn take_attempted(
-        &mut self,
-        now: Millis,
-        slot: ConnectionSlot,
-        hook_result: &HookResult,
-    ) -> Option<HeldDelivery> {
+impl Validation<'_> {
+    /// Calls the hooks for the connection's next held message, or sets its retry timer.
+    fn call_next_delivery_hook(&mut self, now: Millis, slot: ConnectionSlot) -> Option<HookResult> {
+        let id = self.connections.at(slot)?.id;
         let client = self.connections.hooks_mut(slot)?;
-        let (held, attempt) = (&mut client.held, client.attempt);
-        let (stays, has_passed) = match hook_result {
-            HookResult::Pass | HookResult::Message(_) | HookResult::Filter(..) => {
-                (attempt.is_probe, true)
-            }
-            HookResult::Refused(_) => (false, false),
-            HookResult::Failed(_) => {
-                (held.get(attempt.index)?.header.qos != QoS::AtMostOnce, false)
-            }
-        };
-        if stays {
-            attempt.record(now, has_passed, held.iter_mut().map(|it| &mut it.retry));
+        client.attempt = next_attempt(client.held.iter().map(|it| (order_key(it), it.retry)))?;
+        let Attempt { index, due, .. } = client.attempt;
+        if due > now {
+            self.connections.hook_state.as_mut()?.retries.insert((due, id));
+            return None;
         }
-        let taken = if stays { None } else { held.remove(attempt.index) };
-        let has_more = !held.is_empty();
-        let connection = self.connections.at_mut(slot)?;
-        let left =
-            connection.held_bytes.saturating_sub(taken.as_ref().map_or(0, HeldDelivery::bytes));
-        connection.held_bytes = if has_more { left.max(1) } else { 0 };
-        let id = connection.id;
-        let hooked = self.connections.hook_state.as_mut()?;
-        (hooked.held, hooked.now) = (hooked.held - usize::from(taken.is_some()), now);
-        hooked.ready.extend(has_more.then_some(id));
-        taken
+        let held = client.held.get(index)?;
+        let is_expired = held.message.expires_at() <= now && !held.header.dup;
+        let (message, PublishHeader { qos, retain, .. }) = (held.message.clone(), held.header);
+        let bytes = held.bytes() as usize;
+        let Some(publish) = message.to_publish_at(now).filter(|_| held.is_hooked && !is_expired)
+        else {
+            return Some(HookResult::Pass);
+        };
+        let subject = HookEvent::Deliver(&Publish { qos, retain, ..publish });
+        let hook_result = self.call_hooks(now, slot, Ticket::Delivery, subject);
+        if hook_result.is_none() {
+            self.connections.hook_state.as_mut()?.set_copied_bytes(slot, bytes);
+        }
+        hook_result
     }
 }
 

@@ -11,10 +11,11 @@ use broker_redact::Sensitive;
 
 pub(super) use subscribe::{filter_after_hook, subscriptions_after_hooks};
 
+use super::split_borrows::Validation;
 use super::{Effect, Engine};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
-use crate::connection::{ConnectionSlot, PauseReason, Stage, slot_of};
+use crate::connection::{ConnectionSlot, Connections, PauseReason, Stage, slot_of};
 use crate::hooks::{ConnectionInfo, EnabledHooks, HookCall, HookEvent, HookResult, Hooks, Ticket};
 use crate::router::Author;
 use crate::types::{ConnectionId, Millis};
@@ -23,14 +24,13 @@ use crate::validation::Memory;
 impl Engine {
     /// Replaces the extension hooks. Pending results of the previous ones still apply.
     pub fn set_hooks(&mut self, hooks: Option<Box<dyn Hooks>>) {
-        if hooks.is_none() && self.validation.hooks.is_none() {
+        let interest = hooks.as_ref().map_or_else(EnabledHooks::default, |hooks| hooks.interest());
+        if !self.validation.set_hooks(hooks) {
             return;
         }
-        let interest = hooks.as_ref().map_or_else(EnabledHooks::default, |hooks| hooks.interest());
         self.router.set_delivery_hooks(interest.deliver.clone());
         self.router.invalidate_checks();
         self.connections.hook_state.get_or_insert_default().interest = interest;
-        self.validation.hooks = hooks;
     }
 
     /// Supplies a result that [`Hooks::ask`] deferred, and resumes any work still waiting for it.
@@ -53,7 +53,7 @@ impl Engine {
             Ticket::Announce(id) => match hook_result.refusal() {
                 Some((code, text)) => self.close_with_hook_reason(now, id, code, text),
                 None => {
-                    self.set_awaits_hooks(id, false);
+                    self.connections.set_awaits_hooks(id, false);
                     self.finish_connect(now, id);
                 }
             },
@@ -66,32 +66,27 @@ impl Engine {
         }
     }
 
-    /// Publishes the messages of the connect hooks. True if CONNACK must wait for that.
-    pub(super) fn publish_hook_messages(&mut self, id: ConnectionId) -> bool {
-        let is_pending =
-            self.validation.hooks.as_mut().is_some_and(|hooks| hooks.announce(id, true));
-        self.set_awaits_hooks(id, is_pending);
-        is_pending
-    }
-
-    fn set_awaits_hooks(&mut self, id: ConnectionId, is_waiting: bool) {
-        if let Some(Stage::Settling(pending)) = self.connections.get_mut(id).map(|it| &mut it.stage)
-        {
-            pending.awaits_hooks = is_waiting;
-        }
-    }
-
-    /// The client's next connection, and a graceful shutdown, wait for these hooks.
-    pub(super) fn call_disconnect_hooks(&mut self, now: Millis, id: ConnectionId, reason: &str) {
-        if self
-            .call_hooks(now, slot_of(id), Ticket::Disconnect, HookEvent::Disconnect(reason))
-            .is_none()
+    /// Reports a close to the hooks and as an event, unless the client was never accepted. The
+    /// client's next connection, and a graceful shutdown, wait for the hooks.
+    pub(super) fn report_disconnect(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        reason: impl Fn() -> String,
+    ) {
+        if self.connections.is_hook_enabled(|hooks| hooks.disconnect)
+            && self.connections.get(id).is_some_and(|state| state.is_open())
+            && self
+                .validation()
+                .call_hooks(now, slot_of(id), Ticket::Disconnect, HookEvent::Disconnect(&reason()))
+                .is_none()
             && let Some((client_id, _)) =
                 self.connections.get(id).and_then(|it| it.client(&self.sessions))
         {
             self.order.departures.delay_reconnect(client_id);
             self.order.departures.hooks.insert(id, client_id.clone());
         }
+        self.events().emit_disconnected(now, id, reason);
     }
 
     /// The connection details for login hooks, and the extensions' per-connection state.
@@ -132,6 +127,16 @@ impl Engine {
         self.effects.push(Effect::Refused { connection: id, client_id, username, reason });
         self.reject_connect(now, id, code);
     }
+}
+
+impl Validation<'_> {
+    /// Publishes the messages of the connect hooks. True if CONNACK must wait for that.
+    pub(super) fn publish_hook_messages(&mut self, id: ConnectionId) -> bool {
+        let is_pending =
+            self.validation.hooks_and_state(None).0.is_some_and(|it| it.announce(id, true));
+        self.connections.set_awaits_hooks(id, is_pending);
+        is_pending
+    }
 
     /// Calls the hooks for a connection's packet or message. `None`: the result is deferred.
     #[inline]
@@ -143,7 +148,7 @@ impl Engine {
         subject: HookEvent<'_>,
     ) -> Option<HookResult> {
         let Some(connection) = self.connections.at(slot) else { return Some(HookResult::Pass) };
-        let Some((client_id, identity)) = connection.client(&self.sessions) else {
+        let Some((client_id, identity)) = connection.client(self.sessions) else {
             return Some(HookResult::Pass);
         };
         // Inbound and outbound messages wait for budget instead.
@@ -156,7 +161,8 @@ impl Engine {
             ticket: ticket(connection.id),
             now,
             is_over_budget: !takes_turns && self.validation.is_budget_exhausted(),
-            is_shared: matches!(subject, HookEvent::Deliver(_)) && self.is_attempt_shared(slot),
+            is_shared: matches!(subject, HookEvent::Deliver(_))
+                && self.connections.is_attempt_shared(slot),
         };
         let remembered = Some(slot).filter(|_| self.connections.is_hook_enabled(|it| it.memory));
         let (Some(hooks), memory) = self.validation.hooks_and_state(remembered) else {
@@ -165,7 +171,7 @@ impl Engine {
         let (hook_result, steps) = hooks.ask(&question, memory);
         match (subject, &mut self.connections.hook_state) {
             (HookEvent::Deliver(_), Some(hooked)) => hooked.steps += steps,
-            _ => self.validation.steps += steps,
+            _ => self.validation.charge(steps),
         }
         hook_result
     }
@@ -190,17 +196,12 @@ impl Engine {
             is_over_budget,
             is_shared: false,
         };
-        let Some(hooks) = &mut self.validation.hooks else { return Some(HookResult::Pass) };
+        let (Some(hooks), _) = self.validation.hooks_and_state(None) else {
+            return Some(HookResult::Pass);
+        };
         let (hook_result, steps) = hooks.ask(&question, None);
-        self.validation.steps += steps;
+        self.validation.charge(steps);
         hook_result
-    }
-
-    /// Clears the hook results of a packet that has been handled, whether used or not.
-    pub(super) fn clear_hook_results(&mut self, id: ConnectionId) {
-        if let Some(client) = self.connections.hooks_mut(slot_of(id)) {
-            (client.hook_results, client.decision) = (Vec::new(), None);
-        }
     }
 
     /// Drops a closing connection's hook state. Held messages remain in its session.
@@ -209,13 +210,12 @@ impl Engine {
         if let Some(hooked) = &mut self.connections.hook_state {
             hooked.set_copied_bytes(slot_of(id), 0);
             hooked.held -= hooked.clients.remove(&slot_of(id)).map_or(0, |it| it.held.len());
-            self.validation.clear_connection(slot_of(id));
-            self.validation.hooks.iter_mut().for_each(|hooks| _ = hooks.announce(id, false));
+            self.validation.clear_connection(id);
         }
     }
 }
 
-impl crate::connection::Connections {
+impl Connections {
     #[inline]
     fn connection_info(&self, slot: ConnectionSlot) -> Option<ConnectionInfo<'_>> {
         self.at(slot).map(|connection| ConnectionInfo {
@@ -224,5 +224,18 @@ impl crate::connection::Connections {
             version: connection.version,
             certificate_name: connection.certificate_name.as_deref(),
         })
+    }
+
+    fn set_awaits_hooks(&mut self, id: ConnectionId, is_waiting: bool) {
+        if let Some(Stage::Settling(pending)) = self.get_mut(id).map(|it| &mut it.stage) {
+            pending.awaits_hooks = is_waiting;
+        }
+    }
+
+    /// Clears the hook results of a packet that has been handled, whether used or not.
+    pub(super) fn clear_hook_results(&mut self, id: ConnectionId) {
+        if let Some(client) = self.hooks_mut(slot_of(id)) {
+            (client.hook_results, client.decision) = (Vec::new(), None);
+        }
     }
 }

@@ -5,12 +5,12 @@ use broker_policy::authorizer::strip_share_prefix;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Subscribe, SubscribeFilter};
 use crate::connection::{ConnectionSlot, Connections, PauseReason};
-use crate::engine::Engine;
 use crate::engine::receive::{Handled, Interrupt};
+use crate::engine::split_borrows::Validation;
 use crate::hooks::{HookEvent, HookResult, Ticket};
 use crate::types::{Millis, PacketId, QoS};
 
-impl Engine {
+impl Validation<'_> {
     /// Collects the hook results for a packet's filters, up to the subscription limit. A blocked
     /// packet is retried with one more hook result.
     #[cold]

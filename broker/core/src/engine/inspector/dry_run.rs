@@ -8,10 +8,11 @@ use super::Inspector;
 use crate::budget::Owner;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::codec::{EncodeError, PublishFrame, ReasonCode};
+use crate::engine::delayed::may_delay;
 use crate::engine::listener_restrictions::ListenerRules as _;
-use crate::engine::publish::CONTROL_PREFIX;
+use crate::engine::publish::{CONTROL_PREFIX, may_publish};
+use crate::engine::reason;
 use crate::engine::streams::inner_filter;
-use crate::engine::{Engine, reason};
 use crate::router::{Author, Message};
 use crate::topic::{TopicError, TopicName};
 use crate::types::{Millis, ProtocolVersion, QoS};
@@ -112,8 +113,7 @@ impl Inspector<'_> {
                     &Publish { topic: &topic, ..*publish },
                 );
             }
-            let may =
-                Engine::may_publish(&client, &topic) || client.is_deferred(Action::Publish, &topic);
+            let may = may_publish(&client, &topic) || client.is_deferred(Action::Publish, &topic);
             match may && client.allows_flags(Action::Publish, &topic, publish.qos, publish.retain) {
                 true => Ok(()),
                 false => Err(denial_error(&client, &Publish { topic: &topic, ..*publish })),
@@ -254,7 +254,7 @@ impl Inspector<'_> {
         seconds: u32,
         publish: &Publish<'_>,
     ) -> Result<(), AdmissionError> {
-        if !Engine::may_delay(client, seconds, publish) {
+        if !may_delay(client, seconds, publish) {
             let by_prefix = client.delay_denial(seconds, publish.topic);
             return Err(
                 by_prefix.map_or_else(|| denial_error(client, publish), AdmissionError::Denied)

@@ -104,7 +104,7 @@ impl<'e> Inspector<'e> {
     /// Whether messages on this topic are validated.
     #[must_use]
     pub fn is_validated(&self, topic: &str) -> bool {
-        self.0.validation.validator.as_ref().is_some_and(|gate| gate.checks(topic).is_some())
+        self.0.validation.has_schema(topic)
     }
 
     /// Visits a batch of delayed messages starting at `first`, and returns the next key.

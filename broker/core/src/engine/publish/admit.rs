@@ -15,7 +15,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::{ConnectionSlot, PauseReason, TopicAliases};
 use crate::engine::receive::{Handled, Interrupt};
-use crate::engine::split_borrows::Deliveries;
+use crate::engine::split_borrows::{Deliveries, Outputs};
 use crate::router::{Route, RouteChecks};
 use crate::session::{SessionSlot, Sessions};
 use crate::state::PRESENCE_PREFIX;
@@ -87,22 +87,22 @@ impl Engine {
             }));
         }
         if self.config.is_delayed(publish.topic) {
-            return self.admit_delayed(now, slot, session, publish);
+            return self.validation().admit_delayed(now, slot, session, publish);
         }
         let route = self.router.take_route(publish.topic, &self.sessions);
-        let may = self.may_publish_to_route(now, slot, session, &route, publish);
+        let may = self.deliveries().may_publish_to_route(now, slot, session, &route, publish);
         if may == Some(true) {
             return match route.checks {
                 RouteChecks::None => Ok(AdmitResult::Accept(route)),
-                _ => self.admit_with_validation(now, slot, session, publish, route),
+                _ => self.validation().admit_with_validation(now, slot, session, publish, route),
             };
         }
         self.router.put_route(route);
         if may.is_none() {
-            self.uncount_publish(slot, publish);
+            self.outputs().uncount_publish(slot, publish);
             return Err(Interrupt::Blocked(PauseReason::Authorisation));
         }
-        if self.dispatch_command(slot, session, publish) {
+        if self.deliveries().dispatch_command(slot, session, publish) {
             return Ok(AdmitResult::Answer(ReasonCode::Success));
         }
         self.counters.dropped.count(DropReason::PublishDenied);
@@ -112,7 +112,9 @@ impl Engine {
         self.deliveries().log_denial(session, Action::Publish, publish.topic);
         Ok(AdmitResult::Answer(ReasonCode::NotAuthorized))
     }
+}
 
+impl Outputs<'_> {
     /// Removes a blocked PUBLISH from the counters, because its retry counts it again.
     #[cold]
     pub(in crate::engine) fn uncount_publish(
@@ -125,49 +127,6 @@ impl Engine {
         if let Some(connection) = self.connections.at_mut(slot) {
             connection.counts.received -= 1;
         }
-    }
-
-    /// Whether the client may publish to the route's topic. ACL results for the last two topics are
-    /// cached while their routes live. `None`: an identity provider query is pending.
-    #[inline(always)]
-    fn may_publish_to_route(
-        &mut self,
-        now: Millis,
-        slot: ConnectionSlot,
-        session: SessionSlot,
-        route: &Route,
-        publish: &Publish<'_>,
-    ) -> Option<bool> {
-        let (Some(connection), Some(session)) =
-            (self.connections.at_mut(slot), self.sessions.get(session))
-        else {
-            return Some(false);
-        };
-        if connection.publish_permissions.contains(&route.stamp) {
-            return Some(true);
-        }
-        let (client, topic) = (&session.authorizer, &*route.topic);
-        if !client.allows_flags(Action::Publish, topic, publish.qos, publish.retain)
-            || topic.starts_with(PRESENCE_PREFIX)
-        {
-            return Some(false);
-        }
-        if connection.topic_auth.is_some() && client.is_deferred(Action::Publish, topic) {
-            return connection.provider_allows_publish(now, client, publish, &mut self.effects);
-        }
-        if !Self::may_publish(client, topic) {
-            return Some(false);
-        }
-        if !client.depends_on_flags() {
-            connection.publish_permissions = [route.stamp, connection.publish_permissions[0]];
-        }
-        Some(true)
-    }
-
-    pub(in crate::engine) fn may_publish(authorizer: &Authorizer, topic: &str) -> bool {
-        !topic.starts_with(CONTROL_PREFIX)
-            && !topic.starts_with(PRESENCE_PREFIX)
-            && authorizer.allows(Action::Publish, topic)
     }
 }
 
@@ -255,6 +214,43 @@ impl Deliveries<'_> {
         }
         Ok(())
     }
+
+    /// Whether the client may publish to the route's topic. ACL results for the last two topics are
+    /// cached while their routes live. `None`: an identity provider query is pending.
+    #[inline(always)]
+    fn may_publish_to_route(
+        &mut self,
+        now: Millis,
+        slot: ConnectionSlot,
+        session: SessionSlot,
+        route: &Route,
+        publish: &Publish<'_>,
+    ) -> Option<bool> {
+        let (Some(connection), Some(session)) =
+            (self.connections.at_mut(slot), self.sessions.get(session))
+        else {
+            return Some(false);
+        };
+        if connection.publish_permissions.contains(&route.stamp) {
+            return Some(true);
+        }
+        let (client, topic) = (&session.authorizer, &*route.topic);
+        if !client.allows_flags(Action::Publish, topic, publish.qos, publish.retain)
+            || topic.starts_with(PRESENCE_PREFIX)
+        {
+            return Some(false);
+        }
+        if connection.topic_auth.is_some() && client.is_deferred(Action::Publish, topic) {
+            return connection.provider_allows_publish(now, client, publish, self.effects);
+        }
+        if !may_publish(client, topic) {
+            return Some(false);
+        }
+        if !client.depends_on_flags() {
+            connection.publish_permissions = [route.stamp, connection.publish_permissions[0]];
+        }
+        Some(true)
+    }
 }
 
 impl Sessions {
@@ -269,4 +265,10 @@ pub(in crate::engine) fn expiry(now: Millis, publish: &Publish<'_>) -> Millis {
         Some(seconds) => now.plus_seconds(seconds),
         None => Millis::NEVER,
     }
+}
+
+pub(in crate::engine) fn may_publish(authorizer: &Authorizer, topic: &str) -> bool {
+    !topic.starts_with(CONTROL_PREFIX)
+        && !topic.starts_with(PRESENCE_PREFIX)
+        && authorizer.allows(Action::Publish, topic)
 }

@@ -10,47 +10,11 @@ use super::{CONTROL_PREFIX, Publisher, Scope};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::connection::ConnectionSlot;
+use crate::engine::split_borrows::Deliveries;
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis, QoS};
 
 impl Engine {
-    /// Passes an authorised command to the driver. Only unroutable messages reach this point, so it
-    /// adds no cost to ordinary publishes.
-    #[cold]
-    pub(super) fn dispatch_command(
-        &mut self,
-        slot: ConnectionSlot,
-        sender: SessionSlot,
-        publish: &Publish<'_>,
-    ) -> bool {
-        let (Some(connection), Some(session)) =
-            (self.connections.at(slot), self.sessions.get(sender))
-        else {
-            return false;
-        };
-        let is_command = self.config.handles_commands
-            && publish.topic.starts_with(CONTROL_PREFIX)
-            && session.authorizer.allows(Action::Publish, publish.topic)
-            && session.authorizer.allows_flags(
-                Action::Publish,
-                publish.topic,
-                publish.qos,
-                publish.retain,
-            );
-        if is_command {
-            self.effects.push(Effect::Control(Box::new(ControlMessage {
-                connection: connection.id,
-                client_id: session.client_id.clone(),
-                username: session.identity.username.clone(),
-                topic: publish.topic.into(),
-                payload: publish.payload.into(),
-            })));
-            self.outputs()
-                .tap(|tap| tap.trace_unrouted(sender, publish, TraceVerdict::Allowed, "a command"));
-        }
-        is_command
-    }
-
     /// Publishes a command response at QoS 0 to all authorised subscribers, or just to `only`.
     pub fn publish_command_response(
         &mut self,
@@ -97,5 +61,44 @@ impl Engine {
         if let Some((earlier, true)) = std::mem::replace(&mut self.command_connection, spared) {
             self.disconnect_by_command(now, earlier);
         }
+    }
+}
+
+impl Deliveries<'_> {
+    /// Passes an authorised command to the driver. Only unroutable messages reach this point, so it
+    /// adds no cost to ordinary publishes.
+    #[cold]
+    pub(super) fn dispatch_command(
+        &mut self,
+        slot: ConnectionSlot,
+        sender: SessionSlot,
+        publish: &Publish<'_>,
+    ) -> bool {
+        let (Some(connection), Some(session)) =
+            (self.connections.at(slot), self.sessions.get(sender))
+        else {
+            return false;
+        };
+        let is_command = self.config.handles_commands
+            && publish.topic.starts_with(CONTROL_PREFIX)
+            && session.authorizer.allows(Action::Publish, publish.topic)
+            && session.authorizer.allows_flags(
+                Action::Publish,
+                publish.topic,
+                publish.qos,
+                publish.retain,
+            );
+        if is_command {
+            self.effects.push(Effect::Control(Box::new(ControlMessage {
+                connection: connection.id,
+                client_id: session.client_id.clone(),
+                username: session.identity.username.clone(),
+                topic: publish.topic.into(),
+                payload: publish.payload.into(),
+            })));
+            self.outputs()
+                .tap(|tap| tap.trace_unrouted(sender, publish, TraceVerdict::Allowed, "a command"));
+        }
+        is_command
     }
 }

@@ -93,11 +93,15 @@ impl Engine {
         match self.admit_publish(now, slot_of(id), session, publish)? {
             AdmitResult::Accept(route) => self.propose_keyed(now, keyed, publish, route, &[]),
             AdmitResult::Decided(decision) => {
-                if let Some(made) = self.validated_message(now, id, session, publish, &decision) {
+                if let Some(made) =
+                    self.validation().validated_message(now, id, session, publish, &decision)
+                {
                     let keyed =
                         KeyedPublisher { is_own_topic: made.topic == publish.topic, ..keyed };
                     let route = self.router.take_route(made.topic, &self.sessions);
                     self.propose_keyed(now, keyed, &made, route, &decision.extras);
+                } else {
+                    self.reject_by_decision(now, id, session, publish, &decision);
                 }
             }
             AdmitResult::Answer(code) => {

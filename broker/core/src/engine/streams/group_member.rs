@@ -189,7 +189,7 @@ impl Engine {
             if !turn.batch.is_empty() {
                 self.propose_batch(turn, reader, None);
             }
-            let is_held = self.holds_stream_message(turn.connection);
+            let is_held = self.connections.holds_stream_message(turn.connection);
             if std::mem::replace(&mut member.was_held, is_held) || is_held {
                 member.progress_at = now;
             }

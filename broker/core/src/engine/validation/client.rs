@@ -9,9 +9,11 @@ use crate::codec::packet::{Disconnect, Packet, Publish};
 use crate::connection::{ConnectionSlot, PauseReason, slot_of};
 use crate::engine::Engine;
 use crate::engine::close::WillAction;
+use crate::engine::delayed::may_delay;
 use crate::engine::events::disconnect_reason;
 use crate::engine::publish::{AdmitResult as Admitted, Outcome};
 use crate::engine::receive::{Handled, Interrupt};
+use crate::engine::split_borrows::Validation;
 use crate::hooks::{HookEvent, HookResult, Ticket};
 use crate::router::{Author, Route, RouteChecks};
 use crate::session::SessionSlot;
@@ -19,6 +21,98 @@ use crate::types::{ConnectionId, Millis};
 use crate::validation::{Checks, Decision, MessageAction, Purpose, ValidationInput};
 
 impl Engine {
+    /// Applies a validation decision. `None`: the message is rejected and the publisher notified.
+    #[inline(never)]
+    pub(in crate::engine) fn apply_decision(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        session: SessionSlot,
+        publish: &Publish<'_>,
+        decision: Box<Decision>,
+    ) -> Option<Outcome> {
+        let Some(made) = self.validation().validated_message(now, id, session, publish, &decision)
+        else {
+            self.reject_by_decision(now, id, session, publish, &decision);
+            return None;
+        };
+        let route = self.router.take_route(made.topic, &self.sessions);
+        let outcome = self.route_publish(now, session, &made, route, made.topic == publish.topic);
+        self.publish_copies(now, session, &decision);
+        if outcome.reason_code != ReasonCode::Success {
+            // Rules must not see what a hook has removed.
+            self.feeds().emit_dropped(now, session, &made, outcome.reason_code);
+        }
+        Some(outcome)
+    }
+
+    fn publish_copies(&mut self, now: Millis, session: SessionSlot, decision: &Decision) {
+        if let Some(client) = self.sessions.get(session).filter(|_| !decision.extras.is_empty()) {
+            let (client_id, username) =
+                (client.client_id.clone(), client.identity.username.clone());
+            let author = Author { client_id: client_id.as_str(), username: username.as_deref() };
+            self.publish_additional(now, &decision.extras, author);
+        }
+    }
+
+    /// Rejects a message, and notifies or disconnects its publisher.
+    pub(in crate::engine) fn reject_by_decision(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        session: SessionSlot,
+        publish: &Publish<'_>,
+        decision: &Decision,
+    ) {
+        if decision.action == MessageAction::Retry {
+            self.publish_copies(now, session, decision);
+        }
+        let (mut code, reason) = (decision.code(), decision.reason());
+        // Over HTTP, this code would ask the caller to repeat a final rejection.
+        if code == ReasonCode::ImplementationSpecificError
+            && decision.is_refusal()
+            && self.callers.contains_key(&id)
+        {
+            code = ReasonCode::NotAuthorized;
+        }
+        let verdict = self.counters.count_refusal(decision);
+        self.outputs().tap(|tap| tap.trace_unrouted(session, publish, verdict, reason.redacted()));
+        let (kind, rule) = (broker_admin_api::RefusalKind::Validation, |_: &_| reason.to_string());
+        self.devices().report_refusal(session, kind, Some(publish.topic), rule);
+        if let Some(connection) = self.connections.get_mut(id) {
+            connection.counts.rejected = connection.counts.rejected.saturating_add(1);
+        }
+        if code.is_error() {
+            self.feeds().emit_dropped(now, session, &decision.for_events(now, publish), code);
+        }
+        self.connections.record_refusal(slot_of(id), code);
+        // In MQTT 3, only a disconnect makes the client resend.
+        let is_for_later = decision.action == MessageAction::Retry
+            && publish.packet_id.is_some()
+            && !self.connections.version(slot_of(id)).is_v5();
+        // Over HTTP, a disconnect would fail the other lines of a batch.
+        let disconnects =
+            decision.action == MessageAction::Disconnect && !self.callers.contains_key(&id);
+        if !disconnects && !is_for_later {
+            return self.reject_invalid(id, session, publish, (code, reason.reveal().into()));
+        }
+        if self.connections.version(slot_of(id)).is_v5() {
+            let packet = Packet::Disconnect(Disconnect::new(code));
+            self.outputs().send_reason(slot_of(id), packet, reason.reveal());
+        }
+        self.events().record_timeline_event(
+            now,
+            id,
+            ClientEventKind::Disconnected,
+            reason.to_string(),
+        );
+        self.outputs().tap(move |tap| tap.trace_broker_close(id, Some(code.into())));
+        self.report_disconnect(now, id, || disconnect_reason(Some(code.into())));
+        self.close_silently(now, id, WillAction::Published);
+    }
+}
+
+impl Validation<'_> {
     /// Admits a message whose route may require validation.
     #[inline(never)]
     pub(in crate::engine) fn admit_with_validation(
@@ -39,7 +133,9 @@ impl Engine {
             self.run_schemas_and_hooks(now, (slot, session), publish, checks.as_ref(), *is_hooked);
         let Some(decided) = decided.transpose() else { return Ok(Admitted::Accept(route)) };
         self.router.put_route(route);
-        decided.map(Admitted::Decided).inspect_err(|_| self.uncount_publish(slot, publish))
+        decided
+            .map(Admitted::Decided)
+            .inspect_err(|_| self.outputs().uncount_publish(slot, publish))
     }
 
     /// Runs the schemas and then the extension hooks, once each even if the packet is retried.
@@ -94,11 +190,11 @@ impl Engine {
     ) -> Handled<Admitted> {
         if let (Some(gate), Some(client)) = (&self.validation.validator, self.sessions.get(session))
             && let Some((seconds, topic)) = self.config.parse_delay(publish.topic)
-            && Self::may_delay(&client.authorizer, seconds, &Publish { topic: &topic, ..*publish })
+            && may_delay(&client.authorizer, seconds, &Publish { topic: &topic, ..*publish })
             && let Some(checks) = gate.checks(&topic)
         {
             self.check_validation_budget(now, slot)
-                .inspect_err(|_| self.uncount_publish(slot, publish))?;
+                .inspect_err(|_| self.outputs().uncount_publish(slot, publish))?;
             let real = Publish { topic: &topic, ..*publish };
             let decision = self.evaluate_schemas(now, session, &real, &checks, Purpose::Delay);
             if let Some(decision) = decision.filter(|decision| decision.is_refusal()) {
@@ -174,37 +270,7 @@ impl Engine {
         }
     }
 
-    /// Applies a validation decision. `None`: the message is rejected and the publisher notified.
-    #[inline(never)]
-    pub(in crate::engine) fn apply_decision(
-        &mut self,
-        now: Millis,
-        id: ConnectionId,
-        session: SessionSlot,
-        publish: &Publish<'_>,
-        decision: Box<Decision>,
-    ) -> Option<Outcome> {
-        let made = self.validated_message(now, id, session, publish, &decision)?;
-        let route = self.router.take_route(made.topic, &self.sessions);
-        let outcome = self.route_publish(now, session, &made, route, made.topic == publish.topic);
-        self.publish_copies(now, session, &decision);
-        if outcome.reason_code != ReasonCode::Success {
-            // Rules must not see what a hook has removed.
-            self.feeds().emit_dropped(now, session, &made, outcome.reason_code);
-        }
-        Some(outcome)
-    }
-
-    fn publish_copies(&mut self, now: Millis, session: SessionSlot, decision: &Decision) {
-        if let Some(client) = self.sessions.get(session).filter(|_| !decision.extras.is_empty()) {
-            let (client_id, username) =
-                (client.client_id.clone(), client.identity.username.clone());
-            let author = Author { client_id: client_id.as_str(), username: username.as_deref() };
-            self.publish_additional(now, &decision.extras, author);
-        }
-    }
-
-    /// The message to route after validation. `None`: it is rejected and the publisher notified.
+    /// The message to route after validation. `None`: see [`Engine::reject_by_decision`].
     pub(in crate::engine) fn validated_message<'a>(
         &mut self,
         now: Millis,
@@ -215,7 +281,7 @@ impl Engine {
     ) -> Option<Publish<'a>> {
         let made = match &decision.action {
             MessageAction::Pass => Some(*publish),
-            MessageAction::Changed(made) => self.as_packet(now, made),
+            MessageAction::Changed(made) => self.config.as_packet(now, made),
             MessageAction::Refuse | MessageAction::Disconnect | MessageAction::Retry => None,
         };
         // The transformation of the next message may read a retained copy.
@@ -225,13 +291,7 @@ impl Engine {
         {
             flow.needs_barrier = true;
         }
-        let Some(made) = made else {
-            if decision.action == MessageAction::Retry {
-                self.publish_copies(now, session, decision);
-            }
-            self.reject_by_decision(now, id, session, publish, decision);
-            return None;
-        };
+        let made = made?;
         if decision.action != MessageAction::Pass {
             let why = || decision.describe(publish.topic);
             self.outputs().tap(|tap| {
@@ -240,58 +300,6 @@ impl Engine {
         }
         // The transformed message keeps the original's QoS and packet ID.
         Some(Publish { qos: publish.qos, packet_id: publish.packet_id, ..made })
-    }
-
-    fn reject_by_decision(
-        &mut self,
-        now: Millis,
-        id: ConnectionId,
-        session: SessionSlot,
-        publish: &Publish<'_>,
-        decision: &Decision,
-    ) {
-        let (mut code, reason) = (decision.code(), decision.reason());
-        // Over HTTP, this code would ask the caller to repeat a final rejection.
-        if code == ReasonCode::ImplementationSpecificError
-            && decision.is_refusal()
-            && self.callers.contains_key(&id)
-        {
-            code = ReasonCode::NotAuthorized;
-        }
-        let verdict = self.count_refusal(decision);
-        self.outputs().tap(|tap| tap.trace_unrouted(session, publish, verdict, reason.redacted()));
-        let (kind, rule) = (broker_admin_api::RefusalKind::Validation, |_: &_| reason.to_string());
-        self.devices().report_refusal(session, kind, Some(publish.topic), rule);
-        if let Some(connection) = self.connections.get_mut(id) {
-            connection.counts.rejected = connection.counts.rejected.saturating_add(1);
-        }
-        if code.is_error() {
-            self.feeds().emit_dropped(now, session, &decision.for_events(now, publish), code);
-        }
-        self.connections.record_refusal(slot_of(id), code);
-        // In MQTT 3, only a disconnect makes the client resend.
-        let is_for_later = decision.action == MessageAction::Retry
-            && publish.packet_id.is_some()
-            && !self.connections.version(slot_of(id)).is_v5();
-        // Over HTTP, a disconnect would fail the other lines of a batch.
-        let disconnects =
-            decision.action == MessageAction::Disconnect && !self.callers.contains_key(&id);
-        if !disconnects && !is_for_later {
-            return self.reject_invalid(id, session, publish, (code, reason.reveal().into()));
-        }
-        if self.connections.version(slot_of(id)).is_v5() {
-            let packet = Packet::Disconnect(Disconnect::new(code));
-            self.outputs().send_reason(slot_of(id), packet, reason.reveal());
-        }
-        self.events().record_timeline_event(
-            now,
-            id,
-            ClientEventKind::Disconnected,
-            reason.to_string(),
-        );
-        self.outputs().tap(move |tap| tap.trace_broker_close(id, Some(code.into())));
-        self.report_disconnect(now, id, || disconnect_reason(Some(code.into())));
-        self.close_silently(now, id, WillAction::Published);
     }
 
     /// Runs the connection-level checks on disconnect, and drops the validation state.

@@ -4,10 +4,12 @@ use std::collections::VecDeque;
 
 use broker_admin_api::TraceVerdict;
 
+use super::ValidationState;
 use crate::cluster_state::Feature;
 use crate::codec::packet::Publish;
 use crate::engine::Engine;
 use crate::engine::close::WILL;
+use crate::engine::durable::DurablePart;
 use crate::engine::publish::{Publisher, Scope, expiry};
 use crate::engine::trace::Source;
 use crate::feed::Stamp;
@@ -48,12 +50,10 @@ impl Engine {
         let Source(kind, client_id, username) = source;
         let author = Author { client_id, username };
         // Only the replicated state orders a slow will before its client's next messages.
-        let is_hooked =
-            self.validation.hooks.as_ref().is_some_and(|hooks| hooks.sees(publish.topic));
-        if is_hooked
+        if self.validation.has_publish_hook(publish.topic)
             && kind == WILL
-            && !self.is_cut_off()
-            && self.store_deferred(now, publish, author)
+            && !self.durable.is_cut_off()
+            && self.durable.store_deferred(now, publish, author)
         {
             return;
         }
@@ -62,9 +62,8 @@ impl Engine {
         let DeferredQueue { first, waiting } = &self.validation.deferred;
         let (ticket, is_first) = (Ticket::Due(first + waiting.len() as u64), waiting.is_empty());
         let ask = |made: &Publish<'_>| {
-            let is_seen =
-                self.validation.hooks.as_ref().is_some_and(|hooks| hooks.sees(made.topic));
-            is_seen.then(|| self.call_connectionless_hooks(now, ticket, author, made))
+            let is_seen = self.validation.has_publish_hook(made.topic);
+            is_seen.then(|| self.validation().call_connectionless_hooks(now, ticket, author, made))
         };
         match Decision::with_validated(decision.as_deref(), now, publish, ask).flatten() {
             None => {
@@ -94,11 +93,6 @@ impl Engine {
     #[must_use]
     pub fn has_deferred_hook_call(&self) -> bool {
         !self.validation.deferred.waiting.is_empty() || !self.order.departures.hooks.is_empty()
-    }
-
-    /// Whether the validation queue can accept another delayed message.
-    pub(in crate::engine) fn has_deferred_capacity(&self) -> bool {
-        self.validation.deferred.waiting.len() < WAITING_MAX
     }
 
     pub(in crate::engine) fn on_deferred_hook_result(
@@ -152,7 +146,7 @@ impl Engine {
             return self.publish_validated(now, publish, publisher, source, Some(author));
         };
         let Decision { action, extras, .. } = &*decision;
-        self.report_failures(
+        self.validation().report_failures(
             now,
             &decision,
             &Stamp::of(now, author.client_id, author.username),
@@ -160,13 +154,13 @@ impl Engine {
         );
         // A commit after the partition could follow the client's newer messages.
         let is_best_effort =
-            source.0 == WILL && publish.qos == QoS::AtMostOnce && self.is_cut_off();
+            source.0 == WILL && publish.qos == QoS::AtMostOnce && self.durable.is_cut_off();
         match action {
             MessageAction::Pass => {
                 self.publish_validated(now, publish, publisher, source, Some(author))
             }
             MessageAction::Changed(made) => {
-                let Some(made) = self.as_packet(now, made) else { return };
+                let Some(made) = self.config.as_packet(now, made) else { return };
                 let why = || decision.describe(publish.topic).to_string();
                 self.outputs()
                     .tap(|tap| tap.trace_validated(source, publish, TraceVerdict::None, why));
@@ -174,42 +168,21 @@ impl Engine {
                 self.publish_validated(now, &made, publisher, source, author);
             }
             MessageAction::Retry
-                if !is_best_effort && self.store_deferred(now, publish, author) => {}
+                if !is_best_effort && self.durable.store_deferred(now, publish, author) => {}
             MessageAction::Refuse | MessageAction::Disconnect | MessageAction::Retry => {
                 let (action, why) =
-                    (self.count_refusal(&decision), || decision.reason().to_string());
+                    (self.counters.count_refusal(&decision), || decision.reason().to_string());
                 self.outputs().tap(|tap| tap.trace_validated(source, publish, action, why));
             }
         }
         self.publish_additional(now, extras, author);
     }
 
-    /// Whether this broker serves without a quorum.
-    fn is_cut_off(&self) -> bool {
-        self.durable.store().is_some_and(|it| it.wills().storage() == WillStorage::CutOff)
-    }
-
-    /// Passes a message to the replicated state, which keeps it until it has a verdict. Returns false
-    /// below the required feature level.
-    fn store_deferred(&mut self, now: Millis, publish: &Publish<'_>, author: Author<'_>) -> bool {
-        let is_supported =
-            self.durable.store().is_some_and(|it| it.has_feature(Feature::HookRetries));
-        let Some(Ok(message)) = is_supported.then(|| Message::new(publish, expiry(now, publish)))
-        else {
-            return false;
-        };
-        let Author { client_id, username } = author;
-        let operation =
-            Operation::PublishDue { client_id, username, message: MessageForm::of(&message) };
-        let mut encoded = Vec::new();
-        operation.encode(&mut encoded).then(|| self.durable.propose_accepted(encoded)).is_some()
-    }
-
     /// Publishes the additional messages that validation produced.
     pub(super) fn publish_additional(&mut self, now: Millis, further: &[Message], of: Author<'_>) {
         let source = Source("a copy published by a schema", of.client_id, of.username);
         for made in further {
-            if let Some(made) = self.as_packet(now, made) {
+            if let Some(made) = self.config.as_packet(now, made) {
                 self.publish_validated(now, &made, Publisher::Gone(0), source, None);
             }
         }
@@ -234,5 +207,34 @@ impl Engine {
         self.outputs().tap(|tap| tap.trace_originated(now, source, publish));
         self.route(now, publish, publisher, Scope::All);
         self.durable.set_routing_will(was_will);
+    }
+}
+
+impl DurablePart {
+    /// Whether this broker serves without a quorum.
+    fn is_cut_off(&self) -> bool {
+        self.store().is_some_and(|it| it.wills().storage() == WillStorage::CutOff)
+    }
+
+    /// Passes a message to the replicated state, which keeps it until it has a verdict. Returns false
+    /// below the required feature level.
+    fn store_deferred(&mut self, now: Millis, publish: &Publish<'_>, author: Author<'_>) -> bool {
+        let is_supported = self.store().is_some_and(|it| it.has_feature(Feature::HookRetries));
+        let Some(Ok(message)) = is_supported.then(|| Message::new(publish, expiry(now, publish)))
+        else {
+            return false;
+        };
+        let Author { client_id, username } = author;
+        let operation =
+            Operation::PublishDue { client_id, username, message: MessageForm::of(&message) };
+        let mut encoded = Vec::new();
+        operation.encode(&mut encoded).then(|| self.propose_accepted(encoded)).is_some()
+    }
+}
+
+impl ValidationState {
+    /// Whether the validation queue can accept another delayed message.
+    pub(in crate::engine) fn has_deferred_capacity(&self) -> bool {
+        self.deferred.waiting.len() < WAITING_MAX
     }
 }

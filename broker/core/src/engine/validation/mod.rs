@@ -10,9 +10,10 @@ use broker_admin_api::TraceVerdict;
 
 pub(super) use budget::PASS_STEPS_MAX;
 
-use super::{DropReason, Engine};
+use super::split_borrows::Validation;
+use super::{Counters, DropReason, Engine, EngineConfig};
 use crate::codec::packet::Publish;
-use crate::connection::ConnectionSlot;
+use crate::connection::{ConnectionSlot, slot_of};
 use crate::feed::Stamp;
 use crate::hooks::Hooks;
 use crate::router::{Author, Message, RouteChecks};
@@ -22,12 +23,12 @@ use crate::validation::{Decision, Gate, Memory, Purpose, ValidationInput};
 /// An engine's validation state. It allocates nothing until a message is validated.
 #[derive(Debug, Default)]
 pub(super) struct ValidationState {
-    pub(super) validator: Option<Box<dyn Gate>>,
-    pub(super) hooks: Option<Box<dyn Hooks>>,
+    validator: Option<Box<dyn Gate>>,
+    hooks: Option<Box<dyn Hooks>>,
     /// Indexed by connection slot.
     publishers: Vec<PublisherState>,
     /// The validation work done since the budget was last reset.
-    pub(super) steps: u64,
+    steps: u64,
     /// Connections whose next PUBLISH waits for validation budget, without duplicates.
     waiting: VecDeque<ConnectionId>,
     /// When the first of them began to wait.
@@ -67,19 +68,38 @@ impl Engine {
             Purpose::DryRun,
         )
     }
+}
 
+impl EngineConfig {
+    /// Converts a message produced by validation to a packet, with its expiry capped.
+    pub(super) fn as_packet<'a>(&self, now: Millis, made: &'a Message) -> Option<Publish<'a>> {
+        let mut publish = made.to_publish_at(now)?;
+        self.cap_expiry(&mut publish);
+        Some(publish)
+    }
+
+    /// Applies the configured maximum to a message's expiry interval.
+    pub(super) fn cap_expiry(&self, publish: &mut Publish<'_>) {
+        if let max @ 1.. = self.mqtt.message_expiry_max_seconds {
+            let seconds = &mut publish.properties.message_expiry_seconds;
+            *seconds = Some(seconds.map_or(max, |seconds| seconds.min(max)));
+        }
+    }
+}
+
+impl Counters {
     /// Counts a rejected message and returns its trace verdict. A discard is not an error.
     fn count_refusal(&mut self, decision: &Decision) -> TraceVerdict {
         match &decision.hook_reason {
-            None => self.counters.dropped.count(DropReason::SchemaRefused),
-            Some(it) if it.code.is_error() => {
-                self.counters.dropped.count(DropReason::ExtensionRefused)
-            }
+            None => self.dropped.count(DropReason::SchemaRefused),
+            Some(it) if it.code.is_error() => self.dropped.count(DropReason::ExtensionRefused),
             Some(_) => return TraceVerdict::None,
         }
         TraceVerdict::Refused
     }
+}
 
+impl Validation<'_> {
     /// Emits failure events for rules, and stores a flagged message for review.
     fn report_failures(
         &mut self,
@@ -98,21 +118,6 @@ impl Engine {
             }
         }
     }
-
-    /// Converts a message produced by validation to a packet, with its expiry capped.
-    pub(super) fn as_packet<'a>(&self, now: Millis, made: &'a Message) -> Option<Publish<'a>> {
-        let mut publish = made.to_publish_at(now)?;
-        self.cap_expiry(&mut publish);
-        Some(publish)
-    }
-
-    /// Applies the configured maximum to a message's expiry interval.
-    pub(super) fn cap_expiry(&self, publish: &mut Publish<'_>) {
-        if let max @ 1.. = self.config.mqtt.message_expiry_max_seconds {
-            let seconds = &mut publish.properties.message_expiry_seconds;
-            *seconds = Some(seconds.map_or(max, |seconds| seconds.min(max)));
-        }
-    }
 }
 
 impl ValidationState {
@@ -128,9 +133,24 @@ impl ValidationState {
         )
     }
 
+    /// Replaces the hooks. False if there were none and are none.
+    pub(super) fn set_hooks(&mut self, hooks: Option<Box<dyn Hooks>>) -> bool {
+        std::mem::replace(&mut self.hooks, hooks).is_some() || self.hooks.is_some()
+    }
+
+    /// Whether a schema applies to a topic.
+    pub(super) fn has_schema(&self, topic: &str) -> bool {
+        self.validator.as_ref().is_some_and(|gate| gate.checks(topic).is_some())
+    }
+
+    fn has_publish_hook(&self, topic: &str) -> bool {
+        self.hooks.as_ref().is_some_and(|hooks| hooks.sees(topic))
+    }
+
     /// Drops the state of a closing connection.
-    pub(super) fn clear_connection(&mut self, slot: ConnectionSlot) {
-        self.publishers.get_mut(slot as usize).map(std::mem::take);
+    pub(super) fn clear_connection(&mut self, id: ConnectionId) {
+        self.publishers.get_mut(slot_of(id) as usize).map(std::mem::take);
+        self.hooks.iter_mut().for_each(|hooks| _ = hooks.announce(id, false));
     }
 
     /// Whether a schema or a publish hook applies to a topic.
@@ -141,7 +161,7 @@ impl ValidationState {
     /// The checks that apply to a topic.
     fn checks_for(&self, topic: &str) -> RouteChecks {
         let checks = self.validator.as_ref().and_then(|gate| gate.checks(topic));
-        match (checks, self.hooks.as_ref().is_some_and(|hooks| hooks.sees(topic))) {
+        match (checks, self.has_publish_hook(topic)) {
             (None, false) => RouteChecks::None,
             (checks, is_hooked) => RouteChecks::Some(checks, is_hooked),
         }
