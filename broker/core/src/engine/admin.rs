@@ -45,7 +45,7 @@ impl Engine {
         let Some(slot) = self.sessions.slot_of(client_id) else { return false };
         self.sessions.get(slot).is_some_and(Session::is_served_here)
             && self.remove_subscription(now, slot, filter)
-            || self.end_reader(now, slot, filter)
+            || self.streams().end_reader(now, slot, filter)
     }
 
     /// Validates an administrator's message and caps its expiry at the configured maximum.

@@ -113,7 +113,7 @@ impl Engine {
         };
         let is_durable = self.proposals().is_durable(&pending);
         if let Err(reason_code) =
-            allowed.and_then(|()| self.charge_connect(id, &mut pending, is_durable))
+            allowed.and_then(|()| self.proposals().charge_connect(id, &mut pending, is_durable))
         {
             self.events().emit_connack(now, id, Attempt::Pending(&pending), reason_code);
             self.store_offline_session(now, pending.client_id, claim, state);
@@ -276,7 +276,7 @@ impl Engine {
         self.sessions.charge_all(slot);
         self.deliveries().count_in_flight(slot);
         self.counters.sessions = self.sessions.len() as u64;
-        self.restore_readers(slot, &mut subscriptions);
+        self.streams().restore_readers(slot, &mut subscriptions);
         for state in subscriptions {
             let subscription =
                 Subscription { filter: state.filter, options: state.options, id: state.id };

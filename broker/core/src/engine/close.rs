@@ -111,7 +111,7 @@ impl Engine {
         self.readers.on_connection_closed(id);
         if let Some(slot) = session {
             acks.iter().for_each(|acks| self.drop_acks(slot, acks));
-            self.pause_readers(now, slot);
+            self.streams().pause_readers(now, slot);
             self.redispatch(now, unsent);
             self.detach_in_order(now, id, slot, will);
         }
@@ -221,7 +221,7 @@ impl Engine {
 
     /// Removes a session and redispatches its shared subscription messages.
     fn remove_and_redispatch(&mut self, now: Millis, slot: SessionSlot) -> Option<Session> {
-        self.drop_readers(slot);
+        self.streams().drop_readers(slot);
         let mut session = self.registry().remove_session(slot)?;
         let mut left = std::mem::take(&mut session.in_flight).into_inner().take_shared(|_| true);
         let mut queue = std::mem::take(&mut session.queue).into_inner();

@@ -100,7 +100,7 @@ impl Engine {
             return self.registry().take_session(slot);
         }
         let mut state = self.export_for_handover(slot, claim)?;
-        state.subscriptions.extend(self.export_readers(slot));
+        state.subscriptions.extend(self.streams().export_readers(slot));
         if let Some(session) = self.sessions.get_mut(slot) {
             session.expires_at = now.plus(REST_MILLIS_MAX);
         }

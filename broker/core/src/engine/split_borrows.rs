@@ -64,18 +64,18 @@ macro_rules! view {
     };
 }
 
-view!(listeners for Engine, Deliveries<'_>, Proposals<'_>, Emitter<'_> => Listeners {
+view!(listeners for Engine, Deliveries<'_>, Proposals<'_>, Emitter<'_>, Streams<'_> => Listeners {
     config, connections, sessions
 });
 view! {
     /// Writes packets to the output buffers of connections.
-    outputs for Engine, Deliveries<'_>, Proposals<'_>, Validation<'_> => Outputs {
+    outputs for Engine, Deliveries<'_>, Proposals<'_>, Validation<'_>, Streams<'_> => Outputs {
         config, sessions; mut connections, counters, frames, durable
     }
 }
 view! {
     /// Delivers messages to this engine's sessions: sends them at once, or queues them.
-    deliveries for Engine, Sharing<'_>, Proposals<'_> => Deliveries {
+    deliveries for Engine, Sharing<'_>, Proposals<'_>, Streams<'_> => Deliveries {
         config, readers; mut connections, sessions, counters, frames, effects, durable
     }
 }
@@ -94,7 +94,7 @@ view! {
 }
 view! {
     /// Proposes changes to the replicated state, and sends its messages to clients.
-    proposals for Engine => Proposals {
+    proposals for Engine, Streams<'_> => Proposals {
         config;
         mut connections, sessions, counters, frames, effects, router, durable,
         proposal_ids, readers
@@ -114,7 +114,7 @@ view! {
 }
 view! {
     /// Reports what clients do: to rules, to the device registry and to the timeline.
-    events for Engine => Emitter {
+    events for Engine, Streams<'_> => Emitter {
         config, sessions; mut connections, counters, durable, details, timeline
     }
 }
@@ -122,5 +122,13 @@ view! {
     /// Runs schemas and extension hooks.
     validation for Engine => Validation {
         config, sessions; mut connections, counters, frames, router, durable, validation
+    }
+}
+view! {
+    /// Runs stream readers, which send to clients or fill their durable queues.
+    streams for Engine => Streams {
+        config;
+        mut connections, sessions, counters, frames, effects, router, durable,
+        proposal_ids, readers, details, timeline
     }
 }

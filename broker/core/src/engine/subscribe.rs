@@ -73,7 +73,7 @@ impl Engine {
     ) -> Handled {
         let session = self.connections.get(id).and_then(|connection| connection.session);
         let session = session.ok_or(ReasonCode::ProtocolError)?;
-        let inner = self.inner_filters(id, session, sent)?;
+        let inner = self.streams().inner_filters(id, session, sent)?;
         let filters = inner.as_deref().map_or(sent.filters, SubscribeFilters::from_slice);
         let subscribe = &Subscribe { filters, ..*sent };
         let mut hook_results = Vec::new();
@@ -88,7 +88,9 @@ impl Engine {
         };
         let served = asked
             .and_then(|()| self.disconnect_if_filter_denied(session, subscribe, &hook_results))
-            .and_then(|()| self.open_readers(now, (id, session), [sent, subscribe], &hook_results));
+            .and_then(|()| {
+                self.streams().open_readers(now, (id, session), [sent, subscribe], &hook_results)
+            });
         if served.is_err() && !hook_results.is_empty() {
             self.connections.client_hooks(slot_of(id)).hook_results =
                 std::mem::take(&mut hook_results);
@@ -273,7 +275,7 @@ impl Engine {
             }
             self.connections.set_hook_reason(slot_of(id), unsubscribe.packet_id, &hook_results);
         }
-        let served = self.unsubscribe_readers(now, slot, unsubscribe, &hook_results);
+        let served = self.streams().unsubscribe_readers(now, slot, unsubscribe, &hook_results);
         if self.sessions.get(slot).is_some_and(|session| session.durable.is_some()) {
             self.proposals().propose_client_unsubscribe(
                 id,

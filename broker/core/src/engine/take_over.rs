@@ -17,7 +17,7 @@ impl Engine {
         clean_start: bool,
     ) -> Option<Box<SessionState>> {
         let slot = self.close_for_takeover(now, client_id, clean_start)?;
-        let readers = self.export_readers(slot);
+        let readers = self.streams().export_readers(slot);
         let mut state = self.registry().take_session(slot)?;
         state.subscriptions.extend(readers);
         Some(state)

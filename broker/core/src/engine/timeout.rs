@@ -39,7 +39,7 @@ impl Engine {
         self.check_full_queues(now);
         self.publish_delayed(now);
         self.retry_proposals_if_due(now);
-        self.run_reader_timers(now);
+        self.streams().run_reader_timers(now);
         self.run_device_report_timers(now);
         self.continue_session_scan(now);
         if self.timers.wants_compaction() {

@@ -78,92 +78,6 @@ impl DurablePart {
 }
 
 impl Engine {
-    /// Charges a CONNECT for its will and for a new durable session.
-    pub(in crate::engine) fn charge_connect(
-        &mut self,
-        id: ConnectionId,
-        pending: &mut PendingConnect,
-        is_durable: bool,
-    ) -> Result<(), ReasonCode> {
-        let Some(store) = self.durable.store().filter(|_| is_durable || pending.will.is_some())
-        else {
-            return Ok(());
-        };
-        let (client_id, allowance) = (pending.client_id.as_str(), store.allowance());
-        let username = pending.identity.as_ref().and_then(|it| it.username.as_deref());
-        let entry = ENTRY_BYTES + (client_id.len() + username.map_or(0, str::len)) as u64;
-        let backlog = is_durable.then(|| store.sessions().backlog(client_id)).flatten();
-        let stored_will = pending.will.as_mut().filter(|will| {
-            is_durable
-                || self.durable.has_feeds()
-                || store.wills().storage() != WillStorage::StandAlone
-                || will
-                    .message
-                    .as_publish()
-                    .is_some_and(|it| it.retain || it.qos != QoS::AtMostOnce)
-        });
-        if let Some(will) = stored_will {
-            let bytes = entry + will.message.bytes() as u64;
-            if allowance.try_charge(DiskUse::Device, bytes) {
-                will.space = (!is_durable).then(|| allowance.reserve_for_will(bytes));
-                return Ok(());
-            }
-            let has_readers = || !store.consumers().readers_of(client_id).is_empty();
-            if !pending.clean_start && backlog.is_some_and(|count| count > 0 || has_readers()) {
-                // Consumers free space, so as a last resort they connect without their will.
-                if !allowance.try_charge(DiskUse::Priority, bytes) {
-                    pending.will = None;
-                    self.counters.limits.wills += 1;
-                }
-                return Ok(());
-            }
-            self.counters.limits.wills += 1;
-        } else if !is_durable || backlog.is_some() || allowance.try_charge(DiskUse::Session, entry)
-        {
-            return Ok(());
-        } else {
-            self.counters.limits.durable_sessions += 1;
-        }
-        self.connections.set_reason_string(slot_of(id), None, DISK_FULL);
-        Err(ReasonCode::QuotaExceeded)
-    }
-
-    /// Charges a durable session's new subscriptions, and rejects those that do not fit.
-    pub(super) fn charge_subscribe(
-        &mut self,
-        (id, slot): (ConnectionId, SessionSlot),
-        packet_id: PacketId,
-        filters: &mut [Result<Subscription, ReasonCode>],
-    ) {
-        let (Some(store), Some(session)) = (self.durable.store(), self.sessions.get(slot)) else {
-            return;
-        };
-        let mut rejected = 0;
-        for result in filters {
-            if let Ok(Subscription { filter, .. }) = result
-                && session.subscription_index(filter).is_none()
-                && !store.allowance().try_charge(DiskUse::Device, subscription_bytes(filter))
-            {
-                *result = Err(ReasonCode::QuotaExceeded);
-                rejected += 1;
-            }
-        }
-        if rejected > 0 {
-            self.counters.limits.subscriptions += rejected;
-            self.connections.set_reason_string(slot_of(id), Some(packet_id), DISK_FULL);
-        }
-    }
-
-    /// Charges a stream reader that adds a group or a durable session's position.
-    pub(in crate::engine) fn charge_reader(&self, slot: SessionSlot, reader: &ReaderState) -> bool {
-        let Some(store) = self.durable.store() else { return true };
-        let is_new = store.consumers().is_new_group(&reader.selection)
-            || self.sessions.durable_key(slot).is_some_and(|(client_id, _)| {
-                store.consumers().position_of(&client_id, reader.tag.text()).is_none()
-            });
-        !is_new || store.allowance().try_charge(DiskUse::Priority, reader.bytes())
-    }
-
     /// Checks a large message or a deletion. If true, call [`Self::end_disk_check`] after routing.
     #[inline(always)]
     pub(in crate::engine) fn begin_disk_check(
@@ -250,5 +164,91 @@ impl Proposals<'_> {
         let proposal = self.proposal_ids.next();
         self.durable.get_mut()?.rejected.push((now, proposal, reason));
         Some(proposal)
+    }
+
+    /// Charges a CONNECT for its will and for a new durable session.
+    pub(in crate::engine) fn charge_connect(
+        &mut self,
+        id: ConnectionId,
+        pending: &mut PendingConnect,
+        is_durable: bool,
+    ) -> Result<(), ReasonCode> {
+        let Some(store) = self.durable.store().filter(|_| is_durable || pending.will.is_some())
+        else {
+            return Ok(());
+        };
+        let (client_id, allowance) = (pending.client_id.as_str(), store.allowance());
+        let username = pending.identity.as_ref().and_then(|it| it.username.as_deref());
+        let entry = ENTRY_BYTES + (client_id.len() + username.map_or(0, str::len)) as u64;
+        let backlog = is_durable.then(|| store.sessions().backlog(client_id)).flatten();
+        let stored_will = pending.will.as_mut().filter(|will| {
+            is_durable
+                || self.durable.has_feeds()
+                || store.wills().storage() != WillStorage::StandAlone
+                || will
+                    .message
+                    .as_publish()
+                    .is_some_and(|it| it.retain || it.qos != QoS::AtMostOnce)
+        });
+        if let Some(will) = stored_will {
+            let bytes = entry + will.message.bytes() as u64;
+            if allowance.try_charge(DiskUse::Device, bytes) {
+                will.space = (!is_durable).then(|| allowance.reserve_for_will(bytes));
+                return Ok(());
+            }
+            let has_readers = || !store.consumers().readers_of(client_id).is_empty();
+            if !pending.clean_start && backlog.is_some_and(|count| count > 0 || has_readers()) {
+                // Consumers free space, so as a last resort they connect without their will.
+                if !allowance.try_charge(DiskUse::Priority, bytes) {
+                    pending.will = None;
+                    self.counters.limits.wills += 1;
+                }
+                return Ok(());
+            }
+            self.counters.limits.wills += 1;
+        } else if !is_durable || backlog.is_some() || allowance.try_charge(DiskUse::Session, entry)
+        {
+            return Ok(());
+        } else {
+            self.counters.limits.durable_sessions += 1;
+        }
+        self.connections.set_reason_string(slot_of(id), None, DISK_FULL);
+        Err(ReasonCode::QuotaExceeded)
+    }
+
+    /// Charges a durable session's new subscriptions, and rejects those that do not fit.
+    pub(super) fn charge_subscribe(
+        &mut self,
+        (id, slot): (ConnectionId, SessionSlot),
+        packet_id: PacketId,
+        filters: &mut [Result<Subscription, ReasonCode>],
+    ) {
+        let (Some(store), Some(session)) = (self.durable.store(), self.sessions.get(slot)) else {
+            return;
+        };
+        let mut rejected = 0;
+        for result in filters {
+            if let Ok(Subscription { filter, .. }) = result
+                && session.subscription_index(filter).is_none()
+                && !store.allowance().try_charge(DiskUse::Device, subscription_bytes(filter))
+            {
+                *result = Err(ReasonCode::QuotaExceeded);
+                rejected += 1;
+            }
+        }
+        if rejected > 0 {
+            self.counters.limits.subscriptions += rejected;
+            self.connections.set_reason_string(slot_of(id), Some(packet_id), DISK_FULL);
+        }
+    }
+
+    /// Charges a stream reader that adds a group or a durable session's position.
+    pub(in crate::engine) fn charge_reader(&self, slot: SessionSlot, reader: &ReaderState) -> bool {
+        let Some(store) = self.durable.store() else { return true };
+        let is_new = store.consumers().is_new_group(&reader.selection)
+            || self.sessions.durable_key(slot).is_some_and(|(client_id, _)| {
+                store.consumers().position_of(&client_id, reader.tag.text()).is_none()
+            });
+        !is_new || store.allowance().try_charge(DiskUse::Priority, reader.bytes())
     }
 }

@@ -205,8 +205,7 @@ impl Proposals<'_> {
         tag: Option<Arc<str>>,
     ) -> Option<Stop> {
         if let Some(tag) = tag.filter(|tag| ReaderTag::is_tag(tag)) {
-            let reader = (self.sessions.get(slot)?.client_id.clone(), tag);
-            *self.readers.destroyed.entry(reader).or_default() += 1;
+            self.readers.record_destroyed(&self.sessions.get(slot)?.client_id, tag);
         }
         self.complete_seq(slot, seq);
         None
@@ -219,9 +218,9 @@ impl Proposals<'_> {
         tag: Option<&Arc<str>>,
         message: &Message,
     ) -> Option<Arc<Message>> {
-        let tag = tag.filter(|_| !self.readers.destroyed.is_empty())?;
-        let reader = (self.sessions.get(slot)?.client_id.clone(), Arc::clone(tag));
-        ReaderProperties::add_missed(message, self.readers.destroyed.remove(&reader)?).map(Arc::new)
+        let (tag, session) = (tag?, self.sessions.get(slot)?);
+        ReaderProperties::add_missed(message, self.readers.take_destroyed(&session.client_id, tag)?)
+            .map(Arc::new)
     }
 
     /// Makes the next attempt start with this message.

@@ -58,7 +58,7 @@ impl Engine {
             });
         }
         self.deliveries().limit_uncommitted_filters(slot, &mut filters);
-        self.charge_subscribe((id, slot), subscribe.packet_id, &mut filters);
+        self.proposals().charge_subscribe((id, slot), subscribe.packet_id, &mut filters);
         let subscriptions: Vec<SubscriptionState> =
             filters.iter().flatten().map(subscription_state).collect();
         let answer = Box::new(DurableSubscribe { packet_id: subscribe.packet_id, filters });

@@ -178,8 +178,9 @@ impl Inspector<'_> {
         action: Action,
         text: &str,
     ) -> Result<(String, Explanation), AdmissionError> {
-        let address =
-            inner_filter(text, self.0.has_streams()).and(StreamAddress::parse(text)).transpose()?;
+        let address = inner_filter(text, self.0.durable.has_streams())
+            .and(StreamAddress::parse(text))
+            .transpose()?;
         let named = address.map_or(text, |address| address.filter);
         let filter =
             self.0.config.effective_filter(self.0.config.listener_options(listener), named);

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use super::send::SendResult;
 use super::{PASS_WORK, Reader, ReadingWait, Turn, WaitFor, item_cost, read_stream};
 use crate::cluster_state::Feature;
-use crate::engine::Engine;
 use crate::engine::durable::{CommitLevel, Completion};
+use crate::engine::split_borrows::Streams;
 use crate::router::hash_topic;
 use crate::state::streams::{Page, Read};
 use crate::state::{
@@ -164,7 +164,7 @@ impl Member {
     }
 }
 
-impl Engine {
+impl Streams<'_> {
     pub(super) fn serve_member(&mut self, turn: &mut Turn<'_>, reader: &mut Reader) -> WaitFor {
         let mut member = reader.member.take().unwrap_or_else(|| {
             let (node, worker) = (self.config.node, self.config.worker);

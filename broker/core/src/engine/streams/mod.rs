@@ -31,6 +31,7 @@ pub(super) use start::inner_filter;
 pub(super) use subscribe::Served;
 
 use super::Engine;
+use super::split_borrows::Streams;
 use crate::connection::ConnectionSlot;
 use crate::router::Message;
 use crate::session::SessionSlot;
@@ -139,6 +140,22 @@ impl Engine {
 
     /// Runs one reader, and returns the work done.
     fn run_reader(&mut self, now: Millis, store: &ReplicatedState, key: Key) -> Option<usize> {
+        let (work, next) = self.streams().run_turn(now, store, key)?;
+        if let Some((id, fault)) = self.streams().stop_reader(now, key, next) {
+            self.fail(now, id, fault);
+        }
+        Some(work)
+    }
+}
+
+impl Streams<'_> {
+    /// Returns the work done, and what the reader waits for.
+    fn run_turn(
+        &mut self,
+        now: Millis,
+        store: &ReplicatedState,
+        key: Key,
+    ) -> Option<(usize, WaitFor)> {
         let session = self.sessions.get(key.slot)?;
         let mut reader = self.readers.begin_turn(key)?;
         let is_open = |slot: &_| self.connections.at(*slot).is_some_and(|it| it.is_open());
@@ -166,8 +183,7 @@ impl Engine {
             None => self.serve_member(&mut turn, &mut reader),
         };
         self.readers.end_turn(key, reader, next);
-        self.stop_reader(now, key, next);
-        Some(turn.work)
+        Some((turn.work, next))
     }
 
     /// What a reader must wait for before it is authorised to read, if anything.

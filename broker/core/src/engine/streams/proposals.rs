@@ -4,7 +4,9 @@ use std::borrow::Cow;
 
 use super::{Key, RETRY_MILLIS, Reader, Turn};
 use crate::cluster_state::Feature;
+use crate::connection::PauseReason;
 use crate::engine::durable::{Completion, ProposalResult, needs_retry};
+use crate::engine::split_borrows::Streams;
 use crate::engine::{CommitLevel, Engine};
 use crate::session::SessionSlot;
 use crate::state::{
@@ -39,6 +41,54 @@ impl Reader {
 }
 
 impl Engine {
+    pub(in crate::engine) fn on_consumer_result(
+        &mut self,
+        now: Millis,
+        wait: ReadingWait,
+        is: ProposalResult,
+    ) {
+        let is_done = is == ProposalResult::Done;
+        let key = match wait {
+            ReadingWait::Subscribe(id, place) => {
+                if (is == ProposalResult::Full || self.close_unless_committed(now, id, is))
+                    && self.streams().on_reader_open_result(now, id, place, is)
+                {
+                    self.resume_input(now, id, PauseReason::Stream);
+                }
+                return;
+            }
+            ReadingWait::Report(report) => {
+                // A batch that a later one has overtaken is stale.
+                let again = (needs_retry(is) || is == ProposalResult::Stale).then_some(report);
+                return self
+                    .readers
+                    .report_retries
+                    .extend(again.map(|it| (now.plus(RETRY_MILLIS), it)));
+            }
+            ReadingWait::Fill(key, bytes) => {
+                self.readers.end_queue_batch(bytes);
+                if self.streams().on_reader_batch_result(now, key, is_done).is_some() {
+                    self.send_pending(now, key.slot);
+                }
+                key
+            }
+            ReadingWait::Member { key, id, is_join } => {
+                let member = self.readers.get_mut(key).and_then(|reader| reader.member.as_mut());
+                let Some(member) = member.filter(|member| member.id == id) else { return };
+                member.is_proposing = false;
+                member.has_joined |= is_done;
+                member.wants_join |= is_join && !is_done;
+                key
+            }
+        };
+        if let Some(reader) = self.readers.get_mut(key).filter(|_| !is_done) {
+            reader.retry_at = now.plus(RETRY_MILLIS);
+        }
+        self.readers.wake(key);
+    }
+}
+
+impl Streams<'_> {
     pub(super) fn propose_consumer(&mut self, operation: ConsumerOperation<'_>, wait: ReadingWait) {
         let wait = Completion::Reading(Box::new(wait));
         self.durable.push_operation(&Operation::Reading(operation), wait, CommitLevel::AppliedHere);
@@ -90,45 +140,7 @@ impl Engine {
         self.durable.push_operation(&close, Completion::Nothing, CommitLevel::AppliedEverywhere);
     }
 
-    pub(in crate::engine) fn on_consumer_result(
-        &mut self,
-        now: Millis,
-        wait: ReadingWait,
-        is: ProposalResult,
-    ) {
-        let is_done = is == ProposalResult::Done;
-        let key = match wait {
-            ReadingWait::Subscribe(id, place) => {
-                return self.on_reader_open_result(now, id, place, is);
-            }
-            ReadingWait::Report(report) => {
-                // A batch that a later one has overtaken is stale.
-                let again = (needs_retry(is) || is == ProposalResult::Stale).then_some(report);
-                return self
-                    .readers
-                    .report_retries
-                    .extend(again.map(|it| (now.plus(RETRY_MILLIS), it)));
-            }
-            ReadingWait::Fill(key, bytes) => {
-                self.readers.end_queue_batch(bytes);
-                self.on_reader_batch_result(now, key, is_done);
-                key
-            }
-            ReadingWait::Member { key, id, is_join } => {
-                let member = self.readers.get_mut(key).and_then(|reader| reader.member.as_mut());
-                let Some(member) = member.filter(|member| member.id == id) else { return };
-                member.is_proposing = false;
-                member.has_joined |= is_done;
-                member.wants_join |= is_join && !is_done;
-                key
-            }
-        };
-        if let Some(reader) = self.readers.get_mut(key).filter(|_| !is_done) {
-            reader.retry_at = now.plus(RETRY_MILLIS);
-        }
-        self.readers.wake(key);
-    }
-
+    /// `Some` if the durable queue may have new messages to send.
     fn on_reader_batch_result(&mut self, now: Millis, key: Key, is_done: bool) -> Option<()> {
         let (reader, session) = (self.readers.get_mut(key)?, self.sessions.get_mut(key.slot)?);
         reader.is_filling = false;
@@ -140,7 +152,6 @@ impl Engine {
         }
         // The state's notification may be late, and the reader must not outrun its client.
         session.durable.as_mut()?.has_more = true;
-        self.send_pending(now, key.slot);
         Some(())
     }
 

@@ -4,7 +4,7 @@ use broker_policy::Action;
 
 use super::send::SendResult;
 use super::{Reader, TURN_WORK, Turn, WaitFor, item_cost, read_stream};
-use crate::engine::Engine;
+use crate::engine::split_borrows::Streams;
 use crate::state::streams::{Item, Read};
 use crate::state::{Position, ReaderState};
 use crate::topic::matches;
@@ -15,7 +15,7 @@ const SAVE_MILLIS: u64 = 1_000;
 /// The interval while no message matches. A stale position would look like loss after a crash.
 const IDLE_SAVE_MILLIS: u64 = 300_000;
 
-impl Engine {
+impl Streams<'_> {
     pub(super) fn replay(&mut self, turn: &mut Turn<'_>, reader: &mut Reader) -> WaitFor {
         if !reader.may_propose(turn.now) || reader.is_filling {
             return WaitFor::Outcome;

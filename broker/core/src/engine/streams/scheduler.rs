@@ -13,7 +13,7 @@ use crate::engine::timeout::TIMERS_PER_CALL_MAX;
 use crate::session::SessionSlot;
 use crate::state::streams::StreamStore;
 use crate::state::{LeaseEnd, ReaderState, Report};
-use crate::types::{ConnectionId, Millis, PacketId};
+use crate::types::{ClientId, ConnectionId, Millis, PacketId};
 
 /// Maximum uncommitted bytes for durable queues, which leaves Raft capacity for publishers.
 const FILLING_BYTES_MAX: usize = 512 * 1024;
@@ -91,7 +91,7 @@ pub(in crate::engine) struct Readers {
     /// Reports to retry, and when. Bounded, because members get no new leases meanwhile.
     pub(super) report_retries: VecDeque<(Millis, Box<Report>)>,
     /// Queued messages that disk damage destroyed, by client and reader, until its next message.
-    pub(in crate::engine) destroyed: BTreeMap<(crate::types::ClientId, Arc<str>), u64>,
+    destroyed: BTreeMap<(ClientId, Arc<str>), u64>,
     waker: Option<Waker>,
 }
 
@@ -326,5 +326,18 @@ impl Readers {
             self.get_mut(key).into_iter().for_each(|reader| reader.timer_at = Millis::NEVER);
             self.wake(key);
         }
+    }
+
+    pub(in crate::engine) fn record_destroyed(&mut self, client_id: &ClientId, tag: Arc<str>) {
+        *self.destroyed.entry((client_id.clone(), tag)).or_default() += 1;
+    }
+
+    pub(in crate::engine) fn take_destroyed(
+        &mut self,
+        id: &ClientId,
+        tag: &Arc<str>,
+    ) -> Option<u64> {
+        (!self.destroyed.is_empty())
+            .then(|| self.destroyed.remove(&(id.clone(), Arc::clone(tag))))?
     }
 }

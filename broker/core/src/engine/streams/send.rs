@@ -11,12 +11,11 @@ use crate::budget::Load;
 use crate::codec::PublishHeader;
 use crate::codec::packet::Publish;
 use crate::connection::{Connection, ConnectionSlot};
-use crate::engine::Engine;
 use crate::engine::config::to_usize;
 use crate::engine::durable::{CommitLevel, Completion};
 use crate::engine::outgoing::{HookStage, Outgoing, Sent};
 use crate::engine::publish_frame_cache::mount_bytes;
-use crate::engine::split_borrows::{Outputs, Proposals};
+use crate::engine::split_borrows::{Outputs, Proposals, Streams};
 use crate::engine::trace::TracedDrop;
 use crate::router::Message;
 use crate::session::{Delivery, ReaderTag, SessionSlot, Since};
@@ -91,7 +90,7 @@ impl Readers {
     }
 }
 
-impl Engine {
+impl Streams<'_> {
     pub(super) fn send_stream_item(
         &mut self,
         turn: &mut Turn<'_>,
@@ -147,7 +146,7 @@ impl Engine {
 
     /// The condition, if any, that a message of this size must wait for.
     fn send_blocker(&mut self, turn: &Turn<'_>, qos: QoS, bytes: usize) -> Option<WaitFor> {
-        let (slot, config) = (turn.key.slot, &self.config);
+        let (slot, config) = (turn.key.slot, self.config);
         if turn.is_queued {
             let messages_max = BATCH_MESSAGES.min(config.sessions.queued_messages_max as usize / 4);
             let bytes_max = BATCH_BYTES.min(to_usize(config.sessions.queued_bytes_max) / 4);
@@ -170,7 +169,7 @@ impl Engine {
         }
         let connection = self.connections.at(turn.connection)?;
         // Streams can wait, so a reader leaves half of the total limit to live messages.
-        let mut budget = self.sessions.budget(config, &self.counters, Load::default());
+        let mut budget = self.sessions.budget(config, self.counters, Load::default());
         budget.used = budget.used + budget.used;
         let is_tight = !self.sessions.get(slot)?.has_budget_for(&budget, bytes);
         let (owed, window) =

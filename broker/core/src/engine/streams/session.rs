@@ -7,13 +7,15 @@ use broker_admin_api::ClientEventKind;
 use super::{Key, Reader, Served, Turn, WaitFor};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Unsubscribe;
+use crate::engine::Effect;
+use crate::engine::durable::DurablePart;
 use crate::engine::events::Event;
 use crate::engine::reason::Fault;
-use crate::engine::{Effect, Engine};
+use crate::engine::split_borrows::Streams;
 use crate::hooks::HookResult;
 use crate::session::{SessionSlot, Subscription, SubscriptionState};
 use crate::state::ReaderState;
-use crate::types::Millis;
+use crate::types::{ConnectionId, Millis};
 
 /// Marks a reader encoded as a subscription for a handover. Earlier versions read that format too,
 /// so it cannot gain a field.
@@ -24,7 +26,7 @@ const GONE: &str = "the subscribed stream or consumer group was deleted";
 const STUCK: &str = "this consumer group member accepted no message within the timeout: \
     acknowledge each message";
 
-impl Engine {
+impl Streams<'_> {
     /// Extracts a received session's readers from `subscriptions` and restores them.
     pub(in crate::engine) fn restore_readers(
         &mut self,
@@ -152,7 +154,7 @@ impl Engine {
     /// The UNSUBACK code for a stream that the session does not read; `None` for other filters.
     fn unsubscribe_absent_reader(&self, slot: SessionSlot, text: &str) -> Option<ReasonCode> {
         let inner = super::inner_filter(text, true)
-            .and_then(|_| super::inner_filter(text, self.has_streams()))?;
+            .and_then(|_| super::inner_filter(text, self.durable.has_streams()))?;
         let listener = self.listeners().options_of_session(slot);
         let real = |text: &str| {
             self.config.effective_filter(listener, text).unwrap_or_else(|| text.into())
@@ -164,12 +166,13 @@ impl Engine {
         })
     }
 
-    pub(in crate::engine) fn has_streams(&self) -> bool {
-        self.durable.store().is_some_and(|store| !store.streams().is_empty())
-    }
-
-    /// Pauses or removes a reader, or closes its connection, if `next` requires it.
-    pub(super) fn stop_reader(&mut self, now: Millis, key: Key, next: WaitFor) -> Option<()> {
+    /// Pauses or removes a reader if `next` requires it. Returns a connection that must close.
+    pub(super) fn stop_reader(
+        &mut self,
+        now: Millis,
+        key: Key,
+        next: WaitFor,
+    ) -> Option<(ConnectionId, Fault)> {
         if !matches!(next, WaitFor::Denied(_) | WaitFor::Gone | WaitFor::Stuck) {
             return None;
         }
@@ -181,7 +184,8 @@ impl Engine {
         if let WaitFor::Denied(action) = next {
             if self.readers.get_mut(key)?.member.is_some() {
                 // This wakes the reader, whose next turn reports the denial.
-                return self.leave_group(now, key);
+                self.leave_group(now, key);
+                return None;
             }
             self.deliveries().log_denial(key.slot, action, &state.selection.filter);
             let why = format!(
@@ -189,13 +193,12 @@ impl Engine {
                 state.tag.text()
             );
             self.events().record_timeline_event(now, id, ClientEventKind::Refused, why);
-        } else {
-            // MQTT has no other way to say that a Subscription has ended.
-            let why = if next == WaitFor::Gone { GONE } else { STUCK };
-            self.report_reader_problem(key.slot, state.tag.text(), why.into());
-            self.fail(now, id, Fault::Stream(why));
+            return None;
         }
-        Some(())
+        // MQTT has no other way to say that a Subscription has ended.
+        let why = if next == WaitFor::Gone { GONE } else { STUCK };
+        self.report_reader_problem(key.slot, state.tag.text(), why.into());
+        Some((id, Fault::Stream(why)))
     }
 
     pub(super) fn report_stream_gap(
@@ -232,5 +235,11 @@ impl Engine {
         let subscription =
             Subscription { filter: Arc::from(of.tag.text()), options: of.options, id: of.id };
         self.events().emit_subscription(now, event, slot, &subscription);
+    }
+}
+
+impl DurablePart {
+    pub(in crate::engine) fn has_streams(&self) -> bool {
+        self.store().is_some_and(|store| !store.streams().is_empty())
     }
 }

@@ -5,8 +5,8 @@ use broker_policy::Action;
 
 use crate::codec::packet::{Subscribe, SubscribeFilter};
 use crate::codec::{PacketType, ReasonCode};
-use crate::engine::Engine;
 use crate::engine::reason::Fault;
+use crate::engine::split_borrows::Streams;
 use crate::session::{ReaderTag, SessionSlot, Subscription};
 use crate::state::streams::{StreamSpec, StreamStats, StreamStore};
 use crate::state::{Position, ReaderState, Selection};
@@ -82,7 +82,7 @@ fn position_at(streams: &StreamStore, name: &str, least_id: Option<u64>, end: u6
     Position { offset, least_id: least_id.unwrap_or(0), missed: 0 }
 }
 
-impl Engine {
+impl Streams<'_> {
     /// Rejects an orphaned stream or group, unless the session already has this subscription.
     fn find_stream(
         &self,
@@ -130,7 +130,7 @@ impl Engine {
             (
                 code,
                 Fault::Code(code)
-                    .reason_string(PacketType::SubAck, &self.config)
+                    .reason_string(PacketType::SubAck, self.config)
                     .unwrap_or_default()
                     .into(),
             )

@@ -17,11 +17,11 @@ use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Subscribe, SubscribeFilter};
 use crate::connection::{PauseReason, slot_of};
-use crate::engine::Engine;
 use crate::engine::durable::{DISK_FULL, ProposalResult};
 use crate::engine::events::Event;
 use crate::engine::hooks::subscriptions_after_hooks;
 use crate::engine::receive::{Handled, Interrupt};
+use crate::engine::split_borrows::Streams;
 use crate::hooks::HookResult;
 use crate::session::SessionSlot;
 use crate::state::{ConsumerOperation, GROUP_LIMITS, SessionRef};
@@ -55,7 +55,7 @@ impl Readers {
     }
 }
 
-impl Engine {
+impl Streams<'_> {
     /// Step 1. Returns the packet's filters without their prefixes, if any may refer to a stream.
     pub(in crate::engine) fn inner_filters<'a>(
         &mut self,
@@ -125,7 +125,7 @@ impl Engine {
                         };
                         let left = room.checked_sub(usize::from(!plan.is_existing));
                         room = left.ok_or_else(|| (ReasonCode::QuotaExceeded, why()))?;
-                        let fits = self.charge_reader(slot, &plan.state);
+                        let fits = self.proposals().charge_reader(slot, &plan.state);
                         fits.then_some(plan)
                             .ok_or_else(|| (ReasonCode::QuotaExceeded, DISK_FULL.into()))
                     });
@@ -196,17 +196,15 @@ impl Engine {
         self.propose_consumer(operation, ReadingWait::Subscribe(id, place));
     }
 
+    /// Returns whether the SUBSCRIBE can continue.
     pub(super) fn on_reader_open_result(
         &mut self,
         now: Millis,
         id: ConnectionId,
         place: usize,
         is: ProposalResult,
-    ) {
-        if is != ProposalResult::Full && !self.close_unless_committed(now, id, is) {
-            return;
-        }
-        let Some(opening) = self.readers.opening.get_mut(&id) else { return };
+    ) -> bool {
+        let Some(opening) = self.readers.opening.get_mut(&id) else { return false };
         opening.waits -= 1;
         if let Some(plans) = opening.plans.as_mut().filter(|_| is == ProposalResult::Full)
             && let Some(Ok(plan)) =
@@ -216,9 +214,7 @@ impl Engine {
         {
             self.propose_reader_removal(slot, plan.state.tag.text());
         }
-        if !self.readers.is_proposing(id) {
-            self.resume_input(now, id, PauseReason::Stream);
-        }
+        !self.readers.is_proposing(id)
     }
 
     fn begin_reader(&mut self, now: Millis, slot: SessionSlot, plan: Plan) -> ReasonCode {
