@@ -112,7 +112,7 @@ impl Engine {
         if let Some(slot) = session {
             acks.iter().for_each(|acks| self.drop_acks(slot, acks));
             self.streams().pause_readers(now, slot);
-            self.redispatch(now, unsent);
+            self.sharing().redispatch(now, unsent);
             self.detach_in_order(now, id, slot, will);
         }
         if let Some(notice) = self.details.take_disconnect_notice() {
@@ -137,7 +137,7 @@ impl Engine {
             return;
         }
         self.registry().set_member_connected(slot, false);
-        self.redispatch_queued(now, slot);
+        self.sharing().redispatch_queued(now, slot);
         let Some(session) = self.sessions.get_mut(slot) else { return };
         session.expires_at = expiry_time(now, session.expiry_seconds);
         // The will is due after its delay or at session expiry. [MQTT-3.1.3-9]
@@ -226,7 +226,7 @@ impl Engine {
         let mut left = std::mem::take(&mut session.in_flight).into_inner().take_shared(|_| true);
         let mut queue = std::mem::take(&mut session.queue).into_inner();
         left.extend(queue.take_matching(|delivery| delivery.share.is_some()));
-        self.redispatch(now, left);
+        self.sharing().redispatch(now, left);
         Some(session)
     }
 

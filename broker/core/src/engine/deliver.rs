@@ -37,7 +37,7 @@ impl Engine {
             && session.durable.as_ref().is_none_or(|view| !view.has_more)
             // The recheck decides whether the queue waits, and calls this again.
             || session.has_unchecked_filters
-            || session.subscriptions.is_empty() && self.is_queue_dormant(slot, session)
+            || session.subscriptions.is_empty() && self.membership().is_queue_dormant(slot, session)
         {
             return;
         }
@@ -87,7 +87,7 @@ impl Engine {
             self.deliveries().emit_expired(now, slot, &delivery.message);
         } else if is_denied && delivery.share.is_some() {
             // Another group member may still be authorised.
-            self.redispatch(now, vec![delivery]);
+            self.sharing().redispatch(now, vec![delivery]);
         } else if is_denied {
             self.counters.dropped.receive_denied += 1;
             self.outputs()

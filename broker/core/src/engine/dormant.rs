@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Engine;
-use super::split_borrows::Registry;
+use super::split_borrows::{Membership, Registry, Sharing};
 use super::timers::TimerKey;
 use crate::session::{Session, SessionSlot, Subscription};
 use crate::topic::is_shared;
@@ -25,8 +25,8 @@ impl Engine {
         for filter in Vec::from_iter(denied.map(|it| Arc::clone(&it.filter))) {
             if let Some(subscription) = self.registry().take_subscription(slot, &filter) {
                 self.registry().add_dormant(slot, subscription);
-                if self.has_active_member(&filter) {
-                    self.redispatch_group_queue(now, slot, &filter);
+                if self.membership().has_active_member(&filter) {
+                    self.sharing().redispatch_group_queue(now, slot, &filter);
                 } else if let Some(it) = self.sessions.get_mut(slot).filter(|_| is_shared(&filter))
                 {
                     let key = TimerKey::Session(slot, it.serial);
@@ -40,7 +40,9 @@ impl Engine {
         }
         self.send_pending(now, slot);
     }
+}
 
+impl Sharing<'_> {
     /// Hands a dormant member's messages on to the members that other engines have not withdrawn.
     pub(super) fn reassign_dormant_queue(&mut self, now: Millis, slot: SessionSlot) {
         let Some(session) = self.sessions.get(slot) else { return };
@@ -49,7 +51,9 @@ impl Engine {
             self.redispatch_group_queue(now, slot, &filter);
         }
     }
+}
 
+impl Membership<'_> {
     /// Whether a session's queue waits for a rollback, because all its subscriptions are dormant.
     /// Its denied messages then block nothing, unless another member of a group could take them.
     #[cold]
@@ -68,7 +72,7 @@ impl Engine {
                 || self
                     .durable
                     .session_store()
-                    .is_some_and(|it| it.has_active_member(key, &self.policy)))
+                    .is_some_and(|it| it.has_active_member(key, self.policy)))
     }
 }
 

@@ -212,7 +212,7 @@ impl Engine {
         self.handovers.given.remove(&claim);
         let left = self.deliveries().take_queued(slot, |_| true);
         self.registry().remove_session(slot);
-        self.redispatch(now, left);
+        self.sharing().redispatch(now, left);
     }
 
     /// Starts fetching the remaining messages of a session received from this or another engine.
@@ -285,7 +285,7 @@ impl Engine {
         match connection.map(|connection| (connection.id, &connection.stage)) {
             Some((id, Stage::Settling(_))) => self.finish_connect(now, id),
             Some(_) => self.send_pending(now, slot),
-            None => self.redispatch_queued(now, slot),
+            None => self.sharing().redispatch_queued(now, slot),
         }
     }
 }

@@ -272,7 +272,7 @@ impl Engine {
     pub fn take_effects(&mut self, into: &mut Vec<Effect>) {
         self.process_held_deliveries();
         if !self.connections.declined.is_empty() {
-            self.redispatch_declined();
+            self.sharing().redispatch_declined();
         }
         self.update_changed_markers();
         while let Some((seq, changes)) = self.router.issue_interest() {

@@ -5,15 +5,15 @@
 
 use std::sync::Arc;
 
+use super::DropReason;
 use super::outgoing::Outgoing;
-use super::{DropReason, Engine};
-use crate::engine::split_borrows::{Deliveries, Registry};
+use crate::engine::split_borrows::{Deliveries, Registry, Sharing};
 use crate::engine::trace::TracedDrop;
 use crate::session::{Delivery, Session, SessionSlot, share_tag};
 use crate::topic::is_shared;
 use crate::types::Millis;
 
-impl Engine {
+impl Sharing<'_> {
     /// Redispatches a disconnected session's unsent messages to connected members, and the
     /// unacknowledged ones of the groups that it has left.
     pub(super) fn redispatch_queued(&mut self, now: Millis, slot: SessionSlot) {
@@ -56,15 +56,13 @@ impl Engine {
                 self.outputs().tap(|tap| tap.trace_drop(None, &publish, TracedDrop::EXPIRED));
                 continue;
             }
-            let mut route = self.router.take_route(publish.topic, &self.sessions);
+            let mut route = self.router.take_route(publish.topic, self.sessions);
             self.durable.refresh_subscribers(&mut route, publish.qos);
             let group = route.groups.iter().find(|group| *group.key == *key);
             let mut outgoing = Outgoing::from_stored(&publish, &message);
             let is_taken = match group {
-                Some(group) => {
-                    self.sharing().redispatch_in_group(now, &mut outgoing, group, &route)
-                }
-                None => self.sharing().deliver_delegated(now, &mut outgoing, key, &route),
+                Some(group) => self.redispatch_in_group(now, &mut outgoing, group, &route),
+                None => self.deliver_delegated(now, &mut outgoing, key, &route),
             };
             if is_taken {
                 self.counters.shared_redispatched += 1;
@@ -74,6 +72,14 @@ impl Engine {
             }
             self.durable.propose_acked_message(&message, &outgoing.stored_for);
             self.router.put_route(route);
+        }
+    }
+
+    /// Redispatches a group's messages from an in-memory queue. In-flight ones stay. [MQTT-3.10.4-3]
+    pub(super) fn redispatch_group_queue(&mut self, now: Millis, slot: SessionSlot, filter: &str) {
+        if is_shared(filter) {
+            let left = self.deliveries().take_queued(slot, |share| share == filter);
+            self.redispatch(now, left);
         }
     }
 }

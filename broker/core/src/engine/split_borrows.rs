@@ -1,6 +1,10 @@
 //! Borrowed views of the engine. Each view holds the fields that one step needs, so a method's type shows
 //! which state it can change.
 
+use std::sync::Arc;
+
+use broker_policy::Policy;
+
 use super::listener_restrictions::Listeners;
 use super::publish_frame_cache::Frames;
 use super::{Counters, Effect, Engine, EngineConfig};
@@ -11,6 +15,7 @@ use crate::engine::effect::ProposalIds;
 use crate::engine::events::ConnectionDetails;
 use crate::engine::forwarding::Forwards;
 use crate::engine::random::Random;
+use crate::engine::shared_subscriptions::Balancer;
 use crate::engine::streams::Readers;
 use crate::engine::validation::ValidationState;
 use crate::router::Router;
@@ -34,6 +39,8 @@ macro_rules! field_type {
     (details) => { ConnectionDetails };
     (timeline) => { Timeline };
     (validation) => { ValidationState };
+    (policy) => { Arc<Policy> };
+    (balancer) => { Balancer };
 }
 
 /// Defines a view, and the method that borrows it from each listed owner: the engine, or a wider
@@ -69,13 +76,13 @@ view!(listeners for Engine, Deliveries<'_>, Proposals<'_>, Emitter<'_>, Streams<
 });
 view! {
     /// Writes packets to the output buffers of connections.
-    outputs for Engine, Deliveries<'_>, Proposals<'_>, Validation<'_>, Streams<'_> => Outputs {
+    outputs for Engine, Deliveries<'_>, Proposals<'_>, Validation<'_>, Streams<'_>, Sharing<'_> => Outputs {
         config, sessions; mut connections, counters, frames, durable
     }
 }
 view! {
     /// Delivers messages to this engine's sessions: sends them at once, or queues them.
-    deliveries for Engine, Sharing<'_>, Proposals<'_>, Streams<'_> => Deliveries {
+    deliveries for Engine, Sharing<'_>, Proposals<'_>, Streams<'_>, Balancing<'_> => Deliveries {
         config, readers; mut connections, sessions, counters, frames, effects, durable
     }
 }
@@ -87,7 +94,7 @@ view! {
 }
 view! {
     /// Chooses a member of a Shared Subscription and delivers a message to it.
-    sharing for Engine => Sharing {
+    sharing for Engine, Balancing<'_> => Sharing {
         config, readers;
         mut connections, sessions, counters, frames, effects, router, random, forwards, durable
     }
@@ -130,5 +137,19 @@ view! {
         config;
         mut connections, sessions, counters, frames, effects, router, durable,
         proposal_ids, readers, details, timeline
+    }
+}
+view! {
+    /// Answers which members of a Shared Subscription can take a message.
+    membership for Engine, Balancing<'_> => Membership {
+        config, policy, router, sessions, durable, readers
+    }
+}
+view! {
+    /// Moves queued messages between the members of a Shared Subscription.
+    balancing for Engine => Balancing {
+        config, policy, readers;
+        mut connections, sessions, counters, frames, effects, router, random, forwards, durable,
+        balancer
     }
 }

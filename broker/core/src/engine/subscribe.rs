@@ -189,19 +189,11 @@ impl Engine {
             return false;
         };
         self.events().emit_subscription(now, Event::Unsubscribed, slot, &subscription);
-        self.redispatch_group_queue(now, slot, filter);
+        self.sharing().redispatch_group_queue(now, slot, filter);
         if self.sessions.get(slot).is_some_and(|session| session.durable.is_some()) {
             self.proposals().propose_unsubscribe(slot, filter);
         }
         true
-    }
-
-    /// Redispatches a group's messages from an in-memory queue. In-flight ones stay. [MQTT-3.10.4-3]
-    pub(super) fn redispatch_group_queue(&mut self, now: Millis, slot: SessionSlot, filter: &str) {
-        if is_shared(filter) {
-            let left = self.deliveries().take_queued(slot, |share| share == filter);
-            self.redispatch(now, left);
-        }
     }
 
     pub(super) fn defer_until_confirmed(&mut self, seq: InterestSeq, waiting: Waiting) {

@@ -65,7 +65,7 @@ impl Engine {
             self.retained_catch_up.next_check_at(),
             self.order.conflicts.next_check,
             self.order.departures.next_timeout(),
-            self.next_balance_at(),
+            self.balancer.next_check_at(&self.router, &self.connections),
             self.full_queues.next_check(),
             self.delayed.next_due_at().filter(|_| self.validation.has_deferred_capacity()),
             self.durable.next_retry_at(),
@@ -155,7 +155,7 @@ impl Engine {
         session.timer_at = Millis::NEVER;
         match session.connection {
             None => self.check_offline_session(now, slot),
-            Some(_) => self.reassign_dormant_queue(now, slot),
+            Some(_) => self.sharing().reassign_dormant_queue(now, slot),
         }
     }
 

@@ -183,7 +183,7 @@ impl Engine {
                 && (parsed.share_name().is_none()
                     || !self.config.sessions.rejects_when_full()
                     || self.is_overfull(session) && grows_by(filter)
-                    || !self.has_other_free_member(filter, session))
+                    || !self.membership().has_other_free_member(filter, session))
             {
                 markers.insert(marker_filter(parsed.filter()), subscriber);
             }

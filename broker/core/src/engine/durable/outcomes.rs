@@ -156,7 +156,7 @@ impl Engine {
     ) {
         let why = |limit| if verdict == ProposalResult::Full { limit } else { why_refused };
         match wait {
-            Completion::Reassign(group) => self.on_reassigned(group),
+            Completion::Reassign(group) => self.balancing().on_reassigned(group),
             Completion::Yield(id) if verdict == ProposalResult::Unknown => {
                 _ = self.close_unless_committed(now, id, verdict)
             }

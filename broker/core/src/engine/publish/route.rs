@@ -90,7 +90,7 @@ impl Engine {
                 None => self.deliver_locally(now, &mut outgoing, &route),
                 Some(shared) => {
                     self.durable.refresh_subscribers(&mut route, forwarded.publish.qos);
-                    self.receive_shared(now, &mut outgoing, (shared, source), &route);
+                    self.sharing().receive_shared(now, &mut outgoing, (shared, source), &route);
                     self.durable.propose_forwarded(forwarded, &outgoing.stored_for);
                 }
             }

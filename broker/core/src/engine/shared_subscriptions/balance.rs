@@ -3,12 +3,13 @@
 //! Each engine checks its own members periodically, because only it knows what they were sent.
 //! With the sticky and hash strategies, a connected member keeps its messages.
 
-use super::member_ranking::Readiness;
 use crate::budget::Load;
+use crate::connection::Connections;
 use crate::engine::Engine;
 use crate::engine::deliver::queue_limits;
 use crate::engine::durable::{CommitLevel, Completion};
-use crate::router::{GroupIndex, LocalMember};
+use crate::engine::split_borrows::{Balancing, Membership};
+use crate::router::{GroupIndex, LocalMember, Router};
 use crate::session::{Session, share_tag};
 use crate::state::{BacklogSearch, DeclinedLimit, Operation, ReassignForm, SessionRef, Window};
 use crate::types::Millis;
@@ -35,14 +36,30 @@ pub(in crate::engine) struct Balancer {
     entries_left: usize,
 }
 
-impl Engine {
-    pub(in crate::engine) fn next_balance_at(&self) -> Option<Millis> {
-        let is_needed = self.router.groups().has_local() || !self.connections.declined.is_empty();
-        is_needed.then_some(self.balancer.next_check)
+impl Balancer {
+    pub(in crate::engine) fn next_check_at(
+        &self,
+        router: &Router,
+        connections: &Connections,
+    ) -> Option<Millis> {
+        (router.groups().has_local() || !connections.declined.is_empty()).then_some(self.next_check)
     }
+}
 
+/// Whether a member can take more messages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum MemberLoad {
+    Offline,
+    /// It has this many free in-flight slots.
+    Free(usize),
+    Busy,
+    /// At the total limit, messages are queued although no acknowledgement will send them.
+    Stalled,
+}
+
+impl Engine {
     pub(in crate::engine) fn balance_groups(&mut self, now: Millis) {
-        if self.next_balance_at().is_none_or(|at| at > now) {
+        if self.balancer.next_check_at(&self.router, &self.connections).is_none_or(|at| at > now) {
             return;
         }
         let first = std::mem::take(&mut self.balancer.next_member);
@@ -55,44 +72,27 @@ impl Engine {
                 (self.balancer.next_member, is_active) = ((member.group, member.position), true);
                 break;
             }
-            self.resize_member_window(now, member.subscriber.session);
-            is_active |= self.balance_member(now, member).is_some();
+            let slot = member.subscriber.session;
+            if self.registry().resize_member_window(now, slot).is_some() {
+                self.send_pending(now, slot);
+            }
+            let Some(load) = self.balancing().update_load(member) else { continue };
+            if load == MemberLoad::Stalled {
+                self.send_pending(now, slot);
+            }
+            is_active |= self.balancing().balance_member(now, member, load).is_some();
         }
         self.balancer.next_check = now.plus(if is_active { ACTIVE_MILLIS } else { IDLE_MILLIS });
     }
+}
 
-    fn strategy_preserves_order(&self) -> bool {
-        self.config.required_readiness() != Readiness::Takes
-    }
-
-    /// Whether a busy in-memory member can pass its messages on.
-    pub(in crate::engine) fn has_other_free_member(&self, key: &str, session: &Session) -> bool {
-        !self.strategy_preserves_order()
-            && (self.router.has_live_member(key) && self.router.in_memory_members(key) > 1
-                || self.has_free_durable_member(key, session))
-    }
-
-    fn has_free_durable_member(&self, key: &str, except: &Session) -> bool {
-        self.durable.session_store().is_some_and(|it| {
-            it.sessions().has_free_member(key, &except.client_id, it.access(&self.policy))
-        })
-    }
-
-    /// How often busy members may pass on a declined message: twice for each other member, because
-    /// one that joins shifts the positions.
-    fn decline_rounds_max(&self, key: &str) -> u8 {
-        let durable =
-            self.durable.session_store().map_or(0, |it| it.sessions().connected_members(key));
-        let others = (durable + self.router.in_memory_members(key)).saturating_sub(1);
-        (2 * others).try_into().unwrap_or(u8::MAX)
-    }
-
-    /// `None` unless messages move.
-    fn balance_member(&mut self, now: Millis, member: &LocalMember) -> Option<()> {
+impl Balancing<'_> {
+    /// Tells the router whether a member is busy. `None` if its messages must not move now.
+    fn update_load(&mut self, member: &LocalMember) -> Option<MemberLoad> {
         let slot = member.subscriber.session;
         let session = self.sessions.get(slot).filter(|it| it.handover.is_none())?;
         let Some(connection) = self.connections.of_session(session) else {
-            return self.redispatch_oldest(now, member);
+            return Some(MemberLoad::Offline);
         };
         // Some clients expect their SUBACK before a backlog.
         let is_subscribed = connection.flow.as_ref().is_none_or(|it| it.subscribes == 0);
@@ -100,27 +100,38 @@ impl Engine {
         let is_behind =
             self.connections.is_output_full(connection, self.config.mqtt.output_bytes_max);
         let room = session.in_flight.free_capacity(connection.send_window);
-        let is_durable = member.subscriber.is_served_by_state;
-        let budget = self.sessions.budget(&self.config, &self.counters, Load::one(1));
-        let lacks_memory = !is_durable && !session.has_budget_for(&budget, 1);
+        let budget = self.sessions.budget(self.config, self.counters, Load::one(1));
+        let lacks_memory =
+            !member.subscriber.is_served_by_state && !session.has_budget_for(&budget, 1);
         let is_busy = room == 0 || is_behind || !session.queue.is_empty() || lacks_memory;
-        // At the total limit, messages are queued although no acknowledgement will send them.
         let is_stalled =
             !session.queue.is_empty() && session.in_flight.unacknowledged() == 0 && !is_behind;
         if session.durable.is_none()
-            && !self.strategy_preserves_order()
+            && !self.config.strategy_preserves_order()
             && is_busy != member.subscriber.is_busy
         {
             self.router.set_busy(member.group, slot, is_busy);
         }
-        if is_stalled {
-            self.send_pending(now, slot);
-        }
-        match is_busy {
-            false => self.take_backlog(now, member, room),
-            true if is_durable => self.reassign_durable_queue(member),
-            true if self.strategy_preserves_order() => None,
-            true => self.redispatch_oldest(now, member),
+        Some(match is_busy {
+            false => MemberLoad::Free(room),
+            true if is_stalled => MemberLoad::Stalled,
+            true => MemberLoad::Busy,
+        })
+    }
+
+    /// `None` unless messages move.
+    fn balance_member(
+        &mut self,
+        now: Millis,
+        member: &LocalMember,
+        load: MemberLoad,
+    ) -> Option<()> {
+        match load {
+            MemberLoad::Free(room) => self.take_backlog(now, member, room),
+            MemberLoad::Offline => self.redispatch_oldest(now, member),
+            _ if member.subscriber.is_served_by_state => self.reassign_durable_queue(member),
+            _ if self.config.strategy_preserves_order() => None,
+            _ => self.redispatch_oldest(now, member),
         }
     }
 
@@ -130,15 +141,15 @@ impl Engine {
             self.sessions.get(member.subscriber.session).filter(|it| !it.queue.is_empty())?;
         let can_propose = !self.durable.backlog.is_full() && self.durable.next_retry_at().is_none();
         (self.router.has_live_member(&member.key)
-            || can_propose && self.has_free_durable_member(&member.key, session))
+            || can_propose && self.membership().has_free_durable_member(&member.key, session))
         .then_some(())?;
         // Only a part, so that the receiver's queue does not overflow before it is marked as busy.
-        let (limits, length) = (queue_limits(&self.config), session.queue.len());
+        let (limits, length) = (queue_limits(self.config), session.queue.len());
         let part = length.div_ceil(2).min(MOVED_MAX).min(limits.messages_max.div_ceil(4));
-        let mut count = if self.strategy_preserves_order() { length } else { part };
+        let mut count = if self.config.strategy_preserves_order() { length } else { part };
         let mut bytes = limits.bytes_max / 4;
         self.balancer.entries_left = self.balancer.entries_left.saturating_sub(length);
-        let rounds_max = self.decline_rounds_max(&member.key);
+        let rounds_max = self.membership().decline_rounds_max(&member.key);
         let next_round = |tag: &str| share_tag::next_round(tag, &member.key, rounds_max);
         let mut moved = self.deliveries().take_queued_if(member.subscriber.session, |delivery| {
             let is_moved = count > 0
@@ -157,7 +168,7 @@ impl Engine {
             let tag = declined.share.as_deref().and_then(next_round);
             self.connections.decline(now, tag.as_ref(), || Some(declined.message));
         }
-        self.redispatch(now, moved);
+        self.sharing().redispatch(now, moved);
         Some(())
     }
 
@@ -165,8 +176,10 @@ impl Engine {
     fn reassign_durable_queue(&mut self, member: &LocalMember) -> Option<()> {
         let (slot, key) = (member.subscriber.session, &*member.key);
         (self.durable.has_work_queues() && self.sessions.has_durable_pending(slot)).then_some(())?;
-        let (declined, keeps_order) =
-            (DeclinedLimit::Rounds(self.decline_rounds_max(key)), self.strategy_preserves_order());
+        let (declined, keeps_order) = (
+            DeclinedLimit::Rounds(self.membership().decline_rounds_max(key)),
+            self.config.strategy_preserves_order(),
+        );
         let (stored, session) =
             (self.durable.session_store()?.sessions(), self.sessions.get_mut(slot)?);
         let (id, max) =
@@ -180,7 +193,7 @@ impl Engine {
                     || stored.has_free_member(
                         key,
                         client_id,
-                        self.durable.store().and_then(|it| it.access(&self.policy)),
+                        self.durable.store().and_then(|it| it.access(self.policy)),
                     )))
             && stored.has_unsent(
                 client_id,
@@ -210,7 +223,7 @@ impl Engine {
     fn take_backlog(&mut self, now: Millis, member: &LocalMember, room: usize) -> Option<()> {
         let stored =
             self.durable.session_store().filter(|_| self.durable.has_work_queues())?.sessions();
-        let (key, keeps_order) = (&*member.key, self.strategy_preserves_order());
+        let (key, keeps_order) = (&*member.key, self.config.strategy_preserves_order());
         let session = self.sessions.get(member.subscriber.session);
         let claim = Some(session.filter(|it| stored.has_free_slot(&it.client_id))?.claim);
         let state = self.router.pick_state(member.group).filter(|it| !it.is_reassigning)?;
@@ -249,5 +262,29 @@ impl Engine {
 
     pub(in crate::engine) fn on_reassigned(&mut self, group: GroupIndex) {
         self.router.pick_state(group).into_iter().for_each(|state| state.is_reassigning = false);
+    }
+}
+
+impl Membership<'_> {
+    /// Whether a busy in-memory member can pass its messages on.
+    pub(in crate::engine) fn has_other_free_member(&self, key: &str, session: &Session) -> bool {
+        !self.config.strategy_preserves_order()
+            && (self.router.has_live_member(key) && self.router.in_memory_members(key) > 1
+                || self.has_free_durable_member(key, session))
+    }
+
+    fn has_free_durable_member(&self, key: &str, except: &Session) -> bool {
+        self.durable.session_store().is_some_and(|it| {
+            it.sessions().has_free_member(key, &except.client_id, it.access(self.policy))
+        })
+    }
+
+    /// How often busy members may pass on a declined message: twice for each other member, because
+    /// one that joins shifts the positions.
+    fn decline_rounds_max(&self, key: &str) -> u8 {
+        let durable =
+            self.durable.session_store().map_or(0, |it| it.sessions().connected_members(key));
+        let others = (durable + self.router.in_memory_members(key)).saturating_sub(1);
+        (2 * others).try_into().unwrap_or(u8::MAX)
     }
 }

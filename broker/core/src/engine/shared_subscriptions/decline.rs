@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use crate::cluster_state::Feature;
 use crate::connection::{Connections, Declined};
-use crate::engine::Engine;
 use crate::engine::durable::{DurablePart, DurableRecipients};
 use crate::engine::outgoing::Outgoing;
+use crate::engine::split_borrows::Sharing;
 use crate::engine::timeout::TIMERS_PER_CALL_MAX;
 use crate::forward_batch_format::Shared;
 use crate::router::{Message, Presence, Route, SharedRoute};
@@ -37,7 +37,7 @@ impl Connections {
     }
 }
 
-impl Engine {
+impl Sharing<'_> {
     /// Passes on this iteration's declined messages. Those declined again may wait for the next.
     #[cold]
     pub(in crate::engine) fn redispatch_declined(&mut self) {
@@ -46,7 +46,7 @@ impl Engine {
             if self.durable.has_work_queues()
                 && let Some(publish) = declined.message.as_publish()
             {
-                let mut route = self.router.take_route(publish.topic, &self.sessions);
+                let mut route = self.router.take_route(publish.topic, self.sessions);
                 self.durable.refresh_subscribers(&mut route, publish.qos);
                 self.offer_to_next_member(
                     &declined,

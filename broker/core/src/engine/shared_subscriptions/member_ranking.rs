@@ -32,6 +32,10 @@ impl EngineConfig {
             Strategy::Sticky | Strategy::HashClient | Strategy::HashTopic => Readiness::Waits,
         }
     }
+
+    pub(super) fn strategy_preserves_order(&self) -> bool {
+        self.required_readiness() != Readiness::Takes
+    }
 }
 
 impl Deliveries<'_> {

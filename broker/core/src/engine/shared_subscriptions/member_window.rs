@@ -2,7 +2,6 @@
 
 use super::member_ranking::Readiness;
 use crate::connection::MemberWindow;
-use crate::engine::Engine;
 use crate::engine::split_borrows::Registry;
 use crate::session::{SessionSlot, Subscription};
 use crate::topic::is_shared;
@@ -34,9 +33,8 @@ impl Registry<'_> {
             (*member, connection.send_window) = (Some(new), window);
         }
     }
-}
 
-impl Engine {
+    /// `Some` if the window has grown.
     pub(super) fn resize_member_window(&mut self, now: Millis, slot: SessionSlot) -> Option<()> {
         let session = self.sessions.get_mut(slot)?;
         let connection = self.connections.at_mut(session.connection?).filter(|it| it.is_open())?;
@@ -44,6 +42,6 @@ impl Engine {
         let is_full = session.in_flight.free_capacity(before) == 0;
         let acks = session.in_flight.allocated_mut().map_or(0, |it| it.take_completed());
         connection.send_window = member.resize(now, before, acks, is_full);
-        (connection.send_window > before).then(|| self.send_pending(now, slot))
+        (connection.send_window > before).then_some(())
     }
 }

@@ -19,7 +19,7 @@ pub(super) use balance::{Balancer, MOVED_MAX};
 use self::member_ranking::Readiness;
 use super::outgoing::Outgoing;
 use super::publish::{Publisher, Scope};
-use super::{Destination, DropReason, Engine, SharedSubscriptionStrategy as Strategy};
+use super::{Destination, DropReason, SharedSubscriptionStrategy as Strategy};
 use crate::budget::Load;
 use crate::engine::split_borrows::{Deliveries, Registry, Sharing};
 use crate::engine::trace::TracedDrop;
@@ -81,7 +81,7 @@ impl<'a> Candidates<'a> {
     }
 }
 
-impl Engine {
+impl Sharing<'_> {
     /// Delivers a forwarded message to a local member, or forwards it again if none is left.
     pub(super) fn receive_shared(
         &mut self,
@@ -101,9 +101,7 @@ impl Engine {
             return self.offer_declined(now, outgoing, shared, group);
         }
         let Some(group) = group else {
-            if publish.qos != QoS::AtMostOnce
-                && self.sharing().deliver_delegated(now, outgoing, key, route)
-            {
+            if publish.qos != QoS::AtMostOnce && self.deliver_delegated(now, outgoing, key, route) {
                 return;
             }
             self.counters.dropped.count(DropReason::NoSharedMember);
@@ -111,16 +109,14 @@ impl Engine {
         };
         let draw = Candidates::new(group, route, outgoing.publish.qos, route.hash);
         if let Some(source) = source.filter(|_| shared.hops == 0) {
-            self.sharing().on_turn_received(now, group, source, shared.turns_kept);
+            self.on_turn_received(now, group, source, shared.turns_kept);
         }
         let choice = self.choose_local_member(draw, shared.position, shared.hops);
         if choice.is_none() {
             self.outputs().tap(|tap| tap.trace_drop(None, publish, no_member));
         }
         match choice {
-            Some(choice) => {
-                self.sharing().deliver_to_member(now, outgoing, group, choice, shared.hops + 1)
-            }
+            Some(choice) => self.deliver_to_member(now, outgoing, group, choice, shared.hops + 1),
             None if group.denied > 0 => {
                 self.counters.dropped.receive_denied += 1;
                 self.connections.decline(now, Some(&group.key), || outgoing.stored_message());
@@ -142,13 +138,13 @@ impl Engine {
     ) -> Option<Choice<'a>> {
         let present = draw.direct_presence();
         let [connected, offline] = [present, Presence::Offline].map(|presence| {
-            let offset = self.sharing().sticky_at(draw.group, presence).unwrap_or(position);
+            let offset = self.sticky_at(draw.group, presence).unwrap_or(position);
             self.deliveries().find_ready_member(draw, offset, presence)
         });
         let useful = |found: &Option<(Readiness, &'a Target)>| {
             found.filter(|(readiness, _)| *readiness > Readiness::None).map(|(_, target)| target)
         };
-        let elsewhere = |presence| Self::choose_remote_member(draw, presence);
+        let elsewhere = |presence| choose_remote_member(draw, presence);
         let choice = useful(&connected)
             .map(Choice::Here)
             .or_else(|| elsewhere(present).filter(|_| hops == 0))
@@ -158,21 +154,11 @@ impl Engine {
             .or_else(|| draw.durable.map(|_| Choice::State(Pick::Next)))
             .or_else(|| connected.or(offline).map(|(_, target)| Choice::Here(target)))?;
         if let Choice::Here(target) = choice {
-            self.sharing().set_sticky_member(draw.group.group, target);
+            self.set_sticky_member(draw.group.group, target);
         }
         Some(choice)
     }
 
-    fn choose_remote_member<'a>(draw: Candidates<'a>, presence: Presence) -> Option<Choice<'a>> {
-        let position = scale(draw.hash, draw.group.remote_count(presence));
-        match draw.group.locate_remote(position, presence)? {
-            MemberPlace::There(destination, position) => Some(Choice::There(destination, position)),
-            MemberPlace::Here(_) | MemberPlace::State => None,
-        }
-    }
-}
-
-impl Sharing<'_> {
     /// Delivers to one member of each group on the route. Returns `false` if there is none.
     pub(super) fn deliver_to_groups(
         &mut self,
@@ -209,7 +195,7 @@ impl Sharing<'_> {
                 None => {
                     self.counters.dropped.receive_denied += u64::from(group.denied > 0);
                     let (publish, lost) = (outgoing.publish, TracedDrop::NoMember(&group.key));
-                    self.deliveries().outputs().tap(|tap| tap.trace_drop(None, publish, lost));
+                    self.outputs().tap(|tap| tap.trace_drop(None, publish, lost));
                 }
             }
         }
@@ -434,5 +420,13 @@ impl Deliveries<'_> {
                 self.sessions.get(slot).map_or(0, |session| hash_topic(session.client_id.as_str()))
             }
         }
+    }
+}
+
+fn choose_remote_member<'a>(draw: Candidates<'a>, presence: Presence) -> Option<Choice<'a>> {
+    let position = scale(draw.hash, draw.group.remote_count(presence));
+    match draw.group.locate_remote(position, presence)? {
+        MemberPlace::There(destination, position) => Some(Choice::There(destination, position)),
+        MemberPlace::Here(_) | MemberPlace::State => None,
     }
 }
