@@ -6,7 +6,7 @@ use super::{Engine, EngineConfig, Profile};
 use crate::codec::ReasonCode;
 use crate::codec::packet::PublishAck;
 use crate::connection::ConnectionSlot;
-use crate::engine::split_borrows::Proposals;
+use crate::engine::split_borrows::{Deliveries, Proposals};
 use crate::session::{AckError, InFlight, SessionSlot};
 use crate::state::LeaseEnd;
 use crate::types::{Millis, PacketId};
@@ -48,15 +48,16 @@ impl Engine {
         if ack.reason_code.is_error() {
             return self.complete_delivery(now, slot, ack.packet_id, InFlight::on_pubrec_error);
         }
-        let reason_code = match self.apply_ack(slot, ack.packet_id, InFlight::on_pubrec)? {
-            Some(AppliedAck { session, is_durable: true })
-                if self.proposals().record_pubrec(session, ack.packet_id) =>
-            {
-                return Ok(());
-            }
-            Some(_) => ReasonCode::Success,
-            None => self.config.unknown_packet_id_code(),
-        };
+        let reason_code =
+            match self.deliveries().apply_ack(slot, ack.packet_id, InFlight::on_pubrec)? {
+                Some(AppliedAck { session, is_durable: true })
+                    if self.proposals().record_pubrec(session, ack.packet_id) =>
+                {
+                    return Ok(());
+                }
+                Some(_) => ReasonCode::Success,
+                None => self.config.unknown_packet_id_code(),
+            };
         self.outputs().send_ack(slot, AckPacket::Rel, ack.packet_id, reason_code);
         Ok(())
     }
@@ -87,7 +88,9 @@ impl Engine {
         packet_id: PacketId,
         end: fn(&mut InFlight, PacketId) -> Result<(), AckError>,
     ) -> Result<(), Fault> {
-        if let Some(AppliedAck { session, is_durable }) = self.apply_ack(slot, packet_id, end)? {
+        if let Some(AppliedAck { session, is_durable }) =
+            self.deliveries().apply_ack(slot, packet_id, end)?
+        {
             if is_durable {
                 self.proposals().record_acknowledged(session, packet_id);
             }
@@ -95,7 +98,9 @@ impl Engine {
         }
         Ok(())
     }
+}
 
+impl Deliveries<'_> {
     /// Applies an acknowledgement to the in-flight window. `None` if the packet ID is unknown.
     #[inline(always)]
     fn apply_ack(

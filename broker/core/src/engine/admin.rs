@@ -85,7 +85,7 @@ impl Engine {
         from: usize,
     ) -> Option<usize> {
         if from == 0 {
-            self.erase_delayed(person);
+            self.delays().erase_delayed(person);
         }
         let scan = Scan::new(from..self.sessions.slot_count()).advance(STEP_WORK, |slot| {
             let Some(session) = self.sessions.get_mut(slot as SessionSlot) else { return 0 };

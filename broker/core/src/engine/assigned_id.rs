@@ -2,11 +2,12 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use super::{Engine, Profile};
+use super::Profile;
+use super::split_borrows::ClientIds;
 use crate::connection::ConnectionSlot;
 use crate::types::ClientId;
 
-impl Engine {
+impl ClientIds<'_> {
     /// Generates a unique, unpredictable client ID.
     pub(super) fn assign_client_id(
         &mut self,
@@ -19,7 +20,7 @@ impl Engine {
         let required =
             names.find_map(|name| self.policy.client_id_prefix(name)).unwrap_or_default();
         loop {
-            self.assigned_ids += 1;
+            *self.assigned_ids += 1;
             let id = match (self.config.mqtt.profile, prefix.as_deref()) {
                 (Profile::Dunlin, prefix) => {
                     let prefix = prefix.unwrap_or("dunlin-");
@@ -45,7 +46,7 @@ impl Engine {
 
     fn random_id_part(&self, part: u8) -> u64 {
         let mut hasher = DefaultHasher::new();
-        (self.config.seed, self.assigned_ids).hash(&mut hasher);
+        (self.config.seed, *self.assigned_ids).hash(&mut hasher);
         if part > 0 {
             part.hash(&mut hasher);
         }

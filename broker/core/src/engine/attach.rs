@@ -2,12 +2,10 @@
 //!
 //! Spec: MQTT 5.0 sections 3.2 and 4.1.
 
-use std::sync::Arc;
-
 use broker_admin_api::ClientEventKind;
 use broker_policy::realm::may_resume;
 
-use super::connect::recheck_login;
+use super::close::WillAction;
 use super::events::Attempt;
 use super::{Claim, ClaimOutcome, Engine};
 use crate::codec::ReasonCode;
@@ -107,10 +105,7 @@ impl Engine {
         state: Option<Box<SessionState>>,
     ) {
         let Some(identity) = pending.identity.clone() else { return };
-        let allowed = match Arc::ptr_eq(&pending.policy, &self.policy) {
-            true => Ok(()),
-            false => recheck_login(&self.policy, &pending.policy, &identity, &pending.client_id),
-        };
+        let allowed = pending.recheck_login(&self.policy);
         let is_durable = self.proposals().is_durable(&pending);
         if let Err(reason_code) =
             allowed.and_then(|()| self.proposals().charge_connect(id, &mut pending, is_durable))
@@ -157,9 +152,11 @@ impl Engine {
         let slot = self.insert_session(client_id, claim, identity, state, None);
         match (is_moved, pending.session_present) {
             (true, true) => self.begin_remainder_fetch(now, slot, claim),
-            // The session belonged to another user.
-            (true, false) => self.discard_handover_stub(now, claim),
-            (false, _) => {}
+            // The session belonged to another user. A stub on another engine times out.
+            (true, false) if let Some(stub) = self.handovers.stub(&self.sessions, claim) => {
+                self.expire_handover_stub(now, stub, claim);
+            }
+            _ => {}
         }
         self.bind_session(now, id, slot, pending);
     }
@@ -187,13 +184,13 @@ impl Engine {
             connection.session = Some(slot);
             self.counters.clients_connected += 1;
         }
-        self.set_rate_limit(slot);
-        self.inherit_quota(now, id, &pending.client_id);
+        self.rate_limits().set_rate_limit(slot);
+        self.rate_limits().inherit_quota(now, id, &pending.client_id);
         self.registry().set_member_connected(slot, true);
         if self.sessions.get(slot).is_some_and(|session| session.durable.is_some()) {
             self.begin_auto_subscriptions(now, slot, pending.session_present);
         } else {
-            pending.awaits_will = self.propose_will(id, slot);
+            pending.awaits_will = self.proposals().propose_will(id, slot);
             self.auto_subscribe(now, slot);
         }
         self.durable.watch_presence(self.sessions.filters_of(slot));
@@ -213,7 +210,7 @@ impl Engine {
     ) {
         let seq = self.router.interest_seq_of(self.sessions.filters_of(slot));
         if seq > self.router.confirmed_seq() {
-            self.defer_until_confirmed(seq, Waiting::ConnAck { connection: id });
+            self.waiting.defer_until_confirmed(seq, Waiting::ConnAck { connection: id });
         } else {
             self.finish_connect(now, id);
         }
@@ -316,7 +313,11 @@ impl Engine {
                 Attempt::Pending(&pending),
                 ReasonCode::PacketTooLarge,
             );
-            return self.close_without_connack(now, id);
+            self.counters.connects_refused += 1;
+            let reason = "the client's maximum packet size is too small for CONNACK";
+            self.events().record_timeline_event(now, id, ClientEventKind::Refused, reason);
+            // No packet may precede CONNACK [MQTT-3.2.0-1], and a rejected client has no will.
+            return self.close_silently(now, id, WillAction::Dropped);
         }
         self.counters.connects_accepted += 1;
         self.order_after_earlier_will(id, pending.client_id.as_str());

@@ -4,28 +4,14 @@
 
 use std::sync::Arc;
 
-use broker_admin_api::ClientEventKind;
-
-use super::close::WillAction;
 use super::listener_restrictions::ListenerRules as _;
-use super::{Engine, EngineConfig, Profile};
+use super::{EngineConfig, Profile};
 use crate::codec::packet::{ConnAck, ConnAckProperties, Packet, SITE_PROPERTY};
 use crate::codec::{ReasonCode, Sensitive, UserProperties};
 use crate::connection::{PendingConnect, slot_of};
 use crate::engine::split_borrows::Deliveries;
 use crate::session::SessionSlot;
-use crate::types::{ConnectionId, Millis, ProtocolVersion, QoS};
-
-impl Engine {
-    /// Closes silently when CONNACK does not fit, as no packet may precede it [MQTT-3.2.0-1]. The
-    /// client was never accepted, so its will is dropped.
-    pub(super) fn close_without_connack(&mut self, now: Millis, id: ConnectionId) {
-        self.counters.connects_refused += 1;
-        let reason = "the client's maximum packet size is too small for CONNACK";
-        self.events().record_timeline_event(now, id, ClientEventKind::Refused, reason);
-        self.close_silently(now, id, WillAction::Dropped);
-    }
-}
+use crate::types::{ConnectionId, ProtocolVersion, QoS};
 
 impl Deliveries<'_> {
     /// Returns `false` if even the minimal CONNACK exceeds the client's Maximum Packet Size.

@@ -48,7 +48,7 @@ impl Engine {
         let refusal = connection.refusal;
         self.events().record_connect_properties(id, connect);
         match self.build_pending_connect(now, id, connect, refusal) {
-            Ok(pending) if self.deliveries().begin_auth_exchange(id, connect, &pending) => {
+            Ok(pending) if self.auth_exchanges().begin_auth_exchange(id, connect, &pending) => {
                 self.connections.set_stage(id, Stage::Authenticating(Box::new(pending)));
             }
             Ok(pending) => {
@@ -88,7 +88,7 @@ impl Engine {
             return Err(reason_code.into());
         }
         if self.config.redirect.refuse_connects {
-            return Err(self.redirect_code_or(ReasonCode::ServerUnavailable).into());
+            return Err(self.redirect.code_or(&self.config, ReasonCode::ServerUnavailable).into());
         }
         self.listeners()
             .options_of(slot_of(id))
@@ -102,7 +102,7 @@ impl Engine {
             return Err(ReasonCode::ClientIdentifierNotValid.into());
         }
         let client_id = match is_client_id_assigned {
-            true => self.assign_client_id(slot_of(id), connect.user_name),
+            true => self.client_ids().assign_client_id(slot_of(id), connect.user_name),
             false if self.callers.contains_key(&id) => ClientId::http(),
             false => ClientId::new(connect.client_id),
         };
@@ -113,7 +113,7 @@ impl Engine {
         if prefix.is_some_and(|it| !client_id.is_http() && !client_id.as_str().starts_with(it)) {
             return Err(Fault::IdPrefix);
         }
-        self.check_bans(now, id, &client_id, None)?;
+        self.ban_checks().check_bans(now, id, &client_id, None)?;
         Ok(PendingConnect {
             client_id,
             is_client_id_assigned,
@@ -190,7 +190,9 @@ impl Engine {
             return self.reject_user(now, connection, identity.username, ReasonCode::NotAuthorized);
         }
         let subject = HookEvent::Connect(pending.clean_start, pending.keep_alive_seconds);
-        if let Err(fault) = self.check_bans(now, connection, &client_id, Some(&identity)) {
+        if let Err(fault) =
+            self.ban_checks().check_bans(now, connection, &client_id, Some(&identity))
+        {
             return self.reject_user(now, connection, identity.username, fault);
         }
         if let Some(Stage::Authenticating(pending)) =
@@ -317,6 +319,17 @@ impl Engine {
         let packet = Packet::ConnAck(ConnAck::refusal(fault.reason_code()));
         self.send_final(slot_of(id), packet, &fault);
         self.close(now, id, None, WillAction::Dropped);
+    }
+}
+
+impl PendingConnect {
+    /// Checks that the login is still valid, if the policy has changed since CONNECT.
+    pub(super) fn recheck_login(&self, policy: &Arc<Policy>) -> Result<(), ReasonCode> {
+        let Some(identity) = &self.identity else { return Err(ReasonCode::NotAuthorized) };
+        if Arc::ptr_eq(&self.policy, policy) {
+            return Ok(());
+        }
+        recheck_login(policy, &self.policy, identity, &self.client_id)
     }
 }
 

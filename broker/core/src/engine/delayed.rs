@@ -14,6 +14,7 @@ use broker_policy::{Action, Authorizer};
 
 use super::outgoing::seconds_left;
 use super::publish::{Publisher, expiry, may_publish};
+use super::split_borrows::Delays;
 use super::{DropReason, Engine, EngineConfig, ProposalId};
 use crate::admin_scan::DelayedKey;
 use crate::budget::{Budget, Load, Owner};
@@ -57,7 +58,7 @@ impl DelayedLimits {
 /// Pending delayed messages, ordered by due time and then by arrival.
 #[derive(Debug, Default)]
 pub(super) struct Delayed {
-    pub(super) messages: BTreeMap<DelayedKey, Held>,
+    messages: BTreeMap<DelayedKey, Held>,
     count: u64,
 }
 
@@ -89,6 +90,15 @@ impl Delayed {
     pub(super) fn next_due_at(&self) -> Option<Millis> {
         self.messages.first_key_value().map(|((at, _), _)| *at)
     }
+
+    /// The messages from this key on, in the order that they are due.
+    pub(super) fn range(&self, first: DelayedKey) -> impl Iterator<Item = (&DelayedKey, &Held)> {
+        self.messages.range(first..)
+    }
+
+    pub(super) fn get(&self, key: DelayedKey) -> Option<&Message> {
+        self.messages.get(&key).map(|held| &held.message)
+    }
 }
 
 /// The delay in seconds and the real topic.
@@ -101,6 +111,56 @@ pub(super) fn parse(topic: &str) -> Option<(u32, &str)> {
 }
 
 impl Engine {
+    /// Cancels a delayed message and returns it.
+    pub fn delete_delayed(&mut self, key: DelayedKey) -> Option<Message> {
+        Some(self.delays().take_delayed(key)?.message)
+    }
+
+    /// Publishes the delayed messages that are due.
+    pub(super) fn publish_delayed(&mut self, now: Millis) {
+        for _ in 0..PASS_MESSAGES_MAX {
+            let first = self.delayed.messages.keys().next().copied();
+            let due = first.filter(|(at, _)| *at <= now && self.validation.has_deferred_capacity());
+            let Some(held) = due.and_then(|key| self.delays().take_delayed(key)) else { return };
+            self.publish_one_delayed(now, &held);
+            if self.validation.is_budget_exhausted() {
+                return;
+            }
+        }
+    }
+
+    fn publish_one_delayed(&mut self, now: Millis, held: &Held) {
+        let Held { message, client_id, username } = held;
+        let Some(mut publish) = message.as_publish() else { return };
+        let username = username.as_deref();
+        let author = Author { client_id: client_id.as_str(), username };
+        let source = Source("a delayed message", client_id.as_str(), username);
+        if !author.may_publish(&self.policy, &publish) {
+            self.counters.dropped.count(DropReason::PublishDenied);
+            self.outputs().tap(|tap| {
+                tap.trace_withheld(
+                    source,
+                    &publish,
+                    "its user is no longer authorised to publish it",
+                )
+            });
+            return;
+        }
+        if message.expires_at() <= now {
+            self.counters.dropped.count(DropReason::Expired);
+            self.outputs().tap(|tap| tap.trace_withheld(source, &publish, "it has expired"));
+            return;
+        }
+        publish.properties.message_expiry_seconds = seconds_left(now, message.expires_at());
+        let publisher = match self.sessions.slot_of(client_id.as_str()) {
+            Some(slot) => Publisher::Session(slot),
+            None => Publisher::disconnected(client_id),
+        };
+        self.validate_and_publish(now, &publish, publisher, source);
+    }
+}
+
+impl Delays<'_> {
     /// Stores a delayed message. Returns its reason code and any proposal to await.
     pub(super) fn delay_publish(
         &mut self,
@@ -151,7 +211,7 @@ impl Engine {
             client_id: session.client_id.clone(),
             username: session.identity.username.clone(),
         };
-        if !self.config.has_delayed_capacity(held.owner(), bytes, &self.policy) {
+        if !self.config.has_delayed_capacity(held.owner(), bytes, self.policy) {
             return Err(ReasonCode::QuotaExceeded);
         }
         let (total, owners) = &mut *lock(&self.config.budgets.delayed);
@@ -162,11 +222,6 @@ impl Engine {
         self.counters.delayed_messages += 1;
         self.counters.delayed_bytes += bytes;
         Ok(None)
-    }
-
-    /// Cancels a delayed message and returns it.
-    pub fn delete_delayed(&mut self, key: DelayedKey) -> Option<Message> {
-        Some(self.take_delayed(key)?.message)
     }
 
     fn take_delayed(&mut self, key: DelayedKey) -> Option<Held> {
@@ -186,49 +241,6 @@ impl Engine {
         for key in Vec::from_iter(own.map(|(key, _)| *key)) {
             self.take_delayed(key);
         }
-    }
-
-    /// Publishes the delayed messages that are due.
-    pub(super) fn publish_delayed(&mut self, now: Millis) {
-        for _ in 0..PASS_MESSAGES_MAX {
-            let first = self.delayed.messages.keys().next().copied();
-            let due = first.filter(|(at, _)| *at <= now && self.validation.has_deferred_capacity());
-            let Some(held) = due.and_then(|key| self.take_delayed(key)) else { return };
-            self.publish_one_delayed(now, &held);
-            if self.validation.is_budget_exhausted() {
-                return;
-            }
-        }
-    }
-
-    fn publish_one_delayed(&mut self, now: Millis, held: &Held) {
-        let Held { message, client_id, username } = held;
-        let Some(mut publish) = message.as_publish() else { return };
-        let username = username.as_deref();
-        let author = Author { client_id: client_id.as_str(), username };
-        let source = Source("a delayed message", client_id.as_str(), username);
-        if !author.may_publish(&self.policy, &publish) {
-            self.counters.dropped.count(DropReason::PublishDenied);
-            self.outputs().tap(|tap| {
-                tap.trace_withheld(
-                    source,
-                    &publish,
-                    "its user is no longer authorised to publish it",
-                )
-            });
-            return;
-        }
-        if message.expires_at() <= now {
-            self.counters.dropped.count(DropReason::Expired);
-            self.outputs().tap(|tap| tap.trace_withheld(source, &publish, "it has expired"));
-            return;
-        }
-        publish.properties.message_expiry_seconds = seconds_left(now, message.expires_at());
-        let publisher = match self.sessions.slot_of(client_id.as_str()) {
-            Some(slot) => Publisher::Session(slot),
-            None => Publisher::disconnected(client_id),
-        };
-        self.validate_and_publish(now, &publish, publisher, source);
     }
 }
 

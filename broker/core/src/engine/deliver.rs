@@ -67,7 +67,9 @@ impl Engine {
         }
         let mut is_refused = false;
         if is_asked && !is_dead && !is_denied {
-            let Some(is_allowed) = self.provider_allows_queue_head(now, slot, connection) else {
+            let Some(is_allowed) =
+                self.deliveries().provider_allows_queue_head(now, slot, connection)
+            else {
                 return false;
             };
             is_refused = !is_allowed;

@@ -16,7 +16,7 @@ impl Engine {
     /// Makes a session's denied subscriptions dormant, and its allowed ones active.
     pub(super) fn recheck_subscriptions(&mut self, now: Millis, slot: SessionSlot) {
         let Some(session) = self.sessions.get(slot) else { return };
-        let is_admitted = session.orphan.is_none() && self.policy_admits(session);
+        let is_admitted = session.orphan.is_none() && session.is_admitted_by(&self.policy);
         let is_allowed = |it: &&Subscription| {
             is_admitted && session.authorizer.allows_subscription(&it.filter, it.options.qos)
         };

@@ -16,7 +16,7 @@ use crate::codec::{ReasonCode, Sensitive};
 use crate::connection::{
     AuthExchange, Connections, ExchangeStep, Identity, PendingConnect, Stage, slot_of,
 };
-use crate::engine::split_borrows::Deliveries;
+use crate::engine::split_borrows::AuthExchanges;
 use crate::types::{ConnectionId, Millis};
 
 /// Checks that the Authentication Method is supported. Extensions may handle any. [MQTT-4.12.0-1]
@@ -42,7 +42,7 @@ impl Engine {
         packet: &Packet<'_>,
     ) {
         let result = match packet {
-            Packet::Auth(auth) => self.handle_auth(id, auth),
+            Packet::Auth(auth) => self.auth_exchanges().handle_auth(id, auth),
             Packet::Disconnect(_) => {
                 self.close(now, id, None, WillAction::Dropped);
                 Ok(())
@@ -51,51 +51,6 @@ impl Engine {
         };
         if let Err(fault) = result {
             self.reject_and_log(now, id, fault);
-        }
-    }
-
-    /// Continues an exchange, or starts re-authentication of a connected client. [MQTT-4.12.0-5]
-    /// [MQTT-4.12.0-6] [MQTT-4.12.1-1]
-    pub(super) fn handle_auth(&mut self, id: ConnectionId, auth: &Auth<'_>) -> Result<(), Fault> {
-        let Some(connection) = self.connections.get_mut(id) else { return Ok(()) };
-        let is_open = connection.is_open();
-        let Some(exchange) = connection.exchange.as_deref_mut() else {
-            return Err(Fault::State(reason::AUTH_WITHOUT_METHOD));
-        };
-        match auth.authentication_method {
-            None => return Err(Fault::State(reason::AUTH_NAMES_NO_METHOD)),
-            // DISCONNECT has no reason code for a bad authentication method.
-            Some(method) if *method != *exchange.method && is_open => {
-                return Err(Fault::State(reason::AUTH_NAMES_NO_METHOD));
-            }
-            Some(method) if *method != *exchange.method => {
-                return Err(ReasonCode::BadAuthenticationMethod.into());
-            }
-            Some(_) => {}
-        }
-        let data: Box<[u8]> = auth.authentication_data.map_or_else(Box::default, |d| d.0.into());
-        match (auth.reason_code, exchange.step) {
-            (ReasonCode::ContinueAuthentication, ExchangeStep::Client) => {
-                exchange.step = ExchangeStep::Driver;
-                self.effects.push(Effect::ContinueExchange { connection: id, data });
-                Ok(())
-            }
-            (ReasonCode::ReAuthenticate, ExchangeStep::Idle) => {
-                exchange.step = ExchangeStep::Driver;
-                exchange.policy = Arc::clone(&self.policy);
-                let session = connection.session.and_then(|slot| self.sessions.get(slot));
-                let Some(session) = session else { return Ok(()) };
-                let request = Box::new(ExchangeRequest {
-                    policy: Arc::clone(&self.policy),
-                    method: Arc::clone(&exchange.method),
-                    client_id: session.client_id.clone(),
-                    username: session.identity.username.clone(),
-                    data,
-                });
-                self.effects.push(Effect::BeginExchange { connection: id, request });
-                Ok(())
-            }
-            _ => Err(Fault::State(reason::AUTH_OUT_OF_TURN)),
         }
     }
 
@@ -174,7 +129,7 @@ impl Engine {
     }
 }
 
-impl Deliveries<'_> {
+impl AuthExchanges<'_> {
     /// Starts enhanced authentication. Returns `false` if CONNECT has no Authentication Method.
     pub(super) fn begin_auth_exchange(
         &mut self,
@@ -198,6 +153,51 @@ impl Deliveries<'_> {
         });
         self.effects.push(Effect::BeginExchange { connection: id, request });
         true
+    }
+
+    /// Continues an exchange, or starts re-authentication of a connected client. [MQTT-4.12.0-5]
+    /// [MQTT-4.12.0-6] [MQTT-4.12.1-1]
+    pub(super) fn handle_auth(&mut self, id: ConnectionId, auth: &Auth<'_>) -> Result<(), Fault> {
+        let Some(connection) = self.connections.get_mut(id) else { return Ok(()) };
+        let is_open = connection.is_open();
+        let Some(exchange) = connection.exchange.as_deref_mut() else {
+            return Err(Fault::State(reason::AUTH_WITHOUT_METHOD));
+        };
+        match auth.authentication_method {
+            None => return Err(Fault::State(reason::AUTH_NAMES_NO_METHOD)),
+            // DISCONNECT has no reason code for a bad authentication method.
+            Some(method) if *method != *exchange.method && is_open => {
+                return Err(Fault::State(reason::AUTH_NAMES_NO_METHOD));
+            }
+            Some(method) if *method != *exchange.method => {
+                return Err(ReasonCode::BadAuthenticationMethod.into());
+            }
+            Some(_) => {}
+        }
+        let data: Box<[u8]> = auth.authentication_data.map_or_else(Box::default, |d| d.0.into());
+        match (auth.reason_code, exchange.step) {
+            (ReasonCode::ContinueAuthentication, ExchangeStep::Client) => {
+                exchange.step = ExchangeStep::Driver;
+                self.effects.push(Effect::ContinueExchange { connection: id, data });
+                Ok(())
+            }
+            (ReasonCode::ReAuthenticate, ExchangeStep::Idle) => {
+                exchange.step = ExchangeStep::Driver;
+                exchange.policy = Arc::clone(self.policy);
+                let session = connection.session.and_then(|slot| self.sessions.get(slot));
+                let Some(session) = session else { return Ok(()) };
+                let request = Box::new(ExchangeRequest {
+                    policy: Arc::clone(self.policy),
+                    method: Arc::clone(&exchange.method),
+                    client_id: session.client_id.clone(),
+                    username: session.identity.username.clone(),
+                    data,
+                });
+                self.effects.push(Effect::BeginExchange { connection: id, request });
+                Ok(())
+            }
+            _ => Err(Fault::State(reason::AUTH_OUT_OF_TURN)),
+        }
     }
 }
 

@@ -74,53 +74,6 @@ impl Engine {
             }
         }
     }
-
-    /// As [`Deliveries::provider_allows`], for the first message of the session's queue.
-    #[cold]
-    pub(super) fn provider_allows_queue_head(
-        &mut self,
-        now: Millis,
-        slot: SessionSlot,
-        connection: ConnectionSlot,
-    ) -> Option<bool> {
-        let message = Arc::clone(&self.sessions.get(slot)?.queue.front()?.message);
-        self.deliveries().provider_allows(now, connection, message.topic())
-    }
-
-    /// Requests decisions unless every filter already has one.
-    #[cold]
-    pub(super) fn request_filter_decisions(
-        &mut self,
-        now: Millis,
-        id: ConnectionId,
-        slot: SessionSlot,
-        subscribe: &Subscribe<'_>,
-        hook_results: &[HookResult],
-    ) -> Handled {
-        let Some(session) = self.sessions.get(slot) else { return Ok(()) };
-        let (client, listener) = (&session.authorizer, self.listeners().options_of(slot_of(id)));
-        let filters: Vec<(String, QoS)> = subscriptions_after_hooks(subscribe, hook_results)
-            .take(self.config.sessions.subscription_limit())
-            .flatten()
-            .map(|one| {
-                let filter = self.config.effective_filter(listener, one.filter);
-                (
-                    filter.unwrap_or_else(|| one.filter.into()),
-                    one.options.qos.min(listener.qos_max()),
-                )
-            })
-            .collect();
-        let checks =
-            || filters.iter().flat_map(|(filter, qos)| Access::of_filter(client, filter, *qos));
-        let asked = self.connections.get(id).and_then(|state| state.topic_auth.as_ref());
-        if asked.is_none_or(|asked| checks().all(|it| asked.decision(now, client, it).is_some())) {
-            return Ok(());
-        }
-        let topics = checks().map(Access::to_query).collect();
-        // Request all filters, because a cached decision may expire before the others arrive.
-        self.effects.push(Effect::Ask { connection: id, action: Action::Subscribe, topics });
-        Err(Interrupt::Blocked(PauseReason::Authorisation))
-    }
 }
 
 impl Connection {
@@ -227,6 +180,53 @@ impl Deliveries<'_> {
         }
         connection
             .decide_delivery(self.effects, |it| it.allows_any(client, &[reader_filter(reader)]))
+    }
+
+    /// As [`Self::provider_allows`], for the first message of the session's queue.
+    #[cold]
+    pub(super) fn provider_allows_queue_head(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        connection: ConnectionSlot,
+    ) -> Option<bool> {
+        let message = Arc::clone(&self.sessions.get(slot)?.queue.front()?.message);
+        self.provider_allows(now, connection, message.topic())
+    }
+
+    /// Requests decisions unless every filter already has one.
+    #[cold]
+    pub(super) fn request_filter_decisions(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        slot: SessionSlot,
+        subscribe: &Subscribe<'_>,
+        hook_results: &[HookResult],
+    ) -> Handled {
+        let Some(session) = self.sessions.get(slot) else { return Ok(()) };
+        let (client, listener) = (&session.authorizer, self.listeners().options_of(slot_of(id)));
+        let filters: Vec<(String, QoS)> = subscriptions_after_hooks(subscribe, hook_results)
+            .take(self.config.sessions.subscription_limit())
+            .flatten()
+            .map(|one| {
+                let filter = self.config.effective_filter(listener, one.filter);
+                (
+                    filter.unwrap_or_else(|| one.filter.into()),
+                    one.options.qos.min(listener.qos_max()),
+                )
+            })
+            .collect();
+        let checks =
+            || filters.iter().flat_map(|(filter, qos)| Access::of_filter(client, filter, *qos));
+        let asked = self.connections.get(id).and_then(|state| state.topic_auth.as_ref());
+        if asked.is_none_or(|asked| checks().all(|it| asked.decision(now, client, it).is_some())) {
+            return Ok(());
+        }
+        let topics = checks().map(Access::to_query).collect();
+        // Request all filters, because a cached decision may expire before the others arrive.
+        self.effects.push(Effect::Ask { connection: id, action: Action::Subscribe, topics });
+        Err(Interrupt::Blocked(PauseReason::Authorisation))
     }
 }
 

@@ -13,6 +13,7 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
+use super::split_borrows::Deliveries;
 use super::subscribe::Waiting;
 use super::{Claim, Effect, Engine, EngineConfig};
 use crate::connection::Stage;
@@ -79,6 +80,24 @@ impl Handovers {
         self.last_number = self.last_number.wrapping_add(1);
         self.last_number
     }
+
+    pub(super) fn stub(&self, sessions: &Sessions, claim: Claim) -> Option<SessionSlot> {
+        let (slot, serial) = *self.given.get(&claim)?;
+        sessions.get(slot).filter(|session| session.serial == serial).map(|_| slot)
+    }
+
+    /// Requests the rest, once all other engines route to this one.
+    pub(super) fn fetch_remainder(&self, sessions: &mut Sessions, claim: Claim) -> Effect {
+        if let Some(&(slot, serial)) = self.fetching.get(&claim)
+            && let Some(session) = sessions.get_mut(slot).filter(|it| it.serial == serial)
+            && let Some(handover) = &mut session.handover
+        {
+            // After a fault this may be the only copy, and QoS 1 allows a duplicate.
+            let once = session.queue.iter().filter(|it| it.qos == QoS::ExactlyOnce);
+            handover.early = once.filter_map(Delivery::copy_number).collect();
+        }
+        Effect::FetchRest { claim }
+    }
 }
 
 impl Engine {
@@ -99,70 +118,30 @@ impl Engine {
         if self.sessions.get(slot)?.durable.is_some() {
             return self.registry().take_session(slot);
         }
-        let mut state = self.export_for_handover(slot, claim)?;
+        let mut state = self.deliveries().export_for_handover(slot, claim)?;
         state.subscriptions.extend(self.streams().export_readers(slot));
         if let Some(session) = self.sessions.get_mut(slot) {
             session.expires_at = now.plus(REST_MILLIS_MAX);
+            self.handovers.given.insert(claim, (slot, session.serial));
         }
         self.check_offline_session(now, slot);
         Some(Box::new(state))
     }
 
-    fn export_for_handover(&mut self, slot: SessionSlot, claim: Claim) -> Option<SessionState> {
-        let session = self.sessions.get_mut(slot)?;
-        let handover = session.handover.get_or_insert_default();
-        // Messages after `joint` must stay behind those still due from an earlier handover.
-        let queue = session.queue.take_first(handover.insert_at.unwrap_or(usize::MAX));
-        handover.taken_by = Some(claim);
-        handover.insert_at = handover.insert_at.map(|_| 0);
-        self.durable.drop_will(session);
-        session.will_at = Millis::NEVER;
-        let whose = (slot, session.serial);
-        let (in_flight, next_packet_id) =
-            std::mem::take(&mut session.in_flight).into_inner().into_state();
-        let subscriptions = session.all_subscriptions().map(|subscription| SubscriptionState {
-            filter: subscription.filter.clone(),
-            options: subscription.options,
-            id: subscription.id,
-        });
-        self.counters.queued_messages -= queue.len() as u64;
-        self.counters.queued_bytes -= queue_bytes(&queue);
-        let state = SessionState {
-            client_id: session.client_id.clone(),
-            username: session.identity.username.clone(),
-            expiry_seconds: session.expiry_seconds,
-            subscriptions: subscriptions.collect(),
-            in_flight,
-            next_packet_id,
-            queue: queue.into_iter().map(Delivery::into_state).collect(),
-            inbound_qos2: std::mem::take(&mut session.inbound_qos2).to_state(),
-        };
-        self.deliveries().count_in_flight(slot);
-        self.sessions.release_client_id(slot);
-        self.counters.sessions = self.sessions.len() as u64;
-        self.handovers.given.insert(claim, whose);
-        Some(state)
-    }
-
     /// Requests the messages that arrived since the handover, once the new engine's filters have
     /// propagated. The result is an [`Effect::Rest`].
     pub fn request_remainder(&mut self, claim: Claim) {
-        if self.handover_stub(claim).is_none() {
+        if self.handovers.stub(&self.sessions, claim).is_none() {
             self.effects.push(Effect::Rest { claim, messages: Vec::new() });
             return;
         }
         let seq = self.router.barrier();
-        self.defer_until_confirmed(seq, Waiting::RestIsWhole { claim });
-    }
-
-    fn handover_stub(&self, claim: Claim) -> Option<SessionSlot> {
-        let (slot, serial) = *self.handovers.given.get(&claim)?;
-        self.sessions.get(slot).filter(|session| session.serial == serial).map(|_| slot)
+        self.waiting.defer_until_confirmed(seq, Waiting::RestIsWhole { claim });
     }
 
     /// Marks the remaining messages as complete: all later ones also reach the new engine.
     pub(super) fn mark_handover_complete(&mut self, now: Millis, claim: Claim) {
-        let Some(slot) = self.handover_stub(claim) else {
+        let Some(slot) = self.handovers.stub(&self.sessions, claim) else {
             return self.send_remainder(now, claim, Vec::new());
         };
         if let Some(handover) = self.sessions.get_mut(slot).and_then(|s| s.handover.as_mut()) {
@@ -200,14 +179,7 @@ impl Engine {
         self.effects.push(Effect::Rest { claim, messages });
     }
 
-    /// Discards the stub of a session that is not resumed. A stub on another engine times out.
-    pub(super) fn discard_handover_stub(&mut self, now: Millis, claim: Claim) {
-        if let Some(slot) = self.handover_stub(claim) {
-            self.expire_handover_stub(now, slot, claim);
-        }
-    }
-
-    /// Removes a stub whose messages were not fetched in time.
+    /// Removes a stub whose messages will not be fetched.
     pub(super) fn expire_handover_stub(&mut self, now: Millis, slot: SessionSlot, claim: Claim) {
         self.handovers.given.remove(&claim);
         let left = self.deliveries().take_queued(slot, |_| true);
@@ -222,28 +194,15 @@ impl Engine {
         session.handover.get_or_insert_default().insert_at = Some(at);
         self.handovers.fetching.insert(claim, (slot, session.serial));
         self.await_retained_progress(now, slot);
-        if self.handover_stub(claim).is_some() {
+        if self.handovers.stub(&self.sessions, claim).is_some() {
             // The handover is local, so new messages already reach both stub and session.
             return self.mark_handover_complete(now, claim);
         }
         if self.sessions.filters_of(slot).next().is_none() {
-            return self.fetch_remainder(claim);
+            return self.effects.push(self.handovers.fetch_remainder(&mut self.sessions, claim));
         }
         let seq = self.router.barrier();
-        self.defer_until_confirmed(seq, Waiting::FetchRest { claim });
-    }
-
-    /// Requests the rest, once all other engines route to this one.
-    pub(super) fn fetch_remainder(&mut self, claim: Claim) {
-        if let Some(&(slot, serial)) = self.handovers.fetching.get(&claim)
-            && let Some(session) = self.sessions.get_mut(slot).filter(|it| it.serial == serial)
-            && let Some(handover) = &mut session.handover
-        {
-            // After a fault this may be the only copy, and QoS 1 allows a duplicate.
-            let once = session.queue.iter().filter(|it| it.qos == QoS::ExactlyOnce);
-            handover.early = once.filter_map(Delivery::copy_number).collect();
-        }
-        self.effects.push(Effect::FetchRest { claim });
+        self.waiting.defer_until_confirmed(seq, Waiting::FetchRest { claim });
     }
 
     /// Completes [`Effect::FetchRest`]. Pass `None` if the old engine is gone.
@@ -253,7 +212,7 @@ impl Engine {
             return self.merge_remainder(now, claim, rest);
         }
         let seq = self.router.barrier();
-        self.defer_until_confirmed(seq, Waiting::JoinRest { claim, rest: Box::new(rest) });
+        self.waiting.defer_until_confirmed(seq, Waiting::JoinRest { claim, rest: Box::new(rest) });
     }
 
     /// Inserts the rest into the session's queue, and resumes the session.
@@ -287,6 +246,42 @@ impl Engine {
             Some(_) => self.send_pending(now, slot),
             None => self.sharing().redispatch_queued(now, slot),
         }
+    }
+}
+
+impl Deliveries<'_> {
+    fn export_for_handover(&mut self, slot: SessionSlot, claim: Claim) -> Option<SessionState> {
+        let session = self.sessions.get_mut(slot)?;
+        let handover = session.handover.get_or_insert_default();
+        // Messages after `joint` must stay behind those still due from an earlier handover.
+        let queue = session.queue.take_first(handover.insert_at.unwrap_or(usize::MAX));
+        handover.taken_by = Some(claim);
+        handover.insert_at = handover.insert_at.map(|_| 0);
+        self.durable.drop_will(session);
+        session.will_at = Millis::NEVER;
+        let (in_flight, next_packet_id) =
+            std::mem::take(&mut session.in_flight).into_inner().into_state();
+        let subscriptions = session.all_subscriptions().map(|subscription| SubscriptionState {
+            filter: subscription.filter.clone(),
+            options: subscription.options,
+            id: subscription.id,
+        });
+        self.counters.queued_messages -= queue.len() as u64;
+        self.counters.queued_bytes -= queue_bytes(&queue);
+        let state = SessionState {
+            client_id: session.client_id.clone(),
+            username: session.identity.username.clone(),
+            expiry_seconds: session.expiry_seconds,
+            subscriptions: subscriptions.collect(),
+            in_flight,
+            next_packet_id,
+            queue: queue.into_iter().map(Delivery::into_state).collect(),
+            inbound_qos2: std::mem::take(&mut session.inbound_qos2).to_state(),
+        };
+        self.count_in_flight(slot);
+        self.sessions.release_client_id(slot);
+        self.counters.sessions = self.sessions.len() as u64;
+        Some(state)
     }
 }
 

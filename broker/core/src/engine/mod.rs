@@ -93,7 +93,7 @@ mod validation;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use broker_policy::Policy;
@@ -149,9 +149,7 @@ pub struct Engine {
     handovers: handover::Handovers,
     retained_catch_up: retained_catch_up::RetainedCatchUp,
     full_queues: backpressure::FullQueues,
-    /// Responses deferred until peers confirm a subscription interest change.
-    waiting: BTreeMap<(InterestSeq, u64), subscribe::Waiting>,
-    waiting_count: u64,
+    waiting: subscribe::InterestWaiters,
     /// Connections with acknowledgements that wait for a proposal.
     proposals: HashMap<ProposalId, ConnectionId, foldhash::fast::FixedState>,
     proposal_ids: ProposalIds,
@@ -164,14 +162,11 @@ pub struct Engine {
     pressure: backpressure::PressureState,
     /// Sessions that still need a check against the latest policy.
     unchecked: policy_update::Unchecked,
-    bans: crate::bans::Bans,
-    /// Checks the connections against the latest bans.
-    ban_scan: Scan,
+    bans: bans::BanEnforcer,
     timeline: crate::connection_history::Timeline,
     /// The connection that awaits a command response, and whether to disconnect it afterwards.
     command_connection: Option<(ConnectionId, bool)>,
-    /// The Server Reference that clients get during a drain.
-    drain_reference: Option<Arc<str>>,
+    redirect: redirect::Redirect,
     /// Selects clients to move to other brokers.
     move_scan: Scan,
     /// Access to the durable sessions in the replicated state.
@@ -214,11 +209,10 @@ impl Engine {
                 .clone(),
             pressure: backpressure::PressureState::default(),
             unchecked: policy_update::Unchecked::new(),
-            bans: crate::bans::Bans::from_policy(&policy),
-            ban_scan: Scan::default(),
+            bans: bans::BanEnforcer::new(&policy),
             timeline: crate::connection_history::Timeline::new(config.seed, config.worker),
             command_connection: None,
-            drain_reference: None,
+            redirect: redirect::Redirect::default(),
             move_scan: Scan::default(),
             handovers: handover::Handovers::new(&config),
             durable: durable::DurablePart::new(config.uncommitted_bytes_max),
@@ -237,8 +231,7 @@ impl Engine {
             frames: publish_frame_cache::Frames::default(),
             forwards: forwarding::Forwards::default(),
             delayed: delayed::Delayed::default(),
-            waiting: BTreeMap::new(),
-            waiting_count: 0,
+            waiting: subscribe::InterestWaiters::default(),
             proposals: HashMap::default(),
             proposal_ids: ProposalIds::default(),
             orphaned_claims: HashMap::new(),

@@ -67,7 +67,7 @@ impl Engine {
     /// immediately. A newer policy may start meanwhile, and takes over the remaining sessions.
     pub fn begin_policy_update(&mut self, now: Millis, policy: Arc<Policy>) {
         let earlier = std::mem::replace(&mut self.policy, policy);
-        self.apply_policy_bans(now);
+        self.bans.apply_policy(now, &self.policy, self.connections.slot_count());
         self.sessions.set_teams(self.config.budgets.apply_team_quotas(self.policy.team_quotas()));
         let policy = Arc::clone(&self.policy);
         let mut renewal = policy.reauthorization_since(&earlier);
@@ -133,13 +133,14 @@ impl Engine {
         if verdict.is_err()
             && let Some(id) = self.connections.of_session(session).map(|c| c.id)
         {
-            match self.is_user_gone(slot, earlier) {
-                true => self.disconnect_unauthorized(now, id),
+            let fault = Some(ReasonCode::AdministrativeAction.into());
+            match session.is_user_gone(&self.policy, earlier) {
+                true => self.close(now, id, fault, WillAction::Dropped),
                 false => self.disconnect_by_command(now, id),
             }
         }
-        let is_gone = self.is_user_gone(slot, earlier);
         let Some(session) = self.sessions.get_mut(slot) else { return };
+        let is_gone = session.is_user_gone(&self.policy, earlier);
         let name = session.identity.username.as_deref();
         let credential = |policy: &Policy| credential_digest(policy.client(name?)?);
         session.orphan.take_if(|it| Some(it.credential) == credential(&self.policy));
@@ -149,7 +150,7 @@ impl Engine {
             let deleted = credential(earlier).filter(|_| credential(&self.policy).is_none());
             return self.suspend_session(now, slot, deleted);
         }
-        self.set_rate_limit(slot);
+        self.rate_limits().set_rate_limit(slot);
         if !is_due {
             return;
         }
@@ -174,23 +175,16 @@ impl Engine {
         self.recheck_subscriptions(now, slot);
         self.check_offline_session(now, slot);
     }
+}
 
-    pub(super) fn policy_admits(&self, session: &Session) -> bool {
-        self.policy.admits(session.identity.username.as_deref(), session.client_id.as_str()).is_ok()
+impl Session {
+    pub(super) fn is_admitted_by(&self, policy: &Policy) -> bool {
+        policy.admits(self.identity.username.as_deref(), self.client_id.as_str()).is_ok()
     }
 
     /// Whether the session's user has been deleted or suspended.
-    fn is_user_gone(&self, slot: SessionSlot, earlier: &Policy) -> bool {
-        let Some(session) = self.sessions.get(slot) else { return false };
-        let username = session.identity.username.as_deref();
-        let is_deleted = username.is_some_and(|name| {
-            earlier.client(name).is_some() && self.policy.client(name).is_none()
-        });
-        is_deleted || !self.policy_admits(session)
-    }
-
-    fn disconnect_unauthorized(&mut self, now: Millis, id: ConnectionId) {
-        let fault = Some(ReasonCode::AdministrativeAction.into());
-        self.close(now, id, fault, WillAction::Dropped);
+    fn is_user_gone(&self, policy: &Policy, earlier: &Policy) -> bool {
+        let is_deleted = |name| earlier.client(name).is_some() && policy.client(name).is_none();
+        self.identity.username.as_deref().is_some_and(is_deleted) || !self.is_admitted_by(policy)
     }
 }

@@ -5,7 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use broker_policy::{Policy, Quotas};
 
-use super::{Engine, EngineConfig};
+use super::EngineConfig;
+use super::split_borrows::RateLimits;
+use super::timers::TimerKey;
 use crate::codec::packet::Packet;
 use crate::connection::{Connection, PauseReason, RateLimit, min_quotas};
 use crate::session::SessionSlot;
@@ -21,8 +23,9 @@ pub struct ListenerRates {
     pub all: Quotas,
 }
 
-impl Engine {
+impl RateLimits<'_> {
     /// Charges a PUBLISH to the client's quotas, and pauses its input if one is exhausted.
+    #[inline(always)]
     pub(super) fn charge_quota(
         &mut self,
         now: Millis,
@@ -42,7 +45,7 @@ impl Engine {
             let flow = connection.flow.get_or_insert_default();
             flow.rate_limited_until = at;
             self.counters.quota_pauses += 1;
-            self.arm_connection_timer(id, at);
+            self.timers.arm(TimerKey::Connection(id), at, &mut connection.timer_at);
         }
     }
 
@@ -68,7 +71,7 @@ impl Engine {
             return;
         };
         let username = session.identity.username.as_deref();
-        connection.rate_limit = self.config.rate_limit(&self.policy, username, connection.listener);
+        connection.rate_limit = self.config.rate_limit(self.policy, username, connection.listener);
     }
 }
 

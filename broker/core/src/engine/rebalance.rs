@@ -2,9 +2,10 @@
 
 use super::Engine;
 use super::reason::Fault;
+use super::streams::Readers;
 use crate::connection::Connection;
 use crate::incremental_scan::BATCH_BUDGET;
-use crate::session::Session;
+use crate::session::{Session, Sessions};
 use crate::types::{Millis, QoS};
 
 /// The minimum session expiry at which a session is assumed to survive a reconnect.
@@ -37,7 +38,9 @@ impl Engine {
         self.move_scan = self.move_scan.restart(step.slots).advance(budget, |slot| {
             step.scanned += 1;
             let found = slot.try_into().ok().and_then(|slot| self.connections.at(slot));
-            if let Some(connection) = found.filter(|found| self.may_move(found, is_forced)) {
+            if let Some(connection) =
+                found.filter(|found| may_move(found, &self.sessions, &self.readers, is_forced))
+            {
                 self.fail(now, connection.id, Fault::Moved);
                 step.moved += 1;
             }
@@ -45,17 +48,21 @@ impl Engine {
         });
         step
     }
+}
 
-    fn may_move(&self, connection: &Connection, is_forced: bool) -> bool {
-        let session = connection.session.and_then(|slot| self.sessions.get(slot));
-        // Skip HTTP callers, whose request would fail.
-        let session = session.filter(|session| is_forced || !session.client_id.is_http());
-        let mut readers =
-            connection.session.into_iter().flat_map(|slot| self.readers.of_session(slot));
-        let has_position = readers.any(|reader| reader.selection.group.is_none());
-        connection.is_open()
-            && session.is_some_and(|it| is_forced || can_move_without_loss(it, has_position))
-    }
+fn may_move(
+    connection: &Connection,
+    sessions: &Sessions,
+    readers: &Readers,
+    is_forced: bool,
+) -> bool {
+    let session = connection.session.and_then(|slot| sessions.get(slot));
+    // Skip HTTP callers, whose request would fail.
+    let session = session.filter(|session| is_forced || !session.client_id.is_http());
+    let mut readers = connection.session.into_iter().flat_map(|slot| readers.of_session(slot));
+    let has_position = readers.any(|reader| reader.selection.group.is_none());
+    connection.is_open()
+        && session.is_some_and(|it| is_forced || can_move_without_loss(it, has_position))
 }
 
 /// Whether the session is persistent, or has no stream position and expects no QoS 1 or 2 messages.

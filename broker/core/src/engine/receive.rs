@@ -9,7 +9,7 @@ use super::reason::{self, Fault};
 use super::{Engine, EngineConfig, Profile, ReadState};
 use crate::codec::packet::{Disconnect, Packet};
 use crate::codec::{DecodeLimits, Decoded, Decoder, ReasonCode, Sender, decode};
-use crate::connection::{Connection, ExchangeStep, PauseReason, Stage, slot_of};
+use crate::connection::{Connection, Connections, ExchangeStep, PauseReason, Stage, slot_of};
 use crate::types::{ConnectionId, Millis};
 
 /// Acknowledgements that may wait for a commit before the client's input is paused. In 5.0 the
@@ -50,7 +50,7 @@ impl Engine {
             let used = self.process_packets(now, connection, bytes);
             if used < bytes.len() {
                 // An exact allocation: a client that stalls in mid-packet must not hold more memory.
-                self.buffer_input(connection, bytes[used..].to_vec());
+                self.connections.buffer_input(connection, bytes[used..].to_vec());
             }
         } else {
             state.input.extend_from_slice(bytes);
@@ -63,11 +63,6 @@ impl Engine {
             }
             _ => ReadState::Open,
         }
-    }
-
-    /// Whether a packet of this connection waits for authorisation, validation or the Raft log.
-    pub(super) fn is_blocked(&self, id: ConnectionId) -> bool {
-        self.connections.get(id).is_some_and(|it| it.is_open() && it.pauses.blocks_packet())
     }
 
     /// Whether closing the connection now would discard packets that wait for the broker.
@@ -86,7 +81,7 @@ impl Engine {
 
     /// Removes one pause reason and retries the packet that it blocked. Other reasons stay in effect.
     pub(super) fn resume_input(&mut self, now: Millis, id: ConnectionId, reason: PauseReason) {
-        let was_blocked = self.is_blocked(id);
+        let was_blocked = self.connections.is_blocked(id);
         let Some(connection) = self.connections.get_mut(id) else { return };
         connection.pauses.remove(reason);
         // The pause does not count towards the Keep Alive.
@@ -162,13 +157,7 @@ impl Engine {
         let mut input = std::mem::take(&mut state.input);
         input.drain(..self.process_packets(now, id, &input));
         if !input.is_empty() {
-            self.buffer_input(id, input);
-        }
-    }
-
-    fn buffer_input(&mut self, id: ConnectionId, input: Vec<u8>) {
-        if let Some(connection) = self.connections.get_mut(id).filter(|it| !it.is_closing()) {
-            connection.input = input;
+            self.connections.buffer_input(id, input);
         }
     }
 
@@ -191,7 +180,7 @@ impl Engine {
                 Ok(Decoded::Incomplete { .. }) => return at,
                 Ok(Decoded::Packet { ref packet, consumed }) => {
                     self.outputs().tap(|tap| tap.trace_received(id, packet));
-                    self.charge_quota(now, id, packet, consumed);
+                    self.rate_limits().charge_quota(now, id, packet, consumed);
                     self.apply_pressure(id, packet, consumed);
                     match self.handle_packet(now, id, packet) {
                         Ok(()) => at += consumed,
@@ -242,7 +231,7 @@ impl Engine {
                 self.outputs().send(slot_of(id), &Packet::PingResp);
             }
             Packet::Disconnect(disconnect) => self.handle_disconnect(now, id, disconnect)?,
-            Packet::Auth(auth) => self.handle_auth(id, auth)?,
+            Packet::Auth(auth) => self.auth_exchanges().handle_auth(id, auth)?,
             // The decoder already rejects server-to-client packets.
             _ => return Err(ReasonCode::ProtocolError.into()),
         }
@@ -273,6 +262,19 @@ impl Engine {
         self.report_disconnect(now, id, || "normal".to_owned());
         self.close_silently(now, id, will);
         Ok(())
+    }
+}
+
+impl Connections {
+    /// Whether a packet of this connection waits for authorisation, validation or the Raft log.
+    pub(super) fn is_blocked(&self, id: ConnectionId) -> bool {
+        self.get(id).is_some_and(|it| it.is_open() && it.pauses.blocks_packet())
+    }
+
+    fn buffer_input(&mut self, id: ConnectionId, input: Vec<u8>) {
+        if let Some(connection) = self.get_mut(id).filter(|it| !it.is_closing()) {
+            connection.input = input;
+        }
     }
 }
 

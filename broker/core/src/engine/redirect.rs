@@ -2,34 +2,40 @@
 
 use std::sync::Arc;
 
-use super::Engine;
 use super::reason::Fault;
+use super::{Engine, EngineConfig};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Packet;
 use crate::connection::ConnectionSlot;
 
-impl Engine {
-    /// Overrides the configured Server Reference during a drain. `None` clears the override.
-    pub fn set_drain_reference(&mut self, reference: Option<Arc<str>>) {
-        self.drain_reference = reference;
-    }
+/// Where clients are redirected to.
+#[derive(Debug, Default)]
+pub(super) struct Redirect {
+    /// The Server Reference that clients get during a drain.
+    drain_reference: Option<Arc<str>>,
+}
 
-    fn server_reference(&self) -> Option<&Arc<str>> {
-        self.drain_reference.as_ref().or(self.config.redirect.server_reference.as_ref())
+impl Redirect {
+    fn server_reference<'a>(&'a self, config: &'a EngineConfig) -> Option<&'a Arc<str>> {
+        self.drain_reference.as_ref().or(config.redirect.server_reference.as_ref())
     }
 
     /// The redirect reason code if a Server Reference is set, or else `otherwise`.
-    pub(super) fn redirect_code_or(&self, otherwise: ReasonCode) -> ReasonCode {
-        match self.server_reference() {
-            Some(_) => ReasonCode::UseAnotherServer,
-            None => otherwise,
-        }
+    pub(super) fn code_or(&self, config: &EngineConfig, otherwise: ReasonCode) -> ReasonCode {
+        self.server_reference(config).map_or(otherwise, |_| ReasonCode::UseAnotherServer)
+    }
+}
+
+impl Engine {
+    /// Overrides the configured Server Reference during a drain. `None` clears the override.
+    pub fn set_drain_reference(&mut self, reference: Option<Arc<str>>) {
+        self.redirect.drain_reference = reference;
     }
 
     /// Sends a final CONNACK or DISCONNECT, with the Server Reference for a redirect. The reference
     /// takes priority over the Reason String if both do not fit.
     pub(super) fn send_final(&mut self, slot: ConnectionSlot, packet: Packet<'_>, fault: &Fault) {
-        let reference = self.server_reference().cloned();
+        let reference = self.redirect.server_reference(&self.config).cloned();
         let reference = reference.filter(|_| fault.reason_code() == ReasonCode::UseAnotherServer);
         if let Some(reference) = reference {
             let packet = with_server_reference(packet, &reference);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use broker_policy::Policy;
 use broker_policy::realm::login_name;
 
 use super::listener_restrictions::ListenerRules as _;
@@ -37,29 +38,6 @@ impl AutoSubscription {
 }
 
 impl Engine {
-    /// The automatic subscriptions that a client is authorised for.
-    pub(super) fn auto_subscriptions_of(
-        &self,
-        options: &ListenerMqtt,
-        client_id: &str,
-        username: Option<&str>,
-    ) -> Vec<SubscriptionState> {
-        if self.config.auto_subscriptions.is_empty() {
-            return Vec::new();
-        }
-        let authorizer = self.policy.authorizer(username, client_id);
-        let given = self.config.auto_subscriptions.iter().filter_map(|auto| {
-            let own = auto.filter_for(client_id, login_name(username))?;
-            let text = self.config.effective_filter(options, &own).unwrap_or(own);
-            TopicFilter::parse(&text, LEVELS_MAX).ok()?;
-            let qos = auto.options.qos.min(options.qos_max());
-            let options = SubscriptionOptions { qos, ..auto.options };
-            let may = authorizer.allows_subscription(&text, qos);
-            may.then(|| SubscriptionState { filter: text.into(), options, id: None })
-        });
-        given.collect()
-    }
-
     /// Starts retained delivery for a durable session's automatic subscriptions, if it is new.
     pub(super) fn begin_auto_subscriptions(
         &mut self,
@@ -70,7 +48,12 @@ impl Engine {
         let Some(session) = self.sessions.get(slot).filter(|_| !session_present) else { return };
         let username = session.identity.username.as_deref();
         let options = self.listeners().options_of_session(slot);
-        let given = self.auto_subscriptions_of(options, session.client_id.as_str(), username);
+        let given = self.config.auto_subscriptions_of(
+            &self.policy,
+            options,
+            session.client_id.as_str(),
+            username,
+        );
         let cursors: Vec<_> = given
             .into_iter()
             .filter_map(|SubscriptionState { filter, options, id }| {
@@ -141,5 +124,29 @@ impl EngineConfig {
         let filter = TopicFilter::parse_unbounded(text).ok()?.filter();
         let made = rewrite(&self.rewrites, RewriteAction::Subscribe, filter)?;
         Some(format!("{}{made}", &text[..text.len() - filter.len()]))
+    }
+
+    /// The automatic subscriptions that a client is authorised for.
+    pub(super) fn auto_subscriptions_of(
+        &self,
+        policy: &Policy,
+        options: &ListenerMqtt,
+        client_id: &str,
+        username: Option<&str>,
+    ) -> Vec<SubscriptionState> {
+        if self.auto_subscriptions.is_empty() {
+            return Vec::new();
+        }
+        let authorizer = policy.authorizer(username, client_id);
+        let given = self.auto_subscriptions.iter().filter_map(|auto| {
+            let own = auto.filter_for(client_id, login_name(username))?;
+            let text = self.effective_filter(options, &own).unwrap_or(own);
+            TopicFilter::parse(&text, LEVELS_MAX).ok()?;
+            let qos = auto.options.qos.min(options.qos_max());
+            let options = SubscriptionOptions { qos, ..auto.options };
+            let may = authorizer.allows_subscription(&text, qos);
+            may.then(|| SubscriptionState { filter: text.into(), options, id: None })
+        });
+        given.collect()
     }
 }

@@ -1,25 +1,33 @@
 //! Borrowed views of the engine. Each view holds the fields that one step needs, so a method's type shows
 //! which state it can change.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use broker_policy::Policy;
+use foldhash::fast::FixedState;
 
 use super::listener_restrictions::Listeners;
 use super::publish_frame_cache::Frames;
 use super::{Counters, Effect, Engine, EngineConfig};
 use crate::connection::Connections;
 use crate::connection_history::Timeline;
+use crate::engine::bans::BanEnforcer;
+use crate::engine::delayed::Delayed;
 use crate::engine::durable::DurablePart;
 use crate::engine::effect::ProposalIds;
 use crate::engine::events::ConnectionDetails;
 use crate::engine::forwarding::Forwards;
 use crate::engine::random::Random;
+use crate::engine::rate_limit::ListenerLimits;
 use crate::engine::shared_subscriptions::Balancer;
 use crate::engine::streams::Readers;
+use crate::engine::timers::Timers;
 use crate::engine::validation::ValidationState;
+use crate::retained::RetainedSource;
 use crate::router::Router;
 use crate::session::Sessions;
+use crate::types::{ConnectionId, ProposalId};
 
 /// The type of each engine field that a view borrows.
 #[rustfmt::skip]
@@ -41,6 +49,13 @@ macro_rules! field_type {
     (validation) => { ValidationState };
     (policy) => { Arc<Policy> };
     (balancer) => { Balancer };
+    (delayed) => { Delayed };
+    (bans) => { BanEnforcer };
+    (assigned_ids) => { u64 };
+    (timers) => { Timers };
+    (listener_limits) => { ListenerLimits };
+    (retained) => { Arc<dyn RetainedSource> };
+    (proposals) => { HashMap<ProposalId, ConnectionId, FixedState> };
 }
 
 /// Defines a view, and the method that borrows it from each listed owner: the engine, or a wider
@@ -71,18 +86,18 @@ macro_rules! view {
     };
 }
 
-view!(listeners for Engine, Deliveries<'_>, Proposals<'_>, Emitter<'_>, Streams<'_> => Listeners {
+view!(listeners for Engine, Deliveries<'_>, Proposals<'_>, Emitter<'_>, Streams<'_>, ClientIds<'_> => Listeners {
     config, connections, sessions
 });
 view! {
     /// Writes packets to the output buffers of connections.
-    outputs for Engine, Deliveries<'_>, Proposals<'_>, Validation<'_>, Streams<'_>, Sharing<'_> => Outputs {
+    outputs for Engine, Deliveries<'_>, Proposals<'_>, Validation<'_>, Streams<'_>, Sharing<'_>, Delays<'_> => Outputs {
         config, sessions; mut connections, counters, frames, durable
     }
 }
 view! {
     /// Delivers messages to this engine's sessions: sends them at once, or queues them.
-    deliveries for Engine, Sharing<'_>, Proposals<'_>, Streams<'_>, Balancing<'_> => Deliveries {
+    deliveries for Engine, Sharing<'_>, Proposals<'_>, Streams<'_>, Balancing<'_>, Delays<'_> => Deliveries {
         config, readers; mut connections, sessions, counters, frames, effects, durable
     }
 }
@@ -101,7 +116,7 @@ view! {
 }
 view! {
     /// Proposes changes to the replicated state, and sends its messages to clients.
-    proposals for Engine, Streams<'_> => Proposals {
+    proposals for Engine, Streams<'_>, Delays<'_> => Proposals {
         config;
         mut connections, sessions, counters, frames, effects, router, durable,
         proposal_ids, readers
@@ -151,5 +166,43 @@ view! {
         config, policy, readers;
         mut connections, sessions, counters, frames, effects, router, random, forwards, durable,
         balancer
+    }
+}
+view! {
+    /// Stores delayed messages, in memory or in the replicated state.
+    delays for Engine => Delays {
+        config, policy;
+        mut connections, sessions, counters, frames, effects, router, durable,
+        proposal_ids, readers, delayed
+    }
+}
+view! {
+    /// Checks connections against the bans.
+    ban_checks for Engine => BanChecks {
+        bans, connections, sessions, durable
+    }
+}
+view! {
+    /// Generates client IDs.
+    client_ids for Engine => ClientIds {
+        config, policy, connections, sessions; mut assigned_ids
+    }
+}
+view! {
+    /// Applies the publish rate limits.
+    rate_limits for Engine => RateLimits {
+        config, policy, sessions, durable; mut connections, counters, timers, listener_limits
+    }
+}
+view! {
+    /// Starts and continues enhanced authentication.
+    auth_exchanges for Engine => AuthExchanges {
+        policy, sessions; mut connections, effects
+    }
+}
+view! {
+    /// Decides whether the disks have space for a message.
+    disk_checks for Engine => DiskChecks {
+        retained, proposals; mut durable
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! Spec: MQTT 5.0 sections 3.8 to 3.11.
 
+use std::collections::BTreeMap;
+
 use broker_config::OnDenial;
 use broker_policy::Action;
 
@@ -49,6 +51,25 @@ pub(super) enum Waiting {
     },
 }
 
+/// The deferred actions, in the order of their interest changes and then of their arrival.
+#[derive(Debug, Default)]
+pub(super) struct InterestWaiters {
+    actions: BTreeMap<(InterestSeq, u64), Waiting>,
+    count: u64,
+}
+
+impl InterestWaiters {
+    pub(super) fn defer_until_confirmed(&mut self, seq: InterestSeq, waiting: Waiting) {
+        self.count += 1;
+        self.actions.insert((seq, self.count), waiting);
+    }
+
+    #[cfg(test)]
+    pub(super) fn is_empty(&self) -> bool {
+        self.actions.is_empty()
+    }
+}
+
 /// A pending SUBACK, and the retained lookups that follow it.
 #[derive(Debug)]
 pub(super) struct SubscribeResponse {
@@ -83,11 +104,19 @@ impl Engine {
             hook_results = self.validation().run_filter_hooks(now, slot_of(id), subjects)?;
         }
         let asked = match self.connections.get(id).is_some_and(|it| it.topic_auth.is_some()) {
-            true => self.request_filter_decisions(now, id, session, subscribe, &hook_results),
+            true => self.deliveries().request_filter_decisions(
+                now,
+                id,
+                session,
+                subscribe,
+                &hook_results,
+            ),
             false => Ok(()),
         };
         let served = asked
-            .and_then(|()| self.disconnect_if_filter_denied(session, subscribe, &hook_results))
+            .and_then(|()| {
+                self.deliveries().disconnect_if_filter_denied(session, subscribe, &hook_results)
+            })
             .and_then(|()| {
                 self.streams().open_readers(now, (id, session), [sent, subscribe], &hook_results)
             });
@@ -136,32 +165,9 @@ impl Engine {
         let packet_id = subscribe.packet_id;
         let answer = Box::new(SubscribeResponse { packet_id, reason_codes, cursors });
         if seq > self.router.confirmed_seq() {
-            self.defer_until_confirmed(seq, Waiting::SubAck { connection: id, answer });
+            self.waiting.defer_until_confirmed(seq, Waiting::SubAck { connection: id, answer });
         } else {
             self.sync_retained_for_suback(now, id, *answer);
-        }
-        Ok(())
-    }
-
-    /// Applies `mqtt.on_denial` before any filter of the packet is added.
-    fn disconnect_if_filter_denied(
-        &mut self,
-        slot: SessionSlot,
-        subscribe: &Subscribe<'_>,
-        hook_results: &[HookResult],
-    ) -> Handled {
-        if self.config.mqtt.on_denial != OnDenial::Disconnect
-            || self.sessions.get(slot).is_none_or(|it| it.client_id.is_http())
-        {
-            return Ok(());
-        }
-        let count_max = self.config.sessions.subscription_limit();
-        for filter in subscriptions_after_hooks(subscribe, hook_results).take(count_max).flatten() {
-            if let Err(code @ ReasonCode::NotAuthorized) =
-                self.deliveries().check_subscription(slot, &filter, None)
-            {
-                return Err(code.into());
-            }
         }
         Ok(())
     }
@@ -196,22 +202,20 @@ impl Engine {
         true
     }
 
-    pub(super) fn defer_until_confirmed(&mut self, seq: InterestSeq, waiting: Waiting) {
-        self.waiting_count += 1;
-        self.waiting.insert((seq, self.waiting_count), waiting);
-    }
-
     /// Reports that all other workers and live nodes have the interest changes up to `seq`.
     pub fn on_interest_confirmed(&mut self, now: Millis, seq: InterestSeq) {
         self.router.confirm(seq);
-        let later = self.waiting.split_off(&(InterestSeq(self.router.confirmed_seq().0 + 1), 0));
-        for (_, waiting) in std::mem::replace(&mut self.waiting, later) {
+        let later =
+            self.waiting.actions.split_off(&(InterestSeq(self.router.confirmed_seq().0 + 1), 0));
+        for (_, waiting) in std::mem::replace(&mut self.waiting.actions, later) {
             match waiting {
                 Waiting::ConnAck { connection } => self.finish_connect(now, connection),
                 Waiting::SubAck { connection, answer } => {
                     self.sync_retained_for_suback(now, connection, *answer);
                 }
-                Waiting::FetchRest { claim } => self.fetch_remainder(claim),
+                Waiting::FetchRest { claim } => {
+                    self.effects.push(self.handovers.fetch_remainder(&mut self.sessions, claim))
+                }
                 Waiting::JoinRest { claim, rest } => self.merge_remainder(now, claim, *rest),
                 Waiting::RestIsWhole { claim } => self.mark_handover_complete(now, claim),
             }
@@ -411,6 +415,29 @@ impl Deliveries<'_> {
             options.retain_as_published = true;
         }
         Ok(Subscription { filter: text.into(), options, id })
+    }
+
+    /// Applies `mqtt.on_denial` before any filter of the packet is added.
+    fn disconnect_if_filter_denied(
+        &mut self,
+        slot: SessionSlot,
+        subscribe: &Subscribe<'_>,
+        hook_results: &[HookResult],
+    ) -> Handled {
+        if self.config.mqtt.on_denial != OnDenial::Disconnect
+            || self.sessions.get(slot).is_none_or(|it| it.client_id.is_http())
+        {
+            return Ok(());
+        }
+        let count_max = self.config.sessions.subscription_limit();
+        for filter in subscriptions_after_hooks(subscribe, hook_results).take(count_max).flatten() {
+            if let Err(code @ ReasonCode::NotAuthorized) =
+                self.check_subscription(slot, &filter, None)
+            {
+                return Err(code.into());
+            }
+        }
+        Ok(())
     }
 }
 

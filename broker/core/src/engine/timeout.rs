@@ -38,7 +38,9 @@ impl Engine {
         self.balance_groups(now);
         self.check_full_queues(now);
         self.publish_delayed(now);
-        self.retry_proposals_if_due(now);
+        if self.durable.next_retry_at().is_some_and(|at| at <= now) {
+            self.retry_proposals(now);
+        }
         self.streams().run_reader_timers(now);
         self.run_device_report_timers(now);
         self.continue_session_scan(now);
@@ -179,9 +181,9 @@ impl Engine {
             return;
         };
         if matches!(connection.stage, Stage::Open | Stage::AwaitConnect) {
-            self.fail(now, id, self.redirect_code_or(ReasonCode::ServerShuttingDown));
+            self.fail(now, id, self.redirect.code_or(&self.config, ReasonCode::ServerShuttingDown));
         } else {
-            match self.redirect_code_or(ReasonCode::ServerUnavailable) {
+            match self.redirect.code_or(&self.config, ReasonCode::ServerUnavailable) {
                 ReasonCode::ServerUnavailable => self.reject_and_log(now, id, Fault::Unavailable),
                 redirect => self.reject_and_log(now, id, redirect),
             }

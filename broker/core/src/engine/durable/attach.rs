@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::super::close::WillAction;
-use super::super::connect::recheck_login;
 use super::super::{Claim, Effect, Engine};
 use super::outcomes::ProposalResult;
 use super::retry::PendingDetach;
@@ -64,8 +63,12 @@ impl Engine {
             pending.session_expiry_seconds.min(self.config.sessions.expiry_max_seconds);
         let will = self.config.rewritten_will(pending.will.as_deref());
         let options = self.listeners().options_of(slot_of(id));
-        let subscriptions =
-            self.auto_subscriptions_of(options, pending.client_id.as_str(), username.as_deref());
+        let subscriptions = self.config.auto_subscriptions_of(
+            &self.policy,
+            options,
+            pending.client_id.as_str(),
+            username.as_deref(),
+        );
         // All brokers must know a new subscription before it is confirmed to the client.
         let reach = match subscriptions.is_empty() {
             true => CommitLevel::AppliedHere,
@@ -138,7 +141,7 @@ impl Engine {
             Some(_) if self.sessions.has_newer_claim(client_id, *claim) => {
                 Some(ReasonCode::ServerBusy.into())
             }
-            Some(pending) => self.recheck_attaching(pending).err().map(Fault::from),
+            Some(pending) => pending.recheck_login(&self.policy).err().map(Fault::from),
             None => None,
         };
         if refusal.is_none() && pending.is_some() {
@@ -156,14 +159,6 @@ impl Engine {
             self.reject_user(now, *connection, username, fault);
         }
         None
-    }
-
-    fn recheck_attaching(&self, pending: &PendingConnect) -> Result<(), ReasonCode> {
-        let Some(identity) = &pending.identity else { return Err(ReasonCode::NotAuthorized) };
-        if Arc::ptr_eq(&pending.policy, &self.policy) {
-            return Ok(());
-        }
-        recheck_login(&self.policy, &pending.policy, identity, &pending.client_id)
     }
 
     fn begin_durable_session(

@@ -8,7 +8,7 @@ use crate::budget::{Account, Load};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::{PendingConnect, slot_of};
-use crate::engine::split_borrows::Proposals;
+use crate::engine::split_borrows::{DiskChecks, Proposals};
 use crate::engine::{DropReason, Engine, ProposalId};
 use crate::session::{SessionSlot, Subscription};
 use crate::state::{DiskUse, ENTRY_BYTES, ReaderState, WillStorage, subscription_bytes};
@@ -75,6 +75,17 @@ impl DurablePart {
     pub(in crate::engine) fn charge_retained_copy(&self, bytes: usize) -> bool {
         self.store().is_none_or(|store| store.allowance().try_charge_copy(bytes))
     }
+
+    #[inline(never)]
+    pub(in crate::engine) fn end_disk_check(&mut self, proposal: Option<ProposalId>, bytes: usize) {
+        if let Some(durable) = self.get_mut()
+            && durable.disk.is_rejected.take() == Some(false)
+            && let Some(proposal) = proposal
+        {
+            durable.disk.pending.push_back((proposal, bytes as u64));
+            durable.disk.pending_bytes += bytes as u64;
+        }
+    }
 }
 
 impl Engine {
@@ -88,25 +99,16 @@ impl Engine {
         let bytes = publish.payload.len();
         let is_checked = bytes >= LARGE_BYTES || (bytes == 0 && publish.retain);
         if is_checked {
-            let is_rejected = self.lacks_disk_space(now, publish);
+            let is_rejected = self.disk_checks().lacks_disk_space(now, publish);
             if let Some(durable) = self.durable.get_mut() {
                 durable.disk.is_rejected = Some(is_rejected);
             }
         }
         is_checked
     }
+}
 
-    #[inline(never)]
-    pub(in crate::engine) fn end_disk_check(&mut self, proposal: Option<ProposalId>, bytes: usize) {
-        if let Some(durable) = self.durable.get_mut()
-            && durable.disk.is_rejected.take() == Some(false)
-            && let Some(proposal) = proposal
-        {
-            durable.disk.pending.push_back((proposal, bytes as u64));
-            durable.disk.pending_bytes += bytes as u64;
-        }
-    }
-
+impl DiskChecks<'_> {
     /// Reports the pending bytes, and prolongs disk pressure until its rejections have been sent.
     pub(super) fn track_rejections(&mut self, has_rejected: bool) {
         let Some(Durable { disk, store, .. }) = self.durable.get_mut() else { return };

@@ -9,6 +9,7 @@ use crate::codec::packet::{Packet, Publish, PublishAck};
 use crate::connection::slot_of;
 use crate::engine::publish::expiry;
 use crate::engine::reason::of_caller;
+use crate::engine::split_borrows::Outputs;
 use crate::engine::{DropReason, Engine, REPEATED};
 use crate::router::{Message, Presence, Route};
 use crate::session::SessionSlot;
@@ -63,7 +64,12 @@ impl Engine {
             Err(reason) => {
                 let text = matches!(reason, DropReason::DiskFull).then_some(DISK_FULL);
                 self.counters.dropped.count(reason);
-                self.send_keyed_puback(connection, packet_id, ReasonCode::QuotaExceeded, text);
+                self.outputs().send_keyed_puback(
+                    connection,
+                    packet_id,
+                    ReasonCode::QuotaExceeded,
+                    text,
+                );
             }
         }
         self.router.put_route(route);
@@ -77,7 +83,7 @@ impl Engine {
         publish: &Publish<'_>,
         is_queued: bool,
     ) -> Result<Message, DropReason> {
-        if self.lacks_disk_space(now, publish) {
+        if self.disk_checks().lacks_disk_space(now, publish) {
             return Err(DropReason::DiskFull);
         }
         if self.is_refused_in_memory(publish) {
@@ -99,7 +105,9 @@ impl Engine {
         }
         message.ok_or(DropReason::TooLarge)
     }
+}
 
+impl Outputs<'_> {
     pub(super) fn on_keyed_result(
         &mut self,
         id: ConnectionId,
@@ -142,8 +150,8 @@ impl Engine {
             self.connections.record_refusal(slot_of(id), code);
             let packet = Packet::PubAck(PublishAck::new(packet_id, code));
             match text {
-                Some(text) => self.outputs().send_reason(slot_of(id), packet, text),
-                None => self.outputs().send_rejection_ack(slot_of(id), packet, &[code]),
+                Some(text) => self.send_reason(slot_of(id), packet, text),
+                None => self.send_rejection_ack(slot_of(id), packet, &[code]),
             }
         }
     }

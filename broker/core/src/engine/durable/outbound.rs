@@ -67,7 +67,7 @@ impl Engine {
                 return match held.is_some_and(|(_, attachment)| attachment == view.attachment) {
                     // A forced recovery has renumbered the queue.
                     true => self.close_with(now, connection, ReasonCode::ServerShuttingDown),
-                    false => self.close_taken_over(now, connection),
+                    false => self.close_with(now, connection, ReasonCode::SessionTakenOver),
                 };
             };
             view.next_seq = next.max(from);
@@ -85,12 +85,12 @@ impl Engine {
         }
     }
 
-    /// Closes a connection whose session has been taken over.
-    pub(super) fn close_taken_over(&mut self, now: Millis, connection: ConnectionSlot) {
-        self.close_with(now, connection, ReasonCode::SessionTakenOver);
-    }
-
-    fn close_with(&mut self, now: Millis, connection: ConnectionSlot, reason_code: ReasonCode) {
+    pub(super) fn close_with(
+        &mut self,
+        now: Millis,
+        connection: ConnectionSlot,
+        reason_code: ReasonCode,
+    ) {
         if let Some(id) = self.connections.at(connection).map(|state| state.id) {
             self.close(now, id, Some(reason_code.into()), WillAction::Published);
         }

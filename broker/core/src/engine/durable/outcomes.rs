@@ -143,7 +143,7 @@ impl Engine {
         }
         self.release_log_capacity(now, proposal);
         if is_applied {
-            self.retry_proposals_now(now);
+            self.retry_proposals(now);
         }
     }
 
@@ -160,7 +160,9 @@ impl Engine {
             Completion::Yield(id) if verdict == ProposalResult::Unknown => {
                 _ = self.close_unless_committed(now, id, verdict)
             }
-            Completion::Accepted(operation) => self.on_accepted_result(now, operation, verdict),
+            Completion::Accepted(operation) => {
+                self.proposals().on_accepted_result(now, operation, verdict)
+            }
             Completion::Nothing | Completion::Yield(_) => {}
             Completion::Reading(wait) => self.on_consumer_result(now, *wait, verdict),
             Completion::Devices(reports) => {
@@ -176,7 +178,7 @@ impl Engine {
                 self.on_publish_result(now, proposal, verdict, why(limit));
             }
             Completion::Keyed(id, packet, is_wanted) => {
-                self.on_keyed_result(id, packet, is_wanted, verdict, why_refused)
+                self.outputs().on_keyed_result(id, packet, is_wanted, verdict, why_refused)
             }
             Completion::Attach(arrival) => self.on_attach_result(now, arrival, verdict),
             Completion::Discard(arrival) => self.on_discard_result(now, arrival, verdict),
@@ -253,7 +255,7 @@ impl Engine {
         for (now, proposal, reason) in std::mem::take(&mut durable.rejected) {
             self.on_publish_result(now, proposal, ProposalResult::Refused, reason);
         }
-        self.track_rejections(has_rejected);
+        self.disk_checks().track_rejections(has_rejected);
     }
 
     /// Acknowledges a PUBLISH that awaited its commit. If the protocol cannot express an unknown

@@ -106,31 +106,8 @@ impl Retries {
 }
 
 impl Engine {
-    pub(super) fn on_accepted_result(
-        &mut self,
-        now: Millis,
-        operation: Vec<u8>,
-        verdict: ProposalResult,
-    ) {
-        let Some(durable) = self.durable.get_mut().filter(|_| needs_retry(verdict)) else { return };
-        let (operations, bytes) = &mut durable.retries.accepted;
-        if *bytes >= ACCEPTED_BYTES_MAX {
-            return self.counters.dropped.count(DropReason::QueueFull);
-        }
-        *bytes += operation.len();
-        operations.push(operation);
-        durable.retries.schedule_retry(now);
-    }
-
-    /// Retries unconfirmed proposals if the retry timer has expired.
-    pub(in crate::engine) fn retry_proposals_if_due(&mut self, now: Millis) {
-        if self.durable.next_retry_at().is_some_and(|at| at <= now) {
-            self.retry_proposals_now(now);
-        }
-    }
-
-    /// Retries unconfirmed proposals now, because the Raft log is accepting entries again.
-    pub(super) fn retry_proposals_now(&mut self, now: Millis) {
+    /// Retries unconfirmed proposals, because they are due or the Raft log accepts entries again.
+    pub(in crate::engine) fn retry_proposals(&mut self, now: Millis) {
         let Some(durable) = self.durable.get_mut().filter(|d| d.retries.retry_at.is_some()) else {
             return;
         };
@@ -250,6 +227,22 @@ impl Proposals<'_> {
         if searching.last() != Some(&(slot, serial)) {
             searching.push((slot, serial));
         }
+        durable.retries.schedule_retry(now);
+    }
+
+    pub(super) fn on_accepted_result(
+        &mut self,
+        now: Millis,
+        operation: Vec<u8>,
+        verdict: ProposalResult,
+    ) {
+        let Some(durable) = self.durable.get_mut().filter(|_| needs_retry(verdict)) else { return };
+        let (operations, bytes) = &mut durable.retries.accepted;
+        if *bytes >= ACCEPTED_BYTES_MAX {
+            return self.counters.dropped.count(DropReason::QueueFull);
+        }
+        *bytes += operation.len();
+        operations.push(operation);
         durable.retries.schedule_retry(now);
     }
 }

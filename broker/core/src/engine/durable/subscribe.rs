@@ -140,7 +140,7 @@ impl Engine {
         let packet_id = subscribe.packet_id;
         let answer = Box::new(SubscribeResponse { packet_id, reason_codes, cursors });
         if seq > self.router.confirmed_seq() {
-            self.defer_until_confirmed(seq, Waiting::SubAck { connection: id, answer });
+            self.waiting.defer_until_confirmed(seq, Waiting::SubAck { connection: id, answer });
         } else {
             self.sync_retained_for_suback(now, id, *answer);
         }

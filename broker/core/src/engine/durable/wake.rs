@@ -1,6 +1,7 @@
 //! Wakes durable sessions when the replicated state changes them. A snapshot may change any
 //! session, so all are then scanned in batches.
 
+use crate::codec::ReasonCode;
 use crate::engine::Engine;
 use crate::engine::durable::DurablePart;
 use crate::engine::timeout::TIMERS_PER_CALL_MAX;
@@ -54,7 +55,9 @@ impl Engine {
         let is_held =
             durable.store.sessions().is_attached(session.client_id.as_str(), view.attachment);
         match session.connection {
-            Some(connection) if !is_held => self.close_taken_over(now, connection),
+            Some(connection) if !is_held => {
+                self.close_with(now, connection, ReasonCode::SessionTakenOver)
+            }
             _ => self.send_pending(now, slot),
         }
     }

@@ -15,6 +15,7 @@ use crate::codec::ReasonCode;
 use crate::connection::{Stage, Will, WillOwner};
 use crate::engine::close::WillAction;
 use crate::engine::publish::Publisher;
+use crate::engine::split_borrows::Proposals;
 use crate::engine::{Claim, Engine};
 use crate::session::{Session, SessionSlot};
 use crate::state::{KeepForm, Operation, SessionRef, WillOperation, WillStorage};
@@ -67,55 +68,6 @@ impl Engine {
         if let Some(durable) = self.durable.get_mut() {
             durable.delegates_wills = true;
         }
-    }
-
-    /// Proposes a new session's will and cancels the previous connection's. Returns true if CONNACK
-    /// must wait for the outcome.
-    pub(in crate::engine) fn propose_will(&mut self, id: ConnectionId, slot: SessionSlot) -> bool {
-        let (Some(durable), Some(session)) =
-            (self.durable.proposer_state(), self.sessions.get_mut(slot))
-        else {
-            return false;
-        };
-        let (store, worker, keeping) =
-            (&durable.store, durable.worker, durable.store.wills().storage());
-        if keeping == WillStorage::StandAlone || !store.has_feature(Feature::KeptWills) {
-            return false;
-        }
-        let (client_id, claim) = (session.client_id.as_str(), session.claim);
-        let will = self.config.rewritten_will(session.will.as_deref());
-        if keeping == WillStorage::CutOff {
-            self.counters.limits.wills += u64::from(will.is_some());
-            // A claim granted without the leader sorts before all others.
-            if let Some((_, claim)) = store.wills().connection_of(client_id) {
-                self.durable.propose_will_end(WillEnd { claim, ..WillEnd::for_cancel(session) });
-            }
-            return false;
-        }
-        let operation = match (&will, &mut session.will) {
-            (Some(will), Some(own)) => {
-                own.owner = WillOwner::Asked;
-                let (username, will) = (session.identity.username.as_deref(), will_form(will));
-                // Half keeps the sum of the default memory shares below the backpressure threshold.
-                let bytes_max = self.config.sessions.with_budget(None).queued_bytes_total_max / 2;
-                WillOperation::Keep(KeepForm {
-                    client_id,
-                    username,
-                    claim,
-                    worker,
-                    bytes_max,
-                    will,
-                })
-            }
-            _ if store.wills().connection_of(client_id).is_none() => return false,
-            _ => WillOperation::End { client_id, claim, is_published: false },
-        };
-        self.durable.push_operation(
-            &Operation::Will(operation),
-            Completion::Will(id),
-            CommitLevel::AppliedHere,
-        );
-        true
     }
 
     /// Handles the outcome of [`Self::propose_will`].
@@ -203,6 +155,57 @@ impl Engine {
             durable.retries.wills.insert(end.claim, end);
             durable.retries.schedule_retry(now);
         }
+    }
+}
+
+impl Proposals<'_> {
+    /// Proposes a new session's will and cancels the previous connection's. Returns true if CONNACK
+    /// must wait for the outcome.
+    pub(in crate::engine) fn propose_will(&mut self, id: ConnectionId, slot: SessionSlot) -> bool {
+        let (Some(durable), Some(session)) =
+            (self.durable.proposer_state(), self.sessions.get_mut(slot))
+        else {
+            return false;
+        };
+        let (store, worker, keeping) =
+            (&durable.store, durable.worker, durable.store.wills().storage());
+        if keeping == WillStorage::StandAlone || !store.has_feature(Feature::KeptWills) {
+            return false;
+        }
+        let (client_id, claim) = (session.client_id.as_str(), session.claim);
+        let will = self.config.rewritten_will(session.will.as_deref());
+        if keeping == WillStorage::CutOff {
+            self.counters.limits.wills += u64::from(will.is_some());
+            // A claim granted without the leader sorts before all others.
+            if let Some((_, claim)) = store.wills().connection_of(client_id) {
+                self.durable.propose_will_end(WillEnd { claim, ..WillEnd::for_cancel(session) });
+            }
+            return false;
+        }
+        let operation = match (&will, &mut session.will) {
+            (Some(will), Some(own)) => {
+                own.owner = WillOwner::Asked;
+                let (username, will) = (session.identity.username.as_deref(), will_form(will));
+                // Half keeps the sum of the default memory shares below the backpressure threshold.
+                let bytes_max = self.config.sessions.with_budget(None).queued_bytes_total_max / 2;
+                WillOperation::Keep(KeepForm {
+                    client_id,
+                    username,
+                    claim,
+                    worker,
+                    bytes_max,
+                    will,
+                })
+            }
+            _ if store.wills().connection_of(client_id).is_none() => return false,
+            _ => WillOperation::End { client_id, claim, is_published: false },
+        };
+        self.durable.push_operation(
+            &Operation::Will(operation),
+            Completion::Will(id),
+            CommitLevel::AppliedHere,
+        );
+        true
     }
 }
 

@@ -68,7 +68,7 @@ impl Inspector<'_> {
                 !it.dormant.is_empty()
                     && it.durable.is_none()
                     && it.orphan.is_none()
-                    && self.0.policy_admits(it)
+                    && it.is_admitted_by(&self.0.policy)
             });
             *count += session.map_or(0, |it| it.dormant.len()) as u64;
             *count += self.0.readers.denied_filters(slot as SessionSlot).count() as u64;

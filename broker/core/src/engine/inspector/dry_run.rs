@@ -101,7 +101,13 @@ impl Inspector<'_> {
         let limit = self.0.config.rate_limit(&self.0.policy, author.username, listener);
         let by_quota = limit.map_or(u32::MAX, |limit| limit.packet_bytes_max());
         let date = self.0.durable.date(now);
-        let ban = self.0.bans.find(now, date, author.client_id, login_name(author.username), None);
+        let ban = self.0.bans.active().find(
+            now,
+            date,
+            author.client_id,
+            login_name(author.username),
+            None,
+        );
         let ban = ban.map(|(kind, until)| AdmissionError::Banned(reason::ban_reason(kind, until)));
         let admitted = ban.map_or(Ok(()), Err).and_then(|()| {
             self.check_packet(publish, by_quota)?;

@@ -113,7 +113,7 @@ impl<'e> Inspector<'e> {
         first: DelayedKey,
         visit: &mut impl FnMut(DelayedMessageInfo<'_>),
     ) -> Option<DelayedKey> {
-        let mut rest = self.0.delayed.messages.range(first..);
+        let mut rest = self.0.delayed.range(first);
         for (key, Held { message, client_id, username }) in rest.by_ref().take(DELAYED_STEP) {
             let (client_id, username) = (client_id.as_str(), username.as_deref());
             visit(DelayedMessageInfo { key: *key, message, client_id, username });
@@ -124,6 +124,6 @@ impl<'e> Inspector<'e> {
     /// One delayed message.
     #[must_use]
     pub fn delayed_message(&self, key: DelayedKey) -> Option<&Message> {
-        self.0.delayed.messages.get(&key).map(|held| &held.message)
+        self.0.delayed.get(key)
     }
 }

@@ -9,6 +9,7 @@ use crate::connection::slot_of;
 use crate::engine::durable::KeyedPublisher;
 use crate::engine::reason::of_caller;
 use crate::engine::receive::Handled;
+use crate::engine::split_borrows::Validation;
 use crate::engine::{Engine, PublishOptions};
 use crate::session::SessionSlot;
 use crate::state::IdempotencyKey;
@@ -44,7 +45,7 @@ impl Engine {
                     None | Some(IdempotencyKey::NONE) if is_special => {
                         return self.process_publish(now, id, &meant);
                     }
-                    None if self.needs_confirmation(&meant) => {
+                    None if self.validation().needs_confirmation(&meant) => {
                         // The rest of a batch must not overtake this message.
                         let batch = self.callers.get_mut(&id).into_iter().flatten();
                         batch.for_each(|options| options.key = Some(IdempotencyKey::NONE));
@@ -63,16 +64,6 @@ impl Engine {
         };
         self.reject_invalid(id, session, publish, (code, reason.to_owned()));
         Ok(())
-    }
-
-    /// Whether a QoS 0 message may have to be stored, so that the response must wait for its commit.
-    fn needs_confirmation(&self, publish: &Publish<'_>) -> bool {
-        let Some(store) = self.durable.store() else { return false };
-        // Validation may move the message to the topic of a stream, rule or bridge.
-        let may_move = || self.durable.has_feeds() && self.validation.applies_to(publish.topic);
-        publish.qos == QoS::AtMostOnce
-            && store.has_feature(Feature::ConfirmedPublishes)
-            && (self.durable.feeds_accept(publish.topic) || may_move())
     }
 
     fn publish_keyed(
@@ -107,7 +98,7 @@ impl Engine {
             AdmitResult::Answer(code) => {
                 self.outputs().tap(move |tap| tap.trace_undelivered(session, publish, code));
                 self.feeds().emit_dropped(now, session, publish, code);
-                self.send_keyed_puback(id, packet_id, code, None);
+                self.outputs().send_keyed_puback(id, packet_id, code, None);
             }
             AdmitResult::Delay | AdmitResult::Repeated(_) => {
                 return Err(ReasonCode::ProtocolError.into());
@@ -115,5 +106,17 @@ impl Engine {
         }
         self.charge_log(id, position);
         Ok(())
+    }
+}
+
+impl Validation<'_> {
+    /// Whether a QoS 0 message may have to be stored, so that the response must wait for its commit.
+    fn needs_confirmation(&self, publish: &Publish<'_>) -> bool {
+        let Some(store) = self.durable.store() else { return false };
+        // Validation may move the message to the topic of a stream, rule or bridge.
+        let may_move = || self.durable.has_feeds() && self.validation.applies_to(publish.topic);
+        publish.qos == QoS::AtMostOnce
+            && store.has_feature(Feature::ConfirmedPublishes)
+            && (self.durable.feeds_accept(publish.topic) || may_move())
     }
 }

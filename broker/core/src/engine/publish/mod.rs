@@ -129,7 +129,7 @@ impl Engine {
             }
             AdmitResult::Delay => {
                 let marks = self.traffic_totals();
-                let (reason_code, proposal) = self.delay_publish(now, session, publish);
+                let (reason_code, proposal) = self.delays().delay_publish(now, session, publish);
                 self.attribute_traffic(id, marks, hash_topic(publish.topic), publish.qos);
                 Outcome { reason_code, proposal, is_awaited: true }
             }

@@ -185,7 +185,7 @@ impl Engine {
             proposal = proposals.propose_retained(now, publish, message);
         }
         if is_disk_checked {
-            self.end_disk_check(proposal, publish.payload.len());
+            self.durable.end_disk_check(proposal, publish.payload.len());
         }
         // In EMQX, a rule is not a subscriber.
         if has_feed

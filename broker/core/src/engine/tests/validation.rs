@@ -325,7 +325,10 @@ fn publishers_take_turns_at_a_busy_validator_and_other_topics_do_not_wait() {
     send(&mut rig, a, "a4", AtMostOnce, 0, "heavy");
     send(&mut rig, other, "open", AtMostOnce, 0, "heavy");
     rig.lose(gone);
-    assert_eq!([b, gone, other].map(|id| rig.engine.is_blocked(id)), [true, false, false]);
+    assert_eq!(
+        [b, gone, other].map(|id| rig.engine.connections.is_blocked(id)),
+        [true, false, false]
+    );
     let mut passes = vec![rig.received(to)];
     while rig.engine.next_timeout().is_some_and(|at| at <= rig.now) {
         rig.engine.handle_timeout(rig.now);
