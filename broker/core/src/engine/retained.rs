@@ -7,6 +7,7 @@ use std::sync::Arc;
 use broker_policy::Action;
 
 use super::durable::Completion;
+use super::durable::DiskSpace;
 use super::publish::expiry;
 use super::{Effect, Engine};
 use crate::budget::Owner;
@@ -188,10 +189,11 @@ impl Proposals<'_> {
         now: Millis,
         publish: &Publish<'_>,
         message: Option<Message>,
+        space: DiskSpace,
     ) -> Option<ProposalId> {
         // A deletion frees space, so it is always allowed.
         if !publish.payload.is_empty()
-            && let Some(proposal) = self.reject_if_disk_low(now)
+            && let Some(proposal) = self.reject_if_disk_low(now, space)
         {
             return Some(proposal);
         }

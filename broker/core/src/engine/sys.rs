@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use super::Engine;
+use super::durable::DiskSpace;
 use super::outgoing::Outgoing;
 use crate::codec::EncodeError;
 use crate::codec::packet::{Publish, PublishProperties};
@@ -69,7 +70,7 @@ impl Engine {
             }
             // Feeds get each value once from each broker.
             if self.config.worker == 0 {
-                self.feeds().feed_broker_message(now, &publish, "", None);
+                self.feeds().feed_broker_message(now, &publish, "", None, DiskSpace::Unreserved);
             }
         }
     }

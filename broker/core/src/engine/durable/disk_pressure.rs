@@ -21,13 +21,19 @@ pub(in crate::engine) const DISK_FULL: &str = "a broker's disk is nearly full: t
 /// the reserve before any disk reports pressure.
 const LARGE_BYTES: usize = 2 << 10;
 
+/// Whether disk pressure can reject a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::engine) enum DiskSpace {
+    Unreserved,
+    /// The message is a will, whose space was reserved at CONNECT.
+    Reserved,
+}
+
 /// An engine's disk admission state.
 #[derive(Debug, Default)]
 pub(super) struct DiskAdmission {
     /// Whether the message being routed is rejected, if it has had its own check.
     is_rejected: Option<bool>,
-    /// Whether that message is a will, whose space was reserved at CONNECT.
-    pub(super) is_will: bool,
     /// Large payloads that may be uncommitted, oldest first, and their total size.
     pending: VecDeque<(ProposalId, u64)>,
     pending_bytes: u64,
@@ -58,19 +64,9 @@ impl Durable {
     fn rejects_messages(&self) -> bool {
         self.store.is_disk_low() || self.disk.rejects_until.is_some()
     }
-
-    /// Whether feeds and streams miss the message being routed.
-    pub(super) fn rejects_feed_messages(&self) -> bool {
-        self.store.is_disk_low() && !self.disk.is_will
-    }
 }
 
 impl DurablePart {
-    /// Sets whether a will is being routed, and returns the previous value.
-    pub(in crate::engine) fn set_routing_will(&mut self, is_will: bool) -> bool {
-        self.get_mut().is_some_and(|it| std::mem::replace(&mut it.disk.is_will, is_will))
-    }
-
     /// Charges a retained message for a durable session's queue.
     pub(in crate::engine) fn charge_retained_copy(&self, bytes: usize) -> bool {
         self.store().is_none_or(|store| store.allowance().try_charge_copy(bytes))
@@ -145,10 +141,14 @@ impl DiskChecks<'_> {
 
 impl Proposals<'_> {
     /// If the disk is nearly full, returns a proposal ID that fails at the end of the iteration.
-    pub(in crate::engine) fn reject_if_disk_low(&mut self, now: Millis) -> Option<ProposalId> {
+    pub(in crate::engine) fn reject_if_disk_low(
+        &mut self,
+        now: Millis,
+        space: DiskSpace,
+    ) -> Option<ProposalId> {
         let is_in_use = self.durable.get().is_some() || self.durable.has_feeds();
         let durable = self.durable.get_mut().filter(|_| is_in_use)?;
-        if durable.disk.is_will
+        if space == DiskSpace::Reserved
             || !durable.disk.is_rejected.unwrap_or_else(|| durable.rejects_messages())
         {
             return None;

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::outcomes::ProposalResult;
-use super::{CommitLevel, Completion, DurablePart};
+use super::{CommitLevel, Completion, DiskSpace, DurablePart};
 use crate::cluster_state::Feature;
 use crate::codec::packet::Publish;
 use crate::connection::PauseReason;
@@ -149,7 +149,7 @@ impl Feeds<'_> {
 
     /// Proposes a message or event to the matching feeds only, without awaiting the commit.
     pub(in crate::engine) fn propose_to_feeds(&mut self, publish: &Publish<'_>, stamp: Stamp) {
-        self.propose_to_feed(None, publish, stamp);
+        self.propose_to_feed(None, publish, stamp, DiskSpace::Unreserved);
     }
 
     /// Proposes a message to the given `feed` only, ignoring its filters.
@@ -158,8 +158,10 @@ impl Feeds<'_> {
         feed: Option<&str>,
         publish: &Publish<'_>,
         stamp: Stamp,
+        space: DiskSpace,
     ) {
-        if self.durable.proposer_state().is_some_and(super::Durable::rejects_feed_messages) {
+        if space == DiskSpace::Unreserved && self.durable.store().is_some_and(|it| it.is_disk_low())
+        {
             return self.counters.dropped.count(DropReason::DiskFull);
         }
         let Ok(message) = Message::new(publish, expiry(stamp.received_at, publish)) else {
@@ -181,9 +183,10 @@ impl Feeds<'_> {
         publish: &Publish<'_>,
         client_id: &str,
         username: Option<&str>,
+        space: DiskSpace,
     ) {
         if self.durable.feeds_accept(publish.topic) {
-            self.propose_to_feeds(publish, Stamp::of(now, client_id, username));
+            self.propose_to_feed(None, publish, Stamp::of(now, client_id, username), space);
         }
     }
 

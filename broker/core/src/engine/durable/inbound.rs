@@ -3,7 +3,7 @@
 use super::super::output_buffers::AckPacket;
 use super::super::publish::{Publisher, expiry};
 use super::super::{DropReason, Engine, EngineConfig, ProposalId};
-use super::{CommitLevel, Completion, DurableRecipients};
+use super::{CommitLevel, Completion, DiskSpace, DurableRecipients};
 use crate::budget::Load;
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
@@ -36,6 +36,7 @@ pub(in crate::engine) struct Published {
     pub(in crate::engine) is_awaited: bool,
     /// Whether a feed matches. If so, the publisher is a session.
     pub(in crate::engine) has_feed: bool,
+    pub(in crate::engine) space: DiskSpace,
 }
 
 /// The result of proposing a message.
@@ -134,7 +135,7 @@ impl Proposals<'_> {
         if is_full && is_told || for_state.is_empty() && !is_remembered && !published.has_feed {
             return Proposed { proposal: None, is_full };
         }
-        if let Some(proposal) = self.reject_if_disk_low(now) {
+        if let Some(proposal) = self.reject_if_disk_low(now, published.space) {
             return Proposed { proposal: Some(proposal), is_full };
         }
         // The retained and queued message share one copy, so the earlier expiry applies.
@@ -200,7 +201,7 @@ impl Proposals<'_> {
         packet_id: Option<PacketId>,
         seconds: u32,
     ) -> Option<ProposalId> {
-        if let Some(proposal) = self.reject_if_disk_low(now) {
+        if let Some(proposal) = self.reject_if_disk_low(now, DiskSpace::Unreserved) {
             return Some(proposal);
         }
         let session = self.sessions.get(slot)?;
@@ -286,15 +287,19 @@ impl DurablePart {
         let (shards, groups, mut encoded) = (for_state.shards, for_state.group_forms(), Vec::new());
         let operation = match self.has_work_queues() {
             true => {
-                // Only a reassigned message, which has no shards, may exceed every limit.
-                let shards =
-                    if self.get().is_some_and(|it| it.disk.is_will) { ALL_SHARDS } else { shards };
                 Operation::PublishAccepted { shards, groups, message: MessageForm::of(message) }
             }
             false => publish_operation(message, None, for_state, false, None),
         };
         if operation.encode(&mut encoded) {
             self.propose_accepted(encoded);
+        }
+    }
+
+    /// Gives a will shards, because only a reassigned message, which has none, may exceed every limit.
+    pub(in crate::engine) fn limit_will(&self, for_state: &mut DurableRecipients) {
+        if self.get().is_some() && self.has_work_queues() && !for_state.is_empty() {
+            for_state.shards = ALL_SHARDS;
         }
     }
 

@@ -20,7 +20,7 @@ mod wills;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-pub(super) use disk_pressure::DISK_FULL;
+pub(super) use disk_pressure::{DISK_FULL, DiskSpace};
 pub(super) use idempotency::KeyedPublisher;
 pub(super) use inbound::{Proposed, Published};
 pub(super) use outcomes::{Completion, ProposalResult};

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::super::durable::{DurableRecipients, Proposed, Published};
+use super::super::durable::{DiskSpace, DurableRecipients, Proposed, Published};
 use super::super::outgoing::{HookStage, Outgoing, seconds_left};
 use super::super::reason::of_limit;
 use super::super::{DropReason, Engine};
@@ -35,6 +35,8 @@ pub(in crate::engine) enum Publisher {
 pub(in crate::engine) enum Scope<'a> {
     /// All subscribers.
     All,
+    /// All subscribers, for a will.
+    Will,
     /// In-memory sessions only. The replicated state has served durable ones, and these groups.
     Live(&'a [Arc<str>]),
     /// The other shared subscriptions only.
@@ -45,9 +47,13 @@ impl Scope<'_> {
     /// Whether a member of the group has the message already.
     pub(in crate::engine) fn is_served(&self, key: &str) -> bool {
         match self {
-            Self::All => false,
+            Self::All | Self::Will => false,
             Self::Live(served) | Self::Groups(served) => served.iter().any(|known| **known == *key),
         }
+    }
+
+    pub(in crate::engine) const fn disk_space(&self) -> DiskSpace {
+        if matches!(self, Self::Will) { DiskSpace::Reserved } else { DiskSpace::Unreserved }
     }
 }
 
@@ -163,9 +169,16 @@ impl Engine {
         let has_subscribers =
             self.send_along_route(now, &mut outgoing, publisher, Scope::All, &route);
         let packet_id = publish.packet_id.filter(|_| publish.qos == QoS::ExactlyOnce);
-        let is_retained = publish.retain;
-        let published =
-            Published { publisher, packet_id, is_retained, is_own_topic, is_awaited, has_feed };
+        let (is_retained, space) = (publish.retain, DiskSpace::Unreserved);
+        let published = Published {
+            publisher,
+            packet_id,
+            is_retained,
+            is_own_topic,
+            is_awaited,
+            has_feed,
+            space,
+        };
         let is_disk_checked = self.begin_disk_check(now, publish);
         let Proposed { mut proposal, is_full } =
             self.proposals().propose_publish(now, publish, published, &mut outgoing.stored_for);
@@ -182,7 +195,7 @@ impl Engine {
             let mut proposals = self.proposals();
             let author = proposals.sessions.author(session).filter(|_| is_own_topic);
             let message = proposals.to_retained_message(publish, author);
-            proposal = proposals.propose_retained(now, publish, message);
+            proposal = proposals.propose_retained(now, publish, message, space);
         }
         if is_disk_checked {
             self.durable.end_disk_check(proposal, publish.payload.len());
@@ -216,7 +229,7 @@ impl Engine {
         self.durable.refresh_subscribers(&mut route, publish.qos);
         let mut outgoing = Outgoing::new(publish, expiry(now, publish));
         outgoing.stored_for = match scope {
-            Scope::All => DurableRecipients::for_shards(route.durable.shards),
+            Scope::All | Scope::Will => DurableRecipients::for_shards(route.durable.shards),
             Scope::Live(_) | Scope::Groups(_) => DurableRecipients::NONE,
         };
         match scope {
@@ -235,12 +248,16 @@ impl Engine {
             is_own_topic: true,
             is_awaited: true,
             has_feed: false,
+            space: scope.disk_space(),
         };
         if !self.config.sessions.rejects_when_full() {
             self.proposals().propose_publish(now, publish, published, &mut outgoing.stored_for);
         } else if publish.qos != QoS::AtMostOnce
             && let Some(message) = outgoing.stored_message()
         {
+            if scope == Scope::Will {
+                self.durable.limit_will(&mut outgoing.stored_for);
+            }
             self.durable.propose_acked_message(&message, &outgoing.stored_for);
         }
         self.router.put_route(route);

@@ -197,16 +197,15 @@ impl Engine {
         source: Source<'_>,
         author: Option<Author<'_>>,
     ) {
-        let was_will = self.durable.set_routing_will(source.0 == WILL);
+        let scope = if source.0 == WILL { Scope::Will } else { Scope::All };
         let mut proposals = self.proposals();
         if publish.retain {
             let message = proposals.to_retained_message(publish, author);
-            proposals.propose_retained(now, publish, message);
+            proposals.propose_retained(now, publish, message, scope.disk_space());
         }
-        self.feeds().feed_broker_message(now, publish, source.1, source.2);
+        self.feeds().feed_broker_message(now, publish, source.1, source.2, scope.disk_space());
         self.outputs().tap(|tap| tap.trace_originated(now, source, publish));
-        self.route(now, publish, publisher, Scope::All);
-        self.durable.set_routing_will(was_will);
+        self.route(now, publish, publisher, scope);
     }
 }
 

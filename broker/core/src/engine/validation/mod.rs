@@ -10,6 +10,7 @@ use broker_admin_api::TraceVerdict;
 
 pub(super) use budget::PASS_STEPS_MAX;
 
+use super::durable::DiskSpace;
 use super::split_borrows::Validation;
 use super::{Counters, DropReason, Engine, EngineConfig};
 use crate::codec::packet::Publish;
@@ -114,7 +115,7 @@ impl Validation<'_> {
             if let Some((feed, stamp)) = failure.review_target(stamp)
                 && self.durable.has_feeds()
             {
-                self.feeds().propose_to_feed(Some(&feed), publish, stamp);
+                self.feeds().propose_to_feed(Some(&feed), publish, stamp, DiskSpace::Unreserved);
             }
         }
     }
