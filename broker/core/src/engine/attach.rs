@@ -315,13 +315,13 @@ impl Engine {
             );
             self.counters.connects_refused += 1;
             let reason = "the client's maximum packet size is too small for CONNACK";
-            self.events().record_timeline_event(now, id, ClientEventKind::Refused, reason);
+            self.events().add_to_timeline(now, id, ClientEventKind::Refused, reason);
             // No packet may precede CONNACK [MQTT-3.2.0-1], and a rejected client has no will.
             return self.close_silently(now, id, WillAction::Dropped);
         }
         self.counters.connects_accepted += 1;
         self.order_after_earlier_will(id, pending.client_id.as_str());
-        self.events().record_timeline_event(now, id, ClientEventKind::Connected, "");
+        self.events().add_to_timeline(now, id, ClientEventKind::Connected, "");
         if let Some(notice) = self.events().emit_connected(now, id, &pending, keep_alive) {
             self.announce_client(now, notice);
         }

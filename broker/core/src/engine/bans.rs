@@ -57,7 +57,7 @@ impl Engine {
 impl BanChecks<'_> {
     /// Username bans apply only after authentication, so that they leak no information.
     #[inline]
-    pub(super) fn check_bans(
+    pub(super) fn check(
         &self,
         now: Millis,
         id: ConnectionId,
@@ -83,6 +83,6 @@ impl BanChecks<'_> {
     fn matching_ban(&self, now: Millis, slot: ConnectionSlot) -> Option<(ConnectionId, Fault)> {
         let connection = self.connections.at(slot)?;
         let (client_id, identity) = connection.client(self.sessions)?;
-        Some((connection.id, self.check_bans(now, connection.id, client_id, identity).err()?))
+        Some((connection.id, self.check(now, connection.id, client_id, identity).err()?))
     }
 }

@@ -113,7 +113,7 @@ impl Engine {
         if prefix.is_some_and(|it| !client_id.is_http() && !client_id.as_str().starts_with(it)) {
             return Err(Fault::IdPrefix);
         }
-        self.ban_checks().check_bans(now, id, &client_id, None)?;
+        self.ban_checks().check(now, id, &client_id, None)?;
         Ok(PendingConnect {
             client_id,
             is_client_id_assigned,
@@ -169,12 +169,7 @@ impl Engine {
         {
             let Some(name) = realm::login_name(identity.username.as_deref()) else {
                 let reason = "a username is required: this listener uses it as the client ID";
-                self.events().record_timeline_event(
-                    now,
-                    connection,
-                    ClientEventKind::Refused,
-                    reason,
-                );
+                self.events().add_to_timeline(now, connection, ClientEventKind::Refused, reason);
                 return self.reject_connect(now, connection, ReasonCode::NotAuthorized);
             };
             pending.client_id = ClientId::new(name);
@@ -190,9 +185,7 @@ impl Engine {
             return self.reject_user(now, connection, identity.username, ReasonCode::NotAuthorized);
         }
         let subject = HookEvent::Connect(pending.clean_start, pending.keep_alive_seconds);
-        if let Err(fault) =
-            self.ban_checks().check_bans(now, connection, &client_id, Some(&identity))
-        {
+        if let Err(fault) = self.ban_checks().check(now, connection, &client_id, Some(&identity)) {
             return self.reject_user(now, connection, identity.username, fault);
         }
         if let Some(Stage::Authenticating(pending)) =
@@ -263,7 +256,7 @@ impl Engine {
             }
             _ => {
                 let reason = format!("invalid CONNECT packet: {error}");
-                self.events().record_timeline_event(now, id, ClientEventKind::Refused, reason);
+                self.events().add_to_timeline(now, id, ClientEventKind::Refused, reason);
                 self.close(now, id, None, WillAction::Dropped);
             }
         }

@@ -4,31 +4,34 @@
 //! effects. The driver owns sockets and clocks. After each call or series of calls, it drains
 //! [`Engine::take_effects`], [`Engine::take_pending_writers`] and [`Engine::take_forward`].
 //!
-//! | modules | purpose |
-//! |---|---|
-//! | `receive` | splits input into packets, and pauses and resumes connections |
-//! | `connect`, `enhanced_auth`, `assigned_id` | handle CONNECT and authentication |
-//! | `http_callers` | represents HTTP connections as MQTT clients |
-//! | `attach`, `connack`, `close` | attach a session to a connection, and detach it |
-//! | `handover`, `redirect`, `rebalance` | move sessions between engines, and clients to other servers |
-//! | `publish`, `delayed`, `ack` | handle incoming messages and acknowledgements |
-//! | `validation`, `hooks` | apply schemas and extension hooks |
-//! | `deliver`, `resend`, `publish_frame_cache` | send messages to clients |
-//! | `external_acl` | authorises topics through an identity provider |
-//! | `shared_subscriptions`, `redispatch` | select members of shared subscriptions |
-//! | `subscribe`, `retained`, `retained_catch_up` | add subscriptions and send retained messages |
-//! | `durable` | serves the sessions in the replicated state |
-//! | `streams` | serves stream subscriptions |
-//! | `order` | keeps a client's packets in order across brokers and the Raft log |
-//! | `rate_limit`, `backpressure` | throttle publishers |
-//! | `timeout`, `policy_update`, `ack_after_commit` | react to timers, policy changes and commits |
-//! | `reason`, `sys` | provide Reason Strings and `$SYS` topics |
-//! | `events` | emits connection, subscription and drop events for rules |
-//! | `devices` | reports connections and refusals to the device registry |
-//! | `timeline`, `bans` | record connection history; reject banned clients |
-//! | `inspector`, `admin` | serve the admin API: read-only queries, and commands |
-//! | `trace` | records packets, messages and drops for live traces |
-//! | `rewrite_auto_subscribe`, `listener_restrictions` | apply topic rewrites, automatic subscriptions and listener options |
+//! A component keeps its state private, and runs on a view (`split_borrows`) with only the fields that
+//! it needs. To close a connection, resume input or route a message, it returns to an `Engine` method.
+//!
+//! | modules | purpose | views |
+//! |---|---|---|
+//! | `receive` | splits input into packets, and pauses and resumes connections | |
+//! | `connect`, `enhanced_auth`, `assigned_id` | handle CONNECT and authentication | `AuthExchanges`, `ClientIds` |
+//! | `http_callers` | represents HTTP connections as MQTT clients | |
+//! | `attach`, `connack`, `close` | attach a session to a connection, and detach it | `Registry` |
+//! | `handover`, `redirect`, `rebalance` | move sessions between engines, and clients to other servers | |
+//! | `publish`, `delayed`, `ack` | handle incoming messages and acknowledgements | `Delays` |
+//! | `validation`, `hooks` | apply schemas and extension hooks | `Validation` |
+//! | `deliver`, `resend`, `publish_frame_cache` | send messages to clients | `Deliveries`, `Outputs` |
+//! | `external_acl` | authorises topics through an identity provider | |
+//! | `shared_subscriptions`, `redispatch`, `dormant` | select members of shared subscriptions | `Sharing`, `Balancing`, `Membership` |
+//! | `subscribe`, `retained`, `retained_catch_up` | add subscriptions and send retained messages | `Registry` |
+//! | `durable` | serves the sessions in the replicated state | `Proposals`, `Feeds`, `DiskChecks` |
+//! | `streams` | serves stream subscriptions | `Streams` |
+//! | `order` | keeps a client's packets in order across brokers and the Raft log | |
+//! | `rate_limit`, `backpressure` | throttle publishers | `RateLimits` |
+//! | `timeout`, `policy_update`, `ack_after_commit` | react to timers, policy changes and commits | |
+//! | `reason`, `sys` | provide Reason Strings and `$SYS` topics | |
+//! | `events` | emits connection, subscription and drop events for rules | `Emitter` |
+//! | `devices` | reports connections and refusals to the device registry | `Devices` |
+//! | `timeline`, `bans` | record connection history; reject banned clients | `Emitter`, `BanChecks` |
+//! | `inspector`, `admin` | serve the admin API: read-only queries, and commands | |
+//! | `trace` | records packets, messages and drops for live traces | |
+//! | `rewrite_auto_subscribe`, `listener_restrictions` | apply topic rewrites, automatic subscriptions and listener options | `Listeners` |
 
 mod ack;
 mod ack_after_commit;

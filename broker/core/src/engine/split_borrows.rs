@@ -7,23 +7,23 @@ use std::sync::Arc;
 use broker_policy::Policy;
 use foldhash::fast::FixedState;
 
+use super::bans::BanEnforcer;
+use super::delayed::Delayed;
+use super::durable::DurablePart;
+use super::effect::ProposalIds;
+use super::events::ConnectionDetails;
+use super::forwarding::Forwards;
 use super::listener_restrictions::Listeners;
 use super::publish_frame_cache::Frames;
+use super::random::Random;
+use super::rate_limit::ListenerLimits;
+use super::shared_subscriptions::Balancer;
+use super::streams::Readers;
+use super::timers::Timers;
+use super::validation::ValidationState;
 use super::{Counters, Effect, Engine, EngineConfig};
 use crate::connection::Connections;
 use crate::connection_history::Timeline;
-use crate::engine::bans::BanEnforcer;
-use crate::engine::delayed::Delayed;
-use crate::engine::durable::DurablePart;
-use crate::engine::effect::ProposalIds;
-use crate::engine::events::ConnectionDetails;
-use crate::engine::forwarding::Forwards;
-use crate::engine::random::Random;
-use crate::engine::rate_limit::ListenerLimits;
-use crate::engine::shared_subscriptions::Balancer;
-use crate::engine::streams::Readers;
-use crate::engine::timers::Timers;
-use crate::engine::validation::ValidationState;
 use crate::retained::RetainedSource;
 use crate::router::Router;
 use crate::session::Sessions;
@@ -86,18 +86,21 @@ macro_rules! view {
     };
 }
 
-view!(listeners for Engine, Deliveries<'_>, Proposals<'_>, Emitter<'_>, Streams<'_>, ClientIds<'_> => Listeners {
+view!(listeners for Engine, Deliveries<'_>, Proposals<'_>, Emitter<'_>, Streams<'_>, ClientIds<'_>
+    => Listeners {
     config, connections, sessions
 });
 view! {
     /// Writes packets to the output buffers of connections.
-    outputs for Engine, Deliveries<'_>, Proposals<'_>, Validation<'_>, Streams<'_>, Sharing<'_>, Delays<'_> => Outputs {
+    outputs for Engine, Deliveries<'_>, Proposals<'_>, Validation<'_>, Streams<'_>, Sharing<'_>, Delays<'_>
+        => Outputs {
         config, sessions; mut connections, counters, frames, durable
     }
 }
 view! {
     /// Delivers messages to this engine's sessions: sends them at once, or queues them.
-    deliveries for Engine, Sharing<'_>, Proposals<'_>, Streams<'_>, Balancing<'_>, Delays<'_> => Deliveries {
+    deliveries for Engine, Sharing<'_>, Proposals<'_>, Streams<'_>, Balancing<'_>, Delays<'_>
+        => Deliveries {
         config, readers; mut connections, sessions, counters, frames, effects, durable
     }
 }
@@ -130,7 +133,8 @@ view! {
 }
 view! {
     /// Proposes messages and events to feeds.
-    feeds for Engine, Outputs<'_>, Deliveries<'_>, Proposals<'_>, Emitter<'_>, Validation<'_> => Feeds {
+    feeds for Engine, Outputs<'_>, Deliveries<'_>, Proposals<'_>, Emitter<'_>, Validation<'_>
+        => Feeds {
         config, sessions; mut connections, counters, durable
     }
 }

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use super::Engine;
 use super::durable::DiskSpace;
 use super::outgoing::Outgoing;
+use super::publish::broker_publish;
 use crate::codec::EncodeError;
-use crate::codec::packet::{Publish, PublishProperties};
+use crate::codec::packet::Publish;
 use crate::router::Message;
 use crate::topic::SYS_PREFIX;
 use crate::types::{Millis, QoS};
@@ -41,15 +42,8 @@ impl SysValue {
     }
 
     fn as_publish(&self) -> Publish<'_> {
-        Publish {
-            dup: false,
-            qos: QoS::ExactlyOnce,
-            retain: true,
-            topic: &self.topic,
-            packet_id: None,
-            properties: PublishProperties::default(),
-            payload: self.text.as_bytes(),
-        }
+        let plain = broker_publish(&self.topic, self.text.as_bytes());
+        Publish { qos: QoS::ExactlyOnce, retain: true, ..plain }
     }
 }
 

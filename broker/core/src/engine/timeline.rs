@@ -58,7 +58,7 @@ impl Engine {
 
 impl Emitter<'_> {
     /// Adds a connection event, with the client's authenticated identity.
-    pub(super) fn record_timeline_event(
+    pub(super) fn add_to_timeline(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -99,7 +99,7 @@ impl Emitter<'_> {
             (false, Some(_)) => "the client disconnected before CONNACK",
             (false, None) => return,
         };
-        self.record_timeline_event(now, id, ClientEventKind::Disconnected, reason);
+        self.add_to_timeline(now, id, ClientEventKind::Disconnected, reason);
     }
 
     /// Records a DISCONNECT from the client.
@@ -109,7 +109,7 @@ impl Emitter<'_> {
             _ => format!("the client sent DISCONNECT: {}", split_camel_case(&format!("{code:?}")))
                 .into(),
         };
-        self.record_timeline_event(now, id, ClientEventKind::Disconnected, reason);
+        self.add_to_timeline(now, id, ClientEventKind::Disconnected, reason);
     }
 
     /// Records a close by the broker. A rejected connection has already been recorded.
@@ -121,7 +121,7 @@ impl Emitter<'_> {
             None => "the broker could not store a message or send a response".into(),
             Some(Fault::Code(ReasonCode::SessionTakenOver)) => {
                 let reason = "taken over by another connection with this client ID";
-                return self.record_timeline_event(now, id, ClientEventKind::TakenOver, reason);
+                return self.add_to_timeline(now, id, ClientEventKind::TakenOver, reason);
             }
             Some(Fault::Code(ReasonCode::KeepAliveTimeout)) => {
                 "keep-alive timeout: no packet received within 1.5 intervals".into()
@@ -141,7 +141,7 @@ impl Emitter<'_> {
                 text
             }
         };
-        self.record_timeline_event(now, id, ClientEventKind::Disconnected, reason);
+        self.add_to_timeline(now, id, ClientEventKind::Disconnected, reason);
     }
 }
 

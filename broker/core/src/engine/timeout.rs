@@ -98,7 +98,7 @@ impl Engine {
         match connection.stage {
             Stage::Closing => {}
             Stage::AwaitConnect => {
-                self.events().record_timeline_event(
+                self.events().add_to_timeline(
                     now,
                     id,
                     ClientEventKind::Refused,

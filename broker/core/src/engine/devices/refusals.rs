@@ -153,12 +153,8 @@ impl Devices<'_> {
         {
             let (client_id, username) = (ClientId::new(client_id), who.username.map(Arc::from));
             let change = refusal_change(Some(now), kind, None, reason);
-            self.durable.devices.push_refusal(DeviceReport {
-                client_id,
-                username,
-                change,
-                event_fields: None,
-            });
+            let report = DeviceReport { client_id, username, change, event_fields: None };
+            self.durable.devices.push_refusal(report);
         }
     }
 
@@ -191,12 +187,8 @@ impl Devices<'_> {
         {
             let (client_id, username) = (client_id.clone(), device.username.map(Arc::from));
             let change = refusal_change(None, kind, None, "");
-            self.durable.devices.push_refusal(DeviceReport {
-                client_id,
-                username,
-                change,
-                event_fields: None,
-            });
+            let report = DeviceReport { client_id, username, change, event_fields: None };
+            self.durable.devices.push_refusal(report);
         }
     }
 }

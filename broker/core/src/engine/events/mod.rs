@@ -16,14 +16,14 @@ pub(crate) use message::failure_event;
 pub use message::{LOOP_GUARD_PROPERTY, needs_loop_guard};
 
 use super::durable::DurablePart;
+use super::publish::broker_publish;
 use super::split_borrows::Feeds;
 use crate::cluster_state::Feature;
-use crate::codec::packet::{Publish, PublishProperties};
 use crate::connection::Connection;
 use crate::feed::Stamp;
 use crate::session::SessionSlot;
 use crate::state::{CONNECTED_TOPIC, DISCONNECTED_TOPIC, SESSION_ENDED_TOPIC, UNDELIVERED_TOPIC};
-use crate::types::{Millis, QoS};
+use crate::types::Millis;
 use crate::validation::FAILURE_TOPIC;
 
 const DELIVERED_TOPIC: &str = "$events/message_delivered";
@@ -179,15 +179,7 @@ impl Feeds<'_> {
         let Some(events) = self.durable.events().filter(|events| events.bytes > 0) else { return };
         events.bytes = 0;
         for (topic, payload, stamp) in std::mem::take(&mut events.buffered) {
-            let publish = Publish {
-                dup: false,
-                qos: QoS::AtMostOnce,
-                retain: false,
-                topic,
-                packet_id: None,
-                properties: PublishProperties::default(),
-                payload: payload.as_bytes(),
-            };
+            let publish = broker_publish(topic, payload.as_bytes());
             self.propose_to_feeds(&publish, stamp);
         }
     }

@@ -5,12 +5,11 @@ use broker_policy::external_user::displayed_username;
 use broker_policy::realm::login_name;
 use serde_json::{Value, json};
 
-use crate::codec::packet::{Publish, PublishProperties};
 use crate::engine::Engine;
-use crate::engine::publish::{Publisher, Scope};
+use crate::engine::publish::{Publisher, Scope, broker_publish};
 use crate::engine::split_borrows::Emitter;
 use crate::topic::{LEVELS_MAX, TopicName};
-use crate::types::{ConnectionId, Millis, QoS};
+use crate::types::{ConnectionId, Millis};
 
 /// A topic and its payload.
 pub(in crate::engine) type Announcement = (String, Value);
@@ -26,15 +25,7 @@ impl Engine {
             return;
         }
         let payload = fields.to_string();
-        let publish = Publish {
-            dup: false,
-            qos: QoS::AtMostOnce,
-            retain: false,
-            topic: &topic,
-            packet_id: None,
-            properties: PublishProperties::default(),
-            payload: payload.as_bytes(),
-        };
+        let publish = broker_publish(&topic, payload.as_bytes());
         self.route(now, &publish, Publisher::Gone(0), Scope::All);
     }
 }

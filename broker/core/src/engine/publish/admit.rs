@@ -12,7 +12,7 @@ use super::super::reason::{self, Fault};
 use super::super::{DropReason, Engine, Profile};
 use super::CONTROL_PREFIX;
 use crate::codec::ReasonCode;
-use crate::codec::packet::Publish;
+use crate::codec::packet::{Publish, PublishProperties};
 use crate::connection::{ConnectionSlot, PauseReason, TopicAliases};
 use crate::engine::receive::{Handled, Interrupt};
 use crate::engine::split_borrows::{Deliveries, Outputs};
@@ -271,4 +271,10 @@ pub(in crate::engine) fn may_publish(authorizer: &Authorizer, topic: &str) -> bo
     !topic.starts_with(CONTROL_PREFIX)
         && !topic.starts_with(PRESENCE_PREFIX)
         && authorizer.allows(Action::Publish, topic)
+}
+
+/// A QoS 0 message of the broker's own, without properties.
+pub(in crate::engine) fn broker_publish<'a>(topic: &'a str, payload: &'a [u8]) -> Publish<'a> {
+    let (qos, properties) = (QoS::AtMostOnce, PublishProperties::default());
+    Publish { dup: false, qos, retain: false, topic, packet_id: None, properties, payload }
 }

@@ -6,13 +6,13 @@ use broker_policy::Action;
 use super::super::close::WillAction;
 use super::super::outgoing::Outgoing;
 use super::super::{ControlMessage, Effect, Engine};
-use super::{CONTROL_PREFIX, Publisher, Scope};
+use super::{CONTROL_PREFIX, Publisher, Scope, broker_publish};
 use crate::codec::ReasonCode;
-use crate::codec::packet::{Publish, PublishProperties};
+use crate::codec::packet::Publish;
 use crate::connection::ConnectionSlot;
 use crate::engine::split_borrows::Deliveries;
 use crate::session::SessionSlot;
-use crate::types::{ConnectionId, Millis, QoS};
+use crate::types::{ConnectionId, Millis};
 
 impl Engine {
     /// Publishes a command response at QoS 0 to all authorised subscribers, or just to `only`.
@@ -23,15 +23,7 @@ impl Engine {
         payload: &[u8],
         only: Option<ConnectionId>,
     ) {
-        let publish = Publish {
-            dup: false,
-            qos: QoS::AtMostOnce,
-            retain: false,
-            topic,
-            packet_id: None,
-            properties: PublishProperties::default(),
-            payload,
-        };
+        let publish = broker_publish(topic, payload);
         let Some(only) = only else {
             return self.route(now, &publish, Publisher::Gone(0), Scope::All);
         };

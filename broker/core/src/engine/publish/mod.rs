@@ -7,7 +7,7 @@ mod control_commands;
 mod http;
 mod route;
 
-pub(super) use admit::{AdmitResult, expiry, may_publish};
+pub(super) use admit::{AdmitResult, broker_publish, expiry, may_publish};
 pub(super) use route::{Publisher, Scope};
 
 use broker_admin_api::TraceVerdict;

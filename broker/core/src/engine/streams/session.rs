@@ -192,7 +192,7 @@ impl Streams<'_> {
                 "{} is paused until the client is authorised to read it again",
                 state.tag.text()
             );
-            self.events().record_timeline_event(now, id, ClientEventKind::Refused, why);
+            self.events().add_to_timeline(now, id, ClientEventKind::Refused, why);
             return None;
         }
         // MQTT has no other way to say that a Subscription has ended.

@@ -142,7 +142,7 @@ impl Streams<'_> {
             // MQTT 3.1.1 has no Reason String.
             let text = sent.filters.iter().nth(place).map_or("", |one| one.filter);
             self.report_reader_problem(slot, text, why.clone());
-            self.events().record_timeline_event(
+            self.events().add_to_timeline(
                 now,
                 id,
                 ClientEventKind::Refused,

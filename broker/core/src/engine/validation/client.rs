@@ -100,12 +100,7 @@ impl Engine {
             let packet = Packet::Disconnect(Disconnect::new(code));
             self.outputs().send_reason(slot_of(id), packet, reason.reveal());
         }
-        self.events().record_timeline_event(
-            now,
-            id,
-            ClientEventKind::Disconnected,
-            reason.to_string(),
-        );
+        self.events().add_to_timeline(now, id, ClientEventKind::Disconnected, reason.to_string());
         self.outputs().tap(move |tap| tap.trace_broker_close(id, Some(code.into())));
         self.report_disconnect(now, id, || disconnect_reason(Some(code.into())));
         self.close_silently(now, id, WillAction::Published);
