@@ -98,7 +98,7 @@ pub(crate) enum WillOwner {
     /// The engine, which has the only copy.
     Engine,
     /// Undecided: the will is being replicated, and CONNACK waits.
-    Asked,
+    Proposed,
     /// The replicated state.
     State,
 }

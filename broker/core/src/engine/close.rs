@@ -121,15 +121,15 @@ impl Engine {
     }
 
     /// Marks the session as offline.
-    pub(super) fn detach(&mut self, now: Millis, slot: SessionSlot, fate: WillAction) {
+    pub(super) fn detach(&mut self, now: Millis, slot: SessionSlot, will_action: WillAction) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         if session.durable.is_some() {
-            self.detach_durable(now, slot, fate);
+            self.detach_durable(now, slot, will_action);
             return;
         }
         session.connection = None;
         self.durable.abandon_will(session);
-        if fate == WillAction::Dropped {
+        if will_action == WillAction::Dropped {
             self.durable.drop_will(session);
         }
         if !session.is_persistent() {

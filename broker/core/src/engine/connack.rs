@@ -76,12 +76,12 @@ impl EngineConfig {
         pending: &PendingConnect,
         version: ProtocolVersion,
     ) -> u16 {
-        let (asked, most) = (pending.keep_alive_seconds, self.mqtt.keep_alive_max_seconds);
+        let (requested, most) = (pending.keep_alive_seconds, self.mqtt.keep_alive_max_seconds);
         match most {
-            0 => asked,
-            _ if !version.is_v5() => asked,
-            _ if asked == 0 => most,
-            _ => asked.min(most),
+            0 => requested,
+            _ if !version.is_v5() => requested,
+            _ if requested == 0 => most,
+            _ => requested.min(most),
         }
     }
 

@@ -297,13 +297,13 @@ impl Engine {
         self.counters.limits.count(fault.reason_code());
         self.outputs().tap(move |tap| tap.trace_rejected(id, fault));
         self.events().emit_connack(now, id, Attempt::InStage, fault.reason_code());
-        let is_told = match self.config.mqtt.profile {
+        let sends_connack = match self.config.mqtt.profile {
             Profile::Dunlin => true,
             // Mosquitto sends no CONNACK at its connection limit.
             Profile::Mosquitto => fault.reason_code() != ReasonCode::QuotaExceeded,
         };
         let is_v5 = self.connections.version(slot_of(id)).is_v5();
-        if !is_told
+        if !sends_connack
             || fault == Fault::Unavailable
             || !is_v5 && has_no_return_code(fault.reason_code())
         {
@@ -330,11 +330,11 @@ impl EngineConfig {
     /// MQTT 3 has no Server Keep Alive. The Mosquitto profile rejects a client above the limit; the
     /// native profile accepts the requested value.
     fn check_keep_alive(&self, connect: &Connect<'_>) -> Result<(), ReasonCode> {
-        let (asked, most) = (connect.keep_alive_seconds, self.mqtt.keep_alive_max_seconds);
+        let (requested, most) = (connect.keep_alive_seconds, self.mqtt.keep_alive_max_seconds);
         let is_refused = most > 0
             && !connect.version.is_v5()
             && self.mqtt.profile == Profile::Mosquitto
-            && (asked == 0 || asked > most);
+            && (requested == 0 || requested > most);
         if is_refused { Err(ReasonCode::ClientIdentifierNotValid) } else { Ok(()) }
     }
 }

@@ -60,13 +60,13 @@ impl Engine {
         let Some(next) = session.queue.front() else { return false };
         let is_dead = next.message.expires_at() <= now;
         let is_denied = !session.may_still_receive(next);
-        let (window, bytes, is_asked) =
+        let (window, bytes, has_provider) =
             (state.send_window, next.message.bytes(), state.topic_auth.is_some());
         if !is_dead && !is_denied && !self.deliveries().has_window_space(slot, window, bytes) {
             return false;
         }
         let mut is_refused = false;
-        if is_asked && !is_dead && !is_denied {
+        if has_provider && !is_dead && !is_denied {
             let Some(is_allowed) =
                 self.deliveries().provider_allows_queue_head(now, slot, connection)
             else {
@@ -140,8 +140,8 @@ impl Deliveries<'_> {
         let slot = connection.id.0 as ConnectionSlot;
         let is_behind =
             self.connections.is_output_full(connection, self.config.mqtt.output_bytes_max);
-        if let Some(asked) = &connection.topic_auth
-            && asked.must_wait(now, session, outgoing.publish.topic)
+        if let Some(cache) = &connection.topic_auth
+            && cache.must_wait(now, session, outgoing.publish.topic)
         {
             let delivery = outgoing.delivery(qos, retain, ids);
             return self.queue_for_provider(now, target.session, slot, outgoing.publish, delivery);

@@ -49,16 +49,16 @@ impl Engine {
         now: Millis,
         id: ConnectionId,
         action: Action,
-        answers: Vec<TopicDecision>,
+        decisions: Vec<TopicDecision>,
     ) {
         let Some(connection) = self.connections.get_mut(id).filter(|state| state.is_open()) else {
             return;
         };
-        let (Some(asked), Some(session)) = (&mut connection.topic_auth, connection.session) else {
+        let (Some(cache), Some(session)) = (&mut connection.topic_auth, connection.session) else {
             return;
         };
         let Some(client) = self.sessions.get(session).map(|it| &it.authorizer) else { return };
-        asked.store_decisions(now, client, action, answers);
+        cache.store_decisions(now, client, action, decisions);
         let has_service = client.uses_http_authorizer();
         match action {
             Action::Receive => {
@@ -87,12 +87,12 @@ impl Connection {
         effects: &mut Vec<Effect>,
     ) -> Option<bool> {
         let access = Access::publish(client, publish);
-        let answer = self.topic_auth.as_ref()?.decision(now, client, access);
-        if answer.is_none() {
+        let decision = self.topic_auth.as_ref()?.decision(now, client, access);
+        if decision.is_none() {
             let topics = vec![access.to_query()];
             effects.push(Effect::Ask { connection: self.id, action: Action::Publish, topics });
         }
-        answer
+        decision
     }
 
     /// The provider's decision on a delivery, or `true` if none is needed. `None`: a request is pending.
@@ -102,12 +102,12 @@ impl Connection {
         effects: &mut Vec<Effect>,
         decide: impl FnOnce(&TopicAuthCache) -> Decision,
     ) -> Option<bool> {
-        let Some(asked) = &mut self.topic_auth else { return Some(true) };
-        let topics = match decide(asked) {
+        let Some(cache) = &mut self.topic_auth else { return Some(true) };
+        let topics = match decide(cache) {
             Ok(is_allowed) => return Some(is_allowed),
             Err(topics) => topics,
         };
-        if asked.begin_delivery_query() {
+        if cache.begin_delivery_query() {
             effects.push(Effect::Ask { connection: self.id, action: Action::Receive, topics });
         }
         None
@@ -117,7 +117,7 @@ impl Connection {
     pub(super) fn provider_denies(&self, client: &Authorizer, filter: &str, qos: QoS) -> bool {
         self.topic_auth
             .as_ref()
-            .is_some_and(|asked| asked.denies_filter(client, filter, qos) == Some(true))
+            .is_some_and(|cache| cache.denies_filter(client, filter, qos) == Some(true))
     }
 }
 
@@ -159,8 +159,8 @@ impl Deliveries<'_> {
         };
         let (slot, readers) = (connection.session?, self.readers);
         let Session { authorizer, subscriptions, .. } = self.sessions.get(slot)?;
-        let is_allowed = connection.decide_delivery(self.effects, |asked| {
-            asked.decide_receive(now, authorizer, (subscriptions, readers.of_session(slot)), topic)
+        let is_allowed = connection.decide_delivery(self.effects, |cache| {
+            cache.decide_receive(now, authorizer, (subscriptions, readers.of_session(slot)), topic)
         })?;
         self.counters.dropped.receive_denied += u64::from(!is_allowed);
         Some(is_allowed)
@@ -219,8 +219,8 @@ impl Deliveries<'_> {
             .collect();
         let checks =
             || filters.iter().flat_map(|(filter, qos)| Access::of_filter(client, filter, *qos));
-        let asked = self.connections.get(id).and_then(|state| state.topic_auth.as_ref());
-        if asked.is_none_or(|asked| checks().all(|it| asked.decision(now, client, it).is_some())) {
+        let cache = self.connections.get(id).and_then(|state| state.topic_auth.as_ref());
+        if cache.is_none_or(|cache| checks().all(|it| cache.decision(now, client, it).is_some())) {
             return Ok(());
         }
         let topics = checks().map(Access::to_query).collect();
@@ -291,10 +291,10 @@ impl TopicAuthCache {
         filters.iter().try_fold(false, known).ok_or_else(|| {
             // Ask about all of them, because the cache may evict the others to store the answers.
             let checks = filters.iter().flat_map(|it| Access::of_filter(client, it.0, it.1));
-            let mut questions: Vec<_> = checks.map(Access::to_query).collect();
-            questions.sort_unstable();
-            questions.dedup();
-            questions
+            let mut requests: Vec<_> = checks.map(Access::to_query).collect();
+            requests.sort_unstable();
+            requests.dedup();
+            requests
         })
     }
 

@@ -2,9 +2,9 @@
 //!
 //! The old engine keeps the subscriptions in an anonymous stub that goes on collecting messages.
 //! The new engine subscribes, waits for its filters to propagate, and then fetches these remaining
-//! messages (the *rest*). Before returning them, the old engine broadcasts an empty interest change
-//! as a barrier that flushes messages in transit. CONNACK waits for the rest, which preserves
-//! ordering.
+//! messages (the *remainder*). Before returning them, the old engine broadcasts an empty interest
+//! change as a barrier that flushes messages in transit. CONNACK waits for the remainder, which
+//! preserves ordering.
 //!
 //! A message can reach both engines, with any delay between the copies. So the new engine sends a
 //! barrier before the fetch, and discards the QoS 2 copies that precede it: the old engine has
@@ -24,32 +24,34 @@ use crate::session::{
 use crate::types::{ClientId, Millis, QoS};
 
 /// How long the old engine keeps a session's remaining messages, in milliseconds.
-const REST_MILLIS_MAX: u64 = 10_000;
+const REMAINDER_MILLIS_MAX: u64 = 10_000;
 
 /// A session's slot, and the serial number that detects slot reuse.
 type SessionRef = (SessionSlot, u32);
 
 /// The messages and unfinished retained lookups from a session's previous engine.
 #[derive(Debug, Default)]
-pub(super) struct Rest {
+pub(super) struct Remainder {
     deliveries: Vec<Delivery>,
     progress: RetainedProgress,
     /// False if the previous engine could not be asked.
     is_complete: bool,
 }
 
-impl Rest {
+impl Remainder {
     fn new(items: Vec<HandoverItem>) -> Self {
-        let mut rest = Self { is_complete: true, ..Self::default() };
+        let mut remainder = Self { is_complete: true, ..Self::default() };
         for item in items {
             match item {
                 HandoverItem::Delivery { number, delivery } => {
-                    rest.deliveries.push(Delivery { number, ..Delivery::from_state(delivery) });
+                    remainder
+                        .deliveries
+                        .push(Delivery { number, ..Delivery::from_state(delivery) });
                 }
-                HandoverItem::Retained(unfinished) => rest.progress = *unfinished,
+                HandoverItem::Retained(unfinished) => remainder.progress = *unfinished,
             }
         }
-        rest
+        remainder
     }
 }
 
@@ -86,7 +88,7 @@ impl Handovers {
         sessions.get(slot).filter(|session| session.serial == serial).map(|_| slot)
     }
 
-    /// Requests the rest, once all other engines route to this one.
+    /// Requests the remainder, once all other engines route to this one.
     pub(super) fn fetch_remainder(&self, sessions: &mut Sessions, claim: Claim) -> Effect {
         if let Some(&(slot, serial)) = self.fetching.get(&claim)
             && let Some(session) = sessions.get_mut(slot).filter(|it| it.serial == serial)
@@ -121,7 +123,7 @@ impl Engine {
         let mut state = self.deliveries().export_for_handover(slot, claim)?;
         state.subscriptions.extend(self.streams().export_readers(slot));
         if let Some(session) = self.sessions.get_mut(slot) {
-            session.expires_at = now.plus(REST_MILLIS_MAX);
+            session.expires_at = now.plus(REMAINDER_MILLIS_MAX);
             self.handovers.given.insert(claim, (slot, session.serial));
         }
         self.check_offline_session(now, slot);
@@ -136,7 +138,7 @@ impl Engine {
             return;
         }
         let seq = self.router.barrier();
-        self.waiting.defer_until_confirmed(seq, Waiting::RestIsWhole { claim });
+        self.waiting.defer_until_confirmed(seq, Waiting::RemainderComplete { claim });
     }
 
     /// Marks the remaining messages as complete: all later ones also reach the new engine.
@@ -174,7 +176,7 @@ impl Engine {
     fn send_remainder(&mut self, now: Millis, claim: Claim, messages: Vec<HandoverItem>) {
         self.handovers.given.remove(&claim);
         if self.handovers.fetching.contains_key(&claim) {
-            return self.merge_remainder(now, claim, Rest::new(messages));
+            return self.merge_remainder(now, claim, Remainder::new(messages));
         }
         self.effects.push(Effect::Rest { claim, messages });
     }
@@ -202,33 +204,37 @@ impl Engine {
             return self.effects.push(self.handovers.fetch_remainder(&mut self.sessions, claim));
         }
         let seq = self.router.barrier();
-        self.waiting.defer_until_confirmed(seq, Waiting::FetchRest { claim });
+        self.waiting.defer_until_confirmed(seq, Waiting::FetchRemainder { claim });
     }
 
     /// Completes [`Effect::FetchRest`]. Pass `None` if the old engine is gone.
     pub fn on_remainder(&mut self, now: Millis, claim: Claim, messages: Option<Vec<HandoverItem>>) {
-        let rest = messages.map(Rest::new).unwrap_or_default();
-        if rest.deliveries.is_empty() {
-            return self.merge_remainder(now, claim, rest);
+        let remainder = messages.map(Remainder::new).unwrap_or_default();
+        if remainder.deliveries.is_empty() {
+            return self.merge_remainder(now, claim, remainder);
         }
         let seq = self.router.barrier();
-        self.waiting.defer_until_confirmed(seq, Waiting::JoinRest { claim, rest: Box::new(rest) });
+        self.waiting.defer_until_confirmed(
+            seq,
+            Waiting::MergeRemainder { claim, remainder: Box::new(remainder) },
+        );
     }
 
-    /// Inserts the rest into the session's queue, and resumes the session.
-    pub(super) fn merge_remainder(&mut self, now: Millis, claim: Claim, rest: Rest) {
+    /// Inserts the remainder into the session's queue, and resumes the session.
+    pub(super) fn merge_remainder(&mut self, now: Millis, claim: Claim, remainder: Remainder) {
         let Some((slot, serial)) = self.handovers.fetching.remove(&claim) else { return };
         let session = self.sessions.get_mut(slot).filter(|session| session.serial == serial);
         let Some(session) = session else { return };
         let Some(handover) = &mut session.handover else { return };
-        let (joint, given) = (handover.insert_at.take(), handover.taken_by);
-        let early = if rest.is_complete { std::mem::take(&mut handover.early) } else { Vec::new() };
+        let (insert_at, given) = (handover.insert_at.take(), handover.taken_by);
+        let early =
+            if remainder.is_complete { std::mem::take(&mut handover.early) } else { Vec::new() };
         if given.is_none() {
             session.handover = None;
         }
-        if !rest.deliveries.is_empty() || !early.is_empty() {
+        if !remainder.deliveries.is_empty() || !early.is_empty() {
             let (messages, bytes) = (session.queue.len() as u64, session.queue.bytes() as u64);
-            session.queue.add_unique(joint.unwrap_or(usize::MAX), rest.deliveries, early);
+            session.queue.add_unique(insert_at.unwrap_or(usize::MAX), remainder.deliveries, early);
             let counters = &mut self.counters;
             counters.queued_messages =
                 counters.queued_messages + session.queue.len() as u64 - messages;
@@ -236,7 +242,7 @@ impl Engine {
         }
         let connection = session.connection;
         self.sessions.charge_all(slot);
-        self.resume_retained(now, slot, rest.progress);
+        self.resume_retained(now, slot, remainder.progress);
         if given.is_some() {
             return self.send_remainder_if_complete(now, slot);
         }
@@ -253,7 +259,7 @@ impl Deliveries<'_> {
     fn export_for_handover(&mut self, slot: SessionSlot, claim: Claim) -> Option<SessionState> {
         let session = self.sessions.get_mut(slot)?;
         let handover = session.handover.get_or_insert_default();
-        // Messages after `joint` must stay behind those still due from an earlier handover.
+        // Messages after `insert_at` must stay behind those still due from an earlier handover.
         let queue = session.queue.take_first(handover.insert_at.unwrap_or(usize::MAX));
         handover.taken_by = Some(claim);
         handover.insert_at = handover.insert_at.map(|_| 0);

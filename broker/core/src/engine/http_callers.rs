@@ -36,9 +36,9 @@ pub(super) type Callers = HashMap<ConnectionId, Vec<PublishOptions>, foldhash::f
 impl Engine {
     /// Marks a connection as an HTTP caller, before its CONNECT. Later calls set the options of its
     /// next PUBLISH packets, whose packet IDs start at 1.
-    pub fn set_http_caller(&mut self, id: ConnectionId, terms: Vec<PublishOptions>) {
+    pub fn set_http_caller(&mut self, id: ConnectionId, options: Vec<PublishOptions>) {
         if self.connections.get(id).is_some() {
-            self.callers.insert(id, terms);
+            self.callers.insert(id, options);
         }
     }
 

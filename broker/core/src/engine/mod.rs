@@ -173,7 +173,7 @@ pub struct Engine {
     /// Selects clients to move to other brokers.
     move_scan: Scan,
     /// Access to the durable sessions in the replicated state.
-    durable: durable::DurablePart,
+    durable: durable::RaftAccess,
     readers: streams::Readers,
     order: order::Order,
     balancer: shared_subscriptions::Balancer,
@@ -218,7 +218,7 @@ impl Engine {
             redirect: redirect::Redirect::default(),
             move_scan: Scan::default(),
             handovers: handover::Handovers::new(&config),
-            durable: durable::DurablePart::new(config.uncommitted_bytes_max),
+            durable: durable::RaftAccess::new(config.uncommitted_bytes_max),
             retained_catch_up: retained_catch_up::RetainedCatchUp::default(),
             full_queues: backpressure::FullQueues::default(),
             config,

@@ -316,7 +316,7 @@ impl Outputs<'_> {
             self.send(slot, &packet);
             return;
         }
-        let remark = match &packet {
+        let custom = match &packet {
             Packet::SubAck(SubAck { packet_id, .. })
             | Packet::UnsubAck(UnsubAck { packet_id, .. }) => {
                 self.connections.take_reason_string(slot, Some(*packet_id))
@@ -326,7 +326,7 @@ impl Outputs<'_> {
         let kind = packet.packet_type();
         let for_caller = of_caller::reason_string(kind, fault.reason_code())
             .filter(|_| self.is_http_caller(slot));
-        let text = remark.map(Cow::Owned).or(for_caller.map(Cow::Borrowed));
+        let text = custom.map(Cow::Owned).or(for_caller.map(Cow::Borrowed));
         let text = text.or_else(|| fault.reason_string(kind, self.config));
         self.send_with_reason(slot, packet, text.as_deref());
     }

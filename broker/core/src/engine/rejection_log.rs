@@ -37,11 +37,11 @@ impl Deliveries<'_> {
     pub(super) fn log_denial(&mut self, slot: SessionSlot, action: Action, topic: &str) {
         self.devices().report_denied(slot, action, topic);
         let Some(session) = self.sessions.get_mut(slot) else { return };
-        let told = crc32fast::hash(topic.as_bytes()) ^ action as u32;
-        if session.denied == Some(told) {
+        let digest = crc32fast::hash(topic.as_bytes()) ^ action as u32;
+        if session.denied == Some(digest) {
             return;
         }
-        session.denied = Some(told);
+        session.denied = Some(digest);
         let (client_id, username) = (session.client_id.clone(), session.identity.username.clone());
         let connection = self.connections.of_session(session);
         self.effects.push(Effect::Denied {

@@ -25,13 +25,13 @@ impl Proposals<'_> {
         let resend = session.in_flight.next_resend(state.send_window, |delivery| {
             let topic = delivery.message.topic();
             let is_allowed = match self.readers.may_resend((slot, authorizer), state, delivery) {
-                Some(answer) => answer.map_err(|rewind| rewinds.push(rewind)) == Ok(true),
+                Some(decision) => decision.map_err(|rewind| rewinds.push(rewind)) == Ok(true),
                 None => !is_recheck_due || authorizer.allows(Action::Receive, topic),
             };
             if !is_allowed
-                || !state.decide_delivery(self.effects, |asked| {
+                || !state.decide_delivery(self.effects, |cache| {
                     let held = (&session.subscriptions, self.readers.of_session(slot));
-                    asked.decide_receive(now, authorizer, held, topic)
+                    cache.decide_receive(now, authorizer, held, topic)
                 })?
             {
                 *denied += 1;

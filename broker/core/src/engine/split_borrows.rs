@@ -9,7 +9,7 @@ use foldhash::fast::FixedState;
 
 use super::bans::BanEnforcer;
 use super::delayed::Delayed;
-use super::durable::DurablePart;
+use super::durable::RaftAccess;
 use super::effect::ProposalIds;
 use super::events::ConnectionDetails;
 use super::forwarding::Forwards;
@@ -37,7 +37,7 @@ macro_rules! field_type {
     (connections) => { Connections };
     (counters) => { Counters };
     (frames) => { Frames };
-    (durable) => { DurablePart };
+    (durable) => { RaftAccess };
     (readers) => { Readers };
     (effects) => { Vec<Effect> };
     (router) => { Router };

@@ -34,19 +34,19 @@ pub(super) enum Waiting {
     },
     SubAck {
         connection: ConnectionId,
-        answer: Box<SubscribeResponse>,
+        response: Box<SubscribeResponse>,
     },
     /// Fetch the remaining messages from the session's previous engine.
-    FetchRest {
+    FetchRemainder {
         claim: Claim,
     },
     /// Insert the fetched messages into the session's queue.
-    JoinRest {
+    MergeRemainder {
         claim: Claim,
-        rest: Box<super::handover::Rest>,
+        remainder: Box<super::handover::Remainder>,
     },
     /// Mark a handed-over session's remaining messages as complete.
-    RestIsWhole {
+    RemainderComplete {
         claim: Claim,
     },
 }
@@ -103,7 +103,7 @@ impl Engine {
             let subjects = filters.map(|one| HookEvent::Subscribe(one.filter, one.options.qos));
             hook_results = self.validation().run_filter_hooks(now, slot_of(id), subjects)?;
         }
-        let asked = match self.connections.get(id).is_some_and(|it| it.topic_auth.is_some()) {
+        let authorised = match self.connections.get(id).is_some_and(|it| it.topic_auth.is_some()) {
             true => self.deliveries().request_filter_decisions(
                 now,
                 id,
@@ -113,7 +113,7 @@ impl Engine {
             ),
             false => Ok(()),
         };
-        let served = asked
+        let served = authorised
             .and_then(|()| {
                 self.deliveries().disconnect_if_filter_denied(session, subscribe, &hook_results)
             })
@@ -163,11 +163,11 @@ impl Engine {
         }
         self.track_new(now, session, &cursors);
         let packet_id = subscribe.packet_id;
-        let answer = Box::new(SubscribeResponse { packet_id, reason_codes, cursors });
+        let response = Box::new(SubscribeResponse { packet_id, reason_codes, cursors });
         if seq > self.router.confirmed_seq() {
-            self.waiting.defer_until_confirmed(seq, Waiting::SubAck { connection: id, answer });
+            self.waiting.defer_until_confirmed(seq, Waiting::SubAck { connection: id, response });
         } else {
-            self.sync_retained_for_suback(now, id, *answer);
+            self.sync_retained_for_suback(now, id, *response);
         }
         Ok(())
     }
@@ -210,25 +210,32 @@ impl Engine {
         for (_, waiting) in std::mem::replace(&mut self.waiting.actions, later) {
             match waiting {
                 Waiting::ConnAck { connection } => self.finish_connect(now, connection),
-                Waiting::SubAck { connection, answer } => {
-                    self.sync_retained_for_suback(now, connection, *answer);
+                Waiting::SubAck { connection, response } => {
+                    self.sync_retained_for_suback(now, connection, *response);
                 }
-                Waiting::FetchRest { claim } => {
+                Waiting::FetchRemainder { claim } => {
                     self.effects.push(self.handovers.fetch_remainder(&mut self.sessions, claim))
                 }
-                Waiting::JoinRest { claim, rest } => self.merge_remainder(now, claim, *rest),
-                Waiting::RestIsWhole { claim } => self.mark_handover_complete(now, claim),
+                Waiting::MergeRemainder { claim, remainder } => {
+                    self.merge_remainder(now, claim, *remainder)
+                }
+                Waiting::RemainderComplete { claim } => self.mark_handover_complete(now, claim),
             }
         }
     }
 
     /// Sends SUBACK, followed by the retained messages.
-    pub(super) fn send_suback(&mut self, now: Millis, id: ConnectionId, answer: SubscribeResponse) {
+    pub(super) fn send_suback(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        response: SubscribeResponse,
+    ) {
         let Some(connection) = self.connections.get(id).filter(|state| state.is_open()) else {
             return;
         };
         let session = connection.session;
-        let SubscribeResponse { packet_id, reason_codes, cursors } = answer;
+        let SubscribeResponse { packet_id, reason_codes, cursors } = response;
         let packet = SubAck {
             packet_id,
             reason_string: None,

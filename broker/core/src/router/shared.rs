@@ -8,7 +8,7 @@ use std::sync::Arc;
 use slab::Slab;
 
 use super::entry::Subscriber;
-use super::turn_exchange::TurnExchanges;
+use super::turn_exchange::RoundRobinExchanges;
 use crate::interest::{Destination, InterestChange, InterestSeq, SharedMembers};
 use crate::session::SessionSlot;
 use crate::state::BacklogSearch;
@@ -40,7 +40,7 @@ pub(crate) struct RemoteMembers {
 pub(crate) struct PickState {
     /// Counts choices.
     pub(crate) next: u32,
-    pub(crate) exchanges: TurnExchanges,
+    pub(crate) exchanges: RoundRobinExchanges,
     /// The location of the sticky member.
     pub(crate) place: Option<MemberPlace>,
     /// The sticky local session.

@@ -30,7 +30,7 @@ const GROUPS_SPARE: usize = 64;
 
 /// One group's exchanges with the destinations that forward its messages here.
 #[derive(Debug, Default)]
-pub(crate) struct TurnExchanges {
+pub(crate) struct RoundRobinExchanges {
     all: Vec<Exchange>,
     /// Counts the turns that were taken here during exchanges.
     taken: u32,
@@ -43,7 +43,7 @@ pub struct PeerExchanges(Mutex<Groups>);
 
 #[derive(Debug, Default)]
 struct Groups {
-    groups: HashMap<Arc<str>, TurnExchanges>,
+    groups: HashMap<Arc<str>, RoundRobinExchanges>,
     /// The number that remained when idle ones were last removed.
     kept: usize,
 }
@@ -92,7 +92,7 @@ impl PeerExchanges {
     }
 }
 
-impl TurnExchanges {
+impl RoundRobinExchanges {
     /// Notes a forward from `other`, which has kept that many `turns`.
     pub(crate) fn record_forward(&mut self, now: Millis, other: Destination, turns: u8) {
         let Some(exchange) = self.exchange_with(other) else {

@@ -11,7 +11,7 @@ pub(super) use full_queues::FullQueues;
 pub(super) use log_backlog::LogBacklog;
 pub(super) use memory::PressureState;
 
-use super::durable::DurablePart;
+use super::durable::RaftAccess;
 use super::receive::{Handled, Interrupt};
 use super::{Engine, Profile};
 use crate::budget::Load;
@@ -30,7 +30,7 @@ const fn stored_bytes(publish: &Publish<'_>) -> u64 {
     (publish.topic.len() + publish.payload.len()) as u64 + HEADER_BYTES
 }
 
-impl DurablePart {
+impl RaftAccess {
     /// The replicated state, if a connected session's queue was recently more than half full.
     #[inline]
     fn congested_store(&self, now: Millis) -> Option<&ReplicatedState> {

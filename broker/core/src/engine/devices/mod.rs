@@ -8,7 +8,7 @@ use std::sync::Arc;
 use broker_admin_api::RefusalKind;
 use broker_policy::realm::login_name;
 
-use super::durable::{CommitLevel, Completion, DurablePart, ProposalResult, needs_retry};
+use super::durable::{CommitLevel, Completion, ProposalResult, RaftAccess, needs_retry};
 use super::split_borrows::Devices;
 use super::{Engine, EngineConfig};
 use crate::cluster_state::Feature;
@@ -77,7 +77,7 @@ impl DeviceReporter {
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     /// The replicated state, if the registry is enabled.
     #[inline]
     pub(super) fn device_registry(&self, config: &EngineConfig) -> Option<&Arc<ReplicatedState>> {

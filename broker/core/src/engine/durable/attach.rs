@@ -12,7 +12,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::{Connections, PendingConnect, Stage, Will, slot_of};
 use crate::engine::EngineConfig;
-use crate::engine::durable::DurablePart;
+use crate::engine::durable::RaftAccess;
 use crate::engine::events::Attempt;
 use crate::engine::reason::Fault;
 use crate::engine::split_borrows::{Proposals, Registry};
@@ -35,15 +35,15 @@ impl Engine {
     pub(super) fn on_discard_result(
         &mut self,
         now: Millis,
-        arrival: PendingAttach,
-        verdict: ProposalResult,
+        attaching: PendingAttach,
+        result: ProposalResult,
     ) {
-        let refusal = match verdict {
+        let refusal = match result {
             ProposalResult::Done => None,
-            verdict => Some(attach_failure(verdict)),
+            result => Some(attach_failure(result)),
         };
-        if let Some(pending) = self.admit_attached(now, &arrival, refusal) {
-            self.begin_transient_session(now, arrival.connection, pending, arrival.claim, None);
+        if let Some(pending) = self.admit_attached(now, &attaching, refusal) {
+            self.begin_transient_session(now, attaching.connection, pending, attaching.claim, None);
         }
     }
 
@@ -88,8 +88,8 @@ impl Engine {
             false => Operation::Attach(attach),
         };
         let client_id = pending.client_id.clone();
-        let arrival = PendingAttach { connection: id, client_id, claim };
-        self.durable.push_operation(&operation, Completion::Attach(arrival), reach);
+        let attaching = PendingAttach { connection: id, client_id, claim };
+        self.durable.push_operation(&operation, Completion::Attach(attaching), reach);
         self.connections.set_stage(id, Stage::Attaching(pending));
     }
 
@@ -97,30 +97,30 @@ impl Engine {
     pub(super) fn on_attach_result(
         &mut self,
         now: Millis,
-        arrival: PendingAttach,
-        verdict: ProposalResult,
+        attaching: PendingAttach,
+        result: ProposalResult,
     ) {
-        self.durable.record_attach_result(now, &arrival.client_id, arrival.claim, verdict);
-        let ProposalResult::Attached { attachment, session_present } = verdict else {
-            self.counters.limits.durable_sessions += u64::from(verdict == ProposalResult::Full);
-            self.admit_attached(now, &arrival, Some(attach_failure(verdict)));
+        self.durable.record_attach_result(now, &attaching.client_id, attaching.claim, result);
+        let ProposalResult::Attached { attachment, session_present } = result else {
+            self.counters.limits.durable_sessions += u64::from(result == ProposalResult::Full);
+            self.admit_attached(now, &attaching, Some(attach_failure(result)));
             return;
         };
-        let client_id = &arrival.client_id;
+        let client_id = &attaching.client_id;
         let durable = self.durable.get();
         let view = durable
             .and_then(|durable| durable.store.sessions().view(client_id.as_str(), attachment));
         // No view means that a newer connection already owns the session.
         let refusal = view.is_none().then_some(ReasonCode::ServerBusy.into());
-        match (self.admit_attached(now, &arrival, refusal), view) {
+        match (self.admit_attached(now, &attaching, refusal), view) {
             (Some(mut pending), Some(view)) => {
                 pending.session_present = session_present;
-                self.begin_durable_session(now, &arrival, pending, attachment, view);
+                self.begin_durable_session(now, &attaching, pending, attachment, view);
             }
             // The next connection must not resume a session that was never confirmed.
             _ => {
                 let expiry_seconds = (!session_present).then_some(0);
-                let end = PendingDetach::for_unaccepted(arrival.client_id, attachment);
+                let end = PendingDetach::for_unaccepted(attaching.client_id, attachment);
                 self.proposals().propose_detach(PendingDetach { expiry_seconds, ..end });
             }
         }
@@ -131,10 +131,10 @@ impl Engine {
     fn admit_attached(
         &mut self,
         now: Millis,
-        arrival: &PendingAttach,
+        attaching: &PendingAttach,
         refusal: Option<Fault>,
     ) -> Option<Box<PendingConnect>> {
-        let PendingAttach { connection, client_id, claim } = arrival;
+        let PendingAttach { connection, client_id, claim } = attaching;
         let pending = self.connections.take_attaching(*connection);
         let refusal = match &pending {
             _ if refusal.is_some() => refusal,
@@ -164,7 +164,7 @@ impl Engine {
     fn begin_durable_session(
         &mut self,
         now: Millis,
-        arrival: &PendingAttach,
+        attaching: &PendingAttach,
         mut pending: Box<PendingConnect>,
         attachment: u64,
         view: SessionView,
@@ -188,10 +188,10 @@ impl Engine {
         let mut view = Box::new(DurableView::new(attachment, first_seq, sent_to));
         view.has_will = pending.will.is_some();
         let state = Some(Box::new(state));
-        let slot = self.insert_session(client_id, arrival.claim, identity, state, Some(view));
+        let slot = self.insert_session(client_id, attaching.claim, identity, state, Some(view));
         // The replicated state stores the will.
         pending.will = None;
-        self.bind_session(now, arrival.connection, slot, pending);
+        self.bind_session(now, attaching.connection, slot, pending);
     }
 
     /// Removes a disconnected session from the engine. It remains in the replicated state.
@@ -199,7 +199,7 @@ impl Engine {
         &mut self,
         now: Millis,
         slot: SessionSlot,
-        fate: WillAction,
+        will_action: WillAction,
     ) {
         self.proposals().flush_session(slot);
         self.queue_remaining_retained(now, slot);
@@ -218,7 +218,7 @@ impl Engine {
             && !has_group
             && session.expiry_seconds > 0
             && self.config.clients_max == 0;
-        let drops_will = view.has_will && fate == WillAction::Dropped;
+        let drops_will = view.has_will && will_action == WillAction::Dropped;
         let (client_id, claim) = (session.client_id.clone(), session.claim);
         let expiry_seconds = Some(session.expiry_seconds);
         let mut live = self.registry().live_groups(slot);
@@ -227,7 +227,7 @@ impl Engine {
             client_id: client_id.clone(),
             attachment,
             sent_to,
-            is_will_dropped: fate == WillAction::Dropped,
+            is_will_dropped: will_action == WillAction::Dropped,
             expiry_seconds,
             live,
             is_quiet,
@@ -267,11 +267,11 @@ impl Proposals<'_> {
             true => Operation::DiscardClaimed { claim, client_id: name },
             false => Operation::Discard { client_id: name },
         };
-        let arrival = PendingAttach { connection: id, client_id: client_id.clone(), claim };
+        let attaching = PendingAttach { connection: id, client_id: client_id.clone(), claim };
         // The old session's will may need validation, which `AppliedHere` waits for.
         self.durable.push_operation(
             &operation,
-            Completion::Discard(arrival),
+            Completion::Discard(attaching),
             CommitLevel::AppliedHere,
         );
         self.connections.set_stage(id, Stage::Attaching(pending));
@@ -289,7 +289,7 @@ impl Registry<'_> {
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     /// Whether the client has a durable session.
     pub(in crate::engine) fn has_durable_session(&self, client_id: &ClientId) -> bool {
         let durable = self.get();
@@ -345,8 +345,8 @@ impl Connections {
 }
 
 /// The CONNACK reason code for a failed attach or discard.
-pub(super) const fn attach_failure(verdict: ProposalResult) -> Fault {
-    match verdict {
+pub(super) const fn attach_failure(result: ProposalResult) -> Fault {
+    match result {
         ProposalResult::Full => Fault::Code(ReasonCode::QuotaExceeded),
         // A newer connection has taken over the session.
         ProposalResult::Stale => Fault::Code(ReasonCode::ServerBusy),

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
-use super::{Durable, DurablePart};
+use super::{Durable, RaftAccess};
 use crate::budget::{Account, Load};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
@@ -66,7 +66,7 @@ impl Durable {
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     /// Charges a retained message for a durable session's queue.
     pub(in crate::engine) fn charge_retained_copy(&self, bytes: usize) -> bool {
         self.store().is_none_or(|store| store.allowance().try_charge_copy(bytes))

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::outcomes::ProposalResult;
-use super::{CommitLevel, Completion, DiskSpace, DurablePart};
+use super::{CommitLevel, Completion, DiskSpace, RaftAccess};
 use crate::cluster_state::Feature;
 use crate::codec::packet::Publish;
 use crate::connection::PauseReason;
@@ -46,8 +46,8 @@ impl Engine {
     }
 
     /// Handles the outcome of a fire-and-forget proposal.
-    pub(super) fn on_feed_result(&mut self, now: Millis, bytes: usize, verdict: ProposalResult) {
-        if super::retry::needs_retry(verdict) {
+    pub(super) fn on_feed_result(&mut self, now: Millis, bytes: usize, result: ProposalResult) {
+        if super::retry::needs_retry(result) {
             self.counters.dropped.count(DropReason::QueueFull);
         }
         let Some(durable) = self.durable.get_mut() else { return };
@@ -60,7 +60,7 @@ impl Engine {
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     /// A version that changes whenever feed filters change; 0 without feeds.
     #[inline]
     pub(in crate::engine) fn feeds_version(&self) -> u64 {

@@ -2,7 +2,7 @@
 
 use super::disk_pressure::DISK_FULL;
 use super::outcomes::ProposalResult;
-use super::{CommitLevel, Completion, DurablePart};
+use super::{CommitLevel, Completion, RaftAccess};
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Packet, Publish, PublishAck};
@@ -113,14 +113,14 @@ impl Outputs<'_> {
         id: ConnectionId,
         packet_id: PacketId,
         is_wanted: bool,
-        verdict: ProposalResult,
+        result: ProposalResult,
         why_refused: &'static str,
     ) {
         let success = |is_wanted| match is_wanted {
             true => ReasonCode::Success,
             false => ReasonCode::NoMatchingSubscribers,
         };
-        let (code, text) = match verdict {
+        let (code, text) = match result {
             ProposalResult::Done => (success(is_wanted), None),
             ProposalResult::Key(KeyOutcome::Repeated { is_wanted }) => {
                 (success(is_wanted), Some(REPEATED))
@@ -157,7 +157,7 @@ impl Outputs<'_> {
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     /// Whether all brokers support idempotency keys.
     pub(in crate::engine) fn supports_idempotency_keys(&self) -> bool {
         self.proposer_state()

@@ -10,7 +10,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::slot_of;
 use crate::engine::Profile;
-use crate::engine::durable::DurablePart;
+use crate::engine::durable::RaftAccess;
 use crate::engine::reason::of_limit;
 use crate::engine::split_borrows::{Deliveries, Proposals};
 use crate::feed::Stamp;
@@ -102,8 +102,8 @@ impl Proposals<'_> {
         };
         let is_wanted = !for_state.is_empty();
         // Deleting a retained message is allowed even when the disk is nearly full.
-        let is_let_by = publish.payload.is_empty() && durable.store.is_disk_low();
-        let is_retained_here = published.is_retained && !is_let_by;
+        let is_exempt = publish.payload.is_empty() && durable.store.is_disk_low();
+        let is_retained_here = published.is_retained && !is_exempt;
         // Encode early, because the size is checked before any change is made.
         let slot = published.publisher.session();
         let author = slot.filter(|_| published.is_own_topic);
@@ -112,13 +112,13 @@ impl Proposals<'_> {
                 .to_retained_message(publish, author.and_then(|slot| self.sessions.author(slot))),
             false => None,
         };
-        let has_room = (is_wanted || is_retained_here)
+        let has_capacity = (is_wanted || is_retained_here)
             && self.durable.has_capacity(self.config, kept.as_ref());
-        let is_full = is_wanted && !has_room;
+        let is_full = is_wanted && !has_capacity;
         if is_full && self.config.sessions.rejects_when_full() {
             return Proposed { proposal: self.failed_proposal(now, of_limit::ALL_QUEUES), is_full };
         }
-        if is_retained_here && has_room {
+        if is_retained_here && has_capacity {
             // A session that subscribes before the commit receives it as a live message.
             for_state.shards = ALL_SHARDS;
         }
@@ -130,9 +130,9 @@ impl Proposals<'_> {
             *for_state = DurableRecipients::NONE;
         }
         // An MQTT 5.0 publisher learns of a rejection and may retry, so nothing must store the message.
-        let is_told =
+        let is_reported =
             (is_full || is_retained) && slot.is_some_and(|it| self.deliveries().is_v5_session(it));
-        if is_full && is_told || for_state.is_empty() && !is_remembered && !published.has_feed {
+        if is_full && is_reported || for_state.is_empty() && !is_remembered && !published.has_feed {
             return Proposed { proposal: None, is_full };
         }
         if let Some(proposal) = self.reject_if_disk_low(now, published.space) {
@@ -155,7 +155,7 @@ impl Proposals<'_> {
         });
         let proposal = self.proposal_ids.next();
         let wait = self.completion_for(published, proposal, &message);
-        let is_conditional = is_told && published.is_awaited && self.rejects_atomically();
+        let is_conditional = is_reported && published.is_awaited && self.rejects_atomically();
         let stamp = slot
             .filter(|_| published.has_feed || is_conditional)
             .map(|slot| self.feeds().origin_stamp(now, slot));
@@ -255,7 +255,7 @@ impl Deliveries<'_> {
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     /// Whether all brokers can read a retained message that names its author.
     pub(in crate::engine) fn supports_authors(&self) -> bool {
         self.proposer_state()
@@ -363,7 +363,7 @@ fn publish_operation<'a>(
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     /// Whether durable queues can store another message. A retained message's size is checked here,
     /// because the replicated state would retain it before finding the queues full.
     pub(in crate::engine) fn has_capacity(

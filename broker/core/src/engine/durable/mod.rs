@@ -103,14 +103,14 @@ pub(super) struct Durable {
 
 /// An engine's access to the Raft log.
 #[derive(Debug)]
-pub(super) struct DurablePart {
+pub(super) struct RaftAccess {
     /// Present only if the engine has a replicated state.
     state: Option<Box<Durable>>,
     pub(super) backlog: LogBacklog,
     pub(super) devices: super::devices::DeviceReporter,
 }
 
-impl DurablePart {
+impl RaftAccess {
     pub(super) fn new(uncommitted_bytes_max: u64) -> Self {
         Self {
             state: None,
@@ -236,7 +236,7 @@ impl Proposals<'_> {
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     /// Adds an operation to this iteration's batches.
     pub(super) fn push_operation(
         &mut self,

@@ -14,7 +14,7 @@ use super::retry::needs_retry;
 use super::{CommitLevel, Completion};
 use crate::codec::ReasonCode;
 use crate::connection::ConnectionSlot;
-use crate::engine::durable::DurablePart;
+use crate::engine::durable::RaftAccess;
 use crate::engine::split_borrows::{Deliveries, Proposals};
 use crate::engine::trace::TracedDrop;
 use crate::message_store::Health;
@@ -56,11 +56,12 @@ impl Engine {
             else {
                 return;
             };
-            let room = session.in_flight.free_capacity(window).min(READ_MAX);
-            let Some(view) = session.durable.as_mut().filter(|_| room > 0) else { return };
+            let free_slots = session.in_flight.free_capacity(window).min(READ_MAX);
+            let Some(view) = session.durable.as_mut().filter(|_| free_slots > 0) else { return };
             let mut buffer = std::mem::take(&mut durable.buffer);
             let (from, id) = (view.next_seq, session.client_id.as_str());
-            let next = durable.store.sessions().read(id, view.attachment, from, room, &mut buffer);
+            let next =
+                durable.store.sessions().read(id, view.attachment, from, free_slots, &mut buffer);
             let Some(next) = next else {
                 durable.buffer = buffer;
                 let held = durable.store.sessions().attachment_of(id);
@@ -71,7 +72,7 @@ impl Engine {
                 };
             };
             view.next_seq = next.max(from);
-            view.has_more = buffer.len() == room;
+            view.has_more = buffer.len() == free_slots;
             let mut outbound = buffer.drain(..);
             let stop =
                 outbound.find_map(|one| self.proposals().send_outbound(now, slot, connection, one));
@@ -103,14 +104,14 @@ impl Engine {
         slot: SessionSlot,
         serial: u32,
         cursor: RetainedCursor,
-        verdict: ProposalResult,
+        result: ProposalResult,
     ) {
         let Some(session) = self.sessions.get_mut(slot).filter(|s| s.serial == serial) else {
             return;
         };
         if let Some(view) = &mut session.durable {
             view.delivering = view.delivering.saturating_sub(1);
-            match needs_retry(verdict) {
+            match needs_retry(result) {
                 true => self.proposals().retry_retained(now, slot, cursor),
                 false => self.send_pending(now, slot),
             }
@@ -164,11 +165,11 @@ impl Proposals<'_> {
             }),
         };
         self.counters.dropped.receive_denied += u64::from(may_take == Some(false));
-        let answer = match may_take {
+        let response = match may_take {
             Some(true) => self.deliveries().provider_allows(now, connection, message.topic()),
             _ => Some(false),
         };
-        let Some(is_allowed) = answer else { return self.resume_from(slot, seq) };
+        let Some(is_allowed) = response else { return self.resume_from(slot, seq) };
         if !is_allowed {
             if may_take.is_some() {
                 self.devices().report_denied(slot, Action::Receive, message.topic());
@@ -403,7 +404,7 @@ impl Deliveries<'_> {
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     /// Postpones the delivery of an unreadable message that has left its queue.
     pub(in crate::engine) fn deliver_after_repair(&self, id: ReassignmentId, live: &LiveMessage) {
         if let Some(durable) = self.get() {

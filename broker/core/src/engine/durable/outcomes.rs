@@ -11,7 +11,7 @@ use super::subscribe::{DurableSubscribe, DurableUnsubscribe};
 use crate::codec::ReasonCode;
 use crate::connection::{AckKind, slot_of};
 use crate::engine::reason::of_limit;
-use crate::engine::streams::ReadingWait;
+use crate::engine::streams::ReaderCompletion;
 use crate::router::GroupIndex;
 use crate::session::{RetainedCursor, SessionSlot};
 use crate::state::{KeyOutcome, OperationOutcome};
@@ -25,7 +25,7 @@ pub(in crate::engine) enum Completion {
     /// Retry the detach until it is committed.
     Detach(Box<PendingDetach>),
     /// Resolve an Attach whose outcome was unknown.
-    Look(ClientId, Claim),
+    AttachProbe(ClientId, Claim),
     /// PUBACK or PUBREC to a publisher.
     /// The flag is set for a retained message.
     Ack(ProposalId, bool),
@@ -44,7 +44,7 @@ pub(in crate::engine) enum Completion {
     /// Repair the device registry if these reports are lost.
     Devices(Vec<crate::state::DeviceReport>),
     /// Notify a stream reader.
-    Reading(Box<ReadingWait>),
+    Reading(Box<ReaderCompletion>),
     /// SUBACK.
     Subscribe(ConnectionId, Box<DurableSubscribe>),
     /// UNSUBACK.
@@ -135,11 +135,11 @@ impl Engine {
             SessionsOutcome::Unavailable => (Vec::new(), ProposalResult::Unavailable),
             SessionsOutcome::Unknown => (Vec::new(), ProposalResult::Unknown),
         };
-        let verdicts =
+        let results =
             outcomes.into_iter().map(|it| (ProposalResult::from_outcome(it), refusal_text(it)));
-        let verdicts = verdicts.chain(std::iter::repeat((rest, of_limit::OVERLOADED)));
-        for (wait, (verdict, why)) in waits.into_iter().zip(verdicts) {
-            self.run_completion(now, wait, verdict, why);
+        let results = results.chain(std::iter::repeat((rest, of_limit::OVERLOADED)));
+        for (wait, (result, why)) in waits.into_iter().zip(results) {
+            self.run_completion(now, wait, result, why);
         }
         self.release_log_capacity(now, proposal);
         if is_applied {
@@ -151,56 +151,56 @@ impl Engine {
         &mut self,
         now: Millis,
         wait: Completion,
-        verdict: ProposalResult,
+        result: ProposalResult,
         why_refused: &'static str,
     ) {
-        let why = |limit| if verdict == ProposalResult::Full { limit } else { why_refused };
+        let why = |limit| if result == ProposalResult::Full { limit } else { why_refused };
         match wait {
             Completion::Reassign(group) => self.balancing().on_reassigned(group),
-            Completion::Yield(id) if verdict == ProposalResult::Unknown => {
-                _ = self.close_unless_committed(now, id, verdict)
+            Completion::Yield(id) if result == ProposalResult::Unknown => {
+                _ = self.close_unless_committed(now, id, result)
             }
             Completion::Accepted(operation) => {
-                self.proposals().on_accepted_result(now, operation, verdict)
+                self.proposals().on_accepted_result(now, operation, result)
             }
             Completion::Nothing | Completion::Yield(_) => {}
-            Completion::Reading(wait) => self.on_consumer_result(now, *wait, verdict),
+            Completion::Reading(wait) => self.on_consumer_result(now, *wait, result),
             Completion::Devices(reports) => {
-                self.devices().on_device_reports_result(now, reports, verdict)
+                self.devices().on_device_reports_result(now, reports, result)
             }
-            Completion::Offer(bytes) => self.on_feed_result(now, bytes, verdict),
-            Completion::Detach(end) => self.durable.on_detach_result(now, *end, verdict),
-            Completion::Look(client_id, claim) => {
-                self.proposals().on_attach_probe_result(now, client_id, claim, verdict)
+            Completion::Offer(bytes) => self.on_feed_result(now, bytes, result),
+            Completion::Detach(end) => self.durable.on_detach_result(now, *end, result),
+            Completion::AttachProbe(client_id, claim) => {
+                self.proposals().on_attach_probe_result(now, client_id, claim, result)
             }
             Completion::Ack(proposal, is_retained) => {
                 let limit = if is_retained { of_limit::RETAINED } else { of_limit::QUEUE };
-                self.on_publish_result(now, proposal, verdict, why(limit));
+                self.on_publish_result(now, proposal, result, why(limit));
             }
             Completion::Keyed(id, packet, is_wanted) => {
-                self.outputs().on_keyed_result(id, packet, is_wanted, verdict, why_refused)
+                self.outputs().on_keyed_result(id, packet, is_wanted, result, why_refused)
             }
-            Completion::Attach(arrival) => self.on_attach_result(now, arrival, verdict),
-            Completion::Discard(arrival) => self.on_discard_result(now, arrival, verdict),
-            Completion::Will(connection) => self.on_will_stored(now, connection, verdict),
-            Completion::WillEnd(end) => self.on_will_ended(now, *end, verdict),
+            Completion::Attach(attaching) => self.on_attach_result(now, attaching, result),
+            Completion::Discard(attaching) => self.on_discard_result(now, attaching, result),
+            Completion::Will(connection) => self.on_will_stored(now, connection, result),
+            Completion::WillEnd(end) => self.on_will_ended(now, *end, result),
             Completion::Subscribe(connection, subscribe) => {
-                self.on_durable_subscribed(now, connection, *subscribe, verdict);
+                self.on_durable_subscribed(now, connection, *subscribe, result);
             }
             Completion::Unsubscribe(connection, unsubscribe) => {
-                self.on_durable_unsubscribed(now, connection, *unsubscribe, verdict);
+                self.on_durable_unsubscribed(now, connection, *unsubscribe, result);
             }
             Completion::Leave(slot, serial, wait) => {
-                self.run_completion(now, *wait, verdict, why_refused);
+                self.run_completion(now, *wait, result, why_refused);
                 self.on_group_leave_result(now, slot, serial);
             }
-            Completion::Acknowledge(connection, seqs) => match verdict {
+            Completion::Acknowledge(connection, seqs) => match result {
                 ProposalResult::Done => {}
-                ProposalResult::Stale => _ = self.close_unless_committed(now, connection, verdict),
+                ProposalResult::Stale => _ = self.close_unless_committed(now, connection, result),
                 _ => self.deliveries().retry_acks(connection, seqs),
             },
             Completion::Receive(connection, packet_ids) => {
-                if self.close_unless_committed(now, connection, verdict) {
+                if self.close_unless_committed(now, connection, result) {
                     for packet_id in packet_ids {
                         let (slot, code) = (slot_of(connection), ReasonCode::Success);
                         self.outputs().send_ack(slot, AckPacket::Rel, packet_id, code);
@@ -208,22 +208,22 @@ impl Engine {
                 }
             }
             Completion::Release(connection, packet_ids) => {
-                if self.close_unless_committed(now, connection, verdict) {
+                if self.close_unless_committed(now, connection, result) {
                     self.deliveries().complete_pubrels(connection, &packet_ids);
                 }
             }
             Completion::Deliver(slot, serial, cursor) => {
-                self.on_retained_delivery(now, slot, serial, *cursor, verdict);
+                self.on_retained_delivery(now, slot, serial, *cursor, result);
             }
             Completion::Delay(proposal) => {
                 use ProposalResult::{Full, Refused, Unavailable};
-                if matches!(verdict, Full | Refused | Unavailable) {
+                if matches!(result, Full | Refused | Unavailable) {
                     self.counters.dropped.count(DropReason::DelayedRefused);
                 }
                 // With `whenFull: Refuse`, the store reports its limit as a full queue.
                 let is_limit = why_refused == of_limit::QUEUE;
                 let why = if is_limit { of_limit::DELAYED } else { why(of_limit::DELAYED) };
-                self.on_publish_result(now, proposal, verdict, why);
+                self.on_publish_result(now, proposal, result, why);
             }
         }
     }
@@ -234,13 +234,13 @@ impl Engine {
         &mut self,
         now: Millis,
         connection: ConnectionId,
-        verdict: ProposalResult,
+        result: ProposalResult,
     ) -> bool {
         let is_open = self.connections.get(connection).is_some_and(|state| state.is_open());
-        if !is_open || verdict == ProposalResult::Done {
+        if !is_open || result == ProposalResult::Done {
             return is_open;
         }
-        let reason_code = match verdict {
+        let reason_code = match result {
             ProposalResult::Stale => ReasonCode::SessionTakenOver,
             _ => ReasonCode::ServerBusy,
         };
@@ -264,20 +264,20 @@ impl Engine {
         &mut self,
         now: Millis,
         proposal: ProposalId,
-        verdict: ProposalResult,
+        result: ProposalResult,
         why_refused: &str,
     ) {
-        self.resolve_closed_qos2(proposal, verdict == ProposalResult::Done);
+        self.resolve_closed_qos2(proposal, result == ProposalResult::Done);
         let Some(id) = self.proposals.remove(&proposal) else { return };
         let Some(connection) = self.connections.get_mut(id) else { return };
         let is_v5 = connection.version.is_v5();
         // Mosquitto does not report full subscriber queues to publishers.
-        let is_full_told = is_v5 && self.config.mqtt.profile != Profile::Mosquitto;
+        let reports_full = is_v5 && self.config.mqtt.profile != Profile::Mosquitto;
         let kind = connection.pending_acks.as_ref().and_then(|acks| acks.kind_of(proposal));
-        let refusal = match verdict {
+        let refusal = match result {
             ProposalResult::Done | ProposalResult::Attached { .. } | ProposalResult::Key(_) => None,
             // MQTT 3.1.1 has no negative acknowledgement, so the message is dropped silently.
-            ProposalResult::Full if !is_full_told => None,
+            ProposalResult::Full if !reports_full => None,
             ProposalResult::Full | ProposalResult::Refused if is_v5 => {
                 Some(ReasonCode::QuotaExceeded)
             }
@@ -305,7 +305,7 @@ impl Engine {
             acks.mark_ready(proposal, refusal);
         }
         if let Some(slot) =
-            session.filter(|_| matches!(verdict, ProposalResult::Full | ProposalResult::Refused))
+            session.filter(|_| matches!(result, ProposalResult::Full | ProposalResult::Refused))
         {
             self.devices().report_refusal(slot, RefusalKind::Quota, None, |_| why_refused.into());
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::outcomes::ProposalResult;
 use super::{CommitLevel, Completion};
-use crate::engine::durable::DurablePart;
+use crate::engine::durable::RaftAccess;
 use crate::engine::split_borrows::Proposals;
 use crate::engine::{Claim, DropReason, Engine};
 use crate::session::{RetainedCursor, SessionSlot};
@@ -15,13 +15,13 @@ use crate::state::{Operation, SessionRef};
 use crate::types::{ClientId, Millis};
 
 /// The retry interval, in milliseconds.
-const AGAIN_MILLIS: u64 = 1000;
+const RETRY_MILLIS: u64 = 1000;
 
 /// Maximum operations of one kind per retry batch.
-const AGAIN_MAX: usize = 4096;
+const RETRY_BATCH_MAX: usize = 4096;
 
 /// Maximum unconfirmed attaches tracked. Further ones are resolved when the client reconnects.
-const BEGUN_MAX: usize = 65_536;
+const ATTACHES_MAX: usize = 65_536;
 
 /// Maximum size of the acknowledged messages that await a retry. Further ones are dropped.
 const ACCEPTED_BYTES_MAX: usize = 32 << 20;
@@ -72,7 +72,7 @@ enum Step {
     /// A barrier operation must be proposed to learn the outcome.
     Waiting,
     /// The barrier has been proposed.
-    Asked,
+    Probing,
 }
 
 /// Proposals that await a retry.
@@ -80,7 +80,7 @@ enum Step {
 pub(super) struct Retries {
     /// Bounded by the sessions attached to this engine.
     detaches: BTreeMap<(ClientId, u64), PendingDetach>,
-    /// Bounded by the connections, and by [`BEGUN_MAX`].
+    /// Bounded by the connections, and by [`ATTACHES_MAX`].
     attaches: BTreeMap<ClientId, UnconfirmedAttach>,
     /// Sessions that must resume retained delivery. Bounded by each one's pending deliveries.
     retained_lookups: Vec<(SessionSlot, u32)>,
@@ -101,7 +101,7 @@ impl Retries {
     }
 
     pub(super) fn schedule_retry(&mut self, now: Millis) {
-        self.retry_at.get_or_insert(now.plus(AGAIN_MILLIS));
+        self.retry_at.get_or_insert(now.plus(RETRY_MILLIS));
     }
 }
 
@@ -111,21 +111,22 @@ impl Engine {
         let Some(durable) = self.durable.get_mut().filter(|d| d.retries.retry_at.is_some()) else {
             return;
         };
-        let lost = &mut durable.retries;
-        lost.retry_at = None;
-        let searching = std::mem::take(&mut lost.retained_lookups);
-        let (accepted, _) = std::mem::take(&mut lost.accepted);
-        let ends = std::iter::from_fn(|| lost.detaches.pop_first()).map(|(_, end)| end);
-        let ends: Vec<PendingDetach> = ends.take(AGAIN_MAX).collect();
-        let mut looks = Vec::new();
-        let waiting = lost.attaches.iter_mut().filter(|(_, one)| one.step == Step::Waiting);
-        for (client_id, one) in waiting.take(AGAIN_MAX) {
-            one.step = Step::Asked;
-            looks.push((client_id.clone(), one.claim));
+        let retries = &mut durable.retries;
+        retries.retry_at = None;
+        let lookups = std::mem::take(&mut retries.retained_lookups);
+        let (accepted, _) = std::mem::take(&mut retries.accepted);
+        let ends = std::iter::from_fn(|| retries.detaches.pop_first()).map(|(_, end)| end);
+        let ends: Vec<PendingDetach> = ends.take(RETRY_BATCH_MAX).collect();
+        let mut probes = Vec::new();
+        let waiting = retries.attaches.iter_mut().filter(|(_, one)| one.step == Step::Waiting);
+        for (client_id, one) in waiting.take(RETRY_BATCH_MAX) {
+            one.step = Step::Probing;
+            probes.push((client_id.clone(), one.claim));
         }
-        let wills: Vec<_> = std::iter::from_fn(|| lost.wills.pop_first()).take(AGAIN_MAX).collect();
-        if [ends.len(), looks.len(), wills.len()].contains(&AGAIN_MAX) {
-            lost.schedule_retry(now);
+        let wills: Vec<_> =
+            std::iter::from_fn(|| retries.wills.pop_first()).take(RETRY_BATCH_MAX).collect();
+        if [ends.len(), probes.len(), wills.len()].contains(&RETRY_BATCH_MAX) {
+            retries.schedule_retry(now);
         }
         accepted.into_iter().for_each(|operation| self.durable.propose_accepted(operation));
         for (_, end) in wills {
@@ -134,10 +135,10 @@ impl Engine {
         for end in ends {
             self.proposals().propose_detach(end);
         }
-        for (client_id, claim) in looks {
+        for (client_id, claim) in probes {
             self.durable.propose_attach_probe(client_id, claim);
         }
-        for (slot, serial) in searching {
+        for (slot, serial) in lookups {
             if self.sessions.get(slot).is_some_and(|session| session.serial == serial) {
                 self.send_pending(now, slot);
             }
@@ -182,19 +183,20 @@ impl Proposals<'_> {
         now: Millis,
         client_id: ClientId,
         claim: Claim,
-        verdict: ProposalResult,
+        result: ProposalResult,
     ) {
         let Some(durable) = self.durable.get_mut() else { return };
-        let lost = &mut durable.retries;
-        let begun = lost.attaches.get_mut(&client_id);
-        let Some(begun) = begun.filter(|one| one.claim == claim && one.step == Step::Asked) else {
+        let retries = &mut durable.retries;
+        let attach = retries.attaches.get_mut(&client_id);
+        let Some(attach) = attach.filter(|one| one.claim == claim && one.step == Step::Probing)
+        else {
             return;
         };
-        if needs_retry(verdict) {
-            begun.step = Step::Waiting;
-            return lost.schedule_retry(now);
+        if needs_retry(result) {
+            attach.step = Step::Waiting;
+            return retries.schedule_retry(now);
         }
-        lost.attaches.remove(&client_id);
+        retries.attaches.remove(&client_id);
         let here = (self.config.node, durable.worker);
         let held = durable.store.sessions().attachment_of(client_id.as_str());
         let held = held.filter(|(by, _)| (by.node, by.worker) == here);
@@ -223,9 +225,9 @@ impl Proposals<'_> {
         }
         let serial = session.serial;
         session.retained_cursors.push_back(cursor);
-        let searching = &mut durable.retries.retained_lookups;
-        if searching.last() != Some(&(slot, serial)) {
-            searching.push((slot, serial));
+        let lookups = &mut durable.retries.retained_lookups;
+        if lookups.last() != Some(&(slot, serial)) {
+            lookups.push((slot, serial));
         }
         durable.retries.schedule_retry(now);
     }
@@ -234,9 +236,9 @@ impl Proposals<'_> {
         &mut self,
         now: Millis,
         operation: Vec<u8>,
-        verdict: ProposalResult,
+        result: ProposalResult,
     ) {
-        let Some(durable) = self.durable.get_mut().filter(|_| needs_retry(verdict)) else { return };
+        let Some(durable) = self.durable.get_mut().filter(|_| needs_retry(result)) else { return };
         let (operations, bytes) = &mut durable.retries.accepted;
         if *bytes >= ACCEPTED_BYTES_MAX {
             return self.counters.dropped.count(DropReason::QueueFull);
@@ -247,7 +249,7 @@ impl Proposals<'_> {
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     pub(in crate::engine) fn propose_accepted(&mut self, operation: Vec<u8>) {
         let wait = Completion::Accepted(operation.clone());
         self.push_encoded(wait, CommitLevel::Committed, |out| out.extend(operation));
@@ -263,9 +265,9 @@ impl DurablePart {
         &mut self,
         now: Millis,
         end: PendingDetach,
-        verdict: ProposalResult,
+        result: ProposalResult,
     ) {
-        let Some(durable) = self.get_mut().filter(|_| needs_retry(verdict)) else { return };
+        let Some(durable) = self.get_mut().filter(|_| needs_retry(result)) else { return };
         durable.retries.detaches.insert((end.client_id.clone(), end.attachment), end);
         durable.retries.schedule_retry(now);
     }
@@ -273,9 +275,9 @@ impl DurablePart {
     /// Tracks a proposed Attach, whose outcome also resolves the client's earlier ones.
     pub(super) fn track_attach(&mut self, client_id: &ClientId, claim: Claim) {
         let Some(durable) = self.get_mut() else { return };
-        let begun = UnconfirmedAttach { claim, is_uncertain: false, step: Step::Attaching };
-        let begun = durable.retries.attaches.entry(client_id.clone()).or_insert(begun);
-        (begun.claim, begun.step) = (claim, Step::Attaching);
+        let attach = UnconfirmedAttach { claim, is_uncertain: false, step: Step::Attaching };
+        let attach = durable.retries.attaches.entry(client_id.clone()).or_insert(attach);
+        (attach.claim, attach.step) = (claim, Step::Attaching);
     }
 
     /// Records the outcome of an Attach.
@@ -284,21 +286,21 @@ impl DurablePart {
         now: Millis,
         client_id: &ClientId,
         claim: Claim,
-        verdict: ProposalResult,
+        result: ProposalResult,
     ) {
         let Some(durable) = self.get_mut() else { return };
-        let lost = &mut durable.retries;
-        let count = lost.attaches.len();
-        let Some(begun) = lost.attaches.get_mut(client_id) else { return };
-        begun.is_uncertain |= verdict == ProposalResult::Unknown;
-        if begun.claim > claim {
+        let retries = &mut durable.retries;
+        let count = retries.attaches.len();
+        let Some(attach) = retries.attaches.get_mut(client_id) else { return };
+        attach.is_uncertain |= result == ProposalResult::Unknown;
+        if attach.claim > claim {
             return;
         }
-        if needs_retry(verdict) && begun.is_uncertain && count <= BEGUN_MAX {
-            begun.step = Step::Waiting;
-            lost.schedule_retry(now);
+        if needs_retry(result) && attach.is_uncertain && count <= ATTACHES_MAX {
+            attach.step = Step::Waiting;
+            retries.schedule_retry(now);
         } else {
-            lost.attaches.remove(client_id);
+            retries.attaches.remove(client_id);
         }
     }
 
@@ -309,14 +311,14 @@ impl DurablePart {
         let (sent_to, is_will_dropped, expiry_seconds) = (0, false, None);
         let operation =
             Operation::Detach { session: nobody, sent_to, is_will_dropped, expiry_seconds };
-        let wait = Completion::Look(client_id.clone(), claim);
+        let wait = Completion::AttachProbe(client_id.clone(), claim);
         self.push_operation(&operation, wait, CommitLevel::AppliedHere);
     }
 }
 
-pub(in crate::engine) const fn needs_retry(verdict: ProposalResult) -> bool {
+pub(in crate::engine) const fn needs_retry(result: ProposalResult) -> bool {
     matches!(
-        verdict,
+        result,
         ProposalResult::Refused | ProposalResult::Unavailable | ProposalResult::Unknown
     )
 }

@@ -12,7 +12,7 @@ use crate::codec::packet::{Subscribe, Unsubscribe};
 use crate::engine::events::Event;
 use crate::engine::hooks::{filter_after_hook, subscriptions_after_hooks};
 use crate::engine::split_borrows::Proposals;
-use crate::engine::streams::Served;
+use crate::engine::streams::StreamResults;
 use crate::engine::subscribe::Added;
 use crate::hooks::HookResult;
 use crate::session::{DurableView, SessionSlot, Sessions, Subscription, SubscriptionState};
@@ -44,7 +44,7 @@ impl Engine {
         id: ConnectionId,
         slot: SessionSlot,
         subscribe: &Subscribe<'_>,
-        (hook_results, served): (&[HookResult], &Served),
+        (hook_results, served): (&[HookResult], &StreamResults),
     ) {
         let mut filters = Vec::new();
         for (position, filter) in subscriptions_after_hooks(subscribe, hook_results).enumerate() {
@@ -61,10 +61,10 @@ impl Engine {
         self.proposals().charge_subscribe((id, slot), subscribe.packet_id, &mut filters);
         let subscriptions: Vec<SubscriptionState> =
             filters.iter().flatten().map(subscription_state).collect();
-        let answer = Box::new(DurableSubscribe { packet_id: subscribe.packet_id, filters });
-        self.track_durable_subscribe(now, slot, &answer);
-        if self.proposals().has_all_subscriptions(slot, &answer) {
-            return self.on_durable_subscribed(now, id, *answer, ProposalResult::Done);
+        let response = Box::new(DurableSubscribe { packet_id: subscribe.packet_id, filters });
+        self.track_durable_subscribe(now, slot, &response);
+        if self.proposals().has_all_subscriptions(slot, &response) {
+            return self.on_durable_subscribed(now, id, *response, ProposalResult::Done);
         }
         self.sessions.mark_subscriptions_stale(slot);
         if let Some(view) = self.sessions.durable_view_mut(slot) {
@@ -75,7 +75,7 @@ impl Engine {
         let operation = Operation::Subscribe { session, subscriptions };
         self.durable.push_operation(
             &operation,
-            Completion::Subscribe(id, answer),
+            Completion::Subscribe(id, response),
             CommitLevel::AppliedEverywhere,
         );
     }
@@ -85,9 +85,9 @@ impl Engine {
         &mut self,
         now: Millis,
         slot: SessionSlot,
-        asked: &DurableSubscribe,
+        request: &DurableSubscribe,
     ) {
-        let cursors = asked
+        let cursors = request
             .filters
             .iter()
             .flatten()
@@ -106,9 +106,9 @@ impl Engine {
         now: Millis,
         id: ConnectionId,
         subscribe: DurableSubscribe,
-        verdict: ProposalResult,
+        result: ProposalResult,
     ) {
-        if !self.close_unless_committed(now, id, verdict) {
+        if !self.close_unless_committed(now, id, result) {
             return;
         }
         let session = self.connections.get(id).and_then(|connection| connection.session);
@@ -138,11 +138,11 @@ impl Engine {
             self.watch_retained_changes(now, slot, &[]);
         }
         let packet_id = subscribe.packet_id;
-        let answer = Box::new(SubscribeResponse { packet_id, reason_codes, cursors });
+        let response = Box::new(SubscribeResponse { packet_id, reason_codes, cursors });
         if seq > self.router.confirmed_seq() {
-            self.waiting.defer_until_confirmed(seq, Waiting::SubAck { connection: id, answer });
+            self.waiting.defer_until_confirmed(seq, Waiting::SubAck { connection: id, response });
         } else {
-            self.sync_retained_for_suback(now, id, *answer);
+            self.sync_retained_for_suback(now, id, *response);
         }
     }
 
@@ -160,9 +160,9 @@ impl Engine {
         now: Millis,
         id: ConnectionId,
         unsubscribe: DurableUnsubscribe,
-        verdict: ProposalResult,
+        result: ProposalResult,
     ) {
-        if !self.close_unless_committed(now, id, verdict) {
+        if !self.close_unless_committed(now, id, result) {
             return;
         }
         let session = self.connections.get(id).and_then(|connection| connection.session);
@@ -193,14 +193,14 @@ impl Engine {
 impl Proposals<'_> {
     /// Whether the resumed session already has all these subscriptions, so that no proposal is
     /// needed. Single-broker only: in a cluster, the proposal confirms that all brokers have them.
-    fn has_all_subscriptions(&self, slot: SessionSlot, asked: &DurableSubscribe) -> bool {
+    fn has_all_subscriptions(&self, slot: SessionSlot, request: &DurableSubscribe) -> bool {
         let is_alone = self.durable.get().is_some_and(|durable| durable.store.is_only_replica());
         let session = self.sessions.get(slot).filter(|_| is_alone);
         session.is_some_and(|session| {
             let is_as_attached = session.durable.as_ref().is_some_and(|view| view.is_unchanged);
-            let mut meant = asked.filters.iter().flatten();
+            let mut requested = request.filters.iter().flatten();
             is_as_attached
-                && meant.all(|one| {
+                && requested.all(|one| {
                     session.subscription_index(&one.filter).is_some_and(|at| {
                         session
                             .subscriptions
@@ -218,12 +218,12 @@ impl Proposals<'_> {
         slot: SessionSlot,
         unsubscribe: &Unsubscribe<'_>,
         hook_results: &[HookResult],
-        served: &Served,
+        served: &StreamResults,
     ) {
         let mut filters: Vec<Result<Box<str>, ReasonCode>> = Vec::new();
         for (position, filter) in unsubscribe.filters.iter().enumerate() {
-            let ruled = filter_after_hook(filter, hook_results.get(position));
-            let filter = match served.get(&position).map_or(ruled, |code| Err(*code)) {
+            let after_hooks = filter_after_hook(filter, hook_results.get(position));
+            let filter = match served.get(&position).map_or(after_hooks, |code| Err(*code)) {
                 Ok(filter) => filter,
                 Err(reason_code) => {
                     filters.push(Err(reason_code));
@@ -240,12 +240,12 @@ impl Proposals<'_> {
             });
         }
         let packet_id = unsubscribe.packet_id;
-        let answer = DurableUnsubscribe { packet_id, filters: filters.clone() };
-        let meant: Vec<&str> = filters.iter().flatten().map(|filter| &**filter).collect();
+        let response = DurableUnsubscribe { packet_id, filters: filters.clone() };
+        let requested: Vec<&str> = filters.iter().flatten().map(|filter| &**filter).collect();
         // Use the same `CommitLevel` as SUBSCRIBE, so that it cannot overtake an earlier one.
-        let wait = Completion::Unsubscribe(id, Box::new(answer));
+        let wait = Completion::Unsubscribe(id, Box::new(response));
         self.connections.flow(id).into_iter().for_each(|flow| flow.unsubscribes += 1);
-        self.push_unsubscribe(slot, meant, wait, CommitLevel::AppliedEverywhere);
+        self.push_unsubscribe(slot, requested, wait, CommitLevel::AppliedEverywhere);
     }
 
     /// Proposes removing subscriptions. Delivery pauses while a session leaves a group, because its

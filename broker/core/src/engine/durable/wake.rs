@@ -3,7 +3,7 @@
 
 use crate::codec::ReasonCode;
 use crate::engine::Engine;
-use crate::engine::durable::DurablePart;
+use crate::engine::durable::RaftAccess;
 use crate::engine::timeout::TIMERS_PER_CALL_MAX;
 use crate::incremental_scan::Scan;
 use crate::session::SessionSlot;
@@ -31,8 +31,8 @@ impl Engine {
 
     /// Scans the next batch of sessions, if one is due.
     pub(in crate::engine) fn continue_session_scan(&mut self, now: Millis) {
-        let unseen = self.durable.proposer_state().and_then(|durable| durable.session_scan);
-        if let Some(SnapshotScan { scan, .. }) = unseen.filter(|unseen| unseen.due_at <= now) {
+        let pending = self.durable.proposer_state().and_then(|durable| durable.session_scan);
+        if let Some(SnapshotScan { scan, .. }) = pending.filter(|pending| pending.due_at <= now) {
             self.scan_sessions(now, scan);
         }
     }
@@ -63,7 +63,7 @@ impl Engine {
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     /// When [`Engine::continue_session_scan`] has work.
     pub(in crate::engine) fn next_session_scan_at(&self) -> Option<Millis> {
         Some(self.proposer_state()?.session_scan?.due_at)

@@ -9,7 +9,7 @@ use broker_policy::Authorizer;
 use super::attach::{attach_failure, will_form};
 use super::outcomes::ProposalResult;
 use super::retry::needs_retry;
-use super::{CommitLevel, Completion, DurablePart};
+use super::{CommitLevel, Completion, RaftAccess};
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::connection::{Stage, Will, WillOwner};
@@ -22,7 +22,7 @@ use crate::state::{KeepForm, Operation, SessionRef, WillOperation, WillStorage};
 use crate::types::{ClientId, ConnectionId, Millis};
 
 /// Above this many pending retries, only wills present in the local replica are retried.
-const UNCLEAR_ENDS_MAX: usize = 65_536;
+const RETRIES_MAX: usize = 65_536;
 
 /// A request to publish or cancel a replicated will. It is retried until committed.
 #[derive(Debug)]
@@ -71,28 +71,23 @@ impl Engine {
     }
 
     /// Handles the outcome of [`Self::propose_will`].
-    pub(super) fn on_will_stored(
-        &mut self,
-        now: Millis,
-        id: ConnectionId,
-        verdict: ProposalResult,
-    ) {
+    pub(super) fn on_will_stored(&mut self, now: Millis, id: ConnectionId, result: ProposalResult) {
         let Some(connection) = self.connections.get_mut(id) else { return };
         let (Stage::Settling(pending), Some(slot)) = (&mut connection.stage, connection.session)
         else {
             return;
         };
         pending.awaits_will = false;
-        let keeper = match verdict {
+        let owner = match result {
             ProposalResult::Done => WillOwner::State,
             ProposalResult::Full => WillOwner::Engine,
-            _ => return self.reject_and_log(now, id, attach_failure(verdict)),
+            _ => return self.reject_and_log(now, id, attach_failure(result)),
         };
-        self.counters.limits.wills += u64::from(verdict == ProposalResult::Full);
+        self.counters.limits.wills += u64::from(result == ProposalResult::Full);
         let will = self.sessions.get_mut(slot).and_then(|session| session.will.as_mut());
-        if let Some(will) = will.filter(|will| will.owner == WillOwner::Asked) {
-            will.owner = keeper;
-            will.space.take_if(|_| keeper == WillOwner::State);
+        if let Some(will) = will.filter(|will| will.owner == WillOwner::Proposed) {
+            will.owner = owner;
+            will.space.take_if(|_| owner == WillOwner::State);
         }
         self.close_if_will_missing(now, slot);
         self.await_filter_propagation(now, id, slot);
@@ -143,15 +138,13 @@ impl Engine {
     }
 
     /// Handles the outcome of publishing or cancelling a will.
-    pub(super) fn on_will_ended(&mut self, now: Millis, mut end: WillEnd, verdict: ProposalResult) {
+    pub(super) fn on_will_ended(&mut self, now: Millis, mut end: WillEnd, result: ProposalResult) {
         if std::mem::take(&mut end.holds_claim) {
             self.release_claim(end.client_id.clone(), end.claim);
         }
-        let Some(durable) = self.durable.get_mut().filter(|_| needs_retry(verdict)) else { return };
+        let Some(durable) = self.durable.get_mut().filter(|_| needs_retry(result)) else { return };
         let kept = durable.store.wills().connection_of(end.client_id.as_str());
-        if durable.retries.wills.len() < UNCLEAR_ENDS_MAX
-            || kept.is_some_and(|it| it.1 == end.claim)
-        {
+        if durable.retries.wills.len() < RETRIES_MAX || kept.is_some_and(|it| it.1 == end.claim) {
             durable.retries.wills.insert(end.claim, end);
             durable.retries.schedule_retry(now);
         }
@@ -167,14 +160,14 @@ impl Proposals<'_> {
         else {
             return false;
         };
-        let (store, worker, keeping) =
+        let (store, worker, storage) =
             (&durable.store, durable.worker, durable.store.wills().storage());
-        if keeping == WillStorage::StandAlone || !store.has_feature(Feature::KeptWills) {
+        if storage == WillStorage::StandAlone || !store.has_feature(Feature::KeptWills) {
             return false;
         }
         let (client_id, claim) = (session.client_id.as_str(), session.claim);
         let will = self.config.rewritten_will(session.will.as_deref());
-        if keeping == WillStorage::CutOff {
+        if storage == WillStorage::CutOff {
             self.counters.limits.wills += u64::from(will.is_some());
             // A claim granted without the leader sorts before all others.
             if let Some((_, claim)) = store.wills().connection_of(client_id) {
@@ -184,7 +177,7 @@ impl Proposals<'_> {
         }
         let operation = match (&will, &mut session.will) {
             (Some(will), Some(own)) => {
-                own.owner = WillOwner::Asked;
+                own.owner = WillOwner::Proposed;
                 let (username, will) = (session.identity.username.as_deref(), will_form(will));
                 // Half keeps the sum of the default memory shares below the backpressure threshold.
                 let bytes_max = self.config.sessions.with_budget(None).queued_bytes_total_max / 2;
@@ -209,7 +202,7 @@ impl Proposals<'_> {
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     /// Cancels the session's will.
     pub(in crate::engine) fn drop_will(&mut self, session: &mut Session) {
         if session.will.take().is_some_and(|will| will.owner != WillOwner::Engine) {
@@ -219,7 +212,7 @@ impl DurablePart {
 
     /// Leaves a will that the state has not confirmed yet to [`WillOperation::Abandon`].
     pub(in crate::engine) fn abandon_will(&mut self, session: &mut Session) {
-        if session.will.take_if(|will| will.owner == WillOwner::Asked).is_some() {
+        if session.will.take_if(|will| will.owner == WillOwner::Proposed).is_some() {
             self.propose_will_end(WillEnd { is_abandoned: true, ..WillEnd::for_cancel(session) });
         }
     }

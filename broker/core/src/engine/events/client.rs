@@ -48,15 +48,17 @@ impl Emitter<'_> {
         let (client_id, username, mut fields) = match (attempt, connection.stage.pending()) {
             (Attempt::Packet(connect), _) => {
                 let expiry = requested_expiry_seconds(connect);
-                let terms = connect_fields(connect.clean_start, connect.keep_alive_seconds, expiry);
-                (connect.client_id, connect.user_name, terms)
+                let session_fields =
+                    connect_fields(connect.clean_start, connect.keep_alive_seconds, expiry);
+                (connect.client_id, connect.user_name, session_fields)
             }
             (Attempt::Pending(pending), _) | (Attempt::InStage, Some(pending)) => {
                 let expiry = pending.session_expiry_seconds;
-                let terms = connect_fields(pending.clean_start, pending.keep_alive_seconds, expiry);
+                let session_fields =
+                    connect_fields(pending.clean_start, pending.keep_alive_seconds, expiry);
                 let proved = pending.identity.as_ref().map(|identity| &identity.username);
                 let username = proved.unwrap_or(&pending.given_username);
-                (pending.client_id.as_str(), username.as_deref(), terms)
+                (pending.client_id.as_str(), username.as_deref(), session_fields)
             }
             (Attempt::InStage, None) => return,
             (Attempt::Unreadable, _) => ("", None, json!({})),
@@ -77,18 +79,18 @@ impl Emitter<'_> {
     ) -> Option<Announcement> {
         self.emit_connack(now, id, Attempt::Pending(pending), ReasonCode::Success);
         let expiry = pending.session_expiry_seconds.min(self.config.sessions.expiry_max_seconds);
-        let terms = || connect_fields(pending.clean_start, keep_alive_seconds, expiry);
+        let session_fields = || connect_fields(pending.clean_start, keep_alive_seconds, expiry);
         let event_fields = self.registry_event_fields(id);
         if !self.devices().report_connected(now, id, pending, event_fields)
             && let Some(stamp) = self.open_stamp(now, Event::Connected, id)
         {
-            let mut fields = terms();
+            let mut fields = session_fields();
             fields["is_bridge"] = json!(self.connections.get(id).map(|state| state.is_bridge));
             fields["connected_at"] = json!(self.durable.date(now).0);
             self.emit_connection_event(Event::Connected, id, stamp, fields);
         }
         self.details.clear_packet_fields(id);
-        let mut fields = self.config.mqtt.emqx_compatibility.then(terms)?;
+        let mut fields = self.config.mqtt.emqx_compatibility.then(session_fields)?;
         // EMQX's event has seconds, but its topic has milliseconds.
         fields["expiry_interval"] = json!(u64::from(expiry) * 1_000);
         self.client_announcement(now, id, "connected", fields)

@@ -11,7 +11,7 @@ use super::{Event, without_nulls};
 use crate::codec::PublishHeader;
 use crate::codec::packet::{Publish, PublishAck};
 use crate::connection::ConnectionSlot;
-use crate::engine::durable::DurablePart;
+use crate::engine::durable::RaftAccess;
 use crate::engine::outgoing::Outgoing;
 use crate::engine::publish::CONTROL_PREFIX;
 use crate::engine::split_borrows::Outputs;
@@ -43,7 +43,7 @@ impl Unacked {
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     /// Forgets the messages in flight on a connection that has closed.
     pub(in crate::engine) fn clear_unacked(&mut self, slot: ConnectionSlot) {
         let Some(unacked) = self.events().map(|events| &mut events.unacked) else { return };

@@ -9,7 +9,7 @@ use super::client::snake_case;
 use super::{ACKED_TOPIC, DELIVERED_TOPIC, Event, event_payload, without_nulls};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Publish, PublishProperties};
-use crate::engine::durable::DurablePart;
+use crate::engine::durable::RaftAccess;
 use crate::engine::publish::CONTROL_PREFIX;
 use crate::engine::split_borrows::{Deliveries, Feeds};
 use crate::engine::trace::TracedDrop;
@@ -211,7 +211,7 @@ impl Deliveries<'_> {
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     /// Emits a schema failure event for a message or, without `publish`, for a connection.
     pub(in crate::engine) fn emit_schema_failure(
         &mut self,

@@ -15,7 +15,7 @@ pub(super) use details::ConnectionDetails;
 pub(crate) use message::failure_event;
 pub use message::{LOOP_GUARD_PROPERTY, needs_loop_guard};
 
-use super::durable::DurablePart;
+use super::durable::RaftAccess;
 use super::publish::broker_publish;
 use super::split_borrows::Feeds;
 use crate::cluster_state::Feature;
@@ -84,7 +84,7 @@ pub(super) struct Events {
     unacked: delivery::Unacked,
 }
 
-impl DurablePart {
+impl RaftAccess {
     #[inline]
     fn wants_event(&mut self, event: Event) -> bool {
         let version = self.feeds_version();

@@ -152,15 +152,15 @@ impl Validation<'_> {
             return Some(HookResult::Pass);
         };
         // Inbound and outbound messages wait for budget instead.
-        let takes_turns = matches!(subject, HookEvent::Publish(_) | HookEvent::Deliver(_));
-        let question = HookCall {
+        let waits_for_budget = matches!(subject, HookEvent::Publish(_) | HookEvent::Deliver(_));
+        let call = HookCall {
             subject,
             client_id: client_id.as_str(),
             username: login_name(identity.and_then(|identity| identity.username.as_deref())),
             connection: self.connections.connection_info(slot),
             ticket: ticket(connection.id),
             now,
-            is_over_budget: !takes_turns && self.validation.is_budget_exhausted(),
+            is_over_budget: !waits_for_budget && self.validation.is_budget_exhausted(),
             is_shared: matches!(subject, HookEvent::Deliver(_))
                 && self.connections.is_attempt_shared(slot),
         };
@@ -168,7 +168,7 @@ impl Validation<'_> {
         let (Some(hooks), memory) = self.validation.hooks_and_state(remembered) else {
             return Some(HookResult::Pass);
         };
-        let (hook_result, steps) = hooks.ask(&question, memory);
+        let (hook_result, steps) = hooks.ask(&call, memory);
         match (subject, &mut self.connections.hook_state) {
             (HookEvent::Deliver(_), Some(hooked)) => hooked.steps += steps,
             _ => self.validation.charge(steps),
@@ -186,7 +186,7 @@ impl Validation<'_> {
     ) -> Option<HookResult> {
         let (subject, username) = (HookEvent::Publish(publish), login_name(username));
         let is_over_budget = self.validation.is_budget_exhausted();
-        let question = HookCall {
+        let call = HookCall {
             subject,
             client_id,
             username,
@@ -199,7 +199,7 @@ impl Validation<'_> {
         let (Some(hooks), _) = self.validation.hooks_and_state(None) else {
             return Some(HookResult::Pass);
         };
-        let (hook_result, steps) = hooks.ask(&question, None);
+        let (hook_result, steps) = hooks.ask(&call, None);
         self.validation.charge(steps);
         hook_result
     }

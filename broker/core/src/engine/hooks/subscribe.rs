@@ -97,7 +97,7 @@ pub(in crate::engine) fn filter_after_hook<'a>(
 ) -> Result<&'a str, ReasonCode> {
     match hook_result {
         Some(HookResult::Filter(other, _)) => Ok(other),
-        Some(HookResult::Refused(remark) | HookResult::Failed(remark)) => Err(remark.code),
+        Some(HookResult::Refused(refusal) | HookResult::Failed(refusal)) => Err(refusal.code),
         _ => Ok(filter),
     }
 }

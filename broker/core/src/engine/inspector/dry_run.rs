@@ -269,7 +269,7 @@ impl Inspector<'_> {
         }
         let bytes = Message::new(publish, Millis::NEVER)?.bytes() as u64;
         let store = self.0.durable.session_store().filter(|_| publish.qos != QoS::AtMostOnce);
-        let has_room = match store {
+        let has_capacity = match store {
             Some(store) => {
                 !store.is_disk_low()
                     && store.may_delay(
@@ -281,7 +281,7 @@ impl Inspector<'_> {
             }
             None => self.0.config.has_delayed_capacity(owner, bytes, &self.0.policy),
         };
-        has_room.then_some(()).ok_or(AdmissionError::DelayedFull)
+        has_capacity.then_some(()).ok_or(AdmissionError::DelayedFull)
     }
 }
 

@@ -93,14 +93,14 @@ impl DryRun<'_> {
             return (qos, denial);
         }
         let connection = engine.connections.of_session(session);
-        let fate = match connection.filter(|connection| connection.is_open()) {
+        let outcome = match connection.filter(|connection| connection.is_open()) {
             None if qos == QoS::AtMostOnce => DeliveryOutcome::AwayAtQoS0,
             None => self.queue_rejection(session).unwrap_or(DeliveryOutcome::Away),
             Some(connection) => self
                 .delivery_blocker(session, connection, qos)
                 .unwrap_or_else(|| self.connected(session, connection, qos)),
         };
-        (qos, fate)
+        (qos, outcome)
     }
 
     /// Why this connection cannot receive the message, regardless of queue capacity.
@@ -138,9 +138,10 @@ impl DryRun<'_> {
         if qos == QoS::AtMostOnce {
             return if is_behind { DeliveryOutcome::SlowConsumer } else { DeliveryOutcome::Sent };
         }
-        let has_room = !is_behind && session.queue.is_empty() && session.in_flight.can_send(window);
+        let has_capacity =
+            !is_behind && session.queue.is_empty() && session.in_flight.can_send(window);
         if session.durable.is_some() {
-            return self.queue_rejection(session).unwrap_or(if has_room {
+            return self.queue_rejection(session).unwrap_or(if has_capacity {
                 DeliveryOutcome::Sent
             } else {
                 DeliveryOutcome::Behind
@@ -148,7 +149,7 @@ impl DryRun<'_> {
         }
         let is_kept = session.is_persistent() || config.may_reach_byte_limit(window);
         let may_keep = config.can_store(&self.budget(), session, self.probe.message.bytes());
-        match has_room && (!is_kept || may_keep) {
+        match has_capacity && (!is_kept || may_keep) {
             true => DeliveryOutcome::Sent,
             false => self.queue_rejection(session).unwrap_or(DeliveryOutcome::Behind),
         }

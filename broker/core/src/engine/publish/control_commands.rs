@@ -38,7 +38,7 @@ impl Engine {
     /// Disconnects with 0x98 and drops the will. Deferred for a [spared](Self::set_command_connection) connection.
     pub fn disconnect_by_command(&mut self, now: Millis, connection: ConnectionId) {
         match &mut self.command_connection {
-            Some((spared, is_kicked)) if *spared == connection => *is_kicked = true,
+            Some((deferred, must_close)) if *deferred == connection => *must_close = true,
             _ => {
                 let fault = Some(ReasonCode::AdministrativeAction.into());
                 self.close(now, connection, fault, WillAction::Dropped);
@@ -49,8 +49,8 @@ impl Engine {
     /// Defers disconnecting one connection until the next call, so that it receives the response to
     /// the command that disconnects it.
     pub fn set_command_connection(&mut self, now: Millis, connection: Option<ConnectionId>) {
-        let spared = connection.map(|connection| (connection, false));
-        if let Some((earlier, true)) = std::mem::replace(&mut self.command_connection, spared) {
+        let deferred = connection.map(|connection| (connection, false));
+        if let Some((earlier, true)) = std::mem::replace(&mut self.command_connection, deferred) {
             self.disconnect_by_command(now, earlier);
         }
     }

@@ -27,29 +27,37 @@ impl Engine {
         publish: &Publish<'_>,
     ) -> Handled {
         let at = publish.packet_id.map(|packet_id| usize::from(packet_id.get()) - 1);
-        let terms = at.and_then(|at| self.callers.get(&id)?.get(at).copied());
+        let current = at.and_then(|at| self.callers.get(&id)?.get(at).copied());
         let session = self.connections.get(id).and_then(|connection| connection.session);
         let (PublishOptions { qos, key }, session) =
-            terms.zip(session).ok_or(ReasonCode::ProtocolError)?;
-        let (meant, mut own_topic) = (Publish { qos, ..*publish }, String::new());
-        let amended = self.deliveries().amend_publish(slot_of(id), &meant, None, &mut own_topic);
+            current.zip(session).ok_or(ReasonCode::ProtocolError)?;
+        let (requested, mut own_topic) = (Publish { qos, ..*publish }, String::new());
+        let amended =
+            self.deliveries().amend_publish(slot_of(id), &requested, None, &mut own_topic);
         let (code, reason) = match amended {
             Err(fault) => {
                 (ReasonCode::TopicNameInvalid, of_caller::listener_reason(fault.reason_code()))
             }
             Ok(amendment) => {
-                let meant = amendment.map_or(meant, |amendment| amendment.applied_to(&meant));
-                let is_special =
-                    self.config.is_delayed(meant.topic) || meant.topic.starts_with(CONTROL_PREFIX);
+                let requested =
+                    amendment.map_or(requested, |amendment| amendment.applied_to(&requested));
+                let is_special = self.config.is_delayed(requested.topic)
+                    || requested.topic.starts_with(CONTROL_PREFIX);
                 match key {
                     None | Some(IdempotencyKey::NONE) if is_special => {
-                        return self.process_publish(now, id, &meant);
+                        return self.process_publish(now, id, &requested);
                     }
-                    None if self.validation().needs_confirmation(&meant) => {
+                    None if self.validation().needs_confirmation(&requested) => {
                         // The rest of a batch must not overtake this message.
                         let batch = self.callers.get_mut(&id).into_iter().flatten();
                         batch.for_each(|options| options.key = Some(IdempotencyKey::NONE));
-                        return self.publish_keyed(now, id, session, &meant, IdempotencyKey::NONE);
+                        return self.publish_keyed(
+                            now,
+                            id,
+                            session,
+                            &requested,
+                            IdempotencyKey::NONE,
+                        );
                     }
                     Some(_) if is_special => {
                         (ReasonCode::TopicNameInvalid, of_caller::TAKES_NO_KEY)
@@ -57,8 +65,8 @@ impl Engine {
                     Some(_) if !self.durable.supports_idempotency_keys() => {
                         (ReasonCode::ImplementationSpecificError, of_caller::NEEDS_UPGRADE)
                     }
-                    Some(key) => return self.publish_keyed(now, id, session, &meant, key),
-                    None => return self.process_publish(now, id, &meant),
+                    Some(key) => return self.publish_keyed(now, id, session, &requested, key),
+                    None => return self.process_publish(now, id, &requested),
                 }
             }
         };
@@ -84,13 +92,13 @@ impl Engine {
         match self.admit_publish(now, slot_of(id), session, publish)? {
             AdmitResult::Accept(route) => self.propose_keyed(now, keyed, publish, route, &[]),
             AdmitResult::Decided(decision) => {
-                if let Some(made) =
+                if let Some(validated) =
                     self.validation().validated_message(now, id, session, publish, &decision)
                 {
                     let keyed =
-                        KeyedPublisher { is_own_topic: made.topic == publish.topic, ..keyed };
-                    let route = self.router.take_route(made.topic, &self.sessions);
-                    self.propose_keyed(now, keyed, &made, route, &decision.extras);
+                        KeyedPublisher { is_own_topic: validated.topic == publish.topic, ..keyed };
+                    let route = self.router.take_route(validated.topic, &self.sessions);
+                    self.propose_keyed(now, keyed, &validated, route, &decision.extras);
                 } else {
                     self.reject_by_decision(now, id, session, publish, &decision);
                 }

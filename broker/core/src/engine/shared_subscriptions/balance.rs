@@ -99,11 +99,11 @@ impl Balancing<'_> {
         (connection.is_open() && is_subscribed).then_some(())?;
         let is_behind =
             self.connections.is_output_full(connection, self.config.mqtt.output_bytes_max);
-        let room = session.in_flight.free_capacity(connection.send_window);
+        let free_slots = session.in_flight.free_capacity(connection.send_window);
         let budget = self.sessions.budget(self.config, self.counters, Load::one(1));
         let lacks_memory =
             !member.subscriber.is_served_by_state && !session.has_budget_for(&budget, 1);
-        let is_busy = room == 0 || is_behind || !session.queue.is_empty() || lacks_memory;
+        let is_busy = free_slots == 0 || is_behind || !session.queue.is_empty() || lacks_memory;
         let is_stalled =
             !session.queue.is_empty() && session.in_flight.unacknowledged() == 0 && !is_behind;
         if session.durable.is_none()
@@ -113,7 +113,7 @@ impl Balancing<'_> {
             self.router.set_busy(member.group, slot, is_busy);
         }
         Some(match is_busy {
-            false => MemberLoad::Free(room),
+            false => MemberLoad::Free(free_slots),
             true if is_stalled => MemberLoad::Stalled,
             true => MemberLoad::Busy,
         })
@@ -127,7 +127,7 @@ impl Balancing<'_> {
         load: MemberLoad,
     ) -> Option<()> {
         match load {
-            MemberLoad::Free(room) => self.take_backlog(now, member, room),
+            MemberLoad::Free(free_slots) => self.take_backlog(now, member, free_slots),
             MemberLoad::Offline => self.redispatch_oldest(now, member),
             _ if member.subscriber.is_served_by_state => self.reassign_durable_queue(member),
             _ if self.config.strategy_preserves_order() => None,
@@ -220,7 +220,7 @@ impl Balancing<'_> {
     }
 
     /// Proposes reassigning the messages of an offline durable member, because this member is free.
-    fn take_backlog(&mut self, now: Millis, member: &LocalMember, room: usize) -> Option<()> {
+    fn take_backlog(&mut self, now: Millis, member: &LocalMember, free_slots: usize) -> Option<()> {
         let stored =
             self.durable.session_store().filter(|_| self.durable.has_work_queues())?.sessions();
         let (key, keeps_order) = (&*member.key, self.config.strategy_preserves_order());
@@ -241,7 +241,7 @@ impl Balancing<'_> {
         let live_max = if member.subscriber.is_served_by_state {
             0
         } else {
-            room.clamp(MOVED_MIN, MOVED_MAX) as u32
+            free_slots.clamp(MOVED_MIN, MOVED_MAX) as u32
         };
         let session = SessionRef { client_id: client_id.as_str(), attachment };
         let operation = Operation::Reassign(ReassignForm {

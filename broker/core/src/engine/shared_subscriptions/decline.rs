@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::cluster_state::Feature;
 use crate::connection::{Connections, Declined};
-use crate::engine::durable::{DurablePart, DurableRecipients};
+use crate::engine::durable::{DurableRecipients, RaftAccess};
 use crate::engine::outgoing::Outgoing;
 use crate::engine::split_borrows::Sharing;
 use crate::engine::timeout::TIMERS_PER_CALL_MAX;
@@ -124,7 +124,7 @@ impl Sharing<'_> {
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     pub(in crate::engine) fn has_work_queues(&self) -> bool {
         self.store().is_none_or(|store| store.has_feature(Feature::WorkQueues))
     }

@@ -47,13 +47,14 @@ impl Sharing<'_> {
     pub(super) fn exchange_turn(
         &mut self,
         now: Millis,
-        draw: Candidates<'_>,
+        candidates: Candidates<'_>,
         mut place: MemberPlace,
     ) -> MemberPlace {
         if self.config.mqtt.shared_subscription_strategy != Strategy::RoundRobin {
             return place;
         }
-        let (group, present, node) = (draw.group, draw.direct_presence(), self.config.node);
+        let (group, present, node) =
+            (candidates.group, candidates.direct_presence(), self.config.node);
         if matches!(place, MemberPlace::There(other, _) if group.is_peer(other, node))
             && let (first, near @ 1..) = group.positions_on(node, present)
         {

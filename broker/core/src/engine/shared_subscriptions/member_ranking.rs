@@ -9,7 +9,7 @@ use crate::router::{Presence, Target};
 use crate::types::QoS;
 
 /// Maximum members examined to find one that can receive immediately.
-const LOOKS_MAX: usize = 32;
+const EXAMINED_MAX: usize = 32;
 
 /// A member's ability to receive a message, from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,19 +42,19 @@ impl Deliveries<'_> {
     /// The first local member from `offset` with the required readiness, or else the readiest.
     pub(super) fn find_ready_member<'a>(
         &self,
-        draw: Candidates<'a>,
+        candidates: Candidates<'a>,
         offset: u32,
         presence: Presence,
     ) -> Option<(Readiness, &'a Target)> {
-        let members = draw.group.local_members(presence);
+        let members = candidates.group.local_members(presence);
         let wanted = match presence {
             Presence::Connected | Presence::Live => self.config.required_readiness(),
             Presence::Offline => Readiness::Keeps,
         };
         let mut best: Option<(Readiness, &Target)> = None;
-        for step in 0..members.len().min(LOOKS_MAX) {
+        for step in 0..members.len().min(EXAMINED_MAX) {
             let target = &members[(offset as usize + step) % members.len()];
-            let readiness = self.readiness(target, draw.qos);
+            let readiness = self.readiness(target, candidates.qos);
             if best.is_none_or(|(known, _)| readiness > known) {
                 best = Some((readiness, target));
             }

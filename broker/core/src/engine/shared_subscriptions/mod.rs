@@ -44,9 +44,9 @@ pub(super) enum Choice<'a> {
 #[derive(Debug, Clone, Copy)]
 enum Position {
     /// Among the durable members.
-    Kept(Pick),
+    Durable(Pick),
     /// Among the in-memory members.
-    Other(u32),
+    InMemory(u32),
 }
 
 /// The inputs for selecting a member of one group.
@@ -107,11 +107,11 @@ impl Sharing<'_> {
             self.counters.dropped.count(DropReason::NoSharedMember);
             return self.outputs().tap(|tap| tap.trace_drop(None, publish, no_member));
         };
-        let draw = Candidates::new(group, route, outgoing.publish.qos, route.hash);
+        let candidates = Candidates::new(group, route, outgoing.publish.qos, route.hash);
         if let Some(source) = source.filter(|_| shared.hops == 0) {
             self.on_turn_received(now, group, source, shared.turns_kept);
         }
-        let choice = self.choose_local_member(draw, shared.position, shared.hops);
+        let choice = self.choose_local_member(candidates, shared.position, shared.hops);
         if choice.is_none() {
             self.outputs().tap(|tap| tap.trace_drop(None, publish, no_member));
         }
@@ -132,29 +132,29 @@ impl Sharing<'_> {
     /// because remote membership may be stale. Forwarding stops at `HOPS_MAX`.
     fn choose_local_member<'a>(
         &mut self,
-        draw: Candidates<'a>,
+        candidates: Candidates<'a>,
         position: u32,
         hops: u8,
     ) -> Option<Choice<'a>> {
-        let present = draw.direct_presence();
+        let present = candidates.direct_presence();
         let [connected, offline] = [present, Presence::Offline].map(|presence| {
-            let offset = self.sticky_at(draw.group, presence).unwrap_or(position);
-            self.deliveries().find_ready_member(draw, offset, presence)
+            let offset = self.sticky_at(candidates.group, presence).unwrap_or(position);
+            self.deliveries().find_ready_member(candidates, offset, presence)
         });
         let useful = |found: &Option<(Readiness, &'a Target)>| {
             found.filter(|(readiness, _)| *readiness > Readiness::None).map(|(_, target)| target)
         };
-        let elsewhere = |presence| choose_remote_member(draw, presence);
+        let elsewhere = |presence| choose_remote_member(candidates, presence);
         let choice = useful(&connected)
             .map(Choice::Here)
             .or_else(|| elsewhere(present).filter(|_| hops == 0))
             .or_else(|| useful(&offline).map(Choice::Here))
             .or_else(|| elsewhere(present).filter(|_| hops < HOPS_MAX))
             .or_else(|| elsewhere(Presence::Offline).filter(|_| hops < HOPS_MAX))
-            .or_else(|| draw.durable.map(|_| Choice::State(Pick::Next)))
+            .or_else(|| candidates.durable.map(|_| Choice::State(Pick::Next)))
             .or_else(|| connected.or(offline).map(|(_, target)| Choice::Here(target)))?;
         if let Choice::Here(target) = choice {
-            self.set_sticky_member(draw.group.group, target);
+            self.set_sticky_member(candidates.group.group, target);
         }
         Some(choice)
     }
@@ -179,13 +179,13 @@ impl Sharing<'_> {
                 is_wanted = true;
                 continue;
             }
-            let draw = Candidates::new(group, route, qos, hash);
-            if draw.durable.is_some() && self.is_refusing(&group.key) {
+            let candidates = Candidates::new(group, route, qos, hash);
+            if candidates.durable.is_some() && self.is_refusing(&group.key) {
                 outgoing.stored_for.choose_member(&group.key, Pick::Next, false);
                 is_wanted = true;
                 continue;
             }
-            let choice = self.choose_member(now, draw);
+            let choice = self.choose_member(now, candidates);
             is_wanted |= choice.is_some();
             if matches!(choice, Some(Choice::Here(_) | Choice::There(..))) {
                 outgoing.stored_for.mark_group_served(&group.key);
@@ -246,10 +246,10 @@ impl Sharing<'_> {
             }
             return known.is_some();
         };
-        let draw = Candidates::new(group, route, qos, route.hash);
+        let candidates = Candidates::new(group, route, qos, route.hash);
         // The replicated state has already tried its connected members.
-        let among = Candidates { durable: None, ..draw };
-        match (self.choose_member(now, among), draw.durable) {
+        let among = Candidates { durable: None, ..candidates };
+        match (self.choose_member(now, among), candidates.durable) {
             (Some(choice), _) => self.deliver_to_member(now, outgoing, group, choice, 0),
             (None, Some(known)) if group.denied > 0 && self.durable.has_work_queues() => {
                 // Otherwise the local members would take it back from the state at once.
@@ -274,8 +274,8 @@ impl Sharing<'_> {
         group: &SharedRoute,
         route: &Route,
     ) -> bool {
-        let draw = Candidates::new(group, route, outgoing.publish.qos, route.hash);
-        let Some(choice) = self.choose_member(now, draw) else { return false };
+        let candidates = Candidates::new(group, route, outgoing.publish.qos, route.hash);
+        let Some(choice) = self.choose_member(now, candidates) else { return false };
         self.deliver_to_member(now, outgoing, group, choice, 0);
         true
     }
@@ -308,59 +308,69 @@ impl Sharing<'_> {
     }
 
     /// Selects among all local and remote members.
-    fn choose_member<'a>(&mut self, now: Millis, draw: Candidates<'a>) -> Option<Choice<'a>> {
-        let present = draw.direct_presence();
-        let has_busy =
-            || draw.group.total(Presence::Connected).min(draw.group.total(Presence::Offline)) > 0;
-        let presence = match draw.connected_durable() + draw.group.total(present) {
-            0 if draw.durable.is_some() && !has_busy() => {
-                return Some(Choice::State(self.offline_pick_rule(draw.hash)));
+    fn choose_member<'a>(&mut self, now: Millis, candidates: Candidates<'a>) -> Option<Choice<'a>> {
+        let present = candidates.direct_presence();
+        let has_busy = || {
+            candidates
+                .group
+                .total(Presence::Connected)
+                .min(candidates.group.total(Presence::Offline))
+                > 0
+        };
+        let presence = match candidates.connected_durable() + candidates.group.total(present) {
+            0 if candidates.durable.is_some() && !has_busy() => {
+                return Some(Choice::State(self.offline_pick_rule(candidates.hash)));
             }
             0 => Presence::Offline,
             _ => present,
         };
-        if presence == Presence::Offline && draw.qos == QoS::AtMostOnce {
+        if presence == Presence::Offline && candidates.qos == QoS::AtMostOnce {
             return None;
         }
         let place = match self.config.mqtt.shared_subscription_strategy {
-            Strategy::Sticky => self.choose_sticky_member(draw, presence)?,
-            _ => match self.strategy_position(draw, presence)? {
-                Position::Kept(pick) => return Some(Choice::State(pick)),
-                Position::Other(position) => draw.group.locate(position, presence)?,
+            Strategy::Sticky => self.choose_sticky_member(candidates, presence)?,
+            _ => match self.strategy_position(candidates, presence)? {
+                Position::Durable(pick) => return Some(Choice::State(pick)),
+                Position::InMemory(position) => candidates.group.locate(position, presence)?,
             },
         };
-        let offset = match self.exchange_turn(now, draw, place) {
+        let offset = match self.exchange_turn(now, candidates, place) {
             MemberPlace::There(destination, position) => {
                 return Some(Choice::There(destination, position));
             }
             MemberPlace::State => return Some(Choice::State(Pick::Sticky)),
             MemberPlace::Here(offset) => offset,
         };
-        let (readiness, target) = self.deliveries().find_ready_member(draw, offset, presence)?;
-        let elsewhere = draw.group.remote_count(presence);
+        let (readiness, target) =
+            self.deliveries().find_ready_member(candidates, offset, presence)?;
+        let elsewhere = candidates.group.remote_count(presence);
         if readiness < self.config.required_readiness() && elsewhere > 0 && presence == present {
             // No local member can accept it, so try a remote one.
-            let position = self.registry().advance_round_robin(draw.group.group) % elsewhere;
+            let position = self.registry().advance_round_robin(candidates.group.group) % elsewhere;
             if let Some(MemberPlace::There(destination, position)) =
-                draw.group.locate_remote(position, presence)
+                candidates.group.locate_remote(position, presence)
             {
                 return Some(Choice::There(destination, position));
             }
         }
-        self.set_sticky_member(draw.group.group, target);
+        self.set_sticky_member(candidates.group.group, target);
         Some(Choice::Here(target))
     }
 
     /// Applies the strategy to the durable members followed by those with this `presence`.
-    fn strategy_position(&mut self, draw: Candidates<'_>, presence: Presence) -> Option<Position> {
-        let (kept, others) = (draw.connected_durable(), draw.group.total(presence));
+    fn strategy_position(
+        &mut self,
+        candidates: Candidates<'_>,
+        presence: Presence,
+    ) -> Option<Position> {
+        let (kept, others) = (candidates.connected_durable(), candidates.group.total(presence));
         let total = kept + others;
         if total == 0 {
             return None;
         }
         let (position, pick) = match self.config.mqtt.shared_subscription_strategy {
             Strategy::HashClient | Strategy::HashTopic => {
-                let position = scale(draw.hash, total);
+                let position = scale(candidates.hash, total);
                 (position, Pick::At(position))
             }
             Strategy::Random => {
@@ -368,13 +378,13 @@ impl Sharing<'_> {
                 (position, Pick::At(position))
             }
             Strategy::RoundRobin | Strategy::Sticky => {
-                (self.registry().advance_round_robin(draw.group.group) % total, Pick::Next)
+                (self.registry().advance_round_robin(candidates.group.group) % total, Pick::Next)
             }
             Strategy::LocalFirst => {
                 let (turn, node) =
-                    (self.registry().advance_round_robin(draw.group.group), self.config.node);
-                let (first, near) = draw.group.positions_on(node, presence);
-                let kept_near = draw.durable.map_or(0, |known| known.connected_to(node));
+                    (self.registry().advance_round_robin(candidates.group.group), self.config.node);
+                let (first, near) = candidates.group.positions_on(node, presence);
+                let kept_near = candidates.durable.map_or(0, |known| known.connected_to(node));
                 match near + kept_near {
                     0 => (turn % total, Pick::Next),
                     count if turn % count < kept_near => (0, Pick::Near(node)),
@@ -383,8 +393,8 @@ impl Sharing<'_> {
             }
         };
         Some(match position.checked_sub(kept) {
-            None => Position::Kept(pick),
-            Some(position) => Position::Other(position),
+            None => Position::Durable(pick),
+            Some(position) => Position::InMemory(position),
         })
     }
 
@@ -423,9 +433,9 @@ impl Deliveries<'_> {
     }
 }
 
-fn choose_remote_member<'a>(draw: Candidates<'a>, presence: Presence) -> Option<Choice<'a>> {
-    let position = scale(draw.hash, draw.group.remote_count(presence));
-    match draw.group.locate_remote(position, presence)? {
+fn choose_remote_member<'a>(candidates: Candidates<'a>, presence: Presence) -> Option<Choice<'a>> {
+    let position = scale(candidates.hash, candidates.group.remote_count(presence));
+    match candidates.group.locate_remote(position, presence)? {
         MemberPlace::There(destination, position) => Some(Choice::There(destination, position)),
         MemberPlace::Here(_) | MemberPlace::State => None,
     }

@@ -9,10 +9,10 @@ impl Sharing<'_> {
     /// Returns the group's sticky member, selecting a new one if it is gone.
     pub(super) fn choose_sticky_member(
         &mut self,
-        draw: Candidates<'_>,
+        candidates: Candidates<'_>,
         presence: Presence,
     ) -> Option<MemberPlace> {
-        let group = draw.group;
+        let group = candidates.group;
         let known = self.router.pick_state(group.group).and_then(|turn| turn.place);
         match known {
             Some(MemberPlace::Here(_)) if let Some(offset) = self.sticky_at(group, presence) => {
@@ -23,16 +23,16 @@ impl Sharing<'_> {
             {
                 return known;
             }
-            Some(MemberPlace::State) if draw.connected_durable() > 0 => return known,
+            Some(MemberPlace::State) if candidates.connected_durable() > 0 => return known,
             _ => {}
         }
-        let total = draw.connected_durable() + group.total(presence);
+        let total = candidates.connected_durable() + group.total(presence);
         if total == 0 {
             return None;
         }
         // Use a hash, so that engines with the same membership select the same member.
         let position = scale(hash_topic(&group.key), total);
-        let place = match position.checked_sub(draw.connected_durable()) {
+        let place = match position.checked_sub(candidates.connected_durable()) {
             None => Some(MemberPlace::State),
             Some(position) => group.locate(position, presence),
         };

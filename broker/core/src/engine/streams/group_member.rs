@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::send::SendResult;
-use super::{PASS_WORK, Reader, ReadingWait, Turn, WaitFor, item_cost, read_stream};
+use super::{PASS_WORK, Reader, ReaderCompletion, Turn, WaitFor, item_cost, read_stream};
 use crate::cluster_state::Feature;
 use crate::engine::durable::{CommitLevel, Completion};
 use crate::engine::split_borrows::Streams;
@@ -129,8 +129,8 @@ impl Member {
         self.leases.front().map_or(Millis::NEVER, |it| it.since.max(self.progress_at).plus(timeout))
     }
 
-    fn fail_leases(&mut self, is_meant: impl Fn(&Lease) -> bool) {
-        for lease in self.leases.iter_mut().filter(|it| is_meant(it)) {
+    fn fail_leases(&mut self, is_match: impl Fn(&Lease) -> bool) {
+        for lease in self.leases.iter_mut().filter(|it| is_match(it)) {
             if let Step::Sent(packet_id) = lease.step {
                 self.overdue.push((packet_id, lease.job.offset));
                 lease.step = Step::Ended(LeaseEnd::Failed);
@@ -171,20 +171,19 @@ impl Streams<'_> {
             Box::new(Member::new(MemberId { node, worker, number: self.readers.next_number() }))
         });
         let (now, may_propose) = (turn.now, reader.may_propose(turn.now));
-        let standing =
-            turn.store.member_work(&reader.state.selection, member.id, member.last_lease);
-        let Some(standing) = standing else { return WaitFor::Gone };
+        let work = turn.store.member_work(&reader.state.selection, member.id, member.last_lease);
+        let Some(work) = work else { return WaitFor::Gone };
         let mut next = WaitFor::Change;
         if member.has_joined {
             // This broker was declared dead and its leases were reassigned, so rejoin.
-            let Some(leases) = standing.leases else { return WaitFor::Turn };
+            let Some(leases) = work.leases else { return WaitFor::Turn };
             for (number, job) in leases {
                 member.leases.push_back(Lease { number, job, step: Step::Unsent, since: now });
                 member.last_lease = number;
             }
             self.apply_late_acks(now, &reader.state, &mut member);
             if may_propose && !reader.is_filling {
-                next = self.send_leased(turn, &mut reader.state, &mut member, &standing.finished);
+                next = self.send_leased(turn, &mut reader.state, &mut member, &work.finished);
             }
             if !turn.batch.is_empty() {
                 self.propose_batch(turn, reader, None);
@@ -193,22 +192,20 @@ impl Streams<'_> {
             if std::mem::replace(&mut member.was_held, is_held) || is_held {
                 member.progress_at = now;
             }
-            if !member.expire_leases(now, standing.ack_timeout_millis) {
+            if !member.expire_leases(now, work.ack_timeout_millis) {
                 next = WaitFor::Stuck;
             }
             if let Some(report) = member.take_report(now, &reader.state, false) {
                 self.propose_lease_report(Box::new(report));
             }
-            reader.due_at = reader.due_at.min(member.deadline(standing.ack_timeout_millis));
+            reader.due_at = reader.due_at.min(member.deadline(work.ack_timeout_millis));
         }
         if may_propose && !member.is_proposing {
-            let is_retry_due = standing.retry_at.is_some_and(|at| at <= now);
-            self.join_or_supply(turn, &mut reader.state, &mut member, standing.scan, is_retry_due);
+            let is_retry_due = work.retry_at.is_some_and(|at| at <= now);
+            self.join_or_supply(turn, &mut reader.state, &mut member, work.scan, is_retry_due);
         }
-        reader.due_at = standing
-            .retry_at
-            .filter(|at| *at > now)
-            .map_or(reader.due_at, |at| at.min(reader.due_at));
+        reader.due_at =
+            work.retry_at.filter(|at| *at > now).map_or(reader.due_at, |at| at.min(reader.due_at));
         reader.member = Some(member);
         next
     }
@@ -333,7 +330,7 @@ impl Streams<'_> {
         member.is_proposing = true;
         self.propose_consumer(
             operation,
-            ReadingWait::Member { key: turn.key, id: member.id, is_join },
+            ReaderCompletion::Member { key: turn.key, id: member.id, is_join },
         );
     }
 

@@ -24,11 +24,11 @@ use std::task::{Context, Poll};
 
 use broker_policy::Action;
 
-pub(super) use proposals::ReadingWait;
+pub(super) use proposals::ReaderCompletion;
 pub(super) use scheduler::Readers;
 use scheduler::{Key, Reader};
 pub(super) use start::inner_filter;
-pub(super) use subscribe::Served;
+pub(super) use subscribe::StreamResults;
 
 use super::Engine;
 use super::split_borrows::Streams;
@@ -57,7 +57,7 @@ enum WaitFor {
     /// Its next time slice.
     Turn,
     /// Client capacity, or a decision from the client's identity provider.
-    Room,
+    Capacity,
     /// A new message that matches.
     Message,
     /// Any change of the streams, such as a loaded page.
@@ -160,7 +160,7 @@ impl Streams<'_> {
         let mut reader = self.readers.begin_turn(key)?;
         let is_open = |slot: &_| self.connections.at(*slot).is_some_and(|it| it.is_open());
         let Some(connection) = session.connection.filter(is_open) else {
-            self.readers.end_turn(key, reader, WaitFor::Room);
+            self.readers.end_turn(key, reader, WaitFor::Capacity);
             return None;
         };
         let is_queued = session.durable.is_some() && reader.state.options.qos != QoS::AtMostOnce;
@@ -198,7 +198,7 @@ impl Streams<'_> {
             return Some(WaitFor::Denied(Action::Replay));
         }
         match self.deliveries().authorizer_allows_reader(turn.connection, reader) {
-            None => Some(WaitFor::Room),
+            None => Some(WaitFor::Capacity),
             Some(is_allowed) => (!is_allowed).then_some(WaitFor::Denied(Action::Subscribe)),
         }
     }

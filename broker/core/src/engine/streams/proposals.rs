@@ -19,7 +19,7 @@ const FILL_BYTES: usize = 128;
 
 /// The action to take when a reader operation completes.
 #[derive(Debug)]
-pub(in crate::engine) enum ReadingWait {
+pub(in crate::engine) enum ReaderCompletion {
     /// Continue a SUBSCRIBE, for the filter at this index.
     Subscribe(ConnectionId, usize),
     /// Notify a reader that proposed this many bytes for its queue.
@@ -44,20 +44,20 @@ impl Engine {
     pub(in crate::engine) fn on_consumer_result(
         &mut self,
         now: Millis,
-        wait: ReadingWait,
+        wait: ReaderCompletion,
         is: ProposalResult,
     ) {
         let is_done = is == ProposalResult::Done;
         let key = match wait {
-            ReadingWait::Subscribe(id, place) => {
+            ReaderCompletion::Subscribe(id, index) => {
                 if (is == ProposalResult::Full || self.close_unless_committed(now, id, is))
-                    && self.streams().on_reader_open_result(now, id, place, is)
+                    && self.streams().on_reader_open_result(now, id, index, is)
                 {
                     self.resume_input(now, id, PauseReason::Stream);
                 }
                 return;
             }
-            ReadingWait::Report(report) => {
+            ReaderCompletion::Report(report) => {
                 // A batch that a later one has overtaken is stale.
                 let again = (needs_retry(is) || is == ProposalResult::Stale).then_some(report);
                 return self
@@ -65,14 +65,14 @@ impl Engine {
                     .report_retries
                     .extend(again.map(|it| (now.plus(RETRY_MILLIS), it)));
             }
-            ReadingWait::Fill(key, bytes) => {
+            ReaderCompletion::Fill(key, bytes) => {
                 self.readers.end_queue_batch(bytes);
                 if self.streams().on_reader_batch_result(now, key, is_done).is_some() {
                     self.send_pending(now, key.slot);
                 }
                 key
             }
-            ReadingWait::Member { key, id, is_join } => {
+            ReaderCompletion::Member { key, id, is_join } => {
                 let member = self.readers.get_mut(key).and_then(|reader| reader.member.as_mut());
                 let Some(member) = member.filter(|member| member.id == id) else { return };
                 member.is_proposing = false;
@@ -89,13 +89,17 @@ impl Engine {
 }
 
 impl Streams<'_> {
-    pub(super) fn propose_consumer(&mut self, operation: ConsumerOperation<'_>, wait: ReadingWait) {
+    pub(super) fn propose_consumer(
+        &mut self,
+        operation: ConsumerOperation<'_>,
+        wait: ReaderCompletion,
+    ) {
         let wait = Completion::Reading(Box::new(wait));
         self.durable.push_operation(&Operation::Reading(operation), wait, CommitLevel::AppliedHere);
     }
 
     pub(super) fn propose_lease_report(&mut self, report: Box<Report>) {
-        let wait = ReadingWait::Report(report.clone());
+        let wait = ReaderCompletion::Report(report.clone());
         self.propose_consumer(ConsumerOperation::Report(Cow::Owned(*report)), wait);
     }
 
@@ -118,7 +122,7 @@ impl Streams<'_> {
         let bytes = turn.batch_bytes + text.len() + FILL_BYTES;
         // Propose the client's acknowledgements first, to free queue space.
         self.proposals().flush_session(turn.key.slot);
-        self.propose_consumer(fill, ReadingWait::Fill(turn.key, bytes));
+        self.propose_consumer(fill, ReaderCompletion::Fill(turn.key, bytes));
         self.readers.begin_queue_batch(bytes);
         (of.is_filling, of.is_rewound) = (true, false);
     }

@@ -61,7 +61,7 @@ impl Reader {
             retry_at: Millis(0),
             due_at: Millis::NEVER,
             timer_at: Millis::NEVER,
-            waits_for: WaitFor::Room,
+            waits_for: WaitFor::Capacity,
         }
     }
 
@@ -179,7 +179,7 @@ impl Readers {
     #[inline]
     pub(in crate::engine) fn wake_on_capacity(&mut self, slot: SessionSlot) {
         if !self.all.is_empty() {
-            self.wake_if(slot, |reader| reader.waits_for == WaitFor::Room);
+            self.wake_if(slot, |reader| reader.waits_for == WaitFor::Capacity);
         }
     }
 
@@ -207,10 +207,10 @@ impl Readers {
     }
 
     #[inline(never)]
-    fn wake_if(&mut self, slot: SessionSlot, mut is_meant: impl FnMut(&mut Reader) -> bool) {
+    fn wake_if(&mut self, slot: SessionSlot, mut is_match: impl FnMut(&mut Reader) -> bool) {
         let own = self.all.range_mut(keys_of(slot));
-        let meant: Vec<Key> = own.filter_map(|(key, it)| is_meant(it).then_some(*key)).collect();
-        meant.into_iter().for_each(|key| self.wake(key));
+        let matching: Vec<Key> = own.filter_map(|(key, it)| is_match(it).then_some(*key)).collect();
+        matching.into_iter().for_each(|key| self.wake(key));
     }
 
     pub(super) fn poll(&mut self, streams: &StreamStore, waker: &Waker) -> Poll<()> {
@@ -240,8 +240,8 @@ impl Readers {
         {
             self.pending_wakes = std::mem::take(&mut self.watching);
         }
-        let stirred = std::iter::from_fn(|| self.pending_wakes.pop_first());
-        let mut woken: Vec<Key> = stirred.take(work_max / READER_WORK).collect();
+        let due = std::iter::from_fn(|| self.pending_wakes.pop_first());
+        let mut woken: Vec<Key> = due.take(work_max / READER_WORK).collect();
         let mut work = woken.len();
         if std::mem::replace(&mut self.seen[1], changes) != changes {
             self.tails.retain(|_, tail| !tail.is_empty());

@@ -111,13 +111,13 @@ impl Streams<'_> {
                 // A durable queue queries the provider at send time; an HTTP service, only per filter.
                 let is_settled = turn.is_queued || session.authorizer.uses_http_authorizer();
                 let mut deliveries = self.deliveries();
-                let ask = || deliveries.provider_allows(turn.now, turn.connection, publish.topic);
-                is_settled.then_some(true).or_else(ask)
+                let query = || deliveries.provider_allows(turn.now, turn.connection, publish.topic);
+                is_settled.then_some(true).or_else(query)
             } else {
                 self.counters.dropped.receive_denied += 1;
                 Some(false)
             };
-        let Some(is_allowed) = is_allowed else { return SendResult::Waits(WaitFor::Room) };
+        let Some(is_allowed) = is_allowed else { return SendResult::Waits(WaitFor::Capacity) };
         if !is_allowed {
             self.outputs().tap(|tap| tap.trace_drop(slot, &publish, TracedDrop::Denied));
             return SendResult::Refused;
@@ -158,11 +158,11 @@ impl Streams<'_> {
                 || turn.batch_bytes + bytes > bytes_max;
             return match turn.batch.is_empty() {
                 false => is_full.then_some(WaitFor::Outcome),
-                true if self.sessions.has_durable_pending(slot) => Some(WaitFor::Room),
+                true if self.sessions.has_durable_pending(slot) => Some(WaitFor::Capacity),
                 true if !turn.store.allowance().try_charge_copy(bytes)
                     && self.sessions.get(slot).is_some_and(|it| !it.in_flight.can_send(1)) =>
                 {
-                    Some(WaitFor::Room)
+                    Some(WaitFor::Capacity)
                 }
                 true => (!self.readers.may_propose_batch()).then_some(WaitFor::Log),
             };
@@ -172,14 +172,14 @@ impl Streams<'_> {
         let mut budget = self.sessions.budget(config, self.counters, Load::default());
         budget.used = budget.used + budget.used;
         let is_tight = !self.sessions.get(slot)?.has_budget_for(&budget, bytes);
-        let (owed, window) =
+        let (unwritten, window) =
             (connection.unwritten_bytes(), if is_tight { 1 } else { connection.send_window });
-        let has_room = owed <= OUTPUT_BYTES.min(config.mqtt.output_bytes_max as usize / 2)
+        let has_capacity = unwritten <= OUTPUT_BYTES.min(config.mqtt.output_bytes_max as usize / 2)
             && !self.connections.is_output_full(connection, config.mqtt.output_bytes_max)
             && (qos == QoS::AtMostOnce
                 || self.sessions.get(slot)?.queue.is_empty()
                     && self.deliveries().has_window_space(slot, window, bytes));
-        (!has_room).then_some(WaitFor::Room)
+        (!has_capacity).then_some(WaitFor::Capacity)
     }
 
     fn send_stream_message(

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use broker_admin_api::ClientEventKind;
 
-use super::{Key, Reader, Served, Turn, WaitFor};
+use super::{Key, Reader, StreamResults, Turn, WaitFor};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Unsubscribe;
 use crate::engine::Effect;
-use crate::engine::durable::DurablePart;
+use crate::engine::durable::RaftAccess;
 use crate::engine::events::Event;
 use crate::engine::reason::Fault;
 use crate::engine::split_borrows::Streams;
@@ -133,19 +133,19 @@ impl Streams<'_> {
         slot: SessionSlot,
         unsubscribe: &Unsubscribe<'_>,
         hook_results: &[HookResult],
-    ) -> Served {
-        let mut served = Served::new();
+    ) -> StreamResults {
+        let mut served = StreamResults::new();
         let filters = unsubscribe.filters.iter().take(self.config.sessions.subscription_limit());
-        for (place, text) in filters.enumerate() {
+        for (index, text) in filters.enumerate() {
             let Some((_, reader)) = self.readers.find(slot, text) else {
-                served.extend(self.unsubscribe_absent_reader(slot, text).map(|code| (place, code)));
+                served.extend(self.unsubscribe_absent_reader(slot, text).map(|code| (index, code)));
                 continue;
             };
             if !self.sessions.may_unsubscribe(slot, &reader.state.selection.filter) {
-                served.insert(place, ReasonCode::NotAuthorized);
-            } else if hook_results.get(place).and_then(HookResult::refusal).is_none() {
+                served.insert(index, ReasonCode::NotAuthorized);
+            } else if hook_results.get(index).and_then(HookResult::refusal).is_none() {
                 self.end_reader(now, slot, text);
-                served.insert(place, ReasonCode::Success);
+                served.insert(index, ReasonCode::Success);
             }
         }
         served
@@ -238,7 +238,7 @@ impl Streams<'_> {
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     pub(in crate::engine) fn has_streams(&self) -> bool {
         self.store().is_some_and(|store| !store.streams().is_empty())
     }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use broker_admin_api::ClientEventKind;
 
 use super::start::{Plan, Refusal, inner_filter};
-use super::{Reader, Readers, ReadingWait};
+use super::{Reader, ReaderCompletion, Readers};
 use crate::budget::NameHash;
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
@@ -31,7 +31,7 @@ use crate::types::{ConnectionId, Millis};
 const READERS_MAX: usize = 64;
 
 /// The reason codes of a packet's stream filters, by index.
-pub(in crate::engine) type Served = BTreeMap<usize, ReasonCode>;
+pub(in crate::engine) type StreamResults = BTreeMap<usize, ReasonCode>;
 
 /// The progress of a SUBSCRIBE with stream filters.
 #[derive(Debug, Default)]
@@ -103,34 +103,36 @@ impl Streams<'_> {
         (id, slot): (ConnectionId, SessionSlot),
         [sent, inner]: [&Subscribe<'_>; 2],
         hook_results: &[HookResult],
-    ) -> Handled<Served> {
-        let Some(opening) = self.readers.opening.get(&id) else { return Ok(Served::new()) };
+    ) -> Handled<StreamResults> {
+        let Some(opening) = self.readers.opening.get(&id) else { return Ok(StreamResults::new()) };
         if opening.plans.is_none() {
             let filters =
                 sent.filters.iter().zip(subscriptions_after_hooks(inner, hook_results)).enumerate();
             let count_max = self.config.sessions.subscription_limit();
-            let mut room =
+            let mut remaining =
                 READERS_MAX.min(count_max).saturating_sub(self.readers.of_session(slot).count());
             let mut plans = BTreeMap::new();
-            for (place, (whole, ruled)) in filters.take(count_max) {
+            for (index, (whole, after_hooks)) in filters.take(count_max) {
                 // A filter that a hook rejected is handled like an ordinary one.
-                let (Some(_), Ok(ruled)) = (self.inner_filter(id, slot, whole.filter), ruled)
+                let (Some(_), Ok(after_hooks)) =
+                    (self.inner_filter(id, slot, whole.filter), after_hooks)
                 else {
                     continue;
                 };
-                let plan =
-                    self.plan_reader(now, slot, sent, whole.filter, &ruled).and_then(|plan| {
+                let plan = self.plan_reader(now, slot, sent, whole.filter, &after_hooks).and_then(
+                    |plan| {
                         let why = || {
                             format!("the limit is {READERS_MAX} stream subscriptions per session")
                         };
-                        let left = room.checked_sub(usize::from(!plan.is_existing));
-                        room = left.ok_or_else(|| (ReasonCode::QuotaExceeded, why()))?;
+                        let left = remaining.checked_sub(usize::from(!plan.is_existing));
+                        remaining = left.ok_or_else(|| (ReasonCode::QuotaExceeded, why()))?;
                         let fits = self.proposals().charge_reader(slot, &plan.state);
                         fits.then_some(plan)
                             .ok_or_else(|| (ReasonCode::QuotaExceeded, DISK_FULL.into()))
-                    });
-                plan.iter().for_each(|plan| self.propose_reader_plan(id, slot, place, plan));
-                plans.insert(place, plan);
+                    },
+                );
+                plan.iter().for_each(|plan| self.propose_reader_plan(id, slot, index, plan));
+                plans.insert(index, plan);
             }
             self.readers.opening.entry(id).or_default().plans = Some(plans);
             if self.readers.is_proposing(id) {
@@ -138,9 +140,9 @@ impl Streams<'_> {
             }
         }
         let plans = self.readers.opening.remove(&id).and_then(|it| it.plans).unwrap_or_default();
-        if let Some((&place, Err((_, why)))) = plans.iter().find(|(_, plan)| plan.is_err()) {
+        if let Some((&index, Err((_, why)))) = plans.iter().find(|(_, plan)| plan.is_err()) {
             // MQTT 3.1.1 has no Reason String.
-            let text = sent.filters.iter().nth(place).map_or("", |one| one.filter);
+            let text = sent.filters.iter().nth(index).map_or("", |one| one.filter);
             self.report_reader_problem(slot, text, why.clone());
             self.events().add_to_timeline(
                 now,
@@ -150,9 +152,9 @@ impl Streams<'_> {
             );
             self.connections.set_reason_string(slot_of(id), Some(sent.packet_id), why);
         }
-        let codes = plans.into_iter().map(|(place, plan)| match plan {
-            Ok(plan) => (place, self.begin_reader(now, slot, plan)),
-            Err((code, _)) => (place, code),
+        let codes = plans.into_iter().map(|(index, plan)| match plan {
+            Ok(plan) => (index, self.begin_reader(now, slot, plan)),
+            Err((code, _)) => (index, code),
         });
         Ok(codes.collect())
     }
@@ -161,7 +163,7 @@ impl Streams<'_> {
         &mut self,
         id: ConnectionId,
         slot: SessionSlot,
-        place: usize,
+        index: usize,
         plan: &Plan,
     ) {
         let Plan { ref state, is_existing, .. } = *plan;
@@ -173,7 +175,7 @@ impl Streams<'_> {
                     true => ConsumerOperation::CreateFor { selection, start, user },
                     false => ConsumerOperation::Create { selection, start },
                 };
-            self.propose_reader_open(create, id, place);
+            self.propose_reader_open(create, id, index);
         }
         if let Some((client_id, attachment)) = self.sessions.durable_key(slot) {
             let session = SessionRef { client_id: &client_id, attachment };
@@ -181,7 +183,7 @@ impl Streams<'_> {
             self.propose_reader_open(
                 ConsumerOperation::Open { session, reader, goes_on: is_existing },
                 id,
-                place,
+                index,
             );
         }
     }
@@ -190,10 +192,10 @@ impl Streams<'_> {
         &mut self,
         operation: ConsumerOperation<'_>,
         id: ConnectionId,
-        place: usize,
+        index: usize,
     ) {
         self.readers.opening.entry(id).or_default().waits += 1;
-        self.propose_consumer(operation, ReadingWait::Subscribe(id, place));
+        self.propose_consumer(operation, ReaderCompletion::Subscribe(id, index));
     }
 
     /// Returns whether the SUBSCRIBE can continue.
@@ -201,14 +203,14 @@ impl Streams<'_> {
         &mut self,
         now: Millis,
         id: ConnectionId,
-        place: usize,
+        index: usize,
         is: ProposalResult,
     ) -> bool {
         let Some(opening) = self.readers.opening.get_mut(&id) else { return false };
         opening.waits -= 1;
         if let Some(plans) = opening.plans.as_mut().filter(|_| is == ProposalResult::Full)
             && let Some(Ok(plan)) =
-                plans.insert(place, Err((ReasonCode::QuotaExceeded, GROUP_LIMITS.into())))
+                plans.insert(index, Err((ReasonCode::QuotaExceeded, GROUP_LIMITS.into())))
             && let Some(slot) = self.connections.get(id).and_then(|connection| connection.session)
             && !self.end_reader(now, slot, plan.state.tag.text())
         {

@@ -13,8 +13,8 @@ use crate::types::Millis;
 type ReaderSet = BTreeSet<(u64, Key)>;
 
 /// The readers that have not seen the message at `offset`.
-fn readers_before(crowd: &ReaderSet, offset: u64) -> impl Iterator<Item = Key> {
-    crowd.iter().take_while(move |(at, _)| *at <= offset).map(|(_, key)| *key)
+fn readers_before(readers: &ReaderSet, offset: u64) -> impl Iterator<Item = Key> {
+    readers.iter().take_while(move |(at, _)| *at <= offset).map(|(_, key)| *key)
 }
 
 #[derive(Debug)]
@@ -54,8 +54,8 @@ impl Tail {
     pub(super) fn remove_reader(&mut self, key: Key, reader: &mut ReaderState) {
         let (entry, filter) = ((reader.position.offset, key), &reader.selection.filter);
         if self.all.remove(&entry) {
-            for crowd in self.by_filter.get_mut(filter) {
-                crowd.remove(&entry);
+            for readers in self.by_filter.get_mut(filter) {
+                readers.remove(&entry);
             }
             self.by_filter.remove(filter, ReaderSet::is_empty);
             reader.position.offset = reader.position.offset.max(self.offset);
@@ -85,9 +85,9 @@ impl Tail {
                     for item in page.iter() {
                         self.offset = item.offset;
                         let mut keys = Vec::new();
-                        self.by_filter.for_each_match(item.topic(), |crowd| {
+                        self.by_filter.for_each_match(item.topic(), |readers| {
                             keys.extend(
-                                readers_before(crowd, item.offset).take(count_max - keys.len()),
+                                readers_before(readers, item.offset).take(count_max - keys.len()),
                             );
                         });
                         if work >= work_max || !wake_all(self, keys, &mut work) {

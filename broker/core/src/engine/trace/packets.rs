@@ -83,9 +83,9 @@ impl<'a> Probe<'a> {
 
     /// Traces a rejected CONNECT.
     pub(in crate::engine) fn trace_rejected(&mut self, id: ConnectionId, fault: Fault) {
-        let told = self.taps.refusal.take().filter(|(refused, ..)| *refused == id);
+        let refusal = self.taps.refusal.take().filter(|(refused, ..)| *refused == id);
         let Some((mut who, marks)) = self.traced_client(slot_of(id)) else { return };
-        let why = match &told {
+        let why = match &refusal {
             Some((_, username, reason)) => {
                 who.username = username.as_deref();
                 format!("{}: {reason}", reason_code_name(fault.reason_code()))
@@ -241,7 +241,7 @@ fn describe_connect(connect: &Connect<'_>) -> String {
         u32::MAX => "never".to_owned(),
         seconds => format!("{seconds} s"),
     };
-    let terms = [
+    let options = [
         Some(format!("MQTT {version}")),
         connect.clean_start.then(|| "clean start".to_owned()),
         Some(format!("keep alive {} s, session expiry {expiry}", connect.keep_alive_seconds)),
@@ -249,7 +249,7 @@ fn describe_connect(connect: &Connect<'_>) -> String {
         connect.password.is_none().then(|| "no password".to_owned()),
         connect.will.as_ref().map(|will| format!("will to {}", truncate_text(will.topic))),
     ];
-    terms.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    options.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
 fn reason_code_name(reason_code: ReasonCode) -> String {

@@ -31,17 +31,19 @@ impl Engine {
         publish: &Publish<'_>,
         decision: Box<Decision>,
     ) -> Option<Outcome> {
-        let Some(made) = self.validation().validated_message(now, id, session, publish, &decision)
+        let Some(validated) =
+            self.validation().validated_message(now, id, session, publish, &decision)
         else {
             self.reject_by_decision(now, id, session, publish, &decision);
             return None;
         };
-        let route = self.router.take_route(made.topic, &self.sessions);
-        let outcome = self.route_publish(now, session, &made, route, made.topic == publish.topic);
+        let route = self.router.take_route(validated.topic, &self.sessions);
+        let outcome =
+            self.route_publish(now, session, &validated, route, validated.topic == publish.topic);
         self.publish_copies(now, session, &decision);
         if outcome.reason_code != ReasonCode::Success {
             // Rules must not see what a hook has removed.
-            self.feeds().emit_dropped(now, session, &made, outcome.reason_code);
+            self.feeds().emit_dropped(now, session, &validated, outcome.reason_code);
         }
         Some(outcome)
     }
@@ -87,13 +89,13 @@ impl Engine {
         }
         self.connections.record_refusal(slot_of(id), code);
         // In MQTT 3, only a disconnect makes the client resend.
-        let is_for_later = decision.action == MessageAction::Retry
+        let needs_resend = decision.action == MessageAction::Retry
             && publish.packet_id.is_some()
             && !self.connections.version(slot_of(id)).is_v5();
         // Over HTTP, a disconnect would fail the other lines of a batch.
         let disconnects =
             decision.action == MessageAction::Disconnect && !self.callers.contains_key(&id);
-        if !disconnects && !is_for_later {
+        if !disconnects && !needs_resend {
             return self.reject_invalid(id, session, publish, (code, reason.reveal().into()));
         }
         if self.connections.version(slot_of(id)).is_v5() {
@@ -156,10 +158,10 @@ impl Validation<'_> {
         if decision.is_none() && !is_hooked {
             return Ok(None);
         }
-        let ask = |made: &Publish<'_>| {
-            self.call_hooks(now, slot, Ticket::Packet, HookEvent::Publish(made))
+        let call_hooks = |validated: &Publish<'_>| {
+            self.call_hooks(now, slot, Ticket::Packet, HookEvent::Publish(validated))
         };
-        match Decision::with_validated(decision.as_deref(), now, publish, ask)
+        match Decision::with_validated(decision.as_deref(), now, publish, call_hooks)
             .unwrap_or(Some(HookResult::Pass))
         {
             Some(HookResult::Pass) if decision.is_none() => Ok(None),
@@ -183,10 +185,11 @@ impl Validation<'_> {
         session: SessionSlot,
         publish: &Publish<'_>,
     ) -> Handled<Admitted> {
-        if let (Some(gate), Some(client)) = (&self.validation.validator, self.sessions.get(session))
+        if let (Some(validator), Some(client)) =
+            (&self.validation.validator, self.sessions.get(session))
             && let Some((seconds, topic)) = self.config.parse_delay(publish.topic)
             && may_delay(&client.authorizer, seconds, &Publish { topic: &topic, ..*publish })
-            && let Some(checks) = gate.checks(&topic)
+            && let Some(checks) = validator.checks(&topic)
         {
             self.check_validation_budget(now, slot)
                 .inspect_err(|_| self.outputs().uncount_publish(slot, publish))?;
@@ -209,24 +212,24 @@ impl Validation<'_> {
         checks: &Checks,
         purpose: Purpose,
     ) -> Option<Box<Decision>> {
-        let gate = self.validation.validator.as_mut()?;
+        let validator = self.validation.validator.as_mut()?;
         let Author { client_id, username } = self.sessions.author(session)?;
         let slot = self.sessions.get(session)?.connection;
         let connection = slot.and_then(|slot| self.connections.at(slot));
         let address = connection.and_then(|connection| self.connections.address(connection.id));
         let (username, date) = (login_name(username), self.durable.date(now));
-        let arrival = ValidationInput { publish, client_id, username, address, now, date, purpose };
+        let input = ValidationInput { publish, client_id, username, address, now, date, purpose };
         let mut memory =
             slot.map(|slot| &mut publisher_state(&mut self.validation.publishers, slot).memory);
         if let Some(memory @ Some(_)) = memory.as_deref_mut()
             && let Some(flow) = slot.and_then(|slot| self.connections.at_mut(slot)?.flow.as_mut())
             && std::mem::take(&mut flow.expects_retry)
         {
-            gate.retract(memory);
+            validator.retract(memory);
         }
-        let passage = gate.evaluate(checks, &arrival, memory);
-        self.validation.steps += passage.steps;
-        passage.decision
+        let evaluation = validator.evaluate(checks, &input, memory);
+        self.validation.steps += evaluation.steps;
+        evaluation.decision
     }
 
     /// Applies the hook result to the schemas' decision, and reports their failures.
@@ -274,9 +277,9 @@ impl Validation<'_> {
         publish: &Publish<'a>,
         decision: &'a Decision,
     ) -> Option<Publish<'a>> {
-        let made = match &decision.action {
+        let validated = match &decision.action {
             MessageAction::Pass => Some(*publish),
-            MessageAction::Changed(made) => self.config.as_packet(now, made),
+            MessageAction::Changed(validated) => self.config.as_packet(now, validated),
             MessageAction::Refuse | MessageAction::Disconnect | MessageAction::Retry => None,
         };
         // The transformation of the next message may read a retained copy.
@@ -286,7 +289,7 @@ impl Validation<'_> {
         {
             flow.needs_barrier = true;
         }
-        let made = made?;
+        let validated = validated?;
         if decision.action != MessageAction::Pass {
             let why = || decision.describe(publish.topic);
             self.outputs().tap(|tap| {
@@ -294,7 +297,7 @@ impl Validation<'_> {
             });
         }
         // The transformed message keeps the original's QoS and packet ID.
-        Some(Publish { qos: publish.qos, packet_id: publish.packet_id, ..made })
+        Some(Publish { qos: publish.qos, packet_id: publish.packet_id, ..validated })
     }
 
     /// Runs the connection-level checks on disconnect, and drops the validation state.
@@ -305,12 +308,13 @@ impl Validation<'_> {
         id: ConnectionId,
         of: SessionSlot,
     ) {
-        if let Some(visitor) = self.validation.publishers.get_mut(slot_of(id) as usize)
-            && let memory @ Some(_) = std::mem::take(visitor).memory
-            && let (Some(gate), Some(session)) =
+        if let Some(publisher) = self.validation.publishers.get_mut(slot_of(id) as usize)
+            && let memory @ Some(_) = std::mem::take(publisher).memory
+            && let (Some(validator), Some(session)) =
                 (&mut self.validation.validator, self.sessions.get(of))
         {
-            let failures = gate.part(self.durable.date(now), session.client_id.as_str(), memory);
+            let failures =
+                validator.part(self.durable.date(now), session.client_id.as_str(), memory);
             if !failures.is_empty() {
                 let stamp = self.feeds().origin_stamp(now, of);
                 failures.iter().for_each(|it| self.durable.emit_schema_failure(it, &stamp, None));

@@ -9,7 +9,7 @@ use crate::cluster_state::Feature;
 use crate::codec::packet::Publish;
 use crate::engine::Engine;
 use crate::engine::close::WILL;
-use crate::engine::durable::DurablePart;
+use crate::engine::durable::RaftAccess;
 use crate::engine::publish::{Publisher, Scope, expiry};
 use crate::engine::trace::Source;
 use crate::feed::Stamp;
@@ -61,11 +61,13 @@ impl Engine {
         let decision = self.validation.validate_detached(now, date, author, publish, Purpose::Due);
         let DeferredQueue { first, waiting } = &self.validation.deferred;
         let (ticket, is_first) = (Ticket::Due(first + waiting.len() as u64), waiting.is_empty());
-        let ask = |made: &Publish<'_>| {
-            let is_seen = self.validation.has_publish_hook(made.topic);
-            is_seen.then(|| self.validation().call_connectionless_hooks(now, ticket, author, made))
+        let call_hooks = |validated: &Publish<'_>| {
+            let is_seen = self.validation.has_publish_hook(validated.topic);
+            is_seen.then(|| {
+                self.validation().call_connectionless_hooks(now, ticket, author, validated)
+            })
         };
-        match Decision::with_validated(decision.as_deref(), now, publish, ask).flatten() {
+        match Decision::with_validated(decision.as_deref(), now, publish, call_hooks).flatten() {
             None => {
                 self.apply_deferred(now, publish, publisher, source, (decision, HookResult::Pass))
             }
@@ -159,13 +161,13 @@ impl Engine {
             MessageAction::Pass => {
                 self.publish_validated(now, publish, publisher, source, Some(author))
             }
-            MessageAction::Changed(made) => {
-                let Some(made) = self.config.as_packet(now, made) else { return };
+            MessageAction::Changed(validated) => {
+                let Some(validated) = self.config.as_packet(now, validated) else { return };
                 let why = || decision.describe(publish.topic).to_string();
                 self.outputs()
                     .tap(|tap| tap.trace_validated(source, publish, TraceVerdict::None, why));
-                let author = Some(author).filter(|_| made.topic == publish.topic);
-                self.publish_validated(now, &made, publisher, source, author);
+                let author = Some(author).filter(|_| validated.topic == publish.topic);
+                self.publish_validated(now, &validated, publisher, source, author);
             }
             MessageAction::Retry
                 if !is_best_effort && self.durable.store_deferred(now, publish, author) => {}
@@ -179,11 +181,11 @@ impl Engine {
     }
 
     /// Publishes the additional messages that validation produced.
-    pub(super) fn publish_additional(&mut self, now: Millis, further: &[Message], of: Author<'_>) {
+    pub(super) fn publish_additional(&mut self, now: Millis, messages: &[Message], of: Author<'_>) {
         let source = Source("a copy published by a schema", of.client_id, of.username);
-        for made in further {
-            if let Some(made) = self.config.as_packet(now, made) {
-                self.publish_validated(now, &made, Publisher::Gone(0), source, None);
+        for validated in messages {
+            if let Some(validated) = self.config.as_packet(now, validated) {
+                self.publish_validated(now, &validated, Publisher::Gone(0), source, None);
             }
         }
     }
@@ -209,7 +211,7 @@ impl Engine {
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     /// Whether this broker serves without a quorum.
     fn is_cut_off(&self) -> bool {
         self.store().is_some_and(|it| it.wills().storage() == WillStorage::CutOff)

@@ -49,8 +49,8 @@ struct PublisherState {
 
 impl Engine {
     /// Sets the validator for all messages subsequently published on this engine.
-    pub fn set_validator(&mut self, gate: Option<Box<dyn Gate>>) {
-        self.validation.validator = gate;
+    pub fn set_validator(&mut self, validator: Option<Box<dyn Gate>>) {
+        self.validation.validator = validator;
         self.router.invalidate_checks();
     }
 
@@ -73,8 +73,8 @@ impl Engine {
 
 impl EngineConfig {
     /// Converts a message produced by validation to a packet, with its expiry capped.
-    pub(super) fn as_packet<'a>(&self, now: Millis, made: &'a Message) -> Option<Publish<'a>> {
-        let mut publish = made.to_publish_at(now)?;
+    pub(super) fn as_packet<'a>(&self, now: Millis, validated: &'a Message) -> Option<Publish<'a>> {
+        let mut publish = validated.to_publish_at(now)?;
         self.cap_expiry(&mut publish);
         Some(publish)
     }
@@ -141,7 +141,7 @@ impl ValidationState {
 
     /// Whether a schema applies to a topic.
     pub(super) fn has_schema(&self, topic: &str) -> bool {
-        self.validator.as_ref().is_some_and(|gate| gate.checks(topic).is_some())
+        self.validator.as_ref().is_some_and(|validator| validator.checks(topic).is_some())
     }
 
     fn has_publish_hook(&self, topic: &str) -> bool {
@@ -161,7 +161,7 @@ impl ValidationState {
 
     /// The checks that apply to a topic.
     fn checks_for(&self, topic: &str) -> RouteChecks {
-        let checks = self.validator.as_ref().and_then(|gate| gate.checks(topic));
+        let checks = self.validator.as_ref().and_then(|validator| validator.checks(topic));
         match (checks, self.has_publish_hook(topic)) {
             (None, false) => RouteChecks::None,
             (checks, is_hooked) => RouteChecks::Some(checks, is_hooked),
@@ -177,20 +177,19 @@ impl ValidationState {
         publish: &Publish<'_>,
         purpose: Purpose,
     ) -> Option<Box<Decision>> {
-        let gate = self.validator.as_mut()?;
-        let checks = gate.checks(publish.topic)?;
-        let arrival =
-            ValidationInput { purpose, ..ValidationInput::of(now, date, author, publish) };
-        let passage = gate.evaluate(&checks, &arrival, None);
-        self.steps += passage.steps;
-        passage.decision
+        let validator = self.validator.as_mut()?;
+        let checks = validator.checks(publish.topic)?;
+        let input = ValidationInput { purpose, ..ValidationInput::of(now, date, author, publish) };
+        let evaluation = validator.evaluate(&checks, &input, None);
+        self.steps += evaluation.steps;
+        evaluation.decision
     }
 }
 
-fn publisher_state(visitors: &mut Vec<PublisherState>, slot: u32) -> &mut PublisherState {
+fn publisher_state(publishers: &mut Vec<PublisherState>, slot: u32) -> &mut PublisherState {
     let slot = slot as usize;
-    if visitors.len() <= slot {
-        visitors.resize_with(slot + 1, PublisherState::default);
+    if publishers.len() <= slot {
+        publishers.resize_with(slot + 1, PublisherState::default);
     }
-    &mut visitors[slot]
+    &mut publishers[slot]
 }
