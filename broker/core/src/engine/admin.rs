@@ -45,7 +45,7 @@ impl Engine {
         let Some(slot) = self.sessions.slot_of(client_id) else { return false };
         self.sessions.get(slot).is_some_and(Session::is_served_here)
             && self.remove_subscription(now, slot, filter)
-            || self.end_reader(now, slot, filter)
+            || self.streams().end_reader(now, slot, filter)
     }
 
     /// Validates an administrator's message and caps its expiry at the configured maximum.
@@ -68,7 +68,7 @@ impl Engine {
         if !listeners.is_empty() && !listeners.iter().any(|it| it.takes_payload(publish.payload)) {
             return Err(AdmissionError::PayloadTooLarge);
         }
-        self.cap_expiry(&mut publish);
+        self.config.cap_expiry(&mut publish);
         let expires_at = match publish.retain {
             true => self.outputs().retained_expiry(now, &publish),
             false => expiry(now, &publish),
@@ -85,7 +85,7 @@ impl Engine {
         from: usize,
     ) -> Option<usize> {
         if from == 0 {
-            self.erase_delayed(person);
+            self.delays().erase_delayed(person);
         }
         let scan = Scan::new(from..self.sessions.slot_count()).advance(STEP_WORK, |slot| {
             let Some(session) = self.sessions.get_mut(slot as SessionSlot) else { return 0 };

@@ -2,12 +2,10 @@
 //!
 //! Spec: MQTT 5.0 sections 3.2 and 4.1.
 
-use std::sync::Arc;
-
 use broker_admin_api::ClientEventKind;
 use broker_policy::realm::may_resume;
 
-use super::connect::recheck_login;
+use super::close::WillAction;
 use super::events::Attempt;
 use super::{Claim, ClaimOutcome, Engine};
 use crate::codec::ReasonCode;
@@ -64,7 +62,7 @@ impl Engine {
     fn fail_claim(&mut self, now: Millis, connection: ConnectionId, fault: impl Into<Fault>) {
         let fault = fault.into();
         self.deliveries().log_rejection(connection, None, None, &fault);
-        self.emit_connack(now, connection, Attempt::InStage, fault.reason_code());
+        self.events().emit_connack(now, connection, Attempt::InStage, fault.reason_code());
         // The claim is no longer pending.
         self.connections.set_stage(connection, Stage::AwaitConnect);
         self.reject_connect(now, connection, fault);
@@ -107,15 +105,12 @@ impl Engine {
         state: Option<Box<SessionState>>,
     ) {
         let Some(identity) = pending.identity.clone() else { return };
-        let allowed = match Arc::ptr_eq(&pending.policy, &self.policy) {
-            true => Ok(()),
-            false => recheck_login(&self.policy, &pending.policy, &identity, &pending.client_id),
-        };
+        let allowed = pending.recheck_login(&self.policy);
         let is_durable = self.proposals().is_durable(&pending);
         if let Err(reason_code) =
-            allowed.and_then(|()| self.charge_connect(id, &mut pending, is_durable))
+            allowed.and_then(|()| self.proposals().charge_connect(id, &mut pending, is_durable))
         {
-            self.emit_connack(now, id, Attempt::Pending(&pending), reason_code);
+            self.events().emit_connack(now, id, Attempt::Pending(&pending), reason_code);
             self.store_offline_session(now, pending.client_id, claim, state);
             self.reject_user(now, id, identity.username, reason_code);
             return;
@@ -157,9 +152,11 @@ impl Engine {
         let slot = self.insert_session(client_id, claim, identity, state, None);
         match (is_moved, pending.session_present) {
             (true, true) => self.begin_remainder_fetch(now, slot, claim),
-            // The session belonged to another user.
-            (true, false) => self.discard_handover_stub(now, claim),
-            (false, _) => {}
+            // The session belonged to another user. A stub on another engine times out.
+            (true, false) if let Some(stub) = self.handovers.stub(&self.sessions, claim) => {
+                self.expire_handover_stub(now, stub, claim);
+            }
+            _ => {}
         }
         self.bind_session(now, id, slot, pending);
     }
@@ -187,13 +184,13 @@ impl Engine {
             connection.session = Some(slot);
             self.counters.clients_connected += 1;
         }
-        self.set_rate_limit(slot);
-        self.inherit_quota(now, id, &pending.client_id);
+        self.rate_limits().set_rate_limit(slot);
+        self.rate_limits().inherit_quota(now, id, &pending.client_id);
         self.registry().set_member_connected(slot, true);
         if self.sessions.get(slot).is_some_and(|session| session.durable.is_some()) {
             self.begin_auto_subscriptions(slot, pending.session_present);
         } else {
-            pending.awaits_will = self.propose_will(id, slot);
+            pending.awaits_will = self.proposals().propose_will(id, slot);
             self.auto_subscribe(now, slot);
         }
         self.durable.watch_presence(self.sessions.filters_of(slot));
@@ -213,7 +210,7 @@ impl Engine {
     ) {
         let seq = self.router.interest_seq_of(self.sessions.filters_of(slot));
         if seq > self.router.confirmed_seq() {
-            self.defer_until_confirmed(seq, Waiting::ConnAck { connection: id });
+            self.waiting.defer_until_confirmed(seq, Waiting::ConnAck { connection: id });
         } else {
             self.finish_connect(now, id);
         }
@@ -276,7 +273,7 @@ impl Engine {
         self.sessions.charge_all(slot);
         self.deliveries().count_in_flight(slot);
         self.counters.sessions = self.sessions.len() as u64;
-        self.restore_readers(slot, &mut subscriptions);
+        self.streams().restore_readers(slot, &mut subscriptions);
         for state in subscriptions {
             let subscription =
                 Subscription { filter: state.filter, options: state.options, id: state.id };
@@ -296,7 +293,7 @@ impl Engine {
         let session = connection.session;
         if !matches!(&connection.stage, Stage::Settling(pending) if !pending.awaits_will && !pending.awaits_hooks)
             || session.is_some_and(|session| self.sessions.awaits_remainder(session))
-            || self.publish_hook_messages(id)
+            || self.validation().publish_hook_messages(id)
         {
             return;
         }
@@ -310,13 +307,24 @@ impl Engine {
             (connection.last_received, connection.connected_at) = (now, now);
         }
         if !self.deliveries().send_connack(id, session, &pending, keep_alive) {
-            self.emit_connack(now, id, Attempt::Pending(&pending), ReasonCode::PacketTooLarge);
-            return self.close_without_connack(now, id);
+            self.events().emit_connack(
+                now,
+                id,
+                Attempt::Pending(&pending),
+                ReasonCode::PacketTooLarge,
+            );
+            self.counters.connects_refused += 1;
+            let reason = "the client's maximum packet size is too small for CONNACK";
+            self.events().add_to_timeline(now, id, ClientEventKind::Refused, reason);
+            // No packet may precede CONNACK [MQTT-3.2.0-1], and a rejected client has no will.
+            return self.close_silently(now, id, WillAction::Dropped);
         }
         self.counters.connects_accepted += 1;
         self.order_after_earlier_will(id, pending.client_id.as_str());
-        self.record_timeline_event(now, id, ClientEventKind::Connected, "");
-        self.emit_connected(now, id, &pending, keep_alive);
+        self.events().add_to_timeline(now, id, ClientEventKind::Connected, "");
+        if let Some(notice) = self.events().emit_connected(now, id, &pending, keep_alive) {
+            self.announce_client(now, notice);
+        }
         if keep_alive > 0 {
             self.arm_connection_timer(id, now.plus(u64::from(keep_alive) * 1500));
         }

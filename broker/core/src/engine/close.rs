@@ -4,7 +4,7 @@ use broker_policy::{Action, Authorizer};
 
 use super::durable::WillEnd;
 use super::events::disconnect_reason;
-use super::publish::Publisher;
+use super::publish::{Publisher, may_publish};
 use super::reason::Fault;
 use super::{Effect, Engine, Profile};
 use crate::codec::packet::{Disconnect, Packet};
@@ -33,9 +33,9 @@ impl Engine {
     pub fn on_connection_closed(&mut self, now: Millis, connection: ConnectionId) {
         let Some(state) = self.connections.get(connection) else { return };
         if !state.is_closing() {
-            self.record_connection_lost(now, connection);
+            self.events().record_connection_lost(now, connection);
             self.outputs().tap(move |tap| tap.trace_connection_lost(connection));
-            self.emit_disconnected(now, connection, || "tcp_closed".to_owned());
+            self.report_disconnect(now, connection, || "tcp_closed".to_owned());
             self.begin_closing(now, connection, WillAction::Published);
         }
         self.connections.remove(connection);
@@ -72,9 +72,9 @@ impl Engine {
             let packet = Packet::Disconnect(Disconnect::new(fault.reason_code()));
             self.send_final(slot_of(id), packet, &fault);
         }
-        self.record_close(now, id, fault);
+        self.events().record_close(now, id, fault);
         self.outputs().tap(move |tap| tap.trace_broker_close(id, fault));
-        self.emit_disconnected(now, id, || disconnect_reason(fault));
+        self.report_disconnect(now, id, || disconnect_reason(fault));
         self.close_silently(now, id, will);
     }
 
@@ -101,32 +101,35 @@ impl Engine {
         }
         if let Some(slot) = session {
             self.counters.clients_connected -= u64::from(!self.callers.contains_key(&id));
-            self.validate_end(now, id, slot);
-            self.return_held_leases(id, slot);
+            self.validation().validate_end(now, id, slot);
+            self.proposals().return_held_leases(id, slot);
         }
-        let unsent = session.map(|slot| self.take_held_shared(id, slot)).unwrap_or_default();
-        self.drop_hook_state(id);
+        let unsent =
+            session.map(|slot| self.proposals().take_held_shared(id, slot)).unwrap_or_default();
+        self.validation().drop_hook_state(id);
         self.durable.clear_unacked(slot_of(id));
         self.readers.on_connection_closed(id);
         if let Some(slot) = session {
             acks.iter().for_each(|acks| self.drop_acks(slot, acks));
-            self.pause_readers(now, slot);
-            self.redispatch(now, unsent);
+            self.streams().pause_readers(now, slot);
+            self.sharing().redispatch(now, unsent);
             self.detach_in_order(now, id, slot, will);
         }
-        self.announce_disconnect(now);
+        if let Some(notice) = self.details.take_disconnect_notice() {
+            self.announce_client(now, notice);
+        }
     }
 
     /// Marks the session as offline.
-    pub(super) fn detach(&mut self, now: Millis, slot: SessionSlot, fate: WillAction) {
+    pub(super) fn detach(&mut self, now: Millis, slot: SessionSlot, will_action: WillAction) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         if session.durable.is_some() {
-            self.detach_durable(now, slot, fate);
+            self.detach_durable(now, slot, will_action);
             return;
         }
         session.connection = None;
         self.durable.abandon_will(session);
-        if fate == WillAction::Dropped {
+        if will_action == WillAction::Dropped {
             self.durable.drop_will(session);
         }
         if !session.is_persistent() {
@@ -134,7 +137,7 @@ impl Engine {
             return;
         }
         self.registry().set_member_connected(slot, false);
-        self.redispatch_queued(now, slot);
+        self.sharing().redispatch_queued(now, slot);
         if self.sessions.get(slot).is_some_and(|it| it.queue.will_at.is_some()) {
             self.deliveries().take_queued_if(slot, |it| it.qos == QoS::AtMostOnce);
         }
@@ -199,7 +202,7 @@ impl Engine {
 
     /// Ends a session, publishes its pending will and releases its claim.
     pub(super) fn end_session(&mut self, now: Millis, slot: SessionSlot) {
-        self.emit_session_ended(now, slot);
+        self.events().emit_session_ended(now, slot);
         self.erase_session(now, slot);
     }
 
@@ -221,12 +224,12 @@ impl Engine {
 
     /// Removes a session and redispatches its shared subscription messages.
     fn remove_and_redispatch(&mut self, now: Millis, slot: SessionSlot) -> Option<Session> {
-        self.drop_readers(slot);
+        self.streams().drop_readers(slot);
         let mut session = self.registry().remove_session(slot)?;
         let mut left = std::mem::take(&mut session.in_flight).into_inner().take_shared(|_| true);
         let mut queue = std::mem::take(&mut session.queue).into_inner();
         left.extend(queue.take_matching(|delivery| delivery.share.is_some()));
-        self.redispatch(now, left);
+        self.sharing().redispatch(now, left);
         Some(session)
     }
 
@@ -244,7 +247,7 @@ impl Engine {
         let source = Source(WILL, client_id.as_str(), username);
         // Wills use the Will Delay Interval, not `$delayed`.
         if self.config.is_delayed(publish.topic)
-            || !Self::may_publish(authorizer, publish.topic)
+            || !may_publish(authorizer, publish.topic)
             || !authorizer.allows_flags(Action::Publish, publish.topic, publish.qos, publish.retain)
         {
             self.counters.dropped.count(super::DropReason::PublishDenied);

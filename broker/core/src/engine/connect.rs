@@ -46,9 +46,9 @@ impl Engine {
         let certificate_name = connection.certificate_name.clone();
         let certificate_valid_from = connection.certificate_valid_from.into();
         let refusal = connection.refusal;
-        self.record_connect_properties(id, connect);
+        self.events().record_connect_properties(id, connect);
         match self.build_pending_connect(now, id, connect, refusal) {
-            Ok(pending) if self.deliveries().begin_auth_exchange(id, connect, &pending) => {
+            Ok(pending) if self.auth_exchanges().begin_auth_exchange(id, connect, &pending) => {
                 self.connections.set_stage(id, Stage::Authenticating(Box::new(pending)));
             }
             Ok(pending) => {
@@ -69,7 +69,7 @@ impl Engine {
             }
             Err(fault) => {
                 let username = connect.user_name.map(Arc::from).or(certificate_name);
-                self.emit_connack(now, id, Attempt::Packet(connect), fault.reason_code());
+                self.events().emit_connack(now, id, Attempt::Packet(connect), fault.reason_code());
                 let client_id = Some(connect.client_id).filter(|id| !id.is_empty());
                 self.deliveries().log_rejection(id, client_id.map(ClientId::new), username, &fault);
                 self.reject_connect(now, id, fault);
@@ -88,7 +88,7 @@ impl Engine {
             return Err(reason_code.into());
         }
         if self.config.redirect.refuse_connects {
-            return Err(self.redirect_code_or(ReasonCode::ServerUnavailable).into());
+            return Err(self.redirect.code_or(&self.config, ReasonCode::ServerUnavailable).into());
         }
         self.listeners()
             .options_of(slot_of(id))
@@ -102,7 +102,7 @@ impl Engine {
             return Err(ReasonCode::ClientIdentifierNotValid.into());
         }
         let client_id = match is_client_id_assigned {
-            true => self.assign_client_id(slot_of(id), connect.user_name),
+            true => self.client_ids().assign_client_id(slot_of(id), connect.user_name),
             false if self.callers.contains_key(&id) => ClientId::http(),
             false => ClientId::new(connect.client_id),
         };
@@ -113,7 +113,7 @@ impl Engine {
         if prefix.is_some_and(|it| !client_id.is_http() && !client_id.as_str().starts_with(it)) {
             return Err(Fault::IdPrefix);
         }
-        self.check_bans(now, id, &client_id, None)?;
+        self.ban_checks().check(now, id, &client_id, None)?;
         Ok(PendingConnect {
             client_id,
             is_client_id_assigned,
@@ -169,7 +169,7 @@ impl Engine {
         {
             let Some(name) = realm::login_name(identity.username.as_deref()) else {
                 let reason = "a username is required: this listener uses it as the client ID";
-                self.record_timeline_event(now, connection, ClientEventKind::Refused, reason);
+                self.events().add_to_timeline(now, connection, ClientEventKind::Refused, reason);
                 return self.reject_connect(now, connection, ReasonCode::NotAuthorized);
             };
             pending.client_id = ClientId::new(name);
@@ -185,7 +185,7 @@ impl Engine {
             return self.reject_user(now, connection, identity.username, ReasonCode::NotAuthorized);
         }
         let subject = HookEvent::Connect(pending.clean_start, pending.keep_alive_seconds);
-        if let Err(fault) = self.check_bans(now, connection, &client_id, Some(&identity)) {
+        if let Err(fault) = self.ban_checks().check(now, connection, &client_id, Some(&identity)) {
             return self.reject_user(now, connection, identity.username, fault);
         }
         if let Some(Stage::Authenticating(pending)) =
@@ -196,7 +196,7 @@ impl Engine {
         if !self.connections.is_hook_enabled(|hooks| hooks.connect) {
             self.claim_client_id(now, connection);
         } else if let Some(hook_result) =
-            self.call_hooks(now, slot_of(connection), Ticket::Connect, subject)
+            self.validation().call_hooks(now, slot_of(connection), Ticket::Connect, subject)
         {
             self.handle_connect_hook_result(now, connection, &hook_result);
         }
@@ -251,12 +251,12 @@ impl Engine {
                 if let Some(connection) = self.connections.get_mut(id) {
                     connection.version = version;
                 }
-                self.emit_connack(now, id, Attempt::Unreadable, error.reason_code());
+                self.events().emit_connack(now, id, Attempt::Unreadable, error.reason_code());
                 self.reject_and_log(now, id, *error);
             }
             _ => {
                 let reason = format!("invalid CONNECT packet: {error}");
-                self.record_timeline_event(now, id, ClientEventKind::Refused, reason);
+                self.events().add_to_timeline(now, id, ClientEventKind::Refused, reason);
                 self.close(now, id, None, WillAction::Dropped);
             }
         }
@@ -296,14 +296,14 @@ impl Engine {
         let fault = fault.into();
         self.counters.limits.count(fault.reason_code());
         self.outputs().tap(move |tap| tap.trace_rejected(id, fault));
-        self.emit_connack(now, id, Attempt::InStage, fault.reason_code());
-        let is_told = match self.config.mqtt.profile {
+        self.events().emit_connack(now, id, Attempt::InStage, fault.reason_code());
+        let sends_connack = match self.config.mqtt.profile {
             Profile::Dunlin => true,
             // Mosquitto sends no CONNACK at its connection limit.
             Profile::Mosquitto => fault.reason_code() != ReasonCode::QuotaExceeded,
         };
         let is_v5 = self.connections.version(slot_of(id)).is_v5();
-        if !is_told
+        if !sends_connack
             || fault == Fault::Unavailable
             || !is_v5 && has_no_return_code(fault.reason_code())
         {
@@ -315,15 +315,26 @@ impl Engine {
     }
 }
 
+impl PendingConnect {
+    /// Checks that the login is still valid, if the policy has changed since CONNECT.
+    pub(super) fn recheck_login(&self, policy: &Arc<Policy>) -> Result<(), ReasonCode> {
+        let Some(identity) = &self.identity else { return Err(ReasonCode::NotAuthorized) };
+        if Arc::ptr_eq(&self.policy, policy) {
+            return Ok(());
+        }
+        recheck_login(policy, &self.policy, identity, &self.client_id)
+    }
+}
+
 impl EngineConfig {
     /// MQTT 3 has no Server Keep Alive. The Mosquitto profile rejects a client above the limit; the
     /// native profile accepts the requested value.
     fn check_keep_alive(&self, connect: &Connect<'_>) -> Result<(), ReasonCode> {
-        let (asked, most) = (connect.keep_alive_seconds, self.mqtt.keep_alive_max_seconds);
+        let (requested, most) = (connect.keep_alive_seconds, self.mqtt.keep_alive_max_seconds);
         let is_refused = most > 0
             && !connect.version.is_v5()
             && self.mqtt.profile == Profile::Mosquitto
-            && (asked == 0 || asked > most);
+            && (requested == 0 || requested > most);
         if is_refused { Err(ReasonCode::ClientIdentifierNotValid) } else { Ok(()) }
     }
 }

@@ -13,7 +13,8 @@ use broker_admin_api::TraceVerdict;
 use broker_policy::{Action, Authorizer};
 
 use super::outgoing::seconds_left;
-use super::publish::{Publisher, expiry};
+use super::publish::{Publisher, expiry, may_publish};
+use super::split_borrows::Delays;
 use super::{DropReason, Engine, EngineConfig, ProposalId};
 use crate::admin_scan::DelayedKey;
 use crate::budget::{Budget, Load, Owner};
@@ -57,7 +58,7 @@ impl DelayedLimits {
 /// Pending delayed messages, ordered by due time and then by arrival.
 #[derive(Debug, Default)]
 pub(super) struct Delayed {
-    pub(super) messages: BTreeMap<DelayedKey, Held>,
+    messages: BTreeMap<DelayedKey, Held>,
     count: u64,
 }
 
@@ -89,6 +90,15 @@ impl Delayed {
     pub(super) fn next_due_at(&self) -> Option<Millis> {
         self.messages.first_key_value().map(|((at, _), _)| *at)
     }
+
+    /// The messages from this key on, in the order that they are due.
+    pub(super) fn range(&self, first: DelayedKey) -> impl Iterator<Item = (&DelayedKey, &Held)> {
+        self.messages.range(first..)
+    }
+
+    pub(super) fn get(&self, key: DelayedKey) -> Option<&Message> {
+        self.messages.get(&key).map(|held| &held.message)
+    }
 }
 
 /// The delay in seconds and the real topic.
@@ -101,108 +111,17 @@ pub(super) fn parse(topic: &str) -> Option<(u32, &str)> {
 }
 
 impl Engine {
-    /// Stores a delayed message. Returns its reason code and any proposal to await.
-    pub(super) fn delay_publish(
-        &mut self,
-        now: Millis,
-        slot: SessionSlot,
-        publish: &Publish<'_>,
-    ) -> (ReasonCode, Option<ProposalId>) {
-        let reason_code = match self.store_delayed(now, slot, publish) {
-            Ok(proposal) => {
-                let why = "held until its delay has passed";
-                self.outputs()
-                    .tap(|tap| tap.trace_unrouted(slot, publish, TraceVerdict::Queued, why));
-                return (ReasonCode::Success, proposal);
-            }
-            Err(reason_code) => reason_code,
-        };
-        if reason_code == ReasonCode::NotAuthorized {
-            self.deliveries().log_denial(slot, Action::Publish, publish.topic);
-        }
-        self.counters.dropped.count(match reason_code {
-            ReasonCode::NotAuthorized => DropReason::PublishDenied,
-            _ => DropReason::DelayedRefused,
-        });
-        (reason_code, None)
-    }
-
-    fn store_delayed(
-        &mut self,
-        now: Millis,
-        slot: SessionSlot,
-        publish: &Publish<'_>,
-    ) -> Result<Option<ProposalId>, ReasonCode> {
-        let delay = self.config.parse_delay(publish.topic).ok_or(ReasonCode::TopicNameInvalid)?;
-        let (seconds, topic) = (delay.0, &*delay.1);
-        let session = self.sessions.get(slot).ok_or(ReasonCode::UnspecifiedError)?;
-        if !Self::may_delay(&session.authorizer, seconds, &Publish { topic, ..*publish }) {
-            return Err(ReasonCode::NotAuthorized);
-        }
-        let message = Message::new(&Publish { topic, ..*publish }, expiry(now, publish))
-            .map_err(|_| ReasonCode::TopicNameInvalid)?;
-        if self.durable.get().is_some() && publish.qos != QoS::AtMostOnce {
-            let packet_id = publish.packet_id.filter(|_| publish.qos == QoS::ExactlyOnce);
-            return Ok(self.proposals().propose_delay(now, slot, &message, packet_id, seconds));
-        }
-        let bytes = message.bytes() as u64;
-        let held = Held {
-            message,
-            client_id: session.client_id.clone(),
-            username: session.identity.username.clone(),
-        };
-        if !self.config.has_delayed_capacity(held.owner(), bytes, &self.policy) {
-            return Err(ReasonCode::QuotaExceeded);
-        }
-        let (total, owners) = &mut *lock(&self.config.budgets.delayed);
-        *total = *total + Load::one(bytes);
-        owners.add(held.owner(), Load::one(bytes));
-        self.delayed.count += 1;
-        self.delayed.messages.insert((now.plus_seconds(seconds), self.delayed.count), held);
-        self.counters.delayed_messages += 1;
-        self.counters.delayed_bytes += bytes;
-        Ok(None)
-    }
-
-    /// Only an ACL can allow it: the identity provider cannot be queried when it is due.
-    pub(super) fn may_delay(client: &Authorizer, seconds: u32, publish: &Publish<'_>) -> bool {
-        let Publish { topic, qos, retain, .. } = *publish;
-        Self::may_publish(client, topic)
-            && client.allows_flags(Action::Publish, topic, qos, retain)
-            && client.delay_denial(seconds, topic).is_none()
-            && !client.is_deferred(Action::Publish, topic)
-    }
-
     /// Cancels a delayed message and returns it.
     pub fn delete_delayed(&mut self, key: DelayedKey) -> Option<Message> {
-        Some(self.take_delayed(key)?.message)
-    }
-
-    fn take_delayed(&mut self, key: DelayedKey) -> Option<Held> {
-        let held = self.delayed.messages.remove(&key)?;
-        let load = Load::one(held.message.bytes() as u64);
-        self.counters.delayed_messages -= 1;
-        self.counters.delayed_bytes -= load.bytes;
-        let (total, owners) = &mut *lock(&self.config.budgets.delayed);
-        *total = *total - load;
-        owners.remove(held.owner(), load);
-        Some(held)
-    }
-
-    /// Drops the messages that [`Delayed::messages_of`] finds.
-    pub(super) fn erase_delayed(&mut self, person: &PersonRequest) {
-        let own = self.delayed.messages.iter().filter(|(_, held)| held.belongs_to(person));
-        for key in Vec::from_iter(own.map(|(key, _)| *key)) {
-            self.take_delayed(key);
-        }
+        Some(self.delays().take_delayed(key)?.message)
     }
 
     /// Publishes the delayed messages that are due.
     pub(super) fn publish_delayed(&mut self, now: Millis) {
         for _ in 0..PASS_MESSAGES_MAX {
             let first = self.delayed.messages.keys().next().copied();
-            let due = first.filter(|(at, _)| *at <= now && self.has_deferred_capacity());
-            let Some(held) = due.and_then(|key| self.take_delayed(key)) else { return };
+            let due = first.filter(|(at, _)| *at <= now && self.validation.has_deferred_capacity());
+            let Some(held) = due.and_then(|key| self.delays().take_delayed(key)) else { return };
             self.publish_one_delayed(now, &held);
             if self.validation.is_budget_exhausted() {
                 return;
@@ -241,6 +160,90 @@ impl Engine {
     }
 }
 
+impl Delays<'_> {
+    /// Stores a delayed message. Returns its reason code and any proposal to await.
+    pub(super) fn delay_publish(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        publish: &Publish<'_>,
+    ) -> (ReasonCode, Option<ProposalId>) {
+        let reason_code = match self.store_delayed(now, slot, publish) {
+            Ok(proposal) => {
+                let why = "held until its delay has passed";
+                self.outputs()
+                    .tap(|tap| tap.trace_unrouted(slot, publish, TraceVerdict::Queued, why));
+                return (ReasonCode::Success, proposal);
+            }
+            Err(reason_code) => reason_code,
+        };
+        if reason_code == ReasonCode::NotAuthorized {
+            self.deliveries().log_denial(slot, Action::Publish, publish.topic);
+        }
+        self.counters.dropped.count(match reason_code {
+            ReasonCode::NotAuthorized => DropReason::PublishDenied,
+            _ => DropReason::DelayedRefused,
+        });
+        (reason_code, None)
+    }
+
+    fn store_delayed(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        publish: &Publish<'_>,
+    ) -> Result<Option<ProposalId>, ReasonCode> {
+        let delay = self.config.parse_delay(publish.topic).ok_or(ReasonCode::TopicNameInvalid)?;
+        let (seconds, topic) = (delay.0, &*delay.1);
+        let session = self.sessions.get(slot).ok_or(ReasonCode::UnspecifiedError)?;
+        if !may_delay(&session.authorizer, seconds, &Publish { topic, ..*publish }) {
+            return Err(ReasonCode::NotAuthorized);
+        }
+        let message = Message::new(&Publish { topic, ..*publish }, expiry(now, publish))
+            .map_err(|_| ReasonCode::TopicNameInvalid)?;
+        if self.durable.get().is_some() && publish.qos != QoS::AtMostOnce {
+            let packet_id = publish.packet_id.filter(|_| publish.qos == QoS::ExactlyOnce);
+            return Ok(self.proposals().propose_delay(now, slot, &message, packet_id, seconds));
+        }
+        let bytes = message.bytes() as u64;
+        let held = Held {
+            message,
+            client_id: session.client_id.clone(),
+            username: session.identity.username.clone(),
+        };
+        if !self.config.has_delayed_capacity(held.owner(), bytes, self.policy) {
+            return Err(ReasonCode::QuotaExceeded);
+        }
+        let (total, owners) = &mut *lock(&self.config.budgets.delayed);
+        *total = *total + Load::one(bytes);
+        owners.add(held.owner(), Load::one(bytes));
+        self.delayed.count += 1;
+        self.delayed.messages.insert((now.plus_seconds(seconds), self.delayed.count), held);
+        self.counters.delayed_messages += 1;
+        self.counters.delayed_bytes += bytes;
+        Ok(None)
+    }
+
+    fn take_delayed(&mut self, key: DelayedKey) -> Option<Held> {
+        let held = self.delayed.messages.remove(&key)?;
+        let load = Load::one(held.message.bytes() as u64);
+        self.counters.delayed_messages -= 1;
+        self.counters.delayed_bytes -= load.bytes;
+        let (total, owners) = &mut *lock(&self.config.budgets.delayed);
+        *total = *total - load;
+        owners.remove(held.owner(), load);
+        Some(held)
+    }
+
+    /// Drops the messages that [`Delayed::messages_of`] finds.
+    pub(super) fn erase_delayed(&mut self, person: &PersonRequest) {
+        let own = self.delayed.messages.iter().filter(|(_, held)| held.belongs_to(person));
+        for key in Vec::from_iter(own.map(|(key, _)| *key)) {
+            self.take_delayed(key);
+        }
+    }
+}
+
 impl EngineConfig {
     /// Whether the engines may hold another delayed message of this owner and size.
     pub(super) fn has_delayed_capacity(&self, owner: Owner, bytes: u64, policy: &Policy) -> bool {
@@ -262,4 +265,13 @@ impl EngineConfig {
     pub(super) fn is_delayed(&self, topic: &str) -> bool {
         self.delayed.messages_max > 0 && topic.starts_with(PREFIX)
     }
+}
+
+/// Only an ACL can allow it: the identity provider cannot be queried when it is due.
+pub(super) fn may_delay(client: &Authorizer, seconds: u32, publish: &Publish<'_>) -> bool {
+    let Publish { topic, qos, retain, .. } = *publish;
+    may_publish(client, topic)
+        && client.allows_flags(Action::Publish, topic, qos, retain)
+        && client.delay_denial(seconds, topic).is_none()
+        && !client.is_deferred(Action::Publish, topic)
 }

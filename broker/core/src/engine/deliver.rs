@@ -38,7 +38,7 @@ impl Engine {
             && session.durable.as_ref().is_none_or(|view| !view.has_more)
             // The recheck decides whether the queue waits, and calls this again.
             || session.has_unchecked_filters
-            || session.subscriptions.is_empty() && self.is_queue_dormant(slot, session)
+            || session.subscriptions.is_empty() && self.membership().is_queue_dormant(slot, session)
         {
             return;
         }
@@ -66,15 +66,17 @@ impl Engine {
         }
         let is_dead = next.message.expires_at() <= now;
         let is_denied = !session.may_still_receive(next);
-        let (window, bytes, is_asked) =
+        let (window, bytes, has_provider) =
             (state.send_window, next.message.bytes(), state.topic_auth.is_some());
         let needs_window = !is_dead && !is_denied && next.qos != QoS::AtMostOnce;
         if needs_window && !self.deliveries().has_window_space(slot, window, bytes) {
             return false;
         }
         let mut is_refused = false;
-        if is_asked && !is_dead && !is_denied {
-            let Some(is_allowed) = self.provider_allows_queue_head(now, slot, connection) else {
+        if has_provider && !is_dead && !is_denied {
+            let Some(is_allowed) =
+                self.deliveries().provider_allows_queue_head(now, slot, connection)
+            else {
                 return false;
             };
             is_refused = !is_allowed;
@@ -94,7 +96,7 @@ impl Engine {
             self.deliveries().emit_expired(now, slot, &delivery.message);
         } else if is_denied && delivery.share.is_some() {
             // Another group member may still be authorised.
-            self.redispatch(now, vec![delivery]);
+            self.sharing().redispatch(now, vec![delivery]);
         } else if is_denied {
             self.counters.dropped.receive_denied += 1;
             self.outputs()
@@ -148,8 +150,8 @@ impl Deliveries<'_> {
         let slot = connection.id.0 as ConnectionSlot;
         let is_behind =
             self.connections.is_output_full(connection, self.config.mqtt.output_bytes_max);
-        if let Some(asked) = &connection.topic_auth
-            && asked.must_wait(now, session, outgoing.publish.topic)
+        if let Some(cache) = &connection.topic_auth
+            && cache.must_wait(now, session, outgoing.publish.topic)
         {
             let delivery = outgoing.delivery(qos, retain, ids);
             return self.queue_for_provider(now, target.session, slot, outgoing.publish, delivery);
@@ -164,7 +166,7 @@ impl Deliveries<'_> {
                 || self.queue_behind_will(now, outgoing, target).is_none())
                 && self.outputs().send_publish(now, slot, outgoing, header, ids) == Sent::TooLarge
             {
-                self.report_too_large(target.session, outgoing.publish.topic);
+                self.devices().report_too_large(target.session, outgoing.publish.topic);
             }
             return;
         }
@@ -190,7 +192,7 @@ impl Deliveries<'_> {
         self.counters.count_in_flight(session);
         let header = PublishHeader { packet_id: Some(packet_id), ..header };
         if self.outputs().send_publish(now, slot, outgoing, header, ids) == Sent::TooLarge {
-            self.report_too_large(target.session, outgoing.publish.topic);
+            self.devices().report_too_large(target.session, outgoing.publish.topic);
             self.remove_oversized(target.session, packet_id);
             self.count_in_flight(target.session);
         }
@@ -313,7 +315,7 @@ impl Deliveries<'_> {
         if self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), false)
             == Sent::TooLarge
         {
-            self.report_too_large(slot, delivery.message.topic());
+            self.devices().report_too_large(slot, delivery.message.topic());
             self.remove_oversized(slot, packet_id);
         }
         self.count_in_flight(slot);

@@ -2,9 +2,9 @@
 //!
 //! The old engine keeps the subscriptions in an anonymous stub that goes on collecting messages.
 //! The new engine subscribes, waits for its filters to propagate, and then fetches these remaining
-//! messages (the *rest*). Before returning them, the old engine broadcasts an empty interest change
-//! as a barrier that flushes messages in transit. CONNACK waits for the rest, which preserves
-//! ordering.
+//! messages (the *remainder*). Before returning them, the old engine broadcasts an empty interest
+//! change as a barrier that flushes messages in transit. CONNACK waits for the remainder, which
+//! preserves ordering.
 //!
 //! A message can reach both engines, with any delay between the copies. So the new engine sends a
 //! barrier before the fetch, and discards the QoS 2 copies that precede it: the old engine has
@@ -13,6 +13,7 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
+use super::split_borrows::Deliveries;
 use super::subscribe::Waiting;
 use super::{Claim, Effect, Engine, EngineConfig};
 use crate::connection::Stage;
@@ -23,32 +24,34 @@ use crate::session::{
 use crate::types::{ClientId, Millis, QoS};
 
 /// How long the old engine keeps a session's remaining messages, in milliseconds.
-const REST_MILLIS_MAX: u64 = 10_000;
+const REMAINDER_MILLIS_MAX: u64 = 10_000;
 
 /// A session's slot, and the serial number that detects slot reuse.
 type SessionRef = (SessionSlot, u32);
 
 /// The messages and unfinished retained lookups from a session's previous engine.
 #[derive(Debug, Default)]
-pub(super) struct Rest {
+pub(super) struct Remainder {
     deliveries: Vec<Delivery>,
     progress: RetainedProgress,
     /// False if the previous engine could not be asked.
     is_complete: bool,
 }
 
-impl Rest {
+impl Remainder {
     fn new(items: Vec<HandoverItem>) -> Self {
-        let mut rest = Self { is_complete: true, ..Self::default() };
+        let mut remainder = Self { is_complete: true, ..Self::default() };
         for item in items {
             match item {
                 HandoverItem::Delivery { number, delivery } => {
-                    rest.deliveries.push(Delivery { number, ..Delivery::from_state(delivery) });
+                    remainder
+                        .deliveries
+                        .push(Delivery { number, ..Delivery::from_state(delivery) });
                 }
-                HandoverItem::Retained(unfinished) => rest.progress = *unfinished,
+                HandoverItem::Retained(unfinished) => remainder.progress = *unfinished,
             }
         }
-        rest
+        remainder
     }
 }
 
@@ -79,6 +82,24 @@ impl Handovers {
         self.last_number = self.last_number.wrapping_add(1);
         self.last_number
     }
+
+    pub(super) fn stub(&self, sessions: &Sessions, claim: Claim) -> Option<SessionSlot> {
+        let (slot, serial) = *self.given.get(&claim)?;
+        sessions.get(slot).filter(|session| session.serial == serial).map(|_| slot)
+    }
+
+    /// Requests the remainder, once all other engines route to this one.
+    pub(super) fn fetch_remainder(&self, sessions: &mut Sessions, claim: Claim) -> Effect {
+        if let Some(&(slot, serial)) = self.fetching.get(&claim)
+            && let Some(session) = sessions.get_mut(slot).filter(|it| it.serial == serial)
+            && let Some(handover) = &mut session.handover
+        {
+            // After a fault this may be the only copy, and QoS 1 allows a duplicate.
+            let once = session.queue.iter().filter(|it| it.qos == QoS::ExactlyOnce);
+            handover.early = once.filter_map(Delivery::copy_number).collect();
+        }
+        Effect::FetchRest { claim }
+    }
 }
 
 impl Engine {
@@ -99,70 +120,30 @@ impl Engine {
         if self.sessions.get(slot)?.durable.is_some() {
             return self.registry().take_session(slot);
         }
-        let mut state = self.export_for_handover(slot, claim)?;
-        state.subscriptions.extend(self.export_readers(slot));
+        let mut state = self.deliveries().export_for_handover(slot, claim)?;
+        state.subscriptions.extend(self.streams().export_readers(slot));
         if let Some(session) = self.sessions.get_mut(slot) {
-            session.expires_at = now.plus(REST_MILLIS_MAX);
+            session.expires_at = now.plus(REMAINDER_MILLIS_MAX);
+            self.handovers.given.insert(claim, (slot, session.serial));
         }
         self.check_offline_session(now, slot);
         Some(Box::new(state))
     }
 
-    fn export_for_handover(&mut self, slot: SessionSlot, claim: Claim) -> Option<SessionState> {
-        let session = self.sessions.get_mut(slot)?;
-        let handover = session.handover.get_or_insert_default();
-        // Messages after `joint` must stay behind those still due from an earlier handover.
-        let queue = session.queue.take_first(handover.insert_at.unwrap_or(usize::MAX));
-        handover.taken_by = Some(claim);
-        handover.insert_at = handover.insert_at.map(|_| 0);
-        self.durable.drop_will(session);
-        session.will_at = Millis::NEVER;
-        let whose = (slot, session.serial);
-        let (in_flight, next_packet_id) =
-            std::mem::take(&mut session.in_flight).into_inner().into_state();
-        let subscriptions = session.all_subscriptions().map(|subscription| SubscriptionState {
-            filter: subscription.filter.clone(),
-            options: subscription.options,
-            id: subscription.id,
-        });
-        self.counters.queued_messages -= queue.len() as u64;
-        self.counters.queued_bytes -= queue_bytes(&queue);
-        let state = SessionState {
-            client_id: session.client_id.clone(),
-            username: session.identity.username.clone(),
-            expiry_seconds: session.expiry_seconds,
-            subscriptions: subscriptions.collect(),
-            in_flight,
-            next_packet_id,
-            queue: queue.into_iter().map(Delivery::into_state).collect(),
-            inbound_qos2: std::mem::take(&mut session.inbound_qos2).to_state(),
-        };
-        self.deliveries().count_in_flight(slot);
-        self.sessions.release_client_id(slot);
-        self.counters.sessions = self.sessions.len() as u64;
-        self.handovers.given.insert(claim, whose);
-        Some(state)
-    }
-
     /// Requests the messages that arrived since the handover, once the new engine's filters have
     /// propagated. The result is an [`Effect::Rest`].
     pub fn request_remainder(&mut self, claim: Claim) {
-        if self.handover_stub(claim).is_none() {
+        if self.handovers.stub(&self.sessions, claim).is_none() {
             self.effects.push(Effect::Rest { claim, messages: Vec::new() });
             return;
         }
         let seq = self.router.barrier();
-        self.defer_until_confirmed(seq, Waiting::RestIsWhole { claim });
-    }
-
-    fn handover_stub(&self, claim: Claim) -> Option<SessionSlot> {
-        let (slot, serial) = *self.handovers.given.get(&claim)?;
-        self.sessions.get(slot).filter(|session| session.serial == serial).map(|_| slot)
+        self.waiting.defer_until_confirmed(seq, Waiting::RemainderComplete { claim });
     }
 
     /// Marks the remaining messages as complete: all later ones also reach the new engine.
     pub(super) fn mark_handover_complete(&mut self, now: Millis, claim: Claim) {
-        let Some(slot) = self.handover_stub(claim) else {
+        let Some(slot) = self.handovers.stub(&self.sessions, claim) else {
             return self.send_remainder(now, claim, Vec::new());
         };
         if let Some(handover) = self.sessions.get_mut(slot).and_then(|s| s.handover.as_mut()) {
@@ -195,24 +176,17 @@ impl Engine {
     fn send_remainder(&mut self, now: Millis, claim: Claim, messages: Vec<HandoverItem>) {
         self.handovers.given.remove(&claim);
         if self.handovers.fetching.contains_key(&claim) {
-            return self.merge_remainder(now, claim, Rest::new(messages));
+            return self.merge_remainder(now, claim, Remainder::new(messages));
         }
         self.effects.push(Effect::Rest { claim, messages });
     }
 
-    /// Discards the stub of a session that is not resumed. A stub on another engine times out.
-    pub(super) fn discard_handover_stub(&mut self, now: Millis, claim: Claim) {
-        if let Some(slot) = self.handover_stub(claim) {
-            self.expire_handover_stub(now, slot, claim);
-        }
-    }
-
-    /// Removes a stub whose messages were not fetched in time.
+    /// Removes a stub whose messages will not be fetched.
     pub(super) fn expire_handover_stub(&mut self, now: Millis, slot: SessionSlot, claim: Claim) {
         self.handovers.given.remove(&claim);
         let left = self.deliveries().take_queued(slot, |_| true);
         self.registry().remove_session(slot);
-        self.redispatch(now, left);
+        self.sharing().redispatch(now, left);
     }
 
     /// Starts fetching the remaining messages of a session received from this or another engine.
@@ -221,61 +195,52 @@ impl Engine {
         let at = session.queue.len();
         session.handover.get_or_insert_default().insert_at = Some(at);
         self.handovers.fetching.insert(claim, (slot, session.serial));
-        if self.handover_stub(claim).is_some() {
+        if self.handovers.stub(&self.sessions, claim).is_some() {
             // The handover is local, so new messages already reach both stub and session.
             return self.mark_handover_complete(now, claim);
         }
         if self.sessions.filters_of(slot).next().is_none() {
-            return self.fetch_remainder(claim);
+            return self.effects.push(self.handovers.fetch_remainder(&mut self.sessions, claim));
         }
         let seq = self.router.barrier();
-        self.defer_until_confirmed(seq, Waiting::FetchRest { claim });
-    }
-
-    /// Requests the rest, once all other engines route to this one.
-    pub(super) fn fetch_remainder(&mut self, claim: Claim) {
-        if let Some(&(slot, serial)) = self.handovers.fetching.get(&claim)
-            && let Some(session) = self.sessions.get_mut(slot).filter(|it| it.serial == serial)
-            && let Some(handover) = &mut session.handover
-        {
-            // After a fault this may be the only copy, and QoS 1 allows a duplicate.
-            let once = session.queue.iter().filter(|it| it.qos == QoS::ExactlyOnce);
-            handover.early = once.filter_map(Delivery::copy_number).collect();
-        }
-        self.effects.push(Effect::FetchRest { claim });
+        self.waiting.defer_until_confirmed(seq, Waiting::FetchRemainder { claim });
     }
 
     /// Completes [`Effect::FetchRest`]. Pass `None` if the old engine is gone.
     pub fn on_remainder(&mut self, now: Millis, claim: Claim, messages: Option<Vec<HandoverItem>>) {
-        let rest = messages.map(Rest::new).unwrap_or_default();
-        if rest.deliveries.is_empty() {
-            return self.merge_remainder(now, claim, rest);
+        let remainder = messages.map(Remainder::new).unwrap_or_default();
+        if remainder.deliveries.is_empty() {
+            return self.merge_remainder(now, claim, remainder);
         }
         let seq = self.router.barrier();
-        self.defer_until_confirmed(seq, Waiting::JoinRest { claim, rest: Box::new(rest) });
+        self.waiting.defer_until_confirmed(
+            seq,
+            Waiting::MergeRemainder { claim, remainder: Box::new(remainder) },
+        );
     }
 
-    /// Inserts the rest into the session's queue, and resumes the session.
-    pub(super) fn merge_remainder(&mut self, now: Millis, claim: Claim, rest: Rest) {
+    /// Inserts the remainder into the session's queue, and resumes the session.
+    pub(super) fn merge_remainder(&mut self, now: Millis, claim: Claim, remainder: Remainder) {
         let Some((slot, serial)) = self.handovers.fetching.remove(&claim) else { return };
         let session = self.sessions.get_mut(slot).filter(|session| session.serial == serial);
         let Some(session) = session else { return };
         let Some(handover) = &mut session.handover else { return };
-        let (joint, given) = (handover.insert_at.take(), handover.taken_by);
-        let early = if rest.is_complete { std::mem::take(&mut handover.early) } else { Vec::new() };
+        let (insert_at, given) = (handover.insert_at.take(), handover.taken_by);
+        let early =
+            if remainder.is_complete { std::mem::take(&mut handover.early) } else { Vec::new() };
         if given.is_none() {
             session.handover = None;
         }
-        if !rest.deliveries.is_empty() || !early.is_empty() {
+        if !remainder.deliveries.is_empty() || !early.is_empty() {
             let (messages, bytes) = (session.queue.len() as u64, session.queue.bytes() as u64);
-            session.queue.add_unique(joint.unwrap_or(usize::MAX), rest.deliveries, early);
+            session.queue.add_unique(insert_at.unwrap_or(usize::MAX), remainder.deliveries, early);
             let counters = &mut self.counters;
             counters.queued_messages =
                 counters.queued_messages + session.queue.len() as u64 - messages;
             counters.queued_bytes = counters.queued_bytes + session.queue.bytes() as u64 - bytes;
         }
         let connection = session.connection;
-        session.resume_lookups(rest.progress);
+        session.resume_lookups(remainder.progress);
         self.sessions.charge_all(slot);
         if given.is_some() {
             return self.send_remainder_if_complete(now, slot);
@@ -284,8 +249,44 @@ impl Engine {
         match connection.map(|connection| (connection.id, &connection.stage)) {
             Some((id, Stage::Settling(_))) => self.finish_connect(now, id),
             Some(_) => self.send_pending(now, slot),
-            None => self.redispatch_queued(now, slot),
+            None => self.sharing().redispatch_queued(now, slot),
         }
+    }
+}
+
+impl Deliveries<'_> {
+    fn export_for_handover(&mut self, slot: SessionSlot, claim: Claim) -> Option<SessionState> {
+        let session = self.sessions.get_mut(slot)?;
+        let handover = session.handover.get_or_insert_default();
+        // Messages after `insert_at` must stay behind those still due from an earlier handover.
+        let queue = session.queue.take_first(handover.insert_at.unwrap_or(usize::MAX));
+        handover.taken_by = Some(claim);
+        handover.insert_at = handover.insert_at.map(|_| 0);
+        self.durable.drop_will(session);
+        session.will_at = Millis::NEVER;
+        let (in_flight, next_packet_id) =
+            std::mem::take(&mut session.in_flight).into_inner().into_state();
+        let subscriptions = session.all_subscriptions().map(|subscription| SubscriptionState {
+            filter: subscription.filter.clone(),
+            options: subscription.options,
+            id: subscription.id,
+        });
+        self.counters.queued_messages -= queue.len() as u64;
+        self.counters.queued_bytes -= queue_bytes(&queue);
+        let state = SessionState {
+            client_id: session.client_id.clone(),
+            username: session.identity.username.clone(),
+            expiry_seconds: session.expiry_seconds,
+            subscriptions: subscriptions.collect(),
+            in_flight,
+            next_packet_id,
+            queue: queue.into_iter().map(Delivery::into_state).collect(),
+            inbound_qos2: std::mem::take(&mut session.inbound_qos2).to_state(),
+        };
+        self.count_in_flight(slot);
+        self.sessions.release_client_id(slot);
+        self.counters.sessions = self.sessions.len() as u64;
+        Some(state)
     }
 }
 

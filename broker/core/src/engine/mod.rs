@@ -4,31 +4,34 @@
 //! effects. The driver owns sockets and clocks. After each call or series of calls, it drains
 //! [`Engine::take_effects`], [`Engine::take_pending_writers`] and [`Engine::take_forward`].
 //!
-//! | modules | purpose |
-//! |---|---|
-//! | `receive` | splits input into packets, and pauses and resumes connections |
-//! | `connect`, `enhanced_auth`, `assigned_id` | handle CONNECT and authentication |
-//! | `http_callers` | represents HTTP connections as MQTT clients |
-//! | `attach`, `connack`, `close` | attach a session to a connection, and detach it |
-//! | `handover`, `redirect`, `rebalance` | move sessions between engines, and clients to other servers |
-//! | `publish`, `delayed`, `ack` | handle incoming messages and acknowledgements |
-//! | `validation`, `hooks` | apply schemas and extension hooks |
-//! | `deliver`, `resend`, `publish_frame_cache` | send messages to clients |
-//! | `external_acl` | authorises topics through an identity provider |
-//! | `shared_subscriptions`, `redispatch` | select members of shared subscriptions |
-//! | `subscribe`, `retained` | add subscriptions and send retained messages |
-//! | `durable` | serves the sessions in the replicated state |
-//! | `streams` | serves stream subscriptions |
-//! | `order` | keeps a client's packets in order across brokers and the Raft log |
-//! | `rate_limit`, `backpressure` | throttle publishers |
-//! | `timeout`, `policy_update`, `ack_after_commit` | react to timers, policy changes and commits |
-//! | `reason`, `sys` | provide Reason Strings and `$SYS` topics |
-//! | `events` | emits connection, subscription and drop events for rules |
-//! | `devices` | reports connections and refusals to the device registry |
-//! | `timeline`, `bans` | record connection history; reject banned clients |
-//! | `inspector`, `admin` | serve the admin API: read-only queries, and commands |
-//! | `trace` | records packets, messages and drops for live traces |
-//! | `rewrite_auto_subscribe`, `listener_restrictions` | apply topic rewrites, automatic subscriptions and listener options |
+//! A component keeps its state private, and runs on a view (`split_borrows`) with only the fields that
+//! it needs. To close a connection, resume input or route a message, it returns to an `Engine` method.
+//!
+//! | modules | purpose | views |
+//! |---|---|---|
+//! | `receive` | splits input into packets, and pauses and resumes connections | |
+//! | `connect`, `enhanced_auth`, `assigned_id` | handle CONNECT and authentication | `AuthExchanges`, `ClientIds` |
+//! | `http_callers` | represents HTTP connections as MQTT clients | |
+//! | `attach`, `connack`, `close` | attach a session to a connection, and detach it | `Registry` |
+//! | `handover`, `redirect`, `rebalance` | move sessions between engines, and clients to other servers | |
+//! | `publish`, `delayed`, `ack` | handle incoming messages and acknowledgements | `Delays` |
+//! | `validation`, `hooks` | apply schemas and extension hooks | `Validation` |
+//! | `deliver`, `resend`, `publish_frame_cache` | send messages to clients | `Deliveries`, `Outputs` |
+//! | `external_acl` | authorises topics through an identity provider | |
+//! | `shared_subscriptions`, `redispatch`, `dormant` | select members of shared subscriptions | `Sharing`, `Balancing`, `Membership` |
+//! | `subscribe`, `retained` | add subscriptions and send retained messages | `Registry` |
+//! | `durable` | serves the sessions in the replicated state | `Proposals`, `Feeds`, `DiskChecks` |
+//! | `streams` | serves stream subscriptions | `Streams` |
+//! | `order` | keeps a client's packets in order across brokers and the Raft log | |
+//! | `rate_limit`, `backpressure` | throttle publishers | `RateLimits` |
+//! | `timeout`, `policy_update`, `ack_after_commit` | react to timers, policy changes and commits | |
+//! | `reason`, `sys` | provide Reason Strings and `$SYS` topics | |
+//! | `events` | emits connection, subscription and drop events for rules | `Emitter` |
+//! | `devices` | reports connections and refusals to the device registry | `Devices` |
+//! | `timeline`, `bans` | record connection history; reject banned clients | `Emitter`, `BanChecks` |
+//! | `inspector`, `admin` | serve the admin API: read-only queries, and commands | |
+//! | `trace` | records packets, messages and drops for live traces | |
+//! | `rewrite_auto_subscribe`, `listener_restrictions` | apply topic rewrites, automatic subscriptions and listener options | `Listeners` |
 
 mod ack;
 mod ack_after_commit;
@@ -92,7 +95,7 @@ mod validation;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use broker_policy::Policy;
@@ -148,9 +151,7 @@ pub struct Engine {
     delayed: delayed::Delayed,
     handovers: handover::Handovers,
     full_queues: backpressure::FullQueues,
-    /// Responses deferred until peers confirm a subscription interest change.
-    waiting: BTreeMap<(InterestSeq, u64), subscribe::Waiting>,
-    waiting_count: u64,
+    waiting: subscribe::InterestWaiters,
     /// Connections with acknowledgements that wait for a proposal.
     proposals: HashMap<ProposalId, ConnectionId, foldhash::fast::FixedState>,
     proposal_ids: ProposalIds,
@@ -163,18 +164,15 @@ pub struct Engine {
     pressure: backpressure::PressureState,
     /// Sessions that still need a check against the latest policy.
     unchecked: policy_update::Unchecked,
-    bans: crate::bans::Bans,
-    /// Checks the connections against the latest bans.
-    ban_scan: Scan,
+    bans: bans::BanEnforcer,
     timeline: crate::connection_history::Timeline,
     /// The connection that awaits a command response, and whether to disconnect it afterwards.
     command_connection: Option<(ConnectionId, bool)>,
-    /// The Server Reference that clients get during a drain.
-    drain_reference: Option<Arc<str>>,
+    redirect: redirect::Redirect,
     /// Selects clients to move to other brokers.
     move_scan: Scan,
     /// Access to the durable sessions in the replicated state.
-    durable: durable::DurablePart,
+    durable: durable::RaftAccess,
     readers: streams::Readers,
     order: order::Order,
     balancer: shared_subscriptions::Balancer,
@@ -213,14 +211,13 @@ impl Engine {
                 .clone(),
             pressure: backpressure::PressureState::default(),
             unchecked: policy_update::Unchecked::new(),
-            bans: crate::bans::Bans::from_policy(&policy),
-            ban_scan: Scan::default(),
+            bans: bans::BanEnforcer::new(&policy),
             timeline: crate::connection_history::Timeline::new(config.seed, config.worker),
             command_connection: None,
-            drain_reference: None,
+            redirect: redirect::Redirect::default(),
             move_scan: Scan::default(),
             handovers: handover::Handovers::new(&config),
-            durable: durable::DurablePart::new(config.uncommitted_bytes_max),
+            durable: durable::RaftAccess::new(config.uncommitted_bytes_max),
             full_queues: backpressure::FullQueues::default(),
             config,
             policy,
@@ -235,8 +232,7 @@ impl Engine {
             frames: publish_frame_cache::Frames::default(),
             forwards: forwarding::Forwards::default(),
             delayed: delayed::Delayed::default(),
-            waiting: BTreeMap::new(),
-            waiting_count: 0,
+            waiting: subscribe::InterestWaiters::default(),
             proposals: HashMap::default(),
             proposal_ids: ProposalIds::default(),
             orphaned_claims: HashMap::new(),
@@ -275,13 +271,13 @@ impl Engine {
         }
         self.process_held_deliveries();
         if !self.connections.declined.is_empty() {
-            self.redispatch_declined();
+            self.sharing().redispatch_declined();
         }
         self.update_changed_markers();
         while let Some((seq, changes)) = self.router.issue_interest() {
             self.effects.push(Effect::Interest { seq, changes });
         }
-        self.propose_events();
+        self.feeds().propose_events();
         self.propose_batches();
         self.issue_barriers();
         into.append(&mut self.effects);

@@ -1,80 +1,76 @@
 //! Borrowed views of the engine. Each view holds the fields that one step needs, so a method's type shows
 //! which state it can change.
 
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use broker_policy::Policy;
+use foldhash::fast::FixedState;
+
+use super::bans::BanEnforcer;
+use super::delayed::Delayed;
+use super::durable::RaftAccess;
+use super::effect::ProposalIds;
+use super::events::ConnectionDetails;
+use super::forwarding::Forwards;
 use super::listener_restrictions::Listeners;
 use super::publish_frame_cache::Frames;
+use super::random::Random;
+use super::rate_limit::ListenerLimits;
+use super::shared_subscriptions::Balancer;
+use super::streams::Readers;
+use super::timers::Timers;
+use super::validation::ValidationState;
 use super::{Counters, Effect, Engine, EngineConfig};
 use crate::connection::Connections;
-use crate::engine::durable::DurablePart;
-use crate::engine::effect::ProposalIds;
-use crate::engine::forwarding::Forwards;
-use crate::engine::random::Random;
-use crate::engine::streams::Readers;
+use crate::connection_history::Timeline;
+use crate::retained::RetainedSource;
 use crate::router::Router;
 use crate::session::Sessions;
+use crate::types::{ConnectionId, ProposalId};
 
-/// Writes packets to the output buffers of connections.
-pub(super) struct Outputs<'a> {
-    pub(super) config: &'a EngineConfig,
-    pub(super) connections: &'a mut Connections,
-    pub(super) sessions: &'a Sessions,
-    pub(super) counters: &'a mut Counters,
-    pub(super) frames: &'a mut Frames,
-    pub(super) durable: &'a mut DurablePart,
+/// The type of each engine field that a view borrows.
+#[rustfmt::skip]
+macro_rules! field_type {
+    (config) => { EngineConfig };
+    (sessions) => { Sessions };
+    (connections) => { Connections };
+    (counters) => { Counters };
+    (frames) => { Frames };
+    (durable) => { RaftAccess };
+    (readers) => { Readers };
+    (effects) => { Vec<Effect> };
+    (router) => { Router };
+    (random) => { Random };
+    (forwards) => { Forwards };
+    (proposal_ids) => { ProposalIds };
+    (details) => { ConnectionDetails };
+    (timeline) => { Timeline };
+    (validation) => { ValidationState };
+    (policy) => { Arc<Policy> };
+    (balancer) => { Balancer };
+    (delayed) => { Delayed };
+    (bans) => { BanEnforcer };
+    (assigned_ids) => { u64 };
+    (timers) => { Timers };
+    (listener_limits) => { ListenerLimits };
+    (retained) => { Arc<dyn RetainedSource> };
+    (proposals) => { HashMap<ProposalId, ConnectionId, FixedState> };
 }
 
-/// Delivers messages to this engine's sessions: sends them at once, or queues them.
-pub(super) struct Deliveries<'a> {
-    pub(super) config: &'a EngineConfig,
-    pub(super) connections: &'a mut Connections,
-    pub(super) sessions: &'a mut Sessions,
-    pub(super) counters: &'a mut Counters,
-    pub(super) frames: &'a mut Frames,
-    pub(super) effects: &'a mut Vec<Effect>,
-    pub(super) durable: &'a mut DurablePart,
-    pub(super) readers: &'a Readers,
-}
-
-/// Keeps the session table and the router in step when sessions or Subscriptions change.
-pub(super) struct Registry<'a> {
-    pub(super) config: &'a EngineConfig,
-    pub(super) connections: &'a mut Connections,
-    pub(super) sessions: &'a mut Sessions,
-    pub(super) counters: &'a mut Counters,
-    pub(super) router: &'a mut Router,
-}
-
-/// Chooses a member of a Shared Subscription and delivers a message to it.
-pub(super) struct Sharing<'a> {
-    pub(super) config: &'a EngineConfig,
-    pub(super) connections: &'a mut Connections,
-    pub(super) sessions: &'a mut Sessions,
-    pub(super) counters: &'a mut Counters,
-    pub(super) frames: &'a mut Frames,
-    pub(super) effects: &'a mut Vec<Effect>,
-    pub(super) router: &'a mut Router,
-    pub(super) random: &'a mut Random,
-    pub(super) forwards: &'a mut Forwards,
-    pub(super) durable: &'a mut DurablePart,
-    pub(super) readers: &'a Readers,
-}
-
-/// Proposes changes to the replicated state, and sends its messages to clients.
-pub(super) struct Proposals<'a> {
-    pub(super) config: &'a EngineConfig,
-    pub(super) connections: &'a mut Connections,
-    pub(super) sessions: &'a mut Sessions,
-    pub(super) counters: &'a mut Counters,
-    pub(super) frames: &'a mut Frames,
-    pub(super) effects: &'a mut Vec<Effect>,
-    pub(super) router: &'a mut Router,
-    pub(super) durable: &'a mut DurablePart,
-    pub(super) proposal_ids: &'a mut ProposalIds,
-    pub(super) readers: &'a mut Readers,
-}
-
-/// Defines the method that borrows a view from each listed owner: the engine, or a wider view.
+/// Defines a view, and the method that borrows it from each listed owner: the engine, or a wider
+/// view. Without a doc comment, the view is defined elsewhere.
 macro_rules! view {
+    ($(#[$doc:meta])+ $method:ident for $($owner:ty),+ => $view:ident {
+        $($read:ident),+ $(; mut $($written:ident),+)?
+    }) => {
+        $(#[$doc])+
+        pub(super) struct $view<'a> {
+            $(pub(super) $read: &'a field_type!($read),)+
+            $($(pub(super) $written: &'a mut field_type!($written),)+)?
+        }
+        view!($method for $($owner),+ => $view { $($read),+ $(; mut $($written),+)? });
+    };
     ($method:ident for $($owner:ty),+ => $view:ident $fields:tt) => {
         $(impl $owner { view!($method, $view $fields); })+
     };
@@ -90,23 +86,127 @@ macro_rules! view {
     };
 }
 
-view!(listeners for Engine, Deliveries<'_>, Proposals<'_> => Listeners {
+view!(listeners for Engine, Deliveries<'_>, Proposals<'_>, Emitter<'_>, Streams<'_>, ClientIds<'_>
+    => Listeners {
     config, connections, sessions
 });
-view!(outputs for Engine, Deliveries<'_>, Proposals<'_> => Outputs {
-    config, sessions; mut connections, counters, frames, durable
-});
-view!(deliveries for Engine, Sharing<'_>, Proposals<'_> => Deliveries {
-    config, readers; mut connections, sessions, counters, frames, effects, durable
-});
-view!(registry for Engine, Sharing<'_>, Proposals<'_> => Registry {
-    config; mut connections, sessions, counters, router
-});
-view!(sharing for Engine => Sharing {
-    config, readers;
-    mut connections, sessions, counters, frames, effects, router, random, forwards, durable
-});
-view!(proposals for Engine => Proposals {
-    config;
-    mut connections, sessions, counters, frames, effects, router, durable, proposal_ids, readers
-});
+view! {
+    /// Writes packets to the output buffers of connections.
+    outputs for Engine, Deliveries<'_>, Proposals<'_>, Validation<'_>, Streams<'_>, Sharing<'_>, Delays<'_>
+        => Outputs {
+        config, sessions; mut connections, counters, frames, durable
+    }
+}
+view! {
+    /// Delivers messages to this engine's sessions: sends them at once, or queues them.
+    deliveries for Engine, Sharing<'_>, Proposals<'_>, Streams<'_>, Balancing<'_>, Delays<'_>
+        => Deliveries {
+        config, readers; mut connections, sessions, counters, frames, effects, durable
+    }
+}
+view! {
+    /// Keeps the session table and the router in step when sessions or Subscriptions change.
+    registry for Engine, Sharing<'_>, Proposals<'_> => Registry {
+        config; mut connections, sessions, counters, router
+    }
+}
+view! {
+    /// Chooses a member of a Shared Subscription and delivers a message to it.
+    sharing for Engine, Balancing<'_> => Sharing {
+        config, readers;
+        mut connections, sessions, counters, frames, effects, router, random, forwards, durable
+    }
+}
+view! {
+    /// Proposes changes to the replicated state, and sends its messages to clients.
+    proposals for Engine, Streams<'_>, Delays<'_> => Proposals {
+        config;
+        mut connections, sessions, counters, frames, effects, router, durable,
+        proposal_ids, readers
+    }
+}
+view! {
+    /// Reports connections and refusals to the device registry.
+    devices for Engine, Deliveries<'_>, Proposals<'_>, Feeds<'_>, Emitter<'_> => Devices {
+        config, connections, sessions, counters; mut durable
+    }
+}
+view! {
+    /// Proposes messages and events to feeds.
+    feeds for Engine, Outputs<'_>, Deliveries<'_>, Proposals<'_>, Emitter<'_>, Validation<'_>
+        => Feeds {
+        config, sessions; mut connections, counters, durable
+    }
+}
+view! {
+    /// Reports what clients do: to rules, to the device registry and to the timeline.
+    events for Engine, Streams<'_> => Emitter {
+        config, sessions; mut connections, counters, durable, details, timeline
+    }
+}
+view! {
+    /// Runs schemas and extension hooks.
+    validation for Engine => Validation {
+        config, sessions; mut connections, counters, frames, router, durable, validation
+    }
+}
+view! {
+    /// Runs stream readers, which send to clients or fill their durable queues.
+    streams for Engine => Streams {
+        config;
+        mut connections, sessions, counters, frames, effects, router, durable,
+        proposal_ids, readers, details, timeline
+    }
+}
+view! {
+    /// Answers which members of a Shared Subscription can take a message.
+    membership for Engine, Balancing<'_> => Membership {
+        config, policy, router, sessions, durable, readers
+    }
+}
+view! {
+    /// Moves queued messages between the members of a Shared Subscription.
+    balancing for Engine => Balancing {
+        config, policy, readers;
+        mut connections, sessions, counters, frames, effects, router, random, forwards, durable,
+        balancer
+    }
+}
+view! {
+    /// Stores delayed messages, in memory or in the replicated state.
+    delays for Engine => Delays {
+        config, policy;
+        mut connections, sessions, counters, frames, effects, router, durable,
+        proposal_ids, readers, delayed
+    }
+}
+view! {
+    /// Checks connections against the bans.
+    ban_checks for Engine => BanChecks {
+        bans, connections, sessions, durable
+    }
+}
+view! {
+    /// Generates client IDs.
+    client_ids for Engine => ClientIds {
+        config, policy, connections, sessions; mut assigned_ids
+    }
+}
+view! {
+    /// Applies the publish rate limits.
+    rate_limits for Engine => RateLimits {
+        config, policy, sessions, durable; mut connections, counters, timers, listener_limits
+    }
+}
+view! {
+    /// Starts and continues enhanced authentication.
+    auth_exchanges for Engine => AuthExchanges {
+        policy, sessions; mut connections, effects
+    }
+}
+view! {
+    /// Decides whether the disks have space for a message.
+    disk_checks for Engine => DiskChecks {
+        retained, proposals; mut durable
+    }
+}

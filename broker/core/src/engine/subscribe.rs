@@ -2,6 +2,8 @@
 //!
 //! Spec: MQTT 5.0 sections 3.8 to 3.11.
 
+use std::collections::BTreeMap;
+
 use broker_config::OnDenial;
 use broker_policy::Action;
 
@@ -32,21 +34,40 @@ pub(super) enum Waiting {
     },
     SubAck {
         connection: ConnectionId,
-        answer: Box<SubscribeResponse>,
+        response: Box<SubscribeResponse>,
     },
     /// Fetch the remaining messages from the session's previous engine.
-    FetchRest {
+    FetchRemainder {
         claim: Claim,
     },
     /// Insert the fetched messages into the session's queue.
-    JoinRest {
+    MergeRemainder {
         claim: Claim,
-        rest: Box<super::handover::Rest>,
+        remainder: Box<super::handover::Remainder>,
     },
     /// Mark a handed-over session's remaining messages as complete.
-    RestIsWhole {
+    RemainderComplete {
         claim: Claim,
     },
+}
+
+/// The deferred actions, in the order of their interest changes and then of their arrival.
+#[derive(Debug, Default)]
+pub(super) struct InterestWaiters {
+    actions: BTreeMap<(InterestSeq, u64), Waiting>,
+    count: u64,
+}
+
+impl InterestWaiters {
+    pub(super) fn defer_until_confirmed(&mut self, seq: InterestSeq, waiting: Waiting) {
+        self.count += 1;
+        self.actions.insert((seq, self.count), waiting);
+    }
+
+    #[cfg(test)]
+    pub(super) fn is_empty(&self) -> bool {
+        self.actions.is_empty()
+    }
 }
 
 /// A pending SUBACK, and the retained lookups that follow it.
@@ -73,22 +94,32 @@ impl Engine {
     ) -> Handled {
         let session = self.connections.get(id).and_then(|connection| connection.session);
         let session = session.ok_or(ReasonCode::ProtocolError)?;
-        let inner = self.inner_filters(id, session, sent)?;
+        let inner = self.streams().inner_filters(id, session, sent)?;
         let filters = inner.as_deref().map_or(sent.filters, SubscribeFilters::from_slice);
         let subscribe = &Subscribe { filters, ..*sent };
         let mut hook_results = Vec::new();
         if self.connections.is_hook_enabled(|hooks| hooks.subscribe) {
             let filters = subscribe.filters.iter();
             let subjects = filters.map(|one| HookEvent::Subscribe(one.filter, one.options.qos));
-            hook_results = self.run_filter_hooks(now, slot_of(id), subjects)?;
+            hook_results = self.validation().run_filter_hooks(now, slot_of(id), subjects)?;
         }
-        let asked = match self.connections.get(id).is_some_and(|it| it.topic_auth.is_some()) {
-            true => self.request_filter_decisions(now, id, session, subscribe, &hook_results),
+        let authorised = match self.connections.get(id).is_some_and(|it| it.topic_auth.is_some()) {
+            true => self.deliveries().request_filter_decisions(
+                now,
+                id,
+                session,
+                subscribe,
+                &hook_results,
+            ),
             false => Ok(()),
         };
-        let served = asked
-            .and_then(|()| self.disconnect_if_filter_denied(session, subscribe, &hook_results))
-            .and_then(|()| self.open_readers(now, (id, session), [sent, subscribe], &hook_results));
+        let served = authorised
+            .and_then(|()| {
+                self.deliveries().disconnect_if_filter_denied(session, subscribe, &hook_results)
+            })
+            .and_then(|()| {
+                self.streams().open_readers(now, (id, session), [sent, subscribe], &hook_results)
+            });
         if served.is_err() && !hook_results.is_empty() {
             self.connections.client_hooks(slot_of(id)).hook_results =
                 std::mem::take(&mut hook_results);
@@ -132,34 +163,11 @@ impl Engine {
         }
         self.sessions.number_cursors(session, &mut cursors);
         let packet_id = subscribe.packet_id;
-        let answer = Box::new(SubscribeResponse { packet_id, reason_codes, cursors });
+        let response = Box::new(SubscribeResponse { packet_id, reason_codes, cursors });
         if seq > self.router.confirmed_seq() {
-            self.defer_until_confirmed(seq, Waiting::SubAck { connection: id, answer });
+            self.waiting.defer_until_confirmed(seq, Waiting::SubAck { connection: id, response });
         } else {
-            self.start_lookups(now, id, Some(*answer));
-        }
-        Ok(())
-    }
-
-    /// Applies `mqtt.on_denial` before any filter of the packet is added.
-    fn disconnect_if_filter_denied(
-        &mut self,
-        slot: SessionSlot,
-        subscribe: &Subscribe<'_>,
-        hook_results: &[HookResult],
-    ) -> Handled {
-        if self.config.mqtt.on_denial != OnDenial::Disconnect
-            || self.sessions.get(slot).is_none_or(|it| it.client_id.is_http())
-        {
-            return Ok(());
-        }
-        let count_max = self.config.sessions.subscription_limit();
-        for filter in subscriptions_after_hooks(subscribe, hook_results).take(count_max).flatten() {
-            if let Err(code @ ReasonCode::NotAuthorized) =
-                self.deliveries().check_subscription(slot, &filter, None)
-            {
-                return Err(code.into());
-            }
+            self.start_lookups(now, id, Some(*response));
         }
         Ok(())
     }
@@ -172,7 +180,7 @@ impl Engine {
         id: Option<SubscriptionId>,
     ) -> Result<Added, ReasonCode> {
         let subscription = self.deliveries().check_subscription(slot, filter, id)?;
-        self.emit_subscription(now, Event::Subscribed, slot, &subscription);
+        self.events().emit_subscription(now, Event::Subscribed, slot, &subscription);
         Ok(self.registry().add_subscription(slot, subscription))
     }
 
@@ -186,51 +194,48 @@ impl Engine {
         let Some(subscription) = self.registry().take_subscription(slot, filter) else {
             return false;
         };
-        self.emit_subscription(now, Event::Unsubscribed, slot, &subscription);
-        self.redispatch_group_queue(now, slot, filter);
+        self.events().emit_subscription(now, Event::Unsubscribed, slot, &subscription);
+        self.sharing().redispatch_group_queue(now, slot, filter);
         if self.sessions.get(slot).is_some_and(|session| session.durable.is_some()) {
             self.proposals().propose_unsubscribe(slot, filter);
         }
         true
     }
 
-    /// Redispatches a group's messages from an in-memory queue. In-flight ones stay. [MQTT-3.10.4-3]
-    pub(super) fn redispatch_group_queue(&mut self, now: Millis, slot: SessionSlot, filter: &str) {
-        if is_shared(filter) {
-            let left = self.deliveries().take_queued(slot, |share| share == filter);
-            self.redispatch(now, left);
-        }
-    }
-
-    pub(super) fn defer_until_confirmed(&mut self, seq: InterestSeq, waiting: Waiting) {
-        self.waiting_count += 1;
-        self.waiting.insert((seq, self.waiting_count), waiting);
-    }
-
     /// Reports that all other workers and live nodes have the interest changes up to `seq`.
     pub fn on_interest_confirmed(&mut self, now: Millis, seq: InterestSeq) {
         self.router.confirm(seq);
-        let later = self.waiting.split_off(&(InterestSeq(self.router.confirmed_seq().0 + 1), 0));
-        for (_, waiting) in std::mem::replace(&mut self.waiting, later) {
+        let later =
+            self.waiting.actions.split_off(&(InterestSeq(self.router.confirmed_seq().0 + 1), 0));
+        for (_, waiting) in std::mem::replace(&mut self.waiting.actions, later) {
             match waiting {
                 Waiting::ConnAck { connection } => self.finish_connect(now, connection),
-                Waiting::SubAck { connection, answer } => {
-                    self.start_lookups(now, connection, Some(*answer));
+                Waiting::SubAck { connection, response } => {
+                    self.start_lookups(now, connection, Some(*response));
                 }
-                Waiting::FetchRest { claim } => self.fetch_remainder(claim),
-                Waiting::JoinRest { claim, rest } => self.merge_remainder(now, claim, *rest),
-                Waiting::RestIsWhole { claim } => self.mark_handover_complete(now, claim),
+                Waiting::FetchRemainder { claim } => {
+                    self.effects.push(self.handovers.fetch_remainder(&mut self.sessions, claim))
+                }
+                Waiting::MergeRemainder { claim, remainder } => {
+                    self.merge_remainder(now, claim, *remainder)
+                }
+                Waiting::RemainderComplete { claim } => self.mark_handover_complete(now, claim),
             }
         }
     }
 
     /// Sends SUBACK, followed by the retained messages.
-    pub(super) fn send_suback(&mut self, now: Millis, id: ConnectionId, answer: SubscribeResponse) {
+    pub(super) fn send_suback(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        response: SubscribeResponse,
+    ) {
         let Some(connection) = self.connections.get(id).filter(|state| state.is_open()) else {
             return;
         };
         let session = connection.session;
-        let SubscribeResponse { packet_id, reason_codes, cursors } = answer;
+        let SubscribeResponse { packet_id, reason_codes, cursors } = response;
         let packet = SubAck {
             packet_id,
             reason_string: None,
@@ -264,7 +269,7 @@ impl Engine {
         let mut hook_results = Vec::new();
         if self.connections.is_hook_enabled(|hooks| hooks.unsubscribe) {
             let subjects = unsubscribe.filters.iter().map(HookEvent::Unsubscribe);
-            hook_results = self.run_filter_hooks(now, slot_of(id), subjects)?;
+            hook_results = self.validation().run_filter_hooks(now, slot_of(id), subjects)?;
             // An MQTT 3 UNSUBACK always means success.
             if !self.connections.version(slot_of(id)).is_v5()
                 && hook_results.iter().any(|it| matches!(it, HookResult::Failed(_)))
@@ -273,7 +278,7 @@ impl Engine {
             }
             self.connections.set_hook_reason(slot_of(id), unsubscribe.packet_id, &hook_results);
         }
-        let served = self.unsubscribe_readers(now, slot, unsubscribe, &hook_results);
+        let served = self.streams().unsubscribe_readers(now, slot, unsubscribe, &hook_results);
         if self.sessions.get(slot).is_some_and(|session| session.durable.is_some()) {
             self.proposals().propose_client_unsubscribe(
                 id,
@@ -397,7 +402,7 @@ impl Deliveries<'_> {
             let (kind, rule) = (broker_admin_api::RefusalKind::Quota, |_: &_| {
                 "sessions.subscriptions_max".to_owned()
             });
-            self.report_refusal(slot, kind, Some(text), rule);
+            self.devices().report_refusal(slot, kind, Some(text), rule);
             return Err(ReasonCode::QuotaExceeded);
         }
         // Members would see each device's changes out of order.
@@ -417,6 +422,29 @@ impl Deliveries<'_> {
             options.retain_as_published = true;
         }
         Ok(Subscription { filter: text.into(), options, id })
+    }
+
+    /// Applies `mqtt.on_denial` before any filter of the packet is added.
+    fn disconnect_if_filter_denied(
+        &mut self,
+        slot: SessionSlot,
+        subscribe: &Subscribe<'_>,
+        hook_results: &[HookResult],
+    ) -> Handled {
+        if self.config.mqtt.on_denial != OnDenial::Disconnect
+            || self.sessions.get(slot).is_none_or(|it| it.client_id.is_http())
+        {
+            return Ok(());
+        }
+        let count_max = self.config.sessions.subscription_limit();
+        for filter in subscriptions_after_hooks(subscribe, hook_results).take(count_max).flatten() {
+            if let Err(code @ ReasonCode::NotAuthorized) =
+                self.check_subscription(slot, &filter, None)
+            {
+                return Err(code.into());
+            }
+        }
+        Ok(())
     }
 }
 

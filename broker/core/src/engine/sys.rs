@@ -6,9 +6,11 @@
 use std::sync::Arc;
 
 use super::Engine;
+use super::durable::DiskSpace;
 use super::outgoing::Outgoing;
+use super::publish::broker_publish;
 use crate::codec::EncodeError;
-use crate::codec::packet::{Publish, PublishProperties};
+use crate::codec::packet::Publish;
 use crate::router::Message;
 use crate::topic::SYS_PREFIX;
 use crate::types::{Millis, QoS};
@@ -40,15 +42,8 @@ impl SysValue {
     }
 
     fn as_publish(&self) -> Publish<'_> {
-        Publish {
-            dup: false,
-            qos: QoS::ExactlyOnce,
-            retain: true,
-            topic: &self.topic,
-            packet_id: None,
-            properties: PublishProperties::default(),
-            payload: self.text.as_bytes(),
-        }
+        let plain = broker_publish(&self.topic, self.text.as_bytes());
+        Publish { qos: QoS::ExactlyOnce, retain: true, ..plain }
     }
 }
 
@@ -69,7 +64,7 @@ impl Engine {
             }
             // Feeds get each value once from each broker.
             if self.config.worker == 0 {
-                self.proposals().feed_broker_message(now, &publish, "", None);
+                self.feeds().feed_broker_message(now, &publish, "", None, DiskSpace::Unreserved);
             }
         }
     }

@@ -9,6 +9,7 @@ use broker_policy::realm::login_name;
 
 use super::Engine;
 use super::reason::Fault;
+use super::split_borrows::Emitter;
 use crate::codec::{PacketType, ReasonCode};
 use crate::connection_history::{Entry, truncate, truncate_shared};
 use crate::types::{ConnectionId, Millis};
@@ -48,14 +49,16 @@ impl Engine {
         let kept =
             |name: Option<&str>| name.filter(|name| !name.is_empty()).map(truncate).map(Arc::from);
         let reason = if reason.contains(' ') { reason } else { split_camel_case(&reason).into() };
-        self.report_rejected(now, who, &reason);
+        self.devices().report_rejected(now, who, &reason);
         let entry = Entry::new(now, ClientEventKind::Refused, who.address, reason);
         let (client_id, username) = (kept(who.client_id), kept(who.username));
         self.timeline.record(Entry { client_id, username, ..entry });
     }
+}
 
+impl Emitter<'_> {
     /// Adds a connection event, with the client's authenticated identity.
-    pub(super) fn record_timeline_event(
+    pub(super) fn add_to_timeline(
         &mut self,
         now: Millis,
         id: ConnectionId,
@@ -96,7 +99,7 @@ impl Engine {
             (false, Some(_)) => "the client disconnected before CONNACK",
             (false, None) => return,
         };
-        self.record_timeline_event(now, id, ClientEventKind::Disconnected, reason);
+        self.add_to_timeline(now, id, ClientEventKind::Disconnected, reason);
     }
 
     /// Records a DISCONNECT from the client.
@@ -106,7 +109,7 @@ impl Engine {
             _ => format!("the client sent DISCONNECT: {}", split_camel_case(&format!("{code:?}")))
                 .into(),
         };
-        self.record_timeline_event(now, id, ClientEventKind::Disconnected, reason);
+        self.add_to_timeline(now, id, ClientEventKind::Disconnected, reason);
     }
 
     /// Records a close by the broker. A rejected connection has already been recorded.
@@ -118,7 +121,7 @@ impl Engine {
             None => "the broker could not store a message or send a response".into(),
             Some(Fault::Code(ReasonCode::SessionTakenOver)) => {
                 let reason = "taken over by another connection with this client ID";
-                return self.record_timeline_event(now, id, ClientEventKind::TakenOver, reason);
+                return self.add_to_timeline(now, id, ClientEventKind::TakenOver, reason);
             }
             Some(Fault::Code(ReasonCode::KeepAliveTimeout)) => {
                 "keep-alive timeout: no packet received within 1.5 intervals".into()
@@ -131,14 +134,14 @@ impl Engine {
             }
             Some(fault) => {
                 let text =
-                    fault.reason_string(PacketType::Disconnect, &self.config).unwrap_or_else(
-                        || split_camel_case(&format!("{:?}", fault.reason_code())).into(),
-                    );
-                self.report_fault(id, fault.reason_code(), &text);
+                    fault.reason_string(PacketType::Disconnect, self.config).unwrap_or_else(|| {
+                        split_camel_case(&format!("{:?}", fault.reason_code())).into()
+                    });
+                self.devices().report_fault(id, fault.reason_code(), &text);
                 text
             }
         };
-        self.record_timeline_event(now, id, ClientEventKind::Disconnected, reason);
+        self.add_to_timeline(now, id, ClientEventKind::Disconnected, reason);
     }
 }
 

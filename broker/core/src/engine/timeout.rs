@@ -17,7 +17,10 @@ pub(super) const TIMERS_PER_CALL_MAX: usize = 1_024;
 impl Engine {
     /// Handles one batch of the timers due at `now`. Any others are due a millisecond later.
     pub fn handle_timeout(&mut self, now: Millis) {
-        self.reset_validation_budget(now);
+        self.validation.reset_budget(now, &mut self.connections);
+        while let Some(id) = self.validation.next_waiting() {
+            self.resume_input(now, id, PauseReason::ValidationBudget);
+        }
         for _ in 0..TIMERS_PER_CALL_MAX {
             let Some((at, key)) = self.timers.pop_due(now) else { break };
             match key {
@@ -34,8 +37,10 @@ impl Engine {
         self.balance_groups(now);
         self.check_full_queues(now);
         self.publish_delayed(now);
-        self.retry_proposals_if_due(now);
-        self.run_reader_timers(now);
+        if self.durable.next_retry_at().is_some_and(|at| at <= now) {
+            self.retry_proposals(now);
+        }
+        self.streams().run_reader_timers(now);
         self.run_device_report_timers(now);
         self.continue_session_scan(now);
         if self.timers.wants_compaction() {
@@ -57,12 +62,12 @@ impl Engine {
     pub fn next_timeout(&self) -> Option<Millis> {
         let others = [
             self.retained_lookups.next_resume_at(),
-            self.next_budget_reset(),
+            self.validation.next_budget_reset(&self.connections),
             self.order.conflicts.next_check(),
             self.order.departures.next_timeout(),
-            self.next_balance_at(),
+            self.balancer.next_check_at(&self.router, &self.connections),
             self.full_queues.next_check(),
-            self.delayed.next_due_at().filter(|_| self.has_deferred_capacity()),
+            self.delayed.next_due_at().filter(|_| self.validation.has_deferred_capacity()),
             self.durable.next_retry_at(),
             self.readers.next_timeout(),
             self.durable.next_session_scan_at(),
@@ -91,7 +96,12 @@ impl Engine {
         match connection.stage {
             Stage::Closing => {}
             Stage::AwaitConnect => {
-                self.record_timeline_event(now, id, ClientEventKind::Refused, "CONNECT timed out");
+                self.events().add_to_timeline(
+                    now,
+                    id,
+                    ClientEventKind::Refused,
+                    "CONNECT timed out",
+                );
                 self.close(now, id, None, WillAction::Dropped);
             }
             Stage::Authenticating(_)
@@ -145,7 +155,7 @@ impl Engine {
         session.timer_at = Millis::NEVER;
         match session.connection {
             None => self.check_offline_session(now, slot),
-            Some(_) => self.reassign_dormant_queue(now, slot),
+            Some(_) => self.sharing().reassign_dormant_queue(now, slot),
         }
     }
 
@@ -169,9 +179,9 @@ impl Engine {
             return;
         };
         if matches!(connection.stage, Stage::Open | Stage::AwaitConnect) {
-            self.fail(now, id, self.redirect_code_or(ReasonCode::ServerShuttingDown));
+            self.fail(now, id, self.redirect.code_or(&self.config, ReasonCode::ServerShuttingDown));
         } else {
-            match self.redirect_code_or(ReasonCode::ServerUnavailable) {
+            match self.redirect.code_or(&self.config, ReasonCode::ServerUnavailable) {
                 ReasonCode::ServerUnavailable => self.reject_and_log(now, id, Fault::Unavailable),
                 redirect => self.reject_and_log(now, id, redirect),
             }

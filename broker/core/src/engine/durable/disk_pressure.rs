@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
-use super::{Durable, DurablePart};
+use super::{Durable, RaftAccess};
 use crate::budget::{Account, Load};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::{PendingConnect, slot_of};
-use crate::engine::split_borrows::Proposals;
+use crate::engine::split_borrows::{DiskChecks, Proposals};
 use crate::engine::{DropReason, Engine, ProposalId};
 use crate::session::{SessionSlot, Subscription};
 use crate::state::{DiskUse, ENTRY_BYTES, ReaderState, WillStorage, subscription_bytes};
@@ -21,13 +21,19 @@ pub(in crate::engine) const DISK_FULL: &str = "a broker's disk is nearly full: t
 /// the reserve before any disk reports pressure.
 const LARGE_BYTES: usize = 2 << 10;
 
+/// Whether disk pressure can reject a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::engine) enum DiskSpace {
+    Unreserved,
+    /// The message is a will, whose space was reserved at CONNECT.
+    Reserved,
+}
+
 /// An engine's disk admission state.
 #[derive(Debug, Default)]
 pub(super) struct DiskAdmission {
     /// Whether the message being routed is rejected, if it has had its own check.
     is_rejected: Option<bool>,
-    /// Whether that message is a will, whose space was reserved at CONNECT.
-    pub(super) is_will: bool,
     /// Large payloads that may be uncommitted, oldest first, and their total size.
     pending: VecDeque<(ProposalId, u64)>,
     pending_bytes: u64,
@@ -58,26 +64,110 @@ impl Durable {
     fn rejects_messages(&self) -> bool {
         self.store.is_disk_low() || self.disk.rejects_until.is_some()
     }
-
-    /// Whether feeds and streams miss the message being routed.
-    pub(super) fn rejects_feed_messages(&self) -> bool {
-        self.store.is_disk_low() && !self.disk.is_will
-    }
 }
 
-impl DurablePart {
-    /// Sets whether a will is being routed, and returns the previous value.
-    pub(in crate::engine) fn set_routing_will(&mut self, is_will: bool) -> bool {
-        self.get_mut().is_some_and(|it| std::mem::replace(&mut it.disk.is_will, is_will))
-    }
-
+impl RaftAccess {
     /// Charges a retained message for a durable session's queue.
     pub(in crate::engine) fn charge_retained_copy(&self, bytes: usize) -> bool {
         self.store().is_none_or(|store| store.allowance().try_charge_copy(bytes))
     }
+
+    #[inline(never)]
+    pub(in crate::engine) fn end_disk_check(&mut self, proposal: Option<ProposalId>, bytes: usize) {
+        if let Some(durable) = self.get_mut()
+            && durable.disk.is_rejected.take() == Some(false)
+            && let Some(proposal) = proposal
+        {
+            durable.disk.pending.push_back((proposal, bytes as u64));
+            durable.disk.pending_bytes += bytes as u64;
+        }
+    }
 }
 
 impl Engine {
+    /// Checks a large message or a deletion. If true, call [`Self::end_disk_check`] after routing.
+    #[inline(always)]
+    pub(in crate::engine) fn begin_disk_check(
+        &mut self,
+        now: Millis,
+        publish: &Publish<'_>,
+    ) -> bool {
+        let bytes = publish.payload.len();
+        let is_checked = bytes >= LARGE_BYTES || (bytes == 0 && publish.retain);
+        if is_checked {
+            let is_rejected = self.disk_checks().lacks_disk_space(now, publish);
+            if let Some(durable) = self.durable.get_mut() {
+                durable.disk.is_rejected = Some(is_rejected);
+            }
+        }
+        is_checked
+    }
+}
+
+impl DiskChecks<'_> {
+    /// Reports the pending bytes, and prolongs disk pressure until its rejections have been sent.
+    pub(super) fn track_rejections(&mut self, has_rejected: bool) {
+        let Some(Durable { disk, store, .. }) = self.durable.get_mut() else { return };
+        if !disk.pending.is_empty() {
+            disk.prune_completed(|it| self.proposals.contains_key(it));
+        }
+        disk.rejects_until.take_if(|proposal| !self.proposals.contains_key(proposal));
+        if has_rejected && disk.rejects_until.is_none() && store.is_disk_low() {
+            disk.rejects_until = self.proposals.keys().max().copied();
+        }
+    }
+
+    /// Whether the message is rejected if it must be stored.
+    #[inline(never)]
+    pub(super) fn lacks_disk_space(&mut self, now: Millis, publish: &Publish<'_>) -> bool {
+        let Some(durable) = self.durable.get_mut() else { return false };
+        let pending = durable.disk.prune_completed(|it| self.proposals.contains_key(it));
+        // The clients of an engine that has no part in a burst are not rejected for it.
+        let mut is_rejected = durable.disk.pending_bytes > 0
+            && pending > durable.store.burst_bytes_max()
+            || durable.rejects_messages();
+        if is_rejected && publish.retain && publish.payload.is_empty() {
+            // Deleting a retained message is allowed even if queues or streams store the deletion.
+            let mut budget = usize::MAX;
+            let _ =
+                self.retained.for_each_match(publish.topic, None, now, &mut budget, &mut |_| {
+                    is_rejected = false;
+                    ControlFlow::Break(())
+                });
+        }
+        is_rejected
+    }
+}
+
+impl Proposals<'_> {
+    /// If the disk is nearly full, returns a proposal ID that fails at the end of the iteration.
+    pub(in crate::engine) fn reject_if_disk_low(
+        &mut self,
+        now: Millis,
+        space: DiskSpace,
+    ) -> Option<ProposalId> {
+        let is_in_use = self.durable.get().is_some() || self.durable.has_feeds();
+        let durable = self.durable.get_mut().filter(|_| is_in_use)?;
+        if space == DiskSpace::Reserved
+            || !durable.disk.is_rejected.unwrap_or_else(|| durable.rejects_messages())
+        {
+            return None;
+        }
+        self.counters.dropped.count(DropReason::DiskFull);
+        self.failed_proposal(now, DISK_FULL)
+    }
+
+    /// Returns a proposal ID that fails with this Reason String at the end of the iteration.
+    pub(in crate::engine) fn failed_proposal(
+        &mut self,
+        now: Millis,
+        reason: &'static str,
+    ) -> Option<ProposalId> {
+        let proposal = self.proposal_ids.next();
+        self.durable.get_mut()?.rejected.push((now, proposal, reason));
+        Some(proposal)
+    }
+
     /// Charges a CONNECT for its will and for a new durable session.
     pub(in crate::engine) fn charge_connect(
         &mut self,
@@ -162,93 +252,5 @@ impl Engine {
                 store.consumers().position_of(&client_id, reader.tag.text()).is_none()
             });
         !is_new || store.allowance().try_charge(DiskUse::Priority, reader.bytes())
-    }
-
-    /// Checks a large message or a deletion. If true, call [`Self::end_disk_check`] after routing.
-    #[inline(always)]
-    pub(in crate::engine) fn begin_disk_check(
-        &mut self,
-        now: Millis,
-        publish: &Publish<'_>,
-    ) -> bool {
-        let bytes = publish.payload.len();
-        let is_checked = bytes >= LARGE_BYTES || (bytes == 0 && publish.retain);
-        if is_checked {
-            let is_rejected = self.lacks_disk_space(now, publish);
-            if let Some(durable) = self.durable.get_mut() {
-                durable.disk.is_rejected = Some(is_rejected);
-            }
-        }
-        is_checked
-    }
-
-    #[inline(never)]
-    pub(in crate::engine) fn end_disk_check(&mut self, proposal: Option<ProposalId>, bytes: usize) {
-        if let Some(durable) = self.durable.get_mut()
-            && durable.disk.is_rejected.take() == Some(false)
-            && let Some(proposal) = proposal
-        {
-            durable.disk.pending.push_back((proposal, bytes as u64));
-            durable.disk.pending_bytes += bytes as u64;
-        }
-    }
-
-    /// Reports the pending bytes, and prolongs disk pressure until its rejections have been sent.
-    pub(super) fn track_rejections(&mut self, has_rejected: bool) {
-        let Some(Durable { disk, store, .. }) = self.durable.get_mut() else { return };
-        if !disk.pending.is_empty() {
-            disk.prune_completed(|it| self.proposals.contains_key(it));
-        }
-        disk.rejects_until.take_if(|proposal| !self.proposals.contains_key(proposal));
-        if has_rejected && disk.rejects_until.is_none() && store.is_disk_low() {
-            disk.rejects_until = self.proposals.keys().max().copied();
-        }
-    }
-
-    /// Whether the message is rejected if it must be stored.
-    #[inline(never)]
-    pub(super) fn lacks_disk_space(&mut self, now: Millis, publish: &Publish<'_>) -> bool {
-        let Some(durable) = self.durable.get_mut() else { return false };
-        let pending = durable.disk.prune_completed(|it| self.proposals.contains_key(it));
-        // The clients of an engine that has no part in a burst are not rejected for it.
-        let mut is_rejected = durable.disk.pending_bytes > 0
-            && pending > durable.store.burst_bytes_max()
-            || durable.rejects_messages();
-        if is_rejected && publish.retain && publish.payload.is_empty() {
-            // Deleting a retained message is allowed even if queues or streams store the deletion.
-            let mut budget = usize::MAX;
-            let _ =
-                self.retained.for_each_match(publish.topic, None, now, &mut budget, &mut |_| {
-                    is_rejected = false;
-                    ControlFlow::Break(())
-                });
-        }
-        is_rejected
-    }
-}
-
-impl Proposals<'_> {
-    /// If the disk is nearly full, returns a proposal ID that fails at the end of the iteration.
-    pub(in crate::engine) fn reject_if_disk_low(&mut self, now: Millis) -> Option<ProposalId> {
-        let is_in_use = self.durable.get().is_some() || self.durable.has_feeds();
-        let durable = self.durable.get_mut().filter(|_| is_in_use)?;
-        if durable.disk.is_will
-            || !durable.disk.is_rejected.unwrap_or_else(|| durable.rejects_messages())
-        {
-            return None;
-        }
-        self.counters.dropped.count(DropReason::DiskFull);
-        self.failed_proposal(now, DISK_FULL)
-    }
-
-    /// Returns a proposal ID that fails with this Reason String at the end of the iteration.
-    pub(in crate::engine) fn failed_proposal(
-        &mut self,
-        now: Millis,
-        reason: &'static str,
-    ) -> Option<ProposalId> {
-        let proposal = self.proposal_ids.next();
-        self.durable.get_mut()?.rejected.push((now, proposal, reason));
-        Some(proposal)
     }
 }

@@ -4,12 +4,12 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::outcomes::ProposalResult;
-use super::{CommitLevel, Completion, DurablePart};
+use super::{CommitLevel, Completion, DiskSpace, RaftAccess};
 use crate::cluster_state::Feature;
 use crate::codec::packet::Publish;
 use crate::connection::PauseReason;
 use crate::engine::publish::expiry;
-use crate::engine::split_borrows::Proposals;
+use crate::engine::split_borrows::Feeds;
 use crate::engine::{DropReason, Engine};
 use crate::feed::{EVENTS_PREFIX, Stamp};
 use crate::router::{Message, Route};
@@ -46,8 +46,8 @@ impl Engine {
     }
 
     /// Handles the outcome of a fire-and-forget proposal.
-    pub(super) fn on_feed_result(&mut self, now: Millis, bytes: usize, verdict: ProposalResult) {
-        if super::retry::needs_retry(verdict) {
+    pub(super) fn on_feed_result(&mut self, now: Millis, bytes: usize, result: ProposalResult) {
+        if super::retry::needs_retry(result) {
             self.counters.dropped.count(DropReason::QueueFull);
         }
         let Some(durable) = self.durable.get_mut() else { return };
@@ -60,7 +60,7 @@ impl Engine {
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     /// A version that changes whenever feed filters change; 0 without feeds.
     #[inline]
     pub(in crate::engine) fn feeds_version(&self) -> u64 {
@@ -134,7 +134,7 @@ impl DurablePart {
     }
 }
 
-impl Proposals<'_> {
+impl Feeds<'_> {
     /// The origin metadata for a message that this session publishes now.
     #[inline(never)]
     pub(in crate::engine) fn origin_stamp(&self, now: Millis, slot: SessionSlot) -> Stamp {
@@ -149,7 +149,7 @@ impl Proposals<'_> {
 
     /// Proposes a message or event to the matching feeds only, without awaiting the commit.
     pub(in crate::engine) fn propose_to_feeds(&mut self, publish: &Publish<'_>, stamp: Stamp) {
-        self.propose_to_feed(None, publish, stamp);
+        self.propose_to_feed(None, publish, stamp, DiskSpace::Unreserved);
     }
 
     /// Proposes a message to the given `feed` only, ignoring its filters.
@@ -158,8 +158,10 @@ impl Proposals<'_> {
         feed: Option<&str>,
         publish: &Publish<'_>,
         stamp: Stamp,
+        space: DiskSpace,
     ) {
-        if self.durable.proposer_state().is_some_and(super::Durable::rejects_feed_messages) {
+        if space == DiskSpace::Unreserved && self.durable.store().is_some_and(|it| it.is_disk_low())
+        {
             return self.counters.dropped.count(DropReason::DiskFull);
         }
         let Ok(message) = Message::new(publish, expiry(stamp.received_at, publish)) else {
@@ -181,9 +183,10 @@ impl Proposals<'_> {
         publish: &Publish<'_>,
         client_id: &str,
         username: Option<&str>,
+        space: DiskSpace,
     ) {
         if self.durable.feeds_accept(publish.topic) {
-            self.propose_to_feeds(publish, Stamp::of(now, client_id, username));
+            self.propose_to_feed(None, publish, Stamp::of(now, client_id, username), space);
         }
     }
 

@@ -2,13 +2,14 @@
 
 use super::disk_pressure::DISK_FULL;
 use super::outcomes::ProposalResult;
-use super::{CommitLevel, Completion, DurablePart};
+use super::{CommitLevel, Completion, RaftAccess};
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Packet, Publish, PublishAck};
 use crate::connection::slot_of;
 use crate::engine::publish::expiry;
 use crate::engine::reason::of_caller;
+use crate::engine::split_borrows::Outputs;
 use crate::engine::{DropReason, Engine, REPEATED};
 use crate::router::{Message, Presence, Route};
 use crate::session::SessionSlot;
@@ -52,7 +53,7 @@ impl Engine {
                     key,
                     is_wanted,
                     live: live.map(|group| &*group.key).collect(),
-                    stamp: self.proposals().origin_stamp(now, session),
+                    stamp: self.feeds().origin_stamp(now, session),
                     message: MessageForm::of(&message),
                     others: others.iter().map(MessageForm::of).collect(),
                 });
@@ -63,7 +64,12 @@ impl Engine {
             Err(reason) => {
                 let text = matches!(reason, DropReason::DiskFull).then_some(DISK_FULL);
                 self.counters.dropped.count(reason);
-                self.send_keyed_puback(connection, packet_id, ReasonCode::QuotaExceeded, text);
+                self.outputs().send_keyed_puback(
+                    connection,
+                    packet_id,
+                    ReasonCode::QuotaExceeded,
+                    text,
+                );
             }
         }
         self.router.put_route(route);
@@ -77,7 +83,7 @@ impl Engine {
         publish: &Publish<'_>,
         is_queued: bool,
     ) -> Result<Message, DropReason> {
-        if self.lacks_disk_space(now, publish) {
+        if self.disk_checks().lacks_disk_space(now, publish) {
             return Err(DropReason::DiskFull);
         }
         if self.is_refused_in_memory(publish) {
@@ -99,20 +105,22 @@ impl Engine {
         }
         message.ok_or(DropReason::TooLarge)
     }
+}
 
+impl Outputs<'_> {
     pub(super) fn on_keyed_result(
         &mut self,
         id: ConnectionId,
         packet_id: PacketId,
         is_wanted: bool,
-        verdict: ProposalResult,
+        result: ProposalResult,
         why_refused: &'static str,
     ) {
         let success = |is_wanted| match is_wanted {
             true => ReasonCode::Success,
             false => ReasonCode::NoMatchingSubscribers,
         };
-        let (code, text) = match verdict {
+        let (code, text) = match result {
             ProposalResult::Done => (success(is_wanted), None),
             ProposalResult::Key(KeyOutcome::Repeated { is_wanted }) => {
                 (success(is_wanted), Some(REPEATED))
@@ -142,14 +150,14 @@ impl Engine {
             self.connections.record_refusal(slot_of(id), code);
             let packet = Packet::PubAck(PublishAck::new(packet_id, code));
             match text {
-                Some(text) => self.outputs().send_reason(slot_of(id), packet, text),
-                None => self.outputs().send_rejection_ack(slot_of(id), packet, &[code]),
+                Some(text) => self.send_reason(slot_of(id), packet, text),
+                None => self.send_rejection_ack(slot_of(id), packet, &[code]),
             }
         }
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     /// Whether all brokers support idempotency keys.
     pub(in crate::engine) fn supports_idempotency_keys(&self) -> bool {
         self.proposer_state()

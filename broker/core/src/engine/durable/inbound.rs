@@ -3,14 +3,14 @@
 use super::super::output_buffers::AckPacket;
 use super::super::publish::{Publisher, expiry};
 use super::super::{DropReason, Engine, EngineConfig, ProposalId};
-use super::{CommitLevel, Completion, DurableRecipients};
+use super::{CommitLevel, Completion, DiskSpace, DurableRecipients};
 use crate::budget::Load;
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::slot_of;
 use crate::engine::Profile;
-use crate::engine::durable::DurablePart;
+use crate::engine::durable::RaftAccess;
 use crate::engine::reason::of_limit;
 use crate::engine::split_borrows::{Deliveries, Proposals};
 use crate::feed::Stamp;
@@ -36,6 +36,7 @@ pub(in crate::engine) struct Published {
     pub(in crate::engine) is_awaited: bool,
     /// Whether a feed matches. If so, the publisher is a session.
     pub(in crate::engine) has_feed: bool,
+    pub(in crate::engine) space: DiskSpace,
 }
 
 /// The result of proposing a message.
@@ -55,7 +56,7 @@ impl Engine {
         dropped.publish_denied += drops.publish_denied;
         dropped.expired += drops.expired;
         self.deliveries().emit_state_drops(&drops.undelivered);
-        drops.dropping.iter().for_each(|client_id| self.report_queue_overflow(client_id));
+        drops.dropping.iter().for_each(|client_id| self.devices().report_queue_overflow(client_id));
     }
 }
 
@@ -80,7 +81,7 @@ impl Proposals<'_> {
             if published.has_feed
                 && let Some(slot) = published.publisher.session()
             {
-                self.feed_qos0_message(now, publish, slot);
+                self.feeds().feed_qos0_message(now, publish, slot);
             }
             return Proposed { proposal: None, is_full: false };
         }
@@ -101,8 +102,8 @@ impl Proposals<'_> {
         };
         let is_wanted = !for_state.is_empty();
         // Deleting a retained message is allowed even when the disk is nearly full.
-        let is_let_by = publish.payload.is_empty() && durable.store.is_disk_low();
-        let is_retained_here = published.is_retained && !is_let_by;
+        let is_exempt = publish.payload.is_empty() && durable.store.is_disk_low();
+        let is_retained_here = published.is_retained && !is_exempt;
         // Encode early, because the size is checked before any change is made.
         let slot = published.publisher.session();
         let author = slot.filter(|_| published.is_own_topic);
@@ -111,13 +112,13 @@ impl Proposals<'_> {
                 .to_retained_message(publish, author.and_then(|slot| self.sessions.author(slot))),
             false => None,
         };
-        let has_room = (is_wanted || is_retained_here)
+        let has_capacity = (is_wanted || is_retained_here)
             && self.durable.has_capacity(self.config, kept.as_ref());
-        let is_full = is_wanted && !has_room;
+        let is_full = is_wanted && !has_capacity;
         if is_full && self.config.sessions.rejects_when_full() {
             return Proposed { proposal: self.failed_proposal(now, of_limit::ALL_QUEUES), is_full };
         }
-        if is_retained_here && has_room {
+        if is_retained_here && has_capacity {
             // A session that subscribes before the commit receives it as a live message.
             for_state.shards = ALL_SHARDS;
         }
@@ -129,12 +130,12 @@ impl Proposals<'_> {
             *for_state = DurableRecipients::NONE;
         }
         // An MQTT 5.0 publisher learns of a rejection and may retry, so nothing must store the message.
-        let is_told =
+        let is_reported =
             (is_full || is_retained) && slot.is_some_and(|it| self.deliveries().is_v5_session(it));
-        if is_full && is_told || for_state.is_empty() && !is_remembered && !published.has_feed {
+        if is_full && is_reported || for_state.is_empty() && !is_remembered && !published.has_feed {
             return Proposed { proposal: None, is_full };
         }
-        if let Some(proposal) = self.reject_if_disk_low(now) {
+        if let Some(proposal) = self.reject_if_disk_low(now, published.space) {
             return Proposed { proposal: Some(proposal), is_full };
         }
         // The retained and queued message share one copy, so the earlier expiry applies.
@@ -154,10 +155,10 @@ impl Proposals<'_> {
         });
         let proposal = self.proposal_ids.next();
         let wait = self.completion_for(published, proposal, &message);
-        let is_conditional = is_told && published.is_awaited && self.rejects_atomically();
+        let is_conditional = is_reported && published.is_awaited && self.rejects_atomically();
         let stamp = slot
             .filter(|_| published.has_feed || is_conditional)
-            .map(|slot| self.origin_stamp(now, slot));
+            .map(|slot| self.feeds().origin_stamp(now, slot));
         let operation = match publish_operation(&message, publisher, for_state, is_retained, stamp)
         {
             Operation::PublishStamped(form) if is_conditional => Operation::PublishIfRetained(form),
@@ -200,7 +201,7 @@ impl Proposals<'_> {
         packet_id: Option<PacketId>,
         seconds: u32,
     ) -> Option<ProposalId> {
-        if let Some(proposal) = self.reject_if_disk_low(now) {
+        if let Some(proposal) = self.reject_if_disk_low(now, DiskSpace::Unreserved) {
             return Some(proposal);
         }
         let session = self.sessions.get(slot)?;
@@ -254,7 +255,7 @@ impl Deliveries<'_> {
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     /// Whether all brokers can read a retained message that names its author.
     pub(in crate::engine) fn supports_authors(&self) -> bool {
         self.proposer_state()
@@ -286,15 +287,19 @@ impl DurablePart {
         let (shards, groups, mut encoded) = (for_state.shards, for_state.group_forms(), Vec::new());
         let operation = match self.has_work_queues() {
             true => {
-                // Only a reassigned message, which has no shards, may exceed every limit.
-                let shards =
-                    if self.get().is_some_and(|it| it.disk.is_will) { ALL_SHARDS } else { shards };
                 Operation::PublishAccepted { shards, groups, message: MessageForm::of(message) }
             }
             false => publish_operation(message, None, for_state, false, None),
         };
         if operation.encode(&mut encoded) {
             self.propose_accepted(encoded);
+        }
+    }
+
+    /// Gives a will shards, because only a reassigned message, which has none, may exceed every limit.
+    pub(in crate::engine) fn limit_will(&self, for_state: &mut DurableRecipients) {
+        if self.get().is_some() && self.has_work_queues() && !for_state.is_empty() {
+            for_state.shards = ALL_SHARDS;
         }
     }
 
@@ -358,7 +363,7 @@ fn publish_operation<'a>(
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     /// Whether durable queues can store another message. A retained message's size is checked here,
     /// because the replicated state would retain it before finding the queues full.
     pub(in crate::engine) fn has_capacity(

@@ -14,7 +14,7 @@ use super::retry::needs_retry;
 use super::{CommitLevel, Completion};
 use crate::codec::ReasonCode;
 use crate::connection::ConnectionSlot;
-use crate::engine::durable::DurablePart;
+use crate::engine::durable::RaftAccess;
 use crate::engine::split_borrows::{Deliveries, Proposals};
 use crate::engine::trace::TracedDrop;
 use crate::message_store::Health;
@@ -58,22 +58,23 @@ impl Engine {
             };
             let ahead =
                 session.durable_ahead().map_or(READ_MAX, |it| it.min(READ_MAX as u64) as usize);
-            let room = session.in_flight.free_capacity(window).min(ahead);
-            let Some(view) = session.durable.as_mut().filter(|_| room > 0) else { return };
+            let free_slots = session.in_flight.free_capacity(window).min(ahead);
+            let Some(view) = session.durable.as_mut().filter(|_| free_slots > 0) else { return };
             let mut buffer = std::mem::take(&mut durable.buffer);
             let (from, id) = (view.next_seq, session.client_id.as_str());
-            let next = durable.store.sessions().read(id, view.attachment, from, room, &mut buffer);
+            let next =
+                durable.store.sessions().read(id, view.attachment, from, free_slots, &mut buffer);
             let Some(next) = next else {
                 durable.buffer = buffer;
                 let held = durable.store.sessions().attachment_of(id);
                 return match held.is_some_and(|(_, attachment)| attachment == view.attachment) {
                     // A forced recovery has renumbered the queue.
                     true => self.close_with(now, connection, ReasonCode::ServerShuttingDown),
-                    false => self.close_taken_over(now, connection),
+                    false => self.close_with(now, connection, ReasonCode::SessionTakenOver),
                 };
             };
             view.next_seq = next.max(from);
-            view.has_more = buffer.len() == room;
+            view.has_more = buffer.len() == free_slots;
             let mut outbound = buffer.drain(..);
             let stop =
                 outbound.find_map(|one| self.proposals().send_outbound(now, slot, connection, one));
@@ -87,12 +88,12 @@ impl Engine {
         }
     }
 
-    /// Closes a connection whose session has been taken over.
-    pub(super) fn close_taken_over(&mut self, now: Millis, connection: ConnectionSlot) {
-        self.close_with(now, connection, ReasonCode::SessionTakenOver);
-    }
-
-    fn close_with(&mut self, now: Millis, connection: ConnectionSlot, reason_code: ReasonCode) {
+    pub(super) fn close_with(
+        &mut self,
+        now: Millis,
+        connection: ConnectionSlot,
+        reason_code: ReasonCode,
+    ) {
         if let Some(id) = self.connections.at(connection).map(|state| state.id) {
             self.close(now, id, Some(reason_code.into()), WillAction::Published);
         }
@@ -105,14 +106,14 @@ impl Engine {
         slot: SessionSlot,
         serial: u32,
         cursor: RetainedCursor,
-        verdict: ProposalResult,
+        result: ProposalResult,
     ) {
         let Some(session) = self.sessions.get_mut(slot).filter(|s| s.serial == serial) else {
             return;
         };
         if let Some(view) = &mut session.durable {
             view.delivering = view.delivering.saturating_sub(1);
-            match needs_retry(verdict) {
+            match needs_retry(result) {
                 true => self.proposals().retry_retained(now, slot, cursor),
                 false => self.send_pending(now, slot),
             }
@@ -165,14 +166,14 @@ impl Proposals<'_> {
             }),
         };
         self.counters.dropped.receive_denied += u64::from(may_take == Some(false));
-        let answer = match may_take {
+        let response = match may_take {
             Some(true) => self.deliveries().provider_allows(now, connection, message.topic()),
             _ => Some(false),
         };
-        let Some(is_allowed) = answer else { return self.resume_from(slot, seq) };
+        let Some(is_allowed) = response else { return self.resume_from(slot, seq) };
         if !is_allowed {
             if may_take.is_some() {
-                self.deliveries().report_denied(slot, Action::Receive, message.topic());
+                self.devices().report_denied(slot, Action::Receive, message.topic());
                 self.outputs().tap(|tap| tap.trace_queued_drop(slot, &message, TracedDrop::Denied));
                 let tag = share.as_ref().filter(|_| !dup || qos != QoS::ExactlyOnce);
                 self.connections.decline(now, tag, || Some(message));
@@ -189,7 +190,7 @@ impl Proposals<'_> {
         let delivery = Delivery { subscription_ids, share, ..Delivery::new(message, qos, retain) };
         let sent = self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), dup);
         if sent == Sent::TooLarge {
-            self.deliveries().report_too_large(slot, delivery.message.topic());
+            self.devices().report_too_large(slot, delivery.message.topic());
             if let Some(session) = self.sessions.get_mut(slot) {
                 session.in_flight.remove_unsent(packet_id);
             }
@@ -206,8 +207,7 @@ impl Proposals<'_> {
         tag: Option<Arc<str>>,
     ) -> Option<Stop> {
         if let Some(tag) = tag.filter(|tag| ReaderTag::is_tag(tag)) {
-            let reader = (self.sessions.get(slot)?.client_id.clone(), tag);
-            *self.readers.destroyed.entry(reader).or_default() += 1;
+            self.readers.record_destroyed(&self.sessions.get(slot)?.client_id, tag);
         }
         self.complete_seq(slot, seq);
         None
@@ -220,9 +220,9 @@ impl Proposals<'_> {
         tag: Option<&Arc<str>>,
         message: &Message,
     ) -> Option<Arc<Message>> {
-        let tag = tag.filter(|_| !self.readers.destroyed.is_empty())?;
-        let reader = (self.sessions.get(slot)?.client_id.clone(), Arc::clone(tag));
-        ReaderProperties::add_missed(message, self.readers.destroyed.remove(&reader)?).map(Arc::new)
+        let (tag, session) = (tag?, self.sessions.get(slot)?);
+        ReaderProperties::add_missed(message, self.readers.take_destroyed(&session.client_id, tag)?)
+            .map(Arc::new)
     }
 
     /// Makes the next attempt start with this message.
@@ -407,7 +407,7 @@ impl Deliveries<'_> {
     }
 }
 
-impl DurablePart {
+impl RaftAccess {
     /// Postpones the delivery of an unreadable message that has left its queue.
     pub(in crate::engine) fn deliver_after_repair(&self, id: ReassignmentId, live: &LiveMessage) {
         if let Some(durable) = self.get() {

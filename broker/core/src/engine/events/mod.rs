@@ -15,16 +15,15 @@ pub(super) use details::ConnectionDetails;
 pub(crate) use message::failure_event;
 pub use message::{LOOP_GUARD_PROPERTY, needs_loop_guard};
 
-use super::Engine;
-use super::durable::DurablePart;
-use super::split_borrows::Outputs;
+use super::durable::RaftAccess;
+use super::publish::broker_publish;
+use super::split_borrows::Feeds;
 use crate::cluster_state::Feature;
-use crate::codec::packet::{Publish, PublishProperties};
 use crate::connection::Connection;
 use crate::feed::Stamp;
 use crate::session::SessionSlot;
 use crate::state::{CONNECTED_TOPIC, DISCONNECTED_TOPIC, SESSION_ENDED_TOPIC, UNDELIVERED_TOPIC};
-use crate::types::{Millis, QoS};
+use crate::types::Millis;
 use crate::validation::FAILURE_TOPIC;
 
 const DELIVERED_TOPIC: &str = "$events/message_delivered";
@@ -85,7 +84,7 @@ pub(super) struct Events {
     unacked: delivery::Unacked,
 }
 
-impl DurablePart {
+impl RaftAccess {
     #[inline]
     fn wants_event(&mut self, event: Event) -> bool {
         let version = self.feeds_version();
@@ -148,7 +147,7 @@ fn event_payload(event: Event, stamp: &Stamp, date: Millis, mut fields: Value) -
     without_nulls(fields).to_string()
 }
 
-impl Outputs<'_> {
+impl Feeds<'_> {
     /// The origin metadata for a session's event; `None` if no feed subscribes to it.
     #[inline]
     fn event_stamp(&mut self, now: Millis, event: Event, slot: SessionSlot) -> Option<Stamp> {
@@ -161,37 +160,27 @@ impl Outputs<'_> {
         let username = session.identity.username.as_deref();
         Some(Stamp { address, ..Stamp::of(now, session.client_id.as_str(), username) })
     }
-}
 
-impl Engine {
     /// Proposes a client's events, and pauses the client if the Raft log cannot keep up.
     pub(super) fn propose_client_events(&mut self, slot: SessionSlot) {
         self.propose_events();
         let connection = self.sessions.get(slot).and_then(|session| session.connection);
         if connection.and_then(|slot| self.connections.at(slot)).is_some_and(Connection::is_open) {
-            self.proposals().pause_if_log_behind(slot);
+            self.pause_if_log_behind(slot);
         }
     }
 
     /// Proposes the buffered events to their feeds.
     #[inline]
     pub(super) fn propose_events(&mut self) {
-        if self.durable.devices.is_urgent {
-            self.propose_device_reports();
+        if self.durable.devices.is_urgent() {
+            self.devices().propose_device_reports();
         }
         let Some(events) = self.durable.events().filter(|events| events.bytes > 0) else { return };
         events.bytes = 0;
         for (topic, payload, stamp) in std::mem::take(&mut events.buffered) {
-            let publish = Publish {
-                dup: false,
-                qos: QoS::AtMostOnce,
-                retain: false,
-                topic,
-                packet_id: None,
-                properties: PublishProperties::default(),
-                payload: payload.as_bytes(),
-            };
-            self.proposals().propose_to_feeds(&publish, stamp);
+            let publish = broker_publish(topic, payload.as_bytes());
+            self.propose_to_feeds(&publish, stamp);
         }
     }
 }

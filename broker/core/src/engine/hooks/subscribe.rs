@@ -5,12 +5,12 @@ use broker_policy::authorizer::strip_share_prefix;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Subscribe, SubscribeFilter};
 use crate::connection::{ConnectionSlot, Connections, PauseReason};
-use crate::engine::Engine;
 use crate::engine::receive::{Handled, Interrupt};
+use crate::engine::split_borrows::Validation;
 use crate::hooks::{HookEvent, HookResult, Ticket};
 use crate::types::{Millis, PacketId, QoS};
 
-impl Engine {
+impl Validation<'_> {
     /// Collects the hook results for a packet's filters, up to the subscription limit. A blocked
     /// packet is retried with one more hook result.
     #[cold]
@@ -97,7 +97,7 @@ pub(in crate::engine) fn filter_after_hook<'a>(
 ) -> Result<&'a str, ReasonCode> {
     match hook_result {
         Some(HookResult::Filter(other, _)) => Ok(other),
-        Some(HookResult::Refused(remark) | HookResult::Failed(remark)) => Err(remark.code),
+        Some(HookResult::Refused(refusal) | HookResult::Failed(refusal)) => Err(refusal.code),
         _ => Ok(filter),
     }
 }

@@ -8,10 +8,11 @@ use super::Inspector;
 use crate::budget::Owner;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::codec::{EncodeError, PublishFrame, ReasonCode};
+use crate::engine::delayed::may_delay;
 use crate::engine::listener_restrictions::ListenerRules as _;
-use crate::engine::publish::CONTROL_PREFIX;
+use crate::engine::publish::{CONTROL_PREFIX, may_publish};
+use crate::engine::reason;
 use crate::engine::streams::inner_filter;
-use crate::engine::{Engine, reason};
 use crate::router::{Author, Message};
 use crate::topic::{TopicError, TopicName};
 use crate::types::{Millis, ProtocolVersion, QoS};
@@ -100,7 +101,13 @@ impl Inspector<'_> {
         let limit = self.0.config.rate_limit(&self.0.policy, author.username, listener);
         let by_quota = limit.map_or(u32::MAX, |limit| limit.packet_bytes_max());
         let date = self.0.durable.date(now);
-        let ban = self.0.bans.find(now, date, author.client_id, login_name(author.username), None);
+        let ban = self.0.bans.active().find(
+            now,
+            date,
+            author.client_id,
+            login_name(author.username),
+            None,
+        );
         let ban = ban.map(|(kind, until)| AdmissionError::Banned(reason::ban_reason(kind, until)));
         let admitted = ban.map_or(Ok(()), Err).and_then(|()| {
             self.check_packet(publish, by_quota)?;
@@ -112,8 +119,7 @@ impl Inspector<'_> {
                     &Publish { topic: &topic, ..*publish },
                 );
             }
-            let may =
-                Engine::may_publish(&client, &topic) || client.is_deferred(Action::Publish, &topic);
+            let may = may_publish(&client, &topic) || client.is_deferred(Action::Publish, &topic);
             match may && client.allows_flags(Action::Publish, &topic, publish.qos, publish.retain) {
                 true => Ok(()),
                 false => Err(denial_error(&client, &Publish { topic: &topic, ..*publish })),
@@ -178,8 +184,9 @@ impl Inspector<'_> {
         action: Action,
         text: &str,
     ) -> Result<(String, Explanation), AdmissionError> {
-        let address =
-            inner_filter(text, self.0.has_streams()).and(StreamAddress::parse(text)).transpose()?;
+        let address = inner_filter(text, self.0.durable.has_streams())
+            .and(StreamAddress::parse(text))
+            .transpose()?;
         let named = address.map_or(text, |address| address.filter);
         let filter =
             self.0.config.effective_filter(self.0.config.listener_options(listener), named);
@@ -254,7 +261,7 @@ impl Inspector<'_> {
         seconds: u32,
         publish: &Publish<'_>,
     ) -> Result<(), AdmissionError> {
-        if !Engine::may_delay(client, seconds, publish) {
+        if !may_delay(client, seconds, publish) {
             let by_prefix = client.delay_denial(seconds, publish.topic);
             return Err(
                 by_prefix.map_or_else(|| denial_error(client, publish), AdmissionError::Denied)
@@ -262,7 +269,7 @@ impl Inspector<'_> {
         }
         let bytes = Message::new(publish, Millis::NEVER)?.bytes() as u64;
         let store = self.0.durable.session_store().filter(|_| publish.qos != QoS::AtMostOnce);
-        let has_room = match store {
+        let has_capacity = match store {
             Some(store) => {
                 !store.is_disk_low()
                     && store.may_delay(
@@ -274,7 +281,7 @@ impl Inspector<'_> {
             }
             None => self.0.config.has_delayed_capacity(owner, bytes, &self.0.policy),
         };
-        has_room.then_some(()).ok_or(AdmissionError::DelayedFull)
+        has_capacity.then_some(()).ok_or(AdmissionError::DelayedFull)
     }
 }
 

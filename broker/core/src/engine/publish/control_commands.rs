@@ -6,14 +6,57 @@ use broker_policy::Action;
 use super::super::close::WillAction;
 use super::super::outgoing::Outgoing;
 use super::super::{ControlMessage, Effect, Engine};
-use super::{CONTROL_PREFIX, Publisher, Scope};
+use super::{CONTROL_PREFIX, Publisher, Scope, broker_publish};
 use crate::codec::ReasonCode;
-use crate::codec::packet::{Publish, PublishProperties};
+use crate::codec::packet::Publish;
 use crate::connection::ConnectionSlot;
+use crate::engine::split_borrows::Deliveries;
 use crate::session::SessionSlot;
-use crate::types::{ConnectionId, Millis, QoS};
+use crate::types::{ConnectionId, Millis};
 
 impl Engine {
+    /// Publishes a command response at QoS 0 to all authorised subscribers, or just to `only`.
+    pub fn publish_command_response(
+        &mut self,
+        now: Millis,
+        topic: &str,
+        payload: &[u8],
+        only: Option<ConnectionId>,
+    ) {
+        let publish = broker_publish(topic, payload);
+        let Some(only) = only else {
+            return self.route(now, &publish, Publisher::Gone(0), Scope::All);
+        };
+        let session = self.connections.get(only).and_then(|connection| connection.session);
+        let route = self.router.take_route(topic, &self.sessions);
+        if let Some(target) = route.targets.iter().find(|target| Some(target.session) == session) {
+            self.deliveries().deliver_one(now, &mut Outgoing::new(&publish, Millis::NEVER), target);
+        }
+        self.router.put_route(route);
+    }
+
+    /// Disconnects with 0x98 and drops the will. Deferred for a [spared](Self::set_command_connection) connection.
+    pub fn disconnect_by_command(&mut self, now: Millis, connection: ConnectionId) {
+        match &mut self.command_connection {
+            Some((deferred, must_close)) if *deferred == connection => *must_close = true,
+            _ => {
+                let fault = Some(ReasonCode::AdministrativeAction.into());
+                self.close(now, connection, fault, WillAction::Dropped);
+            }
+        }
+    }
+
+    /// Defers disconnecting one connection until the next call, so that it receives the response to
+    /// the command that disconnects it.
+    pub fn set_command_connection(&mut self, now: Millis, connection: Option<ConnectionId>) {
+        let deferred = connection.map(|connection| (connection, false));
+        if let Some((earlier, true)) = std::mem::replace(&mut self.command_connection, deferred) {
+            self.disconnect_by_command(now, earlier);
+        }
+    }
+}
+
+impl Deliveries<'_> {
     /// Passes an authorised command to the driver. Only unroutable messages reach this point, so it
     /// adds no cost to ordinary publishes.
     #[cold]
@@ -49,53 +92,5 @@ impl Engine {
                 .tap(|tap| tap.trace_unrouted(sender, publish, TraceVerdict::Allowed, "a command"));
         }
         is_command
-    }
-
-    /// Publishes a command response at QoS 0 to all authorised subscribers, or just to `only`.
-    pub fn publish_command_response(
-        &mut self,
-        now: Millis,
-        topic: &str,
-        payload: &[u8],
-        only: Option<ConnectionId>,
-    ) {
-        let publish = Publish {
-            dup: false,
-            qos: QoS::AtMostOnce,
-            retain: false,
-            topic,
-            packet_id: None,
-            properties: PublishProperties::default(),
-            payload,
-        };
-        let Some(only) = only else {
-            return self.route(now, &publish, Publisher::Gone(0), Scope::All);
-        };
-        let session = self.connections.get(only).and_then(|connection| connection.session);
-        let route = self.router.take_route(topic, &self.sessions);
-        if let Some(target) = route.targets.iter().find(|target| Some(target.session) == session) {
-            self.deliveries().deliver_one(now, &mut Outgoing::new(&publish, Millis::NEVER), target);
-        }
-        self.router.put_route(route);
-    }
-
-    /// Disconnects with 0x98 and drops the will. Deferred for a [spared](Self::set_command_connection) connection.
-    pub fn disconnect_by_command(&mut self, now: Millis, connection: ConnectionId) {
-        match &mut self.command_connection {
-            Some((spared, is_kicked)) if *spared == connection => *is_kicked = true,
-            _ => {
-                let fault = Some(ReasonCode::AdministrativeAction.into());
-                self.close(now, connection, fault, WillAction::Dropped);
-            }
-        }
-    }
-
-    /// Defers disconnecting one connection until the next call, so that it receives the response to
-    /// the command that disconnects it.
-    pub fn set_command_connection(&mut self, now: Millis, connection: Option<ConnectionId>) {
-        let spared = connection.map(|connection| (connection, false));
-        if let Some((earlier, true)) = std::mem::replace(&mut self.command_connection, spared) {
-            self.disconnect_by_command(now, earlier);
-        }
     }
 }

@@ -9,6 +9,7 @@ use crate::connection::slot_of;
 use crate::engine::durable::KeyedPublisher;
 use crate::engine::reason::of_caller;
 use crate::engine::receive::Handled;
+use crate::engine::split_borrows::Validation;
 use crate::engine::{Engine, PublishOptions};
 use crate::session::SessionSlot;
 use crate::state::IdempotencyKey;
@@ -26,29 +27,37 @@ impl Engine {
         publish: &Publish<'_>,
     ) -> Handled {
         let at = publish.packet_id.map(|packet_id| usize::from(packet_id.get()) - 1);
-        let terms = at.and_then(|at| self.callers.get(&id)?.get(at).copied());
+        let current = at.and_then(|at| self.callers.get(&id)?.get(at).copied());
         let session = self.connections.get(id).and_then(|connection| connection.session);
         let (PublishOptions { qos, key }, session) =
-            terms.zip(session).ok_or(ReasonCode::ProtocolError)?;
-        let (meant, mut own_topic) = (Publish { qos, ..*publish }, String::new());
-        let amended = self.deliveries().amend_publish(slot_of(id), &meant, None, &mut own_topic);
+            current.zip(session).ok_or(ReasonCode::ProtocolError)?;
+        let (requested, mut own_topic) = (Publish { qos, ..*publish }, String::new());
+        let amended =
+            self.deliveries().amend_publish(slot_of(id), &requested, None, &mut own_topic);
         let (code, reason) = match amended {
             Err(fault) => {
                 (ReasonCode::TopicNameInvalid, of_caller::listener_reason(fault.reason_code()))
             }
             Ok(amendment) => {
-                let meant = amendment.map_or(meant, |amendment| amendment.applied_to(&meant));
-                let is_special =
-                    self.config.is_delayed(meant.topic) || meant.topic.starts_with(CONTROL_PREFIX);
+                let requested =
+                    amendment.map_or(requested, |amendment| amendment.applied_to(&requested));
+                let is_special = self.config.is_delayed(requested.topic)
+                    || requested.topic.starts_with(CONTROL_PREFIX);
                 match key {
                     None | Some(IdempotencyKey::NONE) if is_special => {
-                        return self.process_publish(now, id, &meant);
+                        return self.process_publish(now, id, &requested);
                     }
-                    None if self.needs_confirmation(&meant) => {
+                    None if self.validation().needs_confirmation(&requested) => {
                         // The rest of a batch must not overtake this message.
                         let batch = self.callers.get_mut(&id).into_iter().flatten();
                         batch.for_each(|options| options.key = Some(IdempotencyKey::NONE));
-                        return self.publish_keyed(now, id, session, &meant, IdempotencyKey::NONE);
+                        return self.publish_keyed(
+                            now,
+                            id,
+                            session,
+                            &requested,
+                            IdempotencyKey::NONE,
+                        );
                     }
                     Some(_) if is_special => {
                         (ReasonCode::TopicNameInvalid, of_caller::TAKES_NO_KEY)
@@ -56,23 +65,13 @@ impl Engine {
                     Some(_) if !self.durable.supports_idempotency_keys() => {
                         (ReasonCode::ImplementationSpecificError, of_caller::NEEDS_UPGRADE)
                     }
-                    Some(key) => return self.publish_keyed(now, id, session, &meant, key),
-                    None => return self.process_publish(now, id, &meant),
+                    Some(key) => return self.publish_keyed(now, id, session, &requested, key),
+                    None => return self.process_publish(now, id, &requested),
                 }
             }
         };
         self.reject_invalid(id, session, publish, (code, reason.to_owned()));
         Ok(())
-    }
-
-    /// Whether a QoS 0 message may have to be stored, so that the response must wait for its commit.
-    fn needs_confirmation(&self, publish: &Publish<'_>) -> bool {
-        let Some(store) = self.durable.store() else { return false };
-        // Validation may move the message to the topic of a stream, rule or bridge.
-        let may_move = || self.durable.has_feeds() && self.validation.applies_to(publish.topic);
-        publish.qos == QoS::AtMostOnce
-            && store.has_feature(Feature::ConfirmedPublishes)
-            && (self.durable.feeds_accept(publish.topic) || may_move())
     }
 
     fn publish_keyed(
@@ -93,17 +92,21 @@ impl Engine {
         match self.admit_publish(now, slot_of(id), session, publish)? {
             AdmitResult::Accept(route) => self.propose_keyed(now, keyed, publish, route, &[]),
             AdmitResult::Decided(decision) => {
-                if let Some(made) = self.validated_message(now, id, session, publish, &decision) {
+                if let Some(validated) =
+                    self.validation().validated_message(now, id, session, publish, &decision)
+                {
                     let keyed =
-                        KeyedPublisher { is_own_topic: made.topic == publish.topic, ..keyed };
-                    let route = self.router.take_route(made.topic, &self.sessions);
-                    self.propose_keyed(now, keyed, &made, route, &decision.extras);
+                        KeyedPublisher { is_own_topic: validated.topic == publish.topic, ..keyed };
+                    let route = self.router.take_route(validated.topic, &self.sessions);
+                    self.propose_keyed(now, keyed, &validated, route, &decision.extras);
+                } else {
+                    self.reject_by_decision(now, id, session, publish, &decision);
                 }
             }
             AdmitResult::Answer(code) => {
                 self.outputs().tap(move |tap| tap.trace_undelivered(session, publish, code));
-                self.emit_dropped(now, session, publish, code);
-                self.send_keyed_puback(id, packet_id, code, None);
+                self.feeds().emit_dropped(now, session, publish, code);
+                self.outputs().send_keyed_puback(id, packet_id, code, None);
             }
             AdmitResult::Delay | AdmitResult::Repeated(_) => {
                 return Err(ReasonCode::ProtocolError.into());
@@ -111,5 +114,17 @@ impl Engine {
         }
         self.charge_log(id, position);
         Ok(())
+    }
+}
+
+impl Validation<'_> {
+    /// Whether a QoS 0 message may have to be stored, so that the response must wait for its commit.
+    fn needs_confirmation(&self, publish: &Publish<'_>) -> bool {
+        let Some(store) = self.durable.store() else { return false };
+        // Validation may move the message to the topic of a stream, rule or bridge.
+        let may_move = || self.durable.has_feeds() && self.validation.applies_to(publish.topic);
+        publish.qos == QoS::AtMostOnce
+            && store.has_feature(Feature::ConfirmedPublishes)
+            && (self.durable.feeds_accept(publish.topic) || may_move())
     }
 }

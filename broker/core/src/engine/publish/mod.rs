@@ -7,7 +7,7 @@ mod control_commands;
 mod http;
 mod route;
 
-pub(super) use admit::{AdmitResult, expiry};
+pub(super) use admit::{AdmitResult, broker_publish, expiry, may_publish};
 pub(super) use route::{Publisher, Scope};
 
 use broker_admin_api::TraceVerdict;
@@ -83,7 +83,7 @@ impl Engine {
             self.outputs()
                 .tap(move |tap| tap.trace_undelivered(session, publish, outcome.reason_code));
             if !is_reported {
-                self.emit_dropped(now, session, publish, outcome.reason_code);
+                self.feeds().emit_dropped(now, session, publish, outcome.reason_code);
                 self.config.disconnect_if_denied(self.callers.contains_key(&id), outcome)?;
             }
         }
@@ -149,7 +149,7 @@ impl Engine {
                 (hash_topic(publish.topic), outcome)
             }
             AdmitResult::Delay => {
-                let (reason_code, proposal) = self.delay_publish(now, session, publish);
+                let (reason_code, proposal) = self.delays().delay_publish(now, session, publish);
                 let outcome = Outcome { reason_code, proposal, is_awaited: true };
                 (hash_topic(publish.topic), Some(outcome))
             }

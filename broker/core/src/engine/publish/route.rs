@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::super::durable::{DurableRecipients, Proposed, Published};
+use super::super::durable::{DiskSpace, DurableRecipients, Proposed, Published};
 use super::super::outgoing::{HookStage, Outgoing, seconds_left};
 use super::super::reason::of_limit;
 use super::super::{DropReason, Engine};
@@ -50,6 +50,10 @@ impl Scope<'_> {
             Self::All | Self::Will => false,
             Self::Live(served) | Self::Groups(served) => served.iter().any(|known| **known == *key),
         }
+    }
+
+    pub(in crate::engine) const fn disk_space(&self) -> DiskSpace {
+        if matches!(self, Self::Will) { DiskSpace::Reserved } else { DiskSpace::Unreserved }
     }
 }
 
@@ -102,7 +106,7 @@ impl Engine {
                 None => self.deliver_locally(now, &mut outgoing, None, &route),
                 Some(shared) => {
                     self.durable.refresh_subscribers(&mut route, forwarded.publish.qos);
-                    self.receive_shared(now, &mut outgoing, (shared, source), &route);
+                    self.sharing().receive_shared(now, &mut outgoing, (shared, source), &route);
                     self.durable.propose_forwarded(forwarded, &outgoing.stored_for);
                 }
             }
@@ -200,10 +204,10 @@ impl Engine {
             let author = published.publisher.session().filter(|_| published.is_own_topic);
             let author = author.and_then(|slot| proposals.sessions.author(slot));
             let message = proposals.to_retained_message(publish, author);
-            proposed.proposal = proposals.propose_retained(now, publish, message);
+            proposed.proposal = proposals.propose_retained(now, publish, message, published.space);
         }
         if is_disk_checked {
-            self.end_disk_check(proposed.proposal, publish.payload.len());
+            self.durable.end_disk_check(proposed.proposal, publish.payload.len());
         }
         proposed
     }
@@ -216,7 +220,12 @@ impl Engine {
         publish: &Publish<'_>,
     ) -> ReasonCode {
         if self.config.mqtt.emqx_compatibility {
-            self.emit_message_dropped(now, session, publish, ReasonCode::NoMatchingSubscribers);
+            self.feeds().emit_message_dropped(
+                now,
+                session,
+                publish,
+                ReasonCode::NoMatchingSubscribers,
+            );
         }
         ReasonCode::Success
     }
@@ -249,12 +258,16 @@ impl Engine {
             is_own_topic: true,
             is_awaited: true,
             has_feed: false,
+            space: scope.disk_space(),
         };
         if !self.config.sessions.rejects_when_full() {
             self.proposals().propose_publish(now, publish, published, &mut outgoing.stored_for);
         } else if publish.qos != QoS::AtMostOnce
             && let Some(message) = outgoing.stored_message()
         {
+            if scope == Scope::Will {
+                self.durable.limit_will(&mut outgoing.stored_for);
+            }
             self.durable.propose_acked_message(&message, &outgoing.stored_for);
         }
         if let Some(held) = outgoing.held.take() {
@@ -408,8 +421,16 @@ impl Proposals<'_> {
             fallback.unwrap_or_else(|| DurableRecipients::for_shards(route.durable.shards));
         let packet_id = publish.packet_id.filter(|_| publish.qos == QoS::ExactlyOnce);
         let (publisher, is_retained) = (Publisher::Session(session), publish.retain);
-        let published =
-            Published { publisher, packet_id, is_retained, is_own_topic, is_awaited, has_feed };
+        let space = DiskSpace::Unreserved;
+        let published = Published {
+            publisher,
+            packet_id,
+            is_retained,
+            is_own_topic,
+            is_awaited,
+            has_feed,
+            space,
+        };
         (published, is_stale)
     }
 }
@@ -427,7 +448,11 @@ impl Deliveries<'_> {
             let publish = outgoing.publish;
             if self.durable.device_registry(self.config).is_some() {
                 route.denied.iter().for_each(|slot| {
-                    self.report_denied(*slot, broker_policy::Action::Receive, publish.topic)
+                    self.devices().report_denied(
+                        *slot,
+                        broker_policy::Action::Receive,
+                        publish.topic,
+                    )
                 });
             }
             self.outputs().tap(move |tap| {

@@ -24,13 +24,14 @@ use std::task::{Context, Poll};
 
 use broker_policy::Action;
 
-pub(super) use proposals::ReadingWait;
+pub(super) use proposals::ReaderCompletion;
 pub(super) use scheduler::Readers;
 use scheduler::{Key, Reader};
 pub(super) use start::inner_filter;
-pub(super) use subscribe::Served;
+pub(super) use subscribe::StreamResults;
 
 use super::Engine;
+use super::split_borrows::Streams;
 use crate::connection::ConnectionSlot;
 use crate::router::Message;
 use crate::session::SessionSlot;
@@ -56,7 +57,7 @@ enum WaitFor {
     /// Its next time slice.
     Turn,
     /// Client capacity, or a decision from the client's identity provider.
-    Room,
+    Capacity,
     /// A new message that matches.
     Message,
     /// Any change of the streams, such as a loaded page.
@@ -139,11 +140,27 @@ impl Engine {
 
     /// Runs one reader, and returns the work done.
     fn run_reader(&mut self, now: Millis, store: &ReplicatedState, key: Key) -> Option<usize> {
+        let (work, next) = self.streams().run_turn(now, store, key)?;
+        if let Some((id, fault)) = self.streams().stop_reader(now, key, next) {
+            self.fail(now, id, fault);
+        }
+        Some(work)
+    }
+}
+
+impl Streams<'_> {
+    /// Returns the work done, and what the reader waits for.
+    fn run_turn(
+        &mut self,
+        now: Millis,
+        store: &ReplicatedState,
+        key: Key,
+    ) -> Option<(usize, WaitFor)> {
         let session = self.sessions.get(key.slot)?;
         let mut reader = self.readers.begin_turn(key)?;
         let is_open = |slot: &_| self.connections.at(*slot).is_some_and(|it| it.is_open());
         let Some(connection) = session.connection.filter(is_open) else {
-            self.readers.end_turn(key, reader, WaitFor::Room);
+            self.readers.end_turn(key, reader, WaitFor::Capacity);
             return None;
         };
         let is_queued = session.durable.is_some() && reader.state.options.qos != QoS::AtMostOnce;
@@ -166,8 +183,7 @@ impl Engine {
             None => self.serve_member(&mut turn, &mut reader),
         };
         self.readers.end_turn(key, reader, next);
-        self.stop_reader(now, key, next);
-        Some(turn.work)
+        Some((turn.work, next))
     }
 
     /// What a reader must wait for before it is authorised to read, if anything.
@@ -182,7 +198,7 @@ impl Engine {
             return Some(WaitFor::Denied(Action::Replay));
         }
         match self.deliveries().authorizer_allows_reader(turn.connection, reader) {
-            None => Some(WaitFor::Room),
+            None => Some(WaitFor::Capacity),
             Some(is_allowed) => (!is_allowed).then_some(WaitFor::Denied(Action::Subscribe)),
         }
     }

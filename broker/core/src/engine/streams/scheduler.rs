@@ -13,7 +13,7 @@ use crate::engine::timeout::TIMERS_PER_CALL_MAX;
 use crate::session::SessionSlot;
 use crate::state::streams::StreamStore;
 use crate::state::{LeaseEnd, ReaderState, Report};
-use crate::types::{ConnectionId, Millis, PacketId};
+use crate::types::{ClientId, ConnectionId, Millis, PacketId};
 
 /// Maximum uncommitted bytes for durable queues, which leaves Raft capacity for publishers.
 const FILLING_BYTES_MAX: usize = 512 * 1024;
@@ -61,7 +61,7 @@ impl Reader {
             retry_at: Millis(0),
             due_at: Millis::NEVER,
             timer_at: Millis::NEVER,
-            waits_for: WaitFor::Room,
+            waits_for: WaitFor::Capacity,
         }
     }
 
@@ -91,7 +91,7 @@ pub(in crate::engine) struct Readers {
     /// Reports to retry, and when. Bounded, because members get no new leases meanwhile.
     pub(super) report_retries: VecDeque<(Millis, Box<Report>)>,
     /// Queued messages that disk damage destroyed, by client and reader, until its next message.
-    pub(in crate::engine) destroyed: BTreeMap<(crate::types::ClientId, Arc<str>), u64>,
+    destroyed: BTreeMap<(ClientId, Arc<str>), u64>,
     waker: Option<Waker>,
 }
 
@@ -179,7 +179,7 @@ impl Readers {
     #[inline]
     pub(in crate::engine) fn wake_on_capacity(&mut self, slot: SessionSlot) {
         if !self.all.is_empty() {
-            self.wake_if(slot, |reader| reader.waits_for == WaitFor::Room);
+            self.wake_if(slot, |reader| reader.waits_for == WaitFor::Capacity);
         }
     }
 
@@ -207,10 +207,10 @@ impl Readers {
     }
 
     #[inline(never)]
-    fn wake_if(&mut self, slot: SessionSlot, mut is_meant: impl FnMut(&mut Reader) -> bool) {
+    fn wake_if(&mut self, slot: SessionSlot, mut is_match: impl FnMut(&mut Reader) -> bool) {
         let own = self.all.range_mut(keys_of(slot));
-        let meant: Vec<Key> = own.filter_map(|(key, it)| is_meant(it).then_some(*key)).collect();
-        meant.into_iter().for_each(|key| self.wake(key));
+        let matching: Vec<Key> = own.filter_map(|(key, it)| is_match(it).then_some(*key)).collect();
+        matching.into_iter().for_each(|key| self.wake(key));
     }
 
     pub(super) fn poll(&mut self, streams: &StreamStore, waker: &Waker) -> Poll<()> {
@@ -240,8 +240,8 @@ impl Readers {
         {
             self.pending_wakes = std::mem::take(&mut self.watching);
         }
-        let stirred = std::iter::from_fn(|| self.pending_wakes.pop_first());
-        let mut woken: Vec<Key> = stirred.take(work_max / READER_WORK).collect();
+        let due = std::iter::from_fn(|| self.pending_wakes.pop_first());
+        let mut woken: Vec<Key> = due.take(work_max / READER_WORK).collect();
         let mut work = woken.len();
         if std::mem::replace(&mut self.seen[1], changes) != changes {
             self.tails.retain(|_, tail| !tail.is_empty());
@@ -326,5 +326,18 @@ impl Readers {
             self.get_mut(key).into_iter().for_each(|reader| reader.timer_at = Millis::NEVER);
             self.wake(key);
         }
+    }
+
+    pub(in crate::engine) fn record_destroyed(&mut self, client_id: &ClientId, tag: Arc<str>) {
+        *self.destroyed.entry((client_id.clone(), tag)).or_default() += 1;
+    }
+
+    pub(in crate::engine) fn take_destroyed(
+        &mut self,
+        id: &ClientId,
+        tag: &Arc<str>,
+    ) -> Option<u64> {
+        (!self.destroyed.is_empty())
+            .then(|| self.destroyed.remove(&(id.clone(), Arc::clone(tag))))?
     }
 }

@@ -11,12 +11,11 @@ use crate::budget::Load;
 use crate::codec::PublishHeader;
 use crate::codec::packet::Publish;
 use crate::connection::{Connection, ConnectionSlot};
-use crate::engine::Engine;
 use crate::engine::config::to_usize;
 use crate::engine::durable::{CommitLevel, Completion};
 use crate::engine::outgoing::{HookStage, Outgoing, Sent};
 use crate::engine::publish_frame_cache::mount_bytes;
-use crate::engine::split_borrows::{Outputs, Proposals};
+use crate::engine::split_borrows::{Outputs, Proposals, Streams};
 use crate::engine::trace::TracedDrop;
 use crate::router::Message;
 use crate::session::{Delivery, ReaderTag, SessionSlot, Since};
@@ -91,7 +90,7 @@ impl Readers {
     }
 }
 
-impl Engine {
+impl Streams<'_> {
     pub(super) fn send_stream_item(
         &mut self,
         turn: &mut Turn<'_>,
@@ -112,13 +111,13 @@ impl Engine {
                 // A durable queue queries the provider at send time; an HTTP service, only per filter.
                 let is_settled = turn.is_queued || session.authorizer.uses_http_authorizer();
                 let mut deliveries = self.deliveries();
-                let ask = || deliveries.provider_allows(turn.now, turn.connection, publish.topic);
-                is_settled.then_some(true).or_else(ask)
+                let query = || deliveries.provider_allows(turn.now, turn.connection, publish.topic);
+                is_settled.then_some(true).or_else(query)
             } else {
                 self.counters.dropped.receive_denied += 1;
                 Some(false)
             };
-        let Some(is_allowed) = is_allowed else { return SendResult::Waits(WaitFor::Room) };
+        let Some(is_allowed) = is_allowed else { return SendResult::Waits(WaitFor::Capacity) };
         if !is_allowed {
             self.outputs().tap(|tap| tap.trace_drop(slot, &publish, TracedDrop::Denied));
             return SendResult::Refused;
@@ -147,7 +146,7 @@ impl Engine {
 
     /// The condition, if any, that a message of this size must wait for.
     fn send_blocker(&mut self, turn: &Turn<'_>, qos: QoS, bytes: usize) -> Option<WaitFor> {
-        let (slot, config) = (turn.key.slot, &self.config);
+        let (slot, config) = (turn.key.slot, self.config);
         if turn.is_queued {
             let messages_max = BATCH_MESSAGES.min(config.sessions.queued_messages_max as usize / 4);
             let bytes_max = BATCH_BYTES.min(to_usize(config.sessions.queued_bytes_max) / 4);
@@ -159,28 +158,28 @@ impl Engine {
                 || turn.batch_bytes + bytes > bytes_max;
             return match turn.batch.is_empty() {
                 false => is_full.then_some(WaitFor::Outcome),
-                true if self.sessions.has_durable_pending(slot) => Some(WaitFor::Room),
+                true if self.sessions.has_durable_pending(slot) => Some(WaitFor::Capacity),
                 true if !turn.store.allowance().try_charge_copy(bytes)
                     && self.sessions.get(slot).is_some_and(|it| !it.in_flight.can_send(1)) =>
                 {
-                    Some(WaitFor::Room)
+                    Some(WaitFor::Capacity)
                 }
                 true => (!self.readers.may_propose_batch()).then_some(WaitFor::Log),
             };
         }
         let connection = self.connections.at(turn.connection)?;
         // Streams can wait, so a reader leaves half of the total limit to live messages.
-        let mut budget = self.sessions.budget(config, &self.counters, Load::default());
+        let mut budget = self.sessions.budget(config, self.counters, Load::default());
         budget.used = budget.used + budget.used;
         let is_tight = !self.sessions.get(slot)?.has_budget_for(&budget, bytes);
-        let (owed, window) =
+        let (unwritten, window) =
             (connection.unwritten_bytes(), if is_tight { 1 } else { connection.send_window });
-        let has_room = owed <= OUTPUT_BYTES.min(config.mqtt.output_bytes_max as usize / 2)
+        let has_capacity = unwritten <= OUTPUT_BYTES.min(config.mqtt.output_bytes_max as usize / 2)
             && !self.connections.is_output_full(connection, config.mqtt.output_bytes_max)
             && (qos == QoS::AtMostOnce
                 || self.sessions.get(slot)?.queue.is_empty()
                     && self.deliveries().has_window_space(slot, window, bytes));
-        (!has_room).then_some(WaitFor::Room)
+        (!has_capacity).then_some(WaitFor::Capacity)
     }
 
     fn send_stream_message(

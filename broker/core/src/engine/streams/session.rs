@@ -4,16 +4,18 @@ use std::sync::Arc;
 
 use broker_admin_api::ClientEventKind;
 
-use super::{Key, Reader, Served, Turn, WaitFor};
+use super::{Key, Reader, StreamResults, Turn, WaitFor};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Unsubscribe;
+use crate::engine::Effect;
+use crate::engine::durable::RaftAccess;
 use crate::engine::events::Event;
 use crate::engine::reason::Fault;
-use crate::engine::{Effect, Engine};
+use crate::engine::split_borrows::Streams;
 use crate::hooks::HookResult;
 use crate::session::{SessionSlot, Subscription, SubscriptionState};
 use crate::state::ReaderState;
-use crate::types::Millis;
+use crate::types::{ConnectionId, Millis};
 
 /// Marks a reader encoded as a subscription for a handover. Earlier versions read that format too,
 /// so it cannot gain a field.
@@ -24,7 +26,7 @@ const GONE: &str = "the subscribed stream or consumer group was deleted";
 const STUCK: &str = "this consumer group member accepted no message within the timeout: \
     acknowledge each message";
 
-impl Engine {
+impl Streams<'_> {
     /// Extracts a received session's readers from `subscriptions` and restores them.
     pub(in crate::engine) fn restore_readers(
         &mut self,
@@ -131,19 +133,19 @@ impl Engine {
         slot: SessionSlot,
         unsubscribe: &Unsubscribe<'_>,
         hook_results: &[HookResult],
-    ) -> Served {
-        let mut served = Served::new();
+    ) -> StreamResults {
+        let mut served = StreamResults::new();
         let filters = unsubscribe.filters.iter().take(self.config.sessions.subscription_limit());
-        for (place, text) in filters.enumerate() {
+        for (index, text) in filters.enumerate() {
             let Some((_, reader)) = self.readers.find(slot, text) else {
-                served.extend(self.unsubscribe_absent_reader(slot, text).map(|code| (place, code)));
+                served.extend(self.unsubscribe_absent_reader(slot, text).map(|code| (index, code)));
                 continue;
             };
             if !self.sessions.may_unsubscribe(slot, &reader.state.selection.filter) {
-                served.insert(place, ReasonCode::NotAuthorized);
-            } else if hook_results.get(place).and_then(HookResult::refusal).is_none() {
+                served.insert(index, ReasonCode::NotAuthorized);
+            } else if hook_results.get(index).and_then(HookResult::refusal).is_none() {
                 self.end_reader(now, slot, text);
-                served.insert(place, ReasonCode::Success);
+                served.insert(index, ReasonCode::Success);
             }
         }
         served
@@ -152,7 +154,7 @@ impl Engine {
     /// The UNSUBACK code for a stream that the session does not read; `None` for other filters.
     fn unsubscribe_absent_reader(&self, slot: SessionSlot, text: &str) -> Option<ReasonCode> {
         let inner = super::inner_filter(text, true)
-            .and_then(|_| super::inner_filter(text, self.has_streams()))?;
+            .and_then(|_| super::inner_filter(text, self.durable.has_streams()))?;
         let listener = self.listeners().options_of_session(slot);
         let real = |text: &str| {
             self.config.effective_filter(listener, text).unwrap_or_else(|| text.into())
@@ -164,12 +166,13 @@ impl Engine {
         })
     }
 
-    pub(in crate::engine) fn has_streams(&self) -> bool {
-        self.durable.store().is_some_and(|store| !store.streams().is_empty())
-    }
-
-    /// Pauses or removes a reader, or closes its connection, if `next` requires it.
-    pub(super) fn stop_reader(&mut self, now: Millis, key: Key, next: WaitFor) -> Option<()> {
+    /// Pauses or removes a reader if `next` requires it. Returns a connection that must close.
+    pub(super) fn stop_reader(
+        &mut self,
+        now: Millis,
+        key: Key,
+        next: WaitFor,
+    ) -> Option<(ConnectionId, Fault)> {
         if !matches!(next, WaitFor::Denied(_) | WaitFor::Gone | WaitFor::Stuck) {
             return None;
         }
@@ -181,21 +184,21 @@ impl Engine {
         if let WaitFor::Denied(action) = next {
             if self.readers.get_mut(key)?.member.is_some() {
                 // This wakes the reader, whose next turn reports the denial.
-                return self.leave_group(now, key);
+                self.leave_group(now, key);
+                return None;
             }
             self.deliveries().log_denial(key.slot, action, &state.selection.filter);
             let why = format!(
                 "{} is paused until the client is authorised to read it again",
                 state.tag.text()
             );
-            self.record_timeline_event(now, id, ClientEventKind::Refused, why);
-        } else {
-            // MQTT has no other way to say that a Subscription has ended.
-            let why = if next == WaitFor::Gone { GONE } else { STUCK };
-            self.report_reader_problem(key.slot, state.tag.text(), why.into());
-            self.fail(now, id, Fault::Stream(why));
+            self.events().add_to_timeline(now, id, ClientEventKind::Refused, why);
+            return None;
         }
-        Some(())
+        // MQTT has no other way to say that a Subscription has ended.
+        let why = if next == WaitFor::Gone { GONE } else { STUCK };
+        self.report_reader_problem(key.slot, state.tag.text(), why.into());
+        Some((id, Fault::Stream(why)))
     }
 
     pub(super) fn report_stream_gap(
@@ -231,6 +234,12 @@ impl Engine {
     ) {
         let subscription =
             Subscription { filter: Arc::from(of.tag.text()), options: of.options, id: of.id };
-        self.emit_subscription(now, event, slot, &subscription);
+        self.events().emit_subscription(now, event, slot, &subscription);
+    }
+}
+
+impl RaftAccess {
+    pub(in crate::engine) fn has_streams(&self) -> bool {
+        self.store().is_some_and(|store| !store.streams().is_empty())
     }
 }

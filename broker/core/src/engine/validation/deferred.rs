@@ -4,10 +4,12 @@ use std::collections::VecDeque;
 
 use broker_admin_api::TraceVerdict;
 
+use super::ValidationState;
 use crate::cluster_state::Feature;
 use crate::codec::packet::Publish;
 use crate::engine::Engine;
 use crate::engine::close::WILL;
+use crate::engine::durable::RaftAccess;
 use crate::engine::publish::{Publisher, Scope, expiry};
 use crate::engine::trace::Source;
 use crate::feed::Stamp;
@@ -48,12 +50,10 @@ impl Engine {
         let Source(kind, client_id, username) = source;
         let author = Author { client_id, username };
         // Only the replicated state orders a slow will before its client's next messages.
-        let is_hooked =
-            self.validation.hooks.as_ref().is_some_and(|hooks| hooks.sees(publish.topic));
-        if is_hooked
+        if self.validation.has_publish_hook(publish.topic)
             && kind == WILL
-            && !self.is_cut_off()
-            && self.store_deferred(now, publish, author)
+            && !self.durable.is_cut_off()
+            && self.durable.store_deferred(now, publish, author)
         {
             return;
         }
@@ -61,12 +61,13 @@ impl Engine {
         let decision = self.validation.validate_detached(now, date, author, publish, Purpose::Due);
         let DeferredQueue { first, waiting } = &self.validation.deferred;
         let (ticket, is_first) = (Ticket::Due(first + waiting.len() as u64), waiting.is_empty());
-        let ask = |made: &Publish<'_>| {
-            let is_seen =
-                self.validation.hooks.as_ref().is_some_and(|hooks| hooks.sees(made.topic));
-            is_seen.then(|| self.call_connectionless_hooks(now, ticket, author, made))
+        let call_hooks = |validated: &Publish<'_>| {
+            let is_seen = self.validation.has_publish_hook(validated.topic);
+            is_seen.then(|| {
+                self.validation().call_connectionless_hooks(now, ticket, author, validated)
+            })
         };
-        match Decision::with_validated(decision.as_deref(), now, publish, ask).flatten() {
+        match Decision::with_validated(decision.as_deref(), now, publish, call_hooks).flatten() {
             None => {
                 self.apply_deferred(now, publish, publisher, source, (decision, HookResult::Pass))
             }
@@ -94,11 +95,6 @@ impl Engine {
     #[must_use]
     pub fn has_deferred_hook_call(&self) -> bool {
         !self.validation.deferred.waiting.is_empty() || !self.order.departures.hooks.is_empty()
-    }
-
-    /// Whether the validation queue can accept another delayed message.
-    pub(in crate::engine) fn has_deferred_capacity(&self) -> bool {
-        self.validation.deferred.waiting.len() < WAITING_MAX
     }
 
     pub(in crate::engine) fn on_deferred_hook_result(
@@ -152,7 +148,7 @@ impl Engine {
             return self.publish_validated(now, publish, publisher, source, Some(author));
         };
         let Decision { action, extras, .. } = &*decision;
-        self.report_failures(
+        self.validation().report_failures(
             now,
             &decision,
             &Stamp::of(now, author.client_id, author.username),
@@ -160,57 +156,36 @@ impl Engine {
         );
         // A commit after the partition could follow the client's newer messages.
         let is_best_effort =
-            source.0 == WILL && publish.qos == QoS::AtMostOnce && self.is_cut_off();
+            source.0 == WILL && publish.qos == QoS::AtMostOnce && self.durable.is_cut_off();
         match action {
             MessageAction::Pass => {
                 self.publish_validated(now, publish, publisher, source, Some(author))
             }
-            MessageAction::Changed(made) => {
-                let Some(made) = self.as_packet(now, made) else { return };
+            MessageAction::Changed(validated) => {
+                let Some(validated) = self.config.as_packet(now, validated) else { return };
                 let why = || decision.describe(publish.topic).to_string();
                 self.outputs()
                     .tap(|tap| tap.trace_validated(source, publish, TraceVerdict::None, why));
-                let author = Some(author).filter(|_| made.topic == publish.topic);
-                self.publish_validated(now, &made, publisher, source, author);
+                let author = Some(author).filter(|_| validated.topic == publish.topic);
+                self.publish_validated(now, &validated, publisher, source, author);
             }
             MessageAction::Retry
-                if !is_best_effort && self.store_deferred(now, publish, author) => {}
+                if !is_best_effort && self.durable.store_deferred(now, publish, author) => {}
             MessageAction::Refuse | MessageAction::Disconnect | MessageAction::Retry => {
                 let (action, why) =
-                    (self.count_refusal(&decision), || decision.reason().to_string());
+                    (self.counters.count_refusal(&decision), || decision.reason().to_string());
                 self.outputs().tap(|tap| tap.trace_validated(source, publish, action, why));
             }
         }
         self.publish_additional(now, extras, author);
     }
 
-    /// Whether this broker serves without a quorum.
-    fn is_cut_off(&self) -> bool {
-        self.durable.store().is_some_and(|it| it.wills().storage() == WillStorage::CutOff)
-    }
-
-    /// Passes a message to the replicated state, which keeps it until it has a verdict. Returns false
-    /// below the required feature level.
-    fn store_deferred(&mut self, now: Millis, publish: &Publish<'_>, author: Author<'_>) -> bool {
-        let is_supported =
-            self.durable.store().is_some_and(|it| it.has_feature(Feature::HookRetries));
-        let Some(Ok(message)) = is_supported.then(|| Message::new(publish, expiry(now, publish)))
-        else {
-            return false;
-        };
-        let Author { client_id, username } = author;
-        let operation =
-            Operation::PublishDue { client_id, username, message: MessageForm::of(&message) };
-        let mut encoded = Vec::new();
-        operation.encode(&mut encoded).then(|| self.durable.propose_accepted(encoded)).is_some()
-    }
-
     /// Publishes the additional messages that validation produced.
-    pub(super) fn publish_additional(&mut self, now: Millis, further: &[Message], of: Author<'_>) {
+    pub(super) fn publish_additional(&mut self, now: Millis, messages: &[Message], of: Author<'_>) {
         let source = Source("a copy published by a schema", of.client_id, of.username);
-        for made in further {
-            if let Some(made) = self.as_packet(now, made) {
-                self.publish_validated(now, &made, Publisher::Gone(0), source, None);
+        for validated in messages {
+            if let Some(validated) = self.config.as_packet(now, validated) {
+                self.publish_validated(now, &validated, Publisher::Gone(0), source, None);
             }
         }
     }
@@ -224,20 +199,43 @@ impl Engine {
         source: Source<'_>,
         author: Option<Author<'_>>,
     ) {
-        let was_will = self.durable.set_routing_will(source.0 == WILL);
+        let scope = if source.0 == WILL { Scope::Will } else { Scope::All };
         let mut proposals = self.proposals();
         if publish.retain {
             let message = proposals.to_retained_message(publish, author);
-            proposals.propose_retained(now, publish, message);
+            proposals.propose_retained(now, publish, message, scope.disk_space());
         }
-        proposals.feed_broker_message(now, publish, source.1, source.2);
+        self.feeds().feed_broker_message(now, publish, source.1, source.2, scope.disk_space());
         self.outputs().tap(|tap| tap.trace_originated(now, source, publish));
-        self.route(
-            now,
-            publish,
-            publisher,
-            if source.0 == WILL { Scope::Will } else { Scope::All },
-        );
-        self.durable.set_routing_will(was_will);
+        self.route(now, publish, publisher, scope);
+    }
+}
+
+impl RaftAccess {
+    /// Whether this broker serves without a quorum.
+    fn is_cut_off(&self) -> bool {
+        self.store().is_some_and(|it| it.wills().storage() == WillStorage::CutOff)
+    }
+
+    /// Passes a message to the replicated state, which keeps it until it has a verdict. Returns false
+    /// below the required feature level.
+    fn store_deferred(&mut self, now: Millis, publish: &Publish<'_>, author: Author<'_>) -> bool {
+        let is_supported = self.store().is_some_and(|it| it.has_feature(Feature::HookRetries));
+        let Some(Ok(message)) = is_supported.then(|| Message::new(publish, expiry(now, publish)))
+        else {
+            return false;
+        };
+        let Author { client_id, username } = author;
+        let operation =
+            Operation::PublishDue { client_id, username, message: MessageForm::of(&message) };
+        let mut encoded = Vec::new();
+        operation.encode(&mut encoded).then(|| self.propose_accepted(encoded)).is_some()
+    }
+}
+
+impl ValidationState {
+    /// Whether the validation queue can accept another delayed message.
+    pub(in crate::engine) fn has_deferred_capacity(&self) -> bool {
+        self.deferred.waiting.len() < WAITING_MAX
     }
 }
