@@ -103,23 +103,10 @@ impl Engine {
             let subjects = filters.map(|one| HookEvent::Subscribe(one.filter, one.options.qos));
             hook_results = self.validation().run_filter_hooks(now, slot_of(id), subjects)?;
         }
-        let authorised = match self.connections.get(id).is_some_and(|it| it.topic_auth.is_some()) {
-            true => self.deliveries().request_filter_decisions(
-                now,
-                id,
-                session,
-                subscribe,
-                &hook_results,
-            ),
-            false => Ok(()),
-        };
-        let served = authorised
-            .and_then(|()| {
-                self.deliveries().disconnect_if_filter_denied(session, subscribe, &hook_results)
-            })
-            .and_then(|()| {
-                self.streams().open_readers(now, (id, session), [sent, subscribe], &hook_results)
-            });
+        let checked = self.deliveries().check_filters(now, (id, session), subscribe, &hook_results);
+        let served = checked.and_then(|()| {
+            self.streams().open_readers(now, (id, session), [sent, subscribe], &hook_results)
+        });
         if served.is_err() && !hook_results.is_empty() {
             self.connections.client_hooks(slot_of(id)).hook_results =
                 std::mem::take(&mut hook_results);
@@ -424,13 +411,17 @@ impl Deliveries<'_> {
         Ok(Subscription { filter: text.into(), options, id })
     }
 
-    /// Applies `mqtt.on_denial` before any filter of the packet is added.
-    fn disconnect_if_filter_denied(
+    /// Awaits the identity provider and applies `mqtt.on_denial`, before any filter is added.
+    fn check_filters(
         &mut self,
-        slot: SessionSlot,
+        now: Millis,
+        (id, slot): (ConnectionId, SessionSlot),
         subscribe: &Subscribe<'_>,
         hook_results: &[HookResult],
     ) -> Handled {
+        if self.connections.get(id).is_some_and(|it| it.topic_auth.is_some()) {
+            self.request_filter_decisions(now, id, slot, subscribe, hook_results)?;
+        }
         if self.config.mqtt.on_denial != OnDenial::Disconnect
             || self.sessions.get(slot).is_none_or(|it| it.client_id.is_http())
         {

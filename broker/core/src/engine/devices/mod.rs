@@ -276,7 +276,7 @@ impl Devices<'_> {
     }
 
     /// Handles the outcome of a batch of reports.
-    pub(super) fn on_device_reports_result(
+    pub(super) fn on_reports_result(
         &mut self,
         now: Millis,
         reports: Vec<DeviceReport>,

@@ -85,7 +85,7 @@ impl RaftAccess {
 }
 
 impl Engine {
-    /// Checks a large message or a deletion. If true, call [`Self::end_disk_check`] after routing.
+    /// Checks a large message or a deletion. If true, call `end_disk_check` after routing.
     #[inline(always)]
     pub(in crate::engine) fn begin_disk_check(
         &mut self,

@@ -160,14 +160,10 @@ impl Engine {
             Completion::Yield(id) if result == ProposalResult::Unknown => {
                 _ = self.close_unless_committed(now, id, result)
             }
-            Completion::Accepted(operation) => {
-                self.proposals().on_accepted_result(now, operation, result)
-            }
+            Completion::Accepted(bytes) => self.proposals().on_accepted_result(now, bytes, result),
             Completion::Nothing | Completion::Yield(_) => {}
             Completion::Reading(wait) => self.on_consumer_result(now, *wait, result),
-            Completion::Devices(reports) => {
-                self.devices().on_device_reports_result(now, reports, result)
-            }
+            Completion::Devices(reports) => self.devices().on_reports_result(now, reports, result),
             Completion::Offer(bytes) => self.on_feed_result(now, bytes, result),
             Completion::Detach(end) => self.durable.on_detach_result(now, *end, result),
             Completion::AttachProbe(client_id, claim) => {

@@ -70,7 +70,7 @@ impl Engine {
         }
     }
 
-    /// Handles the outcome of [`Self::propose_will`].
+    /// Handles the outcome of [`Proposals::propose_will`].
     pub(super) fn on_will_stored(&mut self, now: Millis, id: ConnectionId, result: ProposalResult) {
         let Some(connection) = self.connections.get_mut(id) else { return };
         let (Stage::Settling(pending), Some(slot)) = (&mut connection.stage, connection.session)

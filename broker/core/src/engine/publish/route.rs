@@ -207,12 +207,8 @@ impl Engine {
             && is_known
             && !is_full
         {
-            self.feeds().emit_message_dropped(
-                now,
-                session,
-                publish,
-                ReasonCode::NoMatchingSubscribers,
-            );
+            let code = ReasonCode::NoMatchingSubscribers;
+            self.feeds().emit_message_dropped(now, session, publish, code);
         }
         Outcome { reason_code, proposal, is_awaited }
     }
