@@ -138,7 +138,7 @@ impl Engine {
         }
         self.registry().set_member_connected(slot, false);
         self.sharing().redispatch_queued(now, slot);
-        if self.sessions.get(slot).is_some_and(|it| it.queue.will_at.is_some()) {
+        if self.sessions.get(slot).is_some_and(|it| it.queue.will.is_some()) {
             self.deliveries().take_queued_if(slot, |it| it.qos == QoS::AtMostOnce);
         }
         let Some(session) = self.sessions.get_mut(slot) else { return };

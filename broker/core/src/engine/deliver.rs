@@ -14,7 +14,7 @@ use crate::engine::split_borrows::{Deliveries, Outputs};
 use crate::engine::trace::TracedDrop;
 use crate::forward_batch_format::is_will_number;
 use crate::router::Target;
-use crate::session::{Delivery, QueueLimits, Session, SessionSlot, Sessions, Since};
+use crate::session::{Delivery, QueueLimits, Session, SessionSlot, Sessions, Since, WillOrder};
 use crate::state::DropCause;
 use crate::types::{Millis, PacketId, QoS, SubscriptionId};
 
@@ -128,24 +128,19 @@ impl Deliveries<'_> {
             // The replicated state delivers QoS 1 and 2, except periodic `$SYS` values.
             let is_kept = outgoing.publish.qos.min(target.qos) != QoS::AtMostOnce;
             if is_kept && !is_broker_sys_topic(outgoing.publish.topic) {
-                if is_will_number(outgoing.number) {
-                    session.queue.will_at = Some(now);
-                }
-                return;
+                return session.expect_will(now, outgoing.number);
             }
             qos = QoS::AtMostOnce;
         }
         let Some(connection) = self.connections.of_session(session).filter(|it| it.is_open())
         else {
-            if qos != QoS::AtMostOnce {
-                let delivery = outgoing.delivery(qos, retain, ids);
-                self.enqueue(now, target.session, outgoing.publish, delivery);
-            } else {
-                let publish = outgoing.publish;
-                self.outputs()
-                    .tap(move |tap| tap.trace_drop(target.session, publish, TracedDrop::Offline));
-            }
-            return;
+            let (slot, publish) = (target.session, outgoing.publish);
+            return match qos {
+                QoS::AtMostOnce => self
+                    .outputs()
+                    .tap(move |tap| tap.trace_drop(slot, publish, TracedDrop::Offline)),
+                _ => self.enqueue(now, slot, publish, outgoing.delivery(qos, retain, ids)),
+            };
         };
         let slot = connection.id.0 as ConnectionSlot;
         let is_behind =
@@ -162,8 +157,8 @@ impl Deliveries<'_> {
                 self.drop_message(target.session, DropReason::SlowConsumer);
                 let (publish, cause) = (outgoing.publish, DropCause::SlowConsumer);
                 self.emit_undelivered(now, target.session, publish, outgoing.author(), cause);
-            } else if (session.queue.will_at.is_none() && !is_will_number(outgoing.number)
-                || self.queue_behind_will(now, outgoing, target).is_none())
+            } else if !(session.is_near_will(outgoing.number)
+                && self.queue_behind_will(now, outgoing, target))
                 && self.outputs().send_publish(now, slot, outgoing, header, ids) == Sent::TooLarge
             {
                 self.devices().report_too_large(target.session, outgoing.publish.topic);
@@ -236,11 +231,8 @@ impl Deliveries<'_> {
         self.track_growth(now, slot, &budget, delivery.message.bytes());
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let limits = self.config.drop_limits(now, &budget, session, publish.qos, &delivery);
-        if delivery.qos != QoS::AtMostOnce
-            && session.durable.is_none()
-            && is_will_number(delivery.number)
-        {
-            session.queue.will_at = Some(now);
+        if session.durable.is_none() && is_will_number(delivery.number) {
+            session.queue.will = Some(WillOrder::Queued);
         }
         let bytes = delivery.message.bytes() as u64;
         let named = self.durable.wants_authors().then(|| delivery.message.clone());

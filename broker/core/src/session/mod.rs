@@ -41,7 +41,7 @@ pub(crate) use inbound_qos2::InboundQoS2;
 pub(crate) use inspect::Since;
 pub(crate) use lazy_box::LazyBox;
 pub(crate) use new_subscriptions::{LastValue, NewSubscriptions};
-pub(crate) use queue::{Queue, QueueLimits};
+pub(crate) use queue::{Queue, QueueLimits, WillOrder};
 pub(crate) use queue_account::{Charge, QueueAccount, TeamAccount};
 pub(crate) use reader_tag::ReaderTag;
 pub(crate) use retained_cursors::{RetainedCursor, RetainedCursors};

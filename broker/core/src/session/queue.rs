@@ -14,13 +14,21 @@ pub(crate) struct Queue {
     bytes: usize,
     /// Whether messages were dropped since the queue was last empty.
     is_dropping: bool,
-    /// When a will arrived that QoS 0 messages must not overtake.
-    pub(crate) will_at: Option<Millis>,
+    pub(crate) will: Option<WillOrder>,
+}
+
+/// Why QoS 0 messages must not overtake a session's waiting ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WillOrder {
+    /// A will was published at this time, and may be in the durable queue.
+    Expected(Millis),
+    /// The queue has a will, or messages that follow one. This ends when it is empty.
+    Queued,
 }
 
 impl Unwritten for Queue {
     const UNWRITTEN: &'static Self =
-        &Self { deliveries: VecDeque::new(), bytes: 0, is_dropping: false, will_at: None };
+        &Self { deliveries: VecDeque::new(), bytes: 0, is_dropping: false, will: None };
 }
 
 /// A queue above this capacity frees its memory when empty.
@@ -38,7 +46,7 @@ impl Queue {
     pub(crate) fn from_state(state: Vec<DeliveryState>) -> Self {
         let deliveries: VecDeque<_> = state.into_iter().map(Delivery::from_state).collect();
         let bytes = deliveries.iter().map(|delivery| delivery.message.bytes()).sum();
-        Self { deliveries, bytes, is_dropping: false, will_at: None }
+        Self { deliveries, bytes, is_dropping: false, will: None }
     }
 
     pub(crate) fn into_deliveries(self) -> impl Iterator<Item = Delivery> {
@@ -135,7 +143,7 @@ impl Queue {
         let delivery = self.deliveries.pop_front()?;
         self.bytes -= delivery.message.bytes();
         self.is_dropping &= !self.deliveries.is_empty();
-        self.will_at.take_if(|_| self.deliveries.is_empty());
+        self.will.take_if(|it| *it == WillOrder::Queued && self.deliveries.is_empty());
         if self.deliveries.is_empty() && self.deliveries.capacity() > IDLE_CAPACITY_MAX {
             self.deliveries = VecDeque::new();
         }

@@ -113,7 +113,8 @@ pub struct RetainedProgress {
     /// Unfinished searches: the filter, and the last topic visited.
     pub(crate) searches: Vec<(Arc<str>, Option<Box<str>>)>,
     /// Always empty. Brokers below feature level 10 expect these fields.
-    pub(crate) unused: (Vec<Arc<str>>, u64, Vec<(Box<str>, u64)>),
+    pub(crate) unused_filters: Vec<Arc<str>>,
+    pub(crate) unused_values: (u64, Vec<(Box<str>, u64)>),
 }
 
 /// A message that the client has not completely acknowledged.

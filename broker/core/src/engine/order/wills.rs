@@ -5,14 +5,29 @@ use crate::budget::Load;
 use crate::engine::deliver::queue_limits;
 use crate::engine::outgoing::Outgoing;
 use crate::engine::split_borrows::Deliveries;
+use crate::forward_batch_format::is_will_number;
 use crate::router::Target;
-use crate::session::{Delivery, QueueLimits, Session};
+use crate::session::{Delivery, QueueLimits, Session, WillOrder};
 use crate::types::{Millis, QoS};
 
 /// How long after its live copy a will may reach a durable queue.
 const COMMIT_MILLIS_MAX: u64 = 3_000;
 
 impl Session {
+    /// Records a message for its durable queue, if that is a will.
+    #[inline]
+    pub(in crate::engine) fn expect_will(&mut self, now: Millis, number: u64) {
+        if is_will_number(number) {
+            self.queue.will = Some(WillOrder::Expected(now));
+        }
+    }
+
+    /// Whether a QoS 0 message is a will, or may follow a queued one.
+    #[inline]
+    pub(in crate::engine) fn is_near_will(&self, number: u64) -> bool {
+        self.queue.will.is_some() || is_will_number(number)
+    }
+
     /// How many messages of its durable queue precede the QoS 0 message that waits in memory.
     #[inline]
     pub(in crate::engine) fn durable_ahead(&self) -> Option<u64> {
@@ -22,51 +37,53 @@ impl Session {
 }
 
 impl Deliveries<'_> {
-    /// Queues a QoS 0 message that is a will, or may follow a queued one. `None`: send it now.
-    /// Beyond half of the queue's limits, the waiting messages overtake, so that none is dropped.
+    /// Queues a QoS 0 message behind the session's waiting ones. Returns false to send it now. Beyond half
+    /// of the queue's limits, QoS 0 overtakes again, so that nothing is dropped.
     #[cold]
     pub(in crate::engine) fn queue_behind_will(
         &mut self,
         now: Millis,
         outgoing: &mut Outgoing<'_>,
         target: &Target,
-    ) -> Option<()> {
+    ) -> bool {
         let budget = self.sessions.budget(self.config, self.counters, Load::one(0));
         let (slot, publish) = (target.session, outgoing.publish);
-        let session = self.sessions.get_mut(slot)?;
-        let (will_at, connection) = (session.queue.will_at.unwrap_or(now), session.connection?);
+        let Some(session) = self.sessions.get_mut(slot) else { return false };
+        let Some(connection) = session.connection else { return false };
+        let is_recent = |it: &WillOrder| matches!(*it, WillOrder::Expected(at) if now.since(at) < COMMIT_MILLIS_MAX);
+        let expected = session.queue.will.filter(is_recent);
         // A QoS 0 delivery's number is the end of the durable queue, if there is one.
         let store = self.durable.session_store().filter(|_| session.durable.is_some());
         let end = store.and_then(|it| it.sessions().next_seq(session.client_id.as_str()));
         let has_unsent = session.durable.as_ref().is_some_and(|it| Some(it.next_seq) < end);
         if session.queue.is_empty() && !has_unsent {
-            session.queue.will_at.take_if(|_| now.since(will_at) > COMMIT_MILLIS_MAX);
-            return None;
+            session.queue.allocated_mut().into_iter().for_each(|it| it.will = expected);
+            return false;
         }
         let ids = target.subscription_ids.as_deref().unwrap_or_default();
         let retain = publish.retain && target.retain_as_published;
-        let delivery = outgoing.delivery(QoS::AtMostOnce, retain, ids)?;
+        let Some(delivery) = outgoing.delivery(QoS::AtMostOnce, retain, ids) else { return false };
         let (bytes, limits) = (delivery.message.bytes(), queue_limits(self.config));
         let half =
             QueueLimits { messages_max: limits.messages_max / 2, bytes_max: limits.bytes_max / 2 };
         if session.queue.can_accept(bytes, half) && session.has_budget_for(&budget, bytes)
-            || self.connections.at(connection)?.topic_auth.is_some()
+            || self.connections.at(connection).is_some_and(|it| it.topic_auth.is_some())
         {
-            session.queue.will_at = Some(will_at);
+            session.queue.will = expected.or(Some(WillOrder::Queued));
             self.enqueue(
                 now,
                 slot,
                 publish,
                 Some(Delivery { number: end.unwrap_or(0), ..delivery }),
             );
-            return Some(());
+            return true;
         }
-        session.queue.will_at = None;
+        session.queue.will = None;
         for waiting in self.take_queued_if(slot, |it| it.qos == QoS::AtMostOnce) {
             if self.sessions.get(slot).is_some_and(|it| it.may_still_receive(&waiting)) {
                 self.start_delivery(now, slot, connection, waiting);
             }
         }
-        None
+        false
     }
 }
