@@ -3,9 +3,8 @@
 use super::close::WillAction;
 use super::{CommitOutcome, Engine, ProposalId};
 use crate::codec::ReasonCode;
-use crate::connection::{AckKind, Connections, PendingAck, PendingAcks, slot_of};
+use crate::connection::{AckKind, Connections, PendingAck, slot_of};
 use crate::engine::split_borrows::Deliveries;
-use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis};
 
 impl Engine {
@@ -16,7 +15,8 @@ impl Engine {
     /// resends. A rejection would recur, so it is acknowledged like an unauthorised publish.
     pub fn on_committed(&mut self, now: Millis, proposal: ProposalId, outcome: CommitOutcome) {
         if !self.order.held.is_empty() {
-            self.route_held(now, self.durable.backlog.end_of(proposal));
+            let position = self.durable.backlog.end_of(proposal);
+            self.routing().route_held(now, position);
         }
         self.finish_retained(now, proposal, outcome);
         self.release_log_capacity(now, proposal);
@@ -24,7 +24,7 @@ impl Engine {
 
     fn finish_retained(&mut self, now: Millis, proposal: ProposalId, outcome: CommitOutcome) {
         self.counters.limits.retained += u64::from(outcome == CommitOutcome::Refused);
-        self.resolve_closed_qos2(proposal, outcome == CommitOutcome::Committed);
+        self.sequencing().resolve_closed_qos2(proposal, outcome == CommitOutcome::Committed);
         let Some(id) = self.proposals.remove(&proposal) else { return };
         let failure = match outcome {
             CommitOutcome::Committed => None,
@@ -45,34 +45,6 @@ impl Engine {
         }
         self.deliveries().send_ready_acks(id);
         self.try_resume(now, id);
-    }
-
-    /// Drops a closed connection's acknowledgements. Until a QoS 2 message is stored, an in-memory
-    /// session must not treat its retransmission as a duplicate.
-    pub(super) fn drop_acks(&mut self, slot: SessionSlot, acks: &PendingAcks) {
-        let session = self.sessions.get_mut(slot);
-        let Some(session) = session.filter(|it| it.is_persistent() && it.durable.is_none()) else {
-            return;
-        };
-        for ack in acks.unstored_qos2() {
-            session.inbound_qos2.remove(ack.packet_id);
-            if let Some(proposal) = ack.proposal.filter(|it| self.proposals.contains_key(it)) {
-                self.order.departures.qos2.insert(proposal, (slot, session.serial, ack.packet_id));
-            }
-        }
-    }
-
-    #[inline]
-    pub(super) fn resolve_closed_qos2(&mut self, proposal: ProposalId, is_stored: bool) {
-        if !self.order.departures.qos2.is_empty()
-            && let Some((slot, serial, packet_id)) = self.order.departures.qos2.remove(&proposal)
-            && let Some(session) = self.sessions.get_mut(slot)
-            && is_stored
-            && session.serial == serial
-            && session.connection.is_none()
-        {
-            session.inbound_qos2.insert(packet_id);
-        }
     }
 }
 

@@ -320,7 +320,7 @@ impl Engine {
             return self.close_silently(now, id, WillAction::Dropped);
         }
         self.counters.connects_accepted += 1;
-        self.order_after_earlier_will(id, pending.client_id.as_str());
+        self.sequencing().order_after_earlier_will(id, pending.client_id.as_str());
         self.events().add_to_timeline(now, id, ClientEventKind::Connected, "");
         if let Some(notice) = self.events().emit_connected(now, id, &pending, keep_alive) {
             self.announce_client(now, notice);

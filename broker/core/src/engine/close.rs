@@ -110,7 +110,7 @@ impl Engine {
         self.durable.clear_unacked(slot_of(id));
         self.readers.on_connection_closed(id);
         if let Some(slot) = session {
-            acks.iter().for_each(|acks| self.drop_acks(slot, acks));
+            acks.iter().for_each(|acks| self.sequencing().drop_acks(slot, acks));
             self.streams().pause_readers(now, slot);
             self.sharing().redispatch(now, unsent);
             self.detach_in_order(now, id, slot, will);
@@ -218,7 +218,7 @@ impl Engine {
             self.publish_will(now, &will, &authorizer, Publisher::disconnected(&client_id), names);
         }
         if !client_id.is_http() {
-            self.release_claim(client_id, claim);
+            self.sequencing().release_claim(client_id, claim);
         }
     }
 

@@ -52,7 +52,7 @@ impl Engine {
         }
         self.deliveries().mark_queue_changed(now, slot);
         self.sessions.end_recheck(slot);
-        self.send_retained(now, slot);
+        self.lookups().send_retained(now, slot);
         self.deliveries().end_new_subscriptions(slot);
     }
 

@@ -14,16 +14,16 @@
 //! | `http_callers` | represents HTTP connections as MQTT clients | |
 //! | `attach`, `connack`, `close` | attach a session to a connection, and detach it | `Registry` |
 //! | `handover`, `redirect`, `rebalance` | move sessions between engines, and clients to other servers | |
-//! | `publish`, `delayed`, `ack` | handle incoming messages and acknowledgements | `Delays` |
+//! | `publish`, `delayed`, `ack` | handle incoming messages and acknowledgements | `Routing`, `Acknowledgements`, `Delays` |
 //! | `validation`, `hooks` | apply schemas and extension hooks | `Validation` |
 //! | `deliver`, `resend`, `publish_frame_cache` | send messages to clients | `Deliveries`, `Outputs` |
 //! | `external_acl` | authorises topics through an identity provider | |
 //! | `shared_subscriptions`, `redispatch`, `dormant` | select members of shared subscriptions | `Sharing`, `Balancing`, `Membership` |
-//! | `subscribe`, `retained` | add subscriptions and send retained messages | `Registry` |
+//! | `subscribe`, `retained` | add subscriptions and send retained messages | `Registry`, `Lookups` |
 //! | `durable` | serves the sessions in the replicated state | `Proposals`, `Feeds`, `DiskChecks` |
 //! | `streams` | serves stream subscriptions | `Streams` |
-//! | `order` | keeps a client's packets in order across brokers and the Raft log | |
-//! | `rate_limit`, `backpressure` | throttle publishers | `RateLimits` |
+//! | `order` | keeps a client's packets in order across brokers and the Raft log | `Sequencing` |
+//! | `rate_limit`, `backpressure` | throttle publishers | `RateLimits`, `Backpressure` |
 //! | `timeout`, `policy_update`, `ack_after_commit` | react to timers, policy changes and commits | |
 //! | `reason`, `sys` | provide Reason Strings and `$SYS` topics | |
 //! | `events` | emits connection, subscription and drop events for rules | `Emitter` |
@@ -267,19 +267,22 @@ impl Engine {
         if !self.order.held.is_empty() {
             let storage = self.durable.store().map(|it| it.wills().storage());
             let position = self.durable.backlog.ordered(storage == Some(WillStorage::Replicated));
-            self.route_held(self.order.held.held_at, position);
+            let now = self.order.held.last_held_at();
+            self.routing().route_held(now, position);
         }
         self.process_held_deliveries();
         if !self.connections.declined.is_empty() {
             self.sharing().redispatch_declined();
         }
-        self.update_changed_markers();
+        if !self.sessions.changed_queues.is_empty() {
+            self.backpressure().update_changed_markers();
+        }
         while let Some((seq, changes)) = self.router.issue_interest() {
             self.effects.push(Effect::Interest { seq, changes });
         }
         self.feeds().propose_events();
         self.propose_batches();
-        self.issue_barriers();
+        self.sequencing().issue_barriers();
         into.append(&mut self.effects);
     }
 
@@ -287,7 +290,7 @@ impl Engine {
     /// and must be the same in every call.
     pub fn set_remote_interest(&mut self, table: &Arc<FilterTable>, changes: &[RemoteInterest]) {
         self.router.set_table(table);
-        self.full_queues.has_remote = table.has_markers();
+        self.full_queues.set_remote(table.has_markers());
         if let Some(store) = self.durable.store() {
             store.markers.peers.get_or_init(|| Arc::clone(table));
         }

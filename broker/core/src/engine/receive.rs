@@ -181,7 +181,7 @@ impl Engine {
                 Ok(Decoded::Packet { ref packet, consumed }) => {
                     self.outputs().tap(|tap| tap.trace_received(id, packet));
                     self.rate_limits().charge_quota(now, id, packet, consumed);
-                    self.apply_pressure(id, packet, consumed);
+                    self.backpressure().apply_pressure(id, packet, consumed);
                     match self.handle_packet(now, id, packet) {
                         Ok(()) => at += consumed,
                         Err(interrupt) => self.handle_interrupt(now, id, interrupt),
@@ -222,7 +222,7 @@ impl Engine {
         id: ConnectionId,
         packet: &Packet<'_>,
     ) -> Handled {
-        self.enforce_packet_order(id, packet)?;
+        self.sequencing().enforce_packet_order(id, packet)?;
         match packet {
             Packet::Connect(connect) => self.handle_connect(now, id, connect),
             Packet::Subscribe(subscribe) => self.receive_subscribe(now, id, subscribe)?,

@@ -14,7 +14,7 @@ use crate::budget::Owner;
 use crate::cluster_state::{Feature, RetainedJournal};
 use crate::codec::packet::Publish;
 use crate::connection::slot_of;
-use crate::engine::split_borrows::{Deliveries, Outputs, Proposals};
+use crate::engine::split_borrows::{Deliveries, Lookups, Outputs, Proposals};
 use crate::engine::trace::TracedDrop;
 use crate::retained::{RetainedChange, RetainedMessage, RetainedSearch};
 use crate::router::{Author, Message};
@@ -46,15 +46,6 @@ impl Searches {
 }
 
 impl Engine {
-    /// Sends retained messages until the in-flight window or output buffer is full; an
-    /// acknowledgement or a write resumes it. A long lookup is spread over several iterations.
-    pub(super) fn send_retained(&mut self, now: Millis, slot: SessionSlot) {
-        if self.sessions.get(slot).is_some_and(|session| !session.is_searching) {
-            let mut budget = SEARCH_TOPICS_MAX;
-            self.look_up_retained(now, slot, &mut budget);
-        }
-    }
-
     /// Resumes suspended lookups.
     pub(super) fn continue_retained_lookups(&mut self, now: Millis) {
         let mut budget = PASS_TOPICS_MAX;
@@ -67,120 +58,11 @@ impl Engine {
                 && session.serial == serial
             {
                 session.is_searching = false;
-                self.look_up_retained(now, slot, &mut budget);
+                self.lookups().look_up_retained(now, slot, &mut budget);
                 self.deliveries().end_new_subscriptions(slot);
             }
         }
         self.retained_lookups.since = now;
-    }
-
-    fn look_up_retained(&mut self, now: Millis, slot: SessionSlot, budget: &mut usize) {
-        while let Some(connection) = self.deliveries().lookup_connection(slot)
-            && let Some(session) = self.sessions.get_mut(slot)
-        {
-            if session.retained_cursors.front().is_some_and(|it| it.last_change.is_none()) {
-                return self.start_lookups(now, connection, None);
-            }
-            let Some(mut cursor) = session.retained_cursors.pop_front() else { return };
-            let source = self.retained_source(&cursor.filter);
-            let after = cursor.after.take();
-            let search = source.for_each_match(
-                cursor.topic.as_deref().unwrap_or(&cursor.filter),
-                after.as_deref(),
-                now,
-                budget,
-                &mut |message| match self.should_skip(slot, &cursor, message, source.journal())
-                    || self.proposals().try_send_retained(now, slot, &cursor, message)
-                {
-                    true => ControlFlow::Continue(()),
-                    false => ControlFlow::Break(()),
-                },
-            );
-            let Some(session) = self.sessions.get_mut(slot) else { return };
-            // Filters that match nothing also consume budget.
-            *budget = budget.saturating_sub(1);
-            if let RetainedSearch::Stopped { after } = search {
-                cursor.after = after;
-                session.retained_cursors.push_front(cursor);
-                if *budget > 0 {
-                    return;
-                }
-            } else if session.retained_cursors.is_empty() {
-                session.retained_cursors = LazyBox::default();
-            }
-            if *budget == 0 {
-                self.suspend_retained_lookup(now, slot);
-                return;
-            }
-        }
-    }
-
-    fn should_skip(
-        &mut self,
-        slot: SessionSlot,
-        cursor: &RetainedCursor,
-        message: &RetainedMessage,
-        journal: Option<&RetainedJournal>,
-    ) -> bool {
-        self.should_withhold(message)
-            || self.sessions.get(slot).is_some_and(|it| it.receives_live(cursor, message, journal))
-    }
-
-    /// Whether to withhold (and count) a message whose publisher is no longer authorised.
-    pub(super) fn should_withhold(&mut self, message: &RetainedMessage) -> bool {
-        let is_withheld =
-            self.config.retained.check_source && message.has_lost_permission(&self.policy);
-        self.counters.dropped.retained_withheld += u64::from(is_withheld);
-        is_withheld
-    }
-
-    fn suspend_retained_lookup(&mut self, now: Millis, slot: SessionSlot) {
-        let Some(session) = self.sessions.get_mut(slot) else { return };
-        if session.retained_cursors.is_empty() || session.is_searching {
-            return;
-        }
-        session.is_searching = true;
-        if self.retained_lookups.sessions.is_empty() {
-            self.retained_lookups.since = now;
-        }
-        self.retained_lookups.sessions.push_back((slot, session.serial));
-    }
-
-    /// Queues a durable session's outstanding retained messages on disconnect, because the lookup
-    /// is not resumed later.
-    pub(super) fn queue_remaining_retained(&mut self, now: Millis, slot: SessionSlot) {
-        let (mut budget, mut room) = (PASS_TOPICS_MAX, PARTING_BYTES_MAX);
-        while let Some(session) = self.sessions.get_mut(slot)
-            && let Some(cursor) = session.retained_cursors.pop_front()
-        {
-            let topics = cursor.topic.as_deref().unwrap_or(&cursor.filter);
-            let (after, source) = (cursor.after.as_deref(), self.retained_source(&cursor.filter));
-            let search = source.for_each_match(topics, after, now, &mut budget, &mut |message| {
-                let Some(left) = room.checked_sub(message.bytes()) else {
-                    return ControlFlow::Break(());
-                };
-                room = left;
-                if !self.should_skip(slot, &cursor, message, source.journal())
-                    && let Some(qos @ (QoS::AtLeastOnce | QoS::ExactlyOnce)) =
-                        self.deliveries().retained_delivery_qos(slot, &cursor, message)
-                    && self.durable.charge_retained_copy(message.bytes())
-                {
-                    self.proposals().queue_retained(
-                        slot,
-                        message,
-                        qos,
-                        &cursor,
-                        Completion::Nothing,
-                    );
-                }
-                ControlFlow::Continue(())
-            });
-            // Filters that match nothing also consume budget.
-            budget = budget.saturating_sub(1);
-            if budget == 0 || matches!(search, RetainedSearch::Stopped { .. }) {
-                return;
-            }
-        }
     }
 }
 
@@ -320,5 +202,128 @@ impl Outputs<'_> {
         };
         self.counters.limits.retained_expiry += u64::from(granted < asked);
         granted
+    }
+}
+
+impl Lookups<'_> {
+    /// Sends retained messages until the in-flight window or output buffer is full; an
+    /// acknowledgement or a write resumes it. A long lookup is spread over several iterations.
+    pub(super) fn send_retained(&mut self, now: Millis, slot: SessionSlot) {
+        if self.sessions.get(slot).is_some_and(|session| !session.is_searching) {
+            let mut budget = SEARCH_TOPICS_MAX;
+            self.look_up_retained(now, slot, &mut budget);
+        }
+    }
+
+    fn look_up_retained(&mut self, now: Millis, slot: SessionSlot, budget: &mut usize) {
+        while let Some(connection) = self.deliveries().lookup_connection(slot)
+            && let Some(session) = self.sessions.get_mut(slot)
+        {
+            if session.retained_cursors.front().is_some_and(|it| it.last_change.is_none())
+                && self.durable.store().is_some()
+            {
+                let last_change = self.retained.journal().map_or(0, RetainedJournal::latest);
+                return self.order.delay_lookups(self.connections, connection, last_change);
+            }
+            let Some(mut cursor) = session.retained_cursors.pop_front() else { return };
+            let source = self.retained_source(&cursor.filter);
+            let after = cursor.after.take();
+            let search = source.for_each_match(
+                cursor.topic.as_deref().unwrap_or(&cursor.filter),
+                after.as_deref(),
+                now,
+                budget,
+                &mut |message| match self.should_skip(slot, &cursor, message, source.journal())
+                    || self.proposals().try_send_retained(now, slot, &cursor, message)
+                {
+                    true => ControlFlow::Continue(()),
+                    false => ControlFlow::Break(()),
+                },
+            );
+            let Some(session) = self.sessions.get_mut(slot) else { return };
+            // Filters that match nothing also consume budget.
+            *budget = budget.saturating_sub(1);
+            if let RetainedSearch::Stopped { after } = search {
+                cursor.after = after;
+                session.retained_cursors.push_front(cursor);
+                if *budget > 0 {
+                    return;
+                }
+            } else if session.retained_cursors.is_empty() {
+                session.retained_cursors = LazyBox::default();
+            }
+            if *budget == 0 {
+                self.suspend_retained_lookup(now, slot);
+                return;
+            }
+        }
+    }
+
+    fn should_skip(
+        &mut self,
+        slot: SessionSlot,
+        cursor: &RetainedCursor,
+        message: &RetainedMessage,
+        journal: Option<&RetainedJournal>,
+    ) -> bool {
+        self.should_withhold(message)
+            || self.sessions.get(slot).is_some_and(|it| it.receives_live(cursor, message, journal))
+    }
+
+    /// Whether to withhold (and count) a message whose publisher is no longer authorised.
+    pub(super) fn should_withhold(&mut self, message: &RetainedMessage) -> bool {
+        let is_withheld =
+            self.config.retained.check_source && message.has_lost_permission(self.policy);
+        self.counters.dropped.retained_withheld += u64::from(is_withheld);
+        is_withheld
+    }
+
+    fn suspend_retained_lookup(&mut self, now: Millis, slot: SessionSlot) {
+        let Some(session) = self.sessions.get_mut(slot) else { return };
+        if session.retained_cursors.is_empty() || session.is_searching {
+            return;
+        }
+        session.is_searching = true;
+        if self.retained_lookups.sessions.is_empty() {
+            self.retained_lookups.since = now;
+        }
+        self.retained_lookups.sessions.push_back((slot, session.serial));
+    }
+
+    /// Queues a durable session's outstanding retained messages on disconnect, because the lookup
+    /// is not resumed later.
+    pub(super) fn queue_remaining_retained(&mut self, now: Millis, slot: SessionSlot) {
+        let (mut budget, mut room) = (PASS_TOPICS_MAX, PARTING_BYTES_MAX);
+        while let Some(session) = self.sessions.get_mut(slot)
+            && let Some(cursor) = session.retained_cursors.pop_front()
+        {
+            let topics = cursor.topic.as_deref().unwrap_or(&cursor.filter);
+            let (after, source) = (cursor.after.as_deref(), self.retained_source(&cursor.filter));
+            let search = source.for_each_match(topics, after, now, &mut budget, &mut |message| {
+                let Some(left) = room.checked_sub(message.bytes()) else {
+                    return ControlFlow::Break(());
+                };
+                room = left;
+                if !self.should_skip(slot, &cursor, message, source.journal())
+                    && let Some(qos @ (QoS::AtLeastOnce | QoS::ExactlyOnce)) =
+                        self.deliveries().retained_delivery_qos(slot, &cursor, message)
+                    && self.durable.charge_retained_copy(message.bytes())
+                {
+                    self.proposals().queue_retained(
+                        slot,
+                        message,
+                        qos,
+                        &cursor,
+                        Completion::Nothing,
+                    );
+                }
+                ControlFlow::Continue(())
+            });
+            // Filters that match nothing also consume budget.
+            budget = budget.saturating_sub(1);
+            if budget == 0 || matches!(search, RetainedSearch::Stopped { .. }) {
+                return;
+            }
+        }
     }
 }

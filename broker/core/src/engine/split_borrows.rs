@@ -7,16 +7,21 @@ use std::sync::Arc;
 use broker_policy::Policy;
 use foldhash::fast::FixedState;
 
+use super::backpressure::{FullQueues, PressureState};
 use super::bans::BanEnforcer;
 use super::delayed::Delayed;
 use super::durable::RaftAccess;
 use super::effect::ProposalIds;
 use super::events::ConnectionDetails;
 use super::forwarding::Forwards;
+use super::handover::Handovers;
+use super::http_callers::Callers;
 use super::listener_restrictions::Listeners;
+use super::order::Order;
 use super::publish_frame_cache::Frames;
 use super::random::Random;
 use super::rate_limit::ListenerLimits;
+use super::retained::Searches;
 use super::shared_subscriptions::Balancer;
 use super::streams::Readers;
 use super::timers::Timers;
@@ -55,6 +60,12 @@ macro_rules! field_type {
     (timers) => { Timers };
     (listener_limits) => { ListenerLimits };
     (retained) => { Arc<dyn RetainedSource> };
+    (order) => { Order };
+    (handovers) => { Handovers };
+    (full_queues) => { FullQueues };
+    (pressure) => { PressureState };
+    (callers) => { Callers };
+    (retained_lookups) => { Searches };
     (proposals) => { HashMap<ProposalId, ConnectionId, FixedState> };
 }
 
@@ -86,21 +97,22 @@ macro_rules! view {
     };
 }
 
-view!(listeners for Engine, Deliveries<'_>, Proposals<'_>, Emitter<'_>, Streams<'_>, ClientIds<'_>
+view!(listeners for Engine, Deliveries<'_>, Proposals<'_>, Emitter<'_>, Streams<'_>, ClientIds<'_>,
+    Acknowledgements<'_>
     => Listeners {
     config, connections, sessions
 });
 view! {
     /// Writes packets to the output buffers of connections.
-    outputs for Engine, Deliveries<'_>, Proposals<'_>, Validation<'_>, Streams<'_>, Sharing<'_>, Delays<'_>
-        => Outputs {
+    outputs for Engine, Deliveries<'_>, Proposals<'_>, Validation<'_>, Streams<'_>, Sharing<'_>, Delays<'_>,
+        Acknowledgements<'_> => Outputs {
         config, sessions; mut connections, counters, frames, durable
     }
 }
 view! {
     /// Delivers messages to this engine's sessions: sends them at once, or queues them.
-    deliveries for Engine, Sharing<'_>, Proposals<'_>, Streams<'_>, Balancing<'_>, Delays<'_>
-        => Deliveries {
+    deliveries for Engine, Sharing<'_>, Proposals<'_>, Streams<'_>, Balancing<'_>, Delays<'_>,
+        Lookups<'_>, Routing<'_> => Deliveries {
         config, readers; mut connections, sessions, counters, frames, effects, durable
     }
 }
@@ -112,14 +124,14 @@ view! {
 }
 view! {
     /// Chooses a member of a Shared Subscription and delivers a message to it.
-    sharing for Engine, Balancing<'_> => Sharing {
+    sharing for Engine, Balancing<'_>, Routing<'_> => Sharing {
         config, readers;
         mut connections, sessions, counters, frames, effects, router, random, forwards, durable
     }
 }
 view! {
     /// Proposes changes to the replicated state, and sends its messages to clients.
-    proposals for Engine, Streams<'_>, Delays<'_> => Proposals {
+    proposals for Engine, Streams<'_>, Delays<'_>, Lookups<'_> => Proposals {
         config;
         mut connections, sessions, counters, frames, effects, router, durable,
         proposal_ids, readers
@@ -160,7 +172,7 @@ view! {
 }
 view! {
     /// Answers which members of a Shared Subscription can take a message.
-    membership for Engine, Balancing<'_> => Membership {
+    membership for Engine, Balancing<'_>, Backpressure<'_> => Membership {
         config, policy, router, sessions, durable, readers
     }
 }
@@ -208,5 +220,40 @@ view! {
     /// Decides whether the disks have space for a message.
     disk_checks for Engine => DiskChecks {
         retained, proposals; mut durable
+    }
+}
+view! {
+    /// Blocks packets that could overtake, and delays a client's next connection.
+    sequencing for Engine => Sequencing {
+        validation, proposals; mut connections, sessions, router, durable, timers, effects, order
+    }
+}
+view! {
+    /// Decides which publishers must wait for subscribers, the Raft log or memory.
+    backpressure for Engine => Backpressure {
+        config, policy, readers, callers, proposals;
+        mut connections, sessions, counters, router, durable, full_queues, pressure
+    }
+}
+view! {
+    /// Sends the retained messages of new subscriptions.
+    lookups for Engine => Lookups {
+        config, policy, retained;
+        mut connections, sessions, counters, frames, effects, router, durable,
+        proposal_ids, readers, order, retained_lookups
+    }
+}
+view! {
+    /// Sends a message to in-memory sessions, groups and other engines, or holds it.
+    routing for Engine => Routing {
+        config, readers;
+        mut connections, sessions, counters, frames, effects, router, random, forwards, durable,
+        order, handovers
+    }
+}
+view! {
+    /// Responds to a PUBLISH.
+    acknowledgements for Engine => Acknowledgements {
+        config; mut connections, sessions, counters, frames, durable, proposals
     }
 }

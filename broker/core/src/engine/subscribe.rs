@@ -154,7 +154,7 @@ impl Engine {
         if seq > self.router.confirmed_seq() {
             self.waiting.defer_until_confirmed(seq, Waiting::SubAck { connection: id, response });
         } else {
-            self.start_lookups(now, id, Some(*response));
+            self.start_lookups(now, id, *response);
         }
         Ok(())
     }
@@ -198,7 +198,7 @@ impl Engine {
             match waiting {
                 Waiting::ConnAck { connection } => self.finish_connect(now, connection),
                 Waiting::SubAck { connection, response } => {
-                    self.start_lookups(now, connection, Some(*response));
+                    self.start_lookups(now, connection, *response);
                 }
                 Waiting::FetchRemainder { claim } => {
                     self.effects.push(self.handovers.fetch_remainder(&mut self.sessions, claim))

@@ -113,8 +113,8 @@ impl Round<'_> {
         outcomes
     }
 
-    /// Whether a QoS 0 message may pass one that waits for the observer's window. A client's wills
-    /// and connections stay in order even then, although not in Mosquitto.
+    /// Whether a QoS 0 message may pass one that waits for the observer's window. A client's will
+    /// stays in order even then, although not in Mosquitto.
     fn may_overtake(&self, later: Delivery, earlier: Delivery) -> bool {
         let Some(first) = self.script.0.get(earlier.step) else { return true };
         let connection = self.script.connection_of(earlier.step);
@@ -123,7 +123,7 @@ impl Round<'_> {
             || first.client != self.script.0[later.step].client
             || earlier.message.retain
             || later.message.retain
-            || connection == self.script.connection_of(later.step) && !has_will
+            || !has_will
     }
 
     /// Whether a client's next packet cannot affect the observer's topic.

@@ -10,6 +10,7 @@ use crate::budget::{Budget, Load};
 use crate::codec::packet::Publish;
 use crate::engine::deliver::queue_limits;
 use crate::engine::shared_subscriptions::MOVED_MAX;
+use crate::engine::split_borrows::{Backpressure, Deliveries};
 use crate::engine::{DropReason, Engine, EngineConfig};
 use crate::router::Subscriber;
 use crate::session::{Delivery, QueueLimits, Session, SessionSlot, Subscription, share_tag};
@@ -33,10 +34,14 @@ pub(in crate::engine) struct FullQueues {
     next_check: Millis,
     next_slot: SessionSlot,
     /// Whether other engines have markers.
-    pub(in crate::engine) has_remote: bool,
+    has_remote: bool,
 }
 
 impl FullQueues {
+    pub(in crate::engine) const fn set_remote(&mut self, has_markers: bool) {
+        self.has_remote = has_markers;
+    }
+
     pub(in crate::engine) fn next_check(&self) -> Option<Millis> {
         (!self.markers.is_empty()).then_some(self.next_check)
     }
@@ -75,6 +80,31 @@ impl EngineConfig {
 }
 
 impl Engine {
+    pub(in crate::engine) fn check_full_queues(&mut self, now: Millis) {
+        if self.full_queues.next_check().is_none_or(|at| at > now) {
+            return;
+        }
+        self.full_queues.next_check = now.plus(CHECK_MILLIS);
+        let mut work = 0;
+        while work < CHECKED_MAX {
+            let from = std::mem::take(&mut self.full_queues.next_slot);
+            let Some((&slot, markers)) = self.full_queues.markers.range(from..).next() else {
+                return;
+            };
+            (self.full_queues.next_slot, work) = (slot + 1, work + 1 + markers.len());
+            while work < 2 * CHECKED_MAX
+                && self.deliveries().drop_first_if_expired(now, slot).is_some()
+            {
+                work += 1;
+            }
+            // At the total limit, messages are queued although no acknowledgement will send them.
+            self.send_pending(now, slot);
+            self.backpressure().update_markers(now, slot);
+        }
+    }
+}
+
+impl Backpressure<'_> {
     /// Whether an in-memory queue on any engine may be full.
     #[inline(always)]
     pub(in crate::engine) fn may_have_full_queue(&self) -> bool {
@@ -109,41 +139,8 @@ impl Engine {
         }
     }
 
-    pub(in crate::engine) fn check_full_queues(&mut self, now: Millis) {
-        if self.full_queues.next_check().is_none_or(|at| at > now) {
-            return;
-        }
-        self.full_queues.next_check = now.plus(CHECK_MILLIS);
-        let mut work = 0;
-        while work < CHECKED_MAX {
-            let from = std::mem::take(&mut self.full_queues.next_slot);
-            let Some((&slot, markers)) = self.full_queues.markers.range(from..).next() else {
-                return;
-            };
-            (self.full_queues.next_slot, work) = (slot + 1, work + 1 + markers.len());
-            while work < 2 * CHECKED_MAX && self.drop_first_if_expired(now, slot).is_some() {
-                work += 1;
-            }
-            // At the total limit, messages are queued although no acknowledgement will send them.
-            self.send_pending(now, slot);
-            self.update_markers(now, slot);
-        }
-    }
-
-    fn drop_first_if_expired(&mut self, now: Millis, slot: SessionSlot) -> Option<()> {
-        let session = self.sessions.get_mut(slot).filter(|it| it.handover.is_none())?;
-        session.queue.front().filter(|it| it.message.expires_at() <= now)?;
-        let message = session.queue.pop()?.message;
-        session.drops.expired += 1;
-        self.counters.queued_messages -= 1;
-        self.counters.queued_bytes -= message.bytes() as u64;
-        self.counters.dropped.count(DropReason::Expired);
-        self.deliveries().emit_expired(now, slot, &message);
-        Some(())
-    }
-
     fn full_session(&self, now: Millis, slot: SessionSlot) -> Option<&Session> {
-        let budget = self.sessions.budget(&self.config, &self.counters, Load::one(1));
+        let budget = self.sessions.budget(self.config, self.counters, Load::one(1));
         self.sessions.get(slot).filter(|it| {
             if !self.config.sessions.rejects_when_full() {
                 // Its markers can change with each check.
@@ -151,20 +148,20 @@ impl Engine {
                     && it.is_awaited(now, &budget, Load::default());
             }
             !it.queue.is_empty()
-                && (!it.has_budget_for(&budget, 1) || it.queue.is_full(queue_limits(&self.config)))
+                && (!it.has_budget_for(&budget, 1) || it.queue.is_full(queue_limits(self.config)))
         })
     }
 
     /// Whether a queue has kept growing beyond its limit, as when other members decline its messages.
     fn is_overfull(&self, session: &Session) -> bool {
-        let QueueLimits { messages_max, bytes_max } = queue_limits(&self.config);
+        let QueueLimits { messages_max, bytes_max } = queue_limits(self.config);
         session.queue.len() / 2 >= messages_max
             || session.queue.bytes().saturating_sub(bytes_max) >= IN_TRANSIT_BYTES_MAX / 4
     }
 
     fn markers_of(&self, slot: SessionSlot, session: &Session) -> BTreeMap<String, Subscriber> {
         // Each empty queue takes one more message, so many of them could exceed any bound.
-        let budget = self.sessions.budget(&self.config, &self.counters, Load::default());
+        let budget = self.sessions.budget(self.config, self.counters, Load::default());
         let refuses_all = self.config.sessions.rejects_when_full()
             && !self.config.is_within_overshoot(&budget, IN_TRANSIT_BYTES_MAX / 2);
         let grows_by = |key: &str| {
@@ -206,5 +203,19 @@ impl Engine {
             store.markers.set(marker, false);
         }
         self.full_queues.markers.extend(wanted.map(|it| (slot, it)));
+    }
+}
+
+impl Deliveries<'_> {
+    fn drop_first_if_expired(&mut self, now: Millis, slot: SessionSlot) -> Option<()> {
+        let session = self.sessions.get_mut(slot).filter(|it| it.handover.is_none())?;
+        session.queue.front().filter(|it| it.message.expires_at() <= now)?;
+        let message = session.queue.pop()?.message;
+        session.drops.expired += 1;
+        self.counters.queued_messages -= 1;
+        self.counters.queued_bytes -= message.bytes() as u64;
+        self.counters.dropped.count(DropReason::Expired);
+        self.emit_expired(now, slot, &message);
+        Some(())
     }
 }

@@ -11,6 +11,7 @@ use crate::codec::packet::Publish;
 use crate::connection::PauseReason;
 use crate::engine::Engine;
 use crate::engine::receive::{Handled, Interrupt};
+use crate::engine::split_borrows::Backpressure;
 use crate::router::RouteChecks;
 use crate::types::{ClientId, ConnectionId, Millis, ProposalId, QoS};
 
@@ -127,6 +128,44 @@ impl Engine {
         self.durable.backlog.position
     }
 
+    /// Releases the bytes up to a completed proposal, and resumes publishers while there is room.
+    pub(in crate::engine) fn release_log_capacity(&mut self, now: Millis, proposal: ProposalId) {
+        let backlog = &mut self.durable.backlog;
+        let before = backlog.committed;
+        while let Some((_, end)) = backlog.proposals.pop_front_if(|it| it.0 <= proposal) {
+            backlog.committed = backlog.committed.max(end);
+        }
+        backlog.window.record_commit(now, backlog.committed, backlog.is_full);
+        backlog.add(0);
+        if !backlog.pending.is_empty() {
+            backlog.pending.retain(|_, (before, _)| *before >= backlog.committed);
+        }
+        for connection in backlog.arrivals.drain(..).filter_map(|id| self.connections.get(id)) {
+            let uncommitted = connection.flow.as_ref().map_or(0, |it| it.uncommitted_bytes);
+            let finish = backlog.clock + uncommitted + connection.input.len() as u64;
+            backlog.waiting.insert((finish, connection.id));
+        }
+        backlog.clock += (backlog.committed - before).div_ceil(backlog.waiting.len().max(1) as u64);
+        while let Some((_, id, bytes)) =
+            backlog.charges.pop_front_if(|it| it.0 <= backlog.committed)
+        {
+            if let Some(flow) = self.connections.get_mut(id).and_then(|it| it.flow.as_mut()) {
+                flow.uncommitted_bytes = flow.uncommitted_bytes.saturating_sub(bytes);
+            }
+        }
+        while !self.durable.backlog.is_full
+            && let Some((_, id)) = self.durable.backlog.waiting.pop_first()
+        {
+            self.resume_input(now, id, PauseReason::LogBacklog);
+        }
+        let backlog = &mut self.durable.backlog;
+        if backlog.bytes() > 0 {
+            backlog.window.start_latency_probe(now, backlog.position);
+        }
+    }
+}
+
+impl Backpressure<'_> {
     /// Charges a connection for everything that was proposed since `position`.
     pub(in crate::engine) fn charge_log(&mut self, id: ConnectionId, position: u64) {
         let backlog = &mut self.durable.backlog;
@@ -165,7 +204,7 @@ impl Engine {
     }
 
     fn may_need_proposal(&mut self, now: Millis, id: ConnectionId, publish: &Publish<'_>) -> bool {
-        let mut route = self.router.take_route(publish.topic, &self.sessions);
+        let mut route = self.router.take_route(publish.topic, self.sessions);
         self.durable.refresh_subscribers(&mut route, publish.qos);
         let is_stored = self.durable.route_has_feed(&mut route)
             || publish.qos != QoS::AtMostOnce && route.has_durable();
@@ -179,41 +218,5 @@ impl Engine {
             || publish.qos == QoS::ExactlyOnce && session.is_some_and(|it| it.durable.is_some())
             || self.config.is_delayed(publish.topic)
             || self.durable.fallback_recipients(now, publish.qos).is_some()
-    }
-
-    /// Releases the bytes up to a completed proposal, and resumes publishers while there is room.
-    pub(in crate::engine) fn release_log_capacity(&mut self, now: Millis, proposal: ProposalId) {
-        let backlog = &mut self.durable.backlog;
-        let before = backlog.committed;
-        while let Some((_, end)) = backlog.proposals.pop_front_if(|it| it.0 <= proposal) {
-            backlog.committed = backlog.committed.max(end);
-        }
-        backlog.window.record_commit(now, backlog.committed, backlog.is_full);
-        backlog.add(0);
-        if !backlog.pending.is_empty() {
-            backlog.pending.retain(|_, (before, _)| *before >= backlog.committed);
-        }
-        for connection in backlog.arrivals.drain(..).filter_map(|id| self.connections.get(id)) {
-            let uncommitted = connection.flow.as_ref().map_or(0, |it| it.uncommitted_bytes);
-            let finish = backlog.clock + uncommitted + connection.input.len() as u64;
-            backlog.waiting.insert((finish, connection.id));
-        }
-        backlog.clock += (backlog.committed - before).div_ceil(backlog.waiting.len().max(1) as u64);
-        while let Some((_, id, bytes)) =
-            backlog.charges.pop_front_if(|it| it.0 <= backlog.committed)
-        {
-            if let Some(flow) = self.connections.get_mut(id).and_then(|it| it.flow.as_mut()) {
-                flow.uncommitted_bytes = flow.uncommitted_bytes.saturating_sub(bytes);
-            }
-        }
-        while !self.durable.backlog.is_full
-            && let Some((_, id)) = self.durable.backlog.waiting.pop_first()
-        {
-            self.resume_input(now, id, PauseReason::LogBacklog);
-        }
-        let backlog = &mut self.durable.backlog;
-        if backlog.bytes() > 0 {
-            backlog.window.start_latency_probe(now, backlog.position);
-        }
     }
 }

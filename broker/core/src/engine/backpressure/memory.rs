@@ -3,6 +3,7 @@
 use crate::codec::packet::Packet;
 use crate::connection::PauseReason;
 use crate::engine::Engine;
+use crate::engine::split_borrows::Backpressure;
 use crate::memory_budget::Pressure;
 use crate::types::{ConnectionId, Millis};
 
@@ -29,12 +30,25 @@ impl Engine {
         if pressure == Pressure::None {
             self.resume_paused_publishers(now);
         } else {
-            self.pause_heaviest_publishers();
+            self.backpressure().pause_heaviest_publishers();
         }
         let pressed = self.pressure.paused.iter().filter_map(|id| self.connections.get(*id));
         self.counters.paused_input_bytes = pressed.map(|waits| waits.input.capacity() as u64).sum();
     }
 
+    fn resume_paused_publishers(&mut self, now: Millis) {
+        for id in std::mem::take(&mut self.pressure.publishers) {
+            if let Some(connection) = self.connections.get_mut(id) {
+                connection.pressure_bytes = 0;
+            }
+        }
+        for id in std::mem::take(&mut self.pressure.paused) {
+            self.resume_input(now, id, PauseReason::MemoryPressure);
+        }
+    }
+}
+
+impl Backpressure<'_> {
     /// Charges a PUBLISH to its sender while memory is low.
     #[inline]
     pub(in crate::engine) fn apply_pressure(
@@ -72,17 +86,6 @@ impl Engine {
                 self.pressure.paused.push(id);
                 self.counters.pressure_pauses += 1;
             }
-        }
-    }
-
-    fn resume_paused_publishers(&mut self, now: Millis) {
-        for id in std::mem::take(&mut self.pressure.publishers) {
-            if let Some(connection) = self.connections.get_mut(id) {
-                connection.pressure_bytes = 0;
-            }
-        }
-        for id in std::mem::take(&mut self.pressure.paused) {
-            self.resume_input(now, id, PauseReason::MemoryPressure);
         }
     }
 }

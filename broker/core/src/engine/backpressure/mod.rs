@@ -13,10 +13,12 @@ pub(super) use memory::PressureState;
 
 use super::durable::RaftAccess;
 use super::receive::{Handled, Interrupt};
+use super::timers::{TimerKey, Timers};
 use super::{Engine, Profile};
 use crate::budget::Load;
 use crate::codec::packet::Publish;
-use crate::connection::PauseReason;
+use crate::connection::{Connections, PauseReason};
+use crate::engine::split_borrows::Backpressure;
 use crate::router::hash_topic;
 use crate::state::ReplicatedState;
 use crate::types::{ConnectionId, Millis, QoS};
@@ -39,16 +41,6 @@ impl RaftAccess {
 }
 
 impl Engine {
-    /// Whether a QoS 1 or 2 message may have to wait for a subscriber.
-    #[inline(always)]
-    pub(super) fn may_await_subscribers(&self, now: Millis, is_v5: bool) -> bool {
-        self.may_have_full_queue()
-            || self
-                .durable
-                .session_store()
-                .is_some_and(|it| it.is_crowded() || !is_v5 && it.is_congested(now))
-    }
-
     /// Blocks a PUBLISH until order and backpressure allow it.
     #[inline(never)]
     pub(super) fn check_flow_control(
@@ -65,27 +57,46 @@ impl Engine {
         let (admit_at, is_v5) =
             (connection.flow.as_ref().map(|it| it.admit_at), connection.version.is_v5());
         if let Some(at) = admit_at.filter(|at| *at > now) {
-            return Err(self.retry_at(id, at));
+            return Err(self.timers.retry_at(&mut self.connections, at, id, PauseReason::Timer));
         }
         // MQTT 3 has no reason code for a full queue.
-        if !is_v5 && self.would_overflow_subscribers(now, id, publish) {
-            return Err(self.await_subscribers(now, id));
+        if !is_v5 && self.backpressure().would_overflow_subscribers(now, id, publish) {
+            return Err(self.timers.retry_soon(
+                &mut self.connections,
+                now,
+                id,
+                PauseReason::Subscribers,
+            ));
         }
         if admit_at.is_some() {
-            self.enforce_publish_order(now, id, publish)?;
+            self.sequencing().enforce_publish_order(now, id, publish)?;
         }
         if self.durable.backlog.is_full() {
-            self.wait_for_log_capacity(now, id, publish)?;
+            self.backpressure().wait_for_log_capacity(now, id, publish)?;
         }
-        if publish.qos != QoS::AtMostOnce && self.nears_subscriber_limit(now, publish) {
-            return Err(self.await_subscribers(now, id));
+        if publish.qos != QoS::AtMostOnce
+            && self.backpressure().nears_subscriber_limit(now, publish)
+        {
+            return Err(self.timers.retry_soon(
+                &mut self.connections,
+                now,
+                id,
+                PauseReason::Subscribers,
+            ));
         }
         Ok(())
     }
+}
 
-    fn await_subscribers(&mut self, now: Millis, id: ConnectionId) -> Interrupt {
-        self.arm_connection_timer(id, now.plus(RETRY_MILLIS));
-        Interrupt::Blocked(PauseReason::Subscribers)
+impl Backpressure<'_> {
+    /// Whether a QoS 1 or 2 message may have to wait for a subscriber.
+    #[inline(always)]
+    pub(super) fn may_await_subscribers(&self, now: Millis, is_v5: bool) -> bool {
+        self.may_have_full_queue()
+            || self
+                .durable
+                .session_store()
+                .is_some_and(|it| it.is_crowded() || !is_v5 && it.is_congested(now))
     }
 
     /// Whether a subscriber keeps up, but is near its allowance of a shared limit. If not, the message
@@ -128,8 +139,7 @@ impl Engine {
         let Some(store) = self.durable.congested_store(now) else {
             return false;
         };
-        let Some((client_id, _)) =
-            self.connections.get(id).and_then(|it| it.client(&self.sessions))
+        let Some((client_id, _)) = self.connections.get(id).and_then(|it| it.client(self.sessions))
         else {
             return false;
         };
@@ -153,13 +163,30 @@ impl Engine {
         }
         outruns
     }
+}
 
-    pub(super) fn retry_soon(&mut self, now: Millis, id: ConnectionId) -> Interrupt {
-        self.retry_at(id, now.plus(RETRY_MILLIS))
+impl Timers {
+    /// Blocks the current packet until the replicated state may have changed.
+    pub(super) fn retry_soon(
+        &mut self,
+        connections: &mut Connections,
+        now: Millis,
+        id: ConnectionId,
+        reason: PauseReason,
+    ) -> Interrupt {
+        self.retry_at(connections, now.plus(RETRY_MILLIS), id, reason)
     }
 
-    fn retry_at(&mut self, id: ConnectionId, at: Millis) -> Interrupt {
-        self.arm_connection_timer(id, at);
-        Interrupt::Blocked(PauseReason::Timer)
+    fn retry_at(
+        &mut self,
+        connections: &mut Connections,
+        at: Millis,
+        id: ConnectionId,
+        reason: PauseReason,
+    ) -> Interrupt {
+        if let Some(connection) = connections.get_mut(id) {
+            self.arm(TimerKey::Connection(id), at, &mut connection.timer_at);
+        }
+        Interrupt::Blocked(reason)
     }
 }

@@ -9,7 +9,7 @@ use broker_admin_api::RefusalKind;
 use broker_policy::realm::login_name;
 
 use super::durable::{CommitLevel, Completion, ProposalResult, RaftAccess, needs_retry};
-use super::split_borrows::Devices;
+use super::split_borrows::{Devices, Lookups};
 use super::{Engine, EngineConfig};
 use crate::cluster_state::Feature;
 use crate::connection::{Connection, PendingConnect};
@@ -113,14 +113,6 @@ fn device_report(session: &Session, change: DeviceChange) -> Option<DeviceReport
 }
 
 impl Engine {
-    /// The store of the retained messages that a filter receives.
-    pub(super) fn retained_source(&self, filter: &str) -> Arc<dyn RetainedSource> {
-        match self.durable.device_registry(&self.config).filter(|_| is_presence_filter(filter)) {
-            Some(store) => Arc::new(Presence(Arc::clone(store))),
-            None => Arc::clone(&self.retained),
-        }
-    }
-
     /// Runs the reporter's timers.
     pub(super) fn run_device_report_timers(&mut self, now: Millis) {
         if self.durable.devices.reconciler.due_at.is_some_and(|at| at <= now) {
@@ -312,6 +304,16 @@ impl Devices<'_> {
                 }
                 DeviceChange::Disconnected { .. } | DeviceChange::Refused { .. } => {}
             }
+        }
+    }
+}
+
+impl Lookups<'_> {
+    /// The store of the retained messages that a filter receives.
+    pub(super) fn retained_source(&self, filter: &str) -> Arc<dyn RetainedSource> {
+        match self.durable.device_registry(self.config).filter(|_| is_presence_filter(filter)) {
+            Some(store) => Arc::new(Presence(Arc::clone(store))),
+            None => Arc::clone(self.retained),
         }
     }
 }

@@ -202,7 +202,7 @@ impl Engine {
         will_action: WillAction,
     ) {
         self.proposals().flush_session(slot);
-        self.queue_remaining_retained(now, slot);
+        self.lookups().queue_remaining_retained(now, slot);
         let Some(session) = self.sessions.get(slot) else { return };
         let Some(view) = &session.durable else { return };
         let (attachment, sent_to) = (view.attachment, view.next_seq.saturating_sub(1));
@@ -237,7 +237,7 @@ impl Engine {
             self.proposals().submit_batches();
         }
         self.registry().remove_session(slot);
-        self.release_claim(client_id, claim);
+        self.sequencing().release_claim(client_id, claim);
     }
 }
 

@@ -86,7 +86,7 @@ impl Engine {
         if self.disk_checks().lacks_disk_space(now, publish) {
             return Err(DropReason::DiskFull);
         }
-        if self.is_refused_in_memory(publish) {
+        if self.backpressure().is_refused_in_memory(publish) {
             return Err(DropReason::QueueFull);
         }
         let mut proposals = self.proposals();

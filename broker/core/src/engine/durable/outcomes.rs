@@ -129,7 +129,8 @@ impl Engine {
         let Some(durable) = self.durable.get_mut() else { return };
         let Some(waits) = durable.proposed.remove(&proposal) else { return };
         if !self.order.held.is_empty() {
-            self.route_held(now, self.durable.backlog.end_of(proposal));
+            let position = self.durable.backlog.end_of(proposal);
+            self.routing().route_held(now, position);
         }
         let is_applied = matches!(outcome, SessionsOutcome::Applied(_));
         let (outcomes, rest) = match outcome {
@@ -266,7 +267,7 @@ impl Engine {
         result: ProposalResult,
         why_refused: &str,
     ) {
-        self.resolve_closed_qos2(proposal, result == ProposalResult::Done);
+        self.sequencing().resolve_closed_qos2(proposal, result == ProposalResult::Done);
         let Some(id) = self.proposals.remove(&proposal) else { return };
         let Some(connection) = self.connections.get_mut(id) else { return };
         let is_v5 = connection.version.is_v5();

@@ -127,7 +127,7 @@ impl Engine {
         if seq > self.router.confirmed_seq() {
             self.waiting.defer_until_confirmed(seq, Waiting::SubAck { connection: id, response });
         } else {
-            self.start_lookups(now, id, Some(*response));
+            self.start_lookups(now, id, *response);
         }
     }
 

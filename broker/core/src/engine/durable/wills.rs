@@ -140,7 +140,7 @@ impl Engine {
     /// Handles the outcome of publishing or cancelling a will.
     pub(super) fn on_will_ended(&mut self, now: Millis, mut end: WillEnd, result: ProposalResult) {
         if std::mem::take(&mut end.holds_claim) {
-            self.release_claim(end.client_id.clone(), end.claim);
+            self.sequencing().release_claim(end.client_id.clone(), end.claim);
         }
         let Some(durable) = self.durable.get_mut().filter(|_| needs_retry(result)) else { return };
         let kept = durable.store.wills().connection_of(end.client_id.as_str());

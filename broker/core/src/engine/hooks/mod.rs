@@ -58,7 +58,7 @@ impl Engine {
                 }
             },
             Ticket::Disconnect(id) => {
-                if let Some(client_id) = self.order.departures.hooks.remove(&id) {
+                if let Some(client_id) = self.order.departures.end_hook(id) {
                     self.end_hook_delay(now, client_id);
                 }
             }
@@ -83,8 +83,7 @@ impl Engine {
             && let Some((client_id, _)) =
                 self.connections.get(id).and_then(|it| it.client(&self.sessions))
         {
-            self.order.departures.delay_reconnect(client_id);
-            self.order.departures.hooks.insert(id, client_id.clone());
+            self.order.departures.begin_hook(id, client_id);
         }
         self.events().emit_disconnected(now, id, reason);
     }

@@ -2,9 +2,11 @@
 
 use std::collections::VecDeque;
 
+use super::Order;
 use super::lookups::PendingLookups;
 use crate::connection::PauseReason;
 use crate::engine::durable::DeferredOperation;
+use crate::engine::split_borrows::Sequencing;
 use crate::engine::{Effect, Engine};
 use crate::types::{ClientId, ConnectionId, Millis};
 
@@ -59,37 +61,12 @@ impl Barriers {
 }
 
 impl Engine {
-    const fn barriers(&mut self, kind: BarrierKind) -> &mut Barriers {
-        match kind {
-            BarrierKind::Outbound => &mut self.order.outbound,
-            BarrierKind::Retained => &mut self.order.retained,
-        }
-    }
-
-    /// Passes the requested barriers to the driver, after this iteration's proposals.
-    #[inline]
-    pub(in crate::engine) fn issue_barriers(&mut self) {
-        for kind in [BarrierKind::Outbound, BarrierKind::Retained] {
-            let barriers = self.barriers(kind);
-            if let Some(&(number, _)) = barriers.waiting.back()
-                && number > barriers.issued
-            {
-                barriers.issued = number;
-                let barrier = Barrier { kind, number };
-                match kind {
-                    BarrierKind::Outbound => self.order.held.push_barrier(barrier),
-                    BarrierKind::Retained => self.effects.push(Effect::Barrier(barrier)),
-                }
-            }
-        }
-        self.order.held.issue_barriers(&mut self.effects);
-    }
-
     /// Completes [`Effect::Barrier`], and all earlier barriers of its kind.
     pub fn on_barrier_passed(&mut self, now: Millis, Barrier { kind, number }: Barrier) {
-        let barriers = self.barriers(kind);
+        let barriers = self.order.barriers(kind);
         barriers.passed = barriers.passed.max(number);
-        while let Some((_, action)) = self.barriers(kind).waiting.pop_front_if(|it| it.0 <= number)
+        while let Some((_, action)) =
+            self.order.barriers(kind).waiting.pop_front_if(|it| it.0 <= number)
         {
             match action {
                 AfterBarrier::Resume(id) => self.resume_in_order(now, id),
@@ -108,6 +85,36 @@ impl Engine {
     pub(super) fn resume_in_order(&mut self, now: Millis, id: ConnectionId) {
         if self.connections.get(id).is_some_and(|it| it.pauses.contains(PauseReason::Order)) {
             self.resume_input(now, id, PauseReason::Order);
+        }
+    }
+}
+
+impl Sequencing<'_> {
+    /// Passes the requested barriers to the driver, after this iteration's proposals.
+    #[inline]
+    pub(in crate::engine) fn issue_barriers(&mut self) {
+        for kind in [BarrierKind::Outbound, BarrierKind::Retained] {
+            let barriers = self.order.barriers(kind);
+            if let Some(&(number, _)) = barriers.waiting.back()
+                && number > barriers.issued
+            {
+                barriers.issued = number;
+                let barrier = Barrier { kind, number };
+                match kind {
+                    BarrierKind::Outbound => self.order.held.push_barrier(barrier),
+                    BarrierKind::Retained => self.effects.push(Effect::Barrier(barrier)),
+                }
+            }
+        }
+        self.order.held.issue_barriers(self.effects);
+    }
+}
+
+impl Order {
+    const fn barriers(&mut self, kind: BarrierKind) -> &mut Barriers {
+        match kind {
+            BarrierKind::Outbound => &mut self.outbound,
+            BarrierKind::Retained => &mut self.retained,
         }
     }
 }

@@ -8,11 +8,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::barrier::AfterBarrier;
 use crate::cluster_state::Feature;
+use crate::connection::PendingAcks;
 use crate::engine::close::WillAction;
 use crate::engine::durable::Completion;
+use crate::engine::split_borrows::Sequencing;
 use crate::engine::timeout::TIMERS_PER_CALL_MAX;
 use crate::engine::{CommitLevel, Effect, Engine};
-use crate::session::{Session, SessionSlot, SessionState};
+use crate::session::{SessionSlot, SessionState};
 use crate::state::Operation;
 use crate::topic::is_shared;
 use crate::types::{Claim, ClientId, ConnectionId, Millis, PacketId, ProposalId};
@@ -32,9 +34,9 @@ pub(in crate::engine) struct Departures {
     clients: BTreeMap<ClientId, Departure>,
     timers: BTreeSet<(Millis, ClientId)>,
     /// Connections whose disconnect hook is running.
-    pub(in crate::engine) hooks: BTreeMap<ConnectionId, ClientId>,
+    hooks: BTreeMap<ConnectionId, ClientId>,
     /// Uncommitted QoS 2 messages of offline in-memory sessions, with slot and serial number.
-    pub(in crate::engine) qos2: BTreeMap<ProposalId, (SessionSlot, u32, PacketId)>,
+    qos2: BTreeMap<ProposalId, (SessionSlot, u32, PacketId)>,
 }
 
 #[derive(Default)]
@@ -65,6 +67,20 @@ impl Departures {
     /// Delays the client's next connection until [`Engine::end_reconnect_delay`].
     pub(in crate::engine) fn delay_reconnect(&mut self, client_id: &ClientId) {
         self.clients.entry(client_id.clone()).or_default().holds += 1;
+    }
+
+    /// Delays the client's next connection until a disconnect hook has returned.
+    pub(in crate::engine) fn begin_hook(&mut self, id: ConnectionId, client_id: &ClientId) {
+        self.delay_reconnect(client_id);
+        self.hooks.insert(id, client_id.clone());
+    }
+
+    pub(in crate::engine) fn end_hook(&mut self, id: ConnectionId) -> Option<ClientId> {
+        self.hooks.remove(&id)
+    }
+
+    pub(in crate::engine) fn has_hooks(&self) -> bool {
+        !self.hooks.is_empty()
     }
 }
 
@@ -125,14 +141,6 @@ impl Engine {
             Some(operations) => AfterBarrier::Propose(client_id, operations),
             None => AfterBarrier::Depart(client_id),
         });
-    }
-
-    /// Releases the claim of a session that has left this engine, after its departure.
-    pub(in crate::engine) fn release_claim(&mut self, client_id: ClientId, claim: Claim) {
-        match self.order.departures.clients.get_mut(&client_id) {
-            Some(departure) => departure.claims.push(claim),
-            None => self.effects.push(Effect::Release { client_id, claim }),
-        }
     }
 
     /// Ends a hold once the messages that a hook has just published have reached every broker.
@@ -201,11 +209,51 @@ impl Engine {
             }
             (takeover.respond)(takeover.session);
         }
-        if !self.is_departing(now, client_id) {
+        if !self.sequencing().is_departing(now, client_id) {
             let claims = self.order.departures.clients.remove(client_id)?.claims;
-            claims.into_iter().for_each(|claim| self.release_claim(client_id.clone(), claim));
+            claims
+                .into_iter()
+                .for_each(|claim| self.sequencing().release_claim(client_id.clone(), claim));
         }
         Some(())
+    }
+
+    /// Returns when to continue, unless the takeover is complete.
+    fn advance_takeover(
+        &mut self,
+        now: Millis,
+        client_id: &ClientId,
+        takeover: &mut Takeover,
+    ) -> Option<Millis> {
+        if !takeover.is_handed_over {
+            let slot = self.sessions.slot_of(client_id.as_str());
+            let session = slot.and_then(|it| self.sessions.get(it));
+            if now > takeover.since && session.is_some_and(|it| it.claim > takeover.claim) {
+                return None;
+            }
+            let id = session.and_then(|it| self.connections.of_session(it)).map(|it| it.id);
+            if now < takeover.since.plus(INPUT_MILLIS_MAX)
+                && (id.is_some_and(|id| self.has_paused_input(id))
+                    || slot.is_some_and(|it| self.sequencing().awaits_qos2_commit(it)))
+            {
+                return Some(now.plus(POLL_MILLIS));
+            }
+            takeover.session =
+                self.hand_over_session(now, client_id, takeover.claim, takeover.clean_start);
+            takeover.is_handed_over = true;
+        }
+        let deadline = takeover.since.plus(TAKEOVER_MILLIS_MAX);
+        (now < deadline && self.sequencing().is_departing(now, client_id)).then_some(deadline)
+    }
+}
+
+impl Sequencing<'_> {
+    /// Releases the claim of a session that has left this engine, after its departure.
+    pub(in crate::engine) fn release_claim(&mut self, client_id: ClientId, claim: Claim) {
+        match self.order.departures.clients.get_mut(&client_id) {
+            Some(departure) => departure.claims.push(claim),
+            None => self.effects.push(Effect::Release { client_id, claim }),
+        }
     }
 
     fn is_departing(&self, now: Millis, client_id: &ClientId) -> bool {
@@ -217,7 +265,8 @@ impl Engine {
     }
 
     /// Whether an in-memory session may not know yet which of its QoS 2 messages are stored.
-    fn awaits_qos2_commit(&self, session: &Session) -> bool {
+    fn awaits_qos2_commit(&self, slot: SessionSlot) -> bool {
+        let Some(session) = self.sessions.get(slot) else { return false };
         let Departures { clients, qos2, .. } = &self.order.departures;
         session.is_persistent()
             && session.durable.is_none()
@@ -229,32 +278,34 @@ impl Engine {
                 }
             }
     }
+}
 
-    /// Returns when to continue, unless the takeover is complete.
-    fn advance_takeover(
-        &mut self,
-        now: Millis,
-        client_id: &ClientId,
-        takeover: &mut Takeover,
-    ) -> Option<Millis> {
-        if !takeover.is_handed_over {
-            let session =
-                self.sessions.slot_of(client_id.as_str()).and_then(|it| self.sessions.get(it));
-            if now > takeover.since && session.is_some_and(|it| it.claim > takeover.claim) {
-                return None;
+impl Sequencing<'_> {
+    /// Drops a closed connection's acknowledgements. Until a QoS 2 message is stored, an in-memory
+    /// session must not treat its retransmission as a duplicate.
+    pub(in crate::engine) fn drop_acks(&mut self, slot: SessionSlot, acks: &PendingAcks) {
+        let session = self.sessions.get_mut(slot);
+        let Some(session) = session.filter(|it| it.is_persistent() && it.durable.is_none()) else {
+            return;
+        };
+        for ack in acks.unstored_qos2() {
+            session.inbound_qos2.remove(ack.packet_id);
+            if let Some(proposal) = ack.proposal.filter(|it| self.proposals.contains_key(it)) {
+                self.order.departures.qos2.insert(proposal, (slot, session.serial, ack.packet_id));
             }
-            let id = session.and_then(|it| self.connections.of_session(it)).map(|it| it.id);
-            if now < takeover.since.plus(INPUT_MILLIS_MAX)
-                && (id.is_some_and(|id| self.has_paused_input(id))
-                    || session.is_some_and(|it| self.awaits_qos2_commit(it)))
-            {
-                return Some(now.plus(POLL_MILLIS));
-            }
-            takeover.session =
-                self.hand_over_session(now, client_id, takeover.claim, takeover.clean_start);
-            takeover.is_handed_over = true;
         }
-        let deadline = takeover.since.plus(TAKEOVER_MILLIS_MAX);
-        (now < deadline && self.is_departing(now, client_id)).then_some(deadline)
+    }
+
+    #[inline]
+    pub(in crate::engine) fn resolve_closed_qos2(&mut self, proposal: ProposalId, is_stored: bool) {
+        if !self.order.departures.qos2.is_empty()
+            && let Some((slot, serial, packet_id)) = self.order.departures.qos2.remove(&proposal)
+            && let Some(session) = self.sessions.get_mut(slot)
+            && is_stored
+            && session.serial == serial
+            && session.connection.is_none()
+        {
+            session.inbound_qos2.insert(packet_id);
+        }
     }
 }

@@ -54,13 +54,16 @@ pub(in crate::engine) struct HeldMessages {
     barriers: VecDeque<(u64, Barrier)>,
     count: u64,
     bytes: usize,
-    /// When the last message was held.
-    pub(in crate::engine) held_at: Millis,
+    held_at: Millis,
 }
 
 impl HeldMessages {
     pub(in crate::engine) fn is_empty(&self) -> bool {
         self.messages.is_empty()
+    }
+
+    pub(in crate::engine) const fn last_held_at(&self) -> Millis {
+        self.held_at
     }
 
     /// The number of messages that were ever held.

@@ -4,10 +4,11 @@
 //! had propagated. It sends the values up to that point, except for topics that the session has
 //! received since. Later values arrive live.
 
+use super::Order;
 use super::barrier::AfterBarrier;
 use crate::cluster_state::RetainedJournal;
 use crate::codec::packet::Publish;
-use crate::connection::Flow;
+use crate::connection::{Connections, Flow};
 use crate::engine::Engine;
 use crate::engine::split_borrows::Deliveries;
 use crate::engine::subscribe::{Added, SubscribeResponse};
@@ -27,42 +28,57 @@ pub(super) struct PendingLookups {
     is_second_barrier: bool,
 }
 
+impl Order {
+    /// Requests the barrier for the lookups in a connection's session, unless it is pending.
+    pub(in crate::engine) fn delay_lookups(
+        &mut self,
+        connections: &mut Connections,
+        id: ConnectionId,
+        last_change: u64,
+    ) {
+        if connections.flow(id).is_some_and(|it| !std::mem::replace(&mut it.awaits_lookups, true)) {
+            self.request_lookups(id, None, last_change);
+        }
+    }
+
+    fn request_lookups(
+        &mut self,
+        connection: ConnectionId,
+        suback: Option<SubscribeResponse>,
+        last_change: u64,
+    ) {
+        let pending = PendingLookups { connection, suback, last_change, is_second_barrier: false };
+        self.retained.request(AfterBarrier::Lookups(pending));
+    }
+}
+
 impl Engine {
-    /// Starts the lookups of filters that have propagated, after their SUBACK if there is one.
+    /// Sends SUBACK for filters that have propagated, once their lookups can start.
     pub(in crate::engine) fn start_lookups(
         &mut self,
         now: Millis,
         connection: ConnectionId,
-        suback: Option<SubscribeResponse>,
+        suback: SubscribeResponse,
     ) {
-        if suback.is_none()
-            && let Some(flow) = self.connections.flow(connection)
-            && std::mem::replace(&mut flow.awaits_lookups, true)
-        {
-            return;
+        if suback.cursors.is_empty() || self.durable.store().is_none() {
+            return self.send_suback(now, connection, suback);
         }
         let last_change = self.retained.journal().map_or(0, RetainedJournal::latest);
-        let pending = PendingLookups { connection, suback, last_change, is_second_barrier: false };
-        let is_empty = pending.suback.as_ref().is_some_and(|it| it.cursors.is_empty());
-        match is_empty || self.durable.store().is_none() {
-            true => self.continue_lookups(now, pending),
-            false => self.order.retained.request(AfterBarrier::Lookups(pending)),
-        }
+        self.order.request_lookups(connection, Some(suback), last_change);
     }
 
     /// A value that was applied during the first barrier may have a live copy in transit, which a second
     /// barrier awaits.
     pub(super) fn continue_lookups(&mut self, now: Millis, pending: PendingLookups) {
-        let PendingLookups { connection, mut suback, last_change, is_second_barrier } = pending;
+        let PendingLookups { connection, suback, last_change, is_second_barrier } = pending;
         let latest = self.retained.journal().map_or(0, RetainedJournal::latest);
-        let has_cursors = suback.as_ref().is_none_or(|it| !it.cursors.is_empty());
-        if has_cursors && latest != last_change && !is_second_barrier {
+        if latest != last_change && !is_second_barrier {
             let pending =
                 PendingLookups { connection, suback, last_change: latest, is_second_barrier: true };
             return self.order.retained.request(AfterBarrier::Lookups(pending));
         }
         let start = |it: &mut RetainedCursor| _ = it.last_change.get_or_insert(last_change);
-        if let Some(mut suback) = suback.take() {
+        if let Some(mut suback) = suback {
             suback.cursors.iter_mut().for_each(start);
             return self.send_suback(now, connection, suback);
         }

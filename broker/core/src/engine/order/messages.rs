@@ -3,10 +3,10 @@
 
 use super::barrier::Barriers;
 use crate::codec::packet::Publish;
-use crate::connection::Connection;
-use crate::engine::Engine;
+use crate::connection::{Connection, PauseReason};
 use crate::engine::publish::Publisher;
 use crate::engine::receive::Handled;
+use crate::engine::split_borrows::Sequencing;
 use crate::router::{RouteChecks, hash_topic};
 use crate::types::{ConnectionId, Millis, QoS};
 
@@ -37,7 +37,7 @@ impl RecentTopics {
     }
 }
 
-impl Engine {
+impl Sequencing<'_> {
     /// Blocks a PUBLISH that could overtake an earlier packet.
     #[inline]
     pub(in crate::engine) fn enforce_publish_order(
@@ -60,10 +60,17 @@ impl Engine {
             {
                 None => (flow.earlier_will, flow.needs_barrier) = (None, true),
                 Some(false) if now.since(connected_at) > WILL_MILLIS_MAX => {}
-                Some(_) => return Err(self.retry_soon(now, id)),
+                Some(_) => {
+                    return Err(self.timers.retry_soon(
+                        self.connections,
+                        now,
+                        id,
+                        PauseReason::Timer,
+                    ));
+                }
             }
         }
-        let is_full = |slot| self.order.held.is_full_for(Publisher::Session(slot), &self.sessions);
+        let is_full = |slot| self.order.held.is_full_for(Publisher::Session(slot), self.sessions);
         if std::mem::take(&mut flow.needs_barrier) || session.is_some_and(is_full) {
             return Err(self.await_outbound_barrier(id));
         }
@@ -83,7 +90,7 @@ impl Engine {
         if !self.order.recent.is_in_transit(other_path, &self.order.outbound) {
             return false;
         }
-        let mut route = self.router.take_route(topic, &self.sessions);
+        let mut route = self.router.take_route(topic, self.sessions);
         self.durable.refresh_subscribers(&mut route, QoS::AtLeastOnce);
         // Validation may change the topic.
         let is_durable = route.has_durable() || !matches!(route.checks, RouteChecks::None);

@@ -23,9 +23,9 @@ mod wills;
 pub use barrier::{Barrier, BarrierKind};
 pub(super) use held::HeldMessage;
 
-use super::Engine;
 use super::receive::Interrupt;
 use crate::connection::PauseReason;
+use crate::engine::split_borrows::Sequencing;
 use crate::state::WillStorage;
 use crate::types::ConnectionId;
 
@@ -42,7 +42,7 @@ pub(super) struct Order {
     pub(super) conflicts: retained_conflicts::RetainedConflicts,
 }
 
-impl Engine {
+impl Sequencing<'_> {
     /// Orders an accepted connection's messages after the client's earlier will.
     pub(super) fn order_after_earlier_will(&mut self, id: ConnectionId, client_id: &str) {
         let Some(store) = self.durable.store() else { return };

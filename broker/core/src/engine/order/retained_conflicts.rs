@@ -115,7 +115,7 @@ impl Engine {
         for (topic, digest) in conflicts {
             let mut message = None;
             let _ = source.for_each_match(&topic, None, now, &mut 1, &mut |found| {
-                message = (!self.should_withhold(found)).then(|| found.clone());
+                message = (!self.lookups().should_withhold(found)).then(|| found.clone());
                 ControlFlow::Break(())
             });
             let publish = message.as_ref().and_then(Message::as_publish).unwrap_or(Publish {

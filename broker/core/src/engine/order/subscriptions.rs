@@ -4,12 +4,30 @@ use crate::codec::packet::Packet;
 use crate::connection::{Flow, PauseReason};
 use crate::engine::Engine;
 use crate::engine::receive::{Handled, Interrupt};
+use crate::engine::split_borrows::Sequencing;
 use crate::types::{ConnectionId, Millis};
 
 /// Maximum SUBSCRIBE and UNSUBSCRIBE packets of a connection in progress. Further ones wait.
 const CHANGES_MAX: u16 = 1_024;
 
 impl Engine {
+    /// Counts a subscription change as answered, and continues with the packets behind it.
+    pub(in crate::engine) fn finish_subscription_change(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        count: fn(&mut Flow) -> &mut u16,
+    ) {
+        let Some(connection) = self.connections.get_mut(id) else { return };
+        connection.flow.take_if(|flow| {
+            *count(flow) -= 1;
+            **flow == Flow::default()
+        });
+        self.resume_in_order(now, id);
+    }
+}
+
+impl Sequencing<'_> {
     /// Blocks a packet other than PUBLISH that could overtake an earlier one.
     pub(in crate::engine) fn enforce_packet_order(
         &mut self,
@@ -42,20 +60,5 @@ impl Engine {
             }
             _ => Ok(()),
         }
-    }
-
-    /// Counts a subscription change as answered, and continues with the packets behind it.
-    pub(in crate::engine) fn finish_subscription_change(
-        &mut self,
-        now: Millis,
-        id: ConnectionId,
-        count: fn(&mut Flow) -> &mut u16,
-    ) {
-        let Some(connection) = self.connections.get_mut(id) else { return };
-        connection.flow.take_if(|flow| {
-            *count(flow) -= 1;
-            **flow == Flow::default()
-        });
-        self.resume_in_order(now, id);
     }
 }

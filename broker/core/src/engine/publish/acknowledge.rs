@@ -2,18 +2,89 @@
 //!
 //! Spec: MQTT 5.0 sections 3.4, 3.5 and 4.6.
 
+use super::super::Profile;
 use super::super::output_buffers::AckPacket;
-use super::super::{Engine, Profile};
 use super::Outcome;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Packet, Publish, PublishAck};
 use crate::connection::{AckKind, ConnectionSlot, PendingAck, slot_of};
 use crate::engine::reason::of_limit;
-use crate::engine::split_borrows::Outputs;
+use crate::engine::split_borrows::{Acknowledgements, Outputs};
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, PacketId, QoS};
 
-impl Engine {
+const fn ack_kind(qos: QoS) -> AckKind {
+    match qos {
+        QoS::ExactlyOnce => AckKind::PubRec,
+        _ => AckKind::PubAck,
+    }
+}
+
+fn negative_ack(PendingAck { kind, packet_id, reason_code, .. }: PendingAck) -> Packet<'static> {
+    let refusal = PublishAck::new(packet_id, reason_code);
+    match kind {
+        AckKind::PubAck => Packet::PubAck(refusal),
+        AckKind::PubRec => Packet::PubRec(refusal),
+    }
+}
+
+impl Outputs<'_> {
+    /// Resends PUBREC for a duplicate QoS 2 message, in order behind pending acknowledgements.
+    /// Spec: MQTT 5.0 section 4.6 [MQTT-4.6.0-3].
+    pub(super) fn resend_pubrec(&mut self, slot: ConnectionSlot, packet_id: PacketId) {
+        let acks = self.connections.at(slot).and_then(|state| state.pending_acks.as_ref());
+        if !acks.is_some_and(|acks| acks.has_pending_pubrec(packet_id)) {
+            let (kind, reason_code) = (AckKind::PubRec, ReasonCode::Success);
+            self.send_or_queue_ack(
+                slot,
+                PendingAck { kind, packet_id, reason_code, proposal: None },
+            );
+        }
+    }
+
+    /// Sends an acknowledgement, or queues it behind pending ones.
+    #[inline(always)]
+    fn send_or_queue_ack(&mut self, slot: ConnectionSlot, ack: PendingAck) {
+        let Some(connection) = self.connections.at_mut(slot) else { return };
+        if ack.proposal.is_some() || connection.pending_acks.is_some() {
+            connection.pending_acks.get_or_insert_default().push(ack);
+        } else {
+            self.send_publish_ack(slot, ack);
+        }
+    }
+
+    pub(in crate::engine) fn send_publish_ack(&mut self, slot: ConnectionSlot, ack: PendingAck) {
+        let packet = match ack.kind {
+            AckKind::PubAck => AckPacket::Ack,
+            AckKind::PubRec => AckPacket::Rec,
+        };
+        let reason_code = match (self.config.mqtt.profile, ack.kind, ack.reason_code) {
+            (Profile::Mosquitto, AckKind::PubRec, ReasonCode::NoMatchingSubscribers) => {
+                ReasonCode::Success
+            }
+            (.., reason_code) => reason_code,
+        };
+        if !reason_code.is_error() {
+            self.send_ack(slot, packet, ack.packet_id, reason_code);
+            return;
+        }
+        self.connections.record_refusal(slot, reason_code);
+        self.send_rejection_ack(slot, negative_ack(ack), &[reason_code]);
+    }
+
+    /// Sends a negative acknowledgement with a custom Reason String.
+    #[cold]
+    pub(in crate::engine) fn send_ack_with_reason(
+        &mut self,
+        slot: ConnectionSlot,
+        ack: PendingAck,
+        reason: &str,
+    ) {
+        self.send_reason(slot, negative_ack(ack), reason);
+    }
+}
+
+impl Acknowledgements<'_> {
     /// Acknowledges a message, immediately or when its proposal completes.
     #[inline(always)]
     pub(super) fn acknowledge_publish(
@@ -86,76 +157,5 @@ impl Engine {
             Some(acks) => acks.push_with_reason(ack, reason),
             None => self.outputs().send_ack_with_reason(slot_of(id), ack, &reason),
         }
-    }
-}
-
-const fn ack_kind(qos: QoS) -> AckKind {
-    match qos {
-        QoS::ExactlyOnce => AckKind::PubRec,
-        _ => AckKind::PubAck,
-    }
-}
-
-fn negative_ack(PendingAck { kind, packet_id, reason_code, .. }: PendingAck) -> Packet<'static> {
-    let refusal = PublishAck::new(packet_id, reason_code);
-    match kind {
-        AckKind::PubAck => Packet::PubAck(refusal),
-        AckKind::PubRec => Packet::PubRec(refusal),
-    }
-}
-
-impl Outputs<'_> {
-    /// Resends PUBREC for a duplicate QoS 2 message, in order behind pending acknowledgements.
-    /// Spec: MQTT 5.0 section 4.6 [MQTT-4.6.0-3].
-    pub(super) fn resend_pubrec(&mut self, slot: ConnectionSlot, packet_id: PacketId) {
-        let acks = self.connections.at(slot).and_then(|state| state.pending_acks.as_ref());
-        if !acks.is_some_and(|acks| acks.has_pending_pubrec(packet_id)) {
-            let (kind, reason_code) = (AckKind::PubRec, ReasonCode::Success);
-            self.send_or_queue_ack(
-                slot,
-                PendingAck { kind, packet_id, reason_code, proposal: None },
-            );
-        }
-    }
-
-    /// Sends an acknowledgement, or queues it behind pending ones.
-    #[inline(always)]
-    fn send_or_queue_ack(&mut self, slot: ConnectionSlot, ack: PendingAck) {
-        let Some(connection) = self.connections.at_mut(slot) else { return };
-        if ack.proposal.is_some() || connection.pending_acks.is_some() {
-            connection.pending_acks.get_or_insert_default().push(ack);
-        } else {
-            self.send_publish_ack(slot, ack);
-        }
-    }
-
-    pub(in crate::engine) fn send_publish_ack(&mut self, slot: ConnectionSlot, ack: PendingAck) {
-        let packet = match ack.kind {
-            AckKind::PubAck => AckPacket::Ack,
-            AckKind::PubRec => AckPacket::Rec,
-        };
-        let reason_code = match (self.config.mqtt.profile, ack.kind, ack.reason_code) {
-            (Profile::Mosquitto, AckKind::PubRec, ReasonCode::NoMatchingSubscribers) => {
-                ReasonCode::Success
-            }
-            (.., reason_code) => reason_code,
-        };
-        if !reason_code.is_error() {
-            self.send_ack(slot, packet, ack.packet_id, reason_code);
-            return;
-        }
-        self.connections.record_refusal(slot, reason_code);
-        self.send_rejection_ack(slot, negative_ack(ack), &[reason_code]);
-    }
-
-    /// Sends a negative acknowledgement with a custom Reason String.
-    #[cold]
-    pub(in crate::engine) fn send_ack_with_reason(
-        &mut self,
-        slot: ConnectionSlot,
-        ack: PendingAck,
-        reason: &str,
-    ) {
-        self.send_reason(slot, negative_ack(ack), reason);
     }
 }

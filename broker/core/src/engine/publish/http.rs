@@ -70,7 +70,7 @@ impl Engine {
                 }
             }
         };
-        self.reject_invalid(id, session, publish, (code, reason.to_owned()));
+        self.acknowledgements().reject_invalid(id, session, publish, (code, reason.to_owned()));
         Ok(())
     }
 
@@ -112,7 +112,7 @@ impl Engine {
                 return Err(ReasonCode::ProtocolError.into());
             }
         }
-        self.charge_log(id, position);
+        self.backpressure().charge_log(id, position);
         Ok(())
     }
 }

@@ -88,7 +88,7 @@ impl Engine {
             }
         }
         let own_copy = before.map(|before| (before, self.connections.output_bytes(slot)));
-        self.acknowledge_publish(id, session, publish, outcome);
+        self.acknowledgements().acknowledge_publish(id, session, publish, outcome);
         if let Some((before, after)) = own_copy
             && after > before
             && let Some(connection) = self.connections.at_mut(slot)
@@ -117,7 +117,8 @@ impl Engine {
         let (has_flow, is_v5) = (flow.is_some(), version.is_v5());
         if (has_flow
             || self.durable.backlog.is_full()
-            || publish.qos != QoS::AtMostOnce && self.may_await_subscribers(now, is_v5))
+            || publish.qos != QoS::AtMostOnce
+                && self.backpressure().may_await_subscribers(now, is_v5))
             && let Err(blocked) = self.check_flow_control(now, id, publish)
         {
             self.connections.at_mut(slot).into_iter().for_each(|it| it.counts.received -= 1);
@@ -165,11 +166,11 @@ impl Engine {
             }
         };
         if self.counters.forwards_sent + self.order.held.count() != forwards {
-            self.record_forwarded(id, topic_hash, publish.qos);
+            self.sequencing().record_forwarded(id, topic_hash, publish.qos);
         }
         if self.durable.backlog.position() != position {
-            self.record_proposed(id, topic_hash, publish.qos);
-            self.charge_log(id, position);
+            self.sequencing().record_proposed(id, topic_hash, publish.qos);
+            self.backpressure().charge_log(id, position);
         }
         outcome
     }

@@ -10,7 +10,7 @@ use super::super::{DropReason, Engine};
 use super::{Outcome, expiry};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
-use crate::engine::split_borrows::{Deliveries, Proposals};
+use crate::engine::split_borrows::{Deliveries, Feeds, Proposals, Routing};
 use crate::engine::trace::{Source, TracedDrop};
 use crate::forward_batch_format::{visit_batch, will_number};
 use crate::interest::Destination;
@@ -103,7 +103,7 @@ impl Engine {
                 outgoing.set_author(Some(author));
             }
             match forwarded.shared {
-                None => self.deliver_locally(now, &mut outgoing, None, &route),
+                None => self.routing().deliver_locally(now, &mut outgoing, None, &route),
                 Some(shared) => {
                     self.durable.refresh_subscribers(&mut route, forwarded.publish.qos);
                     self.sharing().receive_shared(now, &mut outgoing, (shared, source), &route);
@@ -122,7 +122,7 @@ impl Engine {
                 && let Some(publish) = message.to_publish_at(now)
             {
                 let route = self.router.take_route(publish.topic, &self.sessions);
-                self.deliver_locally(
+                self.routing().deliver_locally(
                     now,
                     &mut Outgoing::new(&publish, message.expires_at()).with_number(number),
                     None,
@@ -130,23 +130,6 @@ impl Engine {
                 );
                 self.router.put_route(route);
             }
-        }
-    }
-
-    #[inline(always)]
-    fn deliver_locally(
-        &mut self,
-        now: Millis,
-        outgoing: &mut Outgoing<'_>,
-        publisher: Option<SessionSlot>,
-        route: &Route,
-    ) {
-        if route.targets.is_empty() && route.denied.is_empty() {
-            return;
-        }
-        self.deliveries().deliver_to_all(now, outgoing, publisher, route);
-        if outgoing.publish.retain && self.durable.store().is_some() {
-            self.order.conflicts.record(now, outgoing.publish);
         }
     }
 
@@ -161,7 +144,7 @@ impl Engine {
         mut route: Box<Route>,
         is_own_topic: bool,
     ) -> Outcome {
-        if self.is_refused_in_memory(publish) {
+        if self.backpressure().is_refused_in_memory(publish) {
             self.router.put_route(route);
             let proposal = self.proposals().failed_proposal(now, of_limit::QUEUE);
             return Outcome { reason_code: ReasonCode::QuotaExceeded, proposal, is_awaited: true };
@@ -171,8 +154,13 @@ impl Engine {
             self.proposals().plan_storage(now, (session, is_own_topic), &mut outgoing, &mut route);
         let taken = &*route;
         self.outputs().tap(move |tap| tap.trace_accepted(now, session, publish, taken));
-        let has_subscribers =
-            self.send_along_route(now, &mut outgoing, published.publisher, Scope::All, &route);
+        let has_subscribers = self.routing().send_along_route(
+            now,
+            &mut outgoing,
+            published.publisher,
+            Scope::All,
+            &route,
+        );
         let Proposed { proposal, is_full } = self.store_publish(now, &mut outgoing, published);
         if let Some(held) = outgoing.held.take() {
             self.order.held.push(now, held, self.durable.backlog.position());
@@ -181,7 +169,7 @@ impl Engine {
         let reason_code = match has_subscribers || is_replica_stale {
             _ if is_full => ReasonCode::QuotaExceeded,
             true => ReasonCode::Success,
-            false if published.has_feed => self.report_feeds_only(now, session, publish),
+            false if published.has_feed => self.feeds().report_feeds_only(now, session, publish),
             false => ReasonCode::NoMatchingSubscribers,
         };
         Outcome { reason_code, proposal, is_awaited: published.is_awaited }
@@ -212,24 +200,6 @@ impl Engine {
         proposed
     }
 
-    /// Accepts a message that only rules or streams receive. EMQX reports that as a drop.
-    fn report_feeds_only(
-        &mut self,
-        now: Millis,
-        session: SessionSlot,
-        publish: &Publish<'_>,
-    ) -> ReasonCode {
-        if self.config.mqtt.emqx_compatibility {
-            self.feeds().emit_message_dropped(
-                now,
-                session,
-                publish,
-                ReasonCode::NoMatchingSubscribers,
-            );
-        }
-        ReasonCode::Success
-    }
-
     /// Routes an already authorised message that needs no acknowledgement.
     pub(in crate::engine) fn route(
         &mut self,
@@ -249,7 +219,7 @@ impl Engine {
             Scope::Groups(_) => {
                 self.sharing().deliver_to_groups(now, &mut outgoing, publisher, scope, &route)
             }
-            _ => self.send_along_route(now, &mut outgoing, publisher, scope, &route),
+            _ => self.routing().send_along_route(now, &mut outgoing, publisher, scope, &route),
         };
         let published = Published {
             publisher,
@@ -274,24 +244,6 @@ impl Engine {
             self.order.held.push(now, held, self.durable.backlog.position());
         }
         self.router.put_route(route);
-    }
-
-    /// Routes the held messages whose proposals end at or before this position of the log's backlog.
-    #[inline(never)]
-    pub(in crate::engine) fn route_held(&mut self, now: Millis, position: u64) {
-        while let Some(held) = self.order.held.pop(position) {
-            let Some(publish) = held.message.to_publish_at(now) else { continue };
-            let mut route = self.router.take_route(publish.topic, &self.sessions);
-            let mut outgoing =
-                Outgoing::from_stored(&publish, &held.message).with_number(held.number);
-            self.deliver_directly(now, &mut outgoing, held.publisher(&self.sessions), &route);
-            if !held.members.is_empty() {
-                self.durable.refresh_subscribers(&mut route, publish.qos);
-                self.sharing().deliver_held(now, &mut outgoing, &held.members, &route);
-                self.durable.propose_acked_message(&held.message, &outgoing.stored_for);
-            }
-            self.router.put_route(route);
-        }
     }
 
     /// Routes a message from the replicated state to in-memory sessions.
@@ -337,56 +289,6 @@ impl Engine {
                 self.durable.propose_acked_message(&message, &outgoing.stored_for);
                 self.router.put_route(route);
             }
-        }
-    }
-
-    /// Sends a message along its route, and returns whether it has any recipients. Afterwards its
-    /// `for_state` lists those that the replicated state must serve.
-    #[inline(always)]
-    fn send_along_route(
-        &mut self,
-        now: Millis,
-        outgoing: &mut Outgoing<'_>,
-        publisher: Publisher,
-        scope: Scope<'_>,
-        route: &Route,
-    ) -> bool {
-        let publish = outgoing.publish;
-        outgoing.number = self.handovers.next_message_number(publish.qos);
-        if matches!(scope, Scope::Will) {
-            outgoing.number = will_number(outgoing.number);
-        }
-        if (publish.retain || !self.order.held.is_empty())
-            && !matches!(scope, Scope::Live(_))
-            && self.durable.store().is_some()
-        {
-            self.order.held.mark(outgoing, publisher, &self.sessions);
-        }
-        if outgoing.held.is_none() {
-            self.deliver_directly(now, outgoing, publisher.session(), route);
-        }
-        let mut is_wanted = !route.targets.is_empty()
-            || route.remote_for(publish.qos) != 0
-            || self.durable.has_durable_subscriber(route, publish.qos);
-        if !route.groups.is_empty() || !route.durable.groups.is_empty() {
-            is_wanted |= self.sharing().deliver_to_groups(now, outgoing, publisher, scope, route);
-        }
-        is_wanted
-    }
-
-    /// Delivers a message to this engine's subscribers, and forwards it to the other engines that have any.
-    #[inline(always)]
-    fn deliver_directly(
-        &mut self,
-        now: Millis,
-        outgoing: &mut Outgoing<'_>,
-        publisher: Option<SessionSlot>,
-        route: &Route,
-    ) {
-        self.deliver_locally(now, outgoing, publisher, route);
-        let remote = route.remote_for(outgoing.publish.qos);
-        if remote != 0 {
-            self.counters.forwards_sent += u64::from(self.forwards.push(outgoing, remote));
         }
     }
 }
@@ -503,4 +405,106 @@ fn without_no_local(sessions: &Sessions, target: &Target, topic: &str) -> Option
         .map(|sub| Subscriber::new(target.session, sub.options, sub.id))
         .collect();
     (!subscribers.is_empty()).then(|| merge(target.session, subscribers.iter()))
+}
+
+impl Routing<'_> {
+    #[inline(always)]
+    fn deliver_locally(
+        &mut self,
+        now: Millis,
+        outgoing: &mut Outgoing<'_>,
+        publisher: Option<SessionSlot>,
+        route: &Route,
+    ) {
+        if route.targets.is_empty() && route.denied.is_empty() {
+            return;
+        }
+        self.deliveries().deliver_to_all(now, outgoing, publisher, route);
+        if outgoing.publish.retain && self.durable.store().is_some() {
+            self.order.conflicts.record(now, outgoing.publish);
+        }
+    }
+
+    /// Sends a message along its route, and returns whether it has any recipients. Afterwards its
+    /// `for_state` lists those that the replicated state must serve.
+    #[inline(always)]
+    fn send_along_route(
+        &mut self,
+        now: Millis,
+        outgoing: &mut Outgoing<'_>,
+        publisher: Publisher,
+        scope: Scope<'_>,
+        route: &Route,
+    ) -> bool {
+        let publish = outgoing.publish;
+        outgoing.number = self.handovers.next_message_number(publish.qos);
+        if matches!(scope, Scope::Will) {
+            outgoing.number = will_number(outgoing.number);
+        }
+        if (publish.retain || !self.order.held.is_empty())
+            && !matches!(scope, Scope::Live(_))
+            && self.durable.store().is_some()
+        {
+            self.order.held.mark(outgoing, publisher, self.sessions);
+        }
+        if outgoing.held.is_none() {
+            self.deliver_directly(now, outgoing, publisher.session(), route);
+        }
+        let mut is_wanted = !route.targets.is_empty()
+            || route.remote_for(publish.qos) != 0
+            || self.durable.has_durable_subscriber(route, publish.qos);
+        if !route.groups.is_empty() || !route.durable.groups.is_empty() {
+            is_wanted |= self.sharing().deliver_to_groups(now, outgoing, publisher, scope, route);
+        }
+        is_wanted
+    }
+
+    /// Delivers a message to this engine's subscribers, and forwards it to the other engines that have any.
+    #[inline(always)]
+    fn deliver_directly(
+        &mut self,
+        now: Millis,
+        outgoing: &mut Outgoing<'_>,
+        publisher: Option<SessionSlot>,
+        route: &Route,
+    ) {
+        self.deliver_locally(now, outgoing, publisher, route);
+        let remote = route.remote_for(outgoing.publish.qos);
+        if remote != 0 {
+            self.counters.forwards_sent += u64::from(self.forwards.push(outgoing, remote));
+        }
+    }
+
+    /// Routes the held messages whose proposals end at or before this position of the log's backlog.
+    #[inline(never)]
+    pub(in crate::engine) fn route_held(&mut self, now: Millis, position: u64) {
+        while let Some(held) = self.order.held.pop(position) {
+            let Some(publish) = held.message.to_publish_at(now) else { continue };
+            let mut route = self.router.take_route(publish.topic, self.sessions);
+            let mut outgoing =
+                Outgoing::from_stored(&publish, &held.message).with_number(held.number);
+            self.deliver_directly(now, &mut outgoing, held.publisher(self.sessions), &route);
+            if !held.members.is_empty() {
+                self.durable.refresh_subscribers(&mut route, publish.qos);
+                self.sharing().deliver_held(now, &mut outgoing, &held.members, &route);
+                self.durable.propose_acked_message(&held.message, &outgoing.stored_for);
+            }
+            self.router.put_route(route);
+        }
+    }
+}
+
+impl Feeds<'_> {
+    /// Accepts a message that only rules or streams receive. EMQX reports that as a drop.
+    fn report_feeds_only(
+        &mut self,
+        now: Millis,
+        session: SessionSlot,
+        publish: &Publish<'_>,
+    ) -> ReasonCode {
+        if self.config.mqtt.emqx_compatibility {
+            self.emit_message_dropped(now, session, publish, ReasonCode::NoMatchingSubscribers);
+        }
+        ReasonCode::Success
+    }
 }

@@ -96,7 +96,12 @@ impl Engine {
         let disconnects =
             decision.action == MessageAction::Disconnect && !self.callers.contains_key(&id);
         if !disconnects && !needs_resend {
-            return self.reject_invalid(id, session, publish, (code, reason.reveal().into()));
+            return self.acknowledgements().reject_invalid(
+                id,
+                session,
+                publish,
+                (code, reason.reveal().into()),
+            );
         }
         if self.connections.version(slot_of(id)).is_v5() {
             let packet = Packet::Disconnect(Disconnect::new(code));

@@ -94,7 +94,7 @@ impl Engine {
     /// Whether an extension call is pending whose messages are lost if the engine ends now.
     #[must_use]
     pub fn has_deferred_hook_call(&self) -> bool {
-        !self.validation.deferred.waiting.is_empty() || !self.order.departures.hooks.is_empty()
+        !self.validation.deferred.waiting.is_empty() || self.order.departures.has_hooks()
     }
 
     pub(in crate::engine) fn on_deferred_hook_result(
