@@ -14,6 +14,9 @@ const FILE_LINES_MAX: usize = 500;
 /// Exceptions, each with its line limit. Never add entries, and remove a file once it is split.
 const LONG_FILES: [(&str, usize); 0] = [];
 
+/// The maximum methods of the types that can reach a whole subsystem. Never raise a limit.
+const METHODS_MAX: [(&str, usize); 2] = [("Engine", 250), ("RaftGroup<E>", 95)];
+
 /// Crates that use no sockets or runtime, even transitively.
 const PURE: &[&str] = &[
     "broker-backoff",
@@ -122,6 +125,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
         sources.push((name, text));
     }
     breaches.extend(crate::docs::breaches(root, &sources)?);
+    breaches.extend(METHODS_MAX.iter().filter_map(|(name, max)| methods(&sources, name, *max)));
     for package in PURE {
         if depends_on(root, package, "tokio")? {
             breaches.push(format!("{package} depends on tokio, so it is not pure"));
@@ -139,6 +143,21 @@ pub(crate) fn run(root: &Path) -> Result<()> {
         return Ok(());
     }
     bail!("{}", breaches.join("\n"))
+}
+
+fn methods(sources: &[(String, String)], name: &str, max: usize) -> Option<String> {
+    let (header, mut is_inside, mut count) = (format!(" {name} {{"), false, 0);
+    let product =
+        sources.iter().filter(|(file, _)| file.starts_with("broker/") && !file.contains("/tests/"));
+    for line in product.flat_map(|(_, text)| text.lines()) {
+        if line.starts_with("impl") || line == "}" {
+            is_inside = line.ends_with(&header) && !line.contains(" for ");
+        }
+        let item = line.strip_prefix("    ").filter(|it| !it.starts_with([' ', '/']));
+        count += usize::from(is_inside && item.is_some_and(|it| it.contains("fn ")));
+    }
+    (count > max)
+        .then(|| format!("{name}: {count} methods, at most {max}: move some into a component"))
 }
 
 fn sizes(name: &str, text: &str, breaches: &mut Vec<String>) {
@@ -258,6 +277,14 @@ pub(crate) fn files_of_type(wanted: &str, dirs: &[PathBuf]) -> Result<Vec<PathBu
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_types_methods_are_counted_across_files_without_those_of_other_types() {
+        let text = "impl Engine {\n    /// A fn too.\n    pub fn a() {\n    }\n}\nimpl Other {\n    fn b() {}\n}\n";
+        let sources = ["broker/a.rs", "broker/b.rs"].map(|it| (it.to_owned(), text.to_owned()));
+        assert_eq!(methods(&sources, "Engine", 2), None);
+        assert!(methods(&sources, "Engine", 1).unwrap().starts_with("Engine: 2 methods"));
+    }
 
     #[test]
     fn avoided_words_are_reported_in_names_but_not_in_text() {
