@@ -5,8 +5,8 @@ use std::sync::Arc;
 use broker_core::types::QoS;
 
 use crate::client::{
-    FOREVER_SECONDS, Numbers, PublisherPlan, SubscriberPlan, Topic, hurry, listen, neighbour,
-    oversleep, publish, subscribe, wander, watch,
+    FOREVER_SECONDS, Numbers, PublisherPlan, SubscriberPlan, Topic, hurry, join_group, listen,
+    neighbour, oversleep, publish, subscribe, wander, watch,
 };
 use crate::cluster::Cluster;
 use crate::environment::{sleep, spawn};
@@ -73,6 +73,19 @@ pub(crate) fn start_subscribers(cluster: &Cluster, random: &mut Random, numbers:
     spawn(oversleep(cluster.clone(), Random::new(random.number(), "sleeper"), numbers.clone()));
 }
 
+/// Starts the clean sessions that stay through the faults: a subscriber, and shared subscriptions with
+/// one and two members.
+pub(crate) async fn start_steady_listeners(
+    cluster: &Cluster,
+    mut random: Random,
+    numbers: &Numbers,
+) {
+    for (group, member) in [("solo", 0), ("pair", 0), ("pair", 1)] {
+        join_group(cluster, &format!("{LIVE}{group}"), member, &mut random, numbers).await;
+    }
+    spawn(listen(cluster.clone(), format!("{LIVE}steady").into(), 90_000, random, numbers.clone()));
+}
+
 /// Starts the clients that connect during faults: clean sessions, and new durable sessions with
 /// filters that no other client uses, and careless neighbours.
 fn start_late(cluster: &Cluster, random: &mut Random, numbers: &Numbers) {
@@ -98,7 +111,7 @@ fn start_late(cluster: &Cluster, random: &mut Random, numbers: &Numbers) {
     for number in (0..LIVE_CLIENTS).filter(|_| cluster.features.visitors) {
         let client: Client = format!("{LIVE}{number}").into();
         let random = Random::new(random.number(), "live");
-        spawn(listen(cluster.clone(), client, random, numbers.clone()));
+        spawn(listen(cluster.clone(), client, 9_000, random, numbers.clone()));
     }
 }
 

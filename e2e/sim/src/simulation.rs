@@ -117,6 +117,7 @@ async fn play(seed: u64, network: Network, history: &History) {
         return history
             .check("standalone", standalone::play(&cluster, &mut random, &numbers).await);
     }
+    scenario::start_steady_listeners(&cluster, Random::new(seed, "steady"), &numbers).await;
     let mut ledger = None;
     if features.schemas {
         match schemas::start(&cluster, Random::new(seed, "schemas"), &numbers).await {
@@ -130,6 +131,7 @@ async fn play(seed: u64, network: Network, history: &History) {
     let observers = features
         .devices
         .then(|| registered_devices::start(&cluster, Random::new(seed, "devices"), &numbers));
+    spawn(faults::break_links(cluster.clone(), Random::new(seed, "links"), elapsed() + HARM));
     faults::harm(&cluster, &mut random, elapsed() + HARM).await;
     sleep(AFTER).await;
     cluster.end();

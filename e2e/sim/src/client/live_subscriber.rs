@@ -9,23 +9,44 @@ use mqtt_client::Ack;
 use super::connection::{Connection, Identity, Numbers};
 use super::packet::Incoming;
 use crate::cluster::Cluster;
-use crate::environment::{elapsed, sleep};
+use crate::environment::{elapsed, sleep, spawn};
 use crate::event::{Client, Event};
 use crate::random::Random;
 
 /// The subscribed topic prefix.
 const PREFIX: &str = "t/";
 
-/// Connects and disconnects repeatedly until cancelled.
-pub(crate) async fn listen(cluster: Cluster, client: Client, mut random: Random, numbers: Numbers) {
+/// Connects repeatedly until cancelled, each time for up to `millis_max`.
+pub(crate) async fn listen(
+    cluster: Cluster,
+    client: Client,
+    millis_max: u64,
+    mut random: Random,
+    numbers: Numbers,
+) {
     let identity = Identity { client, expiry_seconds: None };
     loop {
         let mut connection = Connection::open(&cluster, &identity, &mut random, &numbers).await;
-        let until = elapsed() + random.millis(1000, 9000);
+        let until = elapsed() + random.millis(1000, millis_max);
         connection.subscribe(&[PREFIX], QoS::AtLeastOnce);
         stay(&cluster, &identity.client, connection, until, Some(PREFIX)).await;
         sleep(random.millis(10, 1000)).await;
     }
+}
+
+/// Joins a shared subscription as its member `number`, and stays until the broker disconnects it.
+pub(crate) async fn join_group(
+    cluster: &Cluster,
+    group: &str,
+    number: usize,
+    random: &mut Random,
+    numbers: &Numbers,
+) {
+    let identity = Identity { client: format!("{group}.{number}").into(), expiry_seconds: None };
+    let mut connection = Connection::open(cluster, &identity, random, numbers).await;
+    connection.subscribe(&[&format!("$share/{group}/{PREFIX}")], QoS::AtLeastOnce);
+    let (cluster, until) = (cluster.clone(), elapsed() + Duration::from_secs(3600));
+    spawn(async move { stay(&cluster, &identity.client, connection, until, Some(PREFIX)).await });
 }
 
 /// Records and acknowledges messages until the deadline. With a `promised` prefix, also records the

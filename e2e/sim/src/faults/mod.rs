@@ -1,5 +1,6 @@
 //! Seeded fault injection.
 
+mod links;
 mod storage;
 
 use std::time::Duration;
@@ -15,6 +16,7 @@ use crate::membership;
 use crate::node::crash;
 use crate::random::Random;
 
+pub(crate) use links::break_links;
 pub(crate) use storage::damage;
 
 /// The faults, each named by one of its counters, with its weight.

@@ -1,7 +1,9 @@
-//! Invariant: an acknowledged QoS 1 or 2 message sent after a SUBACK reaches the subscribed
-//! session, even an in-memory one, if both brokers are healthy. Source: ARCHITECTURE.md.
+//! Invariant: while its publisher's broker lives, an acknowledged QoS 1 or 2 message that is sent
+//! after a SUBACK reaches a clean session that stays connected, once and in order. A shared
+//! subscription counts as one subscriber until it loses a member. Source: ARCHITECTURE.md.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::types::NodeId;
@@ -13,42 +15,50 @@ use crate::event::{Client, Event, MessageId};
 use crate::network::Network;
 use crate::oracle::Oracle;
 
-/// The delivery deadline after acknowledgement.
+/// The delivery deadline after acknowledgement, or after a later message has arrived.
 const WAY: Duration = Duration::from_secs(2);
 
-/// How long both brokers must have been healthy before the publish, so that new links have
-/// exchanged all subscription interest.
-const WELL: Duration = Duration::from_secs(3);
+/// The delivery deadline after a network fault has ended.
+const WELL: Duration = Duration::from_secs(5);
 
-/// A connected subscriber.
-#[derive(Debug)]
+/// A client's connection: its node, and when it was established.
+type Connection = (NodeId, Duration);
+
+/// A connected subscriber, or all members of a shared subscription.
+#[derive(Debug, Default)]
 struct Listener {
-    node: NodeId,
+    nodes: Vec<NodeId>,
     prefix: &'static str,
     since: Duration,
     received: BTreeSet<MessageId>,
+    /// The latest sequence number by member, topic and publisher's connection.
+    latest: BTreeMap<(Client, Arc<str>, Connection), u64>,
+    due: BTreeMap<MessageId, Due>,
 }
 
-/// An expected delivery and its deadline.
+/// An expected delivery.
 #[derive(Debug)]
 struct Due {
-    at: Duration,
-    sent: Duration,
-    publisher_node: NodeId,
-    listener: Client,
-    message: MessageId,
+    acknowledged: Duration,
+    /// When a later message from the same connection arrived.
+    overtaken: Option<Duration>,
+    publisher: Connection,
 }
 
 /// Tracks connected subscribers and their expected deliveries.
 pub(super) struct LiveIsDelivered {
     network: Network,
     tally: Tally,
-    /// Where each client is connected.
-    nodes: BTreeMap<Client, NodeId>,
-    listeners: BTreeMap<Client, Listener>,
-    /// The time and node of each publish, excluding retransmitted messages.
-    sent: BTreeMap<MessageId, (Duration, NodeId)>,
-    due: Vec<Due>,
+    connections: BTreeMap<Client, Connection>,
+    listeners: BTreeMap<String, Listener>,
+    /// The time and connection of each publish, excluding retransmitted messages.
+    sent: BTreeMap<MessageId, (Duration, Connection)>,
+    checked_at: Duration,
+}
+
+/// The members of a shared subscription are named `GROUP.NUMBER`.
+fn listener_name(client: &str) -> &str {
+    client.split_once('.').map_or(client, |(group, _)| group)
 }
 
 impl LiveIsDelivered {
@@ -56,45 +66,61 @@ impl LiveIsDelivered {
         Self {
             network,
             tally,
-            nodes: BTreeMap::new(),
+            connections: BTreeMap::new(),
             listeners: BTreeMap::new(),
             sent: BTreeMap::new(),
-            due: Vec::new(),
+            checked_at: Duration::ZERO,
         }
     }
 
     fn acknowledged(&mut self, message: &MessageId) {
-        let Some((sent, publisher_node)) = self.sent.remove(message) else { return };
-        for (client, listener) in &self.listeners {
+        let Some(&(sent, publisher)) = self.sent.get(message) else { return };
+        for listener in self.listeners.values_mut() {
             if message.topic.starts_with(listener.prefix) && listener.since < sent {
-                self.due.push(Due {
-                    at: elapsed() + WAY,
-                    sent,
-                    publisher_node,
-                    listener: client.clone(),
-                    message: message.clone(),
-                });
+                let due = Due { acknowledged: elapsed(), overtaken: None, publisher };
+                listener.due.insert(message.clone(), due);
             }
         }
     }
 
+    fn received(&mut self, client: &Client, message: &MessageId) -> Result<(), String> {
+        let Some(listener) = self.listeners.get_mut(listener_name(client)) else { return Ok(()) };
+        let is_new = listener.received.insert(message.clone());
+        let Some(&(_, publisher)) = self.sent.get(message) else { return Ok(()) };
+        if !is_new {
+            return Err(format!("{message} has reached {client} twice"));
+        }
+        let key = (client.clone(), Arc::clone(&message.topic), publisher);
+        if let Some(latest) = listener.latest.insert(key, message.seq)
+            && latest > message.seq
+        {
+            return Err(format!("{client} has received {message} after {latest}"));
+        }
+        let earlier =
+            listener.due.range_mut(MessageId { seq: 0, ..message.clone() }..message.clone());
+        for (_, due) in earlier.filter(|(_, due)| due.publisher == publisher) {
+            // An earlier message may be on its way to another member.
+            due.overtaken = due.overtaken.or((listener.nodes.len() == 1).then(elapsed));
+        }
+        Ok(())
+    }
+
     /// Checks the deliveries whose deadlines have passed.
-    fn look(&mut self) -> Result<(), String> {
-        let now = elapsed();
-        for due in self.due.extract_if(.., |due| due.at <= now) {
-            let listener = self.listeners.get(&due.listener);
-            let Some(listener) = listener.filter(|listener| listener.since < due.sent) else {
-                continue;
+    fn check_deadlines(&mut self) -> Result<(), String> {
+        self.checked_at = elapsed();
+        let is_past = |at: Duration| at + WAY <= elapsed();
+        let is_well = |node: &NodeId| self.network.is_well(*node, WELL);
+        for (name, Listener { nodes, received, due, .. }) in &mut self.listeners {
+            let is_late = |_: &MessageId, due: &mut Due| {
+                due.overtaken.is_some_and(is_past)
+                    || is_past(due.acknowledged)
+                        && nodes.iter().chain([&due.publisher.0]).all(is_well)
             };
-            let well = now - due.sent + WELL;
-            let nodes = [listener.node, due.publisher_node];
-            if !nodes.into_iter().all(|node| self.network.is_well(node, well)) {
-                continue;
-            }
-            self.tally.count(Count::LiveChecked);
-            if !listener.received.contains(&due.message) {
-                let (message, client) = (&due.message, &due.listener);
-                return Err(format!("{message} has not reached {client}"));
+            for (message, _) in due.extract_if(.., is_late) {
+                self.tally.count(Count::LiveChecked);
+                if !received.contains(&message) {
+                    return Err(format!("{message} has not reached {name}"));
+                }
             }
         }
         Ok(())
@@ -109,37 +135,39 @@ impl Invariant for LiveIsDelivered {
     fn observe(&mut self, event: &Event) -> Result<(), String> {
         match event {
             Event::Connected { client, node, .. } => {
-                self.nodes.insert(client.clone(), *node);
+                self.connections.insert(client.clone(), (*node, elapsed()));
             }
             Event::Lost { client } => {
-                self.nodes.remove(client);
-                self.listeners.remove(client);
+                self.connections.remove(client);
+                self.listeners.remove(listener_name(client));
+            }
+            Event::Ended { node, .. } => {
+                self.sent.retain(|_, (_, publisher)| publisher.0 != *node);
+                for listener in self.listeners.values_mut() {
+                    listener.due.retain(|_, due| due.publisher.0 != *node);
+                }
             }
             Event::Listens { client, node, prefix } => {
-                let (since, received) = (elapsed(), BTreeSet::new());
-                let listener = Listener { node: *node, prefix, since, received };
-                self.listeners.insert(client.clone(), listener);
+                let listener = self.listeners.entry(listener_name(client).to_owned()).or_default();
+                (listener.prefix, listener.since) = (prefix, elapsed());
+                listener.nodes.push(*node);
             }
             Event::Sent { client, message, .. } => {
-                if let Some(node) = self.nodes.get(client) {
-                    self.sent.insert(message.clone(), (elapsed(), *node));
+                if let Some(connection) = self.connections.get(client) {
+                    self.sent.insert(message.clone(), (elapsed(), *connection));
                 }
             }
             Event::SentAgain { message, .. } => {
                 self.sent.remove(message);
             }
             Event::Acknowledged { message, .. } => self.acknowledged(message),
-            Event::Received { client, message, .. } => {
-                if let Some(listener) = self.listeners.get_mut(client) {
-                    listener.received.insert(message.clone());
-                }
-            }
+            Event::Received { client, message, .. } => self.received(client, message)?,
             _ => {}
         }
-        self.look()
+        if elapsed() < self.checked_at + WAY / 20 { Ok(()) } else { self.check_deadlines() }
     }
 
     fn end(&mut self, _oracle: &Oracle) -> Result<(), String> {
-        self.look()
+        self.check_deadlines()
     }
 }

@@ -141,6 +141,15 @@ impl Network {
         self.with(|state| state.blocked.insert((from, to)));
     }
 
+    /// Resets the links between two nodes. Their frames in flight are lost.
+    pub(crate) fn reset(&self, one: NodeId, other: NodeId) {
+        for (dialler, acceptor) in [(one, other), (other, one)] {
+            if let Some(serial) = self.with(|state| state.dialled(dialler, acceptor)) {
+                self.close(serial, link::End::Acceptor);
+            }
+        }
+    }
+
     /// Adds up to `millis` of latency.
     pub(crate) fn slow(&self, from: NodeId, to: NodeId, millis: u64) {
         self.with(|state| state.slow.insert((from, to), millis));

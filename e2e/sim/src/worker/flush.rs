@@ -37,6 +37,9 @@ impl Worker {
         if let Some(update) = self.applied.take() {
             self.tell_hub(ToHub::InterestApplied { worker: self.parts.worker, update });
         }
+        self.parts.workers[usize::from(self.parts.worker.0)]
+            .counters
+            .publish(self.engine.counters());
         self.note_held();
     }
 
