@@ -145,6 +145,8 @@ impl Network {
     pub(crate) fn reset(&self, one: NodeId, other: NodeId) {
         for (dialler, acceptor) in [(one, other), (other, one)] {
             if let Some(serial) = self.with(|state| state.dialled(dialler, acceptor)) {
+                // The link may be back before the next periodic check.
+                self.with(|state| state.troubled.insert(dialler, elapsed()));
                 self.close(serial, link::End::Acceptor);
             }
         }
