@@ -12,6 +12,7 @@ pub mod external_users;
 pub mod idle_clients;
 pub mod kind;
 pub mod local;
+pub mod peer_proxies;
 pub mod qos2_traffic;
 pub mod scenario;
 pub mod subprocess;

@@ -33,7 +33,11 @@ pub struct Proxy {
 impl Proxy {
     /// Starts a proxy in front of `target`, which is `host:port`.
     pub fn start(target: &str) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        Self::start_on(TcpListener::bind("127.0.0.1:0").expect("a free port"), target)
+    }
+
+    /// The same with a bound listener.
+    pub fn start_on(listener: TcpListener, target: &str) -> Self {
         let address = listener.local_addr().expect("a bound socket");
         let state = Mutex::new(State { mode: Mode::Open, sockets: Vec::new() });
         let link = Arc::new(Link { state, changed: Condvar::new() });

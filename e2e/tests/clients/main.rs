@@ -7,6 +7,7 @@ mod acl_edit;
 mod alerts;
 mod archives;
 mod backup;
+mod broken_link;
 mod cluster;
 mod connection_close;
 mod dashboards;

@@ -46,24 +46,7 @@ impl Metrics {
         )?;
         let waiting = hub.messages_waiting;
         page.metric(Kind::Gauge, "hub_messages_waiting", "Messages waiting for workers.", waiting)?;
-        page.family(
-            Kind::Counter,
-            "forward_bytes_total",
-            "Message bytes forwarded between brokers.",
-            "direction",
-            &[("sent", hub.forwarded_bytes), ("received", hub.received_bytes)],
-        )?;
-        page.family(
-            Kind::Counter,
-            "forward_batches_dropped_total",
-            "Batches dropped between brokers.",
-            "reason",
-            &[
-                ("no_link", hub.dropped_no_link),
-                ("slow_peer", hub.dropped_slow_peer),
-                ("slow_worker", hub.dropped_slow_worker),
-            ],
-        )
+        write_forwarding(page, &hub)
     }
 
     fn write_drain(&self, page: &mut Page) -> Written {
@@ -85,5 +68,28 @@ fn write_handovers(page: &mut Page, hub: &HubReading) -> Written {
         "handovers_incomplete_total",
         "Session handovers that may have lost concurrent messages.",
         hub.handovers_incomplete,
+    )
+}
+
+fn write_forwarding(page: &mut Page, hub: &HubReading) -> Written {
+    let help = "Forwarded bytes that peers have not acknowledged.";
+    page.metric(Kind::Gauge, "forward_buffer_bytes", help, hub.unacknowledged_bytes)?;
+    page.family(
+        Kind::Counter,
+        "forward_bytes_total",
+        "Message bytes forwarded between brokers.",
+        "direction",
+        &[("sent", hub.forwarded_bytes), ("received", hub.received_bytes)],
+    )?;
+    page.family(
+        Kind::Counter,
+        "forward_batches_dropped_total",
+        "Batches dropped between brokers.",
+        "reason",
+        &[
+            ("no_link", hub.dropped_no_link),
+            ("slow_peer", hub.dropped_slow_peer),
+            ("slow_worker", hub.dropped_slow_worker),
+        ],
     )
 }

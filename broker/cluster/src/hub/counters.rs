@@ -25,6 +25,7 @@ pub struct HubCounters {
     pub(super) local_filters: AtomicU64,
     pub(super) peer_filters: AtomicU64,
     pub(super) messages_waiting: AtomicU64,
+    pub(super) unacknowledged_bytes: AtomicU64,
     /// Times that the workers started disconnecting all clients.
     pub(super) mass_disconnects: AtomicU64,
     /// Time of the hub's last periodic check, in Unix milliseconds.
@@ -42,11 +43,11 @@ pub struct HubReading {
     pub received_batches: u64,
     /// Bytes received in those batches.
     pub received_bytes: u64,
-    /// Batches dropped because the peer has no link.
+    /// Batches dropped because the peer was unreachable, or restarted.
     pub dropped_no_link: u64,
     /// Batches of QoS 0 dropped because the peer reads too slowly.
     pub dropped_slow_peer: u64,
-    /// Batches dropped because a worker's queue stayed full.
+    /// Batches of QoS 0 dropped because a worker's queue stayed full.
     pub dropped_slow_worker: u64,
     /// Messages dropped from sessions that were too large to move to another node.
     pub dropped_in_handover: u64,
@@ -70,6 +71,8 @@ pub struct HubReading {
     pub peer_filters: u64,
     /// Messages currently waiting for space in worker queues.
     pub messages_waiting: u64,
+    /// Bytes currently kept until peers acknowledge them.
+    pub unacknowledged_bytes: u64,
 }
 
 impl HubCounters {
@@ -112,6 +115,7 @@ impl HubCounters {
             local_filters: get(&self.local_filters),
             peer_filters: get(&self.peer_filters),
             messages_waiting: get(&self.messages_waiting),
+            unacknowledged_bytes: get(&self.unacknowledged_bytes),
         }
     }
 }

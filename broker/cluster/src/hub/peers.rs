@@ -20,18 +20,6 @@ pub(super) trait PeerTransport: Send {
 
     /// Whether more may be queued for the node without the risk of closing its link.
     fn has_room(&self, node: NodeId) -> bool;
-
-    /// Queues a frame unless the node is behind.
-    fn send_unless_behind(&self, node: NodeId, kind: u8, body: &[u8]) -> SendOutcome;
-}
-
-/// The result of sending a droppable frame.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum SendOutcome {
-    Queued,
-    /// The node reads too slowly.
-    Behind,
-    NoLink,
 }
 
 impl<L: PeerLinks> PeerTransport for L {
@@ -45,14 +33,6 @@ impl<L: PeerLinks> PeerTransport for L {
 
     fn has_room(&self, node: NodeId) -> bool {
         PeerLinks::has_room(self, node)
-    }
-
-    fn send_unless_behind(&self, node: NodeId, kind: u8, body: &[u8]) -> SendOutcome {
-        match self.send_droppable(node, kind, body) {
-            Ok(true) => SendOutcome::Queued,
-            Ok(false) => SendOutcome::Behind,
-            Err(_) => SendOutcome::NoLink,
-        }
     }
 }
 
@@ -86,6 +66,10 @@ pub(super) struct Departures {
 }
 
 impl Departures {
+    pub(super) const fn members(&self) -> &BTreeSet<NodeId> {
+        &self.members
+    }
+
     /// Updates the members. Returns each former member once, after its inbound link has closed.
     pub(super) fn update_members(
         &mut self,

@@ -14,6 +14,18 @@ const BEHIND_MILLIS_MAX: u64 = 30_000;
 /// reached by then count as down, and their subscriptions are ignored.
 const INTEREST_MILLIS_MAX: u64 = 3_000;
 
+/// Whether the links to the other members let this broker serve.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LinkHealth {
+    Healthy,
+    /// A member that may have clients is unreachable.
+    AwaitingPeer,
+    /// A link has stayed down, and the leader has chosen this side of it.
+    CutOff,
+    /// Clients are still connected although a peer has given up messages for them.
+    MissedMessages,
+}
+
 /// The inputs of a readiness decision.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ReadinessInputs {
@@ -40,6 +52,7 @@ pub(super) struct ReadinessInputs {
     pub(super) is_state_current: bool,
     /// Whether a full disk keeps this node behind its peers.
     pub(super) is_replica_stale: bool,
+    pub(super) links: LinkHealth,
 }
 
 /// The readiness decision.
@@ -140,6 +153,9 @@ impl Readiness {
                 true,
             );
         }
+        if let Some(verdict) = self.check_links(facts.links) {
+            return verdict;
+        }
         if facts.is_draining {
             return not_ready("the broker is being drained", false);
         }
@@ -167,6 +183,26 @@ impl Readiness {
             };
         }
         not_ready("waiting to learn which topics the other brokers' clients subscribe to", false)
+    }
+
+    /// Keeps clients away from a broker at which they would miss messages.
+    fn check_links(&self, links: LinkHealth) -> Option<ReadinessDecision> {
+        let (reason, is_fenced) = match links {
+            _ if self.policy == PartitionPolicy::Serve => return None,
+            LinkHealth::CutOff => (
+                "its link to another broker is down, so this broker is fenced (partition_policy)",
+                true,
+            ),
+            LinkHealth::MissedMessages => (
+                "this broker has missed messages, so it is fenced until its clients have left",
+                true,
+            ),
+            LinkHealth::AwaitingPeer if !self.is_open => {
+                ("this broker has no link to another broker yet", false)
+            }
+            LinkHealth::AwaitingPeer | LinkHealth::Healthy => return None,
+        };
+        Some(not_ready(reason, is_fenced))
     }
 
     /// Checks that this node may act for the cluster. `Ok(true)` means serving without a leader.
@@ -259,6 +295,7 @@ mod tests {
         has_arbiter: true,
         is_state_current: true,
         is_replica_stale: false,
+        links: LinkHealth::Healthy,
     };
     const BEHIND: ReadinessInputs = ReadinessInputs { phase: RaftPhase::Joining, ..SERVING };
     const LOST: ReadinessInputs = ReadinessInputs { has_leader_contact: false, ..BEHIND };
@@ -354,6 +391,21 @@ mod tests {
                 assert_eq!(readiness.evaluate(Millis(0), facts).is_fenced, is_replica_stale);
             }
         }
+    }
+
+    #[test]
+    fn a_missing_link_delays_readiness_and_a_lasting_one_fences_unless_configured_to_serve() {
+        use LinkHealth::{AwaitingPeer, CutOff, Healthy, MissedMessages};
+        let outcomes = |policy| {
+            let mut readiness = Readiness::new(policy);
+            [Healthy, AwaitingPeer, CutOff, AwaitingPeer, MissedMessages, Healthy].map(|links| {
+                let verdict = readiness.evaluate(Millis(0), ReadinessInputs { links, ..SERVING });
+                (verdict.gate == ReadinessGateState::Open, verdict.is_fenced)
+            })
+        };
+        let (open, closed, fenced) = ((true, false), (false, false), (false, true));
+        assert_eq!(outcomes(PartitionPolicy::Fence), [open, open, fenced, closed, fenced, open]);
+        assert_eq!(outcomes(PartitionPolicy::Serve), [open; 6]);
     }
 
     #[test]

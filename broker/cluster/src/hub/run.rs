@@ -1,16 +1,16 @@
 //! The hub's event loop: passes worker messages, leadership, policy and timers to the core.
 
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
 use broker_config::{Durability, SharedSubscriptionStrategy};
 use broker_core::cluster_state::{Command, Outcome};
-use broker_core::engine::{CommitLevel, CommitOutcome};
-use broker_core::interest::SLICE_FILTERS_MAX;
+use broker_core::engine::{BarrierKind, CommitLevel, CommitOutcome};
+use broker_core::interest::{ACKNOWLEDGE_MILLIS_MAX, SLICE_FILTERS_MAX};
 use broker_core::state::WillStorage;
-use broker_core::types::Millis;
+use broker_core::types::{Millis, NodeId};
 use openraft::AsyncRuntime;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -18,14 +18,14 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::core::{Core, CoreParts};
 use super::counters::HubCounters;
 use super::peers::HubService;
-use super::readiness::{Readiness, ReadinessInputs};
+use super::readiness::{Readiness, ReadinessDecision, ReadinessInputs};
 use super::sessions::CatchUp;
 use super::wire;
 use super::{Drain, Hub, HubParts, sessions};
 use crate::inter_thread::{
     ReadinessGateHandle, ReadinessGateState, ToHub, ToWorker, WorkerHandle, WorkerId,
 };
-use crate::raft::{ProposeError, Proposed, RaftGroup, RaftPhase};
+use crate::raft::{GroupStatus, ProposeError, Proposed, RaftGroup, RaftPhase};
 use crate::{Environment, FrameKind, PeerLinks, WallClock, spawn};
 use broker_process::poison_free_lock::lock;
 use broker_process::wake_batching::with_batched_wakes;
@@ -38,6 +38,9 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Polling interval on a ready stand-alone broker, where it only detects a stuck thread.
 const LOOK_INTERVAL_ALONE: Duration = Duration::from_secs(2);
+
+/// Polling interval of a barrier that waits for a peer link to reconnect.
+const RESEND_POLL: Duration = Duration::from_millis(20);
 
 /// Time without a quorum after which a leader grants no claims. It cannot be deposed sooner.
 const QUORUM_SILENT_MAX: Duration = Duration::from_millis(900);
@@ -83,6 +86,8 @@ pub(super) fn start<E: Environment>(parts: HubParts<E>) -> Hub<E> {
         drain: drain.subscribe(),
         is_fenced: false,
         is_leaderless: false,
+        is_stopping: false,
+        peers_down: Vec::new(),
         poll_interval: LOOK_INTERVAL,
         catch_up: CatchUp::new(parts.config.durability != Durability::Memory),
         workers: parts.workers,
@@ -109,6 +114,10 @@ struct HubTask<E: Environment> {
     drain: watch::Receiver<Option<Drain>>,
     is_fenced: bool,
     is_leaderless: bool,
+    /// Whether the workers are exiting.
+    is_stopping: bool,
+    /// The peers whose link was logged as down.
+    peers_down: Vec<NodeId>,
     /// The current polling interval.
     poll_interval: Duration,
     catch_up: CatchUp,
@@ -132,6 +141,8 @@ impl<E: Environment> HubTask<E> {
         let mut look = Box::pin(E::Runtime::sleep(Duration::ZERO));
         let mut batch = Vec::with_capacity(BATCH_MESSAGES_MAX);
         let events = self.raft.session_events();
+        let inbox = self.workers[0].inbox.clone();
+        let mut stopped = std::pin::pin!(inbox.closed());
         // The workers started with this policy or an older one, and report which they enforce.
         policy.mark_changed();
         loop {
@@ -157,6 +168,11 @@ impl<E: Environment> HubTask<E> {
                 Ok(()) = self.enforced.changed() => self.update_readiness(),
                 Ok(()) = self.drain.changed() => self.update_readiness(),
                 () = self.catch_up.changed() => self.update_readiness(),
+                // Peers keep no messages for a broker that has told them that it stops.
+                () = stopped.as_mut(), if !self.is_stopping => {
+                    self.is_stopping = true;
+                    self.update_readiness();
+                }
                 () = look.as_mut() => {
                     self.update_readiness();
                     look = Box::pin(E::Runtime::sleep(self.poll_interval));
@@ -228,7 +244,7 @@ impl<E: Environment> HubTask<E> {
             ToHub::Barrier { worker, barrier } => {
                 let (core, meta) = (Arc::downgrade(core), Arc::clone(&self.raft));
                 spawn::<E>(async move {
-                    meta.wait_barrier(barrier.kind).await;
+                    wait_barrier(&core, &meta, barrier.kind).await;
                     if let Some(core) = core.upgrade() {
                         sessions::dispatch_session_updates(
                             &core,
@@ -275,6 +291,7 @@ impl<E: Environment> HubTask<E> {
             )
         };
         let applied = self.raft.policy().borrow().policy.serial();
+        let has_clients = self.workers.iter().any(|it| it.counters.read().engine.connections > 0);
         let facts = ReadinessInputs {
             phase: status.phase,
             role: status.role,
@@ -289,18 +306,27 @@ impl<E: Environment> HubTask<E> {
             has_arbiter,
             is_replica_stale: self.raft.is_replica_stale(),
             is_state_current: self.catch_up.is_current(),
+            links: lock(&self.core).link_health(has_clients),
         };
         let verdict = self.readiness.evaluate(self.clock.now(), facts);
+        self.poll_channels(&status, &verdict, has_clients);
         let lease_end = self.raft.state().time().at(self.readiness.lease_end());
         self.workers.iter().for_each(|worker| worker.lease.set_end(lease_end));
         let is_settled =
             status.phase == RaftPhase::Serving && verdict.gate == ReadinessGateState::Open;
         self.poll_interval =
             if is_settled && !self.has_cluster { LOOK_INTERVAL_ALONE } else { LOOK_INTERVAL };
-        if let ReadinessGateState::Closed { reason } = &verdict.gate {
-            tracing::debug!(reason, "not accepting clients");
-        }
         self.raft.set_enforced(enforced, verdict.gate == ReadinessGateState::Open);
+        self.apply_readiness(verdict);
+    }
+
+    fn apply_readiness(&mut self, verdict: ReadinessDecision) {
+        if let ReadinessGateState::Closed { reason } = &verdict.gate {
+            match verdict.is_fenced && !self.is_fenced {
+                true => tracing::warn!(reason, "this broker is fenced: disconnecting its clients"),
+                false => tracing::debug!(reason, "not accepting clients"),
+            }
+        }
         self.gate.set(verdict.gate);
         lock(&self.core).set_leaderless(verdict.is_leaderless);
         if verdict.is_leaderless != self.is_leaderless && self.has_cluster {
@@ -317,11 +343,29 @@ impl<E: Environment> HubTask<E> {
             }
         }
         self.is_leaderless = verdict.is_leaderless;
-        if verdict.is_fenced && !self.is_fenced {
-            tracing::warn!("this broker is fenced: disconnecting its clients");
-        }
         self.is_fenced = verdict.is_fenced;
         self.update_drain_rate();
+    }
+
+    /// Tells the peers whether this broker serves, and logs the links that stay down.
+    fn poll_channels(
+        &mut self,
+        status: &GroupStatus,
+        verdict: &ReadinessDecision,
+        has_clients: bool,
+    ) {
+        let is_serving = !self.is_stopping
+            && (verdict.gate == ReadinessGateState::Open || has_clients && !verdict.is_fenced);
+        let mut core = lock(&self.core);
+        core.poll_channels(
+            is_serving,
+            is_serving && (status.has_leader_contact || verdict.is_leaderless),
+        );
+        let before = std::mem::replace(&mut self.peers_down, core.peers_down());
+        let new = self.peers_down.iter().filter(|node| !before.contains(node));
+        for peer in new.filter_map(|node| status.member(*node)) {
+            tracing::warn!(node_id = %peer.node, name = peer.name, "the link to a peer stays down");
+        }
     }
 
     /// Starts or stops draining, dividing the rate among the workers.
@@ -388,6 +432,25 @@ pub(super) fn fill_slice(taken: &mut usize, batch: &[ToHub]) -> Option<usize> {
     })?;
     *taken = 0;
     Some(last + 1)
+}
+
+/// Waits for a barrier. If a link was reset, the barrier is repeated behind the resent batches.
+async fn wait_barrier<E: Environment>(
+    core: &Weak<Mutex<Core<E>>>,
+    raft: &RaftGroup<E>,
+    kind: BarrierKind,
+) {
+    let is_resending = || core.upgrade().is_some_and(|core| lock(&core).is_resending());
+    raft.wait_barrier(kind).await;
+    if kind != BarrierKind::Retained && is_resending() {
+        let resent = async {
+            while is_resending() {
+                E::Runtime::sleep(RESEND_POLL).await;
+            }
+        };
+        let _ = E::Runtime::timeout(Duration::from_millis(ACKNOWLEDGE_MILLIS_MAX), resent).await;
+        raft.wait_barrier(kind).await;
+    }
 }
 
 /// Catches up to the current commit index, then closes the returned sender.

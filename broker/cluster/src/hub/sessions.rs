@@ -19,7 +19,7 @@ use broker_process::poison_free_lock::lock;
 const ANNOUNCE_PAUSE: Duration = Duration::from_millis(200);
 
 /// Messages per worker queue slot. With one each, a few rule batches would make the worker appear
-/// so slow that the hub drops peer messages.
+/// so slow that the hub slows its peers down.
 const LIVE_AT_ONCE: usize = 16;
 
 /// Returns the outcome of a worker's operations once they have the requested `CommitLevel`.

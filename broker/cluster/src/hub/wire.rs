@@ -4,6 +4,7 @@ use broker_core::client_id_claims::{Claim, FromArbiter, ToArbiter, ToPeer};
 use broker_core::forward_batch_format::NUMBERS_LEVEL;
 use broker_core::interest::InterestMessage;
 use broker_core::session::{HandoverItem, SessionState};
+use broker_core::types::{Millis, NodeId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -24,8 +25,12 @@ pub(super) const PART: u8 = FrameKind::HUB_FIRST + 5;
 
 /// A [`BacklogFrame`]. Sent only to nodes that support [`RESTS_LEVEL`].
 pub(super) const REST: u8 = FrameKind::HUB_FIRST + 6;
+/// Like [`PUBLISHES`], with a channel's trailer. It replaces that frame from feature level 10.
+pub(super) const NUMBERED: u8 = FrameKind::HUB_FIRST + 7;
+/// A [`Heartbeat`], from feature level 10.
+pub(super) const HEARTBEAT: u8 = FrameKind::HUB_FIRST + 8;
 /// The last kind of the hub's frames.
-pub(super) const LAST: u8 = REST;
+pub(super) const LAST: u8 = HEARTBEAT;
 
 /// The feature level from which nodes buffer and serve the backlog of a moved session.
 pub(super) const RESTS_LEVEL: u16 = NUMBERS_LEVEL;
@@ -47,6 +52,29 @@ pub(super) enum BacklogFrame {
     },
 }
 
+/// Sent to each peer ten times a second, and first on a new link.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct Heartbeat {
+    /// Identifies the sender's process.
+    pub(super) incarnation: u64,
+    /// The process that `echo`, `acknowledged` and `gaps` are meant for; 0 if unknown.
+    pub(super) recipient: u64,
+    /// The sender's clock.
+    pub(super) sent_at: Millis,
+    /// The recipient's latest `sent_at`. All filter changes from before it precede this frame.
+    pub(super) echo: Millis,
+    /// The number of the last batch that needs no resending.
+    pub(super) acknowledged: u64,
+    /// How often the sender has started to forward again after giving up on the recipient.
+    pub(super) gaps: u64,
+    /// Whether the sender has or accepts clients.
+    pub(super) is_serving: bool,
+    /// The members with which the sender completes no round trip.
+    pub(super) unreachable: Vec<NodeId>,
+    /// The members that must fence themselves. Only a leader with a quorum sets it.
+    pub(super) fenced: Option<Vec<NodeId>>,
+}
+
 /// Maximum fragment size.
 pub(super) const PART_BYTES_MAX: usize = FRAME_BODY_BYTES_MAX / 2;
 
@@ -59,7 +87,7 @@ pub(super) const SESSION_BYTES_MAX: usize = 32 << 20;
 /// A session in transit.
 pub(super) type Session = Box<SessionState>;
 
-/// A peer hub's message about client ID claims or subscription interest.
+/// A peer hub's message other than forwarded messages.
 #[derive(Debug)]
 pub(super) enum PeerMessage {
     Interest(InterestMessage),
@@ -67,6 +95,7 @@ pub(super) enum PeerMessage {
     FromArbiter(FromArbiter),
     ToPeer(ToPeer<Session>),
     Rest(BacklogFrame),
+    Heartbeat(Heartbeat),
 }
 
 impl PeerMessage {
@@ -78,6 +107,7 @@ impl PeerMessage {
             FROM_ARBITER => decode(body).map(Self::FromArbiter),
             TO_PEER => decode(body).map(Self::ToPeer),
             REST => decode(body).map(Self::Rest),
+            HEARTBEAT => decode(body).map(Self::Heartbeat),
             _ => None,
         }
     }
@@ -90,6 +120,7 @@ impl PeerMessage {
             Self::FromArbiter(message) => encode(message).map(|body| (FROM_ARBITER, body)),
             Self::ToPeer(message) => encode(message).map(|body| (TO_PEER, body)),
             Self::Rest(message) => encode(message).map(|body| (REST, body)),
+            Self::Heartbeat(message) => encode(message).map(|body| (HEARTBEAT, body)),
         }
     }
 }

@@ -7,7 +7,7 @@ use tokio::sync::mpsc::{self, error::TrySendError};
 
 use crate::inter_thread::{ToWorker, WorkerHandle};
 
-/// Outbox length above which peer messages for the worker are dropped.
+/// Outbox length above which the hub drops peers' QoS 0 messages, and acknowledges no others.
 const DELIVERIES_WAITING_MAX: usize = 4_096;
 
 /// Outbox length above which the hub stops reading from workers, to apply backpressure.
@@ -43,7 +43,7 @@ impl Outbox {
         !std::mem::replace(&mut self.is_flushing, true)
     }
 
-    /// Whether the worker is so far behind that deliveries to it are dropped.
+    /// Whether the worker is so far behind that peers must slow down.
     pub(super) fn is_slow(&self) -> bool {
         self.waiting.len() >= DELIVERIES_WAITING_MAX
     }

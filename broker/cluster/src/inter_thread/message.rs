@@ -5,7 +5,7 @@
 //! | queue | sender | when it is full |
 //! |---|---|---|
 //! | [`ToHub`], shared by all workers | worker | the message waits in the worker's outbox, in order. The worker reads no sockets until the outbox is empty, so clients get backpressure and nothing is lost |
-//! | [`ToWorker`], one per worker | hub | control: `send().await`. [`ToWorker::Deliver`]: `try_send` for QoS 0, counting drops; otherwise awaited |
+//! | [`ToWorker`], one per worker | hub | the message waits in the hub, in order. If many wait, peers' QoS 0 batches are dropped and counted, and their other batches are not acknowledged |
 //! | [`ToWorker`], one per worker | another worker | [`ToWorker::DeliverLocal`] waits in the sender's outbox, which pauses its reads. A worker always drains its own queue, so two full queues cannot deadlock |
 //! | [`ToWorker`], one per worker | acceptor | `try_send` of [`ToWorker::Accept`]; the socket is closed and counted |
 //! | [`ToWorker`], one per worker | memory monitor | `send().await` for a changed [`ToWorker::Pressure`]; `try_send` for a periodic repeat |

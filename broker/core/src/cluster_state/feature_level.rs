@@ -124,6 +124,8 @@ pub enum Feature {
     Dormancy,
     /// A member that has left its group hands on its unacknowledged messages when it disconnects.
     FormerMembers,
+    /// Brokers exchange heartbeats, and number, acknowledge and resend forwarded batches.
+    ReliableLinks,
 }
 
 impl Feature {
@@ -166,7 +168,7 @@ impl Feature {
             | Self::TurnExchange
             | Self::DeviceRegistry
             | Self::SessionEvents => 9,
-            Self::Reserves | Self::FormerMembers | Self::Dormancy => 10,
+            Self::Reserves | Self::FormerMembers | Self::Dormancy | Self::ReliableLinks => 10,
         }
     }
 

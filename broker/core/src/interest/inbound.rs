@@ -26,6 +26,8 @@ struct Peer {
     has_snapshot: bool,
     /// When the filters expire, unless the peer sends a message first.
     expires_at: Option<Millis>,
+    /// Whether messages are kept for the peer, so that its filters do not expire.
+    is_kept: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -127,15 +129,24 @@ impl Inbound {
         }
     }
 
+    /// Sets whether messages are kept for the peer. Returns whether that is a change.
+    pub(super) fn set_kept(&mut self, node: NodeId, is_kept: bool) -> bool {
+        std::mem::replace(&mut self.peers.entry(node).or_default().is_kept, is_kept) != is_kept
+    }
+
+    pub(super) fn is_kept(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.is_kept)
+    }
+
     pub(super) fn next_timeout(&self) -> Option<Millis> {
-        self.peers.values().filter_map(|peer| peer.expires_at).min()
+        self.peers.values().filter(|peer| !peer.is_kept).filter_map(|peer| peer.expires_at).min()
     }
 
     /// Marks the filters of timed-out peers as stale, and returns those peers.
     pub(super) fn take_timed_out(&mut self, now: Millis) -> Vec<NodeId> {
         let mut gone = Vec::new();
         for (node, peer) in &mut self.peers {
-            if peer.expires_at.take_if(|at| *at <= now).is_some() {
+            if !peer.is_kept && peer.expires_at.take_if(|at| *at <= now).is_some() {
                 // Keep the epoch, so that older messages still in flight are ignored.
                 (peer.stage, peer.has_snapshot) = (Stage::Gone, false);
                 peer.known.begin_round();
@@ -158,7 +169,7 @@ impl Inbound {
     }
 
     pub(super) fn is_gone(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_none_or(|peer| peer.stage == Stage::Gone)
+        self.peers.get(&node).is_none_or(|peer| peer.stage == Stage::Gone && !peer.is_kept)
     }
 
     /// The epoch of the peer's snapshot, if it is complete.

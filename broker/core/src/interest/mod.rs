@@ -14,11 +14,11 @@
 //! A batch has at most about [`SLICE_FILTERS_MAX`] filters. Larger sets are sent in parts, and the
 //! receiver forwards every message to the sender until the set is complete.
 //!
-//! Shared subscription groups are advertised with their member counts. An unreachable peer counts
-//! as having no members, so other members receive its share.
+//! Shared subscription groups are advertised with their member counts. An unreachable peer's
+//! members count as offline, so connected members receive their share.
 //!
-//! A peer's filters remain for [`GRACE_MILLIS`] after its link fails, so that routing is unchanged
-//! if it reconnects.
+//! A peer's filters remain until it is [lost](PeerReach::Lost), and for at least [`GRACE_MILLIS`]
+//! after its link fails.
 
 mod change;
 mod destination;
@@ -42,7 +42,7 @@ mod property_test;
 mod test_model;
 
 pub use change::*;
-pub use gossip::{InterestAction, InterestGossip};
+pub use gossip::{InterestAction, InterestGossip, PeerReach};
 pub use message::InterestMessage;
 pub use table::{FilterTable, Interested};
 

@@ -180,8 +180,21 @@ impl Outbound {
         self.peers.get(&node).is_some_and(|peer| peer.is_paced)
     }
 
-    pub(super) fn on_link_down(&mut self, node: NodeId) {
-        self.peers.remove(&node);
+    /// Handles a lost link. A peer that `is_awaited` delays confirmations as before.
+    pub(super) fn on_link_down(&mut self, node: NodeId, is_awaited: bool) {
+        match self.peers.get_mut(&node).filter(|_| is_awaited) {
+            Some(peer) => (peer.is_paced, peer.snapshot_sender) = (false, None),
+            None => drop(self.peers.remove(&node)),
+        }
+    }
+
+    /// Sets whether confirmations wait for a peer. Returns true if that releases any.
+    pub(super) fn set_awaited(&mut self, node: NodeId, is_awaited: bool) -> bool {
+        let Some(peer) = self.peers.get_mut(&node) else { return false };
+        let was_awaited = peer.is_awaited;
+        // During a snapshot, the peer forwards everything.
+        peer.is_awaited = is_awaited && (was_awaited || peer.snapshot_sender.is_none());
+        was_awaited && !is_awaited && peer.acknowledged < Some(self.seq)
     }
 
     /// Whether `epoch` is the current epoch for this peer.

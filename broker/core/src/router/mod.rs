@@ -56,6 +56,8 @@ pub(crate) struct Router {
     table: Option<Arc<FilterTable>>,
     /// Bit set of the destinations that receive every message.
     unknown: u64,
+    /// Destinations that receive every QoS 1 and 2 message, because their filters may be outdated.
+    stale: u64,
     /// The groups that each destination has members of, to clear them when it is gone.
     remote_groups: Vec<HashSet<Arc<str>>>,
     changes: Changes,
@@ -88,6 +90,7 @@ impl Router {
             groups: Groups::new(seed),
             table: None,
             unknown: 0,
+            stale: 0,
             remote_groups: (0..Destination::COUNT).map(|_| HashSet::new()).collect(),
             changes: Changes::default(),
             routes_made: 0,
@@ -283,6 +286,10 @@ impl Router {
                 }
                 self.changes.invalidate_all();
             }
+            RemoteInterest::Stale(destinations) => {
+                self.stale = destinations;
+                self.changes.invalidate_all();
+            }
             RemoteInterest::Many => self.changes.invalidate_all(),
         }
     }
@@ -305,7 +312,7 @@ impl Router {
         let is_in_table = own != 0 && changes.is_empty() && issued == confirmed;
         let others = |bits: u64| (bits & !own) | self.unknown;
         (
-            Interested { all: others(all), above_qos0: others(above_qos0) },
+            Interested { all: others(all), above_qos0: others(above_qos0) | self.stale },
             !is_in_table || all & own != 0,
         )
     }

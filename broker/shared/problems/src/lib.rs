@@ -22,6 +22,9 @@ pub use quorum_recovery::plan_recovery;
 /// The maximum number of problems reported at once.
 const PROBLEMS_MAX: usize = 100;
 
+/// The time in which peers discover and dial a new broker.
+const LINKS_START_SECONDS: u64 = 10;
+
 /// One broker's view of the cluster.
 pub struct HealthInputs<'a> {
     /// The brokers that responded.
@@ -68,6 +71,17 @@ impl<'a> BrokerProblem<'a> {
         });
         readiness.into_iter().chain(links).collect()
     }
+}
+
+/// The links that are down between responding brokers, as pairs of names. A broker that has just
+/// started has not had time to connect.
+pub fn down_links<'a>(responding: &[&'a BrokerStatus]) -> Vec<(&'a str, &'a str)> {
+    let settled = || responding.iter().filter(|it| it.uptime_seconds >= LINKS_START_SECONDS);
+    let pairs = settled().flat_map(|from| settled().map(move |to| (*from, *to)));
+    let down = pairs.filter(|(from, to)| {
+        from.peers.iter().any(|link| link.node_id == Some(to.node_id) && !link.outbound)
+    });
+    down.map(|(from, to)| (&*from.name, &*to.name)).collect()
 }
 
 /// A problem with its title, its detail and the next step.
@@ -248,7 +262,9 @@ impl HealthInputs<'_> {
         let one = |(name, from): (&str, BTreeSet<&str>)| {
             let title = format!("Links to broker {name} are down or unstable");
             let from = Vec::from_iter(from).join(", ");
-            let detail = format!("Messages from {from} to its clients may be delayed or lost.");
+            let detail = format!(
+                "Messages from {from} to its clients are delayed, and a broker may be fenced."
+            );
             let next_step = "Check the network between these brokers, and their CPU.";
             problem(Warning, ProblemSubject::Broker, Some(name), [&title, &detail, next_step])
         };

@@ -16,6 +16,7 @@ use super::SoakArgs;
 use super::growth::Usage;
 use super::manifests::{CLUSTER, from_guide};
 use crate::local::LocalUp;
+use crate::peer_proxies::PeerProxies;
 
 /// The user of the well-behaved clients.
 pub(super) const APPLICATION: &str = "application";
@@ -32,6 +33,7 @@ pub(super) struct Broker {
 /// A ready cluster, stopped when dropped.
 pub(super) struct Cluster {
     pub(super) up: LocalUp,
+    pub(super) proxies: PeerProxies,
     pub(super) objects: Vec<Value>,
     pub(super) brokers: Vec<Broker>,
     pub(super) tls: Arc<ClientConfig>,
@@ -44,7 +46,7 @@ impl Cluster {
         let guide = fs::read_to_string(GUIDE).context(GUIDE)?;
         let objects = from_guide(&guide, workers, args.memory, &users.collect::<Vec<_>>())?;
         let (file, state) = (write(dir, &objects)?, dir.join("state"));
-        let up = LocalUp::start(&args.binaries.join("mqtt-operator"), &file, &state)?;
+        let (up, proxies) = PeerProxies::start(&args.binaries, &file, &state, CLUSTER)?;
         up.wait_ready(READY_WITHIN_SECONDS)?;
         let record = fs::read(state.join(format!("clusters/{CLUSTER}/cluster.json")))?;
         let (record, printed): (Value, _) = (serde_json::from_slice(&record)?, up.printed());
@@ -59,7 +61,13 @@ impl Cluster {
         let brokers = (0..up.endpoints(CLUSTER)?.len()).map(broker).collect::<Option<_>>();
         let brokers = brokers.with_context(|| format!("a broker did not start:\n{printed}"))?;
         let ca = fs::read(state.join(format!("secrets/{CLUSTER}-ca-bundle/ca.crt")))?;
-        Ok(Self { up, objects, brokers, tls: test_kit::certificates::tls_client(&ca, None)? })
+        Ok(Self {
+            up,
+            proxies,
+            objects,
+            brokers,
+            tls: test_kit::certificates::tls_client(&ca, None)?,
+        })
     }
 
     /// Replaces the manifests, and waits until the brokers enforce them.
@@ -84,11 +92,22 @@ impl Cluster {
         Some([kibibytes << 10, bytes_in(&data.join("snapshots")), bytes_in(&data), descriptors])
     }
 
+    fn metrics(&self, broker: &Broker) -> Result<String> {
+        let tcp = connect_tcp(broker.admin, METRICS_WITHIN)?;
+        Ok(Http::secure(tcp, "localhost", &self.tls)?.call("GET", "/metrics", "")?.1)
+    }
+
+    /// The ordinals of the followers that have links to both their peers.
+    pub(super) fn linked_followers(&self) -> Vec<usize> {
+        let series = [r#"raft_role{role="follower"} 1"#, r#"peer_links{direction="dialled"} 2"#];
+        let is_linked = |metrics: String| series.iter().all(|it| metrics.contains(it));
+        let ordinals = 0..self.brokers.len();
+        ordinals.filter(|it| self.metrics(&self.brokers[*it]).is_ok_and(is_linked)).collect()
+    }
+
     /// How full a broker's durable and in-memory queues are, relative to their total limits.
     pub(super) fn queues(&self, broker: &Broker) -> Result<String> {
-        let tcp = connect_tcp(broker.admin, METRICS_WITHIN)?;
-        let (_, metrics) =
-            Http::secure(tcp, "localhost", &self.tls)?.call("GET", "/metrics", "")?;
+        let metrics = self.metrics(broker)?;
         let [durable, memory] = ["durable", "memory"].map(|queues| {
             let series = format!("mqtt_broker_{queues}_queue_used_percent{{limit=\"total\"}} ");
             metrics.lines().find_map(|line| line.strip_prefix(&series)).unwrap_or("?")

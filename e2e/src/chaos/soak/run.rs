@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use mqtt_client::ProtocolVersion::V5;
 use test_kit::within;
+use test_servers::Proxy;
 
 use super::cluster::{APPLICATION, Cluster};
 use super::growth::{Usage, still_growing};
@@ -27,6 +28,9 @@ const LONG_SECONDS: u64 = 1_800;
 const SAMPLE_EVERY: Duration = Duration::from_secs(5);
 /// How many samples of a run are printed, at most.
 const REPORTS: u64 = 12;
+/// How long a link stalls before it is reset, and how long it is refused afterwards, in
+/// milliseconds. Together they stay far below the time that fences a broker.
+const LINK_FAULTS: [(u64, u64); 4] = [(0, 0), (600, 0), (0, 600), (300, 300)];
 /// The polling interval.
 const LOOK: Duration = Duration::from_millis(200);
 
@@ -98,11 +102,27 @@ fn violations(
     Ok(history.violations())
 }
 
-/// Samples each broker until the time is over. Fails if one exits.
+/// Breaks the link between the followers. Losing the leader's could refuse a publisher's commit.
+fn break_link(cluster: &Cluster, number: usize) -> Option<()> {
+    let [one, other] = cluster.linked_followers().try_into().ok()?;
+    let (stall, outage) = LINK_FAULTS[number % LINK_FAULTS.len()];
+    let proxies = cluster.proxies.between(one, other);
+    for (step, millis) in
+        [(Proxy::stall as fn(&Proxy), stall), (Proxy::cut, outage), (Proxy::heal, 0)]
+    {
+        proxies.into_iter().for_each(step);
+        std::thread::sleep(Duration::from_millis(millis));
+    }
+    Some(())
+}
+
+/// Breaks links and samples each broker until the time is over. Fails if one exits.
 fn watch(cluster: &Cluster, seconds: u64, stop: &AtomicBool) -> Result<Vec<Vec<Usage>>> {
     let (started, count) = (Instant::now(), seconds.div_ceil(SAMPLE_EVERY.as_secs()));
     let mut samples = vec![Vec::new(); cluster.brokers.len()];
+    let mut faults = 0;
     for sample in 1..=count {
+        faults += usize::from(break_link(cluster, faults).is_some());
         while started.elapsed() < SAMPLE_EVERY * sample as u32 {
             ensure!(!stop.load(Ordering::Relaxed), "interrupted");
             std::thread::sleep(LOOK);
@@ -122,6 +142,7 @@ fn watch(cluster: &Cluster, seconds: u64, stop: &AtomicBool) -> Result<Vec<Vec<U
             }
         }
     }
+    println!("{faults} link faults");
     Ok(samples)
 }
 

@@ -384,9 +384,16 @@ impl<'a> ConditionBuilder<'a> {
         Some(Finding::new(SOURCES_ANSWER, false, "SourceFailed", message))
     }
 
-    /// A warning that does not affect `Ready`; `None` until a peer link has been unstable.
+    /// A warning that does not affect `Ready`; `None` until a peer link has been down or unstable.
     fn links_stable(&self) -> Option<Finding> {
         const TYPE: &str = "LinksStable";
+        let down = broker_problems::down_links(&Vec::from_iter(self.statuses()));
+        if !down.is_empty() {
+            let links =
+                Vec::from_iter(down.iter().map(|(from, to)| format!("from {from} to {to}")));
+            let message = format!("peer links are down: {}", links.join(", "));
+            return Some(Finding::new(TYPE, false, "LinkDown", message));
+        }
         let links = Vec::from_iter(self.statuses().flat_map(|answer| {
             answer.unstable_links.iter().map(|peer| format!("from {} to {peer}", answer.name))
         }));

@@ -3,53 +3,98 @@
 use broker_core::client_id_claims::WorkerIndex;
 use broker_core::cluster_state::Feature;
 use broker_core::forward_batch_format::{
-    NUMBERS_LEVEL, is_shared_batch, push_record_at, read_batch, read_records, without_numbers,
+    NUMBERS_LEVEL, is_shared_batch, push_record, push_record_at, read_batch, read_records,
+    without_numbers,
 };
 use broker_core::interest::Destination;
-use broker_core::types::{NodeId, QoS};
+use broker_core::types::{Millis, NodeId, QoS};
 use bytes::Bytes;
 
+use super::super::channel::{BUFFER_BYTES_MAX, Undelivered};
 use super::super::counters::HubCounters;
-use super::super::peers::SendOutcome;
 use super::super::wire;
 use super::Core;
 use crate::Environment;
 use crate::inter_thread::ToWorker;
 
 impl<E: Environment> Core<E> {
-    /// Forwards a batch to a peer. If the peer lags, QoS 0 is dropped and the rest is queued until
-    /// the link fails. Without a link, shared subscription messages go to other group members.
+    /// Forwards a batch to a peer, and keeps it until it is acknowledged. QoS 0 is dropped if the peer
+    /// lags or has no link.
     pub(super) fn forward(&mut self, destination: Destination, batch: Vec<u8>) {
         let Some(node) = self.interest.node(destination) else {
             HubCounters::add(&self.counters.dropped_no_link, 1);
             return;
         };
+        let Some(channel) = self.channels.get_mut(&node).filter(|it| !it.is_given_up()) else {
+            return self.forward_once(node, batch);
+        };
+        let keeps_up = channel.bytes() < BUFFER_BYTES_MAX / 2;
+        if !(channel.is_linked() && keeps_up || needs_acknowledgement(&batch)) {
+            return self.drop_batch(node, batch);
+        }
+        channel.push(&batch);
+        self.count_forwarded(&batch);
+        self.send_kept(node);
+    }
+
+    /// Forwards to an older broker, which acknowledges nothing.
+    fn forward_once(&mut self, node: NodeId, batch: Vec<u8>) {
         let batch = match self.transport.knows(node, NUMBERS_LEVEL) {
             true => batch,
             false => without_numbers(&batch),
         };
-        let carried = match self.transport.send_unless_behind(node, wire::PUBLISHES, &batch) {
-            SendOutcome::Behind if needs_acknowledgement(&batch) => {
-                if self.transport.send(node, wire::PUBLISHES, &batch) {
-                    SendOutcome::Queued
-                } else {
-                    SendOutcome::NoLink
-                }
+        let may_send = !self.channels.contains_key(&node)
+            && (self.transport.has_room(node) || needs_acknowledgement(&batch));
+        match may_send && self.transport.send(node, wire::PUBLISHES, &batch) {
+            true => self.count_forwarded(&batch),
+            false => self.drop_batch(node, batch),
+        }
+    }
+
+    fn count_forwarded(&self, batch: &[u8]) {
+        HubCounters::add(&self.counters.forwarded_batches, 1);
+        HubCounters::add(&self.counters.forwarded_bytes, batch.len());
+    }
+
+    /// Drops a batch that was never sent. Without a link, a group's messages go to other members.
+    fn drop_batch(&mut self, node: NodeId, batch: Vec<u8>) {
+        if self.linked.contains(&node) {
+            HubCounters::add(&self.counters.dropped_slow_peer, 1);
+        } else if is_shared_batch(&batch) {
+            self.deliver_to(0, None, batch.into());
+        } else {
+            HubCounters::add(&self.counters.dropped_no_link, 1);
+        }
+    }
+
+    /// Gives up batches for a peer. A group's messages go to other members, except QoS 2 messages
+    /// that may have arrived. [MQTT-4.8.2-5]
+    pub(super) fn discard(&mut self, node: NodeId, had_clients: bool, batches: &[Undelivered]) {
+        for Undelivered { batch, may_have_arrived } in
+            batches.iter().filter(|it| is_shared_batch(&it.batch))
+        {
+            let (records, mut returned) = (read_records(batch).map_while(Result::ok), Vec::new());
+            for (_, record) in
+                records.filter(|(it, _)| !may_have_arrived || it.publish.qos == QoS::AtLeastOnce)
+            {
+                push_record(record, &mut returned);
             }
-            carried => carried,
-        };
-        match carried {
-            SendOutcome::Queued => {
-                HubCounters::add(&self.counters.forwarded_batches, 1);
-                HubCounters::add(&self.counters.forwarded_bytes, batch.len());
-            }
-            SendOutcome::Behind => HubCounters::add(&self.counters.dropped_slow_peer, 1),
-            // A worker picks another group member. It learns of the lost link shortly, if it has
-            // not already.
-            SendOutcome::NoLink if is_shared_batch(&batch) => {
-                self.deliver_to(0, None, batch.into())
-            }
-            SendOutcome::NoLink => HubCounters::add(&self.counters.dropped_no_link, 1),
+            self.deliver_to(0, None, returned.into());
+        }
+        if !batches.is_empty() && had_clients {
+            HubCounters::add(&self.counters.dropped_no_link, batches.len());
+            tracing::warn!(node_id = %node, batches = batches.len(), "gave up forwarding messages to a peer");
+        }
+    }
+
+    /// Delivers a batch from a peer's channel, unless it is a duplicate.
+    pub(super) fn deliver_numbered(&mut self, now: Millis, from: NodeId, frame: Bytes) {
+        let Some(channel) = self.channels.get_mut(&from) else { return };
+        let Some(batch) = channel.receive(frame) else { return };
+        let is_due = channel.is_acknowledgement_due();
+        self.deliver(from, batch);
+        if is_due {
+            self.send_heartbeat(now, from);
         }
     }
 
@@ -99,7 +144,9 @@ impl<E: Environment> Core<E> {
     }
 
     fn deliver_to(&mut self, worker: usize, from: Option<Destination>, batch: Bytes) {
-        if self.outboxes.get(worker).is_some_and(|outbox| outbox.is_slow()) {
+        if self.outboxes.get(worker).is_some_and(|outbox| outbox.is_slow())
+            && !needs_acknowledgement(&batch)
+        {
             HubCounters::add(&self.counters.dropped_slow_worker, 1);
         } else {
             self.send_to_worker(worker, ToWorker::Deliver { from, batch });

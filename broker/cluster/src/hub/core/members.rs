@@ -13,6 +13,7 @@ impl<E: Environment> Core<E> {
     pub(in crate::hub) fn on_link_up(&mut self, node: NodeId) {
         let now = self.clock.now();
         self.linked.insert(node);
+        self.resume_channel(now, node);
         self.set_unreachable(node, false);
         self.claims.on_link_up(node);
         if let Some(arbiter) = &mut self.arbiter {
@@ -30,6 +31,7 @@ impl<E: Environment> Core<E> {
     pub(in crate::hub) fn on_link_down(&mut self, node: NodeId) {
         let now = self.clock.now();
         self.linked.remove(&node);
+        self.channels.entry(node).and_modify(|channel| channel.set_linked(now, false));
         self.set_unreachable(node, true);
         self.claims.on_link_down(node);
         self.abandon_backlogs_from(node);

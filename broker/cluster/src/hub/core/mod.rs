@@ -1,12 +1,14 @@
 //! The hub's state machines and their wiring. All input is handled synchronously, under one lock,
 //! on the cluster thread.
 
+mod channels;
 mod forward;
 mod handover_backlog;
 mod leadership;
 mod members;
 mod sync_flow_control;
 mod takeover;
+mod workers;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasher, RandomState};
@@ -23,15 +25,16 @@ use broker_policy::Policy;
 use bytes::Bytes;
 use tokio::sync::{Notify, oneshot};
 
+use super::channel::{BUFFER_BYTES_MAX, Channel};
 use super::counters::HubCounters;
 use super::peers::Departures;
 use super::peers::PeerTransport;
 use super::policy_enforcement::Enforcement;
-use super::wire::{self, BacklogFrame, PeerMessage, Session};
+use super::wire::{self, BacklogFrame, Heartbeat, PeerMessage, Session};
 use super::worker_overflow::Outbox;
 use crate::inter_thread::{InterestUpdateId, ToHub, ToWorker, WORKERS_MAX, WorkerHandle, WorkerId};
 use crate::raft::{Leadership, RaftGroup};
-use crate::{Environment, Process, WallClock, spawn};
+use crate::{Environment, Process, WallClock};
 use handover_backlog::{BacklogHolder, Backlogs};
 
 /// The hub's state, shared by its task, the link handler and the tasks that await workers.
@@ -62,6 +65,14 @@ pub(super) struct Core<E: Environment = Process> {
     is_quorum_fresh: bool,
     linked: BTreeSet<NodeId>,
     departures: Departures,
+    /// Differs from that of every other process of this node.
+    incarnation: u64,
+    /// One for each peer that supports reliable forwarding.
+    channels: BTreeMap<NodeId, Channel>,
+    /// The part of a heartbeat that is the same for all peers.
+    own_heartbeat: Heartbeat,
+    /// Whether connected clients may have missed a peer's messages.
+    has_gap: bool,
     /// Reassembly buffers for fragmented messages.
     parts: BTreeMap<NodeId, Vec<u8>>,
     pub(super) counters: Arc<HubCounters>,
@@ -114,6 +125,10 @@ impl<E: Environment> Core<E> {
                 is_quorum_fresh: false,
                 linked: BTreeSet::new(),
                 departures: Departures::default(),
+                incarnation: first.wrapping_add(parts.start),
+                channels: BTreeMap::new(),
+                own_heartbeat: Heartbeat::default(),
+                has_gap: false,
                 parts: BTreeMap::new(),
                 counters: parts.counters,
                 wake: Arc::default(),
@@ -176,6 +191,7 @@ impl<E: Environment> Core<E> {
         let now = self.clock.now();
         match kind {
             wire::PUBLISHES => self.deliver(from, body),
+            wire::NUMBERED => self.deliver_numbered(now, from, body),
             wire::PART => {
                 let whole = self.parts.entry(from).or_default();
                 if whole.len() + body.len() <= wire::WHOLE_BYTES_MAX {
@@ -205,6 +221,7 @@ impl<E: Environment> Core<E> {
     fn handle_peer_message(&mut self, now: Millis, from: NodeId, message: PeerMessage) {
         match message {
             PeerMessage::Interest(message) => self.interest.handle(from, message),
+            PeerMessage::Heartbeat(heartbeat) => self.on_heartbeat(now, from, heartbeat),
             PeerMessage::ToArbiter(message) => self.handle_to_arbiter(now, from, message),
             PeerMessage::FromArbiter(message) => self.claims.handle_arbiter(now, from, message),
             PeerMessage::ToPeer(message) => {
@@ -233,18 +250,6 @@ impl<E: Environment> Core<E> {
         self.broadcast_to_workers(|| ToWorker::Policy(Arc::clone(policy)));
     }
 
-    /// Broadcasts a message to the workers.
-    pub(super) fn broadcast_to_workers(&mut self, message: impl Fn() -> ToWorker) {
-        for worker in 0..self.outboxes.len() {
-            self.send_to_worker(worker, message());
-        }
-    }
-
-    /// Sends to one worker.
-    pub(super) fn reply_to_worker(&mut self, worker: WorkerId, message: ToWorker) {
-        self.send_to_worker(usize::from(worker.0), message);
-    }
-
     /// Handles expired timers.
     pub(super) fn handle_timeout(&mut self) {
         let now = self.clock.now();
@@ -264,9 +269,10 @@ impl<E: Environment> Core<E> {
         self.armed
     }
 
-    /// Whether a worker lags so far that the hub must stop accepting input.
+    /// Whether a worker or a peer lags so far that the hub must stop accepting input.
     pub(super) fn is_backed_up(&self) -> bool {
         self.outboxes.iter().any(Outbox::is_stuck)
+            || self.fullest_buffer_bytes() >= 2 * BUFFER_BYTES_MAX
     }
 
     /// Whether the subscription interest of all these nodes has been received.
@@ -299,6 +305,8 @@ impl<E: Environment> Core<E> {
         HubCounters::set(&self.counters.claims_arbitrated, arbitrated);
         let waiting = self.outboxes.iter().map(Outbox::waiting).sum();
         HubCounters::set(&self.counters.messages_waiting, waiting);
+        let kept = self.channels.values().map(Channel::bytes).sum();
+        HubCounters::set(&self.counters.unacknowledged_bytes, kept);
     }
 
     fn next_timeout(&self) -> Option<Millis> {
@@ -457,32 +465,5 @@ impl<E: Environment> Core<E> {
             rest = behind;
         }
         self.transport.send(node, kind, rest);
-    }
-
-    fn send_to_worker(&mut self, worker: usize, message: ToWorker) {
-        if let Some(outbox) = self.outboxes.get_mut(worker)
-            && outbox.push(message)
-        {
-            spawn::<E>(flush(self.myself.clone(), worker, outbox.inbox()));
-        }
-    }
-}
-
-/// Drains a worker's outbox into its queue as space becomes available.
-async fn flush<E: Environment>(
-    core: Weak<Mutex<Core<E>>>,
-    worker: usize,
-    inbox: tokio::sync::mpsc::Sender<ToWorker>,
-) {
-    while let Ok(room) = inbox.reserve().await {
-        let Some(core) = core.upgrade() else { return };
-        let mut core = broker_process::poison_free_lock::lock(&core);
-        match core.outboxes[worker].pop() {
-            Some(message) => room.send(message),
-            None => {
-                core.wake.notify_one();
-                return;
-            }
-        }
     }
 }

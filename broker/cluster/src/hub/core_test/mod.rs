@@ -1,11 +1,14 @@
 //! Tests of two hubs in one process, with fake links and workers.
 
+mod buffers;
 mod pacing;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use broker_core::client_id_claims::{FromArbiter, ToArbiter};
+use broker_core::cluster_state::{FEATURE_LEVEL_MAX, Feature};
 use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::engine::ClaimOutcome;
 use broker_core::forward_batch_format::{Address, Shared, encode_record, push_record};
@@ -18,7 +21,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use super::core::{Core, CoreParts};
-use super::peers::{PeerTransport, SendOutcome};
+use super::peers::PeerTransport;
 use super::wire;
 use crate::inter_thread::{Clock, ToHub, ToWorker, WORKERS_MAX, WorkerHandle, WorkerId};
 use crate::raft::Leadership;
@@ -26,6 +29,8 @@ use broker_process::poison_free_lock::lock;
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
+/// A node to which no frame can be sent.
+const UNLINKED: NodeId = NodeId(3);
 const WORKERS: u8 = 2;
 const QUEUE: usize = 8;
 const SHARED: &str = "$share/g/a";
@@ -36,31 +41,26 @@ type Frames = Arc<Mutex<VecDeque<(NodeId, NodeId, u8, Vec<u8>)>>>;
 struct Wire {
     from: NodeId,
     frames: Frames,
-    send_outcome: Arc<Mutex<SendOutcome>>,
+    level: u16,
+    has_room: Arc<AtomicBool>,
 }
 
 impl PeerTransport for Wire {
-    fn knows(&self, _node: NodeId, _level: u16) -> bool {
-        true
+    fn knows(&self, _node: NodeId, level: u16) -> bool {
+        level <= self.level
     }
 
     fn send(&self, node: NodeId, kind: u8, body: &[u8]) -> bool {
+        if node == UNLINKED {
+            return false;
+        }
         assert!(body.len() <= crate::FRAME_BODY_BYTES_MAX);
         self.frames.lock().unwrap().push_back((self.from, node, kind, body.to_vec()));
         true
     }
 
     fn has_room(&self, _node: NodeId) -> bool {
-        *self.send_outcome.lock().unwrap() != SendOutcome::Behind
-            || self.frames.lock().unwrap().is_empty()
-    }
-
-    fn send_unless_behind(&self, node: NodeId, kind: u8, body: &[u8]) -> SendOutcome {
-        let carried = *self.send_outcome.lock().unwrap();
-        if carried == SendOutcome::Queued {
-            self.send(node, kind, body);
-        }
-        carried
+        self.has_room.load(Relaxed) || self.frames.lock().unwrap().is_empty()
     }
 }
 
@@ -72,16 +72,20 @@ struct Node {
 struct Pair {
     nodes: [(NodeId, Node); 2],
     frames: Frames,
-    send_outcome: Arc<Mutex<SendOutcome>>,
+    has_room: Arc<AtomicBool>,
 }
 
 impl Pair {
-    /// Two linked nodes, with A as leader.
+    /// Two linked nodes, with A as leader. They exchange no heartbeats, which depend on the clock.
     fn new() -> Self {
+        Self::at_level(Feature::ReliableLinks.level() - 1)
+    }
+
+    fn at_level(level: u16) -> Self {
         let frames = Frames::default();
-        let send_outcome = Arc::new(Mutex::new(SendOutcome::Queued));
-        let node = |id| Self::new_node(id, &frames, &send_outcome);
-        let mut pair = Self { nodes: [node(A), node(B)], frames, send_outcome };
+        let has_room = Arc::new(AtomicBool::new(true));
+        let node = |id| Self::new_node(id, level, &frames, &has_room);
+        let mut pair = Self { nodes: [node(A), node(B)], frames, has_room };
         for (node, peer) in [(A, B), (B, A)] {
             lock(&pair.node(node).core).on_link_up(peer);
             let leadership = Leadership { term: 1, leader: Some(A) };
@@ -91,7 +95,12 @@ impl Pair {
         pair
     }
 
-    fn new_node(id: NodeId, frames: &Frames, carried: &Arc<Mutex<SendOutcome>>) -> (NodeId, Node) {
+    fn new_node(
+        id: NodeId,
+        level: u16,
+        frames: &Frames,
+        has_room: &Arc<AtomicBool>,
+    ) -> (NodeId, Node) {
         let (handles, inboxes): (Vec<_>, Vec<_>) = (0..WORKERS)
             .map(|number| {
                 let (inbox, receiver) = mpsc::channel(QUEUE);
@@ -103,7 +112,7 @@ impl Pair {
             })
             .unzip();
         let carrier =
-            Wire { from: id, frames: Arc::clone(frames), send_outcome: Arc::clone(carried) };
+            Wire { from: id, frames: Arc::clone(frames), level, has_room: Arc::clone(has_room) };
         let core = Core::new(CoreParts {
             this: id,
             start: 1,
@@ -248,26 +257,6 @@ async fn messages_of_a_peer_go_to_the_workers_that_hold_filters() {
     }
 }
 
-#[tokio::test]
-async fn a_lagging_peer_loses_only_messages_that_need_no_acknowledgement() {
-    let mut pair = Pair::new();
-    pair.subscribe(A, 1, 1, "a");
-    while pair.received(A, 0).is_some() || pair.received(A, 1).is_some() {}
-    *pair.send_outcome.lock().unwrap() = SendOutcome::Behind;
-    let destination = Destination::new(WORKERS_MAX as u8).unwrap();
-    for qos in [QoS::AtMostOnce, QoS::AtLeastOnce] {
-        pair.handle_worker(B, ToHub::Forward { destination, batch: batch(qos) });
-    }
-    match pair.received(A, 1) {
-        Some(ToWorker::Deliver { batch: delivered, .. }) => {
-            assert_eq!(delivered, batch(QoS::AtLeastOnce));
-        }
-        other => panic!("not delivered: {other:?}"),
-    }
-    let reading = lock(&pair.node(B).core).counters.read();
-    assert_eq!((reading.forwarded_batches, reading.dropped_slow_peer), (1, 1));
-}
-
 impl Pair {
     /// Sets the number of connected group members on a worker of A.
     fn set_shared_members(&mut self, worker: u8, seq: u64, connected: u32) {
@@ -310,8 +299,9 @@ async fn group_messages_go_to_the_worker_of_the_selected_member() {
 #[tokio::test]
 async fn a_group_message_for_an_unreachable_peer_is_returned() {
     let mut pair = Pair::new();
-    *pair.send_outcome.lock().unwrap() = SendOutcome::NoLink;
-    let destination = Destination::new(WORKERS_MAX as u8).unwrap();
+    lock(&pair.node(B).core).on_link_up(UNLINKED);
+    lock(&pair.node(B).core).on_link_down(UNLINKED);
+    let destination = Destination::new(WORKERS_MAX as u8 + 1).unwrap();
     for batch in [shared_batch([1]), batch(QoS::AtLeastOnce)] {
         pair.handle_worker(B, ToHub::Forward { destination, batch });
     }

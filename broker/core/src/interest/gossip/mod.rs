@@ -1,5 +1,6 @@
 //! The exchange of subscription interest between this node's workers and its peers. Pure.
 
+mod reach;
 mod receive;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -15,6 +16,8 @@ use super::{ACKNOWLEDGE_MILLIS_MAX, CHANGES_CHECKED_MAX, FilterTable, GRACE_MILL
 use crate::client_id_claims::WorkerIndex;
 use crate::interest::{Destination, InterestChange, InterestSeq, RemoteInterest, SharedMembers};
 use crate::types::{Millis, NodeId, QoS};
+
+pub use reach::PeerReach;
 
 /// An action for the hub. Actions must run in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,6 +61,10 @@ pub struct InterestGossip {
     table: Arc<FilterTable>,
     /// Peers that receive every message, because their filter set is incomplete.
     unknown: BTreeSet<NodeId>,
+    /// The destinations whose filters may be outdated.
+    stale: u64,
+    /// Whether QoS 1 and 2 publishers wait for a peer.
+    is_congested: bool,
     updates: WorkerUpdates,
     destinations: Destinations,
     /// Peers that messages can be sent to.
@@ -93,6 +100,8 @@ impl InterestGossip {
             inbound: Inbound::default(),
             table: Arc::new(FilterTable::new(workers, seed)),
             unknown: BTreeSet::new(),
+            stale: 0,
+            is_congested: false,
             updates: WorkerUpdates::new(workers),
             destinations: Destinations::new(first_peer),
             linked: BTreeSet::new(),
@@ -171,16 +180,11 @@ impl InterestGossip {
         self.restore_groups(node)
     }
 
-    /// Handles a lost link: stops waiting for `node`, and prefers other group members to its own.
+    /// Handles a lost link: prefers other group members to those of `node`.
     pub fn on_link_down(&mut self, node: NodeId) {
-        self.outbound.on_link_down(node);
+        self.outbound.on_link_down(node, self.inbound.is_kept(node));
         self.linked.remove(&node);
-        self.group_restores.remove(&node);
-        if self.groups(node).next().is_some()
-            && let Some(destination) = self.destinations.of_node(node)
-        {
-            self.notify_workers(None, [RemoteInterest::SharedCleared(destination)]);
-        }
+        self.update_unlinked_groups(node);
         if self.inbound.complete_epoch(node).is_some() {
             self.set_filters_unknown(node, false);
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::InterestGossip;
 use crate::interest::inbound::{PeerUpdate, SnapshotPart};
-use crate::interest::{InterestChange, InterestMessage, RemoteInterest};
+use crate::interest::{InterestChange, InterestMessage, RemoteInterest, SharedMembers};
 use crate::types::NodeId;
 
 /// Progress in restoring a reconnected peer's shared subscription groups on the workers.
@@ -84,7 +84,11 @@ impl InterestGossip {
     /// are exhausted, the peer is unroutable and nothing is acknowledged.
     fn update_routes(&mut self, node: NodeId, mut changes: Vec<InterestChange>) -> Option<u64> {
         if !self.linked.contains(&node) {
-            changes.retain(|change| !matches!(change, InterestChange::Shared { .. }));
+            changes.retain_mut(|change| {
+                let InterestChange::Shared { members, .. } = change else { return true };
+                *members = SharedMembers { offline: members.in_memory(), ..SharedMembers::NONE };
+                self.inbound.is_kept(node)
+            });
         }
         let destination = self.destinations.assign(node)?;
         Some(self.update_workers(None, destination, Some(node), &changes))

@@ -1,0 +1,163 @@
+//! Drives the peers' channels: heartbeats, giving up on a peer, and fencing for a link that is down.
+
+use broker_core::cluster_state::Feature;
+use broker_core::interest::PeerReach;
+use broker_core::types::{Millis, NodeId};
+
+use super::super::channel::{BUFFER_BYTES_MAX, Channel, FENCE_MILLIS, Verdict, choose_fenced};
+use super::super::readiness::LinkHealth;
+use super::super::wire::{self, Heartbeat, PeerMessage};
+use super::super::worker_overflow::Outbox;
+use super::Core;
+use crate::{Environment, WallClock};
+
+impl<E: Environment> Core<E> {
+    pub(super) fn open_channel(&mut self, now: Millis, node: NodeId) -> &mut Channel {
+        self.channels.entry(node).or_insert_with(|| Channel::new(now, self.incarnation))
+    }
+
+    /// Resends the kept batches on a new link, ahead of every frame that relies on their arrival.
+    pub(super) fn resume_channel(&mut self, now: Millis, node: NodeId) {
+        if self.transport.knows(node, Feature::ReliableLinks.level()) {
+            self.open_channel(now, node).set_linked(now, true);
+            self.send_heartbeat(now, node);
+            self.send_kept(node);
+        } else if let Some(mut channel) = self.channels.remove(&node) {
+            // The peer was rolled back to an older version.
+            self.interest.set_reach(node, PeerReach::Lost);
+            self.discard(node, channel.is_peer_serving(), &channel.give_up());
+        }
+    }
+
+    /// Sends the batches that are due, and slows publishers while any buffer is full.
+    pub(super) fn send_kept(&mut self, node: NodeId) {
+        if let Some(channel) = self.channels.get_mut(&node) {
+            while let Some(frame) = channel.next_frame() {
+                // After a failure, the next link sends it again.
+                self.transport.send(node, wire::NUMBERED, frame);
+            }
+        }
+        self.interest.set_congested(self.fullest_buffer_bytes() >= BUFFER_BYTES_MAX);
+    }
+
+    pub(super) fn fullest_buffer_bytes(&self) -> usize {
+        self.channels.values().map(Channel::bytes).max().unwrap_or(0)
+    }
+
+    pub(super) fn send_heartbeat(&mut self, now: Millis, node: NodeId) {
+        let has_room = !self.outboxes.iter().any(Outbox::is_slow);
+        if let Some(channel) = self.channels.get_mut(&node).filter(|it| it.is_linked()) {
+            let heartbeat = channel.heartbeat(now, has_room, self.own_heartbeat.clone());
+            self.send_to_peer(node, &PeerMessage::Heartbeat(heartbeat));
+        }
+    }
+
+    pub(super) fn on_heartbeat(&mut self, now: Millis, from: NodeId, heartbeat: Heartbeat) {
+        let was_backed_up = self.is_backed_up();
+        let channel = self.open_channel(now, from);
+        let (had_clients, losses) =
+            (channel.is_peer_serving(), channel.on_heartbeat(now, heartbeat));
+        self.has_gap |= losses.has_gap;
+        self.update_channel(now, from);
+        self.discard(from, had_clients, &losses.undelivered);
+        if was_backed_up {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Passes a channel's state on to routing and to the link.
+    fn update_channel(&mut self, now: Millis, node: NodeId) {
+        let Some(channel) = self.channels.get(&node) else { return };
+        self.interest.set_reach(node, channel.reach(now));
+        self.interest.set_awaited(node, channel.may_hold_lease(now));
+        self.send_kept(node);
+    }
+
+    fn member_channels(&self) -> impl Iterator<Item = (NodeId, &Channel)> {
+        let channels = self.channels.iter().map(|(node, channel)| (*node, channel));
+        channels.filter(|(node, _)| self.departures.members().contains(node))
+    }
+
+    /// The current verdict, if a leader with a quorum is reachable.
+    fn verdict(&self, now: Millis) -> Option<Verdict<'_>> {
+        let heartbeat = match self.leadership.leader? {
+            leader if leader == self.this => &self.own_heartbeat,
+            leader => {
+                self.channels.get(&leader).filter(|it| it.is_reachable(now))?.peer.as_ref()?
+            }
+        };
+        Some(Verdict { unreachable: &heartbeat.unreachable, fenced: heartbeat.fenced.as_ref()? })
+    }
+
+    /// Sends the heartbeats, and gives up on peers. `is_sound` is false while this broker may be the
+    /// side of a broken link that is fenced: the other side's subscribers then still need its batches.
+    pub(in crate::hub) fn poll_channels(&mut self, is_serving: bool, is_sound: bool) {
+        let now = self.clock.now();
+        if self.raft.as_ref().is_some_and(|it| it.state().has_feature(Feature::ReliableLinks)) {
+            // A member that this process has never reached may have subscribers too.
+            for node in self.departures.members().clone() {
+                if node != self.this {
+                    self.open_channel(now, node);
+                }
+            }
+        }
+        let unreachable = self.member_channels().filter(|(_, it)| it.is_unreachable(now));
+        let unreachable = unreachable.map(|(node, _)| node).collect();
+        let followers = self.member_channels().filter(|(_, it)| it.is_reachable(now));
+        let followers = followers.filter_map(|(node, it)| Some((node, it.peer.as_ref()?)));
+        let fenced = self.is_quorum_fresh.then(|| choose_fenced(&followers.collect()));
+        self.own_heartbeat = Heartbeat { is_serving, unreachable, fenced, ..Heartbeat::default() };
+        for node in Vec::from_iter(self.channels.keys().copied()) {
+            let has_leader_lost_it = !self.departures.members().contains(&node)
+                || self.verdict(now).is_some_and(|it| it.unreachable.contains(&node));
+            let channel = self.open_channel(now, node);
+            if !is_sound {
+                channel.keep_longer(now);
+            }
+            let gives_up = channel.should_give_up(now, has_leader_lost_it);
+            let had_clients = channel.is_peer_serving();
+            let batches = if gives_up { channel.give_up() } else { Vec::new() };
+            self.update_channel(now, node);
+            // The workers must know that the peer is lost before its group messages return.
+            self.execute_actions(now);
+            self.discard(node, had_clients, &batches);
+            self.send_heartbeat(now, node);
+        }
+    }
+
+    /// Whether the links let this broker serve. Once it has missed messages, it is fenced until its
+    /// last client has left.
+    pub(in crate::hub) fn link_health(&mut self, has_clients: bool) -> LinkHealth {
+        let now = self.clock.now();
+        let verdict = self.verdict(now);
+        let is_fenced = |node| verdict.as_ref().is_some_and(|it| it.fenced.contains(&node));
+        let is_lost = |node| verdict.as_ref().is_some_and(|it| it.unreachable.contains(&node));
+        let missing = self.member_channels().filter(|(node, channel)| {
+            !channel.is_reachable(now) && !is_fenced(*node) && !is_lost(*node)
+        });
+        let longest = missing.map(|(_, channel)| channel.down_millis(now)).max();
+        // A leader of an older version gives no verdict.
+        let decides = |leader| leader == self.this || self.channels.contains_key(&leader);
+        let is_awaiting = longest.is_some() && self.leadership.leader.is_none_or(decides);
+        let is_cut_off = longest >= Some(FENCE_MILLIS) && is_fenced(self.this);
+        self.has_gap = (self.has_gap || is_cut_off) && has_clients;
+        match () {
+            () if is_cut_off => LinkHealth::CutOff,
+            () if self.has_gap => LinkHealth::MissedMessages,
+            () if is_awaiting => LinkHealth::AwaitingPeer,
+            () => LinkHealth::Healthy,
+        }
+    }
+
+    /// The members whose link has been down for long enough to fence one side.
+    pub(in crate::hub) fn peers_down(&self) -> Vec<NodeId> {
+        let now = self.clock.now();
+        let down = self.member_channels().filter(|(_, it)| it.down_millis(now) >= FENCE_MILLIS);
+        down.map(|(node, _)| node).collect()
+    }
+
+    /// Whether a barrier would overtake batches that are about to be resent.
+    pub(in crate::hub) fn is_resending(&self) -> bool {
+        self.channels.values().any(|channel| channel.is_resending(self.clock.now()))
+    }
+}
