@@ -150,7 +150,8 @@ impl Network {
             released
         });
         for (serial, from, frame) in released {
-            self.push(serial, from, frame);
+            // Immediately, because later frames are already in flight.
+            self.arrive(serial, from, frame, 0);
         }
     }
 
