@@ -20,7 +20,8 @@ const STARTS_WITHIN: Duration = Duration::from_secs(60);
 /// Replaces the broker binary. Its arguments are `run FLAG --config FILE --name CLUSTER-N`.
 const WRAPPER: &str = r#"#!/bin/sh
 [ "$1" = run ] || exec 'BROKER' "$@"
-sed "s/^address = \"127.0.0.1:/address = \"127.0.0.1${6##*-}:/" "$4" > "$4.proxied"
+sed "/^static = /s/127.0.0.1:/127.0.0.1${6##*-}:/g" "$4" > "$4.proxied"
+cmp -s "$4" "$4.proxied" && echo "$4 has no peer addresses to replace" && exit 1
 exec 'BROKER' run "$2" --config "$4.proxied" --name "$6"
 "#;
 
