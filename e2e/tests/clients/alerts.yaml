@@ -160,6 +160,10 @@
   series: ['0 peer_links_closed_total{} 0+6x30']
   minute: 8
   fires: [MqttLinkUnstable]
+- name: a link stays down
+  series: ['operator cluster_condition{condition="LinksStable",status="False",reason="LinkDown"} 1x30']
+  minute: 8
+  fires: [MqttLinkUnstable]
 - name: a rollout closes each link once
   series: ['0 peer_links_closed_total{} 0+1x6 6x24']
   minute: 8

@@ -171,9 +171,11 @@ fn consensus() -> [Alert; 4] {
             name: "MqttLinkUnstable",
             severity: WARNING,
             // A rollout closes each of a broker's at most six links once.
-            expression: "increase(mqtt_broker_peer_links_closed_total{$brokers}[5m]) > 10".into(),
+            expression: r#"increase(mqtt_broker_peer_links_closed_total{$brokers}[5m]) > 10
+                or mqtt_operator_cluster_condition{$cluster,condition="LinksStable",reason="LinkDown"}"#
+                .into(),
             pending_seconds: 2 * MINUTE,
-            summary: "Peer links keep closing, so messages may not reach other brokers.",
+            summary: "Peer links are down or keep closing, so messages may not reach other brokers.",
         },
     ]
 }
