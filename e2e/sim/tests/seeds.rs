@@ -71,6 +71,8 @@ fn invariants_hold_under_the_first_seeds() {
         Count::ArchivesRead,
         Count::StatesCompared,
         Count::ReadyProbed,
+        Count::LinkReset,
+        Count::LiveChecked,
     ] {
         assert!(counts.get(count) > 0, "no {}", count.name());
     }

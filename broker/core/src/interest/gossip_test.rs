@@ -317,3 +317,34 @@ fn a_peer_that_cannot_be_reached_has_no_members_until_it_can() {
     assert!(exchange.on_link_up(PEER, true));
     assert_eq!(of_peer(&mut exchange), [shared(2).to_remote(peer, Some(PEER))]);
 }
+
+#[test]
+fn a_peer_that_may_return_is_awaited_gets_every_message_and_has_offline_members() {
+    let (mut exchange, peer) = (linked(), Destination::new(FIRST_PEER).unwrap());
+    let members = SharedMembers { connected: 1, ..SharedMembers::NONE };
+    let (filters, filters_qos0, groups) = (vec![], vec![], vec![("$share/g/t".into(), members)]);
+    let (epoch, seq, first, last) = (5, 0, true, true);
+    exchange.handle(
+        PEER,
+        InterestMessage::Snapshot { epoch, seq, first, last, filters, filters_qos0, groups },
+    );
+    exchange.take_actions();
+    exchange.set_reach(PEER, PeerReach::Stale);
+    exchange.on_link_down(PEER);
+    exchange.on_inbound_lost(Millis(0), PEER);
+    let members = SharedMembers { offline: 1, ..SharedMembers::NONE };
+    let offline = InterestChange::Shared { filter: "$share/g/t".into(), members };
+    let expected = [RemoteInterest::Stale(peer.bit()), offline.to_remote(peer, Some(PEER))];
+    assert_eq!((of_peer(&mut exchange), exchange.next_timeout()), (expected.to_vec(), None));
+
+    exchange.on_changed(Millis(0), WorkerIndex(0), InterestSeq(1), &[added("a")]);
+    exchange.on_applied(WorkerIndex(0), 99);
+    assert!(!exchange.take_actions().contains(&confirm(1)));
+    exchange.set_awaited(PEER, false);
+    assert!(exchange.take_actions().contains(&confirm(1)));
+
+    exchange.set_reach(PEER, PeerReach::Lost);
+    let expected = [RemoteInterest::Stale(0), RemoteInterest::SharedCleared(peer)];
+    assert_eq!(of_peer(&mut exchange), expected);
+    assert_eq!(exchange.next_timeout(), Some(Millis(GRACE_MILLIS)));
+}
