@@ -31,16 +31,22 @@ const NUMBER_BIT: u8 = 0b1000_0000;
 /// The feature level that introduced message numbers.
 pub const NUMBERS_LEVEL: u16 = 3;
 
-/// The top 16 bits of a will's message number.
-const WILL_MARK: u64 = 0x7111;
-
-/// Marks a message number as that of a will.
-pub(crate) const fn will_number(number: u64) -> u64 {
-    WILL_MARK << 48 | number << 16 >> 16
+/// A property of a message, in the top 16 bits of its number. Older brokers ignore it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Mark {
+    Will = 0x7111,
+    /// It has RETAIN, but may not be in the retained store.
+    Unstored = 0x7112,
 }
 
-pub(crate) const fn is_will_number(number: u64) -> bool {
-    number >> 48 == WILL_MARK
+impl Mark {
+    pub(crate) const fn set_in(self, number: u64) -> u64 {
+        (self as u64) << 48 | number << 16 >> 16
+    }
+
+    pub(crate) const fn is_in(self, number: u64) -> bool {
+        number >> 48 == self as u64
+    }
 }
 
 /// Maximum times that a shared subscription message is forwarded again because its receiver no

@@ -84,9 +84,9 @@ async fn stop(worker: &Rc<Worker>, mut inbox: mpsc::Receiver<ToWorker>) {
     }
     worker.flush.set();
     let gone = async {
-        while worker.socket_count() > 0 || worker.engine.borrow().has_deferred_hook_call() {
+        while worker.socket_count() > 0 || worker.engine.borrow().has_unrouted_messages() {
             tokio::time::sleep(STOP_POLL).await;
-            // The messages of disconnect hooks return through the hub.
+            // The messages of disconnect hooks, and the commits of held ones, return through the hub.
             while let Ok(message) = inbox.try_recv() {
                 if !matches!(message, ToWorker::Accept(_)) {
                     worker.handle_message(message);
@@ -99,6 +99,8 @@ async fn stop(worker: &Rc<Worker>, mut inbox: mpsc::Receiver<ToWorker>) {
         let left = worker.socket_count();
         tracing::warn!(worker = worker.id().0, left, "clients did not read their DISCONNECT");
     }
+    worker.engine.borrow_mut().route_all_held(worker.now());
+    worker.forward_batches();
 }
 
 impl Worker {

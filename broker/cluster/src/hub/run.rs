@@ -220,7 +220,7 @@ impl<E: Environment> HubTask<E> {
                 }
                 let now = self.raft.now();
                 let proposed = self.raft.propose_operations(now, operations, reach);
-                if reach == CommitLevel::Retained {
+                if matches!(reach, CommitLevel::Retained | CommitLevel::RetainedHere) {
                     self.raft.record_retained_proposal();
                 }
                 let (core, meta) = (Arc::downgrade(core), Arc::clone(&self.raft));

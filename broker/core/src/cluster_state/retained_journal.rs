@@ -47,6 +47,11 @@ impl RetainedJournal {
         *changes = Changes { latest: changes.latest, ..Changes::default() };
     }
 
+    /// Called after a failed proposal, whose value could be mistaken for an earlier, equal one.
+    pub(crate) fn forget_values(&self) {
+        self.lock().values = RecentMap::default();
+    }
+
     /// The number of the latest change.
     pub(crate) fn latest(&self) -> u64 {
         self.lock().latest

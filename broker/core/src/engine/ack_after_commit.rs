@@ -14,12 +14,26 @@ impl Engine {
     /// 3.1.1 has neither: a failure closes the connection unacknowledged so that the client
     /// resends. A rejection would recur, so it is acknowledged like an unauthorised publish.
     pub fn on_committed(&mut self, now: Millis, proposal: ProposalId, outcome: CommitOutcome) {
-        if !self.order.held.is_empty() {
-            let position = self.durable.backlog.end_of(proposal);
-            self.routing().route_held(now, position);
-        }
+        self.route_held_by(now, proposal, outcome == CommitOutcome::Committed);
         self.finish_retained(now, proposal, outcome);
         self.release_log_capacity(now, proposal);
+    }
+
+    /// Routes the messages that were held for a proposal.
+    #[inline]
+    pub(super) fn route_held_by(&mut self, now: Millis, proposal: ProposalId, is_stored: bool) {
+        if !is_stored && let Some(journal) = self.retained.journal() {
+            journal.forget_values();
+        }
+        if !self.order.held.is_empty() {
+            let position = self.durable.backlog.end_of(proposal);
+            self.routing().route_held(now, position, is_stored);
+        }
+    }
+
+    /// Routes the held messages without waiting for their commit, because the engine is about to end.
+    pub fn route_all_held(&mut self, now: Millis) {
+        self.routing().route_held(now, u64::MAX, false);
     }
 
     fn finish_retained(&mut self, now: Millis, proposal: ProposalId, outcome: CommitOutcome) {

@@ -12,7 +12,7 @@ use crate::codec::{PublishHeader, ReceiverProperties};
 use crate::connection::{ClientOutput, ConnectionSlot};
 use crate::engine::split_borrows::{Deliveries, Outputs};
 use crate::engine::trace::TracedDrop;
-use crate::forward_batch_format::is_will_number;
+use crate::forward_batch_format::Mark;
 use crate::router::Target;
 use crate::session::{Delivery, QueueLimits, Session, SessionSlot, Sessions, Since, WillOrder};
 use crate::state::DropCause;
@@ -231,7 +231,7 @@ impl Deliveries<'_> {
         self.track_growth(now, slot, &budget, delivery.message.bytes());
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let limits = self.config.drop_limits(now, &budget, session, publish.qos, &delivery);
-        if session.durable.is_none() && is_will_number(delivery.number) {
+        if session.durable.is_none() && Mark::Will.is_in(delivery.number) {
             session.queue.will = Some(WillOrder::Queued);
         }
         let bytes = delivery.message.bytes() as u64;

@@ -268,7 +268,7 @@ impl Engine {
             let storage = self.durable.store().map(|it| it.wills().storage());
             let position = self.durable.backlog.ordered(storage == Some(WillStorage::Replicated));
             let now = self.order.held.last_held_at();
-            self.routing().route_held(now, position);
+            self.routing().route_held(now, position, storage != Some(WillStorage::CutOff));
         }
         self.process_held_deliveries();
         if !self.connections.declined.is_empty() {
@@ -283,6 +283,7 @@ impl Engine {
         self.feeds().propose_events();
         self.propose_batches();
         self.sequencing().issue_barriers();
+        self.durable.backlog.mark_submitted();
         into.append(&mut self.effects);
     }
 

@@ -147,8 +147,13 @@ pub enum RemoteInterest {
     Cleared(Destination),
     /// Whether its filter set is incomplete, so that it must receive every message.
     Unknown(Destination, bool),
-    /// The bit set of peers whose filters may be outdated. They receive every QoS 1 and 2 message.
-    Stale(u64),
+    /// The peers for which messages are kept, as bit sets.
+    Peers {
+        /// All of them.
+        kept: u64,
+        /// Those whose filters may be outdated. They receive every QoS 1 and 2 message.
+        stale: u64,
+    },
     /// Too many filters have changed to list them.
     Many,
 }

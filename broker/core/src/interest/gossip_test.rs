@@ -334,7 +334,10 @@ fn a_peer_that_may_return_is_awaited_gets_every_message_and_has_offline_members(
     exchange.on_inbound_lost(Millis(0), PEER);
     let members = SharedMembers { offline: 1, ..SharedMembers::NONE };
     let offline = InterestChange::Shared { filter: "$share/g/t".into(), members };
-    let expected = [RemoteInterest::Stale(peer.bit()), offline.to_remote(peer, Some(PEER))];
+    let expected = [
+        RemoteInterest::Peers { kept: peer.bit(), stale: peer.bit() },
+        offline.to_remote(peer, Some(PEER)),
+    ];
     assert_eq!((of_peer(&mut exchange), exchange.next_timeout()), (expected.to_vec(), None));
 
     exchange.on_changed(Millis(0), WorkerIndex(0), InterestSeq(1), &[added("a")]);
@@ -344,7 +347,8 @@ fn a_peer_that_may_return_is_awaited_gets_every_message_and_has_offline_members(
     assert!(exchange.take_actions().contains(&confirm(1)));
 
     exchange.set_reach(PEER, PeerReach::Lost);
-    let expected = [RemoteInterest::Stale(0), RemoteInterest::SharedCleared(peer)];
+    let expected =
+        [RemoteInterest::Peers { kept: 0, stale: 0 }, RemoteInterest::SharedCleared(peer)];
     assert_eq!(of_peer(&mut exchange), expected);
     assert_eq!(exchange.next_timeout(), Some(Millis(GRACE_MILLIS)));
 }

@@ -101,7 +101,7 @@ impl Worker {
             }
             RemoteInterest::Unknown(destination, true) => drop(self.unknown.insert(*destination)),
             RemoteInterest::Unknown(destination, false) => drop(self.unknown.remove(destination)),
-            RemoteInterest::Stale(_) | RemoteInterest::Many => {}
+            RemoteInterest::Peers { .. } | RemoteInterest::Many => {}
         }
         (0..FILTERS).for_each(|filter| self.refresh_filter(table, &format!("f/{filter}")));
     }

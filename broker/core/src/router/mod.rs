@@ -58,6 +58,8 @@ pub(crate) struct Router {
     unknown: u64,
     /// Destinations that receive every QoS 1 and 2 message, because their filters may be outdated.
     stale: u64,
+    /// The peers for which the hub keeps messages.
+    pub(crate) peers: u64,
     /// The groups that each destination has members of, to clear them when it is gone.
     remote_groups: Vec<HashSet<Arc<str>>>,
     changes: Changes,
@@ -91,6 +93,7 @@ impl Router {
             table: None,
             unknown: 0,
             stale: 0,
+            peers: 0,
             remote_groups: (0..Destination::COUNT).map(|_| HashSet::new()).collect(),
             changes: Changes::default(),
             routes_made: 0,
@@ -286,8 +289,8 @@ impl Router {
                 }
                 self.changes.invalidate_all();
             }
-            RemoteInterest::Stale(destinations) => {
-                self.stale = destinations;
+            RemoteInterest::Peers { kept, stale } => {
+                (self.peers, self.stale) = (kept, stale);
                 self.changes.invalidate_all();
             }
             RemoteInterest::Many => self.changes.invalidate_all(),

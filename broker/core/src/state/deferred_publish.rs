@@ -15,7 +15,7 @@ use super::{
 use crate::budget::Owner;
 use crate::cluster_state::Feature;
 use crate::feed::{EVENTS_PREFIX, Stamp};
-use crate::forward_batch_format::will_number;
+use crate::forward_batch_format::Mark;
 use crate::router::{Author, Message, hash_topic, scale};
 use crate::topic::SYS_PREFIX;
 use crate::types::{ClientId, Millis, QoS};
@@ -156,7 +156,7 @@ impl Applier<'_> {
         {
             let BatchOrigin { node, seq, .. } = self.origin;
             // A validated will cannot be told from a delayed message here.
-            live.local_number = Some(will_number(node.0 ^ (seq << 24) ^ earlier as u64));
+            live.local_number = Some(Mark::Will.set_in(node.0 ^ (seq << 24) ^ earlier as u64));
         }
     }
 

@@ -16,8 +16,8 @@ pub(in crate::hub) struct Verdict<'a> {
 }
 
 /// Chooses one side of each link that both of its ends report as down. `followers` has those that
-/// the leader can reach, so a dead broker's links do not count. The broker with the most such links
-/// goes first, then one that serves no clients anyway, then the one with the higher node ID.
+/// the leader can reach, so a dead broker's links do not count. A broker that serves no clients anyway
+/// goes first, then the one with the most such links, then the one with the higher node ID.
 pub(in crate::hub) fn choose_fenced(followers: &BTreeMap<NodeId, &Heartbeat>) -> Vec<NodeId> {
     let reports = |from, to| followers.get(from).is_some_and(|it| it.unreachable.contains(to));
     let mut fenced = Vec::new();
@@ -25,11 +25,9 @@ pub(in crate::hub) fn choose_fenced(followers: &BTreeMap<NodeId, &Heartbeat>) ->
         let remaining = || followers.iter().filter(|(node, _)| !fenced.contains(*node));
         let ranks = remaining().map(|(node, heartbeat)| {
             let cut = remaining().filter(|(peer, _)| reports(node, *peer) && reports(*peer, node));
-            (cut.count(), !heartbeat.is_serving, *node)
+            (!heartbeat.is_serving, cut.count(), *node)
         });
-        match ranks.max() {
-            Some((1.., _, node)) => fenced.push(node),
-            _ => return fenced,
-        }
+        let Some((.., node)) = ranks.filter(|it| it.1 > 0).max() else { return fenced };
+        fenced.push(node);
     }
 }

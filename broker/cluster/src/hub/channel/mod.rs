@@ -15,11 +15,15 @@ use broker_core::types::Millis;
 use bytes::{Buf, Bytes};
 
 use super::wire::Heartbeat;
+use crate::raft::LEADERLESS_MILLIS_MAX;
 pub(super) use fencing::{Verdict, choose_fenced};
 
 /// The unacknowledged bytes for one peer at which QoS 1 and 2 publishers wait. QoS 0 is dropped from
 /// half of it, and the hub stops reading from the workers at twice as much.
 pub(super) const BUFFER_BYTES_MAX: usize = 16 << 20;
+
+/// The unacknowledged batches at which publishers wait for a peer that responds, but has a slow worker.
+const BATCHES_MAX: usize = 4_096;
 
 /// Received bytes that are acknowledged without waiting for the next periodic heartbeat.
 const ACKNOWLEDGE_BYTES: usize = 1 << 20;
@@ -165,7 +169,7 @@ impl Channel {
             return None;
         }
         self.received = number;
-        self.bytes_since_heartbeat += frame.len() + BATCH_OVERHEAD_BYTES;
+        self.bytes_since_heartbeat += frame.len().max(4 * ACKNOWLEDGE_BYTES / BATCHES_MAX);
         frame.truncate(frame.len() - TRAILER_BYTES);
         Some(frame)
     }
@@ -231,13 +235,21 @@ impl Channel {
         self.progress_at = now;
     }
 
-    /// Whether to give up. Publishers do not wait for a peer that the leader cannot reach either, and
-    /// nothing is kept for such a peer if it had no clients.
+    /// Whether to give up on an unreachable peer. If the leader has lost it too, a full buffer is kept
+    /// only until the peer has fenced itself, and nothing is kept if it had no clients.
     pub(super) fn should_give_up(&self, now: Millis, has_leader_lost_it: bool) -> bool {
-        let is_dead = has_leader_lost_it && self.is_unreachable(now);
+        let waited = now.since(self.progress_at);
+        let is_blocking = self.bytes() >= BUFFER_BYTES_MAX && waited >= LEADERLESS_MILLIS_MAX;
         !self.is_given_up
-            && (now.since(self.progress_at) >= KEEP_MILLIS
-                || is_dead && (self.bytes() >= BUFFER_BYTES_MAX || !self.is_peer_serving()))
+            && self.is_unreachable(now)
+            && (waited >= KEEP_MILLIS
+                || has_leader_lost_it && (is_blocking || !self.is_peer_serving()))
+    }
+
+    /// Whether QoS 1 and 2 publishers must wait.
+    pub(super) fn is_congested(&self) -> bool {
+        self.bytes() >= BUFFER_BYTES_MAX
+            || self.is_linked && self.outgoing.frames.len() >= BATCHES_MAX
     }
 
     /// Stops keeping batches until the peer returns. Returns the unacknowledged ones.

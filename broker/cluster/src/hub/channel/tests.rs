@@ -87,9 +87,22 @@ fn a_silent_peer_becomes_stale_then_lost_and_hears_of_the_gap_once() {
 fn a_full_buffer_is_given_up_early_only_if_the_leader_has_lost_the_peer_too() {
     let (mut a, _) = pair();
     a.push(&vec![0; BUFFER_BYTES_MAX]);
-    let later = START.plus(UNREACHABLE_MILLIS);
+    let later = START.plus(LEADERLESS_MILLIS_MAX);
     assert!(a.should_give_up(later, true));
-    assert!(!a.should_give_up(later, false) && !a.should_give_up(START, true));
+    assert!(!a.should_give_up(later, false) && !a.should_give_up(Millis(later.0 - 1), true));
+}
+
+#[test]
+fn publishers_wait_for_a_peer_that_responds_without_acknowledging_and_it_is_never_given_up() {
+    let (mut a, mut b) = pair();
+    (0..BATCHES_MAX).for_each(|_| a.push(b"1"));
+    transfer(&mut a, &mut b);
+    let later = START.plus(2 * KEEP_MILLIS);
+    beat(later, &mut a, &mut b);
+    a.on_heartbeat(later, b.heartbeat(later, false, Heartbeat::default()));
+    assert!(a.is_congested() && !a.should_give_up(later, false));
+    beat(later, &mut b, &mut a);
+    assert!(!a.is_congested());
 }
 
 #[test]
@@ -105,7 +118,8 @@ fn the_fewest_brokers_are_fenced_and_none_for_a_dead_peer() {
     };
     assert_eq!(fenced(&[&[2], &[1]], 0), [2]);
     assert_eq!(fenced(&[&[2], &[1]], 1), [1], "it has no clients");
-    assert_eq!(fenced(&[&[2, 3, 4], &[1], &[1], &[1]], 4), [1]);
+    assert_eq!(fenced(&[&[2, 3, 4], &[1], &[1], &[1]], 0), [1]);
+    assert_eq!(fenced(&[&[2, 3], &[1], &[1]], 3), [3, 2], "3 has no clients");
     assert_eq!(fenced(&[&[9], &[9]], 0), [0; 0], "the leader cannot reach 9");
     assert_eq!(fenced(&[&[2], &[]], 0), [0; 0], "2 has just restarted");
 }

@@ -4,7 +4,7 @@ use broker_core::cluster_state::Feature;
 use broker_core::interest::PeerReach;
 use broker_core::types::{Millis, NodeId};
 
-use super::super::channel::{BUFFER_BYTES_MAX, Channel, FENCE_MILLIS, Verdict, choose_fenced};
+use super::super::channel::{Channel, FENCE_MILLIS, Verdict, choose_fenced};
 use super::super::readiness::LinkHealth;
 use super::super::wire::{self, Heartbeat, PeerMessage};
 use super::super::worker_overflow::Outbox;
@@ -37,7 +37,7 @@ impl<E: Environment> Core<E> {
                 self.transport.send(node, wire::NUMBERED, frame);
             }
         }
-        self.interest.set_congested(self.fullest_buffer_bytes() >= BUFFER_BYTES_MAX);
+        self.interest.set_congested(self.channels.values().any(Channel::is_congested));
     }
 
     pub(super) fn fullest_buffer_bytes(&self) -> usize {
@@ -123,6 +123,9 @@ impl<E: Environment> Core<E> {
             self.discard(node, had_clients, &batches);
             self.send_heartbeat(now, node);
         }
+        let members = self.departures.members();
+        self.channels
+            .retain(|node, it| members.contains(node) || it.is_linked() || !it.is_given_up());
     }
 
     /// Whether the links let this broker serve. Once it has missed messages, it is fenced until its

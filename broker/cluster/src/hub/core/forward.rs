@@ -58,7 +58,9 @@ impl<E: Environment> Core<E> {
 
     /// Drops a batch that was never sent. Without a link, a group's messages go to other members.
     fn drop_batch(&mut self, node: NodeId, batch: Vec<u8>) {
-        if self.linked.contains(&node) {
+        if self.linked.contains(&node)
+            && self.channels.get(&node).is_none_or(|it| !it.is_given_up())
+        {
             HubCounters::add(&self.counters.dropped_slow_peer, 1);
         } else if is_shared_batch(&batch) {
             self.deliver_to(0, None, batch.into());

@@ -26,7 +26,6 @@ pub(in crate::engine) struct LogBacklog {
     window: LogWindow,
     position: u64,
     committed: u64,
-    /// The end of the last proposal.
     submitted: u64,
     is_full: bool,
     /// Each outstanding proposal with its end position.
@@ -100,7 +99,11 @@ impl LogBacklog {
 
     pub(in crate::engine) fn record_proposal(&mut self, proposal: ProposalId, end: u64) {
         self.proposals.push_back((proposal, end));
-        self.submitted = self.submitted.max(end);
+    }
+
+    /// Records that the driver has taken all proposals, and submits them before it asks for more.
+    pub(in crate::engine) const fn mark_submitted(&mut self) {
+        self.submitted = self.position;
     }
 
     /// The position up to which the order in the log is fixed. Without a quorum to wait for, the order of

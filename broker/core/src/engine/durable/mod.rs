@@ -51,6 +51,8 @@ pub enum CommitLevel {
     Retained,
     /// Applied on this node, so the engine can read the result.
     AppliedHere,
+    /// Both `Retained` and `AppliedHere`.
+    RetainedHere,
     /// Applied on every reachable node, so it affects all publishers.
     AppliedEverywhere,
 }
@@ -225,7 +227,10 @@ impl Proposals<'_> {
             durable.proposed.insert(proposal, completions);
             self.durable.backlog.record_proposal(proposal, end);
             if has_retained {
-                commit_level = commit_level.max(CommitLevel::Retained);
+                commit_level = match commit_level {
+                    CommitLevel::AppliedHere => CommitLevel::RetainedHere,
+                    level => level.max(CommitLevel::Retained),
+                };
             }
             self.effects.push(Effect::ProposeSessions {
                 proposal,

@@ -128,10 +128,11 @@ impl Engine {
     ) {
         let Some(durable) = self.durable.get_mut() else { return };
         let Some(waits) = durable.proposed.remove(&proposal) else { return };
-        if !self.order.held.is_empty() {
-            let position = self.durable.backlog.end_of(proposal);
-            self.routing().route_held(now, position);
-        }
+        let is_refused = |(wait, outcome): (&Completion, &OperationOutcome)| {
+            matches!(wait, Completion::Ack(_, true)) && *outcome != OperationOutcome::Done
+        };
+        let is_stored = matches!(&outcome, SessionsOutcome::Applied(all) if !waits.iter().zip(all).any(is_refused));
+        self.route_held_by(now, proposal, is_stored);
         let is_applied = matches!(outcome, SessionsOutcome::Applied(_));
         let (outcomes, rest) = match outcome {
             SessionsOutcome::Applied(outcomes) => (outcomes, ProposalResult::Unknown),

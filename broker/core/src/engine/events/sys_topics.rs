@@ -11,22 +11,22 @@ use crate::engine::split_borrows::Emitter;
 use crate::topic::{LEVELS_MAX, TopicName};
 use crate::types::{ConnectionId, Millis};
 
-/// A topic and its payload.
-pub(in crate::engine) type Announcement = (String, Value);
+/// A topic, its payload, and the client whose messages it follows.
+pub(in crate::engine) type Announcement = (String, Value, Publisher);
 
 impl Engine {
     #[cold]
     pub(in crate::engine) fn announce_client(
         &mut self,
         now: Millis,
-        (topic, fields): Announcement,
+        (topic, fields, client): Announcement,
     ) {
         if TopicName::parse(&topic, LEVELS_MAX).is_err() {
             return;
         }
         let payload = fields.to_string();
         let publish = broker_publish(&topic, payload.as_bytes());
-        self.route(now, &publish, Publisher::Gone(0), Scope::All);
+        self.route(now, &publish, client, Scope::All);
     }
 }
 
@@ -60,6 +60,10 @@ impl Emitter<'_> {
         }
         // The ID stays one level, so that subscribers to `clients/+/…` miss no client.
         let level = client_id.replace('+', "%2B").replace('#', "%23").replace('/', "%2F");
-        Some((format!("$SYS/brokers/{}/clients/{level}/{event}", self.config.node_name), fields))
+        Some((
+            format!("$SYS/brokers/{}/clients/{level}/{event}", self.config.node_name),
+            fields,
+            Publisher::disconnected(&session.client_id),
+        ))
     }
 }

@@ -22,8 +22,7 @@ const BYTES_MAX: usize = 2 << 20;
 /// The accounting overhead of a topic.
 const ENTRY_BYTES: usize = 64;
 const CHECK_MILLIS: u64 = 50;
-/// How long a topic is tracked. It is less than the timeout of a proposal, so that the value before a
-/// failed one is not resent.
+/// How long a topic is tracked after its last live value.
 const TRACKED_MILLIS_MAX: u64 = 3_000;
 
 /// The topics whose last live value is not known to be the retained one.
@@ -37,8 +36,10 @@ pub(in crate::engine) struct RetainedConflicts {
 struct LiveValue {
     digest: u64,
     at: Millis,
-    /// The number of the change that has replaced it, and of the barrier that follows.
-    replaced: Option<(u64, u64)>,
+    /// Whether it followed a different value, which the replica may not have applied yet.
+    is_contested: bool,
+    /// The number of the topic's last change, and of a barrier that follows it.
+    checked: Option<(u64, u64)>,
 }
 
 impl RetainedConflicts {
@@ -46,15 +47,24 @@ impl RetainedConflicts {
         (!self.topics.is_empty()).then_some(self.next_check)
     }
 
-    /// Records the live delivery of a retained value.
+    /// Records the live delivery of a retained value. Nothing is resent after one that was not stored.
     #[inline(never)]
-    pub(in crate::engine) fn record(&mut self, now: Millis, publish: &Publish<'_>) {
+    pub(in crate::engine) fn record(
+        &mut self,
+        now: Millis,
+        publish: &Publish<'_>,
+        is_stored: bool,
+    ) {
         if self.topics.is_empty() {
-            self.next_check = now.plus(CHECK_MILLIS);
+            (self.next_check, self.bytes) = (now.plus(CHECK_MILLIS), 0);
         }
-        let value = LiveValue { digest: payload_digest(publish.payload), at: now, replaced: None };
-        if let Some(known) = self.topics.get_mut(publish.topic) {
-            *known = value;
+        let digest = payload_digest(publish.payload);
+        let value = LiveValue { digest, at: now, is_contested: false, checked: None };
+        if !is_stored {
+            self.topics.remove(publish.topic);
+        } else if let Some(known) = self.topics.get_mut(publish.topic) {
+            *known =
+                LiveValue { is_contested: known.is_contested || known.digest != digest, ..value };
         } else if self.bytes < BYTES_MAX {
             self.bytes += publish.topic.len() + ENTRY_BYTES;
             self.topics.insert(publish.topic.into(), value);
@@ -71,23 +81,20 @@ impl RetainedConflicts {
         let (mut conflicts, mut needs_barrier) = (Vec::new(), false);
         self.next_check = now.plus(CHECK_MILLIS);
         self.topics.retain(|topic, live| {
-            let current = journal.last_change(topic);
-            if current.is_some_and(|it| it.digest == live.digest)
-                || now.since(live.at) > TRACKED_MILLIS_MAX
-            {
-                return false;
-            }
-            let Some(current) = current.filter(|_| journal.contains(topic, live.digest)) else {
-                return true;
-            };
-            match live.replaced {
+            let is_tracked = now.since(live.at) <= TRACKED_MILLIS_MAX;
+            let current =
+                journal.last_change(topic).filter(|_| journal.contains(topic, live.digest));
+            let Some(current) = current.filter(|_| is_tracked) else { return is_tracked };
+            let is_current = current.digest == live.digest;
+            match live.checked {
+                _ if is_current && !live.is_contested => return false,
                 Some((_, barrier)) if barrier > barriers.passed => {}
                 Some((change, _)) if change == current.number => {
-                    conflicts.push((topic.clone(), current.digest));
+                    conflicts.extend((!is_current).then(|| (topic.clone(), current.digest)));
                     return false;
                 }
                 _ => {
-                    live.replaced = Some((current.number, barriers.next_number()));
+                    live.checked = Some((current.number, barriers.next_number()));
                     needs_barrier = true;
                 }
             }

@@ -5,7 +5,7 @@ use crate::budget::Load;
 use crate::engine::deliver::queue_limits;
 use crate::engine::outgoing::Outgoing;
 use crate::engine::split_borrows::Deliveries;
-use crate::forward_batch_format::is_will_number;
+use crate::forward_batch_format::Mark;
 use crate::router::Target;
 use crate::session::{Delivery, QueueLimits, Session, WillOrder};
 use crate::types::{Millis, QoS};
@@ -17,7 +17,7 @@ impl Session {
     /// Records a message for its durable queue, if that is a will.
     #[inline]
     pub(in crate::engine) fn expect_will(&mut self, now: Millis, number: u64) {
-        if is_will_number(number) {
+        if Mark::Will.is_in(number) {
             self.queue.will = Some(WillOrder::Expected(now));
         }
     }
@@ -25,7 +25,7 @@ impl Session {
     /// Whether a QoS 0 message is a will, or may follow a queued one.
     #[inline]
     pub(in crate::engine) fn is_near_will(&self, number: u64) -> bool {
-        self.queue.will.is_some() || is_will_number(number)
+        self.queue.will.is_some() || Mark::Will.is_in(number)
     }
 
     /// How many messages of its durable queue precede the QoS 0 message that waits in memory.
@@ -38,7 +38,7 @@ impl Session {
 
 impl Deliveries<'_> {
     /// Queues a QoS 0 message behind the session's waiting ones. Returns false to send it now. Beyond half
-    /// of the queue's limits, QoS 0 overtakes again, so that nothing is dropped.
+    /// of the queue's limits, QoS 0 overtakes again, instead of being dropped.
     #[cold]
     pub(in crate::engine) fn queue_behind_will(
         &mut self,

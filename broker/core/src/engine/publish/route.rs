@@ -12,7 +12,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::engine::split_borrows::{Deliveries, Feeds, Proposals, Routing};
 use crate::engine::trace::{Source, TracedDrop};
-use crate::forward_batch_format::{visit_batch, will_number};
+use crate::forward_batch_format::{Mark, visit_batch};
 use crate::interest::Destination;
 use crate::message_store::Health;
 use crate::router::{OwnMessages, Route, Subscriber, Target, hash_topic, merge};
@@ -154,6 +154,11 @@ impl Engine {
             self.proposals().plan_storage(now, (session, is_own_topic), &mut outgoing, &mut route);
         let taken = &*route;
         self.outputs().tap(move |tap| tap.trace_accepted(now, session, publish, taken));
+        // The same stall may have kept a peer's new filters from this engine.
+        let remote = route.remote_above_qos0;
+        if is_replica_stale {
+            route.remote_above_qos0 |= self.router.peers;
+        }
         let has_subscribers = self.routing().send_along_route(
             now,
             &mut outgoing,
@@ -161,8 +166,13 @@ impl Engine {
             Scope::All,
             &route,
         );
+        route.remote_above_qos0 = remote;
+        let position = self.durable.backlog.position();
         let Proposed { proposal, is_full } = self.store_publish(now, &mut outgoing, published);
-        if let Some(held) = outgoing.held.take() {
+        if let Some(mut held) = outgoing.held.take() {
+            if publish.retain && self.durable.backlog.position() == position {
+                held.number = Mark::Unstored.set_in(held.number);
+            }
             self.order.held.push(now, held, self.durable.backlog.position());
         }
         self.router.put_route(route);
@@ -421,7 +431,11 @@ impl Routing<'_> {
         }
         self.deliveries().deliver_to_all(now, outgoing, publisher, route);
         if outgoing.publish.retain && self.durable.store().is_some() {
-            self.order.conflicts.record(now, outgoing.publish);
+            self.order.conflicts.record(
+                now,
+                outgoing.publish,
+                !Mark::Unstored.is_in(outgoing.number),
+            );
         }
     }
 
@@ -439,7 +453,7 @@ impl Routing<'_> {
         let publish = outgoing.publish;
         outgoing.number = self.handovers.next_message_number(publish.qos);
         if matches!(scope, Scope::Will) {
-            outgoing.number = will_number(outgoing.number);
+            outgoing.number = Mark::Will.set_in(outgoing.number);
         }
         if (publish.retain || !self.order.held.is_empty())
             && !matches!(scope, Scope::Live(_))
@@ -477,12 +491,15 @@ impl Routing<'_> {
 
     /// Routes the held messages whose proposals end at or before this position of the log's backlog.
     #[inline(never)]
-    pub(in crate::engine) fn route_held(&mut self, now: Millis, position: u64) {
+    pub(in crate::engine) fn route_held(&mut self, now: Millis, position: u64, is_stored: bool) {
         while let Some(held) = self.order.held.pop(position) {
             let Some(publish) = held.message.to_publish_at(now) else { continue };
             let mut route = self.router.take_route(publish.topic, self.sessions);
             let mut outgoing =
                 Outgoing::from_stored(&publish, &held.message).with_number(held.number);
+            if publish.retain && !is_stored {
+                outgoing.number = Mark::Unstored.set_in(held.number);
+            }
             self.deliver_directly(now, &mut outgoing, held.publisher(self.sessions), &route);
             if !held.members.is_empty() {
                 self.durable.refresh_subscribers(&mut route, publish.qos);

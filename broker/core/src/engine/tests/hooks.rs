@@ -125,10 +125,10 @@ fn wills_keep_their_order_whichever_hook_result_comes_first() {
     let [first, second, third] = open.tickets()[..] else { panic!() };
     rule(&mut rig, third, HookResult::Pass);
     rule(&mut rig, second, refused(false));
-    assert_eq!((topics(&mut rig, to), rig.engine.has_deferred_hook_call()), (String::new(), true));
+    assert_eq!((topics(&mut rig, to), rig.engine.has_unrouted_messages()), (String::new(), true));
     rule(&mut rig, first, HookResult::Pass);
     assert_eq!(
-        (topics(&mut rig, to), rig.engine.has_deferred_hook_call()),
+        (topics(&mut rig, to), rig.engine.has_unrouted_messages()),
         ("in/1 in/3".to_owned(), false)
     );
 }

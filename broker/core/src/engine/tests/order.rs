@@ -5,6 +5,7 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use super::rig::*;
 use crate::codec::packet::*;
 use crate::engine::{CommitOutcome, Effect, EngineConfig};
+use crate::interest::RemoteInterest;
 use crate::types::{Claim, ClientId, ConnectionId, QoS};
 
 impl Rig {
@@ -221,4 +222,16 @@ fn qos_0_messages_overtake_a_will_instead_of_filling_the_queue() {
     let (host, device) = after_queued_will(&mut rig, connect("host"));
     (3..20).for_each(|number| rig.put(device, AtMostOnce, 0, &number.to_string()));
     assert_eq!(rig.numbers(host), Vec::from_iter(3..20));
+}
+
+#[test]
+fn an_engine_whose_cluster_thread_has_stalled_forwards_qos_1_to_every_peer() {
+    let (mut rig, peer) = (Rig::durable(), super::two_engines::other());
+    let publisher = rig.client("p");
+    rig.engine.router.apply_remote_interest(RemoteInterest::Peers { kept: peer.bit(), stale: 0 });
+    rig.put(publisher, AtLeastOnce, 1, "1");
+    assert_eq!(rig.engine.pending_forwards(), 0);
+    rig.store().require_confirmation();
+    rig.put(publisher, AtLeastOnce, 2, "2");
+    assert_eq!(rig.engine.pending_forwards(), peer.bit());
 }

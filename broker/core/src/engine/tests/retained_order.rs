@@ -205,6 +205,7 @@ fn a_value_is_not_resent_when_its_replacement_fails_or_is_in_transit() {
     let mut rig = stalled(WillStorage::Replicated);
     let (p, a) = (rig.client("p"), rig.client("a"));
     rig.subscribe(a, "t", AtMostOnce);
+    store(&rig, "t", "2");
     for (payload, outcome) in [("1", CommitOutcome::Committed), ("2", CommitOutcome::Refused)] {
         retain(&mut rig, p, payload);
         complete(&mut rig, outcome);
@@ -221,6 +222,31 @@ fn a_value_is_not_resent_when_its_replacement_fails_or_is_in_transit() {
     commit(&mut rig);
     rig.answers.barriers = true;
     assert_eq!(payloads(&mut rig, a), ["4"]);
+}
+
+#[test]
+fn a_late_value_is_corrected_although_the_replica_has_not_applied_the_newer_one() {
+    let mut rig = stalled(WillStorage::StandAlone);
+    let (p, a) = (rig.client("p"), rig.client("a"));
+    rig.subscribe(a, "t", AtMostOnce);
+    rig.answers.barriers = false;
+    ["2", "1"].iter().for_each(|payload| retain(&mut rig, p, payload));
+    store(&rig, "t", "1");
+    rig.wait(200);
+    store(&rig, "t", "2");
+    rig.answers.barriers = true;
+    assert_eq!(payloads(&mut rig, a), ["2", "1", "2"]);
+}
+
+#[test]
+fn an_engine_that_ends_routes_its_held_messages() {
+    let mut rig = stalled(WillStorage::Replicated);
+    let (p, a) = (rig.client("p"), rig.client("a"));
+    rig.subscribe(a, "t", AtMostOnce);
+    retain(&mut rig, p, "1");
+    assert!(rig.engine.has_unrouted_messages());
+    rig.engine.route_all_held(rig.now);
+    assert_eq!((rig.numbers(a), rig.engine.has_unrouted_messages()), (vec![1], false));
 }
 
 #[test]

@@ -91,10 +91,12 @@ impl Engine {
         }
     }
 
-    /// Whether an extension call is pending whose messages are lost if the engine ends now.
+    /// Whether messages wait for an extension or a commit, and are lost if the engine ends now.
     #[must_use]
-    pub fn has_deferred_hook_call(&self) -> bool {
-        !self.validation.deferred.waiting.is_empty() || self.order.departures.has_hooks()
+    pub fn has_unrouted_messages(&self) -> bool {
+        !self.validation.deferred.waiting.is_empty()
+            || self.order.departures.has_hooks()
+            || !self.order.held.is_empty()
     }
 
     pub(in crate::engine) fn on_deferred_hook_result(

@@ -61,7 +61,8 @@ pub struct InterestGossip {
     table: Arc<FilterTable>,
     /// Peers that receive every message, because their filter set is incomplete.
     unknown: BTreeSet<NodeId>,
-    /// The destinations whose filters may be outdated.
+    /// The destinations for which messages are kept, and those whose filters may be outdated.
+    kept: u64,
     stale: u64,
     /// Whether QoS 1 and 2 publishers wait for a peer.
     is_congested: bool,
@@ -100,6 +101,7 @@ impl InterestGossip {
             inbound: Inbound::default(),
             table: Arc::new(FilterTable::new(workers, seed)),
             unknown: BTreeSet::new(),
+            kept: 0,
             stale: 0,
             is_congested: false,
             updates: WorkerUpdates::new(workers),

@@ -26,8 +26,10 @@ impl InterestGossip {
             if is_kept { self.destinations.assign(node) } else { self.destinations.of_node(node) };
         let bit = destination.map_or(0, Destination::bit);
         let stale = if reach == PeerReach::Stale { self.stale | bit } else { self.stale & !bit };
-        if std::mem::replace(&mut self.stale, stale) != stale {
-            self.notify_workers(None, [RemoteInterest::Stale(stale)]);
+        let kept = if is_kept { self.kept | bit } else { self.kept & !bit };
+        if (self.kept, self.stale) != (kept, stale) {
+            (self.kept, self.stale) = (kept, stale);
+            self.notify_workers(None, [RemoteInterest::Peers { kept, stale }]);
         }
         if self.inbound.set_kept(node, is_kept) && !is_kept && !self.linked.contains(&node) {
             self.on_link_down(node);
