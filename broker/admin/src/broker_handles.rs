@@ -5,13 +5,13 @@ use std::sync::Arc;
 use broker_cluster::Links;
 use broker_cluster::hub::Hub;
 use broker_cluster::inter_thread::{
-    Admission, Gate, ListenerCounters, MemoryCounters, WorkerHandle,
+    Admission, ListenerCounters, MemoryCounters, ReadinessGate, WorkerHandle,
 };
 use broker_cluster::node_identity::Identity;
 use broker_cluster::raft::RaftGroup;
 use broker_tls::TlsStore;
 
-use broker_kinds::Kinds;
+use broker_kinds::DeclaredKinds;
 use broker_services::cluster_stats::Totals;
 use broker_services::login::Logins;
 
@@ -49,13 +49,13 @@ pub struct AdminParts {
     /// The memory budget.
     pub memory: Arc<MemoryCounters>,
     /// Whether the broker accepts clients.
-    pub gate: Gate,
+    pub gate: ReadinessGate,
     /// Identity providers.
     pub logins: Arc<Logins>,
     /// HTTP publishing counters.
     pub http: Arc<broker_services::http::PublishCounters>,
     /// Integrations, schemas, extensions and streams.
-    pub kinds: Kinds,
+    pub kinds: DeclaredKinds,
     /// The policy files of a stand-alone broker.
     pub files: Option<Arc<dyn crate::PolicyFileStore>>,
 }

@@ -27,7 +27,7 @@ async fn local_status(context: AdminContext) -> Json<BrokerStatus> {
 
 /// Collects the status that the operator's planners use.
 pub(super) fn collect_status(context: &AdminContext) -> BrokerStatus {
-    let meta = context.raft.status();
+    let group = context.raft.status();
     let draining = context.hub.drain().borrow().is_some();
     let readings = || context.workers.iter().map(|worker| worker.counters.read().engine);
     let ready_message = not_ready_reason(context);
@@ -39,7 +39,7 @@ pub(super) fn collect_status(context: &AdminContext) -> BrokerStatus {
         version: context.version.to_owned(),
         feature_level: FEATURE_LEVEL_MAX.into(),
         cluster_feature_level: level.into(),
-        state: match meta.phase {
+        state: match group.phase {
             _ if draining => BrokerState::Draining,
             RaftPhase::Uninitialised => BrokerState::Uninitialised,
             // Includes leader elections, during which clients are still accepted.
@@ -48,7 +48,7 @@ pub(super) fn collect_status(context: &AdminContext) -> BrokerStatus {
         },
         ready: ready_message.is_none(),
         ready_message: ready_message.unwrap_or_default(),
-        raft: raft_status(&meta),
+        raft: raft_status(&group),
         policy: policy_status(context),
         connections: readings().map(|engine| engine.connections).sum(),
         connects: Some(connect_counts(context)),
@@ -57,7 +57,7 @@ pub(super) fn collect_status(context: &AdminContext) -> BrokerStatus {
         moves: Some(super::client_moves::move_status(context)),
         config_digest: context.config_digest.clone(),
         certificates: certificates(context),
-        peers: peers(context, &meta),
+        peers: peers(context, &group),
         unstable_links: context.links.status().unstable,
         started_at: context.started_at,
         uptime_seconds: context.started.elapsed().as_secs(),
@@ -111,25 +111,25 @@ pub(super) fn members(members: &[RaftMember]) -> Vec<Member> {
     members.iter().map(one).collect()
 }
 
-fn raft_status(meta: &GroupStatus) -> RaftStatus {
+fn raft_status(group: &GroupStatus) -> RaftStatus {
     RaftStatus {
-        role: match meta.role {
+        role: match group.role {
             RaftRole::Leader => Role::Leader,
             RaftRole::Follower => Role::Follower,
             RaftRole::Learner => Role::Learner,
             RaftRole::None => Role::None,
         },
-        term: meta.term,
-        leader: meta.leader.map(|leader| NodeId(leader.0)),
-        quorum_acknowledged_ms_ago: meta
+        term: group.term,
+        leader: group.leader.map(|leader| NodeId(leader.0)),
+        quorum_acknowledged_ms_ago: group
             .quorum_acknowledged
             .map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX)),
-        members: members(&meta.members),
-        membership_log_index: meta.membership_log_index,
-        membership_settled: meta.is_membership_settled,
-        last_log_index: meta.last_log_index,
-        last_applied_index: meta.last_applied_index,
-        caught_up: meta.is_caught_up,
+        members: members(&group.members),
+        membership_log_index: group.membership_log_index,
+        membership_settled: group.is_membership_settled,
+        last_log_index: group.last_log_index,
+        last_applied_index: group.last_applied_index,
+        caught_up: group.is_caught_up,
     }
 }
 
@@ -150,7 +150,7 @@ fn policy_status(context: &AdminContext) -> PolicyStatus {
     }
 }
 
-fn peers(context: &AdminContext, meta: &GroupStatus) -> Vec<PeerLink> {
+fn peers(context: &AdminContext, group: &GroupStatus) -> Vec<PeerLink> {
     let links = context.links.status();
     let mut peers: Vec<PeerLink> = links
         .live
@@ -163,7 +163,7 @@ fn peers(context: &AdminContext, meta: &GroupStatus) -> Vec<PeerLink> {
             last_error: None,
         })
         .collect();
-    for member in &meta.members {
+    for member in &group.members {
         let is_known = |peer: &PeerLink| peer.node_id == Some(NodeId(member.node.0));
         if member.node == context.links.node_id() || peers.iter().any(is_known) {
             continue;

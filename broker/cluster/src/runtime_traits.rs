@@ -75,7 +75,7 @@ pub trait PeerLinks: Clone + Send + Sync + 'static {
     fn send_droppable(&self, node: NodeId, kind: u8, body: &[u8]) -> Result<bool, LinkError>;
 
     /// False while the link's send buffer exceeds the limit for droppable frames.
-    fn has_room(&self, _node: NodeId) -> bool {
+    fn has_space(&self, _node: NodeId) -> bool {
         true
     }
 
@@ -175,7 +175,7 @@ impl PeerLinks for Links {
         Self::send_droppable(self, node, kind, body)
     }
 
-    fn has_room(&self, node: NodeId) -> bool {
+    fn has_space(&self, node: NodeId) -> bool {
         Self::has_capacity(self, node)
     }
 

@@ -1,6 +1,6 @@
 //! The interface for message validation, which runs between the ACL check and routing. Pure.
 //!
-//! The engine depends only on the [`Gate`] trait, which `broker-validation` implements with schemas.
+//! The engine depends only on the [`MessageValidator`] trait, which `broker-validation` implements with schemas.
 //! Extension [hooks](crate::hooks) run afterwards.
 
 use std::any::Any;
@@ -25,14 +25,14 @@ pub const FAILURE_TOPIC: &str = "$events/schema_validation_failed";
 /// messages keep their topics, with the reason in [`Stamp::note`].
 pub const REVIEW_FEED_PREFIX: &str = "flagged/";
 
-/// The checks for one topic, opaque to all but the [`Gate`] that created them.
+/// The checks for one topic, opaque to all but the [`MessageValidator`] that created them.
 pub type Checks = Box<dyn Any + Send>;
 
-/// Per-connection validation state, which survives replacement of the [`Gate`].
+/// Per-connection validation state, which survives replacement of the [`MessageValidator`].
 pub type Memory = Option<Box<dyn Any + Send>>;
 
 /// Validates messages on one thread.
-pub trait Gate: fmt::Debug + Send {
+pub trait MessageValidator: fmt::Debug + Send {
     /// The checks for a topic; `None` if it needs no validation.
     fn checks(&self, topic: &str) -> Option<Checks>;
 
@@ -244,7 +244,7 @@ impl Decision {
         decision: Option<Box<Self>>,
         hook_result: HookResult,
         original: &ValidationInput<'_>,
-        gate: Option<&mut Box<dyn Gate>>,
+        validator: Option<&mut Box<dyn MessageValidator>>,
     ) -> Option<Box<Self>> {
         let mut extras = Vec::new();
         let (action, failures, remark) = match hook_result {
@@ -252,7 +252,7 @@ impl Decision {
             HookResult::Message(made) => {
                 let mut decision = decision.unwrap_or_default();
                 decision.hook_reason = Some(HookReason::new(made.1.into(), ReasonCode::Success));
-                decision.replace_message(made.0, original, gate);
+                decision.replace_message(made.0, original, validator);
                 return Some(decision);
             }
             HookResult::Refused(remark) => {
@@ -278,7 +278,7 @@ impl Decision {
         &mut self,
         made: Message,
         original: &ValidationInput<'_>,
-        gate: Option<&mut Box<dyn Gate>>,
+        validator: Option<&mut Box<dyn MessageValidator>>,
     ) {
         let now = original.now;
         let before = std::mem::replace(&mut self.action, MessageAction::Refuse);
@@ -295,8 +295,8 @@ impl Decision {
             Message::new(&Publish { topic, retain, payload, ..output }, made.expires_at()).ok()
         };
         self.extras = self.extras.iter().filter_map(rewrite).collect();
-        let moved = gate.filter(|_| output.topic != input.topic).and_then(|gate| {
-            gate.check_moved(&ValidationInput { publish: &output, ..*original }, input.topic)
+        let moved = validator.filter(|_| output.topic != input.topic).and_then(|validator| {
+            validator.check_moved(&ValidationInput { publish: &output, ..*original }, input.topic)
         });
         self.action = MessageAction::Changed(made);
         let Some(moved) = moved else { return };

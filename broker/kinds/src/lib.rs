@@ -17,7 +17,7 @@ pub const STACK_BYTES: usize = 8 << 20;
 
 /// The running objects of all declared kinds. Cheap to clone.
 #[derive(Clone)]
-pub struct Kinds {
+pub struct DeclaredKinds {
     /// Rules, sinks, bridges and streams.
     pub integrations: integrations::Integrations,
     /// The compiled schemas.
@@ -26,7 +26,7 @@ pub struct Kinds {
     pub extensions: extensions::ActiveExtensions,
 }
 
-impl Kinds {
+impl DeclaredKinds {
     /// Starts the tasks that apply the records. They start no thread until a record needs one.
     pub fn start(
         tasks: &mut JoinSet<()>,

@@ -12,8 +12,8 @@ use broker_core::token_bucket::TokenBucket;
 
 use crate::signals::is_reload_pending;
 use broker_cluster::inter_thread::{
-    AcceptedSocket, Admission, ConnectionSlot, Gate, ListenerCounters, ListenerId, ToWorker,
-    WorkerHandle,
+    AcceptedSocket, Admission, ConnectionSlot, ListenerCounters, ListenerId, ReadinessGate,
+    ToWorker, WorkerHandle,
 };
 use broker_process::critical_tasks;
 
@@ -33,7 +33,7 @@ pub async fn run(
     listener: BoundListener,
     workers: Arc<[WorkerHandle]>,
     admission: Arc<Admission>,
-    gate: Gate,
+    gate: ReadinessGate,
 ) {
     let name = format!("listener {:?}", listener.listener.name);
     critical_tasks::task(&name, serve(listener, workers, admission, gate)).await;
@@ -43,7 +43,7 @@ async fn serve(
     mut listener: BoundListener,
     workers: Arc<[WorkerHandle]>,
     admission: Arc<Admission>,
-    mut gate: Gate,
+    mut gate: ReadinessGate,
 ) {
     let name = listener.listener.name.clone();
     loop {

@@ -11,7 +11,8 @@ use super::BoundListener;
 use super::accept::{Destination, dispatch_to_worker, wait_until_not_busy};
 use super::acceptor::Accepted;
 use broker_cluster::inter_thread::{
-    Admission, ClientSocket, Gate, ListenerCounters, ListenerId, MemorySocket, WorkerHandle,
+    Admission, ClientSocket, ListenerCounters, ListenerId, MemorySocket, ReadinessGate,
+    WorkerHandle,
 };
 
 /// Starts the task that connects clients in memory. The broker stops if that task ends.
@@ -24,7 +25,7 @@ pub struct MemoryListener {
     counters: Arc<ListenerCounters>,
     workers: Arc<[WorkerHandle]>,
     admission: Arc<Admission>,
-    gate: Gate,
+    gate: ReadinessGate,
 }
 
 impl MemoryListener {
@@ -32,7 +33,7 @@ impl MemoryListener {
         listener: &BoundListener,
         workers: Arc<[WorkerHandle]>,
         admission: Arc<Admission>,
-        gate: Gate,
+        gate: ReadinessGate,
     ) -> Self {
         let connections_max = listener.listener.limits.connections;
         let counters = Arc::clone(&listener.counters);

@@ -64,13 +64,13 @@ struct Origin {
 impl HttpApi {
     pub(crate) fn new(
         shared: &WorkerShared,
-        meta: &RaftGroup,
+        raft: &RaftGroup,
         sys: Option<Arc<SysTree>>,
         version: &'static str,
     ) -> Arc<Self> {
         Arc::new(Self {
             listeners: Mutex::new(Arc::clone(&shared.listeners)),
-            logins: HttpLogins::new(shared, meta),
+            logins: HttpLogins::new(shared, raft),
             tls: Arc::clone(&shared.tls),
             sys,
             version,

@@ -9,7 +9,7 @@ use futures::FutureExt as _;
 use super::{Broker, BrokerInfo, ResourceMonitor, StartError};
 use crate::console::{ConsolePort, add_console};
 use broker_admin::{self as admin, AdminParts};
-use broker_cluster::inter_thread::{Gate, ListenerCounters};
+use broker_cluster::inter_thread::{ListenerCounters, ReadinessGate};
 
 /// The broker's HTTP addresses.
 #[derive(Debug, Clone, Copy, Default)]
@@ -65,7 +65,7 @@ pub(super) fn admin_parts(
     config: &Arc<Config>,
     facts: BrokerInfo,
     listeners: Vec<(String, Arc<ListenerCounters>)>,
-    gate: Gate,
+    gate: ReadinessGate,
     watch: &ResourceMonitor,
 ) -> AdminParts {
     AdminParts {

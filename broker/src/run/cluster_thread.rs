@@ -115,7 +115,7 @@ fn run(
             },
         ))
         .await;
-        let (meta, links) = match &started {
+        let (raft, links) = match &started {
             Ok(started) => (started.raft.clone(), started.links.clone()),
             Err(_) => {
                 let _ = ready.send(started);
@@ -125,7 +125,7 @@ fn run(
         let _ = ready.send(started);
         // Also stop if the other threads are gone.
         let _ = stopped.await;
-        meta.shutdown().await;
+        raft.shutdown().await;
         links.stop();
         drop(directory);
     });

@@ -9,8 +9,8 @@ use tokio::task::JoinSet;
 use super::{Cluster, LoadError, Workers};
 use broker_cluster::Links;
 use broker_cluster::feeds::Feeds;
-use broker_cluster::inter_thread::{Clock, Gate};
-use broker_kinds::{Kinds, extensions::ExtensionEnv};
+use broker_cluster::inter_thread::{Clock, ReadinessGate};
+use broker_kinds::{DeclaredKinds, extensions::ExtensionEnv};
 
 /// Checks a file's SQL and templates, and that this build has the drivers. It connects to nothing.
 pub(super) fn check(config: &Config, path: &Path) -> Result<(), LoadError> {
@@ -42,9 +42,9 @@ pub(super) fn start(
     config: &Arc<Config>,
     (Cluster { raft, links, .. }, workers): (&Cluster, &Workers),
     clock: Clock,
-    gate: &Gate,
+    gate: &ReadinessGate,
     budget: Option<u64>,
-) -> Kinds {
+) -> DeclaredKinds {
     let Workers { schemas, extensions, .. } = workers;
     let feeds = Feeds::new(raft.clone())
         .with_retained_source_check(config.retained.check_source)
@@ -53,5 +53,5 @@ pub(super) fn start(
     let (schema_site, config, gate) =
         (validator_context(config, links), Arc::clone(config), gate.clone());
     let site = ExtensionEnv { config, name, workers, budget, clock, raft, feeds, gate };
-    Kinds::start(tasks, (schemas.clone(), schema_site), (extensions.clone(), site))
+    DeclaredKinds::start(tasks, (schemas.clone(), schema_site), (extensions.clone(), site))
 }

@@ -48,13 +48,13 @@ use crate::listener::{self, BoundListener, Clients, MemoryListener};
 use crate::mosquitto_http_api::HttpApi;
 use crate::signals::{Request, Signals};
 use broker_cluster::inter_thread::{
-    Admission, Clock, Gate, HUB_QUEUE_MESSAGES_MAX, MemoryCounters, ReadinessGateHandle,
+    Admission, Clock, HUB_QUEUE_MESSAGES_MAX, MemoryCounters, ReadinessGate, ReadinessGateHandle,
     WorkerHandle,
 };
 use broker_cluster::node_identity::Identity;
 use broker_cluster::records::Records;
 use broker_cluster::storage::count_quarantines;
-use broker_kinds::Kinds;
+use broker_kinds::DeclaredKinds;
 use broker_process::logging::{self, ErrorChain};
 use broker_services::enrolment::Endpoint;
 use broker_tls::TlsStore;
@@ -190,7 +190,7 @@ struct Broker {
     tls: Arc<TlsStore>,
     cluster: Cluster,
     workers: Workers,
-    kinds: Kinds,
+    kinds: DeclaredKinds,
     /// The policy files of a stand-alone broker.
     policy: Option<FileStore>,
     /// Whether persistence is enabled.
@@ -264,7 +264,11 @@ async fn serve(
     result
 }
 
-fn start_enrolment(broker: &mut Broker, endpoint: Endpoint, gate: &Gate) -> Result<(), StartError> {
+fn start_enrolment(
+    broker: &mut Broker,
+    endpoint: Endpoint,
+    gate: &ReadinessGate,
+) -> Result<(), StartError> {
     let records = Records::new(broker.cluster.raft.clone());
     let started = endpoint.start(&mut broker.tasks, &broker.tls, gate, Some(records));
     started.map(drop).map_err(|source| StartError::Thread { name: "enrolment", source })
@@ -391,7 +395,7 @@ fn accept_clients(
     broker: &mut Broker,
     listeners: Vec<(BoundListener, Vec<BoundListener>)>,
     clients: Option<Clients>,
-    gate: &Gate,
+    gate: &ReadinessGate,
     is_awaited: bool,
 ) -> mpsc::Receiver<()> {
     let (opening, listening) = mpsc::channel(1);

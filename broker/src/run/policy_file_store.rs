@@ -46,11 +46,11 @@ struct ActiveFiles {
 }
 
 impl FileStore {
-    pub(super) fn new(files: PolicyFiles, meta: &RaftGroup, integrations: Integrations) -> Self {
+    pub(super) fn new(files: PolicyFiles, raft: &RaftGroup, integrations: Integrations) -> Self {
         let state =
             ActiveFiles { files, documents: BTreeMap::new(), viewed: None, is_started: false };
         let state = Arc::new(Mutex::new(state));
-        Self { records: Records::new(meta.clone()), integrations, state }
+        Self { records: Records::new(raft.clone()), integrations, state }
     }
 
     /// Applies the records read at start-up, and seeds the bridges with `queues`.

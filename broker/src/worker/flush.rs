@@ -154,7 +154,7 @@ impl Worker {
                 }
                 self.authenticate(connection, *request);
             }
-            Effect::Ask { connection, action, topics } => {
+            Effect::AuthorizeTopics { connection, action, topics } => {
                 self.send_acl_request(connection, (action, topics))
             }
             Effect::BeginExchange { connection, request } if &*request.method == scram::METHOD => {
@@ -197,8 +197,12 @@ impl Worker {
                 self.hub.push(ToHub::Release { worker, client_id, claim });
             }
             Effect::Barrier(barrier) => self.hub.push(ToHub::Barrier { worker, barrier }),
-            Effect::FetchRest { claim } => self.hub.push(ToHub::FetchRest { worker, claim }),
-            Effect::Rest { claim, messages } => self.hub.push(ToHub::Rest { claim, messages }),
+            Effect::FetchRemainder { claim } => {
+                self.hub.push(ToHub::FetchRemainder { worker, claim })
+            }
+            Effect::Remainder { claim, messages } => {
+                self.hub.push(ToHub::Remainder { claim, messages })
+            }
             Effect::Interest { seq, changes } => {
                 self.hub.push(ToHub::Interest { worker, seq, changes });
             }

@@ -125,8 +125,8 @@ impl Worker {
                 engine.set_remote_interest(&table, &changes);
                 self.record_routing_update(update);
             }
-            ToWorker::GiveRest { claim } => engine.request_remainder(claim),
-            ToWorker::RestFetched { claim, messages } => {
+            ToWorker::RequestRemainder { claim } => engine.request_remainder(claim),
+            ToWorker::RemainderFetched { claim, messages } => {
                 engine.on_remainder(now, claim, messages);
             }
             ToWorker::InterestConfirmed { seq } => engine.on_interest_confirmed(now, seq),

@@ -42,9 +42,9 @@ impl HttpLogins {
     /// The client identifier of every request, as in Mosquitto.
     pub(crate) const CLIENT_ID: &str = "http-api";
 
-    pub(crate) fn new(shared: &WorkerShared, meta: &RaftGroup) -> Self {
+    pub(crate) fn new(shared: &WorkerShared, raft: &RaftGroup) -> Self {
         let (passwords, providers) = (Arc::clone(&shared.passwords), Arc::clone(&shared.logins));
-        Self { raft: meta.clone(), passwords, providers }
+        Self { raft: raft.clone(), passwords, providers }
     }
 
     /// Whether the caller may receive `topic`.

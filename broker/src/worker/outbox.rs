@@ -74,13 +74,13 @@ impl<T> Outbox<T> {
             self.has_work.wait().await;
             self.wake_receiver();
             while self.queued_count() > 0 {
-                let Ok(room) = self.channel.reserve().await else {
+                let Ok(permit) = self.channel.reserve().await else {
                     self.waiting.borrow_mut().clear();
                     break;
                 };
                 let next = self.waiting.borrow_mut().pop_front();
                 if let Some(message) = next {
-                    room.send(message);
+                    permit.send(message);
                     self.wake_receiver();
                 }
             }

@@ -121,16 +121,16 @@ async fn a_diverged_leader_stops_serving_and_is_rebuilt_while_the_others_continu
     let [a, b, c] = three(&cluster).await;
     let (policy, retain) = (&Policy::default(), &mut |_| true);
     let context = ApplyContext { log_index: 1, policy, retain, is_retained: None };
-    let _ = a.meta.state().apply(&session(b"never proposed"), context);
-    tokio::time::timeout(DEADLINE, a.meta.wait_for_failure()).await.unwrap();
-    assert_ne!(a.meta.status().phase, RaftPhase::Serving);
-    assert_eq!(a.meta.health().report().repairs[0].part, "state");
+    let _ = a.raft.state().apply(&session(b"never proposed"), context);
+    tokio::time::timeout(DEADLINE, a.raft.wait_for_failure()).await.unwrap();
+    assert_ne!(a.raft.status().phase, RaftPhase::Serving);
+    assert_eq!(a.raft.health().report().repairs[0].part, "state");
     a.kill().await;
     let a = cluster.start(0).await;
     add_user("later", &b, &[&a, &b, &c]).await;
     a.wait_for("it serves again", |status| status.phase == RaftPhase::Serving).await;
-    soon("the states are equal", || a.meta.state_checksum() == b.meta.state_checksum()).await;
-    assert!([b, c].iter().all(|node| node.meta.health().report().repairs.is_empty()));
+    soon("the states are equal", || a.raft.state_checksum() == b.raft.state_checksum()).await;
+    assert!([b, c].iter().all(|node| node.raft.health().report().repairs.is_empty()));
 }
 
 #[tokio::test]
@@ -138,28 +138,28 @@ async fn a_snapshot_does_not_silently_replace_committed_entries_that_the_leader_
     let timing = RaftTiming { snapshot_entries: 100, kept_entries: 0, ..RaftTiming::default() };
     let cluster = Cluster::with_timing(3, timing);
     let [a, b, c] = three(&cluster).await;
-    soon("terms are recorded", || c.meta.state().has_feature(Feature::StateChecksums)).await;
+    soon("terms are recorded", || c.raft.state().has_feature(Feature::StateChecksums)).await;
     add_user("common", &a, &[&a, &b, &c]).await;
     tokio::join!(b.kill(), c.kill());
     let earlier = read_all(paths(&cluster.path(1)));
     let b = cluster.start(1).await;
     add_user("forgotten", &a, &[&a]).await;
     b.kill().await;
-    let last = a.meta.status();
+    let last = a.raft.status();
     a.stop().await;
     roll_back(&cluster.path(1), &earlier);
     let (b, c) = loop {
         let (b, c) = tokio::join!(cluster.start(1), cluster.start(2));
         c.wait_for("a leader", |status| status.phase == RaftPhase::Serving).await;
-        if c.meta.status().term > last.term {
+        if c.raft.status().term > last.term {
             break (b, c);
         }
         tokio::join!(b.kill(), c.kill());
     };
-    while [&b, &c].iter().any(|it| it.meta.status().purged_index <= last.last_log_index) {
+    while [&b, &c].iter().any(|it| it.raft.status().purged_index <= last.last_log_index) {
         propose(&c, retain("r", b"later", Millis::NEVER)).await;
     }
     let a = cluster.start(0).await;
-    let reason = tokio::time::timeout(DEADLINE, a.meta.wait_for_failure()).await.unwrap();
+    let reason = tokio::time::timeout(DEADLINE, a.raft.wait_for_failure()).await.unwrap();
     assert!(reason.contains("contradicts"), "{reason}");
 }

@@ -17,15 +17,15 @@ type Acknowledged = Arc<Mutex<BTreeMap<String, u64>>>;
 
 /// Writes 1, 2, 3 and so on to a topic, awaiting each acknowledgement. Skips values whose outcome
 /// is unknown. Stops with the node.
-async fn write(meta: RaftGroup, topic: String, acknowledged: Acknowledged, stop: Arc<AtomicBool>) {
+async fn write(raft: RaftGroup, topic: String, acknowledged: Acknowledged, stop: Arc<AtomicBool>) {
     let mut value = acknowledged.lock().unwrap().get(&topic).copied().unwrap_or(0);
     while !stop.load(Ordering::Relaxed) {
         // Skip past values whose outcome is unknown.
         value += 1;
         let command = retain(&topic, &value.to_le_bytes(), Millis::NEVER);
-        if meta.propose(&command).await.is_ok() {
+        if raft.propose(&command).await.is_ok() {
             acknowledged.lock().unwrap().insert(topic.clone(), value);
-        } else if meta.status().failure.is_some() {
+        } else if raft.status().failure.is_some() {
             return;
         }
     }
@@ -37,7 +37,7 @@ fn value_of(node: &Node, topic: &str) -> u64 {
 }
 
 fn is_leader(node: &Node) -> bool {
-    node.meta.status().role == RaftRole::Leader
+    node.raft.status().role == RaftRole::Leader
 }
 
 #[tokio::test]
@@ -54,7 +54,7 @@ async fn acknowledged_writes_are_neither_lost_nor_undone_while_nodes_are_killed(
             // Each topic has a single writer, because the order among several is undefined.
             let topic = format!("t/{}", writers.len());
             let acknowledged = Arc::clone(&acknowledged);
-            let writer = write(node.meta.clone(), topic, acknowledged, Arc::clone(&stop));
+            let writer = write(node.raft.clone(), topic, acknowledged, Arc::clone(&stop));
             writers.push(tokio::spawn(writer));
         }
     };
@@ -92,6 +92,6 @@ async fn acknowledged_writes_are_neither_lost_nor_undone_while_nodes_are_killed(
             assert!(found >= *value, "{topic}: acknowledged {value}, found {found}");
         }
     }
-    let states: Vec<_> = nodes.iter().map(|n| n.meta.retained().totals()).collect();
+    let states: Vec<_> = nodes.iter().map(|n| n.raft.retained().totals()).collect();
     assert!(states.iter().all(|totals| *totals == states[0]), "{states:?}");
 }

@@ -27,8 +27,8 @@ pub(super) fn bridge() -> Vec<FeedSpec> {
 }
 
 pub(super) async fn feeds_at(level: u16, node: &Node) -> Feeds {
-    soon("the level rises", || *node.meta.feature_level().borrow() >= level).await;
-    Feeds::new(node.meta.clone())
+    soon("the level rises", || *node.raft.feature_level().borrow() >= level).await;
+    Feeds::new(node.raft.clone())
 }
 
 fn publication(topic: &str, bytes: usize) -> Publication {
@@ -64,7 +64,7 @@ async fn an_ordered_feed_starts_with_retained_messages_and_moves_when_a_broker_l
     first.leave().await;
 
     let sent = [publication("t/1", 1), publication("t/huge", 9 << 20), publication("t/2", 1)];
-    let (accepted, events) = (tokio::spawn(feeds.publish(&sent)), a.meta.session_events());
+    let (accepted, events) = (tokio::spawn(feeds.publish(&sent)), a.raft.session_events());
     let unacknowledged = next(&second).await;
     assert!(!accepted.is_finished());
     soon("the answer waits for a worker", || !events.take().routed.is_empty()).await;
@@ -115,7 +115,7 @@ async fn an_abandoned_publication_does_not_make_the_state_grow() {
     for _ in 0..100 {
         feeds.remove("f", &[1]).await.unwrap();
         let mut state = Vec::new();
-        node.meta.copy_state().unwrap().write(&mut state).unwrap();
+        node.raft.copy_state().unwrap().write(&mut state).unwrap();
         sizes.push(state.len());
     }
     assert!(sizes[99] < sizes[0] + 100, "{sizes:?}");
@@ -129,13 +129,13 @@ async fn a_nearly_full_disk_takes_a_few_dead_letters_each_time_but_nothing_from_
     let mut arrival = [publication("t/1", 1)];
     arrival[0].stamp.from_bridge = true;
     for _ in 0..2 {
-        node.meta.state().set_disk_low(true);
+        node.raft.state().set_disk_low(true);
         assert_eq!(feeds.publish(&arrival).await, Err(FeedError::DiskFull));
         for _ in 0..4 {
             feeds.publish(&letter).await.unwrap();
         }
         assert_eq!(feeds.publish(&letter).await, Err(FeedError::DiskFull));
-        node.meta.state().set_disk_low(false);
+        node.raft.state().set_disk_low(false);
         feeds.publish(&letter).await.unwrap();
     }
 }

@@ -116,7 +116,7 @@ async fn bind(address: SocketAddr) -> tokio::net::TcpListener {
 pub(crate) struct Node {
     pub(crate) id: NodeId,
     pub(crate) links: Links,
-    pub(crate) meta: RaftGroup,
+    pub(crate) raft: RaftGroup,
     _directory: Arc<DataDirectory>,
 }
 
@@ -146,28 +146,28 @@ impl Node {
             timing,
         };
         let links = Links::new(config, Arc::new(ArcSwap::from_pointee(tls)));
-        let meta = <RaftGroup>::start(meta_config, links.clone(), &directory, Clock::start())
+        let raft = <RaftGroup>::start(meta_config, links.clone(), &directory, Clock::start())
             .await
             .unwrap();
         links.start(listener);
-        Self { id: identity.node_id, links, meta, _directory: Arc::new(directory) }
+        Self { id: identity.node_id, links, raft, _directory: Arc::new(directory) }
     }
 
     /// Shuts down gracefully.
     pub(crate) async fn stop(self) {
-        self.meta.shutdown().await;
+        self.raft.shutdown().await;
         self.links.stop();
     }
 
     /// Stops without notifying the peers.
     pub(crate) async fn kill(self) {
         self.links.stop();
-        self.meta.abandon().await;
+        self.raft.abandon().await;
     }
 
     pub(crate) async fn wait_for(&self, what: &str, is_met: impl Fn(&GroupStatus) -> bool) {
-        if !self.meta.wait_for(DEADLINE, is_met).await {
-            panic!("{}: not in time: {what}; status {:?}", self.links.name(), self.meta.status());
+        if !self.raft.wait_for(DEADLINE, is_met).await {
+            panic!("{}: not in time: {what}; status {:?}", self.links.name(), self.raft.status());
         }
     }
 

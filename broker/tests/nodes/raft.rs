@@ -21,13 +21,13 @@ const CONFIRM: u8 = FrameKind::CONSENSUS_FIRST + 7;
 /// Retries until a leader accepts the proposal.
 pub(crate) async fn propose(node: &Node, command: Command) -> Proposed {
     for _ in 0..10 {
-        match node.meta.propose(&command).await {
+        match node.raft.propose(&command).await {
             Ok(proposed) => return proposed,
             Err(ProposeError::Unavailable | ProposeError::TimedOut) => {}
             Err(error) => panic!("{error}"),
         }
     }
-    panic!("no leader: {:?}", node.meta.status())
+    panic!("no leader: {:?}", node.raft.status())
 }
 
 fn user(name: &str) -> Record {
@@ -35,7 +35,7 @@ fn user(name: &str) -> Record {
 }
 
 fn change_on(node: &Node, record: Record) -> PolicyChange {
-    let applied = node.meta.policy().borrow().clone();
+    let applied = node.raft.policy().borrow().clone();
     applied.policy.change(vec![record], Vec::new()).unwrap()
 }
 
@@ -51,13 +51,13 @@ pub(crate) async fn add_user(name: &str, node: &Node, all: &[&Node]) -> Revision
 
 async fn wait_revision(revision: Revision, nodes: &[&Node]) {
     for node in nodes {
-        let policy = node.meta.policy();
+        let policy = node.raft.policy();
         soon("policy", || policy.borrow().policy.revision() == revision).await;
     }
 }
 
 fn has_user(node: &Node, name: &str) -> bool {
-    node.meta.policy().borrow().policy.client(name).is_some()
+    node.raft.policy().borrow().policy.client(name).is_some()
 }
 
 /// Briefly false between each commit and its apply: wait for it, rather than assert it.
@@ -70,16 +70,16 @@ pub(crate) fn leads(status: &GroupStatus) -> bool {
 }
 
 pub(crate) async fn found(first: &Node) {
-    first.meta.bootstrap().await.unwrap();
+    first.raft.bootstrap().await.unwrap();
     first.wait_for("leader of one", leads).await;
 }
 
 /// Adds and promotes a node through the leader.
 pub(crate) async fn join(leader: &Node, node: &Node) {
     leader.wait_linked(&[node]).await;
-    step(leader, async || leader.meta.add_learner(node.id, node.links.name(), None).await).await;
+    step(leader, async || leader.raft.add_learner(node.id, node.links.name(), None).await).await;
     node.wait_for("learner", |s| s.role == RaftRole::Learner && is_serving(s)).await;
-    step(leader, async || leader.meta.promote(node.id, None).await).await;
+    step(leader, async || leader.raft.promote(node.id, None).await).await;
     node.wait_for("voter", |s| s.role == RaftRole::Follower && is_serving(s)).await;
 }
 
@@ -90,7 +90,7 @@ async fn step(
 ) -> GroupStatus {
     let taken = within(DEADLINE).until_async("the step is taken", async || match take().await {
         Err(MembershipError::Unsettled | MembershipError::NotCaughtUp { .. }) => {
-            Err(anyhow::anyhow!("{:?}", leader.meta.status()))
+            Err(anyhow::anyhow!("{:?}", leader.raft.status()))
         }
         // On a busy machine, a leader briefly loses its lease.
         Err(MembershipError::NotLeader { leader: Some(it) }) if it.node == leader.id => {
@@ -114,19 +114,19 @@ async fn a_cluster_is_bootstrapped_on_one_node_and_grows_to_three() {
     let cluster = Cluster::with_timing(3, steady());
     let nodes = [cluster.start(0).await, cluster.start(1).await, cluster.start(2).await];
     for node in &nodes {
-        assert_eq!(node.meta.status().phase, RaftPhase::Uninitialised);
+        assert_eq!(node.raft.status().phase, RaftPhase::Uninitialised);
     }
     found(&nodes[0]).await;
-    assert_eq!(nodes[0].meta.bootstrap().await, Err(MembershipError::AlreadyInitialised));
+    assert_eq!(nodes[0].raft.bootstrap().await, Err(MembershipError::AlreadyInitialised));
     join(&nodes[0], &nodes[1]).await;
     join(&nodes[0], &nodes[2]).await;
-    assert_eq!(nodes[1].meta.bootstrap().await, Err(MembershipError::AlreadyInitialised));
+    assert_eq!(nodes[1].raft.bootstrap().await, Err(MembershipError::AlreadyInitialised));
 
     let all: Vec<&Node> = nodes.iter().collect();
     // Through the leader, then through a follower.
     add_user("pump", &nodes[0], &all).await;
     add_user("valve", &nodes[2], &all).await;
-    let status = nodes[0].meta.status();
+    let status = nodes[0].raft.status();
     assert_eq!(status.members.len(), 3);
     assert!(status.members.iter().all(|member| member.is_voter));
     let names: Vec<_> = status.members.iter().map(|m| m.name.as_str()).collect();
@@ -177,12 +177,12 @@ async fn a_node_with_a_lost_disk_joins_anew_and_its_old_id_is_removed() {
     std::fs::remove_dir_all(cluster.path(2)).unwrap();
     let c = cluster.start(2).await;
     assert_ne!(c.id, old);
-    assert_eq!(c.meta.status().phase, RaftPhase::Uninitialised);
+    assert_eq!(c.raft.status().phase, RaftPhase::Uninitialised);
 
-    let leader = if a.meta.status().role == RaftRole::Leader { &a } else { &b };
-    step(leader, async || leader.meta.remove(old, None).await).await;
+    let leader = if a.raft.status().role == RaftRole::Leader { &a } else { &b };
+    step(leader, async || leader.raft.remove(old, None).await).await;
     join(leader, &c).await;
-    let status = leader.meta.status();
+    let status = leader.raft.status();
     assert!(status.member(old).is_none(), "{status:?}");
     assert_eq!(status.members.len(), 3);
     soon("policy", || has_user(&c, "pump")).await;
@@ -196,10 +196,10 @@ async fn leadership_is_never_transferred_to_a_voter_that_is_repairing_its_data()
         let [a, b, c] = three(&cluster).await;
         a.wait_linked(&[&b, &c]).await;
         let (damaged, healthy) = ([&b, &c][damaged], [&c, &b][damaged]);
-        damaged.meta.rebuild(Part::Log, "a test");
-        let refused = a.meta.transfer_leader(Some(damaged.id)).await;
+        damaged.raft.rebuild(Part::Log, "a test");
+        let refused = a.raft.transfer_leader(Some(damaged.id)).await;
         assert_eq!(refused, Err(MembershipError::CannotLead { node: damaged.id }));
-        assert_eq!(a.meta.transfer_leader(None).await, Ok(healthy.id));
+        assert_eq!(a.raft.transfer_leader(None).await, Ok(healthy.id));
         healthy.wait_for("leader", leads).await;
     }
 }
@@ -210,20 +210,20 @@ async fn leadership_is_transferred_on_request_and_on_shutdown() {
     let [a, b, c] = three(&cluster).await;
     a.wait_linked(&[&b, &c]).await;
     assert!(matches!(
-        b.meta.transfer_leader(None).await,
+        b.raft.transfer_leader(None).await,
         Err(MembershipError::NotLeader { leader: Some(leader) }) if leader.node == a.id
     ));
-    assert_eq!(a.meta.transfer_leader(Some(b.id)).await, Ok(b.id));
+    assert_eq!(a.raft.transfer_leader(Some(b.id)).await, Ok(b.id));
     b.wait_for("leader", leads).await;
     a.wait_for("follower", |s| s.leader == Some(b.id) && is_serving(s)).await;
-    assert!(matches!(b.meta.remove(b.id, None).await, Err(MembershipError::IsLeader { .. })));
+    assert!(matches!(b.raft.remove(b.id, None).await, Err(MembershipError::IsLeader { .. })));
 
     b.wait_linked(&[&a, &c]).await;
     b.stop().await;
     // Immediately, without an election timeout.
-    let is_leader = |node: &Node| node.meta.status().role == RaftRole::Leader;
-    assert!(is_leader(&a) || is_leader(&c), "{:?}", a.meta.status());
-    let other_leads = || leads(&a.meta.status()) || leads(&c.meta.status());
+    let is_leader = |node: &Node| node.raft.status().role == RaftRole::Leader;
+    assert!(is_leader(&a) || is_leader(&c), "{:?}", a.raft.status());
+    let other_leads = || leads(&a.raft.status()) || leads(&c.raft.status());
     soon("another leader", other_leads).await;
     add_user("pump", &a, &[&a, &c]).await;
 }
@@ -233,20 +233,20 @@ async fn a_removed_node_serves_no_more_also_after_a_restart() {
     let cluster = Cluster::with_timing(3, steady());
     let [a, b, c] = three(&cluster).await;
     add_user("pump", &a, &[&a, &b, &c]).await;
-    step(&a, async || a.meta.remove(c.id, None).await).await;
+    step(&a, async || a.raft.remove(c.id, None).await).await;
     add_user("valve", &a, &[&a, &b]).await;
     c.wait_for("out", |s| s.phase == RaftPhase::Joining).await;
     c.kill().await;
     let c = cluster.start(2).await;
     c.wait_linked(&[&a, &b]).await;
-    assert_ne!(c.meta.status().phase, RaftPhase::Serving);
+    assert_ne!(c.raft.status().phase, RaftPhase::Serving);
     // The leader reports why this node's state is no longer valid.
     let refused = c.links.request(a.id, CONFIRM, &[]).await.unwrap_err();
     assert!(refused.to_string().contains("is not a member of this cluster"), "{refused}");
     // It has no vote, and does not disrupt the others.
     add_user("tap", &b, &[&a, &b]).await;
-    assert_ne!(c.meta.status().phase, RaftPhase::Serving);
-    assert_eq!(a.meta.status().role, RaftRole::Leader);
+    assert_ne!(c.raft.status().phase, RaftPhase::Serving);
+    assert_eq!(a.raft.status().role, RaftRole::Leader);
 }
 
 #[tokio::test]
@@ -257,9 +257,9 @@ async fn without_a_quorum_nothing_is_committed_and_the_proposal_fails() {
     a.kill().await;
     b.kill().await;
     let change = change_on(&c, user("valve"));
-    let error = c.meta.propose(&Command::ApplyPolicy(change)).await.unwrap_err();
+    let error = c.raft.propose(&Command::ApplyPolicy(change)).await.unwrap_err();
     assert!(matches!(error, ProposeError::Unavailable | ProposeError::TimedOut), "{error}");
-    assert_eq!(c.meta.policy().borrow().policy.revision(), revision);
+    assert_eq!(c.raft.policy().borrow().policy.revision(), revision);
     c.wait_for("no leader", |s| !s.is_caught_up && s.phase == RaftPhase::Joining).await;
 }
 
@@ -281,8 +281,8 @@ async fn an_idle_single_voter_keeps_its_quorum() {
     let a = cluster.start(0).await;
     found(&a).await;
     // Longer than a leader may go without being acknowledged.
-    let is_lost = a.meta.wait_for(Duration::from_secs(4), |s| !s.has_leader_contact).await;
-    assert!(!is_lost, "{:?}", a.meta.status());
+    let is_lost = a.raft.wait_for(Duration::from_secs(4), |s| !s.has_leader_contact).await;
+    assert!(!is_lost, "{:?}", a.raft.status());
 }
 
 #[tokio::test]
@@ -291,14 +291,14 @@ async fn a_step_planned_on_another_membership_is_refused() {
     let (a, b) = (cluster.start(0).await, cluster.start(1).await);
     found(&a).await;
     a.wait_linked(&[&b]).await;
-    let planned = a.meta.status().membership_log_index.unwrap();
-    step(&a, async || a.meta.add_learner(b.id, "fleet-1", Some(planned)).await).await;
-    let error = a.meta.remove(b.id, Some(planned)).await.unwrap_err();
+    let planned = a.raft.status().membership_log_index.unwrap();
+    step(&a, async || a.raft.add_learner(b.id, "fleet-1", Some(planned)).await).await;
+    let error = a.raft.remove(b.id, Some(planned)).await.unwrap_err();
     assert!(matches!(error, MembershipError::Changed { .. }), "{error}");
     let stranger = broker_cluster::NodeId(7);
-    let error = a.meta.promote(stranger, None).await.unwrap_err();
+    let error = a.raft.promote(stranger, None).await.unwrap_err();
     assert!(matches!(error, MembershipError::NotMember { .. }), "{error}");
-    let error = a.meta.add_learner(stranger, "fleet-9", None).await.unwrap_err();
+    let error = a.raft.add_learner(stranger, "fleet-9", None).await.unwrap_err();
     assert!(matches!(error, MembershipError::NotLinked { .. }), "{error}");
 }
 
@@ -308,13 +308,13 @@ async fn an_offline_learner_is_not_promoted_and_the_cluster_keeps_working() {
     let (a, b) = (cluster.start(0).await, cluster.start(1).await);
     found(&a).await;
     a.wait_linked(&[&b]).await;
-    step(&a, async || a.meta.add_learner(b.id, "fleet-1", None).await).await;
+    step(&a, async || a.raft.add_learner(b.id, "fleet-1", None).await).await;
     add_user("pump", &a, &[&a, &b]).await;
     let id = b.id;
     b.kill().await;
     soon("the link is gone", || !a.links.is_live(id)).await;
     // Its log is known to be as long as the leader's: with its vote the quorum would be two.
-    assert_eq!(a.meta.promote(id, None).await, Err(MembershipError::NotLinked { node: id }));
+    assert_eq!(a.raft.promote(id, None).await, Err(MembershipError::NotLinked { node: id }));
     add_user("valve", &a, &[&a]).await;
 }
 
@@ -326,19 +326,19 @@ async fn no_learner_is_promoted_while_too_few_voters_are_linked_to_commit_the_ch
     found(&a).await;
     join(&a, &b).await;
     a.wait_linked(&[&c]).await;
-    step(&a, async || a.meta.add_learner(c.id, "fleet-2", None).await).await;
+    step(&a, async || a.raft.add_learner(c.id, "fleet-2", None).await).await;
     add_user("pump", &a, &[&a, &b, &c]).await;
     let id = b.id;
     b.kill().await;
     soon("the link is gone", || !a.links.is_live(id)).await;
-    assert_eq!(a.meta.promote(c.id, None).await, Err(MembershipError::NoQuorum));
+    assert_eq!(a.raft.promote(c.id, None).await, Err(MembershipError::NoQuorum));
     let b = cluster.start(1).await;
     // Either of the two may lead now.
     let is_promoted = async || {
-        a.meta.promote(c.id, None).await.is_ok() || b.meta.promote(c.id, None).await.is_ok()
+        a.raft.promote(c.id, None).await.is_ok() || b.raft.promote(c.id, None).await.is_ok()
     };
     let given = within(DEADLINE).until_async("a vote is given", is_promoted).await;
-    assert!(given.is_ok(), "no vote is given: {:?} {:?}", a.meta.status(), b.meta.status());
+    assert!(given.is_ok(), "no vote is given: {:?} {:?}", a.raft.status(), b.raft.status());
 }
 
 #[tokio::test]
@@ -351,7 +351,7 @@ async fn a_policy_change_from_an_old_revision_conflicts() {
     let proposed = propose(&a, Command::ApplyPolicy(late)).await;
     assert_eq!(proposed.outcome, Outcome::PolicyConflict { current });
     let key = RecordKey::client("first");
-    let removal = a.meta.policy().borrow().policy.change(Vec::new(), vec![key]).unwrap();
+    let removal = a.raft.policy().borrow().policy.change(Vec::new(), vec![key]).unwrap();
     let to = removal.to;
     let proposed = propose(&a, Command::ApplyPolicy(removal)).await;
     assert_eq!(proposed.outcome, Outcome::PolicyApplied { revision: to });

@@ -26,7 +26,7 @@ fn unknown() -> Record {
 }
 
 async fn records(node: &Node) -> Records {
-    let records = Records::new(node.meta.clone());
+    let records = Records::new(node.raft.clone());
     soon("feature level", || records.is_writable()).await;
     records
 }
@@ -79,10 +79,10 @@ async fn an_unknown_kind_survives_a_restart_a_new_member_and_a_backup() {
     let (a, b, restored) = tokio::join!(cluster.start(0), cluster.start(1), elsewhere.start(0));
     join(&a, &b).await;
     records(&b).await.read_latest().await.unwrap();
-    let (copy, mut bytes) = (b.meta.copy_state().unwrap(), Vec::new());
+    let (copy, mut bytes) = (b.raft.copy_state().unwrap(), Vec::new());
     copy.write(&mut bytes).unwrap();
     let state = CheckedState::check(copy.log_index, copy.log_term, bytes.into()).unwrap();
-    restored.meta.restore(state).await.unwrap();
+    restored.raft.restore(state).await.unwrap();
     for node in [&a, &b, &restored] {
         let records = records(node).await;
         assert_eq!(**records.current().records().get(&unknown().key()).unwrap(), unknown());
@@ -151,7 +151,7 @@ async fn below_level_4_nothing_is_written_that_an_older_broker_cannot_read() {
         )
         .await;
     found(&node).await;
-    let records = Records::new(node.meta.clone());
+    let records = Records::new(node.raft.clone());
     let refused = put(&records, Owner::Dynsec, user("device")).await.unwrap_err();
     assert!(refused.to_string().contains("needs feature level 4"), "{refused}");
     let password = Some(PasswordHash::parse_any(&format!("$2b$04${}", ".".repeat(53))).unwrap());
@@ -174,7 +174,7 @@ async fn the_first_records_of_a_new_cluster_are_in_the_audit_trail() {
     let cluster = Cluster::with_timing(1, RaftTiming { feature_interval, ..RaftTiming::default() });
     let node = cluster.start(0).await;
     found(&node).await;
-    let records = Records::new(node.meta.clone());
+    let records = Records::new(node.raft.clone());
     let change = records.current().change(vec![user("pump")], Vec::new()).unwrap();
     records.sync(&actor(), &change).await.unwrap();
     assert_eq!(records.watch_audit_trail().borrow().last_number(), 1);
@@ -193,8 +193,8 @@ async fn below_level_8_no_writer_commits_a_rule_about_replay() {
             )
             .await;
         found(&node).await;
-        soon("feature level", || *node.meta.feature_level().borrow() == level).await;
-        let records = Records::new(node.meta.clone());
+        soon("feature level", || *node.raft.feature_level().borrow() == level).await;
+        let records = Records::new(node.raft.clone());
         let expected =
             if level < 8 { Err(RecordsError::FeatureLevel { level, needed: 8 }) } else { Ok(()) };
         assert_eq!(put(&records, Owner::Dynsec, role("a")).await, expected);
@@ -211,7 +211,7 @@ async fn disk_pressure_limits_client_writes_but_not_removals_or_administrators()
     let cluster = Cluster::new(1);
     let node = cluster.start(0).await;
     found(&node).await;
-    let (records, state) = (records(&node).await, node.meta.state());
+    let (records, state) = (records(&node).await, node.raft.state());
     let body = format!("\"{}\"", "x".repeat(500_000));
     let large = Record::Other(Opaque { kind: "large".into(), name: "x".into(), body });
     let add = Edit::new(Owner::Console).put(large.clone());

@@ -30,14 +30,14 @@ pub(crate) fn retain(topic: &str, payload: &[u8], expires_at: Millis) -> Command
 }
 
 pub(crate) fn payload_of(node: &Node, topic: &str) -> Option<Vec<u8>> {
-    let message = node.meta.retained().message(topic)?;
+    let message = node.raft.retained().message(topic)?;
     Some(message.as_publish().unwrap().payload.to_vec())
 }
 
 fn count(node: &Node, filter: &str) -> usize {
     let mut count = 0;
     let mut budget = usize::MAX;
-    let _ = node.meta.retained().for_each_match(filter, None, Millis(0), &mut budget, &mut |_| {
+    let _ = node.raft.retained().for_each_match(filter, None, Millis(0), &mut budget, &mut |_| {
         count += 1;
         ControlFlow::Continue(())
     });
@@ -64,7 +64,7 @@ async fn the_largest_packet_is_committed_by_way_of_a_follower_and_reaches_all() 
         let mut operations = Vec::new();
         assert!(operation.encode(&mut operations));
         let operations = Bytes::from(operations);
-        let first = nodes[2].meta.propose_sessions(Millis(1), operations.clone());
+        let first = nodes[2].raft.propose_sessions(Millis(1), operations.clone());
         proposed.push((operations, first));
     }
     let began = Instant::now();
@@ -74,7 +74,7 @@ async fn the_largest_packet_is_committed_by_way_of_a_follower_and_reaches_all() 
         while matches!(outcome, Err(ProposeError::TimedOut | ProposeError::Unavailable))
             && began.elapsed() < DEADLINE
         {
-            outcome = nodes[2].meta.propose_sessions(Millis(1), operations.clone()).await;
+            outcome = nodes[2].raft.propose_sessions(Millis(1), operations.clone()).await;
         }
         assert_eq!(outcome.unwrap().outcomes, [OperationOutcome::Done]);
     }
@@ -88,13 +88,13 @@ async fn the_largest_packet_is_committed_by_way_of_a_follower_and_reaches_all() 
 async fn many_messages_share_log_entries_and_the_last_of_a_topic_stays() {
     let cluster = Cluster::with_timing(3, steady());
     let nodes = three(&cluster).await;
-    let before = nodes[2].meta.status().last_log_index.unwrap();
+    let before = nodes[2].raft.status().last_log_index.unwrap();
     // Write each topic three times, in order, through a follower.
     let mut proposed = Vec::new();
     for round in 0..3u8 {
         for topic in 0..500 {
             let command = retain(&format!("t/{topic}"), &[round], Millis::NEVER);
-            proposed.push(nodes[2].meta.propose(&command));
+            proposed.push(nodes[2].raft.propose(&command));
         }
     }
     for outcome in proposed {
@@ -105,7 +105,7 @@ async fn many_messages_share_log_entries_and_the_last_of_a_topic_stays() {
         let is_last = |topic| payload_of(node, &format!("t/{topic}")) == Some(vec![2]);
         soon("last payloads", || (0..500).all(is_last)).await;
     }
-    let entries = nodes[0].meta.status().last_log_index.unwrap() - before;
+    let entries = nodes[0].raft.status().last_log_index.unwrap() - before;
     assert!(entries < 100, "{entries} log entries for 1500 messages");
 }
 
@@ -125,7 +125,7 @@ async fn a_new_node_gets_a_snapshot_in_parts_and_a_restarted_one_reads_its_own()
     join(&a, &b).await;
     soon("messages", || count(&b, "t/+") == 60).await;
     assert_eq!(payload_of(&b, "t/3"), Some(payload.clone()));
-    assert!(b.meta.status().purged_index > Some(20), "it got the log instead of a snapshot");
+    assert!(b.raft.status().purged_index > Some(20), "it got the log instead of a snapshot");
 
     a.kill().await;
     b.kill().await;
@@ -148,7 +148,7 @@ async fn a_follower_that_was_offline_catches_up_on_more_log_than_fits_one_frame(
     }
     let c = cluster.start(2).await;
     soon("messages", || count(&c, "t/+") == 40).await;
-    assert_eq!(c.meta.status().purged_index, None);
+    assert_eq!(c.raft.status().purged_index, None);
     soon("messages", || count(&b, "t/+") == 40).await;
 }
 
@@ -160,8 +160,8 @@ async fn expired_messages_free_their_space() {
     found(&a).await;
     propose(&a, retain("stays", b"x", Millis::NEVER)).await;
     propose(&a, retain("goes", b"x", Millis(1))).await;
-    let retained = a.meta.retained();
+    let retained = a.raft.retained();
     soon("expiry", || retained.totals().messages == 1).await;
     assert_eq!(payload_of(&a, "stays"), Some(b"x".to_vec()));
-    assert!(a.meta.wait_for(DEADLINE, |status| status.is_caught_up).await);
+    assert!(a.raft.wait_for(DEADLINE, |status| status.is_caught_up).await);
 }

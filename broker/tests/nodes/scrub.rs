@@ -13,8 +13,8 @@ use super::raft::{propose, three};
 use super::retained::{payload_of, retain};
 
 async fn snapshot(node: &Node) {
-    let index = node.meta.status().last_applied_index;
-    node.meta.messages().request_snapshot();
+    let index = node.raft.status().last_applied_index;
+    node.raft.messages().request_snapshot();
     node.wait_for("a purged log", |status| status.purged_index >= index).await;
 }
 
@@ -22,27 +22,27 @@ async fn snapshot(node: &Node) {
 async fn the_scrub_rewrites_damaged_files_from_memory_before_a_restart_needs_them() {
     let cluster = Cluster::with_timing(1, RaftTiming { kept_entries: 0, ..RaftTiming::default() });
     let node = cluster.start(0).await;
-    node.meta.bootstrap().await.unwrap();
+    node.raft.bootstrap().await.unwrap();
     propose(&node, retain("a", b"1", Millis::NEVER)).await;
     snapshot(&node).await;
     propose(&node, retain("b", b"2", Millis::NEVER)).await;
     propose(&node, retain("large", &[7; 100_000], Millis::NEVER)).await;
-    node.meta.scrub_files(u64::MAX).await;
-    assert_eq!(node.meta.health().report().repairs, []);
+    node.raft.scrub_files(u64::MAX).await;
+    assert_eq!(node.raft.health().report().repairs, []);
     let files = ["checkpoint", "identity.json", "starts", "snapshots/0.snapshot"];
     files.iter().for_each(|name| fs::write(cluster.path(0).join(name), [7; 600]).unwrap());
     let log = cluster.path(0).join("log/0000000000000001.log");
     fs::File::options().write(true).open(log).unwrap().set_len(90_000).unwrap();
-    node.meta.scrub_files(u64::MAX).await;
+    node.raft.scrub_files(u64::MAX).await;
     soon("each repair is reported", || {
-        let repairs = node.meta.health().report().repairs;
+        let repairs = node.raft.health().report().repairs;
         repairs.len() > files.len() && repairs.iter().all(|it| it.state == RepairState::Repaired)
     })
     .await;
     node.kill().await;
     let node = cluster.start(0).await;
     soon("both", || ["a", "b"].iter().all(|topic| payload_of(&node, topic).is_some())).await;
-    assert_eq!(node.meta.health().report().repairs, []);
+    assert_eq!(node.raft.health().report().repairs, []);
 }
 
 #[tokio::test]
@@ -70,7 +70,7 @@ async fn a_leader_never_sends_a_damaged_snapshot_and_replaces_a_followers_lost_o
     node.kill().await;
     fs::remove_file(cluster.path(2).join("snapshots/0.snapshot")).unwrap();
     let node = cluster.start(2).await;
-    assert!(node.meta.is_abstaining());
+    assert!(node.raft.is_abstaining());
     node.wait_for("serving", |status| status.phase == RaftPhase::Serving).await;
     assert_eq!(payload_of(&node, "a").unwrap(), b"intact");
 }

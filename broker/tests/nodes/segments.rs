@@ -40,8 +40,8 @@ async fn fill(nodes: &[&Node]) -> Vec<u64> {
     };
     let _publishing = feeds.publish(&Vec::from_iter((1..=9).map(publication)));
     for node in nodes {
-        soon("they are queued", || node.meta.state().feeds().totals().0 == 9).await;
-        node.meta.messages().request_snapshot();
+        soon("they are queued", || node.raft.state().feeds().totals().0 == 9).await;
+        node.raft.messages().request_snapshot();
     }
     for node in nodes {
         node.wait_for("the log is purged", |status| status.purged_index.is_some()).await;
@@ -71,12 +71,12 @@ async fn a_rule_waits_for_the_only_intact_copy_and_skips_a_message_without_one()
         corrupt(&cluster.path(ordinal), number);
     }
     let returns = async {
-        soon("the peer finds its damage", || !b.meta.health().report().repairs.is_empty()).await;
+        soon("the peer finds its damage", || !b.raft.health().report().repairs.is_empty()).await;
         cluster.start(2).await
     };
     let ((), c) = tokio::join!(expect(&a, [1, 2, 3, 4, 6, 7, 8, 9]), returns);
-    soon("it leaves the queue", || c.meta.state().feeds().totals().0 == 8).await;
-    let mut reports = [&a, &b, &c].into_iter().flat_map(|it| it.meta.health().report().repairs);
+    soon("it leaves the queue", || c.raft.state().feeds().totals().0 == 8).await;
+    let mut reports = [&a, &b, &c].into_iter().flat_map(|it| it.raft.health().report().repairs);
     assert!(reports.any(|it| it.detail == format!("queue \"f\" lost 1 message, ID {}", ids[4])));
 }
 
@@ -104,7 +104,7 @@ async fn damage_stops_neither_a_snapshot_transfer_nor_compaction() {
 
     let file = corrupt(&cluster.path(1), 9);
     feeds_at(FEATURE_LEVEL_MAX, &b).await.remove("f", &ids[..7]).await.unwrap();
-    b.meta.messages().request_snapshot();
+    b.raft.messages().request_snapshot();
     soon("it is repaired", || !file.exists() && locate(&cluster.path(1), 9).is_some()).await;
     expect(&b, 8..=9).await;
 }
@@ -133,7 +133,7 @@ fn remove_slot_tables(data: &Path) {
     let (state, manifest) = bytes.split_at(bytes.len() - u64::from_le_bytes(*length) as usize);
     let manifest =
         postcard::to_stdvec(&postcard::from_bytes::<Manifest>(manifest).unwrap()).unwrap();
-    let mut new = store.begin(GroupId::META, &old.meta).unwrap();
+    let mut new = store.begin(GroupId::META, &old.raft).unwrap();
     new.write_all(&[state, &manifest, &(manifest.len() as u64).to_le_bytes()].concat()).unwrap();
     new.finish().unwrap().make_current().unwrap();
 }
@@ -149,7 +149,7 @@ async fn a_single_broker_with_an_older_snapshot_starts_without_a_segment() {
     std::fs::remove_file(locate(&cluster.path(0), 5).unwrap().0).unwrap();
     let node = cluster.start(0).await;
     node.wait_for("it serves", leads).await;
-    soon("the queue is empty", || node.meta.state().feeds().lag("f").unwrap().messages == 0).await;
+    soon("the queue is empty", || node.raft.state().feeds().lag("f").unwrap().messages == 0).await;
     let lost = format!("queue \"f\" lost 9 messages, IDs {} to {}", ids[0], ids[8]);
-    assert!(node.meta.health().report().repairs.iter().any(|it| it.detail == lost));
+    assert!(node.raft.health().report().repairs.iter().any(|it| it.detail == lost));
 }

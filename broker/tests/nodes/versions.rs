@@ -80,7 +80,7 @@ async fn a_peer_that_does_not_support_the_clusters_feature_level_is_disconnected
 }
 
 fn level(node: &Node) -> u16 {
-    *node.meta.feature_level().borrow()
+    *node.raft.feature_level().borrow()
 }
 
 #[tokio::test]
@@ -93,7 +93,7 @@ async fn the_feature_level_rises_once_every_member_knows_the_next_and_older_ones
     join(&old, &first).await;
     join(&old, &second).await;
     first.wait_linked(&[&old, &second]).await;
-    old.meta.transfer_leader(Some(first.id)).await.unwrap();
+    old.raft.transfer_leader(Some(first.id)).await.unwrap();
     first.wait_for("leader", leads).await;
     // These commits give the leader enough time to check.
     for number in 0..30 {
@@ -113,6 +113,6 @@ async fn the_feature_level_rises_once_every_member_knows_the_next_and_older_ones
     let named = refused_by(&first.links, RefusalKind::FeatureLevel).await;
     let newest = format!("the cluster is at {FEATURE_LEVEL_MAX}");
     assert!(named.contains(&newest), "{named}");
-    let refused = first.meta.add_learner(late.id, "fleet-3", None).await.unwrap_err();
+    let refused = first.raft.add_learner(late.id, "fleet-3", None).await.unwrap_err();
     assert_eq!(refused, MembershipError::NotLinked { node: late.id });
 }

@@ -68,15 +68,15 @@ impl Hub {
                 let outcome = CommitOutcome::Committed;
                 self.tell(worker, ToWorker::Committed { proposal, outcome }).await;
             }
-            ToHub::FetchRest { worker, claim } => {
+            ToHub::FetchRemainder { worker, claim } => {
                 let messages = Some(Vec::new());
-                self.tell(worker, ToWorker::RestFetched { claim, messages }).await;
+                self.tell(worker, ToWorker::RemainderFetched { claim, messages }).await;
             }
             ToHub::Barrier { worker, barrier } => {
                 self.tell(worker, ToWorker::BarrierPassed(barrier)).await
             }
             ToHub::Withdraw { .. }
-            | ToHub::Rest { .. }
+            | ToHub::Remainder { .. }
             | ToHub::Forward { .. }
             | ToHub::Echo(_)
             | ToHub::PolicyEnforced { .. }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use broker::listener::{self, BoundListener};
 use broker::worker::{self, WorkerShared};
 use broker_cluster::inter_thread::{
-    Admission, AdmissionLimits, Clock, Gate, HUB_QUEUE_MESSAGES_MAX, ListenerCounters, ListenerId,
-    ListenerReading, ReadinessGateHandle, ReadinessGateState, ToHub, ToWorker,
+    Admission, AdmissionLimits, Clock, HUB_QUEUE_MESSAGES_MAX, ListenerCounters, ListenerId,
+    ListenerReading, ReadinessGate, ReadinessGateHandle, ReadinessGateState, ToHub, ToWorker,
     WORKER_QUEUE_MESSAGES_MAX, WorkerHandle, WorkerId, WorkerReading,
 };
 use broker_config::{Authentication, Bind, ClientCertificates, Listener, ListenerLimits, Protocol};
@@ -171,7 +171,8 @@ impl Node {
         let counters = bound.iter().map(|bound| Arc::clone(&bound.counters)).collect();
         let admission = Admission::new(options.admission);
         for bound in bound {
-            let (watcher, admission): (Gate, _) = (watcher.clone(), Arc::clone(&admission));
+            let (watcher, admission): (ReadinessGate, _) =
+                (watcher.clone(), Arc::clone(&admission));
             runtime.spawn(listener::run(bound, Arc::clone(&workers), admission, watcher));
         }
         runtime.spawn(broker_tls::watch(Arc::clone(&tls)));

@@ -7,7 +7,9 @@ use broker_config::{FailureAction, OnFailure, SchemaSpec, SchemaText, SchemaVers
 use broker_core::codec::UserProperties;
 use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::types::{Millis, PacketId, QoS};
-use broker_core::validation::{Decision, Gate, MessageAction, Purpose, ValidationInput};
+use broker_core::validation::{
+    Decision, MessageAction, MessageValidator, Purpose, ValidationInput,
+};
 use broker_schema::{Schema, Schemas};
 
 use crate::{SchemaValidator, ValidationStats, ValidatorContext};
@@ -33,7 +35,7 @@ fn spec(name: &str, action: FailureAction) -> SchemaSpec {
     }
 }
 
-fn gate(specs: &[&SchemaSpec], tallies: &ValidationStats) -> SchemaValidator {
+fn validator(specs: &[&SchemaSpec], tallies: &ValidationStats) -> SchemaValidator {
     let schemas = Schemas::new(specs.iter().map(|spec| Arc::new(Schema::compile(spec).unwrap())));
     let site =
         ValidatorContext { node: "broker-0".into(), node_id: 1, seed: 1, packet_bytes_max: 200 };
@@ -65,8 +67,8 @@ fn arrival<'a>(publish: &'a Publish<'a>) -> ValidationInput<'a> {
     }
 }
 
-fn decide(gate: &mut SchemaValidator, payload: &str) -> Option<Box<Decision>> {
-    gate.decide(&arrival(&publish(payload)))
+fn decide(validator: &mut SchemaValidator, payload: &str) -> Option<Box<Decision>> {
+    validator.decide(&arrival(&publish(payload)))
 }
 
 fn changed(decision: &Decision) -> Publish<'_> {
@@ -79,10 +81,10 @@ fn version_counts_include_all_validators_even_dropped_ones() {
     let mut spec = spec("s", FailureAction::Refuse);
     spec.versions = vec![version(3, 100), version(1, 10), version(2, 200)];
     let tallies = ValidationStats::default();
-    let mut lasting = gate(&[&spec], &tallies);
+    let mut lasting = validator(&[&spec], &tallies);
     for _ in 0..3 {
         assert_eq!(decide(&mut lasting, FINE), None);
-        assert_eq!(decide(&mut gate(&[&spec], &tallies), FINE), None);
+        assert_eq!(decide(&mut validator(&[&spec], &tallies), FINE), None);
     }
     assert_eq!(decide(&mut lasting, r#"{"temperature":150}"#), None);
     let tally = tallies.counters(&spec);
@@ -96,12 +98,12 @@ fn version_counts_include_all_validators_even_dropped_ones() {
 #[test]
 fn the_last_failures_are_few_and_short_and_the_newest_comes_first() {
     let (spec, tallies) = (spec("s", FailureAction::Refuse), ValidationStats::default());
-    let mut gate = gate(&[&spec], &tallies);
+    let mut validator = validator(&[&spec], &tallies);
     for number in 0..30 {
         let topic = format!("t/{number}/{}", "é".repeat(500));
         let publish = Publish { topic: &topic, ..publish(HOT) };
         let decision =
-            gate.decide(&ValidationInput { client_id: &topic, ..arrival(&publish) }).unwrap();
+            validator.decide(&ValidationInput { client_id: &topic, ..arrival(&publish) }).unwrap();
         assert_eq!(decision.action, MessageAction::Refuse);
         assert!(
             decision.reason().to_string().starts_with("schema s: temperature "),
@@ -119,10 +121,14 @@ fn the_last_failures_are_few_and_short_and_the_newest_comes_first() {
 fn a_dry_run_counts_nothing_and_a_delay_counts_only_a_refusal() {
     for (action, failed) in [(FailureAction::Refuse, 1), (FailureAction::Flag, 0)] {
         let (spec, tallies) = (spec("s", action), ValidationStats::default());
-        let mut gate = gate(&[&spec], &tallies);
+        let mut validator = validator(&[&spec], &tallies);
         for purpose in [Purpose::DryRun, Purpose::Delay] {
-            assert!(gate.decide(&ValidationInput { purpose, ..arrival(&publish(FINE)) }).is_none());
-            assert!(gate.decide(&ValidationInput { purpose, ..arrival(&publish(HOT)) }).is_some());
+            assert!(
+                validator.decide(&ValidationInput { purpose, ..arrival(&publish(FINE)) }).is_none()
+            );
+            assert!(
+                validator.decide(&ValidationInput { purpose, ..arrival(&publish(HOT)) }).is_some()
+            );
         }
         assert_eq!((tallies.counters(&spec).passed, tallies.counters(&spec).failed), (0, failed));
     }
@@ -135,7 +141,8 @@ fn the_failure_that_decides_comes_first_and_a_diverted_message_keeps_its_propert
     publish.properties.user_properties = UserProperties::from_pairs(&[("unit", "C")]);
     publish.properties.message_expiry_seconds = Some(3);
     publish.properties.correlation_data = Some(b"\xff");
-    let decision = gate(&specs, &ValidationStats::default()).decide(&arrival(&publish)).unwrap();
+    let decision =
+        validator(&specs, &ValidationStats::default()).decide(&arrival(&publish)).unwrap();
     let failures = decision.failures.iter().map(|it| (&*it.schema, it.outcome));
     assert!(failures.eq([("b", Diverted), ("a", Diverted)]), "{decision:?}");
     let (made, reason) = (changed(&decision), decision.reason().to_string());
@@ -152,8 +159,8 @@ fn the_failure_that_decides_comes_first_and_a_diverted_message_keeps_its_propert
 fn a_device_cannot_forge_a_failure_marker() {
     let mut publish = publish(FINE);
     publish.properties.user_properties = UserProperties::from_pairs(&[("schema-failure", "x")]);
-    let mut gate = gate(&[&spec("s", FailureAction::Flag)], &ValidationStats::default());
-    let decision = gate.decide(&arrival(&publish)).unwrap();
+    let mut validator = validator(&[&spec("s", FailureAction::Flag)], &ValidationStats::default());
+    let decision = validator.decide(&arrival(&publish)).unwrap();
     assert!(changed(&decision).properties.user_properties.is_empty());
 }
 
@@ -162,7 +169,7 @@ fn a_transformation_reads_the_publisher_and_draws_new_random_numbers_each_time()
     let transform = Some("SELECT clientid, username, node, uuid_v4() AS draw".to_owned());
     let (spec, tallies) =
         (SchemaSpec { transform, ..spec("s", FailureAction::Refuse) }, ValidationStats::default());
-    let mut gates = [(); 2].map(|()| gate(&[&spec], &tallies));
+    let mut gates = [(); 2].map(|()| validator(&[&spec], &tallies));
     let payloads = [0, 0, 1].map(|at| {
         String::from_utf8(changed(&decide(&mut gates[at], FINE).unwrap()).payload.into()).unwrap()
     });
@@ -178,14 +185,14 @@ fn only_failure_markers_may_grow_a_packet_beyond_the_maximum_size() {
     let (tallies, note) = (ValidationStats::default(), "x".repeat(150));
     let payload = format!(r#"{{"temperature":250,"note":"{note}"}}"#);
     let flagged =
-        decide(&mut gate(&[&spec("s", FailureAction::Flag)], &tallies), &payload).unwrap();
+        decide(&mut validator(&[&spec("s", FailureAction::Flag)], &tallies), &payload).unwrap();
     assert_eq!(
         (changed(&flagged).payload, flagged.failures[0].outcome),
         (payload.as_bytes(), Flagged)
     );
     let transform = Some("SELECT payload.note AS a, payload.note AS b".to_owned());
     let doubling = SchemaSpec { transform, versions: vec![], ..spec("d", FailureAction::Flag) };
-    let refused = decide(&mut gate(&[&doubling], &tallies), &payload).unwrap();
+    let refused = decide(&mut validator(&[&doubling], &tallies), &payload).unwrap();
     assert_eq!(refused.action, MessageAction::Refuse);
     assert_eq!(
         refused.reason().to_string(),
@@ -200,12 +207,12 @@ fn connection_behaviour_state_outlives_a_validator_and_is_evaluated_on_disconnec
     (spec.behaviour.forbid_repeats, spec.behaviour.messages_min) = (true, Some(3));
     let mut memory = None;
     let refused = [(); 2].map(|()| {
-        let mut gate = gate(&[&spec], &tallies);
-        let checks = gate.checks("t/a").unwrap();
-        gate.evaluate(&checks, &arrival(&publish(FINE)), Some(&mut memory)).decision.is_some()
+        let mut validator = validator(&[&spec], &tallies);
+        let checks = validator.checks("t/a").unwrap();
+        validator.evaluate(&checks, &arrival(&publish(FINE)), Some(&mut memory)).decision.is_some()
     });
     assert_eq!(refused, [false, true]);
-    let failures = gate(&[&spec], &tallies).part(NOW, "pump", memory);
+    let failures = validator(&[&spec], &tallies).part(NOW, "pump", memory);
     assert!(failures.iter().map(|failure| failure.outcome).eq([Noted]));
     assert_eq!(tallies.counters(&spec).failed, 2);
 }
@@ -216,7 +223,8 @@ fn the_guides_transform_decodes_a_binary_frame() {
     let transform = guide.lines().find(|it| it.starts_with("SELECT subbits")).map(str::to_owned);
     let spec = SchemaSpec { transform, versions: Vec::new(), ..spec("a", FailureAction::Refuse) };
     let frame = Publish { payload: &[87, 0xc9, 0xff], ..publish("") };
-    let decision = gate(&[&spec], &ValidationStats::default()).decide(&arrival(&frame)).unwrap();
+    let decision =
+        validator(&[&spec], &ValidationStats::default()).decide(&arrival(&frame)).unwrap();
     let MessageAction::Changed(message) = decision.action else { panic!("{decision:?}") };
     assert_eq!(message.as_publish().unwrap().payload, br#"{"battery":87,"celsius":-5.5}"#);
 }

@@ -9,8 +9,8 @@ use broker_core::codec::packet::Publish;
 use broker_core::router::Message;
 use broker_core::types::Millis;
 use broker_core::validation::{
-    Checks, Decision, Failure, Gate, HookReason, Memory, MessageAction, Purpose, ValidationInput,
-    ValidationResult,
+    Checks, Decision, Failure, HookReason, Memory, MessageAction, MessageValidator, Purpose,
+    ValidationInput, ValidationResult,
 };
 use broker_schema::{
     CheckInput, CheckResults, FAILURE_PROPERTY, OwnedMessage, Passed, PublishHistory, SchemaReport,
@@ -53,7 +53,7 @@ pub struct SchemaValidator {
     births: Option<Arc<BatchBirths>>,
 }
 
-impl Gate for SchemaValidator {
+impl MessageValidator for SchemaValidator {
     fn checks(&self, topic: &str) -> Option<Checks> {
         Some(Box::new(self.schemas.for_topic(topic)?))
     }

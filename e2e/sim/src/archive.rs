@@ -45,7 +45,7 @@ async fn define(cluster: &Cluster, bytes_max: u64) -> Result<(), String> {
     let missing = || {
         let mut nodes = cluster.nodes().into_iter();
         let node =
-            nodes.find(|it| !it.meta.state().streams().specs().contains(&spec(bytes_max)))?;
+            nodes.find(|it| !it.raft.state().streams().specs().contains(&spec(bytes_max)))?;
         Some(format!("{} does not apply a retention of {bytes_max} bytes", node.id))
     };
     within(PATIENCE, missing).await.map_or(Ok(()), Err)

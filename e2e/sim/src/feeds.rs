@@ -42,7 +42,7 @@ pub(crate) async fn start(cluster: &Cluster) -> Option<String> {
     spawn(follow_processes(cluster.clone()));
     let missing = within(IN_EFFECT, || {
         let mut nodes = cluster.nodes().into_iter();
-        let node = nodes.find(|node| node.meta.state().feeds().version() == 0)?;
+        let node = nodes.find(|node| node.raft.state().feeds().version() == 0)?;
         Some(format!("{} has no feeds", node.id))
     });
     let missing = missing.await;
@@ -65,7 +65,7 @@ async fn follow_processes(cluster: Cluster) {
                 continue;
             }
             for name in [ORDERED, UNORDERED] {
-                let feeds = Feeds::new(node.meta.clone());
+                let feeds = Feeds::new(node.raft.clone());
                 let serving = serve(feeds, name, cluster.history.clone(), Arc::clone(&seen));
                 let life = node.life.clone();
                 spawn(async move { life.during(serving).await });

@@ -88,14 +88,14 @@ pub(crate) fn not_serving(cluster: &Cluster) -> Option<String> {
         return Some(format!("place {place} does not run: {error}"));
     }
     if !membership::is_settled(cluster) {
-        let statuses: Vec<_> = nodes.iter().map(|node| (node.id, node.meta.status())).collect();
+        let statuses: Vec<_> = nodes.iter().map(|node| (node.id, node.raft.status())).collect();
         return Some(format!("the membership is not what it is to be: {statuses:?}"));
     }
     let closed = nodes
         .iter()
-        .find(|node| node.meta.status().phase != RaftPhase::Serving || !node.gate.is_open());
+        .find(|node| node.raft.status().phase != RaftPhase::Serving || !node.gate.is_open());
     closed.map(|node| {
-        let (gate, status) = (node.gate.state(), node.meta.status());
+        let (gate, status) = (node.gate.state(), node.raft.status());
         format!("{} does not serve: {gate:?}, {status:?}", node.id)
     })
 }

@@ -29,7 +29,7 @@ pub(crate) async fn keep(cluster: Cluster) {
 /// The leader and its status.
 pub(crate) fn leader(cluster: &Cluster) -> Option<(Arc<Node>, GroupStatus)> {
     let nodes = cluster.nodes().into_iter().map(|node| {
-        let status = node.meta.status();
+        let status = node.raft.status();
         (node, status)
     });
     let leads = |(_, status): &(Arc<Node>, GroupStatus)| status.role == RaftRole::Leader;
@@ -52,7 +52,7 @@ async fn found(cluster: &Cluster) {
             return;
         }
         if let Some(node) = cluster.node(0)
-            && node.meta.bootstrap().await.is_ok()
+            && node.raft.bootstrap().await.is_ok()
         {
             return cluster.history.note(Event::Membership(format!("{} founds it", node.id)));
         }
@@ -74,21 +74,21 @@ async fn step(cluster: &Cluster, leader: &Node, status: &GroupStatus) {
     let expected = status.membership_log_index;
     let (what, taken) = match &step {
         Step::Add(node, name) => {
-            (Event::Joins { node: *node }, leader.meta.add_learner(*node, name, expected).await)
+            (Event::Joins { node: *node }, leader.raft.add_learner(*node, name, expected).await)
         }
         Step::Promote(node) => {
             let what = format!("{node} is given a vote");
-            (Event::Membership(what), leader.meta.promote(*node, expected).await)
+            (Event::Membership(what), leader.raft.promote(*node, expected).await)
         }
         Step::Demote(node) => {
             let what = format!("{node} loses its vote");
-            (Event::Membership(what), leader.meta.demote(*node, expected).await)
+            (Event::Membership(what), leader.raft.demote(*node, expected).await)
         }
         Step::Remove(node) => {
-            (Event::Leaves { node: *node }, leader.meta.remove(*node, expected).await)
+            (Event::Leaves { node: *node }, leader.raft.remove(*node, expected).await)
         }
         Step::HandOver(to) => {
-            let asked = leader.meta.transfer_leader(Some(*to)).await;
+            let asked = leader.raft.transfer_leader(Some(*to)).await;
             (Event::Membership(format!("{to} is to lead")), asked.map(|_| status.clone()))
         }
     };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use broker_admin_api::RepairState;
 use broker_cluster::hub::{Hub, HubParts};
 use broker_cluster::inter_thread::{
-    Gate, HUB_QUEUE_MESSAGES_MAX, ReadinessGateHandle, ToHub, WorkerHandle,
+    HUB_QUEUE_MESSAGES_MAX, ReadinessGate, ReadinessGateHandle, ToHub, WorkerHandle,
 };
 use broker_cluster::raft::{
     COMMAND_BYTES_MAX, RaftConfig, RaftGroup, RaftRole, RaftTiming, load_identity,
@@ -70,9 +70,9 @@ pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) life: ProcessState,
     pub(crate) disk: Disk,
-    pub(crate) meta: RaftGroup<Simulated>,
+    pub(crate) raft: RaftGroup<Simulated>,
     pub(crate) hub: Hub<Simulated>,
-    pub(crate) gate: Gate,
+    pub(crate) gate: ReadinessGate,
     /// Each worker's client input queue.
     pub(crate) workers: Vec<mpsc::Sender<FromClient>>,
 }
@@ -111,7 +111,7 @@ impl Host {
 impl Node {
     /// Whether the broker reports that it accepts durable messages.
     pub(crate) fn is_ready(&self) -> bool {
-        !self.life.is_over() && self.gate.is_open() && !self.meta.state().is_disk_low()
+        !self.life.is_over() && self.gate.is_open() && !self.raft.state().is_disk_low()
     }
 
     /// A repair that the broker reports as in progress.
@@ -125,7 +125,7 @@ impl Node {
     }
 
     fn reported(&self, state: RepairState) -> Option<String> {
-        let it = self.meta.health().report().repairs.into_iter().find(|it| it.state == state)?;
+        let it = self.raft.health().report().repairs.into_iter().find(|it| it.state == state)?;
         Some(format!("{} reports {state:?}: {:?} {} ({})", self.name, it.part, it.name, it.detail))
     }
 }
@@ -174,12 +174,12 @@ async fn try_start(
         cluster.history.count(Count::StartedEmpty);
     }
     let config = meta_config(&mut random, cluster.features, &directory);
-    let meta = RaftGroup::<Simulated>::start(config, links.clone(), &directory, clock).await;
-    let meta = meta.inspect_err(|_| cluster.network.leave(id, true))?;
+    let raft = RaftGroup::<Simulated>::start(config, links.clone(), &directory, clock).await;
+    let raft = raft.inspect_err(|_| cluster.network.leave(id, true))?;
     let (to_hub, queue) = mpsc::channel(HUB_QUEUE_MESSAGES_MAX);
     let (gate_handle, gate) = ReadinessGateHandle::closed("the broker starts");
     let process = Process { node: id, life: &life, clock };
-    let (handles, workers) = start_workers(cluster, process, &meta, &to_hub, &mut random);
+    let (handles, workers) = start_workers(cluster, process, &raft, &to_hub, &mut random);
     let durability = if cluster.features.in_memory { "memory" } else { "quorum" };
     let configuration = format!("durability = '{durability}'\n{CONFIGURATION}");
     let config = Config::parse(&configuration)?;
@@ -187,13 +187,13 @@ async fn try_start(
         config: Arc::new(config),
         has_cluster,
         links,
-        raft: meta.clone(),
+        raft: raft.clone(),
         clock,
         workers: handles,
         queue,
         gate: gate_handle,
     });
-    let node = Arc::new(Node { id, name, life, disk, meta, hub, gate, workers });
+    let node = Arc::new(Node { id, name, life, disk, raft, hub, gate, workers });
     cluster.place(place, |place| place.node = Some(Arc::clone(&node)));
     cluster.network.open(id);
     let (evaluating, life) = (entry_of(cluster, &node).validate_due_messages(), node.life.clone());
@@ -213,13 +213,13 @@ struct Process<'a> {
 fn start_workers(
     cluster: &Cluster,
     process: Process<'_>,
-    meta: &RaftGroup<Simulated>,
+    raft: &RaftGroup<Simulated>,
     hub: &mpsc::Sender<ToHub>,
     random: &mut Random,
 ) -> (Arc<[WorkerHandle]>, Vec<mpsc::Sender<FromClient>>) {
     let Process { node, life, clock } = process;
     let (handles, inboxes) = WorkerHandle::create_queues(WORKERS);
-    let policy = meta.policy().borrow().policy.clone();
+    let policy = raft.policy().borrow().policy.clone();
     let mut workers = Vec::new();
     for (handle, inbox) in handles.iter().zip(inboxes) {
         let (sender, clients) = mpsc::channel(CLIENT_QUEUE_MAX);
@@ -232,8 +232,8 @@ fn start_workers(
             random: Random::new(random.number(), "worker"),
             history: cluster.history.clone(),
             policy: Arc::clone(&policy),
-            retained: meta.retained(),
-            sessions: meta.state(),
+            retained: raft.retained(),
+            sessions: raft.state(),
             features: cluster.features,
             extension: cluster.extension.clone(),
             hub: hub.clone(),
@@ -298,7 +298,7 @@ pub(crate) fn crash(
     cluster.network.leave(node.id, are_peers_told);
     cluster.history.note(Event::Ended { node: node.id, why });
     // The remaining tasks shut down without visible effects.
-    spawn(async move { node.meta.abandon().await });
+    spawn(async move { node.raft.abandon().await });
 }
 
 /// Records leadership, and ends the process when a real one would exit.
@@ -306,7 +306,7 @@ async fn watch(cluster: Cluster, place: usize, node: Arc<Node>) {
     let leadership = async {
         let mut last_term = 0;
         loop {
-            let status = node.meta.status();
+            let status = node.raft.status();
             if status.role == RaftRole::Leader && status.term != last_term {
                 last_term = status.term;
                 cluster.history.note(Event::Leads { node: node.id, term: status.term });
@@ -317,8 +317,8 @@ async fn watch(cluster: Cluster, place: usize, node: Arc<Node>) {
     let error = tokio::select! {
         biased;
         () = node.life.ended() => String::new(),
-        error = node.meta.wait_for_failure() => error,
-        error = node.meta.messages().wait_for_failure() => error,
+        error = node.raft.wait_for_failure() => error,
+        error = node.raft.messages().wait_for_failure() => error,
         never = leadership => never,
     };
     if cluster.node(place).is_some_and(|running| Arc::ptr_eq(&running, &node)) {

@@ -98,7 +98,7 @@ fn records() -> Vec<Record> {
 async fn sync(cluster: &Cluster, upserts: &[Record]) -> Revision {
     loop {
         for node in cluster.nodes() {
-            let records = Records::new(node.meta.clone());
+            let records = Records::new(node.raft.clone());
             let Ok(change) = records.current().change(upserts.to_vec(), Vec::new()) else {
                 continue;
             };
@@ -120,14 +120,14 @@ pub(crate) async fn commit(cluster: &Cluster, edit: &Edit) {
     let _turn = cluster.editing.lock().await;
     loop {
         for node in cluster.nodes() {
-            let records = Records::new(node.meta.clone());
+            let records = Records::new(node.raft.clone());
             if !records.is_writable() {
                 continue;
             }
             let plan = |_: &Policy| (edit.clone(), ());
             let actor = Actor::new(Via::Object, "editor");
             let Ok(edited) = records.edit(&actor, plan).await else { continue };
-            let mut members = node.meta.status().members;
+            let mut members = node.raft.status().members;
             let silent = records.wait_enforced(edited.serial).await;
             members.retain(|member| !silent.contains(&member.name));
             let confirmed: Vec<_> = members.iter().map(|member| member.node).collect();

@@ -42,8 +42,8 @@ async fn eventually(what: &str, is_met: impl Fn() -> bool) {
 }
 
 async fn found(node: &Node) {
-    node.meta.bootstrap().await.unwrap();
-    eventually("a leader", || node.meta.status().role == RaftRole::Leader).await;
+    node.raft.bootstrap().await.unwrap();
+    eventually("a leader", || node.raft.status().role == RaftRole::Leader).await;
 }
 
 fn command() -> Command {
@@ -54,14 +54,14 @@ fn command() -> Command {
 fn a_proposal_queued_behind_an_abandoned_one_does_not_take_effect_later() {
     SimRuntime::with_seed(1).block_on(async {
         let (_cluster, nodes) = brokers(1).await;
-        let meta = &nodes[0].meta;
-        let first = meta.propose(&command());
+        let raft = &nodes[0].raft;
+        let first = raft.propose(&command());
         sleep(Duration::from_secs(3)).await;
-        let second = meta.propose(&command());
+        let second = raft.propose(&command());
         assert_eq!(first.await, Err(ProposeError::Unavailable));
         found(&nodes[0]).await;
         assert_eq!(second.await, Err(ProposeError::Unavailable));
-        assert!(meta.propose(&command()).await.is_ok());
+        assert!(raft.propose(&command()).await.is_ok());
     });
 }
 
@@ -71,23 +71,23 @@ fn an_interrupted_voter_change_is_completed() {
         let (_cluster, nodes) = brokers(2).await;
         let (leader, other) = (&nodes[0], &nodes[1]);
         found(leader).await;
-        eventually("a link", || leader.meta.status().leader == Some(leader.id)).await;
+        eventually("a link", || leader.raft.status().leader == Some(leader.id)).await;
         let mut added = None;
         for _ in 0..100 {
-            added = leader.meta.add_learner(other.id, &other.name, None).await.ok();
+            added = leader.raft.add_learner(other.id, &other.name, None).await.ok();
             if added.is_some() {
                 break;
             }
             sleep(Duration::from_millis(50)).await;
         }
-        assert!(added.is_some(), "{:?}", leader.meta.status());
-        let is_settled = || leader.meta.status().is_membership_settled;
+        assert!(added.is_some(), "{:?}", leader.raft.status());
+        let is_settled = || leader.raft.status().is_membership_settled;
         eventually("the learner", is_settled).await;
         for is_voter in [true, false] {
             let change = async {
                 match is_voter {
-                    true => leader.meta.promote(other.id, None).await,
-                    false => leader.meta.demote(other.id, None).await,
+                    true => leader.raft.promote(other.id, None).await,
+                    false => leader.raft.demote(other.id, None).await,
                 }
             };
             // The caller drops the request as soon as the change has started.
@@ -101,7 +101,7 @@ fn an_interrupted_voter_change_is_completed() {
             }
             drop(change);
             eventually("the new set of voters", is_settled).await;
-            let status = leader.meta.status();
+            let status = leader.raft.status();
             assert_eq!(status.member(other.id).map(|it| it.is_voter), Some(is_voter), "{status:?}");
         }
     });
@@ -114,7 +114,7 @@ fn a_leader_that_restarts_immediately_leads_in_a_later_term() {
         found(&nodes[0]).await;
         spawn(membership::keep(cluster.clone()));
         eventually("two voters", || membership::is_settled(&cluster)).await;
-        let before = nodes[0].meta.status();
+        let before = nodes[0].raft.status();
         assert_eq!(before.role, RaftRole::Leader);
         crash(&cluster, 0, true, "the test ends it", Duration::ZERO);
         start(&cluster, 0).await;
@@ -130,7 +130,7 @@ fn the_scrub_reads_the_log_no_faster_than_its_rate_limit() {
         let (_cluster, nodes) = brokers(1).await;
         found(&nodes[0]).await;
         let started = elapsed();
-        nodes[0].meta.scrub_files(crate::disk::SIZES.log_segment_bytes / 8).await;
+        nodes[0].raft.scrub_files(crate::disk::SIZES.log_segment_bytes / 8).await;
         assert!(elapsed() - started >= Duration::from_secs(8));
     });
 }
@@ -148,15 +148,15 @@ async fn three_voters() -> (Cluster, Vec<Arc<Node>>) {
 /// Whether the broker in this slot has confirmed state, and so knows of every subscriber.
 fn counts(cluster: &Cluster, place: usize) -> bool {
     let now = cluster.place(place, |place| place.clock).now();
-    cluster.node(place).is_some_and(|node| node.meta.state().is_confirmed_at(now))
+    cluster.node(place).is_some_and(|node| node.raft.state().is_confirmed_at(now))
 }
 
 /// Measures how long the first broker waits for a committed entry to be applied everywhere.
 async fn applied_everywhere(cluster: &Cluster, nodes: &[Arc<Node>]) -> Duration {
     let now = cluster.place(0, |place| place.clock).now();
-    let proposed = nodes[0].meta.propose_sessions(now, Bytes::new()).await.unwrap();
+    let proposed = nodes[0].raft.propose_sessions(now, Bytes::new()).await.unwrap();
     let since = elapsed();
-    nodes[0].meta.wait_applied_everywhere(proposed.log_index).await;
+    nodes[0].raft.wait_applied_everywhere(proposed.log_index).await;
     elapsed() - since
 }
 
@@ -189,9 +189,9 @@ fn a_suback_waits_for_the_state_copy_on_a_broker_that_only_the_leader_reaches() 
         cluster.network.slow(nodes[0].id, nodes[2].id, 600);
         let now = cluster.place(1, |place| place.clock).now();
         for _ in 0..5 {
-            let proposed = nodes[1].meta.propose_sessions(now, Bytes::new()).await.unwrap();
-            nodes[1].meta.wait_applied_everywhere(proposed.log_index).await;
-            let applied = nodes[2].meta.status().last_applied_index;
+            let proposed = nodes[1].raft.propose_sessions(now, Bytes::new()).await.unwrap();
+            nodes[1].raft.wait_applied_everywhere(proposed.log_index).await;
+            let applied = nodes[2].raft.status().last_applied_index;
             assert!(applied >= Some(proposed.log_index) || !counts(&cluster, 2), "{applied:?}");
         }
     });
@@ -213,21 +213,21 @@ fn a_broker_has_a_snapshot_only_once_the_entries_it_covers_are_on_its_disk() {
     SimRuntime::with_seed(1).block_on(async {
         let (cluster, nodes) = three_voters().await;
         let (leader, slow) = (&nodes[0], &nodes[2]);
-        assert_eq!(leader.meta.status().role, RaftRole::Leader);
+        assert_eq!(leader.raft.status().role, RaftRole::Leader);
         sleep(Duration::from_secs(1)).await;
-        let last = slow.meta.status().last_log_index;
+        let last = slow.raft.status().last_log_index;
         // It still receives entries, and applies those that the others have committed.
         slow.disk.volume().is_hung = true;
         for _ in 0..400 {
-            assert!(leader.meta.propose(&command()).await.is_ok());
-            let (status, own) = (leader.meta.status(), slow.meta.status());
+            assert!(leader.raft.propose(&command()).await.is_ok());
+            let (status, own) = (leader.raft.status(), slow.raft.status());
             let matched = status.member(slow.id).and_then(|member| member.matched_index);
             assert!(matched <= last.max(own.purged_index), "{matched:?} of {own:?}");
         }
-        assert!(leader.meta.status().purged_index > last, "the log is not enough");
+        assert!(leader.raft.status().purged_index > last, "the log is not enough");
         crash(&cluster, 2, true, "the test ends it", Duration::ZERO);
         start(&cluster, 2).await;
-        let serves = |node: Arc<Node>| node.meta.status().phase == RaftPhase::Serving;
+        let serves = |node: Arc<Node>| node.raft.status().phase == RaftPhase::Serving;
         eventually("a broker that has caught up", || cluster.node(2).is_some_and(serves)).await;
     });
 }
@@ -239,18 +239,18 @@ fn a_broker_partitioned_together_with_its_leader_stops_serving() {
         found(&nodes[0]).await;
         spawn(membership::keep(cluster.clone()));
         eventually("three voters", || membership::is_settled(&cluster)).await;
-        let phase = |place: usize| nodes[place].meta.status().phase;
+        let phase = |place: usize| nodes[place].raft.status().phase;
         eventually("all serve", || (0..4).all(|place| phase(place) == RaftPhase::Serving)).await;
         let (leader, follower) = (&nodes[0], &nodes[3]);
-        assert_eq!(leader.meta.status().role, RaftRole::Leader);
-        assert_eq!(follower.meta.status().role, RaftRole::Learner);
+        assert_eq!(leader.raft.status().role, RaftRole::Leader);
+        assert_eq!(follower.raft.status().role, RaftRole::Learner);
         for (here, there) in [(0, 1), (0, 2), (3, 1), (3, 2)] {
             cluster.network.block(nodes[here].id, nodes[there].id);
             cluster.network.block(nodes[there].id, nodes[here].id);
         }
         eventually("the others serve", || phase(1) == RaftPhase::Serving).await;
         sleep(Duration::from_secs(10)).await;
-        assert_eq!(follower.meta.status().leader, Some(leader.id));
+        assert_eq!(follower.raft.status().leader, Some(leader.id));
         assert_eq!(phase(3), RaftPhase::Joining);
         assert!(!follower.gate.is_open() && nodes[1].gate.is_open());
         cluster.network.heal();
@@ -268,13 +268,13 @@ fn a_busy_leader_batches_the_proposals_of_one_tick_into_one_entry() {
     SimRuntime::with_seed(1).block_on(async {
         let (_cluster, nodes) = brokers(1).await;
         found(&nodes[0]).await;
-        let meta = &nodes[0].meta;
+        let raft = &nodes[0].raft;
         let mut rounds = 0;
         for _ in 0..20 {
             sleep(Duration::from_secs(1)).await;
             let since = elapsed();
             // All proposals are queued at once.
-            let burst: Vec<_> = (0..20).map(|_| meta.propose(&command())).collect();
+            let burst: Vec<_> = (0..20).map(|_| raft.propose(&command())).collect();
             for proposed in burst {
                 proposed.await.unwrap();
             }
@@ -282,9 +282,9 @@ fn a_busy_leader_batches_the_proposals_of_one_tick_into_one_entry() {
                 continue;
             }
             rounds += 1;
-            let first = meta.propose(&command());
+            let first = raft.propose(&command());
             sleep(Duration::from_millis(1)).await;
-            let second = meta.propose(&command()).await.unwrap();
+            let second = raft.propose(&command()).await.unwrap();
             assert_eq!(first.await.unwrap().log_index, second.log_index);
         }
         assert!(rounds > 0);
@@ -297,12 +297,12 @@ fn an_unawaited_proposal_shares_the_log_entry_of_the_next_one() {
         let (cluster, nodes) = brokers(1).await;
         found(&nodes[0]).await;
         sleep(Duration::from_secs(1)).await;
-        let (meta, now) = (&nodes[0].meta, cluster.place(0, |place| place.clock).now());
-        let later = meta.propose_operations(now, Bytes::new(), CommitLevel::Later);
+        let (raft, now) = (&nodes[0].raft, cluster.place(0, |place| place.clock).now());
+        let later = raft.propose_operations(now, Bytes::new(), CommitLevel::Later);
         sleep(Duration::from_millis(3)).await;
-        let next = meta.propose(&command()).await.unwrap();
+        let next = raft.propose(&command()).await.unwrap();
         assert_eq!(later.await.unwrap().log_index, next.log_index);
         // Without other proposals, it is committed on its own.
-        assert!(meta.propose_operations(now, Bytes::new(), CommitLevel::Later).await.is_ok());
+        assert!(raft.propose_operations(now, Bytes::new(), CommitLevel::Later).await.is_ok());
     });
 }

@@ -27,7 +27,7 @@ pub(crate) async fn play(
     sleep(PAUSE).await;
     drop(absent);
     // Otherwise the bit could hit the log entry that creates the session, and so its whole queue.
-    cluster.nodes().iter().for_each(|node| node.meta.messages().request_snapshot());
+    cluster.nodes().iter().for_each(|node| node.raft.messages().request_snapshot());
     sleep(3 * PAUSE).await;
     let mut publisher = Script::connect(cluster, 0, "publisher", false, random, numbers).await?;
     let count = 20 + random.below(100);

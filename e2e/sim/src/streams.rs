@@ -25,7 +25,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Waits for the streams and starts the readers. On timeout, returns the unmet condition.
 pub(crate) async fn start(cluster: &Cluster, seed: u64, numbers: &Numbers) -> Option<String> {
-    let without = || cluster.nodes().into_iter().find(|it| it.meta.state().streams().is_empty());
+    let without = || cluster.nodes().into_iter().find(|it| it.raft.state().streams().is_empty());
     let missing = within(PATIENCE, || Some(format!("{} has no streams", without()?.id))).await;
     if missing.is_none() {
         for (number, role) in Role::CAST.into_iter().enumerate() {
@@ -71,7 +71,7 @@ pub(crate) async fn declare(cluster: Cluster) {
         let place = serial as usize % cluster.size();
         if let Some(node) = cluster.node(place).filter(|node| node.gate.is_open()) {
             let specs = live.iter().cloned().chain(cluster.archive.borrow().clone()).collect();
-            let feeds = Feeds::new(node.meta.clone());
+            let feeds = Feeds::new(node.raft.clone());
             node.life.during(async { _ = feeds.streams().declare(serial, specs).await }).await;
         }
         sleep(Duration::from_millis(200)).await;

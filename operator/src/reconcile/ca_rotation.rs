@@ -124,20 +124,20 @@ impl<B: Backend> Reconcile<'_, B> {
                 self.plan_rotation(from, certificates.leaves.as_deref(), &seen, &users, issued);
             match planned.map(|progress| both.add(progress)) {
                 Ok(None) => {}
-                Ok(Some((to, news))) => {
+                Ok(Some((to, event))) => {
                     let (name, from) = (authority_secret(self.cluster), from.secret_data());
                     both.steps
-                        .push(self.store_step(&name, &from, Content::Authority(&to), &news).await);
+                        .push(self.store_step(&name, &from, Content::Authority(&to), &event).await);
                 }
                 Err(source) => problem = Some(self.authority_error(source)),
             }
         }
         if let Some(from) = &certificates.enrolment
-            && let Some((to, news)) = both.add(from.advance_rotation(&seen, self.now))
+            && let Some((to, event)) = both.add(from.advance_rotation(&seen, self.now))
         {
             let name = self.cluster.names.enrolment_ca_secret();
             let (from, to) = (from.secret_data(), to.secret_data());
-            both.steps.push(self.store_step(&name, &from, Content::EnrolmentCa(&to), &news).await);
+            both.steps.push(self.store_step(&name, &from, Content::EnrolmentCa(&to), &event).await);
         }
         let answering = brokers.iter().filter(|broker| broker.status.is_ok());
         let names = answering.map(|broker| broker.name.clone());
@@ -222,7 +222,7 @@ impl<B: Backend> Reconcile<'_, B> {
         name: &str,
         from: &SecretData,
         to: Content<'_>,
-        news: &RotationEvent,
+        event: &RotationEvent,
     ) -> Result<bool, B::Error> {
         // If the Secret changed while the brokers were queried, leave it to a later reconcile.
         let is_unchanged = |found: SecretData| contains_entries(&found, from);
@@ -232,7 +232,7 @@ impl<B: Backend> Reconcile<'_, B> {
             return Ok(false);
         }
         self.backend.write(name, to).await?;
-        self.backend.tell(Event::Rotated(news)).await;
+        self.backend.tell(Event::Rotated(event)).await;
         Ok(true)
     }
 }

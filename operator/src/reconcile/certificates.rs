@@ -140,13 +140,13 @@ impl<B: Backend> Reconcile<'_, B> {
         &self,
         name: &str,
         issued: Option<&IssueReason>,
-        news: &[RotationEvent],
+        changes: &[RotationEvent],
     ) {
         if let Some(reason) = issued {
             self.backend.tell(Event::Issued(name, reason)).await;
         }
-        for news in news {
-            self.backend.tell(Event::Rotated(news)).await;
+        for changes in changes {
+            self.backend.tell(Event::Rotated(changes)).await;
         }
     }
 

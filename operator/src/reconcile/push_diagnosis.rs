@@ -64,8 +64,8 @@ impl DiagnosisState {
             let is_told = answer.ok()?.err().is_none_or(|error| error.error_body().is_some());
             is_told.then(|| broker.name.clone())
         });
-        let told = join_all(sent).await;
-        self.sent_to.extend(told.into_iter().flatten());
+        let results = join_all(sent).await;
+        self.sent_to.extend(results.into_iter().flatten());
     }
 }
 

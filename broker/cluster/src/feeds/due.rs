@@ -167,14 +167,14 @@ impl<E: Environment> Feeds<E> {
         due: &mut VecDeque<Unvalidated>,
         blocked: &mut Blocked,
     ) -> Result<Verdicts, FeedError> {
-        let mut gate = self.validators.as_ref().map_or(Ok(None), |gates| gates())?;
+        let mut validator = self.validators.as_ref().map_or(Ok(None), |validators| validators())?;
         let (mut verdicts, end) = (Vec::new(), self.raft.now().plus(BATCH_MILLIS_MAX));
         while let Some(one) = due.pop_front_if(|_| self.raft.now() < end) {
             if is_blocked(blocked, &one) {
                 continue;
             }
-            let result = gate.as_mut().and_then(|gate| {
-                self.validate_message(gate, Purpose::Due, (&one.stamp, &one.message))
+            let result = validator.as_mut().and_then(|validator| {
+                self.validate_message(validator, Purpose::Due, (&one.stamp, &one.message))
             });
             if result.as_ref().is_some_and(Validated::must_retry)
                 && one.message.expires_at() > self.raft.now()

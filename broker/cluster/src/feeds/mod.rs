@@ -268,11 +268,11 @@ impl<E: Environment> Feeds<E> {
 
     /// False while the disk is nearly full.
     fn refill_reserve(&self) -> bool {
-        let has_room = !self.store.is_disk_low();
-        if has_room {
+        let has_space = !self.store.is_disk_low();
+        if has_space {
             self.reserve.store(RESERVE_BYTES, Ordering::Relaxed);
         }
-        has_room
+        has_space
     }
 
     fn propose(
@@ -297,10 +297,10 @@ impl<E: Environment> Feeds<E> {
         batches: Vec<Vec<u8>>,
         reach: CommitLevel,
     ) -> impl Future<Output = Result<Vec<OperationOutcome>, FeedError>> + Send + use<E> {
-        let (meta, now) = (self.raft.clone(), self.raft.now());
+        let (raft, now) = (self.raft.clone(), self.raft.now());
         let proposed = self.store.has_feature(Feature::Feeds).then(|| {
             join_all(
-                batches.into_iter().map(|batch| meta.propose_operations(now, batch.into(), reach)),
+                batches.into_iter().map(|batch| raft.propose_operations(now, batch.into(), reach)),
             )
         });
         async move {
@@ -309,7 +309,7 @@ impl<E: Environment> Feeds<E> {
                 match answer {
                     // A batch is stale if a later one of this process has overtaken it.
                     Ok(proposed) if !proposed.outcomes.contains(&OperationOutcome::Stale) => {
-                        meta.wait_applied(proposed.log_index).await;
+                        raft.wait_applied(proposed.log_index).await;
                         outcomes.extend(proposed.outcomes);
                     }
                     Err(ProposeError::TooLong { .. }) => outcomes.push(OperationOutcome::Malformed),

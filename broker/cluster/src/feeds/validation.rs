@@ -122,8 +122,8 @@ impl PendingResult {
 impl<E: Environment> Feeds<E> {
     /// Validates every message for subscribers on the publishing thread.
     #[must_use]
-    pub fn with_validators(mut self, gates: ValidatorFactory) -> Self {
-        self.validators = Some(gates);
+    pub fn with_validators(mut self, validators: ValidatorFactory) -> Self {
+        self.validators = Some(validators);
         self
     }
 
@@ -150,8 +150,9 @@ impl<E: Environment> Feeds<E> {
         &self,
         messages: impl Iterator<Item = Option<(&'a Stamp, &'a Message)>> + Clone,
     ) -> Result<Vec<Option<Validated>>, FeedError> {
-        let gates = self.validators.as_ref().filter(|_| messages.clone().any(|it| it.is_some()));
-        let Some(mut gate) = gates.map_or(Ok(None), |gates| gates())? else {
+        let validators =
+            self.validators.as_ref().filter(|_| messages.clone().any(|it| it.is_some()));
+        let Some(mut validator) = validators.map_or(Ok(None), |validators| validators())? else {
             return Ok(messages.map(|_| None).collect());
         };
         let (now, last) = (self.raft.now(), messages.clone().count() - 1);
@@ -163,7 +164,7 @@ impl<E: Environment> Feeds<E> {
                 failures >= FAILURES_MAX && self.raft.now().since(now) > FAILING_MILLIS_MAX;
             let mut has_passed = held.get(topic) == Some(&true);
             if !has_passed && (!is_slow || index == last) {
-                match self.validate_message(&mut gate, Purpose::Publish, message?) {
+                match self.validate_message(&mut validator, Purpose::Publish, message?) {
                     Some(failed) if failed.must_retry() => {
                         (failures, retry) = (failures + 1, Some(failed.decision))
                     }
@@ -180,7 +181,7 @@ impl<E: Environment> Feeds<E> {
 
     pub(super) fn validate_message(
         &self,
-        gate: &mut Validator,
+        validator: &mut Validator,
         purpose: Purpose,
         (stamp, message): (&Stamp, &Message),
     ) -> Option<Validated> {
@@ -195,7 +196,7 @@ impl<E: Environment> Feeds<E> {
             date: self.store.time().date(now),
             purpose,
         };
-        let decision = gate(&arrival, stamp)?;
+        let decision = validator(&arrival, stamp)?;
         let mut reports = Vec::new();
         for failure in &decision.failures {
             if let Some((feed, stamp)) = failure.review_target(stamp) {

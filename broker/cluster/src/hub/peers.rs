@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use broker_core::types::NodeId;
 use bytes::Bytes;
 
-use super::core::Core;
+use super::core::HubState;
 use crate::{Environment, LinkEvent, PeerHandler, PeerLinks, Replier};
 use broker_process::poison_free_lock::lock;
 
@@ -19,7 +19,7 @@ pub(super) trait PeerTransport: Send {
     fn send(&self, node: NodeId, kind: u8, body: &[u8]) -> bool;
 
     /// Whether more may be queued for the node without the risk of closing its link.
-    fn has_room(&self, node: NodeId) -> bool;
+    fn has_space(&self, node: NodeId) -> bool;
 }
 
 impl<L: PeerLinks> PeerTransport for L {
@@ -31,14 +31,14 @@ impl<L: PeerLinks> PeerTransport for L {
         PeerLinks::send(self, node, kind, body).is_ok()
     }
 
-    fn has_room(&self, node: NodeId) -> bool {
-        PeerLinks::has_room(self, node)
+    fn has_space(&self, node: NodeId) -> bool {
+        PeerLinks::has_space(self, node)
     }
 }
 
 /// Passes frames and link events to the core.
 pub(super) struct HubService<E: Environment> {
-    pub(super) core: Arc<Mutex<Core<E>>>,
+    pub(super) core: Arc<Mutex<HubState<E>>>,
 }
 
 impl<E: Environment> PeerHandler for HubService<E> {

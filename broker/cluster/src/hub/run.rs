@@ -15,7 +15,7 @@ use openraft::AsyncRuntime;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::core::{Core, CoreParts};
+use super::core::{CoreParts, HubState};
 use super::counters::HubCounters;
 use super::peers::HubService;
 use super::readiness::{Readiness, ReadinessDecision, ReadinessInputs};
@@ -55,7 +55,7 @@ pub(super) fn start<E: Environment>(parts: HubParts<E>) -> Hub<E> {
     let counters = Arc::<HubCounters>::default();
     counters.record_poll(parts.clock.now());
     let strategy = parts.config.mqtt.shared_subscription_strategy;
-    let core = Core::new(CoreParts {
+    let core = HubState::new(CoreParts {
         is_sticky: strategy == SharedSubscriptionStrategy::Sticky,
         this: parts.links.node_id(),
         start: parts.raft.process_start(),
@@ -100,7 +100,7 @@ pub(super) fn start<E: Environment>(parts: HubParts<E>) -> Hub<E> {
 }
 
 struct HubTask<E: Environment> {
-    core: Arc<Mutex<Core<E>>>,
+    core: Arc<Mutex<HubState<E>>>,
     clock: E::Clock,
     /// In an `Arc`, because each proposal needs it and the handle has dozens of fields.
     raft: Arc<RaftGroup<E>>,
@@ -223,13 +223,13 @@ impl<E: Environment> HubTask<E> {
                 if matches!(reach, CommitLevel::Retained | CommitLevel::RetainedHere) {
                     self.raft.record_retained_proposal();
                 }
-                let (core, meta) = (Arc::downgrade(core), Arc::clone(&self.raft));
+                let (core, raft) = (Arc::downgrade(core), Arc::clone(&self.raft));
                 // Engines must change their subscriptions in the order of the log.
                 let (done, next) =
                     (reach == CommitLevel::AppliedEverywhere).then(oneshot::channel).unzip();
                 let previous = next.and_then(|it| self.last_change.replace(it));
                 spawn::<E>(async move {
-                    let outcome = sessions::await_outcome(&meta, reach, proposed).await;
+                    let outcome = sessions::await_outcome(&raft, reach, proposed).await;
                     if let Some(previous) = previous {
                         let _ = previous.await;
                     }
@@ -242,14 +242,14 @@ impl<E: Environment> HubTask<E> {
                 None
             }
             ToHub::Barrier { worker, barrier } => {
-                let (core, meta) = (Arc::downgrade(core), Arc::clone(&self.raft));
+                let (core, raft) = (Arc::downgrade(core), Arc::clone(&self.raft));
                 spawn::<E>(async move {
-                    wait_barrier(&core, &meta, barrier.kind).await;
+                    wait_barrier(&core, &raft, barrier.kind).await;
                     if let Some(core) = core.upgrade() {
                         sessions::dispatch_session_updates(
                             &core,
-                            &meta,
-                            meta.session_events().take(),
+                            &raft,
+                            raft.session_events().take(),
                         );
                         reply_to_worker(&core, worker, ToWorker::BarrierPassed(barrier));
                     }
@@ -372,19 +372,19 @@ impl<E: Environment> HubTask<E> {
     fn update_drain_rate(&mut self) {
         let workers = u32::try_from(self.workers.len()).unwrap_or(u32::MAX).max(1);
         let share = |pace: u32| pace.div_ceil(workers).max(1);
-        let told = match &*self.drain.borrow() {
+        let requested = match &*self.drain.borrow() {
             // Clients of a fenced node need the nearest broker, regardless of drain settings.
             _ if self.is_fenced => (FENCE_CLIENTS_PER_SECOND, None),
             Some(drain) => (share(drain.clients_per_second), drain.server_reference.clone()),
             None => (0, None),
         };
-        if self.sent_drain == told {
+        if self.sent_drain == requested {
             return;
         }
         if self.sent_drain.0 == 0 {
             HubCounters::add(&lock(&self.core).counters.mass_disconnects, 1);
         }
-        self.sent_drain = told;
+        self.sent_drain = requested;
         let (clients_per_second, server_reference) = &self.sent_drain;
         let drain = || ToWorker::Drain {
             clients_per_second: *clients_per_second,
@@ -398,12 +398,12 @@ impl<E: Environment> HubTask<E> {
 /// wake this task.
 async fn receive<E: Environment>(
     queue: &mut mpsc::Receiver<ToHub>,
-    meta: &RaftGroup<E>,
+    raft: &RaftGroup<E>,
     workers: &[WorkerHandle],
     batch: &mut Vec<ToHub>,
 ) -> usize {
     poll_fn(|context| {
-        let is_closed = meta.intake().is_closed(context.waker());
+        let is_closed = raft.intake().is_closed(context.waker());
         let Some(worker) = workers.first().filter(|_| is_closed) else {
             return queue.poll_recv_many(context, batch, BATCH_MESSAGES_MAX);
         };
@@ -436,7 +436,7 @@ pub(super) fn fill_slice(taken: &mut usize, batch: &[ToHub]) -> Option<usize> {
 
 /// Waits for a barrier. If a link was reset, the barrier is repeated behind the resent batches.
 async fn wait_barrier<E: Environment>(
-    core: &Weak<Mutex<Core<E>>>,
+    core: &Weak<Mutex<HubState<E>>>,
     raft: &RaftGroup<E>,
     kind: BarrierKind,
 ) {
@@ -454,15 +454,15 @@ async fn wait_barrier<E: Environment>(
 }
 
 /// Catches up to the current commit index, then closes the returned sender.
-fn catch_up_after_freeze<E: Environment>(meta: Arc<RaftGroup<E>>) -> oneshot::Sender<()> {
+fn catch_up_after_freeze<E: Environment>(raft: Arc<RaftGroup<E>>) -> oneshot::Sender<()> {
     let (sender, mut is_wanted) = oneshot::channel();
     spawn::<E>(async move {
-        while meta.catch_up().await.is_err() && is_wanted.try_recv() == Err(TryRecvError::Empty) {}
+        while raft.catch_up().await.is_err() && is_wanted.try_recv() == Err(TryRecvError::Empty) {}
     });
     sender
 }
 
-fn reply_to_worker<E: Environment>(core: &Mutex<Core<E>>, worker: WorkerId, message: ToWorker) {
+fn reply_to_worker<E: Environment>(core: &Mutex<HubState<E>>, worker: WorkerId, message: ToWorker) {
     lock(core).reply_to_worker(worker, message);
 }
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use openraft::AsyncRuntime;
 use tokio::sync::watch;
 
-use super::core::Core;
+use super::core::HubState;
 use crate::inter_thread::{ToWorker, WorkerId};
 use crate::raft::{ProposeError, RaftGroup, SessionUpdates, SessionsProposed};
 use crate::{Environment, spawn};
@@ -24,7 +24,7 @@ const LIVE_AT_ONCE: usize = 16;
 
 /// Returns the outcome of a worker's operations once they have the requested `CommitLevel`.
 pub(super) async fn await_outcome<E: Environment>(
-    meta: &RaftGroup<E>,
+    raft: &RaftGroup<E>,
     reach: CommitLevel,
     proposed: impl Future<Output = Result<SessionsProposed, ProposeError>>,
 ) -> SessionsOutcome {
@@ -41,56 +41,56 @@ pub(super) async fn await_outcome<E: Environment>(
     };
     if reach >= CommitLevel::AppliedHere {
         // Boxed, because this future is large and a publish task does not need it.
-        Box::pin(wait_applied(meta, reach, log_index)).await;
+        Box::pin(wait_applied(raft, reach, log_index)).await;
     }
     SessionsOutcome::Applied(outcomes)
 }
 
-async fn wait_applied<E: Environment>(meta: &RaftGroup<E>, reach: CommitLevel, log_index: u64) {
+async fn wait_applied<E: Environment>(raft: &RaftGroup<E>, reach: CommitLevel, log_index: u64) {
     match reach {
-        CommitLevel::AppliedEverywhere => meta.wait_applied_everywhere(log_index).await,
-        _ => meta.wait_applied(log_index).await,
+        CommitLevel::AppliedEverywhere => raft.wait_applied_everywhere(log_index).await,
+        _ => raft.wait_applied(log_index).await,
     }
     // A reconnecting client's "online" message must not overtake its previous will.
-    meta.wait_wills_delivered().await;
+    raft.wait_wills_delivered().await;
 }
 
 /// Dispatches the effects of applied entries to the workers.
 pub(super) fn dispatch_session_updates<E: Environment>(
-    core: &Mutex<Core<E>>,
-    meta: &RaftGroup<E>,
-    mut news: SessionUpdates,
+    core: &Mutex<HubState<E>>,
+    raft: &RaftGroup<E>,
+    mut updates: SessionUpdates,
 ) {
-    meta.defer_late_wills(&mut news.live);
+    raft.defer_late_wills(&mut updates.live);
     let mut core = lock(core);
-    if news.are_all_ready {
+    if updates.are_all_ready {
         core.broadcast_to_workers(|| ToWorker::SessionsReady { sessions: None });
     }
-    for (worker, sessions) in news.ready {
+    for (worker, sessions) in updates.ready {
         let sessions = Some(sessions.into_iter().collect());
         core.reply_to_worker(WorkerId(worker), ToWorker::SessionsReady { sessions });
     }
-    if news.drops != Drops::default() {
-        core.reply_to_worker(WorkerId(0), ToWorker::SessionDrops(news.drops));
+    if updates.drops != Drops::default() {
+        core.reply_to_worker(WorkerId(0), ToWorker::SessionDrops(updates.drops));
     }
-    let local = Vec::from_iter(news.live.iter().filter(|it| it.local_number.is_some()).cloned());
+    let local = Vec::from_iter(updates.live.iter().filter(|it| it.local_number.is_some()).cloned());
     for messages in local.chunks(LIVE_AT_ONCE).map(Arc::<[_]>::from) {
         core.broadcast_to_workers(|| ToWorker::PublishLocal(Arc::clone(&messages)));
     }
-    news.live.retain(|it| (it.node, it.start) == (meta.node_id(), meta.process_start()));
-    let mut live = news.live.into_iter();
+    updates.live.retain(|it| (it.node, it.start) == (raft.node_id(), raft.process_start()));
+    let mut live = updates.live.into_iter();
     while !live.as_slice().is_empty() {
         let messages = live.by_ref().take(LIVE_AT_ONCE).collect();
         core.reply_to_worker(WorkerId(0), ToWorker::PublishLive(messages));
     }
-    if !news.forwarded.is_empty() {
-        core.reply_to_worker(WorkerId(0), ToWorker::Echo(news.forwarded.into()));
+    if !updates.forwarded.is_empty() {
+        core.reply_to_worker(WorkerId(0), ToWorker::Echo(updates.forwarded.into()));
     }
-    if !news.flushes.is_empty() {
-        let senders = Arc::<[_]>::from(news.flushes);
+    if !updates.flushes.is_empty() {
+        let senders = Arc::<[_]>::from(updates.flushes);
         core.broadcast_to_workers(|| ToWorker::Echo(Arc::clone(&senders)));
     }
-    for sender in news.routed {
+    for sender in updates.routed {
         core.reply_to_worker(WorkerId(0), ToWorker::Pace(sender));
     }
 }
@@ -114,15 +114,15 @@ impl CatchUp {
     }
 
     /// Checks whether contact with a leader has been regained.
-    pub(super) fn update<E: Environment>(&mut self, is_serving: bool, meta: &RaftGroup<E>) {
+    pub(super) fn update<E: Environment>(&mut self, is_serving: bool, raft: &RaftGroup<E>) {
         let may_have_orphans = || {
-            meta.state().wills().storage() != WillStorage::StandAlone
-                || meta.state().devices().has_online()
+            raft.state().wills().storage() != WillStorage::StandAlone
+                || raft.state().devices().has_online()
         };
         if is_serving && !self.was_serving && (self.is_wanted || may_have_orphans()) {
             let (sender, reached) = watch::channel(!self.is_wanted);
             self.reached = reached;
-            spawn::<E>(announce_process(meta.clone(), sender));
+            spawn::<E>(announce_process(raft.clone(), sender));
         }
         self.was_serving = is_serving;
     }
@@ -140,11 +140,11 @@ impl CatchUp {
     }
 }
 
-async fn announce_process<E: Environment>(meta: RaftGroup<E>, reached: watch::Sender<bool>) {
+async fn announce_process<E: Environment>(raft: RaftGroup<E>, reached: watch::Sender<bool>) {
     loop {
-        match meta.propose_sessions(meta.now(), Bytes::new()).await {
+        match raft.propose_sessions(raft.now(), Bytes::new()).await {
             Ok(proposed) => {
-                meta.wait_applied(proposed.log_index).await;
+                raft.wait_applied(proposed.log_index).await;
                 // A newer attempt may have replaced this one.
                 let _ = reached.send(true);
                 return;

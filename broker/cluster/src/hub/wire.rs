@@ -23,8 +23,8 @@ pub(super) const TO_PEER: u8 = FrameKind::HUB_FIRST + 4;
 /// A leading fragment of the next non-fragment frame. A session may exceed one frame.
 pub(super) const PART: u8 = FrameKind::HUB_FIRST + 5;
 
-/// A [`BacklogFrame`]. Sent only to nodes that support [`RESTS_LEVEL`].
-pub(super) const REST: u8 = FrameKind::HUB_FIRST + 6;
+/// A [`BacklogFrame`]. Sent only to nodes that support [`REMAINDER_LEVEL`].
+pub(super) const REMAINDER: u8 = FrameKind::HUB_FIRST + 6;
 /// Like [`PUBLISHES`], with a channel's trailer. It replaces that frame from feature level 10.
 pub(super) const NUMBERED: u8 = FrameKind::HUB_FIRST + 7;
 /// A [`Heartbeat`], from feature level 10.
@@ -33,7 +33,7 @@ pub(super) const HEARTBEAT: u8 = FrameKind::HUB_FIRST + 8;
 pub(super) const LAST: u8 = HEARTBEAT;
 
 /// The feature level from which nodes buffer and serve the backlog of a moved session.
-pub(super) const RESTS_LEVEL: u16 = NUMBERS_LEVEL;
+pub(super) const REMAINDER_LEVEL: u16 = NUMBERS_LEVEL;
 
 /// Transfers the messages that reached a node after it handed a session over.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -94,7 +94,7 @@ pub(super) enum PeerMessage {
     ToArbiter(ToArbiter),
     FromArbiter(FromArbiter),
     ToPeer(ToPeer<Session>),
-    Rest(BacklogFrame),
+    Remainder(BacklogFrame),
     Heartbeat(Heartbeat),
 }
 
@@ -106,7 +106,7 @@ impl PeerMessage {
             TO_ARBITER => decode(body).map(Self::ToArbiter),
             FROM_ARBITER => decode(body).map(Self::FromArbiter),
             TO_PEER => decode(body).map(Self::ToPeer),
-            REST => decode(body).map(Self::Rest),
+            REMAINDER => decode(body).map(Self::Remainder),
             HEARTBEAT => decode(body).map(Self::Heartbeat),
             _ => None,
         }
@@ -119,7 +119,7 @@ impl PeerMessage {
             Self::ToArbiter(message) => encode(message).map(|body| (TO_ARBITER, body)),
             Self::FromArbiter(message) => encode(message).map(|body| (FROM_ARBITER, body)),
             Self::ToPeer(message) => encode(message).map(|body| (TO_PEER, body)),
-            Self::Rest(message) => encode(message).map(|body| (REST, body)),
+            Self::Remainder(message) => encode(message).map(|body| (REMAINDER, body)),
             Self::Heartbeat(message) => encode(message).map(|body| (HEARTBEAT, body)),
         }
     }

@@ -420,10 +420,11 @@ mod tests {
         admission.set_pressure(Pressure::Slow);
         assert_eq!(admission.admit(None, false).unwrap().refusal(), None);
         admission.set_pressure(Pressure::Refuse);
-        let told: Vec<_> = std::iter::from_fn(|| admission.admit(None, false)).take(1000).collect();
-        assert_eq!(told.len() as u64, REJECTING_MAX);
-        assert!(told.iter().all(|place| place.refusal() == Some(ReasonCode::ServerBusy)));
-        drop(told);
+        let reported: Vec<_> =
+            std::iter::from_fn(|| admission.admit(None, false)).take(1000).collect();
+        assert_eq!(reported.len() as u64, REJECTING_MAX);
+        assert!(reported.iter().all(|place| place.refusal() == Some(ReasonCode::ServerBusy)));
+        drop(reported);
         admission.set_pressure(Pressure::None);
         assert_eq!(admission.admit(None, false).unwrap().refusal(), None);
     }
@@ -431,13 +432,13 @@ mod tests {
     #[test]
     fn a_connection_to_a_full_listener_gets_quota_exceeded_and_is_not_counted_as_open() {
         let admission = Admission::new(AdmissionLimits { per_address: 1, ..AdmissionLimits::NONE });
-        let told: Vec<_> =
+        let reported: Vec<_> =
             std::iter::from_fn(|| admission.admit(address(1), true)).take(1000).collect();
-        assert_eq!(told.len() as u64, REJECTING_MAX);
-        assert!(told.iter().all(|place| place.refusal() == Some(ReasonCode::QuotaExceeded)));
+        assert_eq!(reported.len() as u64, REJECTING_MAX);
+        assert!(reported.iter().all(|place| place.refusal() == Some(ReasonCode::QuotaExceeded)));
         let reading = admission.read();
         assert_eq!((reading.per_listener, reading.open, reading.per_address), (257, 0, 0));
-        drop(told);
+        drop(reported);
         assert_eq!(admission.admit(address(1), false).unwrap().refusal(), None);
     }
 

@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn a_full_queue_refuses_messages_until_one_is_served() {
         let worker = WorkerHandle::create_queues(1).0[0].clone();
-        for (bytes, room) in [(1, QUEUE_MESSAGES_MAX), (QUEUE_BYTES_MAX / 4, 4)] {
+        for (bytes, capacity) in [(1, QUEUE_MESSAGES_MAX), (QUEUE_BYTES_MAX / 4, 4)] {
             let (queue, mut requests) = ControlQueue::new();
             let message = ControlMessage {
                 connection: ConnectionId(1),
@@ -99,7 +99,7 @@ mod tests {
                 payload: vec![0; bytes].into(),
             };
             let offer = || queue.try_enqueue(&worker, None, message.clone());
-            assert_eq!((0..room + 2).filter(|_| offer()).count(), room);
+            assert_eq!((0..capacity + 2).filter(|_| offer()).count(), capacity);
             drop(requests.try_recv().unwrap());
             assert!(offer());
         }

@@ -124,15 +124,15 @@ pub enum ToHub {
         claim: Claim,
     },
     /// Requests a moved session's backlog from its previous owner, once its subscriptions are
-    /// confirmed everywhere; answered by [`ToWorker::RestFetched`].
-    FetchRest {
+    /// confirmed everywhere; answered by [`ToWorker::RemainderFetched`].
+    FetchRemainder {
         /// The requesting worker.
         worker: WorkerId,
         /// The claim.
         claim: Claim,
     },
-    /// The response to [`ToWorker::GiveRest`].
-    Rest {
+    /// The response to [`ToWorker::RequestRemainder`].
+    Remainder {
         /// The claim that took the session over.
         claim: Claim,
         /// Messages that reached the worker after the handover.
@@ -220,13 +220,13 @@ pub enum ToWorker {
         reply: oneshot::Sender<Option<Box<SessionState>>>,
     },
     /// Requests the backlog of a session that is now subscribed at its new owner; answered by
-    /// [`ToHub::Rest`].
-    GiveRest {
+    /// [`ToHub::Remainder`].
+    RequestRemainder {
         /// The claim.
         claim: Claim,
     },
-    /// The response to [`ToHub::FetchRest`].
-    RestFetched {
+    /// The response to [`ToHub::FetchRemainder`].
+    RemainderFetched {
         /// The claim.
         claim: Claim,
         /// Messages that reached the session's previous owner, or `None` if it did not respond.

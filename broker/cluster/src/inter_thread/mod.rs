@@ -27,4 +27,4 @@ pub use message::{
     ListenerId, MemorySocket, ToHub, ToWorker, WORKER_QUEUE_MESSAGES_MAX, WORKERS_MAX,
     WorkerHandle, WorkerId,
 };
-pub use readiness_gate::{Gate, ReadinessGateHandle, ReadinessGateState};
+pub use readiness_gate::{ReadinessGate, ReadinessGateHandle, ReadinessGateState};

@@ -21,15 +21,15 @@ pub struct ReadinessGateHandle(watch::Sender<ReadinessGateState>);
 
 /// The reading half of the readiness gate.
 #[derive(Debug, Clone)]
-pub struct Gate(watch::Receiver<ReadinessGateState>);
+pub struct ReadinessGate(watch::Receiver<ReadinessGateState>);
 
 impl ReadinessGateHandle {
     /// A gate that is closed for `reason`.
     #[must_use]
-    pub fn closed(reason: &str) -> (Self, Gate) {
+    pub fn closed(reason: &str) -> (Self, ReadinessGate) {
         let (sender, receiver) =
             watch::channel(ReadinessGateState::Closed { reason: reason.to_owned() });
-        (Self(sender), Gate(receiver))
+        (Self(sender), ReadinessGate(receiver))
     }
 
     /// Sets the state, waking waiters only if it changes.
@@ -44,7 +44,7 @@ impl ReadinessGateHandle {
     }
 }
 
-impl Gate {
+impl ReadinessGate {
     /// The state now.
     #[must_use]
     pub fn state(&self) -> ReadinessGateState {

@@ -244,8 +244,10 @@ fn only_in(these: &[String], others: &[String], sign: char) -> Vec<String> {
 
 /// Joins the differences, without letting a long one crowd out later short ones.
 fn join_differences(mut differences: Vec<String>) -> String {
-    let (count, mut room) = (differences.len(), DETAIL_BYTES);
-    differences.retain(|one| room.checked_sub(one.len() + 2).map(|left| room = left).is_some());
+    let (count, mut bytes_left) = (differences.len(), DETAIL_BYTES);
+    differences.retain(|one| {
+        bytes_left.checked_sub(one.len() + 2).map(|left| bytes_left = left).is_some()
+    });
     if differences.len() < count {
         differences.push(format!("{} more", count - differences.len()));
     }

@@ -205,8 +205,8 @@ impl SegmentFile {
             return Ok(0);
         }
         let bytes = records.iter().map(LogRecord::frame_bytes).sum::<usize>() as u64;
-        let has_room = self.active.as_ref().is_some_and(|a| a.offset + bytes <= a.end);
-        if !has_room {
+        let has_space = self.active.as_ref().is_some_and(|a| a.offset + bytes <= a.end);
+        if !has_space {
             self.rotate(bytes)?;
         }
         for record in records {

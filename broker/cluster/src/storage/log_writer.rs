@@ -148,13 +148,13 @@ impl LogWriter {
         let mut append = Some(Append { records, bytes, completion });
         loop {
             // Register before checking, so that no wake-up is missed.
-            let mut room = std::pin::pin!(shared.space_available.notified());
-            room.as_mut().enable();
+            let mut space_available = std::pin::pin!(shared.space_available.notified());
+            space_available.as_mut().enable();
             if let Some(result) = shared.try_queue(&mut append) {
                 self.job.wake();
                 return result;
             }
-            room.await;
+            space_available.await;
         }
     }
 

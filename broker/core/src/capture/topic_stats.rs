@@ -101,10 +101,10 @@ impl TopicStats {
         if topic.len() > TEXT_BYTES_MAX {
             return self.count_unlisted(topic, count);
         }
-        let has_room = self.topics.len() < TOPICS_MAX && self.bytes < BYTES_MAX;
+        let has_space = self.topics.len() < TOPICS_MAX && self.bytes < BYTES_MAX;
         let (total, last) = match self.topics.get_mut(topic) {
             Some(known) => known,
-            None if has_room => {
+            None if has_space => {
                 self.bytes += topic.len();
                 let payload = (self.has_payloads && !is_secret(topic)).then(Vec::new);
                 let new = (Count::default(), LastSeen { payload, ..LastSeen::default() });

@@ -13,7 +13,7 @@ struct Pair {
     node: NodeClaims<()>,
     arbiter: Arbiter,
     /// Messages sent to the leader's own registry.
-    told: Vec<FromArbiter>,
+    reported: Vec<FromArbiter>,
 }
 
 fn id(number: usize) -> ClientId {
@@ -28,7 +28,7 @@ fn empty_report(term: u64) -> ToArbiter {
 impl Pair {
     fn holding(count: usize) -> Self {
         let (node, arbiter) = (NodeClaims::new(NOW, HERE, RequestId(1)), Arbiter::new(NOW, 0, []));
-        let mut pair = Self { node, arbiter, told: Vec::new() };
+        let mut pair = Self { node, arbiter, reported: Vec::new() };
         pair.node.on_link_up(LEADER);
         pair.elect(1);
         (0..count).for_each(|number| pair.claim(&id(number)));
@@ -61,7 +61,7 @@ impl Pair {
             for (node, message) in output {
                 match node {
                     HERE => self.node.handle_arbiter(NOW, LEADER, message),
-                    _ => self.told.push(message),
+                    _ => self.reported.push(message),
                 }
             }
         }
@@ -83,7 +83,7 @@ impl Pair {
         let (term, request, client_id) = (self.arbiter.term(), RequestId(u64::MAX), id(number));
         self.arbiter.handle(NOW, LEADER, ToArbiter::Request { term, request, client_id });
         self.carry();
-        match self.told.pop() {
+        match self.reported.pop() {
             Some(FromArbiter::Granted { previous, .. }) => previous,
             other => panic!("not granted: {other:?}"),
         }

@@ -25,14 +25,14 @@ fn repeated_events_within_a_minute_share_an_entry() {
         timeline.record(entry(second * 1_000, Connected, "pump", 1));
         timeline.record(entry(second * 1_000 + 1, Disconnected, "pump", 1));
     }
-    let told = |one: &Entry| (one.kind, one.count, one.first_at_ms, one.at_ms);
+    let reported = |one: &Entry| (one.kind, one.count, one.first_at_ms, one.at_ms);
     let expected = [
         (Connected, 60, 0, 59_000),
         (Disconnected, 60, 1, 59_001),
         (Connected, 30, 60_000, 89_000),
         (Disconnected, 30, 60_001, 89_001),
     ];
-    assert_eq!(read(&timeline).iter().map(told).collect::<Vec<_>>(), expected);
+    assert_eq!(read(&timeline).iter().map(reported).collect::<Vec<_>>(), expected);
 }
 
 #[test]

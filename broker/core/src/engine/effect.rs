@@ -45,7 +45,7 @@ pub enum Effect {
     },
     /// Query the client's identity provider, then call [`on_acl_response`](super::Engine::on_acl_response) or
     /// [`end_login`](super::Engine::end_login). A connection has at most two pending queries.
-    Ask {
+    AuthorizeTopics {
         /// The connection.
         connection: ConnectionId,
         /// The action to authorise.
@@ -135,12 +135,12 @@ pub enum Effect {
     /// The filters of a session received through [`ClaimOutcome::Granted`] have propagated. Call
     /// [`request_remainder`](super::Engine::request_remainder) on its previous engine, then
     /// [`on_remainder`](super::Engine::on_remainder) here within three seconds.
-    FetchRest {
+    FetchRemainder {
         /// The claim under which the session was received.
         claim: Claim,
     },
     /// The result of [`request_remainder`](super::Engine::request_remainder).
-    Rest {
+    Remainder {
         /// The claim under which the session was handed over.
         claim: Claim,
         /// The messages received since the handover, in order.

@@ -27,7 +27,7 @@ use crate::types::{ConnectionId, Millis, QoS};
 
 impl Engine {
     /// Delegates topics that no ACL allows to the client's identity provider, using `grants` or
-    /// else [`Effect::Ask`]. Call it before [`on_authenticated`](Self::on_authenticated).
+    /// else [`Effect::AuthorizeTopics`]. Call it before [`on_authenticated`](Self::on_authenticated).
     pub fn delegate_acl_to_provider(&mut self, connection: ConnectionId, grants: Option<Grants>) {
         if let Some(connection) = self.connections.get_mut(connection) {
             connection.topic_auth = Some(Box::new(TopicAuthCache::new(grants)));
@@ -43,7 +43,7 @@ impl Engine {
         Some(TopicAuthRequest { topic, qos: will.message.qos(), retain: will.message.retain() })
     }
 
-    /// Completes [`Effect::Ask`] with a decision per topic, and resumes the blocked work.
+    /// Completes [`Effect::AuthorizeTopics`] with a decision per topic, and resumes the blocked work.
     pub fn on_acl_response(
         &mut self,
         now: Millis,
@@ -90,7 +90,11 @@ impl Connection {
         let decision = self.topic_auth.as_ref()?.decision(now, client, access);
         if decision.is_none() {
             let topics = vec![access.to_query()];
-            effects.push(Effect::Ask { connection: self.id, action: Action::Publish, topics });
+            effects.push(Effect::AuthorizeTopics {
+                connection: self.id,
+                action: Action::Publish,
+                topics,
+            });
         }
         decision
     }
@@ -108,7 +112,11 @@ impl Connection {
             Err(topics) => topics,
         };
         if cache.begin_delivery_query() {
-            effects.push(Effect::Ask { connection: self.id, action: Action::Receive, topics });
+            effects.push(Effect::AuthorizeTopics {
+                connection: self.id,
+                action: Action::Receive,
+                topics,
+            });
         }
         None
     }
@@ -225,7 +233,11 @@ impl Deliveries<'_> {
         }
         let topics = checks().map(Access::to_query).collect();
         // Request all filters, because a cached decision may expire before the others arrive.
-        self.effects.push(Effect::Ask { connection: id, action: Action::Subscribe, topics });
+        self.effects.push(Effect::AuthorizeTopics {
+            connection: id,
+            action: Action::Subscribe,
+            topics,
+        });
         Err(Interrupt::Blocked(PauseReason::Authorisation))
     }
 }

@@ -98,7 +98,7 @@ impl Handovers {
             let once = session.queue.iter().filter(|it| it.qos == QoS::ExactlyOnce);
             handover.early = once.filter_map(Delivery::copy_number).collect();
         }
-        Effect::FetchRest { claim }
+        Effect::FetchRemainder { claim }
     }
 }
 
@@ -131,10 +131,10 @@ impl Engine {
     }
 
     /// Requests the messages that arrived since the handover, once the new engine's filters have
-    /// propagated. The result is an [`Effect::Rest`].
+    /// propagated. The result is an [`Effect::Remainder`].
     pub fn request_remainder(&mut self, claim: Claim) {
         if self.handovers.stub(&self.sessions, claim).is_none() {
-            self.effects.push(Effect::Rest { claim, messages: Vec::new() });
+            self.effects.push(Effect::Remainder { claim, messages: Vec::new() });
             return;
         }
         let seq = self.router.barrier();
@@ -178,7 +178,7 @@ impl Engine {
         if self.handovers.fetching.contains_key(&claim) {
             return self.merge_remainder(now, claim, Remainder::new(messages));
         }
-        self.effects.push(Effect::Rest { claim, messages });
+        self.effects.push(Effect::Remainder { claim, messages });
     }
 
     /// Removes a stub whose messages will not be fetched.
@@ -206,7 +206,7 @@ impl Engine {
         self.waiting.defer_until_confirmed(seq, Waiting::FetchRemainder { claim });
     }
 
-    /// Completes [`Effect::FetchRest`]. Pass `None` if the old engine is gone.
+    /// Completes [`Effect::FetchRemainder`]. Pass `None` if the old engine is gone.
     pub fn on_remainder(&mut self, now: Millis, claim: Claim, messages: Option<Vec<HandoverItem>>) {
         let remainder = messages.map(Remainder::new).unwrap_or_default();
         if remainder.deliveries.is_empty() {

@@ -195,12 +195,12 @@ impl Deliveries<'_> {
 impl Outputs<'_> {
     /// A retained message's expiry time, from its own interval or the broker's limit.
     pub(super) fn retained_expiry(&mut self, now: Millis, publish: &Publish<'_>) -> Millis {
-        let asked = expiry(now, publish);
+        let requested = expiry(now, publish);
         let granted = match self.config.retained.expiry_max_seconds {
-            0 | u32::MAX => asked,
-            seconds => asked.min(now.plus_seconds(seconds)),
+            0 | u32::MAX => requested,
+            seconds => requested.min(now.plus_seconds(seconds)),
         };
-        self.counters.limits.retained_expiry += u64::from(granted < asked);
+        self.counters.limits.retained_expiry += u64::from(granted < requested);
         granted
     }
 }
@@ -293,17 +293,17 @@ impl Lookups<'_> {
     /// Queues a durable session's outstanding retained messages on disconnect, because the lookup
     /// is not resumed later.
     pub(super) fn queue_remaining_retained(&mut self, now: Millis, slot: SessionSlot) {
-        let (mut budget, mut room) = (PASS_TOPICS_MAX, PARTING_BYTES_MAX);
+        let (mut budget, mut bytes_left) = (PASS_TOPICS_MAX, PARTING_BYTES_MAX);
         while let Some(session) = self.sessions.get_mut(slot)
             && let Some(cursor) = session.retained_cursors.pop_front()
         {
             let topics = cursor.topic.as_deref().unwrap_or(&cursor.filter);
             let (after, source) = (cursor.after.as_deref(), self.retained_source(&cursor.filter));
             let search = source.for_each_match(topics, after, now, &mut budget, &mut |message| {
-                let Some(left) = room.checked_sub(message.bytes()) else {
+                let Some(left) = bytes_left.checked_sub(message.bytes()) else {
                     return ControlFlow::Break(());
                 };
-                room = left;
+                bytes_left = left;
                 if !self.should_skip(slot, &cursor, message, source.journal())
                     && let Some(qos @ (QoS::AtLeastOnce | QoS::ExactlyOnce)) =
                         self.deliveries().retained_delivery_qos(slot, &cursor, message)

@@ -261,7 +261,7 @@ fn peers_get_total_member_counts_and_workers_get_per_worker_counts() {
     let mut exchange = exchange(2);
     assert!(exchange.on_link_up(PEER, true));
     exchange.take_actions();
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     for (seq, worker, connected) in [(1, 0, 2), (1, 1, 1), (2, 0, 0)] {
         let changes = [shared(connected)];
         exchange.on_changed(Millis(0), WorkerIndex(worker), InterestSeq(seq), &changes);
@@ -270,7 +270,7 @@ fn peers_get_total_member_counts_and_workers_get_per_worker_counts() {
                 InterestAction::ToPeer {
                     message: InterestMessage::Delta { changes, .. }, ..
                 } => {
-                    told.extend(changes);
+                    reported.extend(changes);
                 }
                 InterestAction::ToWorkers { except, changes, .. } => {
                     assert_eq!(except, Some(WorkerIndex(worker)));
@@ -281,7 +281,7 @@ fn peers_get_total_member_counts_and_workers_get_per_worker_counts() {
             }
         }
     }
-    assert_eq!(told, [shared(2), shared(3), shared(1)]);
+    assert_eq!(reported, [shared(2), shared(3), shared(1)]);
     assert_eq!(exchange.find_member("$share/g/t", 5, QoS::AtLeastOnce), Some((WorkerIndex(1), 0)));
 }
 

@@ -37,7 +37,7 @@ pub(crate) struct Target {
 /// A topic's cached validation checks.
 #[derive(Debug, Default)]
 pub(crate) enum RouteChecks {
-    /// Not yet looked up in the current `Gate`.
+    /// Not yet looked up in the current `MessageValidator`.
     #[default]
     Unknown,
     None,

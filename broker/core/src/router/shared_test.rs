@@ -149,7 +149,7 @@ proptest! {
     fn groups_agree_with_counting_one_by_one(steps in prop::collection::vec(step(), 0..80)) {
         let sessions = sessions(4);
         let (mut router, mut model) = (Router::new(1, HERE), Model::default());
-        let mut told: BTreeMap<String, SharedMembers> = BTreeMap::new();
+        let mut reported: BTreeMap<String, SharedMembers> = BTreeMap::new();
         for step in steps {
             take_step(&mut router, &mut model, &step);
             if let Step::Look(topic) = &step {
@@ -175,9 +175,9 @@ proptest! {
                     let InterestChange::Shared { filter, members } = change else {
                         panic!("{change:?}")
                     };
-                    told.insert(filter.to_string(), members);
+                    reported.insert(filter.to_string(), members);
                 }
-                for (key, known) in &told {
+                for (key, known) in &reported {
                     prop_assert_eq!(*known, model.members(key), "{}", key);
                 }
                 let held = |key: &&String| model.members(key) != SharedMembers::NONE;
@@ -185,7 +185,7 @@ proptest! {
                     router.local_filters().len(),
                     model.local.keys().filter(held).count()
                 );
-                prop_assert!(model.local.keys().filter(held).all(|key| told.contains_key(key)));
+                prop_assert!(model.local.keys().filter(held).all(|key| reported.contains_key(key)));
             }
         }
     }

@@ -49,9 +49,9 @@ pub(crate) fn unix_seconds(at: Millis) -> Option<i64> {
 pub(crate) fn filters<'a>(
     all: impl Iterator<Item = (&'a str, SubscriptionOptions)>,
 ) -> Vec<SubscriptionDetail> {
-    let mut room = ClientDetail::FILTER_BYTES_MAX;
+    let mut bytes_left = ClientDetail::FILTER_BYTES_MAX;
     let shown = all.take(ClientDetail::FILTERS_MAX).map_while(|(filter, options)| {
-        room = room.checked_sub(filter.len())?;
+        bytes_left = bytes_left.checked_sub(filter.len())?;
         Some(SubscriptionDetail {
             filter: filter.to_owned(),
             qos: options.qos.as_u8(),

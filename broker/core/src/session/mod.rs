@@ -159,7 +159,7 @@ impl Session {
     /// become dormant since it was queued.
     #[inline]
     pub(crate) fn may_deliver_queued(&self, topic: &str, qos: QoS) -> bool {
-        let mut asked = self.durable.iter().flat_map(|view| &view.pending_filters);
+        let mut pending = self.durable.iter().flat_map(|view| &view.pending_filters);
         let wants = |filter: &Arc<str>| {
             TopicFilter::parse_unbounded(filter).is_ok_and(|it| matches(it.filter(), topic))
         };
@@ -167,7 +167,7 @@ impl Session {
         self.authorizer.allows(Action::Receive, topic)
             && (self.authorizer.allows_subscription(topic, qos)
                 || self.subscriptions.any_match(topic, |_| true)
-                || asked.any(wants))
+                || pending.any(wants))
     }
 
     /// Whether the client is still authorised to receive a queued message.

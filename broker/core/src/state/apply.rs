@@ -175,7 +175,7 @@ impl<'a> Applier<'a> {
     pub(super) fn apply_operation(&mut self, operation: Operation<'_>) -> OperationOutcome {
         use Operation as Op;
         match operation {
-            Op::Attach(asked) => self.attach(asked, None),
+            Op::Attach(request) => self.attach(request, None),
             Op::AttachClaimed { claim, attach } => self.attach(attach, Some(claim)),
             Op::Detach { session, sent_to, is_will_dropped, expiry_seconds } => {
                 let options = DisconnectOptions { is_will_dropped, expiry_seconds };

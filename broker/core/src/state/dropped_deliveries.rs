@@ -38,8 +38,8 @@ pub struct Undelivered {
 impl Drops {
     /// Extends [`Self::undelivered`] up to its limit.
     pub fn add_undelivered(&mut self, more: impl IntoIterator<Item = Undelivered>) {
-        let room = UNDELIVERED_MAX.saturating_sub(self.undelivered.len());
-        self.undelivered.extend(more.into_iter().take(room));
+        let capacity = UNDELIVERED_MAX.saturating_sub(self.undelivered.len());
+        self.undelivered.extend(more.into_iter().take(capacity));
     }
 }
 

@@ -256,9 +256,9 @@ mod tests {
     #[test]
     fn a_refused_message_does_not_use_up_its_key() {
         let mut machine = machine();
-        let room = std::mem::take(&mut machine.limits.bytes_total_max);
+        let capacity = std::mem::take(&mut machine.limits.bytes_total_max);
         assert_eq!(send(&mut machine, 1, 1, 7), Full);
-        machine.limits.bytes_total_max = room;
+        machine.limits.bytes_total_max = capacity;
         assert_eq!(send(&mut machine, 1, 1, 7), Done);
     }
 

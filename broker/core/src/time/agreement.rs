@@ -35,14 +35,14 @@ pub struct Interval {
 }
 
 impl Interval {
-    /// Bounds, at `now`, a clock that showed `value` between `asked` and `answered`. These three
+    /// Bounds, at `now`, a clock that showed `value` between `sent` and `answered`. These three
     /// are readings of the local monotonic clock.
     #[must_use]
-    pub fn measured(value: Millis, asked: Millis, answered: Millis, now: Millis) -> Self {
+    pub fn measured(value: Millis, sent: Millis, answered: Millis, now: Millis) -> Self {
         // All readings are rounded down to milliseconds.
         Self {
             low: signed(value.plus(now.since(answered))) - 2,
-            high: signed(value.plus(now.since(asked) + 2)),
+            high: signed(value.plus(now.since(sent) + 2)),
         }
     }
 

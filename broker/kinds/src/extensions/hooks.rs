@@ -9,7 +9,7 @@ use broker_core::hooks::{
     ConnectionInfo, EnabledHooks, HookCall, HookEvent, HookResult, Hooks, Ticket,
 };
 use broker_core::types::{ClientId, ConnectionId, QoS};
-use broker_core::validation::{Decision, Gate, Memory, Purpose};
+use broker_core::validation::{Decision, Memory, MessageValidator, Purpose};
 use broker_extension::{Attributes, Event, Field, Hook, Number, RetriedBy};
 use broker_sql::sparkplug::CERTIFICATES;
 use futures::executor::block_on;
@@ -228,7 +228,7 @@ impl Chain {
 
 /// Builds a batch's validator, which runs schemas and then extensions, for threads that may block.
 pub(super) fn build_validator(
-    mut schemas: Option<Box<dyn Gate>>,
+    mut schemas: Option<Box<dyn MessageValidator>>,
     chain: Option<Chain>,
 ) -> Validator {
     let mut runner = chain.map(|chain| Runner::new(chain, 0));

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use broker_cluster::feeds::ValidatorFactory;
 use broker_cluster::raft::RaftGroup;
 use broker_core::feed::FeedError;
-use broker_core::validation::Gate;
+use broker_core::validation::MessageValidator;
 use broker_extension::{Event, Hook};
 #[cfg(feature = "extensions")]
 use broker_wasm::load as compile;
@@ -101,7 +101,10 @@ impl ActiveExtensions {
     /// Adds the extensions after the schemas, for messages that do not enter through a worker.
     pub fn chain_after(
         &self,
-        schemas: impl Fn() -> Result<Option<Box<dyn Gate>>, FeedError> + Send + Sync + 'static,
+        schemas: impl Fn() -> Result<Option<Box<dyn MessageValidator>>, FeedError>
+        + Send
+        + Sync
+        + 'static,
         raft: &RaftGroup,
     ) -> ValidatorFactory {
         let (loaded, policies) = (self.watch(), raft.policy());

@@ -56,10 +56,11 @@ impl PublishQueue {
         let bytes: usize = publications.iter().map(|it| it.message.bytes()).sum();
         let is_awaited = matches!(hook, Hook::Connect | Hook::Disconnect)
             || publications.iter().any(|it| it.message.qos().as_u8() > 0);
-        let room = Arc::clone(&self.capacity).acquire_many_owned(bytes.min(BYTES_MAX) as u32).await;
+        let permit =
+            Arc::clone(&self.capacity).acquire_many_owned(bytes.min(BYTES_MAX) as u32).await;
         let (setup, (done, result)) = (Arc::clone(setup), oneshot::channel());
         let parcel =
-            CallMessages { setup, publications, done, _permit: room.map_err(|_| ended())? };
+            CallMessages { setup, publications, done, _permit: permit.map_err(|_| ended())? };
         self.sender.send(parcel).await.map_err(|_| ended())?;
         if is_awaited { result.await.map_err(|_| ended())? } else { Ok(()) }
     }

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use broker_admin_api::{ExtensionLevel, ExtensionLine};
 use broker_cluster::feeds::Feeds;
-use broker_cluster::inter_thread::{Clock, Gate};
+use broker_cluster::inter_thread::{Clock, ReadinessGate};
 use broker_cluster::raft::RaftGroup;
 use broker_config::{Config, ExtensionLimits};
 use broker_core::cluster_state::RetainedStore;
@@ -44,7 +44,7 @@ pub struct ExtensionEnv {
     /// The integration queues.
     pub feeds: Feeds,
     /// Open while the broker accepts clients.
-    pub gate: Gate,
+    pub gate: ReadinessGate,
 }
 
 pub(super) struct Platform {

@@ -12,14 +12,14 @@ use crate::queue_consumer::queue_status;
 
 impl ActiveExtensions {
     /// Lists extensions in execution order. `only` selects one, and includes its log.
-    pub(crate) fn status(&self, meta: &RaftGroup, only: Option<&str>) -> Vec<IntegrationStatus> {
+    pub(crate) fn status(&self, raft: &RaftGroup, only: Option<&str>) -> Vec<IntegrationStatus> {
         let loaded = self.current();
         let is_asked = |entry: &&Entry| only.is_none_or(|name| entry.name == name);
         let mut entries: Vec<_> = loaded.entries.iter().filter(is_asked).collect();
         entries.sort_by_key(|it| it.running.as_ref().map(|it| it.extension.setup.spec.order));
         // Below that feature level, replicated wills and delayed messages are not validated.
         let enforced =
-            || meta.enforced_serial().filter(|_| meta.state().has_feature(Feature::Verdicts));
+            || raft.enforced_serial().filter(|_| raft.state().has_feature(Feature::Verdicts));
         entries.into_iter().map(|entry| status(entry, enforced(), only.is_some())).collect()
     }
 }

@@ -21,7 +21,7 @@ use super::rule::RuleWork;
 use super::sink::{SinkHandle, SinkWork};
 use super::thread::Thread;
 use super::{Entry, FileChange, IntegrationEnv, Integrations};
-use broker_cluster::inter_thread::Gate;
+use broker_cluster::inter_thread::ReadinessGate;
 
 /// The retry interval for failed declarations and thread starts.
 const TICK: Duration = Duration::from_secs(1);
@@ -73,7 +73,7 @@ impl Supervisor {
 
     /// Runs until dropped. A cluster member starts when `gate` opens, because its records may be
     /// stale until then. A stand-alone broker has no `gate`, and follows its configuration file.
-    pub(crate) async fn run(mut self, mut gate: Option<Gate>) {
+    pub(crate) async fn run(mut self, mut gate: Option<ReadinessGate>) {
         if let Some(gate) = &mut gate {
             gate.wait_for(true).await;
         }

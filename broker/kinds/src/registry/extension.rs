@@ -46,7 +46,7 @@ impl DeclaredKind for ExtensionRecord {
         plan.feeds.extend((!feed.filters.is_empty()).then_some(feed));
     }
 
-    fn status(kinds: &Kinds, only: Option<&str>) -> Vec<Status> {
+    fn status(kinds: &DeclaredKinds, only: Option<&str>) -> Vec<Status> {
         kinds.extensions.status(&kinds.integrations.env.raft, only)
     }
 

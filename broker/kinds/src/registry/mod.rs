@@ -19,7 +19,7 @@ use broker_problems::{HealthInputs, as_sentence, problem};
 use broker_records::{InvalidOpaque, Opaque, RecordKey};
 use broker_schema::SchemaRecord;
 
-use crate::Kinds;
+use crate::DeclaredKinds;
 use crate::integrations::plan::{Definition, Key, Plan};
 
 /// The table: an array with the value of an expression for each kind. A kind follows the kinds that it
@@ -45,7 +45,7 @@ trait DeclaredKind: broker_records::Kind {
     fn apply(plan: &mut Plan, key: Key, record: &Opaque, file: &File);
 
     /// The status of its objects on this broker. A kind with detailed statuses narrows them to `only`.
-    fn status(kinds: &Kinds, _only: Option<&str>) -> Vec<Status> {
+    fn status(kinds: &DeclaredKinds, _only: Option<&str>) -> Vec<Status> {
         kinds.integrations.status_of(Self::ID.0)
     }
 
@@ -109,7 +109,7 @@ pub fn problems(facts: &HealthInputs<'_>) -> [Vec<Problem>; 2] {
     [failures.concat(), warnings.flatten().flatten().collect()]
 }
 
-impl Kinds {
+impl DeclaredKinds {
     /// This broker's status of one kind. `only` selects one schema or extension, with its details.
     pub fn status(&self, kind: IntegrationKind, only: Option<&str>) -> Vec<Status> {
         let found = each_kind!(K => (K::ID.0 == kind).then(|| K::status(self, only)));

@@ -31,7 +31,7 @@ impl DeclaredKind for SchemaRecord {
         }
     }
 
-    fn status(kinds: &Kinds, only: Option<&str>) -> Vec<Status> {
+    fn status(kinds: &DeclaredKinds, only: Option<&str>) -> Vec<Status> {
         kinds.schemas.status(&kinds.integrations.env.raft, &kinds.integrations.env.feeds, only)
     }
 

@@ -17,7 +17,7 @@ impl DeclaredKind for StreamRecord {
         plan.add(key, record, spec.map(Definition::Stream));
     }
 
-    fn status(kinds: &Kinds, _: Option<&str>) -> Vec<Status> {
+    fn status(kinds: &DeclaredKinds, _: Option<&str>) -> Vec<Status> {
         kinds.integrations.stream_status()
     }
 

@@ -4,7 +4,7 @@ use std::panic::catch_unwind;
 use std::sync::Arc;
 
 use broker_config::SchemaSpec;
-use broker_core::validation::Gate;
+use broker_core::validation::MessageValidator;
 use broker_policy::{Policy, Record};
 use broker_process::critical_tasks::panic_message;
 use broker_records::{Digest, Opaque, RecordKey};
@@ -59,7 +59,7 @@ impl Compiled {
     }
 
     /// A validator for one thread; `None` if no topic has a schema.
-    pub fn validator(&self) -> Option<Box<dyn Gate>> {
+    pub fn validator(&self) -> Option<Box<dyn MessageValidator>> {
         let site = self.context.as_ref().filter(|_| self.schemas.has_topics())?.clone();
         Some(Box::new(SchemaValidator::new(self.schemas.clone(), self.stats.clone(), site)))
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use broker_admin_api::SchemaFailure;
 use broker_cluster::raft::RaftGroup;
 use broker_core::feed::FeedError;
-use broker_core::validation::Gate;
+use broker_core::validation::MessageValidator;
 use broker_schema::Schemas;
 use broker_validation::ValidatorContext;
 use tokio::sync::watch;
@@ -69,7 +69,7 @@ impl ActiveSchemas {
     pub fn validator_factory(
         &self,
         raft: &RaftGroup,
-    ) -> impl Fn() -> Result<Option<Box<dyn Gate>>, FeedError> + use<> {
+    ) -> impl Fn() -> Result<Option<Box<dyn MessageValidator>>, FeedError> + use<> {
         let (compiled, policies) = (self.watch(), raft.policy());
         move || {
             let policy = Arc::clone(&policies.borrow().policy);

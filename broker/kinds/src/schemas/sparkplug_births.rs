@@ -34,8 +34,8 @@ struct Index {
 }
 
 impl StoredBirths {
-    pub(super) fn new(meta: &RaftGroup) -> Self {
-        Self { retained: meta.retained(), feeds: Feeds::new(meta.clone()), index: Mutex::default() }
+    pub(super) fn new(raft: &RaftGroup) -> Self {
+        Self { retained: raft.retained(), feeds: Feeds::new(raft.clone()), index: Mutex::default() }
     }
 
     /// Brings the index up to date. It may read files.

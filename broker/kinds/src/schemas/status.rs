@@ -15,7 +15,7 @@ impl ActiveSchemas {
     /// selects one schema, with all its recent failures.
     pub(crate) fn status(
         &self,
-        meta: &RaftGroup,
+        raft: &RaftGroup,
         feeds: &Feeds,
         only: Option<&str>,
     ) -> Vec<IntegrationStatus> {
@@ -24,8 +24,8 @@ impl ActiveSchemas {
             return Vec::new();
         }
         // Below that feature level, replicated wills and delayed messages are not validated.
-        let has_verdicts = meta.state().has_feature(Feature::Verdicts);
-        let enforced = meta.enforced_serial().filter(|_| has_verdicts);
+        let has_verdicts = raft.state().has_feature(Feature::Verdicts);
+        let enforced = raft.enforced_serial().filter(|_| has_verdicts);
         let declared = feeds.specs();
         let queue_of = |feed: &str| queue_status(feeds, &declared, feed);
         let status = |entry: &Entry| {

@@ -19,7 +19,7 @@ use super::report;
 use super::request::Request;
 use super::single_use::TokenUse;
 use super::tokens::Tokens;
-use broker_cluster::inter_thread::Gate;
+use broker_cluster::inter_thread::ReadinessGate;
 use broker_cluster::records::Records;
 use broker_process::logging::LogRateLimit;
 use broker_tls::enrolment::{Anchors, validity_error};
@@ -42,7 +42,7 @@ pub(super) struct Handler {
     files: Files,
     registrar: Registrar,
     tls: Arc<TlsStore>,
-    gate: Gate,
+    gate: ReadinessGate,
     records: Option<Records>,
 }
 
@@ -51,7 +51,7 @@ impl Handler {
         config: Enrolment,
         files: Files,
         tls: Arc<TlsStore>,
-        gate: Gate,
+        gate: ReadinessGate,
         records: Option<Records>,
     ) -> Self {
         let registrar = Registrar::new(config.names.clone(), &config.limits);

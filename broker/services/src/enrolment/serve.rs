@@ -22,7 +22,7 @@ use super::http::handle_request;
 use crate::http::{ConnectionError, RequestPermit, serve};
 use crate::proxy_protocol::client_address;
 use crate::server_thread;
-use broker_cluster::inter_thread::Gate;
+use broker_cluster::inter_thread::ReadinessGate;
 use broker_cluster::records::Records;
 use broker_process::poison_free_lock::lock;
 use broker_tls::enrolment::server_config;
@@ -77,7 +77,7 @@ impl Endpoint {
         self,
         tasks: &mut JoinSet<()>,
         tls: &Arc<TlsStore>,
-        gate: &Gate,
+        gate: &ReadinessGate,
         records: Option<Records>,
     ) -> io::Result<SocketAddr> {
         let connections_max = self.config.limits.connections as usize;

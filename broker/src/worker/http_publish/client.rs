@@ -132,10 +132,10 @@ impl MemoryClient {
         // A message received before the publish cannot be its reply.
         lock(&self.pipe).message = None;
         let mut packets = packets.into_iter();
-        let mut room = usize::from(self.worker.shared.engine.mqtt.receive_maximum.min(WINDOW));
+        let mut capacity = usize::from(self.worker.shared.engine.mqtt.receive_maximum.min(WINDOW));
         for _ in 0..answers.len() {
-            packets.by_ref().take(room).for_each(|packet| lock(&self.pipe).send(packet));
-            room = 1;
+            packets.by_ref().take(capacity).for_each(|packet| lock(&self.pipe).send(packet));
+            capacity = 1;
             match self.next_ack().await {
                 Ok((id, answer)) => {
                     if let Some(place) = answers.get_mut(usize::from(id.get()) - 1) {

@@ -156,10 +156,12 @@ pub(super) fn message_response(publish: &Publish<'_>) -> Response {
     ];
     let mut response =
         ([(CONTENT_TYPE, kind)], Body::from(publish.payload.to_vec())).into_response();
-    let mut room = PROPERTY_BYTES_MAX;
+    let mut bytes_left = PROPERTY_BYTES_MAX;
     for (name, value) in headers {
-        if let Some(Ok(value)) = value.filter(|it| it.len() <= room).map(HeaderValue::try_from) {
-            room -= value.len();
+        if let Some(Ok(value)) =
+            value.filter(|it| it.len() <= bytes_left).map(HeaderValue::try_from)
+        {
+            bytes_left -= value.len();
             response.headers_mut().insert(name, value);
         }
     }

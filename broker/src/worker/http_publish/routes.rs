@@ -119,7 +119,7 @@ async fn read_body<'a>(
     mut body: Incoming,
     bytes_max: usize,
 ) -> Result<(Bytes, Vec<BodyReservation<'a>>), HttpOutcome> {
-    let (mut bytes, mut room, due) =
+    let (mut bytes, mut bytes_left, due) =
         (Vec::new(), Vec::new(), Instant::now() + from.request_timeout());
     let declared = body.size_hint().exact().map(|it| usize::try_from(it).unwrap_or(usize::MAX));
     let mut reserved = 0;
@@ -131,7 +131,7 @@ async fn read_body<'a>(
         }
         if length > SMALL_BODY_BYTES.max(reserved) {
             let needed = declared.unwrap_or(bytes_max.min(2 * length));
-            room.push(from.worker.shared.http.reserve_body(account, needed - reserved)?);
+            bytes_left.push(from.worker.shared.http.reserve_body(account, needed - reserved)?);
             reserved = needed;
         }
         let earned = Duration::from_millis((bytes.len() / BODY_BYTES_PER_MILLI) as u64);
@@ -150,7 +150,7 @@ async fn read_body<'a>(
         }
     }
     from.has_unread_body.set(false);
-    Ok((bytes.into(), room))
+    Ok((bytes.into(), bytes_left))
 }
 
 impl Call<'_> {

@@ -147,13 +147,13 @@ impl Tls {
         let Ok(ConnectionState::WriteTraffic(mut traffic)) = state else {
             return Err(io::ErrorKind::BrokenPipe.into());
         };
-        let (start, mut room) = (self.unsent.len(), bytes + WRITE_OVERHEAD_BYTES);
+        let (start, mut bytes_left) = (self.unsent.len(), bytes + WRITE_OVERHEAD_BYTES);
         loop {
-            self.unsent.resize(start + room, 0);
+            self.unsent.resize(start + bytes_left, 0);
             let sealed = seal(&mut traffic, &mut self.unsent[start..]);
             self.unsent.truncate(start + sealed.as_ref().map_or(0, |written| *written));
             match sealed {
-                Err(EncryptError::InsufficientSize(size)) => room = size.required_size,
+                Err(EncryptError::InsufficientSize(size)) => bytes_left = size.required_size,
                 sealed => return sealed.map(drop).map_err(io::Error::other),
             }
         }

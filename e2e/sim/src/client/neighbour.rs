@@ -59,7 +59,7 @@ pub(crate) async fn crowd(cluster: Cluster, mut random: Random, numbers: Numbers
 /// do not show what is queued.
 fn check_limit(cluster: &Cluster) {
     let mut nodes = (0..cluster.size()).filter_map(|place| cluster.node(place));
-    if nodes.any(|node| node.meta.state().queued_bytes() > TOTAL_BYTES * 7 / 4) {
+    if nodes.any(|node| node.raft.state().queued_bytes() > TOTAL_BYTES * 7 / 4) {
         cluster.history.violate("the total queue limit is not enforced".to_owned());
     }
 }

@@ -44,7 +44,7 @@ pub(crate) async fn start(cluster: &Cluster, mut random: Random, numbers: &Numbe
 
 /// Waits until the replicated state has no wills. On timeout, describes those that remain.
 pub(crate) async fn rest(cluster: &Cluster) -> Option<String> {
-    let has_wills = |node: &Arc<Node>| node.meta.state().wills().totals() != (0, 0);
+    let has_wills = |node: &Arc<Node>| node.raft.state().wills().totals() != (0, 0);
     let left = || cluster.nodes().iter().any(has_wills).then(|| "a will is still kept".to_owned());
     let left = within(PATIENCE, left).await;
     // The last wills are still in flight to the subscriber.
@@ -57,7 +57,7 @@ async fn come_and_go(cluster: Cluster, number: u64, mut random: Random, numbers:
     let (returns, qos) = (number.is_multiple_of(2), QoS::AtLeastOnce);
     for seq in (2..).step_by(2).take_while(|_| !cluster.is_ending()) {
         sleep(random.millis(1, 60)).await;
-        let keeps = |node: &Arc<Node>| node.meta.state().has_feature(Feature::KeptWills);
+        let keeps = |node: &Arc<Node>| node.raft.state().has_feature(Feature::KeptWills);
         let Some(node) = cluster.node(random.place(cluster.size())).filter(keeps) else { continue };
         let client = format!("sensor-{number}-{}", if returns { 0 } else { seq });
         let (topic, payload) = (&*format!("{PREFIX}{client}"), format!("{}", seq + 1));

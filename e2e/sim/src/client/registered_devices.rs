@@ -62,7 +62,7 @@ impl Observers {
             })
         };
         let nodes = cluster.nodes();
-        nodes.iter().find(|it| it.meta.state().has_feature(Feature::DeviceRegistry))?;
+        nodes.iter().find(|it| it.raft.state().has_feature(Feature::DeviceRegistry))?;
         within(PATIENCE, || self.0.iter().find_map(wrong)).await
     }
 }

@@ -197,7 +197,7 @@ fn transfer(cluster: &Cluster) {
     if let Some((leader, _)) = membership::leader(cluster) {
         let what = format!("{} is to hand leadership over", leader.id);
         note(cluster, Count::HandedOver, what);
-        spawn(async move { drop(leader.meta.transfer_leader(None).await) });
+        spawn(async move { drop(leader.raft.transfer_leader(None).await) });
     }
 }
 

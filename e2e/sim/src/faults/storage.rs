@@ -41,7 +41,7 @@ pub(super) async fn destroy(cluster: Cluster, mut random: Random, place: usize, 
     let mut since = elapsed();
     while elapsed() < since + SCRUBBED {
         sleep(Duration::from_millis(200)).await;
-        if !cluster.node(place).is_some_and(|node| node.meta.status().phase == RaftPhase::Serving)
+        if !cluster.node(place).is_some_and(|node| node.raft.status().phase == RaftPhase::Serving)
             || cluster.nodes().iter().any(|node| node.repair().is_some())
         {
             since = elapsed();
@@ -64,8 +64,8 @@ fn damage_during_join(cluster: &Cluster, random: &mut Random, place: usize) {
     if liveness::not_serving(cluster).is_none()
         && let Some((leader, _)) = membership::leader(cluster)
         && cluster.place(place, |host| host.id) != leader.id
-        && let applied = leader.meta.status().last_applied_index
-        && cluster.nodes().iter().all(|it| it.meta.status().last_log_index >= applied)
+        && let applied = leader.raft.status().last_applied_index
+        && cluster.nodes().iter().all(|it| it.raft.status().last_log_index >= applied)
     {
         let mut segments = leader.disk.volume().image();
         segments.retain(|path, _| path.contains("/segments/"));

@@ -37,13 +37,13 @@ pub(crate) async fn sample_states(cluster: Cluster) {
         for tries_left in (0..20).rev() {
             let nodes = cluster.nodes();
             let applied: Vec<_> =
-                nodes.iter().map(|it| it.meta.status().last_applied_index).collect();
+                nodes.iter().map(|it| it.raft.status().last_applied_index).collect();
             if tries_left > 0 && applied.windows(2).any(|pair| pair[0] != pair[1]) {
                 sleep(Duration::from_millis(10)).await;
                 continue;
             }
             for node in nodes {
-                if let Some((index, checksum)) = node.meta.state_checksum() {
+                if let Some((index, checksum)) = node.raft.state_checksum() {
                     cluster.history.note(Event::Applied { node: node.id, index, checksum });
                 }
             }

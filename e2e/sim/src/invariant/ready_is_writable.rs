@@ -22,7 +22,7 @@ const LEADERLESS: Duration = Duration::from_secs(5);
 async fn stays_ready(node: &Node) -> bool {
     let (since, mut had_leader, mut losses) = (elapsed(), true, 0_u32);
     while node.is_ready() {
-        let has_leader = node.meta.status().has_leader_contact;
+        let has_leader = node.raft.status().has_leader_contact;
         losses += u32::from(std::mem::replace(&mut had_leader, has_leader) && !has_leader);
         if elapsed() >= since + LAG + LEADERLESS * losses.saturating_sub(1).min(2) {
             return true;

@@ -19,9 +19,9 @@ pub(crate) async fn watch_time(cluster: Cluster) {
     let mut highest = None;
     loop {
         sleep(Duration::from_millis(500)).await;
-        for node in cluster.nodes().iter().filter(|it| it.meta.status().phase == RaftPhase::Serving)
+        for node in cluster.nodes().iter().filter(|it| it.raft.status().phase == RaftPhase::Serving)
         {
-            let origin = node.meta.now().0 as i64 - elapsed().as_millis() as i64;
+            let origin = node.raft.now().0 as i64 - elapsed().as_millis() as i64;
             let jump = origin - highest.unwrap_or(origin);
             highest = highest.max(Some(origin));
             if !(-BACKWARD_MAX..=forward_max).contains(&jump) {

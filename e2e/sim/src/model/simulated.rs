@@ -77,7 +77,7 @@ pub(super) fn check(script: &Script, seed: u64) -> Result<(), String> {
         liveness::serving(&cluster).await.map_or(Ok(()), Err)?;
         policy::establish(&cluster).await;
         let nodes = cluster.nodes();
-        while !nodes.iter().all(|node| node.meta.state().has_feature(Feature::WorkQueues)) {
+        while !nodes.iter().all(|node| node.raft.state().has_feature(Feature::WorkQueues)) {
             sleep(Duration::from_millis(100)).await;
         }
         let workers = nodes.iter().flat_map(|node| node.workers.clone()).collect();

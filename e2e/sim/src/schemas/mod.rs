@@ -114,7 +114,7 @@ impl Ledger {
             let lost = self.with(|it| it.promised.difference(&it.arrived).copied().find(is_lost));
             let lost = lost.filter(|_| !cluster.features.in_memory);
             let mut nodes = cluster.nodes().into_iter();
-            let waiting = nodes.find(|node| node.meta.state().unvalidated_numbers().is_some());
+            let waiting = nodes.find(|node| node.raft.state().unvalidated_numbers().is_some());
             lost.map(|seq| format!("{STEADY}:{seq} was acknowledged and has not arrived"))
                 .or(self
                     .with(|state| state.unchecked)
@@ -129,25 +129,25 @@ impl Ledger {
 
 /// The entry point through which a node's rules and bridges publish.
 pub(crate) fn entry_of(cluster: &Cluster, node: &Node) -> Feeds<Simulated> {
-    let (policy, extension) = (node.meta.policy(), cluster.extension.clone());
+    let (policy, extension) = (node.raft.policy(), cluster.extension.clone());
     let gates = Arc::new(move || {
-        let gate = gate_of(&policy.borrow().policy);
-        Ok(gate.map(|mut gate| -> broker_cluster::feeds::Validator {
+        let validator = gate_of(&policy.borrow().policy);
+        Ok(validator.map(|mut validator| -> broker_cluster::feeds::Validator {
             let extension = extension.clone();
             Box::new(move |it, _| {
-                let decision = gate.decide(it);
+                let decision = validator.decide(it);
                 let ask = |made: &Publish<'_>| extension.call(it.now, HookEvent::Publish(made));
                 let result = Decision::with_validated(decision.as_deref(), it.now, it.publish, ask);
                 Decision::with_hook_result(
                     decision,
                     result.unwrap_or(HookResult::Pass),
                     it,
-                    Some(&mut gate),
+                    Some(&mut validator),
                 )
             })
         }))
     });
-    Feeds::new(node.meta.clone()).with_validators(gates)
+    Feeds::new(node.raft.clone()).with_validators(gates)
 }
 
 /// Applies the permanent schema, and starts the clients.
@@ -159,7 +159,7 @@ pub(crate) async fn start(
     mut random: Random,
     numbers: &Numbers,
 ) -> Result<Ledger, String> {
-    let is_old = |node: &Arc<Node>| !node.meta.state().has_feature(Feature::Verdicts);
+    let is_old = |node: &Arc<Node>| !node.raft.state().has_feature(Feature::Verdicts);
     let level = || cluster.nodes().iter().any(is_old).then(|| "the feature level".to_owned());
     within(PATIENCE, level).await.map_or(Ok(()), Err)?;
     commit(cluster, &put(STEADY, STEADY_DIVISOR, Some(DIVERTED))).await;
@@ -201,7 +201,9 @@ async fn republish(cluster: Cluster, ledger: Ledger, mut random: Random) {
     while !cluster.is_ending() {
         sleep(random.millis(100, 600)).await;
         let place = random.place(cluster.size());
-        let Some(node) = cluster.node(place).filter(|node| node.gate.is_open()) else { continue };
+        let Some(node) = cluster.node(place).filter(|node| node.gate.is_open()) else {
+            continue;
+        };
         let offered = ledger.offer("a rule", &mut random);
         let payload = offered.seq.to_string();
         let publish = Publish {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_config::{FailureAction, OnFailure, SchemaSpec, SchemaText, SchemaVersion};
-use broker_core::validation::Gate;
+use broker_core::validation::MessageValidator;
 use broker_policy::{Policy, RecordKey};
 use broker_schema::{Schema, SchemaRecord, Schemas};
 use broker_validation::{SchemaValidator, ValidationStats, ValidatorContext};
@@ -32,7 +32,7 @@ pub(super) fn schema(topic: &str, divisor: u64, diversion: Option<&str>) -> Sche
 }
 
 /// Builds the validator for a policy's schemas; `None` without schemas.
-pub(crate) fn gate_of(policy: &Policy) -> Option<Box<dyn Gate>> {
+pub(crate) fn gate_of(policy: &Policy) -> Option<Box<dyn MessageValidator>> {
     let records = policy.records().of_kind(key_of("")).filter_map(|record| record.read());
     let compiled = records.filter_map(|SchemaRecord(spec)| Schema::compile(&spec).ok());
     let schemas = Schemas::new(compiled.map(Arc::new));

@@ -80,7 +80,7 @@ impl Worker {
             // Simulated clients don't use enhanced authentication.
             Effect::BeginExchange { .. } | Effect::ContinueExchange { .. } => {}
             // The real broker only logs these.
-            Effect::Ask { .. }
+            Effect::AuthorizeTopics { .. }
             | Effect::Dropping { .. }
             | Effect::ReaderTrouble { .. }
             | Effect::Refused { .. }
@@ -111,8 +111,12 @@ impl Worker {
                 self.tell_hub(ToHub::Release { worker, client_id, claim });
             }
             Effect::Barrier(barrier) => self.tell_hub(ToHub::Barrier { worker, barrier }),
-            Effect::FetchRest { claim } => self.tell_hub(ToHub::FetchRest { worker, claim }),
-            Effect::Rest { claim, messages } => self.tell_hub(ToHub::Rest { claim, messages }),
+            Effect::FetchRemainder { claim } => {
+                self.tell_hub(ToHub::FetchRemainder { worker, claim })
+            }
+            Effect::Remainder { claim, messages } => {
+                self.tell_hub(ToHub::Remainder { claim, messages })
+            }
             Effect::Interest { seq, changes } => {
                 self.tell_hub(ToHub::Interest { worker, seq, changes });
             }

@@ -222,8 +222,8 @@ impl Worker {
                 engine.set_remote_interest(&table, &changes);
                 self.applied = Some(update);
             }
-            ToWorker::GiveRest { claim } => engine.request_remainder(claim),
-            ToWorker::RestFetched { claim, messages } => {
+            ToWorker::RequestRemainder { claim } => engine.request_remainder(claim),
+            ToWorker::RemainderFetched { claim, messages } => {
                 engine.on_remainder(now, claim, messages);
             }
             ToWorker::InterestConfirmed { seq } => engine.on_interest_confirmed(now, seq),

@@ -13,7 +13,7 @@ use super::super::scope::Scope;
 const WRITES_AT_ONCE: usize = 8;
 
 /// A pending Event for an object.
-pub(super) type ObjectNews = (ObjectReference, StatusEvent);
+pub(super) type ObjectChange = (ObjectReference, StatusEvent);
 
 /// The remaining Event budget for one cluster's users and ACLs.
 #[derive(Debug)]
@@ -34,27 +34,27 @@ impl Events {
         &mut self,
         scope: &Scope,
         cluster: Option<&MqttCluster>,
-        news: Vec<ObjectNews>,
+        changes: Vec<ObjectChange>,
     ) {
-        if news.is_empty() {
+        if changes.is_empty() {
             return;
         }
         let now = Instant::now();
         self.budget.refill(now - std::mem::replace(&mut self.refilled, now));
-        let told = self.budget.split_batch(news, |object| {
+        let told = self.budget.split_batch(changes, |object| {
             let part = |part: &Option<String>| part.clone().unwrap_or_default();
             format!("{} {}", part(&object.kind), part(&object.name))
         });
         let single = told.individual.iter();
         futures::stream::iter(single)
-            .for_each_concurrent(WRITES_AT_ONCE, |(object, news)| {
-                events::publish_status_event(scope, object, news)
+            .for_each_concurrent(WRITES_AT_ONCE, |(object, changes)| {
+                events::publish_status_event(scope, object, changes)
             })
             .await;
         let Some(cluster) = cluster else { return };
         let reference = kube::Resource::object_ref(cluster, &());
-        for news in &told.summaries {
-            events::publish_status_event(scope, &reference, news).await;
+        for changes in &told.summaries {
+            events::publish_status_event(scope, &reference, changes).await;
         }
     }
 }

@@ -93,14 +93,14 @@ pub(crate) fn certificates(scope: &Scope, user: &MqttUser, reason: Reason) -> Ve
 
 /// Fetches all revocations just before keys are signed. The worker's own list may be stale, unread,
 /// or from an archive.
-pub(super) struct KeyCheck {
+pub(super) struct RevokedKeyCheck {
     list: Arc<List>,
     merge_schedule: MergeSchedule,
     store: RevocationStore,
     broker: Option<BrokerEndpoint>,
 }
 
-impl KeyCheck {
+impl RevokedKeyCheck {
     /// Falls back to the worker's list and the saved copy if the brokers do not respond.
     pub(super) async fn fetch_list(self, scope: &Scope, admin: &dyn BrokerAdmin) -> Arc<List> {
         let fresh = match &self.broker {
@@ -135,10 +135,10 @@ impl Worker {
         &self,
         prepared: &PreparedCluster,
         batch: &[DueUser],
-    ) -> Option<KeyCheck> {
+    ) -> Option<RevokedKeyCheck> {
         let (scope, known) = (&*self.scope, &self.revocations.known);
         let leader = list_source(scope, prepared, &self.driver).map(|source| source.0);
-        batch.iter().any(|due| may_reuse_key(&due.user)).then(|| KeyCheck {
+        batch.iter().any(|due| may_reuse_key(&due.user)).then(|| RevokedKeyCheck {
             list: Arc::clone(known.replica.list()),
             merge_schedule: known.merge_schedule.clone(),
             store: RevocationStore::of(&self.scope, &prepared.cluster),

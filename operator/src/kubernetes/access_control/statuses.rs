@@ -25,7 +25,7 @@ use super::super::apply::write_status;
 use super::super::error::Error;
 use super::super::scope::Scope;
 use super::credential_tracker::AllCredentials;
-use super::events::{Events, ObjectNews};
+use super::events::{Events, ObjectChange};
 use super::objects::Objects;
 
 /// How many statuses are written at the same time.
@@ -297,7 +297,7 @@ async fn write_all<K, S>(
     scope: &Scope,
     changes: Vec<Change<K, S>>,
     written: &mut Written<S>,
-) -> (usize, Vec<ObjectNews>)
+) -> (usize, Vec<ObjectChange>)
 where
     K: Subject,
     S: Serialize + Sync,

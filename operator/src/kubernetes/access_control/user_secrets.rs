@@ -32,7 +32,7 @@ use super::super::scope::Scope;
 use super::cert_manager::{Ordering, issuer_of, wake_at};
 use super::credential_tracker::{Credentials, DueUser, own_secret};
 use super::finalizer;
-use super::revocations::KeyCheck;
+use super::revocations::RevokedKeyCheck;
 use crate::reconcile::credentials::{
     IssueRequest, Issued, RECHECK_AFTER, existing_credentials, fallback_credential, given_entry,
     missing,
@@ -55,7 +55,7 @@ pub(super) async fn issue_all(
     scope: Arc<Scope>,
     prepared: PreparedCluster,
     mut batch: Vec<DueUser>,
-    check: Option<KeyCheck>,
+    check: Option<RevokedKeyCheck>,
 ) -> Vec<(String, Credentials)> {
     let (scope, prepared) = (&*scope, &prepared);
     if let Some(check) = check {

@@ -93,10 +93,10 @@ pub(super) async fn rebalance(
     };
     let at = |broker: &str| broker_endpoint(scope, prepared, broker);
     let decision = balance::rebalance(&*prepared.admin, at, situation).await;
-    if let Some(news) = &decision.event {
+    if let Some(event) = &decision.event {
         let (namespace, name) = (&prepared.cluster.namespace, &prepared.cluster.name);
-        tracing::info!(namespace, name, step = news.reason, "{}", news.note);
-        events::publish_status_event(scope, &cluster.object_ref(&()), news).await;
+        tracing::info!(namespace, name, step = event.reason, "{}", event.note);
+        events::publish_status_event(scope, &cluster.object_ref(&()), event).await;
     }
     decision.is_in_progress
 }

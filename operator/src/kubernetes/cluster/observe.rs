@@ -33,7 +33,7 @@ pub(super) async fn observe(
     };
     let ordinals =
         (0..REPLICAS_MAX).filter(|ordinal| *ordinal < cluster.replicas || pod(*ordinal).is_some());
-    let asked = ordinals.map(|ordinal| {
+    let requests = ordinals.map(|ordinal| {
         let instance = pod(ordinal).map(|pod| instance(&pod));
         async move {
             let name = cluster.names.broker(ordinal);
@@ -47,7 +47,7 @@ pub(super) async fn observe(
             Observed { name, instance, status }
         }
     });
-    join_all(asked).await
+    join_all(requests).await
 }
 
 /// The desired pod template revision; `None` while the StatefulSet lags behind its spec.

@@ -22,7 +22,7 @@ use super::events;
 use super::scope::{ClusterKey, Scope};
 use crate::metrics::ClusterSample;
 use object_sync::{Corrected, Live};
-use prometheus_crds::Kinds;
+use prometheus_crds::MonitoringCaches;
 
 /// How often the caches are compared with the last reconcile. This needs no request.
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
@@ -55,7 +55,7 @@ struct Monitors {
     scope: Arc<Scope>,
     namespace: Option<String>,
     /// `None` until the API server has answered once.
-    kinds: Option<Kinds>,
+    kinds: Option<MonitoringCaches>,
     last_reconciles: HashMap<ClusterKey, LastReconcile>,
 }
 
@@ -106,7 +106,7 @@ impl Monitors {
                 let Installed { pod_monitors, rules } = installed;
                 tracing::info!(pod_monitors, rules, "checked for the Prometheus operator's CRDs");
                 let watches = Watches::new(client.clone(), self.namespace.clone());
-                self.kinds = Some(Kinds::watch(watches, installed));
+                self.kinds = Some(MonitoringCaches::watch(watches, installed));
             }
             Err(error) => {
                 let error = format_error(&error);

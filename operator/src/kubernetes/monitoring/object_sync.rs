@@ -8,7 +8,7 @@ use kube::runtime::reflector::{ObjectRef, Store};
 use operator_api::kinds::Namespaced;
 use operator_core::monitoring::{Names, Objects};
 
-use super::prometheus_crds::{Kinds, PodMonitor, PrometheusRule};
+use super::prometheus_crds::{MonitoringCaches, PodMonitor, PrometheusRule};
 use crate::kubernetes::apply::{apply, delete, ensure_controlled_by};
 use crate::kubernetes::error::Error;
 use crate::kubernetes::scope::{ClusterKey, Scope};
@@ -39,7 +39,7 @@ pub(super) enum Corrected {
 }
 
 impl Live {
-    pub(super) fn of(scope: &Scope, kinds: &Kinds, key: &ClusterKey) -> Self {
+    pub(super) fn of(scope: &Scope, kinds: &MonitoringCaches, key: &ClusterKey) -> Self {
         let (names, caches) = (Names::of(&key.name), &scope.caches);
         Self {
             network_policy: Slot::of(Some(&caches.network_policies), key, &names.network_policy),

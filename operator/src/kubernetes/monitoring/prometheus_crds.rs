@@ -54,14 +54,14 @@ pub(super) async fn discover(client: &Client) -> Result<Installed, kube::Error> 
 }
 
 /// The caches of the installed kinds. Their watches end when it is dropped.
-pub(super) struct Kinds {
+pub(super) struct MonitoringCaches {
     pub(super) installed: Installed,
     pod_monitors: Option<Store<PodMonitor>>,
     rules: Option<Store<PrometheusRule>>,
     _watching: JoinSet<()>,
 }
 
-impl Kinds {
+impl MonitoringCaches {
     pub(super) fn watch(mut watches: Watches, installed: Installed) -> Self {
         let own = format!("{MANAGED_BY_LABEL}={MANAGER}");
         Self {

@@ -154,8 +154,8 @@ impl Channel {
     /// The next frame to send. The frames in flight stay below the limit that closes a link.
     pub(super) fn next_frame(&mut self) -> Option<&[u8]> {
         let SendBuffer { frames, sent, sent_bytes, .. } = &mut self.outgoing;
-        let has_room = self.is_linked && *sent_bytes < 2 * BUFFER_BYTES_MAX;
-        let frame = frames.get(*sent).filter(|_| has_room)?;
+        let has_space = self.is_linked && *sent_bytes < 2 * BUFFER_BYTES_MAX;
+        let frame = frames.get(*sent).filter(|_| has_space)?;
         (*sent, *sent_bytes) = (*sent + 1, *sent_bytes + frame.len() + BATCH_OVERHEAD_BYTES);
         Some(frame)
     }
@@ -178,9 +178,9 @@ impl Channel {
         self.bytes_since_heartbeat >= ACKNOWLEDGE_BYTES
     }
 
-    /// Completes a heartbeat for this peer. Without `has_room`, it acknowledges no more batches.
-    pub(super) fn heartbeat(&mut self, now: Millis, has_room: bool, own: Heartbeat) -> Heartbeat {
-        if has_room {
+    /// Completes a heartbeat for this peer. Without `has_space`, it acknowledges no more batches.
+    pub(super) fn heartbeat(&mut self, now: Millis, has_space: bool, own: Heartbeat) -> Heartbeat {
+        if has_space {
             self.acknowledged = self.received;
         }
         self.bytes_since_heartbeat = 0;

@@ -8,10 +8,10 @@ use super::super::channel::{Channel, FENCE_MILLIS, Verdict, choose_fenced};
 use super::super::readiness::LinkHealth;
 use super::super::wire::{self, Heartbeat, PeerMessage};
 use super::super::worker_overflow::Outbox;
-use super::Core;
+use super::HubState;
 use crate::{Environment, WallClock};
 
-impl<E: Environment> Core<E> {
+impl<E: Environment> HubState<E> {
     pub(super) fn open_channel(&mut self, now: Millis, node: NodeId) -> &mut Channel {
         self.channels.entry(node).or_insert_with(|| Channel::new(now, self.incarnation))
     }
@@ -45,9 +45,9 @@ impl<E: Environment> Core<E> {
     }
 
     pub(super) fn send_heartbeat(&mut self, now: Millis, node: NodeId) {
-        let has_room = !self.outboxes.iter().any(Outbox::is_slow);
+        let has_space = !self.outboxes.iter().any(Outbox::is_slow);
         if let Some(channel) = self.channels.get_mut(&node).filter(|it| it.is_linked()) {
-            let heartbeat = channel.heartbeat(now, has_room, self.own_heartbeat.clone());
+            let heartbeat = channel.heartbeat(now, has_space, self.own_heartbeat.clone());
             self.send_to_peer(node, &PeerMessage::Heartbeat(heartbeat));
         }
     }

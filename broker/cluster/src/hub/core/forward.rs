@@ -13,11 +13,11 @@ use bytes::Bytes;
 use super::super::channel::{BUFFER_BYTES_MAX, Undelivered};
 use super::super::counters::HubCounters;
 use super::super::wire;
-use super::Core;
+use super::HubState;
 use crate::Environment;
 use crate::inter_thread::ToWorker;
 
-impl<E: Environment> Core<E> {
+impl<E: Environment> HubState<E> {
     /// Forwards a batch to a peer, and keeps it until it is acknowledged. QoS 0 is dropped if the peer
     /// lags or has no link.
     pub(super) fn forward(&mut self, destination: Destination, batch: Vec<u8>) {
@@ -44,7 +44,7 @@ impl<E: Environment> Core<E> {
             false => without_numbers(&batch),
         };
         let may_send = !self.channels.contains_key(&node)
-            && (self.transport.has_room(node) || needs_acknowledgement(&batch));
+            && (self.transport.has_space(node) || needs_acknowledgement(&batch));
         match may_send && self.transport.send(node, wire::PUBLISHES, &batch) {
             true => self.count_forwarded(&batch),
             false => self.drop_batch(node, batch),

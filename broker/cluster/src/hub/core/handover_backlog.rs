@@ -7,8 +7,8 @@ use broker_core::session::HandoverItem;
 use broker_core::types::{Millis, NodeId};
 
 use super::super::counters::HubCounters;
-use super::super::wire::{BacklogFrame, PeerMessage, RESTS_LEVEL};
-use super::Core;
+use super::super::wire::{BacklogFrame, PeerMessage, REMAINDER_LEVEL};
+use super::HubState;
 use crate::Environment;
 use crate::inter_thread::{ToWorker, WorkerId};
 use broker_process::logging::LogRateLimit;
@@ -89,15 +89,15 @@ impl Backlogs {
     }
 }
 
-impl<E: Environment> Core<E> {
+impl<E: Environment> HubState<E> {
     /// Requests the backlog from a session's previous owner.
     pub(super) fn fetch_backlog(&mut self, now: Millis, claim: Claim, asker: BacklogHolder) {
         match self.backlogs.start_request(now, claim, asker) {
             Some(BacklogHolder::Worker(worker)) => {
-                self.reply_to_worker(worker, ToWorker::GiveRest { claim })
+                self.reply_to_worker(worker, ToWorker::RequestRemainder { claim })
             }
-            Some(BacklogHolder::Node(node)) if self.transport.knows(node, RESTS_LEVEL) => {
-                self.send_to_peer(node, &PeerMessage::Rest(BacklogFrame::Fetch { claim }));
+            Some(BacklogHolder::Node(node)) if self.transport.knows(node, REMAINDER_LEVEL) => {
+                self.send_to_peer(node, &PeerMessage::Remainder(BacklogFrame::Fetch { claim }));
             }
             // Older brokers keep no backlog.
             Some(BacklogHolder::Node(_)) => {
@@ -134,14 +134,14 @@ impl<E: Environment> Core<E> {
     ) {
         match self.backlogs.finish_request(claim) {
             Some(BacklogHolder::Worker(worker)) => {
-                self.reply_to_worker(worker, ToWorker::RestFetched { claim, messages });
+                self.reply_to_worker(worker, ToWorker::RemainderFetched { claim, messages });
             }
             Some(BacklogHolder::Node(node)) => {
                 // An empty response would claim to be complete, so let the peer time out.
                 let Some(messages) = messages else { return };
                 self.send_to_peer(
                     node,
-                    &PeerMessage::Rest(BacklogFrame::Fetched { claim, messages }),
+                    &PeerMessage::Remainder(BacklogFrame::Fetched { claim, messages }),
                 );
             }
             None => {}

@@ -3,11 +3,11 @@
 use broker_core::client_id_claims::{Arbiter, RECOVERY_REQUESTS_MAX, STEP_CLAIMS_MAX, ToArbiter};
 use broker_core::types::{Millis, NodeId};
 
-use super::Core;
+use super::HubState;
 use crate::raft::Leadership;
 use crate::{Environment, WallClock};
 
-impl<E: Environment> Core<E> {
+impl<E: Environment> HubState<E> {
     /// Handles a change of leader, or of this leader's contact with a quorum.
     pub(in crate::hub) fn set_leadership(&mut self, leadership: Leadership, is_quorum_fresh: bool) {
         if self.leadership == leadership && self.is_quorum_fresh == is_quorum_fresh {

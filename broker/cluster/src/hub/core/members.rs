@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use broker_core::cluster_state::Feature;
 use broker_core::types::NodeId;
 
-use super::Core;
+use super::HubState;
 use crate::{Environment, WallClock};
 
-impl<E: Environment> Core<E> {
+impl<E: Environment> HubState<E> {
     /// Handles a new outbound link.
     pub(in crate::hub) fn on_link_up(&mut self, node: NodeId) {
         let now = self.clock.now();

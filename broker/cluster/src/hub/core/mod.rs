@@ -38,7 +38,7 @@ use crate::{Environment, Process, WallClock};
 use handover_backlog::{BacklogHolder, Backlogs};
 
 /// The hub's state, shared by its task, the link handler and the tasks that await workers.
-pub(super) struct Core<E: Environment = Process> {
+pub(super) struct HubState<E: Environment = Process> {
     this: NodeId,
     clock: E::Clock,
     transport: Box<dyn PeerTransport>,
@@ -82,7 +82,7 @@ pub(super) struct Core<E: Environment = Process> {
     myself: Weak<Mutex<Self>>,
 }
 
-/// The dependencies of a `Core`.
+/// The dependencies of a `HubState`.
 pub(super) struct CoreParts<'a, E: Environment = Process> {
     pub(super) this: NodeId,
     /// This node's start counter.
@@ -95,7 +95,7 @@ pub(super) struct CoreParts<'a, E: Environment = Process> {
     pub(super) is_sticky: bool,
 }
 
-impl<E: Environment> Core<E> {
+impl<E: Environment> HubState<E> {
     pub(super) fn new(parts: CoreParts<'_, E>) -> Arc<Mutex<Self>> {
         let now = parts.clock.now();
         // Nanoseconds, so that a later process starts above any value that this one can reach.
@@ -165,10 +165,10 @@ impl<E: Environment> Core<E> {
             ToHub::Release { client_id, claim, worker: _ } => {
                 self.claims.release(&client_id, claim);
             }
-            ToHub::FetchRest { worker, claim } => {
+            ToHub::FetchRemainder { worker, claim } => {
                 self.fetch_backlog(now, claim, BacklogHolder::Worker(worker));
             }
-            ToHub::Rest { claim, messages } => self.on_backlog_response(claim, Some(messages)),
+            ToHub::Remainder { claim, messages } => self.on_backlog_response(claim, Some(messages)),
             ToHub::Interest { worker, seq, changes } => {
                 self.interest.on_changed(now, WorkerIndex(worker.0), seq, &changes);
             }
@@ -230,10 +230,10 @@ impl<E: Environment> Core<E> {
                 }
                 self.claims.handle_peer(from, message);
             }
-            PeerMessage::Rest(BacklogFrame::Fetch { claim }) => {
+            PeerMessage::Remainder(BacklogFrame::Fetch { claim }) => {
                 self.fetch_backlog(now, claim, BacklogHolder::Node(from));
             }
-            PeerMessage::Rest(BacklogFrame::Fetched { claim, messages }) => {
+            PeerMessage::Remainder(BacklogFrame::Fetched { claim, messages }) => {
                 self.on_backlog_response(claim, Some(messages));
             }
         }

@@ -4,21 +4,21 @@ use broker_core::client_id_claims::{Arbiter, RetiredClaims};
 use broker_core::cluster_state::Feature;
 use broker_core::types::{Millis, NodeId};
 
-use super::Core;
+use super::HubState;
 use crate::Environment;
 
 /// Delay between batches, which lets the thread do other work.
 const STEP_PAUSE_MILLIS: u64 = 1;
 
-impl<E: Environment> Core<E> {
+impl<E: Environment> HubState<E> {
     /// Processes the next batch, if one is scheduled.
     pub(super) fn run_sync_step(&mut self, now: Millis) {
         if self.step_due.take().is_none() {
             return;
         }
-        self.interest.step(|node| self.transport.has_room(node));
+        self.interest.step(|node| self.transport.has_space(node));
         if let Some(leader) = self.claims.report_recipient()
-            && (leader == self.this || self.transport.has_room(leader))
+            && (leader == self.this || self.transport.has_space(leader))
         {
             self.claims.step(self.has_report_flow_control(leader));
         }

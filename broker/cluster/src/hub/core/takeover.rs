@@ -5,10 +5,10 @@ use broker_process::poison_free_lock::lock;
 use broker_process::wake_batching::with_batched_wakes;
 use tokio::sync::oneshot;
 
-use super::{Core, Session};
+use super::{HubState, Session};
 use crate::{Environment, WallClock, spawn};
 
-impl<E: Environment> Core<E> {
+impl<E: Environment> HubState<E> {
     /// Each takeover has its own task, because one that waits for a commit must not delay others.
     pub(super) fn await_session(
         &self,

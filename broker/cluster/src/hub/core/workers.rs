@@ -2,11 +2,11 @@
 
 use std::sync::{Mutex, Weak};
 
-use super::Core;
+use super::HubState;
 use crate::inter_thread::{ToWorker, WorkerId};
 use crate::{Environment, spawn};
 
-impl<E: Environment> Core<E> {
+impl<E: Environment> HubState<E> {
     /// Broadcasts a message to the workers.
     pub(in crate::hub) fn broadcast_to_workers(&mut self, message: impl Fn() -> ToWorker) {
         for worker in 0..self.outboxes.len() {
@@ -30,15 +30,15 @@ impl<E: Environment> Core<E> {
 
 /// Drains a worker's outbox into its queue as space becomes available.
 async fn flush<E: Environment>(
-    core: Weak<Mutex<Core<E>>>,
+    core: Weak<Mutex<HubState<E>>>,
     worker: usize,
     inbox: tokio::sync::mpsc::Sender<ToWorker>,
 ) {
-    while let Ok(room) = inbox.reserve().await {
+    while let Ok(permit) = inbox.reserve().await {
         let Some(core) = core.upgrade() else { return };
         let mut core = broker_process::poison_free_lock::lock(&core);
         match core.outboxes[worker].pop() {
-            Some(message) => room.send(message),
+            Some(message) => permit.send(message),
             None => {
                 core.wake.notify_one();
                 return;

@@ -43,7 +43,7 @@ async fn a_slow_worker_loses_only_qos_0() {
 #[tokio::test]
 async fn a_lagging_peer_of_any_version_loses_only_qos_0() {
     for mut pair in [Pair::new(), Pair::at_level(FEATURE_LEVEL_MAX)] {
-        pair.has_room.store(false, Relaxed);
+        pair.has_space.store(false, Relaxed);
         let (destination, mut large) =
             (Destination::new(WORKERS_MAX as u8).unwrap(), batch(QoS::AtLeastOnce));
         large.resize(BUFFER_BYTES_MAX / 4, 0);

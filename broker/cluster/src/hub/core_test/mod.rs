@@ -20,7 +20,7 @@ use broker_core::types::{Claim, ClientId, ConnectionId, Millis, NodeId, PacketId
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use super::core::{Core, CoreParts};
+use super::core::{CoreParts, HubState};
 use super::peers::PeerTransport;
 use super::wire;
 use crate::inter_thread::{Clock, ToHub, ToWorker, WORKERS_MAX, WorkerHandle, WorkerId};
@@ -42,7 +42,7 @@ struct Wire {
     from: NodeId,
     frames: Frames,
     level: u16,
-    has_room: Arc<AtomicBool>,
+    has_space: Arc<AtomicBool>,
 }
 
 impl PeerTransport for Wire {
@@ -59,20 +59,20 @@ impl PeerTransport for Wire {
         true
     }
 
-    fn has_room(&self, _node: NodeId) -> bool {
-        self.has_room.load(Relaxed) || self.frames.lock().unwrap().is_empty()
+    fn has_space(&self, _node: NodeId) -> bool {
+        self.has_space.load(Relaxed) || self.frames.lock().unwrap().is_empty()
     }
 }
 
 struct Node {
-    core: Arc<Mutex<Core>>,
+    core: Arc<Mutex<HubState>>,
     inboxes: Vec<mpsc::Receiver<ToWorker>>,
 }
 
 struct Pair {
     nodes: [(NodeId, Node); 2],
     frames: Frames,
-    has_room: Arc<AtomicBool>,
+    has_space: Arc<AtomicBool>,
 }
 
 impl Pair {
@@ -83,9 +83,9 @@ impl Pair {
 
     fn at_level(level: u16) -> Self {
         let frames = Frames::default();
-        let has_room = Arc::new(AtomicBool::new(true));
-        let node = |id| Self::new_node(id, level, &frames, &has_room);
-        let mut pair = Self { nodes: [node(A), node(B)], frames, has_room };
+        let has_space = Arc::new(AtomicBool::new(true));
+        let node = |id| Self::new_node(id, level, &frames, &has_space);
+        let mut pair = Self { nodes: [node(A), node(B)], frames, has_space };
         for (node, peer) in [(A, B), (B, A)] {
             lock(&pair.node(node).core).on_link_up(peer);
             let leadership = Leadership { term: 1, leader: Some(A) };
@@ -99,7 +99,7 @@ impl Pair {
         id: NodeId,
         level: u16,
         frames: &Frames,
-        has_room: &Arc<AtomicBool>,
+        has_space: &Arc<AtomicBool>,
     ) -> (NodeId, Node) {
         let (handles, inboxes): (Vec<_>, Vec<_>) = (0..WORKERS)
             .map(|number| {
@@ -112,8 +112,8 @@ impl Pair {
             })
             .unzip();
         let carrier =
-            Wire { from: id, frames: Arc::clone(frames), level, has_room: Arc::clone(has_room) };
-        let core = Core::new(CoreParts {
+            Wire { from: id, frames: Arc::clone(frames), level, has_space: Arc::clone(has_space) };
+        let core = HubState::new(CoreParts {
             this: id,
             start: 1,
             clock: Clock::start(),
@@ -466,14 +466,17 @@ async fn a_session_handover_without_its_remaining_messages_is_counted() {
         tokio::task::yield_now().await;
         pair.deliver_frames();
         let (claim, _) = pair.expect_grant(A, 0);
-        pair.handle_worker(A, ToHub::FetchRest { worker: WorkerId(0), claim });
+        pair.handle_worker(A, ToHub::FetchRemainder { worker: WorkerId(0), claim });
         match end {
-            "answer" => pair.handle_worker(B, ToHub::Rest { claim, messages: Vec::new() }),
+            "answer" => pair.handle_worker(B, ToHub::Remainder { claim, messages: Vec::new() }),
             "link down" => lock(&pair.node(A).core).on_link_down(B),
             _ => lock(&pair.node(A).core).expire_backlog_requests(Millis::NEVER),
         }
-        let mut told = std::iter::from_fn(|| pair.received(A, 0));
-        assert!(told.any(|message| matches!(message, ToWorker::RestFetched { .. })), "{end}");
+        let mut reported = std::iter::from_fn(|| pair.received(A, 0));
+        assert!(
+            reported.any(|message| matches!(message, ToWorker::RemainderFetched { .. })),
+            "{end}"
+        );
         let reading = lock(&pair.node(A).core).counters.read();
         assert_eq!(reading.handovers_incomplete, expected, "{end}");
     }

@@ -85,12 +85,12 @@ impl Segments {
             block.placement().is_none() && (state.has_links() || !block.is_in_memory())
         };
         let moved = self.move_blocks(&blocks, is_outside);
-        let has_room =
+        let has_space =
             if state.has_links() { moved.map(|()| true) } else { succeeded_unless_full(moved) }?;
         let is_replaced = |id| sparse.contains(&id) || self.damage.contains(id);
         let is_sparse = |block: &Block| block.placement().is_some_and(|at| is_replaced(at.segment));
-        let has_room = has_room && succeeded_unless_full(self.move_blocks(&blocks, is_sparse))?;
-        self.is_compacting.store(has_more && has_room && state.has_links(), Relaxed);
+        let has_space = has_space && succeeded_unless_full(self.move_blocks(&blocks, is_sparse))?;
+        self.is_compacting.store(has_more && has_space && state.has_links(), Relaxed);
         let _kept =
             state.has_links().then(|| self.write_manifest(&blocks, &mut file)).transpose()?;
         self.attach_segments(file.finish().map_err(into_io)?)

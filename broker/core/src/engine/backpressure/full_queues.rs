@@ -63,10 +63,10 @@ impl EngineConfig {
             let may_have_moved = published != QoS::AtMostOnce
                 && delivery.share.is_some()
                 && session.queue.len() < MOVED_MAX;
-            let has_room = session.has_budget_for(budget, bytes)
+            let has_space = session.has_budget_for(budget, bytes)
                 || published != QoS::AtMostOnce && session.may_exceed_allowance(now, budget)
                 || may_have_moved && self.is_within_overshoot(budget, IN_TRANSIT_BYTES_MAX);
-            return has_room.then_some(limits);
+            return has_space.then_some(limits);
         }
         let bytes_max = limits.bytes_max.saturating_add(IN_TRANSIT_BYTES_MAX);
         self.is_within_overshoot(budget, IN_TRANSIT_BYTES_MAX)

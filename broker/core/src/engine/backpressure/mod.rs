@@ -148,13 +148,13 @@ impl Backpressure<'_> {
         // Uncommitted messages may be for the same queue. An empty one admits one at a time.
         let pending = self.durable.backlog.bytes() + 2 * stored_bytes(publish);
         let bytes = limits.queued_bytes_max.saturating_sub(pending);
-        let room =
+        let capacity =
             if bytes == 0 { 0 } else { messages.saturating_sub(self.proposals.len() as u64) };
         let topic_hash = hash_topic(publish.topic);
-        let skips_turn = room == 0
+        let skips_turn = capacity == 0
             && self.durable.backlog.may_skip_turn(topic_hash)
             && self.connections.get(id).is_some_and(|it| it.pending_acks.is_none());
-        let messages = room.max(skips_turn.into());
+        let messages = capacity.max(skips_turn.into());
         let outruns = publish.qos != QoS::AtMostOnce
             && self.config.mqtt.profile != Profile::Mosquitto
             && store.sessions().are_all_behind(now, publish.topic, client_id, messages, bytes);

@@ -29,8 +29,8 @@ fn knock(rig: &mut Rig, (client_id, user, address): (&str, &str, &str)) -> Conne
 
 #[track_caller]
 fn is_told(rig: &mut Rig, id: ConnectionId, start: &str) {
-    let told = rig.received(id);
-    assert!(told.last().is_some_and(|packet| packet.starts_with(start)), "{told:?}");
+    let reported = rig.received(id);
+    assert!(reported.last().is_some_and(|packet| packet.starts_with(start)), "{reported:?}");
 }
 
 #[test]

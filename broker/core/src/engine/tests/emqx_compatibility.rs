@@ -224,9 +224,9 @@ fn delivery_events_name_the_publisher_for_every_kind_of_subscriber() {
             let id = events(&here)[0]["packet_id"].as_u64().unwrap() as u16;
             let user_properties = UserProperties::from_pairs(&[("k", "v")]);
             here.send(client, &Packet::PubAck(PublishAck { user_properties, ..ack(id) }));
-            let told = lines(&here, &["event", "from_clientid", "from_username"]);
+            let reported = lines(&here, &["event", "from_clientid", "from_username"]);
             assert_eq!(
-                told,
+                reported,
                 ["message.delivered p ann", "message.acked p ann"],
                 "{filter} {is_remote}"
             );

@@ -78,9 +78,9 @@ fn client_lifecycle_events_are_emitted_in_order_for_durable_and_in_memory_sessio
             "session.unsubscribed c a/+",
             "client.disconnected c normal",
         ];
-        let told = lines(&rig, &["event", "clientid", "topic", "reason", "reason_code"]);
-        assert_eq!(told[..5], expected);
-        assert_eq!(told[5..], ["session.ended c terminated"][..usize::from(is_clean)]);
+        let reported = lines(&rig, &["event", "clientid", "topic", "reason", "reason_code"]);
+        assert_eq!(reported[..5], expected);
+        assert_eq!(reported[5..], ["session.ended c terminated"][..usize::from(is_clean)]);
     }
 }
 

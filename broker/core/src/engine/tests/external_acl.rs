@@ -51,9 +51,9 @@ pub(super) fn answer(
 ) {
     rig.settle();
     let asked: Vec<_> =
-        rig.effects.drain(..).filter(|one| matches!(one, Effect::Ask { .. })).collect();
-    let [Effect::Ask { connection, .. }] = asked[..] else { panic!("{asked:?}") };
-    assert_eq!(asked, [Effect::Ask { connection, action, topics: vec![topic.into()] }]);
+        rig.effects.drain(..).filter(|one| matches!(one, Effect::AuthorizeTopics { .. })).collect();
+    let [Effect::AuthorizeTopics { connection, .. }] = asked[..] else { panic!("{asked:?}") };
+    assert_eq!(asked, [Effect::AuthorizeTopics { connection, action, topics: vec![topic.into()] }]);
     let answer = TopicDecision {
         query: topic.into(),
         is_allowed: Some(is_allowed),
@@ -227,8 +227,8 @@ fn a_shared_subscription_needs_permission_as_written_and_for_its_real_filter() {
         let mut rig = Rig::new();
         let ann = enter(&mut rig, connect("ann"));
         rig.send(ann, &subscribe(1, "$share/g/a", AtLeastOnce));
-        let request = rig.effects.drain(..).find(|it| matches!(it, Effect::Ask { .. }));
-        let Some(Effect::Ask { topics, .. }) = request else { panic!("no request") };
+        let request = rig.effects.drain(..).find(|it| matches!(it, Effect::AuthorizeTopics { .. }));
+        let Some(Effect::AuthorizeTopics { topics, .. }) = request else { panic!("no request") };
         let until = rig.now;
         let decide = |query: crate::engine::TopicAuthRequest| TopicDecision {
             is_allowed: Some(&*query.topic != refused),

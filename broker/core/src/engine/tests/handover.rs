@@ -65,13 +65,13 @@ pub(super) fn announce(left: &mut Rig, right: &mut Rig) {
 
 pub(super) fn fetch(left: &mut Rig, right: &mut Rig) {
     let claim = take_effect(right, |effect| match effect {
-        Effect::FetchRest { claim } => Some(*claim),
+        Effect::FetchRemainder { claim } => Some(*claim),
         _ => None,
     });
     left.engine.request_remainder(claim);
     left.settle();
     let messages = take_effect(left, |effect| match effect {
-        Effect::Rest { messages, .. } => Some(messages.clone()),
+        Effect::Remainder { messages, .. } => Some(messages.clone()),
         _ => None,
     });
     right.engine.on_remainder(right.now, claim, Some(messages));
@@ -178,7 +178,7 @@ fn a_session_handed_over_again_before_its_remainder_arrives_loses_no_messages() 
     right.engine.on_interest_confirmed(right.now, barrier);
     fetch(&mut left, &mut right);
     let messages = take_effect(&mut right, |effect| match effect {
-        Effect::Rest { messages, .. } => Some(messages.clone()),
+        Effect::Remainder { messages, .. } => Some(messages.clone()),
         _ => None,
     });
     left.effects.clear();
@@ -210,7 +210,7 @@ fn an_unfetched_handover_remainder_expires() {
     left.engine.request_remainder(CLAIM);
     left.settle();
     let messages = take_effect(&mut left, |effect| match effect {
-        Effect::Rest { messages, .. } => Some(messages.len()),
+        Effect::Remainder { messages, .. } => Some(messages.len()),
         _ => None,
     });
     assert_eq!(messages, 0);

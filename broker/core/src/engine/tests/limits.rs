@@ -253,7 +253,7 @@ fn requests_capped_by_a_limit_are_counted() {
 }
 
 /// Publishes with an optional expiry interval, and returns what a 5.0 subscriber sees.
-fn told(rig: &mut Rig, from: ConnectionId, to: ConnectionId, asked: Option<u32>) -> String {
+fn reported(rig: &mut Rig, from: ConnectionId, to: ConnectionId, asked: Option<u32>) -> String {
     let mut message = publish("t", AtLeastOnce, 1, "x");
     message.properties.message_expiry_seconds = asked;
     rig.send(from, &Packet::Publish(message));
@@ -271,8 +271,8 @@ fn message_expiry_is_capped_by_the_configuration_and_receivers_see_the_capped_va
             let to = rig.connect(returning("to"));
             rig.subscribe(to, "#", AtLeastOnce);
             let from = rig.client("from");
-            let expiries =
-                [None, Some(100), Some(60), Some(10)].map(|asked| told(&mut rig, from, to, asked));
+            let expiries = [None, Some(100), Some(60), Some(10)]
+                .map(|asked| reported(&mut rig, from, to, asked));
             let expected = match max {
                 60 => ["expiry=60", "expiry=60", "expiry=60", "expiry=10"],
                 _ => ["none", "expiry=100", "expiry=60", "expiry=10"],
@@ -289,8 +289,8 @@ fn message_expiry_is_capped_by_the_configuration_and_receivers_see_the_capped_va
             rig.wait(59 * SECOND);
             let back = rig.connect_returning("to");
             let received = rig.received(back);
-            let told = |at: usize| received[at].contains(" expiry=1 ");
-            assert_eq!((received.len(), told(1), told(2)), (3, max == 60, max == 60));
+            let reported = |at: usize| received[at].contains(" expiry=1 ");
+            assert_eq!((received.len(), reported(1), reported(2)), (3, max == 60, max == 60));
         }
     }
 }

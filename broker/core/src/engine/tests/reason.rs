@@ -135,8 +135,8 @@ fn a_protocol_errors_reason_string_names_the_violation() {
         let id = rig.client("a");
         rig.send_bytes(id, bytes);
         let all = refusals(&mut rig, id);
-        let [(name, told, Some(text))] = &all[..] else { panic!("{bytes:x?}: {all:?}") };
-        assert_eq!((&**name, *told), ("DISCONNECT", code), "{bytes:x?}");
+        let [(name, reported, Some(text))] = &all[..] else { panic!("{bytes:x?}: {all:?}") };
+        assert_eq!((&**name, *reported), ("DISCONNECT", code), "{bytes:x?}");
         assert!(text.contains(part), "{bytes:x?}: {text}");
     }
 }

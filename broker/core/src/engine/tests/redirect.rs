@@ -63,9 +63,9 @@ fn a_drain_can_override_the_configured_server_reference() {
     rig.engine.set_drain_reference(None);
     assert_eq!(rig.engine.drain_batch(rig.now, 1), 1);
     rig.settle();
-    let mut told = [rig.received(a), rig.received(b)].concat();
-    told.sort();
+    let mut reported = [rig.received(a), rig.received(b)].concat();
+    reported.sort();
     let expected =
         ["DISCONNECT 0x9c server=b.example:8883", "DISCONNECT 0x9c server=c.example:8883"];
-    assert_eq!(told, expected);
+    assert_eq!(reported, expected);
 }

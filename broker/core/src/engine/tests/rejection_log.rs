@@ -6,7 +6,7 @@ use super::rig::*;
 use crate::codec::packet::*;
 use crate::engine::{Effect, EngineConfig, ListenerMqtt};
 
-fn told(rig: &mut Rig) -> Vec<String> {
+fn reported(rig: &mut Rig) -> Vec<String> {
     let line = |effect: &Effect| match effect {
         Effect::Refused { client_id, reason, .. } => {
             let name = client_id.as_ref().map_or("?", |client_id| client_id.as_str());
@@ -32,7 +32,7 @@ fn a_denial_is_logged_once_until_the_client_tries_another_topic() {
     }
     rig.send(a, &subscribe(1, "no/2", AtMostOnce));
     let expected = ["Publish no/1", "Publish no/2", "Subscribe no/2"];
-    assert_eq!(told(&mut rig), expected.map(|what| format!(r#"a Some("u") {what}"#)));
+    assert_eq!(reported(&mut rig), expected.map(|what| format!(r#"a Some("u") {what}"#)));
 }
 
 #[test]
@@ -48,9 +48,9 @@ fn every_rejected_connection_is_logged_with_its_reason() {
     rig.send(id, &Packet::Connect(connect("a")));
     rig.engine.on_claim(rig.now, id, crate::engine::ClaimOutcome::Unavailable);
     rig.settle();
-    let told = told(&mut rig);
-    assert!(told[0].starts_with("w: ") && told[1].starts_with("a: "), "{told:?}");
-    assert!(told.iter().all(|line| line.len() > 10), "{told:?}");
+    let reported = reported(&mut rig);
+    assert!(reported[0].starts_with("w: ") && reported[1].starts_with("a: "), "{reported:?}");
+    assert!(reported.iter().all(|line| line.len() > 10), "{reported:?}");
 }
 
 #[test]

@@ -245,7 +245,7 @@ impl Rig {
                 let session = self.engine.hand_over_session(now, &client_id, claim, clean_start);
                 self.grant(connection, session);
             }
-            Effect::FetchRest { claim } if self.answers.rest => {
+            Effect::FetchRemainder { claim } if self.answers.rest => {
                 self.engine.on_remainder(now, claim, None);
             }
             Effect::Interest { seq, .. } if self.answers.interest => {

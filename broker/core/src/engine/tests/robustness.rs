@@ -140,7 +140,7 @@ impl World {
             }
             Effect::Interest { seq, .. } => engine.on_interest_confirmed(now, seq),
             Effect::Barrier(barrier) => engine.on_barrier_passed(now, barrier),
-            Effect::FetchRest { claim } => engine.on_remainder(now, claim, None),
+            Effect::FetchRemainder { claim } => engine.on_remainder(now, claim, None),
             Effect::Propose { proposal, .. } => {
                 let outcome =
                     if is_good { CommitOutcome::Committed } else { CommitOutcome::Failed };
@@ -153,14 +153,14 @@ impl World {
                 engine.on_batch_committed(now, proposal, SessionsOutcome::Unknown);
             }
             Effect::Withdraw { .. }
-            | Effect::Ask { .. }
+            | Effect::AuthorizeTopics { .. }
             | Effect::Dropping { .. }
             | Effect::ReaderTrouble { .. }
             | Effect::Refused { .. }
             | Effect::Denied { .. }
             | Effect::Control(_)
             | Effect::Release { .. }
-            | Effect::Rest { .. }
+            | Effect::Remainder { .. }
             | Effect::Close { .. }
             | Effect::Resume { .. } => {}
         }

@@ -156,9 +156,9 @@ fn suback_waits_until_the_member_count_has_propagated() {
     assert_eq!(rig.received(b), ["SUBACK #1 0x00"]);
     rig.lose(b);
     rig.send(a, &unsubscribe(2, FILTER));
-    let told: Vec<_> =
+    let reported: Vec<_> =
         rig.effects.iter().filter(|effect| matches!(effect, Effect::Interest { .. })).collect();
-    assert_eq!(told[2..], [&shared(3, 1), &shared(4, 0)]);
+    assert_eq!(reported[2..], [&shared(3, 1), &shared(4, 0)]);
     assert!(rig.engine.local_filters().is_empty());
 }
 

@@ -7,7 +7,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::*;
 use crate::engine::EngineConfig;
 
-fn told(rig: &Rig) -> Vec<String> {
+fn reported(rig: &Rig) -> Vec<String> {
     let events =
         rig.engine.inspect().timeline(0).entries.into_iter().map(|entry| entry.to_event(""));
     let name = |name: Option<String>| name.unwrap_or_default();
@@ -40,9 +40,12 @@ fn each_disconnect_is_recorded_with_a_readable_reason() {
         "twin TakenOver",
         " Refused invalid CONNECT packet",
     ];
-    let told = told(&rig);
-    assert_eq!(told.len(), expected.len(), "{told:#?}");
-    assert!(told.iter().zip(expected).all(|(line, start)| line.starts_with(start)), "{told:#?}");
+    let reported = reported(&rig);
+    assert_eq!(reported.len(), expected.len(), "{reported:#?}");
+    assert!(
+        reported.iter().zip(expected).all(|(line, start)| line.starts_with(start)),
+        "{reported:#?}"
+    );
 }
 
 #[test]
@@ -53,5 +56,5 @@ fn an_erasure_removes_the_users_events_including_the_disconnect_it_causes() {
     }
     let ann = PersonRequest { username: "ann".into(), ..PersonRequest::default() };
     assert_eq!(rig.engine.erase_user(rig.now, &ann, 0), None);
-    assert_eq!(told(&rig), ["bob Connected "]);
+    assert_eq!(reported(&rig), ["bob Connected "]);
 }

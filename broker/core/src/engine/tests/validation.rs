@@ -29,7 +29,7 @@ fn failure(reason: &str, outcome: SchemaOutcome) -> Failure {
     Failure { schema: "s".into(), reason: reason.into(), outcome }
 }
 
-impl Gate for ByPayload {
+impl MessageValidator for ByPayload {
     fn checks(&self, topic: &str) -> Option<Checks> {
         topic.starts_with("t/").then(|| Box::new(()) as Checks)
     }
@@ -210,7 +210,8 @@ fn permission_is_checked_first_and_a_cached_route_follows_validator_changes() {
     send(&mut rig, from, "$delayed/1/t/no", AtLeastOnce, 1, "close");
     assert_eq!(rig.received(from), ["PUBACK #1 0x87"; 2]);
     for (has_gate, answer) in [(true, " 0x99"), (false, ""), (true, " 0x99")] {
-        rig.engine.set_validator(has_gate.then(|| Box::new(ByPayload) as Box<dyn Gate>));
+        rig.engine
+            .set_validator(has_gate.then(|| Box::new(ByPayload) as Box<dyn MessageValidator>));
         send(&mut rig, from, "t/a", AtLeastOnce, 1, "bad");
         assert_eq!(rig.received(from), [format!("PUBACK #1{answer}")]);
     }

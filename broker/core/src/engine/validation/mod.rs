@@ -19,12 +19,12 @@ use crate::feed::Stamp;
 use crate::hooks::Hooks;
 use crate::router::{Author, Message, RouteChecks};
 use crate::types::{ConnectionId, Millis};
-use crate::validation::{Decision, Gate, Memory, Purpose, ValidationInput};
+use crate::validation::{Decision, Memory, MessageValidator, Purpose, ValidationInput};
 
 /// An engine's validation state. It allocates nothing until a message is validated.
 #[derive(Debug, Default)]
 pub(super) struct ValidationState {
-    validator: Option<Box<dyn Gate>>,
+    validator: Option<Box<dyn MessageValidator>>,
     hooks: Option<Box<dyn Hooks>>,
     /// Indexed by connection slot.
     publishers: Vec<PublisherState>,
@@ -49,7 +49,7 @@ struct PublisherState {
 
 impl Engine {
     /// Sets the validator for all messages subsequently published on this engine.
-    pub fn set_validator(&mut self, validator: Option<Box<dyn Gate>>) {
+    pub fn set_validator(&mut self, validator: Option<Box<dyn MessageValidator>>) {
         self.validation.validator = validator;
         self.router.invalidate_checks();
     }

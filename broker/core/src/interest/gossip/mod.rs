@@ -258,9 +258,9 @@ impl InterestGossip {
 
     /// Sends one batch to each peer whose link has capacity, removes one batch of stale filters,
     /// and restores one batch of a reconnected peer's groups.
-    pub fn step(&mut self, has_room: impl Fn(NodeId) -> bool) {
+    pub fn step(&mut self, has_space: impl Fn(NodeId) -> bool) {
         let untold: Vec<NodeId> =
-            self.outbound.peers_ready_for_more().filter(|node| has_room(*node)).collect();
+            self.outbound.peers_ready_for_more().filter(|node| has_space(*node)).collect();
         for node in untold {
             let messages = self.outbound.next_batch(node);
             self.send_to_peer(node, messages);

@@ -327,14 +327,14 @@ impl Groups {
             return OperationOutcome::NoFeed;
         };
         if let Some(start) = start.filter(|_| !stream.groups.contains_key(name)) {
-            let has_room = match creator {
+            let has_space = match creator {
                 Some((user, now)) => stream.make_space(user, now),
                 None => {
                     stream.groups.values().filter(|it| !it.is_declared).count()
                         < GROUPS_WITHOUT_RESERVE_MAX
                 }
             };
-            if !has_room {
+            if !has_space {
                 return OperationOutcome::Full;
             }
             let mut group = Group::new(start, &mut self.last_epoch);

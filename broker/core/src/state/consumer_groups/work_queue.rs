@@ -253,7 +253,7 @@ impl WorkQueue {
             None => self.waiting.range(from..).next().map(|(_, job)| job),
         } {
             from = job.offset + 1;
-            let has_room = |(id, member): &(&MemberId, &Member)| {
+            let has_space = |(id, member): &(&MemberId, &Member)| {
                 !reserved.contains(*id)
                     && member.leases.values().next().is_none_or(|held| {
                         member.leases.len() < member.window.into()
@@ -266,7 +266,7 @@ impl WorkQueue {
                 self.parked.extend(self.waiting.remove_entry(&job.offset));
                 continue;
             }
-            let Some(id) = self.eligible_members(&job).find(has_room).map(|(id, _)| *id) else {
+            let Some(id) = self.eligible_members(&job).find(has_space).map(|(id, _)| *id) else {
                 let is_for_all = job.passed.is_none() && job.failures == 0;
                 if is_for_all || now.is_none() || blocked == BLOCKED_MAX {
                     return;

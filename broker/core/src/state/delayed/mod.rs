@@ -166,11 +166,11 @@ impl Delayed {
 
     /// Returns false if the limit is reached.
     pub(super) fn add_unvalidated(&mut self, held: DelayedEntry) -> bool {
-        let has_room = self.accepts_unvalidated();
-        if has_room {
+        let has_space = self.accepts_unvalidated();
+        if has_space {
             self.insert(Millis::NEVER, self.last + 1, Arc::new(held));
         }
-        has_room
+        has_space
     }
 
     pub(super) fn take_unvalidated(&mut self, number: u64) -> Option<Arc<DelayedEntry>> {

@@ -120,9 +120,9 @@ impl ReplicatedState {
         {
             return Some(DeliveryOutcome::StateFull);
         }
-        let has_room = record.fits_own_limits(bytes, limits)
+        let has_space = record.fits_own_limits(bytes, limits)
             || record.holder.is_none() && record.expired_seqs(now).next().is_some();
-        (!has_room).then_some(DeliveryOutcome::QueueFull)
+        (!has_space).then_some(DeliveryOutcome::QueueFull)
     }
 
     /// Visits each durable session, with what `load` derives from its queue and number of subscriptions.

@@ -45,29 +45,29 @@ impl Applier<'_> {
     /// Attaches the session to the connection, unless it has a newer claim.
     pub(in crate::state) fn attach(
         &mut self,
-        asked: AttachForm<'_>,
+        request: AttachForm<'_>,
         claim: Option<Claim>,
     ) -> OperationOutcome {
-        let client_id = asked.client_id;
+        let client_id = request.client_id;
         let Some(claim) = self.newest_claim(client_id, claim) else {
             return OperationOutcome::Stale;
         };
         let access = self.access();
         // The proposer had an older policy. Its client must not replace an orphaned session.
-        if access.is_some_and(|it| !it.admits(asked.username, client_id, u64::MAX)) {
+        if access.is_some_and(|it| !it.admits(request.username, client_id, u64::MAX)) {
             return OperationOutcome::Stale;
         }
         self.remove_if_cleanup_pending(client_id);
         self.exclude_downtime(client_id);
-        self.drop_will_on_reconnect(client_id, |owner| may_resume(owner, asked.username));
+        self.drop_will_on_reconnect(client_id, |owner| may_resume(owner, request.username));
         let goes_on = {
             let shard = self.store.sessions.shard(client_id);
             // An expired session cannot be resumed, even before it is removed. [MQTT-4.1.0-2]
             let found = shard.get(client_id).filter(|record| self.now < record.expires_at);
             found.is_some_and(|record| {
                 let owner = record.username.as_deref();
-                !asked.clean_start
-                    && may_resume(owner, asked.username)
+                !request.clean_start
+                    && may_resume(owner, request.username)
                     && !lock(&self.store.orphans).users.has_session(owner, record.attachment)
             })
         };
@@ -79,7 +79,7 @@ impl Applier<'_> {
             if !self.has_space_for_session(
                 others,
                 is_replaced,
-                Owner::of_single_item(client_id, asked.username),
+                Owner::of_single_item(client_id, request.username),
             ) {
                 return OperationOutcome::Full;
             }
@@ -92,7 +92,7 @@ impl Applier<'_> {
         self.bookkeeping.attachments += 1;
         let attachment = self.bookkeeping.attachments;
         let BatchOrigin { node, start, .. } = self.origin;
-        let holder = SessionHolder { node, start, worker: asked.worker };
+        let holder = SessionHolder { node, start, worker: request.worker };
         self.bookkeeping.add_connected(Some(holder));
         let control = &mut self.bookkeeping;
         let mut shard = self.store.sessions.shard(client_id);
@@ -100,16 +100,16 @@ impl Applier<'_> {
             .queues
             .users
             .remove(shard.get(client_id).map(|it| it.owner()).unwrap_or_default(), Load::one(0));
-        shard.set_user(client_id, asked.username);
+        shard.set_user(client_id, request.username);
         shard.change(client_id, |record| {
             control.queues.users.add(record.owner(), Load::one(0));
             control.remove_offline(record);
             (record.attachment, record.claim) = (attachment, claim);
             (record.holder, record.checked) = (Some(holder), Default::default());
             self.applied.is_congested |= record.is_congested(&self.limits);
-            record.expiry_seconds = asked.expiry_seconds;
+            record.expiry_seconds = request.expiry_seconds;
             (record.expires_at, record.will_at) = (Millis::NEVER, Millis::NEVER);
-            record.will = asked.will.as_ref().map(|will| {
+            record.will = request.will.as_ref().map(|will| {
                 Box::new(StoredWill {
                     message: Arc::new(will.message.to_message()),
                     message_expiry_seconds: will.message_expiry_seconds,
@@ -119,7 +119,7 @@ impl Applier<'_> {
         });
         drop(shard);
         self.set_member_node(client_id, Some(node));
-        self.subscribe_all(SessionRef { client_id, attachment }, asked.subscriptions);
+        self.subscribe_all(SessionRef { client_id, attachment }, request.subscriptions);
         OperationOutcome::Attached { attachment, session_present: goes_on }
     }
 

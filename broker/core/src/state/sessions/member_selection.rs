@@ -68,7 +68,8 @@ impl Applier<'_> {
             && !lock(&sessions.windows).is_empty();
         let free = prefers_free
             .then(|| candidates().take(SKIPPED_MAX).find(|it| sessions.has_free_slot(&it.0)));
-        for (asked, (session, member)) in (1..).zip(free.flatten().into_iter().chain(candidates()))
+        for (attempts, (session, member)) in
+            (1..).zip(free.flatten().into_iter().chain(candidates()))
         {
             if left == Some(session) || incoming.message.qos() == QoS::AtMostOnce {
                 continue;
@@ -81,7 +82,7 @@ impl Applier<'_> {
                 }
                 kept.full = 1;
             }
-            if asked >= MEMBERS_ASKED_MAX && self.store.has_feature(Feature::BoundedSearches) {
+            if attempts >= MEMBERS_ASKED_MAX && self.store.has_feature(Feature::BoundedSearches) {
                 (kept.full, last) = (1, Some(session.clone()));
                 break;
             }

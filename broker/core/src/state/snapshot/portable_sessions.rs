@@ -71,13 +71,13 @@ fn record_from_plain(session: &PlainSession, shared: &mut Shared) -> SessionReco
         ..SessionRecord::new(state.client_id.clone())
     };
     let empty = |progress| Entry::restored(None, progress, QoS::ExactlyOnce, false);
-    let mut room = SPAN_MAX.saturating_sub(state.in_flight.len() + state.queue.len());
+    let mut capacity = SPAN_MAX.saturating_sub(state.in_flight.len() + state.queue.len());
     for sent in &state.in_flight {
         // The queue position determines the Packet Identifier, which the client may already know.
         let next = usize::from(packet_id_of(record.next_seq()).get());
         let gap = (usize::from(sent.packet_id.get()) + SPAN_MAX - next) % SPAN_MAX;
-        if gap <= room {
-            room -= gap;
+        if gap <= capacity {
+            capacity -= gap;
             record.queue.extend(std::iter::repeat_n(empty(Progress::Done), gap));
         }
         record.push(match &sent.delivery {

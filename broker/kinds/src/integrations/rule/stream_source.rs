@@ -108,7 +108,7 @@ impl<'a> Filler<'a> {
 
     /// Queues one window. It calls `is_well` before it waits for messages.
     async fn enqueue_window(&self, query: &Query, is_well: impl FnOnce()) -> Result<(), String> {
-        let (room, name) = (self.free_capacity().await, &self.source.name);
+        let (capacity, name) = (self.free_capacity().await, &self.source.name);
         let from = self.position().await?;
         let next = resume_position(self.streams.store(), &from);
         let (incarnation, first) = next.ok_or_else(|| format!("there is no stream {name:?}"))?;
@@ -121,7 +121,8 @@ impl<'a> Filler<'a> {
             let stamp = item.stamp();
             let names = stamp.client_id.len() + stamp.username.as_ref().map_or(0, String::len);
             bytes += (item.bytes() + names + STAMP_BYTES) as u64;
-            if messages.len() as u64 >= room.messages || bytes > room.bytes && !messages.is_empty()
+            if messages.len() as u64 >= capacity.messages
+                || bytes > capacity.bytes && !messages.is_empty()
             {
                 end = item.offset;
                 break;

@@ -362,17 +362,17 @@ impl Driver {
                 self.read(connection);
                 return self.lose(connection);
             }
-            Effect::FetchRest { claim } => engine.on_remainder(now, claim, None),
+            Effect::FetchRemainder { claim } => engine.on_remainder(now, claim, None),
             // This engine has only local sessions.
             Effect::Withdraw { .. }
-            | Effect::Ask { .. }
+            | Effect::AuthorizeTopics { .. }
             | Effect::Dropping { .. }
             | Effect::ReaderTrouble { .. }
             | Effect::Refused { .. }
             | Effect::Control(_)
             | Effect::Denied { .. }
             | Effect::Release { .. }
-            | Effect::Rest { .. }
+            | Effect::Remainder { .. }
             | Effect::Resume { .. }
             | Effect::ProposeSessions { .. }
             | Effect::Barrier(_) => {}

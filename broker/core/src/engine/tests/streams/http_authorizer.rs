@@ -29,7 +29,7 @@ fn serve(rig: &mut Rig, allows: impl Fn(&str) -> bool) -> Vec<String> {
         rig.settle();
         while rig.read_streams() {}
         for effect in std::mem::take(&mut rig.effects) {
-            let Effect::Ask { connection, action, topics } = effect else { continue };
+            let Effect::AuthorizeTopics { connection, action, topics } = effect else { continue };
             asked.extend(topics.iter().map(|it| it.topic.to_string()));
             let decide = |query: TopicAuthRequest| TopicDecision {
                 is_allowed: Some(allows(&query.topic)),
