@@ -4,6 +4,7 @@
 mod acknowledge;
 mod admit;
 mod control_commands;
+mod fan_out;
 mod http;
 mod route;
 
