@@ -106,6 +106,8 @@ impl Broker {
             }
             Action::Unsubscribe(filter) if is_observer && filter.matches(self.topic) => {
                 session.replaced.push((step, session.subscription.take()));
+                // It may cancel a lookup that waits for the window. Spec: MQTT 5.0 section 3.10.4.
+                session.lookups.iter_mut().for_each(|it| it.is_optional |= self.is_slow);
             }
             Action::Subscribe(..) | Action::Unsubscribe(_) => {}
             Action::Publish(message) if is_observer => {

@@ -94,6 +94,9 @@ impl Round<'_> {
                 stack.push(State { broker, received: state.received + 1, ..state });
                 continue;
             }
+            if let Some(broker) = next.and_then(|it| self.resend_after_race(&state, it.delivery)) {
+                stack.push(State { broker, received: state.received + 1, ..state });
+            }
             if let Some(client) = (0..CLIENTS).find(|it| self.is_unrelated(&state, *it)) {
                 state.handled[client] += 1;
                 stack.push(state);
@@ -111,6 +114,30 @@ impl Round<'_> {
             (0..CLIENTS).for_each(|client| self.advance(&state, client, &mut stack));
         }
         outcomes
+    }
+
+    /// Accepts a second copy of a value that was retained simultaneously with another client's. It is the
+    /// stored one, so it must not be known to precede the last value.
+    fn resend_after_race(&self, state: &State, copy: Delivery) -> Option<Broker> {
+        let precedes =
+            |first, second| self.seen.published.get(&first).is_some_and(|it| *it <= second);
+        let value = |step: usize| match self.script.0[step].action {
+            Action::Publish(message) | Action::Connect { will: Some(message), .. } => {
+                Some(Delivery { step, message })
+                    .filter(|_| message.retain && message.topic == self.topic)
+            }
+            _ => None,
+        };
+        let has_race = (0..self.script.0.len()).filter_map(value).any(|other| {
+            self.script.0[other.step].client != self.script.0[copy.step].client
+                && !precedes(other.step, copy.step)
+                && !precedes(copy.step, other.step)
+        });
+        let mut broker = state.broker.clone();
+        let last = broker.retained.replace(value(copy.step)?)?;
+        let is_copy = copy.message.retain || copy.message.is_empty;
+        let may_be_stored = last.step == copy.step || !precedes(copy.step, last.step);
+        (!self.is_mosquitto && is_copy && has_race && may_be_stored).then_some(broker)
     }
 
     /// Whether a QoS 0 message may pass one that waits for the observer's window. A client's will
