@@ -141,13 +141,7 @@ impl Worker {
     fn execute_effect(self: &Rc<Self>, effect: Effect) {
         let worker = self.id();
         match effect {
-            Effect::Close { connection } => {
-                if let Some(socket) = self.socket(connection) {
-                    socket.set_phase(Phase::Closing);
-                    self.write_output(&socket);
-                    close_after_timeout(self, &socket);
-                }
-            }
+            Effect::Close { connection } => self.close_socket(connection),
             Effect::Authenticate { connection, request } => {
                 if let Some(socket) = self.socket(connection) {
                     socket.permit.mark_waiting_for_broker();
@@ -212,6 +206,14 @@ impl Worker {
             Effect::ProposeSessions { proposal, operations, reach } => {
                 self.propose(proposal, operations, reach);
             }
+        }
+    }
+
+    fn close_socket(self: &Rc<Self>, connection: ConnectionId) {
+        if let Some(socket) = self.socket(connection) {
+            socket.set_phase(Phase::Closing);
+            self.write_output(&socket);
+            close_after_timeout(self, &socket);
         }
     }
 
