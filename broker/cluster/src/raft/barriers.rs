@@ -23,11 +23,11 @@ use super::sessions::AppliedIndex;
 use crate::replier::Replier;
 use crate::runtime_traits::{Environment, PeerLinks, spawn};
 
-/// How long a lookup waits for uncommitted retained messages. Later ones arrive live.
-const RETAINED_TIMEOUT: Duration = Duration::from_millis(500);
-
 /// Follows the index of a [`kind::APPLIED`] that also waits for the workers. Since feature level 9.
 const FLUSH: u8 = 1;
+
+/// A [`kind::APPLIED`] that asks a peer to flush its own links. Brokers older than 0.4.0 reject it.
+const FLUSH_LINKS: &[u8] = &[2];
 
 /// The progress of this node's proposer. Proposals are numbered in queue order.
 #[derive(Debug, Default)]
@@ -63,14 +63,25 @@ impl<E: Environment> RaftGroup<E> {
     /// Waits until a barrier has passed.
     pub(crate) async fn wait_barrier(&self, kind: BarrierKind) {
         let progress = &self.proposals.progress;
+        if kind == BarrierKind::Global {
+            // A peer must not be taken for lagging because it waits for another.
+            let peers = self.query_peers(FLUSH_LINKS.into(), APPLIED_TIMEOUT * 3);
+            join(self.flush_everywhere(0), peers).await;
+            return;
+        }
         if kind == BarrierKind::Retained {
-            let peers = self.query_peers(Vec::new(), RETAINED_TIMEOUT);
+            let peers = self.query_peers(Vec::new(), APPLIED_TIMEOUT);
             let (own, others) = join(self.wait_retained_routed(), peers).await;
             let _ = E::Runtime::timeout(PROPOSE_TIMEOUT, self.wait_applied(own.max(others))).await;
             return;
         }
         let log_index =
             self.wait_settled(&progress.urgent).await.max(self.machine.watch_applied().get());
+        self.flush_everywhere(log_index).await;
+    }
+
+    /// Waits until every broker has applied an entry, and has exchanged its messages with this one.
+    async fn flush_everywhere(&self, log_index: u64) {
         let _ = E::Runtime::timeout(APPLIED_TIMEOUT, self.wait_flushed_locally(log_index)).await;
         let mut body = log_index.to_le_bytes().to_vec();
         body.extend(self.state().has_feature(Feature::LocalWills).then_some(FLUSH));
@@ -87,6 +98,13 @@ impl<E: Environment> RaftGroup<E> {
     pub(super) fn handle_applied_request(&self, body: &[u8], replier: Replier) {
         if body.is_empty() {
             return self.handle_retained_request(replier);
+        }
+        if body == FLUSH_LINKS {
+            let raft = self.clone();
+            return spawn::<E>(async move {
+                raft.flush_everywhere(0).await;
+                replier.reply(&[]);
+            });
         }
         let Some([log_index]) = body.strip_suffix(&[FLUSH]).and_then(parse_u64s) else {
             return self.read_leases.handle_applied_request(body, replier);
@@ -147,7 +165,7 @@ impl<E: Environment> RaftGroup<E> {
             // It routes a message before the commit.
             WillStorage::StandAlone => PROPOSE_TIMEOUT,
             // A peer must not mistake a slow log for a failure of this node.
-            WillStorage::Replicated => RETAINED_TIMEOUT * 3 / 4,
+            WillStorage::Replicated => APPLIED_TIMEOUT * 3 / 4,
             WillStorage::CutOff => return 0,
         };
         let _ = E::Runtime::timeout(timeout, routed).await;

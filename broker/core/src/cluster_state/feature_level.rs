@@ -126,6 +126,8 @@ pub enum Feature {
     FormerMembers,
     /// Brokers exchange heartbeats, and number, acknowledge and resend forwarded batches.
     ReliableLinks,
+    /// A subscription's retained message is queued although another connection has resumed the session.
+    LateRetainedCopies,
 }
 
 impl Feature {
@@ -168,7 +170,11 @@ impl Feature {
             | Self::TurnExchange
             | Self::DeviceRegistry
             | Self::SessionEvents => 9,
-            Self::Reserves | Self::FormerMembers | Self::Dormancy | Self::ReliableLinks => 10,
+            Self::Reserves
+            | Self::FormerMembers
+            | Self::Dormancy
+            | Self::ReliableLinks
+            | Self::LateRetainedCopies => 10,
         }
     }
 

@@ -16,6 +16,8 @@ pub(crate) struct Flow {
     pub(crate) needs_barrier: bool,
     /// Whether the retained lookups in its session wait for a barrier.
     pub(crate) awaits_lookups: bool,
+    /// Whether its blocked retained message has requested a barrier.
+    pub(crate) awaits_previous_value: bool,
     /// SUBSCRIBE packets without a response.
     pub(crate) subscribes: u16,
     /// UNSUBSCRIBE packets without a response.

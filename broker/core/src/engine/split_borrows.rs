@@ -134,7 +134,7 @@ view! {
     proposals for Engine, Streams<'_>, Delays<'_>, Lookups<'_> => Proposals {
         config;
         mut connections, sessions, counters, frames, effects, router, durable,
-        proposal_ids, readers
+        proposal_ids, readers, order
     }
 }
 view! {
@@ -167,7 +167,7 @@ view! {
     streams for Engine => Streams {
         config;
         mut connections, sessions, counters, frames, effects, router, durable,
-        proposal_ids, readers, details, timeline
+        proposal_ids, readers, order, details, timeline
     }
 }
 view! {
@@ -189,7 +189,7 @@ view! {
     delays for Engine => Delays {
         config, policy;
         mut connections, sessions, counters, frames, effects, router, durable,
-        proposal_ids, readers, delayed
+        proposal_ids, readers, order, delayed
     }
 }
 view! {

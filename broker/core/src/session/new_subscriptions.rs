@@ -1,8 +1,12 @@
 //! Tracks the retained values that a session receives as a subscriber, so that the lookups of its new
 //! subscriptions neither repeat them nor send older ones. Pure.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use crate::recent_map::RecentMap;
 use crate::router::hash_topic;
+use crate::topic::matches;
 
 /// How many topics are remembered at least. Older values are committed by then.
 const TOPICS_MAX: usize = 2_048;
@@ -27,6 +31,8 @@ pub(crate) struct NewSubscriptions {
     values: RecentMap<(u32, LastValue), TOPICS_MAX>,
     /// The end of a durable session's queue at its last SUBSCRIBE.
     pub(crate) first_seq: Option<u64>,
+    /// A durable session's filters whose change from QoS 0 is being committed.
+    pub(crate) upgrading: BTreeSet<Arc<str>>,
 }
 
 impl NewSubscriptions {
@@ -38,6 +44,16 @@ impl NewSubscriptions {
 
     pub(crate) fn record(&mut self, topic: &str, value: LastValue) {
         self.values.insert(hash_topic(topic), (self.latest, value));
+    }
+
+    /// Whether a value may be in the durable queue, although it still matches at QoS 0. If it is not,
+    /// the lookup sends it.
+    pub(crate) fn skip_if_upgrading(&mut self, topic: &str) -> bool {
+        let is_upgrading = self.upgrading.iter().any(|filter| matches(filter, topic));
+        if is_upgrading && self.last_since(0, topic) == Some(LastValue::Live) {
+            self.record(topic, LastValue::Missing);
+        }
+        is_upgrading
     }
 
     /// The topic's last value since a SUBSCRIBE.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::apply::{Applier, round_robin_group};
 use super::apply_cost::MESSAGE;
 use super::sessions::dormancy::Access;
+use super::sessions::is_indexed;
 use super::sessions::queue_entry::Entry;
 use super::sessions::queue_ledger::cost;
 use super::sessions::shard::{EnqueueCount, Incoming};
@@ -345,10 +346,10 @@ impl<'a> Applier<'a> {
         subscription_id: Option<SubscriptionId>,
         form: MessageForm<'_>,
     ) -> OperationOutcome {
-        if !self.is_attached(session) {
+        let message = Arc::new(form.to_message());
+        if !(self.is_attached(session) || retain && self.is_still_subscribed(session, &message)) {
             return OperationOutcome::Stale;
         }
-        let message = Arc::new(form.to_message());
         // It has been replaced, and the session received the new message as a normal subscriber.
         let is_retained = || self.context.is_retained.is_none_or(|holds| holds(&message));
         if retain && !self.store.is_current_presence(&message).unwrap_or_else(is_retained) {
@@ -387,6 +388,14 @@ impl<'a> Applier<'a> {
             return OperationOutcome::Full;
         }
         OperationOutcome::Done
+    }
+
+    /// Whether a session that was taken over after its SUBSCRIBE still wants a retained message.
+    fn is_still_subscribed(&self, session: SessionRef<'_>, message: &Message) -> bool {
+        let shard = self.store.sessions.shard(session.client_id);
+        let record = shard.get(session.client_id);
+        self.store.has_feature(Feature::LateRetainedCopies)
+            && record.is_some_and(|it| it.subscriptions.any_match(message.topic(), is_indexed))
     }
 }
 

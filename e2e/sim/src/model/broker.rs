@@ -102,6 +102,8 @@ impl Broker {
             }
             Action::Subscribe(filter, qos) if is_observer && filter.matches(self.topic) => {
                 session.replaced.push((step, session.subscription.replace(qos)));
+                // It ends the replaced subscription's lookup, if that waits for the window.
+                session.lookups.iter_mut().for_each(|it| it.is_optional |= self.is_slow);
                 session.lookups.push_back(Lookup { step, qos, is_optional: false });
             }
             Action::Unsubscribe(filter) if is_observer && filter.matches(self.topic) => {

@@ -71,6 +71,9 @@ impl Engine {
         if admit_at.is_some() {
             self.sequencing().enforce_publish_order(now, id, publish)?;
         }
+        if publish.retain {
+            self.sequencing().await_previous_value(id, publish.topic)?;
+        }
         if self.durable.backlog.is_full() {
             self.backpressure().wait_for_log_capacity(now, id, publish)?;
         }

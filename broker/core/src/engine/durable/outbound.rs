@@ -185,15 +185,15 @@ impl Proposals<'_> {
         if qos == QoS::ExactlyOnce && needs_release(seq) {
             self.outputs().send_ack(connection, AckPacket::Rel, packet_id, ReasonCode::Success);
         }
-
+        if message.retain() && share.is_none() {
+            self.order.record_queued(now, slot, &message);
+        }
         let message = self.with_missed_count(slot, share.as_ref(), &message).unwrap_or(message);
         let delivery = Delivery { subscription_ids, share, ..Delivery::new(message, qos, retain) };
         let sent = self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), dup);
         if sent == Sent::TooLarge {
             self.devices().report_too_large(slot, delivery.message.topic());
-            if let Some(session) = self.sessions.get_mut(slot) {
-                session.in_flight.remove_unsent(packet_id);
-            }
+            self.sessions.get_mut(slot)?.in_flight.remove_unsent(packet_id);
             self.complete_seq(slot, seq);
         }
         None

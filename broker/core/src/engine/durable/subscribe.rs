@@ -65,6 +65,7 @@ impl Engine {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         // The queue receives retained values from the commit on.
         let number = session.begin_subscribe();
+        session.begin_upgrades(&subscriptions);
         if let Some((store, new)) = self.durable.store().zip(session.new_subscriptions.as_mut()) {
             new.first_seq = store.sessions().next_seq(session.client_id.as_str());
         }
@@ -117,6 +118,8 @@ impl Engine {
             };
             reason_codes.push(ReasonCode::granted(subscription.options.qos));
             self.events().emit_subscription(now, Event::Subscribed, slot, &subscription);
+            let new = self.sessions.get_mut(slot).and_then(|it| it.new_subscriptions.as_mut());
+            new.into_iter().for_each(|it| _ = it.upgrading.remove(&subscription.filter));
             let added = self.registry().add_subscription(slot, subscription);
             seq = seq.max(added.seq);
             cursors.extend(added.retained_cursor());

@@ -17,6 +17,8 @@ pub enum BarrierKind {
     Outbound,
     /// This node has applied every broker's retained messages, and received their live copies.
     Retained,
+    /// Every broker has received the messages that any broker has forwarded.
+    Global,
 }
 
 /// Identifies a barrier of one engine.
@@ -93,7 +95,7 @@ impl Sequencing<'_> {
     /// Passes the requested barriers to the driver, after this iteration's proposals.
     #[inline]
     pub(in crate::engine) fn issue_barriers(&mut self) {
-        for kind in [BarrierKind::Outbound, BarrierKind::Retained] {
+        for kind in [BarrierKind::Outbound, BarrierKind::Retained, BarrierKind::Global] {
             let barriers = self.order.barriers(kind);
             if let Some(&(number, _)) = barriers.waiting.back()
                 && number > barriers.issued
@@ -102,7 +104,9 @@ impl Sequencing<'_> {
                 let barrier = Barrier { kind, number };
                 match kind {
                     BarrierKind::Outbound => self.order.held.push_barrier(barrier),
-                    BarrierKind::Retained => self.effects.push(Effect::Barrier(barrier)),
+                    BarrierKind::Retained | BarrierKind::Global => {
+                        self.effects.push(Effect::Barrier(barrier))
+                    }
                 }
             }
         }
@@ -115,6 +119,7 @@ impl Order {
         match kind {
             BarrierKind::Outbound => &mut self.outbound,
             BarrierKind::Retained => &mut self.retained,
+            BarrierKind::Global => &mut self.global,
         }
     }
 }

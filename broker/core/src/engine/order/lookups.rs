@@ -4,17 +4,21 @@
 //! had propagated. It sends the values up to that point, except for topics that the session has
 //! received since. Later values arrive live.
 
+use std::sync::Arc;
+
 use super::Order;
 use super::barrier::AfterBarrier;
 use crate::cluster_state::RetainedJournal;
-use crate::codec::packet::Publish;
+use crate::codec::packet::{Publish, RetainHandling};
 use crate::connection::{Connections, Flow};
 use crate::engine::Engine;
 use crate::engine::split_borrows::Deliveries;
 use crate::engine::subscribe::{Added, SubscribeResponse};
 use crate::retained::{RetainedMessage, payload_digest};
 use crate::router::Target;
-use crate::session::{LastValue, RetainedCursor, RetainedProgress, Session, SessionSlot, Sessions};
+use crate::session::{
+    LastValue, RetainedCursor, RetainedProgress, Session, SessionSlot, Sessions, SubscriptionState,
+};
 use crate::types::{ConnectionId, Millis, QoS};
 
 /// Lookups that wait for a barrier.
@@ -131,6 +135,21 @@ impl Session {
         }
     }
 
+    /// Records the subscriptions of a proposed SUBSCRIBE that replace one at QoS 0 and have a lookup.
+    pub(in crate::engine) fn begin_upgrades(&mut self, proposed: &[SubscriptionState]) {
+        for SubscriptionState { filter, options, .. } in proposed {
+            let replaced =
+                self.subscription_index(filter).and_then(|at| self.subscriptions.get(at));
+            if options.qos != QoS::AtMostOnce
+                && options.retain_handling == RetainHandling::SendAtSubscribe
+                && replaced.is_some_and(|it| it.options.qos == QoS::AtMostOnce)
+                && let Some(new) = &mut self.new_subscriptions
+            {
+                new.upgrading.insert(Arc::clone(filter));
+            }
+        }
+    }
+
     /// Whether a lookup must skip a message, because the session receives it or a newer one as a subscriber.
     pub(in crate::engine) fn receives_live(
         &self,
@@ -194,15 +213,19 @@ impl Session {
 }
 
 impl Deliveries<'_> {
-    /// Records the live delivery of a retained value.
-    pub(in crate::engine) fn record_live_delivery(
+    /// Records the live delivery of a retained value. Returns false if it is left to the durable queue
+    /// or a lookup instead.
+    pub(in crate::engine) fn admit_live_value(
         &mut self,
         target: &Target,
         publish: &Publish<'_>,
-    ) {
-        let Some(session) = self.sessions.get_mut(target.session) else { return };
+    ) -> bool {
+        let Some(session) = self.sessions.get_mut(target.session) else { return true };
         let connection = self.connections.of_session(session);
-        let Some(new) = &mut session.new_subscriptions else { return };
+        let Some(new) = &mut session.new_subscriptions else { return true };
+        if publish.qos != QoS::AtMostOnce && new.skip_if_upgrading(publish.topic) {
+            return false;
+        }
         let bytes_max = self.config.mqtt.output_bytes_max;
         let is_qos0 = publish.qos.min(target.qos) == QoS::AtMostOnce;
         let keeps_up = connection
@@ -212,6 +235,7 @@ impl Deliveries<'_> {
             let is_sent = keeps_up || !is_qos0;
             new.record(publish.topic, if is_sent { LastValue::Live } else { LastValue::Missing });
         }
+        true
     }
 
     /// Stops recording once no lookup can send or queue another message.

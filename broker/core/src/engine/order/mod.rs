@@ -4,13 +4,15 @@
 //! | module | orders |
 //! |---|---|
 //! | `messages` | a connection's messages on one topic, across QoS levels |
-//! | `held` | a retained message before the answers to it |
+//! | `held` | a retained message before the answers to it, in the log |
+//! | `answers` | the same, at subscribers |
 //! | `retained_conflicts` | values that several engines retain on one topic |
 //! | `subscriptions` | SUBSCRIBE and UNSUBSCRIBE against messages |
 //! | `lookups` | the retained messages of a new subscription against live ones |
 //! | `departure` | a connection's messages, will and events before the client's next connection |
 //! | `wills` | a queued will before later messages at QoS 0 |
 
+mod answers;
 mod barrier;
 mod departure;
 mod held;
@@ -34,6 +36,8 @@ use crate::types::ConnectionId;
 pub(super) struct Order {
     outbound: barrier::Barriers,
     retained: barrier::Barriers,
+    global: barrier::Barriers,
+    received: answers::ReceivedValues,
     recent: messages::RecentTopics,
     /// Whether other brokers may exist, as of the last CONNACK.
     is_clustered: bool,

@@ -1,8 +1,8 @@
 //! Makes subscribers end with the retained value when publishers race on one topic.
 //!
 //! Each engine routes its own values, so those of two engines can arrive in another order than the log's.
-//! If the last one has been replaced, and a barrier shows that no other is in transit, the engine sends
-//! the current one again.
+//! So can a QoS 0 value and those in a durable queue. If the last one has been replaced, and a barrier
+//! shows that no other is in transit, the engine sends the current one again.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -14,87 +14,132 @@ use crate::codec::packet::{Publish, PublishProperties};
 use crate::engine::Engine;
 use crate::engine::outgoing::Outgoing;
 use crate::retained::payload_digest;
-use crate::router::{Message, OwnMessages, Target};
+use crate::router::{Message, OwnMessages, Target, hash_topic};
+use crate::session::{SessionSlot, Sessions};
 use crate::types::{Millis, QoS};
 
 /// Maximum bytes of tracked topics. Conflicts on further ones go unnoticed.
 const BYTES_MAX: usize = 2 << 20;
 /// The accounting overhead of a topic.
-const ENTRY_BYTES: usize = 64;
+const ENTRY_BYTES: usize = 96;
 const CHECK_MILLIS: u64 = 50;
-/// How long a topic is tracked after its last live value.
+/// How long a topic is tracked after its last value.
 const TRACKED_MILLIS_MAX: u64 = 3_000;
 
-/// The topics whose last live value is not known to be the retained one.
+/// Subscribers that receive a topic's values in the same order: one session with a durable queue, or
+/// all sessions without.
+type Audience = Option<SessionSlot>;
+
+fn audience(sessions: &Sessions, target: &Target) -> Audience {
+    let is_durable = |slot: &_| sessions.get(*slot).is_some_and(|it| it.durable.is_some());
+    (target.qos != QoS::AtMostOnce).then_some(target.session).filter(is_durable)
+}
+
+/// The delivered values that are not known to be the retained ones, by the hash of their topic.
 #[derive(Default)]
 pub(in crate::engine) struct RetainedConflicts {
-    topics: BTreeMap<Box<str>, LiveValue>,
+    values: BTreeMap<(u64, Audience), DeliveredValue>,
     bytes: usize,
     next_check: Millis,
 }
 
-struct LiveValue {
+struct DeliveredValue {
+    topic: Box<str>,
     digest: u64,
     at: Millis,
-    /// Whether it followed a different value, which the replica may not have applied yet.
+    /// Whether a different value preceded it, or may follow it from a durable queue.
     is_contested: bool,
     /// The number of the topic's last change, and of a barrier that follows it.
     checked: Option<(u64, u64)>,
 }
 
+impl DeliveredValue {
+    const fn replace(&mut self, now: Millis, digest: u64) {
+        self.is_contested |= self.digest != digest;
+        (self.digest, self.at, self.checked) = (digest, now, None);
+    }
+}
+
+/// A topic whose current value must be sent again.
+struct Conflict {
+    topic: Box<str>,
+    digest: u64,
+    /// Sorted.
+    audiences: Vec<Audience>,
+}
+
 impl RetainedConflicts {
     pub(in crate::engine) fn next_check(&self) -> Option<Millis> {
-        (!self.topics.is_empty()).then_some(self.next_check)
+        (!self.values.is_empty()).then_some(self.next_check)
     }
 
     /// Records the live delivery of a retained value. Nothing is resent after one that was not stored.
     #[inline(never)]
-    pub(in crate::engine) fn record(
+    pub(in crate::engine) fn record_live(
         &mut self,
         now: Millis,
         publish: &Publish<'_>,
         is_stored: bool,
+        (sessions, targets): (&Sessions, &[Target]),
     ) {
-        if self.topics.is_empty() {
+        if self.values.is_empty() {
             (self.next_check, self.bytes) = (now.plus(CHECK_MILLIS), 0);
         }
-        let digest = payload_digest(publish.payload);
-        let value = LiveValue { digest, at: now, is_contested: false, checked: None };
-        if !is_stored {
-            self.topics.remove(publish.topic);
-        } else if let Some(known) = self.topics.get_mut(publish.topic) {
-            *known =
-                LiveValue { is_contested: known.is_contested || known.digest != digest, ..value };
-        } else if self.bytes < BYTES_MAX {
-            self.bytes += publish.topic.len() + ENTRY_BYTES;
-            self.topics.insert(publish.topic.into(), value);
+        let (hash, digest) = (hash_topic(publish.topic), payload_digest(publish.payload));
+        let targets = if publish.qos == QoS::AtMostOnce { targets } else { &[] };
+        let durable = targets.iter().map(|it| audience(sessions, it)).filter(Option::is_some);
+        for audience in [None].into_iter().chain(durable) {
+            if !is_stored {
+                self.values.remove(&(hash, audience));
+            } else if let Some(known) = self.values.get_mut(&(hash, audience)) {
+                known.replace(now, digest);
+            } else if self.bytes < BYTES_MAX {
+                self.bytes += publish.topic.len() + ENTRY_BYTES;
+                let (topic, is_contested) = (publish.topic.into(), audience.is_some());
+                let value = DeliveredValue { topic, digest, at: now, is_contested, checked: None };
+                self.values.insert((hash, audience), value);
+            }
         }
     }
 
-    /// Returns the topics whose current value must be sent again, with its digest.
+    /// Records a retained value from a durable queue. It can only conflict with one at QoS 0.
+    pub(super) fn record_queued(&mut self, now: Millis, slot: SessionSlot, publish: &Publish<'_>) {
+        if let Some(known) = self.values.get_mut(&(hash_topic(publish.topic), Some(slot))) {
+            known.replace(now, payload_digest(publish.payload));
+        }
+    }
+
+    /// Unless the replica `is_confirmed` by a quorum, it may be older than a delivered value.
     fn check(
         &mut self,
         now: Millis,
-        journal: &RetainedJournal,
+        (journal, is_confirmed): (&RetainedJournal, bool),
         barriers: &mut Barriers,
-    ) -> Vec<(Box<str>, u64)> {
-        let (mut conflicts, mut needs_barrier) = (Vec::new(), false);
+    ) -> Vec<Conflict> {
+        let (mut conflicts, mut needs_barrier) = (Vec::<Conflict>::new(), false);
         self.next_check = now.plus(CHECK_MILLIS);
-        self.topics.retain(|topic, live| {
-            let is_tracked = now.since(live.at) <= TRACKED_MILLIS_MAX;
+        self.values.retain(|&(_, audience), value| {
+            let (topic, is_tracked) = (&value.topic, now.since(value.at) <= TRACKED_MILLIS_MAX);
             let current =
-                journal.last_change(topic).filter(|_| journal.contains(topic, live.digest));
+                journal.last_change(topic).filter(|_| journal.contains(topic, value.digest));
             let Some(current) = current.filter(|_| is_tracked) else { return is_tracked };
-            let is_current = current.digest == live.digest;
-            match live.checked {
-                _ if is_current && !live.is_contested => return false,
-                Some((_, barrier)) if barrier > barriers.passed => {}
+            let (digest, is_current) = (current.digest, current.digest == value.digest);
+            match value.checked {
+                _ if is_current && !value.is_contested => return false,
+                Some((_, barrier)) if barrier > barriers.passed || !is_confirmed => {}
                 Some((change, _)) if change == current.number => {
-                    conflicts.extend((!is_current).then(|| (topic.clone(), current.digest)));
+                    match conflicts.last_mut() {
+                        _ if is_current => {}
+                        Some(last) if last.topic == *topic => last.audiences.push(audience),
+                        _ => {
+                            let (topic, audiences) = (topic.clone(), vec![audience]);
+                            conflicts.push(Conflict { topic, digest, audiences });
+                        }
+                    }
                     return false;
                 }
                 _ => {
-                    live.checked = Some((current.number, barriers.next_number()));
+                    value.checked = Some((current.number, barriers.next_number()));
                     needs_barrier = true;
                 }
             }
@@ -103,7 +148,7 @@ impl RetainedConflicts {
         if needs_barrier {
             barriers.request(AfterBarrier::Nothing);
         }
-        self.bytes = self.topics.keys().map(|topic| topic.len() + ENTRY_BYTES).sum();
+        self.bytes = self.values.values().map(|it| it.topic.len() + ENTRY_BYTES).sum();
         conflicts
     }
 }
@@ -114,12 +159,9 @@ impl Engine {
         let (source, order) = (Arc::clone(&self.retained), &mut self.order);
         let is_due = order.conflicts.next_check().is_some_and(|at| at <= now);
         let Some(journal) = source.journal().filter(|_| is_due) else { return };
-        let conflicts = order.conflicts.check(now, journal, &mut order.retained);
-        // Without a quorum, the replica may be older than the live value.
-        if self.durable.store().is_none_or(|it| !it.is_confirmed_at(now)) {
-            return;
-        }
-        for (topic, digest) in conflicts {
+        let is_confirmed = self.durable.store().is_some_and(|it| it.is_confirmed_at(now));
+        let conflicts = order.conflicts.check(now, (journal, is_confirmed), &mut order.retained);
+        for Conflict { topic, digest, audiences } in conflicts {
             let mut message = None;
             let _ = source.for_each_match(&topic, None, now, &mut 1, &mut |found| {
                 message = (!self.lookups().should_withhold(found)).then(|| found.clone());
@@ -143,8 +185,15 @@ impl Engine {
             let route = self.router.take_route(&topic, &self.sessions);
             // A subscriber with No Local may be the publisher.
             for target in route.targets.iter().filter(|it| it.own_messages != OwnMessages::Kept) {
-                let target = Target { retain_as_published: true, ..target.clone() };
-                self.deliveries().deliver_one(now, &mut outgoing, &target);
+                let audience = audience(&self.sessions, target);
+                // A durable queue may still have the value. Only QoS 0 bypasses it.
+                if audiences.binary_search(&audience).is_ok()
+                    && audience.is_none_or(|it| !self.sessions.has_durable_pending(it))
+                {
+                    let qos = audience.map_or(target.qos, |_| QoS::AtMostOnce);
+                    let target = Target { qos, retain_as_published: true, ..target.clone() };
+                    self.deliveries().deliver_one(now, &mut outgoing, &target);
+                }
             }
             self.router.put_route(route);
         }

@@ -7,7 +7,7 @@ use crate::engine::outgoing::Outgoing;
 use crate::engine::split_borrows::Deliveries;
 use crate::forward_batch_format::Mark;
 use crate::router::Target;
-use crate::session::{Delivery, QueueLimits, Session, WillOrder};
+use crate::session::{Delivery, QueueLimits, Session, SessionSlot, WillOrder};
 use crate::types::{Millis, QoS};
 
 /// How long after its live copy a will may reach a durable queue.
@@ -37,6 +37,26 @@ impl Session {
 }
 
 impl Deliveries<'_> {
+    /// Makes QoS 0 wait for a resumed session's backlog, which may have a will.
+    pub(in crate::engine) fn expect_will_in_backlog(&mut self, slot: SessionSlot) {
+        if self.has_unsent_durable(slot)
+            && let Some(session) = self.sessions.get_mut(slot)
+        {
+            session.queue.will = Some(WillOrder::Queued);
+        }
+    }
+
+    /// The end of a session's durable queue, if it has one.
+    fn durable_end(&self, slot: SessionSlot) -> Option<u64> {
+        let session = self.sessions.get(slot).filter(|it| it.durable.is_some())?;
+        self.durable.session_store()?.sessions().next_seq(session.client_id.as_str())
+    }
+
+    fn has_unsent_durable(&self, slot: SessionSlot) -> bool {
+        let view = self.sessions.get(slot).and_then(|it| it.durable.as_ref());
+        view.is_some_and(|it| Some(it.next_seq) < self.durable_end(slot))
+    }
+
     /// Queues a QoS 0 message behind the session's waiting ones. Returns false to send it now. Beyond half
     /// of the queue's limits, QoS 0 overtakes again, instead of being dropped.
     #[cold]
@@ -48,14 +68,12 @@ impl Deliveries<'_> {
     ) -> bool {
         let budget = self.sessions.budget(self.config, self.counters, Load::one(0));
         let (slot, publish) = (target.session, outgoing.publish);
+        // A QoS 0 delivery's number is the end of the durable queue, if there is one.
+        let (end, has_unsent) = (self.durable_end(slot), self.has_unsent_durable(slot));
         let Some(session) = self.sessions.get_mut(slot) else { return false };
         let Some(connection) = session.connection else { return false };
         let is_recent = |it: &WillOrder| matches!(*it, WillOrder::Expected(at) if now.since(at) < COMMIT_MILLIS_MAX);
         let expected = session.queue.will.filter(is_recent);
-        // A QoS 0 delivery's number is the end of the durable queue, if there is one.
-        let store = self.durable.session_store().filter(|_| session.durable.is_some());
-        let end = store.and_then(|it| it.sessions().next_seq(session.client_id.as_str()));
-        let has_unsent = session.durable.as_ref().is_some_and(|it| Some(it.next_seq) < end);
         if session.queue.is_empty() && !has_unsent {
             session.queue.allocated_mut().into_iter().for_each(|it| it.will = expected);
             return false;

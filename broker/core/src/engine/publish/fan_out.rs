@@ -25,11 +25,9 @@ impl Routing<'_> {
         }
         self.deliveries().deliver_to_all(now, outgoing, publisher, route);
         if outgoing.publish.retain && self.durable.store().is_some() {
-            self.order.conflicts.record(
-                now,
-                outgoing.publish,
-                !Mark::Unstored.is_in(outgoing.number),
-            );
+            let is_stored = !Mark::Unstored.is_in(outgoing.number);
+            let subscribers = (&*self.sessions, &route.targets[..]);
+            self.order.conflicts.record_live(now, outgoing.publish, is_stored, subscribers);
         }
     }
 
@@ -149,8 +147,8 @@ impl Deliveries<'_> {
             if route.has_delivery_hook { HookStage::Unknown } else { HookStage::Plain };
         let is_retained = outgoing.publish.retain;
         for target in &route.targets {
-            if is_retained {
-                self.record_live_delivery(target, outgoing.publish);
+            if is_retained && !self.admit_live_value(target, outgoing.publish) {
+                continue;
             }
             if publisher != Some(target.session) || target.own_messages == OwnMessages::Delivered {
                 self.deliver_one(now, outgoing, target);

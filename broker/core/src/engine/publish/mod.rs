@@ -117,6 +117,7 @@ impl Engine {
         counts.received += 1;
         let (has_flow, is_v5) = (flow.is_some(), version.is_v5());
         if (has_flow
+            || publish.retain
             || self.durable.backlog.is_full()
             || publish.qos != QoS::AtMostOnce
                 && self.backpressure().may_await_subscribers(now, is_v5))

@@ -101,6 +101,9 @@ impl Engine {
             if let Some(author) = forwarded.author() {
                 outgoing.set_author(Some(author));
             }
+            if forwarded.publish.retain {
+                self.order.record_received(forwarded.publish.topic);
+            }
             match forwarded.shared {
                 None => self.routing().deliver_locally(now, &mut outgoing, None, &route),
                 Some(shared) => {

@@ -2,6 +2,7 @@
 
 use super::handover::{announce, fetch, move_session};
 use super::rig::*;
+use super::two_engines::{carry, subscribe_at};
 use crate::codec::packet::*;
 use crate::engine::*;
 use crate::retained::{RetainedChange, RetainedMessage};
@@ -275,4 +276,98 @@ fn an_unfinished_search_continues_on_the_next_connection() {
         };
         assert_eq!(received, ["1", "2", "3"], "moves: {moves}");
     }
+}
+
+fn retain_at_qos1(rig: &mut Rig, at: ConnectionId, payload: &str) {
+    let publish = Publish { retain: true, ..publish("t", AtLeastOnce, 1, payload) };
+    rig.send(at, &Packet::Publish(publish));
+}
+
+/// Two brokers with one state, whose forwards wait for [`carry`].
+fn cluster() -> (Rig, Rig) {
+    let mut left = Rig::durable();
+    let mut right = left.peer(2);
+    right.retained = left.retained.clone();
+    right.engine.retained = left.retained.clone();
+    left.store().wills().set_storage(WillStorage::Replicated);
+    (left.answers.interest, right.answers.interest) = (false, false);
+    (left, right)
+}
+
+#[test]
+fn a_durable_subscriber_ends_with_the_stored_value_when_qos_0_and_1_race() {
+    for (is_qos0_stored, expected) in [(true, ["0", "1", "0"]), (false, ["1", "0", "1"])] {
+        let (mut left, mut right) = cluster();
+        let (p, q, a) = (left.client("p"), left.client("q"), right.connect(returning("a")));
+        subscribe_at(&mut right, &mut left, a, "t");
+        if is_qos0_stored {
+            retain_at_qos1(&mut left, q, "1");
+            retain(&mut left, p, "0");
+            carry(&mut left, &mut right);
+            right.hear_from(&mut left);
+        } else {
+            retain(&mut left, p, "0");
+            retain_at_qos1(&mut left, q, "1");
+            right.hear_from(&mut left);
+            carry(&mut left, &mut right);
+        }
+        right.wait(100);
+        right.wait(100);
+        assert_eq!(payloads(&mut right, a), expected);
+    }
+}
+
+#[test]
+fn an_answer_waits_until_the_request_has_reached_every_broker() {
+    let (mut left, mut right) = cluster();
+    let (app, gateway) = (left.client("app"), right.client("gateway"));
+    subscribe_at(&mut right, &mut left, gateway, "t");
+    retain(&mut left, app, "1");
+    carry(&mut left, &mut right);
+    right.answers.barriers = false;
+    retain(&mut right, gateway, "2");
+    assert_eq!(right.numbers(gateway), [1]);
+    // A publisher that never stops does not starve the answer.
+    retain(&mut left, app, "3");
+    carry(&mut left, &mut right);
+    let barrier = right.barriers.pop().unwrap();
+    right.engine.on_barrier_passed(right.now, barrier);
+    right.settle();
+    assert_eq!(right.numbers(gateway), [3, 2]);
+}
+
+#[test]
+fn a_value_arrives_once_while_a_durable_subscription_changes_from_qos_0() {
+    for is_subscribe_first in [false, true] {
+        let mut rig = Rig::durable();
+        let (p, a) = (rig.client("p"), rig.connect(returning("a")));
+        rig.subscribe(a, "t", AtMostOnce);
+        rig.answers.sessions = false;
+        subscribe_now(&mut rig, a, "t", AtLeastOnce);
+        let Some(Effect::ProposeSessions { proposal, operations, .. }) = rig.effects.pop() else {
+            panic!("no proposal");
+        };
+        rig.answers.sessions = true;
+        let applied = is_subscribe_first.then(|| rig.apply_sessions(operations.clone()));
+        retain_at_qos1(&mut rig, p, "1");
+        let applied = applied.unwrap_or_else(|| rig.apply_sessions(operations));
+        rig.engine.on_batch_committed(rig.now, proposal, SessionsOutcome::Applied(applied));
+        assert_eq!(payloads(&mut rig, a), ["1"], "{is_subscribe_first}");
+    }
+}
+
+#[test]
+fn a_durable_session_that_is_taken_over_after_suback_gets_its_retained_message() {
+    let mut left = Rig::durable();
+    let mut right = left.peer(2);
+    store(&left, "t", "1");
+    let old = left.connect(returning("a"));
+    left.answers.sessions = false;
+    subscribe_now(&mut left, old, "t", AtLeastOnce);
+    left.commit_held();
+    assert_eq!(left.received(old), ["SUBACK #1 0x01"]);
+    let new = right.connect_returning("a");
+    left.commit_held();
+    right.hear_from(&mut left);
+    assert_eq!(messages(&mut right, new), [r#"PUBLISH t q1 #1 retain "1""#]);
 }

@@ -90,7 +90,7 @@ pub(super) struct Rig {
     /// Unhandled effects.
     pub(super) effects: Vec<Effect>,
     /// Barriers that wait for held proposals.
-    barriers: Vec<Barrier>,
+    pub(super) barriers: Vec<Barrier>,
     pub(super) closed: Vec<ConnectionId>,
     pub(super) resumed: Vec<ConnectionId>,
     /// The replicated state, for durable sessions.
@@ -259,7 +259,7 @@ impl Rig {
                 self.commit_sessions(proposal, operations);
             }
             Effect::Barrier(barrier)
-                if self.answers.barriers && barrier.kind == BarrierKind::Retained =>
+                if self.answers.barriers && barrier.kind != BarrierKind::Outbound =>
             {
                 self.engine.on_barrier_passed(now, barrier)
             }
