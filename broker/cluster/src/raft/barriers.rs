@@ -23,6 +23,9 @@ use super::sessions::AppliedIndex;
 use crate::replier::Replier;
 use crate::runtime_traits::{Environment, PeerLinks, spawn};
 
+/// How long a lookup waits for uncommitted retained messages. Later ones arrive live.
+const RETAINED_TIMEOUT: Duration = Duration::from_millis(375);
+
 /// Follows the index of a [`kind::APPLIED`] that also waits for the workers. Since feature level 9.
 const FLUSH: u8 = 1;
 
@@ -66,11 +69,11 @@ impl<E: Environment> RaftGroup<E> {
         if kind == BarrierKind::Global {
             // A peer must not be taken for lagging because it waits for another.
             let peers = self.query_peers(FLUSH_LINKS.into(), APPLIED_TIMEOUT * 3);
-            join(self.flush_everywhere(0), peers).await;
+            join(self.flush_everywhere(self.machine.watch_applied().get()), peers).await;
             return;
         }
         if kind == BarrierKind::Retained {
-            let peers = self.query_peers(Vec::new(), APPLIED_TIMEOUT);
+            let peers = self.query_peers(Vec::new(), RETAINED_TIMEOUT + APPLIED_TIMEOUT * 3 / 2);
             let (own, others) = join(self.wait_retained_routed(), peers).await;
             let _ = E::Runtime::timeout(PROPOSE_TIMEOUT, self.wait_applied(own.max(others))).await;
             return;
@@ -154,21 +157,19 @@ impl<E: Environment> RaftGroup<E> {
     async fn wait_retained_routed(&self) -> u64 {
         let progress = &self.proposals.progress;
         let proposal = progress.retained.load(Acquire);
-        let routed = async {
-            if proposal > progress.routed.load(Acquire) {
-                self.wait_settled(&progress.retained).await;
-                self.session_events().flush().await;
-                progress.routed.fetch_max(proposal, AcqRel);
-            }
-        };
         let timeout = match self.state().wills().storage() {
             // It routes a message before the commit.
             WillStorage::StandAlone => PROPOSE_TIMEOUT,
             // A peer must not mistake a slow log for a failure of this node.
-            WillStorage::Replicated => APPLIED_TIMEOUT * 3 / 4,
+            WillStorage::Replicated => RETAINED_TIMEOUT,
             WillStorage::CutOff => return 0,
         };
-        let _ = E::Runtime::timeout(timeout, routed).await;
+        if proposal > progress.routed.load(Acquire)
+            && E::Runtime::timeout(timeout, self.wait_settled(&progress.retained)).await.is_ok()
+            && E::Runtime::timeout(APPLIED_TIMEOUT, self.session_events().flush()).await.is_ok()
+        {
+            progress.routed.fetch_max(proposal, AcqRel);
+        }
         progress.log_index.load(Acquire)
     }
 

@@ -106,6 +106,7 @@ impl Engine {
                 .tap(|tap| tap.trace_queued_drop(slot, &delivery.message, TracedDrop::Denied));
             self.connections.decline(now, delivery.share.as_ref(), || Some(delivery.message));
         } else {
+            self.order.conflicts.record_queued(now, (&self.sessions, slot), &delivery.message);
             self.deliveries().start_delivery(now, slot, connection, delivery);
         }
         true
@@ -157,7 +158,7 @@ impl Deliveries<'_> {
                 self.drop_message(target.session, DropReason::SlowConsumer);
                 let (publish, cause) = (outgoing.publish, DropCause::SlowConsumer);
                 self.emit_undelivered(now, target.session, publish, outgoing.author(), cause);
-            } else if !(session.is_near_will(outgoing.number)
+            } else if !(session.must_not_overtake(outgoing)
                 && self.queue_behind_will(now, outgoing, target))
                 && self.outputs().send_publish(now, slot, outgoing, header, ids) == Sent::TooLarge
             {

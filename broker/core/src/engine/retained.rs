@@ -266,6 +266,7 @@ impl Lookups<'_> {
         message: &RetainedMessage,
         journal: Option<&RetainedJournal>,
     ) -> bool {
+        self.order.conflicts.record_lookup(message.topic());
         self.should_withhold(message)
             || self.sessions.get(slot).is_some_and(|it| it.receives_live(cursor, message, journal))
     }

@@ -225,7 +225,8 @@ view! {
 view! {
     /// Blocks packets that could overtake, and delays a client's next connection.
     sequencing for Engine => Sequencing {
-        validation, proposals; mut connections, sessions, router, durable, timers, effects, order
+        validation, proposals, retained;
+        mut connections, sessions, router, durable, timers, effects, order
     }
 }
 view! {

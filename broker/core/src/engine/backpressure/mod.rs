@@ -72,7 +72,7 @@ impl Engine {
             self.sequencing().enforce_publish_order(now, id, publish)?;
         }
         if publish.retain {
-            self.sequencing().await_previous_value(id, publish.topic)?;
+            self.sequencing().await_previous_value(id, publish)?;
         }
         if self.durable.backlog.is_full() {
             self.backpressure().wait_for_log_capacity(now, id, publish)?;

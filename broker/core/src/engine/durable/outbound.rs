@@ -185,9 +185,7 @@ impl Proposals<'_> {
         if qos == QoS::ExactlyOnce && needs_release(seq) {
             self.outputs().send_ack(connection, AckPacket::Rel, packet_id, ReasonCode::Success);
         }
-        if message.retain() && share.is_none() {
-            self.order.record_queued(now, slot, &message);
-        }
+        self.order.conflicts.record_queued(now, (self.sessions, slot), &message);
         let message = self.with_missed_count(slot, share.as_ref(), &message).unwrap_or(message);
         let delivery = Delivery { subscription_ids, share, ..Delivery::new(message, qos, retain) };
         let sent = self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), dup);

@@ -3,59 +3,67 @@
 
 use super::Order;
 use super::barrier::AfterBarrier;
+use crate::cluster_state::RetainedJournal;
+use crate::codec::packet::Publish;
 use crate::connection::PauseReason;
 use crate::engine::receive::{Handled, Interrupt};
 use crate::engine::split_borrows::Sequencing;
 use crate::recent_map::RecentMap;
-use crate::router::{Message, hash_topic};
-use crate::session::SessionSlot;
-use crate::types::{ConnectionId, Millis};
+use crate::retained::payload_digest;
+use crate::router::hash_topic;
+use crate::types::ConnectionId;
 
-/// By the hash of a topic, the barrier that follows its last value from another engine or the log.
-pub(super) type ReceivedValues = RecentMap<u64, 4_096>;
+/// Tells whether a topic's last value came from another engine, and may still be in transit.
+#[derive(Debug, Default)]
+pub(super) struct RecentValues {
+    /// By the hash of a topic, the barrier that follows its last forwarded value.
+    forwarded: RecentMap<u64, 4_096>,
+    /// This engine's own values, by the hash of topic and payload.
+    own: RecentMap<(), 8_192>,
+    /// The retained store's changes up to this one have arrived everywhere.
+    pub(super) last_flushed: u64,
+}
+
+impl RecentValues {
+    fn is_in_transit(&self, topic: &str, journal: &RetainedJournal, passed: u64) -> bool {
+        let hash = hash_topic(topic);
+        // A forwarded value can arrive before the replica has applied it.
+        self.forwarded.get(hash).is_some_and(|barrier| barrier > passed)
+            || journal.last_change(topic).is_some_and(|change| {
+                change.number > self.last_flushed && self.own.get(hash ^ change.digest).is_none()
+            })
+    }
+}
 
 impl Order {
-    /// Records a retained value that this engine has not routed itself.
+    /// Records a retained value from another engine.
     #[inline(never)]
-    pub(in crate::engine) fn record_received(&mut self, topic: &str) {
+    pub(in crate::engine) fn record_forwarded_value(&mut self, topic: &str) {
         if self.is_clustered {
-            self.received.insert(hash_topic(topic), self.global.next_number());
+            self.values.forwarded.insert(hash_topic(topic), self.global.next_number());
         }
-    }
-
-    /// Records a retained value that a session was sent from its durable queue.
-    #[inline(never)]
-    pub(in crate::engine) fn record_queued(
-        &mut self,
-        now: Millis,
-        slot: SessionSlot,
-        message: &Message,
-    ) {
-        let Some(publish) = message.as_publish() else { return };
-        self.record_received(publish.topic);
-        self.conflicts.record_queued(now, slot, &publish);
     }
 }
 
 impl Sequencing<'_> {
-    /// Blocks a retained message, once, while its topic's last value may be in transit to other brokers.
+    /// Blocks a retained message, once, while its topic's last value may be in transit.
     #[inline(never)]
     pub(in crate::engine) fn await_previous_value(
         &mut self,
         id: ConnectionId,
-        topic: &str,
+        publish: &Publish<'_>,
     ) -> Handled {
-        let flow = self.connections.get_mut(id).and_then(|it| it.flow.as_mut());
-        let has_waited = flow.is_some_and(|it| std::mem::take(&mut it.awaits_previous_value));
-        let barrier = self.order.received.get(hash_topic(topic));
-        if !has_waited
-            && barrier.is_some_and(|it| it > self.order.global.passed)
-            && let Some(flow) = self.connections.flow(id)
-        {
-            flow.awaits_previous_value = true;
-            self.order.global.request(AfterBarrier::Resume(id));
+        let (order, topic) = (&mut *self.order, publish.topic);
+        let journal = self.retained.journal().filter(|_| order.is_clustered);
+        let Some(journal) = journal else { return Ok(()) };
+        let Some(flow) = self.connections.flow(id) else { return Ok(()) };
+        flow.awaits_previous_value = !flow.awaits_previous_value
+            && order.values.is_in_transit(topic, journal, order.global.passed);
+        if flow.awaits_previous_value {
+            order.global.request(AfterBarrier::Answer(id, journal.latest()));
             return Err(Interrupt::Blocked(PauseReason::Order));
         }
+        order.values.own.insert(hash_topic(topic) ^ payload_digest(publish.payload), ());
         Ok(())
     }
 }

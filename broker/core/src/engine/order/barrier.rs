@@ -17,7 +17,7 @@ pub enum BarrierKind {
     Outbound,
     /// This node has applied every broker's retained messages, and received their live copies.
     Retained,
-    /// Every broker has received the messages that any broker has forwarded.
+    /// Every broker has applied the entries that this node has, and received all forwarded messages.
     Global,
 }
 
@@ -34,6 +34,8 @@ pub struct Barrier {
 pub(super) enum AfterBarrier {
     /// Retry a blocked packet.
     Resume(ConnectionId),
+    /// Retry a retained message. The barrier follows this change of the retained store.
+    Answer(ConnectionId, u64),
     Lookups(PendingLookups),
     /// The requester compares barrier numbers.
     Nothing,
@@ -72,6 +74,10 @@ impl Engine {
         {
             match action {
                 AfterBarrier::Resume(id) => self.resume_in_order(now, id),
+                AfterBarrier::Answer(id, change) => {
+                    self.order.values.last_flushed = change;
+                    self.resume_in_order(now, id);
+                }
                 AfterBarrier::Lookups(pending) => self.continue_lookups(now, pending),
                 AfterBarrier::Nothing => {}
                 AfterBarrier::Propose(client_id, operations) => {

@@ -37,7 +37,7 @@ pub(super) struct Order {
     outbound: barrier::Barriers,
     retained: barrier::Barriers,
     global: barrier::Barriers,
-    received: answers::ReceivedValues,
+    values: answers::RecentValues,
     recent: messages::RecentTopics,
     /// Whether other brokers may exist, as of the last CONNACK.
     is_clustered: bool,

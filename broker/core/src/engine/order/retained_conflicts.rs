@@ -5,6 +5,7 @@
 //! shows that no other is in transit, the engine sends the current one again.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -26,13 +27,13 @@ const CHECK_MILLIS: u64 = 50;
 /// How long a topic is tracked after its last value.
 const TRACKED_MILLIS_MAX: u64 = 3_000;
 
-/// Subscribers that receive a topic's values in the same order: one session with a durable queue, or
-/// all sessions without.
-type Audience = Option<SessionSlot>;
+/// Subscribers that receive a topic's values in the same order: one session with a durable queue, by
+/// its slot and serial number, or all sessions without.
+type Audience = Option<(SessionSlot, u32)>;
 
 fn audience(sessions: &Sessions, target: &Target) -> Audience {
-    let is_durable = |slot: &_| sessions.get(*slot).is_some_and(|it| it.durable.is_some());
-    (target.qos != QoS::AtMostOnce).then_some(target.session).filter(is_durable)
+    let session = sessions.get(target.session).filter(|_| target.qos != QoS::AtMostOnce)?;
+    session.durable.is_some().then_some((target.session, session.serial))
 }
 
 /// The delivered values that are not known to be the retained ones, by the hash of their topic.
@@ -102,18 +103,42 @@ impl RetainedConflicts {
         }
     }
 
-    /// Records a retained value from a durable queue. It can only conflict with one at QoS 0.
-    pub(super) fn record_queued(&mut self, now: Millis, slot: SessionSlot, publish: &Publish<'_>) {
-        if let Some(known) = self.values.get_mut(&(hash_topic(publish.topic), Some(slot))) {
+    /// Records a message from one of a session's queues. In a durable session, a retained value can
+    /// conflict with one at QoS 0.
+    #[inline]
+    pub(in crate::engine) fn record_queued(
+        &mut self,
+        now: Millis,
+        (sessions, slot): (&Sessions, SessionSlot),
+        message: &Message,
+    ) {
+        if !self.values.is_empty()
+            && message.retain()
+            && let Some((publish, session)) = message.as_publish().zip(sessions.get(slot))
+            && let key = (hash_topic(publish.topic), Some((slot, session.serial)))
+            && let Some(known) = self.values.get_mut(&key)
+        {
             known.replace(now, payload_digest(publish.payload));
         }
     }
 
-    /// Unless the replica `is_confirmed` by a quorum, it may be older than a delivered value.
+    /// Records a lookup. If no other value has arrived since the topic's last one, the engine has
+    /// been without subscribers, so nobody has missed any.
+    pub(in crate::engine) fn record_lookup(&mut self, topic: &str) {
+        if !self.values.is_empty()
+            && let Entry::Occupied(known) = self.values.entry((hash_topic(topic), None))
+            && !known.get().is_contested
+        {
+            known.remove();
+        }
+    }
+
+    /// An audience is only compared with the replica once it `is_settled`.
     fn check(
         &mut self,
         now: Millis,
-        (journal, is_confirmed): (&RetainedJournal, bool),
+        journal: &RetainedJournal,
+        is_settled: impl Fn(Audience) -> bool,
         barriers: &mut Barriers,
     ) -> Vec<Conflict> {
         let (mut conflicts, mut needs_barrier) = (Vec::<Conflict>::new(), false);
@@ -126,7 +151,7 @@ impl RetainedConflicts {
             let (digest, is_current) = (current.digest, current.digest == value.digest);
             match value.checked {
                 _ if is_current && !value.is_contested => return false,
-                Some((_, barrier)) if barrier > barriers.passed || !is_confirmed => {}
+                Some((_, barrier)) if barrier > barriers.passed || !is_settled(audience) => {}
                 Some((change, _)) if change == current.number => {
                     match conflicts.last_mut() {
                         _ if is_current => {}
@@ -159,8 +184,14 @@ impl Engine {
         let (source, order) = (Arc::clone(&self.retained), &mut self.order);
         let is_due = order.conflicts.next_check().is_some_and(|at| at <= now);
         let Some(journal) = source.journal().filter(|_| is_due) else { return };
+        // Without a quorum, the replica may be older than a delivered value.
         let is_confirmed = self.durable.store().is_some_and(|it| it.is_confirmed_at(now));
-        let conflicts = order.conflicts.check(now, (journal, is_confirmed), &mut order.retained);
+        let is_drained = |(slot, _)| {
+            let is_queued = self.sessions.get(slot).is_some_and(|it| !it.queue.is_empty());
+            !is_queued && !self.sessions.has_durable_pending(slot)
+        };
+        let is_settled = |audience: Audience| is_confirmed && audience.is_none_or(is_drained);
+        let conflicts = order.conflicts.check(now, journal, is_settled, &mut order.retained);
         for Conflict { topic, digest, audiences } in conflicts {
             let mut message = None;
             let _ = source.for_each_match(&topic, None, now, &mut 1, &mut |found| {
@@ -186,12 +217,12 @@ impl Engine {
             // A subscriber with No Local may be the publisher.
             for target in route.targets.iter().filter(|it| it.own_messages != OwnMessages::Kept) {
                 let audience = audience(&self.sessions, target);
-                // A durable queue may still have the value. Only QoS 0 bypasses it.
+                // Only QoS 0 bypasses a durable queue.
+                let qos = audience.map_or(target.qos, |_| QoS::AtMostOnce);
+                let target = Target { qos, retain_as_published: true, ..target.clone() };
                 if audiences.binary_search(&audience).is_ok()
-                    && audience.is_none_or(|it| !self.sessions.has_durable_pending(it))
+                    && self.deliveries().admit_live_value(&target, &publish)
                 {
-                    let qos = audience.map_or(target.qos, |_| QoS::AtMostOnce);
-                    let target = Target { qos, retain_as_published: true, ..target.clone() };
                     self.deliveries().deliver_one(now, &mut outgoing, &target);
                 }
             }

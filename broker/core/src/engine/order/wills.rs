@@ -22,10 +22,13 @@ impl Session {
         }
     }
 
-    /// Whether a QoS 0 message is a will, or may follow a queued one.
+    /// Whether a QoS 0 message is a will, may follow a queued one, or may replace a queued value.
     #[inline]
-    pub(in crate::engine) fn is_near_will(&self, number: u64) -> bool {
-        self.queue.will.is_some() || Mark::Will.is_in(number)
+    pub(in crate::engine) fn must_not_overtake(&self, outgoing: &Outgoing<'_>) -> bool {
+        self.queue.will.is_some()
+            || Mark::Will.is_in(outgoing.number)
+            || outgoing.publish.retain
+                && (!self.queue.is_empty() || self.durable.as_ref().is_some_and(|it| it.has_more))
     }
 
     /// How many messages of its durable queue precede the QoS 0 message that waits in memory.

@@ -102,7 +102,7 @@ impl Engine {
                 outgoing.set_author(Some(author));
             }
             if forwarded.publish.retain {
-                self.order.record_received(forwarded.publish.topic);
+                self.order.record_forwarded_value(forwarded.publish.topic);
             }
             match forwarded.shared {
                 None => self.routing().deliver_locally(now, &mut outgoing, None, &route),

@@ -371,3 +371,42 @@ fn a_durable_session_that_is_taken_over_after_suback_gets_its_retained_message()
     right.hear_from(&mut left);
     assert_eq!(messages(&mut right, new), [r#"PUBLISH t q1 #1 retain "1""#]);
 }
+
+#[test]
+fn a_value_waits_for_another_engines_stored_value_but_not_for_its_own() {
+    let (mut left, mut right) = cluster();
+    let (p, q) = (left.client("p"), right.client("q"));
+    (left.answers.barriers, right.answers.barriers) = (false, false);
+    ["1", "2"].iter().for_each(|payload| retain(&mut left, p, payload));
+    retain(&mut right, q, "3");
+    assert_eq!((left.engine.has_paused_input(p), right.engine.has_paused_input(q)), (false, true));
+}
+
+#[test]
+fn a_qos_0_value_does_not_overtake_the_one_that_it_replaces_at_a_full_window() {
+    for mut slow in [connect("a"), returning("a")] {
+        let mut rig = Rig::durable();
+        slow.properties.receive_maximum = Some(1);
+        let (p, a) = (rig.client("p"), rig.connect(slow));
+        rig.subscribe(a, "t", AtLeastOnce);
+        ["1", "2"].iter().for_each(|payload| retain_at_qos1(&mut rig, p, payload));
+        retain(&mut rig, p, "3");
+        rig.send(a, &Packet::PubAck(ack(1)));
+        rig.wait(100);
+        rig.wait(100);
+        assert_eq!(payloads(&mut rig, a), ["1", "2", "3"]);
+    }
+}
+
+#[test]
+fn a_value_that_changed_while_nobody_was_subscribed_arrives_once() {
+    let mut rig = Rig::durable();
+    let (p, a) = (rig.client("p"), rig.client("a"));
+    rig.subscribe(a, "t", AtMostOnce);
+    retain(&mut rig, p, "1");
+    rig.send(a, &unsubscribe(2, "t"));
+    retain(&mut rig, p, "2");
+    subscribe_now(&mut rig, a, "t", AtMostOnce);
+    rig.wait(100);
+    assert_eq!(payloads(&mut rig, a), ["1", "2"]);
+}
