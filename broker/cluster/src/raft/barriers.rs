@@ -105,7 +105,7 @@ impl<E: Environment> RaftGroup<E> {
         if body == FLUSH_LINKS {
             let raft = self.clone();
             return spawn::<E>(async move {
-                raft.flush_everywhere(0).await;
+                raft.flush_everywhere(raft.machine.watch_applied().get()).await;
                 replier.reply(&[]);
             });
         }
@@ -133,7 +133,8 @@ impl<E: Environment> RaftGroup<E> {
     /// Sends [`kind::APPLIED`] to all peers, and returns the highest index in their responses.
     /// Links are ordered, so a response also flushes the messages in both directions.
     async fn query_peers(&self, body: Vec<u8>, timeout: Duration) -> u64 {
-        let mut awaited = Vec::new();
+        // A peer answers `FLUSH_LINKS` however far its replica lags.
+        let (mut awaited, shows_progress) = (Vec::new(), body != FLUSH_LINKS);
         for node in self.links.live() {
             let progress = self.proposals.progress.clone();
             let (sender, receiver) = tokio::sync::oneshot::channel();
@@ -144,7 +145,9 @@ impl<E: Environment> RaftGroup<E> {
                     lock(&progress.lagging).insert(node);
                     return;
                 };
-                lock(&progress.lagging).remove(&node);
+                if shows_progress {
+                    lock(&progress.lagging).remove(&node);
+                }
                 let _ =
                     sender.send(response.ok().and_then(|it| parse_u64s(&it)).map_or(0, |[it]| it));
             });

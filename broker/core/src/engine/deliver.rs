@@ -158,7 +158,7 @@ impl Deliveries<'_> {
                 self.drop_message(target.session, DropReason::SlowConsumer);
                 let (publish, cause) = (outgoing.publish, DropCause::SlowConsumer);
                 self.emit_undelivered(now, target.session, publish, outgoing.author(), cause);
-            } else if !(session.must_not_overtake(outgoing)
+            } else if !(session.is_near_will(outgoing.number)
                 && self.queue_behind_will(now, outgoing, target))
                 && self.outputs().send_publish(now, slot, outgoing, header, ids) == Sent::TooLarge
             {

@@ -266,9 +266,12 @@ impl Lookups<'_> {
         message: &RetainedMessage,
         journal: Option<&RetainedJournal>,
     ) -> bool {
-        self.order.conflicts.record_lookup(message.topic());
-        self.should_withhold(message)
-            || self.sessions.get(slot).is_some_and(|it| it.receives_live(cursor, message, journal))
+        let is_skipped = self.should_withhold(message)
+            || self.sessions.get(slot).is_some_and(|it| it.receives_live(cursor, message, journal));
+        if !is_skipped {
+            self.forget_conflict(message.topic());
+        }
+        is_skipped
     }
 
     /// Whether to withhold (and count) a message whose publisher is no longer authorised.

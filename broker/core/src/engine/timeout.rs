@@ -34,6 +34,7 @@ impl Engine {
         self.continue_retained_lookups(now);
         self.resolve_retained_conflicts(now);
         self.run_departure_timers(now);
+        self.run_backlog_timers(now);
         self.balance_groups(now);
         self.check_full_queues(now);
         self.publish_delayed(now);
@@ -65,6 +66,7 @@ impl Engine {
             self.validation.next_budget_reset(&self.connections),
             self.order.conflicts.next_check(),
             self.order.departures.next_timeout(),
+            self.order.next_backlog_timeout(),
             self.balancer.next_check_at(&self.router, &self.connections),
             self.full_queues.next_check(),
             self.delayed.next_due_at().filter(|_| self.validation.has_deferred_capacity()),

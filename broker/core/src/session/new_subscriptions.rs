@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::recent_map::RecentMap;
+use crate::retained::payload_digest;
 use crate::router::hash_topic;
 use crate::topic::matches;
 
@@ -16,6 +17,8 @@ const TOPICS_MAX: usize = 2_048;
 pub(crate) enum LastValue {
     /// It was delivered live.
     Live,
+    /// It was a deletion that was delivered live, and may also be in the durable queue.
+    LiveDeletion,
     /// It was sent from the durable queue, with this payload digest. A QoS 0 value may be newer.
     Queued(u64),
     /// The session has yet to receive it.
@@ -46,14 +49,22 @@ impl NewSubscriptions {
         self.values.insert(hash_topic(topic), (self.latest, value));
     }
 
-    /// Whether a value may be in the durable queue, although it still matches at QoS 0. If it is not,
-    /// the lookup sends it.
-    pub(crate) fn skip_if_upgrading(&mut self, topic: &str) -> bool {
-        let is_upgrading = self.upgrading.iter().any(|filter| matches(filter, topic));
-        if is_upgrading && self.last_since(0, topic) == Some(LastValue::Live) {
+    /// Whether a topic's values may be in the durable queue, although they still match at QoS 0.
+    pub(crate) fn is_upgrading(&self, topic: &str) -> bool {
+        self.upgrading.iter().any(|filter| matches(filter, topic))
+    }
+
+    /// Decides whether such a value is delivered live. Only a deletion is, and only once, because the
+    /// lookup sends any other value that the queue lacks.
+    pub(crate) fn admit_upgrading(&mut self, topic: &str, digest: u64) -> bool {
+        let last = self.last_since(0, topic);
+        let is_admitted = digest == payload_digest(b"") && last != Some(LastValue::Queued(digest));
+        if is_admitted {
+            self.record(topic, LastValue::LiveDeletion);
+        } else if matches!(last, Some(LastValue::Live | LastValue::LiveDeletion)) {
             self.record(topic, LastValue::Missing);
         }
-        is_upgrading
+        is_admitted
     }
 
     /// The topic's last value since a SUBSCRIBE.

@@ -22,6 +22,8 @@ pub(crate) struct Queue {
 pub(crate) enum WillOrder {
     /// A will was published at this time, and may be in the durable queue.
     Expected(Millis),
+    /// The session has just resumed, and its durable queue may have a will.
+    InBacklog,
     /// The queue has a will, or messages that follow one. This ends when it is empty.
     Queued,
 }

@@ -71,9 +71,6 @@ impl Engine {
         if admit_at.is_some() {
             self.sequencing().enforce_publish_order(now, id, publish)?;
         }
-        if publish.retain {
-            self.sequencing().await_previous_value(id, publish)?;
-        }
         if self.durable.backlog.is_full() {
             self.backpressure().wait_for_log_capacity(now, id, publish)?;
         }
@@ -86,6 +83,10 @@ impl Engine {
                 id,
                 PauseReason::Subscribers,
             ));
+        }
+        // It comes last, so that a message that the other checks block again needs no second barrier.
+        if publish.retain {
+            self.sequencing().await_previous_value(id, publish)?;
         }
         Ok(())
     }

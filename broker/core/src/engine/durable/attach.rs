@@ -189,7 +189,7 @@ impl Engine {
         view.has_will = pending.will.is_some();
         let state = Some(Box::new(state));
         let slot = self.insert_session(client_id, attaching.claim, identity, state, Some(view));
-        self.deliveries().expect_will_in_backlog(slot);
+        self.expect_will_in_backlog(now, slot);
         // The replicated state stores the will.
         pending.will = None;
         self.bind_session(now, attaching.connection, slot, pending);

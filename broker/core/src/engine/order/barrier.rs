@@ -105,6 +105,8 @@ impl Sequencing<'_> {
             let barriers = self.order.barriers(kind);
             if let Some(&(number, _)) = barriers.waiting.back()
                 && number > barriers.issued
+                // Each takes a request between every two brokers.
+                && (kind != BarrierKind::Global || barriers.passed == barriers.issued)
             {
                 barriers.issued = number;
                 let barrier = Barrier { kind, number };

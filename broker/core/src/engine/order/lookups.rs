@@ -161,7 +161,7 @@ impl Session {
             return false;
         };
         match new.last_since(cursor.subscribe, publish.topic) {
-            Some(LastValue::Live) => true,
+            Some(LastValue::Live | LastValue::LiveDeletion) => true,
             Some(LastValue::Missing) => false,
             Some(LastValue::Queued(digest)) if digest == payload_digest(publish.payload) => true,
             _ => journal
@@ -171,7 +171,7 @@ impl Session {
         }
     }
 
-    /// Whether a message in its durable queue is a retained copy that a live value has overtaken.
+    /// Whether a message in its durable queue is a retained copy that a live value has overtaken or repeated.
     /// Otherwise records it, so that a lookup does not repeat it.
     pub(in crate::engine) fn is_copy_superseded(
         &mut self,
@@ -186,8 +186,9 @@ impl Session {
             return new.last_since(0, publish.topic).is_some_and(|it| it != LastValue::Missing)
                 && !self.subscriptions.iter().any(|it| it.options.retain_as_published);
         }
+        let last = new.last_since(0, publish.topic);
         new.record(publish.topic, LastValue::Queued(payload_digest(publish.payload)));
-        false
+        publish.payload.is_empty() && last == Some(LastValue::LiveDeletion)
     }
 
     /// Removes its unfinished lookups, for the engine that has taken it over.
@@ -223,8 +224,8 @@ impl Deliveries<'_> {
         let Some(session) = self.sessions.get_mut(target.session) else { return true };
         let connection = self.connections.of_session(session);
         let Some(new) = &mut session.new_subscriptions else { return true };
-        if publish.qos != QoS::AtMostOnce && new.skip_if_upgrading(publish.topic) {
-            return false;
+        if publish.qos != QoS::AtMostOnce && new.is_upgrading(publish.topic) {
+            return new.admit_upgrading(publish.topic, payload_digest(publish.payload));
         }
         let bytes_max = self.config.mqtt.output_bytes_max;
         let is_qos0 = publish.qos.min(target.qos) == QoS::AtMostOnce;

@@ -38,6 +38,7 @@ pub(super) struct Order {
     retained: barrier::Barriers,
     global: barrier::Barriers,
     values: answers::RecentValues,
+    backlogs: wills::ResumedBacklogs,
     recent: messages::RecentTopics,
     /// Whether other brokers may exist, as of the last CONNACK.
     is_clustered: bool,

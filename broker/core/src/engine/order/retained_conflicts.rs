@@ -5,7 +5,6 @@
 //! shows that no other is in transit, the engine sends the current one again.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -13,7 +12,9 @@ use super::barrier::{AfterBarrier, Barriers};
 use crate::cluster_state::RetainedJournal;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::engine::Engine;
+use crate::engine::durable::RaftAccess;
 use crate::engine::outgoing::Outgoing;
+use crate::engine::split_borrows::Lookups;
 use crate::retained::payload_digest;
 use crate::router::{Message, OwnMessages, Target, hash_topic};
 use crate::session::{SessionSlot, Sessions};
@@ -81,20 +82,29 @@ impl RetainedConflicts {
         now: Millis,
         publish: &Publish<'_>,
         is_stored: bool,
-        (sessions, targets): (&Sessions, &[Target]),
+        (sessions, durable, targets): (&Sessions, &RaftAccess, &[Target]),
     ) {
         if self.values.is_empty() {
             (self.next_check, self.bytes) = (now.plus(CHECK_MILLIS), 0);
         }
         let (hash, digest) = (hash_topic(publish.topic), payload_digest(publish.payload));
         let targets = if publish.qos == QoS::AtMostOnce { targets } else { &[] };
-        let durable = targets.iter().map(|it| audience(sessions, it)).filter(Option::is_some);
-        for audience in [None].into_iter().chain(durable) {
-            if !is_stored {
+        let queues = targets.iter().map(|it| audience(sessions, it)).filter(Option::is_some);
+        for audience in [None].into_iter().chain(queues) {
+            // At a full window, QoS 0 overtakes the queue, as on a single broker.
+            let overtakes = audience.is_some_and(|(slot, _)| {
+                sessions.has_durable_pending(slot)
+                    && sessions
+                        .get(slot)
+                        .is_some_and(|it| it.queue.is_empty() && durable.has_unsent(it))
+            });
+            // One large fan-out must leave room for other topics.
+            let bytes_max = if audience.is_some() { BYTES_MAX / 2 } else { BYTES_MAX };
+            if !is_stored || overtakes {
                 self.values.remove(&(hash, audience));
             } else if let Some(known) = self.values.get_mut(&(hash, audience)) {
                 known.replace(now, digest);
-            } else if self.bytes < BYTES_MAX {
+            } else if self.bytes < bytes_max {
                 self.bytes += publish.topic.len() + ENTRY_BYTES;
                 let (topic, is_contested) = (publish.topic.into(), audience.is_some());
                 let value = DeliveredValue { topic, digest, at: now, is_contested, checked: None };
@@ -119,17 +129,6 @@ impl RetainedConflicts {
             && let Some(known) = self.values.get_mut(&key)
         {
             known.replace(now, payload_digest(publish.payload));
-        }
-    }
-
-    /// Records a lookup. If no other value has arrived since the topic's last one, the engine has
-    /// been without subscribers, so nobody has missed any.
-    pub(in crate::engine) fn record_lookup(&mut self, topic: &str) {
-        if !self.values.is_empty()
-            && let Entry::Occupied(known) = self.values.entry((hash_topic(topic), None))
-            && !known.get().is_contested
-        {
-            known.remove();
         }
     }
 
@@ -175,6 +174,20 @@ impl RetainedConflicts {
         }
         self.bytes = self.values.values().map(|it| it.topic.len() + ENTRY_BYTES).sum();
         conflicts
+    }
+}
+
+impl Lookups<'_> {
+    /// Stops tracking a topic whose only subscriber is about to receive its current value.
+    pub(in crate::engine) fn forget_conflict(&mut self, topic: &str) {
+        let values = &mut self.order.conflicts.values;
+        if !values.is_empty() && values.contains_key(&(hash_topic(topic), None)) {
+            let route = self.router.take_route(topic, self.sessions);
+            if route.targets.len() == 1 {
+                values.remove(&(hash_topic(topic), None));
+            }
+            self.router.put_route(route);
+        }
     }
 }
 

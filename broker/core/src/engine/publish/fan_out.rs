@@ -26,7 +26,7 @@ impl Routing<'_> {
         self.deliveries().deliver_to_all(now, outgoing, publisher, route);
         if outgoing.publish.retain && self.durable.store().is_some() {
             let is_stored = !Mark::Unstored.is_in(outgoing.number);
-            let subscribers = (&*self.sessions, &route.targets[..]);
+            let subscribers = (&*self.sessions, &*self.durable, &route.targets[..]);
             self.order.conflicts.record_live(now, outgoing.publish, is_stored, subscribers);
         }
     }

@@ -216,18 +216,21 @@ fn a_will_precedes_its_clients_next_messages_at_a_subscriber_with_a_full_window(
 }
 
 #[test]
-fn a_will_in_a_resumed_backlog_precedes_its_clients_next_messages() {
-    let mut rig = Rig::durable();
-    let (host, device) = after_queued_will(&mut rig, returning("host"));
-    rig.lose(host);
-    let mut again = returning("host");
-    again.properties.receive_maximum = Some(1);
-    let host = rig.open();
-    rig.send(host, &Packet::Connect(again));
-    rig.received(host);
-    rig.put(device, AtMostOnce, 0, "3");
-    rig.send(host, &Packet::PubAck(ack(1)));
-    assert_eq!(rig.numbers(host), [2, 3]);
+fn qos_0_waits_for_a_will_in_a_resumed_backlog_but_not_for_ever() {
+    for (millis, expected) in [(1_000, [2, 3]), (2_000, [3, 2])] {
+        let mut rig = Rig::durable();
+        let (host, device) = after_queued_will(&mut rig, returning("host"));
+        rig.lose(host);
+        let mut again = returning("host");
+        again.properties.receive_maximum = Some(1);
+        let host = rig.open();
+        rig.send(host, &Packet::Connect(again));
+        rig.received(host);
+        rig.put(device, AtMostOnce, 0, "3");
+        rig.wait(millis);
+        rig.send(host, &Packet::PubAck(ack(1)));
+        assert_eq!(rig.numbers(host), expected);
+    }
 }
 
 #[test]

@@ -338,7 +338,7 @@ fn an_answer_waits_until_the_request_has_reached_every_broker() {
 
 #[test]
 fn a_value_arrives_once_while_a_durable_subscription_changes_from_qos_0() {
-    for is_subscribe_first in [false, true] {
+    for (is_subscribe_first, value) in [(false, "1"), (true, "1"), (false, ""), (true, "")] {
         let mut rig = Rig::durable();
         let (p, a) = (rig.client("p"), rig.connect(returning("a")));
         rig.subscribe(a, "t", AtMostOnce);
@@ -349,10 +349,10 @@ fn a_value_arrives_once_while_a_durable_subscription_changes_from_qos_0() {
         };
         rig.answers.sessions = true;
         let applied = is_subscribe_first.then(|| rig.apply_sessions(operations.clone()));
-        retain_at_qos1(&mut rig, p, "1");
+        retain_at_qos1(&mut rig, p, value);
         let applied = applied.unwrap_or_else(|| rig.apply_sessions(operations));
         rig.engine.on_batch_committed(rig.now, proposal, SessionsOutcome::Applied(applied));
-        assert_eq!(payloads(&mut rig, a), ["1"], "{is_subscribe_first}");
+        assert_eq!(payloads(&mut rig, a), [value], "{is_subscribe_first}");
     }
 }
 
@@ -383,19 +383,15 @@ fn a_value_waits_for_another_engines_stored_value_but_not_for_its_own() {
 }
 
 #[test]
-fn a_qos_0_value_does_not_overtake_the_one_that_it_replaces_at_a_full_window() {
-    for mut slow in [connect("a"), returning("a")] {
-        let mut rig = Rig::durable();
-        slow.properties.receive_maximum = Some(1);
-        let (p, a) = (rig.client("p"), rig.connect(slow));
-        rig.subscribe(a, "t", AtLeastOnce);
-        ["1", "2"].iter().for_each(|payload| retain_at_qos1(&mut rig, p, payload));
-        retain(&mut rig, p, "3");
-        rig.send(a, &Packet::PubAck(ack(1)));
-        rig.wait(100);
-        rig.wait(100);
-        assert_eq!(payloads(&mut rig, a), ["1", "2", "3"]);
-    }
+fn a_new_subscription_does_not_cancel_the_correction_of_another() {
+    let mut rig = stalled(WillStorage::StandAlone);
+    let (p, a, b) = (rig.client("p"), rig.client("a"), rig.client("b"));
+    rig.subscribe(a, "t", AtMostOnce);
+    retain(&mut rig, p, "1");
+    ["1", "2"].iter().for_each(|payload| store(&rig, "t", payload));
+    subscribe_now(&mut rig, b, "t", AtMostOnce);
+    rig.wait(100);
+    assert_eq!(payloads(&mut rig, a), ["1", "2"]);
 }
 
 #[test]
