@@ -14,4 +14,4 @@ if [ ! -d "$cache/release/$commit" ]; then
 	check_out "$commit"
 	build_tree release "$cache/release/$commit" --release --bin mqtt-broker
 fi
-"$target/release/mqtt-bench" instructions --binaries "$target/release" --beside "$cache/release/$commit"
+"$target/release/mqtt-bench" instructions --forwarded --binaries "$target/release" --beside "$cache/release/$commit"

@@ -93,6 +93,14 @@ impl Brokers {
         brokers.run(settings)
     }
 
+    /// As [`Self::start`], with each broker started through a `wrapper` command.
+    pub(crate) fn start_under(settings: &ClusterSettings, wrapper: &[&str]) -> Result<Self> {
+        let mut brokers = Self::prepare(settings, "")?;
+        let wrap = |it: Node| Node { launcher: it.launcher.under(wrapper), ..it };
+        brokers.nodes = brokers.nodes.into_iter().map(wrap).collect();
+        brokers.run(settings)
+    }
+
     fn run(mut self, settings: &ClusterSettings) -> Result<Self> {
         for node in &mut self.nodes {
             node.start()?;

@@ -1,4 +1,4 @@
-//! A stand-alone broker under callgrind.
+//! Brokers under callgrind.
 
 use std::fs;
 use std::path::Path;
@@ -7,6 +7,10 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use test_kit::Launcher;
+
+/// The command that runs a broker.
+pub(super) const VALGRIND: &[&str] =
+    &["valgrind", "--tool=callgrind", "--callgrind-out-file=count", "--fair-sched=yes"];
 
 /// Enabling the console opens the admin API socket.
 pub(super) const CONSOLE: &str = "[console]\nlisten = \"127.0.0.1:0\"\n";
@@ -22,11 +26,9 @@ impl ProfiledBroker {
     /// `more` has further tables of its configuration.
     pub(super) fn start(program: &Path, more: &str) -> Result<Self> {
         let program = program.canonicalize().with_context(|| program.display().to_string())?;
-        let valgrind =
-            ["valgrind", "--tool=callgrind", "--callgrind-out-file=count", "--fair-sched=yes"];
         // The broker checks an ACL for each message.
         let settings = "workers = 1\n[policy]\nacl_file = 'acl'";
-        let mut launcher = Launcher::new(program).under(&valgrind).graceful().standalone(settings);
+        let mut launcher = Launcher::new(program).under(VALGRIND).graceful().standalone(settings);
         launcher.append(&format!("limits.connections_per_second = 1000000\n{more}"));
         launcher.write("acl", "topic readwrite bench/#\n");
         launcher.listen(&["run", "--config", "broker.toml"]).context("is valgrind installed?")?;
@@ -39,17 +41,16 @@ impl ProfiledBroker {
         ensure!(status == 200, "{path}: status {status}: {body}");
         Ok(serde_json::from_str(&body)?)
     }
+}
 
-    /// Instructions since the last call.
-    pub(super) fn take_count(&self) -> Result<u64> {
-        let pid = format!("--pid={}", self.id());
-        let output =
-            Command::new("vgdb").args([&pid, "dump"]).output().context("cannot start vgdb")?;
-        ensure!(output.status.success(), "vgdb: {}", String::from_utf8_lossy(&output.stderr));
-        let dumps = (1..).map(|number| self.path(&format!("count.{number}")));
-        let last = dumps.take_while(|dump| dump.exists()).last().context("callgrind's dump")?;
-        let text = String::from_utf8_lossy(&fs::read(last)?).into_owned();
-        let total = text.lines().find_map(|line| line.strip_prefix("totals: "));
-        Ok(total.context("callgrind's dump has no total")?.trim().parse()?)
-    }
+/// Instructions since the last call.
+pub(super) fn take_count(broker: &Launcher) -> Result<u64> {
+    let pid = format!("--pid={}", broker.id());
+    let output = Command::new("vgdb").args([&pid, "dump"]).output().context("cannot start vgdb")?;
+    ensure!(output.status.success(), "vgdb: {}", String::from_utf8_lossy(&output.stderr));
+    let dumps = (1..).map(|number| broker.path(&format!("count.{number}")));
+    let last = dumps.take_while(|dump| dump.exists()).last().context("callgrind's dump")?;
+    let text = String::from_utf8_lossy(&fs::read(last)?).into_owned();
+    let total = text.lines().find_map(|line| line.strip_prefix("totals: "));
+    Ok(total.context("callgrind's dump has no total")?.trim().parse()?)
 }

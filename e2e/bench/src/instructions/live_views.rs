@@ -7,7 +7,7 @@ use broker_admin_api::path::{TOPICS_TREE, TRACES_POLL};
 use mqtt_client::QoS;
 use serde_json::json;
 
-use super::callgrind::{CONSOLE, ProfiledBroker};
+use super::callgrind::{CONSOLE, ProfiledBroker, take_count};
 use super::workload::{TOPIC, Traffic, Work};
 
 /// A row: a live view, and how often it is polled.
@@ -53,9 +53,9 @@ impl View {
         // The first poll begins the view, and the second has filled its buffers.
         run(1)?;
         run(self.rounds_per_poll)?;
-        broker.take_count()?;
+        take_count(&broker)?;
         let polls = 0..rounds.div_ceil(self.rounds_per_poll);
         let messages: u32 = polls.map(|_| run(self.rounds_per_poll)).sum::<Result<_>>()?;
-        Ok(broker.take_count()? as f64 / f64::from(messages))
+        Ok(take_count(&broker)? as f64 / f64::from(messages))
     }
 }

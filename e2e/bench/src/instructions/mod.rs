@@ -2,6 +2,7 @@
 //! callgrind. Unlike timings, the counts are reproducible on a shared machine.
 
 mod callgrind;
+mod forwarded;
 mod live_views;
 pub(crate) mod workload;
 
@@ -13,7 +14,7 @@ use mqtt_client::QoS;
 use crate::extensions::guests;
 use crate::output::print_head;
 use crate::schemas::sample::Sample;
-use callgrind::ProfiledBroker;
+use callgrind::{ProfiledBroker, take_count};
 use workload::{Traffic, Work};
 
 const ROWS: [(&str, Work); 5] = [
@@ -39,6 +40,9 @@ pub struct InstructionsArgs {
     /// Rounds of each row. A round is 50 messages, or five connections.
     #[arg(long, default_value_t = 400, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     rounds: u32,
+    /// Also measure a message that one broker forwards to another, summed over both.
+    #[arg(long, conflicts_with_all = ["views", "schemas", "extensions", "streams", "devices"])]
+    forwarded: bool,
     /// Instead, measure a QoS 0 message with the console's traces and topic tree open, including
     /// their polls.
     #[arg(long, conflicts_with = "beside")]
@@ -91,6 +95,11 @@ pub fn main(args: &InstructionsArgs) -> Result<()> {
             let broker = ProfiledBroker::start(&binaries.join("mqtt-broker"), "")?;
             count(&broker, work, Traffic::default(), args.rounds).context(name)
         };
+        let (now, before) = (count(&args.binaries)?, args.beside.as_ref().map(count).transpose()?);
+        println!("{}", row(name, now, before));
+    }
+    for (name, qos) in forwarded::ROWS.into_iter().filter(|_| args.forwarded) {
+        let count = |binaries: &PathBuf| forwarded::count(binaries, qos, args.rounds).context(name);
         let (now, before) = (count(&args.binaries)?, args.beside.as_ref().map(count).transpose()?);
         println!("{}", row(name, now, before));
     }
@@ -181,9 +190,9 @@ fn count(broker: &ProfiledBroker, work: Work, traffic: Traffic, rounds: u32) -> 
     let mut clients = work.connect(broker.address, traffic)?;
     // The first rounds fill caches and grow buffers.
     clients.run(rounds.div_ceil(10))?;
-    broker.take_count()?;
+    take_count(broker)?;
     let pieces = clients.run(rounds)?;
-    Ok(broker.take_count()? as f64 / f64::from(pieces))
+    Ok(take_count(broker)? as f64 / f64::from(pieces))
 }
 
 fn row(name: &str, now: f64, before: Option<f64>) -> String {

@@ -106,7 +106,10 @@ impl Clients {
 
 /// A subscriber to [`TOPIC`] and the topics below it.
 pub(crate) fn subscribed(address: SocketAddr, session: Session, qos: QoS) -> Result<Connection> {
-    let mut subscriber = connect(address, "subscriber", session)?;
+    subscribe(connect(address, "subscriber", session)?, qos)
+}
+
+pub(super) fn subscribe(mut subscriber: Connection, qos: QoS) -> Result<Connection> {
     request::subscribe(V5, PacketId::MIN, &[&format!("{TOPIC}/#")], qos, subscriber.output())?;
     let code = subscriber.receive()?.suback()?.iter().next();
     ensure!(code.is_some_and(|code| !code.is_error()), "the broker refused the subscription");
@@ -137,11 +140,15 @@ pub(crate) fn connect(
     client_id: &str,
     session: Session,
 ) -> Result<Connection> {
+    open(address, &Options::new(client_id).session(session))
+}
+
+pub(super) fn open(address: SocketAddr, options: &Options<'_>) -> Result<Connection> {
     let stream = TcpStream::connect(address).context("connect")?;
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(SILENCE_MAX))?;
     let mut connection = BlockingConnection::new(stream, V5);
-    connection.connect(&Options::new(client_id).session(session))?;
+    connection.connect(options)?;
     Ok(connection)
 }
 
