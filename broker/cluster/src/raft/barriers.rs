@@ -32,6 +32,9 @@ const FLUSH: u8 = 1;
 /// A [`kind::APPLIED`] that asks a peer to flush its own links. Brokers older than 0.4.0 reject it.
 const FLUSH_LINKS: &[u8] = &[2];
 
+/// A [`kind::APPLIED`] that is answered at once. It shows that the sender's earlier frames have arrived.
+pub(super) const PING: &[u8] = &[0; 8];
+
 /// The progress of this node's proposer. Proposals are numbered in queue order.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
@@ -83,7 +86,7 @@ impl<E: Environment> RaftGroup<E> {
         self.flush_everywhere(log_index).await;
     }
 
-    /// Waits until every broker has applied an entry, and has exchanged its messages with this one.
+    /// Waits until every broker has applied an entry, and has received this one's messages.
     async fn flush_everywhere(&self, log_index: u64) {
         let _ = E::Runtime::timeout(APPLIED_TIMEOUT, self.wait_flushed_locally(log_index)).await;
         let mut body = log_index.to_le_bytes().to_vec();
@@ -131,10 +134,10 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     /// Sends [`kind::APPLIED`] to all peers, and returns the highest index in their responses.
-    /// Links are ordered, so a response also flushes the messages in both directions.
+    /// A response shows that this node's earlier frames have arrived. The peer's own use another connection.
     async fn query_peers(&self, body: Vec<u8>, timeout: Duration) -> u64 {
-        // A peer answers `FLUSH_LINKS` however far its replica lags.
-        let (mut awaited, shows_progress) = (Vec::new(), body != FLUSH_LINKS);
+        // A peer answers these however far its replica lags.
+        let (mut awaited, shows_progress) = (Vec::new(), body != FLUSH_LINKS && body != PING);
         for node in self.links.live() {
             let progress = self.proposals.progress.clone();
             let (sender, receiver) = tokio::sync::oneshot::channel();
@@ -155,8 +158,8 @@ impl<E: Environment> RaftGroup<E> {
         join_all(awaited).await.into_iter().flatten().max().unwrap_or(0)
     }
 
-    /// Waits until this node's retained messages are committed and routed. Returns a log index that follows
-    /// all that have been routed.
+    /// Waits until this node's retained messages are committed, and have reached every broker. Returns a log
+    /// index that follows all that have been routed.
     async fn wait_retained_routed(&self) -> u64 {
         let progress = &self.proposals.progress;
         let proposal = progress.retained.load(Acquire);
@@ -167,9 +170,13 @@ impl<E: Environment> RaftGroup<E> {
             WillStorage::Replicated => RETAINED_TIMEOUT,
             WillStorage::CutOff => return 0,
         };
+        let flush = async {
+            self.wait_flushed_locally(progress.log_index.load(Acquire)).await;
+            self.query_peers(PING.into(), APPLIED_TIMEOUT).await;
+        };
         if proposal > progress.routed.load(Acquire)
             && E::Runtime::timeout(timeout, self.wait_settled(&progress.retained)).await.is_ok()
-            && E::Runtime::timeout(APPLIED_TIMEOUT, self.session_events().flush()).await.is_ok()
+            && E::Runtime::timeout(APPLIED_TIMEOUT, flush).await.is_ok()
         {
             progress.routed.fetch_max(proposal, AcqRel);
         }

@@ -134,8 +134,8 @@ impl<E: Environment> RaftGroup<E> {
             // The hub defers late wills before forwarding the echo.
             events.wait_forwarded().await;
             events.transit.late.closed().await;
-            // Links are ordered, so any response confirms that the earlier frames arrived.
-            let send_request = |node| self.links.request(node, kind::APPLIED, &[0; 8]);
+            let send_request =
+                |node| self.links.request(node, kind::APPLIED, super::barriers::PING);
             join_all(self.links.live().into_iter().map(send_request)).await;
         };
         let _ = E::Runtime::timeout(ROUTED_TIMEOUT, routed).await;

@@ -269,7 +269,7 @@ impl Lookups<'_> {
         let is_skipped = self.should_withhold(message)
             || self.sessions.get(slot).is_some_and(|it| it.receives_live(cursor, message, journal));
         if !is_skipped {
-            self.forget_conflict(message.topic());
+            self.forget_conflict(slot, message.topic());
         }
         is_skipped
     }

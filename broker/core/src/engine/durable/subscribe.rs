@@ -14,7 +14,9 @@ use crate::engine::hooks::{filter_after_hook, subscriptions_after_hooks};
 use crate::engine::split_borrows::Proposals;
 use crate::engine::streams::StreamResults;
 use crate::hooks::HookResult;
-use crate::session::{DurableView, SessionSlot, Sessions, Subscription, SubscriptionState};
+use crate::session::{
+    DurableView, RetainedCursor, SessionSlot, Sessions, Subscription, SubscriptionState,
+};
 use crate::state::{Operation, SessionRef};
 use crate::topic::is_shared;
 use crate::types::{ConnectionId, Millis, PacketId};
@@ -118,13 +120,12 @@ impl Engine {
             };
             reason_codes.push(ReasonCode::granted(subscription.options.qos));
             self.events().emit_subscription(now, Event::Subscribed, slot, &subscription);
-            let new = self.sessions.get_mut(slot).and_then(|it| it.new_subscriptions.as_mut());
-            new.into_iter().for_each(|it| _ = it.upgrading.remove(&subscription.filter));
+            let number = self.sessions.get_mut(slot).and_then(|it| it.end_change(&subscription));
+            let subscribe = number.unwrap_or(subscribe.number);
             let added = self.registry().add_subscription(slot, subscription);
             seq = seq.max(added.seq);
-            cursors.extend(added.retained_cursor());
+            cursors.extend(added.retained_cursor().map(|it| RetainedCursor { subscribe, ..it }));
         }
-        cursors.iter_mut().for_each(|it| it.subscribe = subscribe.number);
         let packet_id = subscribe.packet_id;
         let response = Box::new(SubscribeResponse { packet_id, reason_codes, cursors });
         if seq > self.router.confirmed_seq() {

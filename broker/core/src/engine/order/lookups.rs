@@ -17,7 +17,8 @@ use crate::engine::subscribe::{Added, SubscribeResponse};
 use crate::retained::{RetainedMessage, payload_digest};
 use crate::router::Target;
 use crate::session::{
-    LastValue, RetainedCursor, RetainedProgress, Session, SessionSlot, Sessions, SubscriptionState,
+    LastValue, RetainedCursor, RetainedProgress, Session, SessionSlot, Sessions, Subscription,
+    SubscriptionState,
 };
 use crate::types::{ConnectionId, Millis, QoS};
 
@@ -148,6 +149,17 @@ impl Session {
                 new.upgrading.insert(Arc::clone(filter));
             }
         }
+    }
+
+    /// Records that a proposed subscription is committed. After a change to QoS 0, it returns a new number
+    /// for the lookup: a value may have missed both the queue and the direct path.
+    pub(in crate::engine) fn end_change(&mut self, committed: &Subscription) -> Option<u32> {
+        let at = self.subscription_index(&committed.filter);
+        let replaced = at.and_then(|at| self.subscriptions.get(at)).map(|it| it.options.qos);
+        let new = self.new_subscriptions.as_mut()?;
+        new.upgrading.remove(&committed.filter);
+        let qos = committed.options.qos;
+        (qos == QoS::AtMostOnce && replaced > Some(qos)).then(|| new.begin())
     }
 
     /// Whether a lookup must skip a message, because the session receives it or a newer one as a subscriber.

@@ -178,12 +178,14 @@ impl RetainedConflicts {
 }
 
 impl Lookups<'_> {
-    /// Stops tracking a topic whose only subscriber is about to receive its current value.
-    pub(in crate::engine) fn forget_conflict(&mut self, topic: &str) {
+    /// Stops tracking a topic whose only subscriber without a durable queue is about to receive its current value.
+    pub(in crate::engine) fn forget_conflict(&mut self, slot: SessionSlot, topic: &str) {
         let values = &mut self.order.conflicts.values;
         if !values.is_empty() && values.contains_key(&(hash_topic(topic), None)) {
             let route = self.router.take_route(topic, self.sessions);
-            if route.targets.len() == 1 {
+            let is_other =
+                |it: &Target| it.session != slot && audience(self.sessions, it).is_none();
+            if !route.targets.iter().any(is_other) {
                 values.remove(&(hash_topic(topic), None));
             }
             self.router.put_route(route);

@@ -406,3 +406,26 @@ fn a_value_that_changed_while_nobody_was_subscribed_arrives_once() {
     rig.wait(100);
     assert_eq!(payloads(&mut rig, a), ["1", "2"]);
 }
+
+#[test]
+fn a_value_stored_while_a_durable_subscription_changes_to_qos_0_arrives() {
+    let mut rig = Rig::durable();
+    let (p, a) = (rig.client("p"), rig.connect(returning("a")));
+    rig.subscribe(a, "t", AtLeastOnce);
+    rig.answers.sessions = false;
+    subscribe_now(&mut rig, a, "t", AtMostOnce);
+    retain(&mut rig, p, "1");
+    store(&rig, "t", "2");
+    rig.commit_held();
+    assert_eq!(payloads(&mut rig, a), ["1", "2"]);
+}
+
+#[test]
+fn a_value_waits_for_its_engines_last_one_if_a_durable_queue_could_reorder_them() {
+    let (mut left, _) = cluster();
+    let (p, q) = (left.client("p"), left.client("q"));
+    left.answers.barriers = false;
+    retain(&mut left, p, "1");
+    retain_at_qos1(&mut left, q, "2");
+    assert!(left.engine.has_paused_input(q));
+}
