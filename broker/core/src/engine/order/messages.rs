@@ -76,26 +76,25 @@ impl Sequencing<'_> {
         }
         let is_direct = publish.qos == QoS::AtMostOnce;
         let other_path = if is_direct { flow.proposed } else { flow.forwarded_qos0 };
-        if other_path > self.order.outbound.passed
-            && self.could_overtake(id, publish.topic, is_direct)
-        {
+        if other_path > self.order.outbound.passed && self.could_overtake(id, publish, is_direct) {
             return Err(self.await_outbound_barrier(id));
         }
         Ok(())
     }
 
     #[inline(never)]
-    fn could_overtake(&mut self, id: ConnectionId, topic: &str, is_direct: bool) -> bool {
-        let other_path = RecentTopics::index(id, hash_topic(topic), !is_direct);
+    fn could_overtake(&mut self, id: ConnectionId, publish: &Publish<'_>, is_direct: bool) -> bool {
+        let other_path = RecentTopics::index(id, hash_topic(publish.topic), !is_direct);
         if !self.order.recent.is_in_transit(other_path, &self.order.outbound) {
             return false;
         }
-        let mut route = self.router.take_route(topic, self.sessions);
+        let mut route = self.router.take_route(publish.topic, self.sessions);
         self.durable.refresh_subscribers(&mut route, QoS::AtLeastOnce);
         // Validation may change the topic.
         let is_durable = route.has_durable() || !matches!(route.checks, RouteChecks::None);
         self.router.put_route(route);
-        is_durable
+        // A durable subscription that is not applied here yet must also end with the last value.
+        is_durable || publish.retain && self.order.is_clustered
     }
 
     /// Records that a connection's message was forwarded. Within one broker, only a durable

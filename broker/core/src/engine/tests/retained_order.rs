@@ -429,3 +429,13 @@ fn a_value_waits_for_its_engines_last_one_if_a_durable_queue_could_reorder_them(
     retain_at_qos1(&mut left, q, "2");
     assert!(left.engine.has_paused_input(q));
 }
+
+#[test]
+fn a_value_at_another_qos_waits_although_no_durable_subscriber_is_known() {
+    let (mut left, _) = cluster();
+    let p = left.client("p");
+    (left.answers.barriers, left.answers.propose) = (false, false);
+    retain(&mut left, p, "1");
+    retain_at_qos1(&mut left, p, "2");
+    assert!(left.engine.has_paused_input(p));
+}
