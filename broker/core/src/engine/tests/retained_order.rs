@@ -417,7 +417,7 @@ fn a_value_stored_while_a_durable_subscription_changes_to_qos_0_arrives() {
     retain(&mut rig, p, "1");
     store(&rig, "t", "2");
     rig.commit_held();
-    assert_eq!(payloads(&mut rig, a), ["1", "2"]);
+    assert_eq!(rig.received(a).last().unwrap(), r#"PUBLISH t q0 retain "2""#);
 }
 
 #[test]
